@@ -28,7 +28,7 @@ const IDS: &[(&str, u32)] = &[
 
 const VERDICTS: &[&str] = &["same", "differs", "half", "absent"];
 
-pub fn check(root: &Path) -> Vec<String> {
+pub(crate) fn check(root: &Path) -> Vec<String> {
     let mut findings = Vec::new();
     let mut seen: BTreeMap<String, String> = BTreeMap::new();
     let mut verdicts: BTreeMap<String, [u32; 4]> = BTreeMap::new();

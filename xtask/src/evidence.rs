@@ -10,7 +10,7 @@ use crate::tidy;
 
 /// The prefix for the differential test: `differential::Create` is a random request of that kind,
 /// sent to ZooKeeper and Oxkeeper.
-pub const DIFFERENTIAL: &str = "differential";
+pub(crate) const DIFFERENTIAL: &str = "differential";
 const DIFFERENTIAL_SOURCES: &str = "crates/oxkeeper-compat/src";
 
 /// The stages of the ensemble tests and the checks on their client histories: functions in these
@@ -54,7 +54,7 @@ const STAGES: &[(&str, &[&str])] = &[
 ];
 
 /// Why `file::name` is no evidence, or `None` if it is.
-pub fn fault(root: &Path, file: &str, name: &str) -> Option<String> {
+pub(crate) fn fault(root: &Path, file: &str, name: &str) -> Option<String> {
     if file == DIFFERENTIAL {
         return (!steps(root).contains(name))
             .then(|| format!("the differential test has no step '{name}'"));

@@ -69,7 +69,7 @@ const REPLICA: Order = Order {
 };
 
 /// Returns one finding for each import that breaks the order. Tests and comments are exempt.
-pub fn check(root: &Path) -> Vec<String> {
+pub(crate) fn check(root: &Path) -> Vec<String> {
     [SERVER, REPLICA]
         .iter()
         .flat_map(|order| check_crate(root, order))

@@ -20,7 +20,7 @@ const OLD_SERVER_MODULES: &str = "audit_log clock core_loop core_queue disk_thre
                                   recovery report rotating_file rounds run seed serving \
                                   snapshot_thread";
 
-pub fn check(root: &Path) -> Vec<String> {
+pub(crate) fn check(root: &Path) -> Vec<String> {
     let mut findings = Vec::new();
     for path in crate_dirs(root).iter().flat_map(|dir| rust_files(dir)) {
         let file = path

@@ -17,7 +17,7 @@ const TOP_LEVEL: &[&str] = &[
     "xtask/",
 ];
 
-pub fn check(root: &Path) -> Vec<String> {
+pub(crate) fn check(root: &Path) -> Vec<String> {
     let arguments = [
         "ls-files",
         "--cached",

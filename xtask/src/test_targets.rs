@@ -5,7 +5,7 @@ use crate::tidy::rust_files;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-pub fn check(root: &Path) -> Vec<String> {
+pub(crate) fn check(root: &Path) -> Vec<String> {
     let crates = fs::read_dir(root.join("crates"))
         .into_iter()
         .flatten()

@@ -154,7 +154,7 @@ const BANNED_IN_SERVER: &[&str] = &[
 ];
 
 /// All findings, each with its file.
-pub fn check(root: &Path) -> Vec<String> {
+pub(crate) fn check(root: &Path) -> Vec<String> {
     let mut findings = Vec::new();
     for dir in crate_dirs(root) {
         let name = dir
@@ -176,7 +176,7 @@ pub fn check(root: &Path) -> Vec<String> {
     findings
 }
 
-pub fn crate_dirs(root: &Path) -> Vec<PathBuf> {
+pub(crate) fn crate_dirs(root: &Path) -> Vec<PathBuf> {
     let mut dirs: Vec<PathBuf> = fs::read_dir(root.join("crates"))
         .map(|entries| {
             entries
@@ -192,7 +192,7 @@ pub fn crate_dirs(root: &Path) -> Vec<PathBuf> {
 }
 
 /// Every Rust file below `dir`, excluding build output.
-pub fn rust_files(dir: &Path) -> Vec<PathBuf> {
+pub(crate) fn rust_files(dir: &Path) -> Vec<PathBuf> {
     let mut files = Vec::new();
     let mut open = vec![dir.to_path_buf()];
     while let Some(dir) = open.pop() {

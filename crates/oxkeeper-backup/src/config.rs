@@ -5,7 +5,7 @@ use oxkeeper_config::jvm::process_variable;
 use oxkeeper_config::{Inputs, MainSource, ServerConfig, read_text};
 use std::path::Path;
 
-pub fn load(path: &Path, properties: &[(String, String)]) -> Result<ServerConfig> {
+pub(crate) fn load(path: &Path, properties: &[(String, String)]) -> Result<ServerConfig> {
     let name = path.display().to_string();
     let text = read_text(path).map_err(cannot("read the configuration file", path))?;
     let text = text.ok_or_else(|| {

@@ -11,12 +11,12 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 const SECONDS_PER_LINE: u64 = 2;
 
-pub fn print(line: impl Display) {
+pub(crate) fn print(line: impl Display) {
     let _ = io::stdout().write_all(format!("{line}\n").as_bytes());
 }
 
 /// Escapes control characters, since a note may quote a file or a server.
-pub fn note(line: impl Display) {
+pub(crate) fn note(line: impl Display) {
     let escape = |c: char| {
         if c.is_control() {
             c.escape_default().to_string()
@@ -35,13 +35,13 @@ pub fn note(line: impl Display) {
 
 /// Counts the bytes of a long step: a bar on a terminal, otherwise a line every few seconds.
 #[derive(Clone)]
-pub struct Progress {
+pub(crate) struct Progress {
     bar: ProgressBar,
     lines: Arc<AtomicU64>,
 }
 
 impl Progress {
-    pub fn new(step: impl Display, total: Option<u64>) -> Progress {
+    pub(crate) fn new(step: impl Display, total: Option<u64>) -> Progress {
         let (bar, template) = match total {
             Some(total) => (ProgressBar::new(total), "{msg} {wide_bar} {percent:>3}%"),
             None => (ProgressBar::no_length(), "{msg}: {bytes}"),
@@ -57,7 +57,7 @@ impl Progress {
         }
     }
 
-    pub fn advance(&self, bytes: usize) {
+    pub(crate) fn advance(&self, bytes: usize) {
         self.bar.inc(bytes as u64);
         let due = self.bar.elapsed().as_secs() / SECONDS_PER_LINE;
         if self.lines.swap(due, Relaxed) < due && self.bar.is_hidden() {
@@ -75,7 +75,7 @@ impl Progress {
     }
 
     /// A disk whose reads advance this step.
-    pub fn disk(self) -> Arc<dyn Disk> {
+    pub(crate) fn disk(self) -> Arc<dyn Disk> {
         let on_read = move |bytes| {
             self.advance(bytes);
             Ok(())

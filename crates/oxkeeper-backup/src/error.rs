@@ -7,10 +7,10 @@ use std::io;
 use std::path::Path;
 use std::process::ExitCode;
 
-pub type Result<T = ()> = std::result::Result<T, Error>;
+pub(crate) type Result<T = ()> = std::result::Result<T, Error>;
 
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     #[error("{0}")]
     Fatal(String),
     /// The server holds another history than the archive. Fatal, and recorded for `--status`.
@@ -30,19 +30,19 @@ impl From<StorageError> for Error {
     }
 }
 
-pub fn fatal(text: impl Display) -> Error {
+pub(crate) fn fatal(text: impl Display) -> Error {
     Error::Fatal(text.to_string())
 }
 
-pub fn unavailable(text: impl Display) -> Error {
+pub(crate) fn unavailable(text: impl Display) -> Error {
     Error::Unavailable(text.to_string())
 }
 
-pub fn cannot(action: &'static str, path: &Path) -> impl Fn(io::Error) -> Error {
+pub(crate) fn cannot(action: &'static str, path: &Path) -> impl Fn(io::Error) -> Error {
     move |error| fatal(format!("cannot {action} {}: {error}", path.display()))
 }
 
-pub fn exit_code(result: Result) -> ExitCode {
+pub(crate) fn exit_code(result: Result) -> ExitCode {
     let Err(error) = result else {
         return ExitCode::SUCCESS;
     };

@@ -7,14 +7,14 @@ use std::time::Duration;
 
 /// Milliseconds since 1970, as in a transaction header.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
-pub struct Time(pub i64);
+pub(crate) struct Time(pub i64);
 
 impl Time {
-    pub fn now() -> Time {
+    pub(crate) fn now() -> Time {
         Time(Timestamp::now().as_millisecond())
     }
 
-    pub fn since(self, earlier: Time) -> Duration {
+    pub(crate) fn since(self, earlier: Time) -> Duration {
         Duration::from_millis(self.0.saturating_sub(earlier.0).try_into().unwrap_or(0))
     }
 }

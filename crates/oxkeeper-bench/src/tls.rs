@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// Resumption is off, so every connection costs the server a full handshake.
-pub fn config(ca: &Path) -> io::Result<Arc<ClientConfig>> {
+pub(crate) fn config(ca: &Path) -> io::Result<Arc<ClientConfig>> {
     let certificate = CertificateDer::from_pem_file(ca);
     let certificate = certificate
         .map_err(|error| io::Error::other(format!("--tls {}: {error}", ca.display())))?;
@@ -25,7 +25,7 @@ pub fn config(ca: &Path) -> io::Result<Arc<ClientConfig>> {
 }
 
 /// Takes all of `plaintext` and writes what the socket accepts.
-pub fn send(
+pub(crate) fn send(
     session: &mut ClientConnection,
     socket: &mut TcpStream,
     plaintext: &mut Vec<u8>,
@@ -41,7 +41,7 @@ pub fn send(
     Ok(())
 }
 
-pub fn receive(
+pub(crate) fn receive(
     session: &mut ClientConnection,
     socket: &mut TcpStream,
     into: &mut [u8],

@@ -5,7 +5,7 @@ use oxkeeper_client::{Acl, Id, Perms};
 
 /// Reports and skips invalid entries and unknown permission letters. The server may reject what
 /// remains.
-pub fn parse(text: &str, printer: &Printer) -> Vec<Acl> {
+pub(crate) fn parse(text: &str, printer: &Printer) -> Vec<Acl> {
     let mut entries = Vec::new();
     for entry in text.trim_end_matches(',').split(',') {
         match entry

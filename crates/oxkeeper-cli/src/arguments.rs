@@ -6,7 +6,7 @@ use oxkeeper_config::commons_cli::{self, Spec};
 /// An option of a command: the text after the first hyphen, so a long option's name starts with the
 /// second.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct CommandOption {
+pub(crate) struct CommandOption {
     pub name: &'static str,
     /// It takes a value.
     pub has_value: bool,
@@ -17,7 +17,7 @@ pub struct CommandOption {
 }
 
 impl CommandOption {
-    pub const fn flag(name: &'static str, about: &'static str) -> CommandOption {
+    pub(crate) const fn flag(name: &'static str, about: &'static str) -> CommandOption {
         CommandOption {
             name,
             has_value: false,
@@ -26,7 +26,7 @@ impl CommandOption {
         }
     }
 
-    pub const fn value(name: &'static str, about: &'static str) -> CommandOption {
+    pub(crate) const fn value(name: &'static str, about: &'static str) -> CommandOption {
         CommandOption {
             name,
             has_value: true,
@@ -36,7 +36,7 @@ impl CommandOption {
     }
 
     /// Marks an option that Oxkeeper adds to a ZooKeeper command.
-    pub const fn ours(self) -> CommandOption {
+    pub(crate) const fn ours(self) -> CommandOption {
         CommandOption {
             is_ours: true,
             ..self
@@ -46,7 +46,7 @@ impl CommandOption {
 
 /// The options that a command accepts.
 #[derive(Clone, Copy, Debug)]
-pub enum Takes {
+pub(crate) enum Takes {
     /// None: every word is an argument, even with a leading hyphen.
     Words,
     Options(&'static [CommandOption]),
@@ -57,7 +57,7 @@ pub enum Takes {
 }
 
 impl Takes {
-    pub fn options(self) -> &'static [CommandOption] {
+    pub(crate) fn options(self) -> &'static [CommandOption] {
         match self {
             Takes::Words => &[],
             Takes::Options(options) | Takes::OneOf(options) | Takes::OneRequired(options) => {
@@ -69,7 +69,7 @@ impl Takes {
 
 /// A command's parsed arguments.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Arguments {
+pub(crate) struct Arguments {
     /// The positional arguments.
     words: Vec<String>,
     /// In the order given.
@@ -77,7 +77,7 @@ pub struct Arguments {
 }
 
 impl Arguments {
-    pub fn read(takes: Takes, given: &[String]) -> Result<Arguments, Failure> {
+    pub(crate) fn read(takes: Takes, given: &[String]) -> Result<Arguments, Failure> {
         if let Takes::Words = takes {
             return Ok(Arguments {
                 words: given.to_vec(),
@@ -118,20 +118,20 @@ impl Arguments {
     }
 
     /// The number of positional arguments.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.words.len()
     }
 
-    pub fn get(&self, at: usize) -> Option<&str> {
+    pub(crate) fn get(&self, at: usize) -> Option<&str> {
         self.words.get(at).map(String::as_str)
     }
 
-    pub fn has(&self, option: &str) -> bool {
+    pub(crate) fn has(&self, option: &str) -> bool {
         self.options.iter().any(|(name, _)| *name == option)
     }
 
     /// Its first value, where it was given several times.
-    pub fn value(&self, option: &str) -> Option<&str> {
+    pub(crate) fn value(&self, option: &str) -> Option<&str> {
         self.options
             .iter()
             .find(|(name, _)| *name == option)?
@@ -140,14 +140,14 @@ impl Arguments {
     }
 
     /// Keeps `max` arguments, and returns the first of the others.
-    pub fn leave_out(&mut self, max: usize) -> Option<String> {
+    pub(crate) fn leave_out(&mut self, max: usize) -> Option<String> {
         let first = self.words.get(max).cloned();
         self.words.truncate(max);
         first
     }
 
     /// Treats the argument at this position as a flag, for deprecated syntax.
-    pub fn turn_into_flag(&mut self, at: usize, option: &'static str) {
+    pub(crate) fn turn_into_flag(&mut self, at: usize, option: &'static str) {
         self.words.remove(at);
         self.options.push((option, None));
     }

@@ -10,12 +10,12 @@ use std::pin::Pin;
 /// The width of ZooKeeper's option tables.
 const TABLE_COLUMNS: usize = 74;
 
-pub type Running<'a> = Pin<Box<dyn Future<Output = Outcome> + 'a>>;
+pub(crate) type Running<'a> = Pin<Box<dyn Future<Output = Outcome> + 'a>>;
 type Run = for<'a> fn(&'a mut Shell, Arguments, Table) -> Running<'a>;
 
 /// Whether ZooKeeper has the command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Origin {
+pub(crate) enum Origin {
     /// ZooKeeper's commands, which the usage lists and scripts rely on.
     Reference,
     Ours,
@@ -23,14 +23,14 @@ pub enum Origin {
 
 /// A command's precondition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Needs {
+pub(crate) enum Needs {
     Nothing,
     /// A session that has not ended; without one the shell says `Not connected`.
     Session,
 }
 
 /// One command.
-pub struct Command {
+pub(crate) struct Command {
     pub name: &'static str,
     /// The usage after the name, exactly as ZooKeeper prints it.
     pub usage: &'static str,
@@ -51,7 +51,7 @@ pub struct Command {
 
 impl Command {
     /// The defaults of a command that `zkCli.sh` has: it needs a session, and takes no arguments.
-    pub const fn zkcli(name: &'static str, run: Run) -> Command {
+    pub(crate) const fn zkcli(name: &'static str, run: Run) -> Command {
         Command {
             name,
             usage: "",
@@ -67,7 +67,7 @@ impl Command {
     }
 
     /// The same defaults, for a command that only Oxkeeper has.
-    pub const fn extension(name: &'static str, run: Run) -> Command {
+    pub(crate) const fn extension(name: &'static str, run: Run) -> Command {
         Command {
             origin: Origin::Ours,
             ..Command::zkcli(name, run)
@@ -75,7 +75,7 @@ impl Command {
     }
 
     /// Adds the usage to the reason why it was not run.
-    pub fn misused(&self, failure: Failure) -> Failure {
+    pub(crate) fn misused(&self, failure: Failure) -> Failure {
         // ZooKeeper prefixes its reasons with a class name.
         let why = failure
             .message
@@ -90,7 +90,7 @@ impl Command {
     }
 
     /// The usage, as ZooKeeper prints it.
-    pub fn usage(&self) -> String {
+    pub(crate) fn usage(&self) -> String {
         let mut usage = format!("{} {}", self.name, self.usage);
         if self.lists_options {
             usage += "\n";
@@ -108,7 +108,7 @@ impl Command {
 }
 
 /// The options below a usage, sorted, with what they do (Apache Commons CLI, `HelpFormatter`).
-pub fn option_list(options: &[CommandOption]) -> String {
+pub(crate) fn option_list(options: &[CommandOption]) -> String {
     let mut rows: Vec<(String, &str)> = options
         .iter()
         .map(|option| {
@@ -137,24 +137,24 @@ pub fn option_list(options: &[CommandOption]) -> String {
 /// A list of commands. It is passed to each command, so that `help` and `redo` need not import the
 /// list that contains them.
 #[derive(Clone, Copy)]
-pub struct Table(pub &'static [&'static Command]);
+pub(crate) struct Table(pub &'static [&'static Command]);
 
 impl Table {
-    pub fn iter(self) -> impl Iterator<Item = &'static Command> {
+    pub(crate) fn iter(self) -> impl Iterator<Item = &'static Command> {
         self.0.iter().copied()
     }
 
-    pub fn find(self, name: &str) -> Option<&'static Command> {
+    pub(crate) fn find(self, name: &str) -> Option<&'static Command> {
         self.iter().find(|command| command.name == name)
     }
 
     /// The command that `name` is likely a misspelling of.
-    pub fn nearest(self, name: &str) -> Option<&'static str> {
+    pub(crate) fn nearest(self, name: &str) -> Option<&'static str> {
         nearest_among(name, self.iter().map(|command| command.name))
     }
 
     /// What follows the name of an unknown command in a message.
-    pub fn advice(self, name: &str) -> String {
+    pub(crate) fn advice(self, name: &str) -> String {
         let nearest = self.nearest(name);
         format!(
             "{}'help' lists the commands",
@@ -163,7 +163,7 @@ impl Table {
     }
 
     /// The usage that ZooKeeper prints for an unknown command. It lists no extensions.
-    pub fn usage(self) -> String {
+    pub(crate) fn usage(self) -> String {
         let mut lines: Vec<String> = self
             .iter()
             .filter(|command| command.origin == Origin::Reference)

@@ -9,7 +9,7 @@ use crate::{signals, terminal};
 use oxkeeper_client::SessionState;
 
 /// Runs a line, adds it to the history and records its exit status. An empty line is ignored.
-pub async fn execute(shell: &mut Shell, table: Table, line: &str) {
+pub(crate) async fn execute(shell: &mut Shell, table: Table, line: &str) {
     let words = shell.split(line);
     if words.is_empty() {
         return;
@@ -19,7 +19,7 @@ pub async fn execute(shell: &mut Shell, table: Table, line: &str) {
 }
 
 /// Runs a command that is already split into words, and prints any failure.
-pub async fn execute_words(shell: &mut Shell, table: Table, words: &[String]) {
+pub(crate) async fn execute_words(shell: &mut Shell, table: Table, words: &[String]) {
     shell.printer.begin_answer();
     let outcome = run(shell, table, words).await;
     shell.printer.end_answer();
@@ -40,7 +40,7 @@ pub async fn execute_words(shell: &mut Shell, table: Table, words: &[String]) {
 }
 
 /// As [`execute_words`], for commands that run others.
-pub async fn run(shell: &mut Shell, table: Table, words: &[String]) -> Outcome {
+pub(crate) async fn run(shell: &mut Shell, table: Table, words: &[String]) -> Outcome {
     let Some((name, rest)) = words.split_first() else {
         return Ok(());
     };

@@ -10,25 +10,25 @@ use std::fmt;
 const EXIT_FAILURE: u8 = 1;
 
 /// For invalid start options.
-pub const EXIT_USAGE: u8 = 2;
+pub(crate) const EXIT_USAGE: u8 = 2;
 
 /// The answer was printed, but is incomplete.
-pub const EXIT_PARTIAL: u8 = 3;
+pub(crate) const EXIT_PARTIAL: u8 = 3;
 
 /// For an unknown command.
-pub const EXIT_NOT_FOUND: u8 = 127;
+pub(crate) const EXIT_NOT_FOUND: u8 = 127;
 
 /// A message for standard error, and the shell's exit status if no command follows.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Failure {
+pub(crate) struct Failure {
     pub message: String,
     pub exit_code: u8,
 }
 
-pub type Outcome = Result<(), Failure>;
+pub(crate) type Outcome = Result<(), Failure>;
 
 impl Failure {
-    pub fn new(message: impl Into<String>) -> Failure {
+    pub(crate) fn new(message: impl Into<String>) -> Failure {
         Failure {
             message: message.into(),
             exit_code: EXIT_FAILURE,
@@ -36,7 +36,7 @@ impl Failure {
     }
 
     /// A command that a signal has stopped, with the exit status that Unix shells report for it.
-    pub fn signalled(signal: Signal, message: impl Into<String>) -> Failure {
+    pub(crate) fn signalled(signal: Signal, message: impl Into<String>) -> Failure {
         Failure {
             message: message.into(),
             exit_code: 128 + signal.as_raw() as u8,
@@ -44,7 +44,7 @@ impl Failure {
     }
 
     /// The same failure, followed by what it means for the user.
-    pub fn followed_by(self, consequence: &str) -> Failure {
+    pub(crate) fn followed_by(self, consequence: &str) -> Failure {
         Failure {
             message: format!("{}; {consequence}", self.message),
             ..self
@@ -52,7 +52,7 @@ impl Failure {
     }
 
     /// For invalid options.
-    pub fn usage(message: String) -> Failure {
+    pub(crate) fn usage(message: String) -> Failure {
         Failure {
             message,
             exit_code: EXIT_USAGE,
@@ -60,7 +60,7 @@ impl Failure {
     }
 
     /// The error of a request for `path`, which is the user's form of the path.
-    pub fn of(error: ClientError, path: &str) -> Failure {
+    pub(crate) fn of(error: ClientError, path: &str) -> Failure {
         Failure::new(match &error {
             ClientError::Server { code, .. } | ClientError::Refused { code, .. } => {
                 of_code(*code, path)
@@ -102,7 +102,7 @@ impl fmt::Display for Failure {
 }
 
 /// A failure that names the error's path, relative to this client's chroot.
-pub fn failed(client: &Client, error: ClientError) -> Failure {
+pub(crate) fn failed(client: &Client, error: ClientError) -> Failure {
     if let ClientError::Unreachable { .. } = error {
         // The message names the servers, since two ensembles may be involved.
         return Failure::new(error.to_string());
@@ -151,7 +151,7 @@ fn of_code(number: i32, path: &str) -> String {
 }
 
 /// The start of ZooKeeper's exception message; `path` may be empty.
-pub fn keeper_error(code: ErrorCode, path: &str) -> String {
+pub(crate) fn keeper_error(code: ErrorCode, path: &str) -> String {
     let for_path = if path.is_empty() {
         String::new()
     } else {
@@ -161,7 +161,7 @@ pub fn keeper_error(code: ErrorCode, path: &str) -> String {
 }
 
 /// Checks a path before anything is sent, with ZooKeeper's texts (`PathUtils`).
-pub fn check_path(path: &str, sequential: bool) -> Outcome {
+pub(crate) fn check_path(path: &str, sequential: bool) -> Outcome {
     path::validate(path, sequential).map_err(|error| Failure::new(path_text(path, error)))
 }
 

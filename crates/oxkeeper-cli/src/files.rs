@@ -9,7 +9,7 @@ use std::os::fd::AsFd;
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-pub fn read(shell: &Shell, file: &str) -> Result<Vec<u8>, Failure> {
+pub(crate) fn read(shell: &Shell, file: &str) -> Result<Vec<u8>, Failure> {
     if file == "-" && shell.options.command.is_empty() && !shell.is_interactive {
         return Err(Failure::new(
             "cannot read data from standard input, which supplies the commands; use a file",
@@ -24,7 +24,7 @@ pub fn read(shell: &Shell, file: &str) -> Result<Vec<u8>, Failure> {
     Ok(data)
 }
 
-pub fn unwritable(file: &str, error: io::Error) -> Failure {
+pub(crate) fn unwritable(file: &str, error: io::Error) -> Failure {
     Failure::new(format!(
         "{} cannot be written: {error}",
         if file == "-" { "standard output" } else { file }
@@ -36,14 +36,14 @@ fn shown(file: &str) -> &str {
 }
 
 /// A file that is renamed into place once it is complete, or standard output.
-pub struct Target {
+pub(crate) struct Target {
     out: File,
     /// Its temporary and final names.
     names: Option<(PathBuf, PathBuf)>,
 }
 
 impl Target {
-    pub fn open(shell: &Shell, file: &str) -> Result<Target, Failure> {
+    pub(crate) fn open(shell: &Shell, file: &str) -> Result<Target, Failure> {
         // Earlier output comes first if both go to the same stream.
         shell.printer.flush();
         Target::create(file).map_err(|error| unwritable(file, error))
@@ -88,11 +88,11 @@ impl Target {
         })
     }
 
-    pub fn out(&mut self) -> &mut (dyn Write + Send) {
+    pub(crate) fn out(&mut self) -> &mut (dyn Write + Send) {
         &mut self.out
     }
 
-    pub fn finish(mut self) -> io::Result<()> {
+    pub(crate) fn finish(mut self) -> io::Result<()> {
         if let Some((part, path)) = &self.names {
             // Delayed write errors, such as a full network volume, show up only here.
             self.out.sync_all()?;
@@ -113,7 +113,7 @@ impl Drop for Target {
 }
 
 /// Writes a whole file.
-pub fn write(
+pub(crate) fn write(
     shell: &Shell,
     file: &str,
     write: impl FnOnce(&mut (dyn Write + Send)) -> io::Result<()>,

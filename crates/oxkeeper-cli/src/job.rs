@@ -12,10 +12,10 @@ use std::{env, fs, thread};
 use tokio::process::{Child, Command};
 
 /// The internal option that starts the watchdog. The grace period follows, in milliseconds.
-pub const WATCHDOG_OPTION: &str = "--lock-watchdog";
+pub(crate) const WATCHDOG_OPTION: &str = "--lock-watchdog";
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-pub struct Watchdog {
+pub(crate) struct Watchdog {
     process: Child,
     pipe: PipeWriter,
     grace: Duration,
@@ -23,7 +23,7 @@ pub struct Watchdog {
 
 impl Watchdog {
     /// `grace` is the time between SIGTERM and SIGKILL.
-    pub fn start(grace: Duration) -> io::Result<Watchdog> {
+    pub(crate) fn start(grace: Duration) -> io::Result<Watchdog> {
         // `current_exe` needs /proc on Linux, and names a deleted file after an upgrade.
         let binary = env::current_exe().ok().filter(|path| path.exists());
         let binary = binary.unwrap_or_else(|| env::args_os().next().unwrap_or_default().into());
@@ -46,7 +46,7 @@ impl Watchdog {
 
     /// Call this on the main thread: Linux sends the parent-death signal when the spawning thread
     /// exits.
-    pub fn spawn(&self, mut command: Command) -> io::Result<Job> {
+    pub(crate) fn spawn(&self, mut command: Command) -> io::Result<Job> {
         // On a terminal, the program must stay in the foreground process group to read input.
         let has_group = !io::stdin().is_terminal();
         if has_group {
@@ -77,7 +77,7 @@ impl Watchdog {
     }
 
     /// Ends the watchdog without stopping anything.
-    pub async fn dismiss(mut self) {
+    pub(crate) async fn dismiss(mut self) {
         // Both calls fail only if it has already exited.
         let _ = self.pipe.write_all(&[0]);
         drop(self.pipe);
@@ -86,7 +86,7 @@ impl Watchdog {
 }
 
 /// The main function of the watchdog process.
-pub fn watch(grace: Duration) {
+pub(crate) fn watch(grace: Duration) {
     let mut pid = [0; 4];
     if io::stdin().read_exact(&mut pid).is_ok()
         && io::stdin().read_exact(&mut [0]).is_err()
@@ -97,7 +97,7 @@ pub fn watch(grace: Duration) {
     }
 }
 
-pub struct Job {
+pub(crate) struct Job {
     child: Child,
     pid: Pid,
     has_group: bool,
@@ -105,12 +105,12 @@ pub struct Job {
 }
 
 impl Job {
-    pub async fn wait(&mut self) -> io::Result<ExitStatus> {
+    pub(crate) async fn wait(&mut self) -> io::Result<ExitStatus> {
         self.child.wait().await
     }
 
     /// Passes on a signal that the shell received.
-    pub fn forward(&self, signal: Signal) {
+    pub(crate) fn forward(&self, signal: Signal) {
         // Without a group of its own, the program got Ctrl-C from the terminal already.
         if self.has_group || signal != Signal::INT {
             send(self.pid, &family(vec![self.pid]), signal);
@@ -118,7 +118,7 @@ impl Job {
     }
 
     /// Stops the program and what it has started, and waits for them.
-    pub async fn stop(&mut self) -> io::Result<()> {
+    pub(crate) async fn stop(&mut self) -> io::Result<()> {
         let pid = self.pid;
         let grace = self.grace;
         let stopping = tokio::task::spawn_blocking(move || terminate(pid, grace));

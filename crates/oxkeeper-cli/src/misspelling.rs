@@ -44,7 +44,7 @@ const KNOWN: &[&str] = &[
 ];
 
 /// Warns about each misspelt property. Fails if one of them would have enabled TLS.
-pub fn check(properties: &BTreeMap<String, String>, has_tls: bool) -> Outcome {
+pub(crate) fn check(properties: &BTreeMap<String, String>, has_tls: bool) -> Outcome {
     for key in properties.keys() {
         let Some(meant) = intended(key) else { continue };
         let text = format!("unknown property {key:?}; did you mean {meant}?");

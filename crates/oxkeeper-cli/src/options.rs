@@ -47,7 +47,7 @@ Commands:
 
 /// What the shell is to do.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Start {
+pub(crate) enum Start {
     Shell(Box<StartOptions>),
     Help,
     /// Supervise the program of a `lock`, with this grace period.
@@ -55,7 +55,7 @@ pub enum Start {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct StartOptions {
+pub(crate) struct StartOptions {
     /// The connect string.
     pub server: String,
     pub timeout: Duration,
@@ -100,7 +100,7 @@ impl Default for StartOptions {
 impl StartOptions {
     /// Everything from the first word without a hyphen on is the command. `Err` is a line for the
     /// user.
-    pub fn read(words: Vec<String>) -> Result<Start, String> {
+    pub(crate) fn read(words: Vec<String>) -> Result<Start, String> {
         let mut options = StartOptions::default();
         let mut words = words.into_iter();
         while let Some(word) = words.next() {
@@ -174,7 +174,7 @@ impl StartOptions {
 }
 
 /// Whether `word` is one of the shell's own long options, which belong before the command.
-pub fn is_start_option(word: &str) -> bool {
+pub(crate) fn is_start_option(word: &str) -> bool {
     let Some(name) = word.strip_prefix("--").or_else(|| word.strip_prefix('-')) else {
         return false;
     };
@@ -196,7 +196,7 @@ fn milliseconds(text: &str) -> Result<Duration, String> {
 }
 
 /// What `--help` prints.
-pub fn help<'a>(commands: impl Iterator<Item = &'a str>) -> String {
+pub(crate) fn help<'a>(commands: impl Iterator<Item = &'a str>) -> String {
     let mut text = HELP.to_owned();
     let mut line = " ".to_owned();
     for name in commands {

@@ -17,7 +17,7 @@ const COLUMN_WIDTH_MIN: usize = 12;
 
 /// `--output`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Output {
+pub(crate) enum Output {
     #[default]
     Simple,
     Json,
@@ -25,7 +25,7 @@ pub enum Output {
 }
 
 impl Output {
-    pub fn read(text: &str) -> Result<Output, String> {
+    pub(crate) fn read(text: &str) -> Result<Output, String> {
         match text {
             "simple" => Ok(Output::Simple),
             "json" => Ok(Output::Json),
@@ -39,20 +39,20 @@ impl Output {
 
 /// Names and values, in the order in which they are shown.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub struct Fields(Vec<(Cow<'static, str>, Value)>);
+pub(crate) struct Fields(Vec<(Cow<'static, str>, Value)>);
 
 impl Fields {
-    pub fn new() -> Fields {
+    pub(crate) fn new() -> Fields {
         Fields::default()
     }
 
-    pub fn with(mut self, name: &'static str, value: impl Into<Value>) -> Fields {
+    pub(crate) fn with(mut self, name: &'static str, value: impl Into<Value>) -> Fields {
         self.0.push((name.into(), value.into()));
         self
     }
 
     /// The members of a JSON object.
-    pub fn of_object(object: &Value) -> Fields {
+    pub(crate) fn of_object(object: &Value) -> Fields {
         let members = object.as_object().into_iter().flatten();
         Fields(
             members
@@ -62,7 +62,7 @@ impl Fields {
     }
 
     /// Bytes as `name` where they are text, otherwise as base64.
-    pub fn bytes(self, data: &[u8]) -> Fields {
+    pub(crate) fn bytes(self, data: &[u8]) -> Fields {
         use base64::{Engine, prelude::BASE64_STANDARD};
         match std::str::from_utf8(data) {
             Ok(text) => self.with("data", text),
@@ -70,7 +70,7 @@ impl Fields {
         }
     }
 
-    pub fn stat(stat: &Stat) -> Fields {
+    pub(crate) fn stat(stat: &Stat) -> Fields {
         Fields::new()
             .with("czxid", format!("0x{:x}", stat.czxid.0))
             .with("ctime_ms", stat.ctime)
@@ -85,14 +85,14 @@ impl Fields {
             .with("num_children", stat.num_children)
     }
 
-    pub fn event(event: &WatchEvent) -> Fields {
+    pub(crate) fn event(event: &WatchEvent) -> Fields {
         Fields::new()
             .with("event", format!("{:?}", event.kind))
             .with("path", event.path.as_str())
             .with("zxid", format!("0x{:x}", event.zxid.0))
     }
 
-    pub fn json(&self) -> String {
+    pub(crate) fn json(&self) -> String {
         let json =
             serde_json::to_string(self).expect("texts, numbers and lists always have a form");
         if !json.contains(char::is_control) {
@@ -123,7 +123,7 @@ impl Serialize for Fields {
 
 /// A command's buffered output.
 #[derive(Default)]
-pub struct Answer {
+pub(crate) struct Answer {
     pub output: Output,
     fields: Fields,
     lines: Vec<String>,
@@ -131,7 +131,7 @@ pub struct Answer {
 }
 
 impl Answer {
-    pub fn new(output: Output) -> Answer {
+    pub(crate) fn new(output: Output) -> Answer {
         Answer {
             output,
             ..Answer::default()
@@ -139,20 +139,20 @@ impl Answer {
     }
 
     /// Discards earlier output at the start of a command.
-    pub fn begin(&mut self) {
+    pub(crate) fn begin(&mut self) {
         *self = Answer::new(self.output);
     }
 
-    pub fn line(&mut self, text: &str) {
+    pub(crate) fn line(&mut self, text: &str) {
         self.lines.push(text.to_owned());
     }
 
-    pub fn fields(&mut self, fields: Fields) {
+    pub(crate) fn fields(&mut self, fields: Fields) {
         self.fields.0.extend(fields.0);
     }
 
     /// What is to be printed now.
-    pub fn row(&mut self, fields: Fields) -> Option<String> {
+    pub(crate) fn row(&mut self, fields: Fields) -> Option<String> {
         if self.output == Output::Json {
             return Some(fields.json());
         }
@@ -161,7 +161,7 @@ impl Answer {
     }
 
     /// The remaining output at the end of a command.
-    pub fn end(&mut self) -> Option<String> {
+    pub(crate) fn end(&mut self) -> Option<String> {
         if !self.lines.is_empty() {
             let text = std::mem::take(&mut self.lines).join("\n");
             self.fields.0.push(("text".into(), text.into()));

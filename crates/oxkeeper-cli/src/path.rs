@@ -1,7 +1,7 @@
 //! Resolves relative node paths.
 
 /// Resolves `word` against `directory` unless it is absolute, including `.` and `..`.
-pub fn resolve(directory: &str, word: &str) -> String {
+pub(crate) fn resolve(directory: &str, word: &str) -> String {
     let mut names: Vec<&str> = Vec::new();
     let base = if word.starts_with('/') { "" } else { directory };
     for name in base.split('/').chain(word.split('/')) {

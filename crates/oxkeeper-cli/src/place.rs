@@ -19,7 +19,7 @@ fn elsewhere(word: &str) -> Option<(&str, &str)> {
 }
 
 /// Resolves a word to a path in this ensemble, or connects to the other ensemble that it names.
-pub async fn of(shell: &Shell, word: &str) -> Result<Place, Failure> {
+pub(crate) async fn of(shell: &Shell, word: &str) -> Result<Place, Failure> {
     let Some((servers, path)) = elsewhere(word) else {
         return local(shell, word);
     };
@@ -34,7 +34,7 @@ pub async fn of(shell: &Shell, word: &str) -> Result<Place, Failure> {
 }
 
 /// A path in the shell's own session.
-pub fn local(shell: &Shell, word: &str) -> Result<Place, Failure> {
+pub(crate) fn local(shell: &Shell, word: &str) -> Result<Place, Failure> {
     let path = or_here(shell, Some(word))?;
     Ok(Place {
         client: shell.client().clone(),
@@ -45,7 +45,7 @@ pub fn local(shell: &Shell, word: &str) -> Result<Place, Failure> {
 }
 
 /// The path argument, or the current directory.
-pub fn or_here(shell: &Shell, word: Option<&str>) -> Result<String, Failure> {
+pub(crate) fn or_here(shell: &Shell, word: Option<&str>) -> Result<String, Failure> {
     let path = resolve(&shell.directory, word.unwrap_or("."));
     check_path(&path, false)?;
     Ok(path)

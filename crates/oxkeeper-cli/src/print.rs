@@ -7,10 +7,10 @@ use oxkeeper_client::{Acl, Event, Perms, SessionState, Stat};
 use std::borrow::Borrow;
 
 /// The zxid of events that no transaction has caused.
-pub const NO_ZXID: i64 = -1;
+pub(crate) const NO_ZXID: i64 = -1;
 
 /// A node's stat, without a trailing newline.
-pub fn stat(stat: &Stat) -> String {
+pub(crate) fn stat(stat: &Stat) -> String {
     [
         format!("cZxid = 0x{:x}", stat.czxid.0),
         format!("ctime = {}", date(stat.ctime)),
@@ -41,7 +41,7 @@ fn date(ms: i64) -> String {
 }
 
 /// Two lines for each entry: who, and what they may do.
-pub fn acl(acl: &[Acl]) -> String {
+pub(crate) fn acl(acl: &[Acl]) -> String {
     let entry = |entry: &Acl| {
         format!(
             "'{},'{}\n: {}",
@@ -70,7 +70,7 @@ fn perms(perms: Perms) -> String {
 
 /// Rows of sixteen bytes, as in Netty's `ByteBufUtil.prettyHexDump`, which ZooKeeper uses. Empty
 /// for no data. A narrower terminal gets rows of eight or four.
-pub fn hex_dump(data: &[u8], columns: Option<usize>) -> String {
+pub(crate) fn hex_dump(data: &[u8], columns: Option<usize>) -> String {
     if data.is_empty() {
         return String::new();
     }
@@ -109,12 +109,12 @@ pub fn hex_dump(data: &[u8], columns: Option<usize>) -> String {
 }
 
 /// `[a, b]`.
-pub fn list<T: Borrow<str>>(items: &[T]) -> String {
+pub(crate) fn list<T: Borrow<str>>(items: &[T]) -> String {
     format!("[{}]", items.join(", "))
 }
 
 /// A session event as ZooKeeper prints it, or `None` if it prints none.
-pub fn event(event: &Event) -> Option<String> {
+pub(crate) fn event(event: &Event) -> Option<String> {
     match event {
         Event::State(state) => Some(watched_event(state_of(*state), "None", "null", NO_ZXID)),
         Event::Watch(event) => Some(watched_event(
@@ -128,7 +128,7 @@ pub fn event(event: &Event) -> Option<String> {
 }
 
 /// Includes the blank lines that separate it from earlier output.
-pub fn watched_event(state: &str, kind: &str, path: &str, zxid: i64) -> String {
+pub(crate) fn watched_event(state: &str, kind: &str, path: &str, zxid: i64) -> String {
     format!("\nWATCHER::\n\nWatchedEvent state:{state} type:{kind} path:{path} zxid: {zxid}")
 }
 
@@ -144,7 +144,7 @@ fn state_of(state: SessionState) -> &'static str {
 }
 
 /// The state as the prompt shows it.
-pub fn prompt_state(state: SessionState) -> &'static str {
+pub(crate) fn prompt_state(state: SessionState) -> &'static str {
     match state {
         SessionState::Disconnected | SessionState::Handshake => "CONNECTING",
         SessionState::Connected => "CONNECTED",

@@ -18,7 +18,7 @@ use std::task::{Context, Poll, Waker};
 
 /// Shared by the prompt, the commands and the task that prints events between commands.
 #[derive(Clone)]
-pub struct Printer {
+pub(crate) struct Printer {
     /// Of standard output.
     pub colours: Colours,
     inner: Arc<Mutex<Inner>>,
@@ -55,7 +55,7 @@ struct Inner {
 type Above = Box<dyn FnMut(String) + Send>;
 
 impl Printer {
-    pub fn new(output: Output, is_quiet: bool) -> Printer {
+    pub(crate) fn new(output: Output, is_quiet: bool) -> Printer {
         let colours = Colours::of_output();
         let inner = Inner {
             out: BufWriter::new(io::stdout()),
@@ -85,7 +85,7 @@ impl Printer {
     }
 
     /// Prints a plain-text result to standard output.
-    pub fn out(&self, text: &str) {
+    pub(crate) fn out(&self, text: &str) {
         let mut inner = self.lock();
         inner.print_pending();
         match inner.answer.output {
@@ -95,7 +95,7 @@ impl Printer {
     }
 
     /// Prints a greeting, only in the simple format and without `--quiet`.
-    pub fn greet(&self, text: &str) {
+    pub(crate) fn greet(&self, text: &str) {
         let mut inner = self.lock();
         if inner.answer.output == Output::Simple && !inner.is_quiet {
             inner.line(text);
@@ -103,7 +103,7 @@ impl Printer {
     }
 
     /// Prints a result: its text, or its fields in the other formats.
-    pub fn fields(&self, text: &str, fields: impl FnOnce() -> Fields) {
+    pub(crate) fn fields(&self, text: &str, fields: impl FnOnce() -> Fields) {
         let mut inner = self.lock();
         inner.print_pending();
         match inner.answer.output {
@@ -114,7 +114,7 @@ impl Printer {
     }
 
     /// As [`Printer::fields`], for one of many.
-    pub fn row(&self, text: &str, fields: impl FnOnce() -> Fields) {
+    pub(crate) fn row(&self, text: &str, fields: impl FnOnce() -> Fields) {
         let mut inner = self.lock();
         inner.print_pending();
         match inner.answer.output {
@@ -129,7 +129,7 @@ impl Printer {
 
     /// A result that ZooKeeper prints to standard error. The other formats treat it as an ordinary
     /// result.
-    pub fn note(&self, text: &str, fields: impl FnOnce() -> Fields) {
+    pub(crate) fn note(&self, text: &str, fields: impl FnOnce() -> Fields) {
         if self.output() == Output::Simple {
             self.err(text);
         } else {
@@ -137,46 +137,46 @@ impl Printer {
         }
     }
 
-    pub fn stat(&self, stat: &Stat) {
+    pub(crate) fn stat(&self, stat: &Stat) {
         self.fields(&print::stat(stat), || Fields::stat(stat));
     }
 
-    pub fn begin_answer(&self) {
+    pub(crate) fn begin_answer(&self) {
         self.lock().answer.begin();
     }
 
-    pub fn end_answer(&self) {
+    pub(crate) fn end_answer(&self) {
         let mut inner = self.lock();
         if let Some(text) = inner.answer.end() {
             inner.line(&text);
         }
     }
 
-    pub fn output(&self) -> Output {
+    pub(crate) fn output(&self) -> Output {
         self.lock().answer.output
     }
 
-    pub fn set_output(&self, output: Output) {
+    pub(crate) fn set_output(&self, output: Output) {
         self.lock().answer.output = output;
     }
 
     /// Whether the output's reader has gone (`| head`), so that long commands can stop.
-    pub fn is_closed(&self) -> bool {
+    pub(crate) fn is_closed(&self) -> bool {
         self.lock().is_closed
     }
 
     /// Switches to interactive output, which prints only watch events, one line each.
-    pub fn set_terminal(&self) {
+    pub(crate) fn set_terminal(&self) {
         self.lock().is_terminal = true;
     }
 
     /// Events go this way, above the line that is being typed.
-    pub fn tell_above(&self, above: Above) {
+    pub(crate) fn tell_above(&self, above: Above) {
         self.lock().above = Some(above);
     }
 
     /// A name as it is shown: at a terminal so that it can be pasted into a line.
-    pub fn name<'a>(&self, name: &'a str) -> Cow<'a, str> {
+    pub(crate) fn name<'a>(&self, name: &'a str) -> Cow<'a, str> {
         if terminal::is_interactive() {
             terminal::quoted(name).into()
         } else {
@@ -185,7 +185,7 @@ impl Printer {
     }
 
     /// A line, or several, to standard error.
-    pub fn err(&self, text: &str) {
+    pub(crate) fn err(&self, text: &str) {
         let mut inner = self.lock();
         inner.print_pending();
         inner.flush();
@@ -196,7 +196,7 @@ impl Printer {
     }
 
     /// A progress bar that stays below the lines printed meanwhile. `--quiet` hides it.
-    pub fn progress(&self, action: &'static str) -> Progress {
+    pub(crate) fn progress(&self, action: &'static str) -> Progress {
         let mut inner = self.lock();
         inner.flush();
         let progress = if inner.is_quiet {
@@ -209,7 +209,7 @@ impl Printer {
     }
 
     /// Flushes standard output, and fails if any output since the last call was lost.
-    pub fn check_output(&self) -> Outcome {
+    pub(crate) fn check_output(&self) -> Outcome {
         self.flush();
         let error = self.lock().write_error.take();
         error.map_or(Ok(()), |error| {
@@ -220,7 +220,7 @@ impl Printer {
     }
 
     /// Prints without a newline, and flushes.
-    pub fn prompt(&self, text: &str) {
+    pub(crate) fn prompt(&self, text: &str) {
         let mut inner = self.lock();
         inner.print_pending();
         inner.write(text.as_bytes());
@@ -228,22 +228,22 @@ impl Printer {
     }
 
     /// Call this after each command, because a reader may be waiting for its output.
-    pub fn flush(&self) {
+    pub(crate) fn flush(&self) {
         let mut inner = self.lock();
         inner.print_pending();
         inner.flush();
     }
 
-    pub fn prints_events(&self) -> bool {
+    pub(crate) fn prints_events(&self) -> bool {
         self.lock().prints_events
     }
 
-    pub fn set_prints_events(&self, on: bool) {
+    pub(crate) fn set_prints_events(&self, on: bool) {
         self.lock().prints_events = on;
     }
 
     /// Holds events back, or releases them in order.
-    pub fn set_holds_events(&self, on: bool) {
+    pub(crate) fn set_holds_events(&self, on: bool) {
         let mut inner = self.lock();
         inner.holds_events = on;
         let idle = inner.idle.take_if(|_| !on);
@@ -252,7 +252,7 @@ impl Printer {
     }
 
     /// Prints an event that the shell itself has caused.
-    pub fn event(&self, text: &str, fields: impl FnOnce() -> Fields) {
+    pub(crate) fn event(&self, text: &str, fields: impl FnOnce() -> Fields) {
         let mut inner = self.lock();
         inner.print_pending();
         if inner.prints_events {
@@ -264,7 +264,7 @@ impl Printer {
     }
 
     /// Prints this session's events from now on, after the remaining ones of the previous session.
-    pub fn follow(&self, client: &Client) {
+    pub(crate) fn follow(&self, client: &Client) {
         let mut inner = self.lock();
         inner.print_pending();
         inner.events = Some(client.events());
@@ -275,14 +275,14 @@ impl Printer {
     }
 
     /// Prints the pending events, and ignores later ones.
-    pub fn forget_session(&self) {
+    pub(crate) fn forget_session(&self) {
         let mut inner = self.lock();
         inner.print_pending();
         inner.events = None;
     }
 
     /// Prints events as they arrive. Never returns.
-    pub async fn tell_events(self) {
+    pub(crate) async fn tell_events(self) {
         poll_fn(|cx| self.lock().poll(cx)).await
     }
 }

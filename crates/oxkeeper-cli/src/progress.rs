@@ -5,10 +5,10 @@ use indicatif::{HumanCount, ProgressBar, ProgressFinish, ProgressStyle, WeakProg
 /// A bar on standard error, drawn only if that is a terminal. It is erased when the last clone is
 /// dropped.
 #[derive(Clone)]
-pub struct Progress(ProgressBar);
+pub(crate) struct Progress(ProgressBar);
 
 impl Progress {
-    pub fn new(action: &'static str) -> Progress {
+    pub(crate) fn new(action: &'static str) -> Progress {
         let style = ProgressStyle::with_template(
             "{msg} [{wide_bar}] {human_pos}/{human_len} nodes {elapsed}",
         )
@@ -22,21 +22,21 @@ impl Progress {
         )
     }
 
-    pub fn hidden() -> Progress {
+    pub(crate) fn hidden() -> Progress {
         Progress(ProgressBar::hidden())
     }
 
     /// Adds to the total.
-    pub fn expect(&self, nodes: usize) {
+    pub(crate) fn expect(&self, nodes: usize) {
         self.0.inc_length(nodes as u64);
     }
 
-    pub fn advance(&self, nodes: usize) {
+    pub(crate) fn advance(&self, nodes: usize) {
         self.0.inc(nodes as u64);
     }
 
     /// Shows how far a scan of transaction logs has come.
-    pub fn show_scan(&self, transactions: u64, bytes: u64, total_bytes: u64) {
+    pub(crate) fn show_scan(&self, transactions: u64, bytes: u64, total_bytes: u64) {
         let style = ProgressStyle::with_template(
             "Reading the logs [{wide_bar}] {msg} transactions {elapsed}",
         );
@@ -50,7 +50,7 @@ impl Progress {
     }
 
     /// Lets the printer erase the bar while it prints, without keeping the bar alive.
-    pub fn downgrade(&self) -> WeakProgressBar {
+    pub(crate) fn downgrade(&self) -> WeakProgressBar {
         self.0.downgrade()
     }
 }

@@ -8,10 +8,10 @@ use oxkeeper_tree::StatsTrack;
 use oxkeeper_types::path::{QUOTA, QUOTA_LIMITS_NODE, QUOTA_STATS_NODE};
 
 /// Sets one of the limits.
-pub type SetLimit = fn(&mut StatsTrack, i64);
+pub(crate) type SetLimit = fn(&mut StatsTrack, i64);
 
 /// The node of the quota for `path`.
-pub fn node(path: &str) -> String {
+pub(crate) fn node(path: &str) -> String {
     if path == "/" {
         QUOTA.to_string()
     } else {
@@ -19,21 +19,21 @@ pub fn node(path: &str) -> String {
     }
 }
 
-pub fn limits(path: &str) -> String {
+pub(crate) fn limits(path: &str) -> String {
     format!("{QUOTA}{path}/{QUOTA_LIMITS_NODE}")
 }
 
-pub fn stats(path: &str) -> String {
+pub(crate) fn stats(path: &str) -> String {
     format!("{QUOTA}{path}/{QUOTA_STATS_NODE}")
 }
 
 /// The path that a node below `/zookeeper/quota` refers to.
-pub fn subject(node: &str) -> &str {
+pub(crate) fn subject(node: &str) -> &str {
     node.strip_prefix(QUOTA).unwrap_or(node)
 }
 
 /// The node's limits or usage, or `None` if it does not exist.
-pub async fn read(root: &Client, node: &str) -> Result<Option<StatsTrack>, Failure> {
+pub(crate) async fn read(root: &Client, node: &str) -> Result<Option<StatsTrack>, Failure> {
     match root.get(node).await {
         Ok((text, _)) => match StatsTrack::parse_strictly(&text) {
             Some(track) => Ok(Some(track)),

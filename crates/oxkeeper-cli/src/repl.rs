@@ -13,7 +13,7 @@ use tokio::time::timeout;
 const PROMPT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Runs until the input ends or the single command is done. Returns the exit status.
-pub fn run(mut shell: Shell) -> u8 {
+pub(crate) fn run(mut shell: Shell) -> u8 {
     let runtime = shell.runtime().clone();
     let command = shell.options.command.clone();
     if command.is_empty() {

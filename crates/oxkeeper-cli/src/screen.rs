@@ -21,14 +21,14 @@ const CLOSE: &str = "\x1b[?7h\x1b[?25h\x1b[?1049l";
 const KEY_TIMEOUT: Duration = Duration::from_millis(50);
 const CTRL_C: u8 = 3;
 
-pub struct Screen {
+pub(crate) struct Screen {
     printer: Printer,
     before: Termios,
 }
 
 impl Screen {
     /// `None` without a terminal, or in a background process, which would be stopped for taking it.
-    pub fn open(printer: &Printer) -> Option<Screen> {
+    pub(crate) fn open(printer: &Printer) -> Option<Screen> {
         if !terminal::is_interactive() || tcgetpgrp(stdin()).ok()? != getpgrp() {
             return None;
         }
@@ -49,7 +49,7 @@ impl Screen {
     }
 
     /// Replaces the screen's content. Lines below the bottom edge are omitted.
-    pub fn show(&self, text: &str) {
+    pub(crate) fn show(&self, text: &str) {
         let rows = tcgetwinsize(stdout()).map_or(0, |size| usize::from(size.ws_row));
         let rows = if rows == 0 { usize::MAX } else { rows };
         let lines: Vec<&str> = text.lines().take(rows).collect();
@@ -60,7 +60,7 @@ impl Screen {
     }
 
     /// Waits until the user presses q or Ctrl-C, or the terminal is closed.
-    pub async fn is_left(&self) {
+    pub(crate) async fn is_left(&self) {
         let mut keys = [0; 64];
         while let Ok(count) = rustix::io::read(stdin(), &mut keys) {
             if keys[..count].iter().any(|key| [b'q', CTRL_C].contains(key)) {

@@ -13,7 +13,7 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Opens a short session on `server`, and returns its ID and those of all members. `None` if that
 /// fails, or if the client may not read the membership.
-pub async fn query(shell: &Shell, server: &str) -> Option<(Option<i64>, Vec<i64>)> {
+pub(crate) async fn query(shell: &Shell, server: &str) -> Option<(Option<i64>, Vec<i64>)> {
     let client = shell.connect_beside(server, false).await.ok()?;
     let membership = client.config().timeout(TIMEOUT).await;
     let session = client.session();

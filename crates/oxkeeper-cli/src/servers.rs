@@ -11,7 +11,7 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// One server's state at one time.
 #[derive(Clone, Debug)]
-pub struct Report {
+pub(crate) struct Report {
     /// `host:port`.
     pub server: String,
     pub at: Instant,
@@ -20,7 +20,7 @@ pub struct Report {
 }
 
 #[derive(Clone, PartialEq, Debug, Default)]
-pub struct Answer {
+pub(crate) struct Answer {
     pub mode: String,
     /// The ZooKeeper release that the server behaves as.
     pub version: String,
@@ -43,7 +43,7 @@ pub struct Answer {
 
 impl Report {
     /// Between this report and a later one.
-    pub fn requests_per_second(&self, later: &Report) -> Option<f64> {
+    pub(crate) fn requests_per_second(&self, later: &Report) -> Option<f64> {
         let before = self.answer.as_ref().ok()?;
         let after = later.answer.as_ref().ok()?;
         let seconds = later.at.duration_since(self.at).as_secs_f64();
@@ -54,7 +54,10 @@ impl Report {
 }
 
 /// Queries all servers of a connect string concurrently.
-pub async fn ask_all(servers: &str, transport: Arc<dyn Transport>) -> Result<Vec<Report>, Failure> {
+pub(crate) async fn ask_all(
+    servers: &str,
+    transport: Arc<dyn Transport>,
+) -> Result<Vec<Report>, Failure> {
     let parsed: ConnectString = servers
         .parse()
         .map_err(|error: oxkeeper_client::ClientError| Failure::new(error.to_string()))?;

@@ -22,7 +22,7 @@ const SRV_REFRESH: &str = "zookeeper.hostProvider.dnsSrvRefreshIntervalSeconds";
 const FOREVER: Duration = Duration::from_secs(365 * 24 * 3600);
 
 #[derive(Clone, Default)]
-pub struct Properties {
+pub(crate) struct Properties {
     values: BTreeMap<String, String>,
     /// Connections are under TLS.
     tls: Option<Tls>,
@@ -35,7 +35,7 @@ pub struct Properties {
 
 impl Properties {
     /// Must run before any thread starts.
-    pub fn gather(options: &StartOptions) -> Result<Properties, Failure> {
+    pub(crate) fn gather(options: &StartOptions) -> Result<Properties, Failure> {
         let given: Vec<_> = options.properties.clone().into_iter().collect();
         let values = jvm::properties(jvm::CLIENT, &given, &jvm::process_variable)
             .map_err(|error| Failure::usage(error.to_string()))?;
@@ -134,7 +134,7 @@ impl Properties {
     }
 
     /// The transport for queries without a session.
-    pub fn transport(&self) -> Arc<dyn Transport> {
+    pub(crate) fn transport(&self) -> Arc<dyn Transport> {
         match &self.tls {
             Some(tls) => Arc::new(tls.clone()),
             None => Arc::new(Tcp),
@@ -142,7 +142,7 @@ impl Properties {
     }
 
     /// A builder configured from the properties, and warnings about those that it ignores.
-    pub fn builder(&self) -> Result<(Builder, Vec<String>), Failure> {
+    pub(crate) fn builder(&self) -> Result<(Builder, Vec<String>), Failure> {
         let mut builder =
             Client::builder().shuffle_dns_response(self.is_true(SHUFFLE_DNS_RESPONSE));
         if let Some(ms) = self.number(REQUEST_TIMEOUT)? {

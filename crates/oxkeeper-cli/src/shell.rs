@@ -19,7 +19,7 @@ use tokio::time::timeout;
 const CAUSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Everything that a command may use.
-pub struct Shell {
+pub(crate) struct Shell {
     pub options: StartOptions,
     properties: Properties,
     runtime: Handle,
@@ -46,7 +46,7 @@ pub struct Shell {
 /// Start and end.
 impl Shell {
     /// Begins a session with the server of the options; does not wait for it unless they say so.
-    pub async fn start(
+    pub(crate) async fn start(
         options: StartOptions,
         properties: Properties,
         runtime: Handle,
@@ -78,7 +78,7 @@ impl Shell {
     }
 
     /// What stands before the cursor.
-    pub fn prompt(&self) -> String {
+    pub(crate) fn prompt(&self) -> String {
         let state = print::prompt_state(self.client.current_state());
         // Scripts know the short form, which is all there is at the root.
         let directory = if self.directory == "/" {
@@ -95,7 +95,7 @@ impl Shell {
 
     /// A session with ephemeral nodes is left to expire, as ZooKeeper does with every session, so
     /// that a script's `create -e` lasts for a while. Any other is closed, to spare the server.
-    pub async fn leave(&mut self) {
+    pub(crate) async fn leave(&mut self) {
         self.printer.forget_session();
         if self.has_ephemerals {
             self.client.abandon();
@@ -108,23 +108,23 @@ impl Shell {
 
 /// Services for commands.
 impl Shell {
-    pub fn client(&self) -> &Client {
+    pub(crate) fn client(&self) -> &Client {
         &self.client
     }
 
     /// Splits a line into words. In scripts for `zkCli.sh`, `$'...'` is plain text.
-    pub fn split(&self, line: &str) -> Vec<String> {
+    pub(crate) fn split(&self, line: &str) -> Vec<String> {
         words::split_with(line, self.is_interactive || !self.options.is_zkcli)
     }
 
     /// Whether the command came as arguments of `oxkeeper cli`, rather than from a script or
     /// through `zkCli.sh`.
-    pub fn is_native_command(&self) -> bool {
+    pub(crate) fn is_native_command(&self) -> bool {
         !self.options.is_zkcli && !self.options.command.is_empty()
     }
 
     /// Resolves a path against the current directory, unless that is the root.
-    pub fn path<'a>(&self, word: &'a str) -> Cow<'a, str> {
+    pub(crate) fn path<'a>(&self, word: &'a str) -> Cow<'a, str> {
         match word {
             _ if word.starts_with('/') || self.directory == "/" && !self.is_interactive => {
                 word.into()
@@ -134,16 +134,16 @@ impl Shell {
     }
 
     /// The transport for queries without a session.
-    pub fn transport(&self) -> Arc<dyn Transport> {
+    pub(crate) fn transport(&self) -> Arc<dyn Transport> {
         self.properties.transport()
     }
 
-    pub fn runtime(&self) -> &Handle {
+    pub(crate) fn runtime(&self) -> &Handle {
         &self.runtime
     }
 
     /// Opens further sessions with this shell's settings and credentials.
-    pub fn builder(&self) -> Result<Builder, Failure> {
+    pub(crate) fn builder(&self) -> Result<Builder, Failure> {
         // The warnings were printed at start-up.
         let builder = self
             .properties
@@ -160,7 +160,11 @@ impl Shell {
 
     /// Opens an additional session with the same credentials. If `is_patient`, its requests wait
     /// for a server; otherwise they fail when none is reachable.
-    pub async fn connect_beside(&self, server: &str, is_patient: bool) -> Result<Client, Failure> {
+    pub(crate) async fn connect_beside(
+        &self,
+        server: &str,
+        is_patient: bool,
+    ) -> Result<Client, Failure> {
         let builder = self.builder()?;
         let client = match is_patient {
             true => {
@@ -175,7 +179,7 @@ impl Shell {
     }
 
     /// A connection for incident queries alone, which a server accepts even without a quorum.
-    pub fn connect_without_session(&self) -> Result<Client, Failure> {
+    pub(crate) fn connect_without_session(&self) -> Result<Client, Failure> {
         let (session, password) = IncidentQuery::SESSIONLESS;
         let started = self
             .builder()?
@@ -187,12 +191,12 @@ impl Shell {
 
     /// Whether to ask before an irreversible action. Never in a script, or for a command given as
     /// arguments.
-    pub fn asks(&self) -> bool {
+    pub(crate) fn asks(&self) -> bool {
         self.is_interactive
     }
 
     /// True without asking if the shell is not interactive.
-    pub fn confirm(&self, what: &str) -> bool {
+    pub(crate) fn confirm(&self, what: &str) -> bool {
         if !self.asks() {
             return true;
         }
@@ -201,7 +205,7 @@ impl Shell {
     }
 
     /// Like [`Shell::confirm`], but also asks for a command that was given as arguments.
-    pub fn confirm_on_terminal(&self, what: &str) -> bool {
+    pub(crate) fn confirm_on_terminal(&self, what: &str) -> bool {
         if self.asks() || !terminal::can_ask() {
             return self.confirm(what);
         }
@@ -211,7 +215,7 @@ impl Shell {
 
     /// Sends a request for a user's path. The path is validated, and messages show it as it was
     /// typed.
-    pub async fn ask<T>(
+    pub(crate) async fn ask<T>(
         &self,
         path: &str,
         call: impl FnOnce(&str) -> Call<T>,
@@ -224,7 +228,7 @@ impl Shell {
     }
 
     /// Replaces the session. The current one stays if `server` is not a valid connect string.
-    pub async fn connect(&mut self, server: &str) -> Outcome {
+    pub(crate) async fn connect(&mut self, server: &str) -> Outcome {
         let hosts = parse(server)?;
         self.close().await;
         self.client = open(&self.options, &self.properties, &hosts, &self.printer).await?;
@@ -235,7 +239,7 @@ impl Shell {
     }
 
     /// Ends the session; the shell goes on.
-    pub async fn close(&mut self) {
+    pub(crate) async fn close(&mut self) {
         if !self.client.current_state().is_final() {
             // Whatever the result, this shell no longer uses the session.
             let _ = self.client.close().await;
@@ -244,7 +248,7 @@ impl Shell {
 }
 
 /// A checked path as the server knows it, for [`Client::call`], which adds no chroot.
-pub fn server_path(client: &Client, path: &str) -> Result<String, Failure> {
+pub(crate) fn server_path(client: &Client, path: &str) -> Result<String, Failure> {
     check_path(path, false)?;
     let chroot = client.chroot();
     Ok(if path == "/" && !chroot.is_empty() {

@@ -17,10 +17,10 @@ static MUST_EXIT: AtomicBool = AtomicBool::new(false);
 static SURVIVES_INTERRUPT: AtomicBool = AtomicBool::new(false);
 
 /// Signals are delivered here while this value lives. There is at most one at a time.
-pub struct Signals(Vec<(Signal, unix::Signal)>);
+pub(crate) struct Signals(Vec<(Signal, unix::Signal)>);
 
 impl Signals {
-    pub fn catch() -> Result<Signals, Failure> {
+    pub(crate) fn catch() -> Result<Signals, Failure> {
         let mut streams = Vec::new();
         for signal in [Signal::INT, Signal::TERM, Signal::HUP] {
             let stream = listen(signal)
@@ -31,7 +31,7 @@ impl Signals {
         Ok(Signals(streams))
     }
 
-    pub async fn next(&mut self) -> Signal {
+    pub(crate) async fn next(&mut self) -> Signal {
         let signal = poll_fn(|cx| {
             let ready = self
                 .0
@@ -55,13 +55,13 @@ impl Drop for Signals {
 }
 
 /// Whether a command has caught a signal that would otherwise have ended the shell.
-pub fn must_exit() -> bool {
+pub(crate) fn must_exit() -> bool {
     MUST_EXIT.load(SeqCst)
 }
 
 /// For the interactive shell: resolves at the first Ctrl-C that the running command does not catch
 /// itself.
-pub fn uncaught_interrupt() -> io::Result<impl Future<Output = ()>> {
+pub(crate) fn uncaught_interrupt() -> io::Result<impl Future<Output = ()>> {
     let mut stream = unix::signal(unix::SignalKind::interrupt())?;
     SURVIVES_INTERRUPT.store(true, SeqCst);
     Ok(async move { while stream.recv().await.is_some() && !UNCAUGHT.load(SeqCst) {} })

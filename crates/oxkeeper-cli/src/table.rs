@@ -4,7 +4,7 @@ use crate::command::Table;
 use crate::commands;
 
 /// In the order in which `help` lists them.
-pub static COMMANDS: Table = Table(&[
+pub(crate) static COMMANDS: Table = Table(&[
     &commands::ls::COMMAND,
     &commands::get::COMMAND,
     &commands::stat::COMMAND,

@@ -5,22 +5,22 @@ use std::io::{IsTerminal, Write, stderr, stdin, stdout};
 
 /// Whether input and output are a terminal. Otherwise the shell behaves as scripts expect from
 /// ZooKeeper.
-pub fn is_interactive() -> bool {
+pub(crate) fn is_interactive() -> bool {
     stdin().is_terminal() && stdout().is_terminal()
 }
 
 /// Whether a question on standard error can be answered, even if the output goes elsewhere.
-pub fn can_ask() -> bool {
+pub(crate) fn can_ask() -> bool {
     stdin().is_terminal() && stderr().is_terminal()
 }
 
 /// Whether the user says yes. Ctrl-C and Ctrl-D are no.
-pub fn confirm(question: &str) -> bool {
+pub(crate) fn confirm(question: &str) -> bool {
     let answer = rustyline::DefaultEditor::new().and_then(|mut editor| editor.readline(question));
     answer.is_ok_and(|answer| is_yes(&answer))
 }
 
-pub fn confirm_on_stderr(question: &str) -> bool {
+pub(crate) fn confirm_on_stderr(question: &str) -> bool {
     let answer = write!(stderr(), "{}", escaped(question))
         .ok()
         .and_then(|()| stdin().lines().next()?.ok());
@@ -32,7 +32,7 @@ fn is_yes(answer: &str) -> bool {
 }
 
 /// Prompts without echo. `None` if standard input is not a terminal.
-pub fn read_password(user: &str) -> Option<String> {
+pub(crate) fn read_password(user: &str) -> Option<String> {
     let original = tcgetattr(stdin()).ok()?;
     let mut silent = original.clone();
     silent.local_modes = (silent.local_modes - LocalModes::ECHO) | LocalModes::ECHONL;
@@ -45,13 +45,13 @@ pub fn read_password(user: &str) -> Option<String> {
 }
 
 /// The terminal's current width. `None` if the output is redirected, or the width is unknown.
-pub fn columns() -> Option<usize> {
+pub(crate) fn columns() -> Option<usize> {
     let size = rustix::termios::tcgetwinsize(stdout()).ok()?;
     Some(usize::from(size.ws_col)).filter(|columns| *columns > 0)
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Colour {
+pub(crate) enum Colour {
     Red = 31,
     Green = 32,
     Yellow = 33,
@@ -63,18 +63,18 @@ pub enum Colour {
 /// Whether a stream shows colours: it is a terminal that knows them, and NO_COLOR is unset or
 /// empty.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Colours(bool);
+pub(crate) struct Colours(bool);
 
 impl Colours {
-    pub fn of_output() -> Colours {
+    pub(crate) fn of_output() -> Colours {
         Colours(stdout().is_terminal() && are_wanted())
     }
 
-    pub fn of_errors() -> Colours {
+    pub(crate) fn of_errors() -> Colours {
         Colours(stderr().is_terminal() && are_wanted())
     }
 
-    pub fn paint(self, colour: Colour, text: &str) -> String {
+    pub(crate) fn paint(self, colour: Colour, text: &str) -> String {
         if self.0 && !text.is_empty() {
             format!("\x1b[{}m{text}\x1b[0m", colour as u8)
         } else {
@@ -89,14 +89,14 @@ fn are_wanted() -> bool {
 }
 
 /// Prints a line to standard error. Unlike `eprintln!`, it does not panic after a hangup.
-pub fn report(text: &str) {
+pub(crate) fn report(text: &str) {
     // There is no other stream to report this error on.
     let _ = writeln!(stderr(), "{text}");
 }
 
 /// Shows control characters as `\xNN`, so that data cannot drive the terminal. Tabs and line
 /// endings stay.
-pub fn escaped(text: &str) -> String {
+pub(crate) fn escaped(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     for (at, c) in text.char_indices() {
         if !c.is_control() || matches!(c, '\n' | '\t') || text[at..].starts_with("\r\n") {
@@ -109,7 +109,7 @@ pub fn escaped(text: &str) -> String {
 }
 
 /// A word as it can be typed: in quotes where it would not be one word otherwise.
-pub fn quoted(word: &str) -> String {
+pub(crate) fn quoted(word: &str) -> String {
     let is_plain = !word.is_empty() && !word.starts_with(['"', '\'']) && !word.starts_with("$'");
     if is_plain && !word.contains(crate::words::is_blank) {
         return word.to_owned();

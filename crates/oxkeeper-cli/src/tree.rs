@@ -11,7 +11,7 @@ const AHEAD_MAX: usize = 1000;
 
 /// Calls `found` with each path, skipping nodes that are deleted meanwhile. `watch` sets a watch on
 /// each node's children, and on the first node's data.
-pub async fn visit(
+pub(crate) async fn visit(
     client: &Client,
     path: &str,
     watch: bool,

@@ -3,17 +3,17 @@
 //! `$'it\'s "so"'`, allows names with blanks and both quotes.
 
 /// What ZooKeeper's patterns take for a blank.
-pub fn is_blank(c: char) -> bool {
+pub(crate) fn is_blank(c: char) -> bool {
     matches!(c, ' ' | '\t' | '\n' | '\x0b' | '\x0c' | '\r')
 }
 
 /// The words of `line`. A quote inside a word is part of it, and an unmatched one is dropped.
-pub fn split(line: &str) -> Vec<String> {
+pub(crate) fn split(line: &str) -> Vec<String> {
     split_with(line, true)
 }
 
 /// Like [`split`], with or without the `$'...'` extension.
-pub fn split_with(line: &str, has_escapes: bool) -> Vec<String> {
+pub(crate) fn split_with(line: &str, has_escapes: bool) -> Vec<String> {
     let mut words = Vec::new();
     let mut rest = line.trim_start_matches(is_blank);
     while !rest.is_empty() {
@@ -35,7 +35,7 @@ pub fn split_with(line: &str, has_escapes: bool) -> Vec<String> {
 }
 
 /// The first word and the rest of the text. `None` if it begins with an unmatched quote.
-pub fn first(text: &str) -> Option<(String, &str)> {
+pub(crate) fn first(text: &str) -> Option<(String, &str)> {
     if let Some(inner) = text.strip_prefix("$'") {
         let mut is_escaped = false;
         let end = inner.find(|c| {
@@ -54,7 +54,7 @@ pub fn first(text: &str) -> Option<(String, &str)> {
 
 /// The text of `$'...'`. `\x27` is a single quote, and any other backslash protects the next
 /// character.
-pub fn unescape(text: &str) -> String {
+pub(crate) fn unescape(text: &str) -> String {
     let mut plain = String::new();
     let mut rest = text;
     while let Some((before, after)) = rest.split_once('\\') {

@@ -22,7 +22,10 @@ pub(crate) struct Target {
 
 impl Target {
     /// One target per address, or a single one for the name if there are no addresses.
-    pub fn all(server: &(String, u16), addresses: &[SocketAddr]) -> impl Iterator<Item = Target> {
+    pub(crate) fn all(
+        server: &(String, u16),
+        addresses: &[SocketAddr],
+    ) -> impl Iterator<Item = Target> {
         (0..addresses.len().max(1)).map(|at| Target {
             server: server.clone(),
             address: addresses.get(at).copied(),
@@ -50,14 +53,14 @@ pub(crate) struct Addresses {
 }
 
 impl Addresses {
-    pub fn new(shuffle: bool) -> Addresses {
+    pub(crate) fn new(shuffle: bool) -> Addresses {
         Addresses {
             shuffle,
             ..Addresses::default()
         }
     }
 
-    pub fn fully_shuffled() -> Addresses {
+    pub(crate) fn fully_shuffled() -> Addresses {
         Addresses {
             mix_families: true,
             ..Addresses::new(true)
@@ -65,18 +68,22 @@ impl Addresses {
     }
 
     /// A target that is due before the next name is resolved.
-    pub fn pending(&mut self, all_names_tried: bool) -> Option<Target> {
+    pub(crate) fn pending(&mut self, all_names_tried: bool) -> Option<Target> {
         self.preferred
             .take()
             .or_else(|| all_names_tried.then(|| self.deferred.pop_front())?)
     }
 
-    pub fn is_exhausted(&self) -> bool {
+    pub(crate) fn is_exhausted(&self) -> bool {
         self.preferred.is_none() && self.deferred.is_empty()
     }
 
     /// Returns the first target for a resolved name and defers the others.
-    pub fn begin(&mut self, server: &(String, u16), mut addresses: Vec<SocketAddr>) -> Target {
+    pub(crate) fn begin(
+        &mut self,
+        server: &(String, u16),
+        mut addresses: Vec<SocketAddr>,
+    ) -> Target {
         // The resolver's preferred family stays first, because `ip` ACLs depend on it.
         let ipv4_first = addresses.first().is_some_and(SocketAddr::is_ipv4);
         let random = RandomState::new();
@@ -95,7 +102,7 @@ impl Addresses {
 
     /// Records a failure to connect and returns whether to report it: a closed port on a fallback
     /// address must not hide a more useful error, such as a bad certificate on the first one.
-    pub fn failed(&mut self, target: &Target, error: &io::Error) -> bool {
+    pub(crate) fn failed(&mut self, target: &Target, error: &io::Error) -> bool {
         use ErrorKind::{AddrNotAvailable, ConnectionRefused, NetworkUnreachable};
         if !matches!(
             error.kind(),
@@ -112,7 +119,7 @@ impl Addresses {
     }
 
     /// Starts a new round after a working connection to `target` has ended.
-    pub fn restart(&mut self, target: &Target, preferred: Option<Target>) {
+    pub(crate) fn restart(&mut self, target: &Target, preferred: Option<Target>) {
         *self = Addresses {
             lost: target.address,
             preferred,

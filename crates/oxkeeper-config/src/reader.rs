@@ -24,7 +24,7 @@ pub(crate) struct Reader {
 type Result<T> = std::result::Result<T, ConfigError>;
 
 impl Reader {
-    pub fn new(sources: Sources) -> Reader {
+    pub(crate) fn new(sources: Sources) -> Reader {
         Reader {
             sources,
             warnings: Vec::new(),
@@ -32,26 +32,26 @@ impl Reader {
         }
     }
 
-    pub fn row(&mut self, name: &str) -> &'static OptionDef {
+    pub(crate) fn row(&mut self, name: &str) -> &'static OptionDef {
         let row = options::all().find(|row| row.name == name);
         let row = row.unwrap_or_else(|| panic!("{name} is read but stands in no row of the table"));
         self.keys_read.insert(row.name);
         row
     }
 
-    pub fn warn(&mut self, found: &Found, text: String) {
+    pub(crate) fn warn(&mut self, found: &Found, text: String) {
         self.warnings.push(Warning {
             at: Some(found.at.clone()),
             text,
         });
     }
 
-    pub fn warn_all(&mut self, text: String) {
+    pub(crate) fn warn_all(&mut self, text: String) {
         self.warnings.push(Warning { at: None, text });
     }
 
     /// A number that has a default.
-    pub fn int(&mut self, name: &str) -> Result<i64> {
+    pub(crate) fn int(&mut self, name: &str) -> Result<i64> {
         let row = self.row(name);
         let Kind::Int {
             default: Some(default),
@@ -64,7 +64,7 @@ impl Reader {
     }
 
     /// A number, `None` if it is not set.
-    pub fn int_opt(&mut self, name: &str) -> Result<Option<i64>> {
+    pub(crate) fn int_opt(&mut self, name: &str) -> Result<Option<i64>> {
         let row = self.row(name);
         let Kind::Int {
             min, max, default, ..
@@ -108,7 +108,7 @@ impl Reader {
 
     /// A size that counts in `unit_bytes` unless it has a unit of its own. Returns bytes, or the
     /// default if it is not set.
-    pub fn scaled_size(&mut self, name: &str, unit_bytes: u64) -> Result<Option<u64>> {
+    pub(crate) fn scaled_size(&mut self, name: &str, unit_bytes: u64) -> Result<Option<u64>> {
         let row = self.row(name);
         let Kind::Int {
             min, max, default, ..
@@ -134,7 +134,7 @@ impl Reader {
         }
     }
 
-    pub fn float(&mut self, name: &str) -> Result<f64> {
+    pub(crate) fn float(&mut self, name: &str) -> Result<f64> {
         let row = self.row(name);
         let Kind::Float { min, max, default } = row.kind else {
             panic!("{name} is no fraction")
@@ -150,7 +150,7 @@ impl Reader {
 
     /// A duration in milliseconds, written in hours unless it has a unit (3.10's
     /// `autopurge.purgeInterval`).
-    pub fn hours_ms(&mut self, name: &str) -> Result<i64> {
+    pub(crate) fn hours_ms(&mut self, name: &str) -> Result<i64> {
         let row = self.row(name);
         let Kind::Hours { default_ms } = row.kind else {
             panic!("{name} is not in hours")
@@ -165,7 +165,7 @@ impl Reader {
     }
 
     /// A size in bytes, which may have a unit.
-    pub fn size(&mut self, name: &str) -> Result<u64> {
+    pub(crate) fn size(&mut self, name: &str) -> Result<u64> {
         let row = self.row(name);
         let Kind::Size { default_bytes } = row.kind else {
             panic!("{name} is no size")
@@ -181,7 +181,7 @@ impl Reader {
 
     /// A boolean. Keys of zoo.cfg require true or false; elsewhere only "true" is true, as in
     /// ZooKeeper.
-    pub fn flag(&mut self, name: &str) -> Result<bool> {
+    pub(crate) fn flag(&mut self, name: &str) -> Result<bool> {
         let row = self.row(name);
         let found = self.sources.find(row);
         self.flag_of(row, found)
@@ -189,7 +189,7 @@ impl Reader {
 
     /// A switch for a security check. ZooKeeper reads `yes` or `true # note` as false; that is an
     /// error here.
-    pub fn security_flag(&mut self, name: &str) -> Result<bool> {
+    pub(crate) fn security_flag(&mut self, name: &str) -> Result<bool> {
         let row = self.row(name);
         let found = self.sources.find(row);
         if let Some(found) = &found {
@@ -204,7 +204,11 @@ impl Reader {
         self.flag_of(row, found)
     }
 
-    pub fn flag_of(&mut self, row: &'static OptionDef, found: Option<Found>) -> Result<bool> {
+    pub(crate) fn flag_of(
+        &mut self,
+        row: &'static OptionDef,
+        found: Option<Found>,
+    ) -> Result<bool> {
         let default = match row.kind {
             Kind::Bool { default } => default,
             Kind::Word { sets, .. } => !sets,
@@ -246,7 +250,7 @@ impl Reader {
     }
 
     /// One of the allowed words, as the table spells it.
-    pub fn choice(&mut self, name: &str) -> Result<&'static str> {
+    pub(crate) fn choice(&mut self, name: &str) -> Result<&'static str> {
         let row = self.row(name);
         let Kind::Choice { allowed, default } = row.kind else {
             panic!("{name} is no choice")
@@ -264,7 +268,7 @@ impl Reader {
     }
 
     /// Any text that has a default.
-    pub fn text(&mut self, name: &str) -> String {
+    pub(crate) fn text(&mut self, name: &str) -> String {
         let row = self.row(name);
         let (Kind::Text {
             default: Some(default),
@@ -279,13 +283,13 @@ impl Reader {
     }
 
     /// Any text, `None` if it is not set.
-    pub fn text_opt(&mut self, name: &str) -> Option<String> {
+    pub(crate) fn text_opt(&mut self, name: &str) -> Option<String> {
         let row = self.row(name);
         self.sources.find(row).map(|found| found.value)
     }
 
     /// A number or choice that is invalid gives way to the default, so it does not count as set.
-    pub fn is_set(&mut self, name: &str) -> bool {
+    pub(crate) fn is_set(&mut self, name: &str) -> bool {
         let row = self.row(name);
         self.sources.find(row).is_some_and(|found| match row.kind {
             Kind::Int { min, max, .. } => number(row, &found).is_some_and(|number| {
@@ -299,7 +303,7 @@ impl Reader {
     }
 
     /// A host to listen on, formatted as a [`HostPort`] with `port`.
-    pub fn listen(&mut self, host: &str, port: u16) -> Result<HostPort> {
+    pub(crate) fn listen(&mut self, host: &str, port: u16) -> Result<HostPort> {
         let row = self.row(host);
         let Kind::Host { default } = row.kind else {
             panic!("{host} is no host")
@@ -314,14 +318,14 @@ impl Reader {
     }
 
     /// A path, `None` if it is not set or empty.
-    pub fn path(&mut self, name: &str) -> Option<PathBuf> {
+    pub(crate) fn path(&mut self, name: &str) -> Option<PathBuf> {
         self.text_opt(name)
             .filter(|path| !path.is_empty())
             .map(PathBuf::from)
     }
 
     /// Comma-separated words, trimmed, without empty ones.
-    pub fn list(&mut self, name: &str) -> Vec<String> {
+    pub(crate) fn list(&mut self, name: &str) -> Vec<String> {
         let row = self.row(name);
         let Kind::List { default } = row.kind else {
             panic!("{name} is no list")
@@ -365,7 +369,7 @@ impl Reader {
     }
 
     /// Warns once per unknown key, and once for all keys that name a Java class.
-    pub fn warn_of_keys(&mut self) {
+    pub(crate) fn warn_of_keys(&mut self) {
         let mut classes = Vec::new();
         let mut warnings = Vec::new();
         for entry in &self.sources.entries {

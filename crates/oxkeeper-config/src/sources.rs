@@ -66,7 +66,7 @@ pub(crate) struct Sources {
 }
 
 impl Sources {
-    pub fn new(
+    pub(crate) fn new(
         inputs: &Inputs,
         variable: &Variable,
         read_file: &mut ReadFile,
@@ -121,14 +121,14 @@ impl Sources {
         })
     }
 
-    pub fn entry(&self, key: &str) -> Option<Found> {
+    pub(crate) fn entry(&self, key: &str) -> Option<Found> {
         self.entries
             .iter()
             .find(|e| e.key == key)
             .map(|e| self.found(e))
     }
 
-    pub fn found(&self, entry: &Entry) -> Found {
+    pub(crate) fn found(&self, entry: &Entry) -> Found {
         Found {
             at: self.at(entry),
             key: entry.key.clone(),
@@ -136,14 +136,14 @@ impl Sources {
         }
     }
 
-    pub fn at(&self, entry: &Entry) -> At {
+    pub(crate) fn at(&self, entry: &Entry) -> At {
         At {
             source: self.main_name.clone(),
             line: Some(entry.line).filter(|line| *line > 0),
         }
     }
 
-    pub fn property(&self, name: &str) -> Option<Found> {
+    pub(crate) fn property(&self, name: &str) -> Option<Found> {
         let (value, at) = self.properties.get(name)?;
         Some(Found {
             at: at.clone(),
@@ -153,14 +153,14 @@ impl Sources {
     }
 
     /// The effective value of a row: the file's, or else the first property that is set.
-    pub fn find(&self, row: &OptionDef) -> Option<Found> {
+    pub(crate) fn find(&self, row: &OptionDef) -> Option<Found> {
         self.entry(row.name)
             .or_else(|| row.properties().iter().find_map(|name| self.property(name)))
     }
 
     /// All members of a family, by the suffix that matches `*`. zoo.cfg takes precedence over
     /// properties.
-    pub fn family(&self, row: &OptionDef) -> BTreeMap<String, Found> {
+    pub(crate) fn family(&self, row: &OptionDef) -> BTreeMap<String, Found> {
         let prefix = row.name.trim_end_matches('*');
         let mut family = BTreeMap::new();
         if row.place == Place::Generic {

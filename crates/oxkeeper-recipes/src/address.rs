@@ -15,7 +15,7 @@ const REMOTE_ADDRESSES: [SocketAddr; 2] = [
 
 /// The source address of the default route, or empty if the host has only loopback. It uses an
 /// unused socket instead of a name lookup, which could be slow.
-pub fn local() -> Vec<u8> {
+pub(crate) fn local() -> Vec<u8> {
     let towards = |afar: &SocketAddr| {
         let any: SocketAddr = if afar.is_ipv4() {
             (Ipv4Addr::UNSPECIFIED, 0).into()

@@ -4,12 +4,12 @@ use oxkeeper_client::{Client, ClientError, ErrorCode};
 use std::time::Duration;
 use tokio::time::sleep;
 
-pub const RETRY_PAUSE: Duration = Duration::from_millis(100);
+pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Runs `remove` on the client's runtime, from any thread. Retries through outages, like Curator's
 /// guaranteed delete: a node that stayed behind would block other clients for the rest of the
 /// session.
-pub fn spawn<F>(client: &Client, mut remove: impl FnMut(Client) -> F + Send + 'static)
+pub(crate) fn spawn<F>(client: &Client, mut remove: impl FnMut(Client) -> F + Send + 'static)
 where
     F: Future<Output = Result<(), ClientError>> + Send,
 {
@@ -25,7 +25,7 @@ where
 }
 
 /// Whether the same request may succeed later in this session.
-pub fn is_transient(error: &ClientError) -> bool {
+pub(crate) fn is_transient(error: &ClientError) -> bool {
     error.is_of_the_connection()
         || matches!(
             error,

@@ -17,7 +17,7 @@ pub struct Contender {
 /// The sequence number at the end of a name, if any. It has ten characters and is negative once the
 /// counter has passed 2,147,483,647. A dash before the digits is a sign only if it follows another
 /// separator.
-pub fn sequence(name: &str) -> Option<i32> {
+pub(crate) fn sequence(name: &str) -> Option<i32> {
     let digits = name.bytes().rev().take_while(u8::is_ascii_digit).count();
     let before = &name[..name.len() - digits];
     if digits >= DIGITS - 1 && (before.ends_with("--") || before.ends_with("_-")) {
@@ -31,7 +31,7 @@ pub fn sequence(name: &str) -> Option<i32> {
 
 /// The contenders in order, ignoring children without a sequence number. Numbers that have wrapped
 /// sort last, provided that they are less than half the range apart.
-pub fn in_order(children: Vec<String>) -> Vec<Contender> {
+pub(crate) fn in_order(children: Vec<String>) -> Vec<Contender> {
     let contender = |name: String| sequence(&name).map(|sequence| Contender { name, sequence });
     let mut contenders: Vec<Contender> = children.into_iter().filter_map(contender).collect();
     let base = contenders.first().map_or(0, |any| any.sequence);
@@ -42,10 +42,10 @@ pub fn in_order(children: Vec<String>) -> Vec<Contender> {
 }
 
 /// Marks a reader in Curator's `InterProcessReadWriteLock`.
-pub const READ: &str = "__READ__";
+pub(crate) const READ: &str = "__READ__";
 
 /// Marks a writer, and has the same length.
-pub const WRITE: &str = "__WRIT__";
+pub(crate) const WRITE: &str = "__WRIT__";
 
 /// Marks a reader in kazoo.
 const KAZOO_READ_MARKER: &str = "__rlock__";

@@ -10,12 +10,12 @@ use tokio::time::{Instant, sleep_until, timeout};
 const GRACE: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy)]
-pub struct Deadline(Option<Instant>);
+pub(crate) struct Deadline(Option<Instant>);
 
 impl Deadline {
-    pub const NEVER: Deadline = Deadline(None);
+    pub(crate) const NEVER: Deadline = Deadline(None);
 
-    pub fn after(timeout: Duration) -> Deadline {
+    pub(crate) fn after(timeout: Duration) -> Deadline {
         Deadline(Instant::now().checked_add(timeout))
     }
 
@@ -27,7 +27,7 @@ impl Deadline {
     }
 
     /// Waits for an event caused by another client. Returns `None` at the deadline.
-    pub async fn wait<T>(self, event: impl Future<Output = T>) -> Option<T> {
+    pub(crate) async fn wait<T>(self, event: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             event = event => Some(event),
             () = self.reached() => None,
@@ -36,7 +36,7 @@ impl Deadline {
 
     /// Runs an attempt that uses [`Deadline::wait`]. Cancels it after the deadline if the server is
     /// unavailable.
-    pub async fn bound<T>(
+    pub(crate) async fn bound<T>(
         self,
         client: &Client,
         attempt: impl Future<Output = Result<Option<T>, ClientError>>,

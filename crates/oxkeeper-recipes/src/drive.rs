@@ -6,14 +6,17 @@ use oxkeeper_client::{Client, ClientError, OneShotWatch};
 
 /// Runs the machine to completion. Cancel safe: the caller keeps the machine, which knows what may
 /// be in flight.
-pub async fn drive<M: Machine>(client: &Client, machine: &mut M) -> Result<M::Output, ClientError> {
+pub(crate) async fn drive<M: Machine>(
+    client: &Client,
+    machine: &mut M,
+) -> Result<M::Output, ClientError> {
     Ok(drive_until(client, machine, Deadline::NEVER)
         .await?
         .expect("there is no deadline"))
 }
 
 /// Like [`drive`], but returns `None` if the machine is still waiting for an event at the deadline.
-pub async fn drive_until<M: Machine>(
+pub(crate) async fn drive_until<M: Machine>(
     client: &Client,
     machine: &mut M,
     deadline: Deadline,

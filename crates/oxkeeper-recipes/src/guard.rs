@@ -43,7 +43,7 @@ pub struct Seat {
 }
 
 impl Line {
-    pub fn new(client: &Client, dir: &str) -> Line {
+    pub(crate) fn new(client: &Client, dir: &str) -> Line {
         Line {
             client: client.clone(),
             dir: dir.to_string(),
@@ -55,7 +55,7 @@ impl Line {
     /// `latch-`, `__WRIT__`.
     ///
     /// Cancel safe: when the future is dropped, the node is removed in the background.
-    pub async fn take(&self, kind: &'static str, rule: Rule) -> Result<Seat, ClientError> {
+    pub(crate) async fn take(&self, kind: &'static str, rule: Rule) -> Result<Seat, ClientError> {
         Ok(self
             .take_until(kind, rule, Deadline::NEVER)
             .await?
@@ -64,7 +64,7 @@ impl Line {
 
     /// Like [`Line::take`], but removes the node and returns `None` if others are still ahead at
     /// the deadline.
-    pub async fn take_until(
+    pub(crate) async fn take_until(
         &self,
         kind: &'static str,
         rule: Rule,

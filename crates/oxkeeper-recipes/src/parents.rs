@@ -5,6 +5,6 @@ use crate::drive::drive;
 use oxkeeper_client::{Client, ClientError};
 
 /// Creates `path` and its missing ancestors; see [`Directory`].
-pub async fn create(client: &Client, path: &str) -> Result<(), ClientError> {
+pub(crate) async fn create(client: &Client, path: &str) -> Result<(), ClientError> {
     drive(client, &mut Directory::new(path)).await
 }

@@ -1,7 +1,7 @@
 //! Joins and splits paths.
 
 /// The path of a child.
-pub fn child(parent: &str, name: &str) -> String {
+pub(crate) fn child(parent: &str, name: &str) -> String {
     if parent == "/" {
         format!("/{name}")
     } else {
@@ -10,19 +10,19 @@ pub fn child(parent: &str, name: &str) -> String {
 }
 
 /// The path of the parent, and the name in it; `None` for `/`.
-pub fn split(path: &str) -> Option<(&str, &str)> {
+pub(crate) fn split(path: &str) -> Option<(&str, &str)> {
     Some(split_prefix(path)).filter(|(_, name)| !name.is_empty())
 }
 
 /// Like [`split`], for a path given to `create`: the name prefix of a sequential node may be empty,
 /// as in `/queue/`.
-pub fn split_prefix(path: &str) -> (&str, &str) {
+pub(crate) fn split_prefix(path: &str) -> (&str, &str) {
     let (parent, name) = path.rsplit_once('/').unwrap_or_default();
     (if parent.is_empty() { "/" } else { parent }, name)
 }
 
 /// The last part of a path.
-pub fn name(path: &str) -> &str {
+pub(crate) fn name(path: &str) -> &str {
     split(path).map_or("", |(_, name)| name)
 }
 

@@ -3,7 +3,7 @@
 use oxkeeper_client::{Client, ClientError, CreateMode, ErrorCode};
 
 /// Retries until the server responds or the session ends. Only for idempotent requests.
-pub async fn until_answered<T, F>(mut ask: impl FnMut() -> F) -> Result<T, ClientError>
+pub(crate) async fn until_answered<T, F>(mut ask: impl FnMut() -> F) -> Result<T, ClientError>
 where
     F: Future<Output = Result<T, ClientError>>,
 {
@@ -17,7 +17,7 @@ where
 
 /// Creates a node and its missing ancestors, unless it exists. Returns whether it was created;
 /// after a lost response, our own node counts as existing.
-pub async fn create(
+pub(crate) async fn create(
     client: &Client,
     path: &str,
     data: &[u8],
@@ -41,7 +41,7 @@ pub async fn create(
 }
 
 /// Deletes a node that may be gone already.
-pub async fn delete(client: &Client, path: &str) -> Result<(), ClientError> {
+pub(crate) async fn delete(client: &Client, path: &str) -> Result<(), ClientError> {
     match until_answered(|| client.delete(path, -1)).await {
         Err(error) if error.is(ErrorCode::NoNode) => Ok(()),
         result => result,

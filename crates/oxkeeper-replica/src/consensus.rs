@@ -26,7 +26,7 @@ pub(crate) struct Consensus {
 }
 
 impl Consensus {
-    pub fn new(zab: Zab, now: Millis) -> Consensus {
+    pub(crate) fn new(zab: Zab, now: Millis) -> Consensus {
         Consensus {
             zab,
             role: RoleChange::Looking,
@@ -35,32 +35,32 @@ impl Consensus {
         }
     }
 
-    pub fn zab(&self) -> &Zab {
+    pub(crate) fn zab(&self) -> &Zab {
         &self.zab
     }
 
-    pub fn zab_mut(&mut self) -> &mut Zab {
+    pub(crate) fn zab_mut(&mut self) -> &mut Zab {
         &mut self.zab
     }
 
-    pub fn set_role(&mut self, role: RoleChange, now: Millis) {
+    pub(crate) fn set_role(&mut self, role: RoleChange, now: Millis) {
         self.role = role;
         self.role_since = now;
     }
 
-    pub fn looking_since(&self) -> Option<Millis> {
+    pub(crate) fn looking_since(&self) -> Option<Millis> {
         (self.role == RoleChange::Looking).then_some(self.role_since)
     }
 
-    pub fn leading_since(&self) -> Option<Millis> {
+    pub(crate) fn leading_since(&self) -> Option<Millis> {
         self.is_leading().then_some(self.role_since)
     }
 
-    pub fn is_leading(&self) -> bool {
+    pub(crate) fn is_leading(&self) -> bool {
         matches!(self.role, RoleChange::Leading { .. })
     }
 
-    pub fn is_learner(&self) -> bool {
+    pub(crate) fn is_learner(&self) -> bool {
         matches!(
             self.role,
             RoleChange::Following { .. } | RoleChange::Observing { .. }
@@ -69,7 +69,7 @@ impl Consensus {
 
     /// Whether the server has finished synchronising, so that its tree holds only committed
     /// transactions.
-    pub fn is_synced(&self) -> bool {
+    pub(crate) fn is_synced(&self) -> bool {
         match self.role {
             RoleChange::Looking | RoleChange::Preparing { .. } => false,
             RoleChange::Leading { .. } => true,
@@ -80,7 +80,7 @@ impl Consensus {
     }
 
     #[inline]
-    pub fn upstream(&self) -> Option<Upstream> {
+    pub(crate) fn upstream(&self) -> Option<Upstream> {
         self.zab.leader_link().map(|link| Upstream {
             link,
             is_shared: self.zab.is_observer_master(),
@@ -90,7 +90,7 @@ impl Consensus {
     /// Sets the capability flags in an outgoing handshake packet. An observer master relays neither
     /// leader transfers nor disk space reports, and Keeper's writes and leases only if its leader
     /// supports them.
-    pub fn advertise_capabilities(&self, packet: &mut Packet) {
+    pub(crate) fn advertise_capabilities(&self, packet: &mut Packet) {
         let flags = TRANSFER | FAILOVER | LEASES | SESSION_LEASES | DISK_SPACE | KEEPER_WRITES;
         match packet {
             Packet::FollowerInfo { info, .. } | Packet::ObserverInfo { info, .. } => {
@@ -116,26 +116,26 @@ impl Consensus {
         }
     }
 
-    pub fn on_handshake(&mut self, link: LinkId, protocol_version: i32) {
+    pub(crate) fn on_handshake(&mut self, link: LinkId, protocol_version: i32) {
         self.versions
             .retain(|link, _| self.zab.has_link(*link) || self.zab.has_observer_link(*link));
         self.versions.insert(link, protocol_version);
     }
 
     /// Whether the peer on `link` has set any of these capability flags.
-    pub fn supports(&self, link: LinkId, flags: Capabilities) -> bool {
+    pub(crate) fn supports(&self, link: LinkId, flags: Capabilities) -> bool {
         self.versions
             .get(&link)
             .is_some_and(|version| flags.any_in(*version))
     }
 
     /// Whether the peer on `link` runs release 0.1.2, or relays a leader that does.
-    pub fn has_only_long_leases(&self, link: LinkId) -> bool {
+    pub(crate) fn has_only_long_leases(&self, link: LinkId) -> bool {
         self.supports(link, LEASES) && !self.supports(link, SESSION_LEASES)
     }
 
     /// Whether this server leads and `link` is one of its synchronised learners.
-    pub fn serves_learner(&self, link: LinkId) -> bool {
+    pub(crate) fn serves_learner(&self, link: LinkId) -> bool {
         self.is_leading() && self.zab.learner_of(link).is_some()
     }
 }

@@ -78,7 +78,7 @@ pub(crate) struct Ensemble {
 }
 
 impl Ensemble {
-    pub fn new(
+    pub(crate) fn new(
         options: ZabOptions,
         features: Features,
         durable: Durable,
@@ -108,32 +108,32 @@ impl Ensemble {
         }
     }
 
-    pub fn zab(&self) -> &Zab {
+    pub(crate) fn zab(&self) -> &Zab {
         self.consensus.zab()
     }
 
     /// For changing Zab's features after construction.
-    pub fn zab_mut(&mut self) -> &mut Zab {
+    pub(crate) fn zab_mut(&mut self) -> &mut Zab {
         self.consensus.zab_mut()
     }
 
-    pub fn is_synced(&self) -> bool {
+    pub(crate) fn is_synced(&self) -> bool {
         self.consensus.is_synced()
     }
 
     #[inline]
-    pub fn upstream(&self) -> Option<Upstream> {
+    pub(crate) fn upstream(&self) -> Option<Upstream> {
         self.consensus.upstream()
     }
 
     /// Whether a write that uses Keeper's extensions would go to a leader that lacks them.
-    pub fn leader_rejects_envelopes(&self) -> bool {
+    pub(crate) fn leader_rejects_envelopes(&self) -> bool {
         leader_accepts_envelopes(&self.consensus) == Some(false)
     }
 
     // Time
 
-    pub fn next_deadline(&self, service: &Service) -> Millis {
+    pub(crate) fn next_deadline(&self, service: &Service) -> Millis {
         let lease = self
             .next_lease_deadline()
             .into_iter()
@@ -174,7 +174,7 @@ impl Ensemble {
             .map(|since| since + READ_ONLY_GRACE.max(options.tick))
     }
 
-    pub fn on_tick(&mut self, cx: &mut Step, service: &mut Service) {
+    pub(crate) fn on_tick(&mut self, cx: &mut Step, service: &mut Service) {
         self.admission
             .iter_mut()
             .for_each(|admission| admission.on_tick(cx.now.monotonic));
@@ -208,7 +208,7 @@ impl Ensemble {
     // Zab's outputs
 
     /// Passes an event to Zab and dispatches its outputs in order.
-    pub fn drive(&mut self, cx: &mut Step, service: &mut Service, event: impl Into<Event>) {
+    pub(crate) fn drive(&mut self, cx: &mut Step, service: &mut Service, event: impl Into<Event>) {
         self.consensus
             .zab_mut()
             .handle(cx.now.monotonic, event, &mut self.outputs);
@@ -356,7 +356,7 @@ impl Ensemble {
         zxid
     }
 
-    pub fn propose(
+    pub(crate) fn propose(
         &mut self,
         cx: &mut Step,
         service: &mut Service,
@@ -389,7 +389,7 @@ impl Ensemble {
 
     /// Logs that the session has a new connection, so that every later leader's history shows which
     /// ones are stale. Returns false if the epoch has no zxid left.
-    pub fn record_move(
+    pub(crate) fn record_move(
         &mut self,
         cx: &mut Step,
         service: &mut Service,
@@ -454,7 +454,12 @@ impl Ensemble {
         Some(self.zab().confirm_number())
     }
 
-    pub fn on_client_sync(&mut self, cx: &mut Step, service: &mut Service, sync: ClientSync) {
+    pub(crate) fn on_client_sync(
+        &mut self,
+        cx: &mut Step,
+        service: &mut Service,
+        sync: ClientSync,
+    ) {
         if let Some(round) = self.confirm_leadership(cx, service) {
             service.flight.push_sync(sync, round);
         }
@@ -526,7 +531,7 @@ impl Ensemble {
 
     // Packets
 
-    pub fn on_peer(&mut self, cx: &mut Step, service: &mut Service, mut input: Input) {
+    pub(crate) fn on_peer(&mut self, cx: &mut Step, service: &mut Service, mut input: Input) {
         if !self.is_admitted(cx, service, &mut input) {
             return;
         }
@@ -730,7 +735,7 @@ impl Ensemble {
 
     // Work that needs the write lock
 
-    pub fn needs_write_lock(&self) -> bool {
+    pub(crate) fn needs_write_lock(&self) -> bool {
         self.replacement.is_some()
             || self.is_drop_due
             || !self.freezes.is_empty()
@@ -740,7 +745,7 @@ impl Ensemble {
 
     /// Until the replacement, this server does not serve, vote, log or take snapshots, so nothing
     /// needs the nodes.
-    pub fn on_drop_tree(&mut self) {
+    pub(crate) fn on_drop_tree(&mut self) {
         assert!(
             self.zab().is_replacing() && !self.is_synced(),
             "a tree that is in use was dropped"
@@ -748,7 +753,7 @@ impl Ensemble {
         self.is_drop_due = true;
     }
 
-    pub fn on_state_replaced(&mut self, service: &Service, tree: Box<Tree>) {
+    pub(crate) fn on_state_replaced(&mut self, service: &Service, tree: Box<Tree>) {
         assert!(
             service.clients.mode() != Mode::Leader,
             "a leader's tree was replaced"
@@ -757,7 +762,7 @@ impl Ensemble {
     }
 
     /// Installs a replacement tree and writes `/zookeeper/config`.
-    pub fn before_apply(
+    pub(crate) fn before_apply(
         &mut self,
         tree: &mut Tree,
         now: Now,
@@ -789,7 +794,7 @@ impl Ensemble {
     /// Drops the tree or freezes images for learners, but only once all commits are applied. The
     /// transactions after an image are sent from memory, which holds only the last
     /// `commitLogCount`.
-    pub fn after_apply(
+    pub(crate) fn after_apply(
         &mut self,
         tree: &mut Tree,
         now: Now,
@@ -817,7 +822,7 @@ impl Ensemble {
         }
     }
 
-    pub fn on_image_sent(&mut self, cx: &mut Step, service: &mut Service, image: ImageId) {
+    pub(crate) fn on_image_sent(&mut self, cx: &mut Step, service: &mut Service, image: ImageId) {
         if let Some(link) = self.images.remove(&image) {
             self.drive(cx, service, Input::ImageSent { link });
         }

@@ -48,7 +48,7 @@ impl Service {
     /// Prepares the transaction `zxid` and puts it in flight. The caller logs it and then calls
     /// [`Service::on_logged`].
     #[inline]
-    pub fn prepare(
+    pub(crate) fn prepare(
         &mut self,
         cx: &mut Step,
         zab: Option<&Zab>,
@@ -88,13 +88,13 @@ impl Service {
 
     /// Puts a transaction in flight, and returns its encoding.
     #[inline]
-    pub fn enqueue(&mut self, proposed: Proposed) -> TxnBytes {
+    pub(crate) fn enqueue(&mut self, proposed: Proposed) -> TxnBytes {
         let txn = self.writes.encode(&proposed.prepared.entry);
         self.flight.push(proposed);
         txn
     }
 
-    pub fn on_logged(&mut self, bytes: usize, tree: &Tree, out: &mut Outputs) {
+    pub(crate) fn on_logged(&mut self, bytes: usize, tree: &Tree, out: &mut Outputs) {
         self.space.on_logged(bytes);
         self.clients.on_logged(bytes);
         self.snapshots.on_logged(bytes, tree, out);
@@ -102,7 +102,7 @@ impl Service {
 
     /// Applies up to [`Options::apply_batch_max`] committed transactions, and responds to the syncs
     /// and reads between them.
-    pub fn apply_batch(
+    pub(crate) fn apply_batch(
         &mut self,
         state: &mut State,
         watches: &mut WatchTable,
@@ -205,7 +205,7 @@ impl Service {
 
     /// Ends a hold: sends the deferred watch events and responses in their usual order, and serves
     /// again.
-    pub fn resume(&mut self, cx: &mut Step, state: &State, watches: &mut WatchTable) {
+    pub(crate) fn resume(&mut self, cx: &mut Step, state: &State, watches: &mut WatchTable) {
         for deferred in self.clients.take_deferred() {
             let step = &mut ReadStep {
                 state,
@@ -224,13 +224,13 @@ impl Service {
 
     /// For which shortage this server's clients are refused.
     #[inline]
-    pub fn shortage(&self) -> Shortage {
+    pub(crate) fn shortage(&self) -> Shortage {
         self.space
             .refusal(self.is_standalone, self.clients.is_primary())
     }
 
     #[inline]
-    pub fn is_short(&self) -> bool {
+    pub(crate) fn is_short(&self) -> bool {
         self.shortage() != Shortage::None
     }
 }

@@ -176,7 +176,7 @@ pub(crate) struct Inputs<'a> {
 
 impl Inputs<'_> {
     /// The values of `response` and `rspauth` (sections 2.1.2.1 and 2.1.3).
-    pub fn digests(&self) -> (Hex, Hex) {
+    pub(crate) fn digests(&self) -> (Hex, Hex) {
         let secret = hash(&[
             &latin1_if_possible(self.user),
             self.realm,

@@ -19,7 +19,7 @@ const LIMITS: [(char, Resource); 9] = [
 
 /// Shell commands that print one line each: the umask, every soft and hard limit, and the working
 /// directory.
-pub fn report_script() -> String {
+pub(crate) fn report_script() -> String {
     let limits =
         LIMITS.map(|(letter, _)| format!("ulimit -S{letter} || echo; ulimit -H{letter} || echo; "));
     format!(
@@ -29,7 +29,7 @@ pub fn report_script() -> String {
 }
 
 /// Applies what [`report_script`] printed.
-pub fn adopt(report: &str, is_bash: bool) -> Result<(), String> {
+pub(crate) fn adopt(report: &str, is_bash: bool) -> Result<(), String> {
     let mut lines = report.splitn(2 * LIMITS.len() + 2, '\n');
     let mut line = || lines.next().unwrap_or_default();
     let mask =

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::{Command, ExitCode, Stdio};
 
 /// Variables that were set or unset (`None`).
-pub type Changes = BTreeMap<String, Option<String>>;
+pub(crate) type Changes = BTreeMap<String, Option<String>>;
 
 /// ZooKeeper's scripts are bash's, so their files may be, too.
 const SHELLS: &[&str] = &["/bin/bash", "/usr/bin/bash", "/bin/sh"];
@@ -29,7 +29,7 @@ const SHELL_VARIABLES: &[&str] = &[
 
 /// Returns the variables that the file changes, and applies its `umask`, `ulimit` and `cd` to this
 /// process. An error, or an `exit` in the file, has already been reported.
-pub fn read(path: &Path, environment: &Environment) -> Result<Changes, ExitCode> {
+pub(crate) fn read(path: &Path, environment: &Environment) -> Result<Changes, ExitCode> {
     let unreadable = |error| {
         fail(&format!(
             "{}: cannot read its settings: {error}",

@@ -4,26 +4,26 @@
 
 #[allow(dead_code)]
 mod primitives {
-    pub use loom::sync::{Mutex, MutexGuard};
+    pub(crate) use loom::sync::{Mutex, MutexGuard};
     use std::time::Duration;
 
     /// Timeouts never expire here: a thread that is not woken sleeps for ever.
     #[derive(Debug)]
-    pub struct Condvar(loom::sync::Condvar);
+    pub(crate) struct Condvar(loom::sync::Condvar);
 
     impl Condvar {
-        pub fn new() -> Condvar {
+        pub(crate) fn new() -> Condvar {
             Condvar(loom::sync::Condvar::new())
         }
 
-        pub fn wait<'a, T>(
+        pub(crate) fn wait<'a, T>(
             &self,
             guard: MutexGuard<'a, T>,
         ) -> std::sync::LockResult<MutexGuard<'a, T>> {
             self.0.wait(guard)
         }
 
-        pub fn wait_timeout<'a, T>(
+        pub(crate) fn wait_timeout<'a, T>(
             &self,
             guard: MutexGuard<'a, T>,
             _: Duration,
@@ -31,17 +31,18 @@ mod primitives {
             self.0.wait(guard)
         }
 
-        pub fn notify_one(&self) {
+        pub(crate) fn notify_one(&self) {
             self.0.notify_one();
         }
 
-        pub fn notify_all(&self) {
+        pub(crate) fn notify_all(&self) {
             self.0.notify_all();
         }
     }
 }
 
 #[allow(dead_code)]
+#[allow(unreachable_pub)]
 #[path = "../src/shared/combiner.rs"]
 mod combiner;
 

@@ -6,11 +6,12 @@
 
 #[allow(dead_code)]
 mod primitives {
-    pub use loom::sync::atomic::{AtomicU64, Ordering};
-    pub use loom::sync::{Mutex, MutexGuard};
+    pub(crate) use loom::sync::atomic::{AtomicU64, Ordering};
+    pub(crate) use loom::sync::{Mutex, MutexGuard};
 }
 
 #[allow(dead_code)]
+#[allow(unreachable_pub)]
 #[path = "../src/shared/read_barrier.rs"]
 mod read_barrier;
 

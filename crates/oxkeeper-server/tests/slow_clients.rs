@@ -268,7 +268,7 @@ fn a_throttled_response_follows_the_events_up_to_its_zxid() {
                     events += 1;
                 } else {
                     seen = reply.zxid;
-                    throttled = throttled + i32::from(reply.error == THROTTLED);
+                    throttled += i32::from(reply.error == THROTTLED);
                     watcher.send(&set(1, "/other", b""));
                 }
             }

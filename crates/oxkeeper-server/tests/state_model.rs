@@ -5,11 +5,12 @@
 
 #[allow(dead_code)]
 mod primitives {
-    pub use loom::sync::atomic::{AtomicBool, Ordering};
-    pub use loom::sync::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
+    pub(crate) use loom::sync::atomic::{AtomicBool, Ordering};
+    pub(crate) use loom::sync::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 }
 
 #[allow(dead_code)]
+#[allow(unreachable_pub)]
 #[path = "../src/shared/state.rs"]
 mod state;
 

@@ -40,7 +40,7 @@ fn versions(members: &Members) -> Versions {
 }
 
 impl ConfDir {
-    pub fn new(index: usize, options: &RunOptions) -> ConfDir {
+    pub(crate) fn new(index: usize, options: &RunOptions) -> ConfDir {
         let faults = options
             .disk_faults
             .then(|| Random::new(options.seed ^ (index as u64 + 1) << 32, "conf"));
@@ -59,7 +59,7 @@ impl ConfDir {
             .expect("no process ends while it holds the lock")
     }
 
-    pub fn on_start(&self, files: Members) {
+    pub(crate) fn on_start(&self, files: Members) {
         let mut state = self.state();
         state.files = Some(files);
         state.adopted = None;
@@ -68,15 +68,15 @@ impl ConfDir {
     }
 
     /// Returns what the process leaves in the files.
-    pub fn on_end(&self) -> Option<Members> {
+    pub(crate) fn on_end(&self) -> Option<Members> {
         self.state().files.take()
     }
 
-    pub fn on_adopted(&self, members: &Members) {
+    pub(crate) fn on_adopted(&self, members: &Members) {
         self.state().adopted = Some(versions(members));
     }
 
-    pub fn is_stale(&self) -> bool {
+    pub(crate) fn is_stale(&self) -> bool {
         let state = self.state();
         state.files.is_some()
             && state
@@ -84,11 +84,11 @@ impl ConfDir {
                 .is_some_and(|adopted| !state.written.contains(&adopted))
     }
 
-    pub fn has_failed(&self) -> bool {
+    pub(crate) fn has_failed(&self) -> bool {
         self.state().has_failed
     }
 
-    pub fn heal(&self) {
+    pub(crate) fn heal(&self) {
         self.state().faults = None;
     }
 }

@@ -63,7 +63,7 @@ pub(crate) struct Detector {
 }
 
 impl Detector {
-    pub fn new(options: &RunOptions) -> Option<Detector> {
+    pub(crate) fn new(options: &RunOptions) -> Option<Detector> {
         is_enabled(options).then(|| Detector {
             random: Random::new(options.seed, "oracle"),
             next_check: 0,

@@ -15,7 +15,7 @@ use oxkeeper_types::{Millis, Zxid};
 use std::fmt::Write;
 use std::sync::Arc;
 
-pub fn tree_options() -> TreeOptions {
+pub(crate) fn tree_options() -> TreeOptions {
     let owner_rules = OwnerRules {
         extended_types: true,
         emulate_353_ttl: false,
@@ -120,7 +120,7 @@ fn config(options: &RunOptions, host: &Host) -> ServerConfig {
     config.expect("the simulator's own configuration is sound")
 }
 
-pub fn of_host(options: &RunOptions, host: &Host) -> ServerSettings {
+pub(crate) fn of_host(options: &RunOptions, host: &Host) -> ServerSettings {
     let config = config(options, host);
     let mut settings =
         ServerSettings::new(&config, options.seed ^ host.id.0 as u64).expect("it names no files");

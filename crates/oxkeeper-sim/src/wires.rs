@@ -17,9 +17,9 @@ use oxkeeper_types::{OpCode, SessionId, Zxid};
 use std::collections::{BTreeMap, VecDeque};
 
 /// By the receiving server's socket.
-pub type Wires = BTreeMap<u64, Wire>;
+pub(crate) type Wires = BTreeMap<u64, Wire>;
 
-pub enum Wire {
+pub(crate) enum Wire {
     /// From this leader to a learner.
     Leader {
         leader: usize,
@@ -31,7 +31,7 @@ pub enum Wire {
 
 /// Both directions of a client connection.
 #[derive(Default)]
-pub struct ClientWire {
+pub(crate) struct ClientWire {
     inbound: Vec<u8>,
     outbound: Vec<u8>,
     /// By direction: whether the handshake has passed.
@@ -42,7 +42,7 @@ pub struct ClientWire {
 }
 
 impl Wire {
-    pub fn of_leader(leader: usize) -> Wire {
+    pub(crate) fn of_leader(leader: usize) -> Wire {
         Wire::Leader {
             leader,
             bytes: BytesMut::new(),
@@ -50,7 +50,7 @@ impl Wire {
         }
     }
 
-    pub fn of_client(server: usize, socket: u64) -> Wire {
+    pub(crate) fn of_client(server: usize, socket: u64) -> Wire {
         Wire::Client(Box::new(ClientWire {
             connection: Connection::new(server, socket),
             ..ClientWire::default()

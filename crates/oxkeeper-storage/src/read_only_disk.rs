@@ -19,7 +19,7 @@ pub(crate) struct ReadOnlyDisk {
 }
 
 impl ReadOnlyDisk {
-    pub fn new(disk: Arc<dyn Disk>, pace: Pace) -> ReadOnlyDisk {
+    pub(crate) fn new(disk: Arc<dyn Disk>, pace: Pace) -> ReadOnlyDisk {
         ReadOnlyDisk {
             disk,
             pace,

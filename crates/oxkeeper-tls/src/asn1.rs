@@ -16,7 +16,7 @@ pub(crate) struct Algorithm<'a> {
 }
 
 impl<'a> Algorithm<'a> {
-    pub fn parameters(&self) -> AnyRef<'a> {
+    pub(crate) fn parameters(&self) -> AnyRef<'a> {
         self.parameters.unwrap_or(AnyRef::NULL)
     }
 }
@@ -36,7 +36,7 @@ pub(crate) struct Element<'a> {
 
 impl<'a> Elements<'a> {
     /// Consumes the next element if it is complete and has this tag byte.
-    pub fn take(&mut self, tag: u8) -> Option<Element<'a>> {
+    pub(crate) fn take(&mut self, tag: u8) -> Option<Element<'a>> {
         self.0.first().filter(|first| **first == tag)?;
         let (rest, any) = Any::from_der(self.0).ok()?;
         let der = &self.0[..self.0.len() - rest.len()];
@@ -47,13 +47,13 @@ impl<'a> Elements<'a> {
         })
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 }
 
 impl<'a> Element<'a> {
-    pub fn fields(&self) -> Elements<'a> {
+    pub(crate) fn fields(&self) -> Elements<'a> {
         Elements(self.content)
     }
 }

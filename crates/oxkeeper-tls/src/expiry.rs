@@ -23,7 +23,7 @@ pub(crate) struct Lifetime {
 
 impl Lifetime {
     /// Automatic renewal usually happens with a third of the lifetime left.
-    pub fn of_certificate(certificate: &X509Certificate<'_>, key: &str) -> Lifetime {
+    pub(crate) fn of_certificate(certificate: &X509Certificate<'_>, key: &str) -> Lifetime {
         let start = unix_time(certificate.validity().not_before);
         let end = unix_time(certificate.validity().not_after);
         let name = format!(
@@ -37,7 +37,7 @@ impl Lifetime {
         }
     }
 
-    pub fn of_crl(location: impl Display, start: UnixTime, end: UnixTime) -> Lifetime {
+    pub(crate) fn of_crl(location: impl Display, start: UnixTime, end: UnixTime) -> Lifetime {
         let notice_seconds = end.as_secs().saturating_sub(start.as_secs()) / 10;
         Lifetime {
             name: format!("a CRL in {location}"),
@@ -46,7 +46,7 @@ impl Lifetime {
         }
     }
 
-    pub fn warning(&self, now: UnixTime) -> Option<String> {
+    pub(crate) fn warning(&self, now: UnixTime) -> Option<String> {
         let is_due =
             now.as_secs() + self.notice_seconds.min(NOTICE_SECONDS_MAX) >= self.end.as_secs();
         let verb = if now > self.end { "expired" } else { "expires" };

@@ -31,7 +31,7 @@ pub(crate) struct Key {
 
 impl Keys {
     /// Skips unusable keys with a warning, and fails if none is left.
-    pub fn new(
+    pub(crate) fn new(
         identities: Vec<Identity>,
         provider: &CryptoProvider,
         mut warn: impl FnMut(String),
@@ -62,7 +62,7 @@ impl Keys {
     }
 
     /// The key presented to a peer that has no preferences.
-    pub fn default_for(&self, role: Role) -> &Key {
+    pub(crate) fn default_for(&self, role: Role) -> &Key {
         self.best(|key| key.defects(role))
     }
 

@@ -12,7 +12,7 @@ pub(crate) struct Periodic(Option<(Sender<()>, JoinHandle<()>)>);
 
 impl Periodic {
     /// Calls `work` at once, and again after each pause that it returns.
-    pub fn spawn<T: Send + Sync + 'static>(
+    pub(crate) fn spawn<T: Send + Sync + 'static>(
         name: &str,
         owner: Weak<T>,
         mut work: impl FnMut(&T) -> Duration + Send + 'static,

@@ -49,14 +49,19 @@ pub(crate) struct Relocation {
 
 impl Relocation {
     /// mimalloc reuses the holes of a page only once they exceed an eighth of it.
-    pub fn end_census(&mut self) {
+    pub(crate) fn end_census(&mut self) {
         self.pages
             .retain(|page, blocks| *blocks * page.block_bytes < page.bytes / 8 * 7);
         self.is_moving = true;
     }
 
     /// Counts or moves one allocation. `reallocate` returns the new address.
-    pub fn visit(&mut self, address: usize, size: usize, reallocate: impl FnOnce() -> usize) {
+    pub(crate) fn visit(
+        &mut self,
+        address: usize,
+        size: usize,
+        reallocate: impl FnOnce() -> usize,
+    ) {
         self.work += VISIT_WORK;
         let Some(page) = Page::of(address, size) else {
             return;
@@ -73,7 +78,7 @@ impl Relocation {
         }
     }
 
-    pub fn visit_vec<T>(&mut self, values: &mut Vec<T>) {
+    pub(crate) fn visit_vec<T>(&mut self, values: &mut Vec<T>) {
         self.visit(
             values.as_ptr().addr(),
             values.capacity() * size_of::<T>(),

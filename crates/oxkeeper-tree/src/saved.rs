@@ -55,7 +55,7 @@ fn search(table: &SavedTable, slot: u32) -> Result<usize, usize> {
 }
 
 impl SavedNodes {
-    pub fn new(slots: u32) -> SavedNodes {
+    pub(crate) fn new(slots: u32) -> SavedNodes {
         let tables = (0..(slots as usize).div_ceil(TABLE))
             .map(|_| Vec::new())
             .collect();
@@ -68,13 +68,18 @@ impl SavedNodes {
         }
     }
 
-    pub fn get(&self, slot: u32) -> Option<&Saved> {
+    pub(crate) fn get(&self, slot: u32) -> Option<&Saved> {
         let table = &self.tables[slot as usize / TABLE];
         search(table, slot).ok().map(|at| &table[at])
     }
 
     /// Saves `node` unless the slot already has a pre-image.
-    pub fn save(&mut self, slot: u32, is_gone: bool, node: impl FnOnce() -> Option<Box<PreImage>>) {
+    pub(crate) fn save(
+        &mut self,
+        slot: u32,
+        is_gone: bool,
+        node: impl FnOnce() -> Option<Box<PreImage>>,
+    ) {
         let table = &mut self.tables[slot as usize / TABLE];
         match search(table, slot) {
             Err(at) => {
@@ -100,13 +105,13 @@ impl SavedNodes {
     }
 
     /// The slot at this position, counted from the first that was ever queued.
-    pub fn queued(&self, position: usize) -> Option<u32> {
+    pub(crate) fn queued(&self, position: usize) -> Option<u32> {
         self.queue.get(position - self.dequeued).copied()
     }
 
     /// Takes the oldest slot if its position is before `end`, and frees its pre-image unless it is
     /// queued again.
-    pub fn dequeue_before(&mut self, end: usize) -> Option<u32> {
+    pub(crate) fn dequeue_before(&mut self, end: usize) -> Option<u32> {
         if self.dequeued >= end {
             return None;
         }
@@ -126,7 +131,7 @@ impl SavedNodes {
         Some(slot)
     }
 
-    pub fn into_tables(self) -> impl Iterator<Item = SavedTable> {
+    pub(crate) fn into_tables(self) -> impl Iterator<Item = SavedTable> {
         self.tables.into_iter().filter(|table| !table.is_empty())
     }
 }

@@ -64,7 +64,7 @@ pub(crate) struct Segments {
 }
 
 impl Segments {
-    pub fn new() -> Segments {
+    pub(crate) fn new() -> Segments {
         Segments {
             slab: Slab::new(),
             cached_bytes: AtomicUsize::new(0),
@@ -73,7 +73,7 @@ impl Segments {
         }
     }
 
-    pub fn cached_bytes(&self) -> usize {
+    pub(crate) fn cached_bytes(&self) -> usize {
         self.cached_bytes.load(Relaxed)
     }
 

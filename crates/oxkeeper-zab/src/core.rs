@@ -70,7 +70,7 @@ pub(crate) struct Core {
 }
 
 impl Core {
-    pub fn new(options: ZabOptions, durable: Durable) -> Core {
+    pub(crate) fn new(options: ZabOptions, durable: Durable) -> Core {
         Core {
             election: Election::new(&options),
             epochs: Epochs::found(durable.accepted_epoch, durable.current_epoch),
@@ -99,21 +99,21 @@ impl Core {
         }
     }
 
-    pub fn me(&self) -> ServerId {
+    pub(crate) fn me(&self) -> ServerId {
         self.options.me
     }
 
-    pub fn quorums(&self) -> &Arc<Quorums> {
+    pub(crate) fn quorums(&self) -> &Arc<Quorums> {
         self.election.quorums()
     }
 
     /// How long a server may take for a step of discovery or synchronisation.
-    pub fn init_time(&self) -> Millis {
+    pub(crate) fn init_time(&self) -> Millis {
         Millis(self.options.tick.0 * i64::from(self.options.init_limit))
     }
 
     /// How long `learner` may take to store a snapshot.
-    pub fn snapshot_time(&self, learner: ServerId) -> Millis {
+    pub(crate) fn snapshot_time(&self, learner: ServerId) -> Millis {
         Millis(
             self.init_time()
                 .0
@@ -122,7 +122,7 @@ impl Core {
     }
 
     /// The other voter, if this server is one of two and has an oracle.
-    pub fn oracle_partner(&self) -> Option<ServerId> {
+    pub(crate) fn oracle_partner(&self) -> Option<ServerId> {
         let pair = self
             .quorums()
             .oracle_pair()
@@ -131,26 +131,26 @@ impl Core {
     }
 
     /// How long a server in broadcast may be silent.
-    pub fn sync_time(&self) -> Millis {
+    pub(crate) fn sync_time(&self) -> Millis {
         Millis(self.options.tick.0 * i64::from(self.options.sync_limit))
     }
 
     /// How long a leader may be silent before its learners probe the voters: a quarter of
     /// `syncLimit`, but at least two missed PINGs.
-    pub fn suspicion_time(&self) -> Millis {
+    pub(crate) fn suspicion_time(&self) -> Millis {
         Millis(self.sync_time().0 / 4)
             .max(Millis(self.options.tick.0 * 5 / 4))
             .max(SUSPICION_MIN)
     }
 
     /// The interval between probes of a voter.
-    pub fn probe_interval(&self) -> Millis {
+    pub(crate) fn probe_interval(&self) -> Millis {
         self.half_tick().max(PROBE_INTERVAL_MIN)
     }
 
     /// An observer's random pause before an election, below `observer.election.DelayMs` and
     /// different after each role (EL058, ZooKeeper's `Observer.waitForObserverElectionDelay`).
-    pub fn observer_pause(&self) -> Millis {
+    pub(crate) fn observer_pause(&self) -> Millis {
         let delay = self.options.observer_election_delay.0.max(0) as u64;
         Millis(
             mixed(self.options.seed ^ self.generation.0)
@@ -160,18 +160,18 @@ impl Core {
     }
 
     /// When the local disk counts as hung: after `syncLimit` without a completion.
-    pub fn disk_silent_at(&self) -> Option<Millis> {
+    pub(crate) fn disk_silent_at(&self) -> Option<Millis> {
         self.disk.silent_at(self.sync_time())
     }
 
     /// A leader checks its learners twice per tick (QP094).
-    pub fn half_tick(&self) -> Millis {
+    pub(crate) fn half_tick(&self) -> Millis {
         Millis((self.options.tick.0 / 2).max(1))
     }
 
     /// The last zxid to report in ACKEPOCH. [`Zxid::NONE`], which makes any leader send SNAP, if
     /// the history needs a snapshot or has lost data.
-    pub fn usable_last(&self) -> Zxid {
+    pub(crate) fn usable_last(&self) -> Zxid {
         let is_usable =
             !self.needs_snapshot && self.expected_snapshot.is_none() && !self.health.is_degraded();
         if is_usable {
@@ -182,7 +182,7 @@ impl Core {
     }
 
     /// The current epoch to report in ACKEPOCH. `None` keeps the leader from counting this server.
-    pub fn claimed_epoch(&self) -> Option<Epoch> {
+    pub(crate) fn claimed_epoch(&self) -> Option<Epoch> {
         match self.expected_snapshot {
             Some(true) => Some(Epoch(0)),
             _ => Some(self.epochs.current()).filter(|_| !self.health.is_degraded()),
@@ -191,7 +191,7 @@ impl Core {
 
     /// The real last zxid of an intact history that needs a snapshot. It may hold acknowledged
     /// writes, so a leader must compare it with its own before it counts this server.
-    pub fn unusable_last(&self) -> Option<Zxid> {
+    pub(crate) fn unusable_last(&self) -> Option<Zxid> {
         match self.expected_snapshot {
             Some(true) => Some(Zxid::ZERO),
             _ => (self.usable_last() == Zxid::NONE && !self.health.is_degraded())
@@ -199,21 +199,21 @@ impl Core {
         }
     }
 
-    pub fn append(&mut self, zxid: Zxid, txn: TxnBytes, out: &mut Vec<Output>) {
+    pub(crate) fn append(&mut self, zxid: Zxid, txn: TxnBytes, out: &mut Vec<Output>) {
         self.history.append(zxid, txn.clone());
         self.disk.append(self.generation, zxid);
         out.push(Output::Persist(Persist::Append { zxid, txn }));
     }
 
     /// On a learner: appends to the log and passes the proposal to the replica.
-    pub fn append_proposed(&mut self, zxid: Zxid, txn: TxnBytes, out: &mut Vec<Output>) {
+    pub(crate) fn append_proposed(&mut self, zxid: Zxid, txn: TxnBytes, out: &mut Vec<Output>) {
         self.append(zxid, txn.clone(), out);
         self.note_reconfiguration(&txn);
         out.push(Output::Proposed { zxid, txn });
     }
 
     /// Commits the log up to and including `through`.
-    pub fn deliver(&mut self, through: Zxid, out: &mut Vec<Output>) {
+    pub(crate) fn deliver(&mut self, through: Zxid, out: &mut Vec<Output>) {
         assert!(
             through >= self.committed,
             "delivering {through} again: {} was committed before",
@@ -227,7 +227,7 @@ impl Core {
         out.push(Output::Commit { through });
     }
 
-    pub fn truncate(&mut self, zxid: Zxid, out: &mut Vec<Output>) {
+    pub(crate) fn truncate(&mut self, zxid: Zxid, out: &mut Vec<Output>) {
         assert!(
             zxid >= self.committed,
             "truncating at {zxid} takes back {}, which is committed",
@@ -239,7 +239,7 @@ impl Core {
     }
 
     /// Replaces the history with the leader's snapshot.
-    pub fn install(&mut self, zxid: Zxid, out: &mut Vec<Output>) {
+    pub(crate) fn install(&mut self, zxid: Zxid, out: &mut Vec<Output>) {
         assert!(
             zxid >= self.committed_txn,
             "a snapshot at {zxid} takes back {}, which is committed",
@@ -253,13 +253,13 @@ impl Core {
         out.push(Output::Persist(Persist::InstallSnapshot { zxid }));
     }
 
-    pub fn store_accepted_epoch(&mut self, epoch: Epoch, out: &mut Vec<Output>) {
+    pub(crate) fn store_accepted_epoch(&mut self, epoch: Epoch, out: &mut Vec<Output>) {
         self.epochs.request_accepted(epoch);
         self.disk.accepted_epoch(self.generation, epoch);
         out.push(Output::Persist(Persist::AcceptedEpoch(epoch)));
     }
 
-    pub fn store_current_epoch(&mut self, epoch: Epoch, out: &mut Vec<Output>) {
+    pub(crate) fn store_current_epoch(&mut self, epoch: Epoch, out: &mut Vec<Output>) {
         self.epochs.request_current(epoch);
         self.disk.current_epoch(self.generation, epoch);
         out.push(Output::Persist(Persist::CurrentEpoch(epoch)));
@@ -267,7 +267,7 @@ impl Core {
 
     /// Removes the degraded marker. Call it once the leader's whole history is queued for the disk;
     /// see [`crate::degraded`].
-    pub fn clear_degraded(&mut self, out: &mut Vec<Output>) {
+    pub(crate) fn clear_degraded(&mut self, out: &mut Vec<Output>) {
         if self.health.begin_repair() {
             self.disk.healed(self.generation);
             out.push(Output::Persist(Persist::Healed));
@@ -275,7 +275,7 @@ impl Core {
     }
 
     /// The versions of the active and the proposed membership.
-    pub fn member_versions(&self) -> (Zxid, Option<Zxid>) {
+    pub(crate) fn member_versions(&self) -> (Zxid, Option<Zxid>) {
         (
             self.election.ensemble().version(),
             self.election.proposed().map(Ensemble::version),
@@ -283,7 +283,7 @@ impl Core {
     }
 
     /// From the proposal of a reconfiguration on, a quorum must satisfy both memberships (QP088).
-    pub fn note_reconfiguration(&mut self, txn: &TxnBytes) {
+    pub(crate) fn note_reconfiguration(&mut self, txn: &TxnBytes) {
         if let Some(ensemble) = proposed_members(txn).as_deref().and_then(members_of_text) {
             self.note_configuration(ensemble);
         }
@@ -292,7 +292,7 @@ impl Core {
     /// Records a newer membership as proposed (QP044). Without `reconfigEnabled` only the local
     /// files count: a remembered membership would stay part of every quorum after a rolling change
     /// (ZOOKEEPER-3814, ZOOKEEPER-3829, ZOOKEEPER-3830, ZOOKEEPER-3842).
-    pub fn note_configuration(&mut self, ensemble: Ensemble) {
+    pub(crate) fn note_configuration(&mut self, ensemble: Ensemble) {
         if !self.options.reconfig_enabled {
             return;
         }
@@ -308,7 +308,7 @@ impl Core {
 
     /// Adopts the membership in NEWLEADER. It replaces a proposed one that the leader's history
     /// lacks, which can never commit. Unparsable text is ignored, as in ZooKeeper.
-    pub fn accept_configuration(&mut self, text: &str) {
+    pub(crate) fn accept_configuration(&mut self, text: &str) {
         let Some(ensemble) = members_of_text(text).filter(|_| self.options.reconfig_enabled) else {
             return;
         };
@@ -320,7 +320,7 @@ impl Core {
     /// Activates the proposed membership if it is committed by `settled`. Without `reconfigEnabled`
     /// versions never change; otherwise a ZooKeeper leader would refuse this learner for being
     /// ahead (QP028).
-    pub fn activate_configuration(&mut self, settled: Zxid) {
+    pub(crate) fn activate_configuration(&mut self, settled: Zxid) {
         if let Some(proposed) = self
             .election
             .proposed()

@@ -18,7 +18,7 @@ pub(crate) enum Health {
 }
 
 impl Health {
-    pub fn found(is_degraded: bool) -> Health {
+    pub(crate) fn found(is_degraded: bool) -> Health {
         if is_degraded {
             Health::Degraded
         } else {
@@ -27,16 +27,16 @@ impl Health {
     }
 
     /// Whether this server must not count towards a quorum.
-    pub fn is_degraded(self) -> bool {
+    pub(crate) fn is_degraded(self) -> bool {
         self != Health::Intact
     }
 
-    pub fn is_repairing(self) -> bool {
+    pub(crate) fn is_repairing(self) -> bool {
         self == Health::Repairing
     }
 
     /// Returns true if the caller must request the removal of the marker.
-    pub fn begin_repair(&mut self) -> bool {
+    pub(crate) fn begin_repair(&mut self) -> bool {
         let was_degraded = *self == Health::Degraded;
         if was_degraded {
             *self = Health::Repairing;
@@ -44,7 +44,7 @@ impl Health {
         was_degraded
     }
 
-    pub fn finish_repair(&mut self) {
+    pub(crate) fn finish_repair(&mut self) {
         assert_eq!(
             *self,
             Health::Repairing,

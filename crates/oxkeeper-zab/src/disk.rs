@@ -41,33 +41,33 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
-    pub fn append(&mut self, generation: RoleGeneration, zxid: Zxid) {
+    pub(crate) fn append(&mut self, generation: RoleGeneration, zxid: Zxid) {
         self.outstanding
             .push_back((generation, Request::Append(zxid)));
     }
 
-    pub fn replace(&mut self, generation: RoleGeneration, zxid: Zxid) {
+    pub(crate) fn replace(&mut self, generation: RoleGeneration, zxid: Zxid) {
         self.replacements += 1;
         self.outstanding
             .push_back((generation, Request::Replace(zxid)));
     }
 
-    pub fn accepted_epoch(&mut self, generation: RoleGeneration, epoch: Epoch) {
+    pub(crate) fn accepted_epoch(&mut self, generation: RoleGeneration, epoch: Epoch) {
         self.outstanding
             .push_back((generation, Request::AcceptedEpoch(epoch)));
     }
 
-    pub fn current_epoch(&mut self, generation: RoleGeneration, epoch: Epoch) {
+    pub(crate) fn current_epoch(&mut self, generation: RoleGeneration, epoch: Epoch) {
         self.outstanding
             .push_back((generation, Request::CurrentEpoch(epoch)));
     }
 
-    pub fn healed(&mut self, generation: RoleGeneration) {
+    pub(crate) fn healed(&mut self, generation: RoleGeneration) {
         self.outstanding.push_back((generation, Request::Healed));
     }
 
     /// Updates the hang timer at the end of a step.
-    pub fn keep_time(&mut self, now: Millis) {
+    pub(crate) fn keep_time(&mut self, now: Millis) {
         if self.outstanding.is_empty() {
             self.waiting_since = None;
         } else if self.has_progress || self.waiting_since.is_none() {
@@ -78,7 +78,7 @@ impl Disk {
 
     /// When the disk will have been silent for `limit`. `None` if it is idle or already hung, and
     /// during a truncation or snapshot installation, which the requesting role times itself.
-    pub fn silent_at(&self, limit: Millis) -> Option<Millis> {
+    pub(crate) fn silent_at(&self, limit: Millis) -> Option<Millis> {
         let since = self
             .waiting_since
             .filter(|_| !self.is_silent && !self.is_replacing());
@@ -86,15 +86,15 @@ impl Disk {
     }
 
     /// Postpones [`Disk::silent_at`].
-    pub fn wait_since(&mut self, since: Millis) {
+    pub(crate) fn wait_since(&mut self, since: Millis) {
         self.waiting_since = Some(since);
     }
 
-    pub fn note_silent(&mut self) {
+    pub(crate) fn note_silent(&mut self) {
         self.is_silent = true;
     }
 
-    pub fn is_silent(&self) -> bool {
+    pub(crate) fn is_silent(&self) -> bool {
         self.is_silent
     }
 
@@ -105,12 +105,12 @@ impl Disk {
     }
 
     /// Whether a truncation or snapshot installation is pending.
-    pub fn is_replacing(&self) -> bool {
+    pub(crate) fn is_replacing(&self) -> bool {
         self.replacements > 0
     }
 
     /// Completes the appends up to `through`, and calls `each` for those of `generation`, in order.
-    pub fn logged(
+    pub(crate) fn logged(
         &mut self,
         through: Zxid,
         generation: RoleGeneration,
@@ -134,7 +134,7 @@ impl Disk {
 
     /// Completes an epoch write or the removal of the degraded marker. Returns the role that
     /// requested it.
-    pub fn mark_done(&mut self, completion: Persisted) -> RoleGeneration {
+    pub(crate) fn mark_done(&mut self, completion: Persisted) -> RoleGeneration {
         let expected = match completion {
             Persisted::AcceptedEpoch(epoch) => Request::AcceptedEpoch(epoch),
             Persisted::CurrentEpoch(epoch) => Request::CurrentEpoch(epoch),
@@ -155,7 +155,7 @@ impl Disk {
 
     /// Completes a replacement. Returns the requesting role and the requested zxid. `last` is lower
     /// if the log lacked that zxid (BG029).
-    pub fn replaced(&mut self, last: Zxid) -> (RoleGeneration, Zxid) {
+    pub(crate) fn replaced(&mut self, last: Zxid) -> (RoleGeneration, Zxid) {
         match self.complete() {
             Some((generation, Request::Replace(zxid))) if zxid >= last => {
                 self.replacements -= 1;
@@ -168,7 +168,7 @@ impl Disk {
     }
 
     /// Completes a truncation that was impossible and changed nothing. Returns the requesting role.
-    pub fn not_replaced(&mut self) -> RoleGeneration {
+    pub(crate) fn not_replaced(&mut self) -> RoleGeneration {
         match self.complete() {
             Some((generation, Request::Replace(_))) => {
                 self.replacements -= 1;

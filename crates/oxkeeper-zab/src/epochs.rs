@@ -58,7 +58,7 @@ pub(crate) struct Epochs {
 }
 
 impl Epochs {
-    pub fn found(accepted: Epoch, current: Epoch) -> Epochs {
+    pub(crate) fn found(accepted: Epoch, current: Epoch) -> Epochs {
         Epochs {
             accepted: OnDisk::found(accepted),
             current: OnDisk::found(current),
@@ -66,27 +66,27 @@ impl Epochs {
     }
 
     /// Binds this server at once, although it may not be durable yet.
-    pub fn accepted(&self) -> Epoch {
+    pub(crate) fn accepted(&self) -> Epoch {
         self.accepted.requested
     }
 
     /// Whether the promise of `epoch` is durable and may be sent.
-    pub fn has_accepted(&self, epoch: Epoch) -> bool {
+    pub(crate) fn has_accepted(&self, epoch: Epoch) -> bool {
         self.accepted.durable >= epoch
     }
 
-    pub fn current(&self) -> Epoch {
+    pub(crate) fn current(&self) -> Epoch {
         self.current.requested
     }
 
-    pub fn has_current(&self, epoch: Epoch) -> bool {
+    pub(crate) fn has_current(&self, epoch: Epoch) -> bool {
         self.current.durable >= epoch
     }
 
     /// The highest accepted epoch that a peer may claim. A higher one comes from an impostor or a
     /// corrupt file. The bound follows our own accepted epoch, which only elections raise, so
     /// repeating a claim gains nothing.
-    pub fn plausible_max(&self) -> Epoch {
+    pub(crate) fn plausible_max(&self) -> Epoch {
         let accepted = self.accepted().0;
         let kept = (EPOCH_MAX.0 - EPOCHS_KEPT).max(accepted + 1);
         Epoch((accepted + EPOCH_LEAP_MAX).min(kept).min(EPOCH_MAX.0 - 1))
@@ -94,23 +94,23 @@ impl Epochs {
 
     /// Whether to accept `epoch` from a leader. A server that was down for long may be far behind,
     /// so only a leap close to [`EPOCH_MAX`] is refused.
-    pub fn may_be_offered(&self, epoch: Epoch) -> bool {
+    pub(crate) fn may_be_offered(&self, epoch: Epoch) -> bool {
         epoch.0 <= EPOCH_MAX.0 - EPOCHS_KEPT || epoch.0 <= self.accepted().0 + EPOCH_LEAP_MAX
     }
 
-    pub fn request_accepted(&mut self, epoch: Epoch) {
+    pub(crate) fn request_accepted(&mut self, epoch: Epoch) {
         self.accepted.request(epoch);
     }
 
-    pub fn request_current(&mut self, epoch: Epoch) {
+    pub(crate) fn request_current(&mut self, epoch: Epoch) {
         self.current.request(epoch);
     }
 
-    pub fn accepted_done(&mut self, epoch: Epoch) {
+    pub(crate) fn accepted_done(&mut self, epoch: Epoch) {
         self.accepted.done(epoch);
     }
 
-    pub fn current_done(&mut self, epoch: Epoch) {
+    pub(crate) fn current_done(&mut self, epoch: Epoch) {
         self.current.done(epoch);
     }
 }

@@ -26,12 +26,12 @@ pub(crate) struct FailedLeaders {
 }
 
 impl FailedLeaders {
-    pub fn on_elected(&mut self, now: Millis) {
+    pub(crate) fn on_elected(&mut self, now: Millis) {
         self.elected_at = now;
     }
 
     /// The role ended before `leader`, which may be this server, proposed an epoch.
-    pub fn on_failure(&mut self, now: Millis, leader: ServerId) {
+    pub(crate) fn on_failure(&mut self, now: Millis, leader: ServerId) {
         let known = self
             .failures
             .iter()
@@ -41,12 +41,12 @@ impl FailedLeaders {
         self.last_attempt = now - self.elected_at;
     }
 
-    pub fn on_success(&mut self) {
+    pub(crate) fn on_success(&mut self) {
         self.failures.clear();
     }
 
     /// The candidates to exclude. One that the connected voters need for a quorum stays in.
-    pub fn excluded(&self, core: &Core) -> BTreeSet<ServerId> {
+    pub(crate) fn excluded(&self, core: &Core) -> BTreeSet<ServerId> {
         let mut excluded = BTreeSet::new();
         if !core.quorums().is_voter(core.me()) || core.health.is_degraded() {
             return excluded;
@@ -68,7 +68,7 @@ impl FailedLeaders {
     }
 
     /// Long enough for the other voters to fail in the same way, and then to hold an election.
-    pub fn exclusion_time(&self, core: &Core) -> Millis {
+    pub(crate) fn exclusion_time(&self, core: &Core) -> Millis {
         self.last_attempt.min(core.init_time()) + Millis(5 * core.options.finalize_wait.0)
     }
 }

@@ -34,7 +34,7 @@ pub(crate) struct History {
 }
 
 impl History {
-    pub fn found(
+    pub(crate) fn found(
         last_logged: Zxid,
         after: Zxid,
         recent: Vec<(Zxid, TxnBytes)>,
@@ -66,27 +66,27 @@ impl History {
         }
     }
 
-    pub fn limit(&mut self, bytes: usize) {
+    pub(crate) fn limit(&mut self, bytes: usize) {
         self.bytes_max = bytes.min(BYTES_MAX);
     }
 
-    pub fn retain(&mut self, bytes: usize) {
+    pub(crate) fn retain(&mut self, bytes: usize) {
         self.retained_bytes = bytes;
     }
 
-    pub fn last_logged(&self) -> Zxid {
+    pub(crate) fn last_logged(&self) -> Zxid {
         self.entries.back().map_or(self.after, |(zxid, _)| *zxid)
     }
 
-    pub fn offered(&self) -> Zxid {
+    pub(crate) fn offered(&self) -> Zxid {
         self.offered
     }
 
-    pub fn after(&self) -> Zxid {
+    pub(crate) fn after(&self) -> Zxid {
         self.after
     }
 
-    pub fn append(&mut self, zxid: Zxid, txn: TxnBytes) {
+    pub(crate) fn append(&mut self, zxid: Zxid, txn: TxnBytes) {
         let last = self.last_logged();
         assert!(
             zxid.follows(last),
@@ -97,7 +97,7 @@ impl History {
     }
 
     /// Everything through `through` is offered as committed.
-    pub fn offer(&mut self, through: Zxid) {
+    pub(crate) fn offer(&mut self, through: Zxid) {
         assert!(
             self.offered <= through && through <= self.last_logged(),
             "offering {through} where {} was offered and {} is logged",
@@ -108,7 +108,7 @@ impl History {
     }
 
     /// Drops old entries that exceed the limits. Runs at the end of a step.
-    pub fn trim(&mut self, limits_count: bool) {
+    pub(crate) fn trim(&mut self, limits_count: bool) {
         let count_max = if limits_count {
             self.offered_max
         } else {
@@ -128,13 +128,13 @@ impl History {
     }
 
     /// All entries after `after`, in order.
-    pub fn entries_after(&self, after: Zxid) -> impl Iterator<Item = &(Zxid, TxnBytes)> {
+    pub(crate) fn entries_after(&self, after: Zxid) -> impl Iterator<Item = &(Zxid, TxnBytes)> {
         let from = self.entries.partition_point(|(zxid, _)| *zxid <= after);
         self.entries.range(from..)
     }
 
     /// Entries that are offered as committed.
-    pub fn offered_entries(&self) -> impl DoubleEndedIterator<Item = &(Zxid, TxnBytes)> {
+    pub(crate) fn offered_entries(&self) -> impl DoubleEndedIterator<Item = &(Zxid, TxnBytes)> {
         self.entries.range(
             ..self
                 .entries
@@ -142,7 +142,7 @@ impl History {
         )
     }
 
-    pub fn outstanding(&self) -> usize {
+    pub(crate) fn outstanding(&self) -> usize {
         self.entries.len()
             - self
                 .entries
@@ -150,7 +150,7 @@ impl History {
     }
 
     /// TRUNC: removes everything after `last`.
-    pub fn truncate(&mut self, last: Zxid) {
+    pub(crate) fn truncate(&mut self, last: Zxid) {
         self.bytes -= self
             .entries_after(last)
             .map(|(_, txn)| txn.len())
@@ -165,7 +165,7 @@ impl History {
     }
 
     /// SNAP: replaces the history with one that ends at `last`.
-    pub fn reset(&mut self, last: Zxid) {
+    pub(crate) fn reset(&mut self, last: Zxid) {
         self.entries.clear();
         self.bytes = 0;
         self.after = last;

@@ -35,7 +35,7 @@ pub(crate) struct Early {
 }
 
 impl Looking {
-    pub fn new(since: Millis, begins: Millis) -> Looking {
+    pub(crate) fn new(since: Millis, begins: Millis) -> Looking {
         let (early, strays, leaders) = Default::default();
         Looking {
             since,
@@ -49,7 +49,7 @@ impl Looking {
 
     /// Records whether `from` follows this server from another round. If so, closes its link so
     /// that it rejoins the election.
-    pub fn on_peer_state(&mut self, from: ServerId, is_astray: bool, out: &mut Vec<Output>) {
+    pub(crate) fn on_peer_state(&mut self, from: ServerId, is_astray: bool, out: &mut Vec<Output>) {
         if !is_astray {
             self.strays.remove(&from);
             return;

@@ -18,11 +18,11 @@ pub(crate) struct SnapshotLimits(BTreeMap<ServerId, i64>);
 
 impl SnapshotLimits {
     /// The learner's limit, as a multiple of `initLimit`.
-    pub fn factor(&self, learner: ServerId) -> i64 {
+    pub(crate) fn factor(&self, learner: ServerId) -> i64 {
         self.0.get(&learner).copied().unwrap_or(1)
     }
 
-    pub fn double(&mut self, learner: ServerId) {
+    pub(crate) fn double(&mut self, learner: ServerId) {
         let factor = FACTOR_MAX.min(2 * self.factor(learner));
         if self.0.len() >= LEARNERS_MAX {
             self.0.pop_first();
@@ -30,7 +30,7 @@ impl SnapshotLimits {
         self.0.insert(learner, factor);
     }
 
-    pub fn reset(&mut self, learner: ServerId) {
+    pub(crate) fn reset(&mut self, learner: ServerId) {
         self.0.remove(&learner);
     }
 }

@@ -104,15 +104,19 @@ pub(crate) struct Bench {
 }
 
 impl Bench {
-    pub fn new(me: i64, durable: Durable) -> Bench {
+    pub(crate) fn new(me: i64, durable: Durable) -> Bench {
         Bench::with(ZabOptions::new(ServerId(me), ensemble()), durable)
     }
 
-    pub fn with(options: ZabOptions, durable: Durable) -> Bench {
+    pub(crate) fn with(options: ZabOptions, durable: Durable) -> Bench {
         Bench::with_features(options, Features::default(), durable)
     }
 
-    pub fn with_features(options: ZabOptions, features: Features, durable: Durable) -> Bench {
+    pub(crate) fn with_features(
+        options: ZabOptions,
+        features: Features,
+        durable: Durable,
+    ) -> Bench {
         let zab = Zab::with_features(options, features, durable, Millis(0));
         let mut bench = Bench {
             zab,
@@ -125,7 +129,7 @@ impl Bench {
     }
 
     /// The raw outputs of one event. The simulated disk does not see them.
-    pub fn outputs(&mut self, event: impl Into<Event>) -> Vec<Output> {
+    pub(crate) fn outputs(&mut self, event: impl Into<Event>) -> Vec<Output> {
         let mut out = Outputs::default();
         self.zab.handle(Millis(self.now), event, &mut out);
         self.queries_oracle = out.query_oracle;
@@ -141,33 +145,33 @@ impl Bench {
         out.iter().filter_map(describe).collect()
     }
 
-    pub fn step(&mut self, event: impl Into<Event>) -> Vec<String> {
+    pub(crate) fn step(&mut self, event: impl Into<Event>) -> Vec<String> {
         let out = self.outputs(event);
         self.take(out)
     }
 
-    pub fn oracle(&mut self, is_granted: bool) -> Vec<String> {
+    pub(crate) fn oracle(&mut self, is_granted: bool) -> Vec<String> {
         self.step(Event::Oracle { is_granted })
     }
 
-    pub fn packet(&mut self, link: u64, packet: Packet) -> Vec<String> {
+    pub(crate) fn packet(&mut self, link: u64, packet: Packet) -> Vec<String> {
         self.step(Input::Packet {
             link: LinkId(link),
             packet,
         })
     }
 
-    pub fn closed(&mut self, link: u64) -> Vec<String> {
+    pub(crate) fn closed(&mut self, link: u64) -> Vec<String> {
         self.step(Input::LinkClosed { link: LinkId(link) })
     }
 
-    pub fn pass(&mut self, ms: i64) -> Vec<String> {
+    pub(crate) fn pass(&mut self, ms: i64) -> Vec<String> {
         self.now += ms;
         self.step(Input::Tick)
     }
 
     /// The voters that it probes after `ms`.
-    pub fn probes(&mut self, ms: i64) -> Vec<i64> {
+    pub(crate) fn probes(&mut self, ms: i64) -> Vec<i64> {
         self.now += ms;
         let out = self.outputs(Input::Tick);
         let asked = out.iter().filter_map(|output| {
@@ -181,7 +185,7 @@ impl Bench {
     }
 
     /// Its responses to a LOOKING voter from an old round.
-    pub fn responses(&mut self, voter: i64) -> Vec<PeerState> {
+    pub(crate) fn responses(&mut self, voter: i64) -> Vec<PeerState> {
         let notification = Notification {
             state: PeerState::Looking,
             leader: ServerId(voter),
@@ -205,7 +209,7 @@ impl Bench {
     }
 
     /// Completes the oldest disk request.
-    pub fn disk_once(&mut self) -> Vec<String> {
+    pub(crate) fn disk_once(&mut self) -> Vec<String> {
         match self
             .disk
             .pop_front()
@@ -229,7 +233,7 @@ impl Bench {
     }
 
     /// Completes all disk requests.
-    pub fn disk(&mut self) -> Vec<String> {
+    pub(crate) fn disk(&mut self) -> Vec<String> {
         let mut lines = Vec::new();
         while !self.disk.is_empty() {
             lines.extend(self.disk_once());
@@ -238,16 +242,16 @@ impl Bench {
     }
 
     /// Drops the disk requests, so that the test can complete them itself.
-    pub fn forget_disk(&mut self) {
+    pub(crate) fn forget_disk(&mut self) {
         self.disk.clear();
     }
 
-    pub fn is_disk_idle(&self) -> bool {
+    pub(crate) fn is_disk_idle(&self) -> bool {
         self.disk.is_empty()
     }
 
     /// The other voters vote for `leader` until this server decides.
-    pub fn elect(&mut self, leader: i64) -> Vec<String> {
+    pub(crate) fn elect(&mut self, leader: i64) -> Vec<String> {
         let report = self.zab.report();
         let is_us = report.me == ServerId(leader);
         let mut lines = Vec::new();
@@ -293,13 +297,18 @@ impl Bench {
     // ---- as a leader
 
     /// A learner connects and introduces itself.
-    pub fn join(&mut self, link: u64, server: i64, accepted: i64) -> Vec<String> {
+    pub(crate) fn join(&mut self, link: u64, server: i64, accepted: i64) -> Vec<String> {
         let mut lines = self.step(Input::LearnerConnected { link: LinkId(link) });
         lines.extend(self.packet(link, hello(server, accepted)));
         lines
     }
 
-    pub fn ack_epoch(&mut self, link: u64, current: Option<i64>, last_zxid: Zxid) -> Vec<String> {
+    pub(crate) fn ack_epoch(
+        &mut self,
+        link: u64,
+        current: Option<i64>,
+        last_zxid: Zxid,
+    ) -> Vec<String> {
         self.packet(
             link,
             Packet::AckEpoch(AckEpoch {
@@ -311,7 +320,7 @@ impl Bench {
     }
 
     /// An ACKEPOCH that requests a snapshot. `kept` is the learner's real last zxid.
-    pub fn ack_epoch_for_snapshot(
+    pub(crate) fn ack_epoch_for_snapshot(
         &mut self,
         link: u64,
         current: i64,
@@ -325,11 +334,11 @@ impl Bench {
         self.packet(link, Packet::AckEpoch(ack))
     }
 
-    pub fn ack(&mut self, link: u64, zxid: Zxid) -> Vec<String> {
+    pub(crate) fn ack(&mut self, link: u64, zxid: Zxid) -> Vec<String> {
         self.packet(link, Packet::Ack { zxid })
     }
 
-    pub fn pong(&mut self, link: u64) -> Vec<String> {
+    pub(crate) fn pong(&mut self, link: u64) -> Vec<String> {
         self.packet(
             link,
             Packet::Ping {
@@ -339,21 +348,25 @@ impl Bench {
         )
     }
 
-    pub fn propose(&mut self) -> Vec<String> {
+    pub(crate) fn propose(&mut self) -> Vec<String> {
         let zxid = self.zab.next_zxid().expect("an established leader");
         self.step(Input::Propose { zxid, txn: txn() })
     }
 
     /// Server 1 with a log through ⟨1,n⟩ leads epoch 2; server 2 is synced on link 2.
-    pub fn established(n: i64) -> Bench {
+    pub(crate) fn established(n: i64) -> Bench {
         Bench::established_with(ZabOptions::new(ServerId(1), ensemble()), n)
     }
 
-    pub fn established_with(options: ZabOptions, n: i64) -> Bench {
+    pub(crate) fn established_with(options: ZabOptions, n: i64) -> Bench {
         Bench::established_with_features(options, Features::default(), n)
     }
 
-    pub fn established_with_features(options: ZabOptions, features: Features, n: i64) -> Bench {
+    pub(crate) fn established_with_features(
+        options: ZabOptions,
+        features: Features,
+        n: i64,
+    ) -> Bench {
         let mut bench = Bench::with_features(options, features, durable(n));
         bench.elect(1);
         bench.join(2, 2, i64::from(n > 0));
@@ -368,7 +381,7 @@ impl Bench {
     }
 
     /// Another learner, through all phases.
-    pub fn sync(&mut self, link: u64, server: i64, last: Zxid) -> Vec<String> {
+    pub(crate) fn sync(&mut self, link: u64, server: i64, last: Zxid) -> Vec<String> {
         let epoch = self.zab.report().epoch.expect("agreed").0;
         let mut lines = self.join(link, server, 1);
         lines.extend(self.ack_epoch(link, Some(1), last));
@@ -380,11 +393,11 @@ impl Bench {
 
     /// Server 1, or the observer 4, with a log through ⟨1,n⟩ has sent ACKEPOCH of epoch 2 to server
     /// 3 on link 9.
-    pub fn discovered(me: i64, n: i64) -> Bench {
+    pub(crate) fn discovered(me: i64, n: i64) -> Bench {
         Bench::discovered_with(ZabOptions::new(ServerId(me), ensemble()), n)
     }
 
-    pub fn discovered_with(options: ZabOptions, n: i64) -> Bench {
+    pub(crate) fn discovered_with(options: ZabOptions, n: i64) -> Bench {
         let is_observer = options.me == ServerId(4);
         let mut bench = Bench::with(options, durable(n));
         if is_observer {
@@ -405,7 +418,7 @@ impl Bench {
     }
 
     /// Finds an established leader as a late joiner.
-    pub fn find_leader(&mut self, leader: i64) {
+    pub(crate) fn find_leader(&mut self, leader: i64) {
         for (voter, state) in [
             (3, PeerState::Leading),
             (2, PeerState::Following),
@@ -433,11 +446,11 @@ impl Bench {
     }
 
     /// As `discovered`, then in broadcast after an empty DIFF.
-    pub fn following(me: i64, n: i64) -> Bench {
+    pub(crate) fn following(me: i64, n: i64) -> Bench {
         Bench::following_with(ZabOptions::new(ServerId(me), ensemble()), n)
     }
 
-    pub fn following_with(options: ZabOptions, n: i64) -> Bench {
+    pub(crate) fn following_with(options: ZabOptions, n: i64) -> Bench {
         let mut bench = Bench::discovered_with(options, n);
         bench.packet(9, Packet::Diff { zxid: z(1, n) });
         bench.packet(9, new_leader(2));

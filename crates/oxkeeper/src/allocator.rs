@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// The current memory limit, in bytes.
-pub static LIMIT: AtomicU64 = AtomicU64::new(u64::MAX);
+pub(crate) static LIMIT: AtomicU64 = AtomicU64::new(u64::MAX);
 
 /// `mi_option_purge_delay` in `mimalloc.h`, for which the `mimalloc` crate has no binding.
 const PURGE_DELAY: c_int = 15;
@@ -39,13 +39,13 @@ fn reclaimed_pages_max(limit_bytes: u64) -> c_long {
 
 /// mimalloc's options cannot change while threads run. Near a lowered limit, the server calls
 /// [`purge`] instead.
-pub fn set_limit(limit_bytes: u64) {
+pub(crate) fn set_limit(limit_bytes: u64) {
     LIMIT.store(limit_bytes, Relaxed);
 }
 
 /// Returns the free pages to the system, except those that other threads own. An idle allocator
 /// never does so by itself.
-pub fn purge() {
+pub(crate) fn purge() {
     // SAFETY: the signature is that of `mimalloc.h`, and any thread may make the call.
     unsafe { mi_collect(true) }
 }
@@ -54,7 +54,7 @@ pub fn purge() {
 ///
 /// # Safety
 /// No other thread may run, because mimalloc's options are not atomic.
-pub unsafe fn stay_within(limit_bytes: u64) {
+pub(crate) unsafe fn stay_within(limit_bytes: u64) {
     set_limit(limit_bytes);
 
     // SAFETY: the signature is that of `mimalloc.h`. The call stores one word, and checks the

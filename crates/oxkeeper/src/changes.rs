@@ -22,7 +22,7 @@ use std::sync::atomic::Ordering::Relaxed;
                   Exit status: 0 complete, 1 error, 3 partial.\n\n\
                   Example:\n  oxkeeper changes -R --since 2d /backup/zookeeper /app"
 )]
-pub struct ChangesArguments {
+pub(crate) struct ChangesArguments {
     /// A data directory, a zoo.cfg or a backup archive; it is only read
     source: String,
     /// The node
@@ -63,7 +63,7 @@ fn zxid(text: &str) -> Result<Zxid, &'static str> {
 }
 
 impl ChangesArguments {
-    pub fn run(&self) -> ExitCode {
+    pub(crate) fn run(&self) -> ExitCode {
         self.scan().unwrap_or_else(|why| {
             eprintln!("oxkeeper changes: {why}");
             ExitCode::FAILURE

@@ -10,7 +10,7 @@ use std::process::ExitCode;
 const FAILED: u8 = 1;
 
 /// Passes dataLogDir, if it is set, and dataDir before the other arguments.
-pub fn run(words: Vec<String>) -> ExitCode {
+pub(crate) fn run(words: Vec<String>) -> ExitCode {
     let environment = match Environment::read(words) {
         Ok(environment) => environment,
         Err(code) => return code,

@@ -16,7 +16,7 @@ use std::sync::Arc;
     after_help = "For the events of all members, run: oxkeeper cli --server HOST:PORT events\n\n\
                   Example:\n  oxkeeper events --since today /etc/oxkeeper/zoo.cfg"
 )]
-pub struct EventsArguments {
+pub(crate) struct EventsArguments {
     /// A zoo.cfg or a data directory; its server may be running
     #[arg(value_name = "ZOO_CFG")]
     source: String,
@@ -32,7 +32,7 @@ pub struct EventsArguments {
 }
 
 impl EventsArguments {
-    pub fn run(&self) -> ExitCode {
+    pub(crate) fn run(&self) -> ExitCode {
         self.print().unwrap_or_else(|why| {
             eprintln!("oxkeeper events: {why}");
             ExitCode::FAILURE

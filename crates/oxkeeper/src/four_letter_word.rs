@@ -14,7 +14,7 @@ use std::process::ExitCode;
     after_help = "SECURE is true or false: use TLS with the stores set in CLIENT_JVMFLAGS.\n\n\
                   Example:\n  oxkeeper 4lw localhost:2181 srvr"
 )]
-pub struct FourLetterWord {
+pub(crate) struct FourLetterWord {
     /// The server's client port; write IPv6 as `[::1]:2181`
     #[arg(value_name = "HOST:PORT")]
     address: String,
@@ -33,7 +33,7 @@ pub struct FourLetterWord {
 }
 
 impl FourLetterWord {
-    pub fn run(self) -> ExitCode {
+    pub(crate) fn run(self) -> ExitCode {
         let Some((host, port, word, is_secure)) = parse(&self.address, &self.words) else {
             eprintln!(
                 "expected HOST:PORT WORD [true|false], as in: oxkeeper 4lw localhost:2181 srvr"
@@ -73,7 +73,7 @@ fn parse<'a>(address: &'a str, words: &'a [String]) -> Option<(&'a str, u16, &'a
 }
 
 /// Uses TLS if CLIENT_JVMFLAGS has `zookeeper.client.secure=true`.
-pub fn ask(host: &str, port: u16, word: &str) -> io::Result<String> {
+pub(crate) fn ask(host: &str, port: u16, word: &str) -> io::Result<String> {
     let tls = tls::of_user(&PemFiles::default(), false).map_err(io::Error::other)?;
     four_letter::ask(host, port, &tls, word, four_letter::PATIENCE)
 }

@@ -11,7 +11,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Returns false if it was interrupted. Call it before taking the directories' lock, which
 /// `cleanup` needs.
-pub fn wait_for_space(files: &FileOptions, is_interrupted: &dyn Fn() -> bool) -> bool {
+pub(crate) fn wait_for_space(files: &FileOptions, is_interrupted: &dyn Fn() -> bool) -> bool {
     let dirs = [&files.dirs.logs, &files.dirs.snapshots];
     // Enough for the epoch files and the first block of a log. On a first start, `dir` does not
     // exist yet.

@@ -5,14 +5,14 @@ use std::io::{self, ErrorKind, Write};
 use std::path::Path;
 use std::process::ExitCode;
 
-pub fn completions(shell: Shell) -> ExitCode {
+pub(crate) fn completions(shell: Shell) -> ExitCode {
     // Buffered because the generator panics on a write error.
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut crate::command(), "oxkeeper", &mut script);
     finish(io::stdout().write_all(&script), "the completion script")
 }
 
-pub fn man_pages(dir: &Path) -> ExitCode {
+pub(crate) fn man_pages(dir: &Path) -> ExitCode {
     let written =
         std::fs::create_dir_all(dir).and_then(|()| clap_mangen::generate_to(crate::command(), dir));
     finish(written, &format!("man pages to {}", dir.display()))

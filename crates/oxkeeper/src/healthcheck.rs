@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 #[derive(Args)]
-pub struct HealthcheckArguments {
+pub(crate) struct HealthcheckArguments {
     /// Check that it responds, even without quorum (default)
     #[arg(long, conflicts_with = "ready")]
     live: bool,
@@ -25,7 +25,7 @@ pub struct HealthcheckArguments {
     timeout: u64,
 }
 
-pub fn run(arguments: HealthcheckArguments) -> ExitCode {
+pub(crate) fn run(arguments: HealthcheckArguments) -> ExitCode {
     let timeout = Duration::from_secs(arguments.timeout);
     if let Some(login) = arguments.login {
         // SAFETY: `main` has started no thread.

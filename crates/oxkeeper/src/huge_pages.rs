@@ -42,7 +42,7 @@ const MADV_COLLAPSE: libc::c_int = 25;
 
 /// Starts the monitoring thread, unless huge pages are unsupported or disabled. It runs until the
 /// process exits.
-pub fn start(memory_limit: &'static AtomicU64) {
+pub(crate) fn start(memory_limit: &'static AtomicU64) {
     let Some(mut heap) = Heap::open() else { return };
     let spawned = std::thread::Builder::new()
         .name("huge-pages".into())

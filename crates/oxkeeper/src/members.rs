@@ -11,18 +11,18 @@ use std::net::{TcpStream, ToSocketAddrs};
 use std::sync::Arc;
 
 /// Where a member serves clients.
-pub struct ClientAddress<'a> {
+pub(crate) struct ClientAddress<'a> {
     host: &'a str,
     port: u16,
     tls: &'a Tls,
 }
 
 impl ClientAddress<'_> {
-    pub fn srvr(&self) -> io::Result<String> {
+    pub(crate) fn srvr(&self) -> io::Result<String> {
         four_letter::ask(self.host, self.port, self.tls, "srvr", PATIENCE)
     }
 
-    pub fn builder(&self) -> Builder {
+    pub(crate) fn builder(&self) -> Builder {
         let builder = Client::builder()
             .connect_timeout(PATIENCE)
             .request_timeout(PATIENCE);
@@ -34,7 +34,7 @@ impl ClientAddress<'_> {
         }
     }
 
-    pub fn connect_string(&self) -> String {
+    pub(crate) fn connect_string(&self) -> String {
         let ClientAddress { host, port, .. } = self;
         if host.contains(':') {
             format!("[{host}]:{port}")
@@ -45,12 +45,12 @@ impl ClientAddress<'_> {
 }
 
 /// This server's own stores, for members that only have a TLS port.
-pub fn client_tls(settings: &ServerSettings) -> Tls {
+pub(crate) fn client_tls(settings: &ServerSettings) -> Tls {
     let options = settings.client.tls.as_ref()?.options.clone();
     Context::for_probe(options).ok().map(Arc::new)
 }
 
-pub fn client_address<'a>(
+pub(crate) fn client_address<'a>(
     config: &'a Config,
     ensemble: &EnsembleConfig,
     member: &'a Member,
@@ -100,7 +100,7 @@ pub fn client_address<'a>(
 }
 
 /// Opens and closes a connection to the election port.
-pub fn probe(address: &MemberAddress) -> io::Result<()> {
+pub(crate) fn probe(address: &MemberAddress) -> io::Result<()> {
     let mut outcome = Err(io::ErrorKind::NotFound.into());
     for address in (address.host.as_str(), address.election_port).to_socket_addrs()? {
         outcome = outcome.or_else(|_| TcpStream::connect_timeout(&address, PATIENCE).map(drop));
@@ -108,6 +108,6 @@ pub fn probe(address: &MemberAddress) -> io::Result<()> {
     outcome
 }
 
-pub fn is_voting(mode: &str) -> bool {
+pub(crate) fn is_voting(mode: &str) -> bool {
     matches!(mode, "leader" | "follower")
 }

@@ -36,7 +36,7 @@ const IMAGE_PROGRAMS: &[(&str, Program)] = &[
 ];
 
 /// All names that `install-links` creates.
-pub fn all() -> Vec<&'static str> {
+pub(crate) fn all() -> Vec<&'static str> {
     PROGRAMS.iter().map(|(name, _)| *name).collect()
 }
 
@@ -50,7 +50,7 @@ fn in_images() -> Vec<&'static str> {
 }
 
 /// Runs the program that the first argument names. `None` if it is not one of these names.
-pub fn run(mut words: impl Iterator<Item = OsString>) -> Option<ExitCode> {
+pub(crate) fn run(mut words: impl Iterator<Item = OsString>) -> Option<ExitCode> {
     let called = words.next()?;
     let name = std::path::Path::new(&called).file_name()?.to_str()?;
     let (_, program) = PROGRAMS

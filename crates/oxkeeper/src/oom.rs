@@ -10,7 +10,7 @@ const INTERVAL: Duration = Duration::from_millis(2);
 
 /// Makes this process end first when memory runs out. Linux would otherwise kill the largest, which
 /// is the server.
-pub fn prefer_as_victim() {
+pub(crate) fn prefer_as_victim() {
     // Other systems have no such file, and a sandbox may deny it.
     let _ = fs::write("/proc/self/oom_score_adj", "1000");
 

@@ -37,7 +37,7 @@ const EXIT_CONFIG: u8 = 2;
                   at once.\n\n\
                   Example:\n  oxkeeper server -Dzookeeper.snapCount=1000 /etc/oxkeeper/zoo.cfg"
 )]
-pub struct ServerArguments {
+pub(crate) struct ServerArguments {
     /// Set a system property, as for Java
     #[arg(short = 'D', value_name = "KEY=VALUE")]
     properties: Vec<String>,
@@ -49,7 +49,7 @@ pub struct ServerArguments {
     words: Vec<String>,
 }
 
-pub fn run(arguments: &ServerArguments) -> ExitCode {
+pub(crate) fn run(arguments: &ServerArguments) -> ExitCode {
     let config = match configuration(arguments) {
         Ok(config) => config,
         Err(text) => {
@@ -305,14 +305,14 @@ fn with_advice(error: &StartError, files: &FileOptions, config: Option<&Path>) -
 }
 
 /// The data directories of this configuration, for offline tools.
-pub fn place_in(config: &Path) -> Result<Place, String> {
+pub(crate) fn place_in(config: &Path) -> Result<Place, String> {
     let config = configuration_in(&config.to_string_lossy(), &[])?;
     let FileOptions { dirs, recover, .. } = settings::files(&config, 0);
     Ok(Place { dirs, recover })
 }
 
 /// The configuration that a server would load from this file and these `-D` properties.
-pub fn configuration_in(file: &str, properties: &[String]) -> Result<ServerConfig, String> {
+pub(crate) fn configuration_in(file: &str, properties: &[String]) -> Result<ServerConfig, String> {
     configuration(&ServerArguments {
         properties: properties.to_vec(),
         accept_data_loss_after: None,
@@ -366,7 +366,7 @@ fn configuration(arguments: &ServerArguments) -> Result<ServerConfig, String> {
 }
 
 /// `key=value`; a key alone is empty, as on Java's command line.
-pub fn property(word: &str) -> (String, String) {
+pub(crate) fn property(word: &str) -> (String, String) {
     let (key, value) = word.split_once('=').unwrap_or((word, ""));
     (key.to_owned(), value.to_owned())
 }

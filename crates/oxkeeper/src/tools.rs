@@ -10,7 +10,7 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 /// Runs the tool that `arguments` name. `None` if they name another subcommand.
-pub fn run(mut arguments: impl Iterator<Item = OsString>) -> Option<ExitCode> {
+pub(crate) fn run(mut arguments: impl Iterator<Item = OsString>) -> Option<ExitCode> {
     let name = arguments.nth(1)?.into_string().ok()?;
     // The number is the tool's exit status for a usage error.
     let (tool, usage_status): (fn(Vec<String>) -> ExitCode, u8) = match name.as_str() {
@@ -63,7 +63,7 @@ fn run_hash(words: Vec<String>) -> ExitCode {
     })
 }
 
-pub fn descriptions() -> [Command; 9] {
+pub(crate) fn descriptions() -> [Command; 9] {
     let tool = |name: &'static str, about: &'static str| Command::new(name).about(about);
     let log_dir = || arg!(--"log-dir" <DIR> "The dataLogDir that belongs to a data directory");
     [

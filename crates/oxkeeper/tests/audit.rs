@@ -1,6 +1,7 @@
 //! The audit log of server processes: compared with ZooKeeper's recorded lines, in an ensemble, and
 //! when it cannot be written.
 
+#[allow(unreachable_pub)]
 #[path = "../../oxkeeper-compat/src/audit_story.rs"]
 mod story;
 

@@ -38,7 +38,7 @@ impl Page {
     }
 }
 
-pub fn shell(trio: &Trio, id: usize, line: &str) -> Ran {
+pub(crate) fn shell(trio: &Trio, id: usize, line: &str) -> Ran {
     run(
         trio.port(id),
         trio.dir(),
@@ -47,7 +47,7 @@ pub fn shell(trio: &Trio, id: usize, line: &str) -> Ran {
     )
 }
 
-pub fn json(trio: &Trio, id: usize, line: &str) -> Vec<Value> {
+pub(crate) fn json(trio: &Trio, id: usize, line: &str) -> Vec<Value> {
     let text = shell(trio, id, &format!("--output json {line}")).ok();
     text.lines()
         .map(|line| serde_json::from_str(line).unwrap())
@@ -56,7 +56,7 @@ pub fn json(trio: &Trio, id: usize, line: &str) -> Vec<Value> {
 
 /// Asserts that one line has all of `words`.
 #[track_caller]
-pub fn assert_line(text: &str, words: &[&str]) {
+pub(crate) fn assert_line(text: &str, words: &[&str]) {
     assert!(
         text.lines()
             .any(|line| words.iter().all(|word| line.contains(word))),
@@ -64,7 +64,7 @@ pub fn assert_line(text: &str, words: &[&str]) {
     );
 }
 
-pub fn create(client: &Client, path: &str, data: &str) {
+pub(crate) fn create(client: &Client, path: &str, data: &str) {
     client
         .create(path, data.as_bytes(), CreateMode::Persistent)
         .unwrap();
@@ -287,7 +287,7 @@ fn limit_the_growth(trio: &Trio, page: &mut Page) {
     shell(trio, 2, page.next("delquota")).ok();
 }
 
-pub fn single(name: &str, lines: &str) -> (Scratch, Single) {
+pub(crate) fn single(name: &str, lines: &str) -> (Scratch, Single) {
     let scratch = Scratch::new(name);
     let server = Single::start(&scratch.config(lines));
     (scratch, server)

@@ -8,13 +8,13 @@ use oxkeeper_client::{Acl, Client, ClientError, CreateMode, Id, Login, Perms, Wa
 use std::path::PathBuf;
 use std::process::Command;
 
-pub const JAAS: &str = r#"
+pub(crate) const JAAS: &str = r#"
 Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_ann="hunter2" user_bob="a:b"; };
 Client { org.apache.zookeeper.server.auth.DigestLoginModule required username="ann" password="hunter2"; };
 Other { org.apache.kafka.common.security.plain.PlainLoginModule required username="bob" password="a:b"; };
 "#;
 
-pub const PROVIDER: &str =
+pub(crate) const PROVIDER: &str =
     "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
 
 const PROPERTY: &str = "-Djava.security.auth.login.config=jaas.conf";

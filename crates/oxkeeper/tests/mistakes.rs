@@ -9,7 +9,7 @@ use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 
 /// Three servers with a Prometheus port each.
-pub struct Ensemble {
+pub(crate) struct Ensemble {
     pub trio: Trio,
     metrics_ports: Vec<u16>,
 }
@@ -23,7 +23,7 @@ impl std::ops::Deref for Ensemble {
 }
 
 impl Ensemble {
-    pub fn new(name: &str, lines: &str) -> Ensemble {
+    pub(crate) fn new(name: &str, lines: &str) -> Ensemble {
         let metrics_ports = free_ports(3);
         let trio = Trio::new(name, |id, text, trio| {
             format!(
@@ -45,7 +45,7 @@ impl Ensemble {
     }
 
     /// Running, with one node and an identity on all three.
-    pub fn with_node(name: &str, lines: &str, path: &str) -> Ensemble {
+    pub(crate) fn with_node(name: &str, lines: &str, path: &str) -> Ensemble {
         let mut ensemble = Ensemble::new(name, lines);
         ensemble.start(&[1, 2, 3]);
         ensemble.create(3, path);
@@ -54,28 +54,28 @@ impl Ensemble {
         ensemble
     }
 
-    pub fn start(&mut self, ids: &[usize]) {
+    pub(crate) fn start(&mut self, ids: &[usize]) {
         ids.iter().for_each(|id| self.trio.start_again(*id));
     }
 
-    pub fn kill(&mut self, ids: &[usize]) {
+    pub(crate) fn kill(&mut self, ids: &[usize]) {
         ids.iter().for_each(|id| self.trio.kill(*id));
     }
 
     /// Waits until `serving` servers serve, and creates a node.
-    pub fn create(&self, serving: usize, path: &str) {
+    pub(crate) fn create(&self, serving: usize, path: &str) {
         let (leader, _) = self.wait_for_leader(serving);
         self.client(leader)
             .create(path, b"", CreateMode::Persistent)
             .unwrap();
     }
 
-    pub fn all_serve(&self, expected: &[&str]) {
+    pub(crate) fn all_serve(&self, expected: &[&str]) {
         self.wait_for_leader(3);
         (1..=3).for_each(|id| assert_eq!(nodes(&self.client(id)), expected, "server {id}"));
     }
 
-    pub fn metric(&self, id: usize, name: &str) -> Option<f64> {
+    pub(crate) fn metric(&self, id: usize, name: &str) -> Option<f64> {
         let mut socket = TcpStream::connect(("127.0.0.1", self.metrics_ports[id - 1])).ok()?;
         let mut text = String::new();
         socket
@@ -90,14 +90,14 @@ impl Ensemble {
             .ok()
     }
 
-    pub fn wait_for_metric(&self, id: usize, name: &str) {
+    pub(crate) fn wait_for_metric(&self, id: usize, name: &str) {
         eventually(&format!("{name} of server {id} moves"), || {
             self.metric(id, name) > Some(0.0)
         });
     }
 
     /// Runs the command with this option that server `id` has last advised.
-    pub fn follow_advice(&self, id: usize, option: &str) {
+    pub(crate) fn follow_advice(&self, id: usize, option: &str) {
         let start = format!("oxkeeper resolve {option}");
         self.wait_for_log(id, &start);
         sh(
@@ -110,7 +110,7 @@ impl Ensemble {
     }
 
     /// Runs a stopped member without its server lines, and creates a node there.
-    pub fn run_standalone(&self, id: usize, path: &str) {
+    pub(crate) fn run_standalone(&self, id: usize, path: &str) {
         let config = self.dir().join("standalone.cfg");
         std::fs::write(
             &config,
@@ -145,7 +145,7 @@ fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 /// The `replaced-*` directories that have this path in a file.
-pub fn copies_with(dir: &Path, node: &str) -> Vec<PathBuf> {
+pub(crate) fn copies_with(dir: &Path, node: &str) -> Vec<PathBuf> {
     let has_node = |bytes: &[u8]| {
         bytes
             .windows(node.len())
@@ -160,7 +160,7 @@ pub fn copies_with(dir: &Path, node: &str) -> Vec<PathBuf> {
 }
 
 /// A stopped ensemble that holds /staging, in a later epoch than a new one.
-pub fn staging(name: &str) -> Ensemble {
+pub(crate) fn staging(name: &str) -> Ensemble {
     let mut staging = Ensemble::with_node(name, "", "/staging");
     for round in 0..3 {
         staging.trio.stop();

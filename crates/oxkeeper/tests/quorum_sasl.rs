@@ -9,20 +9,20 @@ use oxkeeper_types::{ServerId, Zxid};
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 
-pub const STEPS: [&str; 3] = [
+pub(crate) const STEPS: [&str; 3] = [
     "quorum.auth.enableSasl=true\n",
     "quorum.auth.learnerRequireSasl=true\n",
     "quorum.auth.serverRequireSasl=true\n",
 ];
 
-pub const JAAS: &str = r#"
+pub(crate) const JAAS: &str = r#"
 QuorumServer { org.apache.zookeeper.server.auth.DigestLoginModule required user_zk="hunter2"; };
 QuorumLearner { org.apache.zookeeper.server.auth.DigestLoginModule required username="zk" password="hunter2"; };
 Wrong { org.apache.zookeeper.server.auth.DigestLoginModule required username="zk" password="hunter3"; };
 "#;
 
 /// Starts an ensemble that has completed `steps` steps of enabling SASL.
-pub fn start(name: &str, steps: usize) -> Trio {
+pub(crate) fn start(name: &str, steps: usize) -> Trio {
     let mut trio = Trio::new(name, |_, text, trio| {
         let jaas = trio.dir().join("jaas.conf");
         std::fs::write(&jaas, JAAS).unwrap();

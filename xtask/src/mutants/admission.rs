@@ -6,7 +6,7 @@ const JOINING: &str = "replica/src/ensemble/admission/joining.rs";
 const LINEAGE: &str = "replica/src/ensemble/admission/lineage.rs";
 const VERDICT: &str = "replica/src/ensemble/admission/verdict.rs";
 
-pub const MUTANTS: &[Mutant] = &[
+pub(crate) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "missing-voter-ignored",
         what: "doubtful voters complete a quorum although a missing voter may hold more",

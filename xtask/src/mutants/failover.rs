@@ -2,7 +2,7 @@
 
 use super::Mutant;
 
-pub const MUTANTS: &[Mutant] = &[
+pub(crate) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "failover-replays-twice",
         what: "a write in flight is replayed although the new leader's history has it",
@@ -19,7 +19,7 @@ pub const MUTANTS: &[Mutant] = &[
         like: "",
         edits: &[(
             "replica/src/ensemble/failover.rs",
-            "(«Stage::Claimed», true)",
+            "hold.stage = «Stage::Claimed»",
             "Stage::Settled",
         )],
     },

@@ -14,7 +14,7 @@ const SEED_TIME_MAX: Duration = Duration::from_secs(60);
 /// Runs up to `seeds` seeds with all `mutants` at once, and reports each as soon as a seed finds it
 /// alone. The rare ones thus share one pass. A seed that also fails without a mutant does not
 /// count.
-pub fn search(
+pub(crate) fn search(
     program: &Path,
     mut mutants: Vec<&'static Mutant>,
     seeds: u64,

@@ -5,7 +5,7 @@ use super::Mutant;
 const LOCAL: &str = "replica/src/clients/requests.rs";
 const CLIENTS: &str = "replica/src/clients/liveness.rs";
 
-pub const MUTANTS: &[Mutant] = &[
+pub(crate) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "local-session-not-upgraded",
         what: "an ephemeral create does not upgrade its session",

@@ -32,7 +32,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 /// The default limit of the search. The rarest mutants need about 3,000 seeds.
 const SEEDS: u64 = 10_000;
 
-pub struct Mutant {
+pub(crate) struct Mutant {
     name: &'static str,
     what: &'static str,
     /// Similar real bugs: ZOOKEEPER ticket numbers, simulator seeds, issues of the named project,
@@ -153,7 +153,7 @@ const UNIT_TESTED: &[(&str, &[&str])] = &[
 ];
 
 /// Reports patterns that do not match exactly once, and unit-tested mutants that do not exist.
-pub fn check(root: &Path) -> Vec<String> {
+pub(crate) fn check(root: &Path) -> Vec<String> {
     let listed = UNIT_TESTED.iter().flat_map(|(_, names)| names.iter());
     let unknown = listed.filter(|name| !all().any(|mutant| mutant.name == **name));
     let unknown =
@@ -165,7 +165,7 @@ pub fn check(root: &Path) -> Vec<String> {
 }
 
 #[derive(clap::Args)]
-pub struct Options {
+pub(crate) struct Options {
     /// The mutants to try; all by default
     #[arg(value_parser = PossibleValuesParser::new(all().map(|mutant| mutant.name)), hide_possible_values = true)]
     names: Vec<String>,
@@ -177,7 +177,7 @@ pub struct Options {
     jobs: NonZeroUsize,
 }
 
-pub fn run(root: &Path, options: Options) -> ExitCode {
+pub(crate) fn run(root: &Path, options: Options) -> ExitCode {
     match run_mutants(root, options) {
         Ok(0) => ExitCode::SUCCESS,
         Ok(_) => ExitCode::FAILURE,

@@ -2,7 +2,7 @@
 
 use super::Mutant;
 
-pub const MUTANTS: &[Mutant] = &[
+pub(crate) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "master-relays-uncommitted",
         what: "an observer master relays outstanding proposals along with each commit",

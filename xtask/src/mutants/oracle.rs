@@ -2,7 +2,7 @@
 
 use super::Mutant;
 
-pub const MUTANTS: &[Mutant] = &[
+pub(crate) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "oracle-grant-kept",
         what: "a lone voter keeps its grant after the oracle has revoked it",

@@ -2,7 +2,7 @@
 
 use super::Mutant;
 
-pub const MUTANTS: &[Mutant] = &[
+pub(crate) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "snapshot-named-for-commits",
         what: "SNAP is named for what is committed, not for the tree that was frozen",
@@ -15,8 +15,8 @@ pub const MUTANTS: &[Mutant] = &[
             ),
             (
                 "replica/src/ensemble.rs",
-                "(tree.freeze(), tree.last_processed())",
-                "(tree.freeze(), service.flight.released())",
+                "tree.freeze(); let zxid = «tree.last_processed()»",
+                "service.flight.released()",
             ),
         ],
     },

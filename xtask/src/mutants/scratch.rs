@@ -27,7 +27,7 @@ fn path_of(file: &str) -> String {
     format!("crates/oxkeeper-{file}")
 }
 
-pub fn mismatches(root: &Path) -> Vec<String> {
+pub(crate) fn mismatches(root: &Path) -> Vec<String> {
     let mut findings = Vec::new();
     for mutant in all() {
         for (file, from, _) in mutant.edits {
@@ -102,7 +102,7 @@ fn mutated(root: &Path) -> Result<BTreeMap<String, String>, String> {
 }
 
 /// Builds the copy's simulator, and returns its path.
-pub fn build_simulator(root: &Path) -> Result<PathBuf, String> {
+pub(crate) fn build_simulator(root: &Path) -> Result<PathBuf, String> {
     let mut build = cargo(root, &["build", "--release", "-p", "oxkeeper-sim"]);
     if !build
         .status()
@@ -128,7 +128,11 @@ fn cargo(root: &Path, arguments: &[&str]) -> Command {
 }
 
 /// The first test that fails with this mutant. `tests` are the arguments of `cargo test`.
-pub fn first_failure(root: &Path, tests: &str, mutant: &str) -> Result<Option<String>, String> {
+pub(crate) fn first_failure(
+    root: &Path,
+    tests: &str,
+    mutant: &str,
+) -> Result<Option<String>, String> {
     let mut command = cargo(root, &["test"]);
     command
         .args(tests.split(' '))
@@ -158,7 +162,7 @@ fn failed_test<'a>(stdout: &'a str, stderr: &'a str) -> Option<&'a str> {
 
 /// Copies the working tree with the mutants applied. Unchanged files keep their times, so that
 /// builds are incremental.
-pub fn copy_sources(root: &Path) -> Result<(), String> {
+pub(crate) fn copy_sources(root: &Path) -> Result<(), String> {
     let tree = &root.join(SCRATCH).join("tree");
     let mut mutated = mutated(root)?;
     let mut git = Command::new("git");

@@ -2,7 +2,7 @@
 
 use super::Mutant;
 
-pub const MUTANTS: &[Mutant] = &[
+pub(crate) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "recovered-log-not-synced",
         what: "a start does not sync the end of the log that it has read, which may be in the \

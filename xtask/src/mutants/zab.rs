@@ -2,7 +2,7 @@
 
 use super::Mutant;
 
-pub const MUTANTS: &[Mutant] = &[
+pub(crate) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "half-is-a-quorum",
         what: "half of an even ensemble counts as a quorum",
@@ -206,8 +206,8 @@ pub const MUTANTS: &[Mutant] = &[
         like: "",
         edits: &[(
             "zab/src/leader/broadcast.rs",
-            "quorums.contains_where(|server| acks.iter().any(|(acked, id)| *id == server && \
-             *acked >= through))",
+            "quorums.contains_where(|server| { acks.iter().any(|(acked, id)| *id == server && \
+             *acked >= through) })",
             "acks.iter().any(|(acked, _)| *acked >= through)",
         )],
     },

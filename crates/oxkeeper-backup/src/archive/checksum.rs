@@ -10,14 +10,14 @@ use std::io::Read;
 use std::path::Path;
 
 #[derive(Default)]
-pub struct Hasher {
+pub(crate) struct Hasher {
     state: Sha256,
     pub bytes: u64,
 }
 
 impl Hasher {
     /// Hashes up to `length` bytes of a file.
-    pub fn of_file(path: &Path, length: u64) -> Result<Hasher> {
+    pub(crate) fn of_file(path: &Path, length: u64) -> Result<Hasher> {
         let mut file = File::open(path).map_err(cannot("open", path))?.take(length);
         let progress = Progress::new(format!("Checking {}", name(path)), Some(length));
         let mut hasher = Hasher::default();
@@ -29,12 +29,12 @@ impl Hasher {
         Ok(hasher)
     }
 
-    pub fn update(&mut self, bytes: &[u8]) {
+    pub(crate) fn update(&mut self, bytes: &[u8]) {
         self.state.update(bytes);
         self.bytes += bytes.len() as u64;
     }
 
-    pub fn hex(&self) -> String {
+    pub(crate) fn hex(&self) -> String {
         self.state
             .clone()
             .finalize()
@@ -43,7 +43,7 @@ impl Hasher {
             .collect()
     }
 
-    pub fn entry(&self, path: &Path) -> FileEntry {
+    pub(crate) fn entry(&self, path: &Path) -> FileEntry {
         FileEntry {
             name: name(path),
             bytes: self.bytes,
@@ -60,7 +60,7 @@ fn name(path: &Path) -> String {
 }
 
 /// Finds a missing or truncated file without reading it.
-pub fn verify_length(dir: &Path, entry: &FileEntry) -> Result {
+pub(crate) fn verify_length(dir: &Path, entry: &FileEntry) -> Result {
     let path = dir.join(&entry.name);
     match path
         .metadata()
@@ -78,7 +78,7 @@ pub fn verify_length(dir: &Path, entry: &FileEntry) -> Result {
 }
 
 /// Compares a file with its manifest entry. The result can continue with appended bytes.
-pub fn verify(dir: &Path, entry: &FileEntry) -> Result<Hasher> {
+pub(crate) fn verify(dir: &Path, entry: &FileEntry) -> Result<Hasher> {
     verify_length(dir, entry)?;
     let path = dir.join(&entry.name);
     let hasher = Hasher::of_file(&path, entry.bytes)?;
@@ -91,7 +91,7 @@ pub fn verify(dir: &Path, entry: &FileEntry) -> Result<Hasher> {
     Ok(hasher)
 }
 
-pub fn damaged(path: &Path, how: impl Display) -> Error {
+pub(crate) fn damaged(path: &Path, how: impl Display) -> Error {
     let advice =
         "Replace it from a copy; `oxkeeper backup --verify` lists the ranges that still restore";
     fatal(format!("{} {how}. {advice}", path.display()))

@@ -14,14 +14,14 @@ use std::fs::File;
 use std::io::{ErrorKind, Read, Write};
 use std::path::Path;
 
-pub const NAME: &str = "manifest.json";
-pub const TEMPORARY_NAME: &str = "manifest.json.tmp";
+pub(crate) const NAME: &str = "manifest.json";
+pub(crate) const TEMPORARY_NAME: &str = "manifest.json.tmp";
 const FORMAT: &str = "oxkeeper-backup";
 const VERSION: u64 = 1;
 const BYTES_MAX: u64 = 64 << 20;
 
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub struct Manifest {
+pub(crate) struct Manifest {
     /// The members' quorum addresses, or a standalone server's data directory.
     pub source: BTreeSet<String>,
     pub highest_epoch: i64,
@@ -34,7 +34,7 @@ pub struct Manifest {
 
 /// Which history a segment belongs to. Version 0.1.0 recorded neither field.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
-pub struct SegmentOrigin {
+pub(crate) struct SegmentOrigin {
     /// Counts up whenever the server's data does not provably continue the previous segment, as
     /// after a restore.
     pub number: u32,
@@ -45,7 +45,7 @@ pub struct SegmentOrigin {
 
 /// An exact snapshot and the transactions after it. Restoring needs no other segment.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct Segment {
+pub(crate) struct Segment {
     #[serde(with = "hex_zxid")]
     pub first_zxid: Zxid,
     #[serde(with = "hex_zxid")]
@@ -67,7 +67,7 @@ pub struct Segment {
 
 /// The first `bytes` bytes of a file. A log may be longer.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FileEntry {
+pub(crate) struct FileEntry {
     pub name: String,
     pub bytes: u64,
     pub sha256: String,
@@ -88,7 +88,7 @@ struct Envelope<'a> {
 }
 
 impl Segment {
-    pub fn files(&self) -> impl Iterator<Item = &FileEntry> {
+    pub(crate) fn files(&self) -> impl Iterator<Item = &FileEntry> {
         [&self.snapshot].into_iter().chain(&self.log)
     }
 
@@ -106,7 +106,7 @@ impl Segment {
 
 impl Manifest {
     /// `None` if `dir` has no manifest.
-    pub fn read(dir: &Path) -> Result<Option<Manifest>> {
+    pub(crate) fn read(dir: &Path) -> Result<Option<Manifest>> {
         let path = dir.join(NAME);
         let mut bytes = Vec::new();
         match File::open(&path).and_then(|file| file.take(BYTES_MAX).read_to_end(&mut bytes)) {
@@ -155,7 +155,7 @@ impl Manifest {
     }
 
     /// Replaces the manifest atomically and durably.
-    pub fn write(&self, dir: &Path) -> Result {
+    pub(crate) fn write(&self, dir: &Path) -> Result {
         let archive = serde_json::to_string_pretty(self).map_err(fatal)?;
         let header = format!(
             r#""format": "{FORMAT}", "version": {VERSION}, "sha256": "{}""#,
@@ -186,7 +186,7 @@ fn sha256(text: &str) -> String {
     hasher.hex()
 }
 
-pub fn parse_zxid(text: &str) -> Option<Zxid> {
+pub(crate) fn parse_zxid(text: &str) -> Option<Zxid> {
     u64::from_str_radix(text.strip_prefix("0x")?, 16)
         .ok()?
         .try_into()
@@ -198,14 +198,14 @@ mod optional_id {
     use oxkeeper_types::history::HistoryId;
     use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 
-    pub fn serialize<S: Serializer>(
+    pub(crate) fn serialize<S: Serializer>(
         id: &Option<HistoryId>,
         serializer: S,
     ) -> Result<S::Ok, S::Error> {
         id.map(|id| id.to_string()).serialize(serializer)
     }
 
-    pub fn deserialize<'de, D: Deserializer<'de>>(
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
         deserializer: D,
     ) -> Result<Option<HistoryId>, D::Error> {
         Option::<String>::deserialize(deserializer)?
@@ -219,11 +219,13 @@ mod hex_zxid {
     use oxkeeper_types::Zxid;
     use serde::{Deserialize, Deserializer, Serializer, de::Error};
 
-    pub fn serialize<S: Serializer>(zxid: &Zxid, serializer: S) -> Result<S::Ok, S::Error> {
+    pub(crate) fn serialize<S: Serializer>(zxid: &Zxid, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(zxid)
     }
 
-    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Zxid, D::Error> {
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Zxid, D::Error> {
         super::parse_zxid(&String::deserialize(deserializer)?)
             .ok_or_else(|| D::Error::custom("invalid zxid"))
     }

@@ -1,10 +1,10 @@
 //! The archive directory. Files are synced before the manifest lists them, and deleted only after
 //! it no longer does.
 
-pub mod checksum;
-pub mod manifest;
-pub mod replay;
-pub mod segment_writer;
+pub(crate) mod checksum;
+pub(crate) mod manifest;
+pub(crate) mod replay;
+pub(crate) mod segment_writer;
 
 use crate::error::{Result, cannot, fatal};
 use manifest::{Manifest, Segment};
@@ -16,7 +16,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-pub struct Archive {
+pub(crate) struct Archive {
     pub dir: PathBuf,
     pub manifest: Manifest,
     lock: Option<DirLock>,
@@ -24,7 +24,7 @@ pub struct Archive {
 
 impl Archive {
     /// Opens an archive with at least one segment. A backup may be writing to it.
-    pub fn open(dir: &Path) -> Result<Archive> {
+    pub(crate) fn open(dir: &Path) -> Result<Archive> {
         let why = match Manifest::read(dir)? {
             Some(manifest) if !manifest.segments.is_empty() => {
                 return Ok(Archive {
@@ -44,7 +44,7 @@ impl Archive {
 
     /// Locks an existing archive. A new one is left to [`Archive::prepare`], so that a refused
     /// backup creates nothing.
-    pub fn open_for_backup(dir: &Path) -> Result<Archive> {
+    pub(crate) fn open_for_backup(dir: &Path) -> Result<Archive> {
         if Manifest::read(dir)?.is_none() {
             require_unused(dir)?;
             return Ok(Archive {
@@ -63,7 +63,7 @@ impl Archive {
 
     /// Call before writing a segment: creates the archive, or removes what an interrupted backup
     /// left.
-    pub fn prepare(&mut self) -> Result {
+    pub(crate) fn prepare(&mut self) -> Result {
         if self.lock.is_some() {
             return self.remove_unlisted();
         }
@@ -73,13 +73,13 @@ impl Archive {
         self.manifest.write(&self.dir)
     }
 
-    pub fn newest(&self) -> Option<&Segment> {
+    pub(crate) fn newest(&self) -> Option<&Segment> {
         self.manifest.segments.last()
     }
 
     /// Adds or updates the newest segment, and deletes those of its history that were superseded
     /// more than `keep` ago.
-    pub fn publish(&mut self, segment: Segment, keep: Option<Duration>) -> Result {
+    pub(crate) fn publish(&mut self, segment: Segment, keep: Option<Duration>) -> Result {
         self.manifest.highest_epoch = self.manifest.highest_epoch.max(segment.last_zxid.epoch().0);
         self.manifest.refused = None;
         let segments = &mut self.manifest.segments;
@@ -104,7 +104,7 @@ impl Archive {
     }
 
     /// Makes `--status` fail until the next [`Archive::publish`].
-    pub fn record_refusal(&mut self, why: &str) -> Result {
+    pub(crate) fn record_refusal(&mut self, why: &str) -> Result {
         self.manifest.refused = Some(why.into());
         self.manifest.write(&self.dir)
     }
@@ -156,7 +156,7 @@ fn require_unused(dir: &Path) -> Result {
 }
 
 /// The names in a directory; none if it does not exist.
-pub fn list(dir: &Path) -> Result<BTreeSet<String>> {
+pub(crate) fn list(dir: &Path) -> Result<BTreeSet<String>> {
     let entries = match fs::read_dir(dir) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(BTreeSet::new()),
         entries => entries.map_err(cannot("list", dir))?,
@@ -172,13 +172,13 @@ pub fn list(dir: &Path) -> Result<BTreeSet<String>> {
         .collect()
 }
 
-pub fn create_dir_durably(dir: &Path) -> Result {
+pub(crate) fn create_dir_durably(dir: &Path) -> Result {
     let missing: Vec<_> = dir.ancestors().take_while(|dir| !dir.exists()).collect();
     fs::create_dir_all(dir).map_err(cannot("create", dir))?;
     missing.into_iter().try_for_each(sync_parent)
 }
 
-pub fn rename_durably(from: &Path, to: &Path) -> Result {
+pub(crate) fn rename_durably(from: &Path, to: &Path) -> Result {
     fs::rename(from, to).map_err(cannot("create", to))?;
     sync_parent(to)
 }

@@ -16,7 +16,7 @@ type Headers = Box<dyn Iterator<Item = TxnHeader>>;
 
 /// Independent of the server's settings: digests are always computed, and node owners are kept
 /// uninterpreted.
-pub fn tree_options() -> TreeOptions {
+pub(crate) fn tree_options() -> TreeOptions {
     TreeOptions {
         hash_seed: oxkeeper_machine::process::random(),
         ..TreeOptions::default()
@@ -24,13 +24,13 @@ pub fn tree_options() -> TreeOptions {
 }
 
 /// Verifies the segment's checksums, and replays all of it.
-pub fn load(dir: &Path, segment: &Segment) -> Result<Tree> {
+pub(crate) fn load(dir: &Path, segment: &Segment) -> Result<Tree> {
     load_prefix(dir, segment, |_| true).map(|(tree, _)| tree)
 }
 
 /// Stops at the first transaction that is not `wanted`. Also returns the headers after that one,
 /// which are read on demand.
-pub fn load_prefix(
+pub(crate) fn load_prefix(
     dir: &Path,
     segment: &Segment,
     wanted: impl Fn(&TxnHeader) -> bool,

@@ -20,14 +20,14 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::{self, JoinHandle};
 
 #[derive(Clone)]
-pub struct SharedTree(Arc<Mutex<Tree>>);
+pub(crate) struct SharedTree(Arc<Mutex<Tree>>);
 
 impl SharedTree {
-    pub fn new(tree: Tree) -> SharedTree {
+    pub(crate) fn new(tree: Tree) -> SharedTree {
         SharedTree(Arc::new(Mutex::new(tree)))
     }
 
-    pub fn lock(&self) -> MutexGuard<'_, Tree> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Tree> {
         self.0.lock().expect("a panic ends the process")
     }
 
@@ -61,7 +61,7 @@ impl SharedTree {
     }
 }
 
-pub struct SegmentWriter {
+pub(crate) struct SegmentWriter {
     dir: PathBuf,
     pub tree: SharedTree,
     /// Its file entries are current only after [`SegmentWriter::sync`].
@@ -72,7 +72,7 @@ pub struct SegmentWriter {
 
 impl SegmentWriter {
     /// Starts a segment with a snapshot of `tree`, which is the state at `time`.
-    pub fn start(
+    pub(crate) fn start(
         dir: &Path,
         tree: SharedTree,
         time: Time,
@@ -116,7 +116,7 @@ impl SegmentWriter {
     }
 
     /// Starts the segment that follows this one.
-    pub fn successor(&self) -> Result<SegmentWriter> {
+    pub(crate) fn successor(&self) -> Result<SegmentWriter> {
         let Segment {
             until,
             last_txn_ms,
@@ -129,7 +129,7 @@ impl SegmentWriter {
     }
 
     /// Continues a published segment. `tree` is the state at its end.
-    pub fn resume(dir: &Path, tree: Tree, segment: &Segment) -> Result<SegmentWriter> {
+    pub(crate) fn resume(dir: &Path, tree: Tree, segment: &Segment) -> Result<SegmentWriter> {
         checksum::verify(dir, &segment.snapshot)?;
         let reopen = |log: &FileEntry| Log::open(dir.join(&log.name), checksum::verify(dir, log)?);
         let tree = SharedTree::new(tree);
@@ -143,16 +143,20 @@ impl SegmentWriter {
         })
     }
 
-    pub fn segment(&self) -> &Segment {
+    pub(crate) fn segment(&self) -> &Segment {
         &self.segment
     }
 
-    pub fn set_identity(&mut self, identity: HistoryId) {
+    pub(crate) fn set_identity(&mut self, identity: HistoryId) {
         self.segment.history.identity = Some(identity);
     }
 
     /// Logs a transaction that was just applied to the tree.
-    pub fn append(&mut self, &TxnHeader { zxid, time, .. }: &TxnHeader, txn: &[u8]) -> Result {
+    pub(crate) fn append(
+        &mut self,
+        &TxnHeader { zxid, time, .. }: &TxnHeader,
+        txn: &[u8],
+    ) -> Result {
         let mut bytes = Vec::new();
         let log = match &mut self.log {
             Some(log) => log,
@@ -173,18 +177,18 @@ impl SegmentWriter {
     }
 
     /// Records that no transaction up to `time` is missing.
-    pub fn cover(&mut self, time: Time) {
+    pub(crate) fn cover(&mut self, time: Time) {
         self.segment.until = self.segment.until.max(time);
     }
 
-    pub fn is_writing_snapshot(&self) -> bool {
+    pub(crate) fn is_writing_snapshot(&self) -> bool {
         self.snapshot_thread
             .as_ref()
             .is_some_and(|thread| !thread.is_finished())
     }
 
     /// Waits until both files are on disk.
-    pub fn sync(&mut self) -> Result<Segment> {
+    pub(crate) fn sync(&mut self) -> Result<Segment> {
         if let Some(thread) = self.snapshot_thread.take() {
             self.segment.snapshot = thread.join().expect("a panic ends the process")?;
         }

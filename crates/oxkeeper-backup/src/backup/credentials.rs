@@ -22,7 +22,7 @@ use std::time::Duration;
 const IMPOSSIBLE_VERSION: i32 = -2;
 
 #[derive(Args)]
-pub struct Credentials {
+pub(crate) struct Credentials {
     /// File with an administrator's digest credentials, USER:PASSWORD
     #[arg(long, value_name = "FILE")]
     auth_file: Option<PathBuf>,
@@ -32,7 +32,7 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    pub fn check(
+    pub(crate) fn check(
         &self,
         config: &Config,
         properties: &[(String, String)],

@@ -7,13 +7,13 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-pub struct MetricsFile {
+pub(crate) struct MetricsFile {
     path: PathBuf,
     labels: String,
 }
 
 impl MetricsFile {
-    pub fn new(path: &Path, archive: &Path) -> MetricsFile {
+    pub(crate) fn new(path: &Path, archive: &Path) -> MetricsFile {
         let archive = archive
             .to_string_lossy()
             .replace('\\', r"\\")
@@ -26,7 +26,7 @@ impl MetricsFile {
     }
 
     /// `safe` is the time through which the archive is complete.
-    pub fn write(&self, safe: Time) -> Result {
+    pub(crate) fn write(&self, safe: Time) -> Result {
         let gauge = |name: &str, help: &str, value: f64| {
             format!(
                 "# HELP {name} {help}\n# TYPE {name} gauge\n{name}{} {value:.3}\n",

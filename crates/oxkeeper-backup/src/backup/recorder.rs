@@ -29,7 +29,7 @@ const LOG_BYTES_MAX: u64 = 512 << 20;
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 const PAUSE_MIN: Duration = Duration::from_millis(25);
 
-pub struct Options {
+pub(crate) struct Options {
     pub follow: bool,
     pub keep: Option<Duration>,
     pub snapshot_every: Duration,
@@ -50,7 +50,7 @@ enum Kinship {
 
 type Authorise<'a> = &'a dyn Fn(&Tree) -> Result;
 
-pub struct Recorder<'a> {
+pub(crate) struct Recorder<'a> {
     source: &'a dyn Source,
     archive: Archive,
     options: Options,
@@ -66,7 +66,7 @@ pub struct Recorder<'a> {
 }
 
 impl<'a> Recorder<'a> {
-    pub fn new(
+    pub(crate) fn new(
         source: &'a dyn Source,
         archive: Archive,
         options: Options,
@@ -88,7 +88,7 @@ impl<'a> Recorder<'a> {
         }
     }
 
-    pub fn run(mut self) -> Result {
+    pub(crate) fn run(mut self) -> Result {
         let known = &self.archive.manifest.source;
         if !known.is_empty() && known.is_disjoint(&self.source.names()) {
             return Err(self.foreign(format!(

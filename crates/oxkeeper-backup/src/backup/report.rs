@@ -13,14 +13,14 @@ use std::time::{Duration, Instant};
 
 const TEXT_INTERVAL: Duration = Duration::from_secs(10);
 
-pub struct Reporter {
+pub(crate) struct Reporter {
     json: bool,
     last: Option<Instant>,
     metrics: Option<MetricsFile>,
 }
 
 impl Reporter {
-    pub fn new(json: bool, metrics: Option<MetricsFile>) -> Reporter {
+    pub(crate) fn new(json: bool, metrics: Option<MetricsFile>) -> Reporter {
         Reporter {
             json,
             last: None,
@@ -28,11 +28,11 @@ impl Reporter {
         }
     }
 
-    pub fn has_reported(&self) -> bool {
+    pub(crate) fn has_reported(&self) -> bool {
         self.last.is_some()
     }
 
-    pub fn report(&mut self, published: &Segment, is_final: bool) {
+    pub(crate) fn report(&mut self, published: &Segment, is_final: bool) {
         // A failure does not stop the backup. The stale file raises the alert.
         if let Some(Err(error)) = self
             .metrics
@@ -68,7 +68,7 @@ fn safe_json(newest: &Segment, lag: Duration) -> Value {
     json!({ "safe_zxid": zxid, "safe_time": time, "lag_ms": lag.as_millis() as u64 })
 }
 
-pub fn inspect(dir: &Path, verify: bool, max_lag: Option<Duration>, json: bool) -> Result {
+pub(crate) fn inspect(dir: &Path, verify: bool, max_lag: Option<Duration>, json: bool) -> Result {
     let archive = Archive::open(dir)?;
     let newest = archive.newest().expect("an open archive has a segment");
     let lag = Time::now().since(newest.until);

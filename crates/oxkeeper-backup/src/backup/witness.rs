@@ -10,7 +10,7 @@ use oxkeeper_types::Zxid;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Evidence {
+pub(crate) enum Evidence {
     /// Archived nodes survive, and nothing contradicts the archive.
     Continues,
     /// Archived nodes survive, but archived writes were undone.
@@ -22,7 +22,7 @@ pub enum Evidence {
 }
 
 /// The archive's last tree in 24 bytes per node, so that a backup never holds two trees.
-pub struct Witness {
+pub(crate) struct Witness {
     last: Zxid,
     /// Sorted hashes of [`Fact`]s.
     facts: Vec<u64>,
@@ -37,7 +37,7 @@ enum Fact {
 }
 
 impl Witness {
-    pub fn of(tree: &Tree) -> Witness {
+    pub(crate) fn of(tree: &Tree) -> Witness {
         let mut hashes = Vec::with_capacity(3 * tree.node_count());
         tree.visit_all(|node| {
             hashes.extend(facts(&node).map(|(zxid, fact)| hash(&node, zxid, &fact)))
@@ -51,7 +51,7 @@ impl Witness {
         }
     }
 
-    pub fn compare(&self, tree: &Tree) -> Evidence {
+    pub(crate) fn compare(&self, tree: &Tree) -> Evidence {
         let mut has_survivor = false;
         let mut contradicts = top_level_creates(tree, self.last) < self.top_level_creates;
         tree.visit_all(|node| {
@@ -73,7 +73,7 @@ impl Witness {
 
 /// Whether `tree` has a node of an earlier state in the archive, as after a restore that undid the
 /// deletion of everything. This loads a second tree, so it is the last resort before a refusal.
-pub fn has_earlier_node(archive: &Archive, tree: &Tree, last: Zxid) -> bool {
+pub(crate) fn has_earlier_node(archive: &Archive, tree: &Tree, last: Zxid) -> bool {
     let mut created = Zxid::ZERO;
     tree.visit_all(|node| match node.stat_persisted().czxid {
         zxid if zxid <= last => created = created.max(zxid),

@@ -20,7 +20,7 @@ use std::sync::Arc;
 /// seen a higher zxid, and applications use zxids as fencing tokens.
 const EPOCH_MARGIN: i64 = 100;
 
-pub fn restore(
+pub(crate) fn restore(
     archive: &Archive,
     at: Option<Point>,
     epoch: Option<i64>,

@@ -2,7 +2,7 @@
 //! in memory.
 
 mod data_dir;
-pub mod point;
+pub(crate) mod point;
 mod subtree;
 
 use crate::archive::Archive;

@@ -12,7 +12,7 @@ use std::fmt;
 use std::str::FromStr;
 
 #[derive(Clone, Copy)]
-pub enum Point {
+pub(crate) enum Point {
     Zxid(Zxid),
     Time(Time),
 }
@@ -47,7 +47,7 @@ impl Point {
     }
 }
 
-pub fn load(archive: &Archive, point: Option<Point>) -> Result<Tree> {
+pub(crate) fn load(archive: &Archive, point: Option<Point>) -> Result<Tree> {
     let (tree, omitted) = resolve(archive, point)?;
     if let Some(Point::Time(time)) = point {
         note(format!(
@@ -68,7 +68,7 @@ pub fn load(archive: &Archive, point: Option<Point>) -> Result<Tree> {
 
 /// A state is always a prefix of the history. If times go backwards, this also returns the
 /// segment's last transaction that is old enough but outside that prefix.
-pub fn resolve(archive: &Archive, point: Option<Point>) -> Result<(Tree, Option<Zxid>)> {
+pub(crate) fn resolve(archive: &Archive, point: Option<Point>) -> Result<(Tree, Option<Zxid>)> {
     let segments = &archive.manifest.segments;
     let point = point.unwrap_or(Point::Zxid(
         archive

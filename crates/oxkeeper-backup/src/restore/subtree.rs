@@ -14,7 +14,7 @@ use std::io::{self, BufWriter, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-pub fn restore(archive: &Archive, at: Option<Point>, root: &str, target: &Path) -> Result {
+pub(crate) fn restore(archive: &Archive, at: Option<Point>, root: &str, target: &Path) -> Result {
     path::validate(root, false).map_err(|error| fatal(format!("--subtree {root}: {error}")))?;
     let to_stdout = target == Path::new("-");
     if !to_stdout && target.symlink_metadata().is_ok() {

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 /// Generous, because `jute.maxbuffer` is often a JVM flag that the backup does not see.
 const PACKET_BYTES_MAX: usize = 256 << 20;
 
-pub struct Connection {
+pub(crate) struct Connection {
     socket: TcpStream,
     buffer: Vec<u8>,
     unread: Bytes,
@@ -27,7 +27,7 @@ pub struct Connection {
 }
 
 impl Connection {
-    pub fn new(socket: TcpStream, timeout: Duration) -> io::Result<Connection> {
+    pub(crate) fn new(socket: TcpStream, timeout: Duration) -> io::Result<Connection> {
         socket.set_nodelay(true)?;
         socket.set_write_timeout(Some(timeout))?;
         socket.set_read_timeout(Some(POLL_INTERVAL))?;
@@ -41,14 +41,14 @@ impl Connection {
         })
     }
 
-    pub fn send(&mut self, packet: Packet) -> io::Result<()> {
+    pub(crate) fn send(&mut self, packet: Packet) -> io::Result<()> {
         let mut bytes = Vec::new();
         packet.write(&mut bytes);
         (&self.socket).write_all(&bytes)
     }
 
     /// Returns a buffered packet, or else waits briefly for more bytes.
-    pub fn poll(&mut self) -> io::Result<Option<Packet>> {
+    pub(crate) fn poll(&mut self) -> io::Result<Option<Packet>> {
         match quorum::read(&self.unread, PACKET_BYTES_MAX).map_err(io::Error::other)? {
             PacketRead::Whole { packet, consumed } => {
                 self.status = status::of_handshake(&packet, &self.unread[..consumed]);
@@ -59,7 +59,7 @@ impl Connection {
         }
     }
 
-    pub fn receive(&mut self) -> io::Result<Packet> {
+    pub(crate) fn receive(&mut self) -> io::Result<Packet> {
         loop {
             if let Some(packet) = self.poll()? {
                 return Ok(packet);
@@ -68,7 +68,7 @@ impl Connection {
     }
 
     /// Reads what follows a SNAP packet.
-    pub fn receive_snapshot(&mut self) -> io::Result<Tree> {
+    pub(crate) fn receive_snapshot(&mut self) -> io::Result<Tree> {
         let mut loader = ImageLoader::new(tree_options());
         let progress = Progress::new("Receiving a snapshot", None);
         while !loader.is_done() {

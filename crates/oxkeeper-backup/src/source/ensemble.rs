@@ -29,7 +29,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longer than a normal election.
 const SILENT_WAIT: Duration = Duration::from_secs(2);
 
-pub struct Options {
+pub(crate) struct Options {
     pub follow: bool,
     /// Between two [`super::Event::CaughtUp`].
     pub interval: Duration,
@@ -38,7 +38,7 @@ pub struct Options {
     pub stop: Arc<AtomicBool>,
 }
 
-pub struct EnsembleSource {
+pub(crate) struct EnsembleSource {
     pub(super) options: Options,
     pub(super) init_limit: Duration,
     pub(super) sync_limit: Duration,
@@ -56,7 +56,7 @@ pub(super) struct Leader {
 }
 
 impl EnsembleSource {
-    pub fn new(
+    pub(crate) fn new(
         config: &ServerConfig,
         ensemble: &EnsembleConfig,
         options: Options,

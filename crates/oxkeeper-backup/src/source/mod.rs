@@ -1,9 +1,9 @@
 //! Where a backup gets its snapshots and transactions.
 
 mod connection;
-pub mod ensemble;
+pub(crate) mod ensemble;
 mod observer;
-pub mod standalone;
+pub(crate) mod standalone;
 
 use crate::error::Result;
 use crate::time::Time;
@@ -17,7 +17,7 @@ use std::time::Duration;
 /// The longest that a source blocks while nothing happens.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-pub trait Source {
+pub(crate) trait Source {
     /// An archive refuses a source with which it shares none of these names.
     fn names(&self) -> BTreeSet<String>;
 
@@ -26,7 +26,7 @@ pub trait Source {
     fn open(&self, after: Option<Zxid>, epoch: Epoch) -> Result<Box<dyn Stream + '_>>;
 }
 
-pub trait Stream {
+pub(crate) trait Stream {
     /// The leader's epoch, which may have no transaction yet.
     fn epoch(&self) -> Epoch;
 
@@ -44,7 +44,7 @@ pub trait Stream {
     fn next(&mut self) -> Result<Event>;
 }
 
-pub enum Event {
+pub(crate) enum Event {
     /// May repeat what the snapshot holds.
     Txn(Bytes),
     /// The stream has delivered every write that was acknowledged before this time. Until the first

@@ -14,7 +14,7 @@ use oxkeeper_types::{Epoch, OpCode, SessionId, Xid, Zxid};
 use std::io;
 use std::time::Instant;
 
-pub struct Observer<'a> {
+pub(crate) struct Observer<'a> {
     source: &'a EnsembleSource,
     leader: Leader,
     snapshot: Option<Zxid>,
@@ -34,7 +34,7 @@ enum Phase {
 }
 
 impl<'a> Observer<'a> {
-    pub fn start(
+    pub(crate) fn start(
         source: &'a EnsembleSource,
         leader: Leader,
         after: Option<Zxid>,

@@ -27,14 +27,14 @@ use std::time::{Duration, Instant};
 /// How long an invalid record is taken for a write in progress.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub struct StandaloneSource {
+pub(crate) struct StandaloneSource {
     dirs: Dirs,
     name: String,
     interval: Duration,
 }
 
 impl StandaloneSource {
-    pub fn new(config: &Config, interval: Duration) -> Result<StandaloneSource> {
+    pub(crate) fn new(config: &Config, interval: Duration) -> Result<StandaloneSource> {
         let dirs = Dirs::new(&config.storage.data_dir, Some(&config.storage.data_log_dir));
         let path = dirs
             .snapshots

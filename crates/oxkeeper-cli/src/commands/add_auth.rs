@@ -6,7 +6,7 @@ use crate::failure::{Failure, Outcome};
 use crate::shell::Shell;
 use oxkeeper_client::ClientError;
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "scheme auth",
     takes: Takes::Options(&[]),
     words: (1, 2),

@@ -6,7 +6,7 @@ use crate::failure::{Failure, Outcome};
 use crate::shell::Shell;
 use oxkeeper_client::call;
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "[-m mode] path # optional mode is one of [PERSISTENT, PERSISTENT_RECURSIVE] - default \
             is PERSISTENT_RECURSIVE",
     takes: Takes::Options(&[CommandOption::value("m", "mode")]),

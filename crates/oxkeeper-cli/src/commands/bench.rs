@@ -17,7 +17,7 @@ const NODES_MAX: usize = 10_000;
 /// Latencies that are kept for each operation.
 const REQUESTS_MAX: usize = 5_000_000;
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "[-t seconds] [-c requests] [-b bytes]",
     takes: Takes::Options(&[
         CommandOption::value("t", "total duration in seconds (default 4)"),

@@ -8,7 +8,7 @@ use crate::place;
 use crate::shell::Shell;
 use oxkeeper_client::call;
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "[path]",
     words: (0, 1),
     about: "Change the base of relative paths",
@@ -20,7 +20,7 @@ pub const COMMAND: Command = Command {
     ..Command::extension("cd", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
-pub const PWD: Command = Command {
+pub(crate) const PWD: Command = Command {
     name: "pwd",
     usage: "",
     words: (0, 0),

@@ -6,7 +6,7 @@ use crate::failure::Outcome;
 use crate::incident::{Query, changes};
 use crate::shell::Shell;
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "[-R] [--since time] [--limit count] path",
     takes: Takes::Options(&[
         CommandOption::flag("R", "include all descendants"),

@@ -5,7 +5,7 @@ use crate::command::Command;
 use crate::failure::Outcome;
 use crate::shell::Shell;
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     about: "Close the session",
     ..Command::zkcli("close", |shell, arguments, _| {
         Box::pin(run(shell, arguments))

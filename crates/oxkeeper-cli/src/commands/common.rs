@@ -11,11 +11,11 @@ use std::str::FromStr;
 
 /// A stat shows TTL and container nodes as persistent ones, so a client can neither preserve nor
 /// detect them.
-pub const NODE_TYPES_NOTE: &str =
+pub(crate) const NODE_TYPES_NOTE: &str =
     "note: any TTL or container nodes were copied as persistent nodes";
 
 /// The version after `-v`, or -1, which matches any.
-pub fn version(text: Option<&str>) -> Result<i32, Failure> {
+pub(crate) fn version(text: Option<&str>) -> Result<i32, Failure> {
     let Some(text) = text else { return Ok(-1) };
     text.parse().map_err(|_| {
         Failure::new(format!(
@@ -25,13 +25,13 @@ pub fn version(text: Option<&str>) -> Result<i32, Failure> {
 }
 
 /// Parses the number in an option or argument.
-pub fn number<T: FromStr>(what: &str, text: &str) -> Result<T, Failure> {
+pub(crate) fn number<T: FromStr>(what: &str, text: &str) -> Result<T, Failure> {
     text.parse()
         .map_err(|_| Failure::new(format!("{what} {text}: expected a number, such as 10")))
 }
 
 /// A node's path and sizes. The sizes of an unreadable node are null.
-pub fn node_fields(node: &Node) -> Fields {
+pub(crate) fn node_fields(node: &Node) -> Fields {
     let stat = (!node.is_denied).then_some(&node.stat);
     Fields::new()
         .with("path", node.path.as_str())
@@ -41,7 +41,7 @@ pub fn node_fields(node: &Node) -> Fields {
 
 /// Names the nodes that a walk had to skip, and fails if there are any: the command's output is
 /// then incomplete.
-pub fn report_denied(shell: &Shell, walk: &Walk) -> Outcome {
+pub(crate) fn report_denied(shell: &Shell, walk: &Walk) -> Outcome {
     for path in &walk.denied {
         shell
             .printer
@@ -56,7 +56,7 @@ pub fn report_denied(shell: &Shell, walk: &Walk) -> Outcome {
 }
 
 /// A change that a dry run would make.
-pub fn tell_change(printer: &Printer, path: &str, change: &Change) {
+pub(crate) fn tell_change(printer: &Printer, path: &str, change: &Change) {
     let name = printer.name(path);
     let (text, what) = match change {
         Change::Create { bytes } => (format!("create {name}  ({bytes} bytes)"), "create"),

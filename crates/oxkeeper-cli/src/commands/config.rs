@@ -8,7 +8,7 @@ use oxkeeper_client::call;
 use oxkeeper_types::ensemble::{Ensemble, HostPort, MemberRules};
 use oxkeeper_types::path::CONFIG;
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "[-c] [-w] [-s]",
     takes: Takes::Options(&[
         CommandOption::flag("s", "stats"),

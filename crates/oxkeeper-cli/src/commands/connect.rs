@@ -5,7 +5,7 @@ use crate::command::{Command, Needs};
 use crate::failure::Outcome;
 use crate::shell::Shell;
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "host:port",
     words: (0, 1),
     needs: Needs::Nothing,

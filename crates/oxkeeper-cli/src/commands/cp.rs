@@ -11,7 +11,7 @@ use crate::subtree::copy::copy;
 use crate::subtree::location::Place;
 use crate::subtree::relocate;
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "[-r] [-f] [-n] from to",
     takes: Takes::Options(&[
         CommandOption::flag("r", "copy recursively"),
@@ -36,7 +36,7 @@ pub const COMMAND: Command = Command {
     ..Command::extension("cp", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
-pub const MV: Command = Command {
+pub(crate) const MV: Command = Command {
     name: "mv",
     usage: "from to",
     takes: Takes::Options(&[]),

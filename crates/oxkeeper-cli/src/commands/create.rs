@@ -10,7 +10,7 @@ use oxkeeper_client::{CreateMode, ErrorCode, call};
 use oxkeeper_types::acl::open_acl;
 use oxkeeper_types::node::TTL_MS_MAX;
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "[-s] [-e] [-c] [-t ttl] path [data] [acl]",
     takes: Takes::Options(&[
         CommandOption::flag("e", "ephemeral"),
@@ -143,7 +143,7 @@ async fn create_parents(shell: &Shell, path: &str) -> Outcome {
 }
 
 /// The create mode, and the TTL in milliseconds.
-pub fn mode(arguments: &Arguments) -> Result<(CreateMode, Option<i64>), Failure> {
+pub(crate) fn mode(arguments: &Arguments) -> Result<(CreateMode, Option<i64>), Failure> {
     let ephemeral = arguments.has("e");
     let sequential = arguments.has("s");
     let container = arguments.has("c");

@@ -7,7 +7,7 @@ use crate::failure::Outcome;
 use crate::shell::Shell;
 use oxkeeper_client::call;
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "[-v version] path",
     takes: Takes::Options(&[CommandOption::value("v", "version")]),
     words: (1, 2),

@@ -9,7 +9,7 @@ use crate::tree::visit;
 use oxkeeper_client::Committing;
 use std::collections::VecDeque;
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "path [-b batch size]",
     takes: Takes::Options(&[CommandOption::value("b", "batch size")]),
     words: (1, 1),

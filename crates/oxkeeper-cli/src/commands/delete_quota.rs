@@ -10,7 +10,7 @@ use oxkeeper_client::{Client, ErrorCode};
 use oxkeeper_tree::StatsTrack;
 use oxkeeper_types::path::QUOTA;
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "[-n|-b|-N|-B] path",
     takes: Takes::OneOf(&[
         CommandOption::flag("n", "num soft quota"),

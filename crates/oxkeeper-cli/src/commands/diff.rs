@@ -11,7 +11,7 @@ use crate::subtree::entry::place as below;
 use crate::terminal::{Colour, Colours, escaped};
 use similar::TextDiff;
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "[-u] path other",
     takes: Takes::Options(&[CommandOption::flag("u", "show a unified diff of text data")]),
     words: (2, 2),
@@ -89,7 +89,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
 }
 
 /// The differing lines with context, or `None` if either value is binary.
-pub fn lines(old: &[u8], new: &[u8], colours: Colours) -> Option<String> {
+pub(crate) fn lines(old: &[u8], new: &[u8], colours: Colours) -> Option<String> {
     let old = std::str::from_utf8(old).ok()?;
     let new = std::str::from_utf8(new).ok()?;
     let diff = TextDiff::from_lines(old, new)

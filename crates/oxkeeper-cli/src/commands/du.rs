@@ -10,7 +10,7 @@ use crate::shell::Shell;
 use crate::subtree::usage::{Sums, Usage};
 use crate::subtree::walk::{Reads, Walk};
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "[-d levels] [path]",
     takes: Takes::Options(&[CommandOption::value(
         "d",

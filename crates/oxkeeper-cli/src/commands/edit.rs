@@ -13,7 +13,7 @@ use std::path::Path;
 use std::process::Command as Process;
 use std::{env, fs};
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "path",
     words: (1, 1),
     about: "Edit a node's data in $VISUAL, $EDITOR or vi\n\

@@ -9,7 +9,7 @@ use crate::printer::Printer;
 use crate::shell::Shell;
 use serde_json::Value;
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "[--since time] [--limit count]",
     takes: Takes::Options(&[
         CommandOption::value(
@@ -46,7 +46,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     print(&shell.printer, &query.send_without_session(shell).await?)
 }
 
-pub fn print(printer: &Printer, result: &Value) -> Outcome {
+pub(crate) fn print(printer: &Printer, result: &Value) -> Outcome {
     columns::print(printer, result, COLUMNS);
     incident::finish(printer, result)
 }

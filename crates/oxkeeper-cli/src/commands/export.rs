@@ -16,7 +16,7 @@ use crate::subtree::location::Place;
 use crate::subtree::walk::Walk;
 use std::io::BufWriter;
 
-pub const EXPORT: Command = Command {
+pub(crate) const EXPORT: Command = Command {
     usage: "[-R] path file",
     takes: Takes::Options(&[CommandOption::flag(
         "R",
@@ -37,7 +37,7 @@ pub const EXPORT: Command = Command {
     })
 };
 
-pub const IMPORT: Command = Command {
+pub(crate) const IMPORT: Command = Command {
     name: "import",
     usage: "[-R] [-n] [-f] path file",
     takes: Takes::Options(&[

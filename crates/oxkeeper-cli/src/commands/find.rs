@@ -10,7 +10,7 @@ use crate::shell::Shell;
 use crate::subtree::search::{Greatest, NamePattern};
 use crate::subtree::walk::{Reads, Walk};
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "[-i] [-e] [-b count | -c count] [path] [name]",
     takes: Takes::Options(&[
         CommandOption::flag("i", "ignore case"),

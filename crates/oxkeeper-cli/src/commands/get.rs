@@ -13,7 +13,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use oxkeeper_client::call;
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "[-s] [-w] [-b] [-x] path",
     takes: Takes::Options(&[
         CommandOption::flag("s", "Print znode stats additionally"),

@@ -9,7 +9,7 @@ use crate::shell::Shell;
 use crate::subtree::json::acl_text;
 use oxkeeper_client::call;
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "[-s] path",
     takes: Takes::Options(&[CommandOption::flag("s", "stats")]),
     words: (1, 1),

@@ -7,7 +7,7 @@ use crate::output::Fields;
 use crate::shell::Shell;
 use oxkeeper_client::call;
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "path",
     takes: Takes::Options(&[]),
     words: (1, 1),

@@ -7,7 +7,7 @@ use crate::output::Fields;
 use crate::print;
 use crate::shell::Shell;
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "path",
     takes: Takes::Options(&[]),
     words: (0, 1),

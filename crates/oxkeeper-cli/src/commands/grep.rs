@@ -10,7 +10,7 @@ use crate::subtree::search::{Hit, expression, hits};
 use crate::subtree::walk::{Reads, Walk};
 use crate::terminal::{Colour, escaped};
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "[-i] [-l] expression [path]",
     takes: Takes::Options(&[
         CommandOption::flag("i", "ignore case"),

@@ -5,7 +5,7 @@ use crate::command::{Command, Needs, Table, option_list};
 use crate::failure::{Failure, Outcome};
 use crate::shell::Shell;
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "[command]",
     words: (0, 1),
     needs: Needs::Nothing,
@@ -22,7 +22,7 @@ async fn run(shell: &mut Shell, arguments: Arguments, table: Table) -> Outcome {
 }
 
 /// The list of commands, or the help for one.
-pub fn text(table: Table, name: Option<&str>) -> Result<String, Failure> {
+pub(crate) fn text(table: Table, name: Option<&str>) -> Result<String, Failure> {
     let Some(name) = name else {
         return Ok(overview(table));
     };

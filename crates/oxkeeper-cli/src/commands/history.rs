@@ -5,7 +5,7 @@ use crate::command::{Command, Needs};
 use crate::failure::Outcome;
 use crate::shell::Shell;
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     needs: Needs::Nothing,
     about: "Print the last eleven commands",
     ..Command::zkcli("history", |shell, arguments, _| {

@@ -22,7 +22,7 @@ const EXIT_LOST: u8 = 75;
 /// to expire, which takes longer.
 const GRACE_MAX: Duration = Duration::from_secs(2);
 
-pub const LOCK: Command = Command {
+pub(crate) const LOCK: Command = Command {
     usage: "path command [argument ..]",
     words: (2, usize::MAX),
     about: "Run a program while holding a lock\n\
@@ -37,7 +37,7 @@ pub const LOCK: Command = Command {
     })
 };
 
-pub const ELECT: Command = Command {
+pub(crate) const ELECT: Command = Command {
     name: "elect",
     about: "Run a program while leading an election",
     examples: &[(

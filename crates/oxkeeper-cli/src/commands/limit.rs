@@ -8,7 +8,7 @@ use crate::incident::{self, Query, rows};
 use crate::output::Fields;
 use crate::shell::Shell;
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "[--rate count | --block | --remove] [--for time] [--force] [target]",
     takes: Takes::Options(&[
         CommandOption::value("-rate", "requests per second on each member"),

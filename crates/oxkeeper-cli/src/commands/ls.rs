@@ -11,7 +11,7 @@ use crate::shell::Shell;
 use crate::tree::visit;
 use oxkeeper_client::call;
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "[-s] [-w] [-R] path",
     takes: Takes::Options(&[
         CommandOption::flag("?", "help"),

@@ -8,7 +8,7 @@ use oxkeeper_client::{ClientError, call};
 use oxkeeper_proto::extension::command::MoveLeader;
 use oxkeeper_types::ServerId;
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "id",
     takes: Takes::Options(&[]),
     words: (1, 1),

@@ -6,7 +6,7 @@ use crate::failure::{Failure, Outcome};
 use crate::output::Output;
 use crate::shell::Shell;
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "simple|json|table",
     words: (1, 1),
     needs: Needs::Nothing,

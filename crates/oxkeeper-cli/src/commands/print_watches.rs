@@ -5,7 +5,7 @@ use crate::command::{Command, Needs};
 use crate::failure::{Failure, Outcome};
 use crate::shell::Shell;
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "on|off",
     words: (0, 1),
     needs: Needs::Nothing,

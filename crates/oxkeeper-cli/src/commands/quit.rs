@@ -5,7 +5,7 @@ use crate::command::{Command, Needs, Origin};
 use crate::failure::Outcome;
 use crate::shell::Shell;
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     needs: Needs::Nothing,
     about: "Exit with the status of the last command",
     ..Command::zkcli("quit", |shell, arguments, _| {
@@ -14,7 +14,7 @@ pub const COMMAND: Command = Command {
 };
 
 /// The name in Unix shells, and in ZooKeeper from 3.10.
-pub const EXIT: Command = Command {
+pub(crate) const EXIT: Command = Command {
     name: "exit",
     origin: Origin::Ours,
     about: "Same as quit",

@@ -7,7 +7,7 @@ use crate::shell::Shell;
 use oxkeeper_config::{properties, text};
 use oxkeeper_types::ensemble::{Ensemble, MemberRules};
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "[-s] [-v version] [[-file path] | [-members serverID=host:port1:port2;port3[,...]*]] \
             | [-add serverId=host:port1:port2;port3[,...]]* [-remove serverId[,...]*]",
     takes: Takes::Options(&[

@@ -17,7 +17,7 @@ use oxkeeper_types::{Stat, Zxid, path};
 
 const COMMANDS_MAX: usize = 20;
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "[-R | -a] [-n] [-f] path zxid",
     takes: Takes::Options(&[
         CommandOption::flag(

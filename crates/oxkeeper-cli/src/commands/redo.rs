@@ -6,7 +6,7 @@ use crate::dispatch;
 use crate::failure::{Failure, Outcome};
 use crate::shell::Shell;
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "cmdno",
     words: (1, 1),
     needs: Needs::Nothing,

@@ -9,7 +9,7 @@ use crate::shell::Shell;
 use crate::shell::server_path;
 use oxkeeper_client::{ErrorCode, WatchKind, call};
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "path [-c|-d|-a] [-l]",
     takes: Takes::Options(&[
         CommandOption::flag("c", "child watcher type"),

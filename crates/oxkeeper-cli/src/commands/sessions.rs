@@ -10,7 +10,7 @@ use crate::shell::Shell;
 use crate::terminal;
 use serde_json::Value;
 
-pub const SESSIONS: Command = Command {
+pub(crate) const SESSIONS: Command = Command {
     usage: "[--sort column] [--limit count] [text]",
     takes: Takes::Options(&[
         CommandOption::value("-sort", "session, ephemerals, watches, received or sent"),
@@ -29,7 +29,7 @@ pub const SESSIONS: Command = Command {
     })
 };
 
-pub const SESSION: Command = Command {
+pub(crate) const SESSION: Command = Command {
     usage: "id",
     takes: Takes::Words,
     words: (1, 1),
@@ -43,7 +43,7 @@ pub const SESSION: Command = Command {
     })
 };
 
-pub const OWNER: Command = Command {
+pub(crate) const OWNER: Command = Command {
     usage: "[--limit count] path",
     takes: Takes::Options(&[CommandOption::value("-limit", "rows to show (default 100)")]),
     words: (1, 1),
@@ -58,7 +58,7 @@ pub const OWNER: Command = Command {
     })
 };
 
-pub const KILL: Command = Command {
+pub(crate) const KILL: Command = Command {
     usage: "[-y] id",
     takes: Takes::Options(&[CommandOption::flag("y", "do not ask on a terminal")]),
     words: (1, 1),

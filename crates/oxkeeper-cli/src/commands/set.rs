@@ -10,7 +10,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use oxkeeper_client::call;
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "path data [-s] [-v version] [-b]",
     takes: Takes::Options(&[
         CommandOption::flag("s", "Print znode stats additionally"),
@@ -50,7 +50,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
 }
 
 /// The value: text, Base64, a file or standard input.
-pub fn data(shell: &Shell, arguments: &Arguments) -> Result<Vec<u8>, Failure> {
+pub(crate) fn data(shell: &Shell, arguments: &Arguments) -> Result<Vec<u8>, Failure> {
     let given = arguments.get(1).expect("it has data");
     match given.strip_prefix('@') {
         _ if arguments.has("b") => STANDARD

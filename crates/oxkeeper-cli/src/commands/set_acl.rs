@@ -9,7 +9,7 @@ use crate::shell::Shell;
 use crate::tree::visit;
 use oxkeeper_client::{Acl, call};
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "[-s] [-v version] [-R] path acl",
     takes: Takes::Options(&[
         CommandOption::flag("s", "stats"),

@@ -14,7 +14,7 @@ use oxkeeper_types::acl::open_acl;
 use oxkeeper_types::path::{QUOTA, QUOTA_LIMITS_NODE, parent};
 use serde_json::Value;
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "-n|-b|-N|-B val path",
     takes: Takes::OneRequired(&[
         CommandOption::value("n", "num soft quota"),

@@ -7,7 +7,7 @@ use crate::failure::{Failure, Outcome};
 use crate::shell::Shell;
 use oxkeeper_client::call;
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "[-w] path",
     takes: Takes::Options(&[CommandOption::flag("w", "watch"), sync::LINEARIZABLE]),
     words: (1, 2),

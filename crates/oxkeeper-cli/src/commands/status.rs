@@ -12,7 +12,7 @@ use crate::shell::Shell;
 use crate::terminal::{Colour, Colours, escaped};
 use std::collections::BTreeSet;
 
-pub const STATUS: Command = Command {
+pub(crate) const STATUS: Command = Command {
     needs: Needs::Nothing,
     about: "Print the state of each server in the connect string\n\
             Exits with status 1 if any of them is not serving, and warns of other\n\
@@ -169,7 +169,11 @@ pub(super) struct Monitor(Vec<Report>);
 
 impl Monitor {
     /// Returns the table if `is_screen`, and otherwise prints it.
-    pub async fn refresh(&mut self, shell: &Shell, is_screen: bool) -> Result<String, Failure> {
+    pub(crate) async fn refresh(
+        &mut self,
+        shell: &Shell,
+        is_screen: bool,
+    ) -> Result<String, Failure> {
         let reports = query(shell, &self.0).await?;
         let before = std::mem::replace(&mut self.0, reports);
         if is_screen {

@@ -7,7 +7,7 @@ use crate::shell::Shell;
 use crate::shell::server_path;
 use oxkeeper_client::call;
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "path",
     takes: Takes::Options(&[]),
     words: (1, 1),

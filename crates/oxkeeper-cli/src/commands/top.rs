@@ -16,7 +16,7 @@ use serde_json::Value;
 use std::time::Duration;
 use tokio::time::sleep;
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "[-s seconds] [-n count] [clients | paths [path]]",
     takes: Takes::Options(&[
         CommandOption::value("s", "seconds between updates (default 2)"),

@@ -9,7 +9,7 @@ use crate::shell::Shell;
 use crate::subtree::walk::{Reads, Walk};
 use oxkeeper_types::path as paths;
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "[-d levels] [-s] [path]",
     takes: Takes::Options(&[
         CommandOption::value("d", "maximum depth"),

@@ -14,7 +14,7 @@ use oxkeeper_client::{ClientError, MultiResult, NodeOptions, Transaction};
 use oxkeeper_types::acl::open_acl;
 use std::time::Duration;
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "command [command ..]",
     words: (1, usize::MAX),
     about: "Run create, set, delete and check atomically\nPut each command in quotes.",

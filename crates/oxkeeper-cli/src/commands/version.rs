@@ -6,7 +6,7 @@ use crate::failure::{Failure, Outcome};
 use crate::shell::Shell;
 use oxkeeper_types::release;
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     takes: Takes::Options(&[]),
     words: (0, usize::MAX),
     about: "Print the shell's version",

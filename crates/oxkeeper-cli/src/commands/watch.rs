@@ -10,7 +10,7 @@ use crate::printer::Printer;
 use crate::shell::Shell;
 use oxkeeper_client::Watched;
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     usage: "[-R] [-n count] path",
     takes: Takes::Options(&[
         CommandOption::flag("R", "watch recursively"),

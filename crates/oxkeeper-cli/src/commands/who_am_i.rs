@@ -6,7 +6,7 @@ use crate::failure::{Failure, Outcome};
 use crate::output::Fields;
 use crate::shell::Shell;
 
-pub const COMMAND: Command = Command {
+pub(crate) const COMMAND: Command = Command {
     about: "Print the identities of the session",
     ..Command::zkcli("whoami", |shell, arguments, _| {
         Box::pin(run(shell, arguments))

@@ -29,27 +29,27 @@ pub(crate) struct Query {
 }
 
 impl Query {
-    pub fn new(name: &'static str) -> Query {
+    pub(crate) fn new(name: &'static str) -> Query {
         Query {
             name,
             parameters: Vec::new(),
         }
     }
 
-    pub fn with(mut self, name: &'static str, value: impl ToString) -> Query {
+    pub(crate) fn with(mut self, name: &'static str, value: impl ToString) -> Query {
         self.parameters.push((name, value.to_string()));
         self
     }
 
     /// Passes on long options under their own names. The server validates them.
-    pub fn with_options(self, arguments: &Arguments, names: &[&'static str]) -> Query {
+    pub(crate) fn with_options(self, arguments: &Arguments, names: &[&'static str]) -> Query {
         let given = names
             .iter()
             .filter_map(|name| Some((*name, arguments.value(&format!("-{name}"))?)));
         given.fold(self, |query, (name, value)| query.with(name, value))
     }
 
-    pub fn with_path(self, shell: &Shell, word: &str) -> Result<Query, Failure> {
+    pub(crate) fn with_path(self, shell: &Shell, word: &str) -> Result<Query, Failure> {
         match shell.client().chroot() {
             "" => Ok(self.with("path", place::or_here(shell, Some(word))?)),
             // The results, and the commands in them, have full paths.
@@ -60,7 +60,7 @@ impl Query {
     }
 
     /// Resolves `--since` here, because the server may be in another time zone.
-    pub fn with_since(self, arguments: &Arguments) -> Result<Query, Failure> {
+    pub(crate) fn with_since(self, arguments: &Arguments) -> Result<Query, Failure> {
         let Some(text) = arguments.value("-since") else {
             return Ok(self);
         };
@@ -74,13 +74,13 @@ impl Query {
         )
     }
 
-    pub async fn send(&self, shell: &Shell) -> Result<Value, Failure> {
+    pub(crate) async fn send(&self, shell: &Shell) -> Result<Value, Failure> {
         checked(self.exchange(shell.client()).await?)
     }
 
     /// For `events` and `status`, which must not wait for a quorum. Older servers need the shell's
     /// session.
-    pub async fn send_without_session(&self, shell: &Shell) -> Result<Value, Failure> {
+    pub(crate) async fn send_without_session(&self, shell: &Shell) -> Result<Value, Failure> {
         let client = shell.connect_without_session()?;
         let result = timeout(SESSIONLESS_TIMEOUT, self.exchange(&client)).await;
         let is_refused = client.current_state() == SessionState::AuthFailed;
@@ -114,7 +114,7 @@ impl Query {
     }
 
     /// Sends a query that starts a scan of the logs, and waits for its result.
-    pub async fn scan(&self, shell: &Shell) -> Result<Value, Failure> {
+    pub(crate) async fn scan(&self, shell: &Shell) -> Result<Value, Failure> {
         // A follower may lag. If this fails for lack of a leader, the result says so.
         let _ = shell.client().sync("/").await;
         let mut signals = Signals::catch()?;

@@ -19,7 +19,7 @@ use std::cell::{Cell, RefCell};
 /// The limit on completions from one parent. One further entry counts the rest.
 const OFFERED_MAX: usize = 500;
 
-pub struct Helper {
+pub(crate) struct Helper {
     names: Names,
     directory: String,
     colours: Colours,
@@ -45,7 +45,7 @@ fn columns() -> usize {
 }
 
 impl Helper {
-    pub fn new(names: Names, colours: Colours) -> Helper {
+    pub(crate) fn new(names: Names, colours: Colours) -> Helper {
         Helper {
             names,
             directory: "/".into(),
@@ -59,14 +59,14 @@ impl Helper {
     }
 
     /// Starts a new line, with the current session and directory.
-    pub fn begin(&mut self, client: &Client, directory: &str, prompt: &str) {
+    pub(crate) fn begin(&mut self, client: &Client, directory: &str, prompt: &str) {
         self.prompt_width = width(prompt);
         self.names.follow(client);
         self.directory = directory.to_owned();
         self.has_text.set(false);
     }
 
-    pub fn has_text(&self) -> bool {
+    pub(crate) fn has_text(&self) -> bool {
         self.has_text.get()
     }
 

@@ -26,7 +26,7 @@ const HISTORY_MAX: usize = 10_000;
 const CANDIDATES_SHOWN: usize = 100;
 
 /// Reads and runs lines until the user leaves. An error means that the editor is unavailable.
-pub fn read_lines(shell: &mut Shell) -> Result<(), String> {
+pub(crate) fn read_lines(shell: &mut Shell) -> Result<(), String> {
     let config = Config::builder()
         .completion_type(CompletionType::List)
         .completion_prompt_limit(CANDIDATES_SHOWN)

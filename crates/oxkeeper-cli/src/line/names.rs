@@ -21,7 +21,7 @@ struct Directory {
 }
 
 #[derive(Clone)]
-pub struct Names {
+pub(crate) struct Names {
     pub client: Client,
     runtime: Handle,
     known: Arc<Mutex<Vec<Directory>>>,
@@ -30,7 +30,7 @@ pub struct Names {
 }
 
 impl Names {
-    pub fn new(client: Client, runtime: Handle) -> Names {
+    pub(crate) fn new(client: Client, runtime: Handle) -> Names {
         Names {
             client,
             runtime,
@@ -40,7 +40,7 @@ impl Names {
     }
 
     /// Clears the cache if the session has changed, since it may be with another ensemble.
-    pub fn follow(&mut self, client: &Client) {
+    pub(crate) fn follow(&mut self, client: &Client) {
         if self.client.session() != client.session() || self.client.chroot() != client.chroot() {
             self.known = Arc::default();
         }
@@ -49,7 +49,7 @@ impl Names {
 
     /// The sorted children of a path. `None` if the node does not exist, or its listing has not
     /// arrived yet.
-    pub fn below(&self, path: &str) -> Option<Arc<Vec<String>>> {
+    pub(crate) fn below(&self, path: &str) -> Option<Arc<Vec<String>>> {
         let names = self.clone();
         let path = path.to_owned();
         // The request continues after the wait times out.
@@ -61,7 +61,7 @@ impl Names {
     }
 
     /// Whether a node has children, if that is known in time.
-    pub fn has_children(&self, path: &str) -> bool {
+    pub(crate) fn has_children(&self, path: &str) -> bool {
         let stat = self
             .runtime
             .block_on(async { timeout(QUERY_TIMEOUT, self.client.exists(path)).await });

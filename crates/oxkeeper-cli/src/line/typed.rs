@@ -3,7 +3,7 @@
 use crate::words::{self, is_blank};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Typed {
+pub(crate) struct Typed {
     /// The words before it.
     pub words: Vec<String>,
     /// Where the word begins, its quote included.
@@ -13,7 +13,7 @@ pub struct Typed {
 }
 
 /// `line` ends at the cursor. An open quote is a part of the word that is being typed.
-pub fn typed(line: &str) -> Typed {
+pub(crate) fn typed(line: &str) -> Typed {
     let mut rest = line.trim_start_matches(is_blank);
     while let Some((_, after)) = words::first(rest) {
         // A word that reaches the cursor is unfinished, unless its quote is closed.

@@ -17,7 +17,7 @@ const GRANTED: Perms = Perms(Perms::CREATE.0 | Perms::DELETE.0 | Perms::READ.0 |
 
 /// The server replaces password hashes with `x` for clients without ADMIN. Storing that would lock
 /// the owner out.
-pub fn check_unmasked(path: &str, entry: &Entry) -> Outcome {
+pub(crate) fn check_unmasked(path: &str, entry: &Entry) -> Outcome {
     match entry.masked_id() {
         None => Ok(()),
         Some(id) => Err(Failure::new(format!(
@@ -28,7 +28,7 @@ pub fn check_unmasked(path: &str, entry: &Entry) -> Outcome {
 }
 
 /// Advancing a sequence counter also reads the parent and deletes children.
-pub fn needs_grant(entry: &Entry) -> bool {
+pub(crate) fn needs_grant(entry: &Entry) -> bool {
     let is_open = |perm| {
         entry
             .acl
@@ -42,17 +42,17 @@ pub fn needs_grant(entry: &Entry) -> bool {
 }
 
 /// Whether the server will replace an entry with the identities of the session that sets the ACL.
-pub fn names_session(acl: &[Acl]) -> bool {
+pub(crate) fn names_session(acl: &[Acl]) -> bool {
     acl.iter().any(|entry| entry.id.scheme == "auth")
 }
 
 /// Temporary access for all identities of the session that sets it.
-pub fn session_grant() -> Vec<Acl> {
+pub(crate) fn session_grant() -> Vec<Acl> {
     vec![Acl::new(GRANTED, Id::new("auth", ""))]
 }
 
 /// How the children of protected parents are written.
-pub struct Access {
+pub(crate) struct Access {
     /// A separate session with an extra identity, because an identity cannot be removed from the
     /// user's own session.
     pub one_time: Option<Client>,
@@ -61,7 +61,7 @@ pub struct Access {
 }
 
 impl Access {
-    pub async fn open(place: &Place) -> Result<Access, Failure> {
+    pub(crate) async fn open(place: &Place) -> Result<Access, Failure> {
         let ids = place
             .client
             .who_am_i()

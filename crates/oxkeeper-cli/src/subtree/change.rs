@@ -9,14 +9,14 @@ use crate::failure::{Failure, Outcome};
 use oxkeeper_client::{Acl, Client, ClientError, ErrorCode, Stat};
 
 /// The number of entries that are read, and then written, together.
-pub const PAGE: usize = 128;
+pub(crate) const PAGE: usize = 128;
 
 /// The limit on the bytes in flight for one page, unless it has a single entry.
-pub const PAGE_BYTES: usize = 8 << 20;
+pub(crate) const PAGE_BYTES: usize = 8 << 20;
 
 /// What an entry has changed, or would change.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Change {
+pub(crate) enum Change {
     Create { bytes: usize },
     Data { before: usize, after: usize },
     Acl,
@@ -25,13 +25,13 @@ pub enum Change {
 
 impl Change {
     /// Whether something is lost that was there before.
-    pub fn overwrites(&self) -> bool {
+    pub(crate) fn overwrites(&self) -> bool {
         matches!(self, Change::Data { .. } | Change::Acl)
     }
 }
 
 #[derive(Clone, Copy, Default, Debug)]
-pub struct Mode {
+pub(crate) struct Mode {
     /// Reports the changes without making them.
     pub is_dry: bool,
     /// Updates nodes that exist. Otherwise they are an error.
@@ -46,7 +46,7 @@ pub struct Mode {
     pub is_restore: bool,
 }
 
-pub struct Changes<'a> {
+pub(crate) struct Changes<'a> {
     target: &'a Place,
     mode: Mode,
     /// The target's session, or a one-time session.
@@ -61,7 +61,7 @@ pub struct Changes<'a> {
 type Found = Option<(Vec<u8>, Stat, Vec<Acl>)>;
 
 impl<'a> Changes<'a> {
-    pub fn new(target: &'a Place, mode: Mode) -> Changes<'a> {
+    pub(crate) fn new(target: &'a Place, mode: Mode) -> Changes<'a> {
         Changes {
             target,
             mode,
@@ -75,7 +75,10 @@ impl<'a> Changes<'a> {
     /// Writes the next entries, parents first, and returns the changes. After an error, others of
     /// the page may have been made. [`Changes::finish`] must follow in every case, including
     /// cancellation.
-    pub async fn put(&mut self, entries: &[Entry]) -> Result<Vec<(String, Change)>, Failure> {
+    pub(crate) async fn put(
+        &mut self,
+        entries: &[Entry],
+    ) -> Result<Vec<(String, Change)>, Failure> {
         let found = self
             .find(entries)
             .await
@@ -223,7 +226,7 @@ impl<'a> Changes<'a> {
 
     /// Follows the last [`Changes::put`]. A counter that cannot be advanced does not hold up the
     /// others.
-    pub async fn advance_counters(&self) -> Result<Vec<(String, Change)>, Failure> {
+    pub(crate) async fn advance_counters(&self) -> Result<Vec<(String, Change)>, Failure> {
         let mut changes = Vec::new();
         let mut outcome = Ok(());
         for Wanted {
@@ -261,7 +264,7 @@ impl<'a> Changes<'a> {
     }
 
     /// Sets every deferred ACL that can be set, which ends the temporary access.
-    pub async fn finish(self) -> Outcome {
+    pub(crate) async fn finish(self) -> Outcome {
         let mut unset = self.deferred.len();
         let mut first_error = None;
         'pages: for page in self.deferred.chunks(PAGE) {
@@ -344,7 +347,7 @@ impl Step<'_> {
 }
 
 /// Servers keep the order of an ACL, but it means nothing.
-pub fn same_acl(a: &[Acl], b: &[Acl]) -> bool {
+pub(crate) fn same_acl(a: &[Acl], b: &[Acl]) -> bool {
     let sorted = |acl: &[Acl]| {
         let mut acl = acl.to_vec();
         acl.sort_unstable();

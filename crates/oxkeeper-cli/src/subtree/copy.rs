@@ -10,7 +10,7 @@ use crate::progress::Progress;
 use crate::signals::Signals;
 
 /// Everything about a node that can be copied.
-pub const WHOLE: Reads = Reads {
+pub(crate) const WHOLE: Reads = Reads {
     data: true,
     acl: true,
     all: true,
@@ -19,7 +19,7 @@ pub const WHOLE: Reads = Reads {
 };
 
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub struct Tally {
+pub(crate) struct Tally {
     pub nodes: u64,
     pub changes: u64,
     /// Changes of nodes that were there before.
@@ -29,7 +29,7 @@ pub struct Tally {
 }
 
 impl Tally {
-    pub fn count(&mut self, changes: &[(String, Change)]) {
+    pub(crate) fn count(&mut self, changes: &[(String, Change)]) {
         self.changes += changes.len() as u64;
         self.overwritten += changes
             .iter()
@@ -40,7 +40,7 @@ impl Tally {
 
 /// Copies a subtree, or only its root. `report` receives each change. After an error, what was
 /// copied stays.
-pub async fn copy(
+pub(crate) async fn copy(
     from: &Place,
     to: &Place,
     is_recursive: bool,
@@ -81,7 +81,7 @@ pub async fn copy(
 
 /// Writes the entries that `next` yields, parents first, each with its sequence counter if that is
 /// known. Nodes get their final ACLs even after an error or a signal.
-pub async fn write(
+pub(crate) async fn write(
     to: &Place,
     mode: Mode,
     mut next: impl AsyncFnMut() -> Result<Option<(Entry, Option<u32>)>, Failure>,

@@ -3,13 +3,13 @@
 use oxkeeper_client::Client;
 
 /// Half of the default `jute.maxbuffer`.
-pub const TRANSACTION_BYTES_MAX: usize = 512 << 10;
+pub(crate) const TRANSACTION_BYTES_MAX: usize = 512 << 10;
 
 /// An upper bound on the size of one operation, apart from its path, data and ACL.
-pub const OPERATION_BYTES: usize = 40;
+pub(crate) const OPERATION_BYTES: usize = 40;
 
 /// Consecutive batches of at most `count_max` nodes, and fewer if their paths are long.
-pub fn batches<'a, T>(
+pub(crate) fn batches<'a, T>(
     client: &Client,
     mut nodes: &'a [T],
     count_max: usize,

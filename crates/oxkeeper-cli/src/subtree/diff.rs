@@ -9,7 +9,7 @@ use std::cmp::Ordering;
 
 /// A node that differs between the sides. `path` is relative to the roots.
 #[derive(Debug)]
-pub enum Difference {
+pub(crate) enum Difference {
     OnlyLeft(String),
     OnlyRight(String),
     Data {
@@ -65,7 +65,7 @@ impl Side {
     }
 }
 
-pub struct Diff {
+pub(crate) struct Diff {
     left: Side,
     right: Side,
     /// A second finding at the same node.
@@ -73,7 +73,7 @@ pub struct Diff {
 }
 
 impl Diff {
-    pub fn new(left: (&Client, &str), right: (&Client, &str), progress: &Progress) -> Diff {
+    pub(crate) fn new(left: (&Client, &str), right: (&Client, &str), progress: &Progress) -> Diff {
         Diff {
             left: Side::new(left.0, left.1, progress),
             right: Side::new(right.0, right.1, progress),
@@ -82,7 +82,7 @@ impl Diff {
     }
 
     /// The next difference in path order, or `None` at the end.
-    pub async fn next(&mut self) -> Result<Option<Difference>, ClientError> {
+    pub(crate) async fn next(&mut self) -> Result<Option<Difference>, ClientError> {
         if let Some(waiting) = self.waiting.take() {
             return Ok(Some(waiting));
         }

@@ -3,7 +3,7 @@
 use crate::failure::{Failure, failed};
 use oxkeeper_client::{Builder, Client, ClientError, Zxid};
 
-pub struct Place {
+pub(crate) struct Place {
     pub client: Client,
     pub path: String,
     /// The connect string of `client`.
@@ -13,11 +13,11 @@ pub struct Place {
 }
 
 impl Place {
-    pub fn failed(&self, error: ClientError) -> Failure {
+    pub(crate) fn failed(&self, error: ClientError) -> Failure {
         failed(&self.client, error)
     }
 
-    pub async fn exists(&self) -> Result<bool, Failure> {
+    pub(crate) async fn exists(&self) -> Result<bool, Failure> {
         Ok(self
             .client
             .exists(&self.path)
@@ -27,7 +27,7 @@ impl Place {
     }
 
     /// The path including the chroot, with a trailing slash.
-    pub fn prefix(&self) -> String {
+    pub(crate) fn prefix(&self) -> String {
         format!(
             "{}{}/",
             self.client.chroot(),
@@ -36,7 +36,7 @@ impl Place {
     }
 
     /// Whether `other` is this node or a descendant, whatever addresses the two connect to.
-    pub async fn contains(&self, other: &Place) -> Result<bool, Failure> {
+    pub(crate) async fn contains(&self, other: &Place) -> Result<bool, Failure> {
         if !other.prefix().starts_with(&self.prefix()) {
             return Ok(false);
         }

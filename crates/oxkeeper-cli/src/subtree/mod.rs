@@ -4,15 +4,15 @@
 //! They return data, and know nothing of commands, options or terminals.
 
 mod access;
-pub mod change;
-pub mod copy;
-pub mod delete;
-pub mod diff;
-pub mod location;
-pub mod relocate;
-pub mod search;
-pub mod sequence;
-pub mod usage;
-pub mod walk;
+pub(crate) mod change;
+pub(crate) mod copy;
+pub(crate) mod delete;
+pub(crate) mod diff;
+pub(crate) mod location;
+pub(crate) mod relocate;
+pub(crate) mod search;
+pub(crate) mod sequence;
+pub(crate) mod usage;
+pub(crate) mod walk;
 
-pub use oxkeeper_export::{entry, json};
+pub(crate) use oxkeeper_export::{entry, json};

@@ -16,20 +16,20 @@ use oxkeeper_client::{ClientError, ErrorCode, Stat, Transaction};
 const NODES_MAX: usize = 500;
 
 /// A source node as it was when it was read.
-pub struct Original {
+pub(crate) struct Original {
     path: String,
     stat: Stat,
 }
 
 /// A subtree that one transaction can move, parents first.
 #[derive(Default)]
-pub struct Atomic {
+pub(crate) struct Atomic {
     originals: Vec<Original>,
     entries: Vec<Entry>,
 }
 
 /// Checks that every node can be moved. Returns them if one transaction can do it.
-pub async fn plan(
+pub(crate) async fn plan(
     from: &Place,
     to: &Place,
     progress: &Progress,
@@ -60,7 +60,7 @@ pub async fn plan(
 }
 
 impl Atomic {
-    pub async fn commit(self, from: &Place, to: &Place) -> Outcome {
+    pub(crate) async fn commit(self, from: &Place, to: &Place) -> Outcome {
         let untouched = |failure: Failure| failure.followed_by("nothing was moved");
         verify(from, &self.originals, |before, now| before == now)
             .await
@@ -100,7 +100,7 @@ impl Atomic {
 }
 
 /// The first half of a move in several transactions. Returns the nodes to delete, children first.
-pub async fn copy_source(
+pub(crate) async fn copy_source(
     from: &Place,
     to: &Place,
     progress: &Progress,
@@ -122,7 +122,11 @@ pub async fn copy_source(
 }
 
 /// The second half. Stops at the first node that has changed since it was copied.
-pub async fn delete_source(from: &Place, originals: &[Original], progress: &Progress) -> Outcome {
+pub(crate) async fn delete_source(
+    from: &Place,
+    originals: &[Original],
+    progress: &Progress,
+) -> Outcome {
     progress.expect(originals.len());
     for batch in batches(&from.client, originals, NODES_MAX, |original| {
         &original.path

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 /// Which names are wanted.
-pub struct NamePattern {
+pub(crate) struct NamePattern {
     regex: Regex,
     /// The pattern contains a slash, so it matches whole paths.
     of_path: bool,
@@ -15,7 +15,7 @@ pub struct NamePattern {
 
 impl NamePattern {
     /// `*` is any text and `?` one character; without either, a part of the name is enough.
-    pub fn new(text: &str, ignore_case: bool) -> NamePattern {
+    pub(crate) fn new(text: &str, ignore_case: bool) -> NamePattern {
         let mut pattern = String::new();
         for c in text.chars() {
             match c {
@@ -37,7 +37,7 @@ impl NamePattern {
         }
     }
 
-    pub fn matches(&self, path: &str) -> bool {
+    pub(crate) fn matches(&self, path: &str) -> bool {
         self.regex.is_match(if self.of_path {
             path
         } else {
@@ -48,7 +48,7 @@ impl NamePattern {
 
 /// Where a text is found in data.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Hit {
+pub(crate) enum Hit {
     Line {
         number: usize,
         text: String,
@@ -58,7 +58,7 @@ pub enum Hit {
 }
 
 /// Compiles a regular expression.
-pub fn expression(text: &str, ignore_case: bool) -> Result<Regex, String> {
+pub(crate) fn expression(text: &str, ignore_case: bool) -> Result<Regex, String> {
     RegexBuilder::new(text)
         .case_insensitive(ignore_case)
         .build()
@@ -66,7 +66,7 @@ pub fn expression(text: &str, ignore_case: bool) -> Result<Regex, String> {
 }
 
 /// The matching lines, or for binary data whether there is a match.
-pub fn hits(data: &[u8], wanted: &Regex) -> Vec<Hit> {
+pub(crate) fn hits(data: &[u8], wanted: &Regex) -> Vec<Hit> {
     match std::str::from_utf8(data) {
         Ok(text) if !text.contains('\0') => text
             .lines()
@@ -87,20 +87,20 @@ pub fn hits(data: &[u8], wanted: &Regex) -> Vec<Hit> {
 }
 
 /// The top N nodes by some measure.
-pub struct Greatest {
+pub(crate) struct Greatest {
     count: usize,
     kept: BinaryHeap<Reverse<(i64, Reverse<String>)>>,
 }
 
 impl Greatest {
-    pub fn new(count: usize) -> Greatest {
+    pub(crate) fn new(count: usize) -> Greatest {
         Greatest {
             count,
             kept: BinaryHeap::new(),
         }
     }
 
-    pub fn offer(&mut self, measure: i64, node: &Node) {
+    pub(crate) fn offer(&mut self, measure: i64, node: &Node) {
         if self.kept.len() < self.count
             || self
                 .kept
@@ -116,7 +116,7 @@ impl Greatest {
     }
 
     /// The greatest first; where they are equal, by path.
-    pub fn into_sorted(self) -> Vec<(i64, String)> {
+    pub(crate) fn into_sorted(self) -> Vec<(i64, String)> {
         self.kept
             .into_sorted_vec()
             .into_iter()

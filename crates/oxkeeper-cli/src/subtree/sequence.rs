@@ -10,19 +10,19 @@ use super::location::Place;
 use crate::failure::{Failure, Outcome};
 use oxkeeper_client::{Client, ClientError, CreateMode, ErrorCode, retry};
 use oxkeeper_export::counters::STEPS_MAX;
-pub use oxkeeper_export::counters::{Counters, Wanted, counter};
+pub(crate) use oxkeeper_export::counters::{Counters, Wanted, counter};
 use oxkeeper_types::path as paths;
 
 /// Deleted in the transaction that creates it, so no read ever returns it.
 const PLACEHOLDER: &str = ".oxkeeper-seq";
 
 /// `None` if the node does not exist.
-pub async fn read(client: &Client, path: &str) -> Result<Option<u32>, ClientError> {
+pub(crate) async fn read(client: &Client, path: &str) -> Result<Option<u32>, ClientError> {
     Ok(retry(|| client.exists(path)).await?.as_ref().map(counter))
 }
 
 /// Refuses an advance that could fill the servers' disks.
-pub fn check_cost(path: &str, from: u32, to: u32) -> Outcome {
+pub(crate) fn check_cost(path: &str, from: u32, to: u32) -> Outcome {
     let steps = to.saturating_sub(from);
     if steps <= STEPS_MAX {
         return Ok(());
@@ -40,7 +40,7 @@ fn step_bytes(parent: &str) -> usize {
 
 /// Raises a counter to at least `wanted`. `client` is connected to `target` and may create and
 /// delete children of `path`.
-pub async fn advance(target: &Place, client: &Client, path: &str, wanted: u32) -> Outcome {
+pub(crate) async fn advance(target: &Place, client: &Client, path: &str, wanted: u32) -> Outcome {
     let placeholder = paths::join(path, PLACEHOLDER);
     let mut batch =
         (TRANSACTION_BYTES_MAX / step_bytes(&format!("{}{path}", client.chroot()))).max(1);

@@ -4,7 +4,7 @@ use super::walk::Node;
 
 /// Nodes and bytes of data of a subtree, its first node included.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Usage {
+pub(crate) struct Usage {
     pub path: String,
     pub nodes: u64,
     pub bytes: u64,
@@ -13,14 +13,14 @@ pub struct Usage {
 /// Sums up nodes in the order of a walk. A subtree is complete as soon as the walk has left it, so
 /// one of each level is kept.
 #[derive(Default)]
-pub struct Sums {
+pub(crate) struct Sums {
     /// The depth down to which subtrees are reported.
     depth: usize,
     open: Vec<Usage>,
 }
 
 impl Sums {
-    pub fn new(depth: usize) -> Sums {
+    pub(crate) fn new(depth: usize) -> Sums {
         Sums {
             depth,
             open: Vec::new(),
@@ -29,7 +29,7 @@ impl Sums {
 
     /// Adds the next node, and returns the subtrees that it completes, deepest first. Leaves do not
     /// count as subtrees.
-    pub fn add(&mut self, node: &Node) -> Vec<Usage> {
+    pub(crate) fn add(&mut self, node: &Node) -> Vec<Usage> {
         let mut complete = self.close_to(node.depth);
         if node.depth <= self.depth {
             self.open.push(Usage {
@@ -49,7 +49,7 @@ impl Sums {
     }
 
     /// Returns the subtrees that are still open. The last is the whole tree.
-    pub fn finish(mut self) -> Vec<Usage> {
+    pub(crate) fn finish(mut self) -> Vec<Usage> {
         let mut complete = self.close_to(0);
         let whole = complete.pop();
         complete.retain(|usage| usage.nodes > 1);

@@ -25,7 +25,7 @@ const BYTES_MAX: usize = 16 << 20;
 
 /// What is read of each node besides its stat.
 #[derive(Clone, Copy, Default, Debug)]
-pub struct Reads {
+pub(crate) struct Reads {
     pub data: bool,
     pub acl: bool,
     /// A node that may not be read is an error. Otherwise it is listed in [`Walk::denied`].
@@ -37,7 +37,7 @@ pub struct Reads {
 }
 
 #[derive(Clone, Debug)]
-pub struct Node {
+pub(crate) struct Node {
     pub path: String,
     /// 0 for the first.
     pub depth: usize,
@@ -54,7 +54,7 @@ pub struct Node {
 
 impl Node {
     /// `None` for an ephemeral node, which belongs to a session and cannot be copied.
-    pub fn into_entry(self, root: &str) -> Option<Entry> {
+    pub(crate) fn into_entry(self, root: &str) -> Option<Entry> {
         let kind = entry::kind(&self.stat)?;
         let path = entry::below(root, &self.path).to_owned();
         Some(Entry {
@@ -97,7 +97,7 @@ struct Requests {
     acl: Option<Request<(Vec<Acl>, Stat)>>,
 }
 
-pub struct Walk {
+pub(crate) struct Walk {
     client: Client,
     reads: Reads,
     queue: VecDeque<Item>,
@@ -110,7 +110,7 @@ pub struct Walk {
 
 impl Walk {
     /// Starts at `root`, which must exist.
-    pub fn new(client: &Client, root: &str, reads: Reads) -> Walk {
+    pub(crate) fn new(client: &Client, root: &str, reads: Reads) -> Walk {
         let parent = paths::parent(root).unwrap_or("/").into();
         let first = Item::Names {
             parent,
@@ -130,7 +130,7 @@ impl Walk {
 
     /// Counts nodes in `progress`. The total grows as children are discovered, which costs no extra
     /// request.
-    pub fn reporting(self, progress: &Progress) -> Walk {
+    pub(crate) fn reporting(self, progress: &Progress) -> Walk {
         progress.expect(1);
         Walk {
             progress: progress.clone(),
@@ -140,7 +140,7 @@ impl Walk {
 
     /// The next node, or `None` at the end. Nodes that are created or deleted meanwhile may be
     /// missed. Not cancel safe: dropping the future may skip nodes.
-    pub async fn next(&mut self) -> Result<Option<Node>, ClientError> {
+    pub(crate) async fn next(&mut self) -> Result<Option<Node>, ClientError> {
         loop {
             match self.queue.front() {
                 None => return Ok(None),
@@ -248,8 +248,8 @@ impl Walk {
         let mut bytes = 0;
         for item in &*front {
             if let Item::Ready(node) = item {
-                ready = ready + 1;
-                bytes = bytes + node.data.len();
+                ready += 1;
+                bytes += node.data.len();
             }
         }
         let room = if bytes > BYTES_MAX / 2 {
@@ -361,7 +361,7 @@ async fn fill(client: &Client, node: &mut Node, asked: Requests) -> Result<(), C
 }
 
 /// The server's error for a missing node.
-pub fn missing(path: String) -> ClientError {
+pub(crate) fn missing(path: String) -> ClientError {
     ClientError::Server {
         code: ErrorCode::NoNode.number(),
         op: OpCode::Exists,
@@ -371,7 +371,7 @@ pub fn missing(path: String) -> ClientError {
 }
 
 /// Awaits a read, and retries it after a connection loss.
-pub async fn answered<T>(
+pub(crate) async fn answered<T>(
     request: Request<T>,
     again: impl FnMut() -> Request<T>,
 ) -> Result<T, ClientError> {

@@ -188,7 +188,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Driver {
-    pub fn start(
+    pub(crate) fn start(
         connect: &ConnectString,
         options: Options,
         login: Option<Box<dyn Authenticator>>,
@@ -247,7 +247,7 @@ impl Driver {
         Millis(self.started.elapsed().as_millis() as i64)
     }
 
-    pub fn send<T>(self: &Arc<Driver>, call: Call<T>) -> Result<Pending<T>, ClientError> {
+    pub(crate) fn send<T>(self: &Arc<Driver>, call: Call<T>) -> Result<Pending<T>, ClientError> {
         let reader = call.reader();
         let slot = Arc::new(Slot::default());
         let ticket = {
@@ -493,7 +493,7 @@ impl Driver {
     }
 
     /// Waits until a session is established, or that has failed.
-    pub fn wait_connected(&self) -> Result<(), ClientError> {
+    pub(crate) fn wait_connected(&self) -> Result<(), ClientError> {
         let deadline = Instant::now() + self.options.connect_timeout;
         let mut state = lock(&self.state);
         loop {
@@ -523,7 +523,7 @@ impl Driver {
         }
     }
 
-    pub fn next_event(&self, timeout: Duration) -> Option<Event> {
+    pub(crate) fn next_event(&self, timeout: Duration) -> Option<Event> {
         let deadline = Instant::now() + timeout;
         let mut state = lock(&self.state);
         loop {
@@ -542,12 +542,12 @@ impl Driver {
         }
     }
 
-    pub fn look<R>(&self, at: impl FnOnce(&Session) -> R) -> R {
+    pub(crate) fn look<R>(&self, at: impl FnOnce(&Session) -> R) -> R {
         at(&lock(&self.state).session)
     }
 
     /// Stops without notifying the server, where the session remains until it expires.
-    pub fn abandon(&self) {
+    pub(crate) fn abandon(&self) {
         self.deliver(|session| session.abandon(SessionState::Closed));
         let mut state = lock(&self.state);
         state.stop = true;
@@ -558,7 +558,7 @@ impl Driver {
     }
 
     /// Drops the connection. The client reconnects automatically.
-    pub fn drop_connection(&self) {
+    pub(crate) fn drop_connection(&self) {
         self.break_connection();
     }
 }

@@ -33,7 +33,7 @@ const SEARCH_PAUSE_MIN: Duration = Duration::from_millis(100);
 const SEARCH_PAUSE_MAX: Duration = Duration::from_secs(60);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub type Server = (String, u16);
+pub(crate) type Server = (String, u16);
 
 /// The outcome of one connection.
 struct Served {
@@ -45,7 +45,7 @@ struct Served {
 }
 
 /// Runs until the session ends.
-pub async fn run(
+pub(crate) async fn run(
     shared: Arc<Shared>,
     mut source: Source,
     mut addresses: Addresses,
@@ -348,7 +348,10 @@ async fn is_writable(target: &Target, transport: &Arc<dyn Transport>) -> bool {
 }
 
 /// Waits for a session, or returns why none can be established.
-pub async fn wait_connected(shared: &Shared, patience: Duration) -> Result<(), crate::ClientError> {
+pub(crate) async fn wait_connected(
+    shared: &Shared,
+    patience: Duration,
+) -> Result<(), crate::ClientError> {
     let mut states = shared.states();
     let result = timeout(patience, async {
         loop {

@@ -7,10 +7,10 @@ use crate::core::session::WatchEvent;
 use std::task::Waker;
 use tokio::sync::oneshot;
 
-pub type Asker = oneshot::Sender<Result<Reply, ClientError>>;
+pub(crate) type Asker = oneshot::Sender<Result<Reply, ClientError>>;
 
 #[derive(Default)]
-pub struct Due {
+pub(crate) struct Due {
     pub readers: Vec<Waker>,
     pub fired: Vec<(oneshot::Sender<WatchEvent>, WatchEvent)>,
     pub answers: Vec<(Asker, Result<Reply, ClientError>)>,
@@ -19,7 +19,7 @@ pub struct Due {
 impl Due {
     /// Sends events before responses, so that a write is never visible before the watch that it
     /// triggered.
-    pub fn tell(self) {
+    pub(crate) fn tell(self) {
         self.readers.into_iter().for_each(Waker::wake);
         // A dropped receiver is not an error.
         for (fire, event) in self.fired {

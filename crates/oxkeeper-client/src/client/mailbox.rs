@@ -8,13 +8,13 @@ use std::task::{Context, Poll, Waker};
 
 /// The sending half.
 #[derive(Debug)]
-pub struct Mailbox<T> {
+pub(crate) struct Mailbox<T> {
     inner: Arc<Mutex<Inner<T>>>,
 }
 
 /// The receiving half.
 #[derive(Debug)]
-pub struct Inbox<T> {
+pub(crate) struct Inbox<T> {
     mailbox: Mailbox<T>,
     taken: VecDeque<T>,
 }
@@ -54,7 +54,7 @@ impl<T> Mailbox<T> {
     /// Appends `item`, or applies `full` to the last item if `max` are queued. Returns the waker of
     /// a waiting consumer.
     #[must_use = "a reader that waits must be woken"]
-    pub fn put(&self, item: T, max: usize, full: impl FnOnce(&mut T)) -> Option<Waker> {
+    pub(crate) fn put(&self, item: T, max: usize, full: impl FnOnce(&mut T)) -> Option<Waker> {
         let mut inner = self.lock();
         if inner.items.len() < max {
             inner.items.push_back(item);
@@ -65,12 +65,12 @@ impl<T> Mailbox<T> {
     }
 
     /// Whether both are the same queue.
-    pub fn is(&self, other: &Mailbox<T>) -> bool {
+    pub(crate) fn is(&self, other: &Mailbox<T>) -> bool {
         Arc::ptr_eq(&self.inner, &other.inner)
     }
 
     /// Ends the queue after the items that it holds.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         let mut inner = self.lock();
         inner.closed = true;
         let reader = inner.reader.take();
@@ -78,11 +78,11 @@ impl<T> Mailbox<T> {
         reader.into_iter().for_each(Waker::wake);
     }
 
-    pub fn is_closed(&self) -> bool {
+    pub(crate) fn is_closed(&self) -> bool {
         self.lock().closed
     }
 
-    pub fn inbox(&self) -> Inbox<T> {
+    pub(crate) fn inbox(&self) -> Inbox<T> {
         Inbox {
             mailbox: self.clone(),
             taken: VecDeque::new(),
@@ -91,12 +91,12 @@ impl<T> Mailbox<T> {
 }
 
 impl<T> Inbox<T> {
-    pub fn mailbox(&self) -> &Mailbox<T> {
+    pub(crate) fn mailbox(&self) -> &Mailbox<T> {
         &self.mailbox
     }
 
     /// Returns the next item if one is queued, and keeps the registered waker.
-    pub fn try_next(&mut self) -> Option<T> {
+    pub(crate) fn try_next(&mut self) -> Option<T> {
         if self.taken.is_empty() {
             std::mem::swap(&mut self.taken, &mut self.mailbox.lock().items);
         }
@@ -104,7 +104,7 @@ impl<T> Inbox<T> {
     }
 
     /// The next item; `None` once it is closed and empty.
-    pub fn poll(&mut self, cx: &mut Context) -> Poll<Option<T>> {
+    pub(crate) fn poll(&mut self, cx: &mut Context) -> Poll<Option<T>> {
         if self.taken.is_empty() {
             let mut inner = self.mailbox.lock();
             std::mem::swap(&mut self.taken, &mut inner.items);

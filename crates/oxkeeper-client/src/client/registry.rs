@@ -24,7 +24,7 @@ pub enum Watched {
 
 /// The subject of a one-shot watch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum OneShotKind {
+pub(crate) enum OneShotKind {
     /// The node's data, creation and deletion.
     Node,
     /// The node's list of children, and its deletion.
@@ -33,7 +33,7 @@ pub enum OneShotKind {
 
 /// The scope of a stream.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum StreamKind {
+pub(crate) enum StreamKind {
     /// Only the node.
     Node,
     /// The node and its list of children.
@@ -44,7 +44,7 @@ pub enum StreamKind {
 
 /// A watch that is registered when its request's response arrives.
 #[derive(Debug)]
-pub enum NewWatch {
+pub(crate) enum NewWatch {
     OneShot(OneShotKind, oneshot::Sender<WatchEvent>),
     Stream(StreamKind, Mailbox<Watched>),
 }
@@ -68,7 +68,7 @@ struct OneShots {
 }
 
 #[derive(Debug, Default)]
-pub struct Registry {
+pub(crate) struct Registry {
     one_shots: HashMap<String, OneShots, RandomState>,
     streams: HashMap<String, Vec<(StreamKind, Mailbox<Watched>)>, RandomState>,
     /// The number of streams by path and recursiveness. It counts from the request, because a
@@ -80,7 +80,7 @@ pub struct Registry {
 
 impl OneShotKind {
     /// The watcher type for removeWatches.
-    pub fn watcher_type(self) -> i32 {
+    pub(crate) fn watcher_type(self) -> i32 {
         match self {
             OneShotKind::Children => 1,
             OneShotKind::Node => 2,
@@ -89,18 +89,18 @@ impl OneShotKind {
 }
 
 impl StreamKind {
-    pub fn is_recursive(self) -> bool {
+    pub(crate) fn is_recursive(self) -> bool {
         self == StreamKind::Recursive
     }
 
     /// The watcher type for removeWatches.
-    pub fn watcher_type(self) -> i32 {
+    pub(crate) fn watcher_type(self) -> i32 {
         if self.is_recursive() { 5 } else { 4 }
     }
 }
 
 impl Registry {
-    pub fn begin(&mut self, path: &str, watch: NewWatch, absent: bool) {
+    pub(crate) fn begin(&mut self, path: &str, watch: NewWatch, absent: bool) {
         match watch {
             NewWatch::OneShot(kind, fire) => {
                 // Without an entry, the receiver has been dropped.
@@ -119,7 +119,7 @@ impl Registry {
         }
     }
 
-    pub fn fire(&mut self, event: WatchEvent, due: &mut Due) {
+    pub(crate) fn fire(&mut self, event: WatchEvent, due: &mut Due) {
         self.fire_one_shots(&event, due);
         if self.streams.is_empty() {
             return;
@@ -170,7 +170,7 @@ impl Registry {
     }
 
     /// Counts a requested one-shot watch.
-    pub fn want_one_shot(&mut self, path: &str, kind: OneShotKind) {
+    pub(crate) fn want_one_shot(&mut self, path: &str, kind: OneShotKind) {
         match self.one_shots.get_mut(path) {
             Some(one_shots) => one_shots.wanted[kind as usize] += 1,
             None => self.one_shots.entry(path.to_string()).or_default().wanted[kind as usize] += 1,
@@ -180,7 +180,7 @@ impl Registry {
     /// Forgets a dropped watch, and returns whether the server's watch can be removed: it was the
     /// last of its kind on this path, and no stream is there, whose watch older servers would
     /// remove too.
-    pub fn forget_one_shot(&mut self, path: &str, kind: OneShotKind) -> bool {
+    pub(crate) fn forget_one_shot(&mut self, path: &str, kind: OneShotKind) -> bool {
         let Some(one_shots) = self.one_shots.get_mut(path) else {
             return false;
         };
@@ -196,14 +196,14 @@ impl Registry {
     }
 
     /// Notifies all streams that events may have been missed.
-    pub fn gap(&mut self, due: &mut Due) {
+    pub(crate) fn gap(&mut self, due: &mut Due) {
         for (_, mailbox) in self.streams.values().flatten() {
             due.readers.extend(put(mailbox, Watched::Gap));
         }
     }
 
     /// Counts a stream's requested watch.
-    pub fn want(&mut self, path: &str, kind: StreamKind) {
+    pub(crate) fn want(&mut self, path: &str, kind: StreamKind) {
         *self
             .wanted
             .entry((path.to_string(), kind.is_recursive()))
@@ -211,7 +211,12 @@ impl Registry {
     }
 
     /// Removes a stream, and returns whether it was the last of its kind on this path.
-    pub fn forget(&mut self, path: &str, kind: StreamKind, mailbox: &Mailbox<Watched>) -> bool {
+    pub(crate) fn forget(
+        &mut self,
+        path: &str,
+        kind: StreamKind,
+        mailbox: &Mailbox<Watched>,
+    ) -> bool {
         mailbox.close();
         if let Some(list) = self.streams.get_mut(path) {
             list.retain(|(_, other)| !other.is(mailbox));
@@ -233,7 +238,7 @@ impl Registry {
 
     /// On the end of the session: closes the streams, and drops the senders of the one-shot
     /// watches.
-    pub fn end(&mut self) {
+    pub(crate) fn end(&mut self) {
         self.one_shots.clear();
         self.wanted.clear();
         self.drop_watches();
@@ -241,7 +246,7 @@ impl Registry {
 
     /// Ends the registered watches. The counts stay, since handles and unsent requests still refer
     /// to them.
-    pub fn drop_watches(&mut self) {
+    pub(crate) fn drop_watches(&mut self) {
         self.one_shots
             .values_mut()
             .for_each(|one_shots| one_shots.set.clear());
@@ -263,6 +268,6 @@ fn upwards(path: &str) -> impl Iterator<Item = &str> {
 
 /// Also used for emulated streams. Returns the waker of a waiting consumer.
 #[must_use = "a reader that waits must be woken"]
-pub fn put(mailbox: &Mailbox<Watched>, what: Watched) -> Option<Waker> {
+pub(crate) fn put(mailbox: &Mailbox<Watched>, what: Watched) -> Option<Waker> {
     mailbox.put(what, EVENTS_WAITING_MAX, |last| *last = Watched::Gap)
 }

@@ -31,7 +31,7 @@ struct Rewatch {
 
 /// Sets the first watches. Background tasks then feed the mailbox until the returned sender is
 /// dropped.
-pub async fn start(
+pub(crate) async fn start(
     client: &Client,
     path: &str,
     kind: StreamKind,

@@ -24,9 +24,9 @@ const STATES_WAITING_MAX: usize = 64;
 /// The same limit for an event stream.
 const EVENTS_WAITING_MAX: usize = 1 << 16;
 
-pub type Answer = oneshot::Receiver<Result<Reply, ClientError>>;
+pub(crate) type Answer = oneshot::Receiver<Result<Reply, ClientError>>;
 
-pub struct Shared {
+pub(crate) struct Shared {
     inner: Mutex<Inner>,
     /// Wakes the task when there is output, or the session has ended.
     pub wake: Notify,
@@ -39,7 +39,7 @@ pub struct Shared {
     is_impatient: bool,
 }
 
-pub struct Inner {
+pub(crate) struct Inner {
     pub session: Session,
     pub registry: Registry,
     waiting: HashMap<Ticket, Waiting, RandomState>,
@@ -60,7 +60,7 @@ struct Waiting {
 }
 
 impl Shared {
-    pub fn new(
+    pub(crate) fn new(
         session: Session,
         hosts: String,
         request_timeout: Duration,
@@ -84,22 +84,22 @@ impl Shared {
         }
     }
 
-    pub fn lock(&self) -> MutexGuard<'_, Inner> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Inner> {
         // The thread that panicked reports it, and the state is still consistent.
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub fn now(&self) -> Millis {
+    pub(crate) fn now(&self) -> Millis {
         Millis(self.started.elapsed().as_millis() as i64)
     }
 
     /// The instant at which `now` returns `millis`, but not before the client was created.
-    pub fn instant(&self, millis: Millis) -> Instant {
+    pub(crate) fn instant(&self, millis: Millis) -> Instant {
         self.started + Duration::from_millis(millis.0.max(0) as u64)
     }
 
     /// Queues a request. Its watch is registered when the response arrives.
-    pub fn submit(
+    pub(crate) fn submit(
         &self,
         request: Request,
         watch: Option<NewWatch>,
@@ -110,7 +110,7 @@ impl Shared {
     }
 
     /// Sends a request that uses Keeper's extensions. `None` if the current connection lacks them.
-    pub fn submit_extended(
+    pub(crate) fn submit_extended(
         &self,
         extended: Extended,
     ) -> Result<Option<(Ticket, Answer)>, ClientError> {
@@ -128,14 +128,14 @@ impl Shared {
     }
 
     /// Queues a request and ignores its result. If the session has ended, it is no longer needed.
-    pub fn submit_silently(&self, request: Request) {
+    pub(crate) fn submit_silently(&self, request: Request) {
         let _ = self.submit(request, None);
     }
 
     /// Removes a stream, and the server's watch if it was the last of its kind. The lock is held
     /// until the removal is queued, so that a concurrent request for the same watch is sent after
     /// it.
-    pub fn forget_stream(
+    pub(crate) fn forget_stream(
         &self,
         path: &str,
         kind: StreamKind,
@@ -150,7 +150,7 @@ impl Shared {
 
     /// Like [`Shared::forget_stream`], for a one-shot watch. Until its request `is_answered`, the
     /// server may have a watch that the session has not recorded.
-    pub fn forget_one_shot(&self, path: &str, kind: OneShotKind, is_answered: bool) {
+    pub(crate) fn forget_one_shot(&self, path: &str, kind: OneShotKind, is_answered: bool) {
         let mut inner = self.lock();
         if inner.registry.forget_one_shot(path, kind) {
             let watcher_type = kind.watcher_type();
@@ -177,12 +177,12 @@ impl Shared {
     }
 
     /// Times out a request, unless its response has already arrived.
-    pub fn give_up(&self, ticket: Ticket, after: Duration) -> Option<ClientError> {
+    pub(crate) fn give_up(&self, ticket: Ticket, after: Duration) -> Option<ClientError> {
         self.lock().give_up(ticket, after).map(|(_, error)| error)
     }
 
     /// Runs a step of the session and delivers its outcomes.
-    pub fn step<R>(&self, step: impl FnOnce(&mut Session, Millis) -> R) -> R {
+    pub(crate) fn step<R>(&self, step: impl FnOnce(&mut Session, Millis) -> R) -> R {
         let mut due = Due::default();
         let mut guard = self.lock();
         let inner = &mut *guard;
@@ -196,7 +196,7 @@ impl Shared {
     }
 
     /// Times out overdue requests.
-    pub fn expire(&self) {
+    pub(crate) fn expire(&self) {
         let mut inner = self.lock();
         let timeout = self.request_timeout;
         let now = self.now();
@@ -216,13 +216,13 @@ impl Shared {
     }
 
     /// Stops without notifying the server, where the session remains until it expires.
-    pub fn abandon(&self) {
+    pub(crate) fn abandon(&self) {
         self.step(|session, _| session.abandon(SessionState::Closed));
         self.wake.notify_one();
     }
 
     /// A stream of states that begins with the current one.
-    pub fn states(&self) -> Inbox<SessionState> {
+    pub(crate) fn states(&self) -> Inbox<SessionState> {
         let mailbox = Mailbox::default();
         let mut inner = self.lock();
         let state = inner.session.state();
@@ -238,12 +238,12 @@ impl Shared {
         mailbox.inbox()
     }
 
-    pub fn forget_states(&self, mailbox: &Mailbox<SessionState>) {
+    pub(crate) fn forget_states(&self, mailbox: &Mailbox<SessionState>) {
         self.lock().states.retain(|other| !other.is(mailbox));
     }
 
     /// A stream of all events that begins with the current state.
-    pub fn events(&self) -> Inbox<Event> {
+    pub(crate) fn events(&self) -> Inbox<Event> {
         let mailbox = Mailbox::default();
         let mut inner = self.lock();
         let state = inner.session.state();
@@ -259,12 +259,12 @@ impl Shared {
         mailbox.inbox()
     }
 
-    pub fn forget_events(&self, mailbox: &Mailbox<Event>) {
+    pub(crate) fn forget_events(&self, mailbox: &Mailbox<Event>) {
         self.lock().events.retain(|other| !other.is(mailbox));
     }
 
     /// No server was reachable: an impatient client fails its waiting requests.
-    pub fn on_unreachable(&self) {
+    pub(crate) fn on_unreachable(&self) {
         if !self.is_impatient {
             return;
         }

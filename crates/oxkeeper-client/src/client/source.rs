@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub struct Source {
+pub(crate) struct Source {
     /// `None` until the first SRV lookup has succeeded.
     hosts: Option<Hosts>,
     service: Option<Service>,
@@ -29,7 +29,7 @@ struct Service {
 }
 
 impl Source {
-    pub fn new(
+    pub(crate) fn new(
         servers: &Servers,
         in_order: bool,
         lookup: Arc<dyn SrvLookup>,
@@ -62,7 +62,7 @@ impl Source {
 
     /// Returns the next server and the milliseconds to wait first, or why none is known. `limit`
     /// bounds an SRV lookup.
-    pub async fn next(&mut self, limit: Duration) -> Result<(Server, i64), String> {
+    pub(crate) async fn next(&mut self, limit: Duration) -> Result<(Server, i64), String> {
         if let (Some(hosts), Ok(true)) = (&mut self.hosts, self.refreshed.has_changed()) {
             let found = self.refreshed.borrow_and_update();
             // An unchanged list must not restart the round.
@@ -93,12 +93,12 @@ impl Source {
     }
 
     /// Whether every server has been tried since the last working connection.
-    pub fn is_between_rounds(&self) -> bool {
+    pub(crate) fn is_between_rounds(&self) -> bool {
         self.hosts.as_ref().is_some_and(Hosts::is_between_rounds)
     }
 
     /// The current server list.
-    pub fn hosts(&mut self) -> &mut Hosts {
+    pub(crate) fn hosts(&mut self) -> &mut Hosts {
         self.hosts
             .as_mut()
             .expect("asked for behind a connection only")

@@ -3,19 +3,19 @@
 use oxkeeper_client::{Client, SessionState, StateStream};
 use std::time::Duration;
 
-pub use oxkeeper_launcher::{Proxy, TIMEOUT, ask};
-pub use oxkeeper_server::Server;
+pub(crate) use oxkeeper_launcher::{Proxy, TIMEOUT, ask};
+pub(crate) use oxkeeper_server::Server;
 
 /// A standalone server in memory. `lines` are added to its zoo.cfg.
-pub fn start(lines: &str) -> Server {
+pub(crate) fn start(lines: &str) -> Server {
     Server::builder().config_text(lines).start().unwrap()
 }
 
-pub fn port(server: &Server) -> u16 {
+pub(crate) fn port(server: &Server) -> u16 {
     server.client_address().unwrap().port()
 }
 
-pub async fn connect(address: &str) -> Client {
+pub(crate) async fn connect(address: &str) -> Client {
     Client::builder()
         .connect_timeout(TIMEOUT)
         .request_timeout(TIMEOUT)
@@ -25,18 +25,18 @@ pub async fn connect(address: &str) -> Client {
 }
 
 /// A client that does not go through a proxy.
-pub async fn direct(server: &Server) -> Client {
+pub(crate) async fn direct(server: &Server) -> Client {
     connect(&server.connect_string()).await
 }
 
 /// Awaits `future`, and fails after a timeout that even a slow machine never reaches.
-pub async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
+pub(crate) async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
     tokio::time::timeout(TIMEOUT, future)
         .await
         .unwrap_or_else(|_| panic!("timed out waiting for {what}"))
 }
 
-pub async fn eventually(what: &str, mut check: impl AsyncFnMut() -> bool) {
+pub(crate) async fn eventually(what: &str, mut check: impl AsyncFnMut() -> bool) {
     let poll = async {
         while !check().await {
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -46,12 +46,12 @@ pub async fn eventually(what: &str, mut check: impl AsyncFnMut() -> bool) {
 }
 
 /// Waits until the server holds this many watches.
-pub async fn watches_are(server: &Server, count: u64) {
+pub(crate) async fn watches_are(server: &Server, count: u64) {
     let total = format!("Total watches:{count}\n");
     eventually(&total, async || ask(port(server), "wchs").ends_with(&total)).await;
 }
 
 /// Skips states up to this one.
-pub async fn until(states: &mut StateStream, state: SessionState) {
+pub(crate) async fn until(states: &mut StateStream, state: SessionState) {
     while soon("state", states.next()).await != Some(state) {}
 }

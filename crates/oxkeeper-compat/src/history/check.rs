@@ -15,7 +15,7 @@ impl std::fmt::Display for Violation {
 }
 
 /// The value that a node is created with, before the history begins.
-pub const FIRST_VALUE: Value = 0;
+pub(crate) const FIRST_VALUE: Value = 0;
 
 /// The maximum number of violations reported per rule.
 const LINES_MAX: usize = 5;

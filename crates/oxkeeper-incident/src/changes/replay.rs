@@ -42,7 +42,7 @@ pub(super) enum Operation {
 }
 
 impl Operation {
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Operation::Create => "create",
             Operation::Set => "set",
@@ -99,7 +99,7 @@ pub(super) struct Nodes<F> {
 }
 
 impl<F: Fn(&str) -> bool> Nodes<F> {
-    pub fn new(tracks: F, kept_bytes: usize, bytes_max: usize) -> Nodes<F> {
+    pub(crate) fn new(tracks: F, kept_bytes: usize, bytes_max: usize) -> Nodes<F> {
         Nodes {
             nodes: BTreeMap::new(),
             tracks,
@@ -109,13 +109,13 @@ impl<F: Fn(&str) -> bool> Nodes<F> {
         }
     }
 
-    pub fn is_too_large(&self) -> bool {
+    pub(crate) fn is_too_large(&self) -> bool {
         self.bytes > self.bytes_max
     }
 
     /// Returns the last transaction that may have affected the snapshot. ZooKeeper writes its
     /// snapshots while the tree changes, so the nodes are exact only once that has been applied.
-    pub fn load(&mut self, files: &Files, snapshot: &SnapshotFile) -> Result<Zxid, Break> {
+    pub(crate) fn load(&mut self, files: &Files, snapshot: &SnapshotFile) -> Result<Zxid, Break> {
         let mut end = snapshot.zxid;
         (self.nodes, self.bytes) = Default::default();
         let mut acls = BTreeMap::from([(-1, Arc::<[Acl]>::from(acl::open_acl()))]);
@@ -193,7 +193,12 @@ impl<F: Fn(&str) -> bool> Nodes<F> {
 
     /// Applies one change. Returns `None` if the node is not tracked, and otherwise its previous
     /// state.
-    pub fn apply(&mut self, session: SessionId, path: &str, txn: &Txn) -> Option<Option<Node>> {
+    pub(crate) fn apply(
+        &mut self,
+        session: SessionId,
+        path: &str,
+        txn: &Txn,
+    ) -> Option<Option<Node>> {
         if let Txn::Create {
             parent_cversion, ..
         }

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 /// How a connection's output reaches the peer.
-pub struct Delivery {
+pub(crate) struct Delivery {
     /// Written, and not yet received by the peer.
     pub pending_bytes: usize,
     /// Since the connection began.
@@ -17,7 +17,7 @@ pub struct Delivery {
 }
 
 #[cfg(target_os = "linux")]
-pub fn has_unsent(socket: &TcpStream) -> io::Result<bool> {
+pub(crate) fn has_unsent(socket: &TcpStream) -> io::Result<bool> {
     use rustix::ioctl::{Getter, Opcode, ioctl};
     // SAFETY: this request writes one `int`.
     Ok(unsafe {
@@ -30,14 +30,14 @@ pub fn has_unsent(socket: &TcpStream) -> io::Result<bool> {
 
 /// Whether sent data has timed out and is still unacknowledged.
 #[cfg(target_os = "linux")]
-pub fn is_retransmitting(socket: &TcpStream) -> io::Result<bool> {
+pub(crate) fn is_retransmitting(socket: &TcpStream) -> io::Result<bool> {
     const RETRANSMITS_AT: usize = 2;
     Ok(tcp_info(socket)?[RETRANSMITS_AT] > 0)
 }
 
 /// Probes of a closed window do not count as sent data.
 #[cfg(target_os = "linux")]
-pub fn is_draining(socket: &TcpStream, period: Duration) -> io::Result<bool> {
+pub(crate) fn is_draining(socket: &TcpStream, period: Duration) -> io::Result<bool> {
     const LAST_DATA_SENT_AT: usize = 44;
 
     let info = tcp_info(socket)?;
@@ -51,7 +51,7 @@ pub fn is_draining(socket: &TcpStream, period: Duration) -> io::Result<bool> {
 
 /// `None` until the kernel has measured it, which old kernels and some sandboxes never do.
 #[cfg(target_os = "linux")]
-pub fn delivery(socket: &TcpStream) -> Option<Delivery> {
+pub(crate) fn delivery(socket: &TcpStream) -> Option<Delivery> {
     use rustix::ioctl::{Getter, Opcode, ioctl};
     const SND_MSS_AT: usize = 16;
     const SACKED_AT: usize = 28;

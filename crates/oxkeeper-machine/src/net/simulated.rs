@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 #[derive(Debug)]
-pub struct Simulated {
+pub(crate) struct Simulated {
     pub id: SocketId,
     nonblocking: AtomicBool,
     /// In microseconds; 0 means no timeout.
@@ -21,7 +21,7 @@ fn machine() -> &'static dyn Simulation {
 }
 
 impl Simulated {
-    pub fn new(id: SocketId, nonblocking: bool) -> Simulated {
+    pub(crate) fn new(id: SocketId, nonblocking: bool) -> Simulated {
         let [read_timeout, write_timeout] = [0; 2].map(AtomicU64::new);
         Simulated {
             id,
@@ -32,7 +32,7 @@ impl Simulated {
     }
 
     /// Waits until it is connected.
-    pub fn connect(id: SocketId, duration: Duration) -> io::Result<Simulated> {
+    pub(crate) fn connect(id: SocketId, duration: Duration) -> io::Result<Simulated> {
         let socket = Simulated::new(id, false);
         let until = machine().now() + duration;
         loop {
@@ -49,17 +49,17 @@ impl Simulated {
         }
     }
 
-    pub fn waits(&self) -> bool {
+    pub(crate) fn waits(&self) -> bool {
         !self.nonblocking.load(Relaxed)
     }
 
-    pub fn receive(&self, into: &mut [u8], keeps: bool, waits: bool) -> io::Result<usize> {
+    pub(crate) fn receive(&self, into: &mut [u8], keeps: bool, waits: bool) -> io::Result<usize> {
         self.retry(waits, &self.read_timeout, || {
             machine().receive(self.id, into, keeps)
         })
     }
 
-    pub fn send(&self, bytes: &[u8], waits: bool) -> io::Result<usize> {
+    pub(crate) fn send(&self, bytes: &[u8], waits: bool) -> io::Result<usize> {
         self.retry(waits, &self.write_timeout, || {
             machine().send(self.id, bytes)
         })
@@ -87,33 +87,33 @@ impl Simulated {
         }
     }
 
-    pub fn arrived(&self) -> usize {
+    pub(crate) fn arrived(&self) -> usize {
         machine().arrived(self.id)
     }
 
-    pub fn local_addr(&self) -> io::Result<SocketAddr> {
+    pub(crate) fn local_addr(&self) -> io::Result<SocketAddr> {
         machine().own(self.id)
     }
 
-    pub fn peer_addr(&self) -> io::Result<SocketAddr> {
+    pub(crate) fn peer_addr(&self) -> io::Result<SocketAddr> {
         machine().peer(self.id)
     }
 
-    pub fn take_error(&self) -> io::Result<Option<io::Error>> {
+    pub(crate) fn take_error(&self) -> io::Result<Option<io::Error>> {
         Ok(machine().take_error(self.id))
     }
 
-    pub fn shutdown(&self, how: Shutdown) -> io::Result<()> {
+    pub(crate) fn shutdown(&self, how: Shutdown) -> io::Result<()> {
         machine().shut_down(self.id, how);
         Ok(())
     }
 
-    pub fn set_nonblocking(&self, nonblocking: bool) -> io::Result<()> {
+    pub(crate) fn set_nonblocking(&self, nonblocking: bool) -> io::Result<()> {
         self.nonblocking.store(nonblocking, Relaxed);
         Ok(())
     }
 
-    pub fn set_read_timeout(&self, duration: Option<Duration>) -> io::Result<()> {
+    pub(crate) fn set_read_timeout(&self, duration: Option<Duration>) -> io::Result<()> {
         self.read_timeout.store(
             duration.map_or(0, |duration| duration.as_micros() as u64),
             Relaxed,
@@ -121,7 +121,7 @@ impl Simulated {
         Ok(())
     }
 
-    pub fn set_write_timeout(&self, duration: Option<Duration>) -> io::Result<()> {
+    pub(crate) fn set_write_timeout(&self, duration: Option<Duration>) -> io::Result<()> {
         self.write_timeout.store(
             duration.map_or(0, |duration| duration.as_micros() as u64),
             Relaxed,

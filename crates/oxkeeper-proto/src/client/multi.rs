@@ -76,7 +76,7 @@ pub(super) struct MultiHeader {
 }
 
 impl MultiHeader {
-    pub fn read(r: &mut Reader) -> Result<MultiHeader, DecodeError> {
+    pub(crate) fn read(r: &mut Reader) -> Result<MultiHeader, DecodeError> {
         Ok(MultiHeader {
             op: r.int()?,
             done: r.boolean()?,
@@ -84,7 +84,7 @@ impl MultiHeader {
         })
     }
 
-    pub fn write(op: i32, done: bool, error: i32, w: &mut Writer) {
+    pub(crate) fn write(op: i32, done: bool, error: i32, w: &mut Writer) {
         w.int(op);
         w.boolean(done);
         w.int(error);

@@ -11,7 +11,7 @@ const QUICK_START: &str = "127.0.0.1:2181,127.0.0.1:2182,127.0.0.1:2183";
 
 /// The environment of an example.
 #[derive(Clone)]
-pub struct Stage {
+pub(crate) struct Stage {
     /// A connect string: the first argument.
     pub servers: String,
     /// The parent node of this run, so that several runs can share an ensemble.
@@ -22,13 +22,13 @@ pub struct Stage {
 impl Stage {
     /// Pauses for the seconds in the second argument, which leaves time to inspect nodes or stop a
     /// server.
-    pub async fn pause(&self) {
+    pub(crate) async fn pause(&self) {
         tokio::time::sleep(self.pause).await;
     }
 }
 
 /// Runs the example `name`. The exit status is 1 after an error.
-pub async fn play<E: Display + From<ClientError>>(
+pub(crate) async fn play<E: Display + From<ClientError>>(
     name: &str,
     story: impl AsyncFnOnce(Stage) -> Result<(), E>,
 ) -> ExitCode {
@@ -70,7 +70,7 @@ async fn on_stage<E: From<ClientError>>(
 }
 
 /// Prints any error to stderr, and returns the exit status.
-pub fn end<E: Display>(name: &str, result: Result<(), E>) -> ExitCode {
+pub(crate) fn end<E: Display>(name: &str, result: Result<(), E>) -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

@@ -31,7 +31,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 /// The limit on events per batch.
 const EVENTS_PER_TURN: usize = 4096;
 
-pub struct Refresher {
+pub(crate) struct Refresher {
     shared: Arc<Shared>,
     client: Client,
     path: String,
@@ -66,7 +66,12 @@ enum Notification {
 }
 
 impl Refresher {
-    pub fn new(shared: Arc<Shared>, client: &Client, path: &str, extent: Extent) -> Refresher {
+    pub(crate) fn new(
+        shared: Arc<Shared>,
+        client: &Client,
+        path: &str,
+        extent: Extent,
+    ) -> Refresher {
         let client = client.clone();
         let path = path.to_string();
         Refresher {
@@ -81,7 +86,7 @@ impl Refresher {
     }
 
     /// Runs until the session ends or the server rejects a request.
-    pub async fn run(mut self) {
+    pub(crate) async fn run(mut self) {
         let mut states = self.client.state();
         let error = loop {
             let result = match self.watch().await {

@@ -10,11 +10,11 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
-pub struct Shared {
+pub(crate) struct Shared {
     inner: Mutex<Inner>,
 }
 
-pub struct Inner {
+pub(crate) struct Inner {
     pub tree: Tree,
     pub state: CacheState,
     followers: Vec<Follower>,
@@ -33,7 +33,7 @@ struct Follower {
 }
 
 impl Shared {
-    pub fn new(root: &str) -> Shared {
+    pub(crate) fn new(root: &str) -> Shared {
         let tree = Tree::new(root);
         let state = CacheState::Filling;
         Shared {
@@ -47,19 +47,19 @@ impl Shared {
         }
     }
 
-    pub fn lock(&self) -> MutexGuard<'_, Inner> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Inner> {
         // The thread that panicked reports it, and the state is still consistent.
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Applies a change and notifies all subscribers.
-    pub fn change(&self, change: impl FnOnce(&mut Tree) -> Vec<CacheEvent>) {
+    pub(crate) fn change(&self, change: impl FnOnce(&mut Tree) -> Vec<CacheEvent>) {
         let mut inner = self.lock();
         let events = change(&mut inner.tree);
         events.into_iter().for_each(|event| inner.tell(&event));
     }
 
-    pub fn set_state(&self, state: CacheState) {
+    pub(crate) fn set_state(&self, state: CacheState) {
         let mut inner = self.lock();
         if inner.state == state || matches!(inner.state, CacheState::Ended(_)) {
             return;
@@ -74,7 +74,7 @@ impl Shared {
     }
 
     /// Ready once the state is no longer [`CacheState::Filling`].
-    pub fn poll_filled(&self, cx: &mut Context) -> Poll<CacheState> {
+    pub(crate) fn poll_filled(&self, cx: &mut Context) -> Poll<CacheState> {
         let mut inner = self.lock();
         if inner.state != CacheState::Filling {
             return Poll::Ready(inner.state.clone());
@@ -84,7 +84,7 @@ impl Shared {
         Poll::Pending
     }
 
-    pub fn follow(&self, max: usize) -> u64 {
+    pub(crate) fn follow(&self, max: usize) -> u64 {
         let mut inner = self.lock();
         inner.next_id += 1;
         let id = inner.next_id;
@@ -98,12 +98,12 @@ impl Shared {
         id
     }
 
-    pub fn forget(&self, id: u64) {
+    pub(crate) fn forget(&self, id: u64) {
         self.lock().followers.retain(|follower| follower.id != id);
     }
 
     /// The next event, or `None` after the final state.
-    pub fn poll_event(&self, id: u64, cx: &mut Context) -> Poll<Option<CacheEvent>> {
+    pub(crate) fn poll_event(&self, id: u64, cx: &mut Context) -> Poll<Option<CacheEvent>> {
         let mut guard = self.lock();
         let inner = &mut *guard;
         let follower = inner

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 #[derive(Debug)]
-pub struct Tree {
+pub(crate) struct Tree {
     root: String,
     nodes: BTreeMap<String, Known>,
 }
@@ -23,19 +23,19 @@ struct Known {
 }
 
 impl Tree {
-    pub fn new(root: &str) -> Tree {
+    pub(crate) fn new(root: &str) -> Tree {
         Tree {
             root: root.to_string(),
             nodes: BTreeMap::new(),
         }
     }
 
-    pub fn get(&self, path: &str) -> Option<&Arc<CachedNode>> {
+    pub(crate) fn get(&self, path: &str) -> Option<&Arc<CachedNode>> {
         self.nodes.get(path).map(|known| &known.node)
     }
 
     /// Sorted by name; `None` if the node is not cached.
-    pub fn children(&self, path: &str) -> Option<Vec<Arc<CachedNode>>> {
+    pub(crate) fn children(&self, path: &str) -> Option<Vec<Arc<CachedNode>>> {
         let known = self.nodes.get(path)?;
         Some(
             known
@@ -47,19 +47,19 @@ impl Tree {
     }
 
     /// Sorted by path.
-    pub fn all(&self) -> Vec<Arc<CachedNode>> {
+    pub(crate) fn all(&self) -> Vec<Arc<CachedNode>> {
         self.nodes
             .values()
             .map(|known| known.node.clone())
             .collect()
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.nodes.len()
     }
 
     /// Records a node that the server has returned.
-    pub fn put(&mut self, path: &str, data: Vec<u8>, stat: Stat) -> Vec<CacheEvent> {
+    pub(crate) fn put(&mut self, path: &str, data: Vec<u8>, stat: Stat) -> Vec<CacheEvent> {
         let mut events = Vec::new();
         let node = Arc::new(CachedNode {
             path: path.to_string(),
@@ -118,7 +118,7 @@ impl Tree {
     }
 
     /// Removes a node that no longer exists, with its descendants.
-    pub fn remove(&mut self, path: &str) -> Vec<CacheEvent> {
+    pub(crate) fn remove(&mut self, path: &str) -> Vec<CacheEvent> {
         let mut events = Vec::new();
         self.forget_below(path, |_| true, &mut events);
         if let Some(known) = self.nodes.remove(path) {
@@ -133,7 +133,11 @@ impl Tree {
     }
 
     /// Removes the children that the server no longer lists.
-    pub fn keep_children(&mut self, path: &str, names: &BTreeSet<String>) -> Vec<CacheEvent> {
+    pub(crate) fn keep_children(
+        &mut self,
+        path: &str,
+        names: &BTreeSet<String>,
+    ) -> Vec<CacheEvent> {
         let Some(known) = self.nodes.get(path) else {
             return Vec::new();
         };

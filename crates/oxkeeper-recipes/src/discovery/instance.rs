@@ -219,7 +219,7 @@ impl FromStr for UriSpec {
 
 /// Serializes instances.
 #[derive(Clone, Debug, Default)]
-pub struct Codec {
+pub(crate) struct Codec {
     /// The Java class name of the payload.
     pub payload_class: Option<String>,
     pub writes_enabled: bool,
@@ -261,7 +261,7 @@ struct Read {
 }
 
 impl Codec {
-    pub fn write<T: Serialize>(
+    pub(crate) fn write<T: Serialize>(
         &self,
         instance: &ServiceInstance<T>,
     ) -> Result<Vec<u8>, serde_json::Error> {
@@ -300,7 +300,7 @@ impl Codec {
     }
 
     /// Unknown members are ignored.
-    pub fn read<T: DeserializeOwned>(
+    pub(crate) fn read<T: DeserializeOwned>(
         &self,
         bytes: &[u8],
     ) -> Result<ServiceInstance<T>, serde_json::Error> {

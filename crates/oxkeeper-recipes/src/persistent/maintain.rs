@@ -16,7 +16,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 
 /// The requested data.
 #[derive(Debug)]
-pub struct Desired {
+pub(crate) struct Desired {
     pub data: Vec<u8>,
     /// 0 for the initial data.
     pub version: u64,
@@ -24,7 +24,7 @@ pub struct Desired {
 
 /// The node's reported status.
 #[derive(Clone, Debug)]
-pub struct Status {
+pub(crate) struct Status {
     pub state: NodeState,
     pub path: Option<String>,
     /// The version of the data that was written last.
@@ -44,7 +44,7 @@ impl Default for Status {
     }
 }
 
-pub struct Maintainer {
+pub(crate) struct Maintainer {
     client: Client,
     /// The requested path, without any sequence number.
     path: String,
@@ -81,7 +81,7 @@ enum Next {
 }
 
 impl Maintainer {
-    pub fn new(client: &Client, path: &str, options: NodeOptions) -> Maintainer {
+    pub(crate) fn new(client: &Client, path: &str, options: NodeOptions) -> Maintainer {
         let client = client.clone();
         let path = path.to_string();
         Maintainer {
@@ -96,11 +96,11 @@ impl Maintainer {
     }
 
     /// Marks the name as unique, so that the node can be found after a lost response.
-    pub fn with_unique_name(self) -> Maintainer {
+    pub(crate) fn with_unique_name(self) -> Maintainer {
         Maintainer { own: true, ..self }
     }
 
-    pub fn without_deletion(self) -> Maintainer {
+    pub(crate) fn without_deletion(self) -> Maintainer {
         Maintainer {
             stays: true,
             ..self
@@ -109,7 +109,7 @@ impl Maintainer {
 
     /// Runs until the handle is dropped or the node cannot be maintained. Fails if the node could
     /// not be deleted.
-    pub async fn run(
+    pub(crate) async fn run(
         self,
         wished: watch::Receiver<Desired>,
         tell: watch::Sender<Status>,

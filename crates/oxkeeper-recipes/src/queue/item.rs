@@ -2,7 +2,7 @@
 //! `DistributedPriorityQueue`, `DistributedDelayQueue`, `DistributedIdQueue`). Does no I/O.
 
 /// The prefix of every node name.
-pub const NAME: &str = "queue-";
+pub(crate) const NAME: &str = "queue-";
 
 /// The first four bytes of a node.
 const VERSION: u32 = 0x0001_0001;
@@ -17,7 +17,7 @@ const END: u8 = 2;
 const BAR: char = '|';
 
 /// The data of a node with these items.
-pub fn to_bytes<I: AsRef<[u8]>>(items: impl IntoIterator<Item = I>) -> Vec<u8> {
+pub(crate) fn to_bytes<I: AsRef<[u8]>>(items: impl IntoIterator<Item = I>) -> Vec<u8> {
     let mut bytes = VERSION.to_be_bytes().to_vec();
     for item in items {
         let item = item.as_ref();
@@ -30,7 +30,7 @@ pub fn to_bytes<I: AsRef<[u8]>>(items: impl IntoIterator<Item = I>) -> Vec<u8> {
 }
 
 /// Decodes a node's items. As in Curator, bytes after the end marker are ignored.
-pub fn from_bytes(bytes: &[u8]) -> Result<Vec<Vec<u8>>, String> {
+pub(crate) fn from_bytes(bytes: &[u8]) -> Result<Vec<Vec<u8>>, String> {
     let cut_short = |what| format!("ends at byte {} where {what} is expected", bytes.len());
     let (version, mut rest) = bytes
         .split_first_chunk()
@@ -69,22 +69,22 @@ pub fn from_bytes(bytes: &[u8]) -> Result<Vec<Vec<u8>>, String> {
 }
 
 /// The name prefix for a priority. Lower priorities sort first, including negative ones.
-pub fn with_priority(priority: i32) -> String {
+pub(crate) fn with_priority(priority: i32) -> String {
     format!("{NAME}{}{priority:08X}", if priority < 0 { 0 } else { 1 })
 }
 
 /// The name prefix for an item that is due at this time, in milliseconds since 1970.
-pub fn with_due(due_ms: u64) -> String {
+pub(crate) fn with_due(due_ms: u64) -> String {
     format!("{NAME}{BAR}{due_ms:08X}{BAR}")
 }
 
 /// Path separators and delimiters in the id become `_`.
-pub fn with_id(id: &str) -> String {
+pub(crate) fn with_id(id: &str) -> String {
     format!("{NAME}{BAR}{}{BAR}", id.replace(['/', BAR], "_"))
 }
 
 /// When an item is due; immediately if its name has no time.
-pub fn due_ms(name: &str) -> u64 {
+pub(crate) fn due_ms(name: &str) -> u64 {
     let mut parts = name.rsplit(BAR).skip(1);
     let said = parts.next().filter(|_| parts.next().is_some());
     said.and_then(|hex| u64::from_str_radix(hex, 16).ok())
@@ -92,7 +92,7 @@ pub fn due_ms(name: &str) -> u64 {
 }
 
 /// The id between the first two delimiters, or the whole name if there are none.
-pub fn id(name: &str) -> &str {
+pub(crate) fn id(name: &str) -> &str {
     let mut parts = name.splitn(3, BAR).skip(1);
     parts
         .next()
@@ -101,7 +101,7 @@ pub fn id(name: &str) -> &str {
 }
 
 /// The sort key in a queue with ids: the name without the id.
-pub fn without_id(name: &str) -> (&str, &str) {
+pub(crate) fn without_id(name: &str) -> (&str, &str) {
     match name
         .split_once(BAR)
         .and_then(|(before, rest)| Some((before, rest.split_once(BAR)?.1)))

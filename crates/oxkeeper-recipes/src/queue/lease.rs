@@ -47,7 +47,7 @@ struct Held {
 
 /// Waits for an unleased item and leases it. It also watches the lock path, because releasing a
 /// lease does not change the queue.
-pub async fn wait(line: &Line, locks: &str) -> Result<Lease, QueueError> {
+pub(crate) async fn wait(line: &Line, locks: &str) -> Result<Lease, QueueError> {
     loop {
         let (_, freed) = watch_children(&line.client, locks).await?;
         let (names, changed) = line.names_and_watch().await?;

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 /// The delivery order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Order {
+pub(crate) enum Order {
     /// By name. New items sort last, so one listing serves many takes.
     Name,
     /// By name. A new item may sort first, so each take lists the children again.
@@ -24,7 +24,7 @@ pub enum Order {
 }
 
 #[derive(Clone, Debug)]
-pub struct Line {
+pub(crate) struct Line {
     pub client: Client,
     pub dir: String,
     /// The name prefix of items. Other children are ignored.
@@ -36,13 +36,13 @@ pub struct Line {
 
 /// A removed node.
 #[derive(Debug)]
-pub struct Taken {
+pub(crate) struct Taken {
     path: String,
     pub data: Vec<u8>,
 }
 
 impl Taken {
-    pub fn items(self) -> Result<Vec<Vec<u8>>, QueueError> {
+    pub(crate) fn items(self) -> Result<Vec<Vec<u8>>, QueueError> {
         item::from_bytes(&self.data).map_err(|reason| QueueError::Damaged {
             path: self.path,
             reason,
@@ -58,7 +58,7 @@ fn now_ms() -> u64 {
 }
 
 impl Line {
-    pub fn new(client: &Client, dir: &str, prefix: &'static str, order: Order) -> Line {
+    pub(crate) fn new(client: &Client, dir: &str, prefix: &'static str, order: Order) -> Line {
         Line {
             client: client.clone(),
             dir: dir.to_string(),
@@ -68,13 +68,13 @@ impl Line {
         }
     }
 
-    pub fn path(&self, name: &str) -> String {
+    pub(crate) fn path(&self, name: &str) -> String {
         child(&self.dir, name)
     }
 
     /// Creates a sequential node with this prefix. It is never retried, so a lost response is an
     /// error.
-    pub async fn put(&self, name: &str, data: &[u8]) -> Result<(), ClientError> {
+    pub(crate) async fn put(&self, name: &str, data: &[u8]) -> Result<(), ClientError> {
         loop {
             match self
                 .client
@@ -100,7 +100,7 @@ impl Line {
     }
 
     /// All items in delivery order.
-    pub async fn names(&self) -> Result<Vec<String>, ClientError> {
+    pub(crate) async fn names(&self) -> Result<Vec<String>, ClientError> {
         match until_answered(|| self.client.children(&self.dir)).await {
             Ok((names, _)) => Ok(self.sorted(names)),
             Err(error) if error.is(ErrorCode::NoNode) => Ok(Vec::new()),
@@ -109,13 +109,13 @@ impl Line {
     }
 
     /// Like [`Line::names`], with a child watch.
-    pub async fn names_and_watch(&self) -> Result<(Vec<String>, OneShotWatch), ClientError> {
+    pub(crate) async fn names_and_watch(&self) -> Result<(Vec<String>, OneShotWatch), ClientError> {
         let (names, changed) = watch_children(&self.client, &self.dir).await?;
         Ok((self.sorted(names), changed))
     }
 
     /// An item's data, or `None` if another consumer has removed it.
-    pub async fn read(&self, name: &str) -> Result<Option<(Vec<u8>, Stat)>, ClientError> {
+    pub(crate) async fn read(&self, name: &str) -> Result<Option<(Vec<u8>, Stat)>, ClientError> {
         match until_answered(|| self.client.get(&self.path(name))).await {
             Ok(item) => Ok(Some(item)),
             Err(error) if error.is(ErrorCode::NoNode) => Ok(None),
@@ -124,7 +124,7 @@ impl Line {
     }
 
     /// Returns whether we removed it. If the response was lost and the node is gone, we assume so.
-    pub async fn remove(&self, name: &str, version: i32) -> Result<bool, ClientError> {
+    pub(crate) async fn remove(&self, name: &str, version: i32) -> Result<bool, ClientError> {
         let mut may_be_gone = false;
         loop {
             match self.client.delete(&self.path(name), version).await {
@@ -163,7 +163,7 @@ impl Line {
 
     /// Splits sorted names into those that are due and the next one to wait for. Deciding both at
     /// once ensures that an item which falls due during the scan is not missed.
-    pub fn split_due(&self, mut names: Vec<String>) -> (Vec<String>, Option<String>) {
+    pub(crate) fn split_due(&self, mut names: Vec<String>) -> (Vec<String>, Option<String>) {
         let due = names
             .iter()
             .take_while(|name| self.pause(name).is_zero())
@@ -202,7 +202,7 @@ impl Line {
         Ok(None)
     }
 
-    pub async fn peek(&self) -> Result<Option<Vec<u8>>, ClientError> {
+    pub(crate) async fn peek(&self) -> Result<Option<Vec<u8>>, ClientError> {
         for name in self.names().await? {
             if let Some((data, _)) = self.read(&name).await? {
                 return Ok(Some(data));
@@ -211,14 +211,14 @@ impl Line {
         Ok(None)
     }
 
-    pub async fn poll(&self) -> Result<Option<Taken>, ClientError> {
+    pub(crate) async fn poll(&self) -> Result<Option<Taken>, ClientError> {
         match self.take_ahead().await? {
             Some(taken) => Ok(Some(taken)),
             None => self.first(self.split_due(self.names().await?).0).await,
         }
     }
 
-    pub async fn take(&self) -> Result<Taken, ClientError> {
+    pub(crate) async fn take(&self) -> Result<Taken, ClientError> {
         if let Some(taken) = self.take_ahead().await? {
             return Ok(taken);
         }
@@ -233,7 +233,7 @@ impl Line {
     }
 
     /// Waits until the list changes or the next item is due. Fails if the session ends.
-    pub async fn wait(
+    pub(crate) async fn wait(
         &self,
         changed: OneShotWatch,
         next: Option<String>,
@@ -249,7 +249,7 @@ impl Line {
 }
 
 /// Lists and watches a node's children. Creates the node if it is missing.
-pub async fn watch_children(
+pub(crate) async fn watch_children(
     client: &Client,
     dir: &str,
 ) -> Result<(Vec<String>, OneShotWatch), ClientError> {

@@ -18,7 +18,7 @@ pub(super) struct ClosedSessions {
 }
 
 impl ClosedSessions {
-    pub fn insert(&mut self, session: SessionId, now: Millis) {
+    pub(crate) fn insert(&mut self, session: SessionId, now: Millis) {
         if self.sessions.insert(session) {
             self.by_age.push_back((now, session));
         }
@@ -28,7 +28,7 @@ impl ClosedSessions {
         }
     }
 
-    pub fn contains(&self, session: SessionId) -> bool {
+    pub(crate) fn contains(&self, session: SessionId) -> bool {
         self.sessions.contains(&session)
     }
 }

@@ -32,20 +32,20 @@ pub(crate) struct Handshake {
 }
 
 impl Forwarded {
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.writes.is_empty() && self.syncs.is_empty() && self.revalidations.is_empty()
     }
 
-    pub fn push_write(&mut self, session: SessionId, origin: Origin) {
+    pub(crate) fn push_write(&mut self, session: SessionId, origin: Origin) {
         self.writes.entry(session).or_default().push_back(origin);
     }
 
-    pub fn has_writes(&self, session: SessionId) -> bool {
+    pub(crate) fn has_writes(&self, session: SessionId) -> bool {
         self.writes.contains_key(&session)
     }
 
     /// Removes the request that became this transaction, and returns its origin.
-    pub fn claim(&mut self, entry: &TxnEntry) -> Origin {
+    pub(crate) fn claim(&mut self, entry: &TxnEntry) -> Origin {
         let session = entry.header.session;
         let Some(waiting) = self.writes.get_mut(&session) else {
             return Origin::Elsewhere;
@@ -71,7 +71,7 @@ impl Forwarded {
 
     /// The connection whose request became this transaction. During a suspension that need not be
     /// its oldest.
-    pub fn connection_of(&self, entry: &TxnEntry) -> Option<ConnId> {
+    pub(crate) fn connection_of(&self, entry: &TxnEntry) -> Option<ConnId> {
         if matches!(entry.txn, Txn::CreateSession { .. }) {
             return None;
         }
@@ -84,15 +84,15 @@ impl Forwarded {
             })
     }
 
-    pub fn push_sync(&mut self, request: Submitted) {
+    pub(crate) fn push_sync(&mut self, request: Submitted) {
         self.syncs.push_back(request);
     }
 
-    pub fn pop_sync(&mut self) -> Option<Submitted> {
+    pub(crate) fn pop_sync(&mut self) -> Option<Submitted> {
         self.syncs.pop_front()
     }
 
-    pub fn push_revalidation(&mut self, session: SessionId, handshake: Handshake) {
+    pub(crate) fn push_revalidation(&mut self, session: SessionId, handshake: Handshake) {
         self.revalidations
             .entry(session)
             .or_default()
@@ -101,7 +101,7 @@ impl Forwarded {
     }
 
     /// Removes the session's oldest revalidation, and returns it if its connection is still open.
-    pub fn pop_revalidation(&mut self, session: SessionId) -> Option<Handshake> {
+    pub(crate) fn pop_revalidation(&mut self, session: SessionId) -> Option<Handshake> {
         let waiting = self.revalidations.get_mut(&session)?;
         let handshake = waiting.pop_front().expect("empty queues are removed");
         if waiting.is_empty() {
@@ -111,7 +111,7 @@ impl Forwarded {
         handshake
     }
 
-    pub fn disconnected(&mut self, conn: ConnId) {
+    pub(crate) fn disconnected(&mut self, conn: ConnId) {
         let Some(session) = self.resuming.remove(&conn) else {
             return;
         };
@@ -121,14 +121,14 @@ impl Forwarded {
     }
 
     /// The handshakes that wait for a revalidation.
-    pub fn revalidations(&self) -> impl Iterator<Item = (SessionId, Handshake)> {
+    pub(crate) fn revalidations(&self) -> impl Iterator<Item = (SessionId, Handshake)> {
         self.revalidations
             .iter()
             .flat_map(|(session, waiting)| waiting.iter().flatten().map(|open| (*session, *open)))
     }
 
     /// Those of the session's oldest `count` revalidations whose connections are open.
-    pub fn revalidations_of(&self, session: SessionId, count: usize) -> Vec<Handshake> {
+    pub(crate) fn revalidations_of(&self, session: SessionId, count: usize) -> Vec<Handshake> {
         self.revalidations
             .get(&session)
             .into_iter()
@@ -140,7 +140,7 @@ impl Forwarded {
     }
 
     /// The handshakes that wait for a new session, by connection.
-    pub fn creations(&self) -> Vec<Handshake> {
+    pub(crate) fn creations(&self) -> Vec<Handshake> {
         let creation = |origin: &Origin| match *origin {
             Origin::Handshake {
                 conn,

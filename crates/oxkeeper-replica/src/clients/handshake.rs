@@ -34,7 +34,7 @@ pub(crate) enum Admission {
 impl Clients {
     /// Returns what the primary must propose, if anything. This server has everything through
     /// `last`.
-    pub fn on_connect(
+    pub(crate) fn on_connect(
         &mut self,
         cx: &mut Step,
         options: &Options,
@@ -199,7 +199,7 @@ impl Clients {
     }
 
     /// The leader's response follows the commit of this connection's move record, if it logs one.
-    pub fn on_revalidated(
+    pub(crate) fn on_revalidated(
         &mut self,
         cx: &mut Step,
         session: SessionId,

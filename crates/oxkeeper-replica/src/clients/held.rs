@@ -21,19 +21,19 @@ pub(crate) struct Held {
 }
 
 impl Held {
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.inputs.len()
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.inputs.is_empty()
     }
 
-    pub fn has_learner_packets(&self) -> bool {
+    pub(crate) fn has_learner_packets(&self) -> bool {
         self.learner_bytes > 0
     }
 
-    pub fn is_overloaded(&self) -> bool {
+    pub(crate) fn is_overloaded(&self) -> bool {
         self.learner_bytes > LEARNER_BYTES_MAX
     }
 

@@ -13,11 +13,11 @@ use oxkeeper_types::{ConnId, Millis, SessionId};
 use std::collections::BTreeSet;
 
 impl Clients {
-    pub fn lease(&self) -> ServerLease {
+    pub(crate) fn lease(&self) -> ServerLease {
         self.lease
     }
 
-    pub fn set_lease(&mut self, cx: &mut Step, lease: ServerLease) {
+    pub(crate) fn set_lease(&mut self, cx: &mut Step, lease: ServerLease) {
         if std::mem::replace(&mut self.lease, lease) != lease {
             cx.signals.leases.server = Some(lease);
         }
@@ -56,7 +56,7 @@ impl Clients {
     }
 
     /// On a learner with a new link. The leader knows nothing of the leases from earlier ones.
-    pub fn begin_reporting(&mut self, cx: &mut Step) {
+    pub(crate) fn begin_reporting(&mut self, cx: &mut Step) {
         self.sessions.unconfirmed.get_or_insert_default().restart();
 
         for connected in self.sessions.connected() {
@@ -68,7 +68,7 @@ impl Clients {
     }
 
     /// Renews the leases of the connections whose activity was in the report `number`.
-    pub fn confirm_activity(&mut self, cx: &mut Step, number: i64, timing: Timing) {
+    pub(crate) fn confirm_activity(&mut self, cx: &mut Step, number: i64, timing: Timing) {
         let Some(unconfirmed) = &mut self.sessions.unconfirmed else {
             return;
         };
@@ -86,7 +86,7 @@ impl Clients {
     }
 
     /// Closes the connections whose clients need the rest of their timeout to find another server.
-    pub fn evict_unleased(&mut self, cx: &mut Step) {
+    pub(crate) fn evict_unleased(&mut self, cx: &mut Step) {
         let established = self
             .sessions
             .connected()

@@ -13,7 +13,7 @@ use oxkeeper_types::{Millis, OpCode, SessionId};
 use std::collections::BTreeSet;
 
 impl Clients {
-    pub fn touch(&mut self, session: SessionId, now: Now) {
+    pub(crate) fn touch(&mut self, session: SessionId, now: Now) {
         self.sessions.touch(session, now.monotonic);
         if !self.is_primary()
             && let Some(live) = self.sessions.global().get(session)
@@ -24,7 +24,7 @@ impl Clients {
     }
 
     /// The active sessions, for a learner's response to a PING.
-    pub fn take_touched(&mut self, tree: &Tree, now: Now) -> Vec<SessionTouch> {
+    pub(crate) fn take_touched(&mut self, tree: &Tree, now: Now) -> Vec<SessionTouch> {
         self.touch_unobserved(tree, now);
         let touched = std::mem::take(&mut self.touched).into_iter();
         touched
@@ -36,13 +36,13 @@ impl Clients {
     }
 
     /// Nothing expires during a hold, because a held handshake may be about to resume a session.
-    pub fn expires_global(&self) -> bool {
+    pub(crate) fn expires_global(&self) -> bool {
         self.is_primary() && !self.is_holding()
     }
 
     /// Ends the local sessions that have expired, and returns the global ones, for which the
     /// primary proposes a closeSession.
-    pub fn expire(&mut self, cx: &mut Step) -> Vec<SessionId> {
+    pub(crate) fn expire(&mut self, cx: &mut Step) -> Vec<SessionId> {
         if self.is_holding() {
             self.close_overdue(cx.now, cx.out);
             return Vec::new();
@@ -65,7 +65,7 @@ impl Clients {
 
     /// Ends a session ahead of its timeout. Returns the closeSession if this server must propose
     /// it.
-    pub fn kill(
+    pub(crate) fn kill(
         &mut self,
         cx: &mut Step,
         session: SessionId,
@@ -92,7 +92,7 @@ impl Clients {
         None
     }
 
-    pub fn next_deadline(&self) -> Option<Millis> {
+    pub(crate) fn next_deadline(&self) -> Option<Millis> {
         if self.is_holding() {
             return self.next_suspension_deadline();
         }
@@ -113,13 +113,13 @@ impl Clients {
     // Long leases
 
     /// False from the end of this server's own long lease until it is renewed or the role ends.
-    pub fn has_long_lease(&self) -> bool {
+    pub(crate) fn has_long_lease(&self) -> bool {
         self.has_long_lease
     }
 
     /// Without a lease, clients must move to another server. A leader cannot know who was active
     /// meanwhile.
-    pub fn set_has_long_lease(&mut self, cx: &mut Step, has_long_lease: bool) {
+    pub(crate) fn set_has_long_lease(&mut self, cx: &mut Step, has_long_lease: bool) {
         self.has_long_lease = has_long_lease;
         if !has_long_lease {
             let handshakes = self
@@ -138,18 +138,18 @@ impl Clients {
         }
     }
 
-    pub fn long_leases(&self) -> &LongLeases {
+    pub(crate) fn long_leases(&self) -> &LongLeases {
         &self.sessions.long_leases
     }
 
-    pub fn long_leases_mut(&mut self) -> &mut LongLeases {
+    pub(crate) fn long_leases_mut(&mut self) -> &mut LongLeases {
         self.sessions.review_postponed();
         &mut self.sessions.long_leases
     }
 
     /// On a new leader: no existing session expires before `end`, or before it has had a full
     /// timeout after that.
-    pub fn inherit_sessions(&mut self, tree: &Tree, end: Millis) {
+    pub(crate) fn inherit_sessions(&mut self, tree: &Tree, end: Millis) {
         self.sessions
             .long_leases
             .inherit(tree.sessions().iter().map(|(session, _)| session), end);

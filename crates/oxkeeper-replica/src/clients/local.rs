@@ -47,11 +47,11 @@ pub(super) struct Probe {
 }
 
 impl LocalRequests {
-    pub fn probe(&self, link: LinkId) -> Option<&Probe> {
+    pub(crate) fn probe(&self, link: LinkId) -> Option<&Probe> {
         self.probe.as_ref().filter(|probe| probe.link == link)
     }
 
-    pub fn start_probe(&mut self, link: LinkId, session: SessionId) {
+    pub(crate) fn start_probe(&mut self, link: LinkId, session: SessionId) {
         self.probe = Some(Probe {
             link,
             session,
@@ -59,16 +59,16 @@ impl LocalRequests {
         });
     }
 
-    pub fn has_waiting(&self) -> bool {
+    pub(crate) fn has_waiting(&self) -> bool {
         !self.waiting.is_empty()
     }
 
-    pub fn wait_for_probe(&mut self, request: Submitted) {
+    pub(crate) fn wait_for_probe(&mut self, request: Submitted) {
         self.waiting.push(request);
     }
 
     /// The requests that waited for the probe, once it has a result.
-    pub fn take_ready(&mut self) -> Vec<Submitted> {
+    pub(crate) fn take_ready(&mut self) -> Vec<Submitted> {
         let is_ready = self
             .probe
             .as_ref()
@@ -81,7 +81,7 @@ impl LocalRequests {
     }
 
     /// Forgets the probe and the requests in flight. Returns the requests that waited for them.
-    pub fn take_unsent(&mut self) -> Vec<Submitted> {
+    pub(crate) fn take_unsent(&mut self) -> Vec<Submitted> {
         let LocalRequests {
             in_flight, waiting, ..
         } = std::mem::take(self);
@@ -93,7 +93,7 @@ impl LocalRequests {
     }
 
     /// Records a request that goes ahead without an upgrade.
-    pub fn on_submitted(&mut self, request: &Submitted, is_ephemeral: bool) {
+    pub(crate) fn on_submitted(&mut self, request: &Submitted, is_ephemeral: bool) {
         self.in_flight.entry(request.conn).or_default().requests += 1;
         if is_ephemeral {
             self.denied.insert((request.session, request.xid.0));
@@ -101,7 +101,7 @@ impl LocalRequests {
     }
 
     /// Returns the closeSession unless it has to wait for earlier responses.
-    pub fn on_close(&mut self, request: Submitted) -> Option<Submitted> {
+    pub(crate) fn on_close(&mut self, request: Submitted) -> Option<Submitted> {
         let Some(in_flight) = self.in_flight.get_mut(&request.conn) else {
             return Some(request);
         };
@@ -110,7 +110,7 @@ impl LocalRequests {
     }
 
     /// Returns the closeSession requests that waited for these responses.
-    pub fn on_delivered(&mut self, deliveries: &[Delivery]) -> Vec<Submitted> {
+    pub(crate) fn on_delivered(&mut self, deliveries: &[Delivery]) -> Vec<Submitted> {
         let mut closes = Vec::new();
         for response in deliveries.iter().filter(|delivery| delivery.is_reply) {
             let Some(in_flight) = self.in_flight.get_mut(&response.conn) else {
@@ -125,12 +125,12 @@ impl LocalRequests {
     }
 
     /// Stops counting the connection's requests, and returns its waiting closeSession.
-    pub fn forget(&mut self, conn: ConnId) -> Option<Submitted> {
+    pub(crate) fn forget(&mut self, conn: ConnId) -> Option<Submitted> {
         self.in_flight.remove(&conn)?.close
     }
 
     /// Observes a transaction's result before it becomes a response.
-    pub fn on_applied(&mut self, header: &TxnHeader, applied: &mut Applied) {
+    pub(crate) fn on_applied(&mut self, header: &TxnHeader, applied: &mut Applied) {
         if let Some(probe) = self
             .probe
             .as_mut()

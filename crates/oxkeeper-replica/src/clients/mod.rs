@@ -76,7 +76,7 @@ pub(crate) struct OwnWrite {
 }
 
 impl OwnWrite {
-    pub fn new(session: SessionId, op: OpCode, body: Bytes) -> OwnWrite {
+    pub(crate) fn new(session: SessionId, op: OpCode, body: Bytes) -> OwnWrite {
         OwnWrite {
             origin: Origin::Elsewhere,
             session,
@@ -146,7 +146,7 @@ pub(crate) struct Clients {
 }
 
 impl Clients {
-    pub fn new(
+    pub(crate) fn new(
         options: &Options,
         passwords: SessionPasswords,
         is_standalone: bool,
@@ -194,45 +194,45 @@ impl Clients {
     }
 
     /// As in ZooKeeper, this has no effect on a standalone server.
-    pub fn enable_local_sessions(&mut self, upgrading: bool) {
+    pub(crate) fn enable_local_sessions(&mut self, upgrading: bool) {
         if self.mode != Mode::Standalone {
             self.sessions.enable_local();
             self.upgrades_local = upgrading;
         }
     }
 
-    pub fn keep_connections(&mut self) {
+    pub(crate) fn keep_connections(&mut self) {
         self.keeps_connections = self.mode != Mode::Standalone;
     }
 
-    pub fn mode(&self) -> Mode {
+    pub(crate) fn mode(&self) -> Mode {
         self.mode
     }
 
-    pub fn is_primary(&self) -> bool {
+    pub(crate) fn is_primary(&self) -> bool {
         self.role == Role::Primary
     }
 
-    pub fn sessions(&self) -> &Sessions {
+    pub(crate) fn sessions(&self) -> &Sessions {
         &self.sessions
     }
 
-    pub fn sessions_mut(&mut self) -> &mut Sessions {
+    pub(crate) fn sessions_mut(&mut self) -> &mut Sessions {
         &mut self.sessions
     }
 
-    pub fn counters(&self) -> Counters {
+    pub(crate) fn counters(&self) -> Counters {
         self.counters
     }
 
     /// Ensures that this server never issues an ID that is in use.
-    pub fn note_session_id(&mut self, session: SessionId) {
+    pub(crate) fn note_session_id(&mut self, session: SessionId) {
         self.ids.pass(session);
     }
 
     // Roles
 
-    pub fn on_role(&mut self, cx: &mut Step, role: RoleChange) {
+    pub(crate) fn on_role(&mut self, cx: &mut Step, role: RoleChange) {
         if self.mode == Mode::ReadOnly || (role == RoleChange::Looking && !self.is_suspended()) {
             self.disconnect_all(cx.out);
         }
@@ -261,19 +261,19 @@ impl Clients {
     }
 
     /// Starts serving if the role allows it and no suspension is in progress.
-    pub fn serve_role(&mut self, out: &mut Outputs) {
+    pub(crate) fn serve_role(&mut self, out: &mut Outputs) {
         if self.role_mode != Mode::Looking && !self.is_suspended() {
             self.serve(self.role_mode, out);
         }
     }
 
-    pub fn serve(&mut self, mode: Mode, out: &mut Outputs) {
+    pub(crate) fn serve(&mut self, mode: Mode, out: &mut Outputs) {
         self.mode = mode;
         out.controls.push(Control::Serve { mode });
     }
 
     /// Stops serving: closes all connections and forgets their requests.
-    pub fn disconnect_all(&mut self, out: &mut Outputs) {
+    pub(crate) fn disconnect_all(&mut self, out: &mut Outputs) {
         if self.suspension.take().is_none() && self.mode == Mode::Looking {
             return;
         }
@@ -303,21 +303,21 @@ impl Clients {
     // Holding
 
     /// Holds clients' inputs while reads continue.
-    pub fn set_paused(&mut self, is_paused: bool) {
+    pub(crate) fn set_paused(&mut self, is_paused: bool) {
         self.is_paused = is_paused;
     }
 
-    pub fn is_holding(&self) -> bool {
+    pub(crate) fn is_holding(&self) -> bool {
         self.is_paused || self.is_suspended()
     }
 
-    pub fn held(&self) -> &Held {
+    pub(crate) fn held(&self) -> &Held {
         &self.held
     }
 
     /// Returns the input unless it is a client's and has to wait. Nothing overtakes inputs that are
     /// still to be replayed.
-    pub fn admit(&mut self, now: Now, input: Input) -> Option<Input> {
+    pub(crate) fn admit(&mut self, now: Now, input: Input) -> Option<Input> {
         // A request keeps its session alive even while it is held.
         if let Input::Submit(request) = &input {
             self.touch(request.session, now);
@@ -343,12 +343,12 @@ impl Clients {
         Some(input)
     }
 
-    pub fn hold(&mut self, input: Input) {
+    pub(crate) fn hold(&mut self, input: Input) {
         self.held.push(input);
     }
 
     /// The inputs to replay, oldest first. Empty while the hold lasts.
-    pub fn take_released(&mut self) -> VecDeque<Input> {
+    pub(crate) fn take_released(&mut self) -> VecDeque<Input> {
         if self.is_holding() {
             VecDeque::new()
         } else {
@@ -356,16 +356,16 @@ impl Clients {
         }
     }
 
-    pub fn take_held_learner_packets(&mut self) -> VecDeque<Input> {
+    pub(crate) fn take_held_learner_packets(&mut self) -> VecDeque<Input> {
         self.held.take_learner_packets()
     }
 
     /// Whether a request that is not held still waits for the leader.
-    pub fn awaits_leader(&self) -> bool {
+    pub(crate) fn awaits_leader(&self) -> bool {
         !self.forwarded.is_empty() || self.local.has_waiting() || self.is_suspended()
     }
 
-    pub fn on_disconnected(&mut self, conn: ConnId) {
+    pub(crate) fn on_disconnected(&mut self, conn: ConnId) {
         self.sessions.disconnected(conn);
         if let Some(close) = self.local.forget(conn) {
             self.sessions.remove_local(close.session);

@@ -72,15 +72,15 @@ impl Queue {
 
 impl WaitingReads {
     #[inline]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    pub fn open(&mut self, conn: ConnId) {
+    pub(crate) fn open(&mut self, conn: ConnId) {
         self.queues.entry(conn).or_default();
     }
 
-    pub fn close(&mut self, conn: ConnId) {
+    pub(crate) fn close(&mut self, conn: ConnId) {
         self.count -= self
             .queues
             .remove(&conn)
@@ -88,7 +88,7 @@ impl WaitingReads {
         self.due.remove(&conn);
     }
 
-    pub fn push(&mut self, read: PipelinedRead) {
+    pub(crate) fn push(&mut self, read: PipelinedRead) {
         let conn = read.submitted.conn;
         let Some(queue) = self.queues.get_mut(&conn) else {
             return;
@@ -143,7 +143,7 @@ impl WaitingReads {
 
 impl Clients {
     #[inline]
-    pub fn has_due_reads(&self) -> bool {
+    pub(crate) fn has_due_reads(&self) -> bool {
         !self.reads.is_empty() && !self.reads.due.is_empty() && self.mode != Mode::Looking
     }
 
@@ -175,7 +175,7 @@ impl Clients {
 
     /// Serves the reads that precede the next due item of `flight`, or all due reads if there is
     /// none. It takes their work from `budget`. If that reaches zero, some may be left.
-    pub fn serve_reads(&mut self, step: &mut ReadStep, flight: &Flight, budget: &mut usize) {
+    pub(crate) fn serve_reads(&mut self, step: &mut ReadStep, flight: &Flight, budget: &mut usize) {
         if let Some(sync) = flight.due_sync() {
             return self.serve_reads_of(step, sync.request.conn, budget);
         }
@@ -262,7 +262,7 @@ impl Clients {
     }
 
     /// Responds to the reads and syncs that precede a deferred write on its connection.
-    pub fn respond_before(&mut self, step: &mut ReadStep, write: &Deferred) {
+    pub(crate) fn respond_before(&mut self, step: &mut ReadStep, write: &Deferred) {
         let Some(conn) = self.forwarded.connection_of(&write.proposed.prepared.entry) else {
             return;
         };

@@ -45,7 +45,7 @@ pub(super) struct Relay {
 impl Relay {
     /// Records a packet for the leader. Returns its session if the packet was a stale write and has
     /// been replaced.
-    pub fn record(&mut self, sender: Sender, packet: &mut Packet) -> Option<SessionId> {
+    pub(crate) fn record(&mut self, sender: Sender, packet: &mut Packet) -> Option<SessionId> {
         if let Packet::Revalidate(Revalidate::Ask { session, .. }) = packet {
             if self.owners.insert(*session, sender).is_none() {
                 self.unconfirmed.insert(*session);
@@ -84,7 +84,7 @@ impl Relay {
         None
     }
 
-    pub fn on_proposal(&mut self, TxnEntry { header, txn, .. }: &TxnEntry) {
+    pub(crate) fn on_proposal(&mut self, TxnEntry { header, txn, .. }: &TxnEntry) {
         match *txn {
             Txn::CloseSession { .. } => drop(self.owners.remove(&header.session)),
             Txn::Error { code } => {
@@ -104,17 +104,17 @@ impl Relay {
         }
     }
 
-    pub fn take_misinformed(&mut self) -> Option<LinkId> {
+    pub(crate) fn take_misinformed(&mut self) -> Option<LinkId> {
         self.misinformed.take()
     }
 
     /// Records a session that was kept through a change of leader, unless its owner is known.
-    pub fn adopt(&mut self, session: SessionId, owner: Sender) {
+    pub(crate) fn adopt(&mut self, session: SessionId, owner: Sender) {
         self.owners.entry(session).or_insert(owner);
     }
 
     /// Returns the sender of the request that this packet of the leader responds to.
-    pub fn on_response(&mut self, packet: &Packet) -> Option<Sender> {
+    pub(crate) fn on_response(&mut self, packet: &Packet) -> Option<Sender> {
         match packet {
             Packet::Sync { .. } => self.syncs.pop_front(),
             Packet::Revalidate(Revalidate::Answer { session, valid }) => {
@@ -136,14 +136,14 @@ impl Relay {
 impl Clients {
     /// Sees each transaction that the leader proposes. Returns an observer that must not receive
     /// it.
-    pub fn relay_proposal(&mut self, entry: &TxnEntry) -> Option<LinkId> {
+    pub(crate) fn relay_proposal(&mut self, entry: &TxnEntry) -> Option<LinkId> {
         self.relay.on_proposal(entry);
         self.relay.take_misinformed()
     }
 
     /// Passes an observer's request on to the leader. Returns false if the packet is for this
     /// server.
-    pub fn relay_request(
+    pub(crate) fn relay_request(
         &mut self,
         observer: LinkId,
         leader: LinkId,
@@ -191,7 +191,7 @@ impl Clients {
 
     /// Sees an observer's claim, so that its writes are fenced from the moment that one of these
     /// sessions moves.
-    pub fn relay_claim(&mut self, observer: LinkId, listed: &[(SessionId, Millis)]) {
+    pub(crate) fn relay_claim(&mut self, observer: LinkId, listed: &[(SessionId, Millis)]) {
         for (session, _) in listed {
             self.relay.adopt(*session, Sender::Observer(observer));
             self.sessions.long_leases.hold(observer, *session);
@@ -200,12 +200,12 @@ impl Clients {
 
     /// Whether revalidations of several senders are in flight, so that the leader's count of them
     /// does not tell whose they are.
-    pub fn relays_mixed_revalidations(&self) -> bool {
+    pub(crate) fn relays_mixed_revalidations(&self) -> bool {
         self.relay.revalidations.len() > 1
     }
 
     /// The observer through which the session was last created or resumed, if any.
-    pub fn observer_of(&self, session: SessionId) -> Option<LinkId> {
+    pub(crate) fn observer_of(&self, session: SessionId) -> Option<LinkId> {
         let Some(Sender::Observer(link)) = self.relay.owners.get(&session) else {
             return None;
         };
@@ -213,7 +213,7 @@ impl Clients {
     }
 
     /// Returns the observer whose request this packet of the leader responds to.
-    pub fn relay_response(&mut self, packet: &Packet, out: &mut Outputs) -> Option<LinkId> {
+    pub(crate) fn relay_response(&mut self, packet: &Packet, out: &mut Outputs) -> Option<LinkId> {
         let sender = self.relay.on_response(packet);
         if let Packet::Revalidate(Revalidate::Answer {
             session,

@@ -22,13 +22,13 @@ use oxkeeper_types::{ConnId, ErrorCode, OpCode, SessionId, Xid, Zxid};
 use std::sync::Arc;
 
 impl Clients {
-    pub fn is_local(&self, session: SessionId) -> bool {
+    pub(crate) fn is_local(&self, session: SessionId) -> bool {
         self.sessions.is_local(session)
     }
 
     /// Takes a request of a local session. Returns it if it continues to [`Clients::on_request`],
     /// together with the upgrade that the primary must propose first.
-    pub fn on_local_request(
+    pub(crate) fn on_local_request(
         &mut self,
         cx: &mut Step,
         request: Submitted,
@@ -111,7 +111,7 @@ impl Clients {
     /// Completes the closes of local sessions that waited for the responses in
     /// `deliveries[first..]`. Returns the requests that waited for the probe, which the owner
     /// submits again.
-    pub fn resume_local_requests(&mut self, cx: &mut Step, first: usize) -> Vec<Submitted> {
+    pub(crate) fn resume_local_requests(&mut self, cx: &mut Step, first: usize) -> Vec<Submitted> {
         if !self.sessions.has_local() {
             return Vec::new();
         }
@@ -123,7 +123,7 @@ impl Clients {
 
     /// Forwards or refuses a write or sync. On the primary, returns it instead.
     #[inline]
-    pub fn on_request(
+    pub(crate) fn on_request(
         &mut self,
         cx: &mut Step,
         request: Submitted,
@@ -301,12 +301,12 @@ impl Clients {
     }
 
     /// The request that the leader's SYNC responds to.
-    pub fn take_forwarded_sync(&mut self) -> Option<Submitted> {
+    pub(crate) fn take_forwarded_sync(&mut self) -> Option<Submitted> {
         self.forwarded.pop_sync()
     }
 
     /// The connection whose forwarded write became this transaction.
-    pub fn forwarding_connection_of(&self, entry: &TxnEntry) -> Option<ConnId> {
+    pub(crate) fn forwarding_connection_of(&self, entry: &TxnEntry) -> Option<ConnId> {
         self.forwarded.connection_of(entry)
     }
 
@@ -314,7 +314,7 @@ impl Clients {
 
     /// Observes a transaction's result, whether or not clients may see it.
     #[inline]
-    pub fn on_applied(
+    pub(crate) fn on_applied(
         &mut self,
         entry: &TxnEntry,
         applied: &mut Applied,
@@ -339,7 +339,7 @@ impl Clients {
     /// Responds to the request or handshake that became this transaction, and ends a session that
     /// it closes.
     #[inline]
-    pub fn respond(
+    pub(crate) fn respond(
         &mut self,
         now: Now,
         Proposed { prepared, origin }: &mut Proposed,
@@ -420,14 +420,19 @@ impl Clients {
         self.on_session_write(session, entry.header.zxid, now, out);
     }
 
-    pub fn respond_to_sync(&mut self, sync: &ClientSync, last_processed: Zxid, out: &mut Outputs) {
+    pub(crate) fn respond_to_sync(
+        &mut self,
+        sync: &ClientSync,
+        last_processed: Zxid,
+        out: &mut Outputs,
+    ) {
         if self.admit_response(sync.request.conn, out) {
             send_sync_reply(sync, last_processed, out);
         }
         self.on_responded(sync.request.conn);
     }
 
-    pub fn respond_with_failure(
+    pub(crate) fn respond_with_failure(
         &mut self,
         request: &Submitted,
         failure: Failure,

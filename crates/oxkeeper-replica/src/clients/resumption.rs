@@ -147,7 +147,7 @@ impl Clients {
     /// The leader has ordered the session's oldest `count` handshakes, but the commit is slow. A
     /// later one gets no response yet: its client could send a write, give up and move, all before
     /// the leader sees that handshake.
-    pub fn on_session_alive(&mut self, session: SessionId, count: usize, out: &mut Outputs) {
+    pub(crate) fn on_session_alive(&mut self, session: SessionId, count: usize, out: &mut Outputs) {
         for handshake in self.forwarded.revalidations_of(session, count) {
             self.respond_to_handshake(session, handshake, out);
         }

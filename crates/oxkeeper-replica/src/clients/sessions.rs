@@ -117,26 +117,26 @@ impl Sessions {
     }
 
     /// Whether the primary takes the session to be local, here or on a learner.
-    pub fn is_presumed_local(&self, session: SessionId) -> bool {
+    pub(crate) fn is_presumed_local(&self, session: SessionId) -> bool {
         self.has_local && self.global.get(session).is_none()
     }
 
-    pub fn global(&self) -> &Tracker {
+    pub(crate) fn global(&self) -> &Tracker {
         &self.global
     }
 
-    pub fn local_buckets(&self) -> Option<ExpiryBuckets> {
+    pub(crate) fn local_buckets(&self) -> Option<ExpiryBuckets> {
         self.has_local.then(|| self.local.buckets().collect())
     }
 
-    pub fn session_of(&self, conn: ConnId) -> Option<SessionId> {
+    pub(crate) fn session_of(&self, conn: ConnId) -> Option<SessionId> {
         self.connections
             .get(&conn)
             .map(|connection| connection.session)
     }
 
     /// A global session that is not closing.
-    pub fn open(&self, session: SessionId) -> Option<&Live> {
+    pub(crate) fn open(&self, session: SessionId) -> Option<&Live> {
         self.global.get(session).filter(|live| !live.closing)
     }
 
@@ -161,7 +161,7 @@ impl Sessions {
         self.tracker_of(session).touch(session, now);
     }
 
-    pub fn touch_global(&mut self, session: SessionId, now: Millis) {
+    pub(crate) fn touch_global(&mut self, session: SessionId, now: Millis) {
         self.global.touch(session, now);
     }
 
@@ -172,7 +172,11 @@ impl Sessions {
 
     /// On the leader: whether a learner may write for the session. An unknown session is taken to
     /// be local to that learner.
-    pub fn check_forwarded(&mut self, session: SessionId, link: LinkId) -> Result<(), ErrorCode> {
+    pub(crate) fn check_forwarded(
+        &mut self,
+        session: SessionId,
+        link: LinkId,
+    ) -> Result<(), ErrorCode> {
         if self.is_presumed_local(session) && !self.closed.contains(session) {
             return Ok(());
         }
@@ -199,7 +203,7 @@ impl Sessions {
     }
 
     /// Starts tracking a global session, or changes its owner.
-    pub fn assign(
+    pub(crate) fn assign(
         &mut self,
         session: SessionId,
         timeout: Millis,
@@ -215,7 +219,7 @@ impl Sessions {
     /// On the leader: gives a learner those of its listed sessions that have no owner, or whose
     /// owner's link `is_gone`. An open connection does not show that its client is alive, so this
     /// renews only a session whose timeout has changed.
-    pub fn claim(
+    pub(crate) fn claim(
         &mut self,
         link: LinkId,
         listed: &[(SessionId, Millis)],
@@ -242,7 +246,7 @@ impl Sessions {
 
     /// On the leader: a learner that has reconnected reports the time that each of its sessions has
     /// left.
-    pub fn take_over(&mut self, link: LinkId, listed: &[(SessionId, Millis)], now: Millis) {
+    pub(crate) fn take_over(&mut self, link: LinkId, listed: &[(SessionId, Millis)], now: Millis) {
         for &(session, remaining) in listed {
             if self.open(session).is_some() {
                 self.global.extend(session, remaining, now);
@@ -253,7 +257,7 @@ impl Sessions {
     }
 
     /// The time that each connected global session has left, as far as this server knows.
-    pub fn remaining(&self, now: Millis) -> Vec<(SessionId, Millis)> {
+    pub(crate) fn remaining(&self, now: Millis) -> Vec<(SessionId, Millis)> {
         let remaining = |c: Connected| {
             Some((
                 c.session,
@@ -308,7 +312,7 @@ impl Sessions {
     }
 
     /// Closes the connections of global sessions that have moved to another server.
-    pub fn close_moved(&mut self, sessions: &[SessionId], out: &mut Outputs) {
+    pub(crate) fn close_moved(&mut self, sessions: &[SessionId], out: &mut Outputs) {
         for &session in sessions {
             if let Some(conn) = self.global.get(session).and_then(Live::conn) {
                 self.evict(session, conn, out);
@@ -364,7 +368,7 @@ impl Sessions {
         }
     }
 
-    pub fn set_closing(&mut self, session: SessionId) {
+    pub(crate) fn set_closing(&mut self, session: SessionId) {
         self.global.set_closing(session);
     }
 
@@ -518,7 +522,7 @@ impl Sessions {
             })
     }
 
-    pub fn connected(&self) -> Vec<Connected> {
+    pub(crate) fn connected(&self) -> Vec<Connected> {
         let connected = |(&conn, &Connection { session, .. })| {
             let live = self
                 .global
@@ -535,7 +539,11 @@ impl Sessions {
 
     /// Tracks exactly the `known` global sessions and those connected here, each with a full
     /// timeout. Only the latter have an owner.
-    pub fn restart(&mut self, known: impl Iterator<Item = (SessionId, Millis)>, now: Millis) {
+    pub(crate) fn restart(
+        &mut self,
+        known: impl Iterator<Item = (SessionId, Millis)>,
+        now: Millis,
+    ) {
         let connected = self.connected();
         self.global = Tracker::new(self.tick, known, now);
         for Connected {

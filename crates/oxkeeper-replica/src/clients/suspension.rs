@@ -48,13 +48,17 @@ pub(crate) struct Deferred {
 }
 
 impl Clients {
-    pub fn is_suspended(&self) -> bool {
+    pub(crate) fn is_suspended(&self) -> bool {
         self.suspension.is_some()
     }
 
     /// Stops serving, and keeps the connections. `in_flight` are the transactions that are logged
     /// but not applied.
-    pub fn suspend<'a>(&mut self, cx: &mut Step, in_flight: impl Iterator<Item = &'a Proposed>) {
+    pub(crate) fn suspend<'a>(
+        &mut self,
+        cx: &mut Step,
+        in_flight: impl Iterator<Item = &'a Proposed>,
+    ) {
         let now = cx.now.monotonic;
         self.sessions.close_stale(cx.out);
         self.close_responded(
@@ -126,7 +130,7 @@ impl Clients {
     }
 
     /// Keeps a transaction for [`Clients::take_deferred`].
-    pub fn defer(&mut self, deferred: Deferred) {
+    pub(crate) fn defer(&mut self, deferred: Deferred) {
         self.suspension
             .as_mut()
             .expect("only a suspension defers")
@@ -135,20 +139,20 @@ impl Clients {
     }
 
     /// Accounts for a transaction of this encoded size, which will be deferred.
-    pub fn on_logged(&mut self, bytes: usize) {
+    pub(crate) fn on_logged(&mut self, bytes: usize) {
         if let Some(suspension) = &mut self.suspension {
             suspension.bytes += bytes + size_of::<Deferred>();
         }
     }
 
-    pub fn suspended_bytes(&self) -> usize {
+    pub(crate) fn suspended_bytes(&self) -> usize {
         self.suspension
             .as_ref()
             .map_or(0, |suspension| suspension.bytes)
     }
 
     /// The history now ends at `last`. Returns false if clients may have seen more.
-    pub fn truncate(&mut self, last: Zxid) -> bool {
+    pub(crate) fn truncate(&mut self, last: Zxid) -> bool {
         let Some(Suspension {
             visible, deferred, ..
         }) = &mut self.suspension
@@ -190,14 +194,14 @@ impl Clients {
     }
 
     /// The number of connections that this suspension has closed at their deadline.
-    pub fn timed_out(&self) -> usize {
+    pub(crate) fn timed_out(&self) -> usize {
         self.suspension
             .as_ref()
             .map_or(0, |suspension| suspension.timed_out)
     }
 
     /// Whether the transaction `zxid` is deferred.
-    pub fn has_deferred(&self, zxid: Zxid) -> bool {
+    pub(crate) fn has_deferred(&self, zxid: Zxid) -> bool {
         let mut deferred = self
             .suspension
             .iter()
@@ -207,7 +211,7 @@ impl Clients {
 
     /// Sends a sync of this server's own. Its response follows the commit of everything that the
     /// leader has proposed.
-    pub fn send_barrier(&mut self, upstream: Upstream, out: &mut Outputs) {
+    pub(crate) fn send_barrier(&mut self, upstream: Upstream, out: &mut Outputs) {
         self.forward_own(
             upstream,
             OwnWrite::new(SessionId::NONE, OpCode::Sync, super::SYNC_BODY),
@@ -218,14 +222,14 @@ impl Clients {
     /// Ends the suspension. For each transaction, the owner calls [`Clients::respond_before`],
     /// fires the watches and calls [`Clients::respond_deferred`]. Then it calls
     /// [`Clients::resume`].
-    pub fn take_deferred(&mut self) -> Vec<Deferred> {
+    pub(crate) fn take_deferred(&mut self) -> Vec<Deferred> {
         self.suspension
             .take()
             .map(|suspension| suspension.deferred)
             .unwrap_or_default()
     }
 
-    pub fn respond_deferred(
+    pub(crate) fn respond_deferred(
         &mut self,
         now: Now,
         Deferred {
@@ -241,7 +245,7 @@ impl Clients {
 
     /// Serves again. Handshakes and requests without a response are replayed ahead of the held
     /// inputs.
-    pub fn resume(&mut self, cx: &mut Step) {
+    pub(crate) fn resume(&mut self, cx: &mut Step) {
         self.reads.truncate(Zxid::ZERO);
         self.sessions.close_stale(cx.out);
         for conn in self.sessions.count_replays(REPLAYS_MAX) {

@@ -9,7 +9,7 @@ use crate::service::Service;
 use oxkeeper_zab::{Input, LinkEnd};
 
 impl Ensemble {
-    pub fn on_admission_event(
+    pub(crate) fn on_admission_event(
         &mut self,
         cx: &mut Step,
         service: &mut Service,
@@ -22,7 +22,7 @@ impl Ensemble {
         self.obey(cx, service, result);
     }
 
-    pub fn on_digest_mismatch(&mut self, cx: &mut Step, service: &mut Service) {
+    pub(crate) fn on_digest_mismatch(&mut self, cx: &mut Step, service: &mut Service) {
         self.admission
             .iter_mut()
             .for_each(|admission| admission.on_digest_mismatch());

@@ -106,7 +106,7 @@ pub(crate) struct Failover {
 }
 
 impl Failover {
-    pub fn new(is_enabled: bool, options: &ZabOptions) -> Failover {
+    pub(crate) fn new(is_enabled: bool, options: &ZabOptions) -> Failover {
         let (position, logged_after, last_known, is_drained, awaits_barrier, heard_at, hold) =
             Default::default();
         let silence_max = Millis(options.tick.0 * i64::from(options.sync_limit));
@@ -124,27 +124,27 @@ impl Failover {
     }
 
     #[inline]
-    pub fn on_leader_packet(&mut self, now: Millis) {
+    pub(crate) fn on_leader_packet(&mut self, now: Millis) {
         self.heard_at = Some(now);
     }
 
     /// Whether this server, as the leader, logs session moves.
-    pub fn logs_moves(&self) -> bool {
+    pub(crate) fn logs_moves(&self) -> bool {
         self.is_enabled
     }
 
     /// Whether the connections would be held if the current leader were lost.
-    pub fn would_hold(&self) -> bool {
+    pub(crate) fn would_hold(&self) -> bool {
         self.is_enabled && self.logged_after.is_some()
     }
 
-    pub fn set_drained(&mut self, is_drained: bool) {
+    pub(crate) fn set_drained(&mut self, is_drained: bool) {
         self.is_drained = is_drained;
     }
 
     /// Sees each role change before the clients do. An error means that the hold must end. None
     /// lasts beyond `hold_limit`.
-    pub fn on_role(
+    pub(crate) fn on_role(
         &mut self,
         cx: &mut Step,
         consensus: &Consensus,
@@ -243,7 +243,7 @@ impl Failover {
     }
 
     /// Precedes NEWLEADER, from a leader or an observer master.
-    pub fn announce(&self, consensus: &Consensus, link: LinkId, out: &mut Outputs) {
+    pub(crate) fn announce(&self, consensus: &Consensus, link: LinkId, out: &mut Outputs) {
         if let Some(after) = self
             .logged_after
             .filter(|_| consensus.supports(link, FAILOVER))
@@ -254,7 +254,7 @@ impl Failover {
 
     /// A quorum has promised `epoch` to the current leader by now, so no other server can lead in
     /// it.
-    pub fn on_announcement(&mut self, epoch: Epoch, after: Epoch) {
+    pub(crate) fn on_announcement(&mut self, epoch: Epoch, after: Epoch) {
         self.logged_after = Some(after);
         self.last_known = Some((after, epoch));
     }
@@ -304,7 +304,7 @@ impl Failover {
     }
 
     /// Returns true if the leader's SYNC responds to the barrier rather than to a client.
-    pub fn on_sync(&mut self) -> bool {
+    pub(crate) fn on_sync(&mut self) -> bool {
         let is_barrier = std::mem::take(&mut self.awaits_barrier);
         if let Some(hold) = self.hold.as_mut().filter(|_| is_barrier) {
             hold.stage = Stage::Settled;
@@ -313,7 +313,7 @@ impl Failover {
     }
 
     /// Whether [`Failover::advance`] has work to do.
-    pub fn is_due(&self) -> bool {
+    pub(crate) fn is_due(&self) -> bool {
         self.hold
             .as_ref()
             .is_some_and(|hold| matches!(hold.stage, Stage::Synced | Stage::Settled))
@@ -321,7 +321,12 @@ impl Failover {
 
     /// Runs when all commits are applied, so stale connections are closed by then. Returns true if
     /// the hold is over.
-    pub fn advance(&mut self, cx: &mut Step, consensus: &Consensus, clients: &mut Clients) -> bool {
+    pub(crate) fn advance(
+        &mut self,
+        cx: &mut Step,
+        consensus: &Consensus,
+        clients: &mut Clients,
+    ) -> bool {
         if let Some(hold) = self.hold.take_if(|hold| hold.stage == Stage::Settled) {
             let held = cx.now.monotonic - hold.since;
             let timed_out = clients.timed_out();
@@ -365,7 +370,7 @@ impl Failover {
         false
     }
 
-    pub fn next_deadline(&self) -> Option<Millis> {
+    pub(crate) fn next_deadline(&self) -> Option<Millis> {
         self.hold.as_ref().map(|hold| {
             hold.check_at
                 .map_or(hold.deadline, |at| at.min(hold.deadline))
@@ -373,7 +378,7 @@ impl Failover {
     }
 
     /// Checks the limits of the hold.
-    pub fn check(
+    pub(crate) fn check(
         &mut self,
         now: Millis,
         consensus: &Consensus,
@@ -392,7 +397,12 @@ impl Failover {
     }
 
     /// Ends the hold, if there is one, and closes its connections.
-    pub fn disconnect(&mut self, cx: &mut Step, clients: &mut Clients, reason: DisconnectReason) {
+    pub(crate) fn disconnect(
+        &mut self,
+        cx: &mut Step,
+        clients: &mut Clients,
+        reason: DisconnectReason,
+    ) {
         let Some(hold) = self.hold.take() else { return };
         cx.signals.failover_events.push(FailoverEvent::Closed {
             held: cx.now.monotonic - hold.since,

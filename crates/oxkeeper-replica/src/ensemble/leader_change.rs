@@ -80,7 +80,7 @@ impl Ensemble {
 
     /// Runs under the write lock, so that the deferred watch events precede every read of the new
     /// state.
-    pub fn advance_failover(
+    pub(crate) fn advance_failover(
         &mut self,
         cx: &mut Step,
         service: &mut Service,
@@ -102,7 +102,7 @@ impl Ensemble {
 
     /// Returns the input unless it has to wait for a change of leader.
     #[inline]
-    pub fn admit(
+    pub(crate) fn admit(
         &mut self,
         now: Now,
         service: &mut Service,
@@ -121,7 +121,7 @@ impl Ensemble {
 
     /// Only a synchronised learner's packets are held, and they are dropped if it has left before
     /// the replay.
-    pub fn is_from_non_learner(&self, input: &input::Input) -> bool {
+    pub(crate) fn is_from_non_learner(&self, input: &input::Input) -> bool {
         let &input::Input::Peer(Input::Packet { link, .. }) = input else {
             return false;
         };
@@ -130,7 +130,7 @@ impl Ensemble {
 
     /// Returns the result, or `None` if a transfer has started. `command` is the client's request
     /// for it, if any.
-    pub fn request_transfer(
+    pub(crate) fn request_transfer(
         &mut self,
         now: Now,
         goal: TransferGoal,
@@ -166,7 +166,7 @@ impl Ensemble {
     }
 
     /// Exchanges space reports, and moves the leadership away from a full disk or full memory.
-    pub fn review_space(&mut self, cx: &mut Step, service: &mut Service) {
+    pub(crate) fn review_space(&mut self, cx: &mut Step, service: &mut Service) {
         let Some(candidates) = service.space.review(cx, &self.consensus) else {
             return;
         };

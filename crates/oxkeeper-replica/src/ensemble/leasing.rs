@@ -156,7 +156,12 @@ impl Ensemble {
         }
     }
 
-    pub fn on_lease_event(&mut self, cx: &mut Step, service: &mut Service, event: LeaseEvent) {
+    pub(crate) fn on_lease_event(
+        &mut self,
+        cx: &mut Step,
+        service: &mut Service,
+        event: LeaseEvent,
+    ) {
         match event {
             LeaseEvent::Wanted(session) => {
                 service.clients.touch(session, cx.now);

@@ -72,7 +72,7 @@ impl Ensemble {
     }
 
     /// On a leader that logs no move records: a session has resumed on one of its own connections.
-    pub fn confirm_resumption(
+    pub(crate) fn confirm_resumption(
         &mut self,
         cx: &mut Step,
         service: &mut Service,
@@ -149,7 +149,7 @@ impl Ensemble {
 
     /// On the leader: pings the learners at once if an expiry has just been postponed for the
     /// reports of long leases.
-    pub fn request_reports(&mut self, cx: &mut Step, service: &mut Service) {
+    pub(crate) fn request_reports(&mut self, cx: &mut Step, service: &mut Service) {
         if service.clients.sessions_mut().take_report_request() {
             self.confirm_leadership(cx, service);
         }

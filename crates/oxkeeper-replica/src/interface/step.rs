@@ -12,7 +12,7 @@ pub(crate) struct Step<'a> {
 }
 
 impl<'a> Step<'a> {
-    pub fn new(tree: &'a Tree, now: Now, effects: &'a mut Effects) -> Step<'a> {
+    pub(crate) fn new(tree: &'a Tree, now: Now, effects: &'a mut Effects) -> Step<'a> {
         Step {
             tree,
             now,

@@ -101,7 +101,7 @@ impl Job {
 
     /// Begins a sliced read. Its watch must be as old as its view, so it stays even if a child
     /// proves unreadable.
-    pub fn begin(
+    pub(crate) fn begin(
         read: KeeperRead,
         reading: &Reading<impl WatchAccess>,
         body: &[u8],
@@ -112,7 +112,7 @@ impl Job {
     }
 
     /// Runs one slice. Returns whether the response is complete.
-    pub fn advance(
+    pub(crate) fn advance(
         &mut self,
         reading: &Reading<impl WatchAccess>,
         body: &[u8],

@@ -29,7 +29,7 @@ pub(crate) struct Writes {
 }
 
 impl Writes {
-    pub fn new(seed: u64, session_ephemerals_max: Option<usize>) -> Writes {
+    pub(crate) fn new(seed: u64, session_ephemerals_max: Option<usize>) -> Writes {
         let (encoded, transactions, changes, change_count, counters, stats) = Default::default();
         let mut prep = Prep::new(seed);
         prep.session_ephemerals_max = session_ephemerals_max;
@@ -44,19 +44,19 @@ impl Writes {
         }
     }
 
-    pub fn prep(&self) -> &Prep {
+    pub(crate) fn prep(&self) -> &Prep {
         &self.prep
     }
 
-    pub fn prep_mut(&mut self) -> &mut Prep {
+    pub(crate) fn prep_mut(&mut self) -> &mut Prep {
         &mut self.prep
     }
 
-    pub fn stats(&self) -> &WriteStats {
+    pub(crate) fn stats(&self) -> &WriteStats {
         &self.stats
     }
 
-    pub fn count(&self, counters: Counters) -> Counters {
+    pub(crate) fn count(&self, counters: Counters) -> Counters {
         let Counters {
             prepared,
             refused,
@@ -76,7 +76,7 @@ impl Writes {
     }
 
     #[inline]
-    pub fn prepare(
+    pub(crate) fn prepare(
         &mut self,
         cx: &mut Step,
         options: &Options,
@@ -95,12 +95,12 @@ impl Writes {
     }
 
     /// Forgets the changes that are prepared but not applied.
-    pub fn clear_pending(&mut self) {
+    pub(crate) fn clear_pending(&mut self) {
         self.prep.clear();
     }
 
     #[inline]
-    pub fn encode(&mut self, entry: &TxnEntry) -> TxnBytes {
+    pub(crate) fn encode(&mut self, entry: &TxnEntry) -> TxnBytes {
         self.encoded.clear();
         entry.write(&mut self.encoded);
         self.transactions.copy(&self.encoded)
@@ -108,7 +108,7 @@ impl Writes {
 
     /// Keeps the changes to the paths that `is_watched` accepts.
     #[inline]
-    pub fn apply(
+    pub(crate) fn apply(
         &mut self,
         tree: &mut Tree,
         options: &Options,
@@ -155,11 +155,11 @@ impl Writes {
     }
 
     /// The changes of the last applied transaction, for [`Writes::trigger_deferred`].
-    pub fn take_changes(&mut self) -> Vec<Change> {
+    pub(crate) fn take_changes(&mut self) -> Vec<Change> {
         std::mem::take(&mut self.changes)
     }
 
-    pub fn trigger_deferred(
+    pub(crate) fn trigger_deferred(
         &mut self,
         changes: &[Change],
         watches: &mut WatchTable,
@@ -171,7 +171,12 @@ impl Writes {
 
     /// Fires the watches of the last applied transaction.
     #[inline]
-    pub fn trigger(&mut self, watches: &mut WatchTable, options: &Options, out: &mut Outputs) {
+    pub(crate) fn trigger(
+        &mut self,
+        watches: &mut WatchTable,
+        options: &Options,
+        out: &mut Outputs,
+    ) {
         if !self.changes.is_empty() {
             self.counters.watch_events += watches.trigger(options, &self.changes, out);
         }

@@ -20,7 +20,7 @@ pub(super) struct Listing {
 }
 
 impl Listing {
-    pub fn begin(node: ViewNode, with_stat: bool, w: &mut Writer) -> Listing {
+    pub(crate) fn begin(node: ViewNode, with_stat: bool, w: &mut Writer) -> Listing {
         let cursor = node.children();
         w.count(cursor.remaining());
         Listing {
@@ -31,7 +31,7 @@ impl Listing {
     }
 
     /// Returns whether the list is complete.
-    pub fn advance(&mut self, reading: &Reading<impl WatchAccess>, w: &mut Writer) -> bool {
+    pub(crate) fn advance(&mut self, reading: &Reading<impl WatchAccess>, w: &mut Writer) -> bool {
         while let Some(names) = reading.view.next_names(&mut self.cursor) {
             let work = match names {
                 Names::One(name) => {

@@ -215,7 +215,7 @@ fn write_refusal(
 }
 
 impl<'a, W: WatchAccess> Reading<'a, W> {
-    pub fn new(
+    pub(crate) fn new(
         state: &'a State,
         view: View<'a>,
         context: ReadContext<'a, W>,
@@ -251,7 +251,7 @@ impl<'a, W: WatchAccess> Reading<'a, W> {
     /// Appends the response whose body `answer` writes, or its error. Returns what
     /// [`State::read_within`] does.
     #[inline]
-    pub fn respond(
+    pub(crate) fn respond(
         &self,
         request: ReadRequest,
         out: &mut Vec<u8>,
@@ -304,7 +304,7 @@ impl<'a, W: WatchAccess> Reading<'a, W> {
     /// Writes a node's data, which it has as `shared` too if it is large. Returns the number of
     /// bytes that it copied.
     #[inline]
-    pub fn write_data(
+    pub(crate) fn write_data(
         &self,
         data: Option<&[u8]>,
         shared: Option<SharedBytes>,
@@ -343,13 +343,13 @@ impl<'a, W: WatchAccess> Reading<'a, W> {
 
     /// Records work. Returns whether there is room for more.
     #[inline]
-    pub fn spend(&self, work: usize) -> bool {
+    pub(crate) fn spend(&self, work: usize) -> bool {
         self.work.set(self.work.get() + work);
         self.work.get() < self.work_max
     }
 
     /// Fails early for a read that is known to need this much work.
-    pub fn require_room(&self, work: usize) -> Result<(), Refusal> {
+    pub(crate) fn require_room(&self, work: usize) -> Result<(), Refusal> {
         if work > self.work_max {
             Err(Refusal::TooLarge)
         } else {
@@ -385,14 +385,14 @@ impl<'a, W: WatchAccess> Reading<'a, W> {
     }
 
     /// The same in the view, for READ.
-    pub fn readable(&self, path: &str) -> Result<ViewNode<'a>, ErrorCode> {
+    pub(crate) fn readable(&self, path: &str) -> Result<ViewNode<'a>, ErrorCode> {
         let node = self.view.node(path).ok_or(ErrorCode::NoNode)?;
         self.check_acl(node.acl(), Perms::READ)?;
         Ok(node)
     }
 
     /// For the metrics by namespace.
-    pub fn count(&self, path: &str, bytes: usize) {
+    pub(crate) fn count(&self, path: &str, bytes: usize) {
         self.reads.borrow_mut().read(path, bytes);
     }
 
@@ -400,7 +400,7 @@ impl<'a, W: WatchAccess> Reading<'a, W> {
         self.check_acl(self.state.tree.acl_of(node), perms)
     }
 
-    pub fn check_acl(&self, acl: Option<&AclList>, perms: Perms) -> Result<(), ErrorCode> {
+    pub(crate) fn check_acl(&self, acl: Option<&AclList>, perms: Perms) -> Result<(), ErrorCode> {
         let acl = acl.map(|list| &**list);
         if self
             .acl_memo

@@ -40,17 +40,17 @@ pub(crate) struct ResponseLimits {
 impl ResponseLimits {
     /// Exempts these bytes from the standard limit, up to [`KEEPER_BYTES_MAX`]. The tree's size
     /// bounds them.
-    pub fn allow(&mut self, bytes: usize) {
+    pub(crate) fn allow(&mut self, bytes: usize) {
         self.allowance = (self.allowance + bytes).min(KEEPER_BYTES_MAX - RESPONSE_BYTES_MAX);
     }
 
     /// Records an operation, and returns whether it repeats an earlier one.
-    pub fn is_repeated(&mut self, op: i32, node: ViewNode) -> bool {
+    pub(crate) fn is_repeated(&mut self, op: i32, node: ViewNode) -> bool {
         !self.seen.insert((op, node.slot()))
     }
 
     /// Returns whether the response is still within the limits.
-    pub fn add(&mut self, options: &Options, bytes: usize, is_repeated: bool) -> bool {
+    pub(crate) fn add(&mut self, options: &Options, bytes: usize, is_repeated: bool) -> bool {
         self.bytes += bytes;
         self.repeated_bytes += if is_repeated { bytes } else { 0 };
         // A raised `jute.maxbuffer` raises both limits.
@@ -75,7 +75,7 @@ pub(super) type Completed<'b> = Vec<(MultiOp<'b>, usize)>;
 
 impl MultiRead {
     /// Returns whether the response is complete.
-    pub fn advance<'b>(
+    pub(crate) fn advance<'b>(
         &mut self,
         reading: &Reading<impl WatchAccess>,
         body: &'b [u8],

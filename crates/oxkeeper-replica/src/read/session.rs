@@ -18,7 +18,7 @@ pub(super) struct Ephemerals {
 
 impl Ephemerals {
     /// Leaves room for [`Ephemerals::write_count`].
-    pub fn begin(
+    pub(crate) fn begin(
         reading: &Reading<impl WatchAccess>,
         body: &[u8],
         w: &mut Writer,
@@ -38,7 +38,7 @@ impl Ephemerals {
     }
 
     /// Returns whether the list is complete.
-    pub fn advance(&mut self, reading: &Reading<impl WatchAccess>, w: &mut Writer) -> bool {
+    pub(crate) fn advance(&mut self, reading: &Reading<impl WatchAccess>, w: &mut Writer) -> bool {
         let mut path = String::new();
         while let Some(node) = reading.view.next(&mut self.cursor) {
             reading.view.write_path(node, &mut path);
@@ -53,7 +53,7 @@ impl Ephemerals {
         self.cursor.remaining() == 0
     }
 
-    pub fn write_count(&self, list: &mut [u8]) {
+    pub(crate) fn write_count(&self, list: &mut [u8]) {
         list[..4].copy_from_slice(&self.count.to_be_bytes());
     }
 }

@@ -25,7 +25,7 @@ pub(super) struct Restore {
 }
 
 impl Restore {
-    pub fn begin(
+    pub(crate) fn begin(
         reading: &Reading<impl WatchAccess>,
         op: OpCode,
         body: &[u8],
@@ -42,7 +42,7 @@ impl Restore {
     }
 
     /// Appends missed events. Returns whether all watches are restored.
-    pub fn advance(
+    pub(crate) fn advance(
         &mut self,
         reading: &Reading<impl WatchAccess>,
         body: &[u8],
@@ -64,8 +64,8 @@ impl Restore {
             }
             let mut r = Reader::unbounded(&body[self.offset..]);
             lists(&mut part)[self.list].push(r.required_string()?);
-            *left = *left - 1;
-            self.offset = self.offset + r.position();
+            *left -= 1;
+            self.offset += r.position();
             if !reading.spend(RESTORE_WORK * r.position()) {
                 break;
             }

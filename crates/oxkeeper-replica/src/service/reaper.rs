@@ -7,7 +7,7 @@ use oxkeeper_types::Millis;
 use std::collections::VecDeque;
 
 #[derive(Debug)]
-pub struct Reaper {
+pub(crate) struct Reaper {
     /// Monotonic: the next scan.
     next_check: Millis,
     /// Found but not yet proposed.
@@ -18,7 +18,7 @@ pub struct Reaper {
 }
 
 impl Reaper {
-    pub fn new(options: &Options, now: Millis) -> Reaper {
+    pub(crate) fn new(options: &Options, now: Millis) -> Reaper {
         let next_check = now + options.container_check_interval;
         Reaper {
             next_check,
@@ -28,18 +28,18 @@ impl Reaper {
         }
     }
 
-    pub fn restart(&mut self, options: &Options, now: Millis) {
+    pub(crate) fn restart(&mut self, options: &Options, now: Millis) {
         *self = Reaper {
             reaped: self.reaped,
             ..Reaper::new(options, now)
         };
     }
 
-    pub fn reaped(&self) -> u64 {
+    pub(crate) fn reaped(&self) -> u64 {
         self.reaped
     }
 
-    pub fn next_deadline(&self) -> Millis {
+    pub(crate) fn next_deadline(&self) -> Millis {
         if self.candidates.is_empty() {
             self.next_check.max(self.next_delete)
         } else {
@@ -48,7 +48,7 @@ impl Reaper {
     }
 
     /// The paths to delete now. `wall` is compared with ctime and mtime.
-    pub fn due(
+    pub(crate) fn due(
         &mut self,
         tree: &Tree,
         options: &Options,

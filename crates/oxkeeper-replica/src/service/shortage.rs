@@ -19,7 +19,7 @@ impl Service {
     /// For a request of this server's client: whether it is refused, or `None` if its connection is
     /// closed instead.
     #[cold]
-    pub fn lacks_space_for(&mut self, cx: &mut Step, request: &Submitted) -> Option<bool> {
+    pub(crate) fn lacks_space_for(&mut self, cx: &mut Step, request: &Submitted) -> Option<bool> {
         // The rest of a closed connection's pipeline would fill the log with errors.
         self.clients.sessions().session_of(request.conn)?;
 
@@ -40,7 +40,11 @@ impl Service {
 
     /// For a learner's request: the error to propose in its place, if any.
     #[cold]
-    pub fn refusal_of_forwarded(&mut self, cx: &Step, request: &PrepRequest) -> Option<ErrorCode> {
+    pub(crate) fn refusal_of_forwarded(
+        &mut self,
+        cx: &Step,
+        request: &PrepRequest,
+    ) -> Option<ErrorCode> {
         let shortage = self.shortage();
         let verdict = self
             .space
@@ -82,7 +86,7 @@ impl Service {
     }
 
     /// Also responds to a refused write.
-    pub fn respond_to_sync(&mut self, cx: &mut Step, sync: &ClientSync) {
+    pub(crate) fn respond_to_sync(&mut self, cx: &mut Step, sync: &ClientSync) {
         let request = &sync.request;
         if request.op == OpCode::Sync {
             return self

@@ -44,7 +44,7 @@ pub(crate) struct Snapshots {
 }
 
 impl Snapshots {
-    pub fn new(
+    pub(crate) fn new(
         options: &Options,
         is_proportional: bool,
         replayed: u64,
@@ -77,11 +77,11 @@ impl Snapshots {
         }
     }
 
-    pub fn last(&self) -> Option<Zxid> {
+    pub(crate) fn last(&self) -> Option<Zxid> {
         self.last
     }
 
-    pub fn count(&self, counters: Counters) -> Counters {
+    pub(crate) fn count(&self, counters: Counters) -> Counters {
         Counters {
             snapshots_started: self.started,
             snapshots_skipped: self.skipped,
@@ -89,7 +89,7 @@ impl Snapshots {
         }
     }
 
-    pub fn on_logged(&mut self, bytes: usize, tree: &Tree, out: &mut Outputs) {
+    pub(crate) fn on_logged(&mut self, bytes: usize, tree: &Tree, out: &mut Outputs) {
         self.log_bytes += bytes as u64 + RECORD_OVERHEAD_BYTES;
         if !self.policy.logged(bytes) {
             return;
@@ -107,17 +107,17 @@ impl Snapshots {
     }
 
     /// Rolls the log, so that recovery from the snapshot does not need the old file.
-    pub fn request(&mut self, out: &mut Outputs) {
+    pub(crate) fn request(&mut self, out: &mut Outputs) {
         out.persist.push(Persist::RollLog);
         self.skipped += u64::from(self.is_due || self.writing.is_some());
         self.is_due |= self.writing.is_none();
     }
 
-    pub fn can_start(&self) -> bool {
+    pub(crate) fn can_start(&self) -> bool {
         self.is_due && self.writing.is_none()
     }
 
-    pub fn start(&mut self, tree: &mut Tree, out: &mut Outputs) {
+    pub(crate) fn start(&mut self, tree: &mut Tree, out: &mut Outputs) {
         let image = tree.freeze();
         let zxid = tree.last_processed();
         (self.is_due, self.writing, self.covered_bytes) = (false, Some(image), self.log_bytes);
@@ -126,34 +126,34 @@ impl Snapshots {
     }
 
     /// `zxid` is `None` if the snapshot failed.
-    pub fn on_done(&mut self, zxid: Option<Zxid>) {
+    pub(crate) fn on_done(&mut self, zxid: Option<Zxid>) {
         self.released.extend(self.writing.take());
         self.last = zxid.or(self.last);
         let covered = std::mem::take(&mut self.covered_bytes);
         self.log_bytes -= zxid.map_or(0, |_| covered);
     }
 
-    pub fn release(&mut self, image: ImageId) {
+    pub(crate) fn release(&mut self, image: ImageId) {
         self.released.push(image);
     }
 
-    pub fn on_written(&mut self, mark: ImageMark) {
+    pub(crate) fn on_written(&mut self, mark: ImageMark) {
         self.written.push(mark);
     }
 
-    pub fn next_deadline(&self) -> Option<Millis> {
+    pub(crate) fn next_deadline(&self) -> Option<Millis> {
         self.free_at
     }
 
-    pub fn on_tick(&mut self) {
+    pub(crate) fn on_tick(&mut self) {
         self.is_free_due |= self.free_at.take().is_some();
     }
 
-    pub fn has_released(&self) -> bool {
+    pub(crate) fn has_released(&self) -> bool {
         !self.released.is_empty() || !self.written.is_empty() || self.is_free_due
     }
 
-    pub fn thaw_released(&mut self, tree: &mut Tree, now: Millis) {
+    pub(crate) fn thaw_released(&mut self, tree: &mut Tree, now: Millis) {
         if !self.has_released() {
             return;
         }

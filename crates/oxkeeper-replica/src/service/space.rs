@@ -91,7 +91,7 @@ struct Handover {
 }
 
 impl Space {
-    pub fn new() -> Space {
+    pub(crate) fn new() -> Space {
         Space {
             disk_room: u64::MAX,
             logged: 0,
@@ -110,7 +110,7 @@ impl Space {
     }
 
     /// This begins each batch of inputs, so it also refills the reserves after a shortage.
-    pub fn set_disk_room(&mut self, room: Option<u64>, is_standalone: bool) {
+    pub(crate) fn set_disk_room(&mut self, room: Option<u64>, is_standalone: bool) {
         self.disk_room = room.unwrap_or(u64::MAX);
 
         let rations_disk = if is_standalone {
@@ -126,15 +126,15 @@ impl Space {
         }
     }
 
-    pub fn set_disk_reserve(&mut self, bytes: u64) {
+    pub(crate) fn set_disk_reserve(&mut self, bytes: u64) {
         self.disk_reserve.size = bytes;
     }
 
-    pub fn set_memory_reserve(&mut self, bytes: u64) {
+    pub(crate) fn set_memory_reserve(&mut self, bytes: u64) {
         self.memory_reserve.size = bytes;
     }
 
-    pub fn set_memory_budget(&mut self, budget: Option<u64>, tree: &Tree) {
+    pub(crate) fn set_memory_budget(&mut self, budget: Option<u64>, tree: &Tree) {
         self.memory_budget = budget;
         self.is_memory_full = false;
         self.is_above_ceiling = false;
@@ -144,7 +144,7 @@ impl Space {
     /// Call this when the tree has changed. Returns whether its memory has become full, or has room
     /// again.
     #[inline]
-    pub fn measure(&mut self, tree: &Tree) -> bool {
+    pub(crate) fn measure(&mut self, tree: &Tree) -> bool {
         let Some(budget) = self.memory_budget else {
             return false;
         };
@@ -155,7 +155,7 @@ impl Space {
 
     /// For which shortage this server's clients are refused.
     #[inline]
-    pub fn refusal(&self, is_standalone: bool, is_primary: bool) -> Shortage {
+    pub(crate) fn refusal(&self, is_standalone: bool, is_primary: bool) -> Shortage {
         match () {
             () if is_standalone => self.own(),
             // Unlike a disk, memory cannot wait for room.
@@ -164,12 +164,12 @@ impl Space {
         }
     }
 
-    pub fn on_logged(&mut self, bytes: usize) {
+    pub(crate) fn on_logged(&mut self, bytes: usize) {
         self.disk_room = self.disk_room.saturating_sub(bytes as u64);
         self.logged += bytes as u64;
     }
 
-    pub fn on_handshake(&mut self, zab: &Zab, link: LinkId, protocol_version: i32) {
+    pub(crate) fn on_handshake(&mut self, zab: &Zab, link: LinkId, protocol_version: i32) {
         self.peers.retain(|link, _| zab.has_link(*link));
         if DISK_SPACE.any_in(protocol_version) {
             self.peers.insert(link, Peer::default());
@@ -178,11 +178,11 @@ impl Space {
 
     /// Whether the packet is for [`Space::on_report`].
     #[inline]
-    pub fn accepts(&self, link: LinkId, packet: &Packet) -> bool {
+    pub(crate) fn accepts(&self, link: LinkId, packet: &Packet) -> bool {
         is_space_packet(packet) && self.peers.contains_key(&link)
     }
 
-    pub fn on_report(&mut self, link: LinkId, request: &Forwarded) -> Result<(), String> {
+    pub(crate) fn on_report(&mut self, link: LinkId, request: &Forwarded) -> Result<(), String> {
         let Some(shortage) = Shortage::decode(request) else {
             return Err(format!(
                 "disk space report {}: expected 0 or 1",
@@ -197,7 +197,7 @@ impl Space {
 
     /// Decides what is refused, and sends the reports that have changed. Returns the followers that
     /// could take over, if it is time for a short leader to hand over.
-    pub fn review(&mut self, cx: &mut Step, consensus: &Consensus) -> Option<Vec<ServerId>> {
+    pub(crate) fn review(&mut self, cx: &mut Step, consensus: &Consensus) -> Option<Vec<ServerId>> {
         self.decided = Shortage::None;
         let own = self.own();
         let handover = self.handover.take();

@@ -50,7 +50,7 @@ pub(crate) struct Holders {
 }
 
 impl Holders {
-    pub fn new(timing: Timing, elected_at: Millis) -> Holders {
+    pub(crate) fn new(timing: Timing, elected_at: Millis) -> Holders {
         Holders {
             timing,
             holders: BTreeMap::new(),
@@ -59,7 +59,7 @@ impl Holders {
         }
     }
 
-    pub fn on_activity(
+    pub(crate) fn on_activity(
         &mut self,
         id: HolderId,
         session: SessionId,
@@ -82,19 +82,19 @@ impl Holders {
         *known = active_at.max(*known);
     }
 
-    pub fn on_report(&mut self, id: HolderId, sent_at: Millis, now: Millis) {
+    pub(crate) fn on_report(&mut self, id: HolderId, sent_at: Millis, now: Millis) {
         if let Some(holder) = self.holders.get_mut(&id) {
             holder.heard_at = now;
             holder.reported_at = holder.reported_at.max(sent_at);
         }
     }
 
-    pub fn release(&mut self, id: HolderId) {
+    pub(crate) fn release(&mut self, id: HolderId) {
         self.holders.remove(&id);
     }
 
     /// The time by which the session's client has given up on every server that may have served it.
-    pub fn expiry_time(&self, session: SessionId, live: &Live) -> Millis {
+    pub(crate) fn expiry_time(&self, session: SessionId, live: &Live) -> Millis {
         let renewals = self
             .holders
             .values()
@@ -106,7 +106,7 @@ impl Holders {
     }
 
     /// Forgets activity that is too old to delay an expiry.
-    pub fn prune(&mut self, now: Millis, timeout_of: impl Fn(SessionId) -> Millis) {
+    pub(crate) fn prune(&mut self, now: Millis, timeout_of: impl Fn(SessionId) -> Millis) {
         let grace = at_most(self.timing.grace);
 
         self.holders.retain(|_, holder| {

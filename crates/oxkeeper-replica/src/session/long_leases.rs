@@ -32,7 +32,7 @@ pub(crate) struct LongLeases {
 
 impl LongLeases {
     /// On a new leader: the leases of earlier ones may cover `sessions` until `end`.
-    pub fn inherit(&mut self, sessions: impl Iterator<Item = SessionId>, end: Millis) {
+    pub(crate) fn inherit(&mut self, sessions: impl Iterator<Item = SessionId>, end: Millis) {
         self.holders.insert(
             None,
             Holder {
@@ -46,13 +46,13 @@ impl LongLeases {
     }
 
     /// Every member has left the earlier leaders.
-    pub fn end_inherited(&mut self, now: Millis) {
+    pub(crate) fn end_inherited(&mut self, now: Millis) {
         self.holders
             .entry(None)
             .and_modify(|holder| holder.end = now);
     }
 
-    pub fn renew(
+    pub(crate) fn renew(
         &mut self,
         link: LinkId,
         server: Option<ServerId>,
@@ -72,14 +72,14 @@ impl LongLeases {
             (holder.end.max(end), holder.reported.max(reported.min(now)));
     }
 
-    pub fn on_observer_joined(&mut self, master: LinkId) {
+    pub(crate) fn on_observer_joined(&mut self, master: LinkId) {
         self.holders
             .entry(Some(master))
             .and_modify(|holder| holder.has_observers = true);
     }
 
     /// `server` runs a later release now, so the process that held its long leases has ended.
-    pub fn on_upgraded(&mut self, server: ServerId, now: Millis) {
+    pub(crate) fn on_upgraded(&mut self, server: ServerId, now: Millis) {
         for holder in self
             .holders
             .values_mut()
@@ -89,16 +89,16 @@ impl LongLeases {
         }
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.holders.is_empty()
     }
 
-    pub fn has_holder(&self, link: LinkId) -> bool {
+    pub(crate) fn has_holder(&self, link: LinkId) -> bool {
         self.holders.contains_key(&Some(link))
     }
 
     /// Does nothing for a learner without a lease, such as ZooKeeper.
-    pub fn hold(&mut self, link: LinkId, session: SessionId) {
+    pub(crate) fn hold(&mut self, link: LinkId, session: SessionId) {
         if let Some(holder) = self.holders.get_mut(&Some(link)) {
             holder.sessions.insert(session);
         }
@@ -106,7 +106,7 @@ impl LongLeases {
 
     /// The learner has reconnected, and has reported what its earlier links did not. So these no
     /// longer hold the session.
-    pub fn take_over(&mut self, link: LinkId, session: SessionId) {
+    pub(crate) fn take_over(&mut self, link: LinkId, session: SessionId) {
         let Some(server) = self
             .holders
             .get(&Some(link))
@@ -124,7 +124,7 @@ impl LongLeases {
         self.hold(link, session);
     }
 
-    pub fn forget(&mut self, session: SessionId) {
+    pub(crate) fn forget(&mut self, session: SessionId) {
         for holder in self.holders.values_mut() {
             holder.sessions.remove(&session);
         }
@@ -133,7 +133,7 @@ impl LongLeases {
     /// Whether the client of a session that is due at `deadline` may still get responses. It gives
     /// up after two thirds of its timeout and a response may take a quarter, so only the last
     /// twelfth needs no report.
-    pub fn protects(&self, session: SessionId, deadline: Millis, timeout: Millis) -> bool {
+    pub(crate) fn protects(&self, session: SessionId, deadline: Millis, timeout: Millis) -> bool {
         let needed = deadline - Millis(timeout.0 / 12);
         self.holders
             .values()
@@ -141,7 +141,7 @@ impl LongLeases {
     }
 
     /// The time before which all holders have reported their activity.
-    pub fn reported(&self) -> Millis {
+    pub(crate) fn reported(&self) -> Millis {
         self.holders
             .values()
             .map(|holder| holder.reported)
@@ -149,12 +149,12 @@ impl LongLeases {
             .unwrap_or(Millis(i64::MAX))
     }
 
-    pub fn next_end(&self) -> Option<Millis> {
+    pub(crate) fn next_end(&self) -> Option<Millis> {
         self.holders.values().map(|holder| holder.end).min()
     }
 
     /// Removes the holders whose lease has ended, and returns their sessions.
-    pub fn take_ended(&mut self, now: Millis) -> Vec<SessionId> {
+    pub(crate) fn take_ended(&mut self, now: Millis) -> Vec<SessionId> {
         let mut sessions = Vec::new();
         self.holders.retain(|_, holder| {
             if holder.end <= now {

@@ -18,7 +18,7 @@ pub(crate) struct Timing {
 }
 
 impl Timing {
-    pub fn new(tick: Millis) -> Timing {
+    pub(crate) fn new(tick: Millis) -> Timing {
         let grace = Millis(tick.0 / 2).clamp(Millis(4), GRACE_MAX);
         Timing {
             grace,
@@ -28,7 +28,7 @@ impl Timing {
 
     /// How long a learner serves a session after its last confirmed activity. That includes the
     /// next ping of an idle client, which comes after a third of the timeout.
-    pub fn idle_time(self, timeout: Millis) -> Millis {
+    pub(crate) fn idle_time(self, timeout: Millis) -> Millis {
         renewal_max(timeout) + serving_time(timeout) + self.grace
     }
 }

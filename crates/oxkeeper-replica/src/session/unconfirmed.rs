@@ -28,7 +28,7 @@ pub(crate) struct Unconfirmed {
 
 impl Unconfirmed {
     /// A new link numbers its reports afresh, and its first one lists everything.
-    pub fn restart(&mut self) {
+    pub(crate) fn restart(&mut self) {
         self.next_report = 0;
         for span in self.sessions.values_mut() {
             span.newest.report = 0;
@@ -37,7 +37,7 @@ impl Unconfirmed {
     }
 
     #[inline]
-    pub fn record(&mut self, session: SessionId, now: Millis) {
+    pub(crate) fn record(&mut self, session: SessionId, now: Millis) {
         let activity = Activity {
             at: now,
             report: self.next_report,
@@ -54,7 +54,7 @@ impl Unconfirmed {
     }
 
     /// Lists each session with its idle time, for the report `number`. Numbers must be consecutive.
-    pub fn list(&mut self, number: i64, now: Millis) -> Vec<(SessionId, Millis)> {
+    pub(crate) fn list(&mut self, number: i64, now: Millis) -> Vec<(SessionId, Millis)> {
         self.next_report = number + 1;
         self.sessions
             .iter()
@@ -63,7 +63,7 @@ impl Unconfirmed {
     }
 
     /// Returns the activity that the leader knows once it has the report `number`.
-    pub fn confirm(&mut self, number: i64) -> Vec<(SessionId, Millis)> {
+    pub(crate) fn confirm(&mut self, number: i64) -> Vec<(SessionId, Millis)> {
         let mut confirmed = Vec::new();
 
         self.sessions.retain(|session, span| {

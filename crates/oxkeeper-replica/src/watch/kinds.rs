@@ -78,29 +78,29 @@ pub(super) const MODE_BITS: u32 = 5;
 pub(super) struct Modes(pub u32);
 
 impl Modes {
-    pub const NONE: Modes = Modes(0);
-    pub const DATA_ONCE: Modes = Modes(1);
-    pub const DATA_PERSISTENT: Modes = Modes(2);
+    pub(crate) const NONE: Modes = Modes(0);
+    pub(crate) const DATA_ONCE: Modes = Modes(1);
+    pub(crate) const DATA_PERSISTENT: Modes = Modes(2);
 
     /// In the data manager only.
-    pub const RECURSIVE: Modes = Modes(4);
-    pub const CHILD_ONCE: Modes = Modes(8);
-    pub const CHILD_PERSISTENT: Modes = Modes(16);
+    pub(crate) const RECURSIVE: Modes = Modes(4);
+    pub(crate) const CHILD_ONCE: Modes = Modes(8);
+    pub(crate) const CHILD_PERSISTENT: Modes = Modes(16);
 
     /// All modes of ZooKeeper's data watch manager.
-    pub const DATA: Modes = Modes(1 | 2 | 4);
-    pub const CHILD: Modes = Modes(8 | 16);
-    pub const ALL: Modes = Modes((1 << MODE_BITS) - 1);
+    pub(crate) const DATA: Modes = Modes(1 | 2 | 4);
+    pub(crate) const CHILD: Modes = Modes(8 | 16);
+    pub(crate) const ALL: Modes = Modes((1 << MODE_BITS) - 1);
 
-    pub fn with(self, other: Modes) -> Modes {
+    pub(crate) fn with(self, other: Modes) -> Modes {
         Modes(self.0 | other.0)
     }
 
-    pub fn without(self, other: Modes) -> Modes {
+    pub(crate) fn without(self, other: Modes) -> Modes {
         Modes(self.0 & !other.0)
     }
 
-    pub fn any(self, other: Modes) -> bool {
+    pub(crate) fn any(self, other: Modes) -> bool {
         self.0 & other.0 != 0
     }
 }
@@ -118,7 +118,7 @@ pub(super) struct Effect {
 impl Effect {
     /// Mirrors the `triggerWatch` calls in `DataTree.createNode`, `deleteNode` and `setData`. Child
     /// events use only the child manager, which has no recursive watches (ZOOKEEPER-4475).
-    pub fn of(kind: ChangeKind) -> Effect {
+    pub(crate) fn of(kind: ChangeKind) -> Effect {
         let (event, triggers, removes) = match kind {
             ChangeKind::Created => (EventType::NodeCreated, Modes::DATA, Modes::DATA_ONCE),
             ChangeKind::DataChanged => (EventType::NodeDataChanged, Modes::DATA, Modes::DATA_ONCE),

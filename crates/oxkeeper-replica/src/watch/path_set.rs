@@ -29,12 +29,12 @@ fn hash(block: &Block) -> u64 {
 }
 
 impl PathSet {
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.len
     }
 
     /// In no particular order.
-    pub fn iter(&self) -> impl Iterator<Item = PathId> + '_ {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = PathId> + '_ {
         self.blocks.iter().flat_map(|&Block { number, bits }| {
             let rests = std::iter::successors(Some(bits), |bits| {
                 Some(bits & (bits - 1)).filter(|rest| *rest != 0)
@@ -44,7 +44,7 @@ impl PathSet {
     }
 
     /// The path must not be in the set.
-    pub fn insert(&mut self, path: PathId) {
+    pub(crate) fn insert(&mut self, path: PathId) {
         let (number, bit) = locate(path);
         let entry = self
             .blocks
@@ -56,7 +56,7 @@ impl PathSet {
     }
 
     /// The path must be in the set.
-    pub fn remove(&mut self, path: PathId) {
+    pub(crate) fn remove(&mut self, path: PathId) {
         let (number, bit) = locate(path);
         let found = self.blocks.find_entry(spread(number), |block| {
             block.number == number && block.bits & bit != 0

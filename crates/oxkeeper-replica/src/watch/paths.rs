@@ -19,7 +19,7 @@ pub(super) struct PathHash(u32);
 impl PathHash {
     /// Expands to 64 bits, because hashbrown uses the low bits for the bucket and the high bits for
     /// the tag.
-    pub fn spread(self) -> u64 {
+    pub(crate) fn spread(self) -> u64 {
         spread(self.0)
     }
 }
@@ -61,7 +61,7 @@ pub(super) struct Paths {
 }
 
 impl Paths {
-    pub fn new(seed: u64) -> Paths {
+    pub(crate) fn new(seed: u64) -> Paths {
         Paths {
             entries: Vec::new(),
             first_free: FREE,
@@ -73,21 +73,21 @@ impl Paths {
         }
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.table.len()
     }
 
     /// The length of all paths.
-    pub fn text_bytes(&self) -> usize {
+    pub(crate) fn text_bytes(&self) -> usize {
         self.bytes.len() - self.hole_bytes
     }
 
-    pub fn hash(&self, path: &str) -> PathHash {
+    pub(crate) fn hash(&self, path: &str) -> PathHash {
         let hash = self.hasher.hash_one(path.as_bytes());
         PathHash((hash ^ (hash >> 32)) as u32)
     }
 
-    pub fn find(&self, hash: PathHash, path: &str) -> Option<PathId> {
+    pub(crate) fn find(&self, hash: PathHash, path: &str) -> Option<PathId> {
         self.table
             .find(hash.spread(), |key| {
                 key.hash == hash && self.text(key.id) == path
@@ -95,30 +95,30 @@ impl Paths {
             .map(|key| key.id)
     }
 
-    pub fn text(&self, id: PathId) -> &str {
+    pub(crate) fn text(&self, id: PathId) -> &str {
         let entry = &self.entries[id.0 as usize];
         debug_assert_ne!(entry.length, FREE, "path {id:?} is not in use");
         &self.bytes[entry.start as usize..entry.start as usize + entry.length as usize]
     }
 
-    pub fn word(&self, id: PathId) -> Word {
+    pub(crate) fn word(&self, id: PathId) -> Word {
         Word(self.entries[id.0 as usize].word)
     }
 
-    pub fn set_word(&mut self, id: PathId, word: Word) {
+    pub(crate) fn set_word(&mut self, id: PathId, word: Word) {
         self.entries[id.0 as usize].word = word.0;
     }
 
-    pub fn slot_count(&self) -> usize {
+    pub(crate) fn slot_count(&self) -> usize {
         self.entries.len()
     }
 
-    pub fn in_slot(&self, slot: usize) -> Option<PathId> {
+    pub(crate) fn in_slot(&self, slot: usize) -> Option<PathId> {
         (self.entries.get(slot)?.length != FREE).then_some(PathId(slot as u32))
     }
 
     /// Adds a path, which must not be present.
-    pub fn insert(&mut self, hash: PathHash, path: &str, word: Word) -> PathId {
+    pub(crate) fn insert(&mut self, hash: PathHash, path: &str, word: Word) -> PathId {
         let length = u32::try_from(path.len()).ok().filter(|&n| n != FREE);
         let length =
             length.unwrap_or_else(|| panic!("a path of {} bytes in one request", path.len()));
@@ -156,7 +156,7 @@ impl Paths {
         id
     }
 
-    pub fn remove(&mut self, id: PathId) {
+    pub(crate) fn remove(&mut self, id: PathId) {
         let hash = self.hash(self.text(id));
         let found = self.table.find_entry(hash.spread(), |key| key.id == id);
         found

@@ -23,11 +23,11 @@ pub(super) struct Recursive {
 }
 
 impl Recursive {
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.roots.is_empty()
     }
 
-    pub fn at(&self, paths: &Paths, path: &str) -> Option<&Watchers> {
+    pub(crate) fn at(&self, paths: &Paths, path: &str) -> Option<&Watchers> {
         self.lengths
             .range((path.len(), 0)..=(path.len(), u32::MAX))
             .next()?;
@@ -38,7 +38,7 @@ impl Recursive {
         root.map(|root| &root.watchers)
     }
 
-    pub fn add(&mut self, paths: &Paths, id: PathId, slot: Slot) {
+    pub(crate) fn add(&mut self, paths: &Paths, id: PathId, slot: Slot) {
         let hash = paths.hash(paths.text(id));
         let root = self
             .roots
@@ -57,7 +57,7 @@ impl Recursive {
     }
 
     /// Call this before removing the path from `paths`.
-    pub fn remove(&mut self, paths: &Paths, id: PathId, slot: Slot) {
+    pub(crate) fn remove(&mut self, paths: &Paths, id: PathId, slot: Slot) {
         let hash = paths.hash(paths.text(id));
         let Ok(mut root) = self.roots.find_entry(hash.spread(), |root| root.id == id) else {
             panic!(

@@ -66,7 +66,13 @@ pub(super) struct Counts {
 
 impl Conn {
     /// Updates the counts and the path set after this connection's modes on `path` have changed.
-    pub fn update_modes(&mut self, path: PathId, before: Modes, after: Modes, counts: &mut Counts) {
+    pub(crate) fn update_modes(
+        &mut self,
+        path: PathId,
+        before: Modes,
+        after: Modes,
+        counts: &mut Counts,
+    ) {
         let change = |part: Modes| after.any(part) as isize - before.any(part) as isize;
         counts.data = counts.data.wrapping_add_signed(change(Modes::DATA));
         counts.child = counts.child.wrapping_add_signed(change(Modes::CHILD));

@@ -12,7 +12,7 @@ use hashbrown::HashTable;
 pub(super) struct Slot(pub u32);
 
 impl Slot {
-    pub const COUNT_MAX: usize = 1 << (32 - MODE_BITS);
+    pub(crate) const COUNT_MAX: usize = 1 << (32 - MODE_BITS);
 }
 
 /// A slot packed with its modes. A word without modes is a list number when stored with a path, and
@@ -23,12 +23,12 @@ pub(super) struct Word(pub u32);
 impl Word {
     const GAP: Word = Word(0);
 
-    pub fn new(slot: Slot, modes: Modes) -> Word {
+    pub(crate) fn new(slot: Slot, modes: Modes) -> Word {
         debug_assert!(modes != Modes::NONE, "slot {slot:?} without modes");
         Word(slot.0 << MODE_BITS | modes.0)
     }
 
-    pub fn list(number: u32) -> Word {
+    pub(crate) fn list(number: u32) -> Word {
         assert!(
             (number as usize) < Slot::COUNT_MAX,
             "{number} watcher lists are too many"
@@ -36,16 +36,16 @@ impl Word {
         Word(number << MODE_BITS)
     }
 
-    pub fn slot(self) -> Slot {
+    pub(crate) fn slot(self) -> Slot {
         Slot(self.0 >> MODE_BITS)
     }
 
-    pub fn modes(self) -> Modes {
+    pub(crate) fn modes(self) -> Modes {
         Modes(self.0 & Modes::ALL.0)
     }
 
     /// The list number, unless this word is a watcher.
-    pub fn as_list(self) -> Option<u32> {
+    pub(crate) fn as_list(self) -> Option<u32> {
         (self.modes() == Modes::NONE).then_some(self.0 >> MODE_BITS)
     }
 }
@@ -68,25 +68,25 @@ pub(super) struct Watchers {
 }
 
 impl Watchers {
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.len as usize
     }
 
-    pub fn has(&self, modes: Modes) -> bool {
+    pub(crate) fn has(&self, modes: Modes) -> bool {
         modes.any(Modes::DATA) && self.data > 0 || modes.any(Modes::CHILD) && self.child > 0
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = Word> + '_ {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Word> + '_ {
         self.words.iter().copied().filter(|&word| word != Word::GAP)
     }
 
-    pub fn modes(&self, slot: Slot) -> Modes {
+    pub(crate) fn modes(&self, slot: Slot) -> Modes {
         self.position(slot)
             .map_or(Modes::NONE, |at| self.words[at].modes())
     }
 
     /// Sets the modes of `slot`, appending it if it is new and removing it if `modes` is empty.
-    pub fn set(&mut self, slot: Slot, modes: Modes) {
+    pub(crate) fn set(&mut self, slot: Slot, modes: Modes) {
         match (self.position(slot), modes) {
             (None, Modes::NONE) => {}
             (None, modes) => self.push(Word::new(slot, modes)),
@@ -101,7 +101,12 @@ impl Watchers {
 
     /// Visits every watcher that has one of `modes`, and clears its `removed` modes. `visit` gets
     /// the old word and the new modes.
-    pub fn sweep(&mut self, modes: Modes, removed: Modes, mut visit: impl FnMut(Word, Modes)) {
+    pub(crate) fn sweep(
+        &mut self,
+        modes: Modes,
+        removed: Modes,
+        mut visit: impl FnMut(Word, Modes),
+    ) {
         let mut first_gap = None;
         for at in 0..self.words.len() {
             let word = self.words[at];

@@ -36,7 +36,7 @@ impl Cluster {
         }
     }
 
-    pub fn lease_event(&mut self, id: i64, event: LeaseEvent) {
+    pub(crate) fn lease_event(&mut self, id: i64, event: LeaseEvent) {
         let mut out = Effects::default();
         let server = self.servers.get_mut(&id).expect("it runs");
         server.replica.handle(
@@ -50,7 +50,7 @@ impl Cluster {
 
     /// A ping arrives on a connection with the longest session timeout. Returns whether it gets its
     /// response now.
-    pub fn ping(&mut self, id: i64, conn: ConnId) -> bool {
+    pub(crate) fn ping(&mut self, id: i64, conn: ConnId) -> bool {
         let server = &self.servers[&id];
         if server.conns[&conn].closed || server.mode == Mode::Looking {
             return false;

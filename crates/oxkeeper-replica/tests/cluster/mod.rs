@@ -29,7 +29,7 @@ use std::sync::Arc;
 
 /// What a client got, in order.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Got {
+pub(crate) enum Got {
     Connected {
         session: SessionId,
         password: [u8; 16],
@@ -43,13 +43,13 @@ pub enum Got {
     Closed,
 }
 
-pub struct Conn {
+pub(crate) struct Conn {
     pub session: SessionId,
     pub got: Vec<Got>,
     closed: bool,
 }
 
-pub struct Server {
+pub(crate) struct Server {
     pub replica: Replica,
     /// Accumulates until a test takes them.
     pub signals: Signals,
@@ -71,7 +71,7 @@ enum Event {
     Lease(LeaseEvent),
 }
 
-pub struct Cluster {
+pub(crate) struct Cluster {
     pub servers: BTreeMap<i64, Server>,
     pub options: Options,
     /// Local sessions on the next server that starts, with or without upgrading.
@@ -120,7 +120,7 @@ pub struct Cluster {
     stalled: Option<Vec<(i64, Event)>>,
 }
 
-pub fn ensemble(voters: i64, observers: i64) -> Ensemble {
+pub(crate) fn ensemble(voters: i64, observers: i64) -> Ensemble {
     let members = (1..=voters + observers).map(|id| {
         let role = if id > voters { ":observer" } else { "" };
         let text = format!(
@@ -135,7 +135,7 @@ pub fn ensemble(voters: i64, observers: i64) -> Ensemble {
 }
 
 impl Cluster {
-    pub fn new(voters: i64, observers: i64) -> Cluster {
+    pub(crate) fn new(voters: i64, observers: i64) -> Cluster {
         let options = Options {
             tick: Millis(1000),
             session_timeout_min: Millis(2000),
@@ -175,12 +175,12 @@ impl Cluster {
     }
 
     /// A fresh server, with nothing on its disk.
-    pub fn start(&mut self, id: i64) {
+    pub(crate) fn start(&mut self, id: i64) {
         self.start_as(id, false);
     }
 
     /// Optionally starts it degraded.
-    pub fn start_as(&mut self, id: i64, is_wounded: bool) {
+    pub(crate) fn start_as(&mut self, id: i64, is_wounded: bool) {
         let options = Options {
             server: ServerId(id),
             ..self.options.clone()
@@ -253,7 +253,7 @@ impl Cluster {
     }
 
     /// Like `kill -9`: its links break and it receives nothing more.
-    pub fn kill(&mut self, id: i64) {
+    pub(crate) fn kill(&mut self, id: i64) {
         self.servers.get_mut(&id).expect("it runs").up = false;
         for other in self.up_servers() {
             let link = ZabInput::ElectionLink {
@@ -273,7 +273,7 @@ impl Cluster {
     }
 
     /// Resets the quorum connection between two servers.
-    pub fn cut(&mut self, at: i64, peer: i64) {
+    pub(crate) fn cut(&mut self, at: i64, peer: i64) {
         let link = self.link(at, peer);
         self.break_link(link);
         self.events
@@ -281,7 +281,7 @@ impl Cluster {
     }
 
     /// Silently separates two groups of servers.
-    pub fn partition(&mut self, some: &[i64], others: &[i64]) {
+    pub(crate) fn partition(&mut self, some: &[i64], others: &[i64]) {
         self.partitioned.extend(
             some.iter()
                 .flat_map(|a| others.iter().flat_map(move |b| [(*a, *b), (*b, *a)])),
@@ -289,7 +289,7 @@ impl Cluster {
     }
 
     /// Returns false if the backlog is empty.
-    pub fn deliver_backlog(&mut self) -> bool {
+    pub(crate) fn deliver_backlog(&mut self) -> bool {
         self.backlog
             .pop_front()
             .map(|input| self.input(self.lagging.expect("a server lags"), input))
@@ -298,7 +298,7 @@ impl Cluster {
 
     /// Saves the tree for a later truncation to its zxid, because there is no log to rebuild it
     /// from.
-    pub fn checkpoint(&mut self, id: i64) {
+    pub(crate) fn checkpoint(&mut self, id: i64) {
         let Server {
             state: State { tree },
             received,
@@ -313,11 +313,11 @@ impl Cluster {
         tree.thaw(image);
     }
 
-    pub fn stall_disks(&mut self) {
+    pub(crate) fn stall_disks(&mut self) {
         self.stalled = Some(Vec::new());
     }
 
-    pub fn resume_disks(&mut self) {
+    pub(crate) fn resume_disks(&mut self) {
         self.events
             .extend(self.stalled.take().expect("the disks are stalled"));
     }
@@ -334,12 +334,12 @@ impl Cluster {
     }
 
     /// Whether no event is queued.
-    pub fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.events.is_empty()
     }
 
     /// Until `done`, or a minute has passed.
-    pub fn run_until(&mut self, what: &str, done: impl Fn(&Cluster) -> bool) {
+    pub(crate) fn run_until(&mut self, what: &str, done: impl Fn(&Cluster) -> bool) {
         let end = self.now.monotonic + Millis(60_000);
         while !done(self) {
             assert!(self.now.monotonic < end, "a minute without {what}");
@@ -348,7 +348,7 @@ impl Cluster {
     }
 
     /// What `at` calls its link to this peer.
-    pub fn link(&self, at: i64, peer: i64) -> LinkId {
+    pub(crate) fn link(&self, at: i64, peer: i64) -> LinkId {
         let is_it = |link: &LinkId| self.owners[link] == at && self.links[link].0 == peer;
         self.links
             .keys()
@@ -404,7 +404,7 @@ impl Cluster {
         }
     }
 
-    pub fn input(&mut self, id: i64, input: Input) {
+    pub(crate) fn input(&mut self, id: i64, input: Input) {
         if self.frozen == Some(id) || (self.isolated == Some(id) && matches!(input, Input::Peer(_)))
         {
             return;
@@ -425,7 +425,7 @@ impl Cluster {
     }
 
     /// All that is committed.
-    pub fn apply(&mut self, id: i64) {
+    pub(crate) fn apply(&mut self, id: i64) {
         loop {
             let server = self.servers.get_mut(&id).expect("it runs");
             if !server.replica.has_committed() {
@@ -663,11 +663,11 @@ impl Cluster {
 
     // Clients.
 
-    pub fn open(&mut self, id: i64, session: SessionId, password: [u8; 16]) -> ConnId {
+    pub(crate) fn open(&mut self, id: i64, session: SessionId, password: [u8; 16]) -> ConnId {
         self.open_for(id, session, password, false)
     }
 
-    pub fn open_for(
+    pub(crate) fn open_for(
         &mut self,
         id: i64,
         session: SessionId,
@@ -699,12 +699,12 @@ impl Cluster {
     }
 
     /// A connection with a session of its own.
-    pub fn client(&mut self, id: i64) -> ConnId {
+    pub(crate) fn client(&mut self, id: i64) -> ConnId {
         self.session(id).0
     }
 
     /// A new client's connection, and what it needs to go on with its session elsewhere.
-    pub fn session(&mut self, id: i64) -> (ConnId, SessionId, [u8; 16]) {
+    pub(crate) fn session(&mut self, id: i64) -> (ConnId, SessionId, [u8; 16]) {
         let conn = self.open(id, SessionId::NONE, [0; 16]);
         self.run_until("a session", |c| !c.got(id, conn).is_empty());
         let [Got::Connected { session, password }] = self.take(id, conn)[..] else {
@@ -713,7 +713,7 @@ impl Cluster {
         (conn, session, password)
     }
 
-    pub fn send(
+    pub(crate) fn send(
         &mut self,
         id: i64,
         conn: ConnId,
@@ -764,7 +764,7 @@ impl Cluster {
     }
 
     /// Sends one request and takes its reply.
-    pub fn call(
+    pub(crate) fn call(
         &mut self,
         id: i64,
         conn: ConnId,
@@ -783,11 +783,11 @@ impl Cluster {
         }
     }
 
-    pub fn got(&self, id: i64, conn: ConnId) -> &[Got] {
+    pub(crate) fn got(&self, id: i64, conn: ConnId) -> &[Got] {
         &self.servers[&id].conns[&conn].got
     }
 
-    pub fn take(&mut self, id: i64, conn: ConnId) -> Vec<Got> {
+    pub(crate) fn take(&mut self, id: i64, conn: ConnId) -> Vec<Got> {
         std::mem::take(
             &mut self
                 .servers
@@ -800,11 +800,11 @@ impl Cluster {
         )
     }
 
-    pub fn mode(&self, id: i64) -> Mode {
+    pub(crate) fn mode(&self, id: i64) -> Mode {
         self.servers[&id].mode
     }
 
-    pub fn leader(&self) -> Option<i64> {
+    pub(crate) fn leader(&self) -> Option<i64> {
         self.up_servers()
             .into_iter()
             .find(|id| self.mode(*id) == Mode::Leader)

@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 /// What a client got, in order.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Got {
+pub(crate) enum Got {
     Reply {
         xid: i32,
         zxid: i64,
@@ -50,7 +50,7 @@ struct Conn {
     got: Vec<Got>,
 }
 
-pub struct Server {
+pub(crate) struct Server {
     pub options: Options,
     pub replica: Replica,
     pub state: State,
@@ -67,7 +67,7 @@ pub struct Server {
 }
 
 impl Server {
-    pub fn new(options: Options) -> Server {
+    pub(crate) fn new(options: Options) -> Server {
         let tree = Tree::new(TreeOptions {
             digest_enabled: options.digest_enabled,
             owner_rules: options.owner_rules,
@@ -93,7 +93,7 @@ impl Server {
         }
     }
 
-    pub fn input(&mut self, input: impl Into<oxkeeper_replica::Event>) {
+    pub(crate) fn input(&mut self, input: impl Into<oxkeeper_replica::Event>) {
         let mut out = Effects::default();
         self.replica.handle(&self.state, self.now, input, &mut out);
         self.carry_out(out);
@@ -116,7 +116,7 @@ impl Server {
         }
     }
 
-    pub fn sync_disk(&mut self) {
+    pub(crate) fn sync_disk(&mut self) {
         if let Some(through) = self.unsynced.take() {
             let mut out = Effects::default();
             self.replica.handle(
@@ -166,7 +166,7 @@ impl Server {
     }
 
     /// The connection ends, from either side.
-    pub fn close(&mut self, conn: ConnId) {
+    pub(crate) fn close(&mut self, conn: ConnId) {
         if let Some(c) = self.conns.get_mut(&conn)
             && c.got.last() != Some(&Got::Closed)
         {
@@ -183,7 +183,12 @@ impl Server {
         }
     }
 
-    pub fn open(&mut self, session: SessionId, password: [u8; 16], timeout_ms: i32) -> ConnId {
+    pub(crate) fn open(
+        &mut self,
+        session: SessionId,
+        password: [u8; 16],
+        timeout_ms: i32,
+    ) -> ConnId {
         let conn = ConnId(self.next_conn);
         self.next_conn += 1;
         let auth: Arc<[Id]> = Arc::new([Id::new("ip", "127.0.0.1")]);
@@ -209,7 +214,7 @@ impl Server {
     }
 
     /// A connection with a session of its own.
-    pub fn client(&mut self) -> ConnId {
+    pub(crate) fn client(&mut self) -> ConnId {
         let conn = self.open(SessionId::NONE, [0; 16], 10_000);
         if self.auto_sync {
             assert!(matches!(self.got(conn)[..], [Got::Connected { .. }]));
@@ -218,25 +223,25 @@ impl Server {
     }
 
     /// A new server on the same state; the session of its first client.
-    pub fn restart(&mut self) -> SessionId {
+    pub(crate) fn restart(&mut self) -> SessionId {
         self.conns.clear();
         self.replica = Replica::with_setup(Setup::new(self.options.clone()), &self.state, self.now);
         let conn = self.client();
         self.session(conn)
     }
 
-    pub fn session(&self, conn: ConnId) -> SessionId {
+    pub(crate) fn session(&self, conn: ConnId) -> SessionId {
         self.conns[&conn].session
     }
 
-    pub fn set_auth(&mut self, conn: ConnId, ids: Vec<Id>) {
+    pub(crate) fn set_auth(&mut self, conn: ConnId, ids: Vec<Id>) {
         let auth: Arc<[Id]> = ids.into();
         self.conns.get_mut(&conn).unwrap().auth = auth.clone();
         self.watches.borrow_mut().set_auth(conn, auth);
     }
 
     /// Sends one request. Reads are served at once, as if the connection had no write in flight.
-    pub fn send(&mut self, conn: ConnId, xid: i32, op: i32, body: impl FnOnce(&mut Writer)) {
+    pub(crate) fn send(&mut self, conn: ConnId, xid: i32, op: i32, body: impl FnOnce(&mut Writer)) {
         let mut bytes = Vec::new();
         body(&mut Writer::new(&mut bytes));
         let c = &self.conns[&conn];
@@ -278,7 +283,7 @@ impl Server {
     }
 
     /// Sends one request and takes its reply, which must be the last thing that came.
-    pub fn call(
+    pub(crate) fn call(
         &mut self,
         conn: ConnId,
         op: i32,
@@ -298,11 +303,11 @@ impl Server {
     }
 
     /// What came since the last call.
-    pub fn got(&mut self, conn: ConnId) -> Vec<Got> {
+    pub(crate) fn got(&mut self, conn: ConnId) -> Vec<Got> {
         std::mem::take(&mut self.conns.get_mut(&conn).unwrap().got)
     }
 
-    pub fn advance(&mut self, ms: i64) {
+    pub(crate) fn advance(&mut self, ms: i64) {
         self.now.monotonic = self.now.monotonic + Millis(ms);
         self.now.wall = self.now.wall + Millis(ms);
         self.input(Input::Tick);

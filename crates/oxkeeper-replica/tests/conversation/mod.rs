@@ -110,7 +110,7 @@ struct World {
 }
 
 /// Runs the conversation that `bytes` encode.
-pub fn play(bytes: &[u8]) {
+pub(crate) fn play(bytes: &[u8]) {
     let mut script = Script(bytes);
     let mut world = World::new(&mut script);
     while !script.is_over() {

@@ -6,7 +6,7 @@ use oxkeeper_proto::jute::Writer;
 use oxkeeper_replica::{DisconnectReason, FailoverEvent};
 use std::cell::Cell;
 
-pub fn keeping(
+pub(crate) fn keeping(
     voters: i64,
     observers: i64,
     configure: impl Fn(&mut Cluster, i64),
@@ -26,7 +26,7 @@ pub fn keeping(
     (c, leader)
 }
 
-pub fn write(c: &mut Cluster, id: i64, conn: ConnId, xid: i32) {
+pub(crate) fn write(c: &mut Cluster, id: i64, conn: ConnId, xid: i32) {
     c.send(id, conn, xid, SET, |w| {
         SetDataRequest {
             path: "/".into(),
@@ -64,7 +64,7 @@ fn deliver(c: &mut Cluster, events: usize) {
     });
 }
 
-pub fn close_reason(c: &mut Cluster, id: i64, conn: ConnId) -> DisconnectReason {
+pub(crate) fn close_reason(c: &mut Cluster, id: i64, conn: ConnId) -> DisconnectReason {
     c.run_until("the close", |c| c.got(id, conn).contains(&Got::Closed));
     match c.servers[&id].signals.failover_events.last() {
         Some(FailoverEvent::Closed { reason, .. }) => *reason,

@@ -7,13 +7,13 @@ use oxkeeper_proto::election::{Notification, PeerState};
 use oxkeeper_replica::FailoverEvent;
 use oxkeeper_types::{Epoch, ServerId};
 
-pub const TICK: i64 = 1000;
+pub(crate) const TICK: i64 = 1000;
 
 /// `syncLimit` plus one tick, and a sixteenth for drift.
 const LEASE_WAIT: i64 = 6375;
 
 /// Rounding up to a tick, the wait for late activity, and the step of the cluster's clock.
-pub const ROUNDING: i64 = TICK + 100 + 10;
+pub(crate) const ROUNDING: i64 = TICK + 100 + 10;
 
 /// An ensemble whose sessions have this timeout. Its leader is the last voter.
 fn ensemble(voters: i64, observers: i64, timeout: i64) -> Cluster {
@@ -41,12 +41,12 @@ fn ensemble_with(voters: i64, observers: i64, timeout: i64, previous_release: &[
     c
 }
 
-pub fn wait(c: &mut Cluster, ms: i64) {
+pub(crate) fn wait(c: &mut Cluster, ms: i64) {
     let end = c.now.monotonic + Millis(ms);
     c.run_until("the time", |c| c.now.monotonic >= end);
 }
 
-pub fn is_alive(c: &Cluster, id: i64, session: SessionId) -> bool {
+pub(crate) fn is_alive(c: &Cluster, id: i64, session: SessionId) -> bool {
     c.servers[&id].state.tree.sessions().contains(session)
 }
 
@@ -74,7 +74,7 @@ fn ping_until_closed(
     (c.now.monotonic - start).0
 }
 
-pub fn time_to_expiry(c: &mut Cluster, id: i64, session: SessionId) -> i64 {
+pub(crate) fn time_to_expiry(c: &mut Cluster, id: i64, session: SessionId) -> i64 {
     let start = c.now.monotonic;
     c.run_until("the expiry", |c| !is_alive(c, id, session));
     (c.now.monotonic - start).0

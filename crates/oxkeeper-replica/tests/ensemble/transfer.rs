@@ -8,7 +8,7 @@ use oxkeeper_types::{OpCode, ServerId};
 use oxkeeper_zab::LinkId;
 
 const DRAINED: i32 = 4;
-pub const PAUSE: i32 = 7;
+pub(crate) const PAUSE: i32 = 7;
 const RESUME: i32 = 8;
 const SWITCH: i32 = 10;
 
@@ -21,7 +21,7 @@ fn move_leader(c: &mut Cluster, via: i64, conn: ConnId, target: i64) -> String {
 }
 
 /// Starts a transfer and runs until the leader has sent a message of this type.
-pub fn transfer_until(c: &mut Cluster, via: i64, conn: ConnId, target: i64, kind: i32) {
+pub(crate) fn transfer_until(c: &mut Cluster, via: i64, conn: ConnId, target: i64, kind: i32) {
     c.sent.clear();
     c.send(via, conn, 1, SYNC, |w| {
         w.string(&format!("move-leader {target}"))

@@ -28,7 +28,7 @@ pub(crate) struct Krb5Config {
 impl Krb5Config {
     /// Reads `path`, or else the files that the library would. Only the default one, or some of a
     /// list, may be missing.
-    pub fn load(path: Option<&str>) -> Result<Krb5Config, Error> {
+    pub(crate) fn load(path: Option<&str>) -> Result<Krb5Config, Error> {
         let named = path
             .map(Into::into)
             .or_else(|| std::env::var_os("KRB5_CONFIG"));
@@ -50,7 +50,7 @@ impl Krb5Config {
         Ok(config)
     }
 
-    pub fn get(&self, key: &str) -> Option<&str> {
+    pub(crate) fn get(&self, key: &str) -> Option<&str> {
         self.defaults
             .get(key)
             .map(String::as_str)
@@ -58,12 +58,12 @@ impl Krb5Config {
     }
 
     /// Fails unless the library will see the same settings.
-    pub fn check(&self) -> Result<(), Error> {
+    pub(crate) fn check(&self) -> Result<(), Error> {
         self.incompatibility.clone().map_or(Ok(()), Err)
     }
 
     /// Adds a likely cause to a failure to get a ticket.
-    pub fn explain(&self, error: Error) -> Error {
+    pub(crate) fn explain(&self, error: Error) -> Error {
         if self.kdc_lists.is_empty() {
             return error;
         }
@@ -135,7 +135,7 @@ impl Krb5Config {
                 {
                     depth += 1;
                 } else if value.starts_with('{') && value[1..].trim_start().starts_with('#') {
-                    depth = depth + 1;
+                    depth += 1;
                     problem =
                         Some("MIT Kerberos rejects a comment after {; move it to its own line");
                 } else if value.is_empty() {

@@ -92,7 +92,7 @@ impl Output {
 pub(super) struct Name(Raw);
 
 impl Name {
-    pub fn import(principal: &str) -> Result<Name, Error> {
+    pub(crate) fn import(principal: &str) -> Result<Name, Error> {
         let text = c_string(principal)?;
         let mut name = Name(NULL);
         // SAFETY: the calling convention.
@@ -133,7 +133,7 @@ pub(super) struct Credential(Raw);
 
 impl Credential {
     /// The credential is limited to plain Kerberos, which excludes SPNEGO and IAKERB.
-    pub fn acquire(
+    pub(crate) fn acquire(
         principal: Option<&str>,
         usage: Usage,
         store: &Store,
@@ -169,7 +169,7 @@ impl Credential {
     }
 
     /// The full principal. Fails if the credential has expired.
-    pub fn principal(&self) -> Result<String, Error> {
+    pub(crate) fn principal(&self) -> Result<String, Error> {
         let mut name = Name(NULL);
         // SAFETY: the calling convention.
         call(COMPLETE, |lib, minor| unsafe {
@@ -183,12 +183,12 @@ impl Credential {
 pub(super) struct Context(Raw);
 
 impl Context {
-    pub fn new() -> Context {
+    pub(crate) fn new() -> Context {
         Context(NULL)
     }
 
     /// Produces the request if `reply` is empty, and otherwise verifies the server's reply.
-    pub fn initiate(
+    pub(crate) fn initiate(
         &mut self,
         credential: &Credential,
         target: &Name,
@@ -225,7 +225,7 @@ impl Context {
 
     /// Verifies a request. Returns the context, the client's principal, and the reply if the client
     /// asked for one.
-    pub fn accept(
+    pub(crate) fn accept(
         credential: &Credential,
         token: &[u8],
     ) -> Result<(Context, String, Vec<u8>), Error> {
@@ -252,7 +252,7 @@ impl Context {
     }
 
     /// The principal whose key decrypted the ticket.
-    pub fn target(&self) -> Result<String, Error> {
+    pub(crate) fn target(&self) -> Result<String, Error> {
         let mut name = Name(NULL);
         // SAFETY: the calling convention.
         call(COMPLETE, |lib, minor| unsafe {
@@ -271,7 +271,7 @@ impl Context {
         name.text()
     }
 
-    pub fn wrap(&mut self, message: &[u8]) -> Result<Vec<u8>, Error> {
+    pub(crate) fn wrap(&mut self, message: &[u8]) -> Result<Vec<u8>, Error> {
         let mut out = Output::new();
         // SAFETY: the calling convention.
         call(COMPLETE, |lib, minor| unsafe {
@@ -280,7 +280,7 @@ impl Context {
         Ok(out.to_vec())
     }
 
-    pub fn unwrap(&mut self, token: &[u8]) -> Result<Vec<u8>, Error> {
+    pub(crate) fn unwrap(&mut self, token: &[u8]) -> Result<Vec<u8>, Error> {
         // Some releases rotate the token in place, so they get a copy.
         let mut copy = token.to_vec();
         let mut out = Output::new();
@@ -300,7 +300,7 @@ impl Context {
 pub(super) struct Krb5(&'static Library, Raw);
 
 impl Krb5 {
-    pub fn new() -> Result<Krb5, Error> {
+    pub(crate) fn new() -> Result<Krb5, Error> {
         let lib = library()?;
         let mut context = NULL;
         // SAFETY: the calling convention.
@@ -312,7 +312,7 @@ impl Krb5 {
         }
     }
 
-    pub fn default_realm(&self) -> Option<String> {
+    pub(crate) fn default_realm(&self) -> Option<String> {
         let Krb5(lib, context) = self;
         let mut realm = null_mut();
         // SAFETY: on success `realm` is a C string, which is copied before it is freed.
@@ -327,7 +327,7 @@ impl Krb5 {
     }
 
     /// The host's entry in `[domain_realm]`.
-    pub fn host_realm(&self, host: &CStr) -> Option<String> {
+    pub(crate) fn host_realm(&self, host: &CStr) -> Option<String> {
         let Krb5(lib, context) = self;
         let mut realms = null_mut();
         // SAFETY: on success `realms` is a null-terminated list of C strings; the first is copied
@@ -342,7 +342,7 @@ impl Krb5 {
         }
     }
 
-    pub fn destroy_cache(&self, name: &CStr) {
+    pub(crate) fn destroy_cache(&self, name: &CStr) {
         let Krb5(lib, context) = self;
         let mut cache = NULL;
         // SAFETY: the calling convention; destroying the cache also releases its handle.

@@ -19,7 +19,7 @@ pub(super) struct Keytab {
 
 impl Keytab {
     /// The library reports an unreadable keytab as an empty one, so this reads it first.
-    pub fn open(path: Option<&Path>, config: &Krb5Config) -> Result<Keytab, Error> {
+    pub(crate) fn open(path: Option<&Path>, config: &Krb5Config) -> Result<Keytab, Error> {
         let path = path.map_or_else(|| default_path(config), Path::to_owned);
         let principals = principals(&read_file(&path, "keytab")?);
         Ok(Keytab {
@@ -29,13 +29,13 @@ impl Keytab {
     }
 
     /// Its name for the library.
-    pub fn name(&self) -> Result<CString, Error> {
+    pub(crate) fn name(&self) -> Result<CString, Error> {
         c_string([b"FILE:", self.path.as_os_str().as_encoded_bytes()].concat())
     }
 
     /// The keytab's spelling of `principal`, with a realm only if that has one. Java ignores case
     /// here, and the library does not.
-    pub fn spelling<'a>(&'a self, principal: &'a str) -> Option<&'a str> {
+    pub(crate) fn spelling<'a>(&'a self, principal: &'a str) -> Option<&'a str> {
         // The library decides about escaped names.
         let Some(principals) = self
             .principals

@@ -102,7 +102,7 @@ pub(crate) struct ServiceKey {
 }
 
 impl ServiceKey {
-    pub fn open(principal: &str, keytab: Option<&Path>) -> Result<ServiceKey, Error> {
+    pub(crate) fn open(principal: &str, keytab: Option<&Path>) -> Result<ServiceKey, Error> {
         let keytab = Keytab::open(keytab, &checked_config()?)?;
         let context = format!(
             "cannot use {principal} from the keytab {} (see klist -k)",
@@ -122,7 +122,7 @@ impl ServiceKey {
 
     /// Verifies a client's first token. The reply is empty unless the client asked for mutual
     /// authentication.
-    pub fn accept(&self, token: &[u8]) -> Result<(Accepted, Vec<u8>), Error> {
+    pub(crate) fn accept(&self, token: &[u8]) -> Result<(Accepted, Vec<u8>), Error> {
         if token.first() != Some(&TOKEN_TAG) {
             return Err(Error::new(
                 "expected a Kerberos ticket; the client may be configured for DIGEST-MD5",
@@ -156,11 +156,11 @@ pub(crate) struct Accepted {
 
 impl Accepted {
     /// Offers no security layer, with the 64 KiB buffer size that Java announces.
-    pub fn offer(&mut self) -> Result<Vec<u8>, Error> {
+    pub(crate) fn offer(&mut self) -> Result<Vec<u8>, Error> {
         self.context.wrap(&[NO_LAYER, 1, 0, 0])
     }
 
-    pub fn finish(mut self, token: &[u8]) -> Result<Proof, Error> {
+    pub(crate) fn finish(mut self, token: &[u8]) -> Result<Proof, Error> {
         match self.context.unwrap(token)?.split_first_chunk() {
             Some(([NO_LAYER, _, _, _], name)) => Ok(Proof {
                 identity: self.client,
@@ -186,7 +186,7 @@ pub(crate) struct Tickets {
 }
 
 impl Tickets {
-    pub fn from_keytab(principal: &str, keytab: Option<&Path>) -> Result<Tickets, Error> {
+    pub(crate) fn from_keytab(principal: &str, keytab: Option<&Path>) -> Result<Tickets, Error> {
         static CACHES: AtomicU64 = AtomicU64::new(0);
         let keytab = Keytab::open(keytab, &checked_config()?)?;
         let unusable =
@@ -214,7 +214,10 @@ impl Tickets {
         })
     }
 
-    pub fn from_cache(principal: Option<&str>, cache: Option<&str>) -> Result<Tickets, Error> {
+    pub(crate) fn from_cache(
+        principal: Option<&str>,
+        cache: Option<&str>,
+    ) -> Result<Tickets, Error> {
         checked_config()?;
         let store = cache
             .map(c_string)
@@ -230,7 +233,7 @@ impl Tickets {
         })
     }
 
-    pub fn in_place_of_keytab(mut self, error: Error) -> Tickets {
+    pub(crate) fn in_place_of_keytab(mut self, error: Error) -> Tickets {
         self.keytab_error = Some(error);
         self
     }
@@ -256,13 +259,13 @@ impl Tickets {
         )
     }
 
-    pub fn login(&self) -> Result<String, Error> {
+    pub(crate) fn login(&self) -> Result<String, Error> {
         self.with_credential(|credential| {
             credential.principal().map_err(|error| self.unusable(error))
         })
     }
 
-    pub fn initiate(&self, server: &str) -> Result<(Initiated, Vec<u8>), Error> {
+    pub(crate) fn initiate(&self, server: &str) -> Result<(Initiated, Vec<u8>), Error> {
         let server = match Principal::parse(server) {
             Some(Principal {
                 service,
@@ -316,7 +319,7 @@ pub(crate) struct Initiated {
 }
 
 impl Initiated {
-    pub fn verify_server(&mut self, reply: &[u8]) -> Result<(), Error> {
+    pub(crate) fn verify_server(&mut self, reply: &[u8]) -> Result<(), Error> {
         if reply.first() != Some(&TOKEN_TAG) {
             return Err(Error::new(
                 "expected a Kerberos reply; the server may be configured for DIGEST-MD5",
@@ -327,7 +330,7 @@ impl Initiated {
             .map(drop)
     }
 
-    pub fn finish(mut self, offer: &[u8]) -> Result<Vec<u8>, Error> {
+    pub(crate) fn finish(mut self, offer: &[u8]) -> Result<Vec<u8>, Error> {
         match self.context.unwrap(offer)?[..] {
             [layers, _, _, _] if layers & NO_LAYER != 0 => self.context.wrap(&[NO_LAYER, 0, 0, 0]),
             _ => Err(Error::new(

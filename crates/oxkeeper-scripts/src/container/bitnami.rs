@@ -97,7 +97,7 @@ const OTHERS_FROM_FILES: &[&str] = &[
     "JVMFLAGS",
 ];
 
-pub fn is_meant(variables: &Variables) -> bool {
+pub(crate) fn is_meant(variables: &Variables) -> bool {
     selected_by(variables).is_some()
 }
 
@@ -110,7 +110,7 @@ pub(super) fn selected_by(variables: &Variables) -> Option<String> {
 }
 
 /// An error names the unsupported variable and the next step.
-pub fn plan(mut variables: Variables) -> Result<Plan, String> {
+pub(crate) fn plan(mut variables: Variables) -> Result<Plan, String> {
     let mut notes = read_files(&mut variables)?;
     refuse(&variables)?;
     let data_dir = variables.below_root("/bitnami/zookeeper/data");

@@ -4,17 +4,17 @@ use super::variables::Variables;
 use oxkeeper_config::jvm;
 use std::fmt;
 
-pub const JAAS_KEY: &str = "java.security.auth.login.config";
+pub(crate) const JAAS_KEY: &str = "java.security.auth.login.config";
 const MODULE: &str = "org.apache.zookeeper.server.auth.DigestLoginModule";
 
 const SERVER: [&str; 2] = ["ZOO_SERVER_USERS", "ZOO_SERVER_PASSWORDS"];
 const CLIENT: [&str; 2] = ["ZOO_CLIENT_USER", "ZOO_CLIENT_PASSWORD"];
 const QUORUM_SERVER: [&str; 2] = ["ZOO_QUORUM_SERVER_USERS", "ZOO_QUORUM_SERVER_PASSWORDS"];
 const QUORUM_LEARNER: [&str; 2] = ["ZOO_QUORUM_LEARNER_USER", "ZOO_QUORUM_LEARNER_PASSWORD"];
-pub const CREDENTIALS: [[&str; 2]; 4] = [SERVER, CLIENT, QUORUM_SERVER, QUORUM_LEARNER];
+pub(crate) const CREDENTIALS: [[&str; 2]; 4] = [SERVER, CLIENT, QUORUM_SERVER, QUORUM_LEARNER];
 
 #[derive(Clone, PartialEq, Eq, Default)]
-pub struct Auth {
+pub(crate) struct Auth {
     /// Empty if no file is to be generated.
     pub jaas: String,
     /// The names and passwords of the clients.
@@ -28,7 +28,7 @@ impl fmt::Debug for Auth {
 }
 
 /// The lines for zoo.cfg. `ZOO_CFG_*` overrides them, which allows a rolling change.
-pub fn settings(variables: &Variables) -> Vec<(&'static str, String)> {
+pub(crate) fn settings(variables: &Variables) -> Vec<(&'static str, String)> {
     let mut lines = Vec::new();
     if variables.is_yes("ZOO_ENABLE_AUTH") {
         lines.push((
@@ -54,7 +54,7 @@ pub fn settings(variables: &Variables) -> Vec<(&'static str, String)> {
         .collect()
 }
 
-pub fn credentials(variables: &Variables) -> Result<Auth, String> {
+pub(crate) fn credentials(variables: &Variables) -> Result<Auth, String> {
     let mut auth = Auth::default();
     let is_set = |names: &[&str]| names.iter().any(|name| variables.value(name).is_some());
     // The server reports malformed flags.

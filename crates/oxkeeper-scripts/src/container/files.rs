@@ -22,7 +22,7 @@ const SPARE_CONF_DIR_DEFAULT: &str = "/dev/shm/oxkeeper";
 /// from 0, servers from 1.
 const MY_ID_OFFSET: &str = "OXKEEPER_MY_ID_OFFSET";
 
-pub fn spare_dir(variables: &Variables) -> PathBuf {
+pub(crate) fn spare_dir(variables: &Variables) -> PathBuf {
     variables.path(SPARE_CONF_DIR, SPARE_CONF_DIR_DEFAULT)
 }
 
@@ -35,12 +35,12 @@ pub fn conf_dir_in_use(conf_dir: &Path) -> PathBuf {
     spare.unwrap_or_else(|| conf_dir.to_owned())
 }
 
-pub fn is_same(one: &Path, other: &Path) -> bool {
+pub(crate) fn is_same(one: &Path, other: &Path) -> bool {
     let real = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
     real(one) == real(other)
 }
 
-pub fn make_directories(directories: &[PathBuf]) -> Result<(), String> {
+pub(crate) fn make_directories(directories: &[PathBuf]) -> Result<(), String> {
     directories.iter().try_for_each(|dir| {
         std::fs::create_dir_all(dir).map_err(|error| {
             format!(
@@ -53,7 +53,7 @@ pub fn make_directories(directories: &[PathBuf]) -> Result<(), String> {
 
 /// Creates the directories and gives their contents to the user. Files that the user already owns
 /// are skipped, so that this works without the right to change owners.
-pub fn hand_over(directories: &[PathBuf], user: &User) -> Result<(), String> {
+pub(crate) fn hand_over(directories: &[PathBuf], user: &User) -> Result<(), String> {
     make_directories(directories)?;
     let mut open = directories.to_vec();
     while let Some(path) = open.pop() {
@@ -83,7 +83,7 @@ pub fn hand_over(directories: &[PathBuf], user: &User) -> Result<(), String> {
 
 /// Writes `zoo.cfg` if it is missing, and adds the required lines. Returns its directory, which is
 /// the spare one if the usual one is read-only.
-pub fn write_configuration(plan: &Plan, spare: &Path) -> Result<PathBuf, String> {
+pub(crate) fn write_configuration(plan: &Plan, spare: &Path) -> Result<PathBuf, String> {
     let path = plan.conf_dir.join("zoo.cfg");
     let existing = path
         .is_file()
@@ -176,7 +176,7 @@ fn with_line(text: String, (key, value): &(&str, String)) -> String {
 }
 
 /// Writes `myid` if it is missing.
-pub fn write_my_id(plan: &Plan, variables: &Variables) -> Result<(), String> {
+pub(crate) fn write_my_id(plan: &Plan, variables: &Variables) -> Result<(), String> {
     let path = plan.data_dir.join("myid");
     let unlisted = |error| {
         format!(
@@ -202,7 +202,7 @@ pub fn write_my_id(plan: &Plan, variables: &Variables) -> Result<(), String> {
     })
 }
 
-pub fn from_host_name(name: &str, offset: &str) -> Result<String, String> {
+pub(crate) fn from_host_name(name: &str, offset: &str) -> Result<String, String> {
     let digits = name.len() - name.trim_end_matches(|c: char| c.is_ascii_digit()).len();
     let number = name[name.len() - digits..].parse::<u32>().ok();
     let id = number
@@ -217,7 +217,7 @@ pub fn from_host_name(name: &str, offset: &str) -> Result<String, String> {
 }
 
 /// Ignores what file systems create, and the remains of an interrupted first start.
-pub fn is_empty(dir: &Path) -> io::Result<bool> {
+pub(crate) fn is_empty(dir: &Path) -> io::Result<bool> {
     let entries = std::fs::read_dir(dir)?.collect::<io::Result<Vec<_>>>()?;
     Ok(entries
         .iter()
@@ -227,7 +227,7 @@ pub fn is_empty(dir: &Path) -> io::Result<bool> {
 
 /// ZooKeeper's logging configuration creates this file at every start. It is not required, so a
 /// failure is ignored.
-pub fn touch_audit_log(log_dir: &Path) {
+pub(crate) fn touch_audit_log(log_dir: &Path) {
     let _ = OpenOptions::new()
         .create(true)
         .append(true)

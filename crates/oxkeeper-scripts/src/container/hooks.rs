@@ -10,7 +10,7 @@ use std::process::{Command, ExitCode};
 
 /// Runs them in name order: `*.envsh` is sourced for its variables, and `*.sh` is executed. A
 /// failure has already been reported.
-pub fn run(
+pub(crate) fn run(
     dir: &Path,
     environment: &mut Environment,
     variables: &mut Variables,

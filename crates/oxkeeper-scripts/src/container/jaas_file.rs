@@ -12,7 +12,7 @@ const HEADER: &str = "// Generated from the ZOO_* variables at every start.\n";
 
 /// Returns the path of the file: in `conf_dir`, or in `spare` if that is read-only. A file that the
 /// user supplied stays.
-pub fn write(text: &str, conf_dir: &Path, spare: &Path) -> Result<PathBuf, String> {
+pub(crate) fn write(text: &str, conf_dir: &Path, spare: &Path) -> Result<PathBuf, String> {
     let path = conf_dir.join(NAME);
     if path.exists() && !fs::read(&path).is_ok_and(|old| old.starts_with(HEADER.as_bytes())) {
         note(&format!(
@@ -50,7 +50,7 @@ fn write_into(dir: &Path, text: &str) -> io::Result<PathBuf> {
 }
 
 /// `docker exec` does not inherit the entry point's variables, but `zkCli.sh` sources java.env.
-pub fn offer_to_shell(jaas: &Path, conf_dir: &Path) {
+pub(crate) fn offer_to_shell(jaas: &Path, conf_dir: &Path) {
     let path = conf_dir.join("java.env");
     let line = format!(
         "export CLIENT_JVMFLAGS=\"-D{JAAS_KEY}={} $CLIENT_JVMFLAGS\"\n",

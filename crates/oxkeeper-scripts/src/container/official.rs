@@ -41,7 +41,7 @@ pub(super) fn selected_by(variables: &Variables) -> Option<&'static str> {
     .find(|name| variables.value(name).is_some())
 }
 
-pub fn plan(variables: &Variables) -> Plan {
+pub(crate) fn plan(variables: &Variables) -> Plan {
     let conf_dir = variables.path("ZOO_CONF_DIR", "/conf");
     let data_dir = variables.path("ZOO_DATA_DIR", "/data");
     let data_log_dir = variables.path("ZOO_DATA_LOG_DIR", "/datalog");

@@ -4,7 +4,7 @@ use super::bitnami_auth::Auth;
 use std::path::PathBuf;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Plan {
+pub(crate) struct Plan {
     /// Directory of `zoo.cfg`.
     pub conf_dir: PathBuf,
     /// Directory of `myid`.

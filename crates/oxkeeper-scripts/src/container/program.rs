@@ -12,19 +12,19 @@ use std::process::{Command, ExitCode};
 
 /// The server's user in a container that was started as root.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct User {
+pub(crate) struct User {
     pub id: u32,
     pub group: u32,
     home: String,
 }
 
-pub fn is_root() -> bool {
+pub(crate) fn is_root() -> bool {
     rustix::process::geteuid().is_root()
 }
 
 impl User {
     /// The image's `zookeeper` user, with uid 1000 by default.
-    pub fn of_image(variables: &Variables) -> User {
+    pub(crate) fn of_image(variables: &Variables) -> User {
         let users =
             std::fs::read_to_string(variables.below_root("/etc/passwd")).unwrap_or_default();
         let parse = |line: &str| {
@@ -51,7 +51,7 @@ impl User {
 }
 
 /// Re-executes this program with the same arguments as another user.
-pub fn again(words: Vec<String>, user: User) -> ExitCode {
+pub(crate) fn again(words: Vec<String>, user: User) -> ExitCode {
     let called = std::env::args().next().unwrap_or_default();
     let failed = crate::own_binary().map(|program| {
         let mut command = Command::new(program);
@@ -66,7 +66,7 @@ pub fn again(words: Vec<String>, user: User) -> ExitCode {
     ))
 }
 
-pub struct Program<'a> {
+pub(crate) struct Program<'a> {
     pub words: Vec<String>,
     /// This binary's other names.
     pub own_names: &'a [&'a str],
@@ -78,7 +78,7 @@ pub struct Program<'a> {
 
 impl Program<'_> {
     /// Returns only if it cannot be run.
-    pub fn become_it(self) -> ExitCode {
+    pub(crate) fn become_it(self) -> ExitCode {
         let name = &self.words[0];
         let own = Path::new(name)
             .file_name()

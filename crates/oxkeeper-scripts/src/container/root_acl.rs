@@ -17,15 +17,15 @@ use std::process::{Command, ExitCode, Stdio};
 use std::time::Duration;
 
 /// The entry point's argument that selects the child. The server's process ID follows.
-pub const OPTION: &str = "--restrict-root-acl";
-pub const MARKER: &str = ".rootAclPending";
+pub(crate) const OPTION: &str = "--restrict-root-acl";
+pub(crate) const MARKER: &str = ".rootAclPending";
 const PATHS: [&str; 3] = ["/", "/zookeeper", "/zookeeper/quota"];
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 const ATTEMPTS_PER_WARNING: u64 = 30;
 
 /// Must run before `myid` is written.
-pub fn mark_if_new(plan: &Plan) -> Result<(), String> {
+pub(crate) fn mark_if_new(plan: &Plan) -> Result<(), String> {
     let failed = |error| {
         format!(
             "{}: {error}; mount a writable volume there",
@@ -41,7 +41,11 @@ pub fn mark_if_new(plan: &Plan) -> Result<(), String> {
     Ok(())
 }
 
-pub fn spawn_if_pending(plan: &Plan, root: &Path, environment: &Environment) -> Result<(), String> {
+pub(crate) fn spawn_if_pending(
+    plan: &Plan,
+    root: &Path,
+    environment: &Environment,
+) -> Result<(), String> {
     if plan.auth.users.is_empty() || !plan.data_dir.join(MARKER).exists() {
         return Ok(());
     }
@@ -61,7 +65,7 @@ pub fn spawn_if_pending(plan: &Plan, root: &Path, environment: &Environment) -> 
 }
 
 /// Retries until it succeeds or the server exits.
-pub fn run(plan: &Plan, server_pid: &str) -> ExitCode {
+pub(crate) fn run(plan: &Plan, server_pid: &str) -> ExitCode {
     let (Ok(environment), Some((user, password))) =
         (Environment::read(Vec::new()), plan.auth.users.first())
     else {

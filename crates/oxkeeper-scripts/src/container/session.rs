@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Logs in to the server that `config` describes, runs `work` and closes the session.
-pub fn run(
+pub(crate) fn run(
     environment: &Environment,
     config: &Path,
     login: Login,

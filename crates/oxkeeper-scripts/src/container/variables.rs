@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 #[derive(Clone, Debug, Default)]
-pub struct Variables {
+pub(crate) struct Variables {
     values: BTreeMap<String, String>,
     root: PathBuf,
 }
 
 impl Variables {
-    pub fn of_process(root: &Path) -> Variables {
+    pub(crate) fn of_process(root: &Path) -> Variables {
         let known =
             std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value)));
         let values = known
@@ -23,7 +23,7 @@ impl Variables {
     }
 
     /// `None` if it is unset or empty.
-    pub fn value(&self, name: &str) -> Option<&str> {
+    pub(crate) fn value(&self, name: &str) -> Option<&str> {
         self.values
             .get(name)
             .map(String::as_str)
@@ -31,35 +31,38 @@ impl Variables {
     }
 
     /// An empty value stays empty, as in a script that prints it.
-    pub fn or<'a>(&'a self, name: &str, default: &'a str) -> &'a str {
+    pub(crate) fn or<'a>(&'a self, name: &str, default: &'a str) -> &'a str {
         self.values.get(name).map_or(default, String::as_str)
     }
 
-    pub fn is_yes(&self, name: &str) -> bool {
+    pub(crate) fn is_yes(&self, name: &str) -> bool {
         matches!(
             self.or(name, "").to_lowercase().as_str(),
             "1" | "yes" | "true"
         )
     }
 
-    pub fn set(&mut self, name: &str, value: String) {
+    pub(crate) fn set(&mut self, name: &str, value: String) {
         self.values.insert(name.to_owned(), value);
     }
 
     /// The names and values with this prefix, in order.
-    pub fn with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
+    pub(crate) fn with_prefix<'a>(
+        &'a self,
+        prefix: &'a str,
+    ) -> impl Iterator<Item = (&'a str, &'a str)> {
         self.values
             .iter()
             .filter_map(move |(name, value)| Some((name.strip_prefix(prefix)?, value.as_str())))
     }
 
     /// The path that a variable names, or the default.
-    pub fn path(&self, name: &str, default: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str, default: &str) -> PathBuf {
         self.below_root(self.value(name).unwrap_or(default))
     }
 
     /// Prefixes a path of the image with the root.
-    pub fn below_root(&self, path: &str) -> PathBuf {
+    pub(crate) fn below_root(&self, path: &str) -> PathBuf {
         if self.root.as_os_str().is_empty() {
             path.into()
         } else {
@@ -70,7 +73,7 @@ impl Variables {
 
 #[cfg(test)]
 impl Variables {
-    pub fn of(pairs: &[(&str, &str)]) -> Variables {
+    pub(crate) fn of(pairs: &[(&str, &str)]) -> Variables {
         let values = pairs
             .iter()
             .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))

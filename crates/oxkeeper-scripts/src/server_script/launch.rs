@@ -9,7 +9,7 @@ use std::process::{Command, ExitCode};
 
 /// The server with this configuration. With a log file it writes one, as `ZOO_LOG_DIR` and
 /// `ZOO_LOG_FILE` say.
-pub fn server(
+pub(crate) fn server(
     environment: &Environment,
     config: &str,
     with_log_file: bool,
@@ -60,7 +60,7 @@ fn flag_properties(environment: &Environment) -> BTreeMap<String, String> {
 }
 
 /// Receives the output of a server that runs in the background.
-pub fn out_file(environment: &Environment) -> PathBuf {
+pub(crate) fn out_file(environment: &Environment) -> PathBuf {
     PathBuf::from(environment.text("ZOO_LOG_DIR")).join(format!("{}.out", stem(environment)))
 }
 
@@ -73,7 +73,7 @@ fn stem(environment: &Environment) -> String {
 }
 
 /// `print-cmd`: what a shell would run for `start`.
-pub fn print_command(environment: &Environment, config: &str) -> ExitCode {
+pub(crate) fn print_command(environment: &Environment, config: &str) -> ExitCode {
     let program = crate::own_binary().unwrap_or_else(|_| "oxkeeper".into());
     let properties = properties(environment)
         .into_iter()

@@ -6,17 +6,17 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-pub struct PidFile {
+pub(crate) struct PidFile {
     pub path: PathBuf,
 }
 
 impl PidFile {
-    pub fn new(path: PathBuf) -> PidFile {
+    pub(crate) fn new(path: PathBuf) -> PidFile {
         PidFile { path }
     }
 
     /// The process it names, if it names one.
-    pub fn process(&self) -> Option<Process> {
+    pub(crate) fn process(&self) -> Option<Process> {
         // To `kill`, a negative number means a whole group of processes.
         let number = read_to_string(&self.path)
             .ok()?
@@ -29,14 +29,14 @@ impl PidFile {
 
     /// The server that it names, if that is running. After a reboot or a container restart, the PID
     /// may belong to another program.
-    pub fn server(&self) -> Option<Process> {
+    pub(crate) fn server(&self) -> Option<Process> {
         self.process()
             .filter(|process| process.is_running() && process.may_be_server())
     }
 
     /// Creates the file and its directory first, so that no server starts whose PID cannot be
     /// recorded.
-    pub fn open(&self) -> io::Result<File> {
+    pub(crate) fn open(&self) -> io::Result<File> {
         if let Some(dir) = self.path.parent() {
             std::fs::create_dir_all(dir)?;
         }
@@ -48,22 +48,22 @@ impl PidFile {
     }
 
     /// Without a line feed, as ZooKeeper's script writes it.
-    pub fn write(mut file: File, process: u32) -> io::Result<()> {
+    pub(crate) fn write(mut file: File, process: u32) -> io::Result<()> {
         file.set_len(0)?;
         file.write_all(process.to_string().as_bytes())
     }
 }
 
 #[derive(Clone, Copy)]
-pub struct Process(Pid);
+pub(crate) struct Process(Pid);
 
 impl Process {
-    pub fn number(self) -> i32 {
+    pub(crate) fn number(self) -> i32 {
         self.0.as_raw_nonzero().get()
     }
 
     /// A zombie does not count as running.
-    pub fn is_running(self) -> bool {
+    pub(crate) fn is_running(self) -> bool {
         let has_ended = || {
             let Ok(stat) = read_to_string(format!("/proc/{}/stat", self.number())) else {
                 return self.ps("stat=").is_some_and(|state| state.starts_with('Z'));
@@ -77,7 +77,7 @@ impl Process {
     }
 
     /// Whether it is an Oxkeeper or ZooKeeper server. True if the system does not show that.
-    pub fn may_be_server(self) -> bool {
+    pub(crate) fn may_be_server(self) -> bool {
         let own = crate::own_binary().unwrap_or_default();
         let Ok(bytes) = read(format!("/proc/{}/cmdline", self.number())) else {
             let ours = format!("{} server", own.file_name().unwrap_or_default().display());
@@ -105,7 +105,7 @@ impl Process {
     }
 
     /// Requests a clean shutdown.
-    pub fn end(self) -> io::Result<()> {
+    pub(crate) fn end(self) -> io::Result<()> {
         Ok(kill_process(self.0, Signal::TERM)?)
     }
 }

@@ -16,7 +16,7 @@ const STARTUP_WAIT: Duration = Duration::from_secs(1);
 /// The script's message for a failed start, and the cause.
 type Failure = (&'static str, String);
 
-pub fn start(script: Script) -> ExitCode {
+pub(crate) fn start(script: Script) -> ExitCode {
     if unit::manages(&script) {
         return unit::run("start", "Starting zookeeper ... ", "STARTED\n");
     }
@@ -143,7 +143,7 @@ fn log_tail(out: &Path) -> String {
 
 /// Executes the server in place of the script, unless ZOO_NOEXEC is set. As in ZooKeeper, it logs
 /// to standard output, and to a file only if ZOO_LOG_FILE names one.
-pub fn start_foreground(script: Script) -> ExitCode {
+pub(crate) fn start_foreground(script: Script) -> ExitCode {
     let with_file = script.environment.value("ZOO_LOG_FILE").is_some();
     let command =
         launch::server(&script.environment, &script.config, with_file).and_then(|mut command| {

@@ -6,7 +6,7 @@ use crate::{FAILED, four_letter, note, say, tls};
 use std::path::Path;
 use std::process::ExitCode;
 
-pub fn status(script: &Script) -> ExitCode {
+pub(crate) fn status(script: &Script) -> ExitCode {
     let mut unreadable = None;
     let search = client_port::search(Path::new(&script.config), &mut unreadable);
     search

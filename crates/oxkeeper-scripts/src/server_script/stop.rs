@@ -11,7 +11,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Waits until the server has exited, so that another can start. ZooKeeper's script only sleeps for
 /// a second.
-pub fn stop(script: Script) -> ExitCode {
+pub(crate) fn stop(script: Script) -> ExitCode {
     if unit::manages(&script) {
         return unit::run("stop", "Stopping zookeeper ... ", "STOPPED\n");
     }

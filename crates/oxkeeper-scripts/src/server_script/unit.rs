@@ -13,7 +13,7 @@ const UNIT_CONFIG: &str = "/etc/oxkeeper/zoo.cfg";
 
 /// Whether the unit is in charge of this configuration. It is not if the script started the server,
 /// or is the unit's own command.
-pub fn manages(script: &Script) -> bool {
+pub(crate) fn manages(script: &Script) -> bool {
     let is_same = |own| {
         Path::new(UNIT_CONFIG)
             .canonicalize()
@@ -46,7 +46,7 @@ pub fn manages(script: &Script) -> bool {
 }
 
 /// Runs `systemctl ACTION` between the script's usual messages.
-pub fn run(action: &str, before: &str, after: &str) -> ExitCode {
+pub(crate) fn run(action: &str, before: &str, after: &str) -> ExitCode {
     note(&format!(
         "{UNIT} runs this server: using systemctl {action}"
     ));

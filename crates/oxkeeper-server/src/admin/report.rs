@@ -251,8 +251,8 @@ impl Reporter {
             let mut items = 0;
             while slot < slots && items < SLICE_ITEMS {
                 let entry = table.data_watchers_in_slot(slot);
-                slot = slot + 1;
-                items = items + entry.as_ref().map_or(1, |(_, sessions)| sessions.len());
+                slot += 1;
+                items += entry.as_ref().map_or(1, |(_, sessions)| sessions.len());
                 all.extend(entry.map(|(path, sessions)| (path.to_owned(), sessions)));
             }
         }

@@ -5,7 +5,7 @@ use oxkeeper_replica::output::Mode;
 use oxkeeper_types::Millis;
 
 /// The role's name in `srvr` and `mntr`.
-pub fn mode_name(mode: Mode) -> &'static str {
+pub(crate) fn mode_name(mode: Mode) -> &'static str {
     match mode {
         Mode::Standalone => "standalone",
         Mode::Leader => "leader",
@@ -17,12 +17,12 @@ pub fn mode_name(mode: Mode) -> &'static str {
 }
 
 /// Rounds to the four decimals that ZooKeeper reports.
-pub fn round_average(value: f64) -> f64 {
+pub(crate) fn round_average(value: f64) -> f64 {
     (value * 10_000.0).round() / 10_000.0
 }
 
 /// Formats an average as ZooKeeper does, with one to four decimals.
-pub fn average(value: f64) -> String {
+pub(crate) fn average(value: f64) -> String {
     let rounded = round_average(value);
     if rounded == rounded.trunc() {
         format!("{rounded:.1}")
@@ -32,7 +32,7 @@ pub fn average(value: f64) -> String {
 }
 
 /// A date as Java's `Date.toString` prints it in UTC: `Tue Nov 24 01:23:10 UTC 2026`.
-pub fn date(at: Millis) -> String {
+pub(crate) fn date(at: Millis) -> String {
     // The calendar repeats every 400 years, so any value fits into jiff's range.
     const ERA_MS: i64 = 146_097 * 86_400_000;
     let time =

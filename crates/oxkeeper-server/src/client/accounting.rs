@@ -38,14 +38,14 @@ struct SampledRead<'a> {
 
 impl<'a> Tally<'a> {
     /// Counts a request that the I/O thread served itself.
-    pub fn read(&mut self, op: OpCode, xid: Xid, body: &'a [u8]) {
+    pub(crate) fn read(&mut self, op: OpCode, xid: Xid, body: &'a [u8]) {
         self.reads += 1;
         self.read_ops.add(op);
         self.first_read.get_or_insert((op, xid, body));
     }
 
     #[inline]
-    pub fn sample(
+    pub(crate) fn sample(
         &mut self,
         sampler: &mut Sampler,
         request: ReadRequest<'a>,

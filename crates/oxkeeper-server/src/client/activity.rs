@@ -34,25 +34,25 @@ pub(super) struct Activity {
 }
 
 impl Activity {
-    pub fn new(now: Millis) -> Activity {
+    pub(crate) fn new(now: Millis) -> Activity {
         Activity {
             reported_at: now,
             ..Activity::default()
         }
     }
 
-    pub fn on_event(&mut self) {
+    pub(crate) fn on_event(&mut self) {
         self.has_event = true;
     }
 
     /// Under TLS the size of a read does not tell how much has left the socket, so the count starts
     /// again.
-    pub fn on_read(&mut self) {
+    pub(crate) fn on_read(&mut self) {
         self.is_active = true;
         self.unread_bytes = 0;
     }
 
-    pub fn on_late_response(&mut self) {
+    pub(crate) fn on_late_response(&mut self) {
         self.is_active = true;
     }
 

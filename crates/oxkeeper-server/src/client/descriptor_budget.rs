@@ -26,7 +26,7 @@ pub(crate) struct DescriptorBudget {
 }
 
 impl DescriptorBudget {
-    pub fn new(has_peers: bool) -> DescriptorBudget {
+    pub(crate) fn new(has_peers: bool) -> DescriptorBudget {
         let reserve = STORAGE_RESERVE + if has_peers { PEER_RESERVE } else { 0 };
         DescriptorBudget {
             baseline: descriptors::count_open().unwrap_or(0),
@@ -35,20 +35,20 @@ impl DescriptorBudget {
     }
 
     /// Keeps further descriptors from clients.
-    pub fn set_aside(&mut self, count: u64) {
+    pub(crate) fn set_aside(&mut self, count: u64) {
         self.baseline += count;
     }
 
     /// How many client connections fit under a descriptor limit. A very low limit is split evenly
     /// with the reserve.
-    pub fn connections_max(&self, limit: u64) -> u64 {
+    pub(crate) fn connections_max(&self, limit: u64) -> u64 {
         let free = limit.saturating_sub(self.baseline);
         free - self.reserve.min(free.div_ceil(2))
     }
 
     /// Checks that one more connection fits. Reads the limit each time, because `prlimit` can
     /// change it.
-    pub fn check(&self, connections: usize) -> Result<(), String> {
+    pub(crate) fn check(&self, connections: usize) -> Result<(), String> {
         let Some(limit) = descriptors::limit() else {
             return Ok(());
         };

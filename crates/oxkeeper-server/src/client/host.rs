@@ -35,7 +35,7 @@ pub(super) struct Host {
 }
 
 impl Host {
-    pub fn open(port: &ClientPort) -> Host {
+    pub(crate) fn open(port: &ClientPort) -> Host {
         // With two cores, the other is rarely free. With more, waiting for saturation would only
         // add latency, and a virtual machine that loses time to its neighbours might never reach
         // it.
@@ -59,14 +59,14 @@ impl Host {
     }
 
     /// How long the host may wait for events.
-    pub fn timeout(&self) -> Duration {
+    pub(crate) fn timeout(&self) -> Duration {
         let due = self.guests.iter().map(|(_, hosted)| hosted.due).min();
         due.map_or(Duration::MAX, |due| {
             due.saturating_duration_since(Instant::now())
         })
     }
 
-    pub fn on_event(&mut self, event: &Event) {
+    pub(crate) fn on_event(&mut self, event: &Event) {
         if let Some(hosted) = self.guests.get_mut(event.token - GUESTS) {
             hosted.has_event = true;
             hosted.is_closed |= event.closed;
@@ -75,7 +75,7 @@ impl Host {
 
     /// Admits guests, runs those that have work, and sends half of them back if this thread is
     /// saturated.
-    pub fn run(&mut self, registry: &Registry, events: &mut Vec<QueuedEvent>) {
+    pub(crate) fn run(&mut self, registry: &Registry, events: &mut Vec<QueuedEvent>) {
         let now = Instant::now();
         for visit in self.core.hosting.take_arrivals() {
             let entry = self.guests.vacant_entry();

@@ -36,14 +36,14 @@ pub(crate) struct KeeperSupport {
 }
 
 impl KeeperSupport {
-    pub fn new(is_standalone: bool) -> KeeperSupport {
+    pub(crate) fn new(is_standalone: bool) -> KeeperSupport {
         KeeperSupport {
             is_enabled: AtomicBool::new(false),
             accepts_writes: AtomicBool::new(is_standalone),
         }
     }
 
-    pub fn enable(&self) {
+    pub(crate) fn enable(&self) {
         self.is_enabled.store(true, Relaxed);
         tracing::info!("offering ClickHouse Keeper's extensions (keeperExtensions)");
     }
@@ -110,14 +110,14 @@ pub(super) struct Oversized {
 
 impl Dialect {
     #[inline]
-    pub fn is_active(&self) -> bool {
+    pub(crate) fn is_active(&self) -> bool {
         self.flags != Flags::NONE
     }
 
     /// An extension takes the route of its closest standard type, and counts as that in the
     /// metrics.
     #[inline]
-    pub fn route(&self, op: i32) -> Route {
+    pub(crate) fn route(&self, op: i32) -> Route {
         match route(op) {
             Route::Refuse => {
                 match Extension::from_number(op).filter(|known| self.flags.contains(known.flag())) {
@@ -131,7 +131,7 @@ impl Dialect {
     }
 
     #[inline]
-    pub fn read(&self, op: i32, body: &[u8]) -> Option<KeeperRead> {
+    pub(crate) fn read(&self, op: i32, body: &[u8]) -> Option<KeeperRead> {
         if self.is_active() {
             KeeperRead::of(op, body)
         } else {
@@ -141,7 +141,10 @@ impl Dialect {
 
     /// The body to submit for a request that is routed as a multi. One without extensions works
     /// under any leader.
-    pub fn multi_body<'a>(&self, request: &Request<'a>) -> Result<Cow<'a, [u8]>, DecodeError> {
+    pub(crate) fn multi_body<'a>(
+        &self,
+        request: &Request<'a>,
+    ) -> Result<Cow<'a, [u8]>, DecodeError> {
         let Request {
             op_number, body, ..
         } = *request;
@@ -166,7 +169,7 @@ impl Dialect {
 
     /// `None` until the request's header has arrived.
     #[inline]
-    pub fn oversized(&self, input: &[u8], frame_bytes_max: usize) -> Option<Oversized> {
+    pub(crate) fn oversized(&self, input: &[u8], frame_bytes_max: usize) -> Option<Oversized> {
         if !self.is_active() || input.len() < HEAD_BYTES {
             return None;
         }
@@ -192,7 +195,7 @@ impl Dialect {
 
     /// Returns how many of the next `available` bytes belong to an oversized request.
     #[inline]
-    pub fn discard(&mut self, available: usize) -> usize {
+    pub(crate) fn discard(&mut self, available: usize) -> usize {
         let discarded = self.bytes_to_discard.min(available);
         self.bytes_to_discard -= discarded;
         discarded

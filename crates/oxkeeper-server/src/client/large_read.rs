@@ -34,7 +34,7 @@ pub(super) struct Running {
 }
 
 impl Running {
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.read.bytes()
     }
 }

@@ -64,12 +64,12 @@ pub(super) struct Pacing {
 
 impl Pacing {
     /// The session or the identities have changed.
-    pub fn invalidate(&mut self) {
+    pub(crate) fn invalidate(&mut self) {
         self.generation = 0;
     }
 
     #[cold]
-    pub fn on_request_taken(&mut self, bytes: usize) {
+    pub(crate) fn on_request_taken(&mut self, bytes: usize) {
         // A request that proceeded early leaves its slot to the next, or reservations would run
         // ever further ahead.
         let deadline = self.deadline.take();
@@ -79,7 +79,7 @@ impl Pacing {
     }
 
     /// A slot is void once the table has changed.
-    pub fn is_waiting(&self, port: &ClientPort) -> bool {
+    pub(crate) fn is_waiting(&self, port: &ClientPort) -> bool {
         self.deadline.is_some() && self.generation == port.core.incidents.limits.generation()
     }
 
@@ -111,14 +111,18 @@ impl Pacing {
         self.drain_bytes > 0 && request.frame_bytes >= DRAINED_REQUEST_BYTES_MIN
     }
 
-    pub fn ahead_bytes(&self) -> usize {
+    pub(crate) fn ahead_bytes(&self) -> usize {
         self.ahead.capacity()
     }
 
     /// Reads the connection's input. Returns its length, and whether more may follow without an
     /// event.
     #[inline]
-    pub fn read(&mut self, mut socket: &TcpStream, buffer: &mut [u8]) -> io::Result<(usize, bool)> {
+    pub(crate) fn read(
+        &mut self,
+        mut socket: &TcpStream,
+        buffer: &mut [u8],
+    ) -> io::Result<(usize, bool)> {
         if self.ahead.is_empty() {
             let length = socket.read(buffer)?;
             self.has_input = true;

@@ -19,29 +19,29 @@ pub(super) struct ReadAhead {
 }
 
 impl ReadAhead {
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.bytes.len()
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.bytes.is_empty()
     }
 
-    pub fn capacity(&self) -> usize {
+    pub(crate) fn capacity(&self) -> usize {
         self.bytes.capacity()
     }
 
-    pub fn push(&mut self, input: &[u8]) {
+    pub(crate) fn push(&mut self, input: &[u8]) {
         self.bytes.extend(input);
         self.unsearched = self.unsearched.saturating_add(input.len());
     }
 
     /// Input went from the socket straight to the pending buffer.
-    pub fn on_bypassed(&mut self) {
+    pub(crate) fn on_bypassed(&mut self) {
         self.unsearched = usize::MAX;
     }
 
-    pub fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+    pub(crate) fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let length = self.bytes.read(buffer)?;
         if self.bytes.is_empty() {
             self.bytes = VecDeque::new();
@@ -52,7 +52,7 @@ impl ReadAhead {
 
     /// Removes the pings that follow the complete request at the start of `pending`, and returns
     /// their number.
-    pub fn take_pings(&mut self, pending: &mut Vec<u8>) -> usize {
+    pub(crate) fn take_pings(&mut self, pending: &mut Vec<u8>) -> usize {
         let waiting_bytes = complete_frame(pending.iter()).expect("a complete request is waiting");
         let total_bytes = pending.len() + self.bytes.len();
         let start = total_bytes

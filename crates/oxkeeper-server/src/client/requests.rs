@@ -36,7 +36,7 @@ const SMALL_WRITE_BYTES: usize = 2 << 10;
 
 /// Why a connection accepts no more requests. Its buffered output is still sent.
 #[derive(Debug)]
-pub enum End {
+pub(crate) enum End {
     /// Not worth logging.
     Quiet,
     Because(String),

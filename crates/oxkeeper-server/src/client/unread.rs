@@ -20,7 +20,7 @@ pub(super) struct Unread(VecDeque<(Weak<ConnectionHandle>, usize)>);
 
 impl Unread {
     /// Returns the connections to close in order to make room.
-    pub fn add(
+    pub(crate) fn add(
         &mut self,
         link: &Arc<ConnectionHandle>,
         bytes: usize,

@@ -12,11 +12,11 @@ const TOLERANCE: Millis = Millis(20);
 pub(super) struct WaitingWrites(Vec<AtomicI64>);
 
 impl WaitingWrites {
-    pub fn new(threads: usize) -> WaitingWrites {
+    pub(crate) fn new(threads: usize) -> WaitingWrites {
         WaitingWrites((0..threads).map(|_| AtomicI64::new(i64::MAX)).collect())
     }
 
-    pub fn publish(&self, thread: usize, oldest: Option<Millis>) {
+    pub(crate) fn publish(&self, thread: usize, oldest: Option<Millis>) {
         let oldest = oldest.map_or(i64::MAX, |since| since.0);
         // The threads share a cache line.
         if self.0[thread].load(Relaxed) != oldest {
@@ -24,7 +24,7 @@ impl WaitingWrites {
         }
     }
 
-    pub fn has_older(&self, since: Millis) -> bool {
+    pub(crate) fn has_older(&self, since: Millis) -> bool {
         self.0
             .iter()
             .any(|oldest| oldest.load(Relaxed) < since.0 - TOLERANCE.0)

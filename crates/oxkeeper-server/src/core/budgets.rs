@@ -26,11 +26,11 @@ pub(super) struct Budgets {
 }
 
 impl Budgets {
-    pub fn is_due(&self, now: Millis) -> bool {
+    pub(crate) fn is_due(&self, now: Millis) -> bool {
         now >= self.next_measurement
     }
 
-    pub fn measure(
+    pub(crate) fn measure(
         &mut self,
         memory: &MemoryState,
         tree: &Tree,
@@ -43,19 +43,19 @@ impl Budgets {
     }
 
     /// Makes the replica measure the tree again, which compaction shrinks without a write.
-    pub fn resend(&mut self) {
+    pub(crate) fn resend(&mut self) {
         self.tree_budget = None;
     }
 
     /// The tree's budget, if it has changed.
-    pub fn take_change(&mut self, memory: &MemoryState) -> Option<u64> {
+    pub(crate) fn take_change(&mut self, memory: &MemoryState) -> Option<u64> {
         let budget = memory
             .tree_budget()
             .map(|budget| budget.min(memory.backstop()));
         budget.filter(|_| std::mem::replace(&mut self.tree_budget, budget) != budget)
     }
 
-    pub fn warn_if_low(&mut self, memory: &MemoryState, journal: &Journal) {
+    pub(crate) fn warn_if_low(&mut self, memory: &MemoryState, journal: &Journal) {
         let Some(limit) = memory.limit() else { return };
         let threshold = if self.has_warned {
             limit.warning() / 8 * 7
@@ -79,7 +79,7 @@ impl Budgets {
     }
 
     #[inline]
-    pub fn log_refusals(&mut self, shortage: Shortage, journal: &Journal, now: Millis) {
+    pub(crate) fn log_refusals(&mut self, shortage: Shortage, journal: &Journal, now: Millis) {
         if shortage != Shortage::None {
             self.last_refusal = now;
         }

@@ -85,7 +85,7 @@ pub(crate) struct EventLoop<R = Replica> {
 }
 
 impl<R: CoreReplica + 'static> EventLoop<R> {
-    pub fn new(
+    pub(crate) fn new(
         share: CoreShare,
         replica: R,
         snapshots: SnapshotJobs,
@@ -123,7 +123,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
 
     /// Runs the core thread until a stop event, and dispatches everything queued before it.
     /// Submitting threads may run rounds in between ([`crate::shared::combiner`]).
-    pub fn run(mut self) {
+    pub(crate) fn run(mut self) {
         let serving = self.share.serving.clone();
         let queue = self.share.queue.clone();
         if self.peers.is_some() {

@@ -95,7 +95,7 @@ pub(super) struct Outboxes {
 }
 
 impl Outboxes {
-    pub fn new(port: Arc<ClientPort>) -> Outboxes {
+    pub(crate) fn new(port: Arc<ClientPort>) -> Outboxes {
         Outboxes {
             port,
             backlogs: BTreeMap::new(),
@@ -105,7 +105,7 @@ impl Outboxes {
     }
 
     /// `began` is when the core began the work that produced them, in microseconds.
-    pub fn deliver(
+    pub(crate) fn deliver(
         &mut self,
         links: &Connections,
         out: &Outputs,
@@ -197,7 +197,7 @@ impl Outboxes {
     /// Call this before [`Outboxes::deliver`], so that the restriction is in force when a client
     /// retries.
     #[cold]
-    pub fn restrict(&self, links: &Connections, denials: &mut BTreeMap<ConnId, Denial>) {
+    pub(crate) fn restrict(&self, links: &Connections, denials: &mut BTreeMap<ConnId, Denial>) {
         for (conn, denial) in std::mem::take(denials) {
             let Some(link) = links.get(&conn) else {
                 continue;
@@ -210,12 +210,12 @@ impl Outboxes {
         }
     }
 
-    pub fn has_sliced_reads(&self) -> bool {
+    pub(crate) fn has_sliced_reads(&self) -> bool {
         !self.turns.is_empty()
     }
 
     /// Runs one slice for the connection whose turn it is. The caller holds no lock.
-    pub fn run_slice(
+    pub(crate) fn run_slice(
         &mut self,
         links: &mut Connections,
         namespaces: &mut Namespaces,

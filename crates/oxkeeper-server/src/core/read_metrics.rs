@@ -25,7 +25,13 @@ pub(super) struct ReadMetrics {
 impl ReadMetrics {
     /// Precedes the records of `reads` reads. The work that served them began at `began`, and
     /// produced `outputs` frames in all.
-    pub fn begin_batch(&mut self, port: &ClientPort, began: u64, reads: usize, outputs: usize) {
+    pub(crate) fn begin_batch(
+        &mut self,
+        port: &ClientPort,
+        began: u64,
+        reads: usize,
+        outputs: usize,
+    ) {
         self.began = began;
         self.ended = port.serving.clock.micros().max(began);
         self.micros_each = (self.ended - began) as f64 / outputs as f64;
@@ -39,7 +45,12 @@ impl ReadMetrics {
         }
     }
 
-    pub fn record(&mut self, port: &ClientPort, link: &ConnectionHandle, served: &ServedRead) {
+    pub(crate) fn record(
+        &mut self,
+        port: &ClientPort,
+        link: &ConnectionHandle,
+        served: &ServedRead,
+    ) {
         let Response::Complete { done, .. } = &served.response else {
             return;
         };

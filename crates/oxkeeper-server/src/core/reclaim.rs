@@ -60,7 +60,11 @@ pub(crate) struct Reclaimer {
 }
 
 impl Reclaimer {
-    pub fn new(server: Arc<ServerState>, core: Arc<CoreQueue>, purge: Option<fn()>) -> Reclaimer {
+    pub(crate) fn new(
+        server: Arc<ServerState>,
+        core: Arc<CoreQueue>,
+        purge: Option<fn()>,
+    ) -> Reclaimer {
         Reclaimer {
             server,
             core,
@@ -73,7 +77,7 @@ impl Reclaimer {
     }
 
     /// Returns the time until the next call.
-    pub fn run(&mut self, limit: MemoryLimit) -> Duration {
+    pub(crate) fn run(&mut self, limit: MemoryLimit) -> Duration {
         let sample = self.sample(limit);
         self.waste_left = self.waste_left.min(sample.waste);
         self.vacant_left = self.vacant_left.min(sample.tree.vacant);

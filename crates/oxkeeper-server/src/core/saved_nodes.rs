@@ -18,7 +18,7 @@ pub(super) struct SavedNodesPause {
 }
 
 impl SavedNodesPause {
-    pub fn new(tick: Millis) -> SavedNodesPause {
+    pub(crate) fn new(tick: Millis) -> SavedNodesPause {
         SavedNodesPause {
             stall_max: STALL_MAX.min(tick),
             saved: 0,
@@ -27,11 +27,11 @@ impl SavedNodesPause {
         }
     }
 
-    pub fn next_deadline(&self) -> Option<Millis> {
+    pub(crate) fn next_deadline(&self) -> Option<Millis> {
         self.deadline
     }
 
-    pub fn decide(&mut self, needed: WritePause, saved: u64, now: Millis) -> WritePause {
+    pub(crate) fn decide(&mut self, needed: WritePause, saved: u64, now: Millis) -> WritePause {
         if needed == WritePause::None {
             self.progress_at = None;
         } else if saved < self.saved || self.progress_at.is_none() {

@@ -30,7 +30,7 @@ pub(super) struct Transfers {
 }
 
 impl Transfers {
-    pub fn start(
+    pub(crate) fn start(
         &mut self,
         mailbox: &TransferMailbox,
         replica: &mut impl CoreReplica,
@@ -49,7 +49,7 @@ impl Transfers {
     }
 
     /// Runs before the round's packets are sent.
-    pub fn take_events(
+    pub(crate) fn take_events(
         &mut self,
         share: &CoreShare,
         replica: &impl CoreReplica,
@@ -132,7 +132,7 @@ impl Transfers {
 
     /// Stalls clients' writes while a pause holds too many. The disk backlog cannot: it would stop
     /// peer packets too.
-    pub fn limit_held(&mut self, mailbox: &TransferMailbox, submitted_bytes: usize) {
+    pub(crate) fn limit_held(&mut self, mailbox: &TransferMailbox, submitted_bytes: usize) {
         self.held_bytes = self.held_bytes.map(|held| held + submitted_bytes);
         let is_full = self.held_bytes.is_some_and(|held| held > HELD_BYTES_MAX);
         if mailbox.is_full.load(SeqCst) != is_full {
@@ -142,7 +142,7 @@ impl Transfers {
 
     /// Runs after the round's packets are sent, because a stopping server closes its links once it
     /// has the result.
-    pub fn report(&mut self) {
+    pub(crate) fn report(&mut self) {
         for result in self.results.drain(..) {
             if let Some(caller) = self.callers.pop_front() {
                 let _ = caller.send(result);

@@ -54,7 +54,7 @@ pub(super) struct Attempt<'a> {
 }
 
 impl Attempt<'_> {
-    pub async fn run<T>(
+    pub(crate) async fn run<T>(
         self,
         app: &App,
         check: impl FnOnce() -> Result<T, Refusal>,

@@ -31,7 +31,7 @@ pub(super) struct Access {
 }
 
 impl Access {
-    pub fn audit(&self, app: &App, operation: AdminOperation, succeeded: bool) {
+    pub(crate) fn audit(&self, app: &App, operation: AdminOperation, succeeded: bool) {
         if let Some(audit) = &app.backend.audit {
             let auth = self.ids.as_slice().into();
             audit.put_admin(

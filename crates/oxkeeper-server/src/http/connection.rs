@@ -45,7 +45,7 @@ pub(super) struct Activity {
 }
 
 impl Activity {
-    pub fn new() -> Activity {
+    pub(crate) fn new() -> Activity {
         Activity {
             last_request: Mutex::new(Instant::now()),
             operations: Arc::default(),
@@ -55,13 +55,13 @@ impl Activity {
     }
 
     /// The connection counts as busy until the result is dropped.
-    pub fn begin(&self) -> Arc<()> {
+    pub(crate) fn begin(&self) -> Arc<()> {
         *lock(&self.last_request) = Instant::now();
         self.operations.clone()
     }
 
     /// The connection with the lowest value is closed first.
-    pub fn eviction_order(&self) -> (usize, Instant) {
+    pub(crate) fn eviction_order(&self) -> (usize, Instant) {
         (
             Arc::strong_count(&self.operations),
             *lock(&self.last_request),
@@ -81,7 +81,7 @@ pub(super) struct Caller {
 }
 
 impl Caller {
-    pub fn of(request: &Parts) -> &Caller {
+    pub(crate) fn of(request: &Parts) -> &Caller {
         request
             .extensions
             .get()

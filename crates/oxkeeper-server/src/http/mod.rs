@@ -92,7 +92,7 @@ pub(crate) enum Workers {
 impl HttpServer {
     /// A port that cannot be bound is logged and skipped. `restore` is the duration of a restore
     /// that preceded this start.
-    pub fn start(
+    pub(crate) fn start(
         options: HttpOptions,
         backend: Backend,
         restore: Option<Duration>,
@@ -169,7 +169,7 @@ impl HttpServer {
     }
 
     /// Closes the ports and all connections. Returns the thread to join.
-    pub fn stop(&self, workers: Workers) -> Member {
+    pub(crate) fn stop(&self, workers: Workers) -> Member {
         // Fails only if the thread has already ended.
         let _ = self.stop.send(workers);
         self.thread

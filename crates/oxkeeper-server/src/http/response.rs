@@ -13,7 +13,7 @@ pub(super) struct Failure {
 }
 
 impl Failure {
-    pub fn new(status: StatusCode, reason: impl ToString) -> Failure {
+    pub(crate) fn new(status: StatusCode, reason: impl ToString) -> Failure {
         Failure {
             status,
             reason: reason.to_string(),
@@ -21,19 +21,19 @@ impl Failure {
     }
 
     /// ZooKeeper reports most errors in the body only, with status 200.
-    pub fn in_body(reason: impl ToString) -> Failure {
+    pub(crate) fn in_body(reason: impl ToString) -> Failure {
         Failure::new(StatusCode::OK, reason)
     }
 
-    pub fn not_serving() -> Failure {
+    pub(crate) fn not_serving() -> Failure {
         Failure::in_body("This ZooKeeper instance is not currently serving requests")
     }
 
-    pub fn internal(reason: impl ToString) -> Failure {
+    pub(crate) fn internal(reason: impl ToString) -> Failure {
         Failure::new(StatusCode::INTERNAL_SERVER_ERROR, reason)
     }
 
-    pub fn response(self, command: &str) -> Response {
+    pub(crate) fn response(self, command: &str) -> Response {
         json_response(
             self.status,
             &json!({ "command": command, "error": self.reason }),

@@ -17,7 +17,7 @@ pub(super) struct Socket {
 }
 
 impl Socket {
-    pub fn new(stream: TcpStream, idle: Duration) -> Socket {
+    pub(crate) fn new(stream: TcpStream, idle: Duration) -> Socket {
         Socket {
             stream,
             idle,

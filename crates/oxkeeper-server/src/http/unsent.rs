@@ -35,7 +35,7 @@ impl AsRef<[u8]> for Owner {
 
 impl Unsent {
     /// A streamed body has no size, and holds one chunk at a time.
-    pub async fn track(&self, body: Body, connection: Arc<Activity>) -> Body {
+    pub(crate) async fn track(&self, body: Body, connection: Arc<Activity>) -> Body {
         if body
             .size_hint()
             .exact()

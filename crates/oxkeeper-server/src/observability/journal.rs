@@ -68,7 +68,7 @@ pub(crate) struct Event {
 }
 
 impl Event {
-    pub fn now(kind: Kind, text: impl Into<String>) -> Event {
+    pub(crate) fn now(kind: Kind, text: impl Into<String>) -> Event {
         let (duration_ms, leader, epoch, member, is_rollover) = Default::default();
         Event {
             time_ms: Clock::wall().0,
@@ -83,7 +83,7 @@ impl Event {
     }
 
     /// An event that ends now.
-    pub fn lasting(kind: Kind, millis: i64, text: impl Into<String>) -> Event {
+    pub(crate) fn lasting(kind: Kind, millis: i64, text: impl Into<String>) -> Event {
         Event {
             time_ms: Clock::wall().0 - millis,
             duration_ms: Some(millis),
@@ -91,7 +91,7 @@ impl Event {
         }
     }
 
-    pub fn end_ms(&self) -> i64 {
+    pub(crate) fn end_ms(&self) -> i64 {
         self.time_ms.saturating_add(self.duration_ms.unwrap_or(0))
     }
 }
@@ -115,7 +115,7 @@ struct Events {
 }
 
 impl Journal {
-    pub fn enable(&self, stored: Vec<Event>) {
+    pub(crate) fn enable(&self, stored: Vec<Event>) {
         let dropped = stored.len().saturating_sub(EVENTS_MAX);
         lock(&self.events)
             .recent
@@ -123,15 +123,15 @@ impl Journal {
         self.is_enabled.store(true, Relaxed);
     }
 
-    pub fn is_enabled(&self) -> bool {
+    pub(crate) fn is_enabled(&self) -> bool {
         self.is_enabled.load(Relaxed)
     }
 
-    pub fn note(&self, kind: Kind, text: impl Into<String>) {
+    pub(crate) fn note(&self, kind: Kind, text: impl Into<String>) {
         self.record(Event::now(kind, text));
     }
 
-    pub fn record(&self, mut event: Event) {
+    pub(crate) fn record(&self, mut event: Event) {
         if self.is_enabled() {
             shorten(&mut event.text, TEXT_BYTES_MAX);
             let mut events = lock(&self.events);
@@ -143,17 +143,17 @@ impl Journal {
         }
     }
 
-    pub fn events(&self) -> Vec<Event> {
+    pub(crate) fn events(&self) -> Vec<Event> {
         lock(&self.events).recent.iter().cloned().collect()
     }
 
-    pub fn take_unwritten_events(&self) -> Vec<Event> {
+    pub(crate) fn take_unwritten_events(&self) -> Vec<Event> {
         let mut events = lock(&self.events);
         let written = events.recent.len() - std::mem::take(&mut events.unwritten);
         events.recent.range(written..).cloned().collect()
     }
 
-    pub fn record_client(&self, record: ClientRecord) {
+    pub(crate) fn record_client(&self, record: ClientRecord) {
         let mut clients = lock(&self.clients);
         if clients.len() < UNWRITTEN_CLIENTS_MAX {
             clients.push(record);
@@ -162,11 +162,11 @@ impl Journal {
 
     /// They stay until [`Journal::on_clients_written`], so that a lookup finds each record here or
     /// in the file.
-    pub fn unwritten_clients(&self) -> Vec<ClientRecord> {
+    pub(crate) fn unwritten_clients(&self) -> Vec<ClientRecord> {
         lock(&self.clients).clone()
     }
 
-    pub fn on_clients_written(&self, count: usize) {
+    pub(crate) fn on_clients_written(&self, count: usize) {
         lock(&self.clients).drain(..count);
     }
 }

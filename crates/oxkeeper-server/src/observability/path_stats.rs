@@ -31,7 +31,7 @@ pub(crate) struct PathStats {
 
 impl PathStats {
     /// The logging thread exits when the server halts.
-    pub fn start(
+    pub(crate) fn start(
         options: oxkeeper_config::PathStats,
         supervisor: &Supervisor,
     ) -> io::Result<Arc<PathStats>> {
@@ -63,7 +63,7 @@ impl PathStats {
     }
 
     #[cold]
-    pub fn record(&self, op: OpCode, body: &[u8]) {
+    pub(crate) fn record(&self, op: OpCode, body: &[u8]) {
         let is_sampled =
             Rng(self.requests.fetch_add(1, Relaxed)).next_f64() < self.options.sample_rate;
         let Some(path) = path_of(op, body).filter(|path| is_sampled && path.starts_with(b"/"))

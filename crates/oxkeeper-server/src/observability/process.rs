@@ -20,7 +20,7 @@ pub(crate) struct ProcessUsage {
 
 impl ProcessUsage {
     /// `None` without `/proc`.
-    pub fn read() -> Option<ProcessUsage> {
+    pub(crate) fn read() -> Option<ProcessUsage> {
         parse(
             &read_to_string("/proc/self/stat").ok()?,
             &read_to_string("/proc/self/status").ok()?,

@@ -86,7 +86,7 @@ pub(crate) struct RequestLabel {
 
 impl RequestLabel {
     /// `body` is the request after its header, and may be malformed.
-    pub fn new(session: SessionId, xid: Xid, op: OpCode, body: &[u8]) -> RequestLabel {
+    pub(crate) fn new(session: SessionId, xid: Xid, op: OpCode, body: &[u8]) -> RequestLabel {
         let full = path_of(op, body).unwrap_or_default();
         let mut path = [0; PATH_BYTES_MAX];
         let kept = full.len().min(PATH_BYTES_MAX);
@@ -101,7 +101,7 @@ impl RequestLabel {
     }
 
     /// The path, or its longest ancestor that was kept whole.
-    pub fn path(&self) -> &[u8] {
+    pub(crate) fn path(&self) -> &[u8] {
         super::traffic::within(
             &self.path[..self.path_length.min(PATH_BYTES_MAX)],
             self.path_length,

@@ -72,7 +72,7 @@ struct Window {
 }
 
 impl Traffic {
-    pub fn add(&self, sample: Sample) {
+    pub(crate) fn add(&self, sample: Sample) {
         let mut window = lock(&self.0);
         let expired = sample.at.saturating_sub(WINDOW_MICROS);
         while let Some(oldest) = window.samples.front().map(|oldest| oldest.at)
@@ -85,7 +85,7 @@ impl Traffic {
     }
 
     /// The current samples, and the number of seconds that they cover.
-    pub fn recent(&self, now: u64) -> (Vec<Sample>, f64) {
+    pub(crate) fn recent(&self, now: u64) -> (Vec<Sample>, f64) {
         let window = lock(&self.0);
         let start = window.start.max(now.saturating_sub(WINDOW_MICROS));
         let samples = window
@@ -134,13 +134,13 @@ impl Default for Sampler {
 impl Sampler {
     /// The cost of a request with this many bytes and this much work.
     #[inline]
-    pub fn cost(bytes: usize) -> usize {
+    pub(crate) fn cost(bytes: usize) -> usize {
         REQUEST_COST + bytes
     }
 
     /// Adapts the interval to the load. Call it before each batch of requests.
     #[inline]
-    pub fn advance(&mut self, now: u64) {
+    pub(crate) fn advance(&mut self, now: u64) {
         if now >= self.period.start + SECOND {
             self.begin_period(now);
         }
@@ -166,7 +166,7 @@ impl Sampler {
 
     /// The weight of the request if it is a sample.
     #[inline]
-    pub fn weigh(&mut self, cost: usize) -> Option<f64> {
+    pub(crate) fn weigh(&mut self, cost: usize) -> Option<f64> {
         self.countdown -= cost as i64;
         (self.countdown < 0).then(|| self.take(cost as f64))
     }
@@ -209,8 +209,8 @@ mod tests {
         for at in 0..10 * rate {
             sampler.advance(at * SECOND / rate);
             let weight = sampler.weigh(300);
-            samples = samples + usize::from(weight.is_some());
-            cheap = cheap + weight.unwrap_or(0.0);
+            samples += usize::from(weight.is_some());
+            cheap += weight.unwrap_or(0.0);
             if at % rate == rate / 2 {
                 expensive += sampler.weigh(5_000_000).unwrap_or(0.0);
             }

@@ -22,7 +22,7 @@ pub(super) struct Batch {
 }
 
 impl Batch {
-    pub fn push(&mut self, packet: &Packet) {
+    pub(crate) fn push(&mut self, packet: &Packet) {
         if let Some((position, txn)) =
             packet.write_around_payload(&mut self.encoded, REFERENCED_BYTES_MIN)
         {
@@ -32,19 +32,19 @@ impl Batch {
     }
 
     /// For appending a packet that the caller encodes.
-    pub fn encoded(&mut self) -> &mut Vec<u8> {
+    pub(crate) fn encoded(&mut self) -> &mut Vec<u8> {
         &mut self.encoded
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.encoded.is_empty()
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.encoded.len() + self.payload_bytes
     }
 
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.payloads.clear();
         self.payload_bytes = 0;
         self.encoded.clear();
@@ -67,7 +67,11 @@ impl Batch {
 
     /// Writes until done or until the socket or the window is full, and returns the number of
     /// bytes.
-    pub fn send_now(&self, socket: &TcpStream, window: &mut SendWindow) -> io::Result<usize> {
+    pub(crate) fn send_now(
+        &self,
+        socket: &TcpStream,
+        window: &mut SendWindow,
+    ) -> io::Result<usize> {
         let mut left = &mut self.parts()[..];
         let mut sent = 0;
         while !left.is_empty() {
@@ -93,7 +97,7 @@ impl Batch {
     }
 
     /// Empties the batch, and returns what follows its first `sent` bytes.
-    pub fn take_after(&mut self, sent: usize) -> Vec<u8> {
+    pub(crate) fn take_after(&mut self, sent: usize) -> Vec<u8> {
         let mut left = &mut self.parts()[..];
         let mut rest = Vec::with_capacity(self.len() - sent);
         IoSlice::advance_slices(&mut left, sent);

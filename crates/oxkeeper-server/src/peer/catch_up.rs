@@ -59,7 +59,7 @@ pub(super) struct HeldTxns {
 impl HeldTxns {
     /// Counts a packet from the leader. Returns false if there is no memory for it.
     #[inline]
-    pub fn admit(&mut self, packet: &Packet, memory: &MemoryState) -> bool {
+    pub(crate) fn admit(&mut self, packet: &Packet, memory: &MemoryState) -> bool {
         match (packet, &mut self.bytes) {
             (Packet::Diff { .. } | Packet::Trunc { .. } | Packet::Snap { .. }, _) => {
                 *self = HeldTxns {

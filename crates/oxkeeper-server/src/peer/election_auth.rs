@@ -46,12 +46,12 @@ pub(super) struct Exchanges {
 }
 
 impl Exchanges {
-    pub fn incoming(&mut self) -> usize {
+    pub(crate) fn incoming(&mut self) -> usize {
         self.incoming.retain(|link| link.strong_count() > 0);
         self.incoming.len()
     }
 
-    pub fn start(
+    pub(crate) fn start(
         &mut self,
         shared: &Arc<PeerShared>,
         mut link: ElectionLink,
@@ -87,7 +87,7 @@ impl Exchanges {
         supervisor.spawn("peer-sasl", work).map(drop)
     }
 
-    pub fn take_finished(&mut self) -> Vec<(Purpose, io::Result<ElectionLink>)> {
+    pub(crate) fn take_finished(&mut self) -> Vec<(Purpose, io::Result<ElectionLink>)> {
         let restore = |(link, input): (Arc<ElectionLink>, _)| {
             let mut link =
                 Arc::into_inner(link).expect("only this thread upgrades the weak references");

@@ -29,12 +29,12 @@ pub(super) struct FlowControl {
 }
 
 impl FlowControl {
-    pub fn next_deadline(&self) -> Option<Millis> {
+    pub(crate) fn next_deadline(&self) -> Option<Millis> {
         self.next_review
     }
 
     /// Call this after each flush. `has_backlog` is whether that left anything queued.
-    pub fn review(&mut self, shared: &PeerShared, has_backlog: bool, clock: Clock) {
+    pub(crate) fn review(&mut self, shared: &PeerShared, has_backlog: bool, clock: Clock) {
         let mut needed = shared
             .server
             .history

@@ -17,12 +17,12 @@ pub(super) struct HeldRequests {
 }
 
 impl HeldRequests {
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
     /// Takes the packet if it must wait. `ahead` is the number of unsent bytes that are not held.
-    pub fn hold(&mut self, packet: &Packet, ahead: usize) -> bool {
+    pub(crate) fn hold(&mut self, packet: &Packet, ahead: usize) -> bool {
         let must_wait = match packet {
             Packet::Ack { .. } | Packet::Ping { .. } => false,
             Packet::Request { .. } if ahead >= AHEAD_BYTES_MAX => true,
@@ -40,7 +40,7 @@ impl HeldRequests {
     }
 
     /// Takes the oldest packets, for one write.
-    pub fn release(&mut self) -> Option<Vec<u8>> {
+    pub(crate) fn release(&mut self) -> Option<Vec<u8>> {
         let mut released = self.packets.pop_front()?;
         while released.len() < AHEAD_BYTES_MAX
             && let Some(packet) = self.packets.pop_front()

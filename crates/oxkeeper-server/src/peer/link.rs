@@ -197,7 +197,7 @@ impl PeerLink {
             match packet {
                 Packet::Proposal { txn, .. } => queue.uncommitted.push_back(txn.len()),
                 Packet::Commit { .. } | Packet::CommitAndActivate { .. } => {
-                    drop(queue.uncommitted.pop_front())
+                    queue.uncommitted.pop_front();
                 }
                 Packet::UpToDate { .. } => {
                     queue.is_up_to_date = true;

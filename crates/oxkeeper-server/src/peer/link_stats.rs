@@ -19,7 +19,7 @@ pub(crate) struct LinkStats {
 }
 
 impl LinkStats {
-    pub fn new() -> LinkStats {
+    pub(crate) fn new() -> LinkStats {
         let (sent, received, requests) = Default::default();
         LinkStats {
             established: Clock::wall(),
@@ -31,7 +31,7 @@ impl LinkStats {
         }
     }
 
-    pub fn on_send(&self, packet: &Packet) {
+    pub(crate) fn on_send(&self, packet: &Packet) {
         self.sent.fetch_add(1, Relaxed);
         if let Some(tracker) = &self.tracker {
             tracker.record(Direction::Sent, packet);
@@ -41,7 +41,7 @@ impl LinkStats {
         }
     }
 
-    pub fn on_receive(&self, packet: &Packet) {
+    pub(crate) fn on_receive(&self, packet: &Packet) {
         self.received.fetch_add(1, Relaxed);
         if let Some(tracker) = &self.tracker {
             tracker.record(Direction::Received, packet);
@@ -52,7 +52,7 @@ impl LinkStats {
         }
     }
 
-    pub fn reset(&self) {
+    pub(crate) fn reset(&self) {
         [&self.sent, &self.received, &self.requests]
             .iter()
             .for_each(|counter| counter.store(0, Relaxed));

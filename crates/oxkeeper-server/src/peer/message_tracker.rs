@@ -21,7 +21,7 @@ pub(super) struct MessageTracker {
 }
 
 impl MessageTracker {
-    pub fn new(capacity: usize) -> MessageTracker {
+    pub(crate) fn new(capacity: usize) -> MessageTracker {
         MessageTracker {
             capacity,
             packets: Default::default(),
@@ -29,13 +29,13 @@ impl MessageTracker {
     }
 
     #[cold]
-    pub fn record(&self, direction: Direction, packet: &Packet) {
+    pub(crate) fn record(&self, direction: Direction, packet: &Packet) {
         let mut packets = lock(&self.packets[direction as usize]);
         packets.push_front((Instant::now(), packet.name()));
         packets.truncate(self.capacity);
     }
 
-    pub fn log(&self, peer: impl Display) {
+    pub(crate) fn log(&self, peer: impl Display) {
         for (packets, direction) in self.packets.iter().zip(["sent to", "received from"]) {
             let describe = |(at, name): &(Instant, &str)| {
                 format!("{name} {} ms ago", at.elapsed().as_millis())

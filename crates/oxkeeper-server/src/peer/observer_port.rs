@@ -24,12 +24,12 @@ pub(super) struct ObserverPort {
 }
 
 impl ObserverPort {
-    pub fn listeners(&self) -> impl Iterator<Item = &TcpListener> {
+    pub(crate) fn listeners(&self) -> impl Iterator<Item = &TcpListener> {
         self.listeners.values()
     }
 
     /// Follows this server's role and addresses.
-    pub fn update(&mut self, shared: &PeerShared, poll: &Poll, now: Instant) {
+    pub(crate) fn update(&mut self, shared: &PeerShared, poll: &Poll, now: Instant) {
         let Some(port) = shared.observer_port else {
             return;
         };

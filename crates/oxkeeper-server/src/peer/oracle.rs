@@ -11,11 +11,11 @@ pub(crate) struct OracleFile {
 }
 
 impl OracleFile {
-    pub fn new(path: PathBuf) -> OracleFile {
+    pub(crate) fn new(path: PathBuf) -> OracleFile {
         OracleFile { path, last: None }
     }
 
-    pub fn is_granted(&mut self) -> bool {
+    pub(crate) fn is_granted(&mut self) -> bool {
         let result = read_oracle(&self.path);
         let answer = result.as_ref().copied().map_err(io::Error::kind);
         if self.last.replace(answer) != Some(answer) {

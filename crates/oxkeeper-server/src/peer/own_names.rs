@@ -24,7 +24,7 @@ pub(super) struct OwnNames {
 }
 
 impl OwnNames {
-    pub fn new(shared: &PeerShared) -> OwnNames {
+    pub(crate) fn new(shared: &PeerShared) -> OwnNames {
         OwnNames {
             due: Some(Instant::now() + shared.options.silence_limit()),
             finished: Arc::default(),
@@ -32,7 +32,11 @@ impl OwnNames {
     }
 
     /// Starts a lookup if one is due, and returns the result of one that has finished.
-    pub fn poll(&mut self, shared: &Arc<PeerShared>, now: Instant) -> Option<Vec<OwnAddress>> {
+    pub(crate) fn poll(
+        &mut self,
+        shared: &Arc<PeerShared>,
+        now: Instant,
+    ) -> Option<Vec<OwnAddress>> {
         let next = now + shared.options.silence_limit();
         match self.due {
             None => {

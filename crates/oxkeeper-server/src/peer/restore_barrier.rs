@@ -42,7 +42,7 @@ pub(crate) struct RestoreBarrier<'a> {
 }
 
 impl<'a> RestoreBarrier<'a> {
-    pub fn bind(
+    pub(crate) fn bind(
         options: &'a PeerOptions,
         auth: &'a PeerAuth,
         members: &Ensemble,
@@ -100,7 +100,7 @@ impl<'a> RestoreBarrier<'a> {
 
     /// One round of exchanges. Returns the highest epoch of all voters, or the reason to keep
     /// waiting.
-    pub fn poll(&mut self) -> Result<Epoch, String> {
+    pub(crate) fn poll(&mut self) -> Result<Epoch, String> {
         let incoming = self
             .listeners
             .iter()
@@ -139,7 +139,7 @@ impl<'a> RestoreBarrier<'a> {
     }
 
     /// The latest history of any voter. Voters differ if one has lost its files.
-    pub fn parent(&self) -> Option<HistoryId> {
+    pub(crate) fn parent(&self) -> Option<HistoryId> {
         let histories = self
             .offers
             .values()

@@ -23,7 +23,7 @@ pub(super) struct RoleEvents {
 
 impl RoleEvents {
     /// `membership` is the version with which the server has started.
-    pub fn new(me: ServerId, membership: Zxid) -> RoleEvents {
+    pub(crate) fn new(me: ServerId, membership: Zxid) -> RoleEvents {
         RoleEvents {
             me,
             leader: None,
@@ -33,13 +33,13 @@ impl RoleEvents {
         }
     }
 
-    pub fn on_link_closed(&mut self, why: &LinkEnd) {
+    pub(crate) fn on_link_closed(&mut self, why: &LinkEnd) {
         if !matches!(why, LinkEnd::RoleOver | LinkEnd::Replaced) {
             self.link_end = Some(why.clone());
         }
     }
 
-    pub fn on_role(&mut self, shared: &PeerShared, role: RoleChange) {
+    pub(crate) fn on_role(&mut self, shared: &PeerShared, role: RoleChange) {
         let (leader, epoch) = match role {
             RoleChange::Leading { epoch } => (self.me, epoch),
             RoleChange::Following {
@@ -116,7 +116,7 @@ impl RoleEvents {
         }
     }
 
-    pub fn on_membership(&mut self, shared: &PeerShared, active: &Ensemble) {
+    pub(crate) fn on_membership(&mut self, shared: &PeerShared, active: &Ensemble) {
         // A new leader gives a configured membership the first zxid of its epoch.
         if active.version() > self.membership && active.version().counter() > 0 {
             self.membership = active.version();

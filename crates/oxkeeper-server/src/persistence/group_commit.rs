@@ -47,7 +47,7 @@ pub(super) struct GroupCommit {
 }
 
 impl GroupCommit {
-    pub fn new() -> GroupCommit {
+    pub(crate) fn new() -> GroupCommit {
         GroupCommit {
             small_syncs: [Duration::ZERO; 2],
             credit: RETRY_CREDIT,
@@ -61,7 +61,7 @@ impl GroupCommit {
             .fold(synced.duration, Duration::min)
     }
 
-    pub fn on_synced(&mut self, synced: &Synced, batch_max: usize) -> Option<Wait> {
+    pub(crate) fn on_synced(&mut self, synced: &Synced, batch_max: usize) -> Option<Wait> {
         if synced.bytes <= SMALL_BATCH_BYTES {
             self.small_syncs = [self.small_syncs[1], synced.duration];
         }
@@ -85,7 +85,7 @@ impl GroupCommit {
 
     /// The wait after `synced` has ended with `queued` transactions. Without any, it delayed
     /// nothing.
-    pub fn on_waited(&mut self, synced: &Synced, waited: Duration, queued: usize) {
+    pub(crate) fn on_waited(&mut self, synced: &Synced, waited: Duration, queued: usize) {
         if queued == 0 {
             return;
         }

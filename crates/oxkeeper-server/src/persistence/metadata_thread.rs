@@ -28,13 +28,13 @@ struct Update {
 }
 
 impl MetadataQueue {
-    pub fn put(&self, last_synced: Option<LastSynced>) {
+    pub(crate) fn put(&self, last_synced: Option<LastSynced>) {
         lock(&self.state).waiting = Some(Update { last_synced });
         self.changed.notify_all();
     }
 
     /// Waits until every update is written, or the queue is stopped.
-    pub fn flush(&self) {
+    pub(crate) fn flush(&self) {
         let mut state = lock(&self.state);
         while (state.waiting.is_some() || state.is_writing) && !state.is_stopped {
             state = self
@@ -45,7 +45,7 @@ impl MetadataQueue {
     }
 
     /// Ends the thread, without writing what still waits.
-    pub fn stop(&self) {
+    pub(crate) fn stop(&self) {
         lock(&self.state).is_stopped = true;
         self.changed.notify_all();
     }

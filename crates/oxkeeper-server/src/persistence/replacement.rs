@@ -24,7 +24,7 @@ pub(super) struct Plan {
 impl Plan {
     /// Changes no file. Without a `snapshot`, the log is about to be truncated to `new_last`. An
     /// outline comes with its `file`.
-    pub fn new(
+    pub(crate) fn new(
         server: &StorageContext,
         snapshot: Option<&Tree>,
         file: Option<&SnapshotFile>,
@@ -58,7 +58,7 @@ impl Plan {
     }
 
     /// The caller owns the files, and binds `.history` to them again afterwards.
-    pub fn execute(self, server: &StorageContext) -> StorageResult<()> {
+    pub(crate) fn execute(self, server: &StorageContext) -> StorageResult<()> {
         keep_copy(server, &self)?;
         history_file::store(server, self.stores, true)
     }

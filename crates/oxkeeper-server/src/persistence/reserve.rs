@@ -98,7 +98,7 @@ pub(crate) enum Writer {
 }
 
 impl Reserves {
-    pub fn new(disk: Arc<dyn Disk>, dirs: Dirs, state: Arc<SpaceState>) -> Arc<Reserves> {
+    pub(crate) fn new(disk: Arc<dyn Disk>, dirs: Dirs, state: Arc<SpaceState>) -> Arc<Reserves> {
         Arc::new(Reserves {
             disk,
             state,
@@ -107,7 +107,7 @@ impl Reserves {
         })
     }
 
-    pub fn measure(&self, dir: &Path) -> Option<Measurement> {
+    pub(crate) fn measure(&self, dir: &Path) -> Option<Measurement> {
         let mut all = lock(&self.held);
         let mut space = self.disk.space(dir)?;
         let held = all.entry(dir.to_owned()).or_default();
@@ -143,7 +143,7 @@ impl Reserves {
     }
 
     /// Replaces the inodes that were used, and finds out whether there are more.
-    pub fn hold_inodes(&self, dir: &Path) {
+    pub(crate) fn hold_inodes(&self, dir: &Path) {
         let mut all = lock(&self.held);
         let held = all.entry(dir.to_owned()).or_default();
         let is_doubtful = !held.ignores_inode_count && self.disk.reports_no_inodes(dir);
@@ -169,7 +169,7 @@ impl Reserves {
 
     /// Reserves `wanted` bytes in `dir`, but at most `growth_max` more. On failure, or on a file
     /// system without `fallocate`, the reserve keeps its size.
-    pub fn hold(&self, dir: &Path, wanted: u64, growth_max: u64) {
+    pub(crate) fn hold(&self, dir: &Path, wanted: u64, growth_max: u64) {
         let mut all = lock(&self.held);
         let Some(held) = all.get_mut(dir) else { return };
         let bytes =
@@ -187,7 +187,7 @@ impl Reserves {
     }
 
     /// Finds out whether the quota of `dir` has been raised, or other files have left it.
-    pub fn probe_quota(&self, dir: &Path) {
+    pub(crate) fn probe_quota(&self, dir: &Path) {
         lock(&self.held)
             .get_mut(dir)
             .into_iter()

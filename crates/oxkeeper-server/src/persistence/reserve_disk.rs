@@ -23,7 +23,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const RELEASES_MAX: usize = 512;
 
 impl Reserves {
-    pub fn disk_for(self: &Arc<Self>, writer: Writer) -> Arc<dyn Disk> {
+    pub(crate) fn disk_for(self: &Arc<Self>, writer: Writer) -> Arc<dyn Disk> {
         Arc::new(ReserveDisk {
             reserves: self.clone(),
             writer,

@@ -23,7 +23,7 @@ const FIRST_DELAY: Duration = Duration::from_secs(60);
 const SLEEP_MAX: Duration = Duration::from_millis(500);
 
 /// Runs until the server is dropped.
-pub fn run(
+pub(crate) fn run(
     disk: Arc<dyn Disk>,
     dirs: &Dirs,
     core: Weak<CoreQueue>,

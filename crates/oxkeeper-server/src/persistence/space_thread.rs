@@ -230,7 +230,7 @@ impl Monitor {
             let used = disk
                 .used_bytes(dir)
                 .map_or(space, |used| space.for_data(used + snapshot));
-            volume.set_aside = volume.set_aside - written.min(snapshot);
+            volume.set_aside -= written.min(snapshot);
             volume.margin = self.margin.unwrap_or(used.margin());
         }
         Some(volume)

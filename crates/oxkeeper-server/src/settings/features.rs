@@ -32,7 +32,7 @@ pub(crate) struct Heap {
 }
 
 impl Features {
-    pub fn new(config: &ServerConfig) -> io::Result<Features> {
+    pub(crate) fn new(config: &ServerConfig) -> io::Result<Features> {
         Ok(Features {
             optional: OptionalFeatures::from_config(config)?,
             topology: Topology::from_config(config),
@@ -47,7 +47,7 @@ impl Features {
         })
     }
 
-    pub fn configure_replica(&self, setup: &mut Setup) {
+    pub(crate) fn configure_replica(&self, setup: &mut Setup) {
         self.topology.configure_replica(setup);
         self.optional.configure_replica(setup);
         setup.session_ephemerals_max = self.budgets.session_ephemerals_max;
@@ -57,7 +57,7 @@ impl Features {
         }
     }
 
-    pub fn observer_master_bytes(&self, limit: MemoryLimit) -> Option<usize> {
+    pub(crate) fn observer_master_bytes(&self, limit: MemoryLimit) -> Option<usize> {
         self.topology
             .observer_master_bytes()
             .map(|bytes| bytes.min(limit.backlog()))

@@ -36,7 +36,7 @@ pub(crate) struct SystemLimit {
 }
 
 impl SystemLimit {
-    pub fn find() -> SystemLimit {
+    pub(crate) fn find() -> SystemLimit {
         let all = read_lossy(Path::new("/proc/self/mountinfo")).unwrap_or_default();
         SystemLimit {
             mounts: all
@@ -48,7 +48,7 @@ impl SystemLimit {
 
     /// Also `None` while descriptors or memory are short, which must not look as if a limit had
     /// been removed.
-    pub fn read(&self) -> Option<MemoryLimit> {
+    pub(crate) fn read(&self) -> Option<MemoryLimit> {
         let is_incomplete = Cell::new(false);
         let note = |error: io::Error| {
             if matches!(

@@ -24,7 +24,7 @@ pub(crate) struct OptionalFeatures {
 }
 
 impl OptionalFeatures {
-    pub fn from_config(config: &ServerConfig) -> io::Result<OptionalFeatures> {
+    pub(crate) fn from_config(config: &ServerConfig) -> io::Result<OptionalFeatures> {
         Ok(OptionalFeatures {
             keep_connections: config.keep_connections,
             keeper_extensions: config.keeper_extensions,
@@ -38,7 +38,7 @@ impl OptionalFeatures {
         })
     }
 
-    pub fn configure_replica(&self, setup: &mut Setup) {
+    pub(crate) fn configure_replica(&self, setup: &mut Setup) {
         setup.keep_connections = self.keep_connections;
         setup.proportional_snapshots = self.proportional_snapshots;
         setup.session_passwords = self.session_passwords.clone();
@@ -47,7 +47,7 @@ impl OptionalFeatures {
     }
 
     /// Must run before the ports accept connections.
-    pub fn configure_ports(
+    pub(crate) fn configure_ports(
         &self,
         clients: &ClientPort,
         peers: Option<&Arc<PeerShared>>,

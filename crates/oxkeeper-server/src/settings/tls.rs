@@ -13,7 +13,7 @@ use std::io;
 const X509_PROVIDER: &str = "X509AuthenticationProvider";
 
 /// For the client ports; `None` if none of them accepts TLS.
-pub fn of_clients(config: &ServerConfig) -> io::Result<Option<Arc<Context>>> {
+pub(crate) fn of_clients(config: &ServerConfig) -> io::Result<Option<Arc<Context>>> {
     let client = &config.client;
     let security = &config.security;
     if client.secure_client_address.is_none() && !client.port_unification {
@@ -58,7 +58,7 @@ pub fn of_clients(config: &ServerConfig) -> io::Result<Option<Arc<Context>>> {
 }
 
 /// For the AdminServer, which uses the quorum's stores as in ZooKeeper. `None` without HTTPS.
-pub fn of_admin(config: &ServerConfig) -> io::Result<Option<Arc<Context>>> {
+pub(crate) fn of_admin(config: &ServerConfig) -> io::Result<Option<Arc<Context>>> {
     let admin = &config.admin;
     let tls = &config.security.quorum_tls;
     let setting = match (
@@ -106,7 +106,7 @@ pub fn of_admin(config: &ServerConfig) -> io::Result<Option<Arc<Context>>> {
 
 /// The client trust store alone, for `x509` logins over HTTPS when no client port has loaded it.
 /// ZooKeeper's provider does the same.
-pub fn of_admin_clients(config: &ServerConfig) -> io::Result<Option<Arc<Context>>> {
+pub(crate) fn of_admin_clients(config: &ServerConfig) -> io::Result<Option<Arc<Context>>> {
     let client = &config.client;
     let security = &config.security;
     let tls = &config.security.client_tls;

@@ -13,7 +13,7 @@ pub(crate) struct Topology {
 }
 
 impl Topology {
-    pub fn from_config(config: &ServerConfig) -> Topology {
+    pub(crate) fn from_config(config: &ServerConfig) -> Topology {
         config
             .ensemble
             .as_ref()
@@ -24,16 +24,16 @@ impl Topology {
             })
     }
 
-    pub fn observer_master_bytes(&self) -> Option<usize> {
+    pub(crate) fn observer_master_bytes(&self) -> Option<usize> {
         self.observer_port.map(|_| self.retained_bytes)
     }
 
-    pub fn configure_replica(&self, setup: &mut Setup) {
+    pub(crate) fn configure_replica(&self, setup: &mut Setup) {
         setup.zab_features.observer_master_bytes = self.observer_master_bytes();
         setup.zab_features.oracle = self.oracle_path.is_some();
     }
 
-    pub fn configure_peers(&self, peers: &mut PeerShared) {
+    pub(crate) fn configure_peers(&self, peers: &mut PeerShared) {
         peers.observer_port = self.observer_port;
         peers.oracle_path.clone_from(&self.oracle_path);
     }

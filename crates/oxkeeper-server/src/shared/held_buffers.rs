@@ -48,12 +48,12 @@ fn address(buffer: &SharedBytes) -> usize {
 
 impl HeldBuffers {
     #[inline]
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes.load(Relaxed)
     }
 
     /// What holding these buffers would add, if the tree then dropped them.
-    pub fn cost<'a>(&self, buffers: impl Iterator<Item = &'a SharedBytes>) -> usize {
+    pub(crate) fn cost<'a>(&self, buffers: impl Iterator<Item = &'a SharedBytes>) -> usize {
         let table = lock(&self.table);
         buffers
             .filter(|buffer| !table.by_address.contains_key(&address(buffer)))
@@ -62,7 +62,7 @@ impl HeldBuffers {
     }
 
     /// The counted bytes that each connection holds, alone or with others.
-    pub fn by_connection(&self) -> BTreeMap<ConnId, usize> {
+    pub(crate) fn by_connection(&self) -> BTreeMap<ConnId, usize> {
         let table = lock(&self.table);
         let mut bytes = BTreeMap::new();
 
@@ -72,7 +72,7 @@ impl HeldBuffers {
         bytes
     }
 
-    pub fn hold(self: &Arc<Self>, buffer: &SharedBytes, conn: ConnId) -> Hold {
+    pub(crate) fn hold(self: &Arc<Self>, buffer: &SharedBytes, conn: ConnId) -> Hold {
         let address = address(buffer);
         let mut table = lock(&self.table);
         let held = table.by_address.entry(address).or_insert_with(|| Held {
@@ -93,7 +93,7 @@ impl HeldBuffers {
     }
 
     /// Finds the buffers that the tree has dropped. Returns whether the count has grown.
-    pub fn on_tree_changed(&self) -> bool {
+    pub(crate) fn on_tree_changed(&self) -> bool {
         let mut table = lock(&self.table);
         table.unused_visits += VISITS_PER_CHANGE;
         if table.unused_visits < table.by_address.len() {

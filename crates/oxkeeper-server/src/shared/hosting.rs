@@ -47,7 +47,7 @@ pub(crate) struct Hosting {
 
 impl Hosting {
     /// Blocks while the host runs `guest`. Returns at once if it has no room for that much load.
-    pub fn visit(&self, guest: Arc<dyn Guest>, load_percent: u32) {
+    pub(crate) fn visit(&self, guest: Arc<dyn Guest>, load_percent: u32) {
         let admit = |room: u32| room.checked_sub(load_percent).filter(|left| *left > 0);
         if self
             .room_percent
@@ -72,23 +72,23 @@ impl Hosting {
         ended.recv().expect_err("nothing is ever sent");
     }
 
-    pub fn open(&self, waker: Waker) {
+    pub(crate) fn open(&self, waker: Waker) {
         *lock(&self.arrivals) = Some((waker, Vec::new()));
     }
 
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         let arrivals = lock(&self.arrivals).take();
         drop(arrivals);
     }
 
-    pub fn take_arrivals(&self) -> Vec<Visit> {
+    pub(crate) fn take_arrivals(&self) -> Vec<Visit> {
         lock(&self.arrivals)
             .as_mut()
             .map(|(_, arrivals)| std::mem::take(arrivals))
             .unwrap_or_default()
     }
 
-    pub fn set_room(&self, percent: u32) {
+    pub(crate) fn set_room(&self, percent: u32) {
         self.room_percent.store(percent, Relaxed);
     }
 }
@@ -100,7 +100,7 @@ pub(crate) struct LoadMeter {
 }
 
 impl LoadMeter {
-    pub fn new() -> LoadMeter {
+    pub(crate) fn new() -> LoadMeter {
         LoadMeter {
             since: Instant::now(),
             cpu_time: thread_cpu_time(),
@@ -108,7 +108,7 @@ impl LoadMeter {
     }
 
     /// The load in percent of a core, once per interval.
-    pub fn sample(&mut self) -> Option<u32> {
+    pub(crate) fn sample(&mut self) -> Option<u32> {
         let elapsed = Some(self.since.elapsed()).filter(|elapsed| *elapsed >= LOAD_INTERVAL)?;
         let before = std::mem::replace(self, LoadMeter::new());
         Some(

@@ -60,7 +60,7 @@ pub(crate) struct Incidents {
 }
 
 impl Incidents {
-    pub fn service(&self) -> Option<Arc<dyn QueryService>> {
+    pub(crate) fn service(&self) -> Option<Arc<dyn QueryService>> {
         self.service.get()?.upgrade()
     }
 }
@@ -70,7 +70,11 @@ pub(crate) struct QueryThreads(Arc<AtomicUsize>);
 
 impl QueryThreads {
     /// Returns false if too many queries are in progress.
-    pub fn spawn(&self, supervisor: &Supervisor, work: impl FnOnce() + Send + 'static) -> bool {
+    pub(crate) fn spawn(
+        &self,
+        supervisor: &Supervisor,
+        work: impl FnOnce() + Send + 'static,
+    ) -> bool {
         let running = self.0.clone();
         let counted = move || {
             work();

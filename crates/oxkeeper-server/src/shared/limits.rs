@@ -40,7 +40,7 @@ pub(crate) enum Target {
 
 impl Target {
     /// All that a client matches.
-    pub fn all_of(options: &AuthOptions, session: SessionId, ids: &[Id]) -> Vec<Target> {
+    pub(crate) fn all_of(options: &AuthOptions, session: SessionId, ids: &[Id]) -> Vec<Target> {
         let of = |id: &Id| match &*id.scheme {
             "ip" => id
                 .id
@@ -64,7 +64,7 @@ impl Target {
         targets
     }
 
-    pub fn of_range(range: IpNet) -> Target {
+    pub(crate) fn of_range(range: IpNet) -> Target {
         Target::Identity(format!("ip:{}", range.trunc()))
     }
 
@@ -76,7 +76,7 @@ impl Target {
     }
 
     /// A test for whether this target applies to an address, identity or session of a client.
-    pub fn matcher(&self) -> impl Fn(&Target) -> bool {
+    pub(crate) fn matcher(&self) -> impl Fn(&Target) -> bool {
         let range = self.range();
         move |client| match (range, client) {
             (Some(range), Target::Address(address)) => range.contains(address),
@@ -84,7 +84,7 @@ impl Target {
         }
     }
 
-    pub fn kind(&self) -> &'static str {
+    pub(crate) fn kind(&self) -> &'static str {
         match self {
             Target::Address(_) => "address",
             Target::Identity(_) if self.range().is_some() => "range",
@@ -132,15 +132,15 @@ pub(crate) struct Limit {
 }
 
 impl Limit {
-    pub fn target(&self) -> &Target {
+    pub(crate) fn target(&self) -> &Target {
         &self.entry.target
     }
 
-    pub fn blocks(&self) -> bool {
+    pub(crate) fn blocks(&self) -> bool {
         self.entry.rate == 0
     }
 
-    pub fn block_session(&self, session: SessionId) {
+    pub(crate) fn block_session(&self, session: SessionId) {
         let mut sessions = lock(&self.sessions);
         if session != SessionId::NONE && sessions.len() < BLOCKED_SESSIONS_MAX {
             sessions.insert(session);
@@ -149,7 +149,7 @@ impl Limit {
 
     /// Reserves the time at which one request may proceed. Connections that share the limit get
     /// theirs in turn.
-    pub fn reserve(&self, now_micros: u64) -> u64 {
+    pub(crate) fn reserve(&self, now_micros: u64) -> u64 {
         let slot = |next: u64| next.max(now_micros.saturating_sub(BURST_MICROS));
         let interval = 1_000_000_u64.div_ceil(self.entry.rate.max(1).into());
         slot(
@@ -186,12 +186,12 @@ struct Table {
 
 impl Limits {
     #[inline]
-    pub fn generation(&self) -> u64 {
+    pub(crate) fn generation(&self) -> u64 {
         self.generation.load(Relaxed)
     }
 
     /// Including those that have ended.
-    pub fn entries(&self, now: Millis) -> Vec<Entry> {
+    pub(crate) fn entries(&self, now: Millis) -> Vec<Entry> {
         lock(&self.table)
             .limits
             .values()
@@ -199,7 +199,7 @@ impl Limits {
             .collect()
     }
 
-    pub fn matching(&self, targets: &[Target]) -> Vec<Arc<Limit>> {
+    pub(crate) fn matching(&self, targets: &[Target]) -> Vec<Arc<Limit>> {
         let table = lock(&self.table);
         let found = table
             .limits
@@ -212,7 +212,7 @@ impl Limits {
     }
 
     /// The block that has matched this session earlier.
-    pub fn blocking(&self, session: SessionId) -> Option<Arc<Limit>> {
+    pub(crate) fn blocking(&self, session: SessionId) -> Option<Arc<Limit>> {
         lock(&self.table)
             .limits
             .values()
@@ -222,7 +222,7 @@ impl Limits {
 
     /// Adopts the newer entries, and ends those whose time is over. Returns whether the limits in
     /// force have changed.
-    pub fn update(&self, entries: Vec<Entry>, now: Millis) -> bool {
+    pub(crate) fn update(&self, entries: Vec<Entry>, now: Millis) -> bool {
         let mut table = lock(&self.table);
         let mut has_changed = false;
         let new = |entry| {

@@ -45,7 +45,7 @@ impl fmt::Debug for MemberHistory {
 }
 
 impl MemberHistory {
-    pub fn id(&self) -> Option<HistoryId> {
+    pub(crate) fn id(&self) -> Option<HistoryId> {
         lock(&self.stored)
             .as_ref()?
             .identity
@@ -53,13 +53,13 @@ impl MemberHistory {
             .map(|identity| identity.id)
     }
 
-    pub fn status_for(&self, peer: ServerId) -> Option<MemberStatus> {
+    pub(crate) fn status_for(&self, peer: ServerId) -> Option<MemberStatus> {
         lock(&self.status)
             .as_ref()
             .map(|status| status.for_peer(peer))
     }
 
-    pub fn publish(&self, condition: Condition) {
+    pub(crate) fn publish(&self, condition: Condition) {
         self.is_withheld.store(condition.is_withheld, Relaxed);
         self.is_excluded.store(condition.is_excluded, Relaxed);
         self.is_doubtful.store(condition.is_doubtful, Relaxed);
@@ -68,13 +68,13 @@ impl MemberHistory {
         *lock(&self.present) = condition.present;
     }
 
-    pub fn queue(&self, store: Store) {
+    pub(crate) fn queue(&self, store: Store) {
         lock(&self.unstored).push_back(store);
         self.has_unstored.store(true, SeqCst);
     }
 
     /// The leading records that wait for no disk request.
-    pub fn take_due(&self) -> Vec<Store> {
+    pub(crate) fn take_due(&self) -> Vec<Store> {
         if !self.has_unstored.load(SeqCst) {
             return Vec::new();
         }
@@ -88,7 +88,7 @@ impl MemberHistory {
     }
 
     /// The records up to and including the first that waits for this request.
-    pub fn take_until(&self, is_for_request: impl Fn(When) -> bool) -> Vec<Store> {
+    pub(crate) fn take_until(&self, is_for_request: impl Fn(When) -> bool) -> Vec<Store> {
         let mut unstored = lock(&self.unstored);
         let count = unstored
             .iter()

@@ -129,7 +129,7 @@ pub(crate) struct MemoryState {
 }
 
 impl MemoryState {
-    pub fn set_limit(&self, limit: MemoryLimit, frame_bytes_max: usize) {
+    pub(crate) fn set_limit(&self, limit: MemoryLimit, frame_bytes_max: usize) {
         let buffers_min = 4 * frame_bytes_max as u64;
         self.resize(limit.bytes);
         self.set_backstop(None);
@@ -140,7 +140,7 @@ impl MemoryState {
     }
 
     #[inline]
-    pub fn limit(&self) -> Option<MemoryLimit> {
+    pub(crate) fn limit(&self) -> Option<MemoryLimit> {
         let first = self.settings.get()?.first_limit;
         let bytes = self.limit_bytes.load(Relaxed);
         Some(MemoryLimit {
@@ -153,21 +153,21 @@ impl MemoryState {
         })
     }
 
-    pub fn resize(&self, limit_bytes: u64) {
+    pub(crate) fn resize(&self, limit_bytes: u64) {
         self.limit_bytes.store(limit_bytes, Relaxed);
     }
 
     /// Returns whether it has changed.
-    pub fn set_backstop(&self, tree_bytes: Option<u64>) -> bool {
+    pub(crate) fn set_backstop(&self, tree_bytes: Option<u64>) -> bool {
         let bytes = tree_bytes.unwrap_or(u64::MAX);
         self.backstop.swap(bytes, Relaxed) != bytes
     }
 
-    pub fn backstop(&self) -> u64 {
+    pub(crate) fn backstop(&self) -> u64 {
         self.backstop.load(Relaxed)
     }
 
-    pub fn publish(&self, tree: Memory, watches: u64) {
+    pub(crate) fn publish(&self, tree: Memory, watches: u64) {
         self.needed.store(tree.needed(), Relaxed);
         self.saved.store(tree.saved, Relaxed);
         self.listings.store(tree.listings, Relaxed);
@@ -179,7 +179,7 @@ impl MemoryState {
     }
 
     /// What counts against [`MemoryLimit::budget`], by use.
-    pub fn uses(&self) -> [(&'static str, u64); 3] {
+    pub(crate) fn uses(&self) -> [(&'static str, u64); 3] {
         let tree = self.needed.load(Relaxed);
         let watches = self.watches.load(Relaxed);
         [
@@ -189,16 +189,16 @@ impl MemoryState {
         ]
     }
 
-    pub fn used(&self) -> u64 {
+    pub(crate) fn used(&self) -> u64 {
         self.uses().iter().map(|(_, bytes)| bytes).sum()
     }
 
-    pub fn buffers(&self) -> u64 {
+    pub(crate) fn buffers(&self) -> u64 {
         (self.buffers.load(Relaxed) + self.held.bytes()) as u64
     }
 
     /// What the others leave to the tree.
-    pub fn tree_budget(&self) -> Option<u64> {
+    pub(crate) fn tree_budget(&self) -> Option<u64> {
         Some(
             self.limit()?
                 .budget()
@@ -207,7 +207,7 @@ impl MemoryState {
     }
 
     /// What small writes may add to a full tree.
-    pub fn write_reserve(&self) -> u64 {
+    pub(crate) fn write_reserve(&self) -> u64 {
         self.limit().map_or(0, |limit| limit.bytes / 64)
     }
 
@@ -218,7 +218,7 @@ impl MemoryState {
     }
 
     /// Watches and connections each leave the other at least a sixth of their reserve.
-    pub fn watches_max(&self) -> Option<u64> {
+    pub(crate) fn watches_max(&self) -> Option<u64> {
         let limit = self.limit()?;
         Some(
             self.clients_max(limit)
@@ -227,11 +227,11 @@ impl MemoryState {
     }
 
     /// For the tree's encoded listings.
-    pub fn listings_max(&self) -> usize {
+    pub(crate) fn listings_max(&self) -> usize {
         self.limit().map_or(usize::MAX, |limit| limit.share(32))
     }
 
-    pub fn admits_connection(&self) -> bool {
+    pub(crate) fn admits_connection(&self) -> bool {
         self.limit().is_none_or(|limit| {
             let watches = self.watches.load(Relaxed).max(limit.client_reserve() / 6);
             self.connection_bytes() + watches < self.clients_max(limit)
@@ -246,18 +246,18 @@ impl MemoryState {
     }
 
     /// Half of the spare memory that saved nodes leave.
-    pub fn buffers_max(&self) -> u64 {
+    pub(crate) fn buffers_max(&self) -> u64 {
         self.part_of_spare(|_, spare| spare.saturating_sub(self.saved()) / 2)
     }
 
     /// What may be queued for a learner: half of what saved nodes and buffers leave.
-    pub fn lag_max(&self) -> u64 {
+    pub(crate) fn lag_max(&self) -> u64 {
         self.part_of_spare(|_, spare| spare.saturating_sub(self.saved() + self.buffers()) / 2)
     }
 
     /// What a tree may take alongside the current one. The rest is for the transactions that follow
     /// its snapshot.
-    pub fn second_tree_max(&self) -> u64 {
+    pub(crate) fn second_tree_max(&self) -> u64 {
         match self.fixed_shares.get() {
             Some(fixed) => fixed.second_tree,
             None => self
@@ -267,7 +267,7 @@ impl MemoryState {
 
     /// For the transactions that a learner holds until it is synchronised, alongside a tree of this
     /// size.
-    pub fn catch_up_max(&self, tree_bytes: u64) -> u64 {
+    pub(crate) fn catch_up_max(&self, tree_bytes: u64) -> u64 {
         self.part_of_spare(|limit, _| {
             limit
                 .divisible()
@@ -276,7 +276,7 @@ impl MemoryState {
         })
     }
 
-    pub fn saved(&self) -> u64 {
+    pub(crate) fn saved(&self) -> u64 {
         self.saved.load(Relaxed)
     }
 
@@ -290,12 +290,12 @@ impl MemoryState {
     }
 
     /// Whether snapshots should write their saved nodes first.
-    pub fn should_free_saved(&self) -> bool {
+    pub(crate) fn should_free_saved(&self) -> bool {
         self.saved() > self.saved_max() / 16
     }
 
     /// The gaps leave room for the writes that are already in flight.
-    pub fn pause_for_saved(&self) -> WritePause {
+    pub(crate) fn pause_for_saved(&self) -> WritePause {
         if self.saved() == 0 {
             return WritePause::None;
         }
@@ -311,7 +311,7 @@ impl MemoryState {
         }
     }
 
-    pub fn has_saved_too_much(&self) -> bool {
+    pub(crate) fn has_saved_too_much(&self) -> bool {
         self.saved() > 0 && self.saved() > self.saved_max()
     }
 
@@ -326,12 +326,12 @@ impl MemoryState {
 
     /// Whether the connections' buffers exceed this fraction of their limit.
     #[inline]
-    pub fn are_buffers_above(&self, divisor: u64) -> bool {
+    pub(crate) fn are_buffers_above(&self, divisor: u64) -> bool {
         self.buffers() > 0 && self.buffers() > self.buffers_max() / divisor
     }
 
     #[inline]
-    pub fn window(&self) -> Window {
+    pub(crate) fn window(&self) -> Window {
         match (
             self.in_flight.load(Relaxed),
             self.limit().map_or(usize::MAX, |limit| limit.window()),
@@ -363,11 +363,11 @@ pub(crate) struct Buffered {
 
 impl Buffered {
     /// Without shared buffers, which [`HeldBuffers`] counts.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.own.load(Relaxed) + self.outbox.load(Relaxed) + self.backlog.load(Relaxed)
     }
 
-    pub fn is_stuck(&self, now: u64) -> bool {
+    pub(crate) fn is_stuck(&self, now: u64) -> bool {
         let idle = self
             .age(now)
             .min(now.saturating_sub(self.progress_at.load(Relaxed)));
@@ -384,21 +384,26 @@ impl Buffered {
     }
 
     /// For how long it has held any, in microseconds.
-    pub fn age(&self, now: u64) -> u64 {
+    pub(crate) fn age(&self, now: u64) -> u64 {
         now.saturating_sub(self.since.load(Relaxed))
     }
 
-    pub fn has_outbox(&self) -> bool {
+    pub(crate) fn has_outbox(&self) -> bool {
         self.outbox.load(Relaxed) > 0
     }
 
     /// Returns whether it has grown.
     #[inline]
-    pub fn set_own(&self, memory: &MemoryState, bytes: usize, now: impl FnOnce() -> u64) -> bool {
+    pub(crate) fn set_own(
+        &self,
+        memory: &MemoryState,
+        bytes: usize,
+        now: impl FnOnce() -> u64,
+    ) -> bool {
         self.set(&self.own, memory, bytes, now)
     }
 
-    pub fn set_backlog(
+    pub(crate) fn set_backlog(
         &self,
         memory: &MemoryState,
         bytes: usize,
@@ -407,7 +412,7 @@ impl Buffered {
         self.set(&self.backlog, memory, bytes, now)
     }
 
-    pub fn set_outbox(
+    pub(crate) fn set_outbox(
         &self,
         memory: &MemoryState,
         bytes: usize,

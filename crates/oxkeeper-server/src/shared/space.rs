@@ -49,7 +49,7 @@ impl Drop for Active<'_> {
 
 impl SpaceState {
     /// Bytes of transactions that the disk can still take; `None` if its size is unknown.
-    pub fn room(&self) -> Option<u64> {
+    pub(crate) fn room(&self) -> Option<u64> {
         // The flag comes first: before the first measurement the limit is 0, which would read as a
         // full disk.
         self.is_measured.load(Acquire).then(|| {
@@ -65,28 +65,28 @@ impl SpaceState {
         })
     }
 
-    pub fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.room() == Some(0)
     }
 
-    pub fn on_queued(&self, bytes: usize) {
+    pub(crate) fn on_queued(&self, bytes: usize) {
         self.queued.fetch_add(bytes as u64, Relaxed);
     }
 
-    pub fn on_written(&self, bytes: usize) {
+    pub(crate) fn on_written(&self, bytes: usize) {
         let written = self.written.fetch_add(bytes as u64, Relaxed) + bytes as u64;
         if self.is_measured.load(Acquire) && written >= self.measure_at.load(Relaxed) {
             self.measure_now();
         }
     }
 
-    pub fn written(&self) -> u64 {
+    pub(crate) fn written(&self) -> u64 {
         self.written.load(Relaxed)
     }
 
     /// Publishes a measurement that began at `written`. The next one is due after `step` more
     /// bytes.
-    pub fn publish(&self, written: u64, room: u64, step: u64, roll_bytes: u64) {
+    pub(crate) fn publish(&self, written: u64, room: u64, step: u64, roll_bytes: u64) {
         self.roll_bytes.store(roll_bytes, Relaxed);
         self.limit.store(
             if room == 0 {
@@ -100,7 +100,7 @@ impl SpaceState {
         self.is_measured.store(true, Release);
     }
 
-    pub fn set_write_reserve(&self, bytes: u64) {
+    pub(crate) fn set_write_reserve(&self, bytes: u64) {
         if self.write_reserve.swap(bytes, Relaxed) != bytes {
             self.has_new_write_reserve.store(true, Release);
         }
@@ -108,13 +108,13 @@ impl SpaceState {
 
     /// The reserve for small writes, if it has changed.
     #[inline]
-    pub fn take_write_reserve(&self) -> Option<u64> {
+    pub(crate) fn take_write_reserve(&self) -> Option<u64> {
         let is_new = self.has_new_write_reserve.load(Relaxed)
             && self.has_new_write_reserve.swap(false, Acquire);
         is_new.then(|| self.write_reserve.load(Relaxed))
     }
 
-    pub fn roll_bytes(&self) -> u64 {
+    pub(crate) fn roll_bytes(&self) -> u64 {
         if self.is_measured.load(Acquire) {
             self.roll_bytes.load(Relaxed)
         } else {
@@ -123,39 +123,39 @@ impl SpaceState {
     }
 
     /// The disk counts as full while a write waits for space.
-    pub fn stalled(&self) -> Active<'_> {
+    pub(crate) fn stalled(&self) -> Active<'_> {
         Active::new(&self.stalled)
     }
 
     /// The disk thread is finishing a leader's snapshot, so its writes must wait for space instead
     /// of failing.
-    pub fn installing(&self) -> Active<'_> {
+    pub(crate) fn installing(&self) -> Active<'_> {
         Active::new(&self.installing)
     }
 
-    pub fn is_installing(&self) -> bool {
+    pub(crate) fn is_installing(&self) -> bool {
         self.installing.load(Relaxed) > 0
     }
 
     /// Ends the measurements, and the wait of stalled writes.
-    pub fn stop(&self) {
+    pub(crate) fn stop(&self) {
         self.is_stopped.store(true, Relaxed);
         if self.is_measured.load(Acquire) {
             self.measure_now();
         }
     }
 
-    pub fn is_stopped(&self) -> bool {
+    pub(crate) fn is_stopped(&self) -> bool {
         self.is_stopped.load(Relaxed)
     }
 
-    pub fn measure_now(&self) {
+    pub(crate) fn measure_now(&self) {
         *lock(&self.is_due) = true;
         self.wake.notify_one();
     }
 
     /// Waits until a measurement is due, at most for `interval`.
-    pub fn wait(&self, interval: Duration) {
+    pub(crate) fn wait(&self, interval: Duration) {
         let mut is_due = lock(&self.is_due);
         if !*is_due {
             is_due = self

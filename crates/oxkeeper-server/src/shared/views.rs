@@ -17,12 +17,12 @@ pub(crate) struct ViewGuard {
 impl Views {
     /// Pins the current state. The caller holds the read lock, so the core sees the pin before its
     /// next change.
-    pub fn pin(&self, tree: &Tree) -> ViewGuard {
+    pub(crate) fn pin(&self, tree: &Tree) -> ViewGuard {
         self.pin_id(tree.view_id())
     }
 
     /// The same for a caller that has held a lock since it took the ID.
-    pub fn pin_id(&self, id: ViewId) -> ViewGuard {
+    pub(crate) fn pin_id(&self, id: ViewId) -> ViewGuard {
         lock(&self.0).push(id);
         ViewGuard {
             id,
@@ -31,7 +31,7 @@ impl Views {
     }
 
     /// For the core, each time it takes the write lock.
-    pub fn preserve(&self, tree: &mut Tree) {
+    pub(crate) fn preserve(&self, tree: &mut Tree) {
         tree.keep_views(&lock(&self.0));
     }
 }

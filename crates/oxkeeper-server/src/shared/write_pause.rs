@@ -25,11 +25,11 @@ pub(crate) struct SharedPause(AtomicUsize);
 
 impl SharedPause {
     #[inline]
-    pub fn get(&self) -> WritePause {
+    pub(crate) fn get(&self) -> WritePause {
         WritePause::LEVELS[self.0.load(Relaxed)]
     }
 
-    pub fn set(&self, pause: WritePause) {
+    pub(crate) fn set(&self, pause: WritePause) {
         self.0.store(pause as usize, Relaxed);
     }
 }

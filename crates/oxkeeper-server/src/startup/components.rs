@@ -54,7 +54,7 @@ pub(super) struct Context {
 }
 
 impl Context {
-    pub fn new(
+    pub(crate) fn new(
         state: State,
         role: Mode,
         options: Options,
@@ -91,12 +91,12 @@ impl Context {
         }
     }
 
-    pub fn supervisor(&self) -> &Supervisor {
+    pub(crate) fn supervisor(&self) -> &Supervisor {
         &self.core.supervisor
     }
 
     /// Halts the server, and joins all its threads.
-    pub fn halt_and_join(&self) {
+    pub(crate) fn halt_and_join(&self) {
         // A simulated process is killed as a whole.
         if !oxkeeper_machine::is_simulated() {
             self.supervisor().halt();
@@ -107,7 +107,7 @@ impl Context {
         }
     }
 
-    pub fn limit_memory(&self, features: &Features, clients: &ClientPortOptions) {
+    pub(crate) fn limit_memory(&self, features: &Features, clients: &ClientPortOptions) {
         if let Some(shares) = features.fixed_shares {
             self.core.memory.fixed_shares.get_or_init(|| shares);
         }
@@ -124,7 +124,7 @@ impl Context {
     }
 
     /// Also starts the space thread, which ends with the disk thread.
-    pub fn start_disk(
+    pub(crate) fn start_disk(
         &self,
         mut persister: Persister,
         ensemble: Option<&EnsembleSettings>,
@@ -166,7 +166,7 @@ impl Context {
         })
     }
 
-    pub fn start_snapshots(&self) -> io::Result<(Member, SnapshotJobs)> {
+    pub(crate) fn start_snapshots(&self) -> io::Result<(Member, SnapshotJobs)> {
         let Context {
             server,
             storage,
@@ -181,7 +181,7 @@ impl Context {
         Ok((thread, SnapshotJobs(sender)))
     }
 
-    pub fn start_audit_log(&self, options: AuditOptions) -> io::Result<Arc<AuditQueue>> {
+    pub(crate) fn start_audit_log(&self, options: AuditOptions) -> io::Result<Arc<AuditQueue>> {
         let queue = Arc::new(AuditQueue::new(self.metrics.clone()));
         let log = AuditLog::new(options);
         let entries = queue.clone();
@@ -191,7 +191,7 @@ impl Context {
         Ok(queue)
     }
 
-    pub fn start_core(
+    pub(crate) fn start_core(
         &self,
         replica: impl CoreReplica + 'static,
         port: &Arc<ClientPort>,
@@ -219,7 +219,7 @@ impl Context {
         self.supervisor().spawn("core", move || core.run())
     }
 
-    pub fn start_pause_monitor(&self, monitor: Option<PauseMonitor>) -> io::Result<()> {
+    pub(crate) fn start_pause_monitor(&self, monitor: Option<PauseMonitor>) -> io::Result<()> {
         let Some(monitor) = monitor else {
             return Ok(());
         };
@@ -232,7 +232,7 @@ impl Context {
             .map(drop)
     }
 
-    pub fn start_scrubber(&self) -> io::Result<()> {
+    pub(crate) fn start_scrubber(&self) -> io::Result<()> {
         let StorageContext { disk, files, .. } = self.storage.clone();
         let Some(rate) = files.scrub_rate.filter(|_| files.keeps_log) else {
             return Ok(());
@@ -246,7 +246,7 @@ impl Context {
             .map(drop)
     }
 
-    pub fn incident_service(
+    pub(crate) fn incident_service(
         &self,
         port: &Arc<ClientPort>,
         info: &ServerInfo,
@@ -276,7 +276,7 @@ impl Context {
         )
     }
 
-    pub fn http_backend(
+    pub(crate) fn http_backend(
         &self,
         incidents: &Arc<incident::Service>,
         peers: Option<&Arc<PeerShared>>,
@@ -295,7 +295,7 @@ impl Context {
         }
     }
 
-    pub fn start_admin(
+    pub(crate) fn start_admin(
         &self,
         port: &Arc<ClientPort>,
         info: ServerInfo,

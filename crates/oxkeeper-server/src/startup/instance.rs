@@ -39,47 +39,47 @@ pub(crate) struct Instance {
 }
 
 impl Instance {
-    pub fn state(&self) -> &Arc<ServerState> {
+    pub(crate) fn state(&self) -> &Arc<ServerState> {
         &self.context.server
     }
 
-    pub fn leadership(&self) -> Leadership {
+    pub(crate) fn leadership(&self) -> Leadership {
         Leadership(self.context.core.clone())
     }
 
-    pub fn admin_port(&self) -> Option<u16> {
+    pub(crate) fn admin_port(&self) -> Option<u16> {
         self.http.as_ref()?.admin_port
     }
 
-    pub fn failure(&self) -> Option<Failure> {
+    pub(crate) fn failure(&self) -> Option<Failure> {
         self.context.supervisor().failure()
     }
 
-    pub fn log_slow_requests(&self, threshold: Duration) {
+    pub(crate) fn log_slow_requests(&self, threshold: Duration) {
         self.context.metrics.slow_log.set_threshold(threshold);
     }
 
     /// Breaks the reference cycles of a server whose threads were killed from outside, as the
     /// simulator does.
-    pub fn abandon(self) {
+    pub(crate) fn abandon(self) {
         self.context.core.abandon();
     }
 
     /// Stops cleanly and joins all threads.
-    pub fn stop(self) -> Option<Failure> {
+    pub(crate) fn stop(self) -> Option<Failure> {
         self.drain(Workers::Join);
         self.kill()
     }
 
     /// Stops without draining the core or closing the log, and joins all threads.
-    pub fn kill(self) -> Option<Failure> {
+    pub(crate) fn kill(self) -> Option<Failure> {
         self.context.halt_and_join();
         self.failure()
     }
 
     /// Stops cleanly, but does not wait for helper threads, which may be stuck in a name lookup or
     /// a connect.
-    pub fn stop_before_exit(self) {
+    pub(crate) fn stop_before_exit(self) {
         self.drain(Workers::Detach);
         // Freeing millions of znodes takes seconds. A simulated exit frees nothing by itself.
         if !oxkeeper_machine::is_simulated() {

@@ -35,7 +35,7 @@ pub(super) struct ClientPorts {
 
 impl ClientPorts {
     /// Also returns the channel on which four-letter words arrive.
-    pub fn bind(
+    pub(crate) fn bind(
         context: &Context,
         options: ClientPortOptions,
         sasl: Option<ClientSasl>,
@@ -104,7 +104,7 @@ impl ClientPorts {
     }
 
     /// Starts the I/O threads. The first one owns the listeners.
-    pub fn start(mut self) -> io::Result<(Arc<ClientPort>, Vec<Member>)> {
+    pub(crate) fn start(mut self) -> io::Result<(Arc<ClientPort>, Vec<Member>)> {
         Workers::start(&self.port)?;
         let mut threads = Vec::new();
         for (index, poll) in self.polls.into_iter().enumerate() {
@@ -190,7 +190,7 @@ pub(super) struct PeerPorts {
 }
 
 impl PeerPorts {
-    pub fn bind(
+    pub(crate) fn bind(
         context: &Context,
         ensemble: &EnsembleSettings,
         features: &Features,
@@ -217,7 +217,7 @@ impl PeerPorts {
 
     /// Starts accepting peers. If recovery found a `hole` in the log, also starts fetching it from
     /// them.
-    pub fn start(self, hole: Option<Hole>) -> io::Result<(Arc<PeerShared>, Member)> {
+    pub(crate) fn start(self, hole: Option<Hole>) -> io::Result<(Arc<PeerShared>, Member)> {
         let PeerPorts { shared, thread } = self;
         let thread = shared
             .core

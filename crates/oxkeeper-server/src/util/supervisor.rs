@@ -71,14 +71,14 @@ struct Shared {
 }
 
 impl Supervisor {
-    pub fn new(handler: Option<FailureHandler>) -> Supervisor {
+    pub(crate) fn new(handler: Option<FailureHandler>) -> Supervisor {
         Supervisor(Arc::new(Shared {
             handler: handler.map(AssertUnwindSafe),
             ..Shared::default()
         }))
     }
 
-    pub fn spawn(
+    pub(crate) fn spawn(
         &self,
         name: impl Into<String>,
         work: impl FnOnce() + Send + 'static,
@@ -90,7 +90,7 @@ impl Supervisor {
     }
 
     /// If `work` panics, fails the server and returns `None`.
-    pub fn catch_panic<T>(&self, work: impl FnOnce() -> T) -> Option<T> {
+    pub(crate) fn catch_panic<T>(&self, work: impl FnOnce() -> T) -> Option<T> {
         thread::catch_panic(work)
             .map_err(|panic| self.fail(FailureKind::Panic, format!("{panic}. {BUG_ADVICE}")))
             .ok()
@@ -98,13 +98,13 @@ impl Supervisor {
 
     /// Returns false, without delay, once the server is halted.
     #[must_use]
-    pub fn sleep(&self, duration: Duration) -> bool {
+    pub(crate) fn sleep(&self, duration: Duration) -> bool {
         self.0.threads.sleep(duration)
     }
 
     /// Registers how to make a component's threads end. `target` is held weakly, because it usually
     /// owns this supervisor.
-    pub fn on_halt<T: Send + Sync + 'static>(
+    pub(crate) fn on_halt<T: Send + Sync + 'static>(
         &self,
         target: &Arc<T>,
         action: impl FnOnce(&T) + Send + 'static,
@@ -117,7 +117,7 @@ impl Supervisor {
 
     /// Logs `message`, calls the failure handler and halts the server. The caller must then abandon
     /// its work.
-    pub fn fail(&self, kind: FailureKind, message: String) {
+    pub(crate) fn fail(&self, kind: FailureKind, message: String) {
         // Other errors after a halt are its consequence, such as a write that no longer waits for
         // disk space.
         if !self.0.is_halted.swap(true, SeqCst) || kind == FailureKind::Panic {
@@ -136,26 +136,26 @@ impl Supervisor {
     }
 
     /// Tells every thread to end, without waiting for it.
-    pub fn halt(&self) {
+    pub(crate) fn halt(&self) {
         self.0.is_halted.store(true, SeqCst);
         self.0.threads.cancel();
     }
 
     #[inline]
-    pub fn is_halted(&self) -> bool {
+    pub(crate) fn is_halted(&self) -> bool {
         self.0.is_halted.load(SeqCst)
     }
 
     /// The first failure, if there was one.
-    pub fn failure(&self) -> Option<Failure> {
+    pub(crate) fn failure(&self) -> Option<Failure> {
         self.0.failure.get().cloned()
     }
 
-    pub fn join(&self, thread: Member) {
+    pub(crate) fn join(&self, thread: Member) {
         self.0.threads.join(thread);
     }
 
-    pub fn join_all(&self) {
+    pub(crate) fn join_all(&self) {
         self.0.threads.join_all();
     }
 }

@@ -1,6 +1,6 @@
 //! An in-process server on an in-memory disk.
 
-pub mod tls;
+pub(crate) mod tls;
 
 use oxkeeper_server::Server;
 use oxkeeper_storage::Disk;
@@ -9,14 +9,14 @@ use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::sync::Arc;
 
-pub use oxkeeper_launcher::wire::*;
-pub use oxkeeper_launcher::{TIMEOUT, eventually};
+pub(crate) use oxkeeper_launcher::wire::*;
+pub(crate) use oxkeeper_launcher::{TIMEOUT, eventually};
 
-pub type TestServer = ServerOver<false>;
+pub(crate) type TestServer = ServerOver<false>;
 
 /// With `IS_TLS`, every connection uses TLS: `connections_tls.rs` reruns the tests of
 /// `connections.rs` that way.
-pub struct ServerOver<const IS_TLS: bool> {
+pub(crate) struct ServerOver<const IS_TLS: bool> {
     server: Server,
     pub address: SocketAddr,
     /// The TLS-only client port.
@@ -26,16 +26,16 @@ pub struct ServerOver<const IS_TLS: bool> {
 
 impl<const IS_TLS: bool> ServerOver<IS_TLS> {
     /// `lines` are added to zoo.cfg.
-    pub fn start(lines: &str) -> Self {
+    pub(crate) fn start(lines: &str) -> Self {
         Self::start_on(Arc::new(FaultDisk::new()), lines)
     }
 
-    pub fn start_on(disk: Arc<dyn Disk>, lines: &str) -> Self {
+    pub(crate) fn start_on(disk: Arc<dyn Disk>, lines: &str) -> Self {
         Self::start_with(disk, lines, None)
     }
 
     /// One of the servers that `lines` names.
-    pub fn start_member(disk: Arc<dyn Disk>, lines: &str, my_id: usize) -> Self {
+    pub(crate) fn start_member(disk: Arc<dyn Disk>, lines: &str, my_id: usize) -> Self {
         Self::start_with(disk, lines, Some(my_id as i64))
     }
 
@@ -78,12 +78,12 @@ impl<const IS_TLS: bool> ServerOver<IS_TLS> {
         }
     }
 
-    pub fn stop(mut self) -> Arc<dyn Disk> {
+    pub(crate) fn stop(mut self) -> Arc<dyn Disk> {
         self.server.stop().unwrap();
         self.disk
     }
 
-    pub fn socket(&self) -> TcpStream {
+    pub(crate) fn socket(&self) -> TcpStream {
         let socket = TcpStream::connect(self.address).unwrap();
         let socket = if IS_TLS {
             tls::relayed(socket, &tls::client(None))
@@ -95,16 +95,16 @@ impl<const IS_TLS: bool> ServerOver<IS_TLS> {
         socket
     }
 
-    pub fn client(&self) -> Client {
+    pub(crate) fn client(&self) -> Client {
         Client::open(self.socket())
     }
 
     /// The response to a four-letter word.
-    pub fn query(&self, word: &str) -> String {
+    pub(crate) fn query(&self, word: &str) -> String {
         self.query_bytes(word.as_bytes())
     }
 
-    pub fn query_bytes(&self, bytes: &[u8]) -> String {
+    pub(crate) fn query_bytes(&self, bytes: &[u8]) -> String {
         let mut socket = self.socket();
         socket.write_all(bytes).unwrap();
         // Half-closes, as `nc` does.
@@ -115,7 +115,7 @@ impl<const IS_TLS: bool> ServerOver<IS_TLS> {
     }
 
     /// A metric from `mntr`.
-    pub fn metric(&self, name: &str) -> String {
+    pub(crate) fn metric(&self, name: &str) -> String {
         let all = self.query("mntr");
         let line = all
             .lines()
@@ -125,12 +125,12 @@ impl<const IS_TLS: bool> ServerOver<IS_TLS> {
     }
 }
 
-pub fn free_port() -> u16 {
+pub(crate) fn free_port() -> u16 {
     oxkeeper_launcher::free_port().unwrap()
 }
 
 /// The `server.N` lines of three members.
-pub fn three_members() -> String {
+pub(crate) fn three_members() -> String {
     (1..=3)
         .map(|id| format!("server.{id}=127.0.0.1:{}:{}\n", free_port(), free_port()))
         .collect()

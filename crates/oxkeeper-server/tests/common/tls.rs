@@ -9,21 +9,21 @@ use std::sync::Arc;
 use std::thread;
 
 /// A key store from the tests of `oxkeeper-tls`.
-pub fn store(name: &str) -> PathBuf {
+pub(crate) fn store(name: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
         .join("../oxkeeper-tls/tests/stores")
         .join(name)
 }
 
 /// The zoo.cfg lines for a secure client port.
-pub fn port_lines() -> String {
+pub(crate) fn port_lines() -> String {
     format!(
         "secureClientPort=0\nsecureClientPortAddress=127.0.0.1\n{}",
         store_lines()
     )
 }
 
-pub fn store_lines() -> String {
+pub(crate) fn store_lines() -> String {
     let own = store("member.pem");
     let others = store("ca.pem");
     format!(
@@ -35,7 +35,7 @@ pub fn store_lines() -> String {
 
 /// A client that presents this store's certificate; `member.pem` has the subject
 /// `CN=member,O=Example\, Inc.`
-pub fn client(own: Option<&str>) -> Arc<Context> {
+pub(crate) fn client(own: Option<&str>) -> Arc<Context> {
     let mut options = Options::new("ssl.");
     options.key_store = own.map(|name| StoreFile::new(store(name)));
     options.trust_store = Some(StoreFile::new(store("ca.pem")));
@@ -43,7 +43,7 @@ pub fn client(own: Option<&str>) -> Arc<Context> {
 }
 
 /// A plaintext connection that is relayed over this one with TLS.
-pub fn relayed(socket: TcpStream, context: &Arc<Context>) -> TcpStream {
+pub(crate) fn relayed(socket: TcpStream, context: &Arc<Context>) -> TcpStream {
     let secured = Stream::connect(
         socket,
         context,

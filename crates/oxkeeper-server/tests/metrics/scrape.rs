@@ -8,22 +8,22 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::sync::Arc;
 
-pub fn free_ports(count: usize) -> Vec<u16> {
+pub(crate) fn free_ports(count: usize) -> Vec<u16> {
     (0..count).map(|_| crate::common::free_port()).collect()
 }
 
-pub struct Target {
+pub(crate) struct Target {
     pub server: TestServer,
     port: u16,
     admin_port: u16,
 }
 
 impl Target {
-    pub fn standalone(lines: &str) -> Target {
+    pub(crate) fn standalone(lines: &str) -> Target {
         Target::start(Arc::new(FaultDisk::new()), lines, 1)
     }
 
-    pub fn start(disk: Arc<dyn Disk>, lines: &str, id: usize) -> Target {
+    pub(crate) fn start(disk: Arc<dyn Disk>, lines: &str, id: usize) -> Target {
         let [port, admin_port] = free_ports(2).try_into().unwrap();
         let lines = format!(
             "{lines}\n\
@@ -40,11 +40,11 @@ impl Target {
         }
     }
 
-    pub fn scrape(&self, query: &str) -> String {
+    pub(crate) fn scrape(&self, query: &str) -> String {
         Target::get(self.port, &format!("/metrics{query}"))
     }
 
-    pub fn monitor(&self) -> String {
+    pub(crate) fn monitor(&self) -> String {
         Target::get(self.admin_port, "/commands/monitor")
     }
 
@@ -62,7 +62,7 @@ impl Target {
     }
 
     /// The value of one series, written with its labels.
-    pub fn value(&self, series: &str) -> Option<f64> {
+    pub(crate) fn value(&self, series: &str) -> Option<f64> {
         let text = self.scrape(&format!(
             "?name%5B%5D={}",
             series.split('{').next().unwrap()
@@ -72,20 +72,20 @@ impl Target {
             .map(|sample| sample.value)
     }
 
-    pub fn wait_for(&self, series: &str, value: u32) {
+    pub(crate) fn wait_for(&self, series: &str, value: u32) {
         eventually(&format!("{series} is {value}"), || {
             self.value(series) == Some(value.into())
         });
     }
 
-    pub fn wait_for_positive(&self, series: &str) {
+    pub(crate) fn wait_for_positive(&self, series: &str) {
         eventually(&format!("{series} is positive"), || {
             self.value(series) > Some(0.0)
         });
     }
 
     /// The metrics that have a positive sample.
-    pub fn moved(&self) -> Vec<String> {
+    pub(crate) fn moved(&self) -> Vec<String> {
         samples(&self.scrape(""))
             .filter(|sample| sample.value > 0.0)
             .map(|sample| sample.metric.to_owned())
@@ -93,7 +93,7 @@ impl Target {
     }
 
     /// One line per metric: its name, type, quantiles and label names.
-    pub fn shapes(&self) -> BTreeSet<String> {
+    pub(crate) fn shapes(&self) -> BTreeSet<String> {
         let text = self.scrape("");
         let mut shapes: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
         for Sample {

@@ -29,11 +29,11 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-pub use oxkeeper_launcher::TIMEOUT;
-pub use oxkeeper_launcher::wire::{dial, is_closed, read_frame};
+pub(crate) use oxkeeper_launcher::TIMEOUT;
+pub(crate) use oxkeeper_launcher::wire::{dial, is_closed, read_frame};
 
 /// A member whose core forwards its events to `events`.
-pub struct Member {
+pub(crate) struct Member {
     pub shared: Arc<PeerShared>,
     pub core: Arc<CoreQueue>,
     pub peers: Peers,
@@ -57,11 +57,11 @@ impl Core for Forwarder {
 }
 
 /// A port that was free a moment ago.
-pub fn free_port() -> u16 {
+pub(crate) fn free_port() -> u16 {
     oxkeeper_launcher::free_port().unwrap()
 }
 
-pub fn address(quorum_port: u16, election_port: u16) -> MemberAddress {
+pub(crate) fn address(quorum_port: u16, election_port: u16) -> MemberAddress {
     MemberAddress {
         host: "127.0.0.1".into(),
         quorum_port,
@@ -69,7 +69,7 @@ pub fn address(quorum_port: u16, election_port: u16) -> MemberAddress {
     }
 }
 
-pub fn options(me: i64, members: &[(i64, MemberAddress)]) -> PeerOptions {
+pub(crate) fn options(me: i64, members: &[(i64, MemberAddress)]) -> PeerOptions {
     PeerOptions {
         tls: None,
         me: ServerId(me),
@@ -106,7 +106,7 @@ pub fn options(me: i64, members: &[(i64, MemberAddress)]) -> PeerOptions {
 }
 
 impl Member {
-    pub fn start(options: PeerOptions) -> Member {
+    pub(crate) fn start(options: PeerOptions) -> Member {
         let core: Arc<CoreQueue> = Arc::default();
         let disk: Arc<dyn Disk> = Arc::new(FaultDisk::new());
         let handover = Arc::new(SharedState::new(State {
@@ -148,7 +148,11 @@ impl Member {
     }
 
     /// The next event for which `choose` has something; others are dropped.
-    pub fn wait<T>(&mut self, what: &str, mut choose: impl FnMut(CoreEvent) -> Option<T>) -> T {
+    pub(crate) fn wait<T>(
+        &mut self,
+        what: &str,
+        mut choose: impl FnMut(CoreEvent) -> Option<T>,
+    ) -> T {
         let end = Instant::now() + TIMEOUT;
         loop {
             let event = self
@@ -162,14 +166,18 @@ impl Member {
         }
     }
 
-    pub fn wait_peer<T>(&mut self, what: &str, mut choose: impl FnMut(Input) -> Option<T>) -> T {
+    pub(crate) fn wait_peer<T>(
+        &mut self,
+        what: &str,
+        mut choose: impl FnMut(Input) -> Option<T>,
+    ) -> T {
         self.wait(what, |event| match event {
             CoreEvent::Input(ReplicaInput::Peer(input)) => choose(input),
             _ => None,
         })
     }
 
-    pub fn wait_link(&mut self, peer: i64, up: bool) {
+    pub(crate) fn wait_link(&mut self, peer: i64, up: bool) {
         self.wait_peer(&format!("server {peer} up: {up}"), |input| match input {
             Input::ElectionLink { peer: of, up: now } if of == ServerId(peer) && now == up => {
                 Some(())
@@ -178,7 +186,7 @@ impl Member {
         });
     }
 
-    pub fn wait_vote(&mut self) -> (i64, Notification) {
+    pub(crate) fn wait_vote(&mut self) -> (i64, Notification) {
         self.wait_peer("a notification", |input| match input {
             Input::Notification { from, notification } => Some((from.0, notification)),
             _ => None,
@@ -196,7 +204,7 @@ impl Drop for Member {
     }
 }
 
-pub fn file_options() -> FileOptions {
+pub(crate) fn file_options() -> FileOptions {
     FileOptions {
         dirs: Dirs::new(Path::new("/data"), None),
         log: Default::default(),
@@ -216,7 +224,7 @@ pub fn file_options() -> FileOptions {
     }
 }
 
-pub fn vote(leader: i64, round: i64) -> Notification {
+pub(crate) fn vote(leader: i64, round: i64) -> Notification {
     Notification {
         state: PeerState::Looking,
         leader: ServerId(leader),
@@ -228,7 +236,7 @@ pub fn vote(leader: i64, round: i64) -> Notification {
     }
 }
 
-pub fn greeting(server: i64, port: u16) -> Vec<u8> {
+pub(crate) fn greeting(server: i64, port: u16) -> Vec<u8> {
     let mut bytes = Vec::new();
     Greeting {
         server: ServerId(server),
@@ -238,20 +246,20 @@ pub fn greeting(server: i64, port: u16) -> Vec<u8> {
     bytes
 }
 
-pub fn frame(notification: &Notification) -> Vec<u8> {
+pub(crate) fn frame(notification: &Notification) -> Vec<u8> {
     let mut bytes = Vec::new();
     notification.write_frame(&mut bytes);
     bytes
 }
 
-pub fn accept(listener: &TcpListener) -> TcpStream {
+pub(crate) fn accept(listener: &TcpListener) -> TcpStream {
     let (socket, _) = listener.accept().unwrap();
     socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     socket
 }
 
 /// A greeting with an address, as servers from 3.5 on send it.
-pub fn read_greeting(socket: &mut TcpStream) -> (i64, String) {
+pub(crate) fn read_greeting(socket: &mut TcpStream) -> (i64, String) {
     let mut head = [0; 20];
     socket.read_exact(&mut head).unwrap();
     assert_eq!(i64::from_be_bytes(head[..8].try_into().unwrap()), -65536);
@@ -263,7 +271,7 @@ pub fn read_greeting(socket: &mut TcpStream) -> (i64, String) {
     )
 }
 
-pub fn read_vote(socket: &mut TcpStream) -> Notification {
+pub(crate) fn read_vote(socket: &mut TcpStream) -> Notification {
     Notification::read(&read_frame(socket).unwrap())
         .unwrap()
         .unwrap()

@@ -11,7 +11,7 @@ use std::sync::{Arc, Condvar, Mutex};
 
 /// The call that follows the hook.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Call {
+pub(crate) enum Call {
     Create,
     List,
     Sync,
@@ -20,7 +20,7 @@ pub enum Call {
 
 type Before = Arc<dyn Fn(Call) + Send + Sync>;
 
-pub struct WatchedDisk {
+pub(crate) struct WatchedDisk {
     disk: FaultDisk,
     before: Before,
     /// Counts down with each write or sync of a transaction log. The call that reaches 0 fails.
@@ -45,7 +45,7 @@ impl WatchedFile {
 }
 
 impl WatchedDisk {
-    pub fn new(before: impl Fn(Call) + Send + Sync + 'static) -> WatchedDisk {
+    pub(crate) fn new(before: impl Fn(Call) + Send + Sync + 'static) -> WatchedDisk {
         WatchedDisk {
             disk: FaultDisk::new(),
             before: Arc::new(before),
@@ -55,11 +55,11 @@ impl WatchedDisk {
 
     /// Fails one write or sync of the log. Other files are written in the background, and no
     /// response depends on them.
-    pub fn fail_log_call(&self, nth: i64) {
+    pub(crate) fn fail_log_call(&self, nth: i64) {
         self.log_calls_left.store(nth, Relaxed);
     }
 
-    pub fn has_failed(&self) -> bool {
+    pub(crate) fn has_failed(&self) -> bool {
         self.log_calls_left.load(Relaxed) <= 0
     }
 
@@ -159,12 +159,12 @@ impl DiskFile for WatchedFile {
 
 /// Blocks syncs while it is shut.
 #[derive(Clone, Default)]
-pub struct Gate {
+pub(crate) struct Gate {
     shut: Arc<(Mutex<bool>, Condvar)>,
 }
 
 impl Gate {
-    pub fn disk(&self) -> WatchedDisk {
+    pub(crate) fn disk(&self) -> WatchedDisk {
         let gate = self.clone();
         WatchedDisk::new(move |call| {
             if call == Call::Sync {
@@ -173,7 +173,7 @@ impl Gate {
         })
     }
 
-    pub fn shut(&self) -> Shut<'_> {
+    pub(crate) fn shut(&self) -> Shut<'_> {
         self.set(true);
         Shut(self)
     }
@@ -183,7 +183,7 @@ impl Gate {
         self.shut.1.notify_all();
     }
 
-    pub fn pass(&self) {
+    pub(crate) fn pass(&self) {
         let mut shut = self.shut.0.lock().unwrap();
         while *shut {
             shut = self.shut.1.wait(shut).unwrap();
@@ -192,7 +192,7 @@ impl Gate {
 }
 
 /// Opens the gate when dropped.
-pub struct Shut<'a>(&'a Gate);
+pub(crate) struct Shut<'a>(&'a Gate);
 
 impl Drop for Shut<'_> {
     fn drop(&mut self) {

@@ -52,7 +52,7 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    pub fn new(server: usize, number: u64) -> Connection {
+    pub(crate) fn new(server: usize, number: u64) -> Connection {
         Connection {
             server,
             number,
@@ -115,7 +115,7 @@ pub(super) struct Ledger {
 }
 
 impl Ledger {
-    pub fn new(options: &RunOptions) -> Ledger {
+    pub(crate) fn new(options: &RunOptions) -> Ledger {
         Ledger {
             arrived: BTreeMap::new(),
             committed: BTreeMap::new(),
@@ -156,7 +156,7 @@ impl Ledger {
     }
 
     /// Whether the session's last write on this server is uncommitted and must stay so.
-    pub fn has_stale_write(&self, h: usize, session: SessionId) -> bool {
+    pub(crate) fn has_stale_write(&self, h: usize, session: SessionId) -> bool {
         let mut writes = self.arrived.range((session, 0)..=(session, i32::MAX));
         writes
             .rfind(|(_, write)| write.server == h)

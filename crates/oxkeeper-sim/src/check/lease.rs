@@ -50,7 +50,12 @@ pub(super) struct LeaseView {
 
 impl LeaseView {
     /// Until when a learner that has stopped reporting may keep the session.
-    pub fn held_until(&self, session: SessionId, timeout: Millis, grace: Millis) -> Option<Millis> {
+    pub(crate) fn held_until(
+        &self,
+        session: SessionId,
+        timeout: Millis,
+        grace: Millis,
+    ) -> Option<Millis> {
         let lease = with_drift(Millis(timeout.0 / 3 + TOUCH_DELAY_MS_MAX) + grace);
         let is_unreported = |(holder, active_at): &(&HolderId, &Millis)| {
             self.reported

@@ -27,7 +27,7 @@ pub struct Holder {
 }
 
 #[derive(Default)]
-pub struct Locks {
+pub(crate) struct Locks {
     /// Lock nodes by czxid.
     queue: BTreeMap<Zxid, String>,
     /// The session of the latest creation of each node.

@@ -23,7 +23,7 @@ pub(super) struct Majority {
 }
 
 impl Majority {
-    pub fn new(options: &RunOptions) -> Majority {
+    pub(crate) fn new(options: &RunOptions) -> Majority {
         let is_countable = options.servers() > 1
             && !options.weighted
             && !options.members.are_written()

@@ -32,25 +32,31 @@ pub(crate) struct Contact {
 }
 
 impl Contact {
-    pub fn on_connected(&mut self) {
+    pub(crate) fn on_connected(&mut self) {
         *self = Contact {
             excused_until: self.excused_until,
             ..Contact::default()
         };
     }
 
-    pub fn on_sent(&mut self, bytes: usize, answered: u64) {
+    pub(crate) fn on_sent(&mut self, bytes: usize, answered: u64) {
         self.in_flight.push_back((bytes, answered));
     }
 
-    pub fn on_received(&mut self, now: u64, mut bytes: usize, timeout_us: u64, clock: &Clock) {
+    pub(crate) fn on_received(
+        &mut self,
+        now: u64,
+        mut bytes: usize,
+        timeout_us: u64,
+        clock: &Clock,
+    ) {
         let was_established = self.answered.is_some();
         while let Some((left, answered)) = self.in_flight.front_mut() {
             if *left > bytes {
                 *left -= bytes;
                 break;
             }
-            bytes = bytes - *left;
+            bytes -= *left;
             self.answered = Some(*answered);
             self.in_flight.pop_front();
         }
@@ -65,20 +71,20 @@ impl Contact {
         self.timely_until = now.min(answered + timeout_us / DELAY_DIVISOR) + patience;
     }
 
-    pub fn has_requested_since(&self, time: u64) -> bool {
+    pub(crate) fn has_requested_since(&self, time: u64) -> bool {
         self.answered >= Some(time)
     }
 
-    pub fn is_connected(&self, now: u64) -> bool {
+    pub(crate) fn is_connected(&self, now: u64) -> bool {
         now < self.connected_until
     }
 
     /// Whether the client is connected although all its data was timely.
-    pub fn is_timely(&self, now: u64) -> bool {
+    pub(crate) fn is_timely(&self, now: u64) -> bool {
         now < self.timely_until
     }
 
-    pub fn is_excused(&self, now: u64) -> bool {
+    pub(crate) fn is_excused(&self, now: u64) -> bool {
         now < self.excused_until
     }
 }

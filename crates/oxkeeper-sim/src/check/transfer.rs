@@ -20,7 +20,7 @@ impl Checks {
         match event {
             TransferEvent::Paused { .. } => drop(self.transfers.paused.insert(h)),
             TransferEvent::Resumed | TransferEvent::Disconnected => {
-                drop(self.transfers.paused.remove(&h))
+                self.transfers.paused.remove(&h);
             }
             _ => {}
         }

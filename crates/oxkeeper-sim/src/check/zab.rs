@@ -697,7 +697,7 @@ impl Checks {
         }
         match entry.txn {
             Txn::CreateSession { .. } => {
-                drop(self.created.insert(entry.header.session, (self.now, zxid)))
+                self.created.insert(entry.header.session, (self.now, zxid));
             }
             Txn::CloseSession { .. } => {
                 self.on_session_closed(entry.header.session, entry.header.cxid == 0)

@@ -89,7 +89,7 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
 
 /// One machine's volumes: that of `dataDir`, and that of `dataLogDir` if it has its own.
 #[derive(Debug, Default)]
-pub struct Volumes {
+pub(crate) struct Volumes {
     /// Of each; 0 if unlimited.
     total: AtomicU64,
     foreign: [AtomicU64; 2],

@@ -57,7 +57,7 @@ pub(crate) struct Budget {
 
 impl Budget {
     /// `None` if this machine has no limit.
-    pub fn of(options: &RunOptions, machine: usize) -> Option<Budget> {
+    pub(crate) fn of(options: &RunOptions, machine: usize) -> Option<Budget> {
         let r = &mut Random::new(options.seed, "memory budgets");
         let span = options.duration_ms * 1000;
         let machines = if r.chance(50) { u64::MAX } else { r.draw() };
@@ -80,7 +80,7 @@ impl Budget {
     }
 
     /// The new budget, if the replica must learn of one.
-    pub fn advance(&mut self, now: u64, tree: &Tree) -> Option<Option<u64>> {
+    pub(crate) fn advance(&mut self, now: u64, tree: &Tree) -> Option<Option<u64>> {
         let bytes = self
             .period
             .contains(&now)
@@ -89,7 +89,7 @@ impl Budget {
     }
 
     /// Checks the disk requests of one step.
-    pub fn check(
+    pub(crate) fn check(
         &self,
         tree: &Tree,
         requests: &[Persist],

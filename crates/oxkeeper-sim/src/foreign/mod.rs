@@ -204,22 +204,22 @@ pub(crate) struct Core {
 }
 
 impl Core {
-    pub fn send(&mut self, link: LinkId, packet: Packet) {
+    pub(crate) fn send(&mut self, link: LinkId, packet: Packet) {
         self.out.push(Output::Send { link, packet });
     }
 
-    pub fn report(&mut self, event: PeerEvent) {
+    pub(crate) fn report(&mut self, event: PeerEvent) {
         self.out.push(Output::Tell(event));
     }
 
     /// Blocks the role until all earlier writes are durable.
-    pub fn wait_for_disk(&mut self) {
+    pub(crate) fn wait_for_disk(&mut self) {
         let generation = self.generation;
         self.enqueue(Job::Wait { generation });
     }
 
     /// Syncs the log in the background.
-    pub fn sync_log(&mut self) {
+    pub(crate) fn sync_log(&mut self) {
         let through = self.history.last_logged();
         let generation = self.generation;
         // The first job is in progress and cannot be extended.

@@ -13,11 +13,11 @@ pub(super) struct Deadlines {
 
 impl Deadlines {
     /// Any other input may set a new timer.
-    pub fn on_other_input(&mut self) {
+    pub(crate) fn on_other_input(&mut self) {
         self.overdue_ticks = 0;
     }
 
-    pub fn after_tick(&mut self, now: Millis, deadline: Millis) -> Result<(), String> {
+    pub(crate) fn after_tick(&mut self, now: Millis, deadline: Millis) -> Result<(), String> {
         self.overdue_ticks = if deadline <= now {
             self.overdue_ticks + 1
         } else {

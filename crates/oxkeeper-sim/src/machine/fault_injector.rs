@@ -12,7 +12,7 @@ use oxkeeper_types::{Millis, Zxid};
 use oxkeeper_zab::{Input as ZabInput, LinkEnd, LinkId, ZabReport};
 use std::collections::VecDeque;
 
-pub struct FaultInjector {
+pub(crate) struct FaultInjector {
     planted: Option<Mutant>,
     random: Random,
     /// Forged inputs that the replica has yet to receive.
@@ -26,7 +26,7 @@ pub struct FaultInjector {
 }
 
 impl FaultInjector {
-    pub fn new(planted: Option<Mutant>) -> FaultInjector {
+    pub(crate) fn new(planted: Option<Mutant>) -> FaultInjector {
         FaultInjector {
             planted,
             random: Random::new(0, "spoiler"),
@@ -39,7 +39,7 @@ impl FaultInjector {
     }
 
     /// Alters an input, or drops it by returning `None`.
-    pub fn filter_input(
+    pub(crate) fn filter_input(
         &mut self,
         mut input: Input,
         zab: impl Fn() -> Option<ZabReport>,
@@ -92,11 +92,11 @@ impl FaultInjector {
         Some(input)
     }
 
-    pub fn next_forged_input(&mut self) -> Option<Input> {
+    pub(crate) fn next_forged_input(&mut self) -> Option<Input> {
         self.forged.pop_front()
     }
 
-    pub fn alter_deadline(&self, deadline: Millis) -> Millis {
+    pub(crate) fn alter_deadline(&self, deadline: Millis) -> Millis {
         if self.planted == Some(Mutant::TimerFiresEarly) {
             deadline - Millis(1)
         } else {
@@ -105,7 +105,7 @@ impl FaultInjector {
     }
 
     /// Alters the outputs from the offsets `[persists, peers, controls]` on.
-    pub fn tamper(&mut self, out: &mut Outputs, [persists, peers, controls]: [usize; 3]) {
+    pub(crate) fn tamper(&mut self, out: &mut Outputs, [persists, peers, controls]: [usize; 3]) {
         for control in &out.controls {
             if let Control::Serve { mode } = control {
                 self.looking = *mode == Mode::Looking;
@@ -187,7 +187,7 @@ impl FaultInjector {
     }
 
     /// Runs after an apply.
-    pub fn tamper_with_deliveries(&mut self, out: &mut Outputs) {
+    pub(crate) fn tamper_with_deliveries(&mut self, out: &mut Outputs) {
         match self.planted {
             Some(Mutant::WatchAfterReply) => {
                 out.deliveries.sort_by_key(|delivery| !delivery.is_reply)

@@ -21,7 +21,7 @@ pub(super) struct LeaseMutants {
 }
 
 impl LeaseMutants {
-    pub fn new(mutant: Mutant) -> LeaseMutants {
+    pub(crate) fn new(mutant: Mutant) -> LeaseMutants {
         LeaseMutants {
             mutant,
             leading_since: None,
@@ -29,7 +29,7 @@ impl LeaseMutants {
         }
     }
 
-    pub fn alter_event(&mut self, event: &mut Event) {
+    pub(crate) fn alter_event(&mut self, event: &mut Event) {
         let Event::Input(Input::Peer(ZabInput::Packet { packet, .. })) = event else {
             return;
         };
@@ -50,7 +50,7 @@ impl LeaseMutants {
     }
 
     /// An event that precedes `next`.
-    pub fn forge(&self, state: &State, now: Millis, next: &Event) -> Option<Event> {
+    pub(crate) fn forge(&self, state: &State, now: Millis, next: &Event) -> Option<Event> {
         let elected_at = self
             .leading_since
             .filter(|_| matches!(next, Event::Input(Input::Tick)))?;
@@ -84,7 +84,7 @@ impl LeaseMutants {
         }
     }
 
-    pub fn alter_effects(&mut self, now: Millis, mode: Mode, effects: &mut Effects) {
+    pub(crate) fn alter_effects(&mut self, now: Millis, mode: Mode, effects: &mut Effects) {
         self.leading_since = (mode == Mode::Leader).then(|| self.leading_since.unwrap_or(now));
 
         match self.mutant {

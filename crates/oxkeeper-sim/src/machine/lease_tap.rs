@@ -36,14 +36,14 @@ pub(super) fn lease_message(packet: &Packet) -> Option<LeaseMessage> {
 }
 
 impl LeaseTap {
-    pub fn new(machine: usize) -> LeaseTap {
+    pub(crate) fn new(machine: usize) -> LeaseTap {
         LeaseTap {
             machine,
             learners: BTreeMap::new(),
         }
     }
 
-    pub fn on_event(&mut self, now: Millis, event: &Event) {
+    pub(crate) fn on_event(&mut self, now: Millis, event: &Event) {
         match event {
             Event::Input(Input::Peer(ZabInput::Packet { link, packet })) => {
                 self.on_packet(now, *link, packet)
@@ -57,7 +57,7 @@ impl LeaseTap {
         }
     }
 
-    pub fn on_failover_events(&self, events: &[FailoverEvent]) {
+    pub(crate) fn on_failover_events(&self, events: &[FailoverEvent]) {
         if events
             .iter()
             .any(|event| matches!(event, FailoverEvent::LeaseRenewed))

@@ -14,7 +14,7 @@ use std::net::SocketAddr;
 pub const SERVER_PORTS: [u16; 3] = [2181, 2888, 3888];
 
 #[derive(Default)]
-pub struct Sockets {
+pub(crate) struct Sockets {
     pub all: BTreeMap<u64, Socket>,
     pub polls: BTreeMap<u64, Poll>,
     /// By machine and port.
@@ -23,7 +23,7 @@ pub struct Sockets {
     pub window: usize,
 }
 
-pub struct Socket {
+pub(crate) struct Socket {
     pub machine: usize,
     pub own: SocketAddr,
     pub peer: Option<SocketAddr>,
@@ -47,14 +47,14 @@ pub struct Socket {
 }
 
 #[derive(Default)]
-pub struct Poll {
+pub(crate) struct Poll {
     pub machine: usize,
     pub events: Vec<Event>,
     pub waiting: Option<u64>,
 }
 
 impl Socket {
-    pub fn new(machine: usize, own: SocketAddr) -> Socket {
+    pub(crate) fn new(machine: usize, own: SocketAddr) -> Socket {
         Socket {
             machine,
             own,
@@ -74,13 +74,13 @@ impl Socket {
     }
 
     /// The free part of the window.
-    pub fn room(&self, window: usize) -> usize {
+    pub(crate) fn room(&self, window: usize) -> usize {
         window.saturating_sub(self.unread)
     }
 }
 
 impl Sockets {
-    pub fn with_windows(window: usize) -> Sockets {
+    pub(crate) fn with_windows(window: usize) -> Sockets {
         Sockets {
             window,
             ..Sockets::default()
@@ -88,7 +88,7 @@ impl Sockets {
     }
 
     /// Removes a machine's sockets. Returns its connections.
-    pub fn forget(&mut self, machine: usize) -> Vec<(ConnKey, Side)> {
+    pub(crate) fn forget(&mut self, machine: usize) -> Vec<(ConnKey, Side)> {
         let mut conns = Vec::new();
         self.all.retain(|_, socket| {
             let stays = socket.machine != machine;

@@ -10,7 +10,7 @@ const PAGE_BYTES: usize = 4096;
 /// A prime number of cache lines.
 const STEP_BYTES: usize = 13 * 64;
 
-pub struct ThreadStack {
+pub(crate) struct ThreadStack {
     stack: DefaultStack,
     /// Unused bytes at the base.
     free: usize,
@@ -18,7 +18,7 @@ pub struct ThreadStack {
 
 impl ThreadStack {
     /// `number` counts the stacks allocated before.
-    pub fn new(number: usize) -> ThreadStack {
+    pub(crate) fn new(number: usize) -> ThreadStack {
         let stack = DefaultStack::new(STACK_BYTES).expect("there is memory for a stack");
         let free = number * STEP_BYTES % PAGE_BYTES;
         assert!(free.is_multiple_of(STACK_ALIGNMENT));

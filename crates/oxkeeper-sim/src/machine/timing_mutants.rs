@@ -34,7 +34,7 @@ pub(super) struct TimingMutants {
 
 impl TimingMutants {
     /// Alters an input. Returns false if it is dropped.
-    pub fn filter(
+    pub(crate) fn filter(
         &mut self,
         bug: Mutant,
         input: &mut Input,
@@ -96,7 +96,7 @@ impl TimingMutants {
     }
 
     /// Alters a peer output. Returns false if it is dropped.
-    pub fn pass(&mut self, bug: Mutant, output: &mut PeerOutput) -> bool {
+    pub(crate) fn pass(&mut self, bug: Mutant, output: &mut PeerOutput) -> bool {
         match output {
             PeerOutput::Role { role, .. } => {
                 let is_serving = matches!(
@@ -122,7 +122,7 @@ impl TimingMutants {
 
     /// Establishes a connection as soon as its handshake has a response. `from` is the offset of
     /// the new controls.
-    pub fn establish_early(&mut self, out: &mut Outputs, from: usize) {
+    pub(crate) fn establish_early(&mut self, out: &mut Outputs, from: usize) {
         for control in out.controls.split_off(from) {
             if let Control::Established { conn, .. } | Control::Close { conn, .. } = &control {
                 self.resuming.remove(conn);

@@ -15,7 +15,7 @@ pub(super) struct Depth {
 }
 
 impl Depth {
-    pub fn new(client: usize, options: &RunOptions) -> Depth {
+    pub(crate) fn new(client: usize, options: &RunOptions) -> Depth {
         let random = Random::new(options.seed ^ (client as u64 + 1) << 40, "pipeline depth");
         Depth {
             random,
@@ -25,7 +25,7 @@ impl Depth {
     }
 
     /// How many requests to send in place of `count`.
-    pub fn adjust(&mut self, count: usize) -> usize {
+    pub(crate) fn adjust(&mut self, count: usize) -> usize {
         if self.is_enabled && count > 0 && self.debt == 0 && self.random.chance(3) {
             self.debt = self.random.between(EXTRA_MIN, EXTRA_MAX) as usize;
             return count + self.debt;

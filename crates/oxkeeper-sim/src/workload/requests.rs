@@ -118,7 +118,7 @@ impl Operation {
 
 /// A `reconfig` that makes a server a voter or an observer, or removes it. The leader may refuse
 /// it.
-pub fn members(r: &mut Random, machines: usize) -> (Operation, Request) {
+pub(crate) fn members(r: &mut Random, machines: usize) -> (Operation, Request) {
     let machine = r.index(machines);
     let request = match r.below(4) {
         0 => call::reconfig(None, Some(&(machine + 1).to_string()), None, -1),
@@ -148,7 +148,7 @@ pub(crate) fn any(r: &mut Random) -> String {
 }
 
 /// Draws a request, and bounds the client's `watches` and the sequential nodes that it has `made`.
-pub fn draw(
+pub(crate) fn draw(
     r: &mut Random,
     data: Vec<u8>,
     watches: usize,
@@ -303,7 +303,7 @@ fn read_op(data: bool, path: &str) -> MultiOp<'_> {
 }
 
 /// A write of the frequent kinds.
-pub fn write(r: &mut Random, data: Vec<u8>) -> (Operation, Request) {
+pub(crate) fn write(r: &mut Random, data: Vec<u8>) -> (Operation, Request) {
     match r.below(10) {
         0..=3 => create(r, data),
         4..=6 => set(r, data, -1),
@@ -313,7 +313,7 @@ pub fn write(r: &mut Random, data: Vec<u8>) -> (Operation, Request) {
 }
 
 /// A read without a watch.
-pub fn read(r: &mut Random) -> (Operation, Request) {
+pub(crate) fn read(r: &mut Random) -> (Operation, Request) {
     let path = any(r);
     let request = call::get_data(&path, false).request;
     (Operation::Get { path, watch: false }, request)
@@ -326,7 +326,7 @@ pub(super) fn watch(r: &mut Random) -> (Operation, Request) {
     (Operation::Exists { path, watch: true }, request)
 }
 
-pub fn sync(r: &mut Random) -> (Operation, Request) {
+pub(crate) fn sync(r: &mut Random) -> (Operation, Request) {
     let path = top(r);
     let request = call::sync(&path).request;
     (Operation::Sync { path }, request)

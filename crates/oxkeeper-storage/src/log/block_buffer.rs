@@ -8,7 +8,7 @@ use crate::disk::BLOCK_BYTES;
 
 /// The bytes of a log file from a block boundary on.
 #[derive(Default)]
-pub struct BlockBuffer {
+pub(crate) struct BlockBuffer {
     /// Alignment padding, then the content.
     memory: Vec<u8>,
     /// The index of the first content byte.
@@ -19,21 +19,21 @@ pub struct BlockBuffer {
 
 impl BlockBuffer {
     /// Offset in the file of the first byte; a multiple of [`BLOCK_BYTES`].
-    pub fn offset(&self) -> u64 {
+    pub(crate) fn offset(&self) -> u64 {
         self.offset
     }
 
     /// The file offset just past the last byte.
-    pub fn end(&self) -> u64 {
+    pub(crate) fn end(&self) -> u64 {
         self.offset + self.content().len() as u64
     }
 
-    pub fn content(&self) -> &[u8] {
+    pub(crate) fn content(&self) -> &[u8] {
         &self.memory[self.start..]
     }
 
     /// Lets `write` append at most `bytes` bytes.
-    pub fn append(&mut self, bytes: usize, write: impl FnOnce(&mut Vec<u8>)) {
+    pub(crate) fn append(&mut self, bytes: usize, write: impl FnOnce(&mut Vec<u8>)) {
         self.reserve(bytes);
         let capacity = self.memory.capacity();
         write(&mut self.memory);
@@ -45,14 +45,14 @@ impl BlockBuffer {
     }
 
     /// Appends zeros up to this offset in the file.
-    pub fn pad_to(&mut self, end: u64) {
+    pub(crate) fn pad_to(&mut self, end: u64) {
         let bytes = (end - self.end()) as usize;
         self.append(bytes, |memory| memory.resize(memory.len() + bytes, 0));
     }
 
     /// Marks everything before `end` as written. Keeps only the partial block before `end`, and
     /// shrinks the allocation to `kept_bytes_max`.
-    pub fn written_to(&mut self, end: u64, kept_bytes_max: usize) {
+    pub(crate) fn written_to(&mut self, end: u64, kept_bytes_max: usize) {
         assert!(
             self.offset <= end && end <= self.end(),
             "{end} is not in {}..{}",
@@ -71,7 +71,7 @@ impl BlockBuffer {
     }
 
     /// Resets the buffer for a new file.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.memory.truncate(self.start);
         self.offset = 0;
     }

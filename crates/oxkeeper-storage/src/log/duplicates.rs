@@ -19,7 +19,7 @@ pub(super) struct DuplicateFinder {
 impl DuplicateFinder {
     /// Whether an identical record occurs earlier in `files`. `record` must come from the last of
     /// them.
-    pub fn is_duplicate(
+    pub(crate) fn is_duplicate(
         &mut self,
         disk: &dyn Disk,
         files: &[LogFile],

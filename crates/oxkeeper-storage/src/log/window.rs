@@ -20,7 +20,7 @@ pub(super) struct Window<'a> {
 }
 
 impl<'a> Window<'a> {
-    pub fn new(file: &'a dyn DiskFile, size: u64) -> Window<'a> {
+    pub(crate) fn new(file: &'a dyn DiskFile, size: u64) -> Window<'a> {
         Window {
             file,
             size,
@@ -30,7 +30,7 @@ impl<'a> Window<'a> {
     }
 
     /// Bytes past the end of the file read as zeros.
-    pub fn get(&mut self, range: Range<u64>) -> io::Result<&[u8]> {
+    pub(crate) fn get(&mut self, range: Range<u64>) -> io::Result<&[u8]> {
         let covers = |bytes: &Vec<u8>| {
             self.start <= range.start && range.end <= self.start + bytes.len() as u64
         };
@@ -45,7 +45,10 @@ impl<'a> Window<'a> {
     }
 
     /// Splits `range` into parts that fit the window. An empty range is one part.
-    pub fn pieces(&self, range: Range<u64>) -> impl DoubleEndedIterator<Item = Range<u64>> + use<> {
+    pub(crate) fn pieces(
+        &self,
+        range: Range<u64>,
+    ) -> impl DoubleEndedIterator<Item = Range<u64>> + use<> {
         let Range { start, end } = range;
         let size = self.size;
         (0..(end - start).div_ceil(size).max(1))
@@ -53,7 +56,7 @@ impl<'a> Window<'a> {
     }
 
     /// The checksum of the body of the record that occupies `record`.
-    pub fn body_checksum(&mut self, record: Range<u64>) -> io::Result<u32> {
+    pub(crate) fn body_checksum(&mut self, record: Range<u64>) -> io::Result<u32> {
         let mut checksum = Checksum::default();
         for piece in self.pieces(record.start + HEAD..record.end - 1) {
             checksum.update(self.get(piece)?);
@@ -62,7 +65,7 @@ impl<'a> Window<'a> {
     }
 
     /// `range` starts where reading stopped.
-    pub fn look_beyond(&mut self, range: Range<u64>) -> io::Result<Beyond> {
+    pub(crate) fn look_beyond(&mut self, range: Range<u64>) -> io::Result<Beyond> {
         let written = range.start..self.written_end(range)?;
         let last_record = self.find_record(written.clone(), true)?;
         let next_record = if last_record.is_some() {

@@ -136,7 +136,7 @@ impl LogWriter {
         let ahead = options.zero_ahead_bytes;
         let unsynced = options.unsynced_bytes_max;
         assert!(
-            ahead > 0 && ahead % BLOCK_BYTES == 0,
+            ahead > 0 && ahead.is_multiple_of(BLOCK_BYTES),
             "{ahead} bytes of zeros ahead are not whole blocks"
         );
         assert!(

@@ -229,7 +229,7 @@ impl Parts<'_> {
         while let Some((zxid, length)) =
             record_at(&records[at..]).filter(|(zxid, _)| last.is_none_or(|l| l < *zxid))
         {
-            at = at + length;
+            at += length;
             last = Some(zxid);
         }
         let is_next = |at: &usize| {

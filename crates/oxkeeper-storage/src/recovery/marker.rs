@@ -42,7 +42,7 @@ pub(super) struct Marker {
 }
 
 impl Marker {
-    pub fn lost(why: String) -> Marker {
+    pub(crate) fn lost(why: String) -> Marker {
         Marker {
             kind: Kind::Lost,
             why,
@@ -50,7 +50,7 @@ impl Marker {
         }
     }
 
-    pub fn load(disk: &dyn Disk, dirs: &Dirs) -> Option<Marker> {
+    pub(crate) fn load(disk: &dyn Disk, dirs: &Dirs) -> Option<Marker> {
         match read_all(disk, &dirs.snapshots.join(DEGRADED_MARKER)) {
             Ok(bytes) => Some(Marker::parse(&bytes)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
@@ -62,7 +62,7 @@ impl Marker {
         }
     }
 
-    pub fn store(&self, disk: &dyn Disk, dirs: &Dirs) -> StorageResult<()> {
+    pub(crate) fn store(&self, disk: &dyn Disk, dirs: &Dirs) -> StorageResult<()> {
         let (_, name) = NAMES
             .iter()
             .find(|(kind, _)| *kind == self.kind)

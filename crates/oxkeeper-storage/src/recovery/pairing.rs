@@ -22,7 +22,7 @@ pub(super) enum Mismatch {
 }
 
 impl Mismatch {
-    pub fn find(
+    pub(crate) fn find(
         disk: &dyn Disk,
         dirs: &Dirs,
         options: &RecoverOptions,
@@ -58,7 +58,7 @@ impl Mismatch {
         })
     }
 
-    pub fn describe(self, dirs: &Dirs) -> String {
+    pub(crate) fn describe(self, dirs: &Dirs) -> String {
         let snapshots = dirs.snapshots.display();
         let logs = dirs.logs.display();
         match self {

@@ -22,18 +22,18 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// A server's disk, directories and recovery options.
-pub struct Server {
+pub(crate) struct Server {
     pub disk: FaultDisk,
     pub dirs: Dirs,
     pub options: RecoverOptions,
 }
 
 impl Server {
-    pub fn new() -> Server {
+    pub(crate) fn new() -> Server {
         Server::with_dirs(Dirs::new(Path::new("/data"), None))
     }
 
-    pub fn with_dirs(dirs: Dirs) -> Server {
+    pub(crate) fn with_dirs(dirs: Dirs) -> Server {
         Server {
             disk: FaultDisk::new(),
             dirs,
@@ -43,7 +43,7 @@ impl Server {
 
     /// A server that has logged `zxids` after a fresh start, with a snapshot after each zxid of
     /// `snapshots`.
-    pub fn with_history(zxids: impl IntoIterator<Item = i64>, snapshots: &[i64]) -> Server {
+    pub(crate) fn with_history(zxids: impl IntoIterator<Item = i64>, snapshots: &[i64]) -> Server {
         let server = Server::new();
         let Recovered { mut tree, last, .. } = server.recover().unwrap();
         let mut persister = server.persister(last);
@@ -64,7 +64,7 @@ impl Server {
         server
     }
 
-    pub fn persister(&self, last: Zxid) -> Persister {
+    pub(crate) fn persister(&self, last: Zxid) -> Persister {
         let options = LogOptions {
             preallocate_bytes: 4096,
             ..Default::default()
@@ -77,7 +77,7 @@ impl Server {
         ))
     }
 
-    pub fn snapshot(&self, tree: &mut Tree, compression: Compression) -> PathBuf {
+    pub(crate) fn snapshot(&self, tree: &mut Tree, compression: Compression) -> PathBuf {
         let options = SnapshotOptions {
             compression,
             ..Default::default()
@@ -88,7 +88,7 @@ impl Server {
     }
 
     /// Installs `tree` as if a leader had sent it.
-    pub fn install(
+    pub(crate) fn install(
         &self,
         persister: &mut Persister,
         tree: &mut Tree,
@@ -112,18 +112,18 @@ impl Server {
         )
     }
 
-    pub fn recover(&self) -> StorageResult<Recovered> {
+    pub(crate) fn recover(&self) -> StorageResult<Recovered> {
         recover(Arc::new(self.disk.clone()), &self.dirs, &self.options)
     }
 
-    pub fn put(&self, path: &Path, bytes: &[u8]) {
+    pub(crate) fn put(&self, path: &Path, bytes: &[u8]) {
         self.disk.create_dir_all(path.parent().unwrap()).unwrap();
         let file = self.disk.create(path).unwrap();
         file.write_at(0, bytes).unwrap();
         file.sync_data().unwrap();
     }
 
-    pub fn put_epochs(&self, accepted: i64, current: i64) {
+    pub(crate) fn put_epochs(&self, accepted: i64, current: i64) {
         self.disk.create_dir_all(&self.dirs.snapshots).unwrap();
         write_epoch(
             &self.disk,
@@ -141,7 +141,7 @@ impl Server {
         .unwrap();
     }
 
-    pub fn snapshots(&self) -> Vec<i64> {
+    pub(crate) fn snapshots(&self) -> Vec<i64> {
         list_snapshots(&self.disk, &self.dirs.snapshots)
             .unwrap()
             .iter()
@@ -149,7 +149,7 @@ impl Server {
             .collect()
     }
 
-    pub fn logs(&self) -> Vec<i64> {
+    pub(crate) fn logs(&self) -> Vec<i64> {
         list_logs(&self.disk, &self.dirs.logs)
             .unwrap()
             .iter()
@@ -159,7 +159,7 @@ impl Server {
 }
 
 /// Creates `/n<zxid>`, and returns the encoded transaction with its digest.
-pub fn apply(tree: &mut Tree, zxid: i64) -> Vec<u8> {
+pub(crate) fn apply(tree: &mut Tree, zxid: i64) -> Vec<u8> {
     let mut entry = TxnEntry {
         header: TxnHeader {
             session: SessionId(1),
@@ -187,7 +187,7 @@ pub fn apply(tree: &mut Tree, zxid: i64) -> Vec<u8> {
     bytes
 }
 
-pub fn has_nodes(state: &Recovered, zxids: impl IntoIterator<Item = i64>) {
+pub(crate) fn has_nodes(state: &Recovered, zxids: impl IntoIterator<Item = i64>) {
     let zxids: Vec<i64> = zxids.into_iter().collect();
     for zxid in &zxids {
         assert!(state.tree.contains(&format!("/n{zxid}")), "/n{zxid}");

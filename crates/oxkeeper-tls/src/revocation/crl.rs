@@ -284,7 +284,7 @@ impl Crl {
 
     /// Whether the certificate, which names the distribution points `uris`, is in this list's
     /// scope.
-    pub fn covers(&self, certificate: &X509Certificate<'_>, uris: &[String]) -> bool {
+    pub(crate) fn covers(&self, certificate: &X509Certificate<'_>, uris: &[String]) -> bool {
         self.issuer == subject::canonical(certificate.issuer())
             && self
                 .partition
@@ -297,24 +297,24 @@ impl Crl {
             }
     }
 
-    pub fn is_from(&self, ca: &X509Certificate<'_>) -> bool {
+    pub(crate) fn is_from(&self, ca: &X509Certificate<'_>) -> bool {
         self.issuer == subject::canonical(ca.subject())
     }
 
-    pub fn has_scope_of(&self, other: &Crl) -> bool {
+    pub(crate) fn has_scope_of(&self, other: &Crl) -> bool {
         (&self.partition, self.covers_cas, self.covers_leaves)
             == (&other.partition, other.covers_cas, other.covers_leaves)
     }
 
     /// For lists of one CA. The date comes first: numbers are optional, and go back when a CA is
     /// restored from a backup.
-    pub fn supersedes(&self, other: &Crl) -> bool {
+    pub(crate) fn supersedes(&self, other: &Crl) -> bool {
         self.has_scope_of(other)
             && (self.this_update, &self.number) > (other.this_update, &other.number)
     }
 
     /// Fails if the list is not authentic or is dated in the future.
-    pub fn check_issued(
+    pub(crate) fn check_issued(
         &self,
         issuer: &X509Certificate<'_>,
         algorithms: &WebPkiSupportedAlgorithms,
@@ -345,7 +345,7 @@ impl Crl {
 
     /// Fails if the list is not authentic, or would clear the certificate although it is not
     /// current.
-    pub fn revokes(
+    pub(crate) fn revokes(
         &self,
         certificate: &X509Certificate<'_>,
         issuer: &X509Certificate<'_>,
@@ -361,7 +361,7 @@ impl Crl {
         }
     }
 
-    pub fn check_current(&self, now: UnixTime) -> Result<(), String> {
+    pub(crate) fn check_current(&self, now: UnixTime) -> Result<(), String> {
         match self.next_update {
             // Java ignores such a list, which could be replayed for ever.
             None => Err("the CRL has no nextUpdate date; publish one that has".into()),
@@ -373,11 +373,11 @@ impl Crl {
         }
     }
 
-    pub fn has_issuer_of(&self, other: &Crl) -> bool {
+    pub(crate) fn has_issuer_of(&self, other: &Crl) -> bool {
         self.issuer == other.issuer
     }
 
-    pub fn lifetime(&self, location: impl Display) -> Option<Lifetime> {
+    pub(crate) fn lifetime(&self, location: impl Display) -> Option<Lifetime> {
         Some(Lifetime::of_crl(
             location,
             self.this_update,

@@ -34,11 +34,11 @@ pub(super) enum Error {
 pub(super) struct Cancellation(AssertUnwindSafe<watch::Sender<bool>>);
 
 impl Cancellation {
-    pub fn cancel(&self) {
+    pub(crate) fn cancel(&self) {
         self.0.send_replace(true);
     }
 
-    pub fn is_cancelled(&self) -> bool {
+    pub(crate) fn is_cancelled(&self) -> bool {
         *self.0.borrow()
     }
 }

@@ -47,7 +47,7 @@ pub(crate) struct Revocation {
 }
 
 impl Revocation {
-    pub fn new(
+    pub(crate) fn new(
         key: String,
         file: Option<&Path>,
         uses_ocsp: bool,
@@ -71,7 +71,7 @@ impl Revocation {
 
     /// Loads the lists that our own certificate names, since peers usually share its CA. Returns
     /// whether any source is known.
-    pub fn prefetch(&self, certificate: &X509Certificate<'_>) -> bool {
+    pub(crate) fn prefetch(&self, certificate: &X509Certificate<'_>) -> bool {
         let locations: Vec<_> = distribution_points(certificate)
             .iter()
             .filter_map(|uri| Location::parse(uri))
@@ -90,7 +90,7 @@ impl Revocation {
 
     /// Verifies this CA's loaded lists and protects them against rollback, even before a handshake
     /// uses them.
-    pub fn track(&self, ca: &X509Certificate<'_>, algorithms: &WebPkiSupportedAlgorithms) {
+    pub(crate) fn track(&self, ca: &X509Certificate<'_>, algorithms: &WebPkiSupportedAlgorithms) {
         let points = self
             .points
             .lock()
@@ -112,7 +112,7 @@ impl Revocation {
     }
 
     /// Blocks until the first query for each certificate has ended.
-    pub fn wait_for_responders(&self) {
+    pub(crate) fn wait_for_responders(&self) {
         let Some(responders) = &self.responders else {
             return;
         };
@@ -125,7 +125,7 @@ impl Revocation {
 
     /// Call it only for a validated path, or any peer could make the server open a URL of its
     /// choice.
-    pub fn check(
+    pub(crate) fn check(
         &self,
         certificate: &X509Certificate<'_>,
         issuer: &X509Certificate<'_>,
@@ -228,7 +228,7 @@ impl Revocation {
     }
 
     /// Each loaded list that has an end date.
-    pub fn lifetimes(&self) -> Vec<Lifetime> {
+    pub(crate) fn lifetimes(&self) -> Vec<Lifetime> {
         let points = self.points.lock().unwrap_or_else(PoisonError::into_inner);
         let mut lifetimes = Vec::new();
         for source in self.file.iter().chain(points.iter()) {
@@ -243,7 +243,7 @@ impl Revocation {
     }
 
     /// For each CA whose lists in `crl.location` can clear no certificate, the reason.
-    pub fn file_problems(&self, now: UnixTime) -> Vec<String> {
+    pub(crate) fn file_problems(&self, now: UnixTime) -> Vec<String> {
         let Some(file) = &self.file else {
             return Vec::new();
         };

@@ -19,7 +19,10 @@ pub(super) struct NewestLists {
 }
 
 impl NewestLists {
-    pub fn new(ca: &X509Certificate<'_>, algorithms: &WebPkiSupportedAlgorithms) -> NewestLists {
+    pub(crate) fn new(
+        ca: &X509Certificate<'_>,
+        algorithms: &WebPkiSupportedAlgorithms,
+    ) -> NewestLists {
         NewestLists {
             ca: ca.as_raw().to_vec(),
             algorithms: *algorithms,
@@ -29,7 +32,7 @@ impl NewestLists {
 
     /// Remembers `lists`, and replaces those that an earlier delivery supersedes. Returns whether
     /// there were any.
-    pub fn apply(&self, lists: &mut [Arc<Crl>]) -> bool {
+    pub(crate) fn apply(&self, lists: &mut [Arc<Crl>]) -> bool {
         let ca = rules::parse(&self.ca).expect("it was parsed before");
         let now = UnixTime::now();
         let is_authentic =

@@ -33,7 +33,7 @@ pub(super) enum Location {
 
 impl Location {
     /// `None` for other schemes, such as `ldap`.
-    pub fn parse(uri: &str) -> Option<Location> {
+    pub(crate) fn parse(uri: &str) -> Option<Location> {
         let (scheme, rest) = uri
             .split_once(':')
             .filter(|_| !uri.contains(char::is_control))?;
@@ -119,7 +119,7 @@ struct Previous {
 }
 
 impl Source {
-    pub fn start(location: Location) -> Arc<RunningSource> {
+    pub(crate) fn start(location: Location) -> Arc<RunningSource> {
         let source = Arc::new(Source {
             location,
             lists: Mutex::default(),
@@ -141,7 +141,7 @@ impl Source {
 
     /// The last lists that loaded, or `None` during the first attempt. That is awaited if
     /// `may_block`, or for a small file.
-    pub fn lists(&self, may_block: bool) -> Option<Lists> {
+    pub(crate) fn lists(&self, may_block: bool) -> Option<Lists> {
         let lists = self.lists.lock().unwrap_or_else(PoisonError::into_inner);
         let waits = lists.is_none() && (may_block || self.location.loads_quickly());
         // Longer than a connect or a read may take, so that its failure is reported.
@@ -157,7 +157,7 @@ impl Source {
     }
 
     /// From now on, an older list of this CA does not replace a newer one.
-    pub fn track(&self, ca: &X509Certificate<'_>, algorithms: &WebPkiSupportedAlgorithms) {
+    pub(crate) fn track(&self, ca: &X509Certificate<'_>, algorithms: &WebPkiSupportedAlgorithms) {
         let id = (
             subject::canonical(ca.subject()),
             ca.public_key().raw.to_vec(),

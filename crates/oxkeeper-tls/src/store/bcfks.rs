@@ -19,7 +19,7 @@ use std::num::NonZeroU32;
 
 const PBES2: ObjectIdentifier = oid("1.2.840.113549.1.5.13");
 const PBKDF2: ObjectIdentifier = oid("1.2.840.113549.1.5.12");
-pub const SCRYPT: ObjectIdentifier = oid("1.3.6.1.4.1.11591.4.11");
+pub(crate) const SCRYPT: ObjectIdentifier = oid("1.3.6.1.4.1.11591.4.11");
 const HMAC_SHA512: ObjectIdentifier = oid("1.2.840.113549.2.11");
 const HMAC_SHA3_512: ObjectIdentifier = oid("2.16.840.1.101.3.4.2.16");
 const AES256_CCM: ObjectIdentifier = oid("2.16.840.1.101.3.4.1.47");
@@ -32,11 +32,11 @@ const PROTECTED_PRIVATE_KEY: u32 = 3;
 /// For the whole file: PBKDF2 iterations plus scrypt's N * r * p. By default each derivation takes
 /// 51,200.
 const KDF_ROUNDS_MAX: u64 = 10_000_000;
-pub const SCRYPT_BYTES_MAX: u64 = 256 << 20;
+pub(crate) const SCRYPT_BYTES_MAX: u64 = 256 << 20;
 const KEY_BYTES_MAX: u8 = 64;
 
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     #[error("cannot parse it as BCFKS ({0}); the file is corrupt, or the store's type is wrong")]
     Syntax(#[from] der::Error),
     #[error("the password is wrong, or the file is corrupt")]
@@ -128,7 +128,7 @@ struct CcmParameters {
     tag_bytes: Option<u8>,
 }
 
-pub fn read(bytes: &[u8], password: &str) -> Result<Entries, Error> {
+pub(crate) fn read(bytes: &[u8], password: &str) -> Result<Entries, Error> {
     read_store(
         bytes,
         &mut Keys {

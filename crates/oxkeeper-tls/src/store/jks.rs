@@ -21,12 +21,12 @@ const KEY_PROTECTOR: &str = "1.3.6.1.4.1.42.2.17.1.1";
 const PRIVATE_KEY: u32 = 1;
 const TRUSTED_CERTIFICATE: u32 = 2;
 
-pub fn is_jks(bytes: &[u8]) -> bool {
+pub(crate) fn is_jks(bytes: &[u8]) -> bool {
     bytes.starts_with(&MAGIC)
 }
 
 /// Without a password, certificates are read and keys are not.
-pub fn read(bytes: &[u8], password: &str) -> Result<Entries, String> {
+pub(crate) fn read(bytes: &[u8], password: &str) -> Result<Entries, String> {
     let password: Vec<u8> = password.encode_utf16().flat_map(u16::to_be_bytes).collect();
     let cut = || "the file is truncated".to_owned();
     let (content, sum) = bytes.split_last_chunk::<SUM_BYTES>().ok_or_else(cut)?;

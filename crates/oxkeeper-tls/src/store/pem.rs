@@ -17,7 +17,7 @@ use x509_parser::asn1_rs::{Any, FromDer};
 const UNSUPPORTED_ENCRYPTION: &str = "the private key uses an unsupported encryption scheme; \
                                       convert it with openssl pkcs8 -topk8 -v2 aes-256-cbc";
 
-pub fn identity(bytes: &[u8], password: &str) -> Result<Entries, String> {
+pub(crate) fn identity(bytes: &[u8], password: &str) -> Result<Entries, String> {
     let text = String::from_utf8_lossy(bytes);
     let chain = certificates(&text)?;
     let identity = key(&text, password)?
@@ -29,7 +29,7 @@ pub fn identity(bytes: &[u8], password: &str) -> Result<Entries, String> {
     })
 }
 
-pub fn trusted(bytes: &[u8]) -> Result<Entries, String> {
+pub(crate) fn trusted(bytes: &[u8]) -> Result<Entries, String> {
     Ok(Entries {
         trusted: certificates(&String::from_utf8_lossy(bytes))?,
         ..Entries::default()
@@ -37,7 +37,7 @@ pub fn trusted(bytes: &[u8]) -> Result<Entries, String> {
 }
 
 /// The label of each block that is not commented out, and the text up to the next block.
-pub fn blocks(text: &str) -> impl Iterator<Item = (&str, &str)> {
+pub(crate) fn blocks(text: &str) -> impl Iterator<Item = (&str, &str)> {
     let parts = text.split("-----BEGIN ");
     let is_comment = |before: &str| {
         before
@@ -52,7 +52,7 @@ pub fn blocks(text: &str) -> impl Iterator<Item = (&str, &str)> {
     active.filter_map(|(_, block)| block.split_once("-----"))
 }
 
-pub fn decode(label: &str, block: &str) -> Result<Vec<u8>, String> {
+pub(crate) fn decode(label: &str, block: &str) -> Result<Vec<u8>, String> {
     let (body, _) = block
         .split_once("-----END ")
         .ok_or_else(|| format!("a {label} block has no END line"))?;

@@ -7,7 +7,7 @@ use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 
 /// As in Java, the store marks which certificates are trusted. Those in a key's chain are not, nor
 /// those that `openssl` added without `-jdktrust`.
-pub fn read(bytes: &[u8], password: &str) -> Result<Entries, String> {
+pub(crate) fn read(bytes: &[u8], password: &str) -> Result<Entries, String> {
     super::check_scrypt_memory(bytes)?;
     let store =
         KeyStore::from_pkcs12(bytes, password, Pkcs12ImportPolicy::Strict).map_err(|error| {

@@ -13,7 +13,7 @@ pub(super) struct Frames {
 
 impl Frames {
     /// Consumes `bytes` up to the end of the current frame and returns how many that is.
-    pub fn advance(&mut self, bytes: &[u8]) -> usize {
+    pub(crate) fn advance(&mut self, bytes: &[u8]) -> usize {
         let prefix = bytes.len().min((PREFIX_BYTES - self.prefix_seen).into());
         for byte in &bytes[..prefix] {
             self.length = self.length << 8 | u32::from(*byte);
@@ -48,7 +48,7 @@ mod tests {
                 while !write.is_empty() {
                     let length = frames.advance(write);
                     write = &write[length..];
-                    offset = offset + length;
+                    offset += length;
                     assert!(ends.insert(offset), "no progress at {offset}");
                 }
             }

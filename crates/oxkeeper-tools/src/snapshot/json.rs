@@ -8,7 +8,7 @@ use std::io::{self, Write};
 /// The first inode number. Each node needs its own, or `ncdu` counts them as one file.
 const INODE_FIRST: u64 = 1001;
 
-pub fn write(tree: &Tree, now_ms: u128, out: &mut dyn Write) -> io::Result<()> {
+pub(crate) fn write(tree: &Tree, now_ms: u128, out: &mut dyn Write) -> io::Result<()> {
     write!(
         out,
         "[1,0,{{\"progname\":\"SnapshotFormatter.java\",\"progver\":\"0.01\",\"timestamp\":{now_ms}}}"

@@ -15,7 +15,7 @@ use std::path::Path;
 ///
 /// ZooKeeper reports failure if `zxid` is the log's last transaction, although the copy is complete
 /// (TL082).
-pub fn chop(
+pub(crate) fn chop(
     disk: &dyn Disk,
     log: &Path,
     target: &Path,
@@ -117,7 +117,7 @@ fn copy(
         write(sink, &body)?;
         write(sink, &[RECORD_END])?;
         previous = Some(found);
-        count = count + 1;
+        count += 1;
     }
     writeln!(console.out, "EOF reached after {count} txns.")?;
     if previous != Some(zxid) {

@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 use std::io::{BufRead, Write};
 use std::path::{Path, PathBuf};
 
-pub struct Mode {
+pub(crate) struct Mode {
     /// Writes `<file>.fixed`.
     pub recover: bool,
     /// Also prints valid records during recovery.
@@ -27,7 +27,7 @@ const PREALLOCATED_BYTES: u64 = 64 << 20;
 /// ZooKeeper extends the file when less than this is left.
 const MARGIN_BYTES: u64 = 4096;
 
-pub fn dump(path: &Path, mode: &Mode, console: &mut Console<'_>) -> Outcome {
+pub(crate) fn dump(path: &Path, mode: &Mode, console: &mut Console<'_>) -> Outcome {
     let mut repaired = if mode.recover {
         Some(RepairedLog::create(path)?)
     } else {
@@ -93,13 +93,13 @@ fn dump_records(
                 Some(repaired) if mode.yes => {
                     show("CRC FIXED - ", &body, console)?;
                     kept = actual;
-                    repaired.fixed = repaired.fixed + 1;
+                    repaired.fixed += 1;
                 }
                 Some(repaired) => {
                     show("CRC ERROR - ", &body, console)?;
                     if answers.confirm_fix(console)? {
                         kept = actual;
-                        repaired.fixed = repaired.fixed + 1;
+                        repaired.fixed += 1;
                     }
                 }
                 None => show("CRC ERROR - ", &body, console)?,

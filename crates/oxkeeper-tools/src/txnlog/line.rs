@@ -11,7 +11,7 @@ use oxkeeper_types::OpCode;
 const HEADER_BYTES: usize = 32;
 
 /// The line for a transaction, including its newline.
-pub fn line(body: &Bytes, dates: &Dates) -> Result<String, DecodeError> {
+pub(crate) fn line(body: &Bytes, dates: &Dates) -> Result<String, DecodeError> {
     let mut r = Reader::unbounded(body);
     let session = r.long()?;
     let cxid = i64::from(r.int()?);

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum State {
+pub(crate) enum State {
     Whole,
     /// Incomplete, as after a crash.
     Torn,
@@ -23,7 +23,7 @@ pub enum State {
 
 /// The result of checking one file.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub struct FileReport {
+pub(crate) struct FileReport {
     #[serde(serialize_with = "as_text")]
     pub path: PathBuf,
     pub state: State,
@@ -44,13 +44,13 @@ impl FileReport {
         }
     }
 
-    pub fn is_damaged(&self) -> bool {
+    pub(crate) fn is_damaged(&self) -> bool {
         self.state == State::Damaged
     }
 }
 
 /// Snapshots newest first, logs oldest first, then the epochs.
-pub fn check_all(dirs: &Dirs) -> StorageResult<Vec<FileReport>> {
+pub(crate) fn check_all(dirs: &Dirs) -> StorageResult<Vec<FileReport>> {
     let (bar, disk) = progress::track(progress::FILES);
     let disk = &freeze(disk, dirs)?;
     let snapshots = list_snapshots(disk, &dirs.snapshots)?;

@@ -5,11 +5,11 @@ use oxkeeper_storage::scrub::read_only_view;
 use oxkeeper_storage::{Disk, RealDisk};
 use std::sync::Arc;
 
-pub const FILES: &str = "Checking files {wide_bar} {percent:>3}%";
-pub const RECOVERY: &str = "Testing recovery: {bytes} read";
+pub(crate) const FILES: &str = "Checking files {wide_bar} {percent:>3}%";
+pub(crate) const RECOVERY: &str = "Testing recovery: {bytes} read";
 
 /// A bar that is erased when dropped, and a disk whose reads advance it.
-pub fn track(template: &str) -> (ProgressBar, Arc<dyn Disk>) {
+pub(crate) fn track(template: &str) -> (ProgressBar, Arc<dyn Disk>) {
     let style = ProgressStyle::with_template(template).expect("the templates above are valid");
     let bar = ProgressBar::no_length()
         .with_style(style)

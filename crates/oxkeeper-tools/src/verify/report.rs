@@ -13,7 +13,7 @@ use std::io::{self, Write};
 /// The numbers are exit codes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Verdict {
+pub(crate) enum Verdict {
     Fine = 0,
     /// The server would start, after repairing or skipping something.
     Repairable = 1,
@@ -22,7 +22,7 @@ pub enum Verdict {
 }
 
 #[derive(Debug, Serialize)]
-pub struct Report {
+pub(crate) struct Report {
     pub verdict: Verdict,
     /// A server runs on these files.
     pub served: bool,
@@ -32,7 +32,7 @@ pub struct Report {
 
 /// The outcome of a trial recovery.
 #[derive(Debug, Default)]
-pub struct Start {
+pub(crate) struct Start {
     /// The last transaction, nodes and sessions of the state that it would serve.
     state: Option<(Zxid, usize, usize)>,
     pub findings: Vec<Finding>,
@@ -50,7 +50,7 @@ pub struct Start {
 }
 
 impl Start {
-    pub fn done(recovered: &Recovered) -> Start {
+    pub(crate) fn done(recovered: &Recovered) -> Start {
         let tree = &recovered.tree;
         let state = Some((recovered.last, tree.node_count(), tree.sessions().len()));
         Start {
@@ -62,7 +62,7 @@ impl Start {
 
     /// The member would start degraded. `kept` is the last zxid that it can recover without its
     /// peers.
-    pub fn degraded(recovered: &Recovered, kept: Option<Zxid>) -> Start {
+    pub(crate) fn degraded(recovered: &Recovered, kept: Option<Zxid>) -> Start {
         Start {
             findings: recovered.report.findings(),
             is_degraded: true,
@@ -71,7 +71,7 @@ impl Start {
         }
     }
 
-    pub fn refused(refusal: &StorageError, kept: Option<Zxid>) -> Start {
+    pub(crate) fn refused(refusal: &StorageError, kept: Option<Zxid>) -> Start {
         let is_misconfigured = matches!(
             refusal,
             StorageError::RecordTooLong { .. }
@@ -88,7 +88,7 @@ impl Start {
     }
 
     /// Completes the advised commands. `config` is quoted for a shell.
-    pub fn name_config(&mut self, config: &str, options: &RecoverOptions) {
+    pub(crate) fn name_config(&mut self, config: &str, options: &RecoverOptions) {
         self.refusal = self
             .refusal
             .take()
@@ -143,7 +143,7 @@ impl Serialize for Start {
 }
 
 impl Report {
-    pub fn write(&self, out: &mut dyn Write) -> io::Result<()> {
+    pub(crate) fn write(&self, out: &mut dyn Write) -> io::Result<()> {
         for FileReport { path, state, what } in &self.files {
             let word = match state {
                 State::Whole => "whole",

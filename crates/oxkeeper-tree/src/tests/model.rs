@@ -9,21 +9,21 @@ use oxkeeper_types::*;
 use std::collections::BTreeMap;
 
 #[derive(Clone, PartialEq, Debug)]
-pub struct NodeModel {
+pub(crate) struct NodeModel {
     pub data: Option<Vec<u8>>,
     pub acl: Vec<Acl>,
     pub stat: StatPersisted,
 }
 
 #[derive(Clone, PartialEq, Debug)]
-pub struct Model {
+pub(crate) struct Model {
     /// The root is "".
     pub nodes: BTreeMap<String, NodeModel>,
     pub sessions: BTreeMap<SessionId, Millis>,
     pub changes: Vec<(ChangeKind, String)>,
 }
 
-pub fn options() -> TreeOptions {
+pub(crate) fn options() -> TreeOptions {
     let owner_rules = OwnerRules {
         extended_types: true,
         emulate_353_ttl: false,
@@ -34,7 +34,7 @@ pub fn options() -> TreeOptions {
     }
 }
 
-pub fn parent_of(path: &str) -> &str {
+pub(crate) fn parent_of(path: &str) -> &str {
     &path[..path.rfind('/').unwrap()]
 }
 
@@ -47,7 +47,7 @@ fn shown(path: &str) -> String {
 }
 
 impl Model {
-    pub fn new() -> Model {
+    pub(crate) fn new() -> Model {
         let mut nodes = BTreeMap::new();
         let fresh = NodeModel {
             data: Some(vec![]),
@@ -77,7 +77,7 @@ impl Model {
         }
     }
 
-    pub fn children(&self, path: &str) -> Vec<String> {
+    pub(crate) fn children(&self, path: &str) -> Vec<String> {
         let prefix = format!("{path}/");
         let below = self.nodes.keys().filter_map(|p| p.strip_prefix(&prefix));
         below
@@ -86,7 +86,7 @@ impl Model {
             .collect()
     }
 
-    pub fn owned_by(&self, owner: i64) -> Vec<String> {
+    pub(crate) fn owned_by(&self, owner: i64) -> Vec<String> {
         self.nodes
             .iter()
             .filter(|(_, n)| n.stat.ephemeral_owner == owner)
@@ -94,7 +94,7 @@ impl Model {
             .collect()
     }
 
-    pub fn digest(&self) -> u64 {
+    pub(crate) fn digest(&self) -> u64 {
         let digests = self
             .nodes
             .iter()
@@ -168,7 +168,7 @@ impl Model {
 
     /// Applies a transaction; `creation_order` are the session's ephemerals as a closeSession
     /// without paths meets them.
-    pub fn apply(&mut self, entry: &TxnEntry, creation_order: &[String]) -> ErrorCode {
+    pub(crate) fn apply(&mut self, entry: &TxnEntry, creation_order: &[String]) -> ErrorCode {
         self.changes.clear();
         let error = self.apply_txn(&entry.header, &entry.txn, creation_order);
         self.recount_quotas();
@@ -308,7 +308,7 @@ impl Model {
     }
 
     /// Everything that can be seen of a tree, compared with this model.
-    pub fn check(&self, tree: &Tree) {
+    pub(crate) fn check(&self, tree: &Tree) {
         let mut seen = BTreeMap::new();
         tree.visit_all(|node| {
             let path = if node.name().is_empty() {
@@ -435,7 +435,12 @@ impl Model {
     }
 
     /// One node record as snapshots hold it, with ACL ids out of `acls`.
-    pub fn write_node(&self, path: &str, acls: &BTreeMap<Vec<Acl>, i64>, w: &mut Writer<'_>) {
+    pub(crate) fn write_node(
+        &self,
+        path: &str,
+        acls: &BTreeMap<Vec<Acl>, i64>,
+        w: &mut Writer<'_>,
+    ) {
         let node = &self.nodes[path];
         w.string(path);
         w.buffer(node.data.as_deref());

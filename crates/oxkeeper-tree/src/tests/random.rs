@@ -8,7 +8,7 @@ use oxkeeper_types::*;
 use proptest::prelude::*;
 
 #[derive(Clone, Debug)]
-pub enum Op {
+pub(crate) enum Op {
     Create {
         path: String,
         kind: u8,
@@ -29,7 +29,7 @@ pub enum Op {
     Error,
 }
 
-pub fn any_path() -> impl Strategy<Value = String> {
+pub(crate) fn any_path() -> impl Strategy<Value = String> {
     let name = prop::sample::select(vec!["a", "b", "ü", "long-name-of-a-node"]);
     prop::collection::vec(name, 1..4)
         .prop_map(|names| names.iter().map(|n| format!("/{n}")).collect())
@@ -61,7 +61,7 @@ fn single(path: BoxedStrategy<String>) -> impl Strategy<Value = Op> {
 }
 
 /// Operations with the session that asks for them.
-pub fn history(quotas: bool, length: usize) -> impl Strategy<Value = Vec<(i64, Op)>> {
+pub(crate) fn history(quotas: bool, length: usize) -> impl Strategy<Value = Vec<(i64, Op)>> {
     let path = any_path().boxed();
     let with_quotas = if quotas {
         prop_oneof![4 => path.clone(), 1 => quota_path()].boxed()
@@ -226,7 +226,7 @@ fn prepare(model: &Model, op: &Op, raw: bool) -> Txn {
 }
 
 /// The entry for an operation, given what the model knows before it.
-pub fn entry_for(model: &Model, session: i64, op: &Op, n: i64, raw: bool) -> TxnEntry {
+pub(crate) fn entry_for(model: &Model, session: i64, op: &Op, n: i64, raw: bool) -> TxnEntry {
     let header = TxnHeader {
         session: SessionId(session),
         cxid: n as i32,
@@ -332,7 +332,7 @@ fn hints(txn: &Txn, out: &mut Vec<ContentCrc>) {
 }
 
 /// Applies an operation to both; they must agree on result and changes.
-pub fn step(
+pub(crate) fn step(
     tree: &mut Tree,
     model: &mut Model,
     session: i64,

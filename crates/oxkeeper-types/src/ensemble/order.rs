@@ -10,7 +10,11 @@ const TABLE_MIN: usize = 16;
 
 /// `ids` in the order of a Java `HashMap<Long, …>` that was filled from properties named `prefix` +
 /// id, of which there were `properties` with the others.
-pub fn of_ids(ids: impl IntoIterator<Item = i64>, prefix: &str, properties: usize) -> Vec<i64> {
+pub(crate) fn of_ids(
+    ids: impl IntoIterator<Item = i64>,
+    prefix: &str,
+    properties: usize,
+) -> Vec<i64> {
     let mut ids: Vec<i64> = ids.into_iter().collect();
     let slots = table_size(ids.len());
     // `ConcurrentHashMap`, which is inside `Properties`, grows one entry earlier than `HashMap`.

@@ -26,7 +26,7 @@ pub(super) struct Broadcast {
 
 impl Broadcast {
     /// Logs the proposals that were held back until UPTODATE. Each gets its own ACK.
-    pub fn begin(core: &mut Core, synced: Synced, out: &mut Vec<Output>) -> Broadcast {
+    pub(crate) fn begin(core: &mut Core, synced: Synced, out: &mut Vec<Output>) -> Broadcast {
         let Synced {
             link,
             epoch,
@@ -51,15 +51,15 @@ impl Broadcast {
         }
     }
 
-    pub fn link(&self) -> LinkId {
+    pub(crate) fn link(&self) -> LinkId {
         self.link
     }
 
-    pub fn epoch(&self) -> Epoch {
+    pub(crate) fn epoch(&self) -> Epoch {
         self.epoch
     }
 
-    pub fn on_packet(
+    pub(crate) fn on_packet(
         &mut self,
         core: &mut Core,
         packet: Packet,
@@ -90,13 +90,13 @@ impl Broadcast {
     }
 
     /// One ACK per proposal, because ZooKeeper leaders count them individually (QP009).
-    pub fn on_logged(&self, zxids: &[Zxid], out: &mut Vec<Output>) {
+    pub(crate) fn on_logged(&self, zxids: &[Zxid], out: &mut Vec<Output>) {
         for &zxid in zxids.iter().filter(|zxid| **zxid > self.acked_by_newleader) {
             send(self.link, Packet::Ack { zxid }, out);
         }
     }
 
-    pub fn invariants(&self, core: &Core) {
+    pub(crate) fn invariants(&self, core: &Core) {
         let first = self.pending.front();
         let last = self.pending.back();
         assert!(

@@ -33,7 +33,12 @@ struct Response {
 }
 
 impl Discovery {
-    pub fn begin(core: &Core, link: LinkId, observer: bool, out: &mut Vec<Output>) -> Discovery {
+    pub(crate) fn begin(
+        core: &Core,
+        link: LinkId,
+        observer: bool,
+        out: &mut Vec<Output>,
+    ) -> Discovery {
         let accepted_epoch = core.epochs.accepted();
         let info = LearnerInfo {
             server: Some(core.me()),
@@ -58,17 +63,17 @@ impl Discovery {
         }
     }
 
-    pub fn link(&self) -> LinkId {
+    pub(crate) fn link(&self) -> LinkId {
         self.link
     }
 
-    pub fn epoch(&self) -> Option<Epoch> {
+    pub(crate) fn epoch(&self) -> Option<Epoch> {
         self.response.as_ref().map(|response| response.epoch)
     }
 
     /// Handles LEADERINFO (QP035). A repeated promise carries epoch -1, so that two leaders cannot
     /// both count it. So does that of a degraded server.
-    pub fn on_packet(
+    pub(crate) fn on_packet(
         &mut self,
         core: &mut Core,
         packet: &Packet,
@@ -114,7 +119,12 @@ impl Discovery {
     }
 
     /// Sends ACKEPOCH if the promise is on disk.
-    pub fn finish(&mut self, core: &Core, observer: bool, out: &mut Vec<Output>) -> Option<Sync> {
+    pub(crate) fn finish(
+        &mut self,
+        core: &Core,
+        observer: bool,
+        out: &mut Vec<Output>,
+    ) -> Option<Sync> {
         let response = self.response.as_ref()?;
         if !core.epochs.has_accepted(response.epoch) {
             return None;

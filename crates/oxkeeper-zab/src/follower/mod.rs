@@ -72,7 +72,7 @@ enum Phase {
 }
 
 impl Follower {
-    pub fn begin(
+    pub(crate) fn begin(
         now: Millis,
         leader: ServerId,
         source: ServerId,
@@ -104,21 +104,21 @@ impl Follower {
         }
     }
 
-    pub fn leader(&self) -> ServerId {
+    pub(crate) fn leader(&self) -> ServerId {
         self.leader
     }
 
-    pub fn source(&self) -> ServerId {
+    pub(crate) fn source(&self) -> ServerId {
         self.source
     }
 
     /// ⟨epoch, 0⟩ after a SNAP, to be reported until the first proposal. After a DIFF, a learner
     /// reports its last transaction instead (OB016, ZooKeeper's `Learner.syncWithLeader`).
-    pub fn epoch_began(&self) -> Option<Zxid> {
+    pub(crate) fn epoch_began(&self) -> Option<Zxid> {
         self.epoch_began
     }
 
-    pub fn link(&self) -> Option<LinkId> {
+    pub(crate) fn link(&self) -> Option<LinkId> {
         match &self.phase {
             Phase::Dialling => None,
             Phase::Discovery(discovery) => Some(discovery.link()),
@@ -128,7 +128,7 @@ impl Follower {
         }
     }
 
-    pub fn epoch(&self) -> Option<Epoch> {
+    pub(crate) fn epoch(&self) -> Option<Epoch> {
         match &self.phase {
             Phase::Dialling => None,
             Phase::Discovery(discovery) => discovery.epoch(),
@@ -138,19 +138,19 @@ impl Follower {
         }
     }
 
-    pub fn serves(&self) -> bool {
+    pub(crate) fn serves(&self) -> bool {
         matches!(self.phase, Phase::Broadcast(_) | Phase::Inform(_))
     }
 
-    pub fn serves_as_observer(&self) -> bool {
+    pub(crate) fn serves_as_observer(&self) -> bool {
         matches!(self.phase, Phase::Inform(_))
     }
 
-    pub fn is_switching(&self) -> bool {
+    pub(crate) fn is_switching(&self) -> bool {
         self.switch.is_some()
     }
 
-    pub fn standing(&self) -> report::Standing {
+    pub(crate) fn standing(&self) -> report::Standing {
         let phase = match self.phase {
             Phase::Dialling | Phase::Discovery(_) => report::Phase::Discovery,
             Phase::Sync(_) => report::Phase::Synchronisation,
@@ -164,7 +164,13 @@ impl Follower {
     }
 
     /// Sends FOLLOWERINFO or OBSERVERINFO (QP032).
-    pub fn on_connected(&mut self, core: &Core, now: Millis, link: LinkId, out: &mut Vec<Output>) {
+    pub(crate) fn on_connected(
+        &mut self,
+        core: &Core,
+        now: Millis,
+        link: LinkId,
+        out: &mut Vec<Output>,
+    ) {
         if !matches!(self.phase, Phase::Dialling) {
             out.push(Output::CloseLink {
                 link,
@@ -176,7 +182,7 @@ impl Follower {
         self.phase = Phase::Discovery(Discovery::begin(core, link, self.observer, out));
     }
 
-    pub fn on_packet(
+    pub(crate) fn on_packet(
         &mut self,
         core: &mut Core,
         now: Millis,
@@ -215,7 +221,7 @@ impl Follower {
     }
 
     /// An epoch write is durable, and with it all earlier requests.
-    pub fn on_epoch_durable(
+    pub(crate) fn on_epoch_durable(
         &mut self,
         core: &mut Core,
         now: Millis,
@@ -233,14 +239,14 @@ impl Follower {
     }
 
     /// `zxids`, which this role appended, are durable.
-    pub fn on_logged(&mut self, zxids: &[Zxid], out: &mut Vec<Output>) {
+    pub(crate) fn on_logged(&mut self, zxids: &[Zxid], out: &mut Vec<Output>) {
         if let Phase::Broadcast(broadcast) = &self.phase {
             broadcast.on_logged(zxids, out);
         }
     }
 
     /// The snapshot has been received but is not installed yet.
-    pub fn on_snapshot_received(
+    pub(crate) fn on_snapshot_received(
         &mut self,
         core: &mut Core,
         out: &mut Vec<Output>,
@@ -253,7 +259,7 @@ impl Follower {
     }
 
     /// The truncation or installation is complete. Processes the packets that were held meanwhile.
-    pub fn on_state_replaced(
+    pub(crate) fn on_state_replaced(
         &mut self,
         core: &mut Core,
         now: Millis,
@@ -281,7 +287,7 @@ impl Follower {
         Ok(())
     }
 
-    pub fn on_tick(&mut self, core: &Core, now: Millis, out: &mut Vec<Output>) -> Verdict {
+    pub(crate) fn on_tick(&mut self, core: &Core, now: Millis, out: &mut Vec<Output>) -> Verdict {
         if let Some(RoleSwitch { leader, .. }) = self.switch.filter(|switch| switch.at <= now) {
             return leader.map_or(Verdict::Over(LinkEnd::RoleOver), Verdict::Succeeded);
         }
@@ -296,7 +302,7 @@ impl Follower {
     }
 
     /// When [`Follower::on_tick`] is next due.
-    pub fn next_deadline(&self, core: &Core) -> Millis {
+    pub(crate) fn next_deadline(&self, core: &Core) -> Millis {
         let parts = self.switch.map(|switch| switch.at);
         let next = [parts, self.silent_at(core), self.next_probe_at(core)]
             .into_iter()
@@ -320,23 +326,23 @@ impl Follower {
         )
     }
 
-    pub fn on_leader_responded(&mut self, now: Millis) {
+    pub(crate) fn on_leader_responded(&mut self, now: Millis) {
         self.responded_at = now;
         self.suspicion.reset();
     }
 
     /// Whether `voter` is being probed about a silent leader.
-    pub fn is_probing(&self, voter: ServerId) -> bool {
+    pub(crate) fn is_probing(&self, voter: ServerId) -> bool {
         voter != self.leader && self.suspicion.has_probed()
     }
 
     /// Whether this server has elected `leader`, and is not synchronising yet.
-    pub fn is_joining(&self, leader: ServerId) -> bool {
+    pub(crate) fn is_joining(&self, leader: ServerId) -> bool {
         leader == self.leader && matches!(self.phase, Phase::Dialling | Phase::Discovery(_))
     }
 
     /// Handles a voter's election notification.
-    pub fn on_peer_state(
+    pub(crate) fn on_peer_state(
         &mut self,
         core: &Core,
         now: Millis,
@@ -357,7 +363,7 @@ impl Follower {
 
     /// When the leader times out (QP006, QP098). `None` while a snapshot is received, which the I/O
     /// layer monitors, or installed.
-    pub fn silent_at(&self, core: &Core) -> Option<Millis> {
+    pub(crate) fn silent_at(&self, core: &Core) -> Option<Millis> {
         match &self.phase {
             Phase::Dialling | Phase::Discovery(_) => Some(self.heard + core.init_time()),
             Phase::Sync(sync) => sync.patience(core).map(|patience| self.heard + patience),
@@ -434,7 +440,7 @@ impl Follower {
     }
 
     /// See [`crate::invariant`].
-    pub fn invariants(&self, core: &Core) {
+    pub(crate) fn invariants(&self, core: &Core) {
         match &self.phase {
             Phase::Broadcast(broadcast) => broadcast.invariants(core),
             Phase::Inform(inform) => inform.invariants(core),

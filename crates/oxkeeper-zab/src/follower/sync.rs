@@ -93,7 +93,7 @@ pub(crate) struct Synced {
 }
 
 impl Sync {
-    pub fn begin(link: LinkId, epoch: Epoch, observer: bool) -> Sync {
+    pub(crate) fn begin(link: LinkId, epoch: Epoch, observer: bool) -> Sync {
         Sync {
             link,
             epoch,
@@ -102,17 +102,17 @@ impl Sync {
         }
     }
 
-    pub fn link(&self) -> LinkId {
+    pub(crate) fn link(&self) -> LinkId {
         self.link
     }
 
-    pub fn epoch(&self) -> Epoch {
+    pub(crate) fn epoch(&self) -> Epoch {
         self.epoch
     }
 
     /// How long the leader may be silent; `None` while the I/O layer watches the stream of a
     /// snapshot, and while the leader waits for this server to store it.
-    pub fn patience(&self, core: &Core) -> Option<Millis> {
+    pub(crate) fn patience(&self, core: &Core) -> Option<Millis> {
         match &self.step {
             Step::Replacing(Replacing {
                 source: Source::Stream | Source::Snapshot,
@@ -127,7 +127,7 @@ impl Sync {
         }
     }
 
-    pub fn on_packet(
+    pub(crate) fn on_packet(
         &mut self,
         core: &mut Core,
         packet: Packet,
@@ -231,7 +231,7 @@ impl Sync {
     }
 
     /// The snapshot is complete and replaces our history.
-    pub fn on_snapshot_received(&mut self, core: &mut Core, out: &mut Vec<Output>) {
+    pub(crate) fn on_snapshot_received(&mut self, core: &mut Core, out: &mut Vec<Output>) {
         match &mut self.step {
             Step::Replacing(replacing) if replacing.source == Source::Stream => {
                 replacing.source = Source::Snapshot;
@@ -242,7 +242,7 @@ impl Sync {
     }
 
     /// Returns the packets that were held.
-    pub fn on_state_replaced(&mut self, last: Zxid) -> Vec<Packet> {
+    pub(crate) fn on_state_replaced(&mut self, last: Zxid) -> Vec<Packet> {
         let Step::Replacing(replacing) = &mut self.step else {
             unreachable!("nothing is being replaced: {:?}", self.step)
         };
@@ -262,7 +262,7 @@ impl Sync {
 
     /// Acknowledges NEWLEADER if the epoch, and therefore the history, is durable. Returns whether
     /// it did.
-    pub fn on_epoch_durable(&mut self, core: &Core, out: &mut Vec<Output>) -> bool {
+    pub(crate) fn on_epoch_durable(&mut self, core: &Core, out: &mut Vec<Output>) -> bool {
         let Step::Receiving(receiving) = &mut self.step else {
             return false;
         };
@@ -420,23 +420,23 @@ impl Backlog {
     }
 
     /// Committed transactions, oldest first.
-    pub fn take_committed(&mut self) -> Vec<(Zxid, TxnBytes)> {
+    pub(crate) fn take_committed(&mut self) -> Vec<(Zxid, TxnBytes)> {
         let committed = std::mem::take(&mut self.committed);
         self.proposals.drain(..committed).collect()
     }
 
     /// The leader that a committed reconfiguration designated.
-    pub fn activated(&self) -> Option<ServerId> {
+    pub(crate) fn activated(&self) -> Option<ServerId> {
         self.activated
     }
 
     /// Whether the synchronisation started with a snapshot.
-    pub fn follows_snapshot(&self) -> bool {
+    pub(crate) fn follows_snapshot(&self) -> bool {
         self.in_snapshot != Zxid::NONE
     }
 
     /// All proposals, and the length of their committed prefix.
-    pub fn take_all(&mut self) -> (VecDeque<(Zxid, TxnBytes)>, usize) {
+    pub(crate) fn take_all(&mut self) -> (VecDeque<(Zxid, TxnBytes)>, usize) {
         (
             std::mem::take(&mut self.proposals),
             std::mem::take(&mut self.committed),

@@ -41,7 +41,7 @@ struct Successor {
 }
 
 impl Broadcast {
-    pub fn successor(&self) -> Option<ServerId> {
+    pub(crate) fn successor(&self) -> Option<ServerId> {
         self.successor.map(|successor| successor.leader)
     }
 }
@@ -104,7 +104,7 @@ impl Leader {
         learner.enter(State::Broadcast(Progress::default()), now);
     }
 
-    pub fn propose(
+    pub(crate) fn propose(
         &mut self,
         core: &mut Core,
         now: Millis,
@@ -141,7 +141,12 @@ impl Leader {
     }
 
     /// The leader's own log counts like a follower's ACK (QP052).
-    pub fn on_logged(&mut self, core: &mut Core, zxids: &[Zxid], out: &mut Vec<Output>) -> Verdict {
+    pub(crate) fn on_logged(
+        &mut self,
+        core: &mut Core,
+        zxids: &[Zxid],
+        out: &mut Vec<Output>,
+    ) -> Verdict {
         let Phase::Broadcast(broadcast) = &mut self.phase else {
             return Verdict::Stay;
         };
@@ -186,7 +191,7 @@ impl Leader {
     }
 
     /// Commits what is durable on a quorum. Call it whenever an ACK arrives or starts to count.
-    pub fn commit_acked(&mut self, core: &mut Core, out: &mut Vec<Output>) -> Verdict {
+    pub(crate) fn commit_acked(&mut self, core: &mut Core, out: &mut Vec<Output>) -> Verdict {
         loop {
             let Some(through) = self.acked_by_quorum(core) else {
                 // A proposal sent after a request of confirmation may have been acknowledged.
@@ -391,7 +396,7 @@ impl Leader {
 
 /// Confirmation of leadership, see [`super::confirm`].
 impl Leader {
-    pub fn confirm_leadership(&mut self, core: &mut Core, out: &mut Vec<Output>) {
+    pub(crate) fn confirm_leadership(&mut self, core: &mut Core, out: &mut Vec<Output>) {
         let Phase::Broadcast(broadcast) = &mut self.phase else {
             panic!("confirmation was asked of a leader that is not established");
         };

@@ -33,7 +33,7 @@ pub(super) enum Next {
 
 impl Confirm {
     /// `number` is used if the request creates a round.
-    pub fn request(&mut self, number: u64, proposed: Zxid) -> Next {
+    pub(crate) fn request(&mut self, number: u64, proposed: Zxid) -> Next {
         let round = Round { number, proposed };
         if self.open.is_none() {
             self.open = Some(round);
@@ -47,16 +47,16 @@ impl Confirm {
     }
 
     /// Whether the next request needs a number of its own.
-    pub fn takes_new_number(&self) -> bool {
+    pub(crate) fn takes_new_number(&self) -> bool {
         self.open.is_none() || self.waiting.is_none()
     }
 
-    pub fn open(&self) -> Option<Round> {
+    pub(crate) fn open(&self) -> Option<Round> {
         self.open
     }
 
     /// A quorum has responded in the open round.
-    pub fn confirmed(&mut self) -> Next {
+    pub(crate) fn confirmed(&mut self) -> Next {
         assert!(
             self.open.is_some(),
             "a round was confirmed that was not open"
@@ -70,7 +70,7 @@ impl Confirm {
     }
 
     /// Returns the highest round that a commit up to `through` confirms.
-    pub fn committed(&mut self, through: Zxid) -> (Option<u64>, Next) {
+    pub(crate) fn committed(&mut self, through: Zxid) -> (Option<u64>, Next) {
         let is_implied = |round: &Round| through > round.proposed;
         let Some(open) = self.open.filter(is_implied) else {
             return (None, Next::Wait);

@@ -27,7 +27,7 @@ enum Step {
 }
 
 impl Discovery {
-    pub fn begin(core: &Core, now: Millis) -> Discovery {
+    pub(crate) fn begin(core: &Core, now: Millis) -> Discovery {
         let mut heard = core.quorums().count();
         heard.add(core.me());
         // The membership may be newer than the data if that was erased. Versions are zxids and must
@@ -59,7 +59,7 @@ impl Discovery {
         }
     }
 
-    pub fn epoch(&self) -> Option<Epoch> {
+    pub(crate) fn epoch(&self) -> Option<Epoch> {
         match self.step {
             Step::Gather { .. } => None,
             Step::Promise { epoch, .. } => Some(epoch),
@@ -67,12 +67,17 @@ impl Discovery {
     }
 
     /// Whether the epochs are exhausted, so that no server can lead.
-    pub fn has_no_epoch(&self) -> bool {
+    pub(crate) fn has_no_epoch(&self) -> bool {
         matches!(self.step, Step::Gather { next, .. } if next > EPOCH_MAX)
     }
 
     /// Records a learner's accepted epoch. Call [`Discovery::agree`] next.
-    pub fn on_introduced(&mut self, id: oxkeeper_types::ServerId, observer: bool, accepted: Epoch) {
+    pub(crate) fn on_introduced(
+        &mut self,
+        id: oxkeeper_types::ServerId,
+        observer: bool,
+        accepted: Epoch,
+    ) {
         if let Step::Gather { next, heard } = &mut self.step {
             *next = Epoch(next.0.max(accepted.0 + 1));
             if !observer {
@@ -82,7 +87,7 @@ impl Discovery {
     }
 
     /// Once a quorum has reported, chooses the epoch and stores our own promise (QP033).
-    pub fn agree(&mut self, core: &mut Core, now: Millis, out: &mut Vec<Output>) {
+    pub(crate) fn agree(&mut self, core: &mut Core, now: Millis, out: &mut Vec<Output>) {
         if let Step::Gather { next, heard } = &self.step
             && heard.has_quorum()
             && *next <= EPOCH_MAX
@@ -98,20 +103,20 @@ impl Discovery {
     }
 
     /// The epoch for LEADERINFO, once our own promise is durable (QP048).
-    pub fn promised(&self, core: &Core) -> Option<Epoch> {
+    pub(crate) fn promised(&self, core: &Core) -> Option<Epoch> {
         self.epoch()
             .filter(|epoch| core.epochs.has_accepted(*epoch))
     }
 
     /// Counts the promise of a voter, which may be this server.
-    pub fn on_promise(&mut self, id: oxkeeper_types::ServerId) {
+    pub(crate) fn on_promise(&mut self, id: oxkeeper_types::ServerId) {
         if let Step::Promise { acked, .. } = &mut self.step {
             acked.add(id);
         }
     }
 
     /// The epoch, once a quorum has promised it, this server included.
-    pub fn agreed(&self, core: &Core) -> Option<Epoch> {
+    pub(crate) fn agreed(&self, core: &Core) -> Option<Epoch> {
         match &self.step {
             Step::Promise { epoch, acked } if acked.contains(core.me()) && acked.has_quorum() => {
                 Some(*epoch)

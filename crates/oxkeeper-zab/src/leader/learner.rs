@@ -76,7 +76,7 @@ pub(super) struct Progress {
 }
 
 impl Learner {
-    pub fn new(id: ServerId, observer: bool, now: Millis) -> Learner {
+    pub(crate) fn new(id: ServerId, observer: bool, now: Millis) -> Learner {
         Learner {
             id,
             observer,
@@ -91,23 +91,23 @@ impl Learner {
     }
 
     /// Whether it receives live proposals and commits.
-    pub fn is_forwarded_to(&self) -> bool {
+    pub(crate) fn is_forwarded_to(&self) -> bool {
         matches!(
             self.state,
             State::Syncing(_) | State::Synced | State::Broadcast(_)
         )
     }
 
-    pub fn is_synced(&self) -> bool {
+    pub(crate) fn is_synced(&self) -> bool {
         matches!(self.state, State::Broadcast(_))
     }
 
     /// A follower that owes no ACK has acknowledged its history with NEWLEADER.
-    pub fn has_acknowledged(&self, zxid: Zxid) -> bool {
+    pub(crate) fn has_acknowledged(&self, zxid: Zxid) -> bool {
         matches!(&self.state, State::Broadcast(progress) if self.acked >= zxid || progress.awaited_since.is_none())
     }
 
-    pub fn awaits_snapshot(&self) -> bool {
+    pub(crate) fn awaits_snapshot(&self) -> bool {
         matches!(
             self.state,
             State::Syncing(Sending::Snapshot | Sending::SnapshotSent)
@@ -115,27 +115,27 @@ impl Learner {
     }
 
     /// Its highest ACK, if that counts towards commits.
-    pub fn acked_as_voter(&self) -> Option<Zxid> {
+    pub(crate) fn acked_as_voter(&self) -> Option<Zxid> {
         (!self.observer && self.is_synced()).then_some(self.acked)
     }
 
     /// The latest time at which it is known to have followed. A voter without leases counts as in
     /// ZooKeeper: from any packet, because its PINGs wait behind proposals, and throughout its
     /// synchronisation, in which it sends nothing.
-    pub fn evidence(&self, now: Millis) -> Option<Millis> {
+    pub(crate) fn evidence(&self, now: Millis) -> Option<Millis> {
         let at = self.followed_at.filter(|_| !self.observer)?;
         let heard = if self.is_synced() { self.heard } else { now };
         Some(if self.has_leases { at } else { heard })
     }
 
-    pub fn enter(&mut self, state: State, now: Millis) {
+    pub(crate) fn enter(&mut self, state: State, now: Millis) {
         self.heard = now;
         self.state = state;
     }
 
     /// Whether the learner has timed out: `init` in the handshake, `sync` in broadcast. It cannot
     /// while it waits for the leader.
-    pub fn is_late(&self, now: Millis, init: Millis, sync: Millis) -> bool {
+    pub(crate) fn is_late(&self, now: Millis, init: Millis, sync: Millis) -> bool {
         match &self.state {
             State::Introduced
             | State::EpochAcked { .. }
@@ -153,14 +153,14 @@ impl Learner {
         }
     }
 
-    pub fn on_proposed(&mut self, zxid: Zxid, now: Millis) {
+    pub(crate) fn on_proposed(&mut self, zxid: Zxid, now: Millis) {
         if let State::Broadcast(progress) = &mut self.state {
             progress.proposed = zxid;
             progress.awaited_since.get_or_insert(now);
         }
     }
 
-    pub fn on_ack(&mut self, zxid: Zxid, now: Millis) {
+    pub(crate) fn on_ack(&mut self, zxid: Zxid, now: Millis) {
         if zxid <= self.acked {
             return;
         }
@@ -173,13 +173,13 @@ impl Learner {
 }
 
 impl Progress {
-    pub fn ping_sent(&mut self, at: Option<Millis>) {
+    pub(crate) fn ping_sent(&mut self, at: Option<Millis>) {
         self.pings_sent += 1;
         self.timed_pings.extend(at.map(|at| (self.pings_sent, at)));
     }
 
     /// Returns when the PING was sent, if it was a periodic one.
-    pub fn on_ping(&mut self) -> Result<Option<Millis>, Misbehaved> {
+    pub(crate) fn on_ping(&mut self) -> Result<Option<Millis>, Misbehaved> {
         if self.pings_answered == self.pings_sent {
             return Err(Misbehaved::PingUnasked);
         }
@@ -195,13 +195,13 @@ impl Progress {
     }
 
     /// Marks the last PING as the one for a new confirmation round.
-    pub fn round_begins(&mut self) {
+    pub(crate) fn round_begins(&mut self) {
         self.round_ping = self.pings_sent;
     }
 
     /// Each PING gets one response, in order, so counting identifies them. For a learner that
     /// joined after the round began, any response counts.
-    pub fn answered_round(&self) -> bool {
+    pub(crate) fn answered_round(&self) -> bool {
         self.pings_answered >= self.round_ping.max(1)
     }
 }

@@ -24,7 +24,12 @@ fn init_time(core: &Core, learner: &Learner) -> Millis {
 }
 
 impl Leader {
-    pub fn on_tick(&mut self, core: &mut Core, now: Millis, out: &mut Vec<Output>) -> Verdict {
+    pub(crate) fn on_tick(
+        &mut self,
+        core: &mut Core,
+        now: Millis,
+        out: &mut Vec<Output>,
+    ) -> Verdict {
         if self.phase_ends(core).is_some_and(|end| now >= end) {
             self.learners
                 .values()
@@ -80,11 +85,17 @@ impl Leader {
         Verdict::Stay
     }
 
-    pub fn led_at(&self) -> Option<Millis> {
+    pub(crate) fn led_at(&self) -> Option<Millis> {
         self.is_established().then_some(self.led_at)
     }
 
-    pub fn on_still_follows(&mut self, core: &Core, now: Millis, link: LinkId, after: Millis) {
+    pub(crate) fn on_still_follows(
+        &mut self,
+        core: &Core,
+        now: Millis,
+        link: LinkId,
+        after: Millis,
+    ) {
         let Some(learner) = self
             .learners
             .get_mut(&link)
@@ -97,7 +108,7 @@ impl Leader {
         self.update_led_at(core, now);
     }
 
-    pub fn on_followed(&mut self, core: &Core, now: Millis, server: ServerId, at: Millis) {
+    pub(crate) fn on_followed(&mut self, core: &Core, now: Millis, server: ServerId, at: Millis) {
         for learner in self
             .learners
             .values_mut()
@@ -113,7 +124,7 @@ impl Leader {
     }
 
     /// The latest time at which a quorum still followed this server.
-    pub fn find_led_at(
+    pub(crate) fn find_led_at(
         &self,
         core: &Core,
         now: Millis,
@@ -139,7 +150,7 @@ impl Leader {
             .fold(self.led_at, Millis::max)
     }
 
-    pub fn next_deadline(&self, core: &Core) -> Millis {
+    pub(crate) fn next_deadline(&self, core: &Core) -> Millis {
         self.phase_ends(core)
             .map_or(self.next_check, |end| end.min(self.next_check))
     }
@@ -171,7 +182,7 @@ impl Leader {
     ///
     /// Until the epoch is established, the voters that elected us count unless they have died or
     /// notified us otherwise. Waiting for `initLimit` would then only block the next election.
-    pub fn has_quorum(&self, core: &Core) -> bool {
+    pub(crate) fn has_quorum(&self, core: &Core) -> bool {
         if self.awaits_oracle(core) {
             return true;
         }
@@ -189,7 +200,7 @@ impl Leader {
     }
 
     /// Whether the other voters could serve without this one, or this one does not serve yet.
-    pub fn is_replaceable(&self, core: &Core) -> bool {
+    pub(crate) fn is_replaceable(&self, core: &Core) -> bool {
         let others = core
             .quorums()
             .contains_where(|server| server != core.me() && self.has_joined(core, server));
@@ -209,7 +220,7 @@ impl Leader {
     }
 
     /// Whether the acknowledgements of `server` count.
-    pub fn has_follower(&self, server: ServerId) -> bool {
+    pub(crate) fn has_follower(&self, server: ServerId) -> bool {
         self.learners
             .values()
             .any(|learner| learner.id == server && learner.acked_as_voter().is_some())
@@ -232,7 +243,7 @@ impl Leader {
     }
 
     /// Handles a voter's election notification.
-    pub fn on_peer_state(
+    pub(crate) fn on_peer_state(
         &self,
         core: &Core,
         now: Millis,

@@ -66,7 +66,7 @@ enum Phase {
 impl Leader {
     /// A new leader's whole log is the initial history, which commits when the epoch is
     /// established.
-    pub fn begin(core: &mut Core, now: Millis, out: &mut Vec<Output>) -> Leader {
+    pub(crate) fn begin(core: &mut Core, now: Millis, out: &mut Vec<Output>) -> Leader {
         let summary = (core.epochs.current(), core.history.last_logged());
         core.history.offer(summary.1);
         out.push(Output::Role(RoleChange::Preparing { epoch: None }));
@@ -85,7 +85,7 @@ impl Leader {
         }
     }
 
-    pub fn epoch(&self) -> Option<Epoch> {
+    pub(crate) fn epoch(&self) -> Option<Epoch> {
         match &self.phase {
             Phase::Discovery(discovery) => discovery.epoch(),
             Phase::Sync(establishing) => Some(establishing.epoch),
@@ -93,7 +93,7 @@ impl Leader {
         }
     }
 
-    pub fn standing(&self) -> report::Standing {
+    pub(crate) fn standing(&self) -> report::Standing {
         report::Standing::Leading(match self.phase {
             Phase::Discovery(_) => report::Phase::Discovery,
             Phase::Sync(_) => report::Phase::Synchronisation,
@@ -101,20 +101,20 @@ impl Leader {
         })
     }
 
-    pub fn next_zxid(&self, core: &Core) -> Option<Zxid> {
+    pub(crate) fn next_zxid(&self, core: &Core) -> Option<Zxid> {
         match &self.phase {
             Phase::Broadcast(broadcast) => broadcast::next_zxid(core, broadcast.epoch),
             Phase::Discovery(_) | Phase::Sync(_) => None,
         }
     }
 
-    pub fn is_established(&self) -> bool {
+    pub(crate) fn is_established(&self) -> bool {
         matches!(self.phase, Phase::Broadcast(_))
     }
 
     /// Whether a quorum of `members` is synchronised, including this server (ZooKeeper's
     /// `Leader.isQuorumSynced`). Observers do not count, even if `members` promotes them.
-    pub fn has_synced(&self, core: &Core, members: &Ensemble) -> bool {
+    pub(crate) fn has_synced(&self, core: &Core, members: &Ensemble) -> bool {
         let is_synced = |learner: &Learner| learner.is_synced() && !learner.observer;
         let learners: Vec<ServerId> = self
             .learners
@@ -125,24 +125,24 @@ impl Leader {
         Quorums::of(members).contains_where(|voter| voter == core.me() || learners.contains(&voter))
     }
 
-    pub fn has_successor(&self) -> bool {
+    pub(crate) fn has_successor(&self) -> bool {
         matches!(&self.phase, Phase::Broadcast(broadcast) if broadcast.successor().is_some())
     }
 
-    pub fn has_acknowledged(&self, link: LinkId, zxid: Zxid) -> bool {
+    pub(crate) fn has_acknowledged(&self, link: LinkId, zxid: Zxid) -> bool {
         self.learners
             .get(&link)
             .is_some_and(|learner| learner.has_acknowledged(zxid))
     }
 
-    pub fn learner_of(&self, link: LinkId) -> Option<ServerId> {
+    pub(crate) fn learner_of(&self, link: LinkId) -> Option<ServerId> {
         self.learners
             .get(&link)
             .filter(|learner| learner.is_synced())
             .map(|learner| learner.id)
     }
 
-    pub fn learners(&self) -> Vec<LearnerReport> {
+    pub(crate) fn learners(&self) -> Vec<LearnerReport> {
         let report = |(link, learner): (&LinkId, &Learner)| LearnerReport {
             server: learner.id,
             link: *link,
@@ -154,22 +154,22 @@ impl Leader {
     }
 
     /// Every link that is open.
-    pub fn links(&self) -> impl Iterator<Item = LinkId> {
+    pub(crate) fn links(&self) -> impl Iterator<Item = LinkId> {
         self.unidentified
             .keys()
             .chain(self.learners.keys())
             .copied()
     }
 
-    pub fn has_link(&self, link: LinkId) -> bool {
+    pub(crate) fn has_link(&self, link: LinkId) -> bool {
         self.unidentified.contains_key(&link) || self.learners.contains_key(&link)
     }
 
-    pub fn on_connected(&mut self, now: Millis, link: LinkId) {
+    pub(crate) fn on_connected(&mut self, now: Millis, link: LinkId) {
         self.unidentified.insert(link, now);
     }
 
-    pub fn on_closed(
+    pub(crate) fn on_closed(
         &mut self,
         core: &Core,
         now: Millis,
@@ -202,7 +202,7 @@ impl Leader {
         Verdict::Stay
     }
 
-    pub fn on_packet(
+    pub(crate) fn on_packet(
         &mut self,
         core: &mut Core,
         now: Millis,
@@ -499,7 +499,7 @@ impl Leader {
     }
 
     /// One of our epoch writes is durable.
-    pub fn on_epoch_durable(&mut self, core: &mut Core, now: Millis, out: &mut Vec<Output>) {
+    pub(crate) fn on_epoch_durable(&mut self, core: &mut Core, now: Millis, out: &mut Vec<Output>) {
         match &mut self.phase {
             Phase::Discovery(discovery) => {
                 if discovery.promised(core).is_some() {
@@ -550,7 +550,7 @@ impl Leader {
     }
 
     /// See [`crate::invariant`].
-    pub fn invariants(&self, core: &Core) {
+    pub(crate) fn invariants(&self, core: &Core) {
         let last = core.history.last_logged();
         let Phase::Broadcast(broadcast) = &self.phase else {
             // Primary integrity: nothing is proposed before a quorum has the initial history.

@@ -29,7 +29,7 @@ pub(super) struct Establishing {
 impl Establishing {
     /// Whether the epoch is established. The quorum must include this server, which counts once its
     /// currentEpoch is durable (QP049).
-    pub fn is_done(&self, core: &Core) -> bool {
+    pub(crate) fn is_done(&self, core: &Core) -> bool {
         self.acked.contains(core.me()) && self.acked.has_quorum()
     }
 }
@@ -82,7 +82,7 @@ impl Leader {
     }
 
     /// Plans again, because the window may have moved while the log was read.
-    pub fn on_history_read(
+    pub(crate) fn on_history_read(
         &mut self,
         core: &Core,
         now: Millis,
@@ -119,7 +119,7 @@ impl Leader {
     }
 
     /// The tree is frozen at `zxid`, and the snapshot is being sent.
-    pub fn on_image_frozen(
+    pub(crate) fn on_image_frozen(
         &mut self,
         core: &Core,
         now: Millis,
@@ -143,7 +143,7 @@ impl Leader {
     }
 
     /// The learner's `initLimit` starts when the snapshot has been sent, as in ZooKeeper.
-    pub fn on_image_sent(&mut self, now: Millis, link: LinkId) {
+    pub(crate) fn on_image_sent(&mut self, now: Millis, link: LinkId) {
         if let Some(learner) = self.learners.get_mut(&link)
             && matches!(learner.state, State::Syncing(Sending::Snapshot))
         {

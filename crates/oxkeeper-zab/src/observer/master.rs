@@ -74,7 +74,7 @@ impl State {
 }
 
 impl Master {
-    pub fn new(core: &Core, now: Millis, epoch: Epoch) -> Master {
+    pub(crate) fn new(core: &Core, now: Millis, epoch: Epoch) -> Master {
         let observers = BTreeMap::new();
         let relayed = core.committed;
         Master {
@@ -88,11 +88,11 @@ impl Master {
         }
     }
 
-    pub fn is_synced(&self, link: LinkId) -> bool {
+    pub(crate) fn is_synced(&self, link: LinkId) -> bool {
         self.state(link) == Some(State::Synced)
     }
 
-    pub fn report(&self) -> Vec<LearnerReport> {
+    pub(crate) fn report(&self) -> Vec<LearnerReport> {
         let report = |(&link, observer): (&LinkId, &Observer)| {
             let server = observer.id.unwrap_or(ServerId(-1));
             let synced = observer.state == State::Synced;
@@ -111,22 +111,22 @@ impl Master {
             .collect()
     }
 
-    pub fn next_deadline(&self) -> Option<Millis> {
+    pub(crate) fn next_deadline(&self) -> Option<Millis> {
         (!self.observers.is_empty()).then_some(self.next_check)
     }
 
-    pub fn stop(self, out: &mut Vec<Output>) {
+    pub(crate) fn stop(self, out: &mut Vec<Output>) {
         out.extend(self.observers.into_keys().map(|link| Output::CloseLink {
             link,
             why: LinkEnd::RoleOver,
         }));
     }
 
-    pub fn has_link(&self, link: LinkId) -> bool {
+    pub(crate) fn has_link(&self, link: LinkId) -> bool {
         self.observers.contains_key(&link)
     }
 
-    pub fn on_connected(&mut self, now: Millis, link: LinkId) {
+    pub(crate) fn on_connected(&mut self, now: Millis, link: LinkId) {
         self.observers.insert(
             link,
             Observer {
@@ -137,12 +137,12 @@ impl Master {
         );
     }
 
-    pub fn on_closed(&mut self, link: LinkId) {
+    pub(crate) fn on_closed(&mut self, link: LinkId) {
         self.observers.remove(&link);
     }
 
     /// A packet from the leader, before the follower handles it.
-    pub fn on_leader_packet(
+    pub(crate) fn on_leader_packet(
         &mut self,
         core: &Core,
         now: Millis,
@@ -157,7 +157,7 @@ impl Master {
     }
 
     /// A packet from an observer.
-    pub fn on_packet(
+    pub(crate) fn on_packet(
         &mut self,
         core: &mut Core,
         now: Millis,
@@ -170,7 +170,7 @@ impl Master {
         }
     }
 
-    pub fn on_history_read(
+    pub(crate) fn on_history_read(
         &mut self,
         core: &Core,
         now: Millis,
@@ -192,7 +192,7 @@ impl Master {
         self.enter(link, state, now);
     }
 
-    pub fn on_image_frozen(
+    pub(crate) fn on_image_frozen(
         &mut self,
         core: &Core,
         now: Millis,
@@ -206,7 +206,7 @@ impl Master {
         }
     }
 
-    pub fn on_image_sent(&mut self, now: Millis, link: LinkId) {
+    pub(crate) fn on_image_sent(&mut self, now: Millis, link: LinkId) {
         if self.state(link) == Some(State::SendingSnapshot) {
             self.enter(link, State::SnapshotSent, now);
         }
@@ -214,7 +214,7 @@ impl Master {
 
     /// Relays new commits first, so that the history of a new observer ends where its INFORM
     /// packets begin.
-    pub fn advance(&mut self, core: &Core, now: Millis, out: &mut Vec<Output>) {
+    pub(crate) fn advance(&mut self, core: &Core, now: Millis, out: &mut Vec<Output>) {
         if self.relayed < core.committed {
             self.relay_commits(core, out);
         }
@@ -468,7 +468,7 @@ impl Master {
     }
 
     /// Closes the connections of observers that have timed out.
-    pub fn on_tick(&mut self, core: &mut Core, now: Millis, out: &mut Vec<Output>) {
+    pub(crate) fn on_tick(&mut self, core: &mut Core, now: Millis, out: &mut Vec<Output>) {
         if now < self.next_check {
             return;
         }

@@ -28,7 +28,7 @@ pub(crate) struct Inform {
 }
 
 impl Inform {
-    pub fn begin(core: &mut Core, synced: SyncedHistory, out: &mut Vec<Output>) -> Inform {
+    pub(crate) fn begin(core: &mut Core, synced: SyncedHistory, out: &mut Vec<Output>) -> Inform {
         let SyncedHistory {
             link,
             epoch,
@@ -48,15 +48,15 @@ impl Inform {
         Inform { link, epoch }
     }
 
-    pub fn link(&self) -> LinkId {
+    pub(crate) fn link(&self) -> LinkId {
         self.link
     }
 
-    pub fn epoch(&self) -> Epoch {
+    pub(crate) fn epoch(&self) -> Epoch {
         self.epoch
     }
 
-    pub fn on_packet(
+    pub(crate) fn on_packet(
         &mut self,
         core: &mut Core,
         packet: Packet,
@@ -78,7 +78,7 @@ impl Inform {
         }
     }
 
-    pub fn invariants(&self, core: &Core) {
+    pub(crate) fn invariants(&self, core: &Core) {
         assert_eq!(
             core.committed,
             Zxid::max(core.committed, core.history.last_logged()),

@@ -11,7 +11,7 @@ pub(crate) struct PingPacing {
 
 impl PingPacing {
     /// Whether a PING should follow this transaction.
-    pub fn is_due_after(&mut self, txn_bytes: usize) -> bool {
+    pub(crate) fn is_due_after(&mut self, txn_bytes: usize) -> bool {
         self.bytes += txn_bytes;
         let is_due = self.bytes >= BYTES_PER_PING;
         if is_due {

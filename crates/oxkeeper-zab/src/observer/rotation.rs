@@ -30,7 +30,7 @@ pub(crate) struct Rotation {
 }
 
 impl Rotation {
-    pub fn next(&mut self, core: &Core, now: Millis, leader: ServerId) -> ServerId {
+    pub(crate) fn next(&mut self, core: &Core, now: Millis, leader: ServerId) -> ServerId {
         self.attempt_began = now;
         let voters = core.election.ensemble().voters().map(|voter| voter.id);
         let rank = |id: ServerId| (mixed(mixed(core.options.seed) ^ id.0 as u64), id);
@@ -70,7 +70,7 @@ impl Rotation {
     }
 
     /// An immediate refusal counts as half a tick, which bounds the number of attempts.
-    pub fn on_end(&mut self, core: &Core, now: Millis, leader: ServerId, has_served: bool) {
+    pub(crate) fn on_end(&mut self, core: &Core, now: Millis, leader: ServerId, has_served: bool) {
         if has_served {
             self.attempts = 0;
             self.wasted = Millis(0);

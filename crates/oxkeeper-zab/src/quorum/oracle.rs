@@ -24,7 +24,7 @@ impl Waiver {
     /// The first epoch from `at_least` that the survivor may start alone. One voter takes odd
     /// epochs and the other even ones, so even a faulty oracle cannot make them give one zxid to
     /// different transactions.
-    pub fn epoch(self, at_least: Epoch) -> Epoch {
+    pub(crate) fn epoch(self, at_least: Epoch) -> Epoch {
         let parity = i64::from(self.survivor < self.absent);
         Epoch(at_least.0 + i64::from(at_least.0 % 2 != parity))
     }

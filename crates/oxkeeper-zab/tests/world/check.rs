@@ -8,14 +8,14 @@ use oxkeeper_types::{Epoch, ServerId, Zxid};
 use super::Txn;
 
 #[derive(Default)]
-pub struct Check {
+pub(crate) struct Check {
     pub committed: Vec<Txn>,
     leaders: BTreeMap<Epoch, ServerId>,
 }
 
 impl Check {
     /// Agreement and total order: every server delivers a prefix of one sequence.
-    pub fn on_commit(
+    pub(crate) fn on_commit(
         &mut self,
         server: ServerId,
         through: Zxid,
@@ -43,7 +43,7 @@ impl Check {
     }
 
     /// Leadership, and primary integrity: a new leader has everything that was committed.
-    pub fn on_established(&mut self, server: ServerId, epoch: Epoch, applied: &[Txn]) {
+    pub(crate) fn on_established(&mut self, server: ServerId, epoch: Epoch, applied: &[Txn]) {
         if let Some(other) = self.leaders.insert(epoch, server) {
             panic!("{other:?} and {server:?} both lead epoch {epoch:?}");
         }
@@ -59,11 +59,11 @@ impl Check {
         );
     }
 
-    pub fn highest_established(&self) -> Epoch {
+    pub(crate) fn highest_established(&self) -> Epoch {
         self.leaders.keys().next_back().copied().unwrap_or_default()
     }
 
-    pub fn epochs_established(&self) -> usize {
+    pub(crate) fn epochs_established(&self) -> usize {
         self.leaders.len()
     }
 }

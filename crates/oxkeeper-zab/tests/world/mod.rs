@@ -15,31 +15,31 @@ use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
 use oxkeeper_zab::quorum::Quorums;
 use oxkeeper_zab::{Input, LinkEnd, LinkId, Output, Outputs, RoleChange, ZabOptions, ZabReport};
 
-pub use check::Check;
+pub(crate) use check::Check;
 use node::{DiskRequest, Node};
 
 /// A transaction as the replica keeps it.
-pub type Txn = (Zxid, u64);
+pub(crate) type Txn = (Zxid, u64);
 
 /// splitmix64
-pub struct Rng(u64);
+pub(crate) struct Rng(u64);
 
 impl Rng {
-    pub fn next(&mut self) -> u64 {
+    pub(crate) fn next(&mut self) -> u64 {
         oxkeeper_types::history::split_mix(&mut self.0)
     }
 
-    pub fn below(&mut self, n: u64) -> u64 {
+    pub(crate) fn below(&mut self, n: u64) -> u64 {
         self.next() % n
     }
 
-    pub fn one_in(&mut self, n: u64) -> bool {
+    pub(crate) fn one_in(&mut self, n: u64) -> bool {
         self.below(n) == 0
     }
 }
 
 #[derive(Clone, Debug)]
-pub enum Message {
+pub(crate) enum Message {
     Packet(Packet),
     /// SNAP with its stream.
     Image(Vec<Txn>),
@@ -85,7 +85,7 @@ struct Link {
     busy: [i64; 2],
 }
 
-pub struct Options {
+pub(crate) struct Options {
     pub voters: usize,
     pub observers: usize,
     pub commit_log_count: usize,
@@ -94,7 +94,7 @@ pub struct Options {
     pub reconfigures: bool,
 }
 
-pub struct World {
+pub(crate) struct World {
     pub rng: Rng,
     pub now: i64,
     sequence: u64,
@@ -118,14 +118,14 @@ pub struct World {
 }
 
 impl World {
-    pub fn new(seed: u64, options: Options) -> World {
+    pub(crate) fn new(seed: u64, options: Options) -> World {
         let mut world = World::prepare(seed, options);
         (0..world.nodes.len()).for_each(|at| world.start(at));
         world
     }
 
     /// Starts no server.
-    pub fn prepare(seed: u64, options: Options) -> World {
+    pub(crate) fn prepare(seed: u64, options: Options) -> World {
         let mut lines = Vec::new();
         for id in 1..=options.voters + options.observers {
             let role = if id > options.voters {
@@ -171,7 +171,7 @@ impl World {
     }
 
     /// The files of this server list only these voters from its next start on.
-    pub fn write_list(&mut self, at: usize, voters: &[i64]) {
+    pub(crate) fn write_list(&mut self, at: usize, voters: &[i64]) {
         let members = voters
             .iter()
             .map(|id| self.ensemble.members()[&ServerId(*id)].clone());
@@ -180,7 +180,7 @@ impl World {
     }
 
     /// Whether by its list this server may follow that one.
-    pub fn may_follow(&self, at: usize, leader: usize) -> bool {
+    pub(crate) fn may_follow(&self, at: usize, leader: usize) -> bool {
         self.lists[&at].member(self.nodes[leader].id).is_some()
     }
 
@@ -229,7 +229,7 @@ impl World {
 
     // ---- faults
 
-    pub fn start(&mut self, at: usize) {
+    pub(crate) fn start(&mut self, at: usize) {
         if self.nodes[at].zab.is_some() {
             return;
         }
@@ -255,7 +255,7 @@ impl World {
         }
     }
 
-    pub fn crash(&mut self, at: usize) {
+    pub(crate) fn crash(&mut self, at: usize) {
         if self.nodes[at].zab.is_none() {
             return;
         }
@@ -282,7 +282,7 @@ impl World {
     }
 
     /// Crashes a server and loses some of its synced data, if the intact voters remain a quorum.
-    pub fn corrupt(&mut self, at: usize) {
+    pub(crate) fn corrupt(&mut self, at: usize) {
         let is_whole = |id| {
             self.index(id)
                 .is_some_and(|other| other != at && !self.nodes[other].is_degraded())
@@ -329,7 +329,7 @@ impl World {
         }
     }
 
-    pub fn break_some_link(&mut self) {
+    pub(crate) fn break_some_link(&mut self) {
         let links = self.links_of(|link| link.open == [true, true]);
         if !links.is_empty() {
             let id = links[self.rng.below(links.len() as u64) as usize];
@@ -339,7 +339,7 @@ impl World {
 
     /// Nothing goes through any more; with `notice`, links break at once, otherwise by the servers'
     /// clocks.
-    pub fn cut(&mut self, a: usize, b: usize, notice: bool) {
+    pub(crate) fn cut(&mut self, a: usize, b: usize, notice: bool) {
         if a == b || !self.cut.insert((a.min(b), a.max(b))) {
             return;
         }
@@ -363,7 +363,7 @@ impl World {
         }
     }
 
-    pub fn heal(&mut self) {
+    pub(crate) fn heal(&mut self) {
         for (a, b) in std::mem::take(&mut self.cut) {
             // What was lost is lost: such a connection is never used again.
             for id in self
@@ -380,7 +380,7 @@ impl World {
     // ---- clients
 
     /// The leaders that would take a transaction, of whatever epoch.
-    pub fn leaders(&self) -> Vec<usize> {
+    pub(crate) fn leaders(&self) -> Vec<usize> {
         let leads = |node: &Node| {
             node.zab
                 .as_ref()
@@ -391,7 +391,7 @@ impl World {
             .collect()
     }
 
-    pub fn propose(&mut self, at: usize) {
+    pub(crate) fn propose(&mut self, at: usize) {
         let Some(zxid) = self.nodes[at].zab.as_ref().and_then(|zab| zab.next_zxid()) else {
             return;
         };
@@ -409,7 +409,7 @@ impl World {
 
     /// Proposes a membership in which each server in `changes` is a voter, an observer or removed.
     /// Returns false if that is impossible now.
-    pub fn reconfigure(&mut self, at: usize, changes: &[(i64, Option<Role>)]) -> bool {
+    pub(crate) fn reconfigure(&mut self, at: usize, changes: &[(i64, Option<Role>)]) -> bool {
         let Some(zab) = self.nodes[at]
             .zab
             .as_ref()
@@ -448,7 +448,7 @@ impl World {
         true
     }
 
-    pub fn confirm(&mut self, at: usize) {
+    pub(crate) fn confirm(&mut self, at: usize) {
         if !self.leaders().contains(&at) {
             return;
         }
@@ -466,14 +466,14 @@ impl World {
         self.carry_out(at, out.ordered);
     }
 
-    pub fn report(&self, at: usize) -> Option<ZabReport> {
+    pub(crate) fn report(&self, at: usize) -> Option<ZabReport> {
         self.nodes[at].zab.as_ref().map(|zab| zab.report())
     }
 
     // ---- time
 
     /// Runs until `end`.
-    pub fn run_until(&mut self, end: i64) {
+    pub(crate) fn run_until(&mut self, end: i64) {
         while let Some(Reverse((time, _, key))) = self.events.peek().copied() {
             if time > end {
                 break;
@@ -814,7 +814,7 @@ impl World {
     }
 
     /// A summary for messages.
-    pub fn epochs(&self) -> Vec<(ServerId, Option<Epoch>)> {
+    pub(crate) fn epochs(&self) -> Vec<(ServerId, Option<Epoch>)> {
         (0..self.nodes.len())
             .map(|at| (self.nodes[at].id, self.report(at).and_then(|r| r.epoch)))
             .collect()

@@ -15,7 +15,7 @@ use super::Txn;
 /// their ids.
 const LIST: u64 = 1 << 63;
 
-pub fn payload_of(roles: &BTreeMap<i64, Role>) -> u64 {
+pub(crate) fn payload_of(roles: &BTreeMap<i64, Role>) -> u64 {
     let bits = |wanted| {
         roles
             .iter()
@@ -26,7 +26,7 @@ pub fn payload_of(roles: &BTreeMap<i64, Role>) -> u64 {
     LIST | bits(Role::Participant) << 8 | bits(Role::Observer)
 }
 
-pub fn members_of(payload: u64, version: Zxid) -> Ensemble {
+pub(crate) fn members_of(payload: u64, version: Zxid) -> Ensemble {
     let member = |id: i64| {
         let role = if payload >> 8 >> id & 1 == 1 {
             "participant"
@@ -44,7 +44,7 @@ pub fn members_of(payload: u64, version: Zxid) -> Ensemble {
     Ensemble::of_majority((0..8).filter(is_listed).map(member), version)
 }
 
-pub fn encode(zxid: Zxid, payload: u64) -> TxnBytes {
+pub(crate) fn encode(zxid: Zxid, payload: u64) -> TxnBytes {
     if payload & LIST == 0 {
         return Bytes::copy_from_slice(&payload.to_be_bytes());
     }
@@ -71,7 +71,7 @@ pub fn encode(zxid: Zxid, payload: u64) -> TxnBytes {
     bytes.into()
 }
 
-pub fn decode(txn: &TxnBytes) -> u64 {
+pub(crate) fn decode(txn: &TxnBytes) -> u64 {
     if let Ok(payload) = txn[..].try_into() {
         return u64::from_be_bytes(payload);
     }
@@ -89,7 +89,7 @@ pub fn decode(txn: &TxnBytes) -> u64 {
     )
 }
 
-pub enum DiskRequest {
+pub(crate) enum DiskRequest {
     Persist(Persist),
     Install { txns: Vec<Txn> },
 }
@@ -104,7 +104,7 @@ struct OnDisk {
     is_wounded: bool,
 }
 
-pub struct Node {
+pub(crate) struct Node {
     pub id: ServerId,
     pub zab: Option<Zab>,
     disk: OnDisk,
@@ -132,7 +132,7 @@ pub struct Node {
 }
 
 impl Node {
-    pub fn new(id: ServerId) -> Node {
+    pub(crate) fn new(id: ServerId) -> Node {
         Node {
             id,
             zab: None,
@@ -166,7 +166,7 @@ impl Node {
         self.checked = 0;
     }
 
-    pub fn start(&mut self, options: ZabOptions, now: Millis) {
+    pub(crate) fn start(&mut self, options: ZabOptions, now: Millis) {
         self.recover_tree();
         if self.disk.is_wounded {
             self.applied.clear();
@@ -202,7 +202,7 @@ impl Node {
     }
 
     /// The first `survives` pending requests reach the disk without a completion.
-    pub fn crash(&mut self, survives: usize, list_survives: bool) {
+    pub(crate) fn crash(&mut self, survives: usize, list_survives: bool) {
         self.work(survives);
         if !list_survives {
             self.list.clone_from(&self.list_before);
@@ -217,7 +217,7 @@ impl Node {
     }
 
     /// Leaves only a prefix of a stopped server's log, and an accepted epoch of at most `accepted`.
-    pub fn corrupt(&mut self, log_left: usize, accepted: Epoch) {
+    pub(crate) fn corrupt(&mut self, log_left: usize, accepted: Epoch) {
         assert!(self.zab.is_none(), "it is read at the next start");
         self.disk.is_wounded = true;
         self.disk.log.truncate(log_left);
@@ -225,12 +225,12 @@ impl Node {
         self.disk.current = Epoch(0);
     }
 
-    pub fn is_degraded(&self) -> bool {
+    pub(crate) fn is_degraded(&self) -> bool {
         self.disk.is_wounded
     }
 
     /// Completes up to `batch` disk requests.
-    pub fn work(&mut self, batch: usize) -> Vec<Input> {
+    pub(crate) fn work(&mut self, batch: usize) -> Vec<Input> {
         let mut answers = Vec::new();
         let mut logged = None;
         for _ in 0..batch {
@@ -320,7 +320,7 @@ impl Node {
     }
 
     /// The files get the active list a moment later.
-    pub fn on_members(&mut self, members: &Members) {
+    pub(crate) fn on_members(&mut self, members: &Members) {
         if self
             .list
             .as_ref()
@@ -332,7 +332,7 @@ impl Node {
 
     /// The newest list in the history, if it is newer than that of the files: as the replica finds
     /// it.
-    pub fn last_seen(&self) -> Option<Ensemble> {
+    pub(crate) fn last_seen(&self) -> Option<Ensemble> {
         let newest = self
             .disk
             .snapshot
@@ -344,11 +344,11 @@ impl Node {
     }
 
     /// A snapshot that was not asked for before its link was lost never will be.
-    pub fn forget_image(&mut self, lost: LinkId) {
+    pub(crate) fn forget_image(&mut self, lost: LinkId) {
         self.received = self.received.take().filter(|(link, _)| *link != lost);
     }
 
-    pub fn read_log(&self, after: Zxid) -> Option<Vec<(Zxid, TxnBytes)>> {
+    pub(crate) fn read_log(&self, after: Zxid) -> Option<Vec<(Zxid, TxnBytes)>> {
         let begins = self
             .disk
             .snapshot
@@ -365,7 +365,7 @@ impl Node {
         )
     }
 
-    pub fn commit(&mut self, through: Zxid) {
+    pub(crate) fn commit(&mut self, through: Zxid) {
         while self.line.front().is_some_and(|(zxid, _)| *zxid <= through) {
             self.applied
                 .push(self.line.pop_front().expect("looked at above"));
@@ -379,12 +379,12 @@ impl Node {
     }
 
     /// Looking: everything that was proposed is applied (ZOOKEEPER-2845).
-    pub fn apply_all(&mut self) {
+    pub(crate) fn apply_all(&mut self) {
         self.applied.extend(self.line.drain(..));
         self.confirmations.clear();
     }
 
-    pub fn confirmed(&mut self, number: u64) {
+    pub(crate) fn confirmed(&mut self, number: u64) {
         self.confirmations.retain(|(asked, epoch, highest)| {
             if *asked <= number {
                 assert!(

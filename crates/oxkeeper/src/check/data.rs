@@ -27,7 +27,7 @@ struct Outcome {
 }
 
 /// Returns the memory that the tree needs, if it opens.
-pub fn check(files: &FileOptions, config: &Path, out: &mut Section) -> Option<u64> {
+pub(crate) fn check(files: &FileOptions, config: &Path, out: &mut Section) -> Option<u64> {
     let mut outcome = recover(files);
     for _ in 0..RETRIES {
         if !outcome

@@ -14,7 +14,7 @@ use std::io::{self, ErrorKind};
 /// Each server's mode, as `srvr` reports it.
 type Modes = BTreeMap<ServerId, io::Result<String>>;
 
-pub fn check(config: &ServerConfig, settings: Option<&ServerSettings>, out: &mut Section) {
+pub(crate) fn check(config: &ServerConfig, settings: Option<&ServerSettings>, out: &mut Section) {
     let Some(ensemble) = config
         .ensemble
         .as_ref()

@@ -21,7 +21,7 @@ const CLIENTS_EXPECTED: u64 = 1000;
 const FILE_LIMIT_MIN: u64 = 128;
 
 /// Whether the data files are readable is left to the recovery.
-pub fn check_permissions(
+pub(crate) fn check_permissions(
     config: &Config,
     dirs: &Dirs,
     settings: Option<&ServerSettings>,
@@ -95,7 +95,7 @@ fn nearest_existing(path: &Path) -> &Path {
         .unwrap_or(Path::new("."))
 }
 
-pub fn check_file_limit(config: &Config, out: &mut Section) {
+pub(crate) fn check_file_limit(config: &Config, out: &mut Section) {
     // The server raises its soft limit to the hard limit.
     let Some(limit) = getrlimit(Resource::Nofile).maximum else {
         return out.ok("there is no open file limit");
@@ -124,7 +124,7 @@ pub fn check_file_limit(config: &Config, out: &mut Section) {
 
 const MEMORY_MIN: u64 = 32 * MIB;
 
-pub fn check_memory(config: &ServerConfig, needed: u64, out: &mut Section) {
+pub(crate) fn check_memory(config: &ServerConfig, needed: u64, out: &mut Section) {
     let Some(limit) = MemoryLimit::of(config) else {
         return out.ok("there is no memory limit");
     };
@@ -162,7 +162,7 @@ pub fn check_memory(config: &ServerConfig, needed: u64, out: &mut Section) {
     );
 }
 
-pub fn check_free_space(files: &FileOptions, margin: Option<u64>, out: &mut Section) {
+pub(crate) fn check_free_space(files: &FileOptions, margin: Option<u64>, out: &mut Section) {
     let Dirs { snapshots, logs } = &files.dirs;
     for dir in BTreeSet::from([snapshots, logs]) {
         let free = match statvfs(nearest_existing(dir)) {

@@ -6,7 +6,7 @@ use oxkeeper_config::jvm::{self, JvmOption};
 use oxkeeper_config::{Config, options, read_text};
 use std::collections::{BTreeMap, BTreeSet};
 
-pub fn check(config: &Config, properties: &[String], out: &mut Section) {
+pub(crate) fn check(config: &Config, properties: &[String], out: &mut Section) {
     let properties: Vec<_> = properties
         .iter()
         .map(|word| crate::server::property(word))

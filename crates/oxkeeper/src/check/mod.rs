@@ -29,7 +29,7 @@ Exit status: 0 go (possibly with warnings), 1 no-go.
 
 Example:
   oxkeeper check /etc/zookeeper/zoo.cfg")]
-pub struct CheckArguments {
+pub(crate) struct CheckArguments {
     /// Set a system property, as for `oxkeeper server`
     #[arg(short = 'D', value_name = "KEY=VALUE")]
     properties: Vec<String>,
@@ -41,7 +41,7 @@ pub struct CheckArguments {
     config: String,
 }
 
-pub fn run(arguments: &CheckArguments) -> ExitCode {
+pub(crate) fn run(arguments: &CheckArguments) -> ExitCode {
     crate::oom::prefer_as_victim();
 
     let mut report = Report::default();

@@ -6,7 +6,11 @@ use crate::members::{ClientAddress, probe};
 use oxkeeper_types::ensemble::{Ensemble, Member, MemberAddress, MemberRules};
 use std::collections::BTreeSet;
 
-pub fn check(configured: &Ensemble, serving: &[(&Member, ClientAddress)], out: &mut Section) {
+pub(crate) fn check(
+    configured: &Ensemble,
+    serving: &[(&Member, ClientAddress)],
+    out: &mut Section,
+) {
     // Quorum ports are not probed: only a ZooKeeper leader listens there, and it would log an
     // error.
     for (member, _) in serving {

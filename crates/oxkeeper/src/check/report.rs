@@ -3,7 +3,7 @@
 use serde_json::json;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Status {
+pub(crate) enum Status {
     Ok,
     Warn,
     Fail,
@@ -26,17 +26,17 @@ struct Finding {
 }
 
 #[derive(Default)]
-pub struct Report(Vec<Finding>);
+pub(crate) struct Report(Vec<Finding>);
 
 impl Report {
-    pub fn section(&mut self, check: &'static str) -> Section<'_> {
+    pub(crate) fn section(&mut self, check: &'static str) -> Section<'_> {
         Section {
             report: self,
             check,
         }
     }
 
-    pub fn has_passed(&self) -> bool {
+    pub(crate) fn has_passed(&self) -> bool {
         self.count(Status::Fail) == 0
     }
 
@@ -47,7 +47,7 @@ impl Report {
             .count()
     }
 
-    pub fn json(&self) -> String {
+    pub(crate) fn json(&self) -> String {
         let findings = self.0.iter().map(|Finding { check, status, message }| {
             json!({ "check": check, "status": status.label().to_lowercase(), "message": message })
         });
@@ -57,7 +57,7 @@ impl Report {
         )
     }
 
-    pub fn table(&self) -> String {
+    pub(crate) fn table(&self) -> String {
         let rows = self.0.iter().map(
             |Finding {
                  check,
@@ -89,13 +89,13 @@ fn printable(text: &str) -> String {
 }
 
 /// Adds the findings of one check.
-pub struct Section<'a> {
+pub(crate) struct Section<'a> {
     report: &'a mut Report,
     check: &'static str,
 }
 
 impl Section<'_> {
-    pub fn add(&mut self, status: Status, message: impl ToString) {
+    pub(crate) fn add(&mut self, status: Status, message: impl ToString) {
         self.report.0.push(Finding {
             check: self.check,
             status,
@@ -103,20 +103,20 @@ impl Section<'_> {
         });
     }
 
-    pub fn ok(&mut self, message: impl ToString) {
+    pub(crate) fn ok(&mut self, message: impl ToString) {
         self.add(Status::Ok, message);
     }
 
-    pub fn warn(&mut self, message: impl ToString) {
+    pub(crate) fn warn(&mut self, message: impl ToString) {
         self.add(Status::Warn, message);
     }
 
-    pub fn fail(&mut self, message: impl ToString) {
+    pub(crate) fn fail(&mut self, message: impl ToString) {
         self.add(Status::Fail, message);
     }
 
     /// Reports success if this check has no other finding.
-    pub fn otherwise_ok(&mut self, message: impl ToString) {
+    pub(crate) fn otherwise_ok(&mut self, message: impl ToString) {
         if self
             .report
             .0

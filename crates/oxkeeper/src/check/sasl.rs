@@ -10,7 +10,7 @@ use std::path::Path;
 const WORLD_READABLE: u32 = 0o004;
 
 /// Expects settings that the server accepts.
-pub fn check(config: &Config, out: &mut Section) {
+pub(crate) fn check(config: &Config, out: &mut Section) {
     if let Some(path) = &config.security.jaas_file
         && let Err(error) = check_file(config, path, out)
     {

@@ -15,7 +15,7 @@ const EXPIRY_WARNING_DAYS: u64 = 30;
 const SECONDS_PER_DAY: u64 = 86_400;
 
 /// `None` if the server would refuse to start.
-pub fn check(config: &ServerConfig, report: &mut Report) -> Option<ServerSettings> {
+pub(crate) fn check(config: &ServerConfig, report: &mut Report) -> Option<ServerSettings> {
     check_keys(config, &mut report.section("config"));
     let (sender, warnings) = channel();
     let subscriber = tracing_subscriber::registry().with(Warnings(sender));

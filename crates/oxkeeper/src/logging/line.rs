@@ -9,7 +9,7 @@ use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 
-pub struct LineFormat {
+pub(crate) struct LineFormat {
     /// Absent on a server without an ID.
     my_id: String,
     zone: TimeZone,
@@ -18,7 +18,7 @@ pub struct LineFormat {
 }
 
 impl LineFormat {
-    pub fn new(my_id: Option<i64>, json: bool, has_color: bool) -> LineFormat {
+    pub(crate) fn new(my_id: Option<i64>, json: bool, has_color: bool) -> LineFormat {
         let my_id = my_id.map(|id| id.to_string()).unwrap_or_default();
         LineFormat {
             my_id,

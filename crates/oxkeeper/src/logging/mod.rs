@@ -19,7 +19,7 @@ const VARIABLE: &str = "OXKEEPER_LOG";
 
 /// Flushes the log when it is dropped.
 #[must_use]
-pub struct Log(Sink);
+pub(crate) struct Log(Sink);
 
 impl Drop for Log {
     fn drop(&mut self) {
@@ -28,7 +28,7 @@ impl Drop for Log {
 }
 
 /// Call it once. Every line includes `my_id`.
-pub fn start(log: &ServerLog, my_id: Option<i64>) -> Log {
+pub(crate) fn start(log: &ServerLog, my_id: Option<i64>) -> Log {
     let requested = std::env::var(VARIABLE).ok().filter(|text| !text.is_empty());
     let parsed = requested.as_ref().map(|text| parse_filter(text));
     let filter = match (log.level, &parsed) {

@@ -33,7 +33,7 @@ enum Message {
 
 /// The sending side of the queue.
 #[derive(Clone)]
-pub struct Sink {
+pub(crate) struct Sink {
     messages: SyncSender<Message>,
     dropped: Arc<AtomicU64>,
     console: LevelFilter,
@@ -41,7 +41,7 @@ pub struct Sink {
 }
 
 impl Sink {
-    pub fn start(log: &ServerLog) -> Sink {
+    pub(crate) fn start(log: &ServerLog) -> Sink {
         let (messages, receiver) = sync_channel(LINES_MAX);
         let dropped = Arc::new(AtomicU64::new(0));
         let file = log
@@ -76,7 +76,7 @@ impl Sink {
     }
 
     /// Waits until all queued lines are written, for at most [`FLUSH_TIMEOUT`].
-    pub fn flush(&self) {
+    pub(crate) fn flush(&self) {
         let (done, written) = sync_channel(1);
         // If the send fails, the thread is overloaded or gone, and waiting would not help.
         if self.messages.try_send(Message::Flush(done)).is_ok() {
@@ -86,7 +86,7 @@ impl Sink {
 }
 
 /// The writer for one line.
-pub struct Line<'a> {
+pub(crate) struct Line<'a> {
     sink: &'a Sink,
     level: Level,
 }

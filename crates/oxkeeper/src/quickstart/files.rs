@@ -19,7 +19,7 @@ const LOG_TAIL_LINES: usize = 12;
 
 /// The ports and paths of one server.
 #[derive(Clone, Debug)]
-pub struct Member {
+pub(crate) struct Member {
     pub id: u16,
     pub client_port: u16,
     pub quorum_port: u16,
@@ -32,13 +32,13 @@ pub struct Member {
 
 /// The layout of the ensemble.
 #[derive(Debug)]
-pub struct Layout {
+pub(crate) struct Layout {
     pub dir: PathBuf,
     pub members: Vec<Member>,
 }
 
 impl Layout {
-    pub fn new(dir: &Path, servers: u16, base_port: u16) -> Result<Layout, String> {
+    pub(crate) fn new(dir: &Path, servers: u16, base_port: u16) -> Result<Layout, String> {
         let dir =
             std::path::absolute(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
         let members = (1..=servers).map(|id| {
@@ -61,7 +61,7 @@ impl Layout {
         })
     }
 
-    pub fn connect_string(&self) -> String {
+    pub(crate) fn connect_string(&self) -> String {
         self.members
             .iter()
             .map(|member| format!("127.0.0.1:{}", member.client_port))
@@ -70,7 +70,7 @@ impl Layout {
     }
 
     /// Reports a port that is in use.
-    pub fn check_ports(&self) -> Result<(), String> {
+    pub(crate) fn check_ports(&self) -> Result<(), String> {
         for member in &self.members {
             let between = [
                 (member.quorum_port, "quorum"),
@@ -98,7 +98,7 @@ impl Layout {
 
     /// Writes missing zoo.cfg and myid files. It refuses the directory of an ensemble of another
     /// size, because a server whose membership changes abruptly can lose data.
-    pub fn write_missing(&self) -> Result<(), String> {
+    pub(crate) fn write_missing(&self) -> Result<(), String> {
         for member in &self.members {
             let dir = member.config.parent().expect("a server has a directory");
             fs::create_dir_all(&member.data)
@@ -163,7 +163,7 @@ impl Layout {
 impl Member {
     /// Properties and not lines of zoo.cfg, so that existing directories get them too. The file
     /// overrides them.
-    pub fn properties(&self) -> [String; 3] {
+    pub(crate) fn properties(&self) -> [String; 3] {
         [
             "zookeeper.admin.serverAddress=127.0.0.1".into(),
             format!("zookeeper.admin.serverPort={}", self.admin_port),
@@ -172,7 +172,7 @@ impl Member {
     }
 
     /// The URLs of the commands and of the metrics, unless an edit has turned the AdminServer off.
-    pub fn urls(&self) -> Option<(String, String)> {
+    pub(crate) fn urls(&self) -> Option<(String, String)> {
         let (root, config) = self.admin_root()?;
         let admin = &config.admin;
         admin.enabled.then(|| {
@@ -184,7 +184,7 @@ impl Member {
     }
 
     /// The URL of the web console, unless an edit has turned it off.
-    pub fn console_url(&self) -> Option<String> {
+    pub(crate) fn console_url(&self) -> Option<String> {
         let (root, config) = self.admin_root()?;
         config.console.map(|_| format!("{root}/ui"))
     }
@@ -201,7 +201,7 @@ impl Member {
     }
 
     /// The end of its log.
-    pub fn log_tail(&self) -> String {
+    pub(crate) fn log_tail(&self) -> String {
         let text = fs::read_to_string(&self.log).unwrap_or_default();
         let lines: Vec<&str> = text.lines().collect();
         lines[lines.len().saturating_sub(LOG_TAIL_LINES)..].join("\n")

@@ -8,7 +8,7 @@ use std::time::Duration;
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Health {
+pub(crate) enum Health {
     /// It has not responded yet.
     Starting,
     /// It has stopped responding.
@@ -22,7 +22,7 @@ pub enum Health {
 
 /// The statistics of a serving server.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Metrics {
+pub(crate) struct Metrics {
     pub mode: String,
     pub connections: u64,
     pub nodes: u64,
@@ -33,16 +33,16 @@ pub struct Metrics {
 }
 
 impl Health {
-    pub fn is_serving(&self) -> bool {
+    pub(crate) fn is_serving(&self) -> bool {
         matches!(self, Health::Serving(_))
     }
 
-    pub fn is_leading(&self) -> bool {
+    pub(crate) fn is_leading(&self) -> bool {
         matches!(self, Health::Serving(metrics) if metrics.mode == "leader")
     }
 
     /// The part whose changes are printed when the output is not a terminal.
-    pub fn summary(&self) -> String {
+    pub(crate) fn summary(&self) -> String {
         match self {
             Health::Starting => "starting".into(),
             Health::Silent => "not responding".into(),
@@ -56,7 +56,7 @@ impl Health {
     }
 
     /// The full status line.
-    pub fn line(&self) -> String {
+    pub(crate) fn line(&self) -> String {
         let Health::Serving(metrics) = self else {
             return self.summary();
         };
@@ -77,7 +77,7 @@ impl Health {
 
 /// Queries the server. `before` distinguishes one that has not responded yet from one that has
 /// stopped responding.
-pub fn ask(port: u16, before: &Health) -> Health {
+pub(crate) fn ask(port: u16, before: &Health) -> Health {
     match four_letter::ask("127.0.0.1", port, &None, "mntr", ASK_TIMEOUT) {
         Ok(text) => match metrics(&text) {
             Some(metrics) => Health::Serving(metrics),

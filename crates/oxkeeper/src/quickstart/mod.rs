@@ -33,7 +33,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Args)]
-pub struct QuickstartArguments {
+pub(crate) struct QuickstartArguments {
     /// Number of servers, 1 to 9
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=9))]
     servers: u16,
@@ -45,7 +45,7 @@ pub struct QuickstartArguments {
     dir: PathBuf,
 }
 
-pub fn run(arguments: &QuickstartArguments) -> ExitCode {
+pub(crate) fn run(arguments: &QuickstartArguments) -> ExitCode {
     match Ensemble::start(arguments).and_then(Ensemble::watch) {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => {

@@ -19,7 +19,7 @@ pub(super) use print_line;
 const COLUMNS: usize = 80;
 
 /// The displayed state of a server.
-pub struct State {
+pub(crate) struct State {
     pub member: Member,
     pub process: u32,
     pub health: Health,
@@ -32,7 +32,7 @@ fn up(lines: usize) -> String {
 
 const CLEAR_LINE: &str = "\x1b[2K";
 
-pub struct Screen {
+pub(crate) struct Screen {
     live: bool,
     /// The number of lines that the next update overwrites.
     shown: usize,
@@ -40,7 +40,7 @@ pub struct Screen {
 }
 
 /// Printed once all servers are serving.
-pub fn print_welcome(layout: &Layout, states: &[State]) {
+pub(crate) fn print_welcome(layout: &Layout, states: &[State]) {
     // The name as invoked, because the binary may not be on the PATH.
     let program = std::env::args().next().unwrap_or_else(|| "oxkeeper".into());
     let leader = states.iter().find(|state| state.health.is_leading());
@@ -110,7 +110,7 @@ fn columns() -> usize {
 }
 
 impl Screen {
-    pub fn new() -> Screen {
+    pub(crate) fn new() -> Screen {
         Screen {
             live: std::io::stdout().is_terminal(),
             shown: 0,
@@ -118,7 +118,7 @@ impl Screen {
         }
     }
 
-    pub fn show(&mut self, states: &[State]) {
+    pub(crate) fn show(&mut self, states: &[State]) {
         if self.live {
             self.write_over(states)
         } else {
@@ -167,7 +167,7 @@ impl Screen {
         let _ = std::io::stdout().flush();
     }
 
-    pub fn leave(&mut self) {
+    pub(crate) fn leave(&mut self) {
         if self.live {
             print_line!("");
         }

@@ -8,7 +8,7 @@ const SAFER_STEP: &str = "Start this server, and their leader repairs it. If it 
                           `oxkeeper resolve --discard ZOO_CFG`. To roll the ensemble back \
                           instead, stop the other servers first";
 
-pub enum Impact {
+pub(crate) enum Impact {
     Harmless,
     PossibleLoss(String),
     /// Another voter is known to have more.
@@ -19,7 +19,7 @@ pub enum Impact {
     },
 }
 
-pub fn assess(decision: Decision, survey: &Survey) -> Impact {
+pub(crate) fn assess(decision: Decision, survey: &Survey) -> Impact {
     match decision {
         Decision::Keep(last) => of_keeping(last, survey),
         _ if survey

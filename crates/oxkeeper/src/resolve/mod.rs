@@ -35,7 +35,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
                   never deleted.\n\n\
                   Example:\n  oxkeeper resolve --dry-run --keep 0x100000003 /etc/oxkeeper/zoo.cfg"
 )]
-pub struct ResolveArguments {
+pub(crate) struct ResolveArguments {
     /// Make this server's history, which ends at ZXID, the ensemble's
     #[arg(long, value_name = "ZXID", group = "decision", value_parser = zxid)]
     keep: Option<Zxid>,
@@ -56,7 +56,7 @@ fn zxid(text: &str) -> Result<Zxid, String> {
     oxkeeper_tools::verify::zxid(text).map_err(|stopped| stopped.text)
 }
 
-pub fn run(arguments: &ResolveArguments) -> ExitCode {
+pub(crate) fn run(arguments: &ResolveArguments) -> ExitCode {
     match resolve(arguments) {
         Ok(done) => {
             println!("{done}");

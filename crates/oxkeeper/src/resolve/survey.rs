@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::{fmt, io};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum State {
+pub(crate) enum State {
     Serving,
     NotServing,
     /// Only its election port responds.
@@ -22,14 +22,14 @@ pub enum State {
     Unreachable,
 }
 
-pub struct Voter {
+pub(crate) struct Voter {
     pub state: State,
     pub last: Option<Zxid>,
     /// What it holds, or why that is unknown.
     pub detail: String,
 }
 
-pub struct Survey {
+pub(crate) struct Survey {
     pub me: ServerId,
     pub quorums: Quorums,
     pub voters: BTreeMap<ServerId, Voter>,
@@ -55,7 +55,7 @@ impl fmt::Display for Survey {
     }
 }
 
-pub fn query(config: &ServerConfig, ensemble: &EnsembleConfig) -> Survey {
+pub(crate) fn query(config: &ServerConfig, ensemble: &EnsembleConfig) -> Survey {
     let tls = ServerSettings::new(config, 0)
         .ok()
         .as_ref()

@@ -3,7 +3,7 @@
 use super::*;
 use std::collections::BTreeMap;
 
-pub fn golden(name: &str) -> PathBuf {
+pub(crate) fn golden(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("tests/golden/archive-1")
         .join(name)

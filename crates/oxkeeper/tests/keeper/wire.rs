@@ -5,17 +5,17 @@ use oxkeeper_launcher::wire::{self, Client};
 use oxkeeper_proto::jute::{Reader, Writer, read_stat};
 use oxkeeper_types::{ErrorCode, Stat, Zxid};
 
-pub use oxkeeper_launcher::wire::int;
+pub(crate) use oxkeeper_launcher::wire::int;
 
-pub const FLAGS: &str = "/keeper/feature_flags";
-pub const ALL: u8 = 0;
-pub const PERSISTENT: u8 = 1;
-pub const EPHEMERAL: u8 = 2;
-pub const MULTI: i32 = 14;
-pub const MULTI_READ: i32 = 22;
+pub(crate) const FLAGS: &str = "/keeper/feature_flags";
+pub(crate) const ALL: u8 = 0;
+pub(crate) const PERSISTENT: u8 = 1;
+pub(crate) const EPHEMERAL: u8 = 2;
+pub(crate) const MULTI: i32 = 14;
+pub(crate) const MULTI_READ: i32 = 22;
 
 /// Matches every stat.
-pub const ANY: Stat = Stat {
+pub(crate) const ANY: Stat = Stat {
     czxid: Zxid(-1),
     mzxid: Zxid(-1),
     ctime: -1,
@@ -30,24 +30,24 @@ pub const ANY: Stat = Stat {
 };
 
 /// A request's type and body.
-pub type Op = (i32, Vec<u8>);
+pub(crate) type Op = (i32, Vec<u8>);
 
-pub fn sized(bytes: impl AsRef<[u8]>) -> Vec<u8> {
+pub(crate) fn sized(bytes: impl AsRef<[u8]>) -> Vec<u8> {
     wire::frame(bytes.as_ref())
 }
 
-pub fn stat_bytes(stat: &Stat) -> Vec<u8> {
+pub(crate) fn stat_bytes(stat: &Stat) -> Vec<u8> {
     let mut bytes = Vec::new();
     Writer::new(&mut bytes).stat(stat);
     bytes
 }
 
-pub fn op(code: i32, path: &str, rest: &[u8]) -> Op {
+pub(crate) fn op(code: i32, path: &str, rest: &[u8]) -> Op {
     (code, [&sized(path), rest].concat())
 }
 
 /// A create of type `code` that grants everyone `perms`.
-pub fn create_as(code: i32, path: &str, data: &[u8], perms: i32, flags: i32) -> Op {
+pub(crate) fn create_as(code: i32, path: &str, data: &[u8], perms: i32, flags: i32) -> Op {
     op(
         code,
         path,
@@ -55,31 +55,31 @@ pub fn create_as(code: i32, path: &str, data: &[u8], perms: i32, flags: i32) -> 
     )
 }
 
-pub fn create(path: &str, data: &[u8], flags: i32) -> Op {
+pub(crate) fn create(path: &str, data: &[u8], flags: i32) -> Op {
     create_as(1, path, data, 31, flags)
 }
 
-pub fn create_if_not_exists(path: &str, data: &[u8], flags: i32) -> Op {
+pub(crate) fn create_if_not_exists(path: &str, data: &[u8], flags: i32) -> Op {
     create_as(502, path, data, 31, flags)
 }
 
-pub fn get(path: &str) -> Op {
+pub(crate) fn get(path: &str) -> Op {
     op(4, path, &[0])
 }
 
-pub fn check_not_exists(path: &str, version: i32) -> Op {
+pub(crate) fn check_not_exists(path: &str, version: i32) -> Op {
     op(501, path, &int(version))
 }
 
-pub fn check_stat(path: &str, version: i32, stat: Stat) -> Op {
+pub(crate) fn check_stat(path: &str, version: i32, stat: Stat) -> Op {
     op(504, path, &[int(version), stat_bytes(&stat)].concat())
 }
 
-pub fn part(code: i32, error: i32, body: &[u8]) -> Vec<u8> {
+pub(crate) fn part(code: i32, error: i32, body: &[u8]) -> Vec<u8> {
     [&int(code), &[0][..], &int(error), body].concat()
 }
 
-pub fn parts(parts: impl IntoIterator<Item = Vec<u8>>) -> Vec<u8> {
+pub(crate) fn parts(parts: impl IntoIterator<Item = Vec<u8>>) -> Vec<u8> {
     parts
         .into_iter()
         .chain([int(-1), vec![1], int(-1)])
@@ -87,7 +87,7 @@ pub fn parts(parts: impl IntoIterator<Item = Vec<u8>>) -> Vec<u8> {
         .concat()
 }
 
-pub fn multi(code: i32, ops: impl IntoIterator<Item = Op>) -> Op {
+pub(crate) fn multi(code: i32, ops: impl IntoIterator<Item = Op>) -> Op {
     (
         code,
         parts(ops.into_iter().map(|(code, body)| part(code, -1, &body))),
@@ -95,7 +95,7 @@ pub fn multi(code: i32, ops: impl IntoIterator<Item = Op>) -> Op {
 }
 
 /// The results of a failed multi.
-pub fn failure(codes: &[ErrorCode]) -> Vec<u8> {
+pub(crate) fn failure(codes: &[ErrorCode]) -> Vec<u8> {
     parts(
         codes
             .iter()
@@ -104,33 +104,33 @@ pub fn failure(codes: &[ErrorCode]) -> Vec<u8> {
 }
 
 #[derive(Debug)]
-pub struct Reply {
+pub(crate) struct Reply {
     pub xid: i32,
     pub zxid: Zxid,
     pub error: ErrorCode,
     pub body: Vec<u8>,
 }
 
-pub struct Wire {
+pub(crate) struct Wire {
     pub raw: Client,
 }
 
 impl Wire {
-    pub fn plain(port: u16) -> Wire {
+    pub(crate) fn plain(port: u16) -> Wire {
         Wire {
             raw: Client::resume(wire::dial(port), 600_000, 0, &[0; 16]),
         }
     }
 
     /// A connection that has read the flags, which must be these.
-    pub fn keeper(port: u16, flags: [u8; 2]) -> Wire {
+    pub(crate) fn keeper(port: u16, flags: [u8; 2]) -> Wire {
         let mut wire = Wire::plain(port);
         assert_eq!(wire.ok(get(FLAGS))[..6], sized(flags));
         wire
     }
 
     /// Sends the requests at once. Their xids count from 1.
-    pub fn send(&mut self, ops: impl IntoIterator<Item = Op>) {
+    pub(crate) fn send(&mut self, ops: impl IntoIterator<Item = Op>) {
         let frames = ops
             .into_iter()
             .zip(1..)
@@ -138,7 +138,7 @@ impl Wire {
         self.raw.send(&frames.collect::<Vec<_>>().concat());
     }
 
-    pub fn receive(&mut self) -> Reply {
+    pub(crate) fn receive(&mut self) -> Reply {
         let wire::Reply {
             xid,
             zxid,
@@ -153,13 +153,13 @@ impl Wire {
         }
     }
 
-    pub fn call(&mut self, op: Op) -> Reply {
+    pub(crate) fn call(&mut self, op: Op) -> Reply {
         self.send([op]);
         self.receive()
     }
 
     #[track_caller]
-    pub fn ok(&mut self, op: Op) -> Vec<u8> {
+    pub(crate) fn ok(&mut self, op: Op) -> Vec<u8> {
         let reply = self.call(op);
         assert_eq!((reply.xid, reply.error), (1, ErrorCode::Ok));
         reply.body
@@ -167,17 +167,17 @@ impl Wire {
 
     /// The code of a response without a body.
     #[track_caller]
-    pub fn status(&mut self, op: Op) -> ErrorCode {
+    pub(crate) fn status(&mut self, op: Op) -> ErrorCode {
         let reply = self.call(op);
         assert_eq!((reply.xid, &reply.body[..]), (1, &[][..]));
         reply.error
     }
 
-    pub fn stat(&mut self, path: &str) -> Stat {
+    pub(crate) fn stat(&mut self, path: &str) -> Stat {
         read_stat(&mut Reader::unbounded(&self.ok(op(3, path, &[0])))).unwrap()
     }
 
-    pub fn is_closed(&mut self) -> bool {
+    pub(crate) fn is_closed(&mut self) -> bool {
         wire::is_closed(&mut self.raw.socket)
     }
 }

@@ -1,9 +1,9 @@
 //! Server processes on free ports, in a directory that is removed when the test ends.
 #![allow(dead_code)]
 
-pub mod picture;
-pub mod shell;
-pub mod window;
+pub(crate) mod picture;
+pub(crate) mod shell;
+pub(crate) mod window;
 
 use oxkeeper_client::blocking::{Client, Options};
 use oxkeeper_launcher::{self as launcher, Process, Signal, base_config};
@@ -13,14 +13,14 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
-pub use oxkeeper_launcher::{Proxy, Random, ask, eventually, skip};
+pub(crate) use oxkeeper_launcher::{Proxy, Random, ask, eventually, skip};
 
-pub const TIMEOUT: Duration = launcher::TIMEOUT;
+pub(crate) const TIMEOUT: Duration = launcher::TIMEOUT;
 
-pub struct Scratch(pub PathBuf, tempfile::TempDir);
+pub(crate) struct Scratch(pub PathBuf, tempfile::TempDir);
 
 impl Scratch {
-    pub fn new(name: &str) -> Scratch {
+    pub(crate) fn new(name: &str) -> Scratch {
         // Every test begins here, and together they open more sockets than the usual soft limit of
         // 1024 files allows.
         oxkeeper_machine::descriptors::raise_limit().unwrap();
@@ -30,7 +30,7 @@ impl Scratch {
     }
 
     /// The configuration of a standalone server, on a port that the system picks.
-    pub fn config(&self, lines: &str) -> PathBuf {
+    pub(crate) fn config(&self, lines: &str) -> PathBuf {
         let path = self.0.join("zoo.cfg");
         let data = self.0.join("data");
         let text = base_config(&data, ([127, 0, 0, 1], 0).into()) + lines + "\n";
@@ -39,24 +39,24 @@ impl Scratch {
     }
 }
 
-pub fn free_ports(count: usize) -> Vec<u16> {
+pub(crate) fn free_ports(count: usize) -> Vec<u16> {
     (0..count).map(|_| launcher::free_port().unwrap()).collect()
 }
 
-pub fn free_base(offsets: &[u16]) -> u16 {
+pub(crate) fn free_base(offsets: &[u16]) -> u16 {
     launcher::free_base(offsets).unwrap()
 }
 
-pub fn wait(child: &mut Child) -> ExitStatus {
+pub(crate) fn wait(child: &mut Child) -> ExitStatus {
     launcher::wait(child).unwrap()
 }
 
-pub fn signal(child: &Child, number: i32) {
+pub(crate) fn signal(child: &Child, number: i32) {
     launcher::signal(child, Signal::from_named_raw(number).unwrap()).unwrap();
 }
 
 /// Signals a process that one of the test's own children has started.
-pub fn signal_descendant(pid: &str, number: i32) {
+pub(crate) fn signal_descendant(pid: &str, number: i32) {
     let pid = Pid::from_raw(pid.trim().parse().unwrap()).unwrap();
     kill_process(pid, Signal::from_named_raw(number).unwrap()).unwrap();
 }
@@ -71,14 +71,14 @@ fn status(child: &Child, name: &str) -> u64 {
 }
 
 /// `oxkeeper server` with these arguments, its log on a pipe.
-pub fn server(arguments: &[&str]) -> Command {
+pub(crate) fn server(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_oxkeeper"));
     command.arg("server").args(arguments);
     as_server(command)
 }
 
 /// Pipes the command's log, and isolates it from this process's environment.
-pub fn as_server(mut command: Command) -> Command {
+pub(crate) fn as_server(mut command: Command) -> Command {
     command.stderr(Stdio::piped()).stdout(Stdio::null());
     command
         .env_remove("SERVER_JVMFLAGS")
@@ -90,7 +90,7 @@ pub fn as_server(mut command: Command) -> Command {
 }
 
 /// Limits files to `kib`, so that a write fails as on a full disk.
-pub fn with_small_files(config: &Path, kib: u64) -> Command {
+pub(crate) fn with_small_files(config: &Path, kib: u64) -> Command {
     let mut command = Command::new("sh");
     // With SIGXFSZ ignored, the call returns an error instead.
     command.args([
@@ -110,19 +110,19 @@ pub fn with_small_files(config: &Path, kib: u64) -> Command {
 const BINDING: &str = "binding to port ";
 
 /// A running server whose client port is read from its log.
-pub struct Single {
+pub(crate) struct Single {
     pub child: Process,
     pub port: u16,
     _log_dir: Scratch,
 }
 
 impl Single {
-    pub fn start(config: &Path) -> Single {
+    pub(crate) fn start(config: &Path) -> Single {
         Single::of(server(&[config.to_str().unwrap()]))
     }
 
     /// Waits for its port.
-    pub fn of(mut command: Command) -> Single {
+    pub(crate) fn of(mut command: Command) -> Single {
         let log_dir = Scratch::new("log");
         let mut child = Process::spawn(&mut command, &log_dir.0.join("log")).unwrap();
         let port = child.wait_until("the client port", |child| {
@@ -139,7 +139,7 @@ impl Single {
     }
 
     /// The log so far, without the first line that names a port.
-    pub fn said(&self) -> Vec<String> {
+    pub(crate) fn said(&self) -> Vec<String> {
         let mut lines: Vec<String> = self.child.log().lines().map(str::to_owned).collect();
         lines.remove(
             lines
@@ -151,33 +151,33 @@ impl Single {
     }
 
     /// See [`Trio::wait_for_log`].
-    pub fn wait_for_log(&self, text: &str) {
+    pub(crate) fn wait_for_log(&self, text: &str) {
         eventually(&format!("the server logs {text:?}"), || {
             self.child.log().contains(text)
         });
     }
 
-    pub fn client(&self) -> Client {
+    pub(crate) fn client(&self) -> Client {
         Client::connect(&format!("127.0.0.1:{}", self.port), Options::default()).unwrap()
     }
 
     /// A numeric field of `/proc/PID/status`.
-    pub fn status(&self, name: &str) -> u64 {
+    pub(crate) fn status(&self, name: &str) -> u64 {
         status(&self.child, name)
     }
 
-    pub fn is_running(&mut self) -> bool {
+    pub(crate) fn is_running(&mut self) -> bool {
         self.child.try_wait().unwrap().is_none()
     }
 
     /// Waits for the exit, and returns the status and the log.
-    pub fn end(mut self) -> (ExitStatus, Vec<String>) {
+    pub(crate) fn end(mut self) -> (ExitStatus, Vec<String>) {
         let status = wait(&mut self.child);
         (status, self.said())
     }
 
     /// Requests a clean shutdown.
-    pub fn stop(self) -> Vec<String> {
+    pub(crate) fn stop(self) -> Vec<String> {
         signal(&self.child, 15);
         let (status, said) = self.end();
         assert_eq!(status.code(), Some(0), "{said:?}");
@@ -186,21 +186,21 @@ impl Single {
 }
 
 /// A standalone server with all four-letter words enabled.
-pub fn single(name: &str, lines: &str) -> (Scratch, Single) {
+pub(crate) fn single(name: &str, lines: &str) -> (Scratch, Single) {
     let scratch = Scratch::new(name);
     let server = Single::start(&scratch.config(&format!("4lw.commands.whitelist=*\n{lines}")));
     (scratch, server)
 }
 
 /// Servers 1, 2 and 3.
-pub struct Trio {
+pub(crate) struct Trio {
     scratch: Scratch,
     ports: Vec<u16>,
     children: BTreeMap<usize, Process>,
 }
 
 impl Trio {
-    pub fn start(name: &str) -> Trio {
+    pub(crate) fn start(name: &str) -> Trio {
         let mut trio = Trio::new(name, |_, text, _| text);
         (1..=3).for_each(|id| trio.start_again(id));
         trio
@@ -208,7 +208,7 @@ impl Trio {
 
     /// Starts nothing yet. `edit` gets a server's ID and configuration, and returns the
     /// configuration to write.
-    pub fn new(name: &str, edit: impl Fn(usize, String, &Trio) -> String) -> Trio {
+    pub(crate) fn new(name: &str, edit: impl Fn(usize, String, &Trio) -> String) -> Trio {
         let scratch = Scratch::new(name);
         let ports = free_ports(9);
         let trio = Trio {
@@ -231,48 +231,48 @@ impl Trio {
     }
 
     /// `host:port:port`, as in the server's configuration line.
-    pub fn member(&self, id: usize) -> String {
+    pub(crate) fn member(&self, id: usize) -> String {
         format!("127.0.0.1:{}:{}", self.ports[2 + id], self.ports[5 + id])
     }
 
-    pub fn peer_port(&self, id: usize, election: bool) -> u16 {
+    pub(crate) fn peer_port(&self, id: usize, election: bool) -> u16 {
         self.ports[if election { 5 } else { 2 } + id]
     }
 
     /// A numeric field of the server's `/proc/PID/status`.
-    pub fn status(&self, id: usize, name: &str) -> u64 {
+    pub(crate) fn status(&self, id: usize, name: &str) -> u64 {
         status(&self.children[&id], name)
     }
 
     /// The server's log so far, without an incomplete last line.
-    pub fn log(&self, id: usize) -> String {
+    pub(crate) fn log(&self, id: usize) -> String {
         launcher::read_log(&self.scratch.0.join(format!("log{id}")))
     }
 
     /// A thread writes the log, so a line can appear after the effect that it reports.
-    pub fn wait_for_log(&self, id: usize, text: &str) {
+    pub(crate) fn wait_for_log(&self, id: usize, text: &str) {
         eventually(&format!("server {id} logs {text:?}"), || {
             self.log(id).contains(text)
         });
     }
 
-    pub fn dir(&self) -> &Path {
+    pub(crate) fn dir(&self) -> &Path {
         &self.scratch.0
     }
 
-    pub fn port(&self, id: usize) -> u16 {
+    pub(crate) fn port(&self, id: usize) -> u16 {
         self.ports[id - 1]
     }
 
-    pub fn data(&self, id: usize) -> PathBuf {
+    pub(crate) fn data(&self, id: usize) -> PathBuf {
         self.scratch.0.join(format!("data{id}"))
     }
 
-    pub fn config(&self, id: usize) -> PathBuf {
+    pub(crate) fn config(&self, id: usize) -> PathBuf {
         self.scratch.0.join(format!("zoo{id}.cfg"))
     }
 
-    pub fn start_again(&mut self, id: usize) {
+    pub(crate) fn start_again(&mut self, id: usize) {
         let mut command = server(&[self.config(id).to_str().unwrap()]);
         self.children.insert(
             id,
@@ -280,33 +280,33 @@ impl Trio {
         );
     }
 
-    pub fn kill(&mut self, id: usize) {
+    pub(crate) fn kill(&mut self, id: usize) {
         self.children.remove(&id).unwrap().crash();
     }
 
     /// For example 19 (SIGSTOP) or 18 (SIGCONT).
-    pub fn signal(&self, id: usize, number: i32) {
+    pub(crate) fn signal(&self, id: usize, number: i32) {
         signal(&self.children[&id], number);
     }
 
     /// Waits until it exits by itself.
-    pub fn wait(&mut self, id: usize) -> std::process::ExitStatus {
+    pub(crate) fn wait(&mut self, id: usize) -> std::process::ExitStatus {
         wait(&mut self.children.remove(&id).unwrap())
     }
 
     /// Shuts all servers down cleanly.
-    pub fn stop(&mut self) {
+    pub(crate) fn stop(&mut self) {
         for (id, mut child) in std::mem::take(&mut self.children) {
             signal(&child, 15);
             assert_eq!(wait(&mut child).code(), Some(0), "server {id}");
         }
     }
 
-    pub fn ask(&self, id: usize, word: &str) -> String {
+    pub(crate) fn ask(&self, id: usize, word: &str) -> String {
         ask(self.port(id), word)
     }
 
-    pub fn mode(&self, id: usize) -> Option<String> {
+    pub(crate) fn mode(&self, id: usize) -> Option<String> {
         self.ask(id, "srvr")
             .lines()
             .find_map(|line| line.strip_prefix("Mode: "))
@@ -314,7 +314,7 @@ impl Trio {
     }
 
     /// Waits until `serving` servers serve, one of them as the leader.
-    pub fn wait_for_leader(&self, serving: usize) -> (usize, Vec<usize>) {
+    pub(crate) fn wait_for_leader(&self, serving: usize) -> (usize, Vec<usize>) {
         let mut found = None;
         eventually("one leads and the others follow", || {
             let modes: Vec<(usize, String)> = (1..=3)
@@ -336,7 +336,7 @@ impl Trio {
         found.unwrap()
     }
 
-    pub fn client(&self, id: usize) -> Client {
+    pub(crate) fn client(&self, id: usize) -> Client {
         Client::connect(&format!("127.0.0.1:{}", self.port(id)), Options::default()).unwrap()
     }
 }
@@ -353,7 +353,7 @@ impl Drop for Trio {
 }
 
 /// Every path with its data, except the server's own subtree.
-pub fn tree(client: &Client) -> BTreeMap<String, Vec<u8>> {
+pub(crate) fn tree(client: &Client) -> BTreeMap<String, Vec<u8>> {
     let mut all = BTreeMap::new();
     let mut open = vec!["/".to_owned()];
     while let Some(path) = open.pop() {

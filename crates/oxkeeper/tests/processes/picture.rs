@@ -31,7 +31,7 @@ fn escaped(text: &str) -> String {
 }
 
 /// All rows down to the last one that has text.
-pub fn svg(screen: &Screen, title: &str) -> String {
+pub(crate) fn svg(screen: &Screen, title: &str) -> String {
     let columns = screen.size().1.get();
     let text_rows = screen.rows(0, columns).collect::<Vec<_>>();
     let rows = text_rows

@@ -4,25 +4,25 @@ use std::io::Write;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-pub struct Ran {
+pub(crate) struct Ran {
     pub code: i32,
     pub out: Vec<u8>,
     pub err: String,
 }
 
 impl Ran {
-    pub fn text(&self) -> &str {
+    pub(crate) fn text(&self) -> &str {
         std::str::from_utf8(&self.out).expect("it is text")
     }
 
     /// Asserts success, and returns the output.
-    pub fn ok(self) -> String {
+    pub(crate) fn ok(self) -> String {
         assert_eq!(self.code, 0, "{}{}", self.text(), self.err);
         self.text().to_owned()
     }
 
     /// Asserts failure, and returns the one-line message.
-    pub fn refused(self) -> String {
+    pub(crate) fn refused(self) -> String {
         assert!(
             self.code != 0 && self.err.trim_end().lines().count() == 1,
             "{} {}{}",
@@ -35,7 +35,7 @@ impl Ran {
 }
 
 /// `oxkeeper cli`, connected to this port, in a directory of its own.
-pub fn shell(port: u16, dir: &Path) -> Command {
+pub(crate) fn shell(port: u16, dir: &Path) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_oxkeeper"));
     command
         .arg("cli")
@@ -52,7 +52,7 @@ pub fn shell(port: u16, dir: &Path) -> Command {
 }
 
 /// One command with its words, `input` on its standard input.
-pub fn run(port: u16, dir: &Path, words: &[&str], input: &[u8]) -> Ran {
+pub(crate) fn run(port: u16, dir: &Path, words: &[&str], input: &[u8]) -> Ran {
     let mut command = shell(port, dir);
     command
         .arg("--quiet")

@@ -11,7 +11,7 @@ use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-pub struct Window {
+pub(crate) struct Window {
     process: PtyProcess,
     terminal: File,
     shown: Arc<Mutex<vt100::Parser>>,
@@ -27,7 +27,7 @@ fn size(columns: u16, rows: u16) -> Winsize {
 }
 
 impl Window {
-    pub fn open(mut command: Command, columns: u16, rows: u16) -> Window {
+    pub(crate) fn open(mut command: Command, columns: u16, rows: u16) -> Window {
         // SAFETY: between fork and exec there is one system call, which allocates nothing and takes
         // no lock.
         unsafe {
@@ -58,12 +58,12 @@ impl Window {
     }
 
     /// The current screen.
-    pub fn screen(&self) -> vt100::Screen {
+    pub(crate) fn screen(&self) -> vt100::Screen {
         self.shown.lock().unwrap().screen().clone()
     }
 
     /// The rows as text, without trailing spaces.
-    pub fn rows(&self) -> Vec<String> {
+    pub(crate) fn rows(&self) -> Vec<String> {
         let screen = self.screen();
         screen
             .rows(0, screen.size().1.get())
@@ -72,7 +72,7 @@ impl Window {
     }
 
     /// Waits until the screen satisfies `is_so`.
-    pub fn becomes(&self, what: &str, is_so: impl Fn(&vt100::Screen) -> bool) {
+    pub(crate) fn becomes(&self, what: &str, is_so: impl Fn(&vt100::Screen) -> bool) {
         let end = Instant::now() + TIMEOUT;
         while !is_so(&self.screen()) {
             assert!(
@@ -85,15 +85,15 @@ impl Window {
     }
 
     /// Waits for a text, which may wrap.
-    pub fn shows(&self, text: &str) {
+    pub(crate) fn shows(&self, text: &str) {
         self.becomes(text, |screen| screen.contents().contains(text));
     }
 
-    pub fn types(&mut self, keys: &str) {
+    pub(crate) fn types(&mut self, keys: &str) {
         self.terminal.write_all(keys.as_bytes()).unwrap();
     }
 
-    pub fn resize(&mut self, columns: u16, rows: u16) {
+    pub(crate) fn resize(&mut self, columns: u16, rows: u16) {
         let number = |count| NonZeroU16::new(count).unwrap();
         self.shown
             .lock()
@@ -103,17 +103,17 @@ impl Window {
     }
 
     /// Whether the terminal is in canonical mode with signals, as a program must leave it.
-    pub fn is_plain(&self) -> bool {
+    pub(crate) fn is_plain(&self) -> bool {
         let modes = tcgetattr(&self.terminal).unwrap().local_modes;
         modes.contains(LocalModes::ICANON | LocalModes::ISIG)
     }
 
     /// Waits for a successful exit.
-    pub fn ends(&self) {
+    pub(crate) fn ends(&self) {
         self.ends_with(0);
     }
 
-    pub fn ends_with(&self, code: i32) {
+    pub(crate) fn ends_with(&self, code: i32) {
         let status = format!("{:?}", self.process.wait().unwrap());
         assert!(
             status.contains("Exited") && status.ends_with(&format!(", {code})")),
@@ -122,7 +122,7 @@ impl Window {
     }
 
     /// Sends the program a termination signal.
-    pub fn terminate(&mut self) {
+    pub(crate) fn terminate(&mut self) {
         self.process
             .signal(rexpect::process::Signal::SIGTERM)
             .unwrap();

@@ -12,7 +12,7 @@ use std::process::{Command, Output};
 const BINARY: &str = env!("CARGO_BIN_EXE_oxkeeper");
 const RESTORE: &str = "rm -rf version-2/*; cp ../backup/* version-2";
 
-pub fn try_sh(dir: &Path, script: &str) -> Output {
+pub(crate) fn try_sh(dir: &Path, script: &str) -> Output {
     let script = format!("oxkeeper() {{ \"$0\" \"$@\"; }}; {script}");
     Command::new("sh")
         .args(["-ec", &script, BINARY])
@@ -21,12 +21,12 @@ pub fn try_sh(dir: &Path, script: &str) -> Output {
         .unwrap()
 }
 
-pub fn sh(dir: &Path, script: &str) {
+pub(crate) fn sh(dir: &Path, script: &str) {
     let output = try_sh(dir, script);
     assert!(output.status.success(), "{script}: {output:?}");
 }
 
-pub fn nodes(client: &Client) -> Vec<String> {
+pub(crate) fn nodes(client: &Client) -> Vec<String> {
     client.sync("/").unwrap();
     tree(client)
         .into_keys()

@@ -15,13 +15,13 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 /// The ID of the scripted member.
-pub const SCRIPTED: usize = 3;
+pub(crate) const SCRIPTED: usize = 3;
 
 /// Larger than any packet in a test.
 const PACKET_BYTES_MAX: usize = 16 << 20;
 
 /// One connection of the quorum port.
-pub struct Link {
+pub(crate) struct Link {
     socket: TcpStream,
     buffer: BytesMut,
 }
@@ -38,12 +38,12 @@ impl Link {
         }
     }
 
-    pub fn dial(port: u16) -> Link {
+    pub(crate) fn dial(port: u16) -> Link {
         Link::of(TcpStream::connect(("127.0.0.1", port)).unwrap())
     }
 
     /// Accepts the next connection.
-    pub fn accept(listener: &TcpListener) -> Link {
+    pub(crate) fn accept(listener: &TcpListener) -> Link {
         listener.set_nonblocking(true).unwrap();
         let mut socket = None;
         eventually("somebody dials", || {
@@ -54,41 +54,41 @@ impl Link {
     }
 
     /// `None` if the port is closed.
-    pub fn try_dial(port: u16) -> Option<Link> {
+    pub(crate) fn try_dial(port: u16) -> Option<Link> {
         TcpStream::connect(("127.0.0.1", port)).ok().map(Link::of)
     }
 
     /// The local address, which the peer's log names.
-    pub fn address(&self) -> SocketAddr {
+    pub(crate) fn address(&self) -> SocketAddr {
         self.socket.local_addr().unwrap()
     }
 
-    pub fn send(&mut self, packet: &Packet) {
+    pub(crate) fn send(&mut self, packet: &Packet) {
         assert!(self.try_send(packet), "closed before {packet:?}");
     }
 
     /// Returns false if the peer has closed the connection.
-    pub fn try_send(&mut self, packet: &Packet) -> bool {
+    pub(crate) fn try_send(&mut self, packet: &Packet) -> bool {
         let mut bytes = Vec::new();
         packet.write(&mut bytes);
         self.try_send_bytes(&bytes)
     }
 
-    pub fn try_send_bytes(&mut self, bytes: &[u8]) -> bool {
+    pub(crate) fn try_send_bytes(&mut self, bytes: &[u8]) -> bool {
         self.socket.write_all(bytes).is_ok()
     }
 
-    pub fn send_bytes(&mut self, bytes: &[u8]) {
+    pub(crate) fn send_bytes(&mut self, bytes: &[u8]) {
         self.socket.write_all(bytes).unwrap();
     }
 
     /// Shuts down the write side.
-    pub fn end_sending(&self) {
+    pub(crate) fn end_sending(&self) {
         self.socket.shutdown(Shutdown::Write).unwrap();
     }
 
     /// The next packet; `None` after a close or a reset.
-    pub fn next(&mut self) -> Option<Packet> {
+    pub(crate) fn next(&mut self) -> Option<Packet> {
         loop {
             if let PacketRead::Whole { packet, consumed } =
                 read(&self.buffer.clone().freeze(), PACKET_BYTES_MAX).unwrap()
@@ -114,7 +114,7 @@ impl Link {
         }
     }
 
-    pub fn expect(&mut self, what: &str) -> Packet {
+    pub(crate) fn expect(&mut self, what: &str) -> Packet {
         let packet = self.next();
         let packet = packet.unwrap_or_else(|| panic!("expected {what}, and it was closed"));
         assert_eq!(packet.name(), what, "{packet:?}");
@@ -122,13 +122,13 @@ impl Link {
     }
 
     /// Returns all packets until the peer closes the connection, without responding.
-    pub fn closed(&mut self) -> Vec<Packet> {
+    pub(crate) fn closed(&mut self) -> Vec<Packet> {
         std::iter::from_fn(|| self.next()).collect()
     }
 
     /// Skips raw bytes through `mark`, calling `pace` before each read. Returns their number, or
     /// `None` if the link closes first.
-    pub fn skip_through(&mut self, mark: &[u8], pace: impl Fn()) -> Option<usize> {
+    pub(crate) fn skip_through(&mut self, mark: &[u8], pace: impl Fn()) -> Option<usize> {
         let mut skipped = 0;
         loop {
             // `contains` is fast even in an unoptimised build.
@@ -155,7 +155,7 @@ impl Link {
 
 // ---- as a learner
 
-pub fn info(server: i64) -> LearnerInfo {
+pub(crate) fn info(server: i64) -> LearnerInfo {
     LearnerInfo {
         server: Some(ServerId(server)),
         protocol_version: LEARNER_PROTOCOL,
@@ -163,7 +163,7 @@ pub fn info(server: i64) -> LearnerInfo {
     }
 }
 
-pub fn follower_info(server: i64) -> Packet {
+pub(crate) fn follower_info(server: i64) -> Packet {
     Packet::FollowerInfo {
         accepted_epoch: Epoch(0),
         info: info(server),
@@ -172,7 +172,7 @@ pub fn follower_info(server: i64) -> Packet {
 
 impl Link {
     /// Connects to a leader, completes discovery with this last zxid, and returns the epoch.
-    pub fn discover(port: u16, server: i64, last_zxid: Zxid) -> (Link, Epoch) {
+    pub(crate) fn discover(port: u16, server: i64, last_zxid: Zxid) -> (Link, Epoch) {
         let mut link = Link::dial(port);
         link.send(&follower_info(server));
         let Packet::LeaderInfo { epoch, .. } = link.expect("LEADERINFO") else {
@@ -188,7 +188,7 @@ impl Link {
     }
 
     /// The leader's packets up to NEWLEADER, without a snapshot's raw bytes.
-    pub fn history(&mut self) -> Vec<Packet> {
+    pub(crate) fn history(&mut self) -> Vec<Packet> {
         let mut history = Vec::new();
         loop {
             match self.next().expect("it is closed before NEWLEADER") {
@@ -206,7 +206,7 @@ impl Link {
     }
 
     /// Joins as a learner that is caught up, and reads up to UPTODATE.
-    pub fn in_sync(port: u16, server: i64) -> (Link, Epoch) {
+    pub(crate) fn in_sync(port: u16, server: i64) -> (Link, Epoch) {
         let (mut link, epoch) = Link::discover(port, server, Zxid::NONE);
         link.history();
         link.send(&Packet::Ack {
@@ -227,7 +227,7 @@ impl Link {
 // ---- as a leader
 
 /// Member 3 as a candidate that wins every election of the server at this port.
-pub struct Candidate {
+pub(crate) struct Candidate {
     votes: Arc<Mutex<Vec<TcpStream>>>,
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
@@ -236,13 +236,13 @@ pub struct Candidate {
 
 impl Candidate {
     /// For server 1.
-    pub fn of(trio: &Trio) -> Candidate {
+    pub(crate) fn of(trio: &Trio) -> Candidate {
         let quorum_port =
             TcpListener::bind(("127.0.0.1", trio.peer_port(SCRIPTED, false))).unwrap();
         Candidate::with(quorum_port, trio.peer_port(1, true))
     }
 
-    pub fn with(quorum_port: TcpListener, election_port: u16) -> Candidate {
+    pub(crate) fn with(quorum_port: TcpListener, election_port: u16) -> Candidate {
         let votes = Arc::new(Mutex::new(Vec::new()));
         let stop = Arc::new(AtomicBool::new(false));
         let thread = {
@@ -267,7 +267,7 @@ impl Candidate {
         }
     }
 
-    pub fn accept(&self) -> Link {
+    pub(crate) fn accept(&self) -> Link {
         Link::accept(&self.quorum_port)
     }
 }
@@ -325,7 +325,7 @@ fn be_elected(mut socket: TcpStream) -> io::Result<()> {
 
 impl Link {
     /// Completes discovery as the leader, and returns the follower's state.
-    pub fn lead(&mut self, epoch: i64) -> AckEpoch {
+    pub(crate) fn lead(&mut self, epoch: i64) -> AckEpoch {
         self.expect("FOLLOWERINFO");
         self.send(&Packet::LeaderInfo {
             epoch: Epoch(epoch),
@@ -338,7 +338,7 @@ impl Link {
     }
 
     /// Treats the follower as caught up, so that it serves.
-    pub fn establish(&mut self, epoch: i64) {
+    pub(crate) fn establish(&mut self, epoch: i64) {
         let ack = self.lead(epoch);
         self.send(&Packet::Diff {
             zxid: ack.last_zxid,
@@ -356,13 +356,13 @@ impl Link {
 // ---- unresponsive ports
 
 /// A port with a full backlog. Connects hang until this is dropped or [`FullPort::free`] is called.
-pub struct FullPort {
+pub(crate) struct FullPort {
     listener: TcpListener,
     fillers: Vec<socket2::Socket>,
 }
 
 impl FullPort {
-    pub fn on(port: u16) -> FullPort {
+    pub(crate) fn on(port: u16) -> FullPort {
         let address: SocketAddr = ([127, 0, 0, 1], port).into();
         let listener =
             socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
@@ -389,7 +389,7 @@ impl FullPort {
     }
 
     /// Empties the backlog, and returns the listener.
-    pub fn free(self) -> TcpListener {
+    pub(crate) fn free(self) -> TcpListener {
         drop(self.fillers);
         socket2::SockRef::from(&self.listener).listen(128).unwrap();
         // The queued connections are closed; a server that connected meanwhile retries.
@@ -400,7 +400,7 @@ impl FullPort {
 }
 
 /// A timeout may fire late, and only slightly early, because the server caches its clock.
-pub fn assert_passed(since: Instant, limit: Duration, what: &str) {
+pub(crate) fn assert_passed(since: Instant, limit: Duration, what: &str) {
     let passed = since.elapsed();
     assert!(
         passed >= limit / 2,
@@ -409,7 +409,7 @@ pub fn assert_passed(since: Instant, limit: Duration, what: &str) {
 }
 
 /// Encodes a packet without checking that its data fits its type.
-pub fn raw_packet(kind: i32, zxid: i64, data: Option<&[u8]>) -> Bytes {
+pub(crate) fn raw_packet(kind: i32, zxid: i64, data: Option<&[u8]>) -> Bytes {
     let length = data.map_or(-1, |data| data.len() as i32);
     let parts = [
         &kind.to_be_bytes()[..],

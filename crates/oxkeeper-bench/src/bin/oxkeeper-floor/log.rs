@@ -14,14 +14,14 @@ const FLAGS: i32 = libc::O_DIRECT | libc::O_DSYNC;
 #[cfg(not(target_os = "linux"))]
 const FLAGS: i32 = libc::O_DSYNC;
 
-pub struct Log {
+pub(crate) struct Log {
     file: File,
     offset: usize,
     buffer: Vec<u8>,
 }
 
 impl Log {
-    pub fn create(path: &Path) -> io::Result<Log> {
+    pub(crate) fn create(path: &Path) -> io::Result<Log> {
         let file = OpenOptions::new()
             .write(true)
             .create_new(true)
@@ -37,7 +37,7 @@ impl Log {
     }
 
     /// Returns once `batch` is durable.
-    pub fn append(&mut self, batch: &[u8]) -> io::Result<()> {
+    pub(crate) fn append(&mut self, batch: &[u8]) -> io::Result<()> {
         let start = self.buffer.as_ptr().align_offset(BLOCK_BYTES);
         for part in batch.chunks(WRITE_BYTES_MAX) {
             let blocks = &mut self.buffer[start..][..part.len().next_multiple_of(BLOCK_BYTES)];

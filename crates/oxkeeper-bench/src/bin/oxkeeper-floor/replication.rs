@@ -14,7 +14,7 @@ enum Writer {
     Thread(mpsc::Sender<Vec<u8>>),
 }
 
-pub struct Leader {
+pub(crate) struct Leader {
     writer: Writer,
     synced: Arc<AtomicU64>,
     /// With the position that each has acknowledged.
@@ -24,7 +24,7 @@ pub struct Leader {
 }
 
 impl Leader {
-    pub fn new(
+    pub(crate) fn new(
         mut log: Log,
         inline: bool,
         ports: &[u16],
@@ -68,14 +68,14 @@ impl Leader {
     }
 
     /// Returns the position at which `request` is committed.
-    pub fn append(&mut self, request: &[u8]) -> u64 {
+    pub(crate) fn append(&mut self, request: &[u8]) -> u64 {
         self.batch.extend_from_slice(request);
         self.end += request.len() as u64;
         self.end
     }
 
     /// Sends the batch to the followers and the local log.
-    pub fn flush(&mut self) -> io::Result<()> {
+    pub(crate) fn flush(&mut self) -> io::Result<()> {
         for (follower, _) in &mut self.followers {
             follower.output.extend_from_slice(&self.batch);
             follower.send()?;
@@ -92,7 +92,7 @@ impl Leader {
         Ok(())
     }
 
-    pub fn read_acknowledgements(&mut self) -> io::Result<()> {
+    pub(crate) fn read_acknowledgements(&mut self) -> io::Result<()> {
         for (follower, acknowledged) in &mut self.followers {
             follower.receive(|input, _| {
                 *acknowledged = u64::from_be_bytes(*input.first_chunk()?);
@@ -103,7 +103,7 @@ impl Leader {
     }
 
     /// The position that a majority has synced.
-    pub fn committed(&self) -> u64 {
+    pub(crate) fn committed(&self) -> u64 {
         let mut positions: Vec<u64> = self
             .followers
             .iter()
@@ -116,7 +116,7 @@ impl Leader {
 }
 
 /// Logs whatever a leader sends and acknowledges it.
-pub fn follow(mut log: Log, port: u16) -> io::Result<()> {
+pub(crate) fn follow(mut log: Log, port: u16) -> io::Result<()> {
     let mut buffer = vec![0; 4 << 20];
     for leader in TcpListener::bind(("127.0.0.1", port))?.incoming() {
         let mut leader = leader?;

@@ -17,7 +17,7 @@ const START_PATIENCE: Duration = Duration::from_secs(600);
 
 /// Dropping it ends the process.
 #[derive(Debug)]
-pub struct Companion {
+pub(crate) struct Companion {
     name: String,
     child: Child,
     lines: UnboundedReceiver<String>,
@@ -54,7 +54,7 @@ fn command(name: &str) -> std::io::Result<Command> {
 impl Companion {
     /// Returns once it has a session. The error starts with `skip` if the client is unavailable on
     /// this machine.
-    pub async fn start(name: &str, hosts: &str) -> Result<Companion, Failure> {
+    pub(crate) async fn start(name: &str, hosts: &str) -> Result<Companion, Failure> {
         let started = command(name).and_then(|mut command| {
             command
                 .arg(hosts)
@@ -92,18 +92,18 @@ impl Companion {
         }
     }
 
-    pub fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         &self.name
     }
 
     /// Sends a request; [`Companion::answer`] receives the response.
-    pub fn send(&mut self, request: impl Display) -> Result<(), Failure> {
+    pub(crate) fn send(&mut self, request: impl Display) -> Result<(), Failure> {
         let input = self.child.stdin.as_mut().expect("the input was asked for");
         writeln!(input, "{request}")
             .map_err(|error| Failure(format!("{} takes no request: {error}", self.name)))
     }
 
-    pub async fn answer(&mut self) -> Result<String, Failure> {
+    pub(crate) async fn answer(&mut self) -> Result<String, Failure> {
         let line = soon(&format!("answer of {}", self.name), self.lines.recv()).await?;
         match line.as_deref().and_then(|line| line.split_once(' ')) {
             Some(("=", value)) => Ok(value.to_string()),
@@ -111,17 +111,17 @@ impl Companion {
         }
     }
 
-    pub async fn ask(&mut self, request: impl Display) -> Result<String, Failure> {
+    pub(crate) async fn ask(&mut self, request: impl Display) -> Result<String, Failure> {
         self.send(request)?;
         self.answer().await
     }
 
     /// Suspends the process until [`Companion::resume`]. Its connections stay open.
-    pub fn pause(&self) {
+    pub(crate) fn pause(&self) {
         cleanup::signal(self.child.id(), Signal::STOP);
     }
 
-    pub fn resume(&self) {
+    pub(crate) fn resume(&self) {
         cleanup::signal(self.child.id(), Signal::CONT);
     }
 }

@@ -287,7 +287,7 @@ impl Contest {
     }
 }
 
-pub async fn run(ensemble: &mut Ensemble, name: &str, time: Duration, seed: u64) -> Verdict {
+pub(crate) async fn run(ensemble: &mut Ensemble, name: &str, time: Duration, seed: u64) -> Verdict {
     let mut contest = Contest::start(ensemble, name).await?;
     contest.everybody_has_a_turn().await?;
     let end = Instant::now() + time;

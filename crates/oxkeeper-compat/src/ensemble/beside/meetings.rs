@@ -44,7 +44,7 @@ impl From<DiscoveryError> for Failure {
 }
 
 /// Tests every recipe whose znode layout this client shares with ours.
-pub async fn all(theirs: &mut Companion, hosts: &str, report: Report<'_>) {
+pub(crate) async fn all(theirs: &mut Companion, hosts: &str, report: Report<'_>) {
     let name = theirs.name().to_string();
     let top = format!("/beside-{}", theirs.name());
     let client = match connect(hosts).await {
@@ -515,7 +515,7 @@ async fn services(client: &Client, theirs: &mut Companion, path: &str) -> Verdic
 }
 
 /// Reproduces the incompatible lock combinations that the guide warns about.
-pub async fn of_others(companions: &mut [Companion], hosts: &str, report: Report<'_>) {
+pub(crate) async fn of_others(companions: &mut [Companion], hosts: &str, report: Report<'_>) {
     for theirs in companions
         .iter_mut()
         .filter(|theirs| theirs.name() == "kazoo")

@@ -59,7 +59,7 @@ async fn contend(client: Client, board: Arc<Board>) -> Result<(), Failure> {
     Ok(())
 }
 
-pub async fn lock(world: &mut World) -> Verdict {
+pub(crate) async fn lock(world: &mut World) -> Verdict {
     let board = Arc::new(Board::default());
     let lines = [Line::new(), Line::new()];
     let mut clients = Vec::new();

@@ -11,23 +11,23 @@ const PIPE_BYTES: usize = 64 << 10;
 
 /// Clones are cut together.
 #[derive(Clone, Debug)]
-pub struct Line {
+pub(crate) struct Line {
     is_cut: watch::Sender<bool>,
 }
 
 impl Line {
-    pub fn new() -> Line {
+    pub(crate) fn new() -> Line {
         Line {
             is_cut: watch::Sender::new(false),
         }
     }
 
     /// Closes every connection and refuses new ones.
-    pub fn cut(&self) {
+    pub(crate) fn cut(&self) {
         self.is_cut.send_replace(true);
     }
 
-    pub fn mend(&self) {
+    pub(crate) fn mend(&self) {
         self.is_cut.send_replace(false);
     }
 }

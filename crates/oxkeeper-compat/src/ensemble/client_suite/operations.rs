@@ -11,7 +11,7 @@ use std::time::Duration;
 /// Requests in flight at once.
 const REQUESTS: i32 = 500;
 
-pub async fn all_of_them(world: &mut World) -> Verdict {
+pub(crate) async fn all_of_them(world: &mut World) -> Verdict {
     let line = Line::new();
     let other = world.client(&Line::new()).await?;
     let root = world.client(&line).await?;
@@ -208,7 +208,7 @@ async fn of_the_ensemble(client: &Client) -> Result<(), Failure> {
     expect(refused.is(ErrorCode::ReconfigDisabled), refused)
 }
 
-pub async fn order_of_calls(world: &mut World) -> Verdict {
+pub(crate) async fn order_of_calls(world: &mut World) -> Verdict {
     let client = world.client(&Line::new()).await?;
     client.create("/order", "", CreateMode::Persistent).await?;
     // Each succeeds only if the previous one has.

@@ -66,13 +66,13 @@ async fn read(client: Client, end: Arc<AtomicBool>) -> Result<usize, Failure> {
             stat.cversion >= most,
             format_args!("a read of version {} behind one of {most}", stat.cversion),
         )?;
-        reads = reads + 1;
+        reads += 1;
         most = stat.cversion;
     }
     Ok(reads)
 }
 
-pub async fn moves(world: &mut World) -> Verdict {
+pub(crate) async fn moves(world: &mut World) -> Verdict {
     let line = Line::new();
     let writer = world.client(&line).await?;
     let reader = world.client(&line).await?;
@@ -142,7 +142,7 @@ pub async fn moves(world: &mut World) -> Verdict {
     ))
 }
 
-pub async fn expiry(world: &mut World) -> Verdict {
+pub(crate) async fn expiry(world: &mut World) -> Verdict {
     let line = Line::new();
     let other = world.client(&Line::new()).await?;
     let client = builder(&line, SHORT_SESSION).connect(&world.hosts).await?;
@@ -184,7 +184,7 @@ pub async fn expiry(world: &mut World) -> Verdict {
     Ok("its node is gone; states, requests, a watch and a stream tell of the end".into())
 }
 
-pub async fn resumption(world: &mut World) -> Verdict {
+pub(crate) async fn resumption(world: &mut World) -> Verdict {
     let line = Line::new();
     let other = Line::new();
     let first = world.client(&line).await?;
@@ -218,7 +218,7 @@ pub async fn resumption(world: &mut World) -> Verdict {
     Ok("another client went on with the session and its node; a wrong password is refused".into())
 }
 
-pub async fn deadlines(world: &mut World) -> Verdict {
+pub(crate) async fn deadlines(world: &mut World) -> Verdict {
     let client = world.client(&Line::new()).await?;
     client
         .create("/deadlines", "", CreateMode::Persistent)
@@ -277,7 +277,7 @@ fn with_read_only_mode(kind: ServerKind) -> Result<Ensemble, EnsembleError> {
 
 /// Servers without a quorum create read-only local sessions and refuse global ones (ZooKeeper's
 /// `ReadOnlyZooKeeperServer.validateSession`), so a client with a global session waits.
-pub async fn read_only(world: &mut World) -> Verdict {
+pub(crate) async fn read_only(world: &mut World) -> Verdict {
     let mut world = World::of(with_read_only_mode(world.ensemble.members[0].kind.clone())?);
     let of_the_quorum = builder(&Line::new(), Duration::from_secs(60))
         .read_only()

@@ -18,7 +18,7 @@ const CUTS: usize = 4;
 /// Nodes under the stream whose connection is cut.
 const NODES: usize = 20;
 
-pub async fn once(world: &mut World) -> Verdict {
+pub(crate) async fn once(world: &mut World) -> Verdict {
     let client = world.client(&Line::new()).await?;
     let other = world.client(&Line::new()).await?;
     client.create("/once", "", CreateMode::Persistent).await?;
@@ -72,7 +72,7 @@ async fn next_events(
     Ok(events)
 }
 
-pub async fn streams(world: &mut World) -> Verdict {
+pub(crate) async fn streams(world: &mut World) -> Verdict {
     use EventType::*;
     let root = world.client(&Line::new()).await?;
     let other = world.client(&Line::new()).await?;
@@ -174,7 +174,7 @@ async fn follow(
     }
 }
 
-pub async fn over_cuts(world: &mut World) -> Verdict {
+pub(crate) async fn over_cuts(world: &mut World) -> Verdict {
     let line = Line::new();
     let other = world.client(&Line::new()).await?;
     let client = world.client(&line).await?;
@@ -224,7 +224,7 @@ pub async fn over_cuts(world: &mut World) -> Verdict {
     ))
 }
 
-pub async fn many(world: &mut World) -> Verdict {
+pub(crate) async fn many(world: &mut World) -> Verdict {
     let client = world.client(&Line::new()).await?;
     let other = world.client(&Line::new()).await?;
     other.create("/many", "", CreateMode::Persistent).await?;

@@ -12,7 +12,7 @@ const UNKNOWN_TIMEOUT: Millis = Millis(60_000);
 impl Sessions {
     /// On a learner: adds a global session to the next reports.
     #[inline]
-    pub fn record_activity(&mut self, session: SessionId, now: Millis) {
+    pub(crate) fn record_activity(&mut self, session: SessionId, now: Millis) {
         if let Some(unconfirmed) = &mut self.unconfirmed {
             unconfirmed.record(session, now);
         }
@@ -20,7 +20,12 @@ impl Sessions {
 
     /// On the leader: renews each session as of its activity, so that a repeated report adds
     /// nothing.
-    pub fn on_activity(&mut self, holder: HolderId, sessions: &[(SessionId, Millis)], now: Millis) {
+    pub(crate) fn on_activity(
+        &mut self,
+        holder: HolderId,
+        sessions: &[(SessionId, Millis)],
+        now: Millis,
+    ) {
         let Some(holders) = &mut self.holders else {
             return;
         };
@@ -33,21 +38,21 @@ impl Sessions {
         }
     }
 
-    pub fn on_report(&mut self, holder: HolderId, sent_at: Millis, now: Millis) {
+    pub(crate) fn on_report(&mut self, holder: HolderId, sent_at: Millis, now: Millis) {
         if let Some(holders) = &mut self.holders {
             holders.on_report(holder, sent_at, now);
             self.global.review_postponed();
         }
     }
 
-    pub fn release_holder(&mut self, holder: HolderId) {
+    pub(crate) fn release_holder(&mut self, holder: HolderId) {
         if let Some(holders) = &mut self.holders {
             holders.release(holder);
             self.global.review_postponed();
         }
     }
 
-    pub fn set_expiry_horizon(&mut self, horizon: Millis) {
+    pub(crate) fn set_expiry_horizon(&mut self, horizon: Millis) {
         if let Some(holders) = self
             .holders
             .as_mut()
@@ -58,7 +63,7 @@ impl Sessions {
         }
     }
 
-    pub fn prune_holders(&mut self, now: Millis) {
+    pub(crate) fn prune_holders(&mut self, now: Millis) {
         if let Some(holders) = &mut self.holders {
             holders.prune(now, |session| {
                 self.global
@@ -68,7 +73,7 @@ impl Sessions {
         }
     }
 
-    pub fn expire_global(&mut self, now: Millis) -> Vec<SessionId> {
+    pub(crate) fn expire_global(&mut self, now: Millis) -> Vec<SessionId> {
         if self
             .postponed_until
             .take_if(|until| *until <= now)
@@ -98,7 +103,7 @@ impl Sessions {
         })
     }
 
-    pub fn next_global_deadline(&self) -> Option<Millis> {
+    pub(crate) fn next_global_deadline(&self) -> Option<Millis> {
         self.global
             .next_deadline()
             .into_iter()
@@ -106,7 +111,7 @@ impl Sessions {
             .min()
     }
 
-    pub fn take_report_request(&mut self) -> bool {
+    pub(crate) fn take_report_request(&mut self) -> bool {
         std::mem::take(&mut self.wants_reports)
     }
 }

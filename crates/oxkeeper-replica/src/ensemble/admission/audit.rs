@@ -59,7 +59,7 @@ pub(super) struct Auditor {
 }
 
 impl Auditor {
-    pub fn suspect(&mut self, withholds: bool) {
+    pub(crate) fn suspect(&mut self, withholds: bool) {
         self.is_suspicious = true;
         if withholds && !std::mem::replace(&mut self.has_withheld, true) {
             self.is_withheld = true;
@@ -68,18 +68,18 @@ impl Auditor {
     }
 
     /// Returns true for the first mismatch of a role.
-    pub fn on_mismatch(&mut self) -> bool {
+    pub(crate) fn on_mismatch(&mut self) -> bool {
         self.suspect(true);
         !std::mem::replace(&mut self.has_mismatch, true)
     }
 
-    pub fn on_status(&mut self, peer: ServerId) {
+    pub(crate) fn on_status(&mut self, peer: ServerId) {
         self.current
             .iter_mut()
             .for_each(|(_, reported)| _ = reported.insert(peer));
     }
 
-    pub fn on_role(&mut self, is_serving: bool) {
+    pub(crate) fn on_role(&mut self, is_serving: bool) {
         self.not_before = None;
         self.is_beyond_repair = false;
         if !is_serving {
@@ -89,16 +89,16 @@ impl Auditor {
     }
 
     /// Whether it needs the voters' statuses.
-    pub fn is_running(&self) -> bool {
+    pub(crate) fn is_running(&self) -> bool {
         self.current.is_some()
     }
 
-    pub fn next_deadline(&self) -> Option<Millis> {
+    pub(crate) fn next_deadline(&self) -> Option<Millis> {
         self.not_before
             .filter(|_| self.current.is_none() && (self.is_suspicious || self.is_withheld))
     }
 
-    pub fn review(&mut self, now: Millis, tree: &Tree, panel: &Panel) -> Option<Outcome> {
+    pub(crate) fn review(&mut self, now: Millis, tree: &Tree, panel: &Panel) -> Option<Outcome> {
         if (self.is_suspicious || self.is_withheld) && self.not_before.is_none_or(|at| at <= now) {
             self.is_suspicious = false;
             self.current.get_or_insert_with(|| (now, Servers::new()));
@@ -157,7 +157,7 @@ impl Auditor {
         outcome
     }
 
-    pub fn conclude(&mut self, now: Millis) {
+    pub(crate) fn conclude(&mut self, now: Millis) {
         self.is_withheld = self.is_beyond_repair;
         self.is_suspicious = false;
         self.current = None;

@@ -16,7 +16,7 @@ pub(super) struct Judged {
 }
 
 impl Judged {
-    pub fn new(quorums: &Quorums, evidence: &Evidence) -> Judged {
+    pub(crate) fn new(quorums: &Quorums, evidence: &Evidence) -> Judged {
         Judged {
             quorums: quorums.clone(),
             statuses: evidence
@@ -28,7 +28,7 @@ impl Judged {
         }
     }
 
-    pub fn matches(&self, quorums: &Quorums, evidence: &Evidence) -> bool {
+    pub(crate) fn matches(&self, quorums: &Quorums, evidence: &Evidence) -> bool {
         let Evidence {
             voters: _,
             is_quorum: _,

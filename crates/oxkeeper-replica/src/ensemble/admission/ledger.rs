@@ -90,7 +90,7 @@ pub(super) fn checkpoints_of(tree: &Tree) -> impl Iterator<Item = Position> {
 }
 
 impl Ledger {
-    pub fn new(setup: &AdmissionSetup, current_epoch: Epoch) -> Ledger {
+    pub(crate) fn new(setup: &AdmissionSetup, current_epoch: Epoch) -> Ledger {
         Ledger {
             record: setup.record.clone(),
             written: setup.record.clone(),
@@ -112,7 +112,7 @@ impl Ledger {
     }
 
     /// `last_logged` is `None` on a degraded server.
-    pub fn status(&self, tree: &Tree, last_logged: Option<Zxid>) -> MemberStatus {
+    pub(crate) fn status(&self, tree: &Tree, last_logged: Option<Zxid>) -> MemberStatus {
         let record = &self.record;
         let applied = tree.last_processed();
         let mut status = MemberStatus::new(record.directory, position_of(tree));
@@ -156,13 +156,18 @@ impl Ledger {
     }
 
     #[inline]
-    pub fn on_append(&mut self, txn: &[u8]) {
+    pub(crate) fn on_append(&mut self, txn: &[u8]) {
         if let Some(time) = write_time(txn) {
             self.logged_write_time = Some(Millis(time));
         }
     }
 
-    pub fn store(&mut self, when: When, marker: Option<String>, effects: &mut AdmissionEffects) {
+    pub(crate) fn store(
+        &mut self,
+        when: When,
+        marker: Option<String>,
+        effects: &mut AdmissionEffects,
+    ) {
         if when != When::Soon || marker.is_some() || self.record != self.written {
             self.written = self.record.clone();
             effects.actions.push(Action::Store(Box::new(Store {
@@ -174,7 +179,7 @@ impl Ledger {
     }
 
     /// Completes `own` for the LEADERINFO that offers `epoch`.
-    pub fn announce(&mut self, own: &mut MemberStatus, epoch: Epoch, company: &Company) {
+    pub(crate) fn announce(&mut self, own: &mut MemberStatus, epoch: Epoch, company: &Company) {
         if own.is_serving {
             own.identity = self.record.identity;
         } else {
@@ -228,7 +233,7 @@ impl Ledger {
 
     /// Records a leader's LEADERINFO. With `replaces`, its snapshot replaces a history that it does
     /// not continue.
-    pub fn on_offer(
+    pub(crate) fn on_offer(
         &mut self,
         epoch: Epoch,
         leader: Option<&MemberStatus>,
@@ -271,14 +276,14 @@ impl Ledger {
     }
 
     /// Whether the leader is known to hold this server's history, even if its tree is empty.
-    pub fn leader_has_terms(&self) -> bool {
+    pub(crate) fn leader_has_terms(&self) -> bool {
         self.offer
             .as_ref()
             .is_some_and(|offer| !offer.terms.is_empty())
     }
 
     /// The leader's history replaces everything after `last`.
-    pub fn on_replacement(&mut self, last: Zxid, effects: &mut AdmissionEffects) {
+    pub(crate) fn on_replacement(&mut self, last: Zxid, effects: &mut AdmissionEffects) {
         let (retention, replaces) = self
             .offer
             .as_ref()
@@ -305,7 +310,7 @@ impl Ledger {
         self.store(When::BeforeReplacement(retention), None, effects);
     }
 
-    pub fn on_current_epoch(
+    pub(crate) fn on_current_epoch(
         &mut self,
         own: &MemberStatus,
         epoch: Epoch,
@@ -323,7 +328,7 @@ impl Ledger {
         self.store(When::BeforeEpoch(epoch), None, effects);
     }
 
-    pub fn on_serving(&mut self) {
+    pub(crate) fn on_serving(&mut self) {
         let Record {
             identity,
             unverified_after,
@@ -372,7 +377,7 @@ impl Ledger {
 
     /// While serving under `leader`: takes the next step towards a confirmed identity, and returns
     /// the peers to ask.
-    pub fn advance_identity(
+    pub(crate) fn advance_identity(
         &mut self,
         tree: &Tree,
         leader: ServerId,

@@ -111,7 +111,7 @@ pub(crate) struct Admission {
 }
 
 impl Admission {
-    pub fn new(setup: AdmissionSetup, zab: &Zab) -> Admission {
+    pub(crate) fn new(setup: AdmissionSetup, zab: &Zab) -> Admission {
         let report = zab.report();
         Admission {
             me: report.me,
@@ -159,7 +159,7 @@ impl Admission {
 
     /// Sees each of Zab's outputs before it is dispatched.
     #[inline]
-    pub fn on_output(&mut self, cx: &mut Step, zab: &Zab, output: &Output) {
+    pub(crate) fn on_output(&mut self, cx: &mut Step, zab: &Zab, output: &Output) {
         match output {
             Output::Notify { .. } | Output::Ask { .. } | Output::Members(_) => self.is_due = true,
             Output::Commit { through } if self.is_serving => self.ledger.committed = *through,
@@ -251,7 +251,7 @@ impl Admission {
             .retain(|peer, _| zab.quorums().is_voter(*peer));
     }
 
-    pub fn on_digest_mismatch(&mut self) {
+    pub(crate) fn on_digest_mismatch(&mut self) {
         if self.auditor.on_mismatch() {
             // The tree is not what the terms describe, so they must not justify deleting its files.
             self.ledger.record.terms.clear();
@@ -262,27 +262,27 @@ impl Admission {
 
     /// Zab has started the repair that was requested. A snapshot that was requested for another
     /// reason does not replace a repair in which this server must abstain.
-    pub fn on_repair_started(&mut self, is_degraded: bool) {
+    pub(crate) fn on_repair_started(&mut self, is_degraded: bool) {
         self.repair.take_if(|abstain| is_degraded || !*abstain);
     }
 
     #[inline]
-    pub fn deadline(&self) -> Option<Millis> {
+    pub(crate) fn deadline(&self) -> Option<Millis> {
         self.deadline
     }
 
     /// The quorum oracle may have changed too.
-    pub fn on_tick(&mut self, now: Millis) {
+    pub(crate) fn on_tick(&mut self, now: Millis) {
         self.is_due |= !self.is_serving || self.deadline.is_some_and(|at| at <= now);
     }
 
     #[inline]
-    pub fn has_work(&self) -> bool {
+    pub(crate) fn has_work(&self) -> bool {
         self.is_due || !self.for_zab.is_empty()
     }
 
     /// Returns the events that Zab must handle next.
-    pub fn take_events(&mut self, cx: &mut Step, zab: &Zab) -> Vec<Event> {
+    pub(crate) fn take_events(&mut self, cx: &mut Step, zab: &Zab) -> Vec<Event> {
         if self.is_due {
             self.review(cx, zab);
         }

@@ -591,7 +591,7 @@ impl Model {
         elected.current = epoch;
         if fails {
             elected.process = None;
-            world.promised = world.promised & held;
+            world.promised &= held;
             return Ok(true);
         }
         for voter in quorum.iter().filter(|voter| **voter != leader) {
@@ -760,7 +760,7 @@ impl Model {
                     .push((last.epoch(), fresh, last, TermKind::Standalone as u8));
                 member.log.push((Zxid(last.0 + 1), write));
                 member.cluster.get_or_insert(fresh);
-                world.committed = world.committed | write;
+                world.committed |= write;
                 world.has_parted = true;
                 if self.mutant == Some(Mutant::ExtensionIsAnotherHistory) {
                     member.cluster = Some(fresh);

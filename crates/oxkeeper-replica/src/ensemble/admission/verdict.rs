@@ -22,7 +22,7 @@ pub(super) struct Evidence<'a> {
 }
 
 impl Evidence<'_> {
-    pub fn present(&self) -> Servers {
+    pub(crate) fn present(&self) -> Servers {
         self.statuses
             .keys()
             .chain(self.opaque.keys())
@@ -47,7 +47,7 @@ pub(super) struct Verdict {
 }
 
 impl Verdict {
-    pub fn part(&self, server: ServerId) -> Participation {
+    pub(crate) fn part(&self, server: ServerId) -> Participation {
         self.restricted.get(&server).copied().unwrap_or_default()
     }
 }

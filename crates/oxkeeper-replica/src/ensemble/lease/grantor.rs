@@ -29,7 +29,7 @@ pub(crate) struct Grantor {
 }
 
 impl Grantor {
-    pub fn new(now: Millis, tick: Millis, clients: &mut Clients) -> Grantor {
+    pub(crate) fn new(now: Millis, tick: Millis, clients: &mut Clients) -> Grantor {
         let timing = Timing::new(tick);
         clients.sessions_mut().holders = Some(Holders::new(timing, now));
 
@@ -44,11 +44,11 @@ impl Grantor {
         }
     }
 
-    pub fn next_deadline(&self) -> Millis {
+    pub(crate) fn next_deadline(&self) -> Millis {
         self.next_review_at
     }
 
-    pub fn on_timer(&mut self, cx: &mut Step, consensus: &Consensus, clients: &mut Clients) {
+    pub(crate) fn on_timer(&mut self, cx: &mut Step, consensus: &Consensus, clients: &mut Clients) {
         let now = cx.now.monotonic;
         self.next_review_at = now + self.timing.interval;
 
@@ -69,7 +69,7 @@ impl Grantor {
     }
 
     /// Applies the newest evidence of a quorum.
-    pub fn review(&mut self, cx: &mut Step, consensus: &Consensus, clients: &mut Clients) {
+    pub(crate) fn review(&mut self, cx: &mut Step, consensus: &Consensus, clients: &mut Clients) {
         let now = cx.now.monotonic;
         let Some(confirmed_at) = confirmed_at(consensus, now, None) else {
             return;

@@ -53,7 +53,7 @@ pub(crate) struct LongLease {
 }
 
 impl LongLease {
-    pub fn new(options: &ZabOptions) -> LongLease {
+    pub(crate) fn new(options: &ZabOptions) -> LongLease {
         LongLease {
             length: Millis(options.tick.0 * (i64::from(options.sync_limit) + 1)),
             tick: options.tick,
@@ -74,7 +74,7 @@ impl LongLease {
 
     /// When a hold must end at the latest: `syncLimit` after the leader's last evidence of a
     /// quorum. What a learner has been granted may be one PING older than that.
-    pub fn hold_limit(&self) -> Millis {
+    pub(crate) fn hold_limit(&self) -> Millis {
         let slack = if self.is_leading {
             self.tick
         } else {
@@ -84,22 +84,22 @@ impl LongLease {
     }
 
     /// Whether some member may be serving under a long lease alone, as far as this server knows.
-    pub fn is_in_use(&self) -> bool {
+    pub(crate) fn is_in_use(&self) -> bool {
         self.is_in_use
     }
 
-    pub fn on_members_changed(&mut self, now: Millis) {
+    pub(crate) fn on_members_changed(&mut self, now: Millis) {
         self.members_settled_at = Some(now + at_most(self.length));
     }
 
     /// The current leader has stopped serving, and has designated another.
-    pub fn on_transfer(&mut self, consensus: &Consensus) {
+    pub(crate) fn on_transfer(&mut self, consensus: &Consensus) {
         let report = consensus.zab().report();
         self.predecessor = report.leader.zip(report.epoch);
     }
 
     /// The leader may need this follower for its own lease, however long the synchronisation takes.
-    pub fn on_leader_info(&mut self, now: Millis, consensus: &Consensus, link: LinkId) {
+    pub(crate) fn on_leader_info(&mut self, now: Millis, consensus: &Consensus, link: LinkId) {
         let zab = consensus.zab();
         let is_voter = zab.leader_link() == Some(link)
             && matches!(zab.report().standing, Standing::Following(_));
@@ -109,7 +109,7 @@ impl LongLease {
     }
 
     /// Sees each role change after the clients, and before the I/O layer does.
-    pub fn on_role(&mut self, cx: &mut Step, consensus: &Consensus, clients: &mut Clients) {
+    pub(crate) fn on_role(&mut self, cx: &mut Step, consensus: &Consensus, clients: &mut Clients) {
         let zab = consensus.zab();
         let now = cx.now.monotonic;
         (
@@ -163,7 +163,7 @@ impl LongLease {
     }
 
     /// On a learner whose leader, or one of whose observers, runs release 0.1.2.
-    pub fn begin_renewing(&mut self, cx: &mut Step, link: LinkId) {
+    pub(crate) fn begin_renewing(&mut self, cx: &mut Step, link: LinkId) {
         self.is_in_use = true;
         if !std::mem::replace(&mut self.is_renewing, true) {
             Message::Renew {
@@ -186,7 +186,7 @@ impl LongLease {
     }
 
     /// On the leader: a learner has requested a session lease.
-    pub fn on_report(&mut self, cx: &Step, clients: &mut Clients, report: &Report) {
+    pub(crate) fn on_report(&mut self, cx: &Step, clients: &mut Clients, report: &Report) {
         self.on_joined(report.holder.server);
         clients
             .long_leases_mut()
@@ -197,7 +197,7 @@ impl LongLease {
     }
 
     /// On a learner: the leader has granted a session lease as of `confirmed_at`.
-    pub fn on_session_grant(
+    pub(crate) fn on_session_grant(
         &mut self,
         cx: &mut Step,
         clients: &mut Clients,
@@ -226,14 +226,14 @@ impl LongLease {
     }
 
     /// An observer has joined through a master, so the leader does not see it.
-    pub fn on_joined(&mut self, observer: ServerId) {
+    pub(crate) fn on_joined(&mut self, observer: ServerId) {
         if let Some(absent) = &mut self.absent {
             absent.remove(&observer);
         }
     }
 
     /// Runs on each tick, and before a lease is granted.
-    pub fn review(&mut self, cx: &mut Step, consensus: &Consensus, clients: &mut Clients) {
+    pub(crate) fn review(&mut self, cx: &mut Step, consensus: &Consensus, clients: &mut Clients) {
         let zab = consensus.zab();
         let now = cx.now.monotonic;
         if let Some((link, since)) = self.joining.filter(|_| now >= self.next_renewal) {
@@ -295,14 +295,14 @@ impl LongLease {
         }
     }
 
-    pub fn next_deadline(&self, clients: &Clients) -> Option<Millis> {
+    pub(crate) fn next_deadline(&self, clients: &Clients) -> Option<Millis> {
         self.end
             .filter(|_| clients.has_long_lease())
             .or(self.joining.map(|_| self.next_renewal))
     }
 
     /// On a learner: follows its response to a PING, which has reported the active sessions.
-    pub fn request_renewal(&mut self, cx: &mut Step, clients: &Clients, link: LinkId) {
+    pub(crate) fn request_renewal(&mut self, cx: &mut Step, clients: &Clients, link: LinkId) {
         let now = cx.now.monotonic;
         if !self.is_renewing || now < self.next_renewal {
             return;
@@ -326,7 +326,7 @@ impl LongLease {
     }
 
     /// On a leader or an observer master: responds to the learner's [`Message::Renew`].
-    pub fn grant(
+    pub(crate) fn grant(
         &mut self,
         cx: &mut Step,
         clients: &mut Clients,
@@ -350,7 +350,13 @@ impl LongLease {
     }
 
     /// On a learner. `end` is on this server's clock, and `sent` on the grantor's.
-    pub fn on_grant(&mut self, cx: &mut Step, clients: &mut Clients, end: Millis, sent: Millis) {
+    pub(crate) fn on_grant(
+        &mut self,
+        cx: &mut Step,
+        clients: &mut Clients,
+        end: Millis,
+        sent: Millis,
+    ) {
         let (Some(previous), now) = (self.end, cx.now.monotonic) else {
             return;
         };

@@ -44,7 +44,7 @@ pub(crate) struct Reporter {
 }
 
 impl Reporter {
-    pub fn new(cx: &Step, timing: Timing, me: ServerId, route: Route) -> Reporter {
+    pub(crate) fn new(cx: &Step, timing: Timing, me: ServerId, route: Route) -> Reporter {
         // Link IDs differ within a process, and the wall clock between processes.
         let token = cx.now.wall.0.wrapping_shl(20) ^ route.link.0 as i64;
 
@@ -62,12 +62,17 @@ impl Reporter {
         }
     }
 
-    pub fn id(&self) -> HolderId {
+    pub(crate) fn id(&self) -> HolderId {
         self.id
     }
 
     /// Starts to serve. Until the first grant, only a connection's own handshake gives it a lease.
-    pub fn on_synced(&mut self, cx: &mut Step, clients: &mut Clients, knows_long_leases: bool) {
+    pub(crate) fn on_synced(
+        &mut self,
+        cx: &mut Step,
+        clients: &mut Clients,
+        knows_long_leases: bool,
+    ) {
         self.is_synced = true;
         self.awaited_number = self.next_number;
         self.on_link.clear();
@@ -82,12 +87,12 @@ impl Reporter {
         self.report(cx, clients, knows_long_leases);
     }
 
-    pub fn on_wanted(&mut self) {
+    pub(crate) fn on_wanted(&mut self) {
         self.is_wanted = true;
     }
 
     /// Waiting requests share one report for each round trip.
-    pub fn next_deadline(&self) -> Millis {
+    pub(crate) fn next_deadline(&self) -> Millis {
         if self.is_wanted && self.on_link.is_empty() {
             self.next_report_at - self.timing.interval
         } else {
@@ -95,7 +100,7 @@ impl Reporter {
         }
     }
 
-    pub fn report(&mut self, cx: &mut Step, clients: &mut Clients, knows_long_leases: bool) {
+    pub(crate) fn report(&mut self, cx: &mut Step, clients: &mut Clients, knows_long_leases: bool) {
         let now = cx.now.monotonic;
         let number = self.next_number;
         let followed_at = self
@@ -133,7 +138,7 @@ impl Reporter {
     }
 
     /// Spares the leader the assumption that this server went on serving after its last report.
-    pub fn release(self, cx: &mut Step, clients: &mut Clients) {
+    pub(crate) fn release(self, cx: &mut Step, clients: &mut Clients) {
         let mut messages = self.list_activity(cx.now.monotonic, clients);
         messages.push(LeaseMessage::Release(self.id));
         self.send_on_link(cx, messages);
@@ -163,12 +168,12 @@ impl Reporter {
     }
 
     /// The link has returned the grant for the report `number`.
-    pub fn on_link_response(&mut self, number: i64) {
+    pub(crate) fn on_link_response(&mut self, number: i64) {
         self.on_link.retain(|(waiting, _)| *waiting > number);
     }
 
     /// Returns the confirmed time if the grant has renewed the lease.
-    pub fn on_grant(
+    pub(crate) fn on_grant(
         &mut self,
         cx: &mut Step,
         clients: &mut Clients,

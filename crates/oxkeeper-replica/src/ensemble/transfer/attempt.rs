@@ -40,7 +40,7 @@ struct Progress {
 
 impl Attempt {
     /// Validates the goal and probes the learners that support transfers.
-    pub fn start(
+    pub(crate) fn start(
         number: i64,
         (goal, requester): (TransferGoal, Option<LinkId>),
         deadline: Millis,
@@ -83,18 +83,18 @@ impl Attempt {
         Ok(attempt)
     }
 
-    pub fn goal(&self) -> TransferGoal {
+    pub(crate) fn goal(&self) -> TransferGoal {
         self.goal
     }
 
-    pub fn deadline(&self) -> Millis {
+    pub(crate) fn deadline(&self) -> Millis {
         self.deadline
     }
 
     /// Whether the leader holds this learner's requests during the drain. Learners that take no
     /// part keep forwarding requests, and so do observer masters that are at their limit or run an
     /// older release.
-    pub fn holds(&self, link: LinkId) -> bool {
+    pub(crate) fn holds(&self, link: LinkId) -> bool {
         self.learners
             .get(&link)
             .is_none_or(|progress| progress.drained.is_some())
@@ -145,7 +145,7 @@ impl Attempt {
         is_wanted && !learner.observer && zab.quorum_rules().counts(learner.server)
     }
 
-    pub fn on_response(&mut self, link: LinkId, number: i64, drained: Option<Zxid>) {
+    pub(crate) fn on_response(&mut self, link: LinkId, number: i64, drained: Option<Zxid>) {
         if let Some(progress) = self
             .learners
             .get_mut(&link)
@@ -156,7 +156,7 @@ impl Attempt {
         }
     }
 
-    pub fn on_connected(&mut self, link: LinkId, session: SessionId) {
+    pub(crate) fn on_connected(&mut self, link: LinkId, session: SessionId) {
         if let Some(progress) = self.learners.get_mut(&link) {
             progress.sessions.insert(session);
         }
@@ -164,7 +164,7 @@ impl Attempt {
 
     /// Ends the phase once all learners are ready, or at its deadline without those that are not.
     /// Returns the target and the learners that remain, or `None` to keep waiting.
-    pub fn decide(
+    pub(crate) fn decide(
         &mut self,
         zab: &Zab,
         now: Millis,
@@ -205,7 +205,7 @@ impl Attempt {
         Ok(Some((target, ready)))
     }
 
-    pub fn pause(
+    pub(crate) fn pause(
         &mut self,
         target: ServerId,
         ready: &[LinkId],
@@ -223,7 +223,7 @@ impl Attempt {
         self.deadline = deadline;
     }
 
-    pub fn resume(&self, out: &mut Outputs) {
+    pub(crate) fn resume(&self, out: &mut Outputs) {
         self.learners
             .keys()
             .for_each(|link| Message::Resume.send(*link, out));
@@ -231,7 +231,7 @@ impl Attempt {
 
     /// Reports the failure to the learner that requested the transfer. Returns false if it was
     /// requested here.
-    pub fn refuse(&self, error: TransferError, out: &mut Outputs) -> bool {
+    pub(crate) fn refuse(&self, error: TransferError, out: &mut Outputs) -> bool {
         let Some((link, target)) = self.requester.zip(self.target) else {
             return false;
         };
@@ -241,7 +241,7 @@ impl Attempt {
 
     /// Only this leader knows which connection owns each session, so all other connections are
     /// closed before it leaves.
-    pub fn order_switch(&self, target: ServerId, clients: &mut Clients, out: &mut Outputs) {
+    pub(crate) fn order_switch(&self, target: ServerId, clients: &mut Clients, out: &mut Outputs) {
         let sessions = clients.sessions_mut();
         let is_elsewhere = |session: SessionId, here: Speaker| {
             sessions

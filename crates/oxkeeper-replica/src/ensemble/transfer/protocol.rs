@@ -84,7 +84,7 @@ pub(crate) struct Transfer {
 }
 
 impl Transfer {
-    pub fn new(options: &ZabOptions) -> Transfer {
+    pub(crate) fn new(options: &ZabOptions) -> Transfer {
         let sync_time = options.tick.0 * i64::from(options.sync_limit);
         Transfer {
             phase_time: PHASE_TIME_MAX.min(Millis(sync_time / 2)),
@@ -104,7 +104,7 @@ impl Transfer {
     }
 
     #[inline]
-    pub fn is_active(&self, clients: &Clients) -> bool {
+    pub(crate) fn is_active(&self, clients: &Clients) -> bool {
         !matches!(self.phase, Phase::Idle)
             || clients.is_holding()
             || !clients.held().is_empty()
@@ -112,11 +112,11 @@ impl Transfer {
     }
 
     /// Requests a tick, if a transfer or a hold is in progress.
-    pub fn wake(&mut self, now: Now, clients: &Clients) {
+    pub(crate) fn wake(&mut self, now: Now, clients: &Clients) {
         self.due = self.is_active(clients).then_some(now.monotonic);
     }
 
-    pub fn next_deadline(&self) -> Option<Millis> {
+    pub(crate) fn next_deadline(&self) -> Option<Millis> {
         let phase = match &self.phase {
             Phase::Probing(attempt) | Phase::Draining(attempt) => Some(attempt.deadline()),
             Phase::Switching { abandon_at, .. } => *abandon_at,
@@ -134,7 +134,7 @@ impl Transfer {
 
     /// Returns the input unless it has to wait.
     #[cold]
-    pub fn admit(
+    pub(crate) fn admit(
         &mut self,
         now: Now,
         zab: &Zab,
@@ -180,7 +180,7 @@ impl Transfer {
     // Requests and results
 
     /// Starts a transfer for an authorised caller. Returns the result, or `None` if it will follow.
-    pub fn request(
+    pub(crate) fn request(
         &mut self,
         now: Now,
         consensus: &Consensus,
@@ -243,7 +243,7 @@ impl Transfer {
 
     // Ticks
 
-    pub fn on_tick(
+    pub(crate) fn on_tick(
         &mut self,
         cx: &mut Step,
         consensus: &Consensus,
@@ -269,7 +269,7 @@ impl Transfer {
 
     /// Runs after the tick's action. A transfer has succeeded once this server is in sync under the
     /// target.
-    pub fn end_tick(&mut self, cx: &mut Step, consensus: &Consensus, clients: &mut Clients) {
+    pub(crate) fn end_tick(&mut self, cx: &mut Step, consensus: &Consensus, clients: &mut Clients) {
         self.due = None;
         let Some(Waiter {
             goal,
@@ -291,7 +291,7 @@ impl Transfer {
 
     // Messages
 
-    pub fn on_message(
+    pub(crate) fn on_message(
         &mut self,
         cx: &mut Step,
         consensus: &Consensus,
@@ -361,7 +361,7 @@ impl Transfer {
 
     // The old leader
 
-    pub fn begin(
+    pub(crate) fn begin(
         &mut self,
         now: Now,
         consensus: &Consensus,
@@ -501,7 +501,7 @@ impl Transfer {
     }
 
     /// Sees each role change after `failover` has decided whether the connections stay open.
-    pub fn on_role(&mut self, cx: &mut Step, consensus: &Consensus, clients: &mut Clients) {
+    pub(crate) fn on_role(&mut self, cx: &mut Step, consensus: &Consensus, clients: &mut Clients) {
         self.finish(
             cx,
             clients,
@@ -537,7 +537,7 @@ impl Transfer {
     }
 
     /// The connections are closed after all.
-    pub fn on_disconnect(&mut self, cx: &mut Step, clients: &mut Clients) {
+    pub(crate) fn on_disconnect(&mut self, cx: &mut Step, clients: &mut Clients) {
         if let Phase::Switching { .. } = self.phase {
             cx.signals.transfer_events.push(TransferEvent::Disconnected);
             self.set_phase(Phase::Idle, clients);

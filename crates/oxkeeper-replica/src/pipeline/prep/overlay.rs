@@ -93,7 +93,7 @@ fn normalized(path: &str) -> &str {
 
 impl Overlay {
     /// `seed` spreads paths over the table, so that clients cannot choose paths that collide.
-    pub fn new(seed: u64) -> Overlay {
+    pub(crate) fn new(seed: u64) -> Overlay {
         Overlay {
             seed,
             slots: Vec::new(),
@@ -111,17 +111,17 @@ impl Overlay {
     }
 
     /// How many paths have a record.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.index.len()
     }
 
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         *self = Overlay::new(self.seed);
     }
 
     /// The digest of the tree once all pending transactions are applied (ZooKeeper's
     /// `getCurrentTreeDigest`).
-    pub fn digest(&self, tree: &Tree) -> u64 {
+    pub(crate) fn digest(&self, tree: &Tree) -> u64 {
         if self.log.is_empty() {
             tree.digest()
         } else {
@@ -129,7 +129,7 @@ impl Overlay {
         }
     }
 
-    pub fn find<'t>(&self, tree: &'t Tree, path: &str) -> Lookup<'t> {
+    pub(crate) fn find<'t>(&self, tree: &'t Tree, path: &str) -> Lookup<'t> {
         let lookup = self.find_record(path);
         let is_open = |node: &Node| !matches!(node.owner(), Owner::Session(owner) if self.closed.contains(&owner));
         let node = if lookup.slot.is_some() {
@@ -165,42 +165,42 @@ impl Overlay {
             .as_ref()
     }
 
-    pub fn exists(&self, lookup: &Lookup) -> bool {
+    pub(crate) fn exists(&self, lookup: &Lookup) -> bool {
         match lookup.slot {
             Some(slot) => self.state(slot).is_some(),
             None => lookup.node.is_some(),
         }
     }
 
-    pub fn stat(&self, lookup: &Lookup) -> Option<StatPersisted> {
+    pub(crate) fn stat(&self, lookup: &Lookup) -> Option<StatPersisted> {
         match lookup.slot {
             Some(slot) => self.state(slot).map(|s| s.stat),
             None => lookup.node.map(|n| n.stat_persisted()),
         }
     }
 
-    pub fn owner(&self, lookup: &Lookup) -> Option<Owner> {
+    pub(crate) fn owner(&self, lookup: &Lookup) -> Option<Owner> {
         match lookup.slot {
             Some(slot) => self.state(slot).map(|s| s.owner),
             None => lookup.node.map(|n| n.owner()),
         }
     }
 
-    pub fn children(&self, lookup: &Lookup) -> usize {
+    pub(crate) fn children(&self, lookup: &Lookup) -> usize {
         match lookup.slot {
             Some(slot) => self.state(slot).map_or(0, |s| s.children),
             None => lookup.node.map_or(0, |n| n.num_children()),
         }
     }
 
-    pub fn data_length(&self, lookup: &Lookup) -> usize {
+    pub(crate) fn data_length(&self, lookup: &Lookup) -> usize {
         match lookup.slot {
             Some(slot) => self.state(slot).map_or(0, |s| s.data_length),
             None => lookup.node.and_then(|n| n.data()).map_or(0, <[u8]>::len),
         }
     }
 
-    pub fn acl<'s>(&'s self, lookup: &Lookup<'s>) -> Option<&'s AclList> {
+    pub(crate) fn acl<'s>(&'s self, lookup: &Lookup<'s>) -> Option<&'s AclList> {
         match lookup.slot {
             Some(slot) => self.state(slot).and_then(|s| s.acl.as_ref()),
             None => lookup.node.map(|n| n.acl()),
@@ -208,7 +208,7 @@ impl Overlay {
     }
 
     /// Changes an existing node and updates the digest.
-    pub fn update(
+    pub(crate) fn update(
         &mut self,
         tree: &Tree,
         path: &str,
@@ -234,7 +234,7 @@ impl Overlay {
     }
 
     /// Records the creation of a node, which must not exist.
-    pub fn create(
+    pub(crate) fn create(
         &mut self,
         tree: &Tree,
         path: &str,
@@ -258,7 +258,7 @@ impl Overlay {
     }
 
     /// Records the deletion of an existing node.
-    pub fn delete(&mut self, tree: &Tree, path: &str, lookup: &Lookup<'_>, zxid: Zxid) {
+    pub(crate) fn delete(&mut self, tree: &Tree, path: &str, lookup: &Lookup<'_>, zxid: Zxid) {
         assert!(
             self.exists(lookup),
             "{path} is deleted by {zxid} but does not exist"
@@ -267,7 +267,7 @@ impl Overlay {
     }
 
     /// Records that an existing node loses `count` children.
-    pub fn remove_children(
+    pub(crate) fn remove_children(
         &mut self,
         tree: &Tree,
         path: &str,
@@ -410,7 +410,12 @@ impl Overlay {
 
     /// Deletes a session's ephemeral nodes. Returns the unchanged ones in tree order, then the
     /// pending ones sorted by path.
-    pub fn close_session(&mut self, tree: &Tree, session: SessionId, zxid: Zxid) -> Vec<String> {
+    pub(crate) fn close_session(
+        &mut self,
+        tree: &Tree,
+        session: SessionId,
+        zxid: Zxid,
+    ) -> Vec<String> {
         let mut paths = Vec::new();
         let mut removed = 0u64;
         // An earlier pending close has already deleted the nodes in the tree.
@@ -447,7 +452,7 @@ impl Overlay {
     }
 
     /// Whether the session has `count` ephemeral nodes or more after all pending transactions.
-    pub fn owns_at_least(&self, tree: &Tree, session: SessionId, count: usize) -> bool {
+    pub(crate) fn owns_at_least(&self, tree: &Tree, session: SessionId, count: usize) -> bool {
         let both =
             tree.ephemerals_count_of(session) + self.ephemerals.get(&session).map_or(0, Vec::len);
         let is_superseded = |slot: &&u32| {
@@ -458,7 +463,7 @@ impl Overlay {
     }
 
     /// Sets a savepoint, which [`Overlay::keep`] or [`Overlay::roll_back`] ends.
-    pub fn begin(&mut self, tree: &Tree) {
+    pub(crate) fn begin(&mut self, tree: &Tree) {
         assert!(
             self.savepoint.is_none() && self.undo.is_empty(),
             "{} changes are neither kept nor undone",
@@ -467,14 +472,14 @@ impl Overlay {
         self.savepoint = Some((self.log.len(), self.digest(tree)));
     }
 
-    pub fn keep(&mut self) {
+    pub(crate) fn keep(&mut self) {
         self.undo.clear();
         self.savepoint = None;
     }
 
     /// Reverts all changes since [`Overlay::begin`] (ZooKeeper's `rollbackPendingChanges`,
     /// ZOOKEEPER-1624).
-    pub fn roll_back(&mut self) {
+    pub(crate) fn roll_back(&mut self) {
         let (log, digest) = self.savepoint.take().expect("rollback needs a savepoint");
         while let Some(Undo { slot, before }) = self.undo.pop() {
             match before {
@@ -491,7 +496,7 @@ impl Overlay {
 
     /// Drops the records of transactions up to `through`, unless a later transaction changed the
     /// same path.
-    pub fn applied(&mut self, through: Zxid) {
+    pub(crate) fn applied(&mut self, through: Zxid) {
         assert!(
             self.savepoint.is_none(),
             "{through} is applied in the middle of a transaction"

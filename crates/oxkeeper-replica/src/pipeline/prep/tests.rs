@@ -30,7 +30,7 @@ pub(super) struct Server {
 }
 
 impl Server {
-    pub fn new() -> Server {
+    pub(crate) fn new() -> Server {
         let owner_rules = OwnerRules {
             extended_types: true,
             emulate_353_ttl: false,
@@ -41,7 +41,7 @@ impl Server {
         })
     }
 
-    pub fn with(options: Options) -> Server {
+    pub(crate) fn with(options: Options) -> Server {
         let tree_options = TreeOptions {
             digest_enabled: options.digest_enabled,
             owner_rules: options.owner_rules,
@@ -60,13 +60,13 @@ impl Server {
     }
 
     /// Prepares a request and leaves it pending.
-    pub fn prepare(&mut self, op: OpCode, write: impl FnOnce(&mut Writer)) -> Prepared {
+    pub(crate) fn prepare(&mut self, op: OpCode, write: impl FnOnce(&mut Writer)) -> Prepared {
         let mut body = Vec::new();
         write(&mut Writer::new(&mut body));
         self.prepare_body(op, Bytes::from(body))
     }
 
-    pub fn prepare_body(&mut self, op: OpCode, body: Bytes) -> Prepared {
+    pub(crate) fn prepare_body(&mut self, op: OpCode, body: Bytes) -> Prepared {
         self.zxid = self.zxid.next().unwrap();
         let request = PrepRequest {
             xid: Xid(9),
@@ -84,7 +84,7 @@ impl Server {
     }
 
     /// Applies the first `n` pending transactions and checks the digest after each.
-    pub fn apply(&mut self, n: usize) {
+    pub(crate) fn apply(&mut self, n: usize) {
         for prepared in self.waiting.drain(..n) {
             // Round-trip through the log encoding, which is what other servers see.
             let mut bytes = Vec::new();
@@ -105,7 +105,7 @@ impl Server {
         }
     }
 
-    pub fn apply_all(&mut self) {
+    pub(crate) fn apply_all(&mut self) {
         self.apply(self.waiting.len());
         assert_eq!(
             self.prep.pending(),
@@ -115,13 +115,13 @@ impl Server {
     }
 
     /// Prepares and applies.
-    pub fn run(&mut self, op: OpCode, write: impl FnOnce(&mut Writer)) -> Prepared {
+    pub(crate) fn run(&mut self, op: OpCode, write: impl FnOnce(&mut Writer)) -> Prepared {
         let prepared = self.prepare(op, write);
         self.apply_all();
         prepared
     }
 
-    pub fn stat(&self, path: &str) -> Stat {
+    pub(crate) fn stat(&self, path: &str) -> Stat {
         self.tree
             .node(path)
             .unwrap_or_else(|| panic!("{path} is not there"))
@@ -129,7 +129,7 @@ impl Server {
     }
 
     /// Creates a node and asserts success.
-    pub fn given(&mut self, path: &str) {
+    pub(crate) fn given(&mut self, path: &str) {
         assert_eq!(
             self.run(OpCode::Create, create(path)).refused,
             None,
@@ -137,7 +137,7 @@ impl Server {
         );
     }
 
-    pub fn given_ephemeral(&mut self, path: &str) {
+    pub(crate) fn given_ephemeral(&mut self, path: &str) {
         assert_eq!(
             self.run(OpCode::Create, create_flag(path, 1)).refused,
             None,
@@ -145,7 +145,7 @@ impl Server {
         );
     }
 
-    pub fn given_acl(&mut self, path: &str, perms: Perms) {
+    pub(crate) fn given_acl(&mut self, path: &str, perms: Perms) {
         let acl = Some(vec![Acl::new(perms, Id::anyone())]);
         let done = self.run(OpCode::SetAcl, move |w| {
             SetAclRequest {

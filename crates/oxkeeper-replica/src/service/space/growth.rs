@@ -43,7 +43,7 @@ pub(super) struct Growth {
 }
 
 impl Growth {
-    pub fn of(tree: &Tree, op: OpCode, body: &[u8]) -> Growth {
+    pub(crate) fn of(tree: &Tree, op: OpCode, body: &[u8]) -> Growth {
         let mut growth = Growth {
             is_small: body.len() <= SMALL_WRITE_BYTES,
             log_bytes: (LOG_RECORD_BYTES + body.len()) as u64,
@@ -61,7 +61,7 @@ impl Growth {
     }
 
     /// For the disk any update counts, because it is the log that fills it.
-    pub fn needs_more(&self, shortage: Shortage) -> bool {
+    pub(crate) fn needs_more(&self, shortage: Shortage) -> bool {
         self.creates || self.added_bytes > 0 || self.updates && shortage == Shortage::Disk
     }
 

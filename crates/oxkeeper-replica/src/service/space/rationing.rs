@@ -34,7 +34,7 @@ pub(super) enum Baseline {
 impl Space {
     /// Charges an accepted write to the reserves. `last_prepared` is the newest transaction in
     /// flight.
-    pub fn ration(
+    pub(crate) fn ration(
         &mut self,
         cx: &Step,
         shortage: Shortage,
@@ -83,7 +83,7 @@ impl Space {
     /// The result of a denied write that has kept its place. An Oxkeeper member closes the
     /// connection instead of responding with `ConnectionLoss`. A ZooKeeper follower passes it on,
     /// and Curator, kazoo and Kafka retry.
-    pub fn error_for(&self, tree: &Tree, request: &PrepRequest) -> ErrorCode {
+    pub(crate) fn error_for(&self, tree: &Tree, request: &PrepRequest) -> ErrorCode {
         match self.denial(tree, request, &Growth::of(tree, request.op, request.body)) {
             Verdict::Retry => ErrorCode::ConnectionLoss,
             _ => NO_SPACE,

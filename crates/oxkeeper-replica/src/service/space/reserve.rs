@@ -29,14 +29,14 @@ struct Account {
 }
 
 impl Reserve {
-    pub fn new(size: u64) -> Reserve {
+    pub(crate) fn new(size: u64) -> Reserve {
         Reserve {
             size,
             ..Reserve::default()
         }
     }
 
-    pub fn charged_for_parents(&self, session: SessionId) -> u64 {
+    pub(crate) fn charged_for_parents(&self, session: SessionId) -> u64 {
         self.accounts
             .get(&session)
             .map_or(0, |account| account.parent_bytes)
@@ -50,7 +50,7 @@ impl Reserve {
 
     /// Charges the session if its share allows it. `used` is what all members' clients have taken
     /// so far.
-    pub fn take(
+    pub(crate) fn take(
         &mut self,
         session: SessionId,
         bytes: u64,
@@ -94,13 +94,13 @@ impl Reserve {
         true
     }
 
-    pub fn refund(&mut self, session: SessionId, bytes: u64) {
+    pub(crate) fn refund(&mut self, session: SessionId, bytes: u64) {
         self.accounts
             .entry(session)
             .and_modify(|account| account.bytes = account.bytes.saturating_sub(bytes));
     }
 
-    pub fn close(&mut self, session: SessionId) {
+    pub(crate) fn close(&mut self, session: SessionId) {
         self.accounts.remove(&session);
     }
 }

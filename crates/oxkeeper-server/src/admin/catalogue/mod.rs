@@ -24,14 +24,14 @@ use oxkeeper_replica::report::WriteStats;
 use prometheus::proto::MetricType;
 
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub enum Format {
+pub(crate) enum Format {
     /// Also the AdminServer's `monitor`.
     Mntr,
     Prometheus,
 }
 
 /// Everything that sources read, gathered once per scrape.
-pub struct Scrape<'a> {
+pub(crate) struct Scrape<'a> {
     format: Format,
     reporter: &'a Reporter,
     info: &'a ServerInfo,
@@ -46,7 +46,7 @@ pub struct Scrape<'a> {
 
 impl<'a> Scrape<'a> {
     /// `None` during shutdown.
-    pub fn gather(
+    pub(crate) fn gather(
         reporter: &'a Reporter,
         info: &'a ServerInfo,
         format: Format,
@@ -76,7 +76,7 @@ impl<'a> Scrape<'a> {
     }
 
     /// The metrics that this server reports in this format.
-    pub fn reported(&self) -> impl Iterator<Item = &'static Metric> {
+    pub(crate) fn reported(&self) -> impl Iterator<Item = &'static Metric> {
         all().filter(|metric| metric.is_in(self.format) && self.covers(metric.scope))
     }
 
@@ -103,7 +103,7 @@ impl<'a> Scrape<'a> {
     }
 }
 
-pub struct Metric {
+pub(crate) struct Metric {
     /// Without the `zk_` prefix of `mntr`.
     pub name: &'static str,
     pub help: &'static str,
@@ -116,7 +116,7 @@ pub struct Metric {
 
 /// The kind of a metric and the function that reads it.
 #[derive(Clone, Copy)]
-pub enum Source {
+pub(crate) enum Source {
     Text(fn(&Scrape) -> String),
     Gauge(fn(&Scrape) -> i64),
     FloatGauge(fn(&Scrape) -> f64),
@@ -139,7 +139,7 @@ pub enum Source {
 }
 
 impl Source {
-    pub fn prometheus_type(self) -> MetricType {
+    pub(crate) fn prometheus_type(self) -> MetricType {
         use Source::*;
         match self {
             Text(_) => MetricType::UNTYPED,
@@ -159,13 +159,13 @@ type Keyed<T> = fn(&Scrape, &mut dyn FnMut(&str, T));
 
 /// The kind that an inapplicable metric has in ZooKeeper.
 #[derive(Clone, Copy)]
-pub enum Kind {
+pub(crate) enum Kind {
     Counter,
     Summary,
     Quantiles,
 }
 
-pub enum Value {
+pub(crate) enum Value {
     Text(String),
     Integer(i64),
     Float(f64),
@@ -222,7 +222,7 @@ impl Metric {
     }
 
     /// Calls `emit` with the metric's value, or with each key and value if it is a set.
-    pub fn read(&self, scrape: &Scrape, mut emit: impl FnMut(Option<&str>, Value)) {
+    pub(crate) fn read(&self, scrape: &Scrape, mut emit: impl FnMut(Option<&str>, Value)) {
         match self.source {
             Source::Text(read) => emit(None, Value::Text(read(scrape))),
             Source::Gauge(read) => emit(None, Value::Integer(read(scrape))),

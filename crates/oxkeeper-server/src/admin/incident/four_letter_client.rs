@@ -38,7 +38,7 @@ impl Service {
     }
 
     /// A member's client address, and whether it requires TLS.
-    pub fn client_address(&self, member: ServerId) -> Option<(Place, bool)> {
+    pub(crate) fn client_address(&self, member: ServerId) -> Option<(Place, bool)> {
         let text = String::from_utf8(self.reporter.members_text()).ok()?;
         let ensemble = Ensemble::from_text(
             &text,
@@ -51,7 +51,7 @@ impl Service {
     }
 
     /// This server's client port, and whether it requires TLS.
-    pub fn own_port(&self) -> Option<(u16, bool)> {
+    pub(crate) fn own_port(&self) -> Option<(u16, bool)> {
         let plain = self
             .reporter
             .port

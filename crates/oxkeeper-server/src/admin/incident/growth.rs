@@ -32,14 +32,14 @@ pub(super) struct Size {
 }
 
 impl Size {
-    pub fn of(node: Node) -> Size {
+    pub(crate) fn of(node: Node) -> Size {
         Size {
             nodes: node.subtree_nodes() as i64,
             bytes: node.subtree_bytes() as i64,
         }
     }
 
-    pub fn rank(self) -> i64 {
+    pub(crate) fn rank(self) -> i64 {
         self.nodes * NODE_BYTES + self.bytes
     }
 }
@@ -116,7 +116,7 @@ impl Service {
                     |node: &Node| node.num_children() <= CHILDREN_MAX.min(VISITS_MAX - visits);
                 if let Some(parent) = state.tree.node(&path).filter(fits) {
                     is_examined = true;
-                    visits = visits + parent.num_children();
+                    visits += parent.num_children();
                     let children = parent
                         .children()
                         .nodes()

@@ -113,7 +113,7 @@ impl Service {
     }
 
     /// Queries the other members in parallel, and runs `meanwhile`.
-    pub fn query_others(
+    pub(crate) fn query_others(
         &self,
         query: &Query,
         meanwhile: impl FnOnce(),

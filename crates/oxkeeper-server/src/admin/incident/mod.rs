@@ -104,7 +104,7 @@ pub(crate) struct Service {
 
 impl Service {
     /// It serves only the console's status page until [`Service::start`].
-    pub fn new(
+    pub(crate) fn new(
         reporter: Arc<Reporter>,
         info: ServerInfo,
         (storage, disk): (StorageContext, Arc<dyn Disk>),
@@ -131,12 +131,12 @@ impl Service {
         })
     }
 
-    pub fn is_enabled(&self) -> bool {
+    pub(crate) fn is_enabled(&self) -> bool {
         self.journal().is_enabled()
     }
 
     /// Runs a command. It blocks for a few seconds at most.
-    pub fn run(&self, caller: &Caller, name: &str, query: &str) -> Result {
+    pub(crate) fn run(&self, caller: &Caller, name: &str, query: &str) -> Result {
         self.check(caller, name, query)?;
         let mut parameters = Parameters::new(query);
         match name {
@@ -174,7 +174,7 @@ impl Service {
     }
 
     /// Whether the caller may run this command. It does not block, and it audits a refused change.
-    pub fn check(&self, caller: &Caller, name: &str, query: &str) -> Result<()> {
+    pub(crate) fn check(&self, caller: &Caller, name: &str, query: &str) -> Result<()> {
         if !self.is_enabled() {
             return Err(Error(
                 ErrorKind::Unavailable,
@@ -185,7 +185,7 @@ impl Service {
             .inspect_err(|_| self.audit_refusal(caller, name, query))
     }
 
-    pub fn audit_refusal(&self, caller: &Caller, name: &str, query: &str) {
+    pub(crate) fn audit_refusal(&self, caller: &Caller, name: &str, query: &str) {
         match name {
             "kill_session" => self.audit_kill(caller, Parameters::new(query).session().ok(), false),
             "limit" => self.audit_limit(caller, query, false),
@@ -262,7 +262,7 @@ impl Service {
     }
 
     /// 0 on a standalone server.
-    pub fn own_id(&self) -> i64 {
+    pub(crate) fn own_id(&self) -> i64 {
         self.info
             .ensemble
             .as_ref()

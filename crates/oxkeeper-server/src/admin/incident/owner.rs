@@ -241,7 +241,7 @@ impl Service {
             let stat = child.stat();
             let (recipe, sequence) = recognise(child.name());
             if stat.ephemeral_owner != 0 || matches!(recipe, Recipe::Exclusive | Recipe::Shared) {
-                total = total + 1;
+                total += 1;
                 has_ephemeral = has_ephemeral || stat.ephemeral_owner != 0;
                 let contender = self.contender(caller, path::join(parent, child.name()), child);
                 first.insert((sequence.is_none(), sequence, stat.czxid, total), contender);

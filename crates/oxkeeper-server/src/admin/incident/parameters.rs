@@ -15,7 +15,7 @@ fn invalid(name: &str, value: &str, expected: impl Display) -> Error {
 }
 
 impl Parameters {
-    pub fn new(query: &str) -> Parameters {
+    pub(crate) fn new(query: &str) -> Parameters {
         Parameters(
             form_urlencoded::parse(query.as_bytes())
                 .into_owned()
@@ -24,19 +24,19 @@ impl Parameters {
         )
     }
 
-    pub fn text(&mut self, name: &str) -> Option<String> {
+    pub(crate) fn text(&mut self, name: &str) -> Option<String> {
         self.0.remove(name)
     }
 
     /// Call this once all parameters are read, so that a misspelt one is not ignored.
-    pub fn finish(&self) -> Result<()> {
+    pub(crate) fn finish(&self) -> Result<()> {
         self.0.keys().next().map_or(Ok(()), |name| {
             Err(invalid("parameter", name, "unknown for this command"))
         })
     }
 
     /// The first of `choices` is the default.
-    pub fn choice(&mut self, name: &str, choices: &[&'static str]) -> Result<&'static str> {
+    pub(crate) fn choice(&mut self, name: &str, choices: &[&'static str]) -> Result<&'static str> {
         let Some(text) = self.text(name) else {
             return Ok(choices[0]);
         };
@@ -50,11 +50,11 @@ impl Parameters {
         })
     }
 
-    pub fn flag(&mut self, name: &str) -> Result<bool> {
+    pub(crate) fn flag(&mut self, name: &str) -> Result<bool> {
         Ok(self.choice(name, &["false", "true"])? == "true")
     }
 
-    pub fn number(
+    pub(crate) fn number(
         &mut self,
         name: &str,
         default: usize,
@@ -80,7 +80,7 @@ impl Parameters {
             .ok_or_else(expected)
     }
 
-    pub fn path(&mut self, default: Option<&str>) -> Result<String> {
+    pub(crate) fn path(&mut self, default: Option<&str>) -> Result<String> {
         let text = self
             .text("path")
             .or(default.map(str::to_owned))
@@ -89,7 +89,7 @@ impl Parameters {
         Ok(text)
     }
 
-    pub fn since(&mut self) -> Result<Option<Since>> {
+    pub(crate) fn since(&mut self) -> Result<Option<Since>> {
         let zone = self.text("zone");
         let parse = |text: String| {
             Since::parse_in(&text, zone.as_deref()).map_err(|why| invalid("since", &text, why))
@@ -97,7 +97,7 @@ impl Parameters {
         self.text("since").map(parse).transpose()
     }
 
-    pub fn zxid(&mut self, name: &str) -> Result<Zxid> {
+    pub(crate) fn zxid(&mut self, name: &str) -> Result<Zxid> {
         let text = self.text(name).unwrap_or_default();
         let zxid = parse_hex(text.trim()).filter(|zxid| *zxid > 0);
         zxid.map(Zxid).ok_or_else(|| {
@@ -110,7 +110,7 @@ impl Parameters {
     }
 
     /// Hexadecimal as in the logs, or decimal as some clients and the AdminServer print it.
-    pub fn session(&mut self) -> Result<SessionId> {
+    pub(crate) fn session(&mut self) -> Result<SessionId> {
         let missing = || {
             Error(
                 ErrorKind::Invalid,

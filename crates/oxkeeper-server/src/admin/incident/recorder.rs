@@ -25,7 +25,7 @@ const LIMITS_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Service {
     /// Enables the commands. Call it before the core starts.
-    pub fn start(self: &Arc<Service>) -> io::Result<()> {
+    pub(crate) fn start(self: &Arc<Service>) -> io::Result<()> {
         let file = RecordFile::events(self.disk.clone(), &self.storage.files.dirs);
         let stored: Vec<Event> = file.read(|_| true).unwrap_or_else(|error| {
             tracing::warn!(
@@ -112,12 +112,12 @@ impl Service {
     }
 
     /// Call this when a clean stop begins.
-    pub fn on_stopping(&self) {
+    pub(crate) fn on_stopping(&self) {
         self.journal().note(Kind::Stop, "stopping on request");
     }
 
     /// What cannot be stored is dropped.
-    pub fn store_journal(&self) {
+    pub(crate) fn store_journal(&self) {
         let mut is_failing = lock(&self.storing);
         let journal = self.journal();
         let dirs = &self.storage.files.dirs;

@@ -81,7 +81,7 @@ impl Session {
         self.connection.as_ref().map(|(_, open)| open)
     }
 
-    pub fn to_json(&self, id: i64) -> Value {
+    pub(crate) fn to_json(&self, id: i64) -> Value {
         let open = self.open();
         json!({
             "session": SessionId(id).to_string(),

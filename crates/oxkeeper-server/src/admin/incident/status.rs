@@ -45,7 +45,7 @@ impl Service {
     }
 
     /// Another member that is serving with a quorum. It blocks for a few seconds at most.
-    pub fn serving_peer(&self) -> Option<ServerId> {
+    pub(crate) fn serving_peer(&self) -> Option<ServerId> {
         let mut rows = self
             .query_others(&Query::Srvr, || {})
             .into_iter()

@@ -29,7 +29,7 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    pub fn new(peer: IpAddr) -> Identity {
+    pub(crate) fn new(peer: IpAddr) -> Identity {
         Identity {
             ids: Arc::new([auth::ip_id(peer)]),
             ..Identity::empty(peer)
@@ -37,7 +37,7 @@ impl Identity {
     }
 
     /// Without the `ip` identity, which an AdminServer command has only if it names that scheme.
-    pub fn empty(peer: IpAddr) -> Identity {
+    pub(crate) fn empty(peer: IpAddr) -> Identity {
         Identity {
             peer,
             ids: Arc::default(),
@@ -47,34 +47,34 @@ impl Identity {
         }
     }
 
-    pub fn ids(&self) -> &Arc<[Id]> {
+    pub(crate) fn ids(&self) -> &Arc<[Id]> {
         &self.ids
     }
 
     /// Whether the client satisfies `enforce.auth.schemes`.
-    pub fn meets_enforcement(&self, options: &AuthOptions) -> bool {
+    pub(crate) fn meets_enforcement(&self, options: &AuthOptions) -> bool {
         auth::meets_enforcement(options, &self.ids)
     }
 
-    pub fn is_out_of_attempts(&self, options: &AuthOptions) -> bool {
+    pub(crate) fn is_out_of_attempts(&self, options: &AuthOptions) -> bool {
         self.attempts >= ATTEMPTS_MAX && !self.meets_enforcement(options)
     }
 
-    pub fn add_certificate(&mut self, options: &AuthOptions, subject: &str) {
+    pub(crate) fn add_certificate(&mut self, options: &AuthOptions, subject: &str) {
         let mut ids = self.ids.to_vec();
         auth::add_x509_ids(options, subject, &mut ids);
         self.ids = ids.into();
     }
 
     /// `name` has been proven, and mapped to its form in ACLs.
-    pub fn add_sasl(&mut self, options: &AuthOptions, name: &str) {
+    pub(crate) fn add_sasl(&mut self, options: &AuthOptions, name: &str) {
         let mut ids = self.ids.to_vec();
         auth::add_sasl_ids(options, name, &mut ids);
         self.ids = ids.into();
     }
 
     /// What `addauth` does.
-    pub fn add_auth(
+    pub(crate) fn add_auth(
         &mut self,
         options: &AuthOptions,
         scheme: Option<&str>,
@@ -128,7 +128,7 @@ impl Identity {
         Ok(Action::Responded)
     }
 
-    pub fn on_sasl_step(
+    pub(crate) fn on_sasl_step(
         &mut self,
         xid: Xid,
         step: &ServerStep,
@@ -146,7 +146,7 @@ impl Identity {
     }
 
     /// Follows `ZooKeeperServer.processSasl`.
-    pub fn on_sasl_failure(
+    pub(crate) fn on_sasl_failure(
         &mut self,
         xid: Xid,
         tolerate: bool,

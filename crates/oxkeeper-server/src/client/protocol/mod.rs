@@ -123,7 +123,7 @@ pub(super) struct Protocol {
 }
 
 impl Protocol {
-    pub fn new(peer: IpAddr, frame_bytes_max: usize, now: Millis) -> Protocol {
+    pub(crate) fn new(peer: IpAddr, frame_bytes_max: usize, now: Millis) -> Protocol {
         Protocol {
             phase: Phase::Fresh,
             since: now,
@@ -135,33 +135,33 @@ impl Protocol {
     }
 
     /// Sets whether the server has a SASL mechanism.
-    pub fn with_sasl(mut self, enabled: bool) -> Protocol {
+    pub(crate) fn with_sasl(mut self, enabled: bool) -> Protocol {
         self.identity.sasl_enabled = enabled;
         self
     }
 
-    pub fn phase(&self) -> Phase {
+    pub(crate) fn phase(&self) -> Phase {
         self.phase
     }
 
     /// [`SessionId::NONE`] until the handshake completes.
-    pub fn session(&self) -> SessionId {
+    pub(crate) fn session(&self) -> SessionId {
         self.session
     }
 
     /// The identities that ACLs are checked against.
-    pub fn ids(&self) -> &Arc<[Id]> {
+    pub(crate) fn ids(&self) -> &Arc<[Id]> {
         self.identity.ids()
     }
 
-    pub fn accepts_input(&self) -> bool {
+    pub(crate) fn accepts_input(&self) -> bool {
         matches!(self.phase, Phase::Fresh | Phase::Established)
     }
 
     /// Since when the server has been waiting for the client to send its handshake or to read the
     /// final output. A connection that was established without a session gets no more time than
     /// that.
-    pub fn waiting_since(&self) -> Option<Millis> {
+    pub(crate) fn waiting_since(&self) -> Option<Millis> {
         let is_sessionless = self.phase == Phase::Established && self.session == SessionId::NONE;
         (is_sessionless || matches!(self.phase, Phase::Fresh | Phase::Closing))
             .then_some(self.since)
@@ -169,18 +169,18 @@ impl Protocol {
 
     /// When the connection was opened, if it has a session but not the authentication that the
     /// server enforces.
-    pub fn unauthenticated_since(&self, options: &AuthOptions) -> Option<Millis> {
+    pub(crate) fn unauthenticated_since(&self, options: &AuthOptions) -> Option<Millis> {
         (self.phase == Phase::Established && !self.identity.meets_enforcement(options))
             .then_some(self.since)
     }
 
     /// Whether the connection is established and has the authentication that the server enforces.
-    pub fn is_authorised(&self, options: &AuthOptions) -> bool {
+    pub(crate) fn is_authorised(&self, options: &AuthOptions) -> bool {
         self.phase == Phase::Established && self.identity.meets_enforcement(options)
     }
 
     /// Responds to a valid SASL token. The identity in `step` is the ID for ACLs.
-    pub fn on_sasl_step(
+    pub(crate) fn on_sasl_step(
         &mut self,
         xid: Xid,
         step: &ServerStep,
@@ -191,7 +191,7 @@ impl Protocol {
     }
 
     /// Responds to an invalid SASL token, and returns whether the connection stays open.
-    pub fn on_sasl_failure(
+    pub(crate) fn on_sasl_failure(
         &mut self,
         xid: Xid,
         tolerate: bool,
@@ -202,17 +202,17 @@ impl Protocol {
     }
 
     /// The TLS handshake verified a client certificate with this subject.
-    pub fn certify(&mut self, options: &AuthOptions, subject: &str) {
+    pub(crate) fn certify(&mut self, options: &AuthOptions, subject: &str) {
         self.identity.add_certificate(options, subject);
     }
 
     /// The core accepted the connect request.
-    pub fn establish(&mut self, session: SessionId) {
+    pub(crate) fn establish(&mut self, session: SessionId) {
         self.phase = Phase::Established;
         self.session = session;
     }
 
-    pub fn close(&mut self, now: Millis) {
+    pub(crate) fn close(&mut self, now: Millis) {
         self.phase = Phase::Closing;
         self.since = now;
     }
@@ -224,7 +224,7 @@ impl Protocol {
     /// Decoding a request changes no state, nor does dispatching one to the tree or the core, so a
     /// caller that cannot serve it yet leaves it in the input.
     #[inline]
-    pub fn decode<'a>(
+    pub(crate) fn decode<'a>(
         &mut self,
         input: &'a [u8],
         order: &Order,
@@ -287,7 +287,7 @@ impl Protocol {
 
     /// The first request of `input`, if it fails for its size without closing the connection.
     #[inline]
-    pub fn oversized(&self, input: &[u8]) -> Option<Oversized> {
+    pub(crate) fn oversized(&self, input: &[u8]) -> Option<Oversized> {
         self.keeper.oversized(input, self.frame_bytes_max)
     }
 
@@ -314,7 +314,7 @@ impl Protocol {
     /// Enforces authentication and routes the request. Responses that need no tree are appended to
     /// `out`.
     #[inline]
-    pub fn dispatch(
+    pub(crate) fn dispatch(
         &mut self,
         request: &Request,
         options: &AuthOptions,

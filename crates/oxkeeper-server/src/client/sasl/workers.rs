@@ -46,7 +46,7 @@ pub(crate) struct Workers {
 
 impl Workers {
     /// Starts the threads if the port's mechanism needs them.
-    pub fn start(port: &Arc<ClientPort>) -> io::Result<()> {
+    pub(crate) fn start(port: &Arc<ClientPort>) -> io::Result<()> {
         let Some(sasl) = port
             .sasl
             .as_ref()
@@ -65,7 +65,7 @@ impl Workers {
     }
 
     /// Does not wait for the threads, which may be stuck on a file.
-    pub fn stop(&self) {
+    pub(crate) fn stop(&self) {
         lock(&self.queue).stopped = true;
         self.changed.notify_all();
     }

@@ -41,7 +41,7 @@ pub(super) struct Probe {
 }
 
 impl Probe {
-    pub fn new(metrics: Arc<Metrics>, clock: Clock, role: Mode) -> Probe {
+    pub(crate) fn new(metrics: Arc<Metrics>, clock: Clock, role: Mode) -> Probe {
         let (requests, unlogged, unapplied, quorum) = Default::default();
         let round = clock.moment();
         Probe {
@@ -58,12 +58,12 @@ impl Probe {
         }
     }
 
-    pub fn begin_round(&mut self, at: Moment) {
+    pub(crate) fn begin_round(&mut self, at: Moment) {
         self.round = at;
         self.phase_end = at.micros;
     }
 
-    pub fn input(&mut self, input: &Input, connections: &Connections) {
+    pub(crate) fn input(&mut self, input: &Input, connections: &Connections) {
         let now = self.round.micros;
         match input {
             Input::Submit(request) => {
@@ -92,12 +92,12 @@ impl Probe {
         }
     }
 
-    pub fn vote_processed(&self, outputs: &[PeerOutput]) {
+    pub(crate) fn vote_processed(&self, outputs: &[PeerOutput]) {
         self.quorum.vote_processed(&self.metrics, outputs);
     }
 
     /// The replica has taken all of the round's inputs.
-    pub fn stepped(&mut self, out: &Outputs, connections: &Connections) {
+    pub(crate) fn stepped(&mut self, out: &Outputs, connections: &Connections) {
         let submitted = self.requests.fresh() as u64;
         if submitted > 0 || !out.persist.is_empty() {
             self.phase_end = self.clock.micros();
@@ -110,7 +110,7 @@ impl Probe {
     }
 
     /// The round's transactions have gone to the disk thread and the followers.
-    pub fn dispatched(&mut self) {
+    pub(crate) fn dispatched(&mut self) {
         let count = std::mem::take(&mut self.prepared);
         if count > 0 {
             let prepared = std::mem::replace(&mut self.phase_end, self.clock.micros());
@@ -127,7 +127,7 @@ impl Probe {
     }
 
     /// The replica got the write lock at `locked` and has applied everything up to `through`.
-    pub fn applied(
+    pub(crate) fn applied(
         &mut self,
         locked: Moment,
         through: Zxid,
@@ -181,7 +181,7 @@ impl Probe {
     }
 
     /// Records the learners that this leader has lost.
-    pub fn record_losses(&mut self, peers: &Peers) {
+    pub(crate) fn record_losses(&mut self, peers: &Peers) {
         self.quorum
             .losses
             .drain(..)
@@ -189,7 +189,7 @@ impl Probe {
     }
 
     /// Makes the per-learner values available to a scrape.
-    pub fn publish(&self, peers: &Peers) {
+    pub(crate) fn publish(&self, peers: &Peers) {
         let learners = self
             .quorum
             .learners(self.round.micros, |link| peers.send_queue_metrics(link));

@@ -45,7 +45,7 @@ pub(super) struct Quorum {
 }
 
 impl Quorum {
-    pub fn input(&mut self, input: &Input, now: u64) {
+    pub(crate) fn input(&mut self, input: &Input, now: u64) {
         match input {
             Input::LearnerConnected { link } => {
                 drop(self.learners.insert(*link, Learner::default()))
@@ -65,7 +65,7 @@ impl Quorum {
     }
 
     /// `outputs` is the reaction to another server's vote.
-    pub fn vote_processed(&self, metrics: &Metrics, outputs: &[PeerOutput]) {
+    pub(crate) fn vote_processed(&self, metrics: &Metrics, outputs: &[PeerOutput]) {
         let resigns = |output: &PeerOutput| {
             matches!(
                 output,
@@ -82,7 +82,7 @@ impl Quorum {
 
     /// Transactions sent during synchronisation are left out, because they are not acknowledged one
     /// by one.
-    pub fn proposed(&mut self, batch: Batch) {
+    pub(crate) fn proposed(&mut self, batch: Batch) {
         let followers = self
             .learners
             .values_mut()
@@ -90,7 +90,7 @@ impl Quorum {
         followers.for_each(|follower| follower.unacknowledged.push(batch));
     }
 
-    pub fn output(&mut self, metrics: &Metrics, output: &PeerOutput, now: u64) {
+    pub(crate) fn output(&mut self, metrics: &Metrics, output: &PeerOutput, now: u64) {
         match output {
             PeerOutput::Send { link, packet } => self.sent(metrics, *link, packet),
             PeerOutput::CloseLink {
@@ -204,7 +204,7 @@ impl Quorum {
         }
     }
 
-    pub fn learners(
+    pub(crate) fn learners(
         &self,
         now: u64,
         send_queue: impl Fn(LinkId) -> Option<(SummaryView, SummaryView)>,

@@ -47,15 +47,15 @@ pub(super) struct Requests {
 }
 
 impl Requests {
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.pending.len()
     }
 
-    pub fn fresh(&self) -> usize {
+    pub(crate) fn fresh(&self) -> usize {
         self.fresh
     }
 
-    pub fn taken(
+    pub(crate) fn taken(
         &mut self,
         conn: ConnId,
         (label, bytes): (RequestLabel, usize),
@@ -81,7 +81,7 @@ impl Requests {
         self.fresh += 1;
     }
 
-    pub fn prepared(&mut self, now: u64) {
+    pub(crate) fn prepared(&mut self, now: u64) {
         let fresh = std::mem::take(&mut self.fresh);
         self.pending
             .iter_mut()
@@ -91,7 +91,7 @@ impl Requests {
     }
 
     /// Records the requests that `deliveries` answer, and returns how many of them were writes.
-    pub fn answered(
+    pub(crate) fn answered(
         &mut self,
         metrics: &Metrics,
         role: Mode,

@@ -21,7 +21,7 @@ pub(super) struct Batch {
 pub(super) struct Timeline(VecDeque<Batch>);
 
 impl Timeline {
-    pub fn push(&mut self, batch: Batch) {
+    pub(crate) fn push(&mut self, batch: Batch) {
         let is_full = self.0.len() >= BATCHES_MAX;
         match self.0.back_mut() {
             Some(newest) if is_full => newest.count += batch.count,
@@ -30,7 +30,7 @@ impl Timeline {
     }
 
     /// Removes and visits the transactions up to and including `through`. Returns their number.
-    pub fn release(&mut self, through: Zxid, mut visit: impl FnMut(&Batch)) -> u64 {
+    pub(crate) fn release(&mut self, through: Zxid, mut visit: impl FnMut(&Batch)) -> u64 {
         let mut released = 0;
         while let Some(oldest) = self.0.front_mut().filter(|oldest| oldest.first <= through) {
             let count = oldest
@@ -47,11 +47,11 @@ impl Timeline {
         released
     }
 
-    pub fn transactions(&self) -> u64 {
+    pub(crate) fn transactions(&self) -> u64 {
         self.0.iter().map(|batch| batch.count).sum()
     }
 
-    pub fn oldest_age(&self, now: u64) -> u64 {
+    pub(crate) fn oldest_age(&self, now: u64) -> u64 {
         self.0
             .front()
             .map_or(0, |oldest| now.saturating_sub(oldest.queued))

@@ -34,7 +34,7 @@ struct Limit {
 
 impl Limits {
     /// `restored` carries the rate limit across the restart that a restore causes.
-    pub fn new(options: &HttpOptions, restored: bool) -> Limits {
+    pub(crate) fn new(options: &HttpOptions, restored: bool) -> Limits {
         let config = &options.commands;
         let limit = |name, enabled, interval, last| Limit {
             command: Guarded { name, enabled },

@@ -12,11 +12,11 @@ use oxkeeper_types::address::socket_text;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-pub fn connections(app: &App, _: &Uri) -> Fields {
+pub(crate) fn connections(app: &App, _: &Uri) -> Fields {
     Ok(with_connections(app, json!({}), detailed))
 }
 
-pub fn stats(app: &App, uri: &Uri) -> Fields {
+pub(crate) fn stats(app: &App, uri: &Uri) -> Fields {
     Ok(with_connections(app, server::stats(app, uri)?, brief))
 }
 
@@ -57,12 +57,12 @@ fn detailed(connection: &Connection) -> Value {
     fields
 }
 
-pub fn reset(app: &App, _: &Uri) -> Fields {
+pub(crate) fn reset(app: &App, _: &Uri) -> Fields {
     app.backend.reporter.reset_connections();
     Ok(json!({}))
 }
 
-pub fn dump(app: &App, _: &Uri) -> Fields {
+pub(crate) fn dump(app: &App, _: &Uri) -> Fields {
     let sessions = app
         .backend
         .reporter
@@ -85,7 +85,7 @@ pub fn dump(app: &App, _: &Uri) -> Fields {
     Ok(json!({ "expiry_time_to_session_ids": expiry, "session_id_to_ephemeral_paths": ephemerals }))
 }
 
-pub fn watches(app: &App, _: &Uri) -> Fields {
+pub(crate) fn watches(app: &App, _: &Uri) -> Fields {
     let reporter = &app.backend.reporter;
     let all: Value = reporter
         .watches_by_session()
@@ -95,7 +95,7 @@ pub fn watches(app: &App, _: &Uri) -> Fields {
     Ok(Value::from_iter([("session_id_to_watched_paths", all)]))
 }
 
-pub fn watches_by_path(app: &App, _: &Uri) -> Fields {
+pub(crate) fn watches_by_path(app: &App, _: &Uri) -> Fields {
     let reporter = &app.backend.reporter;
     let all: Value = reporter
         .watches_by_path()
@@ -105,7 +105,7 @@ pub fn watches_by_path(app: &App, _: &Uri) -> Fields {
     Ok(Value::from_iter([("path_to_session_ids", all)]))
 }
 
-pub fn watch_summary(app: &App, _: &Uri) -> Fields {
+pub(crate) fn watch_summary(app: &App, _: &Uri) -> Fields {
     let all = app.backend.reporter.watches().summary();
     Ok(
         json!({ "num_connections": all.connections, "num_paths": all.paths, "num_total_watches": all.watches }),

@@ -26,7 +26,7 @@ fn zab(app: &App) -> Result<Option<ZabReport>, Failure> {
         .zab)
 }
 
-pub fn membership(app: &App) -> Option<Ensemble> {
+pub(crate) fn membership(app: &App) -> Option<Ensemble> {
     app.backend.info.ensemble.as_ref()?;
     let text = app.backend.reporter.members_text();
     Ensemble::from_text(
@@ -38,7 +38,7 @@ pub fn membership(app: &App) -> Option<Ensemble> {
     .ok()
 }
 
-pub fn leader(app: &App, _: &Uri) -> Fields {
+pub(crate) fn leader(app: &App, _: &Uri) -> Fields {
     let Some((zab, ensemble)) = zab(app)?.zip(app.backend.info.ensemble.as_ref()) else {
         return Err(Failure::in_body("server is not initialized"));
     };
@@ -55,7 +55,7 @@ pub fn leader(app: &App, _: &Uri) -> Fields {
     )
 }
 
-pub fn voting_view(app: &App, _: &Uri) -> Fields {
+pub(crate) fn voting_view(app: &App, _: &Uri) -> Fields {
     let view = |member: &Member| {
         let addresses = |port: fn(&MemberAddress) -> u16| -> Value {
             member
@@ -98,7 +98,7 @@ fn client_address(app: &App, member: &Member) -> Option<String> {
         .map(ToString::to_string)
 }
 
-pub fn zab_state(app: &App, _: &Uri) -> Fields {
+pub(crate) fn zab_state(app: &App, _: &Uri) -> Fields {
     let Backend { reporter, info, .. } = &app.backend;
     let Some((zab, ensemble)) = zab(app)?.zip(info.ensemble.as_ref()) else {
         return Ok(json!({ "voting": false, "zabstate": "" }));
@@ -161,7 +161,7 @@ fn observer_links(app: &App) -> Result<Vec<(ServerId, Arc<PeerLink>)>, Failure> 
         .collect())
 }
 
-pub fn observers(app: &App, _: &Uri) -> Fields {
+pub(crate) fn observers(app: &App, _: &Uri) -> Fields {
     let describe = |(server, link): &(ServerId, Arc<PeerLink>)| {
         let stats = &link.stats;
         let (batches, bytes) = link.queued();
@@ -183,7 +183,7 @@ pub fn observers(app: &App, _: &Uri) -> Fields {
     )
 }
 
-pub fn reset_observers(app: &App, _: &Uri) -> Fields {
+pub(crate) fn reset_observers(app: &App, _: &Uri) -> Fields {
     observer_links(app)?
         .iter()
         .for_each(|(_, link)| link.stats.reset());

@@ -13,7 +13,7 @@ use oxkeeper_storage::names::list_snapshots;
 use serde_json::{Value, json};
 use std::os::unix::fs::MetadataExt;
 
-pub fn configuration(app: &App, _: &Uri) -> Fields {
+pub(crate) fn configuration(app: &App, _: &Uri) -> Fields {
     let Backend { reporter, info, .. } = &app.backend;
     Ok(json!({
         "client_port": reporter.client_port(),
@@ -28,11 +28,11 @@ pub fn configuration(app: &App, _: &Uri) -> Fields {
     }))
 }
 
-pub fn initial_configuration(app: &App, _: &Uri) -> Fields {
+pub(crate) fn initial_configuration(app: &App, _: &Uri) -> Fields {
     Ok(json!({ "initial_configuration": app.options.initial_configuration }))
 }
 
-pub fn environment(app: &App, _: &Uri) -> Fields {
+pub(crate) fn environment(app: &App, _: &Uri) -> Fields {
     Ok(
         four_letter::environment(&app.backend.reporter, &app.backend.info)
             .into_iter()
@@ -40,7 +40,7 @@ pub fn environment(app: &App, _: &Uri) -> Fields {
     )
 }
 
-pub fn system_properties(app: &App, _: &Uri) -> Fields {
+pub(crate) fn system_properties(app: &App, _: &Uri) -> Fields {
     let is_property = |key: &str| {
         !matches!(key, "host.name" | "zookeeper.version") && !key.starts_with("os.memory")
     };
@@ -57,16 +57,16 @@ pub fn system_properties(app: &App, _: &Uri) -> Fields {
         .collect())
 }
 
-pub fn dirs(app: &App, _: &Uri) -> Fields {
+pub(crate) fn dirs(app: &App, _: &Uri) -> Fields {
     let info = &app.backend.info;
     Ok(json!({ "datadir_size": size(&info.data_dir), "logdir_size": size(&info.data_log_dir) }))
 }
 
-pub fn get_trace_mask(_: &App, _: &Uri) -> Fields {
+pub(crate) fn get_trace_mask(_: &App, _: &Uri) -> Fields {
     Ok(json!({ "tracemask": TRACE_MASK.load(Relaxed) }))
 }
 
-pub fn set_trace_mask(_: &App, uri: &Uri) -> Fields {
+pub(crate) fn set_trace_mask(_: &App, uri: &Uri) -> Fields {
     const USAGE: &str = "setTraceMask requires long traceMask argument";
     let text = parameter(uri, "traceMask")
         .next()
@@ -78,7 +78,7 @@ pub fn set_trace_mask(_: &App, uri: &Uri) -> Fields {
     Ok(json!({ "tracemask": mask }))
 }
 
-pub fn hash(app: &App, _: &Uri) -> Fields {
+pub(crate) fn hash(app: &App, _: &Uri) -> Fields {
     let digests = app.backend.reporter.digests().into_iter();
     let entries = digests.map(|(zxid, digest)| {
         json!({ "zxid": zxid.0, "digest": digest as i64, "digest_version": oxkeeper_proto::txn::DIGEST_VERSION })
@@ -86,11 +86,11 @@ pub fn hash(app: &App, _: &Uri) -> Fields {
     Ok(json!({ "digests": entries.collect::<Value>() }))
 }
 
-pub fn is_read_only(app: &App, _: &Uri) -> Fields {
+pub(crate) fn is_read_only(app: &App, _: &Uri) -> Fields {
     Ok(json!({ "read_only": app.backend.reporter.mode() == Mode::ReadOnly }))
 }
 
-pub fn last_snapshot(app: &App, _: &Uri) -> Fields {
+pub(crate) fn last_snapshot(app: &App, _: &Uri) -> Fields {
     let storage = &app.backend.storage;
     let snapshots =
         list_snapshots(&*storage.disk, &storage.files.dirs.snapshots).map_err(Failure::internal)?;
@@ -104,7 +104,7 @@ pub fn last_snapshot(app: &App, _: &Uri) -> Fields {
     Ok(json!({ "zxid": format!("{zxid:x}"), "timestamp": timestamp }))
 }
 
-pub fn monitor(app: &App, _: &Uri) -> Fields {
+pub(crate) fn monitor(app: &App, _: &Uri) -> Fields {
     let values =
         mntr::values(&app.backend.reporter, &app.backend.info).ok_or_else(Failure::not_serving)?;
     let field = |(name, value)| match value {
@@ -115,12 +115,12 @@ pub fn monitor(app: &App, _: &Uri) -> Fields {
     Ok(values.into_iter().map(field).collect())
 }
 
-pub fn reset(app: &App, _: &Uri) -> Fields {
+pub(crate) fn reset(app: &App, _: &Uri) -> Fields {
     app.backend.reporter.reset_figures();
     Ok(json!({}))
 }
 
-pub fn stats(app: &App, uri: &Uri) -> Fields {
+pub(crate) fn stats(app: &App, uri: &Uri) -> Fields {
     let Backend { reporter, info, .. } = &app.backend;
     let metrics = monitor(app, uri)?;
     let status = reporter.status();

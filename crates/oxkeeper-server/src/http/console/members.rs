@@ -51,7 +51,7 @@ impl Default for Queries {
 }
 
 impl Cached {
-    pub async fn responses(&self, console: &Console) -> Arc<Responses> {
+    pub(crate) async fn responses(&self, console: &Console) -> Arc<Responses> {
         let mut last = self.last.lock().await;
         if let Some((_, responses)) = last.as_ref().filter(|(at, _)| at.elapsed() < self.age_max) {
             return responses.clone();

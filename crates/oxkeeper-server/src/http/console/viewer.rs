@@ -21,22 +21,22 @@ pub(super) struct Viewer {
 
 impl Viewer {
     /// Takes the read lock. Fails whenever clients are refused, because the tree may then be stale.
-    pub fn state(&self) -> Result<RwLockReadGuard<'_, State>> {
+    pub(crate) fn state(&self) -> Result<RwLockReadGuard<'_, State>> {
         let state = self.server.handover.read();
         self.server.admission().map_err(unavailable)?;
         Ok(state)
     }
 
-    pub fn may(&self, perms: Perms, node: Node) -> bool {
+    pub(crate) fn may(&self, perms: Perms, node: Node) -> bool {
         auth::allowed(&self.server.options, Some(node.acl()), perms, &self.ids)
     }
 
-    pub fn readable<'a>(&self, tree: &'a Tree, path: &str) -> Result<Node<'a>> {
+    pub(crate) fn readable<'a>(&self, tree: &'a Tree, path: &str) -> Result<Node<'a>> {
         let node = existing(tree, path)?;
         self.require_read(node).map(|()| node)
     }
 
-    pub fn require_read(&self, node: Node) -> Result<()> {
+    pub(crate) fn require_read(&self, node: Node) -> Result<()> {
         if self.may(Perms::READ, node) {
             Ok(())
         } else {
@@ -48,7 +48,7 @@ impl Viewer {
     }
 
     /// What `getAcl` would return: digests are masked without ADMIN permission.
-    pub fn visible_acl(&self, node: Node) -> Vec<Acl> {
+    pub(crate) fn visible_acl(&self, node: Node) -> Vec<Acl> {
         if self.may(Perms::ADMIN, node) {
             node.acl().to_vec()
         } else {
@@ -57,7 +57,7 @@ impl Viewer {
     }
 
     /// Whether a recursive listing of `top` would show this user the node.
-    pub fn can_reach(&self, node: Node, top: Node) -> bool {
+    pub(crate) fn can_reach(&self, node: Node, top: Node) -> bool {
         node.is(top)
             || node
                 .ancestors()
@@ -66,7 +66,7 @@ impl Viewer {
     }
 
     /// Whether the user may list every existing ancestor of `path`, which itself need not exist.
-    pub fn can_see_path(&self, tree: &Tree, path: &str) -> bool {
+    pub(crate) fn can_see_path(&self, tree: &Tree, path: &str) -> bool {
         let mut parent = tree.node("/");
         for name in path.split('/').skip(1) {
             match parent {

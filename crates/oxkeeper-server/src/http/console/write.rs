@@ -179,7 +179,7 @@ pub(super) struct Session<'a> {
 }
 
 impl<'a> Session<'a> {
-    pub async fn open(console: &'a Console, viewer: &'a Viewer) -> Result<Session<'a>> {
+    pub(crate) async fn open(console: &'a Console, viewer: &'a Viewer) -> Result<Session<'a>> {
         check_backlog(viewer)?;
         let conn = ConnId(console.writes.next_connection.fetch_add(1, Relaxed));
         let link = Arc::new(ConnectionHandle::new(
@@ -229,7 +229,7 @@ impl<'a> Session<'a> {
     }
 
     /// For a multi, returns the code of the operation that failed.
-    pub async fn submit(&mut self, op: OpCode, request: Vec<u8>) -> Result<ErrorCode> {
+    pub(crate) async fn submit(&mut self, op: OpCode, request: Vec<u8>) -> Result<ErrorCode> {
         let bytes_max = request_bytes_max(self.console);
         if REQUEST_HEADER_BYTES + request.len() > bytes_max {
             let reason = format!("the request exceeds {bytes_max} bytes (jute.maxbuffer)");
@@ -243,7 +243,7 @@ impl<'a> Session<'a> {
         })
     }
 
-    pub async fn close(mut self) {
+    pub(crate) async fn close(mut self) {
         if self.is_usable {
             self.call(OpCode::CloseSession, Vec::new()).await;
         }

@@ -19,7 +19,7 @@ const RESULTS: [&str; 8] = [
 pub(crate) struct FailoverMetrics([AtomicU64; RESULTS.len()]);
 
 impl FailoverMetrics {
-    pub fn record(&self, event: FailoverEvent) {
+    pub(crate) fn record(&self, event: FailoverEvent) {
         let result = match event {
             FailoverEvent::Kept { held, timed_out: 0 } => {
                 tracing::info!(
@@ -74,7 +74,7 @@ impl FailoverMetrics {
         self.0[index].fetch_add(1, Relaxed);
     }
 
-    pub fn by_result(&self, emit: &mut dyn FnMut(&str, u64)) {
+    pub(crate) fn by_result(&self, emit: &mut dyn FnMut(&str, u64)) {
         RESULTS
             .iter()
             .zip(&self.0)

@@ -25,7 +25,7 @@ pub(crate) struct HistogramView {
 }
 
 impl Histogram {
-    pub fn add(&self, micros: u64, times: u64) {
+    pub(crate) fn add(&self, micros: u64, times: u64) {
         bump(&self.sum, micros.wrapping_mul(times));
         bump(
             &self.buckets[BOUNDS.iter().take_while(|bound| micros > **bound).count()],
@@ -35,7 +35,7 @@ impl Histogram {
 }
 
 impl HistogramView {
-    pub fn of<'a>(histograms: impl IntoIterator<Item = &'a Histogram>) -> HistogramView {
+    pub(crate) fn of<'a>(histograms: impl IntoIterator<Item = &'a Histogram>) -> HistogramView {
         let mut view = HistogramView::default();
         for histogram in histograms {
             view.sum_micros = view.sum_micros.wrapping_add(histogram.sum.load(Relaxed));
@@ -47,7 +47,7 @@ impl HistogramView {
         view
     }
 
-    pub fn count(&self) -> u64 {
+    pub(crate) fn count(&self) -> u64 {
         self.buckets.iter().sum()
     }
 }
@@ -94,18 +94,18 @@ impl Default for OpCounts {
 }
 
 impl OpCounts {
-    pub fn add(&mut self, op: OpCode) {
+    pub(crate) fn add(&mut self, op: OpCode) {
         self.used_slots |= 1 << slot(op);
         self.counts[slot(op)] += 1;
     }
 }
 
 impl OpHistograms {
-    pub fn of(&self, op: OpCode) -> &Histogram {
+    pub(crate) fn of(&self, op: OpCode) -> &Histogram {
         &self.0[slot(op)]
     }
 
-    pub fn add_batch(&self, micros: u64, batch: &OpCounts) {
+    pub(crate) fn add_batch(&self, micros: u64, batch: &OpCounts) {
         let mut remaining = batch.used_slots;
         while remaining != 0 {
             let slot = remaining.trailing_zeros() as usize;

@@ -19,26 +19,26 @@ pub(crate) struct SendQueueMetrics {
 }
 
 impl SendQueueMetrics {
-    pub fn packet_added(&mut self) {
+    pub(crate) fn packet_added(&mut self) {
         self.packets_added += 1;
     }
 
     /// The socket took all new packets at once.
-    pub fn sent_directly(&mut self) {
+    pub(crate) fn sent_directly(&mut self) {
         self.size.add(self.packets_added - self.packets_sent);
         self.wait_ms.add(0);
         self.packets_sent = self.packets_added;
     }
 
     /// The new packets, or their last `bytes`, are left to the writer thread.
-    pub fn deferred(&mut self, bytes: usize) {
+    pub(crate) fn deferred(&mut self, bytes: usize) {
         self.size.add(self.packets_added - self.packets_sent);
         self.bytes_deferred += bytes as u64;
         self.batches
             .push_back((self.bytes_deferred, self.packets_added, Instant::now()));
     }
 
-    pub fn written(&mut self, bytes: usize) {
+    pub(crate) fn written(&mut self, bytes: usize) {
         self.bytes_written += bytes as u64;
         let done = self
             .batches
@@ -54,7 +54,7 @@ impl SendQueueMetrics {
     }
 
     /// The queue's sizes and waiting times.
-    pub fn view(&self) -> (SummaryView, SummaryView) {
+    pub(crate) fn view(&self) -> (SummaryView, SummaryView) {
         (self.size.view(), self.wait_ms.view())
     }
 }

@@ -13,13 +13,13 @@ pub(crate) struct TransferMetrics {
 
 impl TransferMetrics {
     /// Counts a `move-leader` request to this server if it failed and left the leader unchanged.
-    pub fn count_request(&self, result: Result<(), TransferError>) {
+    pub(crate) fn count_request(&self, result: Result<(), TransferError>) {
         if result.is_err_and(|error| error != TransferError::Interrupted) {
             self.refused.fetch_add(1, Relaxed);
         }
     }
 
-    pub fn by_result(&self, emit: &mut dyn FnMut(&str, u64)) {
+    pub(crate) fn by_result(&self, emit: &mut dyn FnMut(&str, u64)) {
         emit("completed", self.completed.load(Relaxed));
         emit("cancelled", self.cancelled.load(Relaxed));
         emit("disconnected", self.disconnected.load(Relaxed));

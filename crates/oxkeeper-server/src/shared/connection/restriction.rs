@@ -22,25 +22,25 @@ pub(crate) struct AtomicRestriction(AtomicU8);
 
 impl AtomicRestriction {
     #[inline]
-    pub fn is_set(&self) -> bool {
+    pub(crate) fn is_set(&self) -> bool {
         self.0.load(Relaxed) != Restriction::None as u8
     }
 
-    pub fn get(&self) -> Restriction {
+    pub(crate) fn get(&self) -> Restriction {
         use Restriction::{Evicted, None, Paused, WatchDenied, WriteDenied};
         [None, Paused, WriteDenied, WatchDenied, Evicted][usize::from(self.0.load(Relaxed))]
     }
 
-    pub fn closes(&self) -> bool {
+    pub(crate) fn closes(&self) -> bool {
         self.get() > Restriction::Paused
     }
 
-    pub fn raise(&self, restriction: Restriction) {
+    pub(crate) fn raise(&self, restriction: Restriction) {
         self.0.fetch_max(restriction as u8, Relaxed);
     }
 
     /// Returns false if the restriction has been raised meanwhile.
-    pub fn end_pause(&self) -> bool {
+    pub(crate) fn end_pause(&self) -> bool {
         self.0
             .compare_exchange(
                 Restriction::Paused as u8,

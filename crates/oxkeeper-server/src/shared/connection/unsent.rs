@@ -46,16 +46,16 @@ pub(super) struct Unsent {
 
 impl Unsent {
     #[inline]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.len
     }
 
     #[inline]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    pub fn push(&mut self, bytes: Vec<u8>) {
+    pub(crate) fn push(&mut self, bytes: Vec<u8>) {
         self.len += bytes.len();
         match self.parts.back_mut() {
             Some(Part::Private(last)) if last.len() + bytes.len() <= COPIED_BYTES_MAX => {
@@ -66,7 +66,7 @@ impl Unsent {
         }
     }
 
-    pub fn push_spliced(&mut self, bytes: &[u8], splices: Splices) {
+    pub(crate) fn push_spliced(&mut self, bytes: &[u8], splices: Splices) {
         let mut start = 0;
         for (offset, buffer) in splices {
             self.push(bytes[start..offset].to_vec());
@@ -78,7 +78,7 @@ impl Unsent {
     }
 
     /// The first `bytes_max` bytes.
-    pub fn front(&self, bytes_max: usize) -> Vec<IoSlice<'_>> {
+    pub(crate) fn front(&self, bytes_max: usize) -> Vec<IoSlice<'_>> {
         let mut parts = self.parts.iter().map(Part::bytes);
         let first = parts.next().map(|bytes| &bytes[self.offset..]);
 
@@ -86,7 +86,7 @@ impl Unsent {
     }
 
     /// Removes bytes that the socket has accepted.
-    pub fn advance(&mut self, sent: usize) {
+    pub(crate) fn advance(&mut self, sent: usize) {
         self.len -= sent;
         if self.is_empty() {
             *self = Unsent::default();
@@ -101,7 +101,7 @@ impl Unsent {
     }
 
     /// Enters the shared buffers in `held`, and measures the queue.
-    pub fn count(&mut self, held: &Arc<HeldBuffers>, conn: ConnId) -> UnsentMemory {
+    pub(crate) fn count(&mut self, held: &Arc<HeldBuffers>, conn: ConnId) -> UnsentMemory {
         let mut memory = UnsentMemory {
             private: self.parts.capacity() * size_of::<Part>(),
             newly_shared: 0,

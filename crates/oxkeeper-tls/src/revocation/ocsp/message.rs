@@ -8,7 +8,7 @@ use der::Sequence;
 use der::asn1::{AnyRef, BitStringRef, ObjectIdentifier, OctetString};
 
 #[derive(Sequence)]
-pub struct CertId<'a> {
+pub(crate) struct CertId<'a> {
     pub hash_algorithm: Algorithm<'a>,
     pub issuer_name_hash: OctetString,
     pub issuer_key_hash: OctetString,
@@ -17,7 +17,7 @@ pub struct CertId<'a> {
 
 impl CertId<'_> {
     /// Responders differ in whether the hash algorithm has NULL parameters or none.
-    pub fn matches(&self, other: &CertId<'_>) -> bool {
+    pub(crate) fn matches(&self, other: &CertId<'_>) -> bool {
         self.hash_algorithm.oid == other.hash_algorithm.oid
             && self.issuer_name_hash == other.issuer_name_hash
             && self.issuer_key_hash == other.issuer_key_hash
@@ -26,20 +26,20 @@ impl CertId<'_> {
 }
 
 #[derive(Sequence)]
-pub struct Response<'a> {
+pub(crate) struct Response<'a> {
     pub status: AnyRef<'a>,
     #[asn1(context_specific = "0", optional = "true")]
     pub body: Option<ResponseBytes>,
 }
 
 #[derive(Sequence)]
-pub struct ResponseBytes {
+pub(crate) struct ResponseBytes {
     pub kind: ObjectIdentifier,
     pub content: OctetString,
 }
 
 #[derive(Sequence)]
-pub struct BasicResponse<'a> {
+pub(crate) struct BasicResponse<'a> {
     pub data: AnyRef<'a>,
     pub algorithm: AnyRef<'a>,
     pub signature: BitStringRef<'a>,
@@ -48,7 +48,7 @@ pub struct BasicResponse<'a> {
 }
 
 #[derive(Sequence)]
-pub struct ResponseData<'a> {
+pub(crate) struct ResponseData<'a> {
     #[asn1(context_specific = "0", optional = "true")]
     pub version: Option<u8>,
     pub responder_id: AnyRef<'a>,
@@ -60,7 +60,7 @@ pub struct ResponseData<'a> {
 
 /// Times stay undecoded because `der` rejects fractions of a second, which Java accepts.
 #[derive(Sequence)]
-pub struct SingleResponse<'a> {
+pub(crate) struct SingleResponse<'a> {
     pub id: CertId<'a>,
     /// The tag is `[0]` for good, `[1]` for revoked and `[2]` for unknown.
     pub status: AnyRef<'a>,
@@ -72,7 +72,7 @@ pub struct SingleResponse<'a> {
 }
 
 #[derive(Sequence)]
-pub struct Extension {
+pub(crate) struct Extension {
     pub oid: ObjectIdentifier,
     pub critical: Option<bool>,
     pub value: OctetString,

@@ -101,18 +101,18 @@ struct Entry {
 }
 
 impl Responder {
-    pub fn new(url: String) -> Responder {
+    pub(crate) fn new(url: String) -> Responder {
         Responder(Arc::new(Shared {
             url,
             ..Shared::default()
         }))
     }
 
-    pub fn url(&self) -> &str {
+    pub(crate) fn url(&self) -> &str {
         &self.0.url
     }
 
-    pub fn verdict(&self, query: Query, may_block: bool, now: UnixTime) -> Verdict {
+    pub(crate) fn verdict(&self, query: Query, may_block: bool, now: UnixTime) -> Verdict {
         let id = query.id.clone();
         let mut cache = self.0.lock();
         if cache.schedule(query) {
@@ -149,7 +149,7 @@ impl Responder {
     }
 
     /// Blocks until each certificate has been queried once.
-    pub fn wait(&self) {
+    pub(crate) fn wait(&self) {
         drop(self.0.wait_for_new_entries(self.0.lock()));
     }
 }

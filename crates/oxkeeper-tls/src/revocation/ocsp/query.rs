@@ -23,7 +23,7 @@ const BASIC_RESPONSE: ObjectIdentifier = oid("1.3.6.1.5.5.7.48.1.1");
 const SIGNERS_MAX: usize = 10;
 
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     #[error("malformed OCSP response ({0})")]
     Syntax(#[from] der::Error),
     #[error("the OCSP response {0}")]
@@ -32,7 +32,7 @@ pub enum Error {
 
 /// Ordered by severity.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Status {
+pub(crate) enum Status {
     Good,
     Unknown,
     Revoked,
@@ -40,7 +40,7 @@ pub enum Status {
 
 /// What an authentic response states about the certificate.
 #[derive(Clone, Copy, Debug)]
-pub struct Statement {
+pub(crate) struct Statement {
     pub status: Status,
     pub this_update: UnixTime,
     /// Equals `this_update` if the response has no end date.
@@ -48,7 +48,7 @@ pub struct Statement {
 }
 
 impl Statement {
-    pub fn check_dates(&self, now: UnixTime) -> Result<(), Error> {
+    pub(crate) fn check_dates(&self, now: UnixTime) -> Result<(), Error> {
         if self.this_update.as_secs() > now.as_secs() + CLOCK_SKEW_SECONDS {
             return Err(Error::Invalid(format!(
                 "is not valid before {}; check the clocks",
@@ -66,7 +66,7 @@ impl Statement {
 }
 
 #[derive(Debug)]
-pub struct Query {
+pub(crate) struct Query {
     /// The encoded `CertID`.
     pub id: Vec<u8>,
     pub request: Vec<u8>,
@@ -77,7 +77,7 @@ pub struct Query {
 }
 
 impl Query {
-    pub fn new(
+    pub(crate) fn new(
         certificate: &X509Certificate<'_>,
         issuer: &X509Certificate<'_>,
         algorithms: &WebPkiSupportedAlgorithms,
@@ -103,7 +103,7 @@ impl Query {
         })
     }
 
-    pub fn validate(&self, response: &[u8], now: UnixTime) -> Result<Statement, Error> {
+    pub(crate) fn validate(&self, response: &[u8], now: UnixTime) -> Result<Statement, Error> {
         let body = body(response)?;
         let basic = BasicResponse::from_der(body.as_bytes())?;
         self.check_signer(body.as_bytes(), &basic, now)?;

@@ -66,7 +66,7 @@ pub(super) struct One {
 
 impl One {
     /// Has begun to look.
-    pub fn new(options: ZabOptions, last: Zxid, epoch: i64) -> One {
+    pub(crate) fn new(options: ZabOptions, last: Zxid, epoch: i64) -> One {
         let mut one = One {
             election: Election::new(&options),
             now: Millis(1000),
@@ -77,17 +77,17 @@ impl One {
     }
 
     /// Server `me` of `ensemble`, at zxid 0x1:5 in epoch 1.
-    pub fn of(me: i64, ensemble: Ensemble) -> One {
+    pub(crate) fn of(me: i64, ensemble: Ensemble) -> One {
         One::new(ZabOptions::new(ServerId(me), ensemble), zxid(1, 5), 1)
     }
 
-    pub fn look(&mut self, last: Zxid, epoch: i64) {
+    pub(crate) fn look(&mut self, last: Zxid, epoch: i64) {
         let mut out = Vec::new();
         self.election.look(self.now, last, Epoch(epoch), &mut out);
         self.take(out);
     }
 
-    pub fn hear(&mut self, from: i64, n: Notification) -> Option<Elected> {
+    pub(crate) fn hear(&mut self, from: i64, n: Notification) -> Option<Elected> {
         let mut out = Vec::new();
         let elected = self
             .election
@@ -96,7 +96,7 @@ impl One {
         elected
     }
 
-    pub fn link(&mut self, peer: i64, up: bool) -> Option<Elected> {
+    pub(crate) fn link(&mut self, peer: i64, up: bool) -> Option<Elected> {
         let mut out = Vec::new();
         let elected = self
             .election
@@ -105,7 +105,7 @@ impl One {
         elected
     }
 
-    pub fn tick_at(&mut self, now: Millis) -> Option<Elected> {
+    pub(crate) fn tick_at(&mut self, now: Millis) -> Option<Elected> {
         self.now = now;
         let mut out = Vec::new();
         let elected = self.election.on_tick(now, &mut out);
@@ -114,7 +114,7 @@ impl One {
     }
 
     /// The recipients since the last call, and the vote in the last notification.
-    pub fn told(&mut self) -> (Vec<i64>, Option<(PeerState, i64, i64)>) {
+    pub(crate) fn told(&mut self) -> (Vec<i64>, Option<(PeerState, i64, i64)>) {
         let to = self.sent.iter().map(|(to, _)| *to).collect();
         let last = self
             .sent

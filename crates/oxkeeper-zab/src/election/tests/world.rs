@@ -112,7 +112,7 @@ pub(super) struct World {
 
 impl World {
     /// All members of `ensemble`, down, at zxid 0x1:5 in epoch 1.
-    pub fn new(ensemble: Ensemble) -> World {
+    pub(crate) fn new(ensemble: Ensemble) -> World {
         let mut world = World {
             now: Millis(1000),
             servers: BTreeMap::new(),
@@ -144,19 +144,19 @@ impl World {
         world
     }
 
-    pub fn with_history(mut self, id: i64, epoch: i64, last: Zxid) -> World {
+    pub(crate) fn with_history(mut self, id: i64, epoch: i64, last: Zxid) -> World {
         let server = self.servers.get_mut(&id).unwrap();
         server.epoch = epoch;
         server.last = last;
         self
     }
 
-    pub fn as_zookeeper(&mut self, id: i64) {
+    pub(crate) fn as_zookeeper(&mut self, id: i64) {
         self.servers.get_mut(&id).unwrap().as_zookeeper = true;
     }
 
     /// A fresh process on `id`.
-    pub fn start(&mut self, id: i64) {
+    pub(crate) fn start(&mut self, id: i64) {
         let elector = self.elector(id, self.servers[&id].as_zookeeper);
         let server = self.servers.get_mut(&id).unwrap();
         assert!(!server.up, "server {id} is up already");
@@ -175,7 +175,7 @@ impl World {
         self.look(id);
     }
 
-    pub fn kill(&mut self, id: i64) {
+    pub(crate) fn kill(&mut self, id: i64) {
         self.servers.get_mut(&id).unwrap().up = false;
         self.channels.retain(|(_, to), _| *to != id);
         self.newest.retain(|(from, _), _| *from != id);
@@ -184,18 +184,18 @@ impl World {
         }
     }
 
-    pub fn look(&mut self, id: i64) {
+    pub(crate) fn look(&mut self, id: i64) {
         let last = self.servers[&id].last;
         let epoch = Epoch(self.servers[&id].epoch);
         self.act(id, |elector, now, out| elector.look(now, last, epoch, out));
     }
 
-    pub fn tick(&mut self, id: i64) {
+    pub(crate) fn tick(&mut self, id: i64) {
         self.act(id, |elector, now, out| elector.on_tick(now, out));
     }
 
     /// Connections with something in them.
-    pub fn busy(&self) -> Vec<(i64, i64)> {
+    pub(crate) fn busy(&self) -> Vec<(i64, i64)> {
         self.channels
             .iter()
             .filter(|(_, items)| !items.is_empty())
@@ -203,7 +203,7 @@ impl World {
             .collect()
     }
 
-    pub fn deliver(&mut self, (from, to): (i64, i64)) {
+    pub(crate) fn deliver(&mut self, (from, to): (i64, i64)) {
         let item = self
             .channels
             .get_mut(&(from, to))
@@ -220,7 +220,7 @@ impl World {
     }
 
     /// The next message is lost, if it is one.
-    pub fn lose(&mut self, pair: (i64, i64)) {
+    pub(crate) fn lose(&mut self, pair: (i64, i64)) {
         let items = self.channels.get_mut(&pair).unwrap();
         if let Some(Item::Note(_)) = items.front() {
             items.pop_front();
@@ -228,7 +228,7 @@ impl World {
     }
 
     /// The newest message comes once more.
-    pub fn repeat(&mut self, (from, to): (i64, i64)) {
+    pub(crate) fn repeat(&mut self, (from, to): (i64, i64)) {
         if let (Some(note), true) = (self.newest.get(&(from, to)).cloned(), self.servers[&to].up) {
             self.channels
                 .entry((from, to))
@@ -238,7 +238,7 @@ impl World {
     }
 
     /// Everything is delivered, in turn, without any time passing.
-    pub fn flow(&mut self) {
+    pub(crate) fn flow(&mut self) {
         while let [_, ..] = self.busy()[..] {
             for pair in self.busy() {
                 self.deliver(pair);
@@ -247,7 +247,7 @@ impl World {
     }
 
     /// Time goes to the next deadline of an election.
-    pub fn pass(&mut self) {
+    pub(crate) fn pass(&mut self) {
         let due = self
             .up()
             .iter()
@@ -265,7 +265,7 @@ impl World {
         }
     }
 
-    pub fn up(&self) -> Vec<i64> {
+    pub(crate) fn up(&self) -> Vec<i64> {
         self.servers
             .iter()
             .filter(|(_, server)| server.up)
@@ -274,17 +274,17 @@ impl World {
     }
 
     /// Whom each server that is up has settled on; `None` while it looks.
-    pub fn leaders(&self) -> Vec<Option<i64>> {
+    pub(crate) fn leaders(&self) -> Vec<Option<i64>> {
         self.up().iter().map(|id| self.leader_of(*id)).collect()
     }
 
-    pub fn leader_of(&self, id: i64) -> Option<i64> {
+    pub(crate) fn leader_of(&self, id: i64) -> Option<i64> {
         let elector = &self.servers[&id].elector;
         (!elector.is_looking()).then(|| elector.vote().leader.0)
     }
 
     /// The servers that are up and have settled on `leader`.
-    pub fn behind(&self, leader: i64) -> BTreeSet<ServerId> {
+    pub(crate) fn behind(&self, leader: i64) -> BTreeSet<ServerId> {
         self.up()
             .into_iter()
             .filter(|id| self.leader_of(*id) == Some(leader))

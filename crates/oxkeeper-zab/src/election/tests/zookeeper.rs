@@ -29,7 +29,7 @@ pub(super) struct ZooKeeperModel {
 }
 
 impl ZooKeeperModel {
-    pub fn new(me: ServerId, voters: BTreeSet<ServerId>) -> ZooKeeperModel {
+    pub(crate) fn new(me: ServerId, voters: BTreeSet<ServerId>) -> ZooKeeperModel {
         ZooKeeperModel {
             me,
             voters,
