@@ -24,6 +24,7 @@ pub fn raise_limit() -> io::Result<()> {
     if hard == Some(soft) {
         return Ok(());
     }
+
     let set = |current| {
         setrlimit(
             Resource::Nofile,
@@ -44,6 +45,7 @@ pub fn count_open() -> Option<u64> {
     if simulation().is_some() {
         return None;
     }
+
     let entries = std::fs::read_dir("/proc/self/fd")
         .or_else(|_| std::fs::read_dir("/dev/fd"))
         .ok()?;

@@ -10,6 +10,7 @@ pub fn first_byte(path: &Path) -> io::Result<Option<u8>> {
     if let Some(machine) = simulation() {
         return Ok(machine.read_file(path)?.first().copied());
     }
+
     // Opening a FIFO would block.
     if !path.metadata()?.is_file() {
         return Err(io::Error::new(
@@ -17,6 +18,7 @@ pub fn first_byte(path: &Path) -> io::Result<Option<u8>> {
             "not a regular file",
         ));
     }
+
     let mut first = [0];
     let length = std::fs::File::open(path)?.read(&mut first)?;
     Ok((length == 1).then_some(first[0]))

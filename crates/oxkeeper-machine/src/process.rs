@@ -29,10 +29,12 @@ pub fn restart() -> ! {
         if let Some(name) = arguments.next() {
             command.arg0(name);
         }
+
         let error = command.args(arguments).exec();
         eprintln!("cannot restart the server process: {error}. Exiting; start it again.");
         std::process::exit(1);
     };
+
     machine.exit(BEGINS_ANEW)
 }
 

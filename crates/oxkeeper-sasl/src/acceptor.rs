@@ -42,6 +42,7 @@ impl Acceptor {
                 Ok(Credentials::Kerberos(Arc::new(key)))
             }
         })?;
+
         Ok(Acceptor {
             service,
             credentials,
@@ -127,6 +128,7 @@ impl ServerExchange {
     pub fn step(&mut self, token: &[u8]) -> Result<ServerStep, Error> {
         let state = std::mem::replace(&mut self.state, State::Ended);
         check_length(token, TOKEN_BYTES_MAX)?;
+
         let (challenge, next) = match state {
             // An initial response asks for subsequent authentication, which a server declines by
             // ignoring it.
@@ -159,6 +161,7 @@ impl ServerExchange {
             }
             State::Ended => return Err(Error::new("the SASL exchange has already ended")),
         };
+
         self.state = next;
         Ok(ServerStep::Challenge(challenge))
     }
@@ -177,6 +180,7 @@ impl ServerExchange {
                 "{identity} may not act as another identity"
             )));
         }
+
         Ok(ServerStep::Done { token, identity })
     }
 }

@@ -55,6 +55,7 @@ pub(crate) fn verify(
     let (realm, own_uri) = realm_and_uri(service);
     let user = String::from_utf8_lossy(fields.required("username")?);
     let uri = fields.required("digest-uri")?;
+
     if fields.optional("realm")? != Some(realm) || !uri.eq_ignore_ascii_case(own_uri) {
         return Err(invalid(&format!(
             "the service and server name must be {}",
@@ -69,6 +70,7 @@ pub(crate) fn verify(
             return Err(invalid(&format!("{name} must be {}", only.escape_ascii())));
         }
     }
+
     // An unknown user costs the same work, so that timing does not reveal which users exist.
     let known = users.get(&*user);
     let password = known.map_or("", |password| &password.0);
@@ -84,6 +86,7 @@ pub(crate) fn verify(
         authzid,
     }
     .digests();
+
     match (
         known,
         bool::from(fields.required("response")?.ct_eq(&response)),
@@ -111,6 +114,7 @@ pub(crate) fn respond(
     if fields.required("algorithm")? != b"md5-sess" {
         return Err(invalid("algorithm must be md5-sess"));
     }
+
     let (realm, uri) = realm_and_uri(service);
     let cnonce = &nonce()?;
     let nonce = fields.required("nonce")?;
@@ -124,6 +128,7 @@ pub(crate) fn respond(
         authzid: None,
     }
     .digests();
+
     let mut token = [
         b"charset=utf-8,qop=auth,nc=",
         NONCE_COUNT,
@@ -148,6 +153,7 @@ pub(crate) fn respond(
         }
         token.push(b'"');
     }
+
     Ok((token, rspauth))
 }
 
@@ -186,6 +192,7 @@ impl Inputs<'_> {
             Some(authzid) => hash(&[&secret, self.nonce, self.cnonce, authzid]),
             None => hash(&[&secret, self.nonce, self.cnonce]),
         });
+
         let digest = |method: &[u8]| {
             hex(hash(&[
                 &a1,
@@ -226,6 +233,7 @@ struct Directives<'a>(Vec<(&'a [u8], Cow<'a, [u8]>)>);
 impl<'a> Directives<'a> {
     fn parse(mut rest: &'a [u8]) -> Result<Directives<'a>, Error> {
         crate::check_length(rest, TOKEN_BYTES_MAX)?;
+
         let mut all = Vec::with_capacity(12);
         while let Some(start) = rest
             .iter()
@@ -234,6 +242,7 @@ impl<'a> Directives<'a> {
             if all.len() == DIRECTIVES_MAX {
                 return Err(invalid("too many directives"));
             }
+
             let (name, tail) = split_word(&rest[start..]);
             let tail = tail
                 .trim_ascii_start()
@@ -244,12 +253,14 @@ impl<'a> Directives<'a> {
             })?;
             let (value, tail) =
                 split_value(tail.trim_ascii_start()).ok_or_else(|| invalid("unclosed quote"))?;
+
             rest = tail.trim_ascii_start();
             if rest.first().is_some_and(|byte| *byte != b',') {
                 return Err(invalid("expected a comma after a value"));
             }
             all.push((name, value));
         }
+
         Ok(Directives(all))
     }
 
@@ -287,6 +298,7 @@ fn split_value(bytes: &[u8]) -> Option<(Cow<'_, [u8]>, &[u8])> {
             .count();
         return Some((bytes[..length].into(), &bytes[length..]));
     };
+
     let mut value = Vec::with_capacity(48);
     let mut rest = quoted.iter();
     loop {

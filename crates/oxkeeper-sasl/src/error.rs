@@ -23,6 +23,7 @@ impl Error {
                 text.push(c)
             }
         }
+
         Error {
             text,
             transient: false,

@@ -36,6 +36,7 @@ impl Initiator {
                     service,
                 ));
             }
+
             let keytab = || {
                 Tickets::from_keytab(
                     section.required_option("principal")?,
@@ -44,6 +45,7 @@ impl Initiator {
             };
             let cache =
                 || Tickets::from_cache(section.option("principal"), section.option("ticketCache"));
+
             match (section.flag("useKeyTab"), section.flag("useTicketCache")) {
                 (true, false) => keytab(),
                 (true, true) => keytab()
@@ -136,6 +138,7 @@ impl ClientExchange {
             }
             _ => return Err(Error::new("the SASL exchange has already started")),
         };
+
         self.0 = next;
         Ok(token)
     }
@@ -145,6 +148,7 @@ impl ClientExchange {
     pub fn step(&mut self, challenge: &[u8]) -> Result<Option<Vec<u8>>, Error> {
         let state = std::mem::replace(&mut self.0, State::Failed);
         check_length(challenge, TOKEN_BYTES_MAX)?;
+
         let (token, next) = match state {
             State::Complete if challenge.is_empty() => (None, State::Complete),
             State::Start(..) | State::Complete | State::Failed => {
@@ -176,6 +180,7 @@ impl ClientExchange {
                 (Some(initiated.finish(challenge)?), State::Complete)
             }
         };
+
         self.0 = next;
         Ok(token)
     }

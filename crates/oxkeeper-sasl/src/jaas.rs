@@ -46,6 +46,7 @@ impl Jaas {
             }
             None => path.into(),
         };
+
         let source = path.display().to_string();
         let bytes = read_file(&path, "JAAS file")?;
         if bytes.contains(&0) {
@@ -53,6 +54,7 @@ impl Jaas {
                 "{source}: the JAAS file is binary or UTF-16; save it as UTF-8"
             )));
         }
+
         Jaas::parse(&source, &String::from_utf8_lossy(&bytes), properties)
     }
 
@@ -61,6 +63,7 @@ impl Jaas {
     /// the file.
     pub fn parse(source: &str, text: &str, properties: &Properties) -> Result<Jaas, Error> {
         let mut parsed = jaas_syntax::parse(source, text, properties)?;
+
         // As in Java, this property overrides the file.
         if let Some(principal) = properties.get("sun.security.krb5.principal") {
             for module in parsed
@@ -73,6 +76,7 @@ impl Jaas {
                     .insert("principal".into(), Secret(principal.clone()));
             }
         }
+
         let source: Arc<str> = source.into();
         let sections = parsed
             .into_iter()
@@ -88,6 +92,7 @@ impl Jaas {
                 )
             })
             .collect();
+
         Ok(Jaas {
             source,
             sections: Arc::new(sections),
@@ -177,6 +182,7 @@ impl Section {
         {
             return Err(error);
         }
+
         let place = |module: &Module| {
             format!(
                 "{} line {}, section {}",
@@ -199,6 +205,7 @@ impl Section {
             );
             return Err(Error::new(text).context(place(module)));
         }
+
         build().map_err(|error| error.context(place(&self.modules[0])))
     }
 }

@@ -64,17 +64,20 @@ pub(crate) fn parse(
         unclosed_quote: None,
     };
     parser.advance()?;
+
     let mut sections = BTreeMap::new();
     while parser.token != Token::End {
         let line = parser.token_line;
         let name = parser.text("a section name, such as Server")?;
         parser.symbol('{', "{ after the section name")?;
+
         let mut modules = Vec::new();
         while parser.token != Token::Symbol('}') {
             modules.push(parser.module()?);
         }
         parser.advance()?;
         parser.symbol(';', "; after the section's closing }")?;
+
         if sections.insert(name.clone(), modules).is_some() {
             return Err(parser.error(
                 line,
@@ -82,6 +85,7 @@ pub(crate) fn parse(
             ));
         }
     }
+
     Ok(sections)
 }
 
@@ -99,6 +103,7 @@ pub(crate) fn expand(
         let Some((name, tail)) = after.split_once(if literal { "}}" } else { "}" }) else {
             break;
         };
+
         if literal {
             expanded.push_str(&rest[..rest.len() - tail.len()]);
         } else {
@@ -111,6 +116,7 @@ pub(crate) fn expand(
         rest = tail;
     }
     expanded.push_str(rest);
+
     if expanded.is_empty() && !value.is_empty() {
         return Err("a system property expands to an empty value; give it one".into());
     }
@@ -125,6 +131,7 @@ impl Parser<'_> {
     fn module(&mut self) -> Result<Module, Error> {
         let line = self.token_line;
         let class = self.text("a login module class or }")?;
+
         let flag = if let Token::Text(flag) = &self.token {
             flag.to_ascii_lowercase()
         } else {
@@ -141,6 +148,7 @@ impl Parser<'_> {
             }
         };
         self.advance()?;
+
         let mut options = BTreeMap::new();
         let mut unexpanded = None;
         while self.token != Token::Symbol(';') {
@@ -150,6 +158,7 @@ impl Parser<'_> {
                 "= after an option name (names and values with punctuation or spaces need double \
                  quotes)",
             )?;
+
             let line = self.token_line;
             let value = self.text("a value in double quotes")?;
             let is_public = matches!(&*key, "principal" | "keyTab" | "ticketCache" | "username");
@@ -159,6 +168,7 @@ impl Parser<'_> {
             }
         }
         self.advance()?;
+
         Ok(Module {
             line,
             class,
@@ -189,6 +199,7 @@ impl Parser<'_> {
         if let Some(line) = self.unclosed_quote {
             return self.error(line, "a double quote is not closed on this line");
         }
+
         let hint = match self.token {
             Token::End => " before the end of the file",
             Token::Symbol('#') => "; comments start with //",
@@ -225,6 +236,7 @@ impl Parser<'_> {
                 Some(c) => break c,
             }
         };
+
         self.token_line = self.line;
         self.token = match first {
             '"' => Token::Text(self.quoted()),

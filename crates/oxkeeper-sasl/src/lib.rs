@@ -123,6 +123,7 @@ fn read_file(path: &Path, kind: &str) -> Result<Vec<u8>, Error> {
                 "cannot read the {kind} {name}: {error}; check its path and permissions"
             ))
         })?;
+
     if bytes.len() as u64 > FILE_BYTES_MAX {
         return Err(Error::new(format!(
             "{name}: a {kind} is limited to {} MiB",

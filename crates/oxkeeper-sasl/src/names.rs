@@ -25,6 +25,7 @@ impl<'a> Principal<'a> {
         };
         let (components, realm) = split(name, '@');
         let (service, host) = split(components, '/');
+
         // In `a\/b` the slash is part of a single component, which must not pass for a host.
         let is_escaped = (host.is_some() && service.ends_with('\\'))
             || (realm.is_some() && components.ends_with('\\'));
@@ -93,6 +94,7 @@ impl NameMapper {
             }
             realm => realm,
         };
+
         let mut rest = properties
             .get("zookeeper.security.auth_to_local")
             .map_or("DEFAULT", |rules| rules.trim());
@@ -109,6 +111,7 @@ impl NameMapper {
             rules.push(rule);
             rest = tail.trim_start();
         }
+
         Ok(NameMapper {
             rules: rules.into(),
             default_realm,
@@ -134,6 +137,7 @@ impl NameMapper {
         if !identity.contains('@') {
             return Ok(identity.into());
         }
+
         let Some(Principal {
             service,
             host,
@@ -144,6 +148,7 @@ impl NameMapper {
                 "{identity} is not of the form name@REALM or name/host@REALM"
             )));
         };
+
         let parts: Vec<&str> = [realm, service].into_iter().chain(host).collect();
         let short = self
             .rules
@@ -152,6 +157,7 @@ impl NameMapper {
         let Some(mut name) = short.filter(|name| !name.contains(['/', '@'])) else {
             return Ok(identity.into());
         };
+
         if let Some(host) = host.filter(|_| !self.remove_host) {
             name.extend(["/", host]);
         }
@@ -167,9 +173,11 @@ impl Rule {
         if let Some(rest) = text.strip_prefix("DEFAULT") {
             return Some((Rule::Default, rest));
         }
+
         let (header, mut rest) = text.strip_prefix("RULE:[")?.split_once(']')?;
         let (components, format) = header.split_once(':')?;
         let components = components.parse().ok()?;
+
         let mut filter = None;
         let mut substitution = None;
         if let Some(tail) = rest.strip_prefix('(') {
@@ -177,6 +185,7 @@ impl Rule {
             filter = Some(Regex::new(&format!("^(?:{})$", translate(pattern))).ok()?);
             rest = tail;
         }
+
         if let Some(tail) = rest.strip_prefix("s/") {
             let (pattern, tail) = tail.split_once('/')?;
             let (replacement, tail) = tail.split_once('/')?;
@@ -189,6 +198,7 @@ impl Rule {
             });
             rest = tail.strip_prefix('g').unwrap_or(tail);
         }
+
         let format = Template::parse(format, components, false)?;
         Some((
             Rule::Custom {
@@ -212,6 +222,7 @@ impl Rule {
         else {
             return (default_realm == Some(parts[0])).then(|| parts[1].into());
         };
+
         let name = (*components == parts.len() - 1).then(|| format.fill(|index| parts[index]))?;
         if filter
             .as_ref()
@@ -219,6 +230,7 @@ impl Rule {
         {
             return None;
         }
+
         let Some(Substitution {
             pattern,
             replacement,
@@ -244,6 +256,7 @@ fn translate(pattern: &str) -> String {
     let mut out = String::new();
     let mut chars = pattern.chars();
     let mut is_in_class = false;
+
     while let Some(c) = chars.next() {
         let rest = chars.as_str();
         if c != '\\' {
@@ -273,6 +286,7 @@ fn translate(pattern: &str) -> String {
             out.extend([c].into_iter().chain(chars.next()));
         }
     }
+
     out
 }
 

@@ -35,6 +35,7 @@ pub fn initiate(
 ) -> io::Result<()> {
     let mut exchange = initiator.start(server_principal);
     let mut response = Some(exchange.initial()?);
+
     for _ in 0..ROUNDS_MAX {
         send(stream, IN_PROGRESS, response.as_deref())?;
         match receive(stream)? {
@@ -57,6 +58,7 @@ pub fn initiate(
             }
         }
     }
+
     Err(denied("too many rounds"))
 }
 
@@ -79,6 +81,7 @@ pub fn accept(
         }
         Err(denied("too many rounds"))
     };
+
     // The peer may be gone, and the first error is the one to report.
     run().inspect_err(|_| drop(send(stream, ERROR, Some(&[]))))
 }
@@ -109,6 +112,7 @@ fn receive(stream: &mut impl Read) -> io::Result<(i32, Vec<u8>)> {
                 _ => error,
             })
     };
+
     let mut magic = [0; 8];
     let mut header = [[0; 4]; 2];
     fill(&mut magic)?;
@@ -117,6 +121,7 @@ fn receive(stream: &mut impl Read) -> io::Result<(i32, Vec<u8>)> {
             "the peer sent no SASL packet; set quorum.auth.enableSasl=true on every server first",
         ));
     }
+
     fill(header.as_flattened_mut())?;
     let [status, length] = header.map(i32::from_be_bytes);
     if !(-1..=TOKEN_BYTES_MAX as i32).contains(&length) {
@@ -124,6 +129,7 @@ fn receive(stream: &mut impl Read) -> io::Result<(i32, Vec<u8>)> {
             "invalid token length {length}; the limit is {TOKEN_BYTES_MAX} bytes"
         )));
     }
+
     let mut token = vec![0; length.max(0) as usize];
     fill(&mut token).map(|()| (status, token))
 }

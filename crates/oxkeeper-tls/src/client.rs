@@ -35,6 +35,7 @@ pub fn context(find: &Find, files: &PemFiles, reload: Reload) -> Result<Option<C
     let Some(options) = wanted(&without_crls(find), files)? else {
         return Ok(None);
     };
+
     let context = Context::for_client(options, reload)?;
     let file = crl_file(find);
     if is_true(find, OCSP, false)? {
@@ -62,6 +63,7 @@ pub fn wanted(find: &Find, files: &PemFiles) -> Result<Option<Options>, TlsError
     if !is_true(find, SECURE, false)? && *files == PemFiles::default() {
         return Ok(None);
     }
+
     let mut options = options(find)?;
     if let Some(file) = &files.issuers {
         options.trust_store = Some(StoreFile::pem(file));
@@ -82,6 +84,7 @@ pub fn wanted(find: &Find, files: &PemFiles) -> Result<Option<Options>, TlsError
         }
         (None, None) => {}
     }
+
     Ok(Some(options))
 }
 
@@ -89,11 +92,13 @@ pub fn wanted(find: &Find, files: &PemFiles) -> Result<Option<Options>, TlsError
 /// trusted, as in Java.
 pub fn options(find: &Find) -> Result<Options, TlsError> {
     check(find)?;
+
     let defaults = Options::new(PREFIX);
     let list = |name: &str| {
         find(&format!("{PREFIX}{name}")).map(|text| text.split(',').map(str::to_owned).collect())
     };
     let protocols = list("enabledProtocols").or_else(|| list("protocol"));
+
     Ok(Options {
         key_store: store(find, "keyStore")?,
         trust_store: store(find, "trustStore")?
@@ -112,6 +117,7 @@ fn store(find: &Find, name: &str) -> Result<Option<StoreFile>, TlsError> {
     let Some(path) = value("location") else {
         return Ok(None);
     };
+
     let kind = value("type").map(|text| {
         let unknown = || {
             TlsError::Settings(format!(
@@ -120,6 +126,7 @@ fn store(find: &Find, name: &str) -> Result<Option<StoreFile>, TlsError> {
         };
         StoreKind::parse(&text).ok_or_else(unknown)
     });
+
     Ok(Some(StoreFile {
         password: value("password").unwrap_or_default().into(),
         password_path: value("passwordPath").map(Into::into),
@@ -160,6 +167,7 @@ fn check(find: &Find) -> Result<(), TlsError> {
     if is_true(find, OCSP, false)? {
         return Err(TlsError::Settings(unchecked(format!("{OCSP}=true"))));
     }
+
     let key = format!("{PREFIX}context.supplier.class");
     match find(&key) {
         Some(class) => Err(TlsError::Settings(format!(
@@ -176,6 +184,7 @@ fn is_true(find: &Find, key: &str, default: bool) -> Result<bool, TlsError> {
     let Some(value) = find(key) else {
         return Ok(default);
     };
+
     let text = value.trim().to_ascii_lowercase();
     match text
         .split(|c: char| !c.is_alphanumeric())
@@ -219,6 +228,7 @@ mod tests {
             ("zookeeper.ssl.hostnameVerification", "false"),
         ])
         .unwrap();
+
         let key = options.key_store.unwrap();
         let trust = options.trust_store.unwrap();
         assert_eq!(
@@ -293,6 +303,7 @@ mod tests {
                 certificate: certificate.map(Into::into),
                 key: key.map(Into::into),
             };
+
         assert!(wanted(&find, &PemFiles::default()).unwrap().is_none());
         assert!(
             wanted(
@@ -302,6 +313,7 @@ mod tests {
             .unwrap()
             .is_some()
         );
+
         let trusted = |files| {
             wanted(&find, &files)
                 .unwrap()
@@ -337,6 +349,7 @@ mod tests {
                     .starts_with(&format!("{key}=true: "))
             );
         }
+
         let wrong = of(&[
             ("zookeeper.ssl.keyStore.location", "a"),
             ("zookeeper.ssl.keyStore.type", "DER"),

@@ -20,6 +20,7 @@ impl Context {
         let trust = self
             .trust()
             .ok_or_else(|| format!("{} is not set", self.options.key("trustStore.location")))?;
+
         let verified = OfClients {
             trust,
             needed: true,
@@ -29,6 +30,7 @@ impl Context {
         if self.options.client_names {
             self.check_client_address(leaf, address)?;
         }
+
         subject::subject(leaf).ok_or_else(|| "the certificate's subject cannot be read".to_owned())
     }
 

@@ -115,6 +115,7 @@ impl Context {
             keys,
             Arc::new(OfAnybody(provider.clone())),
         )?;
+
         Ok(Context {
             options,
             warnings,
@@ -155,6 +156,7 @@ impl Context {
                 stamps: stamps(&options),
             })
         });
+
         let mut warnings = Vec::new();
         let loaded = RwLock::new(Loaded::new(&options, None, accepts, dials, &mut warnings)?);
         Ok(Context {
@@ -235,6 +237,7 @@ impl Context {
                 revocation.wait_for_responders();
             }
         }
+
         Ok(context)
     }
 
@@ -248,6 +251,7 @@ impl Context {
         let may_block = server.is_none() && self.watch.is_none();
         let revocation =
             Revocation::new(key.clone(), file, uses_ocsp, may_block).map_err(TlsError::Settings)?;
+
         let chain = keys
             .iter()
             .flat_map(|keys| &keys.default_for(Role::Server).certified.cert);
@@ -258,6 +262,7 @@ impl Context {
             .iter()
             .skip(1)
             .for_each(|ca| revocation.track(ca, &algorithms));
+
         if with_source == 0 && server.is_some() {
             let responder = if uses_ocsp {
                 "an OCSP responder or "
@@ -269,6 +274,7 @@ impl Context {
                  like this server's, are rejected"
             ));
         }
+
         self.revocation = Some(Arc::new(revocation));
         self.reload()?;
         Ok(self)
@@ -292,6 +298,7 @@ impl Context {
                 .iter()
                 .flat_map(|revocation| revocation.lifetimes()),
         );
+
         let mut warnings: Vec<_> = lifetimes
             .filter_map(|lifetime| lifetime.warning(now))
             .collect();
@@ -326,6 +333,7 @@ impl Context {
         } = self.current();
         let keys = keys?;
         let now = UnixTime::now();
+
         let rejection = |role| {
             let chain = &keys.default_for(role).certified.cert;
             let error = trust
@@ -335,6 +343,7 @@ impl Context {
             Some(describe(&error, self.options.prefix))
         };
         let is_client_too = client.is_some() && self.options.client_auth != ClientAuth::None;
+
         let key = keys.default_for(Role::Server);
         Some(OwnCertificate {
             subject: key.subject.clone(),
@@ -395,6 +404,7 @@ impl Context {
         let Some(trust) = trust.filter(|_| address.is_some() && self.options.server_names) else {
             return config;
         };
+
         let named = address.is_some_and(|address| !address.is_unspecified());
         let mut config = (*config).clone();
         config
@@ -431,6 +441,7 @@ impl Context {
         if stamps == watch.stamps {
             return;
         }
+
         watch.stamps = stamps;
         match self.reload() {
             Ok(()) => tracing::info!(
@@ -446,6 +457,7 @@ impl Context {
             let loaded = self.loaded.read().unwrap_or_else(PoisonError::into_inner);
             (loaded.server.is_some(), loaded.client.is_some())
         };
+
         let mut warnings = Vec::new();
         let loaded = Loaded::new(
             &self.options,
@@ -458,6 +470,7 @@ impl Context {
             .iter()
             .filter(|new| !self.warnings.contains(new))
             .for_each(|warning| tracing::warn!("{warning}"));
+
         *self.loaded.write().unwrap_or_else(PoisonError::into_inner) = loaded;
         Ok(())
     }
@@ -492,6 +505,7 @@ impl Loaded {
             ..default_provider()
         });
         let versions = versions(options, warnings)?;
+
         let trust = match &options.trust_store {
             None if dials || options.client_auth == ClientAuth::Need => {
                 return Err(missing(
@@ -512,6 +526,7 @@ impl Loaded {
                  identity"
             ));
         }
+
         let keys = keys(options, &provider, warnings)?;
         let server =
             accepts.then(|| server(options, &provider, &versions, keys.clone(), trust.as_ref()));
@@ -529,6 +544,7 @@ impl Loaded {
                 Arc::new(verifier),
             )
         });
+
         Ok(Loaded {
             server: server.transpose()?.map(Arc::new),
             client: client.transpose()?.map(Arc::new),
@@ -562,6 +578,7 @@ fn trust(
             why,
         })
     };
+
     for (index, _) in certificates
         .iter()
         .enumerate()
@@ -575,6 +592,7 @@ fn trust(
             .to_string(),
         );
     }
+
     Trust::new(certificates, provider).map_err(in_file)
 }
 
@@ -586,6 +604,7 @@ fn keys(
     let Some(file) = &options.key_store else {
         return Ok(None);
     };
+
     let fault = |error| TlsError::Store {
         key: options.key("keyStore"),
         error,
@@ -596,6 +615,7 @@ fn keys(
             why,
         })
     };
+
     let identities = store::identities(file).map_err(fault)?;
     let keys = Keys::new(identities, provider, |why| {
         warnings.push(in_file(why).to_string())
@@ -626,6 +646,7 @@ fn server(
             "this server's key and certificate",
         )
     })?;
+
     let unfit = |error| unfit(options, &error);
     let builder = ServerConfig::builder_with_provider(provider.clone())
         .with_protocol_versions(versions)
@@ -640,6 +661,7 @@ fn server(
         }
         _ => builder.with_client_cert_verifier(Arc::new(NoClientAuth)),
     };
+
     let mut config = builder.with_cert_resolver(keys);
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
@@ -660,6 +682,7 @@ fn client(
     let builder = builder
         .dangerous()
         .with_custom_certificate_verifier(verifier);
+
     let mut config = match keys {
         Some(keys) => builder.with_client_cert_resolver(keys),
         None => builder.with_no_client_auth(),
@@ -684,6 +707,7 @@ fn versions(
             )),
         }
     }
+
     if versions.is_empty() {
         let key = options.key("enabledProtocols");
         return Err(TlsError::Settings(format!(
@@ -702,6 +726,7 @@ fn suites(
     if options.cipher_suites.is_empty() {
         return Ok(all);
     }
+
     let mut found = Vec::new();
     let mut unknown = Vec::new();
     for name in options.cipher_suites.iter().map(|name| name.trim()) {
@@ -710,6 +735,7 @@ fn suites(
             None => unknown.push(name),
         }
     }
+
     let key = options.key("ciphersuites");
     let names = all.iter().map(iana_name).collect::<Vec<_>>().join(", ");
     if found.is_empty() {
@@ -724,6 +750,7 @@ fn suites(
             unknown.join(", ")
         ));
     }
+
     Ok(found)
 }
 

@@ -39,6 +39,7 @@ impl ActiveKeyExchange for Exchange {
         if peer.first() != Some(&UNCOMPRESSED) {
             return Err(invalid);
         }
+
         agree_ephemeral(
             self.private,
             UnparsedPublicKey::new(&ECDH_P384, peer),

@@ -44,6 +44,7 @@ impl Keys {
                 Err(error) => errors.push(error),
             }
         }
+
         let last = keys
             .iter()
             .max_by_key(|key| key.validity.end())
@@ -58,6 +59,7 @@ impl Keys {
         errors
             .iter()
             .for_each(|error| warn(format!("skipping a key: {error}")));
+
         Ok(Keys(keys))
     }
 
@@ -89,6 +91,7 @@ impl Key {
         let leaf = leaf.ok_or("the key's certificate is not valid X.509")?;
         let subject = subject::text(leaf.subject());
         signature::check_key_size(&leaf).map_err(|error| describe(&error, ""))?;
+
         let key = provider.key_provider.load_private_key(identity.key).map_err(|_| {
             format!(
                 "the key of {subject:?} is corrupt or unsupported; use RSA (2048 to 4096 bits), \
@@ -103,6 +106,7 @@ impl Key {
                 "the private key does not match {subject:?}; its certificate must come first"
             ));
         }
+
         let chain = identity
             .chain
             .iter()

@@ -12,6 +12,7 @@ pub fn check(certificate: &CertificateDer<'_>, host: &str) -> Result<(), String>
     let (_, parsed) = X509Certificate::from_der(certificate)
         .map_err(|error| format!("the certificate cannot be read: {error}"))?;
     let address: Option<IpAddr> = host.trim_matches(['[', ']']).parse().ok();
+
     let mut others = Vec::new();
     let extension = parsed
         .subject_alternative_name()
@@ -36,6 +37,7 @@ pub fn check(certificate: &CertificateDer<'_>, host: &str) -> Result<(), String>
             return Ok(());
         }
     }
+
     if others.is_empty() {
         match common_name(&parsed) {
             Some(name)
@@ -48,6 +50,7 @@ pub fn check(certificate: &CertificateDer<'_>, host: &str) -> Result<(), String>
             None => return Err(format!("the certificate names no host, expected {host}")),
         }
     }
+
     Err(format!(
         "the certificate is for {}, not for {host}",
         others.join(", ").escape_debug()
@@ -145,6 +148,7 @@ mod tests {
                 .der()
                 .clone()
         };
+
         let named = make(&["zk1", "10.0.0.1", "::1"], "zk9");
         for host in ["zk1", "10.0.0.1", "::1", "[::1]", "0:0:0:0:0:0:0:1"] {
             assert_eq!(check(&named, host), Ok(()), "{host}");
@@ -153,6 +157,7 @@ mod tests {
             check(&named, "zk9"),
             Err("the certificate is for zk1, 10.0.0.1, ::1, not for zk9".into())
         );
+
         assert_eq!(check(&make(&[], "zk9"), "zk9"), Ok(()));
         assert_eq!(
             check(&make(&[], "zk9"), "zk1"),

@@ -92,6 +92,7 @@ impl KeyProvider for KeyLoader {
                 }));
             }
         }
+
         ring::sign::any_supported_type(&der)
     }
 }

@@ -128,6 +128,7 @@ impl Stream {
                 format!("{host:?} is not a valid host name for TLS"),
             )
         })?;
+
         let connection =
             ClientConnection::new(context.client(address), name).map_err(io::Error::other)?;
         Ok(Stream::new(
@@ -154,6 +155,7 @@ impl Stream {
         if let Some(connection) = &mut connection {
             connection.set_buffer_limit(None);
         }
+
         // Adopt the socket's blocking mode.
         let nonblocking =
             rustix::fs::fcntl_getfl(&socket).is_ok_and(|flags| flags.contains(OFlags::NONBLOCK));
@@ -166,6 +168,7 @@ impl Stream {
             frames,
             broken: None,
         };
+
         Stream {
             socket,
             context: context.clone(),
@@ -270,6 +273,7 @@ impl Stream {
         if self.left.load(Ordering::Acquire) > 0 {
             return Ok(());
         }
+
         let patience = timeout(&self.read_timeout);
         let until = Instant::now()
             .checked_add(patience)
@@ -304,6 +308,7 @@ impl Stream {
         if self.stage() != Stage::Secured {
             return;
         }
+
         let mut session = self.session();
         if let Some(connection) = &mut session.connection
             && !connection.wants_write()
@@ -328,6 +333,7 @@ impl Stream {
                     &mut first,
                     RecvFlags::DONTWAIT | RecvFlags::PEEK,
                 )?;
+
                 // The TLS record types. No plaintext message of ours starts with one.
                 let is_tls = n > 0 && matches!(first[0], 20..=24);
                 if !is_tls && self.plain_too {
@@ -343,6 +349,7 @@ impl Stream {
                         "plaintext connection to a TLS port; enable TLS on the peer".into(),
                     ));
                 }
+
                 let config = session.config.take().expect("who is accepted has settings");
                 let mut connection = ServerConnection::new(config).map_err(io::Error::other)?;
                 connection.set_buffer_limit(None);
@@ -350,6 +357,7 @@ impl Stream {
                 self.enter(Stage::Handshake);
             }
         }
+
         loop {
             session.check()?;
             let connection = session
@@ -362,6 +370,7 @@ impl Stream {
                 self.enter(Stage::Secured);
                 return Ok(Stage::Secured);
             }
+
             let wanted = session.missing();
             if session.fill(&self.socket, wanted)? == 0 {
                 return Err(session.fail(
@@ -394,6 +403,7 @@ impl Stream {
         else {
             return Ok(());
         };
+
         let address = self.socket.peer_addr()?.ip().to_canonical();
         let Err(why) = self.context.check_client_address(certificate, address) else {
             return Ok(());
@@ -424,6 +434,7 @@ impl Stream {
         {
             return Ok(());
         }
+
         Err(session.fail(why))
     }
 
@@ -436,6 +447,7 @@ impl Stream {
             self.emptied.store(n < into.len(), Ordering::Relaxed);
             return Ok(n);
         }
+
         let mut filled = 0;
         let taken = loop {
             filled += match session.take_plaintext(&mut into[filled..]) {
@@ -447,6 +459,7 @@ impl Stream {
             if filled == into.len() {
                 break Ok(());
             }
+
             let room = match (into.len() - filled).saturating_sub(session.record.len()) {
                 0 if filled > 0 => break Ok(()),
                 // Even with a small buffer, the whole record must be read.
@@ -463,6 +476,7 @@ impl Stream {
                 break Err(error);
             }
         };
+
         let left = session
             .connection
             .as_mut()
@@ -471,6 +485,7 @@ impl Stream {
             left.map_or(0, |state| state.plaintext_bytes_to_read()),
             Ordering::Release,
         );
+
         // An error after some data was read recurs on the next read.
         taken
             .map(|()| filled)
@@ -500,6 +515,7 @@ impl Stream {
         if !session.has_record() {
             return Ok(());
         }
+
         let length = session.record_bytes().min(session.record.len());
         let connection = session.connection.as_mut().expect("there are records");
         let mut rest = &session.record[..length];
@@ -508,11 +524,13 @@ impl Stream {
             connection.read_tls(&mut rest)?;
             why = connection.process_new_packets().err();
         }
+
         session.record.drain(..length);
         if session.record.is_empty() {
             // Most connections are quiet most of the time.
             session.record = Vec::new();
         }
+
         let Some(why) = why else { return Ok(()) };
         // Send the alert; the peer may be gone.
         let _ = flush(&self.socket, connection);
@@ -528,6 +546,7 @@ impl Stream {
             drop(session);
             return Ok(rustix::net::send(&self.socket, bytes, SEND_FLAGS)?);
         }
+
         session.check()?;
         let Session {
             connection,
@@ -537,8 +556,10 @@ impl Stream {
         } = &mut *session;
         let connection = connection.as_mut().expect("it is secured");
         flush(&self.socket, connection)?;
+
         let mut taken = (*withheld).min(bytes.len());
         *withheld -= taken;
+
         while taken < bytes.len() {
             let piece = &bytes[taken..bytes.len().min(taken + SENT_BYTES_MAX)];
             // Each write starts a record; `flush` then sends them with vectored writes.
@@ -550,6 +571,7 @@ impl Stream {
                 connection.writer().write_all(&rest[..length])?;
                 rest = &rest[length..];
             }
+
             match flush(&self.socket, connection) {
                 Ok(()) => taken += piece.len(),
                 Err(error) => {
@@ -558,6 +580,7 @@ impl Stream {
                 }
             }
         }
+
         Ok(taken)
     }
 
@@ -573,6 +596,7 @@ impl Stream {
         let until = Instant::now()
             .checked_add(patience)
             .filter(|_| !patience.is_zero());
+
         loop {
             match call() {
                 Err(error) if error.kind() == ErrorKind::WouldBlock && waits => {}
@@ -592,6 +616,7 @@ impl Stream {
             if left.is_some_and(|left| left.is_zero()) {
                 return Ok(false);
             }
+
             let is_settled = matches!(self.stage(), Stage::Plain | Stage::Secured);
             let (wanted, pause) = match self.session().connection.as_ref().filter(|_| !is_settled) {
                 Some(connection) if connection.wants_write() => {
@@ -601,6 +626,7 @@ impl Stream {
                 None if is_settled => (wanted, None),
                 None => (PollFlags::IN, None),
             };
+
             let pause = [left, pause].into_iter().flatten().min();
             let pause = pause.map(|pause| Timespec::try_from(pause).expect("it is short"));
             match poll(&mut [PollFd::new(&self.socket, wanted)], pause.as_ref()) {

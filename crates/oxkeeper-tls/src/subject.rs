@@ -68,6 +68,7 @@ fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
         .iter()
         .find(|(id, _)| *id == number)
         .map(|(_, name)| *name);
+
     match (name, java_value(attribute)) {
         (Some(name), Some(value)) => format!("{name}={}", escaped(&value)),
         (name, _) => {
@@ -122,6 +123,7 @@ fn escaped(value: &str) -> String {
     let is_space = |c: char| matches!(c, ' ' | '\r');
     let lead = value.len() - value.trim_start_matches(is_space).len();
     let trail = value.trim_end_matches(is_space).len();
+
     let mut text = String::with_capacity(value.len());
     for (at, c) in value.char_indices() {
         if ",=+<>#;\"\\".contains(c) || at < lead || at >= trail {

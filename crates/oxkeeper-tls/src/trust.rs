@@ -49,6 +49,7 @@ impl Trust {
             provider,
             revocation: None,
         };
+
         for der in certificates {
             let Ok(certificate) = rules::parse(&der) else {
                 continue;
@@ -63,6 +64,7 @@ impl Trust {
         if trust.certificates.is_empty() {
             return Err("none of its certificates is valid X.509".to_owned());
         }
+
         if trust
             .subjects
             .iter()
@@ -72,6 +74,7 @@ impl Trust {
         {
             trust.subjects = Vec::new();
         }
+
         Ok(trust)
     }
 
@@ -100,6 +103,7 @@ impl Trust {
         {
             return signature::check_key_size(&rules::parse(certificate)?);
         }
+
         path::check(self, certificate, others, role, now)
     }
 
@@ -214,6 +218,7 @@ impl ServerCertVerifier for OfServer {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         self.trust.check(certificate, others, Role::Server, now)?;
+
         if self.named
             && let Err(why) = names::check(certificate, &host.to_str())
             && self
@@ -222,6 +227,7 @@ impl ServerCertVerifier for OfServer {
         {
             return Err(Error::General(why));
         }
+
         Ok(ServerCertVerified::assertion())
     }
 

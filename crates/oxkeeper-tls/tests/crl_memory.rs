@@ -45,6 +45,7 @@ fn list(ca: &CertifiedIssuer<'_, KeyPair>) -> Vec<u8> {
     let issuer = signed[0].decode_as::<Vec<AnyRef>>().unwrap()[3];
     let start = &b"\x17\x0d200101000000Z"[..];
     let end = b"\x18\x0f22000101000000Z";
+
     let entry = |n: u32| {
         [
             b"\x30\x15\x02\x04",
@@ -57,6 +58,7 @@ fn list(ca: &CertifiedIssuer<'_, KeyPair>) -> Vec<u8> {
         Tag::Sequence,
         &(0..100_000).rev().flat_map(entry).collect::<Vec<_>>(),
     );
+
     let content = encode(
         Tag::Sequence,
         &[&algorithm, &issuer.to_der().unwrap(), start, end, &entries].concat(),

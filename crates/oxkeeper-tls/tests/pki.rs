@@ -53,6 +53,7 @@ fn rejections_at(chain: &[CertificateDer<'_>], now: UnixTime) -> [Option<String>
         named: false,
         address: None,
     };
+
     [
         clients
             .verify_client_cert(&chain[0], &chain[1..], now)
@@ -110,6 +111,7 @@ fn every_chain_gets_the_verdict_of_java() {
         verdicts.lines().count(),
         file("chains").path.read_dir().unwrap().count()
     );
+
     for line in verdicts.lines() {
         let [name, client, server] = line.split(' ').collect::<Vec<_>>()[..] else {
             panic!("{line}")
@@ -120,6 +122,7 @@ fn every_chain_gets_the_verdict_of_java() {
             assert_eq!(expected, [true, true], "{name}");
             expected = *stricter;
         }
+
         let rejections = rejections(&chain(name));
         assert_eq!(
             rejections.each_ref().map(Option::is_none),
@@ -204,6 +207,7 @@ fn any_change_to_the_signed_content_is_rejected() {
             .tbs_certificate
             .as_ref()
             .len();
+
         for offset in (4..signed).step_by(3) {
             let mut changed = original.clone();
             changed[offset] ^= 1;
@@ -279,6 +283,7 @@ fn key_stores_present_a_valid_key_for_each_role() {
                 ..options(name)
             };
             let context = || Context::for_both(options.clone(), Reload::Never).unwrap();
+
             let presented = handshake(context(), context())
                 .unwrap_or_else(|error| panic!("{name} {version}: {error}"));
             assert_eq!(presented.map(Option::unwrap), subjects, "{name} {version}");
@@ -302,6 +307,7 @@ fn a_certificate_without_its_private_key_is_rejected() {
             chain("version1"),
             key.unwrap(),
         )));
+
         let error = handshake(Context::of_client(client.into()), server).unwrap_err();
         assert!(
             error.to_string().contains("BadSignature"),
@@ -321,9 +327,11 @@ fn a_large_trust_store_works_and_an_invalid_entry_is_reported() {
             .push(rcgen::DnType::CommonName, format!("{number:01000}"));
         text += &params.self_signed(&key).unwrap().pem();
     }
+
     let scratch = tempfile::tempdir().unwrap();
     let path = scratch.path().join("large.pem");
     std::fs::write(&path, text + include_str!("pki/trusted.pem")).unwrap();
+
     for version in ["TLSv1.2", "TLSv1.3"] {
         let trust_store = Some(StoreFile::new(&path));
         let options = Options {
@@ -346,6 +354,7 @@ fn a_store_cannot_claim_unbounded_memory() {
     use base64::prelude::{BASE64_STANDARD, Engine};
     let endless = store::trusted(&StoreFile::pem("/dev/zero")).unwrap_err();
     assert!(endless.to_string().contains("limit of 32 MiB"), "{endless}");
+
     // The scrypt OID and its parameters: N = 2^30, r = 8 and p = 1 need 1 TiB.
     let scrypt = b"\x06\x09\x2b\x06\x01\x04\x01\xda\x47\x04\x0b\x30\x16\x04\x08saltsalt\x02\x04\x40\0\0\0\x02\x01\x08\x02\x01\x01";
     let label = "ENCRYPTED PRIVATE KEY";
@@ -353,6 +362,7 @@ fn a_store_cannot_claim_unbounded_memory() {
         "-----BEGIN {label}-----\n{}\n-----END {label}-----",
         BASE64_STANDARD.encode(scrypt)
     );
+
     for (extension, content) in [("pem", pem.as_bytes()), ("p12", scrypt)] {
         let scratch = tempfile::tempdir().unwrap();
         let path = scratch.path().join(format!("scrypt.{extension}"));
@@ -390,6 +400,7 @@ fn optional_client_auth_without_a_trust_store_grants_no_identity() {
         )
     };
     let client = Context::for_client(options("des.pem"), Reload::Never).unwrap();
+
     assert_eq!(
         handshake(client, server(ClientAuth::Want).unwrap()).unwrap(),
         [None, Some("CN=des".into())]
@@ -438,6 +449,7 @@ fn pem_blocks_are_found_in_edited_files_unless_commented_out() {
 fn a_loopback_client_may_be_named_localhost_where_that_is_enabled() {
     let scratch = tempfile::tempdir().unwrap();
     let path = scratch.path().join("localhost.pem");
+
     for (name, is_enabled, is_accepted) in [
         ("localhost", true, true),
         ("localhost", false, false),
@@ -460,6 +472,7 @@ fn a_loopback_client_may_be_named_localhost_where_that_is_enabled() {
         } else {
             context()
         };
+
         assert_eq!(
             handshake(context(), server).is_ok(),
             is_accepted,

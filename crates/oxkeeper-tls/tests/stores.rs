@@ -32,12 +32,14 @@ fn a_key_and_its_certificates_are_found_in_every_form() {
     ] {
         let found = store::identity(&file(name)).unwrap();
         assert_eq!(found.chain, expected.chain, "{name}");
+
         // This also checks that the key matches the certificate.
         let mut options = Options::new("ssl.");
         options.key_store = Some(file(name));
         options.trust_store = Some(file("ca.pem"));
         Context::for_both(options, Reload::Never).unwrap();
     }
+
     let as_jks = StoreFile {
         kind: Some(StoreKind::Jks),
         ..file("member.p12")
@@ -53,6 +55,7 @@ fn a_key_and_its_certificates_are_found_in_every_form() {
 #[test]
 fn certificates_of_version_1_are_taken_from_a_known_issuer() {
     const TIMEOUT: Duration = Duration::from_secs(60);
+
     for (version, issuer, is_taken) in [
         ("TLSv1.2", "ca.pem", true),
         ("TLSv1.3", "ca.pem", true),
@@ -65,10 +68,12 @@ fn certificates_of_version_1_are_taken_from_a_known_issuer() {
         let client = Arc::new(Context::for_client(options.clone(), Reload::Never).unwrap());
         options.trust_store = Some(file(issuer));
         let server = Arc::new(Context::for_server(options, Reload::Never).unwrap());
+
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let socket = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let client = Stream::connect(socket, &client, "localhost", None).unwrap();
         let server = Stream::accept(listener.accept().unwrap().0, &server, false);
+
         let client = std::thread::spawn(move || client.finish_handshake(TIMEOUT));
         let taken = server.finish_handshake(TIMEOUT);
         assert_eq!(taken.is_ok(), is_taken, "{version}, {issuer}: {taken:?}");
@@ -159,6 +164,7 @@ fn a_file_with_the_password_wins_and_its_last_end_of_line_does_not_count() {
 fn damaged_stores_are_refused() {
     let scratch = tempfile::tempdir().unwrap();
     let path = scratch.path().join("damaged");
+
     for name in ["member.jks", "trust.jks"] {
         let whole = std::fs::read(file(name).path).unwrap();
         for at in (0..whole.len()).step_by(7) {
@@ -245,6 +251,7 @@ fn bcfks_variants_are_read() {
         store::identity(&sha3).unwrap().key,
         store::identity(&file("member.bcfks")).unwrap().key
     );
+
     let scrypt = StoreFile {
         password: "sécret".into(),
         ..file("scrypt-locked.bcfks")

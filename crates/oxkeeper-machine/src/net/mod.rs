@@ -164,9 +164,11 @@ impl TcpStream {
         /// The kernel's limit for the keep-alive timers.
         const SECONDS_MAX: u64 = 32_767;
         const PROBES: u32 = 4;
+
         let Some(socket) = self.kernel_socket().map(SockRef::from) else {
             return Ok(());
         };
+
         let whole = |time: Duration| Duration::from_secs(time.as_secs().clamp(1, SECONDS_MAX));
         #[cfg(target_os = "linux")]
         socket.set_tcp_user_timeout(Some(limit.min(Duration::from_secs(SECONDS_MAX))))?;
@@ -187,6 +189,7 @@ impl TcpStream {
         let Some(socket) = self.kernel_socket() else {
             return Ok(());
         };
+
         let is_stuck = send_queue::has_unsent(socket)? || self.is_retransmitting();
         if is_stuck {
             SockRef::from(socket).set_linger(Some(Duration::ZERO))
@@ -266,6 +269,7 @@ impl TcpStream {
             buffer.truncate(start + received.as_ref().unwrap_or(&0));
             return received;
         };
+
         buffer.reserve(bytes_max);
         let flags = if waits {
             RecvFlags::empty()
@@ -275,6 +279,7 @@ impl TcpStream {
         let ((filled, _), _) =
             rustix::net::recv(socket, &mut buffer.spare_capacity_mut()[..bytes_max], flags)?;
         let received = filled.len();
+
         // SAFETY: `recv` has initialised that many bytes at the start of the spare capacity.
         unsafe { buffer.set_len(start + received) };
         Ok(received)
@@ -284,6 +289,7 @@ impl TcpStream {
     pub fn send_now_vectored(&self, parts: &[IoSlice]) -> io::Result<usize> {
         /// The kernel's `IOV_MAX`.
         const PARTS_MAX: usize = 1024;
+
         let parts = &parts[..parts.len().min(PARTS_MAX)];
         match (&self.0, parts) {
             (_, [only]) => self.send_now(only),
@@ -448,6 +454,7 @@ impl TcpListener {
         if let Some(machine) = simulation() {
             return Ok(TcpListener(Listener::Simulated(machine.listen(address)?)));
         }
+
         let socket = Socket::new(
             Domain::for_address(address),
             Type::STREAM,
@@ -458,6 +465,7 @@ impl TcpListener {
         }
         socket.set_reuse_address(true)?;
         socket.set_nonblocking(true)?;
+
         socket.bind(&address.into())?;
         socket.listen(backlog)?;
         Ok(TcpListener(Listener::Real(

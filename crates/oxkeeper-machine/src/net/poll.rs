@@ -72,6 +72,7 @@ impl Poll {
                 registry: Registry(Kind::Simulated(machine.open_poll())),
             });
         }
+
         let poll = mio::Poll::new()?;
         let registry = Registry(Kind::Real(poll.registry().try_clone()?));
         Ok(Poll {

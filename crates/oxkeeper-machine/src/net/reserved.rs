@@ -20,6 +20,7 @@ impl ReservedPort {
         let socket = Socket::new(Domain::IPV4, Type::STREAM, Some(Protocol::TCP))?;
         socket.set_reuse_address(true)?;
         socket.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into())?;
+
         let port = socket
             .local_addr()?
             .as_socket()

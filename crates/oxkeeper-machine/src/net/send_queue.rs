@@ -53,6 +53,7 @@ pub(crate) fn is_draining(socket: &TcpStream, period: Duration) -> io::Result<bo
 #[cfg(target_os = "linux")]
 pub(crate) fn delivery(socket: &TcpStream) -> Option<Delivery> {
     use rustix::ioctl::{Getter, Opcode, ioctl};
+
     const SND_MSS_AT: usize = 16;
     const SACKED_AT: usize = 28;
     const BYTES_ACKED_AT: usize = 120;
@@ -88,6 +89,7 @@ pub(crate) fn delivery(socket: &TcpStream) -> Option<Delivery> {
 #[cfg(target_os = "linux")]
 fn tcp_info(socket: &TcpStream) -> io::Result<[u8; 168]> {
     use std::os::fd::AsRawFd;
+
     let mut info = [0_u8; 168];
     let mut length = info.len() as libc::socklen_t;
     // SAFETY: the kernel writes at most `length` bytes, which is the size of `info`.
@@ -100,6 +102,7 @@ fn tcp_info(socket: &TcpStream) -> io::Result<[u8; 168]> {
             &mut length,
         )
     };
+
     if result == 0 {
         Ok(info)
     } else {

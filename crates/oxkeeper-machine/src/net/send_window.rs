@@ -112,6 +112,7 @@ mod tests {
             delivery.pending_bytes = delivery.pending_bytes + sent - acked;
             delivery.acked_bytes += acked as u64;
         }
+
         (delay_max, used / 50 / bytes_per_ms)
     }
 

@@ -35,6 +35,7 @@ impl Simulated {
     pub(crate) fn connect(id: SocketId, duration: Duration) -> io::Result<Simulated> {
         let socket = Simulated::new(id, false);
         let until = machine().now() + duration;
+
         loop {
             if let Some(error) = machine().take_error(id) {
                 return Err(error);
@@ -45,6 +46,7 @@ impl Simulated {
             if machine().now() >= until {
                 return Err(ErrorKind::TimedOut.into());
             }
+
             machine().wait(id, Some(until));
         }
     }
@@ -75,11 +77,13 @@ impl Simulated {
         let timeout =
             Some(Duration::from_micros(timeout.load(Relaxed))).filter(|timeout| !timeout.is_zero());
         let until = timeout.map(|timeout| machine().now() + timeout);
+
         loop {
             match call() {
                 Err(error) if error.kind() == ErrorKind::WouldBlock && waits => {}
                 done => return done,
             }
+
             if until.is_some_and(|until| machine().now() >= until) {
                 return Err(would_block());
             }

@@ -53,6 +53,7 @@ impl Waiters {
         if let Ok(guard) = try_lock() {
             return Ok(guard);
         }
+
         self.0.fetch_add(1, atomic::Ordering::Relaxed);
         let guard = lock();
         self.0.fetch_sub(1, atomic::Ordering::Relaxed);
@@ -212,6 +213,7 @@ impl Condvar {
         let current = machine.current();
         self.waiting().push(current);
         drop(guard);
+
         machine.park(until);
         self.waiting().retain(|waiting| *waiting != current);
         mutex.lock()

@@ -104,6 +104,7 @@ impl<T> Receiver<T> {
                 }
                 Err(TryRecvError::Empty) => {}
             }
+
             *self.waiting.lock().unwrap_or_else(PoisonError::into_inner) = Some(machine.current());
             machine.park(until);
         }

@@ -35,11 +35,13 @@ impl Group {
         work: impl FnOnce() + Send + 'static,
     ) -> io::Result<Member> {
         let thread = super::spawn(name, work)?;
+
         let mut state = self.lock();
         // A finished thread keeps its stack until its handle is dropped.
         state.threads.retain(
             |_, thread| !matches!(&thread.kind, Kind::Real(thread) if thread.is_finished()),
         );
+
         state.spawned += 1;
         let member = Member(state.spawned);
         state.threads.insert(member, thread);
@@ -67,6 +69,7 @@ impl Group {
             drop(state);
             return action();
         }
+
         state.on_cancel.push(Box::new(action));
     }
 
@@ -76,6 +79,7 @@ impl Group {
         state.is_cancelled = true;
         let actions = std::mem::take(&mut state.on_cancel);
         drop(state);
+
         self.cancelled.notify_all();
         actions.into_iter().for_each(|action| action());
     }

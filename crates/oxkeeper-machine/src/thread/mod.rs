@@ -68,6 +68,7 @@ pub fn spawn(
             Kind::Simulated(done)
         }
     };
+
     Ok(JoinHandle { name, kind })
 }
 
@@ -77,6 +78,7 @@ pub fn catch_panic<T>(work: impl FnOnce() -> T) -> Result<T, String> {
     if simulation().is_some() {
         return Ok(work());
     }
+
     std::panic::catch_unwind(std::panic::AssertUnwindSafe(work)).map_err(|payload| {
         let text = payload
             .downcast_ref::<String>()

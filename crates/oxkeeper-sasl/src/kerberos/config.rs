@@ -36,6 +36,7 @@ impl Krb5Config {
             std::env::split_paths(named.as_deref().unwrap_or(DEFAULT_PATH.as_ref())).collect();
         let is_missing = |path: &PathBuf| matches!(path.try_exists(), Ok(false));
         let needs_one = named.is_some() && paths.iter().all(is_missing);
+
         let mut config = Krb5Config::default();
         for path in paths.iter().filter(|path| needs_one || !is_missing(path)) {
             config.include(
@@ -67,6 +68,7 @@ impl Krb5Config {
         if self.kdc_lists.is_empty() {
             return error;
         }
+
         let advice = "MIT Kerberos takes one address from each kdc line, and no comment; put each \
                       KDC on its own line";
         Error::new(format!("{error}. {}: {advice}", self.kdc_lists.join(", ")))
@@ -80,6 +82,7 @@ impl Krb5Config {
                 "krb5.conf includes over {FILES_MAX} files; check for a circular include"
             )));
         }
+
         let bytes = read_file(path, "Kerberos configuration")?;
         if bytes.contains(&0) {
             return Err(Error::new(format!(
@@ -87,6 +90,7 @@ impl Krb5Config {
                 path.display()
             )));
         }
+
         let text = String::from_utf8_lossy(&bytes);
         let lines = text
             .lines()
@@ -95,6 +99,7 @@ impl Krb5Config {
         let mut lines = lines
             .filter(|(_, line, _)| !line.is_empty() && !line.starts_with(['#', ';']))
             .peekable();
+
         let mut section = None;
         let mut depth = 0usize;
         while let Some((raw, line, number)) = lines.next() {
@@ -152,11 +157,13 @@ impl Krb5Config {
                         .or_insert_with(|| unquote(value).into());
                 }
             }
+
             if let Some(problem) = problem {
                 self.incompatibility
                     .get_or_insert_with(|| Error::new(problem).context(place()));
             }
         }
+
         Ok(())
     }
 
@@ -164,6 +171,7 @@ impl Krb5Config {
         if directive == "include" {
             return self.read(target);
         }
+
         let entries = target
             .read_dir()
             .and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());

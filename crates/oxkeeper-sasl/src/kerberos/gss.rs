@@ -55,6 +55,7 @@ fn call(expected: u32, function: impl FnOnce(&Library, *mut u32) -> u32) -> Resu
     if major == expected {
         return Ok(());
     }
+
     // These two major statuses say little, and Kerberos explains them in the minor one.
     let (status, kind) = if minor != 0 && matches!(major, FAILURE | NO_CREDENTIAL) {
         (minor, 2)
@@ -64,6 +65,7 @@ fn call(expected: u32, function: impl FnOnce(&Library, *mut u32) -> u32) -> Resu
     let mut text = Output::new();
     // SAFETY: the calling convention.
     unsafe { (lib.gss_display_status)(&mut 0, status, kind, NULL, &mut 0, &mut text.0) };
+
     let transient = major == CREDENTIALS_EXPIRED || TRANSIENT_CODES.contains(&(minor as i32));
     Err(Error::new(String::from_utf8_lossy(&text.to_vec())).transient_if(transient))
 }
@@ -139,6 +141,7 @@ impl Credential {
         store: &Store,
     ) -> Result<Credential, Error> {
         let name = principal.map_or(Ok(Name(NULL)), Name::import)?;
+
         let pairs: Vec<_> = store
             .iter()
             .map(|(key, value)| [key.as_ptr(), value.as_ptr()])
@@ -152,11 +155,13 @@ impl Credential {
         } else {
             &raw const set
         };
+
         let mechanism = KRB5_MECHANISM;
         let only = OidSet {
             count: 1,
             elements: &mechanism,
         };
+
         let usage = usage as c_int;
         let mut new = Credential(NULL);
         // SAFETY: the calling convention.
@@ -195,6 +200,7 @@ impl Context {
         reply: &[u8],
     ) -> Result<Vec<u8>, Error> {
         let mut token = Output::new();
+
         // SAFETY: the calling convention.
         call(
             if reply.is_empty() {
@@ -220,6 +226,7 @@ impl Context {
                 )
             },
         )?;
+
         Ok(token.to_vec())
     }
 
@@ -232,6 +239,7 @@ impl Context {
         let mut context = Context::new();
         let mut client = Name(NULL);
         let mut reply = Output::new();
+
         // SAFETY: the calling convention.
         call(COMPLETE, |lib, minor| unsafe {
             (lib.gss_accept_sec_context)(
@@ -248,6 +256,7 @@ impl Context {
                 NULL,
             )
         })?;
+
         Ok((context, client.text()?, reply.to_vec()))
     }
 
@@ -288,6 +297,7 @@ impl Context {
             length: copy.len(),
             value: copy.as_mut_ptr(),
         };
+
         // SAFETY: the calling convention.
         call(COMPLETE, |lib, minor| unsafe {
             (lib.gss_unwrap)(minor, self.0, &token, &mut out.0, NULL, NULL)

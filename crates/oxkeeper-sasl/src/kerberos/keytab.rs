@@ -44,6 +44,7 @@ impl Keytab {
         else {
             return Some(principal);
         };
+
         let mut names = principals.iter().map(|name| match name.rsplit_once('@') {
             Some((without_realm, _)) if !principal.contains('@') => without_realm,
             _ => name,
@@ -80,6 +81,7 @@ fn default_path(config: &Krb5Config) -> PathBuf {
             .chain([SYSTEM_KEYTAB.into()])
             .collect(),
     };
+
     candidates.swap_remove(
         candidates
             .iter()
@@ -103,6 +105,7 @@ fn principals(bytes: &[u8]) -> Option<Vec<String>> {
             principals.push(principal(entry)?);
         }
     }
+
     Some(principals)
 }
 
@@ -115,6 +118,7 @@ fn principal(entry: &[u8]) -> Option<String> {
         (text, rest) = tail.split_at_checked(u16::from_be_bytes(*length).into())?;
         Some(String::from_utf8_lossy(text))
     };
+
     let realm = text()?;
     let components: Option<Vec<_>> = (0..u16::from_be_bytes(*count)).map(|_| text()).collect();
     Some(format!("{}@{realm}", components?.join("/")))

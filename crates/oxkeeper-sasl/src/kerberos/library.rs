@@ -123,6 +123,7 @@ fn open() -> Result<Raw, Error> {
              package or run the oxkeeper:compat image",
         ));
     }
+
     // SAFETY: the name is a C string, and the library's initialisers have no preconditions.
     let handle = unsafe { libc::dlopen(FILE_NAME.as_ptr(), libc::RTLD_NOW | libc::RTLD_LOCAL) };
     if handle.is_null() {

@@ -74,6 +74,7 @@ fn replay_cache() -> Option<CString> {
         {
             return None;
         }
+
         // SAFETY: the name is a C string. The descriptor stays open until the process exits.
         let descriptor =
             unsafe { libc::memfd_create(c"krb5-replay-cache".as_ptr(), libc::MFD_CLOEXEC) };
@@ -108,11 +109,13 @@ impl ServiceKey {
             "cannot use {principal} from the keytab {} (see klist -k)",
             keytab.path.display()
         );
+
         let principal = keytab.spelling(principal).unwrap_or(principal);
         let mut store = vec![(c"keytab", keytab.name()?)];
         store.extend(replay_cache().map(|name| (c"rcache", name)));
         let credential = Credential::acquire(Some(principal), Usage::Accept, &store)
             .map_err(|error| error.context(context))?;
+
         Ok(ServiceKey {
             principal: credential.principal()?,
             store,
@@ -128,12 +131,14 @@ impl ServiceKey {
                 "expected a Kerberos ticket; the client may be configured for DIGEST-MD5",
             ));
         }
+
         let (context, client, reply) = Context::accept(&self.credential, token)
             .or_else(|error| self.accept_any_key_version(token).ok_or(error))
             .map_err(|error| error.context("the Kerberos ticket was rejected"))?;
         if client.starts_with("WELLKNOWN/ANONYMOUS@") {
             return Err(Error::new("anonymous Kerberos tickets are not accepted"));
         }
+
         Ok((Accepted { context, client }, reply))
     }
 
@@ -188,6 +193,7 @@ pub(crate) struct Tickets {
 impl Tickets {
     pub(crate) fn from_keytab(principal: &str, keytab: Option<&Path>) -> Result<Tickets, Error> {
         static CACHES: AtomicU64 = AtomicU64::new(0);
+
         let keytab = Keytab::open(keytab, &checked_config()?)?;
         let unusable =
             |why: &str| Error::new(format!("the keytab {} has {why}", keytab.path.display()));
@@ -201,6 +207,7 @@ impl Tickets {
             }
             Some(_) => {}
         }
+
         let cache = c_string(format!("MEMORY:oxkeeper-{}", CACHES.fetch_add(1, Relaxed)))?;
         let store = vec![
             (c"client_keytab", keytab.name()?),
@@ -219,6 +226,7 @@ impl Tickets {
         cache: Option<&str>,
     ) -> Result<Tickets, Error> {
         checked_config()?;
+
         let store = cache
             .map(c_string)
             .transpose()?
@@ -280,6 +288,7 @@ impl Tickets {
             }
             _ => server.into(),
         };
+
         self.with_credential(|credential| {
             let mut context = Context::new();
             let target = Name::import(&server)?;
@@ -288,6 +297,7 @@ impl Tickets {
                 .map_err(|error| {
                     explained(error).context(format!("cannot get a Kerberos ticket for {server}"))
                 })?;
+
             Ok((
                 Initiated {
                     context,
@@ -325,6 +335,7 @@ impl Initiated {
                 "expected a Kerberos reply; the server may be configured for DIGEST-MD5",
             ));
         }
+
         self.context
             .initiate(&self.credential, &self.target, reply)
             .map(drop)

@@ -52,6 +52,7 @@ fn wrong_credentials_are_rejected() {
             &server,
         )
     };
+
     assert_eq!(login("bob", "hunter2", Service::Client).unwrap(), "bob");
     assert_fails(login("eve", "hunter2", Service::Client), "wrong password");
     assert_fails(
@@ -62,6 +63,7 @@ fn wrong_credentials_are_rejected() {
         login("bob", "hunter2", Service::Quorum),
         "must be zookeeper/zk-sasl-md5",
     );
+
     assert!(server.verify_password("bob", "hunter2"));
     assert!(!server.verify_password("bob", "hunter") && !server.verify_password("nobody", ""));
 }
@@ -82,6 +84,7 @@ fn altered_and_replayed_responses_are_rejected() {
         assert_fails(server.step(response.replace(from, to).as_bytes()), expected);
         assert_fails(server.step(response.as_bytes()), "already ended");
     }
+
     assert_fails(
         halfway(Service::Client)
             .0
@@ -115,6 +118,7 @@ fn the_authorization_id_grants_nothing() {
         let signed = format!("{} , authzid = \"eve\"", inputs.digests().0.escape_ascii());
         server.step(response.replace(field("response="), &signed).as_bytes())
     };
+
     assert!(
         matches!(act_as_eve(Service::Client), Ok(ServerStep::Done { identity, .. }) if identity == "bob")
     );

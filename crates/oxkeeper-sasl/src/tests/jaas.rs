@@ -18,6 +18,7 @@ fn reads_a_file_shared_with_kafka() {
                 optional;}\n\
                 ;\n\
                 KafkaServer { com.example.Custom required; }; Empty {};";
+
     for line_end in ["\n", "\r\n", "\r"] {
         let jaas = parse(&text.replace('\n', line_end)).unwrap();
         let server =
@@ -25,6 +26,7 @@ fn reads_a_file_shared_with_kafka() {
         for (user, password) in [("kafka-1.a", "hunter2"), ("a@B", "x//y"), ("c", "")] {
             assert!(server.verify_password(user, password), "{user}");
         }
+
         assert_fails(
             jaas.require("Empty"),
             "no section Empty (it has: KafkaServer, Server)",
@@ -107,6 +109,7 @@ fn a_property_that_is_not_set_fails_only_its_own_section() {
                 Service::Client,
             )
         };
+
         assert_fails(acceptor("S"), expected);
         acceptor("T").unwrap();
     }
@@ -123,6 +126,7 @@ fn properties_name_the_file_and_override_the_principal() {
         Jaas::load("${other}/jaas.conf".as_ref(), &given),
         "-Dother=VALUE",
     );
+
     for option in ["", "principal=a"] {
         let text =
             format!("S {{ com.sun.security.auth.module.Krb5LoginModule required {option}; }};");

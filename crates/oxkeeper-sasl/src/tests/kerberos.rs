@@ -29,6 +29,7 @@ fn with_a_real_kdc() {
         )
         .unwrap();
     }
+
     let dir = format!(
         "{}/oxkeeper-kdc-{}",
         std::env::temp_dir().display(),
@@ -50,6 +51,7 @@ fn with_a_real_kdc() {
         .env("KRB5_CONFIG", format!("{dir}/krb5.conf"))
         .status()
         .is_ok_and(|status| status.success());
+
     kdc(&["stop", &dir]);
     std::fs::remove_dir_all(&dir).unwrap();
     assert!(passed);

@@ -42,6 +42,7 @@ fn identities_follow_the_default_realm_that_java_finds() {
             ("more/b.conf", &more[0]),
             ("more/c", &more[1]),
         ];
+
         let names = with_files("realm", &files, |path| {
             NameMapper::from_properties(&properties(&[
                 ("java.security.krb5.conf", path),
@@ -64,6 +65,7 @@ fn lines_that_the_library_would_misread_are_named() {
             Krb5Config::load(Some(path))?.check()
         })
     };
+
     for (text, expected) in [
         (
             "# A\n [libdefaults]\n",
@@ -94,6 +96,7 @@ fn lines_that_the_library_would_misread_are_named() {
     ] {
         assert_fails(check(text), expected);
     }
+
     check("text\n[libdefaults]\nkey = \"\"\n  [realms]\nA =\n{\n}\n").unwrap();
     assert_fails(
         Krb5Config::load(Some("/no/such/file")),

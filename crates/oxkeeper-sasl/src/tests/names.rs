@@ -63,6 +63,7 @@ fn posix_classes_work_inside_and_outside_brackets() {
         true,
     )
     .unwrap();
+
     for (name, expected) in [
         ("aBc_1@B", "ac"),
         ("1a@B", "1a@B"),
@@ -71,6 +72,7 @@ fn posix_classes_work_inside_and_outside_brackets() {
     ] {
         assert_eq!(names.map(name).unwrap(), expected);
     }
+
     assert_fails(
         mapper(r"RULE:[1:$1](\p{L}+)", true, true),
         "classes other than POSIX",
@@ -88,6 +90,7 @@ fn a_missing_default_realm_is_reported_if_it_changes_identities() {
             .unwrap()
             .warning()
     };
+
     assert!(
         warning("true")
             .unwrap()

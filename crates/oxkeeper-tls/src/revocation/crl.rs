@@ -70,6 +70,7 @@ pub(super) fn parse_all(mut bytes: Vec<u8>) -> Result<Vec<Crl>, String> {
             .map(|list| vec![list])
             .map_err(|defect| format!("the CRL {defect}"));
     }
+
     let mut lists = Vec::new();
     for (label, block) in
         pem::blocks(&String::from_utf8_lossy(&bytes)).filter(|(label, _)| *label == "X509 CRL")
@@ -79,6 +80,7 @@ pub(super) fn parse_all(mut bytes: Vec<u8>) -> Result<Vec<Crl>, String> {
             .and_then(Crl::parse);
         lists.push(list.map_err(|defect| format!("CRL number {} {defect}", lists.len() + 1))?);
     }
+
     if lists.is_empty() {
         Err("found no CRL; expected PEM (BEGIN X509 CRL) or DER".into())
     } else {
@@ -122,6 +124,7 @@ impl<'a> Fields<'a> {
         let mut fields = signed.take(SEQUENCE)?.fields();
         let algorithm = signed.take(SEQUENCE)?;
         let _signature = signed.take(BIT_STRING)?;
+
         let _version = fields.take(INTEGER);
         fields
             .take(SEQUENCE)
@@ -135,6 +138,7 @@ impl<'a> Fields<'a> {
             Some(tagged) => tagged.fields().take(SEQUENCE)?.fields(),
             None => Elements(&[]),
         };
+
         (fields.is_empty() && signed.is_empty()).then_some(Fields {
             issuer,
             this_update,
@@ -227,9 +231,11 @@ impl Crl {
             covers_leaves: true,
             signers: Mutex::default(),
         };
+
         while !extensions.is_empty() {
             crl.apply(&take_extension(&mut extensions)?)?;
         }
+
         while !entries.is_empty() {
             let (serial, mut extensions) = take_entry(&mut entries).ok_or(Defect::Corrupt)?;
             while !extensions.is_empty() {
@@ -238,10 +244,12 @@ impl Crl {
                     return Err(Defect::Critical(extension.oid.to_id_string()));
                 }
             }
+
             // A source delivers far less than 4 GiB.
             let start = (serial.as_ptr().addr() - der.as_ptr().addr()) as u32;
             crl.serials.push(start..start + serial.len() as u32);
         }
+
         crl.serials.shrink_to_fit();
         crl.serials
             .sort_unstable_by_key(|serial| slice(&der, serial));
@@ -271,6 +279,7 @@ impl Crl {
             _ if extension.critical => return Err(Defect::Critical(extension.oid.to_id_string())),
             _ => {}
         }
+
         Ok(())
     }
 
@@ -326,6 +335,7 @@ impl Crl {
         {
             return Err("its CA lacks keyUsage cRLSign".into());
         }
+
         let mut signers = self.signers.lock().unwrap_or_else(PoisonError::into_inner);
         let is_authentic = || signature::is_signed_by(&self.der, issuer, algorithms) == Some(true);
         if !*signers
@@ -334,6 +344,7 @@ impl Crl {
         {
             return Err("the CRL is signed by another key or with a weak algorithm".into());
         }
+
         if self.this_update.as_secs() > now.as_secs() + CLOCK_SKEW_SECONDS {
             return Err(format!(
                 "the CRL is not valid before {}; check the clocks",

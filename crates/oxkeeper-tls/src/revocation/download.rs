@@ -65,12 +65,14 @@ pub(super) fn fetch(
     } else {
         CRL_TIME_MAX
     };
+
     let result = runtime.block_on(async {
         tokio::select! {
             result = within(time_max, follow(url, ocsp_request, bytes_max, TIMEOUT)) => result,
             _ = cancelled.wait_for(|is_cancelled| *is_cancelled) => Ok(Err(no_response("cancelled"))),
         }
     });
+
     // A name lookup cannot be cancelled, so it is left to end by itself.
     runtime.shutdown_background();
     result?
@@ -95,6 +97,7 @@ async fn follow(
         if status == StatusCode::OK {
             return read(response.into_body(), bytes_max, step_max).await;
         }
+
         let Some(location) = location.filter(|_| status.is_redirection()) else {
             return Err(Error::Unusable(format!("HTTP status {}", status.as_u16())));
         };
@@ -110,6 +113,7 @@ async fn follow(
         })?;
         ocsp_request = ocsp_request.filter(|_| status != StatusCode::SEE_OTHER);
     }
+
     Err(Error::Unusable(format!(
         "more than {REDIRECTS_MAX} redirects"
     )))
@@ -148,6 +152,7 @@ async fn send(
         .handshake(TokioIo::new(socket))
         .await
         .map_err(no_response)?;
+
     // Its errors reach the response or the body.
     tokio::spawn(connection);
     within(step_max, sender.send_request(request))
@@ -170,6 +175,7 @@ async fn read(mut body: Incoming, bytes_max: usize, step_max: Duration) -> Resul
         }
         bytes.extend_from_slice(&data);
     }
+
     Ok(bytes)
 }
 
@@ -196,6 +202,7 @@ mod tests {
             }
             socket
         });
+
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()

@@ -60,6 +60,7 @@ impl Revocation {
                 .unwrap_or_else(|| Err("reading it timed out".into()));
             lists.map_err(|error| format!("{key}: {}: {error}", file.location))?;
         }
+
         Ok(Revocation {
             key,
             file,
@@ -76,6 +77,7 @@ impl Revocation {
             .iter()
             .filter_map(|uri| Location::parse(uri))
             .collect();
+
         // A source logs its own failures. All start at once, so that unreachable ones cost a single
         // timeout.
         let points: Vec<_> = locations
@@ -85,6 +87,7 @@ impl Revocation {
         let _loaded = points
             .iter()
             .any(|point| matches!(point.lists(true), Some(Ok(_))));
+
         self.file.is_some() || !locations.is_empty() || self.responder(certificate).is_some()
     }
 
@@ -247,12 +250,14 @@ impl Revocation {
         let Some(file) = &self.file else {
             return Vec::new();
         };
+
         let lists = file.lists(false).and_then(Result::ok).unwrap_or_default();
         let has_current = |list| {
             lists
                 .iter()
                 .any(|other| other.has_issuer_of(list) && other.check_current(now).is_ok())
         };
+
         let problems = lists
             .iter()
             .filter(|list| !has_current(list))
@@ -296,6 +301,7 @@ fn find_or_add<T>(
         .position(matches)
         .and_then(|index| items.remove(index))
         .unwrap_or_else(create);
+
     if items.len() == capacity {
         items.pop_front();
     }

@@ -38,6 +38,7 @@ impl NewestLists {
         let is_authentic =
             |list: &Crl| list.is_from(&ca) && list.check_issued(&ca, &self.algorithms, now).is_ok();
         let mut authentic: Vec<_> = lists.iter_mut().filter(|list| is_authentic(list)).collect();
+
         let mut newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
         for list in &authentic {
             if !newest.iter().any(|known| known.supersedes(list)) {
@@ -45,6 +46,7 @@ impl NewestLists {
                 newest.push(Arc::clone(list));
             }
         }
+
         let mut is_rollback = false;
         for known in newest.iter() {
             if authentic.iter().any(|list| Arc::ptr_eq(list, known)) {
@@ -55,6 +57,7 @@ impl NewestLists {
                 is_rollback = true;
             }
         }
+
         is_rollback
     }
 }

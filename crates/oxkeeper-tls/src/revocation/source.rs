@@ -40,6 +40,7 @@ impl Location {
         if scheme.eq_ignore_ascii_case("http") {
             return Some(Location::Http(format!("http:{}", rest.replace(' ', "%20"))));
         }
+
         let path = rest
             .strip_prefix("//localhost")
             .or(rest.strip_prefix("//"))
@@ -127,12 +128,14 @@ impl Source {
             histories: Mutex::default(),
             cancellation: Cancellation::default(),
         });
+
         let mut previous = Previous::default();
         let thread = Periodic::spawn("crl", Arc::downgrade(&source), move |source| {
             source.reload(&mut previous)
         });
         let thread =
             thread.map_err(|error| source.publish(Err(format!("cannot start a thread: {error}"))));
+
         Arc::new(RunningSource {
             source,
             _thread: thread.ok(),
@@ -182,6 +185,7 @@ impl Source {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .clone();
+
         for ((name, _), history) in histories {
             // The CA may have been unknown when the current lists were loaded.
             history.apply(&mut current);
@@ -216,6 +220,7 @@ impl Source {
             );
         }
         previous.error = error;
+
         match self.location {
             Location::File(_) => RELOAD_INTERVAL,
             Location::Http(_) if previous.digest.is_none() => RETRY_INTERVAL,
@@ -232,11 +237,13 @@ impl Source {
         if stamp.is_some() && stamp == previous.stamp {
             return Ok(());
         }
+
         let bytes = self
             .location
             .read(&self.cancellation)
             .map_err(|error| error.to_string())?;
         previous.stamp = stamp;
+
         let digest = Some(Sha256::digest(&bytes).into());
         if previous.digest != digest {
             let mut lists: Vec<_> = crl::parse_all(bytes)?.into_iter().map(Arc::new).collect();
@@ -245,6 +252,7 @@ impl Source {
             previous.digest = digest;
             tracing::info!("loaded the CRL {}", self.location);
         }
+
         Ok(())
     }
 }
@@ -264,6 +272,7 @@ mod tests {
             silent.local_addr().unwrap()
         )));
         let _connection = silent.accept().unwrap();
+
         let source = Arc::downgrade(&running.source);
         drop(running);
         assert_eq!(

@@ -157,11 +157,13 @@ fn read_store(bytes: &[u8], keys: &mut Keys<'_>) -> Result<Entries, Error> {
             "integrity check (a signature instead of a password)".into(),
         ));
     }
+
     let mut data = store.data.to_der()?;
     keys.verify(&store.integrity_check.decode_as()?, &data)?;
     if let Ok(encrypted) = store.data.decode_as() {
         data = keys.decrypt(&encrypted, "STORE_ENCRYPTION")?;
     }
+
     read_entries(&data, keys)
 }
 
@@ -189,6 +191,7 @@ fn read_entries(data: &[u8], keys: &mut Keys<'_>) -> Result<Entries, Error> {
             _symmetric_key => {}
         }
     }
+
     Ok(entries)
 }
 
@@ -205,6 +208,7 @@ impl Keys<'_> {
             HMAC_SHA3_512 => mac_matches::<SimpleHmac<Sha3_512>>,
             other => return Err(Error::Unsupported(format!("MAC {other}"))),
         };
+
         let key = self.derive(&check.kdf, "INTEGRITY_CHECK")?;
         if matches(&key, data, check.mac.as_bytes()) {
             Ok(())
@@ -220,6 +224,7 @@ impl Keys<'_> {
                 encrypted.algorithm.oid
             )));
         }
+
         let Pbes2Parameters { kdf, cipher } = encrypted.algorithm.parameters().decode_as()?;
         let key = self.derive(&kdf, purpose)?;
         let content = encrypted.content.as_bytes();
@@ -241,6 +246,7 @@ impl Keys<'_> {
             AES256_KWP => unwrap(&key, content),
             other => return Err(Error::Unsupported(format!("cipher {other}"))),
         };
+
         plain.ok_or(Error::Password)
     }
 
@@ -253,6 +259,7 @@ impl Keys<'_> {
             .flat_map(|text| text.encode_utf16().chain([0]))
             .flat_map(u16::to_be_bytes)
             .collect();
+
         match kdf.oid {
             PBKDF2 => self.pbkdf2(&secret, &kdf.parameters().decode_as()?),
             SCRYPT => self.scrypt(&secret, &kdf.parameters().decode_as()?),
@@ -268,9 +275,11 @@ impl Keys<'_> {
         parameters: &Pbkdf2Parameters<'_>,
     ) -> Result<Vec<u8>, Error> {
         use aws_lc_rs::pbkdf2::{PBKDF2_HMAC_SHA512, derive};
+
         let mut key = self.reserve(parameters.iterations.into(), parameters.key_bytes)?;
         let iterations = NonZeroU32::new(parameters.iterations).ok_or_else(bad_parameters)?;
         let salt = parameters.salt.as_bytes();
+
         match parameters.prf.oid {
             // The default. A reload delays handshakes, and AWS-LC's assembly is fast in every build
             // profile.
@@ -291,6 +300,7 @@ impl Keys<'_> {
         if 128 * r * (n + r) > SCRYPT_BYTES_MAX {
             return Err(Error::Cost);
         }
+
         let mut key = self.reserve(n * r * r, parameters.key_bytes)?;
         let cost = scrypt::Params::new(n.trailing_zeros() as u8, r as u32, r as u32);
         let cost = cost
@@ -369,6 +379,7 @@ mod tests {
             password: "",
             rounds_left: KDF_ROUNDS_MAX,
         };
+
         for (cost, block_size) in [(1 << 22, 1), (1 << 14, 32), (u32::MAX, u16::MAX)] {
             let parameters = ScryptParameters {
                 salt: salt(),
@@ -379,6 +390,7 @@ mod tests {
             };
             assert!(matches!(keys.scrypt(b"a", &parameters), Err(Error::Cost)));
         }
+
         assert!(matches!(
             keys.pbkdf2(b"a", &pbkdf2(0)),
             Err(Error::Unsupported(_))

@@ -40,6 +40,7 @@ pub(crate) fn read(bytes: &[u8], password: &str) -> Result<Entries, String> {
     {
         return Err("the password is wrong, or the file is corrupt".into());
     }
+
     let mut rest = Bytes(content);
     rest.take(MAGIC.len()).ok_or_else(cut)?;
     let version = rest.number().ok_or_else(cut)?;
@@ -48,6 +49,7 @@ pub(crate) fn read(bytes: &[u8], password: &str) -> Result<Entries, String> {
             "unsupported JKS version {version}; expected 1 or 2"
         ));
     }
+
     let mut entries = Entries::default();
     for _ in 0..rest.number().ok_or_else(cut)? {
         let tag = rest.number().ok_or_else(cut)?;
@@ -78,6 +80,7 @@ pub(crate) fn read(bytes: &[u8], password: &str) -> Result<Entries, String> {
             }
         }
     }
+
     Ok(entries)
 }
 
@@ -89,6 +92,7 @@ fn show(hidden: &[u8], password: &[u8]) -> Option<Vec<u8>> {
     if algorithm.algorithm.to_id_string() != KEY_PROTECTOR {
         return None;
     }
+
     let (salt, rest) = content.as_ref().split_first_chunk::<SUM_BYTES>()?;
     let (hidden, sum) = rest.split_last_chunk::<SUM_BYTES>()?;
     let mut pad = salt.to_vec();
@@ -101,6 +105,7 @@ fn show(hidden: &[u8], password: &[u8]) -> Option<Vec<u8>> {
             .to_vec();
         key.extend(piece.iter().zip(&pad).map(|(byte, pad)| byte ^ pad));
     }
+
     (Sha1::new()
         .chain_update(password)
         .chain_update(&key)

@@ -55,6 +55,7 @@ pub(crate) fn identities(file: &StoreFile) -> Result<Vec<Identity>, StoreError> 
     if !found.identities.is_empty() {
         return Ok(found.identities);
     }
+
     let why = match found.locked_key {
         Some(alias) => format!(
             "cannot decrypt the key {alias:?}; set the store's password, which the key must share"
@@ -95,6 +96,7 @@ fn read(
         Some(StoreKind::Pem)
     };
     let kind = kind.ok_or_else(|| StoreError::Unknown { path: path.clone() })?;
+
     let password = password(file)?;
     // PEM files can be concatenated.
     let bytes = files
@@ -102,6 +104,7 @@ fn read(
         .map(|path| read_file(path))
         .collect::<Result<Vec<_>, _>>()?
         .join(&b'\n');
+
     let read = match kind {
         StoreKind::Pem => pem(&bytes, password.reveal()),
         StoreKind::Bcfks => {
@@ -119,6 +122,7 @@ fn password(file: &StoreFile) -> Result<Password, StoreError> {
     let Some(path) = &file.password_path else {
         return Ok(file.password.clone());
     };
+
     let bytes = read_file(path)?;
     let text = String::from_utf8(bytes).map_err(|_| StoreError::Content {
         path: path.clone(),
@@ -154,6 +158,7 @@ fn check_scrypt_memory(der: &[u8]) -> Result<(), String> {
         let Some(parameters) = parameters else {
             continue;
         };
+
         let blocks = u128::from(parameters.cost_parameter) + u128::from(parameters.parallelization);
         if 128 * u128::from(parameters.block_size) * blocks > bcfks::SCRYPT_BYTES_MAX.into() {
             let limit = bcfks::SCRYPT_BYTES_MAX >> 20;

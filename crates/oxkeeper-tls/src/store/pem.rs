@@ -103,9 +103,11 @@ fn decrypt(der: &[u8], password: &str) -> Result<Vec<u8>, String> {
     if password.is_empty() {
         return Err("the private key is encrypted, but no password is set".into());
     }
+
     super::check_scrypt_memory(der)?;
     let info = EncryptedPrivateKeyInfo::from_der(der)
         .map_err(|_| "the encrypted private key is corrupt")?;
+
     let key =
         if info.encryption_algorithm.oid == pkcs12::PKCS_12_PBE_WITH_SHAAND3_KEY_TRIPLE_DES_CBC {
             decrypt_triple_des(&info, password)
@@ -118,6 +120,7 @@ fn decrypt(der: &[u8], password: &str) -> Result<Vec<u8>, String> {
                 .ok()
                 .map(|key| key.as_bytes().to_vec())
         };
+
     // A wrong password yields valid padding once in 256 tries.
     key.filter(|key| PrivateKeyInfoRef::from_der(key).is_ok())
         .ok_or_else(|| {
@@ -138,6 +141,7 @@ fn decrypt_triple_des(info: &EncryptedPrivateKeyInfo, password: &str) -> Option<
     };
     let key = derive(Pkcs12KeyType::EncryptionKey, 24)?;
     let iv = derive(Pkcs12KeyType::Iv, 8)?;
+
     let cipher = cbc::Decryptor::<des::TdesEde3>::new_from_slices(&key, &iv).ok()?;
     cipher
         .decrypt_padded_vec::<Pkcs7>(info.encrypted_data.as_bytes())

@@ -18,6 +18,7 @@ pub(crate) fn read(bytes: &[u8], password: &str) -> Result<Entries, String> {
                 }
             }
         })?;
+
     let mut entries = Entries::default();
     for (_, entry) in store.entries() {
         match entry {
@@ -40,5 +41,6 @@ pub(crate) fn read(bytes: &[u8], password: &str) -> Result<Entries, String> {
             KeyStoreEntry::Secret(_) => {}
         }
     }
+
     Ok(entries)
 }

@@ -19,11 +19,13 @@ impl Frames {
             self.length = self.length << 8 | u32::from(*byte);
             self.prefix_seen += 1;
         }
+
         let body = (bytes.len() - prefix).min(self.length as usize);
         self.length -= body as u32;
         if self.prefix_seen == PREFIX_BYTES && self.length == 0 {
             self.prefix_seen = 0;
         }
+
         prefix + body
     }
 }
@@ -43,6 +45,7 @@ mod tests {
             let mut offset = 0;
             let mut ends = BTreeSet::new();
             let mut expected = BTreeSet::from([7, 11, 315, 320]);
+
             for mut write in bytes.chunks(size) {
                 expected.insert(offset + write.len());
                 while !write.is_empty() {
@@ -52,6 +55,7 @@ mod tests {
                     assert!(ends.insert(offset), "no progress at {offset}");
                 }
             }
+
             assert_eq!(ends, expected, "writes of {size} bytes");
         }
     }

@@ -94,10 +94,12 @@ fn bytes_arrive_as_they_were_sent_in_both_directions_at_once() {
             assert!(heard == sent, "other bytes than were sent");
         });
     };
+
     thread::scope(|scope| {
         scope.spawn(|| talk(&client));
         talk(&server);
     });
+
     assert_eq!(
         (client.stage(), server.peer_subject().as_deref()),
         (Stage::Secured, Some("CN=a"))
@@ -119,6 +121,7 @@ fn a_pinned_leaf_cannot_vouch_for_another_certificate() {
         std::fs::write(&path, text).unwrap();
         StoreFile::new(path)
     };
+
     let trust = file("trust.pem", pinned.pem());
     let with = |key_store: StoreFile| {
         let mut options = Options::new("ssl.");
@@ -130,12 +133,14 @@ fn a_pinned_leaf_cannot_vouch_for_another_certificate() {
         "own.pem",
         pinned.pem() + &pinned.key().serialize_pem(),
     ));
+
     params
         .distinguished_name
         .push(DnType::CommonName, "somebody else");
     let key = KeyPair::generate().unwrap();
     let signed = params.signed_by(&key, &pinned).unwrap();
     let other = with(file("other.pem", signed.pem() + &key.serialize_pem()));
+
     for (client, is_believed) in [(&own, true), (&other, false)] {
         let (client, server) = streams(client, &own);
         let heard = thread::scope(|scope| {
@@ -153,6 +158,7 @@ fn partial_writes_are_retried_and_arrive_once() {
     let of = context(issuer.member("a", &["localhost"]));
     let (client, server) = streams(&of, &of);
     let sent = pattern(8 << 20);
+
     let reader = thread::spawn(move || {
         server.finish_handshake(TIMEOUT).unwrap();
         // By now the other side has filled all buffers, most likely.
@@ -166,6 +172,7 @@ fn partial_writes_are_retried_and_arrive_once() {
             }
         }
     });
+
     let mut at = 0;
     let mut waits = 0;
     let end = Instant::now() + TIMEOUT;
@@ -181,6 +188,7 @@ fn partial_writes_are_retried_and_arrive_once() {
         }
     }
     client.shutdown(Shutdown::Write).unwrap();
+
     assert!(reader.join().unwrap() == sent, "other bytes than were sent");
     assert!(waits > 0);
 }
@@ -191,6 +199,7 @@ fn a_large_read_leaves_no_buffered_plaintext() {
     let of = context(issuer.member("a", &["localhost"]));
     let (client, server) = streams(&of, &of);
     let sent = pattern(1 << 20);
+
     thread::scope(|scope| {
         scope.spawn(|| {
             let mut client = &client;
@@ -198,6 +207,7 @@ fn a_large_read_leaves_no_buffered_plaintext() {
                 .for_each(|piece| client.write_all(piece).unwrap());
             client.shutdown(Shutdown::Write).unwrap();
         });
+
         let mut heard = Vec::new();
         let mut chunk = vec![0; 2 * RECORD_BYTES_MAX];
         loop {
@@ -454,6 +464,7 @@ fn changed_files_apply_to_the_next_handshake_unless_invalid() {
         client.join().unwrap().unwrap().unwrap()
     };
     assert_eq!(subject(&of), "CN=a");
+
     let newer = issuer
         .member("newer", &["localhost"])
         .key_store
@@ -465,6 +476,7 @@ fn changed_files_apply_to_the_next_handshake_unless_invalid() {
         assert!(Instant::now() < end, "it was not read again");
         thread::sleep(Duration::from_millis(50));
     }
+
     std::fs::write(&path, "half of a").unwrap();
     thread::sleep(crate::context::RELOAD_INTERVAL);
     assert_eq!(subject(&of), "CN=newer");
@@ -481,6 +493,7 @@ fn unsupported_settings_are_named() {
             .map(|of| of.warnings)
             .map_err(|error: TlsError| error.to_string())
     };
+
     assert_eq!(load(|_| {}), Ok(vec![]));
     let warnings = load(|o| {
         o.protocols = vec!["TLSv1.1".into(), "TLSv1.2".into()];
@@ -494,6 +507,7 @@ fn unsupported_settings_are_named() {
         warnings.contains("TLSv1.1") && warnings.contains("_CBC_SHA;"),
         "{warnings}"
     );
+
     for (change, why) in [
         (
             (|o| o.protocols = vec!["SSLv3".into()]) as fn(&mut Options),

@@ -23,6 +23,7 @@ pub(super) fn check(chain: &[&X509Certificate<'_>], role: Role) -> Result<(), Er
         {
             let constraints = Constraints::parse(extension.value)
                 .ok_or_else(|| refusal(ca, "has malformed or unsupported name constraints"))?;
+
             let is_anchor = depth == chain.len() - 1;
             let host =
                 names::common_name(chain[0]).filter(|name| is_host_name(name, role, is_anchor));
@@ -36,6 +37,7 @@ pub(super) fn check(chain: &[&X509Certificate<'_>], role: Role) -> Result<(), Er
             }
         }
     }
+
     Ok(())
 }
 
@@ -76,6 +78,7 @@ impl<'a> Constraints<'a> {
             }
             Some(bases)
         };
+
         let constraints = Constraints {
             permitted: bases(0xa0)?,
             excluded: bases(0xa1)?,
@@ -91,6 +94,7 @@ impl<'a> Constraints<'a> {
                 format!("violates its CA's name constraints with {what}"),
             )
         };
+
         let extension = certificate
             .subject_alternative_name()
             .map_err(|_| violation("a malformed subjectAltName"))?;
@@ -117,6 +121,7 @@ impl<'a> Constraints<'a> {
             !all.iter().filter(is_usable).any(|name| has_same_type(name, common))
         });
         all.extend(common);
+
         if !has_extension {
             all.extend(emails.iter().map(|email| GeneralName::RFC822Name(email)));
         }
@@ -148,6 +153,7 @@ impl<'a> Constraints<'a> {
             .excluded
             .iter()
             .filter(|base| has_same_type(name, base));
+
         !matches!(name, GeneralName::Invalid(..))
             && (permitted.peek().is_none()
                 || permitted.any(|base| is_within(name, base, false) == Some(true)))
@@ -166,12 +172,14 @@ fn has_same_type(a: &GeneralName<'_>, b: &GeneralName<'_>) -> bool {
 /// `partly` if any is.
 fn is_within(name: &GeneralName<'_>, base: &GeneralName<'_>, partly: bool) -> Option<bool> {
     use GeneralName::{DNSName, DirectoryName, IPAddress, RFC822Name, URI};
+
     let is_at = |host: &str, base: &str| {
         let host = host.trim_end_matches('.');
         let base = base.trim_end_matches('.');
         (base.is_empty() || base.starts_with('.') || host.len() == base.len())
             && is_in_domain(host, base, partly)
     };
+
     Some(match (name, base) {
         (DNSName(name), DNSName(base)) => is_in_domain(name, base, partly),
         (IPAddress(address), IPAddress(base)) => {
@@ -242,6 +250,7 @@ mod tests {
             .concat();
             Constraints::parse(&der).map(|constraints| constraints.permitted.len())
         };
+
         assert_eq!(permitting(b"\x82\x01a"), Some(1));
         assert_eq!(permitting(b"\x82\x01a\x80\x01\x00"), Some(1));
         for subtree in [

@@ -43,6 +43,7 @@ pub(super) fn check(
     rules::check_extensions(&leaf)?;
     rules::check_usage(&leaf, role)?;
     signature::check_key_size(&leaf)?;
+
     let others = others.iter().filter_map(|der| rules::parse(der).ok());
     let others: Vec<_> = others
         .map(|other| (subject::canonical(other.subject()), other))
@@ -75,6 +76,7 @@ impl<'a> Search<'a> {
     fn complete(&mut self, path: &Path<'a>) -> Result<(), Error> {
         let issuer = subject::canonical(path[path.len() - 1].issuer());
         let mut first_error = None;
+
         for (_, anchor) in self
             .trust
             .certificates
@@ -86,6 +88,7 @@ impl<'a> Search<'a> {
             };
             first_error.get_or_insert(error);
         }
+
         for (_, other) in self.others.iter().filter(|(name, _)| *name == issuer) {
             if path.len() < PATH_LENGTH_MAX
                 && path.iter().all(|used| used.as_raw() != other.as_raw())
@@ -96,6 +99,7 @@ impl<'a> Search<'a> {
                 first_error.get_or_insert(error);
             }
         }
+
         Err(first_error.unwrap_or(CertificateError::UnknownIssuer.into()))
     }
 
@@ -105,6 +109,7 @@ impl<'a> Search<'a> {
         self.check_signature(path, &anchor)?;
         rules::check_anchor(&anchor)?;
         constraints::check(&[path, &[&anchor]].concat(), self.role)?;
+
         let Some(revocation) = &self.trust.revocation else {
             return Ok(());
         };
@@ -133,6 +138,7 @@ impl<'a> Search<'a> {
                 .filter(|ca| ca.subject().as_raw() != ca.issuer().as_raw())
                 .count(),
         )?;
+
         self.complete(&[path, &[issuer]].concat())
     }
 

@@ -43,6 +43,7 @@ pub(crate) fn check_dates(certificate: &X509Certificate<'_>, time: UnixTime) -> 
     let validity = certificate.validity();
     let not_before = unix_time(validity.not_before);
     let not_after = unix_time(validity.not_after);
+
     if time > not_after {
         return Err(CertificateError::ExpiredContext { time, not_after }.into());
     }
@@ -62,9 +63,11 @@ pub(super) fn check_extensions(certificate: &X509Certificate<'_>) -> Result<(), 
         oid::OID_X509_EXT_SUBJECT_ALT_NAME,
         oid::OID_X509_EXT_NAME_CONSTRAINTS,
     ];
+
     certificate
         .extensions_map()
         .map_err(|_| refusal(certificate, "has a duplicate extension"))?;
+
     for extension in certificate.extensions() {
         let id = &extension.oid;
         match extension.parsed_extension() {
@@ -89,6 +92,7 @@ pub(super) fn check_extensions(certificate: &X509Certificate<'_>) -> Result<(), 
             }
         }
     }
+
     Ok(())
 }
 
@@ -136,6 +140,7 @@ pub(super) fn check_ca(
             "signed another certificate but lacks basicConstraints CA:TRUE",
         ));
     };
+
     if !certificate
         .key_usage()
         .is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()))
@@ -145,6 +150,7 @@ pub(super) fn check_ca(
             "signed another certificate but lacks keyUsage keyCertSign",
         ));
     }
+
     match constraints.path_len_constraint {
         Some(limit) if intermediates > limit as usize => Err(refusal(
             certificate,

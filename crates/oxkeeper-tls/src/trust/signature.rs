@@ -38,6 +38,7 @@ pub(crate) fn check_certificate(
     if certificate.signature_algorithm != certificate.tbs_certificate.signature {
         return Err(CertificateError::BadEncoding.into());
     }
+
     let signed = Signed {
         der: certificate.as_raw(),
         content: certificate.tbs_certificate.as_ref(),
@@ -66,6 +67,7 @@ pub(crate) fn is_signed_by(
     let content = &fields[..fields.len() - rest.len()];
     let (rest, algorithm) = AlgorithmIdentifier::from_der(rest).ok()?;
     let signature = BitString::from_der(rest).ok()?.1;
+
     Signed {
         der,
         content,
@@ -103,6 +105,7 @@ impl Signed<'_> {
                     .is_ok(),
             );
         }
+
         let id = field(der, 1);
         let mut named = algorithms
             .all
@@ -140,6 +143,7 @@ pub(crate) fn check_key_size(certificate: &X509Certificate<'_>) -> Result<(), Er
     let Ok(PublicKey::RSA(key)) = certificate.public_key().parsed() else {
         return Ok(());
     };
+
     let bits = 8 * key.modulus.iter().skip_while(|byte| **byte == 0).count();
     if bits >= RSA_BITS_MIN {
         return Ok(());

@@ -46,6 +46,7 @@ impl Responder {
         );
         let method = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.48.1");
         let access = [[AnyRef::from(&method), uri.unwrap()]].to_der().unwrap();
+
         let mut params = params("client", CLIENT, None);
         params
             .custom_extensions
@@ -83,6 +84,7 @@ impl Responder {
             .take_while(|line| !line.is_empty())
             .collect();
         assert_eq!(head[0], "POST /ocsp HTTP/1.1");
+
         let length = head
             .iter()
             .find_map(|line| line.strip_prefix("Content-Length: "))
@@ -90,6 +92,7 @@ impl Responder {
         let mut request = vec![0; length.parse().unwrap()];
         reader.read_exact(&mut request).unwrap();
         self.pki.write("request", request);
+
         let body = respond();
         write!(
             socket,
@@ -115,6 +118,7 @@ impl Responder {
         let line = format!(
             "ocsp -index index -CA root -respout response -noverify {request} {signer} {options}"
         );
+
         let output = Command::new("openssl")
             .args(line.split_whitespace())
             .current_dir(&self.pki.dir)
@@ -136,12 +140,14 @@ impl Responder {
         let outer = fields(&response);
         let body = fields(outer[1].value());
         let basic = fields(body[1].value());
+
         let mut data = basic[0].to_der().unwrap();
         for at in 0..data.len() - 6 {
             if data[at..].starts_with(b"\x18\x0f20") {
                 data[at + 2..at + 6].copy_from_slice(year);
             }
         }
+
         let signature = [vec![0], self.pki.root.key().sign(&data).unwrap()].concat();
         let signature = AnyRef::new(Tag::BitString, &signature).unwrap();
         let basic = [AnyRef::from_der(&data).unwrap(), basic[1], signature]
@@ -187,11 +193,13 @@ fn expect(
         return;
     };
     let server = responder.server(revoked_by_crl);
+
     assert!(
         responder.verdict(&server).contains("still loading"),
         "a handshake neither waits nor passes"
     );
     responder.serve(|| respond(&responder));
+
     // The query ends with its own timeout at the latest.
     let verdict = std::iter::repeat_with(|| responder.verdict(&server))
         .find(|text| !text.contains("still loading"))
@@ -207,6 +215,7 @@ fn expect(
 fn only_a_good_and_current_response_for_the_certificate_clears_it() {
     let expect =
         |expected, respond: fn(&Responder) -> Vec<u8>| expect("status", expected, None, respond);
+
     expect("ok", |r| r.openssl(GOOD, ""));
     expect("ok", |r| {
         r.openssl(GOOD, "-ndays 1 -resp_key_id -resp_no_certs")
@@ -238,6 +247,7 @@ fn only_the_ca_or_its_delegate_may_sign() {
     use ExtendedKeyUsagePurpose::{Any, OcspSigning};
     let expect =
         |expected, respond: fn(&Responder) -> Vec<u8>| expect("signer", expected, None, respond);
+
     expect("ok", |r| r.delegated(&r.pki.root, OcspSigning, 2200));
     expect("lacks extendedKeyUsage OCSPSigning", |r| {
         r.delegated(&r.pki.root, Any, 2200)
@@ -318,11 +328,13 @@ fn a_refresh_finds_a_revocation_and_a_replay_does_not_undo_it() {
     let Some(r) = Responder::new("refresh") else {
         return;
     };
+
     let server = r.server(None);
     let untrusted = r
         .pki
         .context(r.params("never-requested"), &ca("root", None));
     assert!(handshake(untrusted, server.clone()).is_err());
+
     let good = r.openssl(GOOD, "-issuer root -serial 0x80");
     let revoked = r.openssl(REVOKED, "-issuer root -serial 0x80");
     let handshakes = std::sync::Mutex::new(());
@@ -332,6 +344,7 @@ fn a_refresh_finds_a_revocation_and_a_replay_does_not_undo_it() {
             .map(|_one_at_a_time| r.verdict(&server))
             .unwrap()
     };
+
     // A new request proves that the previous response has been processed.
     let steps = [
         ("still loading", good.clone()),
@@ -367,6 +380,7 @@ fn a_tool_waits_for_the_response_and_a_server_preloads_its_own() {
         let Some(r) = Responder::new("waiting") else {
             return;
         };
+
         let [own, server] = [(); 2].map(|()| r.pki.context(r.params("ocsp"), &r.pki.root));
         let dir = &r.pki.dir;
         let files = PemFiles {
@@ -375,6 +389,7 @@ fn a_tool_waits_for_the_response_and_a_server_preloads_its_own() {
             key: None,
         };
         let find = |key: &str| (key == "zookeeper.ssl.ocsp").then(|| "true".into());
+
         std::thread::scope(|scope| {
             scope.spawn(|| (0..2).for_each(|_| r.serve(|| r.openssl(index, ""))));
             let tool = client::context(&find, &files, Reload::Never)

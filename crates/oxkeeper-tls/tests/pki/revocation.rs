@@ -107,6 +107,7 @@ impl Pki {
             issuer.pem(),
         ]
         .concat();
+
         let key_store = Some(StoreFile::new(self.write("key.pem", chain)));
         let trust_store = Some(StoreFile::new(self.write("ca.pem", self.root.pem())));
         Context::for_both(
@@ -199,9 +200,11 @@ fn edited(
             .collect()
     };
     let encode = |tag, content: &[u8]| AnyRef::new(tag, content).unwrap().to_der().unwrap();
+
     let mut signed: Vec<_> = fields(list.signed_by(ca).unwrap().der());
     let mut content = fields(&signed[0]);
     edit(&mut content);
+
     signed[0] = encode(Tag::Sequence, &content.concat());
     signed[2] = encode(
         Tag::BitString,
@@ -342,8 +345,10 @@ fn an_older_crl_never_replaces_a_newer_one() {
             ca,
         )
     };
+
     let (root, impostor) = (&pki.root, ca("root", None));
     let server = pki.server(Some(&list(2022, 5, &[CLIENT], root)));
+
     for (lists, expected) in [
         (list(2024, 9, &[], &impostor), "signed by another key"),
         (
@@ -391,6 +396,7 @@ fn downloads_never_block_a_handshake_and_need_a_trusted_certificate() {
             Some(&format!("http://{}/{path}", http.local_addr().unwrap())),
         )
     };
+
     let impostor = ca("root", None);
     assert!(verdict(&impostor, "untrusted").contains("BadSignature"));
     assert!(verdict(&pki.root, "ca.crl").contains("still loading"));
@@ -409,6 +415,7 @@ fn downloads_never_block_a_handshake_and_need_a_trusted_certificate() {
 fn downloads_follow_relative_redirects_also_over_ipv6() {
     let pki = Pki::new("redirect");
     let list = revoking(&[]).signed_by(&pki.root).unwrap();
+
     // Some containers have no IPv6.
     for http in [TcpListener::bind("127.0.0.1:0").unwrap()]
         .into_iter()
@@ -423,6 +430,7 @@ fn downloads_follow_relative_redirects_also_over_ipv6() {
                 Some(&format!("http://{host}/a/b/ca.crl")),
             )
         };
+
         assert!(verdict().contains("still loading"));
         assert!(
             serve(&http, "302 Found\r\nLocation: ../new.crl?v=2", b"")
@@ -461,6 +469,7 @@ fn bad_responses_are_reported() {
                 Some(&format!("http://{}/ca.crl", http.local_addr().unwrap())),
             )
         };
+
         verdict();
         (0..requests).for_each(|_| drop(serve(&http, status, b"")));
         eventually(expected, verdict);
@@ -472,6 +481,7 @@ fn the_file_does_not_hide_a_revocation_at_the_distribution_point() {
     let pki = Pki::new("both");
     let clean = pem(revoking(&[]), &pki.root);
     let revoked = pem(revoking(&[CLIENT]), &pki.root);
+
     for (status, expected) in [
         ("200 OK", "is revoked according to http://"),
         ("503 Unavailable", "ok"),
@@ -489,6 +499,7 @@ fn the_file_does_not_hide_a_revocation_at_the_distribution_point() {
         serve(&http, status, revoked.as_bytes());
         eventually(expected, verdict);
     }
+
     let point = format!("file://{}", pki.write("point", clean).display());
     assert!(
         pki.verdict(&pki.server(Some(&revoked)), &pki.root, Some(&point))
@@ -500,12 +511,14 @@ fn the_file_does_not_hide_a_revocation_at_the_distribution_point() {
 fn a_crl_without_an_end_date_or_with_a_corrupt_entry_clears_nothing() {
     const NEXT_UPDATE: usize = 4;
     const ENTRIES: usize = 5;
+
     let pki = Pki::new("edited");
     let endless = |serials| {
         edited(revoking(serials), &pki.root, |fields| {
             drop(fields.remove(NEXT_UPDATE))
         })
     };
+
     for (list, expected) in [
         (edited(revoking(&[7]), &pki.root, |_| ()), "ok"),
         (
@@ -549,6 +562,7 @@ fn a_client_rejects_a_revoked_server() {
             certificate: Some(pki.dir.path().join("key.pem")),
             key: None,
         };
+
         let context = client::context(&find, &files, Reload::Never)
             .unwrap()
             .unwrap();
@@ -568,6 +582,7 @@ fn the_notice_before_expiry_scales_with_the_lifetime() {
     let before = |days| {
         UnixTime::since_unix_epoch(Duration::from_secs(end.unix_timestamp() as u64) - day * days)
     };
+
     for (lifetime, notice) in [(365, 30), (8, 2)] {
         let mut params = params("server", SERVER, None);
         params.not_before = end - day * lifetime;
@@ -578,6 +593,7 @@ fn the_notice_before_expiry_scales_with_the_lifetime() {
                         +00:00; renew it";
         assert_eq!(context.expiry_warnings(before(notice)), [expected]);
     }
+
     assert!(
         pki.server(Some(&pem(revoking(&[]), &pki.root)))
             .expiry_warnings(before(1))[0]

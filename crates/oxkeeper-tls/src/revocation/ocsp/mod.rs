@@ -118,6 +118,7 @@ impl Responder {
         if cache.schedule(query) {
             self.0.due.notify_one();
         }
+
         if cache.threads.len() < cache.entries.len().min(THREADS_MAX) {
             let shared = self.0.clone();
             match std::thread::Builder::new()
@@ -131,6 +132,7 @@ impl Responder {
                 Err(_) => {}
             }
         }
+
         if may_block {
             cache = self.0.wait_for_new_entries(cache);
         }
@@ -190,6 +192,7 @@ impl Shared {
             if self.cancellation.is_cancelled() {
                 return;
             }
+
             let is_outage = matches!(response, Err(download::Error::NoResponse(_)));
             let response =
                 response.map_err(|error| format!("cannot query the OCSP responder: {error}"));
@@ -207,12 +210,14 @@ impl Shared {
             if query.not_after < now {
                 cache.entries.remove(&query.id);
             }
+
             let entry = cache.entries.get_mut(&query.id);
             let has_recovered =
                 result.is_ok() && entry.as_ref().is_some_and(|entry| entry.error.is_some());
             let new_error = entry.and_then(|entry| entry.record(result));
             cache.retry_failures(has_recovered);
             drop(cache);
+
             self.finished.notify_all();
             if let Some(error) = new_error.filter(|_| !is_known_outage) {
                 tracing::warn!(
@@ -242,6 +247,7 @@ impl Shared {
                 Some((due, _)) => due.saturating_duration_since(Instant::now()),
                 None => REFRESH_INTERVAL,
             };
+
             cache = self
                 .due
                 .wait_timeout(cache, pause)
@@ -266,6 +272,7 @@ impl Cache {
         if failed.peek().is_none() {
             self.outage = None;
         }
+
         let idle = failed.filter_map(|entry| Some((entry.queried, entry.due.as_mut()?)));
         if has_recovered {
             idle.for_each(|(_, due)| *due = now);
@@ -285,6 +292,7 @@ impl Cache {
             let soon = queried + REFRESH_INTERVAL_MIN;
             return std::mem::replace(due, soon) > soon;
         }
+
         if self.entries.len() >= ENTRIES_MAX
             && let Some(oldest) = self
                 .entries
@@ -294,6 +302,7 @@ impl Cache {
         {
             self.entries.remove(&oldest.id);
         }
+
         let entry = Entry {
             query: query.into(),
             statement: None,
@@ -313,6 +322,7 @@ impl Entry {
         let now = Instant::now();
         self.queried = Some(now);
         self.due = Some(now + REFRESH_INTERVAL);
+
         // A replayed response cannot undo a revocation. A revocation counts even from a replica
         // with an earlier date.
         if let Ok(mut new) = result
@@ -329,6 +339,7 @@ impl Entry {
                 .map_or(new.this_update, |old| old.this_update.max(new.this_update));
             self.statement = Some(new);
         }
+
         let previous = std::mem::replace(&mut self.error, result.err());
         self.error.clone().filter(|_| self.error != previous)
     }
@@ -337,6 +348,7 @@ impl Entry {
         let Some(statement) = self.statement else {
             return self.error.clone().map_or(Verdict::Pending, Verdict::Failed);
         };
+
         match (statement.status, statement.check_dates(now), &self.error) {
             (Status::Revoked, ..) => Verdict::Revoked,
             (Status::Unknown, ..) => Verdict::Failed("the OCSP responder does not know it".into()),
@@ -369,6 +381,7 @@ mod tests {
             Verdict::Pending
         );
         let _connection = silent.accept().unwrap();
+
         let shared = Arc::downgrade(&responder.0);
         drop(responder);
         assert_eq!(shared.strong_count(), 0, "a thread still holds the cache");

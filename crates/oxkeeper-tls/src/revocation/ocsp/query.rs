@@ -92,6 +92,7 @@ impl Query {
             issuer_key_hash: hash(&issuer.public_key().subject_public_key.data)?,
             serial: AnyRef::new(Tag::Integer, certificate.raw_serial())?,
         };
+
         Ok(Query {
             id: id.to_der()?,
             // OCSPRequest, TBSRequest, requestList and Request, without their optional fields. Java
@@ -137,6 +138,7 @@ impl Query {
                     extension.oid
                 )));
             }
+
             let status = match single.status.tag() {
                 Tag::ContextSpecific {
                     number: TagNumber(0),
@@ -155,6 +157,7 @@ impl Query {
                 next_update,
             });
         }
+
         let worst = statements
             .into_iter()
             .max_by_key(|statement| statement.status);
@@ -179,9 +182,11 @@ impl Query {
                 )
             })
         };
+
         if is_signer(&issuer)? {
             return Ok(());
         }
+
         let mut problem = "is signed neither by the CA nor by its delegated responder".to_owned();
         for certificate in basic.certificates.iter().flatten().take(SIGNERS_MAX) {
             let certificate = certificate.to_der()?;
@@ -194,6 +199,7 @@ impl Query {
                 problem = format!("has an unauthorised signer: {}", describe(&error, ""));
             }
         }
+
         Err(Error::Invalid(problem))
     }
 
