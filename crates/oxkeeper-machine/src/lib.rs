@@ -9,6 +9,8 @@
 pub mod descriptors;
 pub mod file;
 #[doc(hidden)]
+pub mod internal;
+#[doc(hidden)]
 pub mod journal;
 pub mod net;
 pub mod process;

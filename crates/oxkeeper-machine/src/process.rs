@@ -18,24 +18,24 @@ pub const BEGINS_ANEW: i32 = -1;
 /// Re-executes the program with the same arguments and without any cleanup, as if it had crashed
 /// and been restarted.
 pub fn restart() -> ! {
-    let Some(machine) = simulation() else {
-        let mut arguments = std::env::args_os();
-        // An upgrade may have replaced the binary, and then its old path no longer exists.
-        let program = std::env::current_exe()
-            .ok()
-            .filter(|path| path.exists())
-            .unwrap_or("/proc/self/exe".into());
-        let mut command = Command::new(program);
-        if let Some(name) = arguments.next() {
-            command.arg0(name);
-        }
+    if let Some(machine) = simulation() {
+        machine.exit(BEGINS_ANEW);
+    }
 
-        let error = command.args(arguments).exec();
-        eprintln!("cannot restart the server process: {error}. Exiting; start it again.");
-        std::process::exit(1);
-    };
+    let mut arguments = std::env::args_os();
+    // An upgrade may have replaced the binary, and then its old path no longer exists.
+    let program = std::env::current_exe()
+        .ok()
+        .filter(|path| path.exists())
+        .unwrap_or("/proc/self/exe".into());
+    let mut command = Command::new(program);
+    if let Some(name) = arguments.next() {
+        command.arg0(name);
+    }
 
-    machine.exit(BEGINS_ANEW)
+    let error = command.args(arguments).exec();
+    eprintln!("cannot restart the server process: {error}. Exiting; start it again.");
+    std::process::exit(1)
 }
 
 /// A number that differs from process to process. The standard library seeds its hashers from the

@@ -4,13 +4,12 @@
 mod poll;
 mod reserved;
 mod send_queue;
-mod send_window;
+pub(crate) mod send_window;
 mod simulated;
 
 pub use crate::simulation::Event;
 pub use poll::{Poll, Registry, Source, Waker};
 pub use reserved::ReservedPort;
-pub use send_window::SendWindow;
 
 use crate::simulation::{SocketId, simulation};
 use bytes::BytesMut;
@@ -206,7 +205,8 @@ impl TcpStream {
     }
 
     /// Whether the kernel has sent all output, or some of it within `period`. False where it cannot
-    /// tell.
+    /// tell. Not API.
+    #[doc(hidden)]
     pub fn is_draining(&self, period: Duration) -> bool {
         self.kernel_socket()
             .is_some_and(|socket| send_queue::is_draining(socket, period).unwrap_or(false))
@@ -263,7 +263,7 @@ impl TcpStream {
     ) -> io::Result<usize> {
         let start = buffer.len();
         let Stream::Real(socket) = &self.0 else {
-            // Initialising the memory is the price here, so ask for little more than what is there.
+            // This path must zero the memory first, so it reserves little more than has arrived.
             buffer.resize(start + bytes_max.min(self.arrived().max(4096)), 0);
             let received = self.receive(&mut buffer[start..], waits);
             buffer.truncate(start + received.as_ref().unwrap_or(&0));
@@ -304,7 +304,8 @@ impl TcpStream {
     }
 
     /// Like [`TcpStream::send_now_vectored`], but copies little under TLS. A short write does not
-    /// mean that the socket is full.
+    /// mean that the socket is full. Not API.
+    #[doc(hidden)]
     pub fn send_prefix(&self, parts: &[IoSlice]) -> io::Result<usize> {
         /// Small parts are gathered, because each would otherwise cost a TLS record and a system
         /// call.
@@ -390,7 +391,7 @@ impl TcpStream {
         }
     }
 
-    /// See [`Secured::check_client_hosts`].
+    /// See [`Secured::check_client_hosts`]. Not API.
     #[doc(hidden)]
     pub fn check_client_hosts(&self, hosts: &[String]) -> io::Result<()> {
         match &self.0 {

@@ -30,23 +30,24 @@ enum Kind {
 /// A socket that can be registered.
 pub trait Source {
     #[doc(hidden)]
-    fn place(&self) -> Place;
+    fn place(&self) -> SocketHandle;
 }
 
+/// How a poller refers to a socket.
 #[doc(hidden)]
-pub enum Place {
+pub enum SocketHandle {
     Real(RawFd, Interest),
     Simulated(SocketId),
 }
 
 impl Source for TcpStream {
-    fn place(&self) -> Place {
+    fn place(&self) -> SocketHandle {
         match &self.0 {
             Stream::Real(socket) => {
-                Place::Real(socket.as_raw_fd(), Interest::READABLE | Interest::WRITABLE)
+                SocketHandle::Real(socket.as_raw_fd(), Interest::READABLE | Interest::WRITABLE)
             }
-            Stream::Simulated(socket) => Place::Simulated(socket.id),
-            Stream::Secured(secured) => Place::Real(
+            Stream::Simulated(socket) => SocketHandle::Simulated(socket.id),
+            Stream::Secured(secured) => SocketHandle::Real(
                 secured.socket().as_raw_fd(),
                 Interest::READABLE | Interest::WRITABLE,
             ),
@@ -55,10 +56,12 @@ impl Source for TcpStream {
 }
 
 impl Source for TcpListener {
-    fn place(&self) -> Place {
+    fn place(&self) -> SocketHandle {
         match &self.0 {
-            Listener::Real(listener) => Place::Real(listener.as_raw_fd(), Interest::READABLE),
-            Listener::Simulated(id) => Place::Simulated(*id),
+            Listener::Real(listener) => {
+                SocketHandle::Real(listener.as_raw_fd(), Interest::READABLE)
+            }
+            Listener::Simulated(id) => SocketHandle::Simulated(*id),
         }
     }
 }
@@ -129,10 +132,10 @@ impl Registry {
 
     pub fn register(&self, source: &impl Source, token: usize) -> io::Result<()> {
         match (&self.0, source.place()) {
-            (Kind::Real(registry), Place::Real(fd, interest)) => {
+            (Kind::Real(registry), SocketHandle::Real(fd, interest)) => {
                 registry.register(&mut SourceFd(&fd), Token(token), interest)
             }
-            (Kind::Simulated(poll), Place::Simulated(socket)) => {
+            (Kind::Simulated(poll), SocketHandle::Simulated(socket)) => {
                 simulation()
                     .expect("a simulated poll has a machine")
                     .watch(socket, *poll, token);
@@ -144,8 +147,10 @@ impl Registry {
 
     pub fn deregister(&self, source: &impl Source) -> io::Result<()> {
         match (&self.0, source.place()) {
-            (Kind::Real(registry), Place::Real(fd, _)) => registry.deregister(&mut SourceFd(&fd)),
-            (_, Place::Simulated(socket)) => {
+            (Kind::Real(registry), SocketHandle::Real(fd, _)) => {
+                registry.deregister(&mut SourceFd(&fd))
+            }
+            (_, SocketHandle::Simulated(socket)) => {
                 simulation()
                     .expect("a simulated poll has a machine")
                     .unwatch(socket);

@@ -20,12 +20,13 @@ pub(crate) struct Delivery {
 pub(crate) fn has_unsent(socket: &TcpStream) -> io::Result<bool> {
     use rustix::ioctl::{Getter, Opcode, ioctl};
     // SAFETY: this request writes one `int`.
-    Ok(unsafe {
+    let unsent_bytes = unsafe {
         ioctl(
             socket,
             Getter::<{ libc::SIOCOUTQNSD as Opcode }, libc::c_int>::new(),
         )
-    }? > 0)
+    }?;
+    Ok(unsent_bytes > 0)
 }
 
 /// Whether sent data has timed out and is still unacknowledged.
@@ -111,21 +112,21 @@ fn tcp_info(socket: &TcpStream) -> io::Result<[u8; 168]> {
 }
 
 #[cfg(not(target_os = "linux"))]
-pub fn delivery(_: &TcpStream) -> Option<Delivery> {
+pub(crate) fn delivery(_: &TcpStream) -> Option<Delivery> {
     None
 }
 
 #[cfg(not(target_os = "linux"))]
-pub fn has_unsent(_: &TcpStream) -> io::Result<bool> {
+pub(crate) fn has_unsent(_: &TcpStream) -> io::Result<bool> {
     Ok(false)
 }
 
 #[cfg(not(target_os = "linux"))]
-pub fn is_retransmitting(_: &TcpStream) -> io::Result<bool> {
+pub(crate) fn is_retransmitting(_: &TcpStream) -> io::Result<bool> {
     Ok(false)
 }
 
 #[cfg(not(target_os = "linux"))]
-pub fn is_draining(_: &TcpStream, _: Duration) -> io::Result<bool> {
+pub(crate) fn is_draining(_: &TcpStream, _: Duration) -> io::Result<bool> {
     Ok(false)
 }

@@ -22,12 +22,11 @@ fn machine() -> &'static dyn Simulation {
 
 impl Simulated {
     pub(crate) fn new(id: SocketId, nonblocking: bool) -> Simulated {
-        let [read_timeout, write_timeout] = [0; 2].map(AtomicU64::new);
         Simulated {
             id,
             nonblocking: AtomicBool::new(nonblocking),
-            read_timeout,
-            write_timeout,
+            read_timeout: AtomicU64::new(0),
+            write_timeout: AtomicU64::new(0),
         }
     }
 
