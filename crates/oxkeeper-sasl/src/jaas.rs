@@ -39,10 +39,9 @@ impl Jaas {
             Some(text) => {
                 let expanded =
                     jaas_syntax::expand(text.strip_prefix('=').unwrap_or(text), properties, true);
-                local_path(
-                    &expanded
-                        .map_err(|why| Error::new(why).context(format!("the JAAS file {text}")))?,
-                )
+                local_path(&expanded.map_err(|error| {
+                    Error::new(error.to_string()).context(format!("the JAAS file {text}"))
+                })?)
             }
             None => path.into(),
         };
@@ -183,7 +182,7 @@ impl Section {
             return Err(error);
         }
 
-        let place = |module: &Module| {
+        let location = |module: &Module| {
             format!(
                 "{} line {}, section {}",
                 self.source, module.line, self.name
@@ -203,10 +202,10 @@ impl Section {
             let text = format!(
                 "the login module {class} is not supported; use {digest} or {KERBEROS_MODULE}"
             );
-            return Err(Error::new(text).context(place(module)));
+            return Err(Error::new(text).context(location(module)));
         }
 
-        build().map_err(|error| error.context(place(&self.modules[0])))
+        build().map_err(|error| error.context(location(&self.modules[0])))
     }
 }
 

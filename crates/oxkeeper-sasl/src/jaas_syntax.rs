@@ -89,13 +89,21 @@ pub(crate) fn parse(
     Ok(sections)
 }
 
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ExpandError {
+    #[error("the system property in ${{{name}}} is not set; set it with -D{name}=VALUE")]
+    NotSet { name: String },
+    #[error("a system property expands to an empty value; give it one")]
+    Empty,
+}
+
 /// Replaces each `${property}`. Unless `is_public`, an error does not quote the value, which may be
 /// a password.
 pub(crate) fn expand(
     value: &str,
     properties: &Properties,
     is_public: bool,
-) -> Result<String, String> {
+) -> Result<String, ExpandError> {
     let mut expanded = String::new();
     let mut rest = value;
     while let Some((before, after)) = rest.split_once("${") {
@@ -109,7 +117,7 @@ pub(crate) fn expand(
         } else {
             let replacement = crate::jaas::property(properties, name).ok_or_else(|| {
                 let name = if is_public { name } else { "NAME" };
-                format!("the system property in ${{{name}}} is not set; set it with -D{name}=VALUE")
+                ExpandError::NotSet { name: name.into() }
             })?;
             expanded.extend([before, &replacement]);
         }
@@ -118,7 +126,7 @@ pub(crate) fn expand(
     expanded.push_str(rest);
 
     if expanded.is_empty() && !value.is_empty() {
-        return Err("a system property expands to an empty value; give it one".into());
+        return Err(ExpandError::Empty);
     }
     Ok(expanded)
 }
@@ -164,7 +172,9 @@ impl Parser<'_> {
             let is_public = matches!(&*key, "principal" | "keyTab" | "ticketCache" | "username");
             match expand(&value, self.properties, is_public) {
                 Ok(value) => drop(options.insert(key, Secret(value))),
-                Err(text) => unexpanded = unexpanded.or_else(|| Some(self.error(line, &text))),
+                Err(error) => {
+                    unexpanded = unexpanded.or_else(|| Some(self.error(line, &error.to_string())))
+                }
             }
         }
         self.advance()?;

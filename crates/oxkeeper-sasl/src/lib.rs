@@ -10,13 +10,17 @@
 //! ```
 //! use oxkeeper_sasl::{Acceptor, Initiator, Jaas, Properties, ServerStep, Service};
 //!
-//! let text = r#"Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_bob="secret"; };"#;
+//! let text = r#"Server {
+//!     org.apache.zookeeper.server.auth.DigestLoginModule required user_bob="secret";
+//! };"#;
 //! let jaas = Jaas::parse("jaas.conf", text, &Properties::new())?;
 //! let mut server = Acceptor::from_section(jaas.require("Server")?, Service::Client)?.start();
-//! let mut client = Initiator::digest("bob", "secret", Service::Client).start("zookeeper/localhost");
+//! let bob = Initiator::digest("bob", "secret", Service::Client);
+//! let mut client = bob.start("zookeeper/localhost");
 //!
 //! let ServerStep::Challenge(challenge) = server.step(&client.initial()?)? else { panic!() };
-//! let ServerStep::Done { token, identity } = server.step(&client.step(&challenge)?.unwrap())? else { panic!() };
+//! let response = client.step(&challenge)?.unwrap();
+//! let ServerStep::Done { token, identity } = server.step(&response)? else { panic!() };
 //! assert_eq!(client.step(&token.unwrap())?, None);
 //! assert_eq!(identity, "bob");
 //! # Ok::<(), oxkeeper_sasl::Error>(())

@@ -211,14 +211,18 @@ mod tests {
     proptest! {
         #[test]
         fn arbitrary_packets_end_in_an_error(
-            packets in prop::collection::vec((-2..3, prop::collection::vec(any::<u8>(), 0..4)), 0..9),
+            packets in prop::collection::vec(
+                (-2..3, prop::collection::vec(any::<u8>(), 0..4)),
+                0..9,
+            ),
             cut in 0..200_usize,
         ) {
             prop_assert!(log_in(&packets).is_err());
             let mut stream = script(&packets);
             stream.0.get_mut().truncate(cut);
             prop_assert!(accept(&mut stream, &acceptor(), |_| Ok(())).is_err());
-            prop_assert!(stream.1.ends_with(b"\x5f\x24\x35\x01\x35\x01\xed\xcc\xff\xff\xff\xff\0\0\0\0"));
+            let error_packet = b"\x5f\x24\x35\x01\x35\x01\xed\xcc\xff\xff\xff\xff\0\0\0\0";
+            prop_assert!(stream.1.ends_with(error_packet));
         }
     }
 }

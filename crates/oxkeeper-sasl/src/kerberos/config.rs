@@ -39,14 +39,11 @@ impl Krb5Config {
 
         let mut config = Krb5Config::default();
         for path in paths.iter().filter(|path| needs_one || !is_missing(path)) {
-            config.include(
-                if path.is_dir() {
-                    "includedir"
-                } else {
-                    "include"
-                },
-                path,
-            )?;
+            if path.is_dir() {
+                config.read_directory(path)?;
+            } else {
+                config.read(path)?;
+            }
         }
         Ok(config)
     }
@@ -103,20 +100,24 @@ impl Krb5Config {
         let mut section = None;
         let mut depth = 0usize;
         while let Some((raw, line, number)) = lines.next() {
-            let place = || format!("{} line {number}", path.display());
+            let location = || format!("{} line {number}", path.display());
             let mut problem = None;
             if let Some((directive @ ("include" | "includedir"), target)) =
                 line.split_once([' ', '\t'])
             {
-                self.include(directive, target.trim().as_ref())
-                    .map_err(|error| {
-                        // A circular include would repeat its place until the message is cut off.
-                        if self.files > FILES_MAX {
-                            error
-                        } else {
-                            error.context(place())
-                        }
-                    })?;
+                let target = Path::new(target.trim());
+                let included = match directive {
+                    "include" => self.read(target),
+                    _ => self.read_directory(target),
+                };
+                included.map_err(|error| {
+                    // A circular include would repeat its location until the message is cut off.
+                    if self.files > FILES_MAX {
+                        error
+                    } else {
+                        error.context(location())
+                    }
+                })?;
                 problem = (!raw.starts_with(directive))
                     .then_some("MIT Kerberos cannot read an indented include; unindent it");
             } else if let Some(header) = line.strip_prefix('[') {
@@ -132,12 +133,13 @@ impl Krb5Config {
                 depth = depth.saturating_sub(1);
             } else if let (Some(section), Some((key, value))) = (section, line.split_once('=')) {
                 let value = value.trim();
-                if value == "{"
+                // The brace may stand on the next line, which is then consumed.
+                let opens_block = value == "{"
                     || (value.is_empty()
                         && lines
                             .next_if(|(_, next, _)| next.starts_with('{'))
-                            .is_some())
-                {
+                            .is_some());
+                if opens_block {
                     depth += 1;
                 } else if value.starts_with('{') && value[1..].trim_start().starts_with('#') {
                     depth += 1;
@@ -149,7 +151,7 @@ impl Krb5Config {
                          \"\" after =",
                     );
                 } else if key.trim() == "kdc" && value.contains([' ', '\t', ',']) {
-                    self.kdc_lists.push(place());
+                    self.kdc_lists.push(location());
                 } else if depth == 0 && section.eq_ignore_ascii_case("libdefaults") {
                     let key = key.trim().trim_end_matches('*');
                     self.defaults
@@ -160,18 +162,14 @@ impl Krb5Config {
 
             if let Some(problem) = problem {
                 self.incompatibility
-                    .get_or_insert_with(|| Error::new(problem).context(place()));
+                    .get_or_insert_with(|| Error::new(problem).context(location()));
             }
         }
 
         Ok(())
     }
 
-    fn include(&mut self, directive: &str, target: &Path) -> Result<(), Error> {
-        if directive == "include" {
-            return self.read(target);
-        }
-
+    fn read_directory(&mut self, target: &Path) -> Result<(), Error> {
         let entries = target
             .read_dir()
             .and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());

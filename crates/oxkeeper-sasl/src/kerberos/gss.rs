@@ -201,31 +201,29 @@ impl Context {
     ) -> Result<Vec<u8>, Error> {
         let mut token = Output::new();
 
+        let expected = if reply.is_empty() {
+            CONTINUE_NEEDED
+        } else {
+            COMPLETE
+        };
         // SAFETY: the calling convention.
-        call(
-            if reply.is_empty() {
-                CONTINUE_NEEDED
-            } else {
-                COMPLETE
-            },
-            |lib, minor| unsafe {
-                (lib.gss_init_sec_context)(
-                    minor,
-                    credential.0,
-                    &mut self.0,
-                    target.0,
-                    &KRB5_MECHANISM,
-                    CONTEXT_FLAGS,
-                    0,
-                    NULL,
-                    &input(reply),
-                    NULL,
-                    &mut token.0,
-                    NULL,
-                    NULL,
-                )
-            },
-        )?;
+        call(expected, |lib, minor| unsafe {
+            (lib.gss_init_sec_context)(
+                minor,
+                credential.0,
+                &mut self.0,
+                target.0,
+                &KRB5_MECHANISM,
+                CONTEXT_FLAGS,
+                0,
+                NULL,
+                &input(reply),
+                NULL,
+                &mut token.0,
+                NULL,
+                NULL,
+            )
+        })?;
 
         Ok(token.to_vec())
     }

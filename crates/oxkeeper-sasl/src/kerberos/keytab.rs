@@ -99,8 +99,8 @@ fn principals(bytes: &[u8]) -> Option<Vec<String>> {
         .filter(|(length, _)| **length != [0; 4])
     {
         let length = i32::from_be_bytes(*length);
-        let entry;
-        (entry, rest) = tail.split_at_checked(length.unsigned_abs() as usize)?;
+        let (entry, after) = tail.split_at_checked(length.unsigned_abs() as usize)?;
+        rest = after;
         if length > 0 {
             principals.push(principal(entry)?);
         }
@@ -114,8 +114,8 @@ fn principal(entry: &[u8]) -> Option<String> {
     let (count, mut rest) = entry.split_first_chunk()?;
     let mut text = || {
         let (length, tail) = rest.split_first_chunk()?;
-        let text;
-        (text, rest) = tail.split_at_checked(u16::from_be_bytes(*length).into())?;
+        let (text, after) = tail.split_at_checked(u16::from_be_bytes(*length).into())?;
+        rest = after;
         Some(String::from_utf8_lossy(text))
     };
 

@@ -50,8 +50,10 @@ macro_rules! functions {
                 // SAFETY: `handle` is never closed, and the symbol is a function with the declared
                 // signature.
                 $name: unsafe {
-                    let symbol = libc::dlsym(handle, concat!(stringify!($name), "\0").as_ptr().cast());
-                    std::mem::transmute::<Raw, Option<unsafe extern "C" fn($($type),*) -> $result>>(symbol)
+                    type Function = unsafe extern "C" fn($($type),*) -> $result;
+                    let name = concat!(stringify!($name), "\0");
+                    let symbol = libc::dlsym(handle, name.as_ptr().cast());
+                    std::mem::transmute::<Raw, Option<Function>>(symbol)
                 }
                 .ok_or_else(loader_error)?,
             )*})
@@ -62,23 +64,40 @@ macro_rules! functions {
 functions! {
     gss_import_name(minor: *mut u32, text: *const Buffer, kind: *const Oid, name: *mut Raw) -> u32;
     gss_display_name(minor: *mut u32, name: Raw, text: *mut Buffer, kind: Raw) -> u32;
-    gss_acquire_cred_from(minor: *mut u32, name: Raw, lifetime: u32, mechanisms: *const OidSet, usage: c_int,
-        store: *const KeyValueSet, credential: *mut Raw, actual_mechanisms: Raw, actual_lifetime: *mut u32) -> u32;
-    gss_inquire_cred(minor: *mut u32, credential: Raw, name: *mut Raw, lifetime: *mut u32, usage: Raw,
-        mechanisms: Raw) -> u32;
-    gss_init_sec_context(minor: *mut u32, credential: Raw, context: *mut Raw, target: Raw, mechanism: *const Oid,
-        flags: u32, lifetime: u32, bindings: Raw, input: *const Buffer, actual_mechanism: Raw, output: *mut Buffer,
-        actual_flags: Raw, actual_lifetime: Raw) -> u32;
-    gss_accept_sec_context(minor: *mut u32, context: *mut Raw, credential: Raw, input: *const Buffer, bindings: Raw,
-        source: *mut Raw, mechanism: Raw, output: *mut Buffer, flags: Raw, lifetime: Raw, delegated: Raw) -> u32;
-    gss_inquire_context(minor: *mut u32, context: Raw, source: Raw, target: *mut Raw, lifetime: Raw, mechanism: Raw,
-        flags: Raw, local: Raw, open: Raw) -> u32;
-    gss_wrap(minor: *mut u32, context: Raw, encrypt: c_int, qop: u32, input: *const Buffer, encrypted: Raw,
-        output: *mut Buffer) -> u32;
-    gss_unwrap(minor: *mut u32, context: Raw, input: *const Buffer, output: *mut Buffer, encrypted: Raw,
-        qop: Raw) -> u32;
-    gss_display_status(minor: *mut u32, status: u32, kind: c_int, mechanism: Raw, more: *mut u32,
-        text: *mut Buffer) -> u32;
+    gss_acquire_cred_from(
+        minor: *mut u32, name: Raw, lifetime: u32, mechanisms: *const OidSet, usage: c_int,
+        store: *const KeyValueSet, credential: *mut Raw, actual_mechanisms: Raw,
+        actual_lifetime: *mut u32
+    ) -> u32;
+    gss_inquire_cred(
+        minor: *mut u32, credential: Raw, name: *mut Raw, lifetime: *mut u32, usage: Raw,
+        mechanisms: Raw
+    ) -> u32;
+    gss_init_sec_context(
+        minor: *mut u32, credential: Raw, context: *mut Raw, target: Raw, mechanism: *const Oid,
+        flags: u32, lifetime: u32, bindings: Raw, input: *const Buffer, actual_mechanism: Raw,
+        output: *mut Buffer, actual_flags: Raw, actual_lifetime: Raw
+    ) -> u32;
+    gss_accept_sec_context(
+        minor: *mut u32, context: *mut Raw, credential: Raw, input: *const Buffer, bindings: Raw,
+        source: *mut Raw, mechanism: Raw, output: *mut Buffer, flags: Raw, lifetime: Raw,
+        delegated: Raw
+    ) -> u32;
+    gss_inquire_context(
+        minor: *mut u32, context: Raw, source: Raw, target: *mut Raw, lifetime: Raw, mechanism: Raw,
+        flags: Raw, local: Raw, open: Raw
+    ) -> u32;
+    gss_wrap(
+        minor: *mut u32, context: Raw, encrypt: c_int, qop: u32, input: *const Buffer,
+        encrypted: Raw, output: *mut Buffer
+    ) -> u32;
+    gss_unwrap(
+        minor: *mut u32, context: Raw, input: *const Buffer, output: *mut Buffer, encrypted: Raw,
+        qop: Raw
+    ) -> u32;
+    gss_display_status(
+        minor: *mut u32, status: u32, kind: c_int, mechanism: Raw, more: *mut u32, text: *mut Buffer
+    ) -> u32;
     gss_release_buffer(minor: *mut u32, buffer: *mut Buffer) -> u32;
     gss_release_name(minor: *mut u32, name: *mut Raw) -> u32;
     gss_release_cred(minor: *mut u32, credential: *mut Raw) -> u32;
@@ -147,10 +166,11 @@ fn loader_error() -> Error {
 /// # Safety
 /// `text` is null or a valid C string.
 pub(super) unsafe fn copy_string(text: *const c_char) -> Option<String> {
-    // SAFETY: by the caller's promise.
-    (!text.is_null()).then(|| {
-        unsafe { CStr::from_ptr(text) }
-            .to_string_lossy()
-            .into_owned()
-    })
+    if text.is_null() {
+        return None;
+    }
+
+    // SAFETY: it is not null, so by the caller's promise it is a valid C string.
+    let text = unsafe { CStr::from_ptr(text) };
+    Some(text.to_string_lossy().into_owned())
 }

@@ -195,8 +195,12 @@ impl Tickets {
         static CACHES: AtomicU64 = AtomicU64::new(0);
 
         let keytab = Keytab::open(keytab, &checked_config()?)?;
-        let unusable =
-            |why: &str| Error::new(format!("the keytab {} has {why}", keytab.path.display()));
+        let unusable = |problem: &str| {
+            Error::new(format!(
+                "the keytab {} has {problem}",
+                keytab.path.display()
+            ))
+        };
         match keytab.spelling(principal) {
             None => return Err(unusable(&format!("no key for {principal} (see klist -k)"))),
             // Adopting its spelling would change the identity in ACLs.

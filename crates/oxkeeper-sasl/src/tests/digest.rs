@@ -119,9 +119,8 @@ fn the_authorization_id_grants_nothing() {
         server.step(response.replace(field("response="), &signed).as_bytes())
     };
 
-    assert!(
-        matches!(act_as_eve(Service::Client), Ok(ServerStep::Done { identity, .. }) if identity == "bob")
-    );
+    let step = act_as_eve(Service::Client);
+    assert!(matches!(step, Ok(ServerStep::Done { identity, .. }) if identity == "bob"));
     assert_fails(act_as_eve(Service::Quorum), "may not act as");
 }
 
@@ -154,11 +153,16 @@ proptest! {
     #[test]
     fn any_user_can_log_in(user in "(?s).{0,20}", password in "(?s).{0,20}") {
         let server = acceptor(Service::Quorum).with_user(&user, &password);
-        prop_assert_eq!(run(Initiator::digest(&user, &password, Service::Quorum).start(""), &server), Ok(user));
+        let client = Initiator::digest(&user, &password, Service::Quorum).start("");
+        prop_assert_eq!(run(client, &server), Ok(user));
     }
 
     #[test]
-    fn a_damaged_response_proves_no_other_user(at: prop::sample::Index, bytes: Vec<u8>, cut in 0..9usize) {
+    fn a_damaged_response_proves_no_other_user(
+        at: prop::sample::Index,
+        bytes: Vec<u8>,
+        cut in 0..9usize
+    ) {
         let (mut server, mut client, response) = halfway(Service::Client);
         let mut token = response.into_bytes();
         let at = at.index(token.len());

@@ -155,9 +155,17 @@ fn unreadable_and_endless_files_are_refused() {
 
 proptest! {
     #[test]
-    fn quoted_values_round_trip(value in "[^$]{0,30}", gap in r"( |\t|\r\n|/\* ; \*/|// x\n){1,3}") {
-        let quoted = value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n").replace('\r', "\\r");
-        let text = ["S", "{", "M", "required", "k", "=", &format!("\"{quoted}\""), ";", "}", ";"].join(&gap);
+    fn quoted_values_round_trip(
+        value in "[^$]{0,30}",
+        gap in r"( |\t|\r\n|/\* ; \*/|// x\n){1,3}"
+    ) {
+        let quoted = value
+            .replace('\\', "\\\\")
+            .replace('"', "\\\"")
+            .replace('\n', "\\n")
+            .replace('\r', "\\r");
+        let text = ["S", "{", "M", "required", "k", "=", &format!("\"{quoted}\""), ";", "}", ";"]
+            .join(&gap);
         let jaas = parse(&text).unwrap();
         prop_assert_eq!(jaas.require("S").unwrap().option("k"), Some(&*value));
     }
@@ -165,7 +173,8 @@ proptest! {
     #[test]
     fn any_error_has_a_line_and_no_password(value in r#"(hunter|\$\{|[{};="'/*\\\n 7é]){0,12}"#) {
         if let Err(error) = parse(&format!("S {{ M required user_a=\"{value}\"; }};")) {
-            prop_assert!(error.to_string().starts_with("f line ") && !error.to_string().contains("hunter"));
+            prop_assert!(error.to_string().starts_with("f line "));
+            prop_assert!(!error.to_string().contains("hunter"));
         }
     }
 }
