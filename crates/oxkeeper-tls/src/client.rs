@@ -103,7 +103,7 @@ pub fn options(find: &Find) -> Result<Options, TlsError> {
         key_store: store(find, "keyStore")?,
         trust_store: store(find, "trustStore")?
             .or_else(|| jvm_trust_store(find))
-            .or_else(of_system),
+            .or_else(system_trust_store),
         protocols: protocols.unwrap_or(defaults.protocols),
         cipher_suites: list("ciphersuites").unwrap_or_default(),
         server_names: is_true(find, &format!("{PREFIX}hostnameVerification"), true)?,
@@ -149,7 +149,7 @@ pub fn jvm_trust_store(find: &Find) -> Option<StoreFile> {
     })
 }
 
-fn of_system() -> Option<StoreFile> {
+fn system_trust_store() -> Option<StoreFile> {
     openssl_probe::probe().cert_file.map(StoreFile::pem)
 }
 

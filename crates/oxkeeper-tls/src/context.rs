@@ -8,13 +8,13 @@ use crate::default_provider;
 use crate::expiry::{self, Lifetime};
 use crate::keys::Keys;
 use crate::name_lookup::NameLookup;
-use crate::names::dns_names;
+use crate::names::{NameError, dns_names};
 use crate::options::{ClientAuth, Options, StoreFile};
 use crate::periodic::Periodic;
 use crate::revocation::Revocation;
 use crate::trust::rules::{self, Role};
 use crate::trust::{OfAnybody, OfClients, OfServer, Trust};
-use crate::{TlsError, describe, store};
+use crate::{StoreError, TlsError, describe, store};
 use rustls::client::Resumption;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::CryptoProvider;
@@ -65,6 +65,25 @@ pub struct OwnCertificate {
     pub rejection: Option<String>,
 }
 
+/// The ends of a connection that a context is loaded for.
+#[derive(Clone, Copy)]
+enum Sides {
+    Server,
+    Client,
+    Both,
+}
+
+impl Sides {
+    fn accepts(self) -> bool {
+        matches!(self, Sides::Server | Sides::Both)
+    }
+
+    fn dials(self) -> bool {
+        matches!(self, Sides::Client | Sides::Both)
+    }
+}
+
+/// What was built from one version of the files. It has at least one of the two configurations.
 #[derive(Clone, Debug)]
 struct Loaded {
     server: Option<Arc<ServerConfig>>,
@@ -75,7 +94,7 @@ struct Loaded {
 
 #[derive(Debug)]
 struct Watch {
-    looked: Instant,
+    checked_at: Instant,
     stamps: Vec<Stamp>,
 }
 
@@ -86,16 +105,16 @@ impl Context {
     /// For the accepting side. It needs a key store, and a trust store if client certificates are
     /// required.
     pub fn for_server(options: Options, reload: Reload) -> Result<Context, TlsError> {
-        Context::load(options, reload, true, false)
+        Context::load(options, reload, Sides::Server)
     }
 
     /// For the dialling side. It needs a trust store.
     pub fn for_client(options: Options, reload: Reload) -> Result<Context, TlsError> {
-        Context::load(options, reload, false, true)
+        Context::load(options, reload, Sides::Client)
     }
 
     pub fn for_both(options: Options, reload: Reload) -> Result<Context, TlsError> {
-        Context::load(options, reload, true, true)
+        Context::load(options, reload, Sides::Both)
     }
 
     /// For probing a local server. It presents the key store's certificate, if any, and does not
@@ -144,21 +163,16 @@ impl Context {
         }
     }
 
-    fn load(
-        options: Options,
-        reload: Reload,
-        accepts: bool,
-        dials: bool,
-    ) -> Result<Context, TlsError> {
+    fn load(options: Options, reload: Reload, sides: Sides) -> Result<Context, TlsError> {
         let watch = (reload == Reload::WhenChanged).then(|| {
             Mutex::new(Watch {
-                looked: Instant::now(),
+                checked_at: Instant::now(),
                 stamps: stamps(&options),
             })
         });
 
         let mut warnings = Vec::new();
-        let loaded = RwLock::new(Loaded::new(&options, None, accepts, dials, &mut warnings)?);
+        let loaded = RwLock::new(Loaded::new(&options, None, sides, &mut warnings)?);
         Ok(Context {
             options,
             warnings,
@@ -192,7 +206,7 @@ impl Context {
     }
 
     /// Lets a certificate pass client hostname verification if one of its DNS names resolves to the
-    /// client's address.
+    /// client's address. Not API.
     #[doc(hidden)]
     pub fn with_name_lookup(self, is_enabled: bool) -> Context {
         Context {
@@ -219,15 +233,12 @@ impl Context {
     /// list.
     pub fn with_ocsp(self, crl_file: Option<&Path>) -> Result<Context, TlsError> {
         let context = self.with_revocation(crl_file, true)?;
-        if let (
-            Loaded {
-                server: Some(_),
-                keys: Some(keys),
-                trust: Some(trust),
-                ..
-            },
-            Some(revocation),
-        ) = (context.current(), &context.revocation)
+        let loaded = context.current();
+
+        if loaded.server.is_some()
+            && let Some(keys) = &loaded.keys
+            && let Some(trust) = &loaded.trust
+            && let Some(revocation) = &context.revocation
         {
             // Health checks present the server's own chain. Each validation starts the query for
             // one more of its certificates.
@@ -249,8 +260,7 @@ impl Context {
         let Loaded { server, keys, .. } = self.current();
         let key = self.options.key("crl.location");
         let may_block = server.is_none() && self.watch.is_none();
-        let revocation =
-            Revocation::new(key.clone(), file, uses_ocsp, may_block).map_err(TlsError::Settings)?;
+        let revocation = Revocation::new(key.clone(), file, uses_ocsp, may_block)?;
 
         let chain = keys
             .iter()
@@ -357,12 +367,13 @@ impl Context {
     }
 
     /// Checks that the certificate presented to connecting peers names `host`. Succeeds without a
-    /// key store.
-    pub fn check_own_name(&self, host: &str) -> Result<(), String> {
+    /// key store. Not API.
+    #[doc(hidden)]
+    pub fn check_own_name(&self, host: &str) -> Result<(), NameError> {
         let Some(keys) = self.current().keys else {
             return Ok(());
         };
-        crate::names::check(&keys.default_for(Role::Server).certified.cert[0], host)
+        crate::names::verify(&keys.default_for(Role::Server).certified.cert[0], host)
     }
 
     /// Whether `certificate` is the one that this context dials with, or shares a DNS name with it,
@@ -377,7 +388,7 @@ impl Context {
         own[..] == certificate[..]
             || names
                 .iter()
-                .any(|name| crate::names::check(certificate, name).is_ok())
+                .any(|name| crate::names::verify(certificate, name).is_ok())
     }
 
     /// When the first certificate of the presented chain expires, in seconds since 1970. `None`
@@ -425,9 +436,9 @@ impl Context {
         if let Some(watch) = &self.watch
             // Skip the check if another thread is making it.
             && let Ok(mut watch) = watch.try_lock()
-            && watch.looked.elapsed() >= RELOAD_INTERVAL
+            && watch.checked_at.elapsed() >= RELOAD_INTERVAL
         {
-            self.look(&mut watch);
+            self.reload_if_changed(&mut watch);
         }
         self.loaded
             .read()
@@ -435,8 +446,8 @@ impl Context {
             .clone()
     }
 
-    fn look(&self, watch: &mut Watch) {
-        watch.looked = Instant::now();
+    fn reload_if_changed(&self, watch: &mut Watch) {
+        watch.checked_at = Instant::now();
         let stamps = stamps(&self.options);
         if stamps == watch.stamps {
             return;
@@ -453,19 +464,14 @@ impl Context {
     }
 
     fn reload(&self) -> Result<(), TlsError> {
-        let (accepts, dials) = {
-            let loaded = self.loaded.read().unwrap_or_else(PoisonError::into_inner);
-            (loaded.server.is_some(), loaded.client.is_some())
-        };
+        let sides = self
+            .loaded
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .sides();
 
         let mut warnings = Vec::new();
-        let loaded = Loaded::new(
-            &self.options,
-            self.revocation.clone(),
-            accepts,
-            dials,
-            &mut warnings,
-        )?;
+        let loaded = Loaded::new(&self.options, self.revocation.clone(), sides, &mut warnings)?;
         warnings
             .iter()
             .filter(|new| !self.warnings.contains(new))
@@ -488,16 +494,20 @@ fn stamps(options: &Options) -> Vec<Stamp> {
 }
 
 pub(crate) fn stamp(path: &Path) -> Stamp {
-    let of = std::fs::metadata(path).ok()?;
-    Some((of.mtime(), of.mtime_nsec(), of.size(), of.ino()))
+    let metadata = std::fs::metadata(path).ok()?;
+    Some((
+        metadata.mtime(),
+        metadata.mtime_nsec(),
+        metadata.size(),
+        metadata.ino(),
+    ))
 }
 
 impl Loaded {
     fn new(
         options: &Options,
         revocation: Option<Arc<Revocation>>,
-        accepts: bool,
-        dials: bool,
+        sides: Sides,
         warnings: &mut Vec<String>,
     ) -> Result<Loaded, TlsError> {
         let provider = Arc::new(CryptoProvider {
@@ -507,7 +517,7 @@ impl Loaded {
         let versions = versions(options, warnings)?;
 
         let trust = match &options.trust_store {
-            None if dials || options.client_auth == ClientAuth::Need => {
+            None if sides.dials() || options.client_auth == ClientAuth::Need => {
                 return Err(missing(
                     options,
                     "trustStore.location",
@@ -528,9 +538,10 @@ impl Loaded {
         }
 
         let keys = keys(options, &provider, warnings)?;
-        let server =
-            accepts.then(|| server(options, &provider, &versions, keys.clone(), trust.as_ref()));
-        let client = trust.clone().filter(|_| dials).map(|trust| {
+        let server = sides
+            .accepts()
+            .then(|| server(options, &provider, &versions, keys.clone(), trust.as_ref()));
+        let client = trust.clone().filter(|_| sides.dials()).map(|trust| {
             let verifier = OfServer {
                 trust,
                 named: options.server_names,
@@ -552,6 +563,14 @@ impl Loaded {
             trust,
         })
     }
+
+    fn sides(&self) -> Sides {
+        match (&self.server, &self.client) {
+            (Some(_), Some(_)) => Sides::Both,
+            (Some(_), None) => Sides::Server,
+            (None, _) => Sides::Client,
+        }
+    }
 }
 
 fn missing(options: &Options, key: &str, what: &str) -> TlsError {
@@ -567,33 +586,24 @@ fn trust(
     provider: Arc<CryptoProvider>,
     warnings: &mut Vec<String>,
 ) -> Result<Trust, TlsError> {
-    let fault = |error| TlsError::Store {
+    let store_error = |error| TlsError::Store {
         key: options.key("trustStore"),
         error,
     };
-    let certificates = store::trusted(file).map_err(fault)?;
-    let in_file = |why| {
-        fault(store::StoreError::Content {
-            path: file.path.clone(),
-            why,
-        })
-    };
+    let certificates = store::trusted(file).map_err(store_error)?;
 
-    for (index, _) in certificates
-        .iter()
-        .enumerate()
-        .filter(|(_, der)| rules::parse(der).is_err())
-    {
-        warnings.push(
-            in_file(format!(
+    for (index, der) in certificates.iter().enumerate() {
+        if rules::parse(der).is_err() {
+            let warning = format!(
                 "ignoring certificate number {}, which is not valid X.509",
                 index + 1
-            ))
-            .to_string(),
-        );
+            );
+            warnings.push(store_error(StoreError::content(&file.path, warning)).to_string());
+        }
     }
 
-    Trust::new(certificates, provider).map_err(in_file)
+    Trust::from_certificates(certificates, provider)
+        .map_err(|error| store_error(StoreError::content(&file.path, error)))
 }
 
 fn keys(
@@ -605,22 +615,17 @@ fn keys(
         return Ok(None);
     };
 
-    let fault = |error| TlsError::Store {
+    let store_error = |error| TlsError::Store {
         key: options.key("keyStore"),
         error,
     };
-    let in_file = |why| {
-        fault(store::StoreError::Content {
-            path: file.path.clone(),
-            why,
-        })
-    };
 
-    let identities = store::identities(file).map_err(fault)?;
-    let keys = Keys::new(identities, provider, |why| {
-        warnings.push(in_file(why).to_string())
-    })
-    .map_err(in_file)?;
+    let identities = store::identities(file).map_err(store_error)?;
+    let warn = |warning| {
+        warnings.push(store_error(StoreError::content(&file.path, warning)).to_string());
+    };
+    let keys = Keys::new(identities, provider, warn)
+        .map_err(|error| store_error(StoreError::content(&file.path, error)))?;
     Ok(Some(Arc::new(keys)))
 }
 

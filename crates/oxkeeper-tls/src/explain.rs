@@ -1,15 +1,20 @@
 //! Turns TLS errors into messages that name the cause and the next step.
 
+use crate::trust::rules::Refusal;
 use rustls::pki_types::UnixTime;
 use rustls::{AlertDescription, CertificateError, Error};
 use x509_parser::time::ASN1Time;
 
-pub(crate) const STILL_LOADING: &str = "is still loading; try again";
-
 /// Whether a handshake failed because a CRL or OCSP response is still being fetched, so that a
 /// retry may succeed.
 pub fn is_revocation_pending(error: &Error) -> bool {
-    matches!(error, Error::InvalidCertificate(CertificateError::Other(reason)) if reason.to_string().contains(STILL_LOADING))
+    let Error::InvalidCertificate(CertificateError::Other(other)) = error else {
+        return false;
+    };
+    other
+        .0
+        .downcast_ref::<Refusal>()
+        .is_some_and(|refusal| refusal.is_pending)
 }
 
 /// Describes a failed handshake. `prefix` starts the names of the settings, as in

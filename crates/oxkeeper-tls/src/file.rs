@@ -7,11 +7,10 @@ pub(crate) const BYTES_MAX: usize = 32 << 20;
 
 pub(crate) fn read(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    if std::fs::File::open(path)?
+    let length = std::fs::File::open(path)?
         .take(BYTES_MAX as u64 + 1)
-        .read_to_end(&mut bytes)?
-        > BYTES_MAX
-    {
+        .read_to_end(&mut bytes)?;
+    if length > BYTES_MAX {
         return Err(io::Error::other(format!(
             "larger than the limit of {} MiB",
             BYTES_MAX >> 20

@@ -15,6 +15,7 @@ pub fn crl(bytes: &[u8], certificate: &[u8]) -> Result<(), String> {
         &certificate,
         &default_provider().signature_verification_algorithms,
     )
+    .map_err(|error| error.to_string())
 }
 
 /// Validates `bytes` as the OCSP response for `certificate`, a self-signed one in DER.

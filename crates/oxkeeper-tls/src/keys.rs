@@ -15,6 +15,26 @@ use rustls::sign::CertifiedKey;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+#[derive(Debug, thiserror::Error)]
+enum KeyError {
+    #[error("the key's certificate is not valid X.509")]
+    InvalidCertificate,
+    #[error("{}", describe(.0, ""))]
+    Weak(rustls::Error),
+    #[error(
+        "the key of {subject:?} is corrupt or unsupported; use RSA (2048 to 4096 bits), Ed25519, \
+         or EC on P-256, P-384 or P-521"
+    )]
+    Unsupported { subject: String },
+    #[error("the private key does not match {subject:?}; its certificate must come first")]
+    Mismatch { subject: String },
+}
+
+/// Holds the error of each key in the store.
+#[derive(Debug, thiserror::Error)]
+#[error("{}", .0.iter().map(KeyError::to_string).collect::<Vec<_>>().join("; "))]
+pub(crate) struct NoUsableKey(Vec<KeyError>);
+
 /// Never empty.
 #[derive(Debug)]
 pub(crate) struct Keys(Vec<Key>);
@@ -35,7 +55,7 @@ impl Keys {
         identities: Vec<Identity>,
         provider: &CryptoProvider,
         mut warn: impl FnMut(String),
-    ) -> Result<Keys, String> {
+    ) -> Result<Keys, NoUsableKey> {
         let mut keys = Vec::new();
         let mut errors = Vec::new();
         for identity in identities {
@@ -45,10 +65,9 @@ impl Keys {
             }
         }
 
-        let last = keys
-            .iter()
-            .max_by_key(|key| key.validity.end())
-            .ok_or_else(|| errors.join("; "))?;
+        let Some(last) = keys.iter().max_by_key(|key| key.validity.end()) else {
+            return Err(NoUsableKey(errors));
+        };
         if *last.validity.end() < UnixTime::now() {
             warn(format!(
                 "certificate {:?} expired on {}; renew it",
@@ -83,28 +102,23 @@ impl Keys {
 
 impl Key {
     /// `CertifiedKey::from_der` would reject version 1 certificates.
-    fn new(identity: Identity, provider: &CryptoProvider) -> Result<Key, String> {
+    fn new(identity: Identity, provider: &CryptoProvider) -> Result<Key, KeyError> {
         let leaf = identity
             .chain
             .first()
             .and_then(|der| rules::parse(der).ok());
-        let leaf = leaf.ok_or("the key's certificate is not valid X.509")?;
+        let leaf = leaf.ok_or(KeyError::InvalidCertificate)?;
         let subject = subject::text(leaf.subject());
-        signature::check_key_size(&leaf).map_err(|error| describe(&error, ""))?;
+        signature::check_key_size(&leaf).map_err(KeyError::Weak)?;
 
-        let key = provider.key_provider.load_private_key(identity.key).map_err(|_| {
-            format!(
-                "the key of {subject:?} is corrupt or unsupported; use RSA (2048 to 4096 bits), \
-                 Ed25519, or EC on P-256, P-384 or P-521"
-            )
-        })?;
+        let Ok(key) = provider.key_provider.load_private_key(identity.key) else {
+            return Err(KeyError::Unsupported { subject });
+        };
         if key
             .public_key()
             .is_some_and(|key| key.as_ref() != leaf.public_key().raw)
         {
-            return Err(format!(
-                "the private key does not match {subject:?}; its certificate must come first"
-            ));
+            return Err(KeyError::Mismatch { subject });
         }
 
         let chain = identity
@@ -144,7 +158,7 @@ impl ResolvesServerCert for Keys {
         let key = self.best(|key| {
             let other_host = hello
                 .server_name()
-                .is_some_and(|host| names::check(&key.certified.cert[0], host).is_err());
+                .is_some_and(|host| names::verify(&key.certified.cert[0], host).is_err());
             (
                 !key.can_sign(hello.signature_schemes()),
                 key.defects(Role::Server),

@@ -30,6 +30,7 @@ mod file;
 pub mod fuzzing;
 mod key_exchange;
 mod keys;
+mod legacy;
 mod name_lookup;
 pub mod names;
 pub mod options;
@@ -41,6 +42,7 @@ pub mod stream;
 pub mod subject;
 pub mod trust;
 
+pub use client_identity::IdentityError;
 pub use context::{Context, Reload};
 pub use explain::{describe, is_revocation_pending};
 pub use options::{ClientAuth, Options, Password, StoreFile, StoreKind};

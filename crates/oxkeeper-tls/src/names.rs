@@ -7,28 +7,47 @@ use std::net::IpAddr;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::legacy::check;
+
+/// Why a certificate is not valid for a host.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum NameError {
+    /// With the message of the X.509 parser.
+    #[error("the certificate cannot be read: {0}")]
+    Unreadable(String),
+    #[error("the certificate has a malformed subjectAltName")]
+    MalformedAltName,
+    #[error("the certificate names no host, expected {host}")]
+    NoNames { host: String },
+    #[error("the certificate is for {}, not for {host}", names.join(", ").escape_debug())]
+    Mismatch { names: Vec<String>, host: String },
+}
+
 /// `host` is a name or an IP address. The error lists the certificate's names.
-pub fn check(certificate: &CertificateDer<'_>, host: &str) -> Result<(), String> {
+pub fn verify(certificate: &CertificateDer<'_>, host: &str) -> Result<(), NameError> {
     let (_, parsed) = X509Certificate::from_der(certificate)
-        .map_err(|error| format!("the certificate cannot be read: {error}"))?;
+        .map_err(|error| NameError::Unreadable(error.to_string()))?;
     let address: Option<IpAddr> = host.trim_matches(['[', ']']).parse().ok();
 
-    let mut others = Vec::new();
+    let mut names = Vec::new();
     let extension = parsed
         .subject_alternative_name()
-        .map_err(|_| "the certificate has a malformed subjectAltName")?;
+        .map_err(|_| NameError::MalformedAltName)?;
     for name in extension
         .iter()
         .flat_map(|extension| &extension.value.general_names)
     {
         let is_same = match name {
             GeneralName::DNSName(name) => {
-                others.push((*name).to_owned());
+                names.push((*name).to_owned());
                 address.is_none() && is_host(name, host)
             }
             GeneralName::IPAddress(bytes) => {
                 let Some(named) = ip(bytes) else { continue };
-                others.push(named.to_string());
+                names.push(named.to_string());
                 address.is_some_and(|address| address.to_canonical() == named.to_canonical())
             }
             _ => continue,
@@ -38,26 +57,27 @@ pub fn check(certificate: &CertificateDer<'_>, host: &str) -> Result<(), String>
         }
     }
 
-    if others.is_empty() {
-        match common_name(&parsed) {
-            Some(name)
-                if address
-                    .map_or_else(|| is_host(&name, host), |_| name.parse().ok() == address) =>
-            {
-                return Ok(());
-            }
-            Some(name) => others.push(name),
-            None => return Err(format!("the certificate names no host, expected {host}")),
+    if names.is_empty() {
+        let Some(name) = common_name(&parsed) else {
+            return Err(NameError::NoNames { host: host.into() });
+        };
+        let is_same = match address {
+            Some(_) => name.parse().ok() == address,
+            None => is_host(&name, host),
+        };
+        if is_same {
+            return Ok(());
         }
+        names.push(name);
     }
 
-    Err(format!(
-        "the certificate is for {}, not for {host}",
-        others.join(", ").escape_debug()
-    ))
+    Err(NameError::Mismatch {
+        names,
+        host: host.into(),
+    })
 }
 
-/// The names that [`check`] accepts, without wildcards.
+/// The names that [`verify`] accepts, without wildcards.
 pub(crate) fn dns_names(certificate: &CertificateDer<'_>) -> Option<Vec<String>> {
     let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
     let extension = parsed.subject_alternative_name().ok()?;
@@ -75,7 +95,7 @@ pub(crate) fn dns_names(certificate: &CertificateDer<'_>) -> Option<Vec<String>>
         names.extend(common_name(&parsed));
     }
 
-    names.retain(|name| !name.contains('*') && check(certificate, name).is_ok());
+    names.retain(|name| !name.contains('*') && verify(certificate, name).is_ok());
     Some(names)
 }
 
@@ -102,12 +122,12 @@ pub(crate) fn is_host(pattern: &str, host: &str) -> bool {
     // not see as a host.
     let pattern = pattern.to_ascii_lowercase();
     let host = host.to_ascii_lowercase();
-    let Some((before, behind)) = pattern.split_once('*') else {
+    let Some((before, after)) = pattern.split_once('*') else {
         return pattern == host;
     };
     let rest = host
         .strip_prefix(before)
-        .and_then(|rest| rest.strip_suffix(behind));
+        .and_then(|rest| rest.strip_suffix(after));
     rest.is_some_and(|rest| !rest.contains('.'))
 }
 
@@ -151,26 +171,27 @@ mod tests {
 
         let named = make(&["zk1", "10.0.0.1", "::1"], "zk9");
         for host in ["zk1", "10.0.0.1", "::1", "[::1]", "0:0:0:0:0:0:0:1"] {
-            assert_eq!(check(&named, host), Ok(()), "{host}");
+            assert_eq!(verify(&named, host), Ok(()), "{host}");
         }
         assert_eq!(
-            check(&named, "zk9"),
-            Err("the certificate is for zk1, 10.0.0.1, ::1, not for zk9".into())
+            verify(&named, "zk9").unwrap_err().to_string(),
+            "the certificate is for zk1, 10.0.0.1, ::1, not for zk9"
         );
 
-        assert_eq!(check(&make(&[], "zk9"), "zk9"), Ok(()));
+        assert_eq!(verify(&make(&[], "zk9"), "zk9"), Ok(()));
         assert_eq!(
-            check(&make(&[], "zk9"), "zk1"),
-            Err("the certificate is for zk9, not for zk1".into())
+            verify(&make(&[], "zk9"), "zk1").unwrap_err().to_string(),
+            "the certificate is for zk9, not for zk1"
         );
-        assert_eq!(check(&make(&[], "192.0.2.1"), "192.0.2.1"), Ok(()));
+        assert_eq!(verify(&make(&[], "192.0.2.1"), "192.0.2.1"), Ok(()));
         assert!(
-            check(&make(&[], "*.0.2.1"), "192.0.2.1").is_err(),
+            verify(&make(&[], "*.0.2.1"), "192.0.2.1").is_err(),
             "a wildcard would escape IP constraints"
         );
         assert!(
-            check(&CertificateDer::from(vec![1, 2, 3]), "zk1")
+            verify(&CertificateDer::from(vec![1, 2, 3]), "zk1")
                 .unwrap_err()
+                .to_string()
                 .contains("cannot be read")
         );
     }

@@ -243,9 +243,9 @@ impl Stream {
         }
     }
 
-    /// Waits up to `patience` for the handshake to complete.
-    pub fn finish_handshake(&self, patience: Duration) -> io::Result<()> {
-        self.retry_blocking(true, patience, PollFlags::IN, || {
+    /// Waits up to `timeout` for the handshake to complete.
+    pub fn finish_handshake(&self, timeout: Duration) -> io::Result<()> {
+        self.retry_blocking(true, timeout, PollFlags::IN, || {
             self.settle(&mut self.session()).map(|_| ())
         })
         .map_err(|error| match error.kind() {
@@ -258,9 +258,12 @@ impl Stream {
 
     /// Reads. Without input it blocks if `waits`, and otherwise fails with `WouldBlock`.
     pub fn receive(&self, into: &mut [u8], waits: bool) -> io::Result<usize> {
-        self.retry_blocking(waits, timeout(&self.read_timeout), PollFlags::IN, || {
-            self.read_now(into)
-        })
+        self.retry_blocking(
+            waits,
+            load_timeout(&self.read_timeout),
+            PollFlags::IN,
+            || self.read_now(into),
+        )
     }
 
     /// Writes as much as possible without blocking.
@@ -274,10 +277,10 @@ impl Stream {
             return Ok(());
         }
 
-        let patience = timeout(&self.read_timeout);
+        let timeout = load_timeout(&self.read_timeout);
         let until = Instant::now()
-            .checked_add(patience)
-            .filter(|_| !patience.is_zero());
+            .checked_add(timeout)
+            .filter(|_| !timeout.is_zero());
         if self.wait(PollFlags::IN, until)? {
             Ok(())
         } else {
@@ -327,34 +330,9 @@ impl Stream {
             stage @ (Stage::Plain | Stage::Secured) => return Ok(stage),
             Stage::Handshake => {}
             Stage::Unknown => {
-                let mut first = [0];
-                let (n, _) = rustix::net::recv(
-                    &self.socket,
-                    &mut first,
-                    RecvFlags::DONTWAIT | RecvFlags::PEEK,
-                )?;
-
-                // The TLS record types. No plaintext message of ours starts with one.
-                let is_tls = n > 0 && matches!(first[0], 20..=24);
-                if !is_tls && self.plain_too {
-                    self.enter(Stage::Plain);
+                if self.detect_protocol(session)? == Stage::Plain {
                     return Ok(Stage::Plain);
                 }
-                if n == 0 {
-                    return Err(session
-                        .fail("the peer closed the connection before the TLS handshake".into()));
-                }
-                if !is_tls {
-                    return Err(session.fail(
-                        "plaintext connection to a TLS port; enable TLS on the peer".into(),
-                    ));
-                }
-
-                let config = session.config.take().expect("who is accepted has settings");
-                let mut connection = ServerConnection::new(config).map_err(io::Error::other)?;
-                connection.set_buffer_limit(None);
-                session.connection = Some(connection.into());
-                self.enter(Stage::Handshake);
             }
         }
 
@@ -383,7 +361,45 @@ impl Stream {
         }
     }
 
-    /// Narrows [`Stream::with_client_hosts`] once the client has stated which of them it is.
+    /// Peeks at the first byte of an accepted connection, and enters `Plain` or `Handshake`.
+    fn detect_protocol(&self, session: &mut Session) -> io::Result<Stage> {
+        let mut first = [0];
+        let (n, _) = rustix::net::recv(
+            &self.socket,
+            &mut first,
+            RecvFlags::DONTWAIT | RecvFlags::PEEK,
+        )?;
+
+        // The TLS record types. No plaintext message of ours starts with one.
+        let is_tls = n > 0 && matches!(first[0], 20..=24);
+        if !is_tls && self.plain_too {
+            self.enter(Stage::Plain);
+            return Ok(Stage::Plain);
+        }
+        if n == 0 {
+            return Err(
+                session.fail("the peer closed the connection before the TLS handshake".into())
+            );
+        }
+        if !is_tls {
+            return Err(
+                session.fail("plaintext connection to a TLS port; enable TLS on the peer".into())
+            );
+        }
+
+        let config = session
+            .config
+            .take()
+            .expect("an accepted connection has a server configuration");
+        let mut connection = ServerConnection::new(config).map_err(io::Error::other)?;
+        connection.set_buffer_limit(None);
+        session.connection = Some(connection.into());
+        self.enter(Stage::Handshake);
+        Ok(Stage::Handshake)
+    }
+
+    /// Narrows [`Stream::with_client_hosts`] once the client has stated which of them it is. Not
+    /// API.
     #[doc(hidden)]
     pub fn check_client_hosts(&self, hosts: &[String]) -> io::Result<()> {
         self.check_name(&mut self.session(), hosts)
@@ -405,12 +421,12 @@ impl Stream {
         };
 
         let address = self.socket.peer_addr()?.ip().to_canonical();
-        let Err(why) = self.context.check_client_address(certificate, address) else {
+        let Err(mismatch) = self.context.check_client_address(certificate, address) else {
             return Ok(());
         };
         if hosts
             .iter()
-            .any(|host| names::check(certificate, host).is_ok())
+            .any(|host| names::verify(certificate, host).is_ok())
         {
             return Ok(());
         }
@@ -435,7 +451,7 @@ impl Stream {
             return Ok(());
         }
 
-        Err(session.fail(why))
+        Err(session.fail(mismatch.to_string()))
     }
 
     fn read_now(&self, into: &mut [u8]) -> io::Result<usize> {
@@ -519,10 +535,10 @@ impl Stream {
         let length = session.record_bytes().min(session.record.len());
         let connection = session.connection.as_mut().expect("there are records");
         let mut rest = &session.record[..length];
-        let mut why = None;
-        while !rest.is_empty() && why.is_none() {
+        let mut error = None;
+        while !rest.is_empty() && error.is_none() {
             connection.read_tls(&mut rest)?;
-            why = connection.process_new_packets().err();
+            error = connection.process_new_packets().err();
         }
 
         session.record.drain(..length);
@@ -531,12 +547,12 @@ impl Stream {
             session.record = Vec::new();
         }
 
-        let Some(why) = why else { return Ok(()) };
+        let Some(error) = error else { return Ok(()) };
         // Send the alert; the peer may be gone.
         let _ = flush(&self.socket, connection);
         Err(session.fail(format!(
             "TLS: {}",
-            describe(&why, self.context.options.prefix)
+            describe(&error, self.context.options.prefix)
         )))
     }
 
@@ -557,6 +573,7 @@ impl Stream {
         let connection = connection.as_mut().expect("it is secured");
         flush(&self.socket, connection)?;
 
+        // The caller offers the withheld bytes again, and the flush has just sent their ciphertext.
         let mut taken = (*withheld).min(bytes.len());
         *withheld -= taken;
 
@@ -589,13 +606,13 @@ impl Stream {
     fn retry_blocking<T>(
         &self,
         waits: bool,
-        patience: Duration,
+        timeout: Duration,
         wanted: PollFlags,
         mut call: impl FnMut() -> io::Result<T>,
     ) -> io::Result<T> {
         let until = Instant::now()
-            .checked_add(patience)
-            .filter(|_| !patience.is_zero());
+            .checked_add(timeout)
+            .filter(|_| !timeout.is_zero());
 
         loop {
             match call() {
@@ -647,9 +664,12 @@ impl Read for &Stream {
 impl Write for &Stream {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let waits = !self.nonblocking.load(Ordering::Relaxed);
-        self.retry_blocking(waits, timeout(&self.write_timeout), PollFlags::OUT, || {
-            self.write_now(bytes)
-        })
+        self.retry_blocking(
+            waits,
+            load_timeout(&self.write_timeout),
+            PollFlags::OUT,
+            || self.write_now(bytes),
+        )
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -663,20 +683,20 @@ impl Drop for Stream {
     }
 }
 
-fn timeout(of: &AtomicU64) -> Duration {
-    Duration::from_micros(of.load(Ordering::Relaxed))
+fn load_timeout(micros: &AtomicU64) -> Duration {
+    Duration::from_micros(micros.load(Ordering::Relaxed))
 }
 
 impl Session {
-    fn fail(&mut self, why: String) -> io::Error {
-        let error = io::Error::new(ErrorKind::InvalidData, why.clone());
-        self.broken = Some(why);
+    fn fail(&mut self, reason: String) -> io::Error {
+        let error = io::Error::new(ErrorKind::InvalidData, reason.clone());
+        self.broken = Some(reason);
         error
     }
 
     fn check(&self) -> io::Result<()> {
         match &self.broken {
-            Some(why) => Err(io::Error::new(ErrorKind::InvalidData, why.clone())),
+            Some(reason) => Err(io::Error::new(ErrorKind::InvalidData, reason.clone())),
             None => Ok(()),
         }
     }
@@ -727,7 +747,7 @@ impl Session {
 /// Sends all that is encrypted, or as much as the socket takes.
 fn flush(socket: &TcpStream, connection: &mut Connection) -> io::Result<()> {
     while connection.wants_write() {
-        match connection.write_tls(&mut Now(socket)) {
+        match connection.write_tls(&mut NonBlocking(socket)) {
             Ok(_) => {}
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
             Err(error) => return Err(error),
@@ -737,9 +757,9 @@ fn flush(socket: &TcpStream, connection: &mut Connection) -> io::Result<()> {
 }
 
 /// Writes to a socket without blocking.
-struct Now<'s>(&'s TcpStream);
+struct NonBlocking<'s>(&'s TcpStream);
 
-impl Write for Now<'_> {
+impl Write for NonBlocking<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         Ok(rustix::net::send(self.0, bytes, SEND_FLAGS)?)
     }

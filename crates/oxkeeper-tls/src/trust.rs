@@ -25,6 +25,14 @@ use std::sync::Arc;
 /// TLS cannot encode more than 64 KiB.
 const SUBJECTS_BYTES_MAX: usize = 32_000;
 
+/// Why a list of certificates cannot serve as a trust store.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum TrustError {
+    #[error("none of its certificates is valid X.509")]
+    NoValidCertificate,
+}
+
 /// The certificates of a trust store.
 #[derive(Debug)]
 pub struct Trust {
@@ -39,10 +47,10 @@ pub struct Trust {
 
 impl Trust {
     /// Fails if none of the certificates can be parsed.
-    pub fn new(
+    pub fn from_certificates(
         certificates: Vec<CertificateDer<'static>>,
         provider: Arc<CryptoProvider>,
-    ) -> Result<Trust, String> {
+    ) -> Result<Trust, TrustError> {
         let mut trust = Trust {
             certificates: Vec::new(),
             subjects: Vec::new(),
@@ -62,16 +70,16 @@ impl Trust {
                 .push((subject::canonical(certificate.subject()), der));
         }
         if trust.certificates.is_empty() {
-            return Err("none of its certificates is valid X.509".to_owned());
+            return Err(TrustError::NoValidCertificate);
         }
 
-        if trust
+        // Each subject is sent with a two-byte length.
+        let subjects_bytes: usize = trust
             .subjects
             .iter()
             .map(|subject| 2 + subject.as_ref().len())
-            .sum::<usize>()
-            > SUBJECTS_BYTES_MAX
-        {
+            .sum();
+        if subjects_bytes > SUBJECTS_BYTES_MAX {
             trust.subjects = Vec::new();
         }
 
@@ -220,12 +228,12 @@ impl ServerCertVerifier for OfServer {
         self.trust.check(certificate, others, Role::Server, now)?;
 
         if self.named
-            && let Err(why) = names::check(certificate, &host.to_str())
+            && let Err(mismatch) = names::verify(certificate, &host.to_str())
             && self
                 .address
-                .is_none_or(|address| names::check(certificate, &address.to_string()).is_err())
+                .is_none_or(|address| names::verify(certificate, &address.to_string()).is_err())
         {
-            return Err(Error::General(why));
+            return Err(Error::General(mismatch.to_string()));
         }
 
         Ok(ServerCertVerified::assertion())

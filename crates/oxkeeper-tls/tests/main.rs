@@ -1,4 +1,5 @@
 //! The integration tests form one target, so that they are compiled and linked once.
 
+mod legacy;
 mod pki;
 mod stores;

@@ -38,7 +38,7 @@ fn chain(name: &str) -> Vec<CertificateDer<'static>> {
 /// Why the chain is rejected as a client's and as a server's.
 fn rejections_at(chain: &[CertificateDer<'_>], now: UnixTime) -> [Option<String>; 2] {
     let trust = Arc::new(
-        Trust::new(
+        Trust::from_certificates(
             store::trusted(&file("roots.pem")).unwrap(),
             default_provider().into(),
         )

@@ -100,12 +100,12 @@ fn trusted_certificates_are_found_in_every_form() {
 }
 
 #[test]
-fn a_store_that_cannot_be_used_says_why() {
+fn a_store_that_cannot_be_used_reports_the_reason() {
     let wrong = |name: &str| StoreFile {
         password: "wrong".into(),
         ..file(name)
     };
-    for (found, why) in [
+    for (found, reason) in [
         (
             store::identity(&wrong("member.p12")).err(),
             "member.p12: the password is wrong",
@@ -141,8 +141,8 @@ fn a_store_that_cannot_be_used_says_why() {
             "unknown file extension",
         ),
     ] {
-        let error = found.expect(why).to_string();
-        assert!(error.contains(why), "{why}: {error}");
+        let error = found.expect(reason).to_string();
+        assert!(error.contains(reason), "{reason}: {error}");
     }
 }
 

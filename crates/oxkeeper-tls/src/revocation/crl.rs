@@ -50,8 +50,8 @@ pub(super) struct Crl {
     signers: Mutex<HashMap<Vec<u8>, bool>>,
 }
 
-#[derive(Debug, thiserror::Error)]
-enum Defect {
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub(crate) enum Defect {
     #[error("is truncated or corrupt")]
     Corrupt,
     #[error("is a delta, indirect or per-reason CRL, which is not supported; use the complete CRL")]
@@ -60,15 +60,40 @@ enum Defect {
     Critical(String),
 }
 
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub(crate) enum ParseError {
+    #[error("the CRL {0}")]
+    Der(Defect),
+    #[error("CRL number {number} {defect}")]
+    Pem { number: usize, defect: Defect },
+    #[error("found no CRL; expected PEM (BEGIN X509 CRL) or DER")]
+    NoCrl,
+}
+
+/// Why a well-formed list cannot clear a certificate.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Unusable {
+    #[error("its CA lacks keyUsage cRLSign")]
+    IssuerMayNotSign,
+    #[error("the CRL is signed by another key or with a weak algorithm")]
+    BadSignature,
+    #[error("the CRL is not valid before {}; check the clocks", date(*.0))]
+    NotValidYet(UnixTime),
+    #[error("the CRL has no nextUpdate date; publish one that has")]
+    NoNextUpdate,
+    #[error("the CRL expired on {}; publish a new one", date(*.0))]
+    Expired(UnixTime),
+}
+
 /// Reads one DER list, or any number of PEM lists.
-pub(super) fn parse_all(mut bytes: Vec<u8>) -> Result<Vec<Crl>, String> {
+pub(super) fn parse_all(mut bytes: Vec<u8>) -> Result<Vec<Crl>, ParseError> {
     let der_length = Elements(&bytes).take(SEQUENCE).map(|list| list.der.len());
     // Editors and web servers append newlines.
     if let Some(length) = der_length.filter(|length| bytes[*length..].trim_ascii().is_empty()) {
         bytes.truncate(length);
         return Crl::parse(bytes)
             .map(|list| vec![list])
-            .map_err(|defect| format!("the CRL {defect}"));
+            .map_err(ParseError::Der);
     }
 
     let mut lists = Vec::new();
@@ -78,22 +103,23 @@ pub(super) fn parse_all(mut bytes: Vec<u8>) -> Result<Vec<Crl>, String> {
         let list = pem::decode(label, block)
             .map_err(|_| Defect::Corrupt)
             .and_then(Crl::parse);
-        lists.push(list.map_err(|defect| format!("CRL number {} {defect}", lists.len() + 1))?);
+        let number = lists.len() + 1;
+        lists.push(list.map_err(|defect| ParseError::Pem { number, defect })?);
     }
 
     if lists.is_empty() {
-        Err("found no CRL; expected PEM (BEGIN X509 CRL) or DER".into())
+        Err(ParseError::NoCrl)
     } else {
         Ok(lists)
     }
 }
 
 #[cfg(feature = "fuzzing")]
-pub fn fuzz(
+pub(crate) fn fuzz(
     bytes: &[u8],
     ca: &X509Certificate<'_>,
     algorithms: &WebPkiSupportedAlgorithms,
-) -> Result<(), String> {
+) -> Result<(), ParseError> {
     for list in parse_all(bytes.to_vec())? {
         assert!(
             list.serials
@@ -294,16 +320,20 @@ impl Crl {
     /// Whether the certificate, which names the distribution points `uris`, is in this list's
     /// scope.
     pub(crate) fn covers(&self, certificate: &X509Certificate<'_>, uris: &[String]) -> bool {
-        self.issuer == subject::canonical(certificate.issuer())
-            && self
-                .partition
-                .as_ref()
-                .is_none_or(|own| own.iter().any(|uri| uris.contains(uri)))
-            && if certificate.is_ca() {
-                self.covers_cas
-            } else {
-                self.covers_leaves
-            }
+        if self.issuer != subject::canonical(certificate.issuer()) {
+            return false;
+        }
+
+        let is_in_partition = self
+            .partition
+            .as_ref()
+            .is_none_or(|own| own.iter().any(|uri| uris.contains(uri)));
+        let covers_kind = if certificate.is_ca() {
+            self.covers_cas
+        } else {
+            self.covers_leaves
+        };
+        is_in_partition && covers_kind
     }
 
     pub(crate) fn is_from(&self, ca: &X509Certificate<'_>) -> bool {
@@ -328,12 +358,12 @@ impl Crl {
         issuer: &X509Certificate<'_>,
         algorithms: &WebPkiSupportedAlgorithms,
         now: UnixTime,
-    ) -> Result<(), String> {
+    ) -> Result<(), Unusable> {
         if !issuer
             .key_usage()
             .is_ok_and(|usage| usage.is_none_or(|usage| usage.value.crl_sign()))
         {
-            return Err("its CA lacks keyUsage cRLSign".into());
+            return Err(Unusable::IssuerMayNotSign);
         }
 
         let mut signers = self.signers.lock().unwrap_or_else(PoisonError::into_inner);
@@ -342,14 +372,11 @@ impl Crl {
             .entry(issuer.public_key().raw.to_vec())
             .or_insert_with(is_authentic)
         {
-            return Err("the CRL is signed by another key or with a weak algorithm".into());
+            return Err(Unusable::BadSignature);
         }
 
         if self.this_update.as_secs() > now.as_secs() + CLOCK_SKEW_SECONDS {
-            return Err(format!(
-                "the CRL is not valid before {}; check the clocks",
-                date(self.this_update)
-            ));
+            return Err(Unusable::NotValidYet(self.this_update));
         }
         Ok(())
     }
@@ -362,7 +389,7 @@ impl Crl {
         issuer: &X509Certificate<'_>,
         algorithms: &WebPkiSupportedAlgorithms,
         now: UnixTime,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, Unusable> {
         self.check_issued(issuer, algorithms, now)?;
         // A revocation does not expire, or an older list that is still current would undo it.
         if self.contains(certificate.raw_serial()) {
@@ -372,14 +399,13 @@ impl Crl {
         }
     }
 
-    pub(crate) fn check_current(&self, now: UnixTime) -> Result<(), String> {
+    pub(crate) fn check_current(&self, now: UnixTime) -> Result<(), Unusable> {
         match self.next_update {
             // Java ignores such a list, which could be replayed for ever.
-            None => Err("the CRL has no nextUpdate date; publish one that has".into()),
-            Some(end) if end.as_secs() + CLOCK_SKEW_SECONDS < now.as_secs() => Err(format!(
-                "the CRL expired on {}; publish a new one",
-                date(end)
-            )),
+            None => Err(Unusable::NoNextUpdate),
+            Some(end) if end.as_secs() + CLOCK_SKEW_SECONDS < now.as_secs() => {
+                Err(Unusable::Expired(end))
+            }
             Some(_) => Ok(()),
         }
     }

@@ -20,12 +20,21 @@ const CRL_TIME_MAX: Duration = Duration::from_secs(3600);
 const REDIRECTS_MAX: usize = 5;
 const HEADER_BYTES_MAX: usize = 64 << 10;
 
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(super) enum Error {
+    /// The connection failed or timed out.
     #[error("{0}")]
     NoResponse(String),
-    #[error("{0}")]
-    Unusable(String),
+    #[error("invalid URL ({0})")]
+    InvalidUrl(String),
+    #[error("HTTP status {0}")]
+    Status(u16),
+    #[error("redirected to {0:.200?}, which is not an http URL")]
+    InvalidRedirect(String),
+    #[error("more than {REDIRECTS_MAX} redirects")]
+    TooManyRedirects,
+    #[error("larger than the limit of {} MiB", bytes_max >> 20)]
+    TooLarge { bytes_max: usize },
 }
 
 /// Aborts current and later downloads, so that their threads can be joined without waiting for
@@ -54,7 +63,7 @@ pub(super) fn fetch(
     bytes_max: usize,
     cancellation: &Cancellation,
 ) -> Result<Vec<u8>, Error> {
-    let url = Url::parse(url).map_err(|error| Error::Unusable(format!("invalid URL ({error})")))?;
+    let url = Url::parse(url).map_err(|error| Error::InvalidUrl(error.to_string()))?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -69,7 +78,9 @@ pub(super) fn fetch(
     let result = runtime.block_on(async {
         tokio::select! {
             result = within(time_max, follow(url, ocsp_request, bytes_max, TIMEOUT)) => result,
-            _ = cancelled.wait_for(|is_cancelled| *is_cancelled) => Ok(Err(no_response("cancelled"))),
+            _ = cancelled.wait_for(|is_cancelled| *is_cancelled) => {
+                Ok(Err(no_response("cancelled")))
+            }
         }
     });
 
@@ -99,24 +110,18 @@ async fn follow(
         }
 
         let Some(location) = location.filter(|_| status.is_redirection()) else {
-            return Err(Error::Unusable(format!("HTTP status {}", status.as_u16())));
+            return Err(Error::Status(status.as_u16()));
         };
         let location = String::from_utf8_lossy(location.as_bytes());
         let next = url
             .join(&location)
             .ok()
             .filter(|next| next.scheme() == "http");
-        url = next.ok_or_else(|| {
-            Error::Unusable(format!(
-                "redirected to {location:.200?}, which is not an http URL"
-            ))
-        })?;
+        url = next.ok_or_else(|| Error::InvalidRedirect(location.into_owned()))?;
         ocsp_request = ocsp_request.filter(|_| status != StatusCode::SEE_OTHER);
     }
 
-    Err(Error::Unusable(format!(
-        "more than {REDIRECTS_MAX} redirects"
-    )))
+    Err(Error::TooManyRedirects)
 }
 
 async fn send(
@@ -137,7 +142,7 @@ async fn send(
         .body(Full::new(Bytes::copy_from_slice(
             ocsp_request.unwrap_or_default(),
         )))
-        .map_err(|error| Error::Unusable(format!("invalid URL ({error})")))?;
+        .map_err(|error| Error::InvalidUrl(error.to_string()))?;
 
     let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
     let socket = within(
@@ -168,10 +173,7 @@ async fn read(mut body: Incoming, bytes_max: usize, step_max: Duration) -> Resul
             continue;
         };
         if bytes.len() + data.len() > bytes_max {
-            return Err(Error::Unusable(format!(
-                "larger than the limit of {} MiB",
-                bytes_max >> 20
-            )));
+            return Err(Error::TooLarge { bytes_max });
         }
         bytes.extend_from_slice(&data);
     }

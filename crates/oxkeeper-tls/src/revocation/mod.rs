@@ -5,21 +5,21 @@
 //! points are its fallback. The configured file is consulted as well, and a revocation from any of
 //! them wins.
 
+mod check;
 pub(crate) mod crl;
 mod download;
 mod newest;
 pub(crate) mod ocsp;
 mod source;
 
+use crate::TlsError;
 use crate::expiry::Lifetime;
-use crate::explain::STILL_LOADING;
-use crate::subject;
-use crate::trust::rules::refusal;
-use ocsp::{Query, Responder, Verdict};
+use check::{OcspStatus, StatusCheck};
+use ocsp::Responder;
 use rustls::Error;
 use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::UnixTime;
-use source::{Location, RunningSource, Source};
+use source::{LoadError, Location, RunningSource, Source};
 use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -52,13 +52,13 @@ impl Revocation {
         file: Option<&Path>,
         uses_ocsp: bool,
         may_block: bool,
-    ) -> Result<Revocation, String> {
+    ) -> Result<Revocation, TlsError> {
         let file = file.map(|path| Source::start(Location::File(path.to_owned())));
         if let Some(file) = &file {
-            let lists = file
-                .lists(true)
-                .unwrap_or_else(|| Err("reading it timed out".into()));
-            lists.map_err(|error| format!("{key}: {}: {error}", file.location))?;
+            let lists = file.lists(true).unwrap_or(Err(LoadError::TimedOut));
+            lists.map_err(|error| {
+                TlsError::Settings(format!("{key}: {}: {error}", file.location))
+            })?;
         }
 
         Ok(Revocation {
@@ -135,99 +135,55 @@ impl Revocation {
         algorithms: &WebPkiSupportedAlgorithms,
         now: UnixTime,
     ) -> Result<(), Error> {
-        let unknown = |problems: &str| {
-            refusal(
-                certificate,
-                format!("has an unknown revocation status: {problems}"),
-            )
+        let mut check = StatusCheck {
+            certificate,
+            issuer,
+            algorithms,
+            now,
+            may_block: self.may_block,
+            problems: Vec::new(),
+            is_loading: false,
         };
-        let mut problems = Vec::new();
-        let mut is_good = false;
-        let mut needs_points = true;
-        if let Some(responder) = self.responder(certificate) {
-            let query = Query::new(certificate, issuer, algorithms)
-                .map_err(|error| unknown(&error.to_string()))?;
-            let url = responder.url();
-            match responder.verdict(query, self.may_block, now) {
-                // The operator's own file can still revoke it.
-                Verdict::Good => (is_good, needs_points) = (true, false),
-                Verdict::GoodEarlier => is_good = true,
-                Verdict::Revoked => {
-                    return Err(refusal(
-                        certificate,
-                        format!("is revoked according to {url}"),
-                    ));
-                }
-                // A CRL must not clear it yet: the responder may know of a later revocation.
-                Verdict::Pending => {
-                    return Err(unknown(&format!(
-                        "{url}: the OCSP response {STILL_LOADING}"
-                    )));
-                }
-                Verdict::Failed(problem) => problems.push(format!("{url}: {problem}")),
-            }
-        }
+
+        let ocsp = match self.responder(certificate) {
+            Some(responder) => check.query(&responder)?,
+            None => OcspStatus::Unknown,
+        };
+
+        // The operator's own file can revoke a certificate that the responder has cleared.
         let uris = distribution_points(certificate);
-        let mut is_loading = false;
-        let mut clears = |source: &RunningSource| {
-            source.track(issuer, algorithms);
-            let lists = source.lists(self.may_block);
-            is_loading |= lists.is_none();
-            let is_revoked = lists
-                .unwrap_or_else(|| Err(format!("the CRL {STILL_LOADING}")))
-                .and_then(|lists| {
-                    let covering = lists.iter().filter(|list| list.covers(certificate, &uris));
-                    let verdicts =
-                        covering.map(|list| list.revokes(certificate, issuer, algorithms, now));
-                    // A file may hold several lists of one CA: a revocation outranks a pass, which
-                    // outranks an unusable list.
-                    let verdict = verdicts.max_by_key(|verdict| verdict.as_ref().ok().copied());
-                    verdict.unwrap_or_else(|| {
-                        Err(format!(
-                            "no CRL of {:?} covers it",
-                            subject::text(issuer.subject())
-                        ))
-                    })
-                });
-            match is_revoked {
-                Ok(false) => return Ok(true),
-                Ok(true) => {
-                    return Err(refusal(
-                        certificate,
-                        format!("is revoked according to {}", source.location),
-                    ));
-                }
-                Err(problem) => problems.push(format!("{}: {problem}", source.location)),
-            }
-            Ok(false)
+        let is_cleared_by_file = match &self.file {
+            Some(file) => check.is_cleared_by(file, &uris)?,
+            None => false,
         };
-        let is_cleared_by_file = self.file.as_deref().map_or(Ok(false), &mut clears)?;
+        if ocsp == OcspStatus::Good {
+            return Ok(());
+        }
+
         // The points are mirrors, so the first usable one decides.
-        for location in uris
-            .iter()
-            .filter(|_| needs_points)
-            .filter_map(|uri| Location::parse(uri))
-        {
-            if clears(&self.point(location))? {
+        for location in uris.iter().filter_map(|uri| Location::parse(uri)) {
+            if check.is_cleared_by(&self.point(location), &uris)? {
                 return Ok(());
             }
         }
+
         // A point that is still loading may have a newer list than the file.
-        if is_good || (is_cleared_by_file && !is_loading) {
+        if ocsp == OcspStatus::GoodEarlier || (is_cleared_by_file && !check.is_loading) {
             return Ok(());
         }
-        if problems.is_empty() {
+
+        if check.problems.is_empty() {
             let responder = if self.responders.is_some() {
                 "no http OCSP responder and "
             } else {
                 ""
             };
-            problems.push(format!(
+            check.problems.push(format!(
                 "it names {responder}no http or file CRL distribution point; set {}",
                 self.key
             ));
         }
-        Err(unknown(&problems.join("; ")))
+        Err(check.unknown_status())
     }
 
     /// Each loaded list that has an end date.

@@ -63,7 +63,13 @@ impl Location {
     }
 
     fn loads_quickly(&self) -> bool {
-        matches!(self, Location::File(path) if !path.metadata().is_ok_and(|file| file.len() > SMALL_FILE_BYTES_MAX))
+        let Location::File(path) = self else {
+            return false;
+        };
+        let is_large = path
+            .metadata()
+            .is_ok_and(|file| file.len() > SMALL_FILE_BYTES_MAX);
+        !is_large
     }
 }
 
@@ -76,9 +82,23 @@ impl fmt::Display for Location {
     }
 }
 
+/// I/O errors are kept as text, because a failure is cloned for each handshake and compared with
+/// the previous one.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub(super) enum LoadError {
+    #[error("cannot start a thread: {0}")]
+    Thread(String),
+    #[error("{0}")]
+    Read(String),
+    #[error("reading it timed out")]
+    TimedOut,
+    #[error(transparent)]
+    Parse(#[from] crl::ParseError),
+}
+
 /// Canonical subject and public key.
 type CaId = (String, Vec<u8>);
-type Lists = Result<Vec<Arc<Crl>>, String>;
+type Lists = Result<Vec<Arc<Crl>>, LoadError>;
 
 #[derive(Debug)]
 pub(super) struct Source {
@@ -116,7 +136,7 @@ impl Drop for RunningSource {
 struct Previous {
     stamp: Stamp,
     digest: Option<[u8; 32]>,
-    error: Option<String>,
+    error: Option<LoadError>,
 }
 
 impl Source {
@@ -134,7 +154,7 @@ impl Source {
             source.reload(&mut previous)
         });
         let thread =
-            thread.map_err(|error| source.publish(Err(format!("cannot start a thread: {error}"))));
+            thread.map_err(|error| source.publish(Err(LoadError::Thread(error.to_string()))));
 
         Arc::new(RunningSource {
             source,
@@ -228,7 +248,7 @@ impl Source {
         }
     }
 
-    fn refresh(&self, previous: &mut Previous) -> Result<(), String> {
+    fn refresh(&self, previous: &mut Previous) -> Result<(), LoadError> {
         let stamp = if let Location::File(path) = &self.location {
             stamp(path)
         } else {
@@ -241,7 +261,7 @@ impl Source {
         let bytes = self
             .location
             .read(&self.cancellation)
-            .map_err(|error| error.to_string())?;
+            .map_err(|error| LoadError::Read(error.to_string()))?;
         previous.stamp = stamp;
 
         let digest = Some(Sha256::digest(&bytes).into());

@@ -139,7 +139,7 @@ pub(crate) fn read(bytes: &[u8], password: &str) -> Result<Entries, Error> {
 }
 
 #[cfg(feature = "fuzzing")]
-pub fn fuzz(bytes: &[u8]) -> Result<(), Error> {
+pub(crate) fn fuzz(bytes: &[u8]) -> Result<(), Error> {
     let keys = || Keys {
         password: "secret",
         rounds_left: 64,

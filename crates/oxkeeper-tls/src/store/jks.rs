@@ -4,7 +4,7 @@
 //! password, a fixed text and all preceding bytes. Keys are XORed with a chain of SHA-1 hashes,
 //! which is no real protection today.
 
-use super::{Entries, Identity};
+use super::{ContentError, Entries, Identity};
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 use sha1::{Digest, Sha1};
 use x509_parser::asn1_rs::{FromDer, OctetString};
@@ -26,42 +26,35 @@ pub(crate) fn is_jks(bytes: &[u8]) -> bool {
 }
 
 /// Without a password, certificates are read and keys are not.
-pub(crate) fn read(bytes: &[u8], password: &str) -> Result<Entries, String> {
+pub(crate) fn read(bytes: &[u8], password: &str) -> Result<Entries, ContentError> {
     let password: Vec<u8> = password.encode_utf16().flat_map(u16::to_be_bytes).collect();
-    let cut = || "the file is truncated".to_owned();
-    let (content, sum) = bytes.split_last_chunk::<SUM_BYTES>().ok_or_else(cut)?;
-    if !password.is_empty()
-        && Sha1::new()
-            .chain_update(&password)
-            .chain_update(WHITENER)
-            .chain_update(content)
-            .finalize()[..]
-            != sum[..]
-    {
-        return Err("the password is wrong, or the file is corrupt".into());
+    let (content, sum) = bytes
+        .split_last_chunk::<SUM_BYTES>()
+        .ok_or(ContentError::JksTruncated)?;
+    if !password.is_empty() && sha1(&[&password, WHITENER, content]) != *sum {
+        return Err(ContentError::WrongPassword);
     }
 
     let mut rest = Bytes(content);
-    rest.take(MAGIC.len()).ok_or_else(cut)?;
-    let version = rest.number().ok_or_else(cut)?;
+    rest.take(MAGIC.len())?;
+    let version = rest.number()?;
     if !matches!(version, 1 | 2) {
-        return Err(format!(
-            "unsupported JKS version {version}; expected 1 or 2"
-        ));
+        return Err(ContentError::JksVersion(version));
     }
 
     let mut entries = Entries::default();
-    for _ in 0..rest.number().ok_or_else(cut)? {
-        let tag = rest.number().ok_or_else(cut)?;
-        let alias = rest.short().ok_or_else(cut)?;
-        let _created = rest.take(8).ok_or_else(cut)?;
+    for _ in 0..rest.number()? {
+        let tag = rest.number()?;
+        let alias = rest.short()?;
+        let _created = rest.take(8)?;
         match tag {
             PRIVATE_KEY => {
-                let hidden = rest.long().ok_or_else(cut)?;
-                let count = rest.number().ok_or_else(cut)?;
-                let chain: Option<Vec<_>> = (0..count).map(|_| rest.certificate(version)).collect();
-                let chain = chain.ok_or_else(cut)?;
-                match show(hidden, &password).filter(|_| !password.is_empty()) {
+                let encrypted = rest.long()?;
+                let count = rest.number()?;
+                let chain = (0..count)
+                    .map(|_| rest.certificate(version))
+                    .collect::<Result<Vec<_>, _>>()?;
+                match decrypt_key(encrypted, &password).filter(|_| !password.is_empty()) {
                     _ if chain.is_empty() => {}
                     Some(key) => entries.identities.push(Identity {
                         chain,
@@ -70,13 +63,9 @@ pub(crate) fn read(bytes: &[u8], password: &str) -> Result<Entries, String> {
                     None => entries.locked_key = Some(String::from_utf8_lossy(alias).into_owned()),
                 }
             }
-            TRUSTED_CERTIFICATE => entries
-                .trusted
-                .push(rest.certificate(version).ok_or_else(cut)?),
+            TRUSTED_CERTIFICATE => entries.trusted.push(rest.certificate(version)?),
             other => {
-                return Err(format!(
-                    "the file is corrupt: unknown JKS entry type {other}"
-                ));
+                return Err(ContentError::JksEntryType(other));
             }
         }
     }
@@ -85,8 +74,8 @@ pub(crate) fn read(bytes: &[u8], password: &str) -> Result<Entries, String> {
 }
 
 /// The decrypted key, or `None` if the password is wrong.
-fn show(hidden: &[u8], password: &[u8]) -> Option<Vec<u8>> {
-    let (_, sequence) = x509_parser::asn1_rs::Sequence::from_der(hidden).ok()?;
+fn decrypt_key(encrypted: &[u8], password: &[u8]) -> Option<Vec<u8>> {
+    let (_, sequence) = x509_parser::asn1_rs::Sequence::from_der(encrypted).ok()?;
     let (rest, algorithm) = AlgorithmIdentifier::from_der(&sequence.content).ok()?;
     let (_, content) = OctetString::from_der(rest).ok()?;
     if algorithm.algorithm.to_id_string() != KEY_PROTECTOR {
@@ -94,55 +83,57 @@ fn show(hidden: &[u8], password: &[u8]) -> Option<Vec<u8>> {
     }
 
     let (salt, rest) = content.as_ref().split_first_chunk::<SUM_BYTES>()?;
-    let (hidden, sum) = rest.split_last_chunk::<SUM_BYTES>()?;
-    let mut pad = salt.to_vec();
-    let mut key = Vec::with_capacity(hidden.len());
-    for piece in hidden.chunks(SUM_BYTES) {
-        pad = Sha1::new()
-            .chain_update(password)
-            .chain_update(&pad)
-            .finalize()
-            .to_vec();
+    let (encrypted, sum) = rest.split_last_chunk::<SUM_BYTES>()?;
+    let mut pad = *salt;
+    let mut key = Vec::with_capacity(encrypted.len());
+    for piece in encrypted.chunks(SUM_BYTES) {
+        pad = sha1(&[password, &pad]);
         key.extend(piece.iter().zip(&pad).map(|(byte, pad)| byte ^ pad));
     }
 
-    (Sha1::new()
-        .chain_update(password)
-        .chain_update(&key)
-        .finalize()[..]
-        == sum[..])
-        .then_some(key)
+    (sha1(&[password, &key]) == *sum).then_some(key)
+}
+
+fn sha1(parts: &[&[u8]]) -> [u8; SUM_BYTES] {
+    let mut hasher = Sha1::new();
+    for part in parts {
+        hasher.update(part);
+    }
+    hasher.finalize().into()
 }
 
 /// The remaining input.
 struct Bytes<'a>(&'a [u8]);
 
 impl<'a> Bytes<'a> {
-    fn take(&mut self, count: usize) -> Option<&'a [u8]> {
-        let (taken, rest) = self.0.split_at_checked(count)?;
+    fn take(&mut self, count: usize) -> Result<&'a [u8], ContentError> {
+        let (taken, rest) = self
+            .0
+            .split_at_checked(count)
+            .ok_or(ContentError::JksTruncated)?;
         self.0 = rest;
-        Some(taken)
+        Ok(taken)
     }
 
-    fn number(&mut self) -> Option<u32> {
-        Some(u32::from_be_bytes(
+    fn number(&mut self) -> Result<u32, ContentError> {
+        Ok(u32::from_be_bytes(
             self.take(4)?.try_into().expect("4 bytes"),
         ))
     }
 
     /// Bytes with a two-byte length prefix.
-    fn short(&mut self) -> Option<&'a [u8]> {
+    fn short(&mut self) -> Result<&'a [u8], ContentError> {
         let length = u16::from_be_bytes(self.take(2)?.try_into().expect("2 bytes"));
         self.take(length.into())
     }
 
     /// Bytes with a four-byte length prefix.
-    fn long(&mut self) -> Option<&'a [u8]> {
+    fn long(&mut self) -> Result<&'a [u8], ContentError> {
         let length = self.number()?;
         self.take(length as usize)
     }
 
-    fn certificate(&mut self, version: u32) -> Option<CertificateDer<'static>> {
+    fn certificate(&mut self, version: u32) -> Result<CertificateDer<'static>, ContentError> {
         if version == 2 {
             let _form = self.short()?;
         }

@@ -1,6 +1,7 @@
 //! Key stores and trust stores, read as ZooKeeper reads them.
 
 pub(crate) mod bcfks;
+mod error;
 mod jks;
 pub(crate) mod pem;
 mod pkcs12;
@@ -8,7 +9,9 @@ mod pkcs12;
 use crate::asn1::{Elements, SEQUENCE};
 use crate::options::{Password, StoreFile, StoreKind};
 use der::Decode;
+use error::ContentError;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -24,7 +27,10 @@ pub struct Identity {
 pub enum StoreError {
     #[error("cannot read {}: {error}", path.display())]
     Read { path: PathBuf, error: io::Error },
-    #[error("{}: unknown file extension; use .pem, .p12, .jks or .bcfks, or set the store's type", path.display())]
+    #[error(
+        "{}: unknown file extension; use .pem, .p12, .jks or .bcfks, or set the store's type",
+        path.display()
+    )]
     Unknown { path: PathBuf },
     /// Never returned; kept for programs that match on it.
     #[doc(hidden)]
@@ -32,6 +38,15 @@ pub enum StoreError {
     Bcfks { path: PathBuf },
     #[error("{}: {why}", path.display())]
     Content { path: PathBuf, why: String },
+}
+
+impl StoreError {
+    pub(crate) fn content(path: &Path, reason: impl Display) -> StoreError {
+        StoreError::Content {
+            path: path.to_owned(),
+            why: reason.to_string(),
+        }
+    }
 }
 
 /// The contents of a store.
@@ -56,29 +71,21 @@ pub(crate) fn identities(file: &StoreFile) -> Result<Vec<Identity>, StoreError> 
         return Ok(found.identities);
     }
 
-    let why = match found.locked_key {
-        Some(alias) => format!(
-            "cannot decrypt the key {alias:?}; set the store's password, which the key must share"
-        ),
-        None => "found no private key with a certificate; a key store must hold both".to_owned(),
+    let reason = match found.locked_key {
+        Some(alias) => ContentError::LockedKey { alias },
+        None => ContentError::NoKey,
     };
-    Err(StoreError::Content {
-        path: file.path.clone(),
-        why,
-    })
+    Err(StoreError::content(&file.path, reason))
 }
 
 /// Reads the store's trusted certificates.
 pub fn trusted(file: &StoreFile) -> Result<Vec<CertificateDer<'static>>, StoreError> {
     let found = read(file, &file.trust_files(), |bytes, _| pem::trusted(bytes))?;
     if found.trusted.is_empty() {
-        let why = "found no trusted certificate; use the CA's PEM file, or import it with keytool \
-                   -importcert"
-            .to_owned();
-        return Err(StoreError::Content {
-            path: file.path.clone(),
-            why,
-        });
+        return Err(StoreError::content(
+            &file.path,
+            ContentError::NoTrustedCertificate,
+        ));
     }
     Ok(found.trusted)
 }
@@ -86,11 +93,11 @@ pub fn trusted(file: &StoreFile) -> Result<Vec<CertificateDer<'static>>, StoreEr
 fn read(
     file: &StoreFile,
     files: &[PathBuf],
-    pem: impl Fn(&[u8], &str) -> Result<Entries, String>,
+    pem: impl Fn(&[u8], &str) -> Result<Entries, ContentError>,
 ) -> Result<Entries, StoreError> {
     let path = file.path.clone();
-    let is_whole = files == [path.as_path()];
-    let kind = if is_whole {
+    let is_single_file = files == [path.as_path()];
+    let kind = if is_single_file {
         file.kind.or_else(|| StoreKind::of_file(&path))
     } else {
         Some(StoreKind::Pem)
@@ -107,14 +114,12 @@ fn read(
 
     let read = match kind {
         StoreKind::Pem => pem(&bytes, password.reveal()),
-        StoreKind::Bcfks => {
-            bcfks::read(&bytes, password.reveal()).map_err(|error| error.to_string())
-        }
+        StoreKind::Bcfks => bcfks::read(&bytes, password.reveal()).map_err(ContentError::Bcfks),
         // Java accepts either format for both types.
         _ if jks::is_jks(&bytes) => jks::read(&bytes, password.reveal()),
         _ => pkcs12::read(&bytes, password.reveal()),
     };
-    read.map_err(|why| StoreError::Content { path, why })
+    read.map_err(|reason| StoreError::content(&path, reason))
 }
 
 /// The password, without a trailing line ending.
@@ -124,10 +129,8 @@ fn password(file: &StoreFile) -> Result<Password, StoreError> {
     };
 
     let bytes = read_file(path)?;
-    let text = String::from_utf8(bytes).map_err(|_| StoreError::Content {
-        path: path.clone(),
-        why: "the password file must be UTF-8".into(),
-    })?;
+    let text = String::from_utf8(bytes)
+        .map_err(|_| StoreError::content(path, ContentError::PasswordEncoding))?;
     Ok(text
         .strip_suffix('\n')
         .map_or(text.as_str(), |text| {
@@ -145,7 +148,7 @@ fn read_file(path: &Path) -> Result<Vec<u8>, StoreError> {
 
 /// The PKCS8 and PKCS12 libraries allocate whatever scrypt's parameters ask for, and offer no hook.
 /// So this finds the parameters by their OID.
-fn check_scrypt_memory(der: &[u8]) -> Result<(), String> {
+fn check_scrypt_memory(der: &[u8]) -> Result<(), ContentError> {
     let oid = bcfks::SCRYPT.as_bytes();
     for (at, _) in der
         .windows(oid.len())
@@ -161,10 +164,7 @@ fn check_scrypt_memory(der: &[u8]) -> Result<(), String> {
 
         let blocks = u128::from(parameters.cost_parameter) + u128::from(parameters.parallelization);
         if 128 * u128::from(parameters.block_size) * blocks > bcfks::SCRYPT_BYTES_MAX.into() {
-            let limit = bcfks::SCRYPT_BYTES_MAX >> 20;
-            return Err(format!(
-                "scrypt needs more than the limit of {limit} MiB; encrypt the key with a lower cost"
-            ));
+            return Err(ContentError::ScryptMemory);
         }
     }
     Ok(())

@@ -3,7 +3,7 @@
 //! Like ZooKeeper's `PemReader`, and unlike the reader of `rustls`, this finds a block anywhere in
 //! the text: after a byte order mark, indented, or joined to the previous one without a line break.
 
-use super::{Entries, Identity};
+use super::{ContentError, Entries, Identity};
 use base64::Engine;
 use cbc::cipher::block_padding::Pkcs7;
 use cbc::cipher::{BlockModeDecrypt, KeyIvInit};
@@ -14,10 +14,7 @@ use pkcs12::pbe_params::{EncryptedPrivateKeyInfo, Pkcs12PbeParams};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use x509_parser::asn1_rs::{Any, FromDer};
 
-const UNSUPPORTED_ENCRYPTION: &str = "the private key uses an unsupported encryption scheme; \
-                                      convert it with openssl pkcs8 -topk8 -v2 aes-256-cbc";
-
-pub(crate) fn identity(bytes: &[u8], password: &str) -> Result<Entries, String> {
+pub(crate) fn identity(bytes: &[u8], password: &str) -> Result<Entries, ContentError> {
     let text = String::from_utf8_lossy(bytes);
     let chain = certificates(&text)?;
     let identity = key(&text, password)?
@@ -29,7 +26,7 @@ pub(crate) fn identity(bytes: &[u8], password: &str) -> Result<Entries, String> 
     })
 }
 
-pub(crate) fn trusted(bytes: &[u8]) -> Result<Entries, String> {
+pub(crate) fn trusted(bytes: &[u8]) -> Result<Entries, ContentError> {
     Ok(Entries {
         trusted: certificates(&String::from_utf8_lossy(bytes))?,
         ..Entries::default()
@@ -52,17 +49,21 @@ pub(crate) fn blocks(text: &str) -> impl Iterator<Item = (&str, &str)> {
     active.filter_map(|(_, block)| block.split_once("-----"))
 }
 
-pub(crate) fn decode(label: &str, block: &str) -> Result<Vec<u8>, String> {
+pub(crate) fn decode(label: &str, block: &str) -> Result<Vec<u8>, ContentError> {
     let (body, _) = block
         .split_once("-----END ")
-        .ok_or_else(|| format!("a {label} block has no END line"))?;
+        .ok_or_else(|| ContentError::PemUnterminated {
+            label: label.into(),
+        })?;
     let body: String = body.split_whitespace().collect();
     base64::prelude::BASE64_STANDARD
         .decode(body)
-        .map_err(|_| format!("a {label} block is not valid base64"))
+        .map_err(|_| ContentError::PemBase64 {
+            label: label.into(),
+        })
 }
 
-fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, ContentError> {
     blocks(text)
         .filter(|(label, _)| {
             matches!(
@@ -81,11 +82,11 @@ fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, String> {
 }
 
 /// The first private key.
-fn key(text: &str, password: &str) -> Result<Option<PrivateKeyDer<'static>>, String> {
+fn key(text: &str, password: &str) -> Result<Option<PrivateKeyDer<'static>>, ContentError> {
     for (label, block) in blocks(text) {
         return Ok(Some(match label {
             "RSA PRIVATE KEY" | "EC PRIVATE KEY" if block.contains("DEK-Info:") => {
-                return Err(UNSUPPORTED_ENCRYPTION.into());
+                return Err(ContentError::PemUnsupportedEncryption);
             }
             "RSA PRIVATE KEY" => PrivateKeyDer::Pkcs1(decode(label, block)?.into()),
             "EC PRIVATE KEY" => PrivateKeyDer::Sec1(decode(label, block)?.into()),
@@ -99,14 +100,13 @@ fn key(text: &str, password: &str) -> Result<Option<PrivateKeyDer<'static>>, Str
     Ok(None)
 }
 
-fn decrypt(der: &[u8], password: &str) -> Result<Vec<u8>, String> {
+fn decrypt(der: &[u8], password: &str) -> Result<Vec<u8>, ContentError> {
     if password.is_empty() {
-        return Err("the private key is encrypted, but no password is set".into());
+        return Err(ContentError::PemNoPassword);
     }
 
     super::check_scrypt_memory(der)?;
-    let info = EncryptedPrivateKeyInfo::from_der(der)
-        .map_err(|_| "the encrypted private key is corrupt")?;
+    let info = EncryptedPrivateKeyInfo::from_der(der).map_err(|_| ContentError::PemCorruptKey)?;
 
     let key =
         if info.encryption_algorithm.oid == pkcs12::PKCS_12_PBE_WITH_SHAAND3_KEY_TRIPLE_DES_CBC {
@@ -115,7 +115,7 @@ fn decrypt(der: &[u8], password: &str) -> Result<Vec<u8>, String> {
             let info = EncryptedPrivateKeyInfoRef::try_from(der).ok();
             let info = info
                 .filter(|info| info.encryption_algorithm.pbes2().is_some())
-                .ok_or(UNSUPPORTED_ENCRYPTION)?;
+                .ok_or(ContentError::PemUnsupportedEncryption)?;
             info.decrypt(password)
                 .ok()
                 .map(|key| key.as_bytes().to_vec())
@@ -123,9 +123,7 @@ fn decrypt(der: &[u8], password: &str) -> Result<Vec<u8>, String> {
 
     // A wrong password yields valid padding once in 256 tries.
     key.filter(|key| PrivateKeyInfoRef::from_der(key).is_ok())
-        .ok_or_else(|| {
-            "cannot decrypt the private key: the password is wrong, or the file is corrupt".into()
-        })
+        .ok_or(ContentError::PemWrongPassword)
 }
 
 /// PBE-SHA1-3DES (RFC 7292, appendix C), which the `pkcs8` crate lacks.

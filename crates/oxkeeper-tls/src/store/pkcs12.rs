@@ -1,21 +1,19 @@
 //! PKCS12 files.
 
-use super::{Entries, Identity};
+use super::{ContentError, Entries, Identity};
 use p12_keystore::error::Error;
 use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12ImportPolicy};
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 
 /// As in Java, the store marks which certificates are trusted. Those in a key's chain are not, nor
 /// those that `openssl` added without `-jdktrust`.
-pub(crate) fn read(bytes: &[u8], password: &str) -> Result<Entries, String> {
+pub(crate) fn read(bytes: &[u8], password: &str) -> Result<Entries, ContentError> {
     super::check_scrypt_memory(bytes)?;
     let store =
         KeyStore::from_pkcs12(bytes, password, Pkcs12ImportPolicy::Strict).map_err(|error| {
             match error {
-                Error::MacError(_) => "the password is wrong, or the file is corrupt".to_owned(),
-                error => {
-                    format!("cannot parse it as PKCS12 or JKS ({error}); check the store's type")
-                }
+                Error::MacError(_) => ContentError::WrongPassword,
+                error => ContentError::Pkcs12(error),
             }
         })?;
 

@@ -88,10 +88,10 @@ fn bytes_arrive_as_they_were_sent_in_both_directions_at_once() {
                 let mut stream = stream;
                 stream.write_all(&sent).unwrap();
             });
-            let mut heard = vec![0; sent.len()];
+            let mut received = vec![0; sent.len()];
             let mut reader = stream;
-            reader.read_exact(&mut heard).unwrap();
-            assert!(heard == sent, "other bytes than were sent");
+            reader.read_exact(&mut received).unwrap();
+            assert!(received == sent, "the received bytes differ");
         });
     };
 
@@ -141,13 +141,13 @@ fn a_pinned_leaf_cannot_vouch_for_another_certificate() {
     let signed = params.signed_by(&key, &pinned).unwrap();
     let other = with(file("other.pem", signed.pem() + &key.serialize_pem()));
 
-    for (client, is_believed) in [(&own, true), (&other, false)] {
+    for (client, is_trusted) in [(&own, true), (&other, false)] {
         let (client, server) = streams(client, &own);
-        let heard = thread::scope(|scope| {
+        let received = thread::scope(|scope| {
             scope.spawn(|| (&client).write_all(b"x"));
             (&server).read(&mut [0; 1])
         });
-        assert_eq!(heard.is_ok(), is_believed, "{heard:?}");
+        assert_eq!(received.is_ok(), is_trusted, "{received:?}");
     }
 }
 
@@ -163,12 +163,12 @@ fn partial_writes_are_retried_and_arrive_once() {
         server.finish_handshake(TIMEOUT).unwrap();
         // By now the other side has filled all buffers, most likely.
         thread::sleep(Duration::from_millis(100));
-        let mut heard = Vec::new();
+        let mut received = Vec::new();
         let mut chunk = vec![0; 32 << 10];
         loop {
             match (&server).read(&mut chunk).unwrap() {
-                0 => return heard,
-                n => heard.extend_from_slice(&chunk[..n]),
+                0 => return received,
+                n => received.extend_from_slice(&chunk[..n]),
             }
         }
     });
@@ -189,7 +189,7 @@ fn partial_writes_are_retried_and_arrive_once() {
     }
     client.shutdown(Shutdown::Write).unwrap();
 
-    assert!(reader.join().unwrap() == sent, "other bytes than were sent");
+    assert!(reader.join().unwrap() == sent, "the received bytes differ");
     assert!(waits > 0);
 }
 
@@ -208,19 +208,19 @@ fn a_large_read_leaves_no_buffered_plaintext() {
             client.shutdown(Shutdown::Write).unwrap();
         });
 
-        let mut heard = Vec::new();
+        let mut received = Vec::new();
         let mut chunk = vec![0; 2 * RECORD_BYTES_MAX];
         loop {
             // It must not sleep while something is decrypted here.
             server.wait_readable().unwrap();
             match server.receive(&mut chunk, false) {
                 Ok(0) => break,
-                Ok(n) => heard.extend_from_slice(&chunk[..n]),
+                Ok(n) => received.extend_from_slice(&chunk[..n]),
                 Err(error) => assert_eq!(error.kind(), ErrorKind::WouldBlock),
             }
             assert_eq!(server.left.load(Ordering::Relaxed), 0);
         }
-        assert!(heard == sent, "other bytes than were sent");
+        assert!(received == sent, "the received bytes differ");
     });
 }
 
@@ -231,14 +231,16 @@ fn small_reads_take_one_record_in_pieces() {
     let (client, server) = streams(&of, &of);
     thread::scope(|scope| {
         scope.spawn(|| (&client).write_all(&pattern(1000)).unwrap());
-        let mut heard = Vec::new();
-        while heard.len() < 1000 {
+        let mut received = Vec::new();
+        while received.len() < 1000 {
             let mut piece = [0; 7];
             let n = (&server).read(&mut piece).unwrap();
-            heard.extend_from_slice(&piece[..n]);
-            assert!(heard.len() == 1000 || server.arrived() > 0 && server.wait_readable().is_ok());
+            received.extend_from_slice(&piece[..n]);
+            assert!(
+                received.len() == 1000 || server.arrived() > 0 && server.wait_readable().is_ok()
+            );
         }
-        assert_eq!(heard, pattern(1000));
+        assert_eq!(received, pattern(1000));
     });
 }
 
@@ -304,10 +306,12 @@ fn untrusted_or_misnamed_peers_are_rejected() {
     let issuer = Issuer::new("one");
     let other = Issuer::new("other");
     let member = || issuer.member("a", &["localhost"]);
-    let refused = |done: [Result<(), String>; 2], side: usize, why: &str| {
+    let refused = |done: [Result<(), String>; 2], side: usize, reason: &str| {
         assert!(
-            done[side].as_ref().is_err_and(|error| error.contains(why)),
-            "{why}: {done:?}"
+            done[side]
+                .as_ref()
+                .is_err_and(|error| error.contains(reason)),
+            "{reason}: {done:?}"
         );
     };
     assert_eq!(handshake(member(), member()), [Ok(()), Ok(())]);
@@ -400,19 +404,19 @@ fn the_first_byte_distinguishes_tls_from_plaintext() {
     );
     assert_eq!(server.stage(), Stage::Unknown);
     plain.write_all(b"r").unwrap();
-    let mut heard = [0; 4];
+    let mut received = [0; 4];
     server.set_read_timeout(Some(TIMEOUT));
     assert_eq!(
         (
-            server.receive(&mut heard, true).unwrap(),
-            heard[0],
+            server.receive(&mut received, true).unwrap(),
+            received[0],
             server.stage()
         ),
         (1, b'r', Stage::Plain)
     );
     (&server).write_all(b"imok").unwrap();
-    plain.read_exact(&mut heard).unwrap();
-    assert_eq!(&heard, b"imok");
+    plain.read_exact(&mut received).unwrap();
+    assert_eq!(&received, b"imok");
 
     let (mut plain, accepted) = sockets();
     let server = Stream::accept(accepted, &of, false);
@@ -420,7 +424,7 @@ fn the_first_byte_distinguishes_tls_from_plaintext() {
     plain.write_all(b"ruok").unwrap();
     assert!(
         (&server)
-            .read(&mut heard)
+            .read(&mut received)
             .unwrap_err()
             .to_string()
             .contains("plaintext connection to a TLS port")
@@ -508,7 +512,7 @@ fn unsupported_settings_are_named() {
         "{warnings}"
     );
 
-    for (change, why) in [
+    for (change, reason) in [
         (
             (|o| o.protocols = vec!["SSLv3".into()]) as fn(&mut Options),
             "ssl.enabledProtocols: none",
@@ -536,6 +540,6 @@ fn unsupported_settings_are_named() {
         ),
     ] {
         let error = load(change).unwrap_err();
-        assert!(error.contains(why), "{why}: {error}");
+        assert!(error.contains(reason), "{reason}: {error}");
     }
 }

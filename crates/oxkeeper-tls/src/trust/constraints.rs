@@ -116,9 +116,13 @@ impl<'a> Constraints<'a> {
         let common = common.filter(|common| {
             // Host verification skips an address of the wrong length, so that cannot stand in for
             // the common name.
-            let is_usable =
-                |name: &&GeneralName| !matches!(name, GeneralName::IPAddress(ip) if names::ip(ip).is_none());
-            !all.iter().filter(is_usable).any(|name| has_same_type(name, common))
+            let is_usable = |name: &&GeneralName| match name {
+                GeneralName::IPAddress(ip) => names::ip(ip).is_some(),
+                _ => true,
+            };
+            !all.iter()
+                .filter(is_usable)
+                .any(|name| has_same_type(name, common))
         });
         all.extend(common);
 

@@ -131,13 +131,11 @@ impl<'a> Search<'a> {
         rules::check_dates(issuer, self.now)?;
         rules::check_extensions(issuer)?;
         // Self-issued certificates (key rollover) do not count towards a path length.
-        rules::check_ca(
-            issuer,
-            path[1..]
-                .iter()
-                .filter(|ca| ca.subject().as_raw() != ca.issuer().as_raw())
-                .count(),
-        )?;
+        let intermediates = path[1..]
+            .iter()
+            .filter(|ca| ca.subject().as_raw() != ca.issuer().as_raw())
+            .count();
+        rules::check_ca(issuer, intermediates)?;
 
         self.complete(&[path, &[issuer]].concat())
     }

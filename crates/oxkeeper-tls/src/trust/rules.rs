@@ -4,7 +4,7 @@
 use crate::subject;
 use rustls::pki_types::UnixTime;
 use rustls::{CertificateError, Error, OtherError};
-use std::fmt::Display;
+use std::fmt::{self, Display};
 use std::sync::Arc;
 use std::time::Duration;
 use x509_parser::oid_registry as oid;
@@ -24,13 +24,43 @@ pub(crate) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, Error> {
     }
 }
 
-/// An error that names the certificate. The peer chooses its subject, so that is escaped.
+/// A rejection for which `rustls` has no variant.
+#[derive(thiserror::Error)]
+#[error("certificate {subject:?} {reason}")]
+pub(crate) struct Refusal {
+    /// The peer chooses it, so the message escapes it.
+    subject: String,
+    reason: String,
+    /// A CRL or an OCSP response is still being fetched, so a retry may succeed.
+    pub is_pending: bool,
+}
+
+impl Refusal {
+    pub(crate) fn new(certificate: &X509Certificate<'_>, reason: impl Display) -> Refusal {
+        Refusal {
+            subject: subject::text(certificate.subject()),
+            reason: reason.to_string(),
+            is_pending: false,
+        }
+    }
+}
+
+/// `rustls` uses this form in its own messages.
+impl fmt::Debug for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?}", self.to_string())
+    }
+}
+
+impl From<Refusal> for Error {
+    fn from(refusal: Refusal) -> Error {
+        CertificateError::Other(OtherError(Arc::new(refusal))).into()
+    }
+}
+
+/// An error that names the certificate.
 pub(crate) fn refusal(certificate: &X509Certificate<'_>, reason: impl Display) -> Error {
-    let text = format!(
-        "certificate {:?} {reason}",
-        subject::text(certificate.subject())
-    );
-    CertificateError::Other(OtherError(Arc::from(Box::from(text)))).into()
+    Refusal::new(certificate, reason).into()
 }
 
 pub(crate) fn unix_time(time: ASN1Time) -> UnixTime {

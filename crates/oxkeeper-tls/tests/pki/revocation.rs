@@ -346,7 +346,8 @@ fn an_older_crl_never_replaces_a_newer_one() {
         )
     };
 
-    let (root, impostor) = (&pki.root, ca("root", None));
+    let root = &pki.root;
+    let impostor = ca("root", None);
     let server = pki.server(Some(&list(2022, 5, &[CLIENT], root)));
 
     for (lists, expected) in [

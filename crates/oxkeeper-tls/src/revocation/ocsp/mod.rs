@@ -39,7 +39,20 @@ pub(super) enum Verdict {
     GoodEarlier,
     Revoked,
     Pending,
-    Failed(String),
+    Failed(Failure),
+}
+
+/// Why a responder has neither cleared nor revoked a certificate.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub(super) enum Failure {
+    #[error("cannot start a thread: {0}")]
+    Thread(String),
+    #[error("cannot query the OCSP responder: {0}")]
+    Download(download::Error),
+    #[error(transparent)]
+    Response(query::Error),
+    #[error("the OCSP responder does not know it")]
+    UnknownCertificate,
 }
 
 /// The first HTTP responder in the Authority Information Access extension.
@@ -84,7 +97,7 @@ struct Cache {
     entries: HashMap<Vec<u8>, Entry>,
     threads: Vec<JoinHandle<()>>,
     /// Why the last request got no HTTP response.
-    outage: Option<String>,
+    outage: Option<Failure>,
 }
 
 #[derive(Debug)]
@@ -92,7 +105,7 @@ struct Entry {
     query: Arc<Query>,
     statement: Option<Statement>,
     /// Why the last query failed.
-    error: Option<String>,
+    error: Option<Failure>,
     used: Instant,
     /// `None` until the first query ends.
     queried: Option<Instant>,
@@ -127,7 +140,7 @@ impl Responder {
             {
                 Ok(thread) => cache.threads.push(thread),
                 Err(error) if cache.threads.is_empty() => {
-                    return Verdict::Failed(format!("cannot start a thread: {error}"));
+                    return Verdict::Failed(Failure::Thread(error.to_string()));
                 }
                 Err(_) => {}
             }
@@ -136,13 +149,11 @@ impl Responder {
         if may_block {
             cache = self.0.wait_for_new_entries(cache);
         }
-        match (
-            cache
-                .entries
-                .get(&id)
-                .map_or(Verdict::Pending, |entry| entry.verdict(now)),
-            &cache.outage,
-        ) {
+        let verdict = cache
+            .entries
+            .get(&id)
+            .map_or(Verdict::Pending, |entry| entry.verdict(now));
+        match (verdict, &cache.outage) {
             // Otherwise each new certificate would queue for its own timeout before a CRL could
             // clear it.
             (Verdict::Pending, Some(outage)) => Verdict::Failed(outage.clone()),
@@ -194,15 +205,11 @@ impl Shared {
             }
 
             let is_outage = matches!(response, Err(download::Error::NoResponse(_)));
-            let response =
-                response.map_err(|error| format!("cannot query the OCSP responder: {error}"));
+            let response = response.map_err(Failure::Download);
             let outage = response.as_ref().err().filter(|_| is_outage).cloned();
             let now = UnixTime::now();
-            let result = response.and_then(|bytes| {
-                query
-                    .validate(&bytes, now)
-                    .map_err(|error| error.to_string())
-            });
+            let result =
+                response.and_then(|bytes| query.validate(&bytes, now).map_err(Failure::Response));
 
             let mut cache = self.lock();
             let is_known_outage = cache.outage.is_some() && outage.is_some();
@@ -318,21 +325,13 @@ impl Cache {
 
 impl Entry {
     /// Returns the error if it differs from the previous one.
-    fn record(&mut self, result: Result<Statement, String>) -> Option<String> {
+    fn record(&mut self, result: Result<Statement, Failure>) -> Option<Failure> {
         let now = Instant::now();
         self.queried = Some(now);
         self.due = Some(now + REFRESH_INTERVAL);
 
-        // A replayed response cannot undo a revocation. A revocation counts even from a replica
-        // with an earlier date.
         if let Ok(mut new) = result
-            && self
-                .statement
-                .is_none_or(|old| match (old.status, new.status) {
-                    (_, Status::Revoked) => true,
-                    (Status::Revoked, _) => new.this_update > old.this_update,
-                    _ => new.this_update >= old.this_update,
-                })
+            && self.statement.is_none_or(|old| new.supersedes(&old))
         {
             new.this_update = self
                 .statement
@@ -351,10 +350,10 @@ impl Entry {
 
         match (statement.status, statement.check_dates(now), &self.error) {
             (Status::Revoked, ..) => Verdict::Revoked,
-            (Status::Unknown, ..) => Verdict::Failed("the OCSP responder does not know it".into()),
+            (Status::Unknown, ..) => Verdict::Failed(Failure::UnknownCertificate),
             (Status::Good, Ok(()), None) => Verdict::Good,
             (Status::Good, Ok(()), Some(_)) => Verdict::GoodEarlier,
-            (Status::Good, Err(stale), None) => Verdict::Failed(stale.to_string()),
+            (Status::Good, Err(stale), None) => Verdict::Failed(Failure::Response(stale)),
             (Status::Good, Err(_), Some(error)) => Verdict::Failed(error.clone()),
         }
     }

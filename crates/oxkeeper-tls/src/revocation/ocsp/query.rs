@@ -22,12 +22,33 @@ const BASIC_RESPONSE: ObjectIdentifier = oid("1.3.6.1.5.5.7.48.1.1");
 /// Bounds the signature checks for one response.
 const SIGNERS_MAX: usize = 10;
 
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum Error {
     #[error("malformed OCSP response ({0})")]
     Syntax(#[from] der::Error),
-    #[error("the OCSP response {0}")]
-    Invalid(String),
+    #[error("the OCSP response reports the error {0}")]
+    Responder(&'static str),
+    #[error("the OCSP response has an unsupported type")]
+    UnsupportedType,
+    #[error(
+        "the OCSP response is signed with SHA-1 or an unsupported algorithm; set the responder to \
+         SHA-256"
+    )]
+    UnsupportedAlgorithm,
+    #[error("the OCSP response is signed neither by the CA nor by its delegated responder")]
+    UnknownSigner,
+    #[error("the OCSP response has an unauthorised signer: {0}")]
+    UnauthorisedSigner(String),
+    #[error("the OCSP response has an unsupported critical extension ({0})")]
+    CriticalExtension(ObjectIdentifier),
+    #[error("the OCSP response is for another certificate")]
+    OtherCertificate,
+    #[error("the OCSP response has a malformed date")]
+    MalformedDate,
+    #[error("the OCSP response is not valid before {}; check the clocks", date(*.0))]
+    NotValidYet(UnixTime),
+    #[error("the OCSP response expired on {}", date(*.0))]
+    Expired(UnixTime),
 }
 
 /// Ordered by severity.
@@ -48,18 +69,22 @@ pub(crate) struct Statement {
 }
 
 impl Statement {
+    /// A replayed response cannot undo a revocation. A revocation counts even from a replica with
+    /// an earlier date.
+    pub(crate) fn supersedes(&self, old: &Statement) -> bool {
+        match (old.status, self.status) {
+            (_, Status::Revoked) => true,
+            (Status::Revoked, _) => self.this_update > old.this_update,
+            _ => self.this_update >= old.this_update,
+        }
+    }
+
     pub(crate) fn check_dates(&self, now: UnixTime) -> Result<(), Error> {
         if self.this_update.as_secs() > now.as_secs() + CLOCK_SKEW_SECONDS {
-            return Err(Error::Invalid(format!(
-                "is not valid before {}; check the clocks",
-                date(self.this_update)
-            )));
+            return Err(Error::NotValidYet(self.this_update));
         }
         if self.next_update.as_secs() + CLOCK_SKEW_SECONDS < now.as_secs() {
-            return Err(Error::Invalid(format!(
-                "expired on {}",
-                date(self.next_update)
-            )));
+            return Err(Error::Expired(self.next_update));
         }
         Ok(())
     }
@@ -112,7 +137,7 @@ impl Query {
     }
 
     #[cfg(feature = "fuzzing")]
-    pub fn fuzz(mut self, bytes: &[u8]) -> Result<(), Error> {
+    pub(crate) fn fuzz(mut self, bytes: &[u8]) -> Result<(), Error> {
         let now = self.not_after;
         drop(self.validate(bytes, now));
         let body = body(bytes)?;
@@ -133,10 +158,7 @@ impl Query {
         {
             let mut extensions = data.extensions.iter().chain(&single.extensions).flatten();
             if let Some(extension) = extensions.find(|extension| extension.critical == Some(true)) {
-                return Err(Error::Invalid(format!(
-                    "has an unsupported critical extension ({})",
-                    extension.oid
-                )));
+                return Err(Error::CriticalExtension(extension.oid));
             }
 
             let status = match single.status.tag() {
@@ -161,7 +183,7 @@ impl Query {
         let worst = statements
             .into_iter()
             .max_by_key(|statement| statement.status);
-        let statement = worst.ok_or_else(|| Error::Invalid("is for another certificate".into()))?;
+        let statement = worst.ok_or(Error::OtherCertificate)?;
         statement.check_dates(now).map(|()| statement)
     }
 
@@ -174,20 +196,15 @@ impl Query {
     ) -> Result<(), Error> {
         let issuer = rules::parse(&self.issuer).expect("it was parsed before");
         let is_signer = |signer: &X509Certificate<'_>| {
-            signature::is_signed_by(der, signer, &self.algorithms).ok_or_else(|| {
-                Error::Invalid(
-                    "is signed with SHA-1 or an unsupported algorithm; set the responder to \
-                     SHA-256"
-                        .into(),
-                )
-            })
+            signature::is_signed_by(der, signer, &self.algorithms)
+                .ok_or(Error::UnsupportedAlgorithm)
         };
 
         if is_signer(&issuer)? {
             return Ok(());
         }
 
-        let mut problem = "is signed neither by the CA nor by its delegated responder".to_owned();
+        let mut problem = Error::UnknownSigner;
         for certificate in basic.certificates.iter().flatten().take(SIGNERS_MAX) {
             let certificate = certificate.to_der()?;
             if let Ok(signer) = rules::parse(&certificate)
@@ -196,11 +213,11 @@ impl Query {
                 let Err(error) = self.check_delegation(&signer, &issuer, now) else {
                     return Ok(());
                 };
-                problem = format!("has an unauthorised signer: {}", describe(&error, ""));
+                problem = Error::UnauthorisedSigner(describe(&error, ""));
             }
         }
 
-        Err(Error::Invalid(problem))
+        Err(problem)
     }
 
     /// RFC 6960, section 4.2.2.2. As in Java, the responder's own certificate is not checked for
@@ -235,12 +252,12 @@ fn body(response: &[u8]) -> Result<OctetString, Error> {
         ([3], _) => "tryLater",
         ([5], _) => "sigRequired",
         ([6], _) => "unauthorized",
-        _ => return Err(Error::Invalid("has an unsupported type".into())),
+        _ => return Err(Error::UnsupportedType),
     };
-    Err(Error::Invalid(format!("reports the error {error}")))
+    Err(Error::Responder(error))
 }
 
 fn time(field: AnyRef<'_>) -> Result<UnixTime, Error> {
     let parsed = ASN1Time::from_der(&field.to_der()?).map(|(_, time)| rules::unix_time(time));
-    parsed.map_err(|_| Error::Invalid("has a malformed date".into()))
+    parsed.map_err(|_| Error::MalformedDate)
 }
