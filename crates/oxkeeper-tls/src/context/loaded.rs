@@ -1,0 +1,301 @@
+//! Reads the stores once, and builds the `rustls` configurations from them and the options.
+
+use crate::keys::Keys;
+use crate::options::{ClientAuth, Options, StoreFile};
+use crate::revocation::Revocation;
+use crate::trust::{OfClients, OfServer, Trust, rules};
+use crate::{StoreError, TlsError, default_provider, store};
+use rustls::client::Resumption;
+use rustls::client::danger::ServerCertVerifier;
+use rustls::crypto::CryptoProvider;
+use rustls::server::{NoClientAuth, NoServerSessionStorage};
+use rustls::{ClientConfig, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion};
+use std::sync::Arc;
+
+/// The ends of a connection that a context is loaded for.
+#[derive(Clone, Copy)]
+pub(super) enum Sides {
+    Server,
+    Client,
+    Both,
+}
+
+impl Sides {
+    fn accepts(self) -> bool {
+        matches!(self, Sides::Server | Sides::Both)
+    }
+
+    fn dials(self) -> bool {
+        matches!(self, Sides::Client | Sides::Both)
+    }
+}
+
+/// What was built from one version of the files. It has at least one of the two configurations.
+#[derive(Clone, Debug)]
+pub(super) struct Loaded {
+    pub server: Option<Arc<ServerConfig>>,
+    pub client: Option<Arc<ClientConfig>>,
+    pub keys: Option<Arc<Keys>>,
+    pub trust: Option<Arc<Trust>>,
+}
+
+impl Loaded {
+    pub(super) fn new(
+        options: &Options,
+        revocation: Option<Arc<Revocation>>,
+        sides: Sides,
+        warnings: &mut Vec<String>,
+    ) -> Result<Loaded, TlsError> {
+        let provider = Arc::new(CryptoProvider {
+            cipher_suites: suites(options, warnings)?,
+            ..default_provider()
+        });
+        let versions = versions(options, warnings)?;
+
+        let trust = match &options.trust_store {
+            None if sides.dials() || options.client_auth == ClientAuth::Need => {
+                return Err(missing(
+                    options,
+                    "trustStore.location",
+                    "the CA certificates to trust",
+                ));
+            }
+            None => None,
+            Some(file) => Some(Arc::new(
+                trust(options, file, provider.clone(), warnings)?.with_revocation(revocation),
+            )),
+        };
+        if trust.is_none() && options.client_auth == ClientAuth::Want {
+            let key = options.key("trustStore.location");
+            warnings.push(format!(
+                "{key} is not set, so clients are not asked for certificates and get no x509 \
+                 identity"
+            ));
+        }
+
+        let keys = keys(options, &provider, warnings)?;
+        let server = sides
+            .accepts()
+            .then(|| server(options, &provider, &versions, keys.clone(), trust.as_ref()));
+        let client = trust.clone().filter(|_| sides.dials()).map(|trust| {
+            let verifier = OfServer {
+                trust,
+                named: options.server_names,
+                address: None,
+            };
+            client(
+                options,
+                &provider,
+                &versions,
+                keys.clone(),
+                Arc::new(verifier),
+            )
+        });
+
+        Ok(Loaded {
+            server: server.transpose()?.map(Arc::new),
+            client: client.transpose()?.map(Arc::new),
+            keys,
+            trust,
+        })
+    }
+
+    pub(super) fn sides(&self) -> Sides {
+        match (&self.server, &self.client) {
+            (Some(_), Some(_)) => Sides::Both,
+            (Some(_), None) => Sides::Server,
+            (None, _) => Sides::Client,
+        }
+    }
+}
+
+fn missing(options: &Options, key: &str, what: &str) -> TlsError {
+    TlsError::Settings(format!(
+        "{} is not set; set it to a file with {what}",
+        options.key(key)
+    ))
+}
+
+fn trust(
+    options: &Options,
+    file: &StoreFile,
+    provider: Arc<CryptoProvider>,
+    warnings: &mut Vec<String>,
+) -> Result<Trust, TlsError> {
+    let store_error = |error| TlsError::Store {
+        key: options.key("trustStore"),
+        error,
+    };
+    let certificates = store::trusted(file).map_err(store_error)?;
+
+    for (index, der) in certificates.iter().enumerate() {
+        if rules::parse(der).is_err() {
+            let warning = format!(
+                "ignoring certificate number {}, which is not valid X.509",
+                index + 1
+            );
+            warnings.push(store_error(StoreError::content(&file.path, warning)).to_string());
+        }
+    }
+
+    Trust::from_certificates(certificates, provider)
+        .map_err(|error| store_error(StoreError::content(&file.path, error)))
+}
+
+pub(super) fn keys(
+    options: &Options,
+    provider: &CryptoProvider,
+    warnings: &mut Vec<String>,
+) -> Result<Option<Arc<Keys>>, TlsError> {
+    let Some(file) = &options.key_store else {
+        return Ok(None);
+    };
+
+    let store_error = |error| TlsError::Store {
+        key: options.key("keyStore"),
+        error,
+    };
+
+    let identities = store::identities(file).map_err(store_error)?;
+    let warn = |warning| {
+        warnings.push(store_error(StoreError::content(&file.path, warning)).to_string());
+    };
+    let keys = Keys::new(identities, provider, warn)
+        .map_err(|error| store_error(StoreError::content(&file.path, error)))?;
+    Ok(Some(Arc::new(keys)))
+}
+
+/// The error for a combination of settings that `rustls` rejects.
+fn unfit(options: &Options, error: &rustls::Error) -> TlsError {
+    TlsError::Settings(format!(
+        "{}: no configured cipher suite fits the enabled protocols: {error}",
+        options.key("*")
+    ))
+}
+
+fn server(
+    options: &Options,
+    provider: &Arc<CryptoProvider>,
+    versions: &[&'static SupportedProtocolVersion],
+    keys: Option<Arc<Keys>>,
+    trust: Option<&Arc<Trust>>,
+) -> Result<ServerConfig, TlsError> {
+    let keys = keys.ok_or_else(|| {
+        missing(
+            options,
+            "keyStore.location",
+            "this server's key and certificate",
+        )
+    })?;
+
+    let unfit = |error| unfit(options, &error);
+    let builder = ServerConfig::builder_with_provider(provider.clone())
+        .with_protocol_versions(versions)
+        .map_err(unfit)?;
+    let builder = match trust {
+        Some(trust) if options.client_auth != ClientAuth::None => {
+            let needed = options.client_auth == ClientAuth::Need;
+            builder.with_client_cert_verifier(Arc::new(OfClients {
+                trust: trust.clone(),
+                needed,
+            }))
+        }
+        _ => builder.with_client_cert_verifier(Arc::new(NoClientAuth)),
+    };
+
+    let mut config = builder.with_cert_resolver(keys);
+    config.session_storage = Arc::new(NoServerSessionStorage {});
+    config.send_tls13_tickets = 0;
+    Ok(config)
+}
+
+pub(super) fn client(
+    options: &Options,
+    provider: &Arc<CryptoProvider>,
+    versions: &[&'static SupportedProtocolVersion],
+    keys: Option<Arc<Keys>>,
+    verifier: Arc<dyn ServerCertVerifier>,
+) -> Result<ClientConfig, TlsError> {
+    let unfit = |error| unfit(options, &error);
+    let builder = ClientConfig::builder_with_provider(provider.clone())
+        .with_protocol_versions(versions)
+        .map_err(unfit)?;
+    let builder = builder
+        .dangerous()
+        .with_custom_certificate_verifier(verifier);
+
+    let mut config = match keys {
+        Some(keys) => builder.with_client_cert_resolver(keys),
+        None => builder.with_no_client_auth(),
+    };
+    config.resumption = Resumption::disabled();
+    Ok(config)
+}
+
+pub(super) fn versions(
+    options: &Options,
+    warnings: &mut Vec<String>,
+) -> Result<Vec<&'static SupportedProtocolVersion>, TlsError> {
+    let mut versions: Vec<&'static SupportedProtocolVersion> = Vec::new();
+    for name in &options.protocols {
+        match name.trim() {
+            "TLSv1.3" => versions.push(&rustls::version::TLS13),
+            "TLSv1.2" => versions.push(&rustls::version::TLS12),
+            "TLS" => versions.extend([&rustls::version::TLS13, &rustls::version::TLS12]),
+            other => warnings.push(format!(
+                "{}: ignoring {other}; only TLSv1.3 and TLSv1.2 are supported",
+                options.key("enabledProtocols")
+            )),
+        }
+    }
+
+    if versions.is_empty() {
+        let key = options.key("enabledProtocols");
+        return Err(TlsError::Settings(format!(
+            "{key}: none of these versions is supported; use TLSv1.3 or TLSv1.2"
+        )));
+    }
+    Ok(versions)
+}
+
+/// The configured suites that are supported, in the configured order.
+pub(super) fn suites(
+    options: &Options,
+    warnings: &mut Vec<String>,
+) -> Result<Vec<SupportedCipherSuite>, TlsError> {
+    let all = default_provider().cipher_suites;
+    if options.cipher_suites.is_empty() {
+        return Ok(all);
+    }
+
+    let mut found = Vec::new();
+    let mut unknown = Vec::new();
+    for name in options.cipher_suites.iter().map(|name| name.trim()) {
+        match all.iter().find(|suite| iana_name(suite) == name) {
+            Some(suite) => found.push(*suite),
+            None => unknown.push(name),
+        }
+    }
+
+    let key = options.key("ciphersuites");
+    let names = all.iter().map(iana_name).collect::<Vec<_>>().join(", ");
+    if found.is_empty() {
+        return Err(TlsError::Settings(format!(
+            "{key}: none of these cipher suites is supported (CBC, DHE and static RSA suites \
+             never are); choose from {names}"
+        )));
+    }
+    if !unknown.is_empty() {
+        warnings.push(format!(
+            "{key}: ignoring the unsupported {}; choose from {names}",
+            unknown.join(", ")
+        ));
+    }
+
+    Ok(found)
+}
+
+/// `rustls` has different names for the TLS 1.3 suites.
+fn iana_name(suite: &SupportedCipherSuite) -> String {
+    format!("{:?}", suite.suite()).replace("TLS13_", "TLS_")
+}
