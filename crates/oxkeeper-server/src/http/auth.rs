@@ -287,7 +287,9 @@ pub(super) fn certified_subject(app: &App, caller: &Caller) -> Result<String, St
         "x509 needs admin.needClientAuth=true, a client trust store (ssl.trustStore.location) and \
          authProvider.x509",
     )?;
-    context.client_subject(&caller.chain, caller.address)
+    context
+        .verify_client(&caller.chain, caller.address)
+        .map_err(|error| error.to_string())
 }
 
 /// A proxy appends the address that it saw to `X-Forwarded-For`. All earlier ones come from the

@@ -3,7 +3,8 @@
 
 use crate::util::io_slices::prefix;
 use bytes::Bytes;
-use oxkeeper_machine::net::{SendWindow, TcpStream};
+use oxkeeper_machine::internal::SendWindow;
+use oxkeeper_machine::net::TcpStream;
 use oxkeeper_proto::quorum::Packet;
 use std::io::{self, ErrorKind, IoSlice};
 
