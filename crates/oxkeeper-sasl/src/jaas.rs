@@ -39,13 +39,13 @@ impl Jaas {
             Some(text) => {
                 let expanded =
                     jaas_syntax::expand(text.strip_prefix('=').unwrap_or(text), properties, true);
-                local_path(
-                    &expanded
-                        .map_err(|why| Error::new(why).context(format!("the JAAS file {text}")))?,
-                )
+                local_path(&expanded.map_err(|error| {
+                    Error::new(error.to_string()).context(format!("the JAAS file {text}"))
+                })?)
             }
             None => path.into(),
         };
+
         let source = path.display().to_string();
         let bytes = read_file(&path, "JAAS file")?;
         if bytes.contains(&0) {
@@ -53,6 +53,7 @@ impl Jaas {
                 "{source}: the JAAS file is binary or UTF-16; save it as UTF-8"
             )));
         }
+
         Jaas::parse(&source, &String::from_utf8_lossy(&bytes), properties)
     }
 
@@ -61,6 +62,7 @@ impl Jaas {
     /// the file.
     pub fn parse(source: &str, text: &str, properties: &Properties) -> Result<Jaas, Error> {
         let mut parsed = jaas_syntax::parse(source, text, properties)?;
+
         // As in Java, this property overrides the file.
         if let Some(principal) = properties.get("sun.security.krb5.principal") {
             for module in parsed
@@ -73,6 +75,7 @@ impl Jaas {
                     .insert("principal".into(), Secret(principal.clone()));
             }
         }
+
         let source: Arc<str> = source.into();
         let sections = parsed
             .into_iter()
@@ -88,6 +91,7 @@ impl Jaas {
                 )
             })
             .collect();
+
         Ok(Jaas {
             source,
             sections: Arc::new(sections),
@@ -177,7 +181,8 @@ impl Section {
         {
             return Err(error);
         }
-        let place = |module: &Module| {
+
+        let location = |module: &Module| {
             format!(
                 "{} line {}, section {}",
                 self.source, module.line, self.name
@@ -197,9 +202,10 @@ impl Section {
             let text = format!(
                 "the login module {class} is not supported; use {digest} or {KERBEROS_MODULE}"
             );
-            return Err(Error::new(text).context(place(module)));
+            return Err(Error::new(text).context(location(module)));
         }
-        build().map_err(|error| error.context(place(&self.modules[0])))
+
+        build().map_err(|error| error.context(location(&self.modules[0])))
     }
 }
 

@@ -64,17 +64,20 @@ pub(crate) fn parse(
         unclosed_quote: None,
     };
     parser.advance()?;
+
     let mut sections = BTreeMap::new();
     while parser.token != Token::End {
         let line = parser.token_line;
         let name = parser.text("a section name, such as Server")?;
         parser.symbol('{', "{ after the section name")?;
+
         let mut modules = Vec::new();
         while parser.token != Token::Symbol('}') {
             modules.push(parser.module()?);
         }
         parser.advance()?;
         parser.symbol(';', "; after the section's closing }")?;
+
         if sections.insert(name.clone(), modules).is_some() {
             return Err(parser.error(
                 line,
@@ -82,7 +85,16 @@ pub(crate) fn parse(
             ));
         }
     }
+
     Ok(sections)
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ExpandError {
+    #[error("the system property in ${{{name}}} is not set; set it with -D{name}=VALUE")]
+    NotSet { name: String },
+    #[error("a system property expands to an empty value; give it one")]
+    Empty,
 }
 
 /// Replaces each `${property}`. Unless `is_public`, an error does not quote the value, which may be
@@ -91,7 +103,7 @@ pub(crate) fn expand(
     value: &str,
     properties: &Properties,
     is_public: bool,
-) -> Result<String, String> {
+) -> Result<String, ExpandError> {
     let mut expanded = String::new();
     let mut rest = value;
     while let Some((before, after)) = rest.split_once("${") {
@@ -99,20 +111,22 @@ pub(crate) fn expand(
         let Some((name, tail)) = after.split_once(if literal { "}}" } else { "}" }) else {
             break;
         };
+
         if literal {
             expanded.push_str(&rest[..rest.len() - tail.len()]);
         } else {
             let replacement = crate::jaas::property(properties, name).ok_or_else(|| {
                 let name = if is_public { name } else { "NAME" };
-                format!("the system property in ${{{name}}} is not set; set it with -D{name}=VALUE")
+                ExpandError::NotSet { name: name.into() }
             })?;
             expanded.extend([before, &replacement]);
         }
         rest = tail;
     }
     expanded.push_str(rest);
+
     if expanded.is_empty() && !value.is_empty() {
-        return Err("a system property expands to an empty value; give it one".into());
+        return Err(ExpandError::Empty);
     }
     Ok(expanded)
 }
@@ -125,6 +139,7 @@ impl Parser<'_> {
     fn module(&mut self) -> Result<Module, Error> {
         let line = self.token_line;
         let class = self.text("a login module class or }")?;
+
         let flag = if let Token::Text(flag) = &self.token {
             flag.to_ascii_lowercase()
         } else {
@@ -141,6 +156,7 @@ impl Parser<'_> {
             }
         };
         self.advance()?;
+
         let mut options = BTreeMap::new();
         let mut unexpanded = None;
         while self.token != Token::Symbol(';') {
@@ -150,15 +166,19 @@ impl Parser<'_> {
                 "= after an option name (names and values with punctuation or spaces need double \
                  quotes)",
             )?;
+
             let line = self.token_line;
             let value = self.text("a value in double quotes")?;
             let is_public = matches!(&*key, "principal" | "keyTab" | "ticketCache" | "username");
             match expand(&value, self.properties, is_public) {
                 Ok(value) => drop(options.insert(key, Secret(value))),
-                Err(text) => unexpanded = unexpanded.or_else(|| Some(self.error(line, &text))),
+                Err(error) => {
+                    unexpanded = unexpanded.or_else(|| Some(self.error(line, &error.to_string())))
+                }
             }
         }
         self.advance()?;
+
         Ok(Module {
             line,
             class,
@@ -189,6 +209,7 @@ impl Parser<'_> {
         if let Some(line) = self.unclosed_quote {
             return self.error(line, "a double quote is not closed on this line");
         }
+
         let hint = match self.token {
             Token::End => " before the end of the file",
             Token::Symbol('#') => "; comments start with //",
@@ -225,6 +246,7 @@ impl Parser<'_> {
                 Some(c) => break c,
             }
         };
+
         self.token_line = self.line;
         self.token = match first {
             '"' => Token::Text(self.quoted()),

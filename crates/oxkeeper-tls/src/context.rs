@@ -4,23 +4,22 @@
 //! Sessions are not resumed, so that each handshake is checked against the current stores.
 //! Connections are long-lived anyway.
 
+mod loaded;
+
 use crate::default_provider;
 use crate::expiry::{self, Lifetime};
-use crate::keys::Keys;
 use crate::name_lookup::NameLookup;
-use crate::names::dns_names;
+use crate::names::{NameError, dns_names};
 use crate::options::{ClientAuth, Options, StoreFile};
 use crate::periodic::Periodic;
 use crate::revocation::Revocation;
 use crate::trust::rules::{self, Role};
-use crate::trust::{OfAnybody, OfClients, OfServer, Trust};
-use crate::{TlsError, describe, store};
-use rustls::client::Resumption;
-use rustls::client::danger::ServerCertVerifier;
+use crate::trust::{OfAnybody, OfServer, Trust};
+use crate::{TlsError, describe};
+use loaded::{Loaded, Sides, client, keys, suites, versions};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, UnixTime};
-use rustls::server::{NoClientAuth, NoServerSessionStorage};
-use rustls::{ClientConfig, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion};
+use rustls::{ClientConfig, ServerConfig};
 use std::net::IpAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -65,17 +64,9 @@ pub struct OwnCertificate {
     pub rejection: Option<String>,
 }
 
-#[derive(Clone, Debug)]
-struct Loaded {
-    server: Option<Arc<ServerConfig>>,
-    client: Option<Arc<ClientConfig>>,
-    keys: Option<Arc<Keys>>,
-    trust: Option<Arc<Trust>>,
-}
-
 #[derive(Debug)]
 struct Watch {
-    looked: Instant,
+    checked_at: Instant,
     stamps: Vec<Stamp>,
 }
 
@@ -86,16 +77,16 @@ impl Context {
     /// For the accepting side. It needs a key store, and a trust store if client certificates are
     /// required.
     pub fn for_server(options: Options, reload: Reload) -> Result<Context, TlsError> {
-        Context::load(options, reload, true, false)
+        Context::load(options, reload, Sides::Server)
     }
 
     /// For the dialling side. It needs a trust store.
     pub fn for_client(options: Options, reload: Reload) -> Result<Context, TlsError> {
-        Context::load(options, reload, false, true)
+        Context::load(options, reload, Sides::Client)
     }
 
     pub fn for_both(options: Options, reload: Reload) -> Result<Context, TlsError> {
-        Context::load(options, reload, true, true)
+        Context::load(options, reload, Sides::Both)
     }
 
     /// For probing a local server. It presents the key store's certificate, if any, and does not
@@ -115,6 +106,7 @@ impl Context {
             keys,
             Arc::new(OfAnybody(provider.clone())),
         )?;
+
         Ok(Context {
             options,
             warnings,
@@ -143,20 +135,16 @@ impl Context {
         }
     }
 
-    fn load(
-        options: Options,
-        reload: Reload,
-        accepts: bool,
-        dials: bool,
-    ) -> Result<Context, TlsError> {
+    fn load(options: Options, reload: Reload, sides: Sides) -> Result<Context, TlsError> {
         let watch = (reload == Reload::WhenChanged).then(|| {
             Mutex::new(Watch {
-                looked: Instant::now(),
+                checked_at: Instant::now(),
                 stamps: stamps(&options),
             })
         });
+
         let mut warnings = Vec::new();
-        let loaded = RwLock::new(Loaded::new(&options, None, accepts, dials, &mut warnings)?);
+        let loaded = RwLock::new(Loaded::new(&options, None, sides, &mut warnings)?);
         Ok(Context {
             options,
             warnings,
@@ -190,7 +178,7 @@ impl Context {
     }
 
     /// Lets a certificate pass client hostname verification if one of its DNS names resolves to the
-    /// client's address.
+    /// client's address. Not API.
     #[doc(hidden)]
     pub fn with_name_lookup(self, is_enabled: bool) -> Context {
         Context {
@@ -217,15 +205,12 @@ impl Context {
     /// list.
     pub fn with_ocsp(self, crl_file: Option<&Path>) -> Result<Context, TlsError> {
         let context = self.with_revocation(crl_file, true)?;
-        if let (
-            Loaded {
-                server: Some(_),
-                keys: Some(keys),
-                trust: Some(trust),
-                ..
-            },
-            Some(revocation),
-        ) = (context.current(), &context.revocation)
+        let loaded = context.current();
+
+        if loaded.server.is_some()
+            && let Some(keys) = &loaded.keys
+            && let Some(trust) = &loaded.trust
+            && let Some(revocation) = &context.revocation
         {
             // Health checks present the server's own chain. Each validation starts the query for
             // one more of its certificates.
@@ -235,6 +220,7 @@ impl Context {
                 revocation.wait_for_responders();
             }
         }
+
         Ok(context)
     }
 
@@ -246,8 +232,8 @@ impl Context {
         let Loaded { server, keys, .. } = self.current();
         let key = self.options.key("crl.location");
         let may_block = server.is_none() && self.watch.is_none();
-        let revocation =
-            Revocation::new(key.clone(), file, uses_ocsp, may_block).map_err(TlsError::Settings)?;
+        let revocation = Revocation::new(key.clone(), file, uses_ocsp, may_block)?;
+
         let chain = keys
             .iter()
             .flat_map(|keys| &keys.default_for(Role::Server).certified.cert);
@@ -258,6 +244,7 @@ impl Context {
             .iter()
             .skip(1)
             .for_each(|ca| revocation.track(ca, &algorithms));
+
         if with_source == 0 && server.is_some() {
             let responder = if uses_ocsp {
                 "an OCSP responder or "
@@ -269,6 +256,7 @@ impl Context {
                  like this server's, are rejected"
             ));
         }
+
         self.revocation = Some(Arc::new(revocation));
         self.reload()?;
         Ok(self)
@@ -292,6 +280,7 @@ impl Context {
                 .iter()
                 .flat_map(|revocation| revocation.lifetimes()),
         );
+
         let mut warnings: Vec<_> = lifetimes
             .filter_map(|lifetime| lifetime.warning(now))
             .collect();
@@ -326,6 +315,7 @@ impl Context {
         } = self.current();
         let keys = keys?;
         let now = UnixTime::now();
+
         let rejection = |role| {
             let chain = &keys.default_for(role).certified.cert;
             let error = trust
@@ -335,6 +325,7 @@ impl Context {
             Some(describe(&error, self.options.prefix))
         };
         let is_client_too = client.is_some() && self.options.client_auth != ClientAuth::None;
+
         let key = keys.default_for(Role::Server);
         Some(OwnCertificate {
             subject: key.subject.clone(),
@@ -348,12 +339,13 @@ impl Context {
     }
 
     /// Checks that the certificate presented to connecting peers names `host`. Succeeds without a
-    /// key store.
-    pub fn check_own_name(&self, host: &str) -> Result<(), String> {
+    /// key store. Not API.
+    #[doc(hidden)]
+    pub fn check_own_name(&self, host: &str) -> Result<(), NameError> {
         let Some(keys) = self.current().keys else {
             return Ok(());
         };
-        crate::names::check(&keys.default_for(Role::Server).certified.cert[0], host)
+        crate::names::verify(&keys.default_for(Role::Server).certified.cert[0], host)
     }
 
     /// Whether `certificate` is the one that this context dials with, or shares a DNS name with it,
@@ -368,7 +360,7 @@ impl Context {
         own[..] == certificate[..]
             || names
                 .iter()
-                .any(|name| crate::names::check(certificate, name).is_ok())
+                .any(|name| crate::names::verify(certificate, name).is_ok())
     }
 
     /// When the first certificate of the presented chain expires, in seconds since 1970. `None`
@@ -395,6 +387,7 @@ impl Context {
         let Some(trust) = trust.filter(|_| address.is_some() && self.options.server_names) else {
             return config;
         };
+
         let named = address.is_some_and(|address| !address.is_unspecified());
         let mut config = (*config).clone();
         config
@@ -415,9 +408,9 @@ impl Context {
         if let Some(watch) = &self.watch
             // Skip the check if another thread is making it.
             && let Ok(mut watch) = watch.try_lock()
-            && watch.looked.elapsed() >= RELOAD_INTERVAL
+            && watch.checked_at.elapsed() >= RELOAD_INTERVAL
         {
-            self.look(&mut watch);
+            self.reload_if_changed(&mut watch);
         }
         self.loaded
             .read()
@@ -425,12 +418,13 @@ impl Context {
             .clone()
     }
 
-    fn look(&self, watch: &mut Watch) {
-        watch.looked = Instant::now();
+    fn reload_if_changed(&self, watch: &mut Watch) {
+        watch.checked_at = Instant::now();
         let stamps = stamps(&self.options);
         if stamps == watch.stamps {
             return;
         }
+
         watch.stamps = stamps;
         match self.reload() {
             Ok(()) => tracing::info!(
@@ -442,22 +436,19 @@ impl Context {
     }
 
     fn reload(&self) -> Result<(), TlsError> {
-        let (accepts, dials) = {
-            let loaded = self.loaded.read().unwrap_or_else(PoisonError::into_inner);
-            (loaded.server.is_some(), loaded.client.is_some())
-        };
+        let sides = self
+            .loaded
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .sides();
+
         let mut warnings = Vec::new();
-        let loaded = Loaded::new(
-            &self.options,
-            self.revocation.clone(),
-            accepts,
-            dials,
-            &mut warnings,
-        )?;
+        let loaded = Loaded::new(&self.options, self.revocation.clone(), sides, &mut warnings)?;
         warnings
             .iter()
             .filter(|new| !self.warnings.contains(new))
             .for_each(|warning| tracing::warn!("{warning}"));
+
         *self.loaded.write().unwrap_or_else(PoisonError::into_inner) = loaded;
         Ok(())
     }
@@ -475,259 +466,11 @@ fn stamps(options: &Options) -> Vec<Stamp> {
 }
 
 pub(crate) fn stamp(path: &Path) -> Stamp {
-    let of = std::fs::metadata(path).ok()?;
-    Some((of.mtime(), of.mtime_nsec(), of.size(), of.ino()))
-}
-
-impl Loaded {
-    fn new(
-        options: &Options,
-        revocation: Option<Arc<Revocation>>,
-        accepts: bool,
-        dials: bool,
-        warnings: &mut Vec<String>,
-    ) -> Result<Loaded, TlsError> {
-        let provider = Arc::new(CryptoProvider {
-            cipher_suites: suites(options, warnings)?,
-            ..default_provider()
-        });
-        let versions = versions(options, warnings)?;
-        let trust = match &options.trust_store {
-            None if dials || options.client_auth == ClientAuth::Need => {
-                return Err(missing(
-                    options,
-                    "trustStore.location",
-                    "the CA certificates to trust",
-                ));
-            }
-            None => None,
-            Some(file) => Some(Arc::new(
-                trust(options, file, provider.clone(), warnings)?.with_revocation(revocation),
-            )),
-        };
-        if trust.is_none() && options.client_auth == ClientAuth::Want {
-            let key = options.key("trustStore.location");
-            warnings.push(format!(
-                "{key} is not set, so clients are not asked for certificates and get no x509 \
-                 identity"
-            ));
-        }
-        let keys = keys(options, &provider, warnings)?;
-        let server =
-            accepts.then(|| server(options, &provider, &versions, keys.clone(), trust.as_ref()));
-        let client = trust.clone().filter(|_| dials).map(|trust| {
-            let verifier = OfServer {
-                trust,
-                named: options.server_names,
-                address: None,
-            };
-            client(
-                options,
-                &provider,
-                &versions,
-                keys.clone(),
-                Arc::new(verifier),
-            )
-        });
-        Ok(Loaded {
-            server: server.transpose()?.map(Arc::new),
-            client: client.transpose()?.map(Arc::new),
-            keys,
-            trust,
-        })
-    }
-}
-
-fn missing(options: &Options, key: &str, what: &str) -> TlsError {
-    TlsError::Settings(format!(
-        "{} is not set; set it to a file with {what}",
-        options.key(key)
+    let metadata = std::fs::metadata(path).ok()?;
+    Some((
+        metadata.mtime(),
+        metadata.mtime_nsec(),
+        metadata.size(),
+        metadata.ino(),
     ))
-}
-
-fn trust(
-    options: &Options,
-    file: &StoreFile,
-    provider: Arc<CryptoProvider>,
-    warnings: &mut Vec<String>,
-) -> Result<Trust, TlsError> {
-    let fault = |error| TlsError::Store {
-        key: options.key("trustStore"),
-        error,
-    };
-    let certificates = store::trusted(file).map_err(fault)?;
-    let in_file = |why| {
-        fault(store::StoreError::Content {
-            path: file.path.clone(),
-            why,
-        })
-    };
-    for (index, _) in certificates
-        .iter()
-        .enumerate()
-        .filter(|(_, der)| rules::parse(der).is_err())
-    {
-        warnings.push(
-            in_file(format!(
-                "ignoring certificate number {}, which is not valid X.509",
-                index + 1
-            ))
-            .to_string(),
-        );
-    }
-    Trust::new(certificates, provider).map_err(in_file)
-}
-
-fn keys(
-    options: &Options,
-    provider: &CryptoProvider,
-    warnings: &mut Vec<String>,
-) -> Result<Option<Arc<Keys>>, TlsError> {
-    let Some(file) = &options.key_store else {
-        return Ok(None);
-    };
-    let fault = |error| TlsError::Store {
-        key: options.key("keyStore"),
-        error,
-    };
-    let in_file = |why| {
-        fault(store::StoreError::Content {
-            path: file.path.clone(),
-            why,
-        })
-    };
-    let identities = store::identities(file).map_err(fault)?;
-    let keys = Keys::new(identities, provider, |why| {
-        warnings.push(in_file(why).to_string())
-    })
-    .map_err(in_file)?;
-    Ok(Some(Arc::new(keys)))
-}
-
-/// The error for a combination of settings that `rustls` rejects.
-fn unfit(options: &Options, error: &rustls::Error) -> TlsError {
-    TlsError::Settings(format!(
-        "{}: no configured cipher suite fits the enabled protocols: {error}",
-        options.key("*")
-    ))
-}
-
-fn server(
-    options: &Options,
-    provider: &Arc<CryptoProvider>,
-    versions: &[&'static SupportedProtocolVersion],
-    keys: Option<Arc<Keys>>,
-    trust: Option<&Arc<Trust>>,
-) -> Result<ServerConfig, TlsError> {
-    let keys = keys.ok_or_else(|| {
-        missing(
-            options,
-            "keyStore.location",
-            "this server's key and certificate",
-        )
-    })?;
-    let unfit = |error| unfit(options, &error);
-    let builder = ServerConfig::builder_with_provider(provider.clone())
-        .with_protocol_versions(versions)
-        .map_err(unfit)?;
-    let builder = match trust {
-        Some(trust) if options.client_auth != ClientAuth::None => {
-            let needed = options.client_auth == ClientAuth::Need;
-            builder.with_client_cert_verifier(Arc::new(OfClients {
-                trust: trust.clone(),
-                needed,
-            }))
-        }
-        _ => builder.with_client_cert_verifier(Arc::new(NoClientAuth)),
-    };
-    let mut config = builder.with_cert_resolver(keys);
-    config.session_storage = Arc::new(NoServerSessionStorage {});
-    config.send_tls13_tickets = 0;
-    Ok(config)
-}
-
-fn client(
-    options: &Options,
-    provider: &Arc<CryptoProvider>,
-    versions: &[&'static SupportedProtocolVersion],
-    keys: Option<Arc<Keys>>,
-    verifier: Arc<dyn ServerCertVerifier>,
-) -> Result<ClientConfig, TlsError> {
-    let unfit = |error| unfit(options, &error);
-    let builder = ClientConfig::builder_with_provider(provider.clone())
-        .with_protocol_versions(versions)
-        .map_err(unfit)?;
-    let builder = builder
-        .dangerous()
-        .with_custom_certificate_verifier(verifier);
-    let mut config = match keys {
-        Some(keys) => builder.with_client_cert_resolver(keys),
-        None => builder.with_no_client_auth(),
-    };
-    config.resumption = Resumption::disabled();
-    Ok(config)
-}
-
-fn versions(
-    options: &Options,
-    warnings: &mut Vec<String>,
-) -> Result<Vec<&'static SupportedProtocolVersion>, TlsError> {
-    let mut versions: Vec<&'static SupportedProtocolVersion> = Vec::new();
-    for name in &options.protocols {
-        match name.trim() {
-            "TLSv1.3" => versions.push(&rustls::version::TLS13),
-            "TLSv1.2" => versions.push(&rustls::version::TLS12),
-            "TLS" => versions.extend([&rustls::version::TLS13, &rustls::version::TLS12]),
-            other => warnings.push(format!(
-                "{}: ignoring {other}; only TLSv1.3 and TLSv1.2 are supported",
-                options.key("enabledProtocols")
-            )),
-        }
-    }
-    if versions.is_empty() {
-        let key = options.key("enabledProtocols");
-        return Err(TlsError::Settings(format!(
-            "{key}: none of these versions is supported; use TLSv1.3 or TLSv1.2"
-        )));
-    }
-    Ok(versions)
-}
-
-/// The configured suites that are supported, in the configured order.
-fn suites(
-    options: &Options,
-    warnings: &mut Vec<String>,
-) -> Result<Vec<SupportedCipherSuite>, TlsError> {
-    let all = default_provider().cipher_suites;
-    if options.cipher_suites.is_empty() {
-        return Ok(all);
-    }
-    let mut found = Vec::new();
-    let mut unknown = Vec::new();
-    for name in options.cipher_suites.iter().map(|name| name.trim()) {
-        match all.iter().find(|suite| iana_name(suite) == name) {
-            Some(suite) => found.push(*suite),
-            None => unknown.push(name),
-        }
-    }
-    let key = options.key("ciphersuites");
-    let names = all.iter().map(iana_name).collect::<Vec<_>>().join(", ");
-    if found.is_empty() {
-        return Err(TlsError::Settings(format!(
-            "{key}: none of these cipher suites is supported (CBC, DHE and static RSA suites \
-             never are); choose from {names}"
-        )));
-    }
-    if !unknown.is_empty() {
-        warnings.push(format!(
-            "{key}: ignoring the unsupported {}; choose from {names}",
-            unknown.join(", ")
-        ));
-    }
-    Ok(found)
-}
-
-/// `rustls` has different names for the TLS 1.3 suites.
-fn iana_name(suite: &SupportedCipherSuite) -> String {
-    format!("{:?}", suite.suite()).replace("TLS13_", "TLS_")
 }

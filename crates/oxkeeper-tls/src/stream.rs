@@ -128,6 +128,7 @@ impl Stream {
                 format!("{host:?} is not a valid host name for TLS"),
             )
         })?;
+
         let connection =
             ClientConnection::new(context.client(address), name).map_err(io::Error::other)?;
         Ok(Stream::new(
@@ -154,6 +155,7 @@ impl Stream {
         if let Some(connection) = &mut connection {
             connection.set_buffer_limit(None);
         }
+
         // Adopt the socket's blocking mode.
         let nonblocking =
             rustix::fs::fcntl_getfl(&socket).is_ok_and(|flags| flags.contains(OFlags::NONBLOCK));
@@ -166,6 +168,7 @@ impl Stream {
             frames,
             broken: None,
         };
+
         Stream {
             socket,
             context: context.clone(),
@@ -240,9 +243,9 @@ impl Stream {
         }
     }
 
-    /// Waits up to `patience` for the handshake to complete.
-    pub fn finish_handshake(&self, patience: Duration) -> io::Result<()> {
-        self.retry_blocking(true, patience, PollFlags::IN, || {
+    /// Waits up to `timeout` for the handshake to complete.
+    pub fn finish_handshake(&self, timeout: Duration) -> io::Result<()> {
+        self.retry_blocking(true, timeout, PollFlags::IN, || {
             self.settle(&mut self.session()).map(|_| ())
         })
         .map_err(|error| match error.kind() {
@@ -255,9 +258,12 @@ impl Stream {
 
     /// Reads. Without input it blocks if `waits`, and otherwise fails with `WouldBlock`.
     pub fn receive(&self, into: &mut [u8], waits: bool) -> io::Result<usize> {
-        self.retry_blocking(waits, timeout(&self.read_timeout), PollFlags::IN, || {
-            self.read_now(into)
-        })
+        self.retry_blocking(
+            waits,
+            load_timeout(&self.read_timeout),
+            PollFlags::IN,
+            || self.read_now(into),
+        )
     }
 
     /// Writes as much as possible without blocking.
@@ -270,10 +276,11 @@ impl Stream {
         if self.left.load(Ordering::Acquire) > 0 {
             return Ok(());
         }
-        let patience = timeout(&self.read_timeout);
+
+        let timeout = load_timeout(&self.read_timeout);
         let until = Instant::now()
-            .checked_add(patience)
-            .filter(|_| !patience.is_zero());
+            .checked_add(timeout)
+            .filter(|_| !timeout.is_zero());
         if self.wait(PollFlags::IN, until)? {
             Ok(())
         } else {
@@ -304,6 +311,7 @@ impl Stream {
         if self.stage() != Stage::Secured {
             return;
         }
+
         let mut session = self.session();
         if let Some(connection) = &mut session.connection
             && !connection.wants_write()
@@ -322,34 +330,12 @@ impl Stream {
             stage @ (Stage::Plain | Stage::Secured) => return Ok(stage),
             Stage::Handshake => {}
             Stage::Unknown => {
-                let mut first = [0];
-                let (n, _) = rustix::net::recv(
-                    &self.socket,
-                    &mut first,
-                    RecvFlags::DONTWAIT | RecvFlags::PEEK,
-                )?;
-                // The TLS record types. No plaintext message of ours starts with one.
-                let is_tls = n > 0 && matches!(first[0], 20..=24);
-                if !is_tls && self.plain_too {
-                    self.enter(Stage::Plain);
+                if self.detect_protocol(session)? == Stage::Plain {
                     return Ok(Stage::Plain);
                 }
-                if n == 0 {
-                    return Err(session
-                        .fail("the peer closed the connection before the TLS handshake".into()));
-                }
-                if !is_tls {
-                    return Err(session.fail(
-                        "plaintext connection to a TLS port; enable TLS on the peer".into(),
-                    ));
-                }
-                let config = session.config.take().expect("who is accepted has settings");
-                let mut connection = ServerConnection::new(config).map_err(io::Error::other)?;
-                connection.set_buffer_limit(None);
-                session.connection = Some(connection.into());
-                self.enter(Stage::Handshake);
             }
         }
+
         loop {
             session.check()?;
             let connection = session
@@ -362,6 +348,7 @@ impl Stream {
                 self.enter(Stage::Secured);
                 return Ok(Stage::Secured);
             }
+
             let wanted = session.missing();
             if session.fill(&self.socket, wanted)? == 0 {
                 return Err(session.fail(
@@ -374,7 +361,45 @@ impl Stream {
         }
     }
 
-    /// Narrows [`Stream::with_client_hosts`] once the client has stated which of them it is.
+    /// Peeks at the first byte of an accepted connection, and enters `Plain` or `Handshake`.
+    fn detect_protocol(&self, session: &mut Session) -> io::Result<Stage> {
+        let mut first = [0];
+        let (n, _) = rustix::net::recv(
+            &self.socket,
+            &mut first,
+            RecvFlags::DONTWAIT | RecvFlags::PEEK,
+        )?;
+
+        // The TLS record types. No plaintext message of ours starts with one.
+        let is_tls = n > 0 && matches!(first[0], 20..=24);
+        if !is_tls && self.plain_too {
+            self.enter(Stage::Plain);
+            return Ok(Stage::Plain);
+        }
+        if n == 0 {
+            return Err(
+                session.fail("the peer closed the connection before the TLS handshake".into())
+            );
+        }
+        if !is_tls {
+            return Err(
+                session.fail("plaintext connection to a TLS port; enable TLS on the peer".into())
+            );
+        }
+
+        let config = session
+            .config
+            .take()
+            .expect("an accepted connection has a server configuration");
+        let mut connection = ServerConnection::new(config).map_err(io::Error::other)?;
+        connection.set_buffer_limit(None);
+        session.connection = Some(connection.into());
+        self.enter(Stage::Handshake);
+        Ok(Stage::Handshake)
+    }
+
+    /// Narrows [`Stream::with_client_hosts`] once the client has stated which of them it is. Not
+    /// API.
     #[doc(hidden)]
     pub fn check_client_hosts(&self, hosts: &[String]) -> io::Result<()> {
         self.check_name(&mut self.session(), hosts)
@@ -394,13 +419,14 @@ impl Stream {
         else {
             return Ok(());
         };
+
         let address = self.socket.peer_addr()?.ip().to_canonical();
-        let Err(why) = self.context.check_client_address(certificate, address) else {
+        let Err(mismatch) = self.context.check_client_address(certificate, address) else {
             return Ok(());
         };
         if hosts
             .iter()
-            .any(|host| names::check(certificate, host).is_ok())
+            .any(|host| names::verify(certificate, host).is_ok())
         {
             return Ok(());
         }
@@ -424,7 +450,8 @@ impl Stream {
         {
             return Ok(());
         }
-        Err(session.fail(why))
+
+        Err(session.fail(mismatch.to_string()))
     }
 
     fn read_now(&self, into: &mut [u8]) -> io::Result<usize> {
@@ -436,6 +463,7 @@ impl Stream {
             self.emptied.store(n < into.len(), Ordering::Relaxed);
             return Ok(n);
         }
+
         let mut filled = 0;
         let taken = loop {
             filled += match session.take_plaintext(&mut into[filled..]) {
@@ -447,6 +475,7 @@ impl Stream {
             if filled == into.len() {
                 break Ok(());
             }
+
             let room = match (into.len() - filled).saturating_sub(session.record.len()) {
                 0 if filled > 0 => break Ok(()),
                 // Even with a small buffer, the whole record must be read.
@@ -463,6 +492,7 @@ impl Stream {
                 break Err(error);
             }
         };
+
         let left = session
             .connection
             .as_mut()
@@ -471,6 +501,7 @@ impl Stream {
             left.map_or(0, |state| state.plaintext_bytes_to_read()),
             Ordering::Release,
         );
+
         // An error after some data was read recurs on the next read.
         taken
             .map(|()| filled)
@@ -500,25 +531,28 @@ impl Stream {
         if !session.has_record() {
             return Ok(());
         }
+
         let length = session.record_bytes().min(session.record.len());
         let connection = session.connection.as_mut().expect("there are records");
         let mut rest = &session.record[..length];
-        let mut why = None;
-        while !rest.is_empty() && why.is_none() {
+        let mut error = None;
+        while !rest.is_empty() && error.is_none() {
             connection.read_tls(&mut rest)?;
-            why = connection.process_new_packets().err();
+            error = connection.process_new_packets().err();
         }
+
         session.record.drain(..length);
         if session.record.is_empty() {
             // Most connections are quiet most of the time.
             session.record = Vec::new();
         }
-        let Some(why) = why else { return Ok(()) };
+
+        let Some(error) = error else { return Ok(()) };
         // Send the alert; the peer may be gone.
         let _ = flush(&self.socket, connection);
         Err(session.fail(format!(
             "TLS: {}",
-            describe(&why, self.context.options.prefix)
+            describe(&error, self.context.options.prefix)
         )))
     }
 
@@ -528,6 +562,7 @@ impl Stream {
             drop(session);
             return Ok(rustix::net::send(&self.socket, bytes, SEND_FLAGS)?);
         }
+
         session.check()?;
         let Session {
             connection,
@@ -537,8 +572,11 @@ impl Stream {
         } = &mut *session;
         let connection = connection.as_mut().expect("it is secured");
         flush(&self.socket, connection)?;
+
+        // The caller offers the withheld bytes again, and the flush has just sent their ciphertext.
         let mut taken = (*withheld).min(bytes.len());
         *withheld -= taken;
+
         while taken < bytes.len() {
             let piece = &bytes[taken..bytes.len().min(taken + SENT_BYTES_MAX)];
             // Each write starts a record; `flush` then sends them with vectored writes.
@@ -550,6 +588,7 @@ impl Stream {
                 connection.writer().write_all(&rest[..length])?;
                 rest = &rest[length..];
             }
+
             match flush(&self.socket, connection) {
                 Ok(()) => taken += piece.len(),
                 Err(error) => {
@@ -558,6 +597,7 @@ impl Stream {
                 }
             }
         }
+
         Ok(taken)
     }
 
@@ -566,13 +606,14 @@ impl Stream {
     fn retry_blocking<T>(
         &self,
         waits: bool,
-        patience: Duration,
+        timeout: Duration,
         wanted: PollFlags,
         mut call: impl FnMut() -> io::Result<T>,
     ) -> io::Result<T> {
         let until = Instant::now()
-            .checked_add(patience)
-            .filter(|_| !patience.is_zero());
+            .checked_add(timeout)
+            .filter(|_| !timeout.is_zero());
+
         loop {
             match call() {
                 Err(error) if error.kind() == ErrorKind::WouldBlock && waits => {}
@@ -592,6 +633,7 @@ impl Stream {
             if left.is_some_and(|left| left.is_zero()) {
                 return Ok(false);
             }
+
             let is_settled = matches!(self.stage(), Stage::Plain | Stage::Secured);
             let (wanted, pause) = match self.session().connection.as_ref().filter(|_| !is_settled) {
                 Some(connection) if connection.wants_write() => {
@@ -601,6 +643,7 @@ impl Stream {
                 None if is_settled => (wanted, None),
                 None => (PollFlags::IN, None),
             };
+
             let pause = [left, pause].into_iter().flatten().min();
             let pause = pause.map(|pause| Timespec::try_from(pause).expect("it is short"));
             match poll(&mut [PollFd::new(&self.socket, wanted)], pause.as_ref()) {
@@ -621,9 +664,12 @@ impl Read for &Stream {
 impl Write for &Stream {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let waits = !self.nonblocking.load(Ordering::Relaxed);
-        self.retry_blocking(waits, timeout(&self.write_timeout), PollFlags::OUT, || {
-            self.write_now(bytes)
-        })
+        self.retry_blocking(
+            waits,
+            load_timeout(&self.write_timeout),
+            PollFlags::OUT,
+            || self.write_now(bytes),
+        )
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -637,20 +683,20 @@ impl Drop for Stream {
     }
 }
 
-fn timeout(of: &AtomicU64) -> Duration {
-    Duration::from_micros(of.load(Ordering::Relaxed))
+fn load_timeout(micros: &AtomicU64) -> Duration {
+    Duration::from_micros(micros.load(Ordering::Relaxed))
 }
 
 impl Session {
-    fn fail(&mut self, why: String) -> io::Error {
-        let error = io::Error::new(ErrorKind::InvalidData, why.clone());
-        self.broken = Some(why);
+    fn fail(&mut self, reason: String) -> io::Error {
+        let error = io::Error::new(ErrorKind::InvalidData, reason.clone());
+        self.broken = Some(reason);
         error
     }
 
     fn check(&self) -> io::Result<()> {
         match &self.broken {
-            Some(why) => Err(io::Error::new(ErrorKind::InvalidData, why.clone())),
+            Some(reason) => Err(io::Error::new(ErrorKind::InvalidData, reason.clone())),
             None => Ok(()),
         }
     }
@@ -701,7 +747,7 @@ impl Session {
 /// Sends all that is encrypted, or as much as the socket takes.
 fn flush(socket: &TcpStream, connection: &mut Connection) -> io::Result<()> {
     while connection.wants_write() {
-        match connection.write_tls(&mut Now(socket)) {
+        match connection.write_tls(&mut NonBlocking(socket)) {
             Ok(_) => {}
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
             Err(error) => return Err(error),
@@ -711,9 +757,9 @@ fn flush(socket: &TcpStream, connection: &mut Connection) -> io::Result<()> {
 }
 
 /// Writes to a socket without blocking.
-struct Now<'s>(&'s TcpStream);
+struct NonBlocking<'s>(&'s TcpStream);
 
-impl Write for Now<'_> {
+impl Write for NonBlocking<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         Ok(rustix::net::send(self.0, bytes, SEND_FLAGS)?)
     }

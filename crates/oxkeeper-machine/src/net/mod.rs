@@ -4,13 +4,12 @@
 mod poll;
 mod reserved;
 mod send_queue;
-mod send_window;
+pub(crate) mod send_window;
 mod simulated;
 
 pub use crate::simulation::Event;
 pub use poll::{Poll, Registry, Source, Waker};
 pub use reserved::ReservedPort;
-pub use send_window::SendWindow;
 
 use crate::simulation::{SocketId, simulation};
 use bytes::BytesMut;
@@ -164,9 +163,11 @@ impl TcpStream {
         /// The kernel's limit for the keep-alive timers.
         const SECONDS_MAX: u64 = 32_767;
         const PROBES: u32 = 4;
+
         let Some(socket) = self.kernel_socket().map(SockRef::from) else {
             return Ok(());
         };
+
         let whole = |time: Duration| Duration::from_secs(time.as_secs().clamp(1, SECONDS_MAX));
         #[cfg(target_os = "linux")]
         socket.set_tcp_user_timeout(Some(limit.min(Duration::from_secs(SECONDS_MAX))))?;
@@ -187,6 +188,7 @@ impl TcpStream {
         let Some(socket) = self.kernel_socket() else {
             return Ok(());
         };
+
         let is_stuck = send_queue::has_unsent(socket)? || self.is_retransmitting();
         if is_stuck {
             SockRef::from(socket).set_linger(Some(Duration::ZERO))
@@ -203,7 +205,8 @@ impl TcpStream {
     }
 
     /// Whether the kernel has sent all output, or some of it within `period`. False where it cannot
-    /// tell.
+    /// tell. Not API.
+    #[doc(hidden)]
     pub fn is_draining(&self, period: Duration) -> bool {
         self.kernel_socket()
             .is_some_and(|socket| send_queue::is_draining(socket, period).unwrap_or(false))
@@ -260,12 +263,13 @@ impl TcpStream {
     ) -> io::Result<usize> {
         let start = buffer.len();
         let Stream::Real(socket) = &self.0 else {
-            // Initialising the memory is the price here, so ask for little more than what is there.
+            // This path must zero the memory first, so it reserves little more than has arrived.
             buffer.resize(start + bytes_max.min(self.arrived().max(4096)), 0);
             let received = self.receive(&mut buffer[start..], waits);
             buffer.truncate(start + received.as_ref().unwrap_or(&0));
             return received;
         };
+
         buffer.reserve(bytes_max);
         let flags = if waits {
             RecvFlags::empty()
@@ -275,6 +279,7 @@ impl TcpStream {
         let ((filled, _), _) =
             rustix::net::recv(socket, &mut buffer.spare_capacity_mut()[..bytes_max], flags)?;
         let received = filled.len();
+
         // SAFETY: `recv` has initialised that many bytes at the start of the spare capacity.
         unsafe { buffer.set_len(start + received) };
         Ok(received)
@@ -284,6 +289,7 @@ impl TcpStream {
     pub fn send_now_vectored(&self, parts: &[IoSlice]) -> io::Result<usize> {
         /// The kernel's `IOV_MAX`.
         const PARTS_MAX: usize = 1024;
+
         let parts = &parts[..parts.len().min(PARTS_MAX)];
         match (&self.0, parts) {
             (_, [only]) => self.send_now(only),
@@ -298,7 +304,8 @@ impl TcpStream {
     }
 
     /// Like [`TcpStream::send_now_vectored`], but copies little under TLS. A short write does not
-    /// mean that the socket is full.
+    /// mean that the socket is full. Not API.
+    #[doc(hidden)]
     pub fn send_prefix(&self, parts: &[IoSlice]) -> io::Result<usize> {
         /// Small parts are gathered, because each would otherwise cost a TLS record and a system
         /// call.
@@ -384,7 +391,7 @@ impl TcpStream {
         }
     }
 
-    /// See [`Secured::check_client_hosts`].
+    /// See [`Secured::check_client_hosts`]. Not API.
     #[doc(hidden)]
     pub fn check_client_hosts(&self, hosts: &[String]) -> io::Result<()> {
         match &self.0 {
@@ -448,6 +455,7 @@ impl TcpListener {
         if let Some(machine) = simulation() {
             return Ok(TcpListener(Listener::Simulated(machine.listen(address)?)));
         }
+
         let socket = Socket::new(
             Domain::for_address(address),
             Type::STREAM,
@@ -458,6 +466,7 @@ impl TcpListener {
         }
         socket.set_reuse_address(true)?;
         socket.set_nonblocking(true)?;
+
         socket.bind(&address.into())?;
         socket.listen(backlog)?;
         Ok(TcpListener(Listener::Real(

@@ -20,12 +20,13 @@ pub(crate) struct Delivery {
 pub(crate) fn has_unsent(socket: &TcpStream) -> io::Result<bool> {
     use rustix::ioctl::{Getter, Opcode, ioctl};
     // SAFETY: this request writes one `int`.
-    Ok(unsafe {
+    let unsent_bytes = unsafe {
         ioctl(
             socket,
             Getter::<{ libc::SIOCOUTQNSD as Opcode }, libc::c_int>::new(),
         )
-    }? > 0)
+    }?;
+    Ok(unsent_bytes > 0)
 }
 
 /// Whether sent data has timed out and is still unacknowledged.
@@ -53,6 +54,7 @@ pub(crate) fn is_draining(socket: &TcpStream, period: Duration) -> io::Result<bo
 #[cfg(target_os = "linux")]
 pub(crate) fn delivery(socket: &TcpStream) -> Option<Delivery> {
     use rustix::ioctl::{Getter, Opcode, ioctl};
+
     const SND_MSS_AT: usize = 16;
     const SACKED_AT: usize = 28;
     const BYTES_ACKED_AT: usize = 120;
@@ -88,6 +90,7 @@ pub(crate) fn delivery(socket: &TcpStream) -> Option<Delivery> {
 #[cfg(target_os = "linux")]
 fn tcp_info(socket: &TcpStream) -> io::Result<[u8; 168]> {
     use std::os::fd::AsRawFd;
+
     let mut info = [0_u8; 168];
     let mut length = info.len() as libc::socklen_t;
     // SAFETY: the kernel writes at most `length` bytes, which is the size of `info`.
@@ -100,6 +103,7 @@ fn tcp_info(socket: &TcpStream) -> io::Result<[u8; 168]> {
             &mut length,
         )
     };
+
     if result == 0 {
         Ok(info)
     } else {
@@ -108,21 +112,21 @@ fn tcp_info(socket: &TcpStream) -> io::Result<[u8; 168]> {
 }
 
 #[cfg(not(target_os = "linux"))]
-pub fn delivery(_: &TcpStream) -> Option<Delivery> {
+pub(crate) fn delivery(_: &TcpStream) -> Option<Delivery> {
     None
 }
 
 #[cfg(not(target_os = "linux"))]
-pub fn has_unsent(_: &TcpStream) -> io::Result<bool> {
+pub(crate) fn has_unsent(_: &TcpStream) -> io::Result<bool> {
     Ok(false)
 }
 
 #[cfg(not(target_os = "linux"))]
-pub fn is_retransmitting(_: &TcpStream) -> io::Result<bool> {
+pub(crate) fn is_retransmitting(_: &TcpStream) -> io::Result<bool> {
     Ok(false)
 }
 
 #[cfg(not(target_os = "linux"))]
-pub fn is_draining(_: &TcpStream, _: Duration) -> io::Result<bool> {
+pub(crate) fn is_draining(_: &TcpStream, _: Duration) -> io::Result<bool> {
     Ok(false)
 }

@@ -22,12 +22,11 @@ fn machine() -> &'static dyn Simulation {
 
 impl Simulated {
     pub(crate) fn new(id: SocketId, nonblocking: bool) -> Simulated {
-        let [read_timeout, write_timeout] = [0; 2].map(AtomicU64::new);
         Simulated {
             id,
             nonblocking: AtomicBool::new(nonblocking),
-            read_timeout,
-            write_timeout,
+            read_timeout: AtomicU64::new(0),
+            write_timeout: AtomicU64::new(0),
         }
     }
 
@@ -35,6 +34,7 @@ impl Simulated {
     pub(crate) fn connect(id: SocketId, duration: Duration) -> io::Result<Simulated> {
         let socket = Simulated::new(id, false);
         let until = machine().now() + duration;
+
         loop {
             if let Some(error) = machine().take_error(id) {
                 return Err(error);
@@ -45,6 +45,7 @@ impl Simulated {
             if machine().now() >= until {
                 return Err(ErrorKind::TimedOut.into());
             }
+
             machine().wait(id, Some(until));
         }
     }
@@ -75,11 +76,13 @@ impl Simulated {
         let timeout =
             Some(Duration::from_micros(timeout.load(Relaxed))).filter(|timeout| !timeout.is_zero());
         let until = timeout.map(|timeout| machine().now() + timeout);
+
         loop {
             match call() {
                 Err(error) if error.kind() == ErrorKind::WouldBlock && waits => {}
                 done => return done,
             }
+
             if until.is_some_and(|until| machine().now() >= until) {
                 return Err(would_block());
             }

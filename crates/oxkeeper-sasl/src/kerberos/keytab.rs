@@ -44,6 +44,7 @@ impl Keytab {
         else {
             return Some(principal);
         };
+
         let mut names = principals.iter().map(|name| match name.rsplit_once('@') {
             Some((without_realm, _)) if !principal.contains('@') => without_realm,
             _ => name,
@@ -80,6 +81,7 @@ fn default_path(config: &Krb5Config) -> PathBuf {
             .chain([SYSTEM_KEYTAB.into()])
             .collect(),
     };
+
     candidates.swap_remove(
         candidates
             .iter()
@@ -97,12 +99,13 @@ fn principals(bytes: &[u8]) -> Option<Vec<String>> {
         .filter(|(length, _)| **length != [0; 4])
     {
         let length = i32::from_be_bytes(*length);
-        let entry;
-        (entry, rest) = tail.split_at_checked(length.unsigned_abs() as usize)?;
+        let (entry, after) = tail.split_at_checked(length.unsigned_abs() as usize)?;
+        rest = after;
         if length > 0 {
             principals.push(principal(entry)?);
         }
     }
+
     Some(principals)
 }
 
@@ -111,10 +114,11 @@ fn principal(entry: &[u8]) -> Option<String> {
     let (count, mut rest) = entry.split_first_chunk()?;
     let mut text = || {
         let (length, tail) = rest.split_first_chunk()?;
-        let text;
-        (text, rest) = tail.split_at_checked(u16::from_be_bytes(*length).into())?;
+        let (text, after) = tail.split_at_checked(u16::from_be_bytes(*length).into())?;
+        rest = after;
         Some(String::from_utf8_lossy(text))
     };
+
     let realm = text()?;
     let components: Option<Vec<_>> = (0..u16::from_be_bytes(*count)).map(|_| text()).collect();
     Some(format!("{}@{realm}", components?.join("/")))

@@ -18,6 +18,7 @@ fn reads_a_file_shared_with_kafka() {
                 optional;}\n\
                 ;\n\
                 KafkaServer { com.example.Custom required; }; Empty {};";
+
     for line_end in ["\n", "\r\n", "\r"] {
         let jaas = parse(&text.replace('\n', line_end)).unwrap();
         let server =
@@ -25,6 +26,7 @@ fn reads_a_file_shared_with_kafka() {
         for (user, password) in [("kafka-1.a", "hunter2"), ("a@B", "x//y"), ("c", "")] {
             assert!(server.verify_password(user, password), "{user}");
         }
+
         assert_fails(
             jaas.require("Empty"),
             "no section Empty (it has: KafkaServer, Server)",
@@ -107,6 +109,7 @@ fn a_property_that_is_not_set_fails_only_its_own_section() {
                 Service::Client,
             )
         };
+
         assert_fails(acceptor("S"), expected);
         acceptor("T").unwrap();
     }
@@ -123,6 +126,7 @@ fn properties_name_the_file_and_override_the_principal() {
         Jaas::load("${other}/jaas.conf".as_ref(), &given),
         "-Dother=VALUE",
     );
+
     for option in ["", "principal=a"] {
         let text =
             format!("S {{ com.sun.security.auth.module.Krb5LoginModule required {option}; }};");
@@ -151,9 +155,17 @@ fn unreadable_and_endless_files_are_refused() {
 
 proptest! {
     #[test]
-    fn quoted_values_round_trip(value in "[^$]{0,30}", gap in r"( |\t|\r\n|/\* ; \*/|// x\n){1,3}") {
-        let quoted = value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n").replace('\r', "\\r");
-        let text = ["S", "{", "M", "required", "k", "=", &format!("\"{quoted}\""), ";", "}", ";"].join(&gap);
+    fn quoted_values_round_trip(
+        value in "[^$]{0,30}",
+        gap in r"( |\t|\r\n|/\* ; \*/|// x\n){1,3}"
+    ) {
+        let quoted = value
+            .replace('\\', "\\\\")
+            .replace('"', "\\\"")
+            .replace('\n', "\\n")
+            .replace('\r', "\\r");
+        let text = ["S", "{", "M", "required", "k", "=", &format!("\"{quoted}\""), ";", "}", ";"]
+            .join(&gap);
         let jaas = parse(&text).unwrap();
         prop_assert_eq!(jaas.require("S").unwrap().option("k"), Some(&*value));
     }
@@ -161,7 +173,8 @@ proptest! {
     #[test]
     fn any_error_has_a_line_and_no_password(value in r#"(hunter|\$\{|[{};="'/*\\\n 7é]){0,12}"#) {
         if let Err(error) = parse(&format!("S {{ M required user_a=\"{value}\"; }};")) {
-            prop_assert!(error.to_string().starts_with("f line ") && !error.to_string().contains("hunter"));
+            prop_assert!(error.to_string().starts_with("f line "));
+            prop_assert!(!error.to_string().contains("hunter"));
         }
     }
 }

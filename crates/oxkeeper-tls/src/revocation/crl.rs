@@ -50,8 +50,8 @@ pub(super) struct Crl {
     signers: Mutex<HashMap<Vec<u8>, bool>>,
 }
 
-#[derive(Debug, thiserror::Error)]
-enum Defect {
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub(crate) enum Defect {
     #[error("is truncated or corrupt")]
     Corrupt,
     #[error("is a delta, indirect or per-reason CRL, which is not supported; use the complete CRL")]
@@ -60,16 +60,42 @@ enum Defect {
     Critical(String),
 }
 
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub(crate) enum ParseError {
+    #[error("the CRL {0}")]
+    Der(Defect),
+    #[error("CRL number {number} {defect}")]
+    Pem { number: usize, defect: Defect },
+    #[error("found no CRL; expected PEM (BEGIN X509 CRL) or DER")]
+    NoCrl,
+}
+
+/// Why a well-formed list cannot clear a certificate.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Unusable {
+    #[error("its CA lacks keyUsage cRLSign")]
+    IssuerMayNotSign,
+    #[error("the CRL is signed by another key or with a weak algorithm")]
+    BadSignature,
+    #[error("the CRL is not valid before {}; check the clocks", date(*.0))]
+    NotValidYet(UnixTime),
+    #[error("the CRL has no nextUpdate date; publish one that has")]
+    NoNextUpdate,
+    #[error("the CRL expired on {}; publish a new one", date(*.0))]
+    Expired(UnixTime),
+}
+
 /// Reads one DER list, or any number of PEM lists.
-pub(super) fn parse_all(mut bytes: Vec<u8>) -> Result<Vec<Crl>, String> {
+pub(super) fn parse_all(mut bytes: Vec<u8>) -> Result<Vec<Crl>, ParseError> {
     let der_length = Elements(&bytes).take(SEQUENCE).map(|list| list.der.len());
     // Editors and web servers append newlines.
     if let Some(length) = der_length.filter(|length| bytes[*length..].trim_ascii().is_empty()) {
         bytes.truncate(length);
         return Crl::parse(bytes)
             .map(|list| vec![list])
-            .map_err(|defect| format!("the CRL {defect}"));
+            .map_err(ParseError::Der);
     }
+
     let mut lists = Vec::new();
     for (label, block) in
         pem::blocks(&String::from_utf8_lossy(&bytes)).filter(|(label, _)| *label == "X509 CRL")
@@ -77,21 +103,23 @@ pub(super) fn parse_all(mut bytes: Vec<u8>) -> Result<Vec<Crl>, String> {
         let list = pem::decode(label, block)
             .map_err(|_| Defect::Corrupt)
             .and_then(Crl::parse);
-        lists.push(list.map_err(|defect| format!("CRL number {} {defect}", lists.len() + 1))?);
+        let number = lists.len() + 1;
+        lists.push(list.map_err(|defect| ParseError::Pem { number, defect })?);
     }
+
     if lists.is_empty() {
-        Err("found no CRL; expected PEM (BEGIN X509 CRL) or DER".into())
+        Err(ParseError::NoCrl)
     } else {
         Ok(lists)
     }
 }
 
 #[cfg(feature = "fuzzing")]
-pub fn fuzz(
+pub(crate) fn fuzz(
     bytes: &[u8],
     ca: &X509Certificate<'_>,
     algorithms: &WebPkiSupportedAlgorithms,
-) -> Result<(), String> {
+) -> Result<(), ParseError> {
     for list in parse_all(bytes.to_vec())? {
         assert!(
             list.serials
@@ -122,6 +150,7 @@ impl<'a> Fields<'a> {
         let mut fields = signed.take(SEQUENCE)?.fields();
         let algorithm = signed.take(SEQUENCE)?;
         let _signature = signed.take(BIT_STRING)?;
+
         let _version = fields.take(INTEGER);
         fields
             .take(SEQUENCE)
@@ -135,6 +164,7 @@ impl<'a> Fields<'a> {
             Some(tagged) => tagged.fields().take(SEQUENCE)?.fields(),
             None => Elements(&[]),
         };
+
         (fields.is_empty() && signed.is_empty()).then_some(Fields {
             issuer,
             this_update,
@@ -227,9 +257,11 @@ impl Crl {
             covers_leaves: true,
             signers: Mutex::default(),
         };
+
         while !extensions.is_empty() {
             crl.apply(&take_extension(&mut extensions)?)?;
         }
+
         while !entries.is_empty() {
             let (serial, mut extensions) = take_entry(&mut entries).ok_or(Defect::Corrupt)?;
             while !extensions.is_empty() {
@@ -238,10 +270,12 @@ impl Crl {
                     return Err(Defect::Critical(extension.oid.to_id_string()));
                 }
             }
+
             // A source delivers far less than 4 GiB.
             let start = (serial.as_ptr().addr() - der.as_ptr().addr()) as u32;
             crl.serials.push(start..start + serial.len() as u32);
         }
+
         crl.serials.shrink_to_fit();
         crl.serials
             .sort_unstable_by_key(|serial| slice(&der, serial));
@@ -271,6 +305,7 @@ impl Crl {
             _ if extension.critical => return Err(Defect::Critical(extension.oid.to_id_string())),
             _ => {}
         }
+
         Ok(())
     }
 
@@ -285,16 +320,20 @@ impl Crl {
     /// Whether the certificate, which names the distribution points `uris`, is in this list's
     /// scope.
     pub(crate) fn covers(&self, certificate: &X509Certificate<'_>, uris: &[String]) -> bool {
-        self.issuer == subject::canonical(certificate.issuer())
-            && self
-                .partition
-                .as_ref()
-                .is_none_or(|own| own.iter().any(|uri| uris.contains(uri)))
-            && if certificate.is_ca() {
-                self.covers_cas
-            } else {
-                self.covers_leaves
-            }
+        if self.issuer != subject::canonical(certificate.issuer()) {
+            return false;
+        }
+
+        let is_in_partition = self
+            .partition
+            .as_ref()
+            .is_none_or(|own| own.iter().any(|uri| uris.contains(uri)));
+        let covers_kind = if certificate.is_ca() {
+            self.covers_cas
+        } else {
+            self.covers_leaves
+        };
+        is_in_partition && covers_kind
     }
 
     pub(crate) fn is_from(&self, ca: &X509Certificate<'_>) -> bool {
@@ -319,26 +358,25 @@ impl Crl {
         issuer: &X509Certificate<'_>,
         algorithms: &WebPkiSupportedAlgorithms,
         now: UnixTime,
-    ) -> Result<(), String> {
+    ) -> Result<(), Unusable> {
         if !issuer
             .key_usage()
             .is_ok_and(|usage| usage.is_none_or(|usage| usage.value.crl_sign()))
         {
-            return Err("its CA lacks keyUsage cRLSign".into());
+            return Err(Unusable::IssuerMayNotSign);
         }
+
         let mut signers = self.signers.lock().unwrap_or_else(PoisonError::into_inner);
         let is_authentic = || signature::is_signed_by(&self.der, issuer, algorithms) == Some(true);
         if !*signers
             .entry(issuer.public_key().raw.to_vec())
             .or_insert_with(is_authentic)
         {
-            return Err("the CRL is signed by another key or with a weak algorithm".into());
+            return Err(Unusable::BadSignature);
         }
+
         if self.this_update.as_secs() > now.as_secs() + CLOCK_SKEW_SECONDS {
-            return Err(format!(
-                "the CRL is not valid before {}; check the clocks",
-                date(self.this_update)
-            ));
+            return Err(Unusable::NotValidYet(self.this_update));
         }
         Ok(())
     }
@@ -351,7 +389,7 @@ impl Crl {
         issuer: &X509Certificate<'_>,
         algorithms: &WebPkiSupportedAlgorithms,
         now: UnixTime,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, Unusable> {
         self.check_issued(issuer, algorithms, now)?;
         // A revocation does not expire, or an older list that is still current would undo it.
         if self.contains(certificate.raw_serial()) {
@@ -361,14 +399,13 @@ impl Crl {
         }
     }
 
-    pub(crate) fn check_current(&self, now: UnixTime) -> Result<(), String> {
+    pub(crate) fn check_current(&self, now: UnixTime) -> Result<(), Unusable> {
         match self.next_update {
             // Java ignores such a list, which could be replayed for ever.
-            None => Err("the CRL has no nextUpdate date; publish one that has".into()),
-            Some(end) if end.as_secs() + CLOCK_SKEW_SECONDS < now.as_secs() => Err(format!(
-                "the CRL expired on {}; publish a new one",
-                date(end)
-            )),
+            None => Err(Unusable::NoNextUpdate),
+            Some(end) if end.as_secs() + CLOCK_SKEW_SECONDS < now.as_secs() => {
+                Err(Unusable::Expired(end))
+            }
             Some(_) => Ok(()),
         }
     }

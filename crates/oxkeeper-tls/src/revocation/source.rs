@@ -40,6 +40,7 @@ impl Location {
         if scheme.eq_ignore_ascii_case("http") {
             return Some(Location::Http(format!("http:{}", rest.replace(' ', "%20"))));
         }
+
         let path = rest
             .strip_prefix("//localhost")
             .or(rest.strip_prefix("//"))
@@ -62,7 +63,13 @@ impl Location {
     }
 
     fn loads_quickly(&self) -> bool {
-        matches!(self, Location::File(path) if !path.metadata().is_ok_and(|file| file.len() > SMALL_FILE_BYTES_MAX))
+        let Location::File(path) = self else {
+            return false;
+        };
+        let is_large = path
+            .metadata()
+            .is_ok_and(|file| file.len() > SMALL_FILE_BYTES_MAX);
+        !is_large
     }
 }
 
@@ -75,9 +82,23 @@ impl fmt::Display for Location {
     }
 }
 
+/// I/O errors are kept as text, because a failure is cloned for each handshake and compared with
+/// the previous one.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub(super) enum LoadError {
+    #[error("cannot start a thread: {0}")]
+    Thread(String),
+    #[error("{0}")]
+    Read(String),
+    #[error("reading it timed out")]
+    TimedOut,
+    #[error(transparent)]
+    Parse(#[from] crl::ParseError),
+}
+
 /// Canonical subject and public key.
 type CaId = (String, Vec<u8>);
-type Lists = Result<Vec<Arc<Crl>>, String>;
+type Lists = Result<Vec<Arc<Crl>>, LoadError>;
 
 #[derive(Debug)]
 pub(super) struct Source {
@@ -115,7 +136,7 @@ impl Drop for RunningSource {
 struct Previous {
     stamp: Stamp,
     digest: Option<[u8; 32]>,
-    error: Option<String>,
+    error: Option<LoadError>,
 }
 
 impl Source {
@@ -127,12 +148,14 @@ impl Source {
             histories: Mutex::default(),
             cancellation: Cancellation::default(),
         });
+
         let mut previous = Previous::default();
         let thread = Periodic::spawn("crl", Arc::downgrade(&source), move |source| {
             source.reload(&mut previous)
         });
         let thread =
-            thread.map_err(|error| source.publish(Err(format!("cannot start a thread: {error}"))));
+            thread.map_err(|error| source.publish(Err(LoadError::Thread(error.to_string()))));
+
         Arc::new(RunningSource {
             source,
             _thread: thread.ok(),
@@ -182,6 +205,7 @@ impl Source {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .clone();
+
         for ((name, _), history) in histories {
             // The CA may have been unknown when the current lists were loaded.
             history.apply(&mut current);
@@ -216,6 +240,7 @@ impl Source {
             );
         }
         previous.error = error;
+
         match self.location {
             Location::File(_) => RELOAD_INTERVAL,
             Location::Http(_) if previous.digest.is_none() => RETRY_INTERVAL,
@@ -223,7 +248,7 @@ impl Source {
         }
     }
 
-    fn refresh(&self, previous: &mut Previous) -> Result<(), String> {
+    fn refresh(&self, previous: &mut Previous) -> Result<(), LoadError> {
         let stamp = if let Location::File(path) = &self.location {
             stamp(path)
         } else {
@@ -232,11 +257,13 @@ impl Source {
         if stamp.is_some() && stamp == previous.stamp {
             return Ok(());
         }
+
         let bytes = self
             .location
             .read(&self.cancellation)
-            .map_err(|error| error.to_string())?;
+            .map_err(|error| LoadError::Read(error.to_string()))?;
         previous.stamp = stamp;
+
         let digest = Some(Sha256::digest(&bytes).into());
         if previous.digest != digest {
             let mut lists: Vec<_> = crl::parse_all(bytes)?.into_iter().map(Arc::new).collect();
@@ -245,6 +272,7 @@ impl Source {
             previous.digest = digest;
             tracing::info!("loaded the CRL {}", self.location);
         }
+
         Ok(())
     }
 }
@@ -264,6 +292,7 @@ mod tests {
             silent.local_addr().unwrap()
         )));
         let _connection = silent.accept().unwrap();
+
         let source = Arc::downgrade(&running.source);
         drop(running);
         assert_eq!(
