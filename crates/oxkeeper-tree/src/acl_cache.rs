@@ -64,50 +64,49 @@ impl AclCache {
         if is_open_acl(acl) {
             return OPEN;
         }
+
         let last = self.last;
         if last != OPEN && self.entries[last.0 as usize].list.as_deref() == Some(acl) {
             self.entries[last.0 as usize].users += 1;
             return last;
         }
+
         let hash = self.state.hash_one(acl);
-        let entries = &mut self.entries;
+        let entries = &self.entries;
         let found = self
             .by_list
             .find(hash, |i| entries[*i as usize].list.as_deref() == Some(acl))
             .copied();
-        let index = match found {
-            Some(index) => index,
-            None => {
-                self.bytes += acl_bytes(acl);
-                let entry = Entry {
-                    list: Some(acl.into()),
-                    users: 0,
-                };
-                let index = match self.free.pop() {
-                    Some(index) => {
-                        entries[index as usize] = entry;
-                        index
-                    }
-                    None => {
-                        entries.push(entry);
-                        (entries.len() - 1) as u32
-                    }
-                };
-                let state = &self.state;
-                self.by_list.insert_unique(hash, index, |i| {
-                    state.hash_one(
-                        entries[*i as usize]
-                            .list
-                            .as_deref()
-                            .expect("listed ACLs are in use"),
-                    )
-                });
-                index
-            }
-        };
+        let index = found.unwrap_or_else(|| self.add(acl, hash));
+
         self.entries[index as usize].users += 1;
         self.last = AclIndex(index);
         AclIndex(index)
+    }
+
+    /// Stores a new list with a reference count of zero, and returns its index.
+    fn add(&mut self, acl: &[Acl], hash: u64) -> u32 {
+        self.bytes += acl_bytes(acl);
+        let entry = Entry {
+            list: Some(acl.into()),
+            users: 0,
+        };
+        let index = match self.free.pop() {
+            Some(index) => {
+                self.entries[index as usize] = entry;
+                index
+            }
+            None => {
+                self.entries.push(entry);
+                (self.entries.len() - 1) as u32
+            }
+        };
+
+        self.by_list.insert_unique(hash, index, |i| {
+            let list = self.entries[*i as usize].list.as_deref();
+            self.state.hash_one(list.expect("listed ACLs are in use"))
+        });
+        index
     }
 
     /// Increments the reference count.
@@ -122,12 +121,14 @@ impl AclCache {
         if index == OPEN {
             return;
         }
+
         let entry = &mut self.entries[index.0 as usize];
         assert!(entry.users > 0, "ACL {index:?} is released without a user");
         entry.users -= 1;
         if entry.users > 0 {
             return;
         }
+
         let list = entry.list.take().expect("an ACL with users has a list");
         self.bytes -= acl_bytes(&list);
         let hash = self.state.hash_one(&*list);
@@ -146,8 +147,12 @@ impl AclCache {
     }
 
     pub(crate) fn contains(&self, acl: &[Acl]) -> bool {
-        let is_it = |index: &u32| self.entries[*index as usize].list.as_deref() == Some(acl);
-        is_open_acl(acl) || self.by_list.find(self.state.hash_one(acl), is_it).is_some()
+        let is_equal = |index: &u32| self.entries[*index as usize].list.as_deref() == Some(acl);
+        is_open_acl(acl)
+            || self
+                .by_list
+                .find(self.state.hash_one(acl), is_equal)
+                .is_some()
     }
 
     /// The memory of all lists.

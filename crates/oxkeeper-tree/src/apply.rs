@@ -70,7 +70,10 @@ impl Tree {
         on_change: OnChange<'_>,
     ) -> Applied {
         assert!(!self.is_outline, "a transaction was applied to an outline");
+
+        // Each transaction frees a few of the old node states that finished snapshots left behind.
         self.garbage.pop();
+
         let zxid = entry.header.zxid;
         let mut applied = Applied::new(entry.header.zxid, entry.txn.op());
         let mut context = Context {
@@ -82,12 +85,14 @@ impl Tree {
         if is_node_write(applied.op) {
             self.last_write_time = Some(Millis(entry.header.time));
         }
+
         // Updated last, because one zxid covers a whole multi.
         self.last_processed = self.last_processed.max(zxid);
         applied.digest = self.check_digest(zxid, entry.digest.map(|d| (d.version, d.tree_digest)));
         applied
     }
 
+    /// Passes a change on to the watches, with the ACL of the node `id`.
     fn report(&self, context: &mut Context<'_>, kind: ChangeKind, path: &str, id: NodeId) {
         (context.on_change)(
             kind,
@@ -197,6 +202,7 @@ impl Tree {
         }
     }
 
+    /// Stores an operation's result in `applied`.
     fn finish(path: &str, result: Result<Stat, ErrorCode>, with_stat: bool, applied: &mut Applied) {
         applied.path = Some(path.to_owned());
         match result {
@@ -223,6 +229,7 @@ impl Tree {
             } else {
                 self.apply_txn(txn, context, &mut part);
             }
+
             if applied.error == ErrorCode::Ok {
                 applied.error = part.error;
             }
@@ -238,6 +245,7 @@ impl Tree {
         let parent = self.lookup(parent_path).ok_or(ErrorCode::NoNode)?;
         let zxid = context.header.zxid;
         let time = context.header.time;
+
         let hash = self.index.hash(parent, name);
         let existing = self.index.find(&self.nodes, parent, name, hash);
         self.count_created_child(parent, parent_path, new.parent_cversion, zxid);
@@ -248,6 +256,7 @@ impl Tree {
             self.replace_acl(existing, new.path, new.acl, None);
             return Err(ErrorCode::NodeExists);
         }
+
         let acl = self.acls.intern(new.acl);
         let stat = StatPersisted {
             czxid: zxid,
@@ -269,6 +278,7 @@ impl Tree {
             crc: hint,
         });
         let created = self.stat(id);
+
         self.quota_after_create(new.path, new.data.map_or(0, <[u8]>::len));
         self.report(context, ChangeKind::Created, new.path, id);
         self.report(context, ChangeKind::ChildrenChanged, parent_path, parent);
@@ -284,15 +294,16 @@ impl Tree {
         cversion: i32,
         zxid: Zxid,
     ) {
-        let now = self.extension(parent).map_or(0, |e| e.cversion);
+        let current = self.extension(parent).map_or(0, |e| e.cversion);
         // Transactions from before 3.4 do not carry the counter. It wraps, so that the sequence
         // can.
         let cversion = if cversion == -1 {
-            now.wrapping_add(1)
+            current.wrapping_add(1)
         } else {
             cversion
         };
-        if cversion > now {
+
+        if cversion > current {
             self.change_extension(parent, parent_path, |e| {
                 e.cversion = cversion;
                 e.pzxid = zxid;
@@ -319,15 +330,18 @@ impl Tree {
         let (parent_path, name) = split(path).ok_or(ErrorCode::NoNode)?;
         let parent = self.lookup(parent_path).ok_or(ErrorCode::NoNode)?;
         let zxid = context.header.zxid;
+
         // Even if the node is already gone, because the snapshot may have an older state of the
         // parent.
         if zxid > self.stat_persisted(parent).pzxid {
             self.change_extension(parent, parent_path, |e| e.pzxid = zxid);
         }
+
         let id = self.child(parent, name).ok_or(ErrorCode::NoNode)?;
         self.remove_below(id);
         self.report(context, ChangeKind::Deleted, path, id);
         self.report(context, ChangeKind::ChildrenChanged, parent_path, parent);
+
         let record = self.unlink(id, path);
         self.quota_after_delete(path, record.content.data_len());
         Ok(())
@@ -340,6 +354,7 @@ impl Tree {
         if self.num_children(top) == 0 {
             return;
         }
+
         let mut below = Vec::new();
         self.visit_below(top, |id| below.push(id));
         for id in below.into_iter().rev() {
@@ -358,6 +373,7 @@ impl Tree {
     ) -> Result<NodeId, ErrorCode> {
         let hint = context.hints.next().copied();
         let id = self.lookup(path).ok_or(ErrorCode::NoNode)?;
+
         let before = self.record(id).content.data_len();
         self.write_data(
             id,
@@ -368,6 +384,7 @@ impl Tree {
             context.header.zxid,
             context.header.time,
         );
+
         let grown = data.map_or(0, <[u8]>::len) as i64 - before as i64;
         self.add_usage(path, grown, 0);
         self.report(context, ChangeKind::DataChanged, path, id);
@@ -383,10 +400,11 @@ impl Tree {
         if self.lookup(path::SYSTEM).is_none() {
             return;
         }
+
         if self.lookup(path::CONFIG).is_none() {
             self.insert_config_node();
         }
-        let id = self.lookup(path::CONFIG).expect("it was made");
+        let id = self.lookup(path::CONFIG).expect("the config node exists");
         self.write_data(
             id,
             path::CONFIG,
@@ -439,12 +457,15 @@ impl Tree {
     ) -> Vec<String> {
         let session = context.header.session;
         self.sessions.close(session);
+
         // A node may be gone already, if its delete was prepared just before.
         let named = paths
             .unwrap_or_default()
             .iter()
             .filter(|path| self.delete(path, context).is_ok());
         let mut deleted: Vec<String> = named.cloned().collect();
+
+        // Append what the session still owns, and keep the paths whose delete succeeds.
         let first_owned = deleted.len();
         deleted.extend(self.ephemerals_of(session));
         deleted
@@ -460,6 +481,7 @@ impl Tree {
             .sessions_with_ephemerals()
             .filter(|id| !self.sessions.contains(*id));
         let stale: Vec<SessionId> = stale.collect();
+
         for &session in &stale {
             let header = TxnHeader {
                 session,
@@ -476,6 +498,7 @@ impl Tree {
                 },
             );
         }
+
         stale
     }
 }

@@ -55,11 +55,13 @@ impl Tree {
         let mut found = Vec::new();
         self.visit_below(NodeId::ROOT, |id| {
             let node = self.record(id);
+            // Start only at the topmost such name, so that no node is listed twice.
             if !node.content.name().is_ascii() && self.path_of(node.parent).is_ascii() {
                 found.push(id);
                 self.visit_below(id, |descendant| found.push(descendant));
             }
         });
+
         found
     }
 
@@ -79,6 +81,7 @@ impl Tree {
         }
     }
 
+    /// Adds or subtracts, for each charset, how much the node's digest differs from its UTF-8 one.
     #[cold]
     fn update_charset_offsets(&mut self, id: NodeId, path: &str, combine: fn(u64, u64) -> u64) {
         if path.is_ascii() || !self.covers(path) {

@@ -20,6 +20,8 @@ pub struct Compaction {
     relocation: Relocation,
 }
 
+/// The phases of a pass, in order. The tables are the slabs' chunks and the index's shards.
+/// Counting finds the allocator's sparse pages, and moving reallocates the blocks on them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 enum Phase {
     #[default]

@@ -23,6 +23,7 @@ impl Tree {
     /// nodes without children not written for their TTL.
     pub fn reaper_candidates(&self, now: Millis, never_used_max: Millis) -> Vec<String> {
         let elapsed = |node: &Node<'_>| now.0.saturating_sub(node.stat_persisted().mtime);
+
         let containers = self.containers().filter(|node| {
             let used = node.stat_persisted().cversion > 0;
             node.num_children() == 0
@@ -34,6 +35,7 @@ impl Tree {
             }
             _ => false,
         });
+
         containers
             .chain(ttl_nodes)
             .map(|node| node.path())

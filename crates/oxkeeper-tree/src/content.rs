@@ -56,8 +56,8 @@ unsafe impl Sync for Content {}
 
 /// Allocators round up to at least 8 bytes, so data that stays within one step is overwritten in
 /// place.
-fn capacity(used: usize) -> usize {
-    used.max(1).next_multiple_of(8)
+fn capacity(used_bytes: usize) -> usize {
+    used_bytes.max(1).next_multiple_of(8)
 }
 
 fn layout(capacity: usize) -> Layout {
@@ -72,7 +72,7 @@ fn allocate(capacity: usize) -> NonNull<u8> {
     NonNull::new(ptr).unwrap_or_else(|| handle_alloc_error(layout))
 }
 
-fn length(n: usize, what: &str) -> u32 {
+fn checked_length(n: usize, what: &str) -> u32 {
     u32::try_from(n)
         .ok()
         .filter(|n| *n < IS_MODIFIED)
@@ -88,21 +88,22 @@ fn inline_len(data_len: usize) -> usize {
     }
 }
 
-fn used(name_len: usize, modified: Option<Modified>, data: Option<&[u8]>) -> usize {
+fn used_bytes(name_len: usize, modified: Option<Modified>, data: Option<&[u8]>) -> usize {
     name_len
         + modified.map_or(0, |_| size_of::<Modified>())
-        + data.map_or(0, |d| inline_len(length(d.len(), "data") as usize))
+        + data.map_or(0, |d| inline_len(checked_length(d.len(), "data") as usize))
 }
 
 impl Content {
     pub(crate) fn new(name: &str, modified: Option<Modified>, data: Option<&[u8]>) -> Content {
-        let name_word = length(name.len(), "name");
-        let ptr = allocate(capacity(used(name.len(), modified, data)));
+        let name_word = checked_length(name.len(), "name");
+        let ptr = allocate(capacity(used_bytes(name.len(), modified, data)));
         let mut content = Content {
             ptr,
             name_word,
             data_len: 0,
         };
+
         // SAFETY: the new allocation has the capacity for all three, and overlaps none.
         unsafe {
             copy_nonoverlapping(name.as_ptr(), ptr.as_ptr(), name.len());
@@ -171,6 +172,7 @@ impl Content {
             // SAFETY: this value's reference keeps the buffer alive and unchanged.
             return Some(unsafe { &*shared });
         }
+
         // SAFETY: `data_len` initialized bytes start at this offset.
         Some(unsafe {
             std::slice::from_raw_parts(
@@ -191,7 +193,7 @@ impl Content {
 
     /// Replaces all but the name: in place where the allocation's size stays the same.
     pub(crate) fn set(&mut self, modified: Option<Modified>, data: Option<&[u8]>) {
-        if capacity(used(self.name_len(), modified, data)) == self.capacity() {
+        if capacity(used_bytes(self.name_len(), modified, data)) == self.capacity() {
             // SAFETY: the capacity was just checked.
             unsafe { self.overwrite(modified, data) };
         } else {
@@ -199,6 +201,7 @@ impl Content {
         }
     }
 
+    /// Offers both allocations to a compaction pass, which moves them if their pages are sparse.
     pub(crate) fn relocate(&mut self, relocation: &mut Relocation) {
         relocation.visit(self.ptr.addr().get(), self.capacity(), || {
             *self = self.clone();
@@ -218,12 +221,14 @@ impl Content {
 
     /// # Safety
     ///
-    /// The allocation must have the capacity that [`used`] leads to for the name and the arguments.
+    /// The allocation must have the capacity that [`used_bytes`] leads to for the name and the
+    /// arguments.
     unsafe fn overwrite(&mut self, modified: Option<Modified>, data: Option<&[u8]>) {
         let replaced = self.shared_ptr();
         self.name_word = (self.name_word & !IS_MODIFIED) | modified.map_or(0, |_| IS_MODIFIED);
         self.data_len = data.map_or(NULL_DATA, |d| d.len() as u32);
         let bytes = data.unwrap_or_default();
+
         // SAFETY: both fit, and `bytes` cannot overlap what `&mut self` owns. The replaced pointer
         // is not read again.
         unsafe {

@@ -31,6 +31,7 @@ pub fn contradicts(old: &Tree, new: &Tree) -> bool {
         old.node(&node.path())
             .is_none_or(|old| created(&old) != created(node))
     };
+
     top_level(new).any(|node| created(&node).0 <= old.last_processed() && is_missing(&node))
 }
 
@@ -48,8 +49,12 @@ pub fn unproven_after(old: &Tree, new: &Tree, has_same_leader: bool) -> Option<Z
 /// Computes [`unproven_after`] node by node, for a snapshot that is not in memory.
 pub struct Comparison<'a> {
     old: &'a Tree,
+    /// The snapshot's newest create or update that is not after `old`'s last transaction.
     shared: Zxid,
+    /// The snapshot has a node from before that point, which `old` lacks or has with other
+    /// timestamps.
     is_contradicted: bool,
+    /// The snapshot's history includes `old`'s last transaction, unless it is contradicted.
     has_all: bool,
 }
 
@@ -66,6 +71,8 @@ impl Comparison<'_> {
     /// Takes a node of the snapshot.
     pub fn add(&mut self, path: &str, stat: &StatPersisted) {
         let last = self.old.last_processed();
+
+        // One leader orders a whole epoch, so a zxid implies all earlier ones of its epoch.
         self.has_all |= [stat.czxid, stat.mzxid, stat.pzxid]
             .iter()
             .any(|zxid| *zxid >= last && zxid.epoch() == last.epoch());
@@ -94,6 +101,7 @@ impl Comparison<'_> {
         if self.is_contradicted || new_last < self.old.last_processed() || shares_nothing {
             return Some(Zxid::NONE);
         }
+
         (!self.has_all).then_some(self.shared)
     }
 }

@@ -39,6 +39,7 @@ impl<'a> Node<'a> {
     /// This node and the siblings that follow it in the order of [`Node::children`].
     pub fn and_later_siblings(self) -> impl Iterator<Item = Node<'a>> {
         let tree = self.tree;
+        // Siblings form a ring, which ends where it returns to the parent's first child.
         let first = self
             .ancestors()
             .next()

@@ -29,6 +29,7 @@ pub fn content_crc(path: &str, data: Option<&[u8]>) -> ContentCrc {
     if !is_digested(path) {
         return ContentCrc(0);
     }
+
     let path = if path == "/" { "" } else { path };
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(path.as_bytes());
@@ -38,18 +39,19 @@ pub fn content_crc(path: &str, data: Option<&[u8]>) -> ContentCrc {
 
 /// The digest of a node that the digest covers, from the CRC of its path and data.
 pub fn node_digest_of(crc: ContentCrc, stat: &StatPersisted) -> u64 {
-    let mut b = [0; 60];
-    b[0..8].copy_from_slice(&stat.czxid.0.to_be_bytes());
-    b[8..16].copy_from_slice(&stat.mzxid.0.to_be_bytes());
-    b[16..24].copy_from_slice(&stat.pzxid.0.to_be_bytes());
-    b[24..32].copy_from_slice(&stat.ctime.to_be_bytes());
-    b[32..40].copy_from_slice(&stat.mtime.to_be_bytes());
-    b[40..44].copy_from_slice(&stat.version.to_be_bytes());
-    b[44..48].copy_from_slice(&stat.cversion.to_be_bytes());
-    b[48..52].copy_from_slice(&stat.aversion.to_be_bytes());
-    b[52..60].copy_from_slice(&stat.ephemeral_owner.to_be_bytes());
+    let mut bytes = [0; 60];
+    bytes[0..8].copy_from_slice(&stat.czxid.0.to_be_bytes());
+    bytes[8..16].copy_from_slice(&stat.mzxid.0.to_be_bytes());
+    bytes[16..24].copy_from_slice(&stat.pzxid.0.to_be_bytes());
+    bytes[24..32].copy_from_slice(&stat.ctime.to_be_bytes());
+    bytes[32..40].copy_from_slice(&stat.mtime.to_be_bytes());
+    bytes[40..44].copy_from_slice(&stat.version.to_be_bytes());
+    bytes[44..48].copy_from_slice(&stat.cversion.to_be_bytes());
+    bytes[48..52].copy_from_slice(&stat.aversion.to_be_bytes());
+    bytes[52..60].copy_from_slice(&stat.ephemeral_owner.to_be_bytes());
+
     let mut hasher = crc32fast::Hasher::new_with_initial(crc.0);
-    hasher.update(&b);
+    hasher.update(&bytes);
     hasher.finalize() as u64
 }
 
@@ -88,7 +90,7 @@ pub(crate) struct DigestState {
     log: VecDeque<(Zxid, u64)>,
     mismatches: u64,
     /// From the trailer of a loaded snapshot: its nodes are a mixture of states until this zxid is
-    /// replayed.
+    /// replayed. The digest's version and value follow the zxid.
     awaited: Option<(Zxid, i32, u64)>,
 }
 
@@ -129,6 +131,7 @@ impl DigestState {
             .then_some((zxid, version, digest));
     }
 
+    /// Appends to the digest log if `zxid` is a multiple of its interval.
     fn remember(&mut self, zxid: Zxid) {
         if zxid.0 % DIGEST_LOG_INTERVAL == 0 {
             if self.log.len() == DIGEST_LOG_ENTRIES_MAX {
@@ -140,7 +143,8 @@ impl DigestState {
 }
 
 impl Tree {
-    /// Follows one applied transaction (ZooKeeper's `DataTree.processTxn` end, `compareDigest`).
+    /// Compares the digest after a transaction with `expected`, the digest version and value that
+    /// the transaction carries (ZooKeeper's `DataTree.processTxn` end, `compareDigest`).
     pub(crate) fn check_digest(&mut self, zxid: Zxid, expected: Option<(i32, u64)>) -> DigestCheck {
         if !self.digest.enabled || self.digest.value != self.digest.changed.1 {
             self.digest.changed = (zxid, self.digest.value);
@@ -148,6 +152,7 @@ impl Tree {
         if !self.digest.enabled {
             return DigestCheck::Unchecked;
         }
+
         match self.digest.awaited {
             None => self.digest.remember(zxid),
             Some((awaited, version, digest)) if zxid == awaited => {
@@ -161,6 +166,7 @@ impl Tree {
             Some((awaited, ..)) if zxid > awaited => self.digest.awaited = None,
             Some(_) => {}
         }
+
         match expected {
             Some((DIGEST_VERSION, expected)) if self.digest.awaited.is_none() => {
                 if self.matches_digest(expected) {

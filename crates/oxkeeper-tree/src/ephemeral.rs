@@ -53,6 +53,7 @@ impl Tree {
         let Some(list) = self.owned.list_mut(owner) else {
             return;
         };
+
         let last = list.last;
         list.last = id;
         list.len += 1;
@@ -62,6 +63,7 @@ impl Tree {
             self.extension_mut(last).owner_next = id;
         }
         self.extension_mut(id).owner_prev = last;
+
         self.owned.ephemerals += matches!(owner, Owner::Session(_)) as usize;
     }
 
@@ -70,6 +72,7 @@ impl Tree {
         if owner == Owner::None {
             return;
         }
+
         let extension = self.extension_mut(id);
         let next = extension.owner_next;
         let prev = extension.owner_prev;
@@ -79,6 +82,7 @@ impl Tree {
         if prev != NodeId::NONE {
             self.extension_mut(prev).owner_next = next;
         }
+
         let list = self.owned.list_mut(owner).expect("an owner has a list");
         assert!(list.len > 0, "{owner:?} owns nothing, not even {id:?}");
         list.len -= 1;
@@ -89,6 +93,7 @@ impl Tree {
             list.last = prev;
         }
         let is_empty = list.len == 0;
+
         self.owned.ttl_nodes_removed += u64::from(matches!(owner, Owner::Ttl { .. }));
         if let Owner::Session(session) = owner {
             self.owned.ephemerals -= 1;
@@ -154,6 +159,7 @@ impl Tree {
     /// Like [`Tree::ephemerals_of`], with the nodes.
     #[doc(hidden)]
     pub fn ephemeral_nodes(&self, session: SessionId) -> impl Iterator<Item = (String, Node<'_>)> {
+        // Consecutive nodes often share a parent, whose path is then built only once.
         let mut parent = NodeId::NONE;
         let mut prefix = String::new();
         self.ephemeral_ids(session).map(move |id| {

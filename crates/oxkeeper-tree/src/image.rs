@@ -63,6 +63,7 @@ pub(crate) struct Image {
 }
 
 impl Image {
+    /// Whether the slot belongs to the image and may still have to be written.
     fn needs(&self, slot: u32) -> bool {
         (self.written_below..self.slots).contains(&slot) && !self.written.contains(slot)
     }
@@ -91,6 +92,7 @@ pub struct ImageCursor {
 }
 
 impl ImageCursor {
+    /// The cursor's progress, for [`Tree::free_written`].
     pub fn mark(&self) -> ImageMark {
         let next_slot = match self.at {
             Position::Sessions(_) | Position::Acls(_) => 0,
@@ -127,6 +129,7 @@ impl Tree {
     /// [`Tree::thaw`].
     pub fn freeze(&mut self) -> ImageId {
         assert!(!self.is_outline, "an outline was frozen");
+
         self.images_made += 1;
         let id = ImageId(self.images_made);
         let slots = self.nodes.slots();
@@ -184,6 +187,7 @@ impl Tree {
     /// Drops the image or view with the most saved bytes. Its reader notices through
     /// [`Tree::has_image`] or [`Tree::view`].
     pub fn abandon_largest_reader(&mut self) {
+        // The largest of each kind, as its bytes and its position.
         let image = self
             .images
             .iter()
@@ -208,7 +212,7 @@ impl Tree {
     pub fn succeed(&mut self, predecessor: &Tree) {
         assert!(
             self.images.is_empty(),
-            "images of a tree that nobody serves"
+            "a tree has images before it is served"
         );
         self.images_made = predecessor.images_made;
         self.generation = self.generation.max(predecessor.generation + 1);
@@ -254,15 +258,13 @@ impl Tree {
     /// A cursor at the image's first byte.
     pub fn image_cursor(&self, id: ImageId) -> ImageCursor {
         let written = SlotSet::new(self.image(id).slots);
-        let parent = NodeId::ROOT;
-        let parent_path = String::new();
         ImageCursor {
             image: id,
             at: Position::Sessions(0),
             written,
             next_saved: 0,
-            parent,
-            parent_path,
+            parent: NodeId::ROOT,
+            parent_path: String::new(),
         }
     }
 
@@ -309,6 +311,7 @@ impl Tree {
         }
     }
 
+    /// The slot's pre-image, or else its live node. `None` if the slot was empty.
     fn frozen<'a>(&'a self, image: &'a Image, slot: u32) -> Option<Frozen<'a>> {
         match image.saved.get(slot) {
             Some(saved) => {
@@ -340,6 +343,7 @@ impl Tree {
         let image = self.image(cursor.image);
         let end = out.len().saturating_add(bytes_wanted.max(1));
         let mut w = Writer::new(out);
+
         while w.out.len() < end {
             cursor.at = match cursor.at {
                 Position::Sessions(n) => write_session(image, n, &mut w),
@@ -355,6 +359,7 @@ impl Tree {
                 Position::Done => break,
             }
         }
+
         if cursor.at == Position::Done {
             ImageProgress::Done
         } else {
@@ -401,31 +406,27 @@ impl Tree {
         }
         let Some(frozen) = self.frozen(image, slot) else {
             // Once the pre-image is freed, nothing else shows that the slot was empty.
-            return cursor.written.insert(slot);
+            cursor.written.insert(slot);
+            return;
         };
+
         if slot == NodeId::ROOT.0 || cursor.written.contains(frozen.parent.0) {
             self.write_node(image, cursor, slot, &frozen, w);
             return;
         }
+
+        // Slots are reused, so a child can come up before its parent.
+        let mut parent = frozen.parent.0;
         let mut chain = vec![(slot, frozen)];
-        loop {
-            let parent = chain
-                .last()
-                .expect("the chain starts with the node itself")
-                .1
-                .parent
-                .0;
-            if cursor.written.contains(parent) {
-                break;
-            }
-            let frozen = self.frozen(image, parent);
-            chain.push((
-                parent,
-                frozen.unwrap_or_else(|| {
-                    panic!("slot {slot}: ancestor {parent} is not in the image")
-                }),
-            ));
+        while !cursor.written.contains(parent) {
+            let ancestor = self
+                .frozen(image, parent)
+                .unwrap_or_else(|| panic!("slot {slot}: ancestor {parent} is not in the image"));
+            let grandparent = ancestor.parent.0;
+            chain.push((parent, ancestor));
+            parent = grandparent;
         }
+
         for (slot, frozen) in chain.iter().rev() {
             self.write_node(image, cursor, *slot, frozen, w);
         }
@@ -440,6 +441,7 @@ impl Tree {
         w: &mut Writer<'_>,
     ) {
         cursor.written.insert(slot);
+
         if slot == NodeId::ROOT.0 {
             w.string("");
         } else {
@@ -448,12 +450,14 @@ impl Tree {
                 cursor.parent_path.clear();
                 self.push_frozen_path(image, node.parent, &mut cursor.parent_path);
             }
+
             let parent_len = cursor.parent_path.len();
             cursor.parent_path.push('/');
             cursor.parent_path.push_str(node.content.name());
             w.string(&cursor.parent_path);
             cursor.parent_path.truncate(parent_len);
         }
+
         w.buffer(node.content.data());
         w.long(acl_number(node.acl));
         w.stat_persisted(&node.stat);
@@ -469,6 +473,7 @@ impl Tree {
             names.push(node.content.name());
             at = node.parent;
         }
+
         for name in names.iter().rev() {
             path.push('/');
             path.push_str(name);
@@ -488,6 +493,7 @@ fn write_session(image: &Image, n: usize, w: &mut Writer<'_>) -> Position {
     let Some((session, timeout)) = image.sessions.get(n) else {
         return Position::Acls(0);
     };
+
     w.long(session.0);
     w.int(timeout.0.clamp(i32::MIN as i64, i32::MAX as i64) as i32);
     Position::Sessions(n + 1)
@@ -500,6 +506,7 @@ fn write_acl(image: &Image, n: usize, w: &mut Writer<'_>) -> Position {
     let Some((index, list)) = image.acls.get(n) else {
         return Position::Slot(0);
     };
+
     w.long(acl_number(*index));
     w.acl_list(list);
     Position::Acls(n + 1)

@@ -60,6 +60,7 @@ impl Shard {
         }
     }
 
+    /// Stores an entry in the first empty slot from its hash on. The table must have one.
     fn put(&mut self, entry: Entry) {
         let mut at = entry.hash as usize & self.mask();
         while self.slots[at].id != NodeId::NONE {
@@ -74,6 +75,7 @@ impl Shard {
         if self.used == 0 {
             return false;
         }
+
         let mask = self.mask();
         let mut hole = hash as usize & mask;
         while self.slots[hole].id != id {
@@ -82,6 +84,7 @@ impl Shard {
             }
             hole = (hole + 1) & mask;
         }
+
         let mut at = hole;
         loop {
             at = (at + 1) & mask;
@@ -89,12 +92,18 @@ impl Shard {
             if entry.id == NodeId::NONE {
                 break;
             }
-            let distance = at.wrapping_sub(entry.hash as usize) & mask;
-            if distance >= at.wrapping_sub(hole) & mask {
+
+            // A lookup probes forwards from an entry's home slot, so the entry must not move before
+            // it. With the hole at 5, an entry at 7 moves if its home is 4 or 5, but not if it
+            // is 6.
+            let from_home = at.wrapping_sub(entry.hash as usize) & mask;
+            let from_hole = at.wrapping_sub(hole) & mask;
+            if from_home >= from_hole {
                 self.slots[hole] = entry;
                 hole = at;
             }
         }
+
         self.slots[hole] = EMPTY;
         self.used -= 1;
         true
@@ -138,6 +147,7 @@ impl Index {
         if shard.used == 0 {
             return None;
         }
+
         let mut at = hash as usize & shard.mask();
         loop {
             let entry = shard.slots[at];
@@ -156,6 +166,7 @@ impl Index {
 
     /// Adds a node that is not yet here, under the hash of its parent and name.
     pub(crate) fn insert(&mut self, hash: u32, id: NodeId) {
+        // Split the single table of a small tree once the tree has outgrown it.
         if let [only] = &mut *self.shards
             && only.used >= SHARDED_NODES_MIN
         {
@@ -166,6 +177,7 @@ impl Index {
                 .filter(|entry| entry.id != NodeId::NONE)
                 .for_each(|entry| self.insert(entry.hash, entry.id));
         }
+
         self.shards[self.shard_of(hash)].insert(Entry { hash, id });
     }
 
@@ -218,6 +230,7 @@ mod tests {
         let ids = (0..2 * SHARDED_NODES_MIN as u32).map(NodeId);
         ids.clone()
             .for_each(|id| index.insert(index.hash(id, "n"), id));
+
         assert_eq!(index.shards.len(), SHARDS);
         ids.for_each(|id| index.remove(index.hash(id, "n"), id));
         assert!(index.shards.iter().all(|shard| shard.used == 0));
@@ -228,27 +241,29 @@ mod tests {
         // Few hash values, so that runs collide and wrap around; a simple generator for the
         // choices.
         let mut shard = Shard::default();
-        let mut twin = BTreeMap::new();
+        let mut model = BTreeMap::new();
         let mut random = 1u64;
+
         for n in 0..20_000u32 {
             random = random
                 .wrapping_mul(6_364_136_223_846_793_005)
                 .wrapping_add(1_442_695_040_888_963_407);
             let choice = (random >> 33) as u32;
             let fewer = (n / 2000) % 2 == 1;
-            if !twin.is_empty() && choice % 8 < if fewer { 5 } else { 3 } {
-                let key = *twin.keys().nth(choice as usize % twin.len()).unwrap();
-                assert!(shard.remove(twin.remove(&key).unwrap(), NodeId(key)));
+            if !model.is_empty() && choice % 8 < if fewer { 5 } else { 3 } {
+                let key = *model.keys().nth(choice as usize % model.len()).unwrap();
+                assert!(shard.remove(model.remove(&key).unwrap(), NodeId(key)));
             } else {
                 let hash = (choice % 5) * 61 + choice % 3;
                 shard.insert(Entry {
                     hash,
                     id: NodeId(n),
                 });
-                twin.insert(n, hash);
+                model.insert(n, hash);
             }
-            assert_eq!(shard.used, twin.len());
-            for (key, hash) in twin.iter().take(20) {
+
+            assert_eq!(shard.used, model.len());
+            for (key, hash) in model.iter().take(20) {
                 let mut at = *hash as usize & shard.mask();
                 while shard.slots[at].id != NodeId(*key) {
                     assert_ne!(
@@ -260,6 +275,7 @@ mod tests {
                 }
             }
         }
+
         assert!(!shard.remove(0, NodeId(u32::MAX - 1)));
     }
 

@@ -62,6 +62,7 @@ pub struct Loaded {
     pub longest: (String, usize),
 }
 
+/// What the next record is. The numbers count the records that are left.
 enum Phase {
     SessionCount,
     Sessions(i32),
@@ -95,7 +96,7 @@ pub struct ImageLoader {
 type Step = Result<(), LoadErrorKind>;
 
 /// Guards nodes whose list is unknown. An empty list would allow everything.
-pub(crate) fn nobody_acl() -> [Acl; 1] {
+pub(crate) fn deny_all_acl() -> [Acl; 1] {
     [Acl::new(Perms(0), Id::anyone())]
 }
 
@@ -153,6 +154,8 @@ impl ImageLoader {
         if self.is_done() {
             return Ok(0);
         }
+
+        // Without an incomplete record from the last chunk, this one is read in place.
         if self.carry.is_empty() {
             let taken = self.read_records(bytes)?;
             if self.is_done() {
@@ -161,6 +164,7 @@ impl ImageLoader {
             self.carry.extend_from_slice(&bytes[taken..]);
             return Ok(bytes.len());
         }
+
         let mut carry = std::mem::take(&mut self.carry);
         let before = carry.len();
         carry.extend_from_slice(bytes);
@@ -168,6 +172,7 @@ impl ImageLoader {
         if self.is_done() {
             return Ok(taken - before);
         }
+
         carry.drain(..taken);
         self.carry = carry;
         Ok(bytes.len())
@@ -232,6 +237,7 @@ impl ImageLoader {
             Phase::Nodes => self.read_node(r)?,
             Phase::Done => unreachable!("records are read until the end mark only"),
         }
+
         Ok(())
     }
 
@@ -241,6 +247,7 @@ impl ImageLoader {
             self.phase = Phase::Done;
             return Ok(());
         }
+
         let data = r.buffer()?;
         let acl = r.long()?;
         let stat = read_stat_persisted(r)?;
@@ -250,16 +257,19 @@ impl ImageLoader {
                 raw: stat.ephemeral_owner,
             });
         }
+
         if self.tree.is_outline {
             self.skip(&path, data, stat);
         } else {
             self.insert(&path, data, acl, stat)?;
         }
+
         // Each server stamps `/zookeeper/config` itself, whenever it starts.
         if stat.mzxid > self.newest_mzxid && is_digested(&path) {
             self.newest_mzxid = stat.mzxid;
             self.tree.last_write_time = Some(Millis(stat.mtime));
         }
+
         self.last_path.clear();
         self.last_path.push_str(&path);
         let bytes = data.map_or(0, <[u8]>::len);
@@ -269,6 +279,7 @@ impl ImageLoader {
         Ok(())
     }
 
+    /// Accounts for a node in the digest, and keeps its stat only if the outline needs it.
     fn skip(&mut self, path: &str, data: Option<&[u8]>, stat: StatPersisted) {
         if self.tree.covers(path) {
             self.tree
@@ -276,12 +287,11 @@ impl ImageLoader {
                 .replace(0, node_digest(path, data, &stat) as u32);
         }
         if self.tree.outline_needs(path) {
-            self.tree.add_to_outline(path, None, &nobody_acl(), stat);
+            self.tree.add_to_outline(path, None, &deny_all_acl(), stat);
         }
     }
 
     fn insert(&mut self, path: &str, data: Option<&[u8]>, acl: i64, stat: StatPersisted) -> Step {
-        let named = |path: &str| path.to_owned();
         if path.is_empty() {
             if self.tree.nodes.len() != 0 {
                 return Err(LoadErrorKind::Duplicate {
@@ -293,24 +303,30 @@ impl ImageLoader {
             self.parent = NodeId::ROOT;
             return Ok(());
         }
+
         // "/" is another name of the root for lookups, so "//a" would pass for "/a" under the wrong
         // digest.
         let split = path
             .rsplit_once('/')
             .filter(|(parent, name)| !name.is_empty() && !parent.ends_with('/'));
         let Some((parent_path, name)) = split else {
-            return Err(LoadErrorKind::BadPath { path: named(path) });
+            return Err(LoadErrorKind::BadPath {
+                path: path.to_owned(),
+            });
         };
         if self.parent == NodeId::NONE {
             return Err(LoadErrorKind::MissingRoot);
         }
+
         if parent_path != self.parent_path {
             let parent = self.tree.lookup(parent_path);
-            self.parent =
-                parent.ok_or_else(|| LoadErrorKind::MissingParent { path: named(path) })?;
+            self.parent = parent.ok_or_else(|| LoadErrorKind::MissingParent {
+                path: path.to_owned(),
+            })?;
             self.parent_path.clear();
             self.parent_path.push_str(parent_path);
         }
+
         let parent = self.parent;
         let hash = self.tree.index.hash(parent, name);
         if self
@@ -319,8 +335,11 @@ impl ImageLoader {
             .find(&self.tree.nodes, parent, name, hash)
             .is_some()
         {
-            return Err(LoadErrorKind::Duplicate { path: named(path) });
+            return Err(LoadErrorKind::Duplicate {
+                path: path.to_owned(),
+            });
         }
+
         let acl = self.acl_index(acl);
         self.tree.insert(NewNode {
             parent,
@@ -335,10 +354,13 @@ impl ImageLoader {
         Ok(())
     }
 
+    /// Translates the file's ACL id, in which -1 is the open ACL, and takes a reference for one
+    /// node.
     fn acl_index(&mut self, id: i64) -> AclIndex {
         if id == -1 {
             return OPEN;
         }
+
         match self.acls.get(&id) {
             Some(index) => {
                 self.tree.acls.retain(*index);
@@ -346,7 +368,7 @@ impl ImageLoader {
             }
             None => {
                 self.acls_missing += 1;
-                self.tree.acls.intern(&nobody_acl())
+                self.tree.acls.intern(&deny_all_acl())
             }
         }
     }
@@ -360,6 +382,7 @@ impl ImageLoader {
         if self.tree.nodes.len() == 0 {
             return Err(self.error(LoadErrorKind::MissingRoot));
         }
+
         for (_, index) in self.acls.drain() {
             self.tree.acls.release(index);
         }

@@ -79,8 +79,10 @@ impl Tree {
             nodes * SLOT_BYTES + extensions * extension_bytes + self.sessions.len() * SESSION_BYTES;
         let vacant = self.nodes.vacant() * SLOT_BYTES + self.extensions.vacant() * extension_bytes;
         let segments = self.segments.slab.len() * Slab::<Segment>::SLOT_BYTES;
+
         let for_images: usize = self.images.iter().map(|image| image.saved.bytes).sum();
         let for_views: usize = self.views.iter().map(|(_, undo)| undo.bytes).sum();
+
         Memory {
             live: (slots + segments + self.content_bytes + self.acls.bytes()) as u64,
             vacant: vacant as u64,
@@ -138,6 +140,7 @@ mod tests {
         let ephemeral = false;
         let parent_cversion = 1;
         assert!(!tree.shares_acl(&acl));
+
         let create = Txn::Create {
             op,
             path: path.clone(),
@@ -170,6 +173,7 @@ mod tests {
                 ..full
             }
         );
+
         tree.thaw(image);
         apply(
             &mut tree,

@@ -121,6 +121,7 @@ impl Record {
             zxid: self.czxid,
             time: self.ctime,
         });
+
         StatPersisted {
             czxid: self.czxid,
             mzxid: modified.zxid,

@@ -5,7 +5,7 @@
 //! changed by a transaction or written to a snapshot.
 
 use crate::content_proof::TOP_LEVEL_MAX;
-use crate::load::nobody_acl;
+use crate::load::deny_all_acl;
 use crate::node::NodeId;
 use crate::tree::{NewNode, Tree};
 use oxkeeper_types::{Acl, StatPersisted, path};
@@ -42,7 +42,7 @@ impl Tree {
                 );
             }
             for node in root.children().nodes().take(TOP_LEVEL_MAX + 1) {
-                outline.add_to_outline(&node.path(), None, &nobody_acl(), node.stat_persisted());
+                outline.add_to_outline(&node.path(), None, &deny_all_acl(), node.stat_persisted());
             }
         }
 
@@ -98,6 +98,7 @@ impl Tree {
                 });
             }
         }
+
         self.digest.value = digest;
     }
 }

@@ -31,6 +31,7 @@ impl StatsTrack {
         if text.len() > TEXT_BYTES_MAX {
             return None;
         }
+
         let text = String::from_utf8_lossy(text);
         let mut values = BTreeMap::new();
         // Java's split drops trailing empty pieces, and treats consecutive separators as one.
@@ -52,6 +53,7 @@ impl StatsTrack {
                 },
             );
         }
+
         Some(StatsTrack { values })
     }
 
@@ -70,10 +72,13 @@ impl StatsTrack {
             } else {
                 value.parse()
             };
-            if let (false, Ok(value)) = (key.is_empty(), value) {
+            if !key.is_empty()
+                && let Ok(value) = value
+            {
                 values.insert(key.to_owned(), value);
             }
         }
+
         StatsTrack { values }
     }
 
@@ -123,6 +128,7 @@ impl StatsTrack {
 impl std::fmt::Display for StatsTrack {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{COUNT}={},{BYTES}={}", self.count(), self.bytes())?;
+
         let mut others = self
             .values
             .iter()
@@ -166,6 +172,7 @@ impl Quotas {
         if self.prefixes.is_empty() || is_system(path) {
             return None;
         }
+
         let mut at = path;
         while !at.is_empty() {
             if self.prefixes.contains(at) {
@@ -198,6 +205,18 @@ fn stats_path(prefix: &str) -> String {
     format!("{}{prefix}/{}", path::QUOTA, path::QUOTA_STATS_NODE)
 }
 
+fn effective_limit(hard: i64, soft: i64) -> i64 {
+    if hard > -1 { hard } else { soft }
+}
+
+fn add_to_total(total: &mut Option<(i64, i64)>, count: i64, bytes: i64) {
+    let (total_count, total_bytes) = total.unwrap_or((0, 0));
+    *total = Some((
+        total_count.saturating_add(count),
+        total_bytes.saturating_add(bytes),
+    ));
+}
+
 impl Tree {
     /// The deepest quota that covers `path`. Without a limits node it has no effect (ZooKeeper's
     /// `ZooKeeperServer.checkQuota`).
@@ -210,6 +229,7 @@ impl Tree {
         let limits = data(limits_path(prefix))?.and_then(StatsTrack::parse_strictly);
         let usage =
             data(stats_path(prefix)).map(|text| StatsTrack::parse(text.unwrap_or_default()));
+
         Some(QuotaUsage {
             prefix: prefix.to_owned(),
             limits,
@@ -229,34 +249,33 @@ impl Tree {
         let Some(top) = self.lookup(path::QUOTA) else {
             return totals;
         };
+
         self.visit_below(top, |id| {
             let node = self.record(id);
             let is_limits = node.content.name() == path::QUOTA_LIMITS_NODE;
+            let is_stats = node.content.name() == path::QUOTA_STATS_NODE;
             let is_leaf = self.num_children(id) == 0;
-            if !is_leaf || !(is_limits || node.content.name() == path::QUOTA_STATS_NODE) {
+            if !is_leaf || !(is_limits || is_stats) {
                 return;
             }
+
             let at = self.path_of(id);
             let namespace = target_of(&at).and_then(path::top_namespace);
             let (Some(namespace), Some(data)) = (namespace, node.content.data()) else {
                 return;
             };
+
             let track = StatsTrack::parse(data);
-            let of = |hard: i64, soft: i64| if hard > -1 { hard } else { soft };
             let totals = totals.entry(namespace.to_owned()).or_default();
-            let (sum, count, bytes) = if is_limits {
-                let count = of(track.count_hard_limit(), track.count());
-                (
-                    &mut totals.limits,
-                    count,
-                    of(track.bytes_hard_limit(), track.bytes()),
-                )
+            if is_limits {
+                let count = effective_limit(track.count_hard_limit(), track.count());
+                let bytes = effective_limit(track.bytes_hard_limit(), track.bytes());
+                add_to_total(&mut totals.limits, count, bytes);
             } else {
-                (&mut totals.usage, track.count(), track.bytes())
-            };
-            let (counted, sized) = sum.unwrap_or((0, 0));
-            *sum = Some((counted.saturating_add(count), sized.saturating_add(bytes)));
+                add_to_total(&mut totals.usage, track.count(), track.bytes());
+            }
         });
+
         totals
     }
 
@@ -270,6 +289,7 @@ impl Tree {
                 self.count_usage(target);
             }
         }
+
         self.add_usage(path, data_len as i64, 1);
     }
 
@@ -281,6 +301,7 @@ impl Tree {
         {
             self.quotas.prefixes.remove(target);
         }
+
         self.add_usage(path, -(data_len as i64), -1);
     }
 
@@ -294,6 +315,7 @@ impl Tree {
         let Some(id) = self.lookup(&stats_path) else {
             return;
         };
+
         let mut usage = StatsTrack::parse(self.record(id).content.data().unwrap_or_default());
         usage.set_count(usage.count().wrapping_add(count));
         usage.set_bytes(usage.bytes().wrapping_add(bytes));
@@ -306,6 +328,7 @@ impl Tree {
         let Some(stats) = self.lookup(&stats_path) else {
             return;
         };
+
         let (count, bytes) = self
             .node(target)
             .map_or((0, 0), |top| (top.subtree_nodes(), top.subtree_bytes()));
@@ -328,12 +351,14 @@ impl Tree {
         let Some(top) = self.lookup(path::QUOTA) else {
             return;
         };
+
         let mut limits = Vec::new();
         self.visit_below(top, |id| {
             if self.record(id).content.name() == path::QUOTA_LIMITS_NODE {
                 limits.push(self.record(id).parent);
             }
         });
+
         for parent in limits {
             let path = self.path_of(parent);
             if let Some(target) = target_of(&path) {

@@ -237,6 +237,7 @@ impl Tree {
         if at == NodeId::NONE {
             return;
         }
+
         loop {
             visit(at);
             let child = first_child(at);
@@ -244,6 +245,7 @@ impl Tree {
                 at = child;
                 continue;
             }
+
             // Ascend until a node has a next sibling. The ring ends at its first node.
             loop {
                 let node = self.record(at);
@@ -278,6 +280,7 @@ impl Tree {
     pub(crate) fn stat_of(&self, record: &Record, extension: Option<&Extension>) -> Stat {
         let stat = record.stat_persisted(extension);
         let num_children = extension.map_or(0, |e| e.num_children) as i32;
+
         Stat {
             czxid: stat.czxid,
             mzxid: stat.mzxid,

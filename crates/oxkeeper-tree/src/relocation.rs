@@ -23,6 +23,7 @@ struct Page {
 impl Page {
     /// `None` for an allocation that shares its page with no other.
     fn of(address: usize, size: usize) -> Option<Page> {
+        // mimalloc's small, medium and large pages, by the block's size in KiB.
         let bytes = match size.div_ceil(1 << 10) {
             1..=10 => 64 << 10,
             11..=80 => 512 << 10,
@@ -71,8 +72,10 @@ impl Relocation {
             *self.pages.entry(page).or_default() += 1;
         } else if self.pages.contains_key(&page) {
             self.work += VISIT_WORK + size;
+            // The page that receives the block is filling up, so it is no longer to be emptied.
+            let new_address = reallocate();
             self.pages.remove(&Page {
-                number: reallocate() / page.bytes,
+                number: new_address / page.bytes,
                 ..page
             });
         }

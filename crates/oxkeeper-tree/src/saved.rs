@@ -101,6 +101,7 @@ impl SavedNodes {
             }
             Ok(_) => return,
         }
+
         self.queue.push_back(slot);
     }
 
@@ -128,6 +129,7 @@ impl SavedNodes {
         if table.len() <= table.capacity() / 4 {
             table.shrink_to_fit();
         }
+
         Some(slot)
     }
 

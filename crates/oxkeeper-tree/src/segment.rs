@@ -169,6 +169,7 @@ impl Tree {
         let Some(slot) = self.segment_of(id) else {
             return;
         };
+
         let node = self.record(id);
         let next = node.next;
         let prev = node.prev;
@@ -239,6 +240,8 @@ impl Tree {
         }
     }
 
+    /// Returns a segment for modification, after discarding its buffer and hiding it from older
+    /// views.
     fn change_segment(&mut self, slot: u32) -> &mut Segment {
         let segment = self.segments.discard_encoding(slot);
         segment.generation = self.generation;

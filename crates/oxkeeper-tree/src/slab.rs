@@ -137,6 +137,7 @@ impl<T> Slab<T> {
         id
     }
 
+    /// Stores a value under an id that was never used.
     fn append(&mut self, value: T) -> u32 {
         let id = self.slots();
         assert!(id < NONE - 1, "{id} values in one tree");
@@ -258,6 +259,7 @@ impl<T> Slab<T> {
         CHUNK * Self::SLOT_BYTES
     }
 
+    /// Restores a packed chunk to its full size, and rebuilds its free list.
     #[cold]
     fn unpack(&mut self, chunk: usize) {
         let occupancy = &mut self.occupancy[chunk];

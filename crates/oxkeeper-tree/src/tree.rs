@@ -3,6 +3,15 @@
 //!
 //! Each primitive maintains the index, child ring, owner list, ACL counts, size, digest and the
 //! pre-images of frozen images. Transactions are in `apply`.
+//!
+//! A node is a [`Record`] in a slab, and stores its name and its parent instead of a path. The
+//! index finds a child by parent and name, and siblings form a doubly linked ring. Fields that a
+//! plain leaf does not need are in an [`Extension`].
+//!
+//! Images (for snapshots) and views (for large reads) show earlier states of the tree. A node must
+//! therefore be saved for them *before* it changes. Views also follow the links between nodes, so
+//! [`Tree::record_mut`] and [`Tree::extension_mut`] save for them. Images hold only a node's data,
+//! ACL and stat, which are modified inside [`Tree::change`].
 
 use crate::acl_cache::{AclCache, OPEN};
 use crate::content::{Content, Modified};
@@ -46,12 +55,15 @@ impl Default for TreeOptions {
 /// The replicated state: znodes and sessions. Reads take `&self`, transactions `&mut self`.
 pub struct Tree {
     pub(crate) options: TreeOptions,
+    /// Most nodes were left out to save memory, so the tree must not be served or changed.
     pub(crate) is_outline: bool,
     pub(crate) nodes: Slab<Record>,
     pub(crate) extensions: Slab<Extension>,
+    /// The encoded listings of large directories.
     pub(crate) segments: Segments,
     pub(crate) index: Index,
     pub(crate) acls: AclCache,
+    /// The lists of ephemeral, container and TTL nodes.
     pub(crate) owned: Owned,
     pub(crate) sessions: Sessions,
     pub(crate) quotas: Quotas,
@@ -90,6 +102,7 @@ pub(crate) struct NewNode<'a> {
     pub(crate) parent: NodeId,
     pub(crate) path: &'a str,
     pub(crate) name: &'a str,
+    /// The [`Index::hash`] of `parent` and `name`.
     pub(crate) hash: u32,
     pub(crate) data: Option<&'a [u8]>,
     pub(crate) acl: AclIndex,
@@ -111,7 +124,7 @@ impl Tree {
         let stat = StatPersisted::default();
         tree.insert_root(Some(b""), OPEN, stat);
         for path in [path::SYSTEM, path::QUOTA] {
-            tree.insert_own(path, OPEN, stat);
+            tree.insert_system_node(path, OPEN, stat);
         }
         tree.insert_config_node();
         tree
@@ -145,6 +158,7 @@ impl Tree {
 
     pub(crate) fn insert_root(&mut self, data: Option<&[u8]>, acl: AclIndex, stat: StatPersisted) {
         assert_eq!(self.nodes.len(), 0, "the root is the first node");
+
         let hash = self.index.hash(NodeId::NONE, "");
         let new = NewNode {
             parent: NodeId::NONE,
@@ -158,16 +172,17 @@ impl Tree {
         };
         let root = self.insert(new);
         assert_eq!(root, NodeId::ROOT);
+
         // ZooKeeper counts the root twice, as "" and as "/".
         self.data_size += 1 + self.record(root).content.data_len() as i64;
     }
 
     /// Inserts a system node without changing its parent's stat.
-    fn insert_own(&mut self, path: &str, acl: AclIndex, stat: StatPersisted) {
-        let (parent_path, name) = path.rsplit_once('/').expect("own paths have a slash");
+    fn insert_system_node(&mut self, path: &str, acl: AclIndex, stat: StatPersisted) {
+        let (parent_path, name) = path.rsplit_once('/').expect("system paths have a slash");
         let parent = self
             .lookup(parent_path)
-            .expect("own nodes are made parents first");
+            .expect("system nodes are created parents first");
         let hash = self.index.hash(parent, name);
         self.insert(NewNode {
             parent,
@@ -184,7 +199,7 @@ impl Tree {
     /// Its ACL version is -1, since ZooKeeper sets its ACL without a check (`addConfigNode`).
     pub(crate) fn insert_config_node(&mut self) {
         let acl = self.acls.intern(&read_only_acl());
-        self.insert_own(
+        self.insert_system_node(
             path::CONFIG,
             acl,
             StatPersisted {
@@ -210,6 +225,7 @@ impl Tree {
         if path.is_empty() || path == "/" {
             return Some(NodeId::ROOT);
         }
+
         let mut at = NodeId::ROOT;
         let mut rest = path.strip_prefix('/')?;
         // Names are short, so a plain scan beats `split`.
@@ -259,6 +275,7 @@ impl Tree {
             names.push(node.content.name());
             at = node.parent;
         }
+
         for name in names.iter().rev() {
             path.push('/');
             path.push_str(name);
@@ -281,6 +298,7 @@ impl Tree {
         self.extensions.get_mut(slot)
     }
 
+    /// Whether the node at `path` counts towards the digest.
     pub(crate) fn covers(&self, path: &str) -> bool {
         self.digest.enabled && digest::is_digested(path)
     }
@@ -320,20 +338,20 @@ impl Tree {
         let node = self.nodes.get_mut(id.0);
         let before = node.content.data_len();
         let is_resized = data.map_or(0, <[u8]>::len) != before;
-        self.content_bytes -= if is_resized {
-            content_bytes(&node.content)
-        } else {
-            0
-        };
+
+        if is_resized {
+            self.content_bytes -= content_bytes(&node.content);
+        }
         node.content.set(modified.or(node.content.modified()), data);
-        self.content_bytes += if is_resized {
-            content_bytes(&node.content)
-        } else {
-            0
-        };
+        if is_resized {
+            self.content_bytes += content_bytes(&node.content);
+        }
+
         if covered {
             node.content_crc = known_or_computed(crc, path, data).0;
         }
+
+        // ZooKeeper's data size counts the root twice.
         let grown = node.content.data_len() as i64 - before as i64;
         self.data_size += if id == NodeId::ROOT { 2 * grown } else { grown };
         if grown != 0 {
@@ -352,6 +370,7 @@ impl Tree {
                     .extension()
                     .expect("a parent has an extension"),
             );
+
             let count = totals.subtree_nodes.get().wrapping_add_signed(nodes);
             totals.subtree_nodes = NonZeroU32::new(count).expect("a subtree contains its root");
             totals.bytes_below = totals.bytes_below.wrapping_add_signed(bytes);
@@ -359,6 +378,8 @@ impl Tree {
         }
     }
 
+    /// Adds a node, which takes over the caller's reference to its ACL. The caller updates the
+    /// parent's cversion and pzxid.
     pub(crate) fn insert(&mut self, new: NewNode<'_>) -> NodeId {
         let stat = &new.stat;
         let content_crc = if self.covers(new.path) {
@@ -366,11 +387,13 @@ impl Tree {
         } else {
             ContentCrc(0)
         };
+        // The last write is stored only if it differs from the creation.
         let modified = Some(Modified {
             zxid: stat.mzxid,
             time: stat.mtime,
         })
         .filter(|m| (m.zxid, m.time) != (stat.czxid, stat.ctime));
+
         let id = NodeId(self.nodes.insert(Record {
             czxid: stat.czxid,
             ctime: stat.ctime,
@@ -385,8 +408,10 @@ impl Tree {
             digest: 0,
         }));
         self.content_bytes += content_bytes(&self.record(id).content);
+
         self.note_created_for_images(id);
         self.note_created_for_views(id);
+
         if Extension::is_needed(stat) {
             let extension = self.extension_mut(id);
             extension.pzxid = stat.pzxid;
@@ -394,12 +419,14 @@ impl Tree {
             extension.cversion = stat.cversion;
             extension.aversion = stat.aversion;
         }
+
         if new.parent != NodeId::NONE {
             self.index.insert(new.hash, id);
             self.link_child(new.parent, id);
             self.grow_ancestors(id, 1, new.data.map_or(0, <[u8]>::len) as i64);
         }
         self.link_owner(id, self.owner_of_raw(stat.ephemeral_owner));
+
         self.data_size +=
             (path::utf16_length(new.path) + self.record(id).content.data_len()) as i64;
         self.rehash(id, new.path);
@@ -414,14 +441,18 @@ impl Tree {
             0,
             "{path} is removed while it has children"
         );
+
         self.save_for_images(id, true);
         self.note_deleted_for_views(id);
+
         self.grow_ancestors(id, -1, -(self.record(id).content.data_len() as i64));
         self.remove_from_charset_offsets(id, path);
         self.digest.replace(self.record(id).digest, 0);
         self.data_size -= (path::utf16_length(path) + self.record(id).content.data_len()) as i64;
+
         self.unlink_owner(id);
         self.unlink_child(id);
+
         let record = self.nodes.remove(id.0);
         self.content_bytes -= content_bytes(&record.content);
         self.index
@@ -439,6 +470,7 @@ impl Tree {
         extension.num_children += 1;
         let num_children = extension.num_children;
         let first = extension.first_child;
+
         if first == NodeId::NONE {
             extension.first_child = id;
             let node = self.record_mut(id);
@@ -446,24 +478,29 @@ impl Tree {
             node.prev = id;
             return;
         }
+
         let last = std::mem::replace(&mut self.record_mut(first).prev, id);
         self.record_mut(last).next = id;
         let node = self.record_mut(id);
         node.next = first;
         node.prev = last;
+
         self.join_segment(id, num_children);
     }
 
+    /// Removes a node from the ring of its parent's children.
     fn unlink_child(&mut self, id: NodeId) {
         let node = self.record(id);
         let parent = node.parent;
         let next = node.next;
         let prev = node.prev;
+
         let extension = self.extension_mut(parent);
         extension.num_children -= 1;
         if extension.first_child == id {
             extension.first_child = if next == id { NodeId::NONE } else { next };
         }
+
         self.record_mut(prev).next = next;
         self.record_mut(next).prev = prev;
         self.leave_segment(id);

@@ -69,6 +69,7 @@ pub struct ViewNode<'a> {
 pub struct ListCursor {
     next: NodeId,
     left: usize,
+    /// The list is a session's ephemeral nodes, not a ring of siblings.
     follows_owner: bool,
 }
 
@@ -120,6 +121,7 @@ impl Tree {
         if id == self.view_id() {
             return Some(self.current_view());
         }
+
         self.views
             .iter()
             .find(|(kept, _)| *kept == id)
@@ -153,6 +155,7 @@ impl Tree {
         let extension = self.extension(id).cloned();
         let record = self.nodes.get(id.0);
         let acl = self.acls.list(record.acl);
+        // The views share one buffer of large data, so each is charged a part of it.
         let sharers = if record.content.shared().is_some() {
             self.views.len()
         } else {
@@ -171,6 +174,7 @@ impl Tree {
         }
     }
 
+    /// Records that the slot was free, unless a view has already saved an earlier node from it.
     pub(crate) fn note_created_for_views(&mut self, id: NodeId) {
         for (_, undo) in &mut self.views {
             undo.nodes.entry(id.0).or_insert_with(|| {
@@ -180,8 +184,11 @@ impl Tree {
         }
     }
 
+    /// Call this before a node is removed. The views that contain it can then still find it by
+    /// name.
     pub(crate) fn note_deleted_for_views(&mut self, id: NodeId) {
         self.save_for_views(id);
+
         for (_, undo) in &mut self.views {
             if let Some(SavedNode { record, .. }) = &undo.nodes[&id.0] {
                 undo.deleted
@@ -199,6 +206,7 @@ impl<'a> View<'a> {
         if self.undo.nodes.is_empty() || path.is_empty() || path == "/" {
             return self.tree.lookup(path).map(|id| self.existing(id));
         }
+
         let mut names = path.strip_prefix('/')?.split('/');
         names.try_fold(self.existing(NodeId::ROOT), |parent, name| {
             self.child(parent.id, name)
@@ -217,6 +225,8 @@ impl<'a> View<'a> {
         (node.record().parent == parent && node.name() == name).then_some(node)
     }
 
+    /// The saved node if the slot has changed, and otherwise the live one. `None` if the slot was
+    /// free when the view began.
     fn in_slot(self, id: NodeId) -> Option<ViewNode<'a>> {
         match self.undo.nodes.get(&id.0) {
             Some(None) => None,
@@ -238,13 +248,12 @@ impl<'a> View<'a> {
     pub fn next(self, cursor: &mut ListCursor) -> Option<ViewNode<'a>> {
         cursor.left = cursor.left.checked_sub(1)?;
         let node = self.existing(cursor.next);
-        cursor.next = match cursor.follows_owner {
-            true => {
-                node.extension()
-                    .expect("owned nodes have an extension")
-                    .owner_next
-            }
-            false => node.record().next,
+        cursor.next = if cursor.follows_owner {
+            node.extension()
+                .expect("owned nodes have an extension")
+                .owner_next
+        } else {
+            node.record().next
         };
         Some(node)
     }
@@ -263,7 +272,9 @@ impl<'a> View<'a> {
         )
     }
 
-    /// Moves the cursor past the rest of the segment that starts with `first`.
+    /// Moves the cursor past the rest of the segment that starts with `first`. A segment is a run
+    /// of siblings whose encoded names are cached. `None` if none starts there, if it has changed
+    /// since the view began, or if the cache is full.
     fn take_segment(self, first: ViewNode<'a>, cursor: &mut ListCursor) -> Option<Names<'a>> {
         let segment = self
             .tree
@@ -284,6 +295,7 @@ impl<'a> View<'a> {
                 visited: segment.count as usize,
             },
         };
+
         cursor.next = self.existing(segment.last).record().next;
         cursor.left -= segment.count as usize - 1;
         Some(names)
@@ -296,6 +308,7 @@ impl<'a> View<'a> {
             names.push(node.name());
             node = self.existing(node.record().parent);
         }
+
         path.clear();
         path.extend(names.iter().rev().flat_map(|name| ["/", name]));
     }
