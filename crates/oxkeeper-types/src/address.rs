@@ -21,6 +21,7 @@ pub fn socket_text(address: SocketAddr) -> String {
         _ => String::new(),
     };
     let port = address.port();
+
     if host.contains(':') {
         format!("[{host}{scope}]:{port}")
     } else {

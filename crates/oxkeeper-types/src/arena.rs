@@ -20,6 +20,7 @@ impl Arena {
         if bytes.len() > SHARED_BYTES_MAX {
             return Bytes::copy_from_slice(bytes);
         }
+
         if !self.unused.try_reclaim(bytes.len()) {
             self.unused = BytesMut::with_capacity(CHUNK_BYTES);
         }

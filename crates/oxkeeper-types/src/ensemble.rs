@@ -81,6 +81,7 @@ impl Ensemble {
         let mut ensemble = Ensemble::default();
         let mut groups: BTreeMap<GroupId, Vec<ServerId>> = BTreeMap::new();
         let mut weights: BTreeMap<ServerId, Weight> = BTreeMap::new();
+
         for (key, value) in entries {
             let value = value.trim();
             if let Some(number) = key.strip_prefix("server.") {
@@ -109,6 +110,7 @@ impl Ensemble {
                 ensemble.version = parse_version(value)?;
             }
         }
+
         if !groups.is_empty() || !weights.is_empty() {
             ensemble.hierarchy = Some(ensemble.check_groups(groups, weights)?);
         }
@@ -138,6 +140,7 @@ impl Ensemble {
             }
             entries.push((key, value));
         }
+
         Ensemble::from_entries(entries, rules)
     }
 
@@ -206,12 +209,14 @@ impl Ensemble {
                 }
             }
         }
+
         for voter in self.voters() {
             if !group_of.contains_key(&voter.id) {
                 return Err(EnsembleError::NotInGroup { server: voter.id });
             }
             weight_of.entry(voter.id).or_insert(Weight(1));
         }
+
         match group_of
             .keys()
             .find(|server| !weight_of.contains_key(server))
@@ -236,9 +241,11 @@ impl fmt::Display for Ensemble {
             lines += hierarchy.weight_of.len()
                 + hierarchy.group_of.values().collect::<BTreeSet<_>>().len();
         }
+
         for id in order::of_ids(self.members.keys().map(|id| id.0), "server.", lines) {
             writeln!(f, "server.{id}={}", self.members[&ServerId(id)])?;
         }
+
         if let Some(hierarchy) = &self.hierarchy {
             let mut lists: BTreeMap<i64, String> = BTreeMap::new();
             for id in order::of_ids(hierarchy.group_of.keys().map(|id| id.0), "server.", lines) {
@@ -248,6 +255,7 @@ impl fmt::Display for Ensemble {
                 let colon = if list.is_empty() { "" } else { ":" };
                 write!(list, "{colon}{id}")?;
             }
+
             for group in order::of_ids(lists.keys().copied(), "group.", lines) {
                 writeln!(f, "group.{group}={}", lists[&group])?;
             }
@@ -255,6 +263,7 @@ impl fmt::Display for Ensemble {
                 writeln!(f, "weight.{id}={}", hierarchy.weight_of[&ServerId(id)].0)?;
             }
         }
+
         write!(f, "version={:x}", self.version.0)
     }
 }
@@ -312,7 +321,7 @@ impl fmt::Display for EnsembleError {
             }
             EnsembleError::NotInGroup { server } => write!(
                 f,
-                "server.{} is in no group: with group.N or weight.N lines, every voter stands in \
+                "server.{} is in no group: with group.N or weight.N lines, every voter must be in \
                  exactly one group.N line",
                 server.0
             ),
@@ -332,8 +341,8 @@ impl fmt::Display for EnsembleError {
             EnsembleError::UnknownKey { key } => {
                 write!(
                     f,
-                    "{key}: only server.N, group.N, weight.N and version belong in a list of \
-                     members"
+                    "{key}: only server.N, group.N, weight.N and version belong in a dynamic \
+                     configuration"
                 )
             }
         }

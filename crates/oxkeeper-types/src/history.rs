@@ -93,6 +93,7 @@ impl FromStr for HistoryId {
                 branch: u32::from_str_radix(branch, 16).ok()?,
             })
         };
+
         parse().ok_or_else(|| {
             format!("{text:?} is not a history ID: expected CLUSTER-GENERATION-BRANCH")
         })

@@ -102,6 +102,7 @@ impl Owner {
                 });
             }
         }
+
         Ok(match raw {
             0 => Owner::None,
             CONTAINER_OWNER => Owner::Container,
@@ -230,6 +231,7 @@ mod tests {
             emulate_353_ttl: true,
             ..EXTENDED
         };
+
         assert_eq!(
             Owner::from_raw(raw, emulating),
             Ok(Owner::Ttl { ttl_ms: 5 })

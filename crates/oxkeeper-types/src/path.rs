@@ -67,9 +67,11 @@ pub fn validate(path: &str, sequential: bool) -> Result<(), PathError> {
     if bytes[bytes.len() - 1] == b'/' && !sequential {
         return Err(PathError::TrailingSlash);
     }
+
     if is_plain(bytes) {
         return Ok(());
     }
+
     let mut name_start = 1;
     for (at, c) in path.char_indices().skip(1) {
         if c == '/' {
@@ -79,6 +81,7 @@ pub fn validate(path: &str, sequential: bool) -> Result<(), PathError> {
             return Err(PathError::ForbiddenCharacter(c, at));
         }
     }
+
     let last = &path[name_start..];
     if sequential {
         Ok(())

@@ -137,20 +137,32 @@ impl fmt::Display for MemberError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             MemberError::Shape => f.write_str(
-                "expected \
-                 host:quorumPort:electionPort[:participant|:observer][;[clientAddress:]clientPort], \
-                 an IPv6 address in brackets",
+                "expected host:quorumPort:electionPort[:participant|:observer]\
+                 [;[clientAddress:]clientPort], an IPv6 address in brackets",
             ),
-            MemberError::Bracket => f.write_str("'[' opens an IPv6 address; expected ']:port' after it"),
-            MemberError::Host { host } => write!(f, "'{host}' is neither a host name nor an address"),
-            MemberError::Port { port } => write!(f, "'{port}' is not a port; expected a number from 0 to 65535"),
-            MemberError::Role { role } => write!(f, "'{role}' is not a role; expected participant or observer"),
-            MemberError::Roles => f.write_str("the addresses of one server have different roles; give all the same"),
-            MemberError::SamePorts => f.write_str("the quorum port and the election port must differ"),
-            MemberError::ManyAddresses => {
-                f.write_str("several addresses for one server; set multiAddress.enabled=true to \
-                             allow that")
+            MemberError::Bracket => {
+                f.write_str("'[' opens an IPv6 address; expected ']:port' after it")
             }
+            MemberError::Host { host } => {
+                write!(f, "'{host}' is neither a host name nor an address")
+            }
+            MemberError::Port { port } => write!(
+                f,
+                "'{port}' is not a port; expected a number from 0 to 65535"
+            ),
+            MemberError::Role { role } => write!(
+                f,
+                "'{role}' is not a role; expected participant or observer"
+            ),
+            MemberError::Roles => {
+                f.write_str("the addresses of one server have different roles; use one role")
+            }
+            MemberError::SamePorts => {
+                f.write_str("the quorum port and the election port must differ")
+            }
+            MemberError::ManyAddresses => f.write_str(
+                "several addresses for one server; set multiAddress.enabled=true to allow that",
+            ),
         }
     }
 }
@@ -176,6 +188,7 @@ impl Member {
         if parts.any(|part| !part.is_empty()) {
             return Err(MemberError::Shape);
         }
+
         let mut addresses = Vec::new();
         let mut role = None;
         for server in servers.split('|') {
@@ -190,6 +203,7 @@ impl Member {
         if addresses.len() > 1 && !rules.multi_address {
             return Err(MemberError::ManyAddresses);
         }
+
         addresses.sort();
         addresses.dedup();
         Ok(Member {
@@ -226,6 +240,7 @@ impl fmt::Display for Member {
             write!(f, "{bar}{}:{quorum_port}:{election_port}", Bracketed(host))?;
         }
         write!(f, ":{}", self.role)?;
+
         let shown = self.client.as_ref().filter(|_| !self.client_from_static);
         if let Some(client) = shown {
             write!(f, ";{client}")?;
@@ -234,6 +249,7 @@ impl fmt::Display for Member {
             let gap = if shown.is_none() { ";" } else { "" };
             write!(f, "{gap};{secure}")?;
         }
+
         Ok(())
     }
 }
@@ -255,6 +271,7 @@ fn member_address(text: &str) -> Result<(MemberAddress, Option<Role>), MemberErr
         [host, quorum, election, role] => (host, quorum, election, Some(parse_role(role)?)),
         _ => return Err(MemberError::Shape),
     };
+
     let address = MemberAddress {
         host: normal_host(host)?,
         quorum_port: parse_port(quorum)?,
@@ -263,6 +280,7 @@ fn member_address(text: &str) -> Result<(MemberAddress, Option<Role>), MemberErr
     if address.quorum_port == address.election_port {
         return Err(MemberError::SamePorts);
     }
+
     Ok((address, role))
 }
 
@@ -272,6 +290,7 @@ fn host_and_rest(text: &str) -> Result<Vec<&str>, MemberError> {
     let Some(inner) = text.strip_prefix('[') else {
         return Ok(text.split(':').collect());
     };
+
     let (host, rest) = inner.split_once("]:").ok_or(MemberError::Bracket)?;
     if rest.is_empty() {
         return Err(MemberError::Bracket);
@@ -307,14 +326,16 @@ fn normal_host(host: &str) -> Result<String, MemberError> {
         Some((address, scope)) => (address, Some(scope)),
         None => (bare, None),
     };
+
     if let Ok(v6) = address.parse::<Ipv6Addr>() {
         let scope = scope
             .filter(|_| v6.to_ipv4_mapped().is_none())
             .map(|scope| format!("%{scope}"));
         return Ok(host_text(v6.into()) + &scope.unwrap_or_default());
     }
-    let fine = |c: char| c.is_alphanumeric() || matches!(c, '.' | '-' | '_');
-    if bare.is_empty() || bare.starts_with('-') || !bare.chars().all(fine) {
+
+    let is_allowed = |c: char| c.is_alphanumeric() || matches!(c, '.' | '-' | '_');
+    if bare.is_empty() || bare.starts_with('-') || !bare.chars().all(is_allowed) {
         return Err(MemberError::Host {
             host: host.to_string(),
         });

@@ -19,6 +19,7 @@ pub(crate) fn of_ids(
     let slots = table_size(ids.len());
     // `ConcurrentHashMap`, which is inside `Properties`, grows one entry earlier than `HashMap`.
     let property_slots = table_size(properties + 1);
+
     // Stable sorts: first the order of the properties, then the buckets of the numbers.
     ids.sort_by_key(|id| bucket(string_hash(&format!("{prefix}{id}")), property_slots));
     ids.sort_by_key(|id| bucket((*id ^ ((*id as u64) >> 32) as i64) as u32, slots));

@@ -55,6 +55,7 @@ fn large_ids_follow_zookeepers_hash_map_order() {
          server.2=aa:4:5|zb:2:3:observer\n\
          version=0",
     );
+
     let ids = [
         100, 101, 102, 200, 201, 116, 132, 148, 216, 255, 3, 19, 35, 51,
     ];
@@ -117,15 +118,15 @@ fn a_secure_client_part_is_kept() {
 
 #[test]
 fn invalid_member_lines_name_the_expected_form() {
-    let shape = "expected \
-                 host:quorumPort:electionPort[:participant|:observer][;[clientAddress:]clientPort], \
-                 an IPv6 address in brackets";
+    let shape = "expected host:quorumPort:electionPort[:participant|:observer]\
+                 [;[clientAddress:]clientPort], an IPv6 address in brackets";
     assert_eq!(refused("server.1=a:1"), format!("server.1=a:1: {shape}"));
     assert_eq!(refused("server.1="), format!("server.1=: {shape}"));
     assert_eq!(
         refused("server.1=a:1:2;1;2;3"),
         format!("server.1=a:1:2;1;2;3: {shape}")
     );
+
     assert_eq!(
         refused("server.1=a:1:2:boss"),
         "server.1=a:1:2:boss: 'boss' is not a role; expected participant or observer"
@@ -153,7 +154,7 @@ fn invalid_member_lines_name_the_expected_form() {
     assert_eq!(
         refused("server.1=a:1:2:observer|b:1:2:participant"),
         "server.1=a:1:2:observer|b:1:2:participant: the addresses of one server have different \
-         roles; give all the same"
+         roles; use one role"
     );
     assert_eq!(
         refused("server.x=a:1:2"),
@@ -172,7 +173,7 @@ fn invalid_member_lines_name_the_expected_form() {
 fn groups_that_do_not_fit_the_voters_are_refused() {
     assert_eq!(
         refused("server.1=a:1:2\nserver.2=b:1:2\ngroup.1=1"),
-        "server.2 is in no group: with group.N or weight.N lines, every voter stands in exactly \
+        "server.2 is in no group: with group.N or weight.N lines, every voter must be in exactly \
          one group.N line"
     );
     assert_eq!(
@@ -198,6 +199,6 @@ fn groups_that_do_not_fit_the_voters_are_refused() {
     );
     assert_eq!(
         refused("clientPort=1"),
-        "clientPort: only server.N, group.N, weight.N and version belong in a list of members"
+        "clientPort: only server.N, group.N, weight.N and version belong in a dynamic configuration"
     );
 }

@@ -51,8 +51,11 @@ pub fn audit(digests: &Digests, is_quorum: impl Fn(&BTreeSet<ServerId>) -> bool)
             .map(|(id, _)| *id)
             .collect()
     };
+
     let mut allies = compared_with(own, true);
     let dissenters = compared_with(own, false);
+
+    // Dissenters may also differ from each other, so each side is counted on its own.
     let side_of = |id: &ServerId| {
         reports[id].map(|report| &compared_with(&positions(report), true) & &dissenters)
     };
@@ -63,24 +66,33 @@ pub fn audit(digests: &Digests, is_quorum: impl Fn(&BTreeSet<ServerId>) -> bool)
     {
         return Audit::Outvoted;
     }
+
     let is_alone = allies.is_empty();
     let is_complete = allies.len() + dissenters.len() == reports.len();
     allies.insert(*me);
-    match leader {
-        _ if is_quorum(&allies) => Audit::Passed,
-        _ if !is_complete => Audit::Pending,
-        Some(leader) if dissenters.contains(leader) => Audit::DiffersFromLeader,
-        // ZooKeeper sometimes puts a wrong digest into a transaction. Then all its followers agree
-        // with each other.
-        Some(leader)
-            if silent.contains(leader)
-                && *has_mismatch
-                && is_alone
-                && is_quorum(&(silent | &dissenters)) =>
-        {
-            Audit::DiffersFromLeader
-        }
-        _ => Audit::Passed,
+
+    if is_quorum(&allies) {
+        return Audit::Passed;
+    }
+    if !is_complete {
+        return Audit::Pending;
+    }
+
+    // No digest has a quorum, so the leader's decides.
+    let Some(leader) = leader else {
+        return Audit::Passed;
+    };
+    if dissenters.contains(leader) {
+        return Audit::DiffersFromLeader;
+    }
+
+    // A silent leader's digest shows only in its transactions. ZooKeeper sometimes puts a wrong one
+    // there, but then all its followers agree with each other.
+    let is_lone_mismatch = silent.contains(leader) && *has_mismatch && is_alone;
+    if is_lone_mismatch && is_quorum(&(silent | &dissenters)) {
+        Audit::DiffersFromLeader
+    } else {
+        Audit::Passed
     }
 }
 

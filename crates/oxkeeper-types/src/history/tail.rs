@@ -26,51 +26,47 @@ pub enum Tail {
     Conflicting(Zxid),
 }
 
+/// Classifies the end of a learner's log. `own` and `leader` are their terms, oldest first, and
+/// `last` is the learner's last zxid.
 pub fn tail(own: &[Term], last: Zxid, leader: &[Term]) -> Tail {
     let Some((in_own, in_leader)) = last_common(own, leader) else {
         return Tail::Unknown;
     };
-    let own_next = own.get(in_own + 1);
-    let next = leader.get(in_leader + 1);
-    // A standalone server continues with the zxids of the last epoch, on either side.
-    let mut later = own[in_own + 1..].iter().chain(&leader[in_leader + 1..]);
-    let standalone = later.find(|term| term.kind == TermKind::Standalone && term.after < last);
-    let is_verified = leader[in_leader + 1..]
-        .iter()
-        .all(|term| term.kind != TermKind::Unverified);
-    let Some(shared) = own_next
-        .into_iter()
-        .chain(next)
-        .map(|term| term.after)
-        .min()
-        .filter(|shared| *shared < last)
-    else {
+    let own_later = &own[in_own + 1..];
+    let leader_later = &leader[in_leader + 1..];
+
+    // The histories are the same up to the point where either side began another term.
+    let next_terms = own_later.first().into_iter().chain(leader_later.first());
+    let fork = next_terms.map(|term| term.after).min();
+    let Some(shared) = fork.filter(|shared| *shared < last) else {
+        let is_verified = leader_later
+            .iter()
+            .all(|term| term.kind != TermKind::Unverified);
         return if is_verified {
             Tail::Expendable
         } else {
             Tail::Unknown
         };
     };
-    match next {
-        Some(next)
-            if next.kind == TermKind::Unverified
-                && standalone.is_none()
-                && last.epoch() < next.epoch =>
-        {
-            Tail::Unknown
-        }
-        Some(next)
-            if standalone.is_none()
-                && last.epoch() < next.epoch
-                && next.kind != TermKind::Standalone =>
-        {
-            if is_abandoned(&own[in_own + 1..], &leader[in_leader + 1..]) {
-                Tail::Expendable
-            } else {
-                Tail::After(shared)
-            }
-        }
-        _ => Tail::Conflicting(shared),
+
+    // The tail's zxids are unambiguous only if the leader went on in a later epoch. A standalone
+    // server continues with the zxids of the last epoch, on either side.
+    let Some(next) = leader_later.first() else {
+        return Tail::Conflicting(shared);
+    };
+    let has_standalone_writes = own_later
+        .iter()
+        .chain(leader_later)
+        .any(|term| term.kind == TermKind::Standalone && term.after < last);
+    if has_standalone_writes || last.epoch() >= next.epoch {
+        return Tail::Conflicting(shared);
+    }
+
+    match next.kind {
+        TermKind::Standalone => Tail::Conflicting(shared),
+        TermKind::Unverified => Tail::Unknown,
+        _ if is_abandoned(own_later, leader_later) => Tail::Expendable,
+        _ => Tail::After(shared),
     }
 }
 
