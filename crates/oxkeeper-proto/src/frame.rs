@@ -22,6 +22,7 @@ pub fn next(buffer: &[u8], length_max: usize) -> Frame<'_> {
     if length < 0 || length as usize > length_max {
         return Frame::BadLength(length);
     }
+
     let end = 4 + length as usize;
     match buffer.get(4..end) {
         Some(body) => Frame::Whole {
@@ -49,7 +50,9 @@ macro_rules! four_letter_words {
 
         impl FourLetterWord {
             pub const ALL: &'static [FourLetterWord] = &[$(FourLetterWord::$name,)*];
-            pub const fn text(self) -> &'static str { match self { $(FourLetterWord::$name => $text,)* } }
+            pub const fn text(self) -> &'static str {
+                match self { $(FourLetterWord::$name => $text,)* }
+            }
             /// The command in a connection's first four bytes, if any.
             pub fn from_bytes(bytes: &[u8; 4]) -> Option<FourLetterWord> {
                 FourLetterWord::ALL.iter().copied().find(|w| w.text().as_bytes() == bytes)
@@ -59,9 +62,24 @@ macro_rules! four_letter_words {
 }
 
 four_letter_words! {
-    Conf = "conf"; Cons = "cons"; Crst = "crst"; Dirs = "dirs"; Dump = "dump"; Envi = "envi"; Gtmk = "gtmk";
-    Hash = "hash"; Isro = "isro"; Mntr = "mntr"; Ruok = "ruok"; Srst = "srst"; Srvr = "srvr"; Stat = "stat";
-    Stmk = "stmk"; Wchc = "wchc"; Wchp = "wchp"; Wchs = "wchs";
+    Conf = "conf";
+    Cons = "cons";
+    Crst = "crst";
+    Dirs = "dirs";
+    Dump = "dump";
+    Envi = "envi";
+    Gtmk = "gtmk";
+    Hash = "hash";
+    Isro = "isro";
+    Mntr = "mntr";
+    Ruok = "ruok";
+    Srst = "srst";
+    Srvr = "srvr";
+    Stat = "stat";
+    Stmk = "stmk";
+    Wchc = "wchc";
+    Wchp = "wchp";
+    Wchs = "wchs";
 }
 
 /// What a telnet client sends on an interrupt. The connection is closed without a response.
@@ -76,6 +94,7 @@ mod tests {
         let mut out = Vec::new();
         append(&mut out, |b| b.extend_from_slice(b"abc"));
         out.extend_from_slice(b"rest");
+
         assert_eq!(
             next(&out, 100),
             Frame::Whole {

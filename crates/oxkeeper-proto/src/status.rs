@@ -14,7 +14,7 @@ use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
 
 const MARKER: i32 = i32::from_be_bytes(*b"OXH1");
 
-/// In the place of a notification's state: a frame with only a status, which asks for one in return
+/// In place of a notification's state: a frame with only a status, which asks for one in return
 /// or does not.
 const STATUS_REQUEST: i32 = 0x4f58_0001;
 const STATUS_RESPONSE: i32 = 0x4f58_0002;
@@ -27,6 +27,25 @@ const PACKET_HEADER_BYTES: usize = 12;
 
 /// The null list of identities that ends a packet.
 const PACKET_END: [u8; 4] = [0xff; 4];
+
+/// The positions of the flags in the word after the marker.
+mod bit {
+    pub(super) const IS_EMPTY: u32 = 0;
+    pub(super) const IS_DEGRADED: u32 = 1;
+    pub(super) const IS_TRUSTED: u32 = 2;
+    pub(super) const CAN_ABSTAIN: u32 = 3;
+    pub(super) const HAS_SERVED: u32 = 4;
+    pub(super) const IS_SERVING: u32 = 5;
+    pub(super) const HAS_REMEMBERED: u32 = 6;
+    pub(super) const IS_DOUBTFUL: u32 = 7;
+    pub(super) const IS_CHOSEN: u32 = 8;
+
+    /// `last_logged`, `last_change` and `directories` follow the terms.
+    pub(super) const HAS_DIRECTORIES: u32 = 9;
+
+    /// `last_write_time` and `node_count` follow those.
+    pub(super) const HAS_SUMMARY: u32 = 10;
+}
 
 /// Appends `status` to a whole notification frame.
 pub fn add_to_frame(frame: &[u8], status: &MemberStatus, out: &mut Vec<u8>) {
@@ -102,34 +121,24 @@ pub fn of_handshake(packet: &Packet, bytes: &[u8]) -> Option<MemberStatus> {
     read(&mut Reader::unbounded(data.get(offset..)?))
 }
 
+fn flags(status: &MemberStatus) -> i32 {
+    i32::from(status.is_empty) << bit::IS_EMPTY
+        | i32::from(status.is_degraded) << bit::IS_DEGRADED
+        | i32::from(status.is_trusted) << bit::IS_TRUSTED
+        | i32::from(status.can_abstain) << bit::CAN_ABSTAIN
+        | i32::from(status.has_served) << bit::HAS_SERVED
+        | i32::from(status.is_serving) << bit::IS_SERVING
+        | i32::from(status.remembered.is_some()) << bit::HAS_REMEMBERED
+        | i32::from(status.is_doubtful) << bit::IS_DOUBTFUL
+        | i32::from(status.is_chosen) << bit::IS_CHOSEN
+        | 1 << bit::HAS_DIRECTORIES
+        | 1 << bit::HAS_SUMMARY
+}
+
 fn write(status: &MemberStatus, w: &mut Writer) {
-    let MemberStatus {
-        is_empty,
-        is_degraded,
-        is_trusted,
-        can_abstain,
-        has_served,
-        is_serving,
-        ..
-    } = *status;
-    let flags = [
-        is_empty,
-        is_degraded,
-        is_trusted,
-        can_abstain,
-        has_served,
-        is_serving,
-        status.remembered.is_some(),
-    ];
-    let flags = flags
-        .iter()
-        .chain([&status.is_doubtful, &status.is_chosen, &true, &true]);
     w.int(MARKER);
-    w.int(
-        flags
-            .rev()
-            .fold(0, |bits, flag| bits << 1 | i32::from(*flag)),
-    );
+    w.int(flags(status));
+
     w.long(status.directory as i64);
     w.long(status.remembered.unwrap_or(0) as i64);
     write_identity(status.identity, w);
@@ -140,11 +149,13 @@ fn write(status: &MemberStatus, w: &mut Writer) {
     let (created, time) = status.oldest_node.unwrap_or_default();
     w.long(created.0);
     w.long(time);
+
     w.count(status.checkpoints.len());
     status
         .checkpoints
         .iter()
         .for_each(|position| write_position(*position, w));
+
     w.count(status.terms.len());
     for term in &status.terms {
         w.int(term.kind as i32);
@@ -152,6 +163,7 @@ fn write(status: &MemberStatus, w: &mut Writer) {
         w.long(term.token as i64);
         w.long(term.after.0);
     }
+
     w.long(status.last_logged.0);
     w.long(status.last_change.0);
     w.count(status.directories.len().min(DIRECTORIES_MAX));
@@ -159,6 +171,7 @@ fn write(status: &MemberStatus, w: &mut Writer) {
         w.long(voter.0);
         w.long(*directory as i64);
     }
+
     w.long(status.last_write_time.unwrap_or_default().0);
     w.int(status.node_count.unwrap_or(0) as i32);
 }
@@ -168,22 +181,26 @@ fn read(r: &mut Reader) -> Option<MemberStatus> {
     r.int().ok().filter(|marker| *marker == MARKER)?;
     let bits = r.int().ok()?;
     let flag = |n: u32| bits >> n & 1 == 1;
+
     let directory = r.long().ok()? as u64;
     let remembered = r.long().ok()? as u64;
     let identity = read_identity(r)?;
     let next = read_identity(r)?;
     let current_epoch = Epoch(r.long().ok()?);
+
     let mut status = MemberStatus::new(directory, read_position(r)?);
     status.identity = identity;
     status.next = next;
     status.current_epoch = current_epoch;
-    status.is_empty = flag(0);
-    status.is_degraded = flag(1);
-    status.is_trusted = flag(2);
-    status.can_abstain = flag(3);
-    status.has_served = flag(4);
-    status.is_serving = flag(5);
-    status.remembered = flag(6).then_some(remembered);
+
+    status.is_empty = flag(bit::IS_EMPTY);
+    status.is_degraded = flag(bit::IS_DEGRADED);
+    status.is_trusted = flag(bit::IS_TRUSTED);
+    status.can_abstain = flag(bit::CAN_ABSTAIN);
+    status.has_served = flag(bit::HAS_SERVED);
+    status.is_serving = flag(bit::IS_SERVING);
+    status.remembered = flag(bit::HAS_REMEMBERED).then_some(remembered);
+
     status.committed = Zxid(r.long().ok()?);
     status.oldest_node =
         Some((Zxid(r.long().ok()?), r.long().ok()?)).filter(|(created, _)| *created > Zxid::ZERO);
@@ -197,20 +214,25 @@ fn read(r: &mut Reader) -> Option<MemberStatus> {
             after: Zxid(r.long().ok()?),
         })
     })?;
-    status.is_doubtful = flag(7);
-    status.is_chosen = flag(8);
+
+    status.is_doubtful = flag(bit::IS_DOUBTFUL);
+    status.is_chosen = flag(bit::IS_CHOSEN);
+
     // Release 0.1.1 ends here.
-    if flag(9) {
-        (status.last_logged, status.last_change) = (Zxid(r.long().ok()?), Zxid(r.long().ok()?));
+    if flag(bit::HAS_DIRECTORIES) {
+        status.last_logged = Zxid(r.long().ok()?);
+        status.last_change = Zxid(r.long().ok()?);
         let directories = read_list(r, DIRECTORIES_MAX, |r| {
             Some((ServerId(r.long().ok()?), r.long().ok()? as u64))
         })?;
         status.directories = directories.into_iter().collect();
     }
-    if flag(10) {
+
+    if flag(bit::HAS_SUMMARY) {
         status.last_write_time = Some(Millis(r.long().ok()?)).filter(|time| time.0 != 0);
         status.node_count = Some(r.int().ok()? as u32).filter(|count| *count != 0);
     }
+
     Some(status)
 }
 
@@ -247,6 +269,7 @@ fn write_identity(identity: Option<Identity>, w: &mut Writer) {
     else {
         return w.int(0);
     };
+
     w.int(1 + i32::from(confirmed));
     w.long(id.cluster as i64);
     w.int(id.generation as i32);
@@ -259,6 +282,7 @@ fn read_identity(r: &mut Reader) -> Option<Option<Identity>> {
     if state == 0 {
         return Some(None);
     }
+
     let id = HistoryId {
         cluster: r.long().ok()? as u64,
         generation: r.int().ok()? as u32,
@@ -287,6 +311,7 @@ mod tests {
             origin: position,
             confirmed: true,
         };
+
         let mut status = MemberStatus::new(u64::MAX, position);
         status.identity = Some(identity);
         status.next = Some(Identity {
@@ -329,6 +354,7 @@ mod tests {
             accepted_epoch: Epoch(4),
             info,
         };
+
         for packet in [
             hello,
             Packet::LeaderInfo {
@@ -340,6 +366,7 @@ mod tests {
             let mut extended = Vec::new();
             packet.write(&mut plain);
             write_handshake(&packet, &largest(), &mut extended);
+
             assert_eq!(of_handshake(&packet, &plain), None);
             assert_eq!(of_handshake(&packet, &extended), Some(largest()));
             let consumed = extended.len();
@@ -368,6 +395,7 @@ mod tests {
         };
         let mut bytes = Vec::new();
         write_handshake(&packet, &status, &mut bytes);
+
         let consumed = bytes.len();
         assert_eq!(
             quorum::read(&bytes.into(), 1024),
@@ -389,10 +417,12 @@ mod tests {
             version: 2,
             config,
         };
+
         let mut plain = Vec::new();
         let mut extended = Vec::new();
         vote.write_frame(&mut plain);
         add_to_frame(&plain, &largest(), &mut extended);
+
         assert_eq!(Notification::read(&extended[4..]), Ok(Some(vote)));
         assert_eq!(of_notification(&extended[4..]), Some(largest()));
         assert_eq!(read_frame(&extended[4..]), None);
@@ -404,7 +434,7 @@ mod tests {
         let mut bytes = Vec::new();
         write(&largest(), &mut Writer::new(&mut bytes));
         bytes.truncate(bytes.len() - 12);
-        // Flag 10.
+        // Clear `bit::HAS_SUMMARY`.
         bytes[6] &= !0x04;
 
         let mut expected = largest();

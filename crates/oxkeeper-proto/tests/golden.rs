@@ -90,6 +90,7 @@ fn reply(op: OpCode, r: &mut Reader, w: &mut Writer) -> Result<(), DecodeError> 
         )
     };
     let stat = |r: &mut Reader, w: &mut Writer| again(r, w, read_stat, |v, w| w.stat(&v));
+
     match op {
         Create | Sync => text(r, w),
         Create2 | CreateContainer | CreateTtl => text(r, w).and_then(|()| stat(r, w)),
@@ -123,6 +124,7 @@ fn round_trip(name: &str, bytes: &[u8]) -> Result<Vec<u8>, DecodeError> {
             .find(|op| op.name() == text)
             .unwrap_or_else(|| panic!("no operation {text}"))
     };
+
     match name.split_once(' ').expect("a name has two words") {
         ("connect", "request") => ConnectRequest::read(&mut r)?.write(&mut w),
         ("connect", _) => ConnectResponse::read(&mut r)?.write(&mut w),
@@ -142,6 +144,7 @@ fn round_trip(name: &str, bytes: &[u8]) -> Result<Vec<u8>, DecodeError> {
             }
         }
     }
+
     assert!(
         r.is_empty(),
         "{name}: {} bytes are left",
@@ -169,6 +172,7 @@ fn every_captured_record_survives() {
                 seen.insert(name.to_string());
             }
         }
+
         for kind in [
             "connect request",
             "watch event",
@@ -200,6 +204,7 @@ fn log_bodies(path: &Path) -> Vec<Bytes> {
         if length == 0 {
             break;
         }
+
         bodies.push(bytes.slice(at + 12..at + 12 + length));
         assert_eq!(
             bytes[at + 12 + length],
@@ -208,6 +213,7 @@ fn log_bodies(path: &Path) -> Vec<Bytes> {
         );
         at += 12 + length + 1;
     }
+
     bodies
 }
 
@@ -225,6 +231,7 @@ fn every_logged_transaction_survives() {
             {
                 continue;
             }
+
             for body in log_bodies(&path) {
                 let entry =
                     TxnEntry::read(&body).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
@@ -234,12 +241,14 @@ fn every_logged_transaction_survives() {
                     entry.txn.op() == OpCode::Error,
                     "{version}: {entry:?}"
                 );
+
                 let mut written = Vec::new();
                 entry.write(&mut written);
                 assert_eq!(written, body, "{}: {entry:?}", path.display());
                 seen.insert(entry.txn.op().number());
             }
         }
+
         // All types except check, which occurs only inside a multi.
         assert_eq!(
             Vec::from_iter(seen),

@@ -140,23 +140,26 @@ impl<'a> Read<'a> {
     pub fn read(op: i32, r: &mut Reader<'a>) -> Result<Read<'a>, DecodeError> {
         use OpCode::{Exists, GetChildren, GetChildren2, GetData};
         let list = Extension::from_number(op).filter(|extension| !extension.is_write());
-        if list.is_none()
-            && !matches!(
+        let is_standard_read = || {
+            matches!(
                 OpCode::from_number(op),
                 Some(Exists | GetData | GetChildren | GetChildren2)
             )
-        {
+        };
+        if list.is_none() && !is_standard_read() {
             return Err(DecodeError::Unknown {
                 at: r.position(),
                 what: "operation in multiRead",
                 value: op.into(),
             });
         }
+
         let PathWatchRequest { path, watch } = PathWatchRequest::read(r)?;
         let mut read = Read {
             watch,
             ..Read::new(op, path)
         };
+
         if list.is_some() {
             let at = r.position();
             read.filter = match r.take(1)?[0] {
@@ -173,8 +176,10 @@ impl<'a> Read<'a> {
             };
         }
         if list == Some(Extension::ListWithData) {
-            (read.with_stats, read.with_data) = (r.boolean()?, r.boolean()?);
+            read.with_stats = r.boolean()?;
+            read.with_data = r.boolean()?;
         }
+
         Ok(read)
     }
 
@@ -287,12 +292,14 @@ impl<'a> Writes<'a> {
             }),
             _ => Write::read(op, at, r),
         };
+
         if op != OpCode::Multi.number() {
             return Ok(Writes {
                 parts: vec![read(op, 0, r)?],
                 is_lone: true,
             });
         }
+
         loop {
             let at = r.position();
             let header = MultiHeader::read(r)?;
@@ -412,6 +419,7 @@ mod tests {
                 },
             ),
         ];
+
         let body = encoded(|w| {
             for part in &parts {
                 write_part_header(part.op(), -1, w);
@@ -420,6 +428,7 @@ mod tests {
             write_parts_end(w);
         });
         let wrapped = envelope(OpCode::Multi.number(), &body);
+
         assert_eq!(
             Writes::of_multi(&wrapped),
             Ok(Writes {

@@ -131,6 +131,7 @@ pub(super) fn read_one<'a>(
         what: "operation in multi",
         value: number as i64,
     };
+
     Ok(match OpCode::from_number(number).ok_or_else(unknown)? {
         op @ (OpCode::Create | OpCode::Create2 | OpCode::CreateContainer) => {
             let request = CreateRequest::read(r)?;
@@ -143,6 +144,7 @@ pub(super) fn read_one<'a>(
             let mode = CreateMode::from_flag(flag)
                 .filter(|m| !m.is_ttl())
                 .ok_or_else(bad_flag)?;
+
             let op = if mode == CreateMode::Container {
                 OpCode::CreateContainer
             } else {
@@ -252,6 +254,7 @@ pub fn read_multi_results(r: &mut Reader) -> Result<Vec<MultiResult>, DecodeErro
         if header.done {
             return Ok(results);
         }
+
         results.push(match OpCode::from_number(header.op) {
             // ClickHouse Keeper's form of a failed read, which has no body.
             Some(OpCode::GetData | OpCode::GetChildren) if header.error != 0 => {
@@ -282,11 +285,7 @@ pub fn read_multi_results(r: &mut Reader) -> Result<Vec<MultiResult>, DecodeErro
             Some(OpCode::GetChildren) => MultiResult::GetChildren {
                 names: r.strings()?.into_iter().map(|s| s.into_owned()).collect(),
             },
-            Some(OpCode::Error) => {
-                let code = r.int()?;
-
-                MultiResult::Error(code)
-            }
+            Some(OpCode::Error) => MultiResult::Error(r.int()?),
             _ => {
                 return Err(DecodeError::Unknown {
                     at,

@@ -74,7 +74,8 @@ impl WatcherEvent {
             what: "event type",
             value: number as i64,
         })?;
-        r.int()?;
+
+        let _state = r.int()?;
         Ok(WatcherEvent {
             kind,
             path: r.required_string()?.into_owned(),

@@ -63,7 +63,12 @@ macro_rules! requests {
     (@write path $w:ident, $v:expr) => { $w.string(&$v) };
     (@write optional_string $w:ident, $v:expr) => { $w.optional_string($v.as_deref()) };
     (@write data $w:ident, $v:expr) => { $w.buffer($v) };
-    (@write acl $w:ident, $v:expr) => { match &$v { None => $w.int(-1), Some(acl) => $w.acl_list(acl) } };
+    (@write acl $w:ident, $v:expr) => {
+        match &$v {
+            None => $w.int(-1),
+            Some(acl) => $w.acl_list(acl),
+        }
+    };
     (@write strings $w:ident, $v:expr) => { $w.strings(&$v) };
     (@write int $w:ident, $v:expr) => { $w.int($v) };
     (@write long $w:ident, $v:expr) => { $w.long($v) };
@@ -96,12 +101,20 @@ requests! {
     AddWatchRequest { path: optional_string, mode: int }
     SetWatchesRequest { relative_zxid: zxid, data: strings, exist: strings, child: strings }
     SetWatches2Request {
-        relative_zxid: zxid, data: strings, exist: strings, child: strings, persistent: strings, recursive: strings,
+        relative_zxid: zxid,
+        data: strings,
+        exist: strings,
+        child: strings,
+        persistent: strings,
+        recursive: strings,
     }
     /// xid -4. `scheme` names the authentication provider that interprets `auth`.
     AuthRequest { kind: int, scheme: optional_string, auth: data }
     ReconfigRequest {
-        joining: optional_string, leaving: optional_string, new_members: optional_string, config_version: long,
+        joining: optional_string,
+        leaving: optional_string,
+        new_members: optional_string,
+        config_version: long,
     }
     SaslRequest { token: data }
 }

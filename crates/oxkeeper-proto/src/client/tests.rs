@@ -68,11 +68,12 @@ fn multi_survives_the_wire() {
             version: 0,
         }),
     ];
+
     let bytes = written(|w| write_multi(&ops, w));
     assert_eq!(
         bytes[..9],
         [0, 0, 0, 15, 0, 0xff, 0xff, 0xff, 0xff],
-        "a header stands before each part"
+        "a header precedes each part"
     );
     assert_eq!(
         bytes[bytes.len() - 9..],
@@ -103,6 +104,7 @@ fn faults_of_one_operation_fail_the_whole_multi() {
             "{flags}"
         );
     }
+
     let read = MultiOp::GetData(PathWatchRequest {
         path: "/a".into(),
         watch: false,
@@ -131,6 +133,7 @@ fn multi_results_survive_the_wire() {
             stat: Default::default(),
         },
     ];
+
     let error = written(|w| write_multi_results(&results[2..3], w));
     let code = (-101i32).to_be_bytes();
     let end = [0xff, 0xff, 0xff, 0xff, 1, 0xff, 0xff, 0xff, 0xff];
@@ -138,6 +141,7 @@ fn multi_results_survive_the_wire() {
         error,
         [&[0xff, 0xff, 0xff, 0xff, 0][..], &code, &code, &end].concat()
     );
+
     let bytes = written(|w| write_multi_results(&results, w));
     assert_eq!(
         read_multi_results(&mut Reader::unbounded(&bytes)),

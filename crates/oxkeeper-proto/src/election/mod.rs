@@ -64,6 +64,7 @@ impl Greeting {
         let Ok(version) = r.long() else {
             return Ok(GreetingRead::Partial);
         };
+
         if version >= 0 {
             let greeting = Greeting {
                 server: ServerId(version),
@@ -74,6 +75,7 @@ impl Greeting {
                 consumed: 8,
             });
         }
+
         if version == LOST_TXNS {
             let (Ok(_), Ok(_), Ok(after), Ok(before)) = (r.long(), r.int(), r.long(), r.long())
             else {
@@ -84,6 +86,7 @@ impl Greeting {
                 before: Zxid(before),
             });
         }
+
         if version != PROTOCOL_V1 && version != PROTOCOL_V2 {
             return Err(DecodeError::Unknown {
                 at: 0,
@@ -91,6 +94,7 @@ impl Greeting {
                 value: version,
             });
         }
+
         let (Ok(server), Ok(length)) = (r.long(), r.int()) else {
             return Ok(GreetingRead::Partial);
         };
@@ -102,6 +106,7 @@ impl Greeting {
                 max,
             });
         }
+
         let Ok(text) = r.take(length as usize) else {
             return Ok(GreetingRead::Partial);
         };
@@ -197,12 +202,14 @@ impl Notification {
         let leader = ServerId(r.long()?);
         let zxid = Zxid(r.long()?);
         let round = r.long()?;
+
         // 28 bytes: the oldest format, without an epoch; it is the zxid's.
         let peer_epoch = if r.is_empty() {
             zxid.epoch()
         } else {
             Epoch(r.long()?)
         };
+
         // 40 bytes: 3.4 servers, which pad the epoch with four bytes.
         let version = if body.len() <= 40 { 0 } else { r.int()? };
         let config = if version > 1 {
@@ -214,6 +221,7 @@ impl Notification {
         } else {
             None
         };
+
         let Some(state) = PeerState::from_number(state) else {
             return Ok(None);
         };
@@ -270,6 +278,7 @@ mod tests {
     fn a_notification_has_zookeepers_layout_and_utf_8_text() {
         let mut out = Vec::new();
         notification().write_frame(&mut out);
+
         let text = "server.1=\u{fc}:1:2:participant\nversion=0".as_bytes();
         let longs = [3, 0x1_0000_0007, 5, 1].map(i64::to_be_bytes).concat();
         let body = [
@@ -284,6 +293,7 @@ mod tests {
             out,
             [&(body.len() as i32).to_be_bytes()[..], &body].concat()
         );
+
         let states = [
             PeerState::Looking,
             PeerState::Following,
@@ -300,6 +310,7 @@ mod tests {
                 }))
             );
         }
+
         for number in [-1i32, 4] {
             out[4..8].copy_from_slice(&number.to_be_bytes());
             assert_eq!(
@@ -361,6 +372,7 @@ mod tests {
                 })
             );
         }
+
         let mut lost = Vec::new();
         let after = Zxid(5);
         let before = Zxid(0x1_0000_0002);
@@ -376,6 +388,7 @@ mod tests {
             Greeting::read(&lost),
             Ok(GreetingRead::Lost { after, before })
         );
+
         let old = Greeting {
             server: ServerId(4),
             addresses: vec![],

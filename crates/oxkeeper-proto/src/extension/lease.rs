@@ -6,6 +6,16 @@
 
 use oxkeeper_types::{Epoch, Millis, ServerId, SessionId, Zxid};
 
+/// The message types on the wire. They continue those of [`super::message`].
+mod kind {
+    pub(super) const ACTIVITY: i32 = 19;
+    pub(super) const REPORT: i32 = 20;
+    pub(super) const GRANT: i32 = 21;
+    pub(super) const RELEASE: i32 = 22;
+    pub(super) const INQUIRY: i32 = 23;
+    pub(super) const SUPERSEDED: i32 = 24;
+}
+
 /// A request for lost transactions with this impossible range opens a lease connection.
 pub const RANGE: (Zxid, Zxid) = (Zxid::NONE, Zxid(-3));
 
@@ -68,7 +78,7 @@ pub enum LeaseMessage {
 impl LeaseMessage {
     /// The message's type and fields.
     pub(super) fn to_fields(&self) -> (i32, Vec<i64>) {
-        let of =
+        let with_holder =
             |holder: &HolderId, rest: &[i64]| [&[holder.server.0, holder.token], rest].concat();
 
         match self {
@@ -78,7 +88,7 @@ impl LeaseMessage {
                         .iter()
                         .flat_map(|(session, idle)| [session.0, idle.0]),
                 );
-                (19, of(holder, &pairs))
+                (kind::ACTIVITY, with_holder(holder, &pairs))
             }
             &LeaseMessage::Report(Report {
                 holder,
@@ -88,8 +98,8 @@ impl LeaseMessage {
                 followed_at,
                 knows_long_leases,
             }) => (
-                20,
-                of(
+                kind::REPORT,
+                with_holder(
                     &holder,
                     &[
                         epoch.0,
@@ -108,8 +118,8 @@ impl LeaseMessage {
                 is_enforced,
                 knows_long_leases,
             }) => (
-                21,
-                of(
+                kind::GRANT,
+                with_holder(
                     &holder,
                     &[
                         number,
@@ -120,16 +130,16 @@ impl LeaseMessage {
                     ],
                 ),
             ),
-            LeaseMessage::Release(holder) => (22, of(holder, &[])),
-            LeaseMessage::Inquiry(epoch) => (23, vec![epoch.0]),
-            LeaseMessage::Superseded(epoch) => (24, vec![epoch.0]),
+            LeaseMessage::Release(holder) => (kind::RELEASE, with_holder(holder, &[])),
+            LeaseMessage::Inquiry(epoch) => (kind::INQUIRY, vec![epoch.0]),
+            LeaseMessage::Superseded(epoch) => (kind::SUPERSEDED, vec![epoch.0]),
         }
     }
 
     pub(super) fn from_fields(kind: i32, fields: &[i64]) -> Option<LeaseMessage> {
         let (holder, rest) = match (kind, fields) {
-            (23, &[epoch]) => return Some(LeaseMessage::Inquiry(Epoch(epoch))),
-            (24, &[epoch]) => return Some(LeaseMessage::Superseded(Epoch(epoch))),
+            (kind::INQUIRY, &[epoch]) => return Some(LeaseMessage::Inquiry(Epoch(epoch))),
+            (kind::SUPERSEDED, &[epoch]) => return Some(LeaseMessage::Superseded(Epoch(epoch))),
             (_, &[server, token, ref rest @ ..]) => (
                 HolderId {
                     server: ServerId(server),
@@ -141,7 +151,7 @@ impl LeaseMessage {
         };
 
         Some(match (kind, rest) {
-            (19, pairs) => {
+            (kind::ACTIVITY, pairs) => {
                 let session =
                     |pair: &[i64]| Some((SessionId(pair[0]), time(*pair.get(1)?).max(Millis(0))));
                 LeaseMessage::Activity {
@@ -149,7 +159,7 @@ impl LeaseMessage {
                     sessions: pairs.chunks(2).map(session).collect::<Option<_>>()?,
                 }
             }
-            (20, &[epoch, number, sent_at, followed_at, knows_long_leases]) => {
+            (kind::REPORT, &[epoch, number, sent_at, followed_at, knows_long_leases]) => {
                 LeaseMessage::Report(Report {
                     holder,
                     epoch: Epoch(epoch),
@@ -160,7 +170,7 @@ impl LeaseMessage {
                 })
             }
             (
-                21,
+                kind::GRANT,
                 &[
                     number,
                     confirmed_at,
@@ -176,7 +186,7 @@ impl LeaseMessage {
                 is_enforced: is_enforced != 0,
                 knows_long_leases: knows_long_leases != 0,
             }),
-            (22, []) => LeaseMessage::Release(holder),
+            (kind::RELEASE, []) => LeaseMessage::Release(holder),
             _ => return None,
         })
     }

@@ -9,6 +9,28 @@ use bytes::Bytes;
 use oxkeeper_types::{Epoch, Millis, ServerId, SessionId, Xid, Zxid};
 use std::sync::Arc;
 
+/// The message types on the wire. The `lease` module continues the numbering.
+mod kind {
+    pub(super) const REQUEST: i32 = 1;
+    pub(super) const ALIVE: i32 = 2;
+    pub(super) const CONNECTED: i32 = 3;
+    pub(super) const DRAINED: i32 = 4;
+    pub(super) const REFUSED: i32 = 5;
+    pub(super) const PROBE: i32 = 6;
+    pub(super) const PAUSE: i32 = 7;
+    pub(super) const RESUME: i32 = 8;
+    pub(super) const MOVED: i32 = 9;
+    pub(super) const SWITCH: i32 = 10;
+    pub(super) const CLAIM: i32 = 11;
+    pub(super) const LOGS_MOVES: i32 = 12;
+    pub(super) const RENEW: i32 = 13;
+    pub(super) const GRANT: i32 = 14;
+    pub(super) const REMAINING: i32 = 15;
+    pub(super) const SESSION_ALIVE: i32 = 16;
+    pub(super) const STILL_FOLLOWING: i32 = 17;
+    pub(super) const JOINED: i32 = 18;
+}
+
 /// The op of a REQUEST packet that carries a [`Message`]. The xid is its type, and the body a list
 /// of longs.
 const OP: i32 = 0x4f58_0001;
@@ -121,27 +143,31 @@ impl Message {
                 .flat_map(|(id, timeout)| [id.0, timeout.0])
                 .collect()
         };
+
         let (kind, fields) = match self {
-            Message::Request { target } => (1, vec![target.0]),
-            Message::Alive { attempt } => (2, vec![attempt]),
-            Message::Connected(sessions) => (3, flatten(sessions)),
-            Message::Drained { attempt, applied } => (4, vec![attempt, applied.0]),
-            Message::Refused { target, error } => (5, vec![target.0, error as i64]),
-            Message::Probe { attempt } => (6, vec![attempt]),
-            Message::Pause { attempt, target } => (7, vec![attempt, target.0]),
-            Message::Resume => (8, Vec::new()),
-            Message::Moved(sessions) => (9, sessions.iter().map(|id| id.0).collect()),
-            Message::Switch { target } => (10, vec![target.0]),
-            Message::Claim(sessions) => (11, flatten(sessions)),
-            Message::LogsMoves { after } => (12, vec![after.0]),
-            Message::Renew { sent, reported } => (13, vec![sent.0, reported.0]),
-            Message::Grant { end, sent } => (14, vec![end.0, sent.0]),
-            Message::Remaining(sessions) => (15, flatten(sessions)),
-            Message::SessionAlive { session, count } => (16, vec![session.0, count as i64]),
-            Message::StillFollowing(after) => (17, vec![after.0]),
-            Message::Joined(observer) => (18, vec![observer.0]),
+            Message::Request { target } => (kind::REQUEST, vec![target.0]),
+            Message::Alive { attempt } => (kind::ALIVE, vec![attempt]),
+            Message::Connected(sessions) => (kind::CONNECTED, flatten(sessions)),
+            Message::Drained { attempt, applied } => (kind::DRAINED, vec![attempt, applied.0]),
+            Message::Refused { target, error } => (kind::REFUSED, vec![target.0, error as i64]),
+            Message::Probe { attempt } => (kind::PROBE, vec![attempt]),
+            Message::Pause { attempt, target } => (kind::PAUSE, vec![attempt, target.0]),
+            Message::Resume => (kind::RESUME, Vec::new()),
+            Message::Moved(sessions) => (kind::MOVED, sessions.iter().map(|id| id.0).collect()),
+            Message::Switch { target } => (kind::SWITCH, vec![target.0]),
+            Message::Claim(sessions) => (kind::CLAIM, flatten(sessions)),
+            Message::LogsMoves { after } => (kind::LOGS_MOVES, vec![after.0]),
+            Message::Renew { sent, reported } => (kind::RENEW, vec![sent.0, reported.0]),
+            Message::Grant { end, sent } => (kind::GRANT, vec![end.0, sent.0]),
+            Message::Remaining(sessions) => (kind::REMAINING, flatten(sessions)),
+            Message::SessionAlive { session, count } => {
+                (kind::SESSION_ALIVE, vec![session.0, count as i64])
+            }
+            Message::StillFollowing(after) => (kind::STILL_FOLLOWING, vec![after.0]),
+            Message::Joined(observer) => (kind::JOINED, vec![observer.0]),
             Message::Lease(message) => message.to_fields(),
         };
+
         packet(
             OP,
             Xid(kind),
@@ -157,49 +183,58 @@ impl Message {
                 Millis(i32::try_from(*pair.get(1)?).ok()?.into()),
             ))
         };
+
         Some(match (request.xid.0, &fields[..]) {
-            (1, &[target]) => Message::Request {
+            (kind::REQUEST, &[target]) => Message::Request {
                 target: ServerId(target),
             },
-            (2, &[attempt]) => Message::Alive { attempt },
-            (3, pairs) => Message::Connected(pairs.chunks(2).map(session).collect::<Option<_>>()?),
-            (4, &[attempt, applied]) => Message::Drained {
+            (kind::ALIVE, &[attempt]) => Message::Alive { attempt },
+            (kind::CONNECTED, pairs) => {
+                Message::Connected(pairs.chunks(2).map(session).collect::<Option<_>>()?)
+            }
+            (kind::DRAINED, &[attempt, applied]) => Message::Drained {
                 attempt,
                 applied: Zxid(applied),
             },
-            (5, &[id, error]) => Message::Refused {
+            (kind::REFUSED, &[id, error]) => Message::Refused {
                 target: ServerId(id),
                 error: TransferError::from_number(error),
             },
-            (6, &[attempt]) => Message::Probe { attempt },
-            (7, &[attempt, target]) => Message::Pause {
+            (kind::PROBE, &[attempt]) => Message::Probe { attempt },
+            (kind::PAUSE, &[attempt, target]) => Message::Pause {
                 attempt,
                 target: ServerId(target),
             },
-            (8, []) => Message::Resume,
-            (9, sessions) => Message::Moved(sessions.iter().copied().map(SessionId).collect()),
-            (10, &[target]) => Message::Switch {
+            (kind::RESUME, []) => Message::Resume,
+            (kind::MOVED, sessions) => {
+                Message::Moved(sessions.iter().copied().map(SessionId).collect())
+            }
+            (kind::SWITCH, &[target]) => Message::Switch {
                 target: ServerId(target),
             },
-            (11, pairs) => Message::Claim(pairs.chunks(2).map(session).collect::<Option<_>>()?),
-            (12, &[after]) => Message::LogsMoves {
+            (kind::CLAIM, pairs) => {
+                Message::Claim(pairs.chunks(2).map(session).collect::<Option<_>>()?)
+            }
+            (kind::LOGS_MOVES, &[after]) => Message::LogsMoves {
                 after: Epoch(after),
             },
-            (13, &[sent, reported]) => Message::Renew {
+            (kind::RENEW, &[sent, reported]) => Message::Renew {
                 sent: Millis(sent),
                 reported: Millis(reported),
             },
-            (14, &[end, sent]) => Message::Grant {
+            (kind::GRANT, &[end, sent]) => Message::Grant {
                 end: Millis(end),
                 sent: Millis(sent),
             },
-            (15, pairs) => Message::Remaining(pairs.chunks(2).map(session).collect::<Option<_>>()?),
-            (16, &[id, count]) => Message::SessionAlive {
+            (kind::REMAINING, pairs) => {
+                Message::Remaining(pairs.chunks(2).map(session).collect::<Option<_>>()?)
+            }
+            (kind::SESSION_ALIVE, &[id, count]) => Message::SessionAlive {
                 session: SessionId(id),
                 count: count.try_into().ok()?,
             },
-            (17, &[after]) => Message::StillFollowing(Millis(after)),
-            (18, &[observer]) => Message::Joined(ServerId(observer)),
+            (kind::STILL_FOLLOWING, &[after]) => Message::StillFollowing(Millis(after)),
+            (kind::JOINED, &[observer]) => Message::Joined(ServerId(observer)),
             (kind, fields) => Message::Lease(LeaseMessage::from_fields(kind, fields)?),
         })
     }

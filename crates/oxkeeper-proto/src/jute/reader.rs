@@ -49,6 +49,7 @@ impl<'a> Reader<'a> {
                 wanted: n - left,
             });
         }
+
         let taken = &self.bytes[self.at..self.at + n];
         self.at += n;
         Ok(taken)
@@ -85,6 +86,7 @@ impl<'a> Reader<'a> {
                 max: self.length_max,
             });
         }
+
         self.take(length as usize).map(Some)
     }
 
@@ -135,31 +137,34 @@ impl<'a> Reader<'a> {
 /// puts there; but an encoded surrogate (three bytes from ED A0 80 on), also one that is cut short,
 /// becomes a single one.
 pub fn text(bytes: &[u8]) -> Cow<'_, str> {
-    let fault = match std::str::from_utf8(bytes) {
+    let error = match std::str::from_utf8(bytes) {
         Ok(text) => return Cow::Borrowed(text),
-        Err(fault) => fault,
+        Err(error) => error,
     };
+
     let mut decoded = String::with_capacity(bytes.len());
     let mut rest = bytes;
-    let mut valid = fault.valid_up_to();
+    let mut valid = error.valid_up_to();
     loop {
         decoded.push_str(std::str::from_utf8(&rest[..valid]).expect("checked up to here"));
         rest = &rest[valid..];
-        let Err(fault) = std::str::from_utf8(rest) else {
+        let Err(error) = std::str::from_utf8(rest) else {
             break;
         };
-        valid = fault.valid_up_to();
+        valid = error.valid_up_to();
         if valid > 0 {
             continue;
         }
+
         decoded.push(char::REPLACEMENT_CHARACTER);
         let malformed = match rest {
             [0xed, 0xa0..=0xbf, 0x80..=0xbf, ..] => 3,
             [0xed, 0xa0..=0xbf] => 2,
-            _ => fault.error_len().unwrap_or(rest.len()),
+            _ => error.error_len().unwrap_or(rest.len()),
         };
         rest = &rest[malformed..];
     }
+
     decoded.push_str(std::str::from_utf8(rest).expect("the loop ends on valid text"));
     Cow::Owned(decoded)
 }

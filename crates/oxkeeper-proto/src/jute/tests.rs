@@ -68,6 +68,7 @@ fn lengths_out_of_bounds_are_refused() {
             max: usize::MAX
         })
     );
+
     let long = [0, 0, 0, 9, 1, 2, 3, 4, 5, 6, 7, 8, 9];
     assert_eq!(
         Reader::new(&long, 8).buffer(),
@@ -118,6 +119,7 @@ fn malformed_text_is_replaced_as_java_does() {
             .unwrap()
             .into_owned()
     };
+
     for (bytes, expected) in [
         (&b"\xed\xa0\x80x"[..], "\u{fffd}x"),
         (b"\xed\xa0", "\u{fffd}"),

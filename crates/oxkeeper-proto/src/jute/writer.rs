@@ -43,8 +43,10 @@ impl<'a> Writer<'a> {
             self.buffer(Some(v.as_bytes()));
             return;
         }
+
         let start = self.out.len();
         self.int(0);
+
         for c in v.chars() {
             let mut utf8 = [0; 4];
             if (c as u32) < 0x1_0000 {
@@ -61,6 +63,7 @@ impl<'a> Writer<'a> {
                 }
             }
         }
+
         let written = length(self.out.len() - start - 4);
         self.out[start..start + 4].copy_from_slice(&written.to_be_bytes());
     }

@@ -20,7 +20,7 @@ impl LearnerInfo {
     pub(super) fn to_bytes(self) -> Vec<u8> {
         let mut out = Vec::with_capacity(20);
         let mut w = Writer::new(&mut out);
-        w.long(self.server.expect("we always know who we are").0);
+        w.long(self.server.expect("a learner sends its own ID").0);
         w.int(self.protocol_version);
         w.long(self.config_version.0);
         out

@@ -94,9 +94,25 @@ macro_rules! packet_types {
 }
 
 packet_types! {
-    REQUEST = 1; PROPOSAL = 2; ACK = 3; COMMIT = 4; PING = 5; REVALIDATE = 6; SYNC = 7; INFORM = 8; COMMITANDACTIVATE = 9;
-    NEWLEADER = 10; FOLLOWERINFO = 11; UPTODATE = 12; DIFF = 13; TRUNC = 14; SNAP = 15; OBSERVERINFO = 16; LEADERINFO = 17;
-    ACKEPOCH = 18; INFORMANDACTIVATE = 19;
+    REQUEST = 1;
+    PROPOSAL = 2;
+    ACK = 3;
+    COMMIT = 4;
+    PING = 5;
+    REVALIDATE = 6;
+    SYNC = 7;
+    INFORM = 8;
+    COMMITANDACTIVATE = 9;
+    NEWLEADER = 10;
+    FOLLOWERINFO = 11;
+    UPTODATE = 12;
+    DIFF = 13;
+    TRUNC = 14;
+    SNAP = 15;
+    OBSERVERINFO = 16;
+    LEADERINFO = 17;
+    ACKEPOCH = 18;
+    INFORMANDACTIVATE = 19;
 }
 
 const fn epoch_zxid(epoch: Epoch) -> Zxid {
@@ -144,6 +160,7 @@ impl Packet {
                 return None;
             }
         };
+
         write_head(out, kind, *zxid, Some(txn));
         out.extend_from_slice(&NO_IDENTITIES);
         Some((out.len() - NO_IDENTITIES.len(), txn))
@@ -157,6 +174,7 @@ impl Packet {
                 .for_each(|data| out.extend_from_slice(data));
             out.extend_from_slice(&NO_IDENTITIES);
         };
+
         match self {
             Packet::Request { request, auth } => {
                 let mut w = Writer::new(out);
@@ -302,7 +320,7 @@ impl PacketReader {
                     Ok(PacketRead::Partial)
                 }
             }
-            Err(fault) => Err(fault),
+            Err(error) => Err(error),
         }
     }
 
@@ -310,6 +328,7 @@ impl PacketReader {
         let kind = r.int()?;
         let zxid = Zxid(r.long()?);
         let data = r.buffer()?.map(|d| stream.slice_ref(d));
+
         let packet = if kind == REQUEST {
             let auth = self.read_auth(r)?;
             Forwarded::read(&data.unwrap_or_default())
@@ -319,8 +338,9 @@ impl PacketReader {
             (0..2 * r.count()?.unwrap_or(0)).try_for_each(|_| r.buffer().map(drop))?;
             decode(kind, zxid, data)
         };
+
         // The whole packet has arrived, so nothing may look like "more bytes needed".
-        packet.map_err(|fault| match fault {
+        packet.map_err(|error| match error {
             DecodeError::Truncated { wanted, .. } => DecodeError::UnreasonableLength {
                 at: r.position(),
                 length: -(wanted as i64),
@@ -341,6 +361,7 @@ impl PacketReader {
             r.take(encoded.len())?;
             return Ok(auth.clone());
         }
+
         let auth: Arc<[Id]> = read_id_list(r)?.into();
         self.last_auth = Some((
             rest[..rest.len() - r.remaining().len()].to_vec(),
@@ -354,6 +375,7 @@ fn decode(kind: i32, zxid: Zxid, data: Option<Bytes>) -> Result<Packet, DecodeEr
     let has_data = data.is_some();
     let body = data.unwrap_or_default();
     let mut r = Reader::unbounded(&body);
+
     Ok(match kind {
         PROPOSAL => Packet::Proposal { zxid, txn: body },
         ACK => Packet::Ack { zxid },

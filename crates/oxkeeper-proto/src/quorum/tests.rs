@@ -14,6 +14,7 @@ fn all_packets() -> Vec<Packet> {
     let txn = Bytes::from_static(b"header and record");
     let session = SessionId(0x200_0000);
     let body = Bytes::from_static(b"body");
+
     vec![
         Packet::Request {
             request: Forwarded {
@@ -139,8 +140,9 @@ fn packet_types_and_data_match_zookeepers() {
     .concat();
     let number = |n: i32| n.to_be_bytes().to_vec();
     let request = [&session[..], &number(4), &number(1), b"body"].concat();
-    let ask = [&session[..], &timeout].concat();
-    let answer = [&session[..], &[1]].concat();
+    let query = [&session[..], &timeout].concat();
+    let response = [&session[..], &[1]].concat();
+
     let expected: [(i32, [u8; 8], Option<Vec<u8>>); 21] = [
         (1, none, Some(request)),
         (2, z, Some(txn.to_vec())),
@@ -148,9 +150,9 @@ fn packet_types_and_data_match_zookeepers() {
         (4, z, None),
         (5, z, None),
         (5, z, Some(vec![])),
-        (5, z, Some(ask.clone())),
-        (6, none, Some(ask)),
-        (6, none, Some(answer)),
+        (5, z, Some(query.clone())),
+        (6, none, Some(query)),
+        (6, none, Some(response)),
         (7, z, None),
         (8, z, Some(txn.to_vec())),
         (10, epoch, Some(b"version=0".to_vec())),
@@ -164,6 +166,7 @@ fn packet_types_and_data_match_zookeepers() {
         (18, z, Some(number(3))),
         (18, z, Some(number(-1))),
     ];
+
     // Excludes the reconfiguration packets, and one that only Oxkeeper sends.
     let is_other = |packet: &Packet| match packet {
         Packet::CommitAndActivate { .. } | Packet::InformAndActivate { .. } => true,
@@ -175,9 +178,11 @@ fn packet_types_and_data_match_zookeepers() {
         .filter(|packet| !is_other(packet))
         .collect();
     assert_eq!(packets.len(), expected.len());
+
     for (packet, (kind, zxid, data)) in packets.iter().zip(expected) {
         let mut bytes = Vec::new();
         packet.write(&mut bytes);
+
         let length = data.as_ref().map_or(-1, |data| data.len() as i32);
         let auth = match packet {
             Packet::Request { .. } => {
@@ -208,15 +213,12 @@ fn a_list_of_no_sessions_is_not_the_same_as_none() {
         .write(&mut bytes);
         bytes[12..16].to_vec()
     };
-    assert_eq!(
-        bytes(None),
-        (-1_i32).to_be_bytes(),
-        "the question of a leader"
-    );
+
+    assert_eq!(bytes(None), (-1_i32).to_be_bytes(), "a leader's ping");
     assert_eq!(
         bytes(Some(vec![])),
         0_i32.to_be_bytes(),
-        "the answer of a learner"
+        "a learner's response"
     );
 }
 
@@ -274,6 +276,7 @@ fn a_request_never_gets_the_identities_of_the_one_before() {
         let mut stream = Vec::new();
         packet.write(&mut stream);
         let stream = Bytes::from(stream);
+
         for end in 0..stream.len() {
             assert_eq!(
                 reader.read(&stream.slice(..end), 100),

@@ -4,9 +4,13 @@
 use crate::jute::{DecodeError, Reader, Writer, read_acl_list};
 use bytes::Bytes;
 use oxkeeper_types::{Acl, OpCode, SessionId, Zxid};
+use std::ops::Range;
 
 /// The digest algorithm of ZooKeeper since 3.6; other versions are not compared.
 pub const DIGEST_VERSION: i32 = 2;
+
+/// Where an encoded header holds the type: after the session, the cxid, the zxid and the time.
+const TYPE_BYTES: Range<usize> = 28..32;
 
 /// The 32 bytes that precede every transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -208,6 +212,7 @@ impl TxnEntry {
         let cxid = r.int()?;
         let zxid = Zxid(r.long()?);
         let time = r.long()?;
+
         let at = r.position();
         let number = r.int()?;
         let unknown = DecodeError::Unknown {
@@ -217,6 +222,7 @@ impl TxnEntry {
         };
         let op = OpCode::from_number(number).ok_or(unknown)?;
         let txn = read_record(op, &mut r, bytes, unknown)?;
+
         // A truncated digest reads as none, as in ZooKeeper.
         let digest = match (r.int(), r.long()) {
             (Ok(version), Ok(digest)) => Some(TxnDigest {
@@ -225,6 +231,7 @@ impl TxnEntry {
             }),
             _ => None,
         };
+
         Ok(TxnEntry {
             header: TxnHeader {
                 session,
@@ -240,7 +247,7 @@ impl TxnEntry {
 
 /// Whether an encoded transaction is a refused write, which changes nothing ([`Txn::Error`]).
 pub fn is_refusal(bytes: &[u8]) -> bool {
-    bytes.get(28..32) == Some(&OpCode::Error.number().to_be_bytes())
+    bytes.get(TYPE_BYTES) == Some(&OpCode::Error.number().to_be_bytes())
 }
 
 /// Whether a transaction of this type writes to nodes, unlike the start or end of a session and a
@@ -270,9 +277,10 @@ pub fn write_time(bytes: &[u8]) -> Option<i64> {
 /// The membership that an encoded reconfig transaction proposes. `None` for other or undecodable
 /// transactions.
 pub fn proposed_members(bytes: &Bytes) -> Option<String> {
-    if bytes.get(28..32) != Some(&OpCode::Reconfig.number().to_be_bytes()) {
+    if bytes.get(TYPE_BYTES) != Some(&OpCode::Reconfig.number().to_be_bytes()) {
         return None;
     }
+
     match TxnEntry::read(bytes).ok()?.txn {
         Txn::SetData {
             data: Some(data), ..
@@ -289,6 +297,7 @@ pub fn write_txn(header: &TxnHeader, txn: &Txn, digest: Option<TxnDigest>, out: 
     w.long(header.zxid.0);
     w.long(header.time);
     w.int(txn.op().number());
+
     txn.write(&mut w);
     if let Some(digest) = digest {
         w.int(digest.version);
@@ -304,6 +313,7 @@ fn read_record(
 ) -> Result<Txn, DecodeError> {
     let data = |r: &mut Reader| r.buffer().map(|b| b.map(|b| bytes.slice_ref(b)));
     let path = |r: &mut Reader| r.required_string().map(|p| p.into_owned());
+
     Ok(match op {
         OpCode::Create | OpCode::Create2 => {
             let path = path(r)?;
@@ -376,6 +386,7 @@ fn read_close_session(r: &mut Reader) -> Result<Option<Vec<String>>, DecodeError
     if left.is_empty() || digest_only {
         return Ok(None);
     }
+
     let at = r.position();
     let paths: Vec<String> = r.strings()?.into_iter().map(|p| p.into_owned()).collect();
     if paths.iter().any(String::is_empty) {
@@ -385,6 +396,7 @@ fn read_close_session(r: &mut Reader) -> Result<Option<Vec<String>>, DecodeError
             value: 0,
         });
     }
+
     Ok(Some(paths))
 }
 
@@ -402,6 +414,7 @@ fn read_multi(r: &mut Reader, bytes: &Bytes) -> Result<Vec<Txn>, DecodeError> {
         let op = OpCode::from_number(number)
             .filter(|op| *op != OpCode::Multi)
             .ok_or(unknown)?;
+
         let record = r.buffer()?.ok_or(DecodeError::Null { at })?;
         read_record(op, &mut Reader::unbounded(record), bytes, unknown)
     })

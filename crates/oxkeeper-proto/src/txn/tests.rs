@@ -30,6 +30,7 @@ fn all_kinds() -> Vec<Txn> {
     let path = "/a/b".to_string();
     let data = Some(Bytes::from_static(b"data"));
     let acl = open_acl();
+
     vec![
         Txn::Create {
             op: OpCode::Create,
@@ -158,7 +159,10 @@ fn header_has_32_bytes() {
 
 proptest! {
     #[test]
-    fn any_bytes_decode_or_fail_without_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200), op in -11i32..23) {
+    fn any_bytes_decode_or_fail_without_panic(
+        bytes in proptest::collection::vec(any::<u8>(), 0..200),
+        op in -11i32..23,
+    ) {
         let mut record = vec![0; 28];
         record.extend_from_slice(&op.to_be_bytes());
         record.extend_from_slice(&bytes);
