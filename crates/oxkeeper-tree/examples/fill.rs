@@ -129,6 +129,7 @@ fn fill(tree: &mut Tree, writer: &mut Writer, nodes: usize) {
         let entry = writer.create(format!("/zkload/d{n}"), &empty, n as i32 + 1);
         writer.apply(tree, &entry);
     }
+
     let data = Bytes::from(vec![b'x'; 100]);
     let mut taken = Duration::ZERO;
     let mut slowest = Duration::ZERO;
@@ -140,6 +141,7 @@ fn fill(tree: &mut Tree, writer: &mut Writer, nodes: usize) {
         taken += one;
         slowest = slowest.max(one);
     }
+
     report("create", nodes, taken);
     println!("slowest create: {} µs", slowest.as_micros());
 }
@@ -153,6 +155,7 @@ fn reads(tree: &Tree, nodes: usize) {
         .sum::<usize>();
     assert_eq!(found, paths.len() * 100);
     report("lookup and data, random", paths.len(), start.elapsed());
+
     let start = Instant::now();
     let names: usize = (0..DIRECTORIES)
         .map(|n| {
@@ -177,6 +180,7 @@ fn set_data(tree: &mut Tree, writer: &mut Writer, nodes: usize) {
         entries.iter().for_each(|entry| writer.apply(tree, entry));
         report(&format!("setData, {round}"), count, start.elapsed());
     }
+
     let data = Bytes::from(vec![b'z'; 1024]);
     let entries: Vec<TxnEntry> = (0..count)
         .map(|n| writer.set_data(path(n), &data))
@@ -184,6 +188,7 @@ fn set_data(tree: &mut Tree, writer: &mut Writer, nodes: usize) {
     let hints: Vec<_> = (0..count)
         .map(|n| [content_crc(&path(n), Some(&data))])
         .collect();
+
     let start = Instant::now();
     for (entry, hint) in entries.iter().zip(&hints) {
         writer.changes.clear();
@@ -197,6 +202,7 @@ fn image(tree: &mut Tree, writer: &mut Writer, nodes: usize) {
     let id = tree.freeze();
     let mut cursor = tree.image_cursor(id);
     println!("freeze: {} µs", start.elapsed().as_micros());
+
     let data = Bytes::from(vec![b'y'; 100]);
     let entries: Vec<TxnEntry> = (0..100_000.min(nodes))
         .map(|n| writer.set_data(path(n), &data))
@@ -208,11 +214,13 @@ fn image(tree: &mut Tree, writer: &mut Writer, nodes: usize) {
         entries.len(),
         start.elapsed(),
     );
+
     let start = Instant::now();
     let mut bytes = Vec::with_capacity(nodes * 220);
     while tree.image_next(&mut cursor, &mut bytes, 1 << 16) == ImageProgress::More {}
     report("image", nodes, start.elapsed());
     tree.thaw(id);
+
     for _ in 0..3 {
         let start = Instant::now();
         let cpu = cpu_seconds();

@@ -90,6 +90,7 @@ fn each_zookeeper_transaction_yields_its_digest() {
     let mut changes: Vec<Change> = Vec::new();
     let entries = entries();
     assert!(entries.len() > 50);
+
     for entry in &entries {
         let applied = tree.apply(entry, &mut changes);
         // A write that is refused on its own (no multi) is logged without a digest.
@@ -106,6 +107,7 @@ fn each_zookeeper_transaction_yields_its_digest() {
         );
         assert!(!applied.is_refused(), "{applied:?}");
     }
+
     let (loaded, ..) = snapshot();
     assert_eq!(seen(&tree), seen(&loaded.tree));
     assert_eq!(tree.sessions(), loaded.tree.sessions());

@@ -106,11 +106,13 @@ fn a_new_tree_has_zookeepers_counts() {
         ),
         (5, 44, 3)
     );
+
     let root = tree.node("/").unwrap();
     assert_eq!(
         (root.stat().cversion, root.stat().num_children, root.data()),
         (-1, 1, Some(&b""[..]))
     );
+
     let config = tree.node("/zookeeper/config").unwrap();
     assert_eq!(
         (config.stat().aversion, &config.acl()[..]),
@@ -125,52 +127,56 @@ fn a_new_tree_has_zookeepers_counts() {
 
 #[test]
 fn malformed_paths_find_nothing_and_the_root_has_two_names() {
-    let mut story = Fixture::new();
-    story.create("/a", None);
+    let mut fixture = Fixture::new();
+    fixture.create("/a", None);
     for path in ["a", "//a", "/a/", "/a//", "//", "/a/b", "zookeeper"] {
-        assert!(!story.tree.contains(path), "{path}");
+        assert!(!fixture.tree.contains(path), "{path}");
     }
-    assert!(story.tree.contains("") && story.tree.contains("/"));
+    assert!(fixture.tree.contains("") && fixture.tree.contains("/"));
     assert_eq!(
-        (story.delete("/").error, story.create("/", None).error),
+        (fixture.delete("/").error, fixture.create("/", None).error),
         (ErrorCode::NoNode, ErrorCode::NodeExists)
     );
 }
 
 #[test]
 fn the_parent_counts_creates_and_shows_changes() {
-    let mut story = Fixture::new();
-    story.create("/a", None);
-    story.create("/a/x", None);
-    story.create("/a/y", None);
-    story.delete("/a/x");
-    let stat = story.tree.node("/a").unwrap().stat();
+    let mut fixture = Fixture::new();
+    fixture.create("/a", None);
+    fixture.create("/a/x", None);
+    fixture.create("/a/y", None);
+    fixture.delete("/a/x");
+    let stat = fixture.tree.node("/a").unwrap().stat();
     assert_eq!(
         (stat.cversion, stat.num_children, stat.pzxid, stat.mzxid),
         (3, 1, Zxid(4), Zxid(1))
     );
-    assert_eq!(story.tree.node("/a").unwrap().stat_persisted().cversion, 2);
+    assert_eq!(
+        fixture.tree.node("/a").unwrap().stat_persisted().cversion,
+        2
+    );
 }
 
 #[test]
 fn null_and_empty_data_are_distinct() {
-    let mut story = Fixture::new();
-    story.create("/null", None);
-    story.create("/empty", Some(b""));
-    assert_eq!(story.tree.node("/null").unwrap().data(), None);
-    assert_eq!(story.tree.node("/empty").unwrap().data(), Some(&b""[..]));
+    let mut fixture = Fixture::new();
+    fixture.create("/null", None);
+    fixture.create("/empty", Some(b""));
+    assert_eq!(fixture.tree.node("/null").unwrap().data(), None);
+    assert_eq!(fixture.tree.node("/empty").unwrap().data(), Some(&b""[..]));
 }
 
 #[test]
 fn changes_carry_the_acl_that_guards_them() {
-    let mut story = Fixture::new();
-    story.apply(create("/p", None, read_by("parent"), false));
-    let applied = story.apply(create("/p/c", Some(b"x"), read_by("child"), false));
+    let mut fixture = Fixture::new();
+    fixture.apply(create("/p", None, read_by("parent"), false));
+    let applied = fixture.apply(create("/p/c", Some(b"x"), read_by("child"), false));
     assert_eq!(
         (applied.path.as_deref(), applied.stat.unwrap().data_length),
         (Some("/p/c"), 1)
     );
-    let guards = |story: &Fixture| {
+
+    let guards = |fixture: &Fixture| {
         let guard = |c: &Change| {
             (
                 c.kind,
@@ -178,7 +184,7 @@ fn changes_carry_the_acl_that_guards_them() {
                 c.acl.as_ref().unwrap()[0].id.id.clone(),
             )
         };
-        story.changes.iter().map(guard).collect::<Vec<_>>()
+        fixture.changes.iter().map(guard).collect::<Vec<_>>()
     };
     let child = |kind| (kind, "/p/c".to_owned(), "child".to_owned());
     let parent = (
@@ -186,38 +192,48 @@ fn changes_carry_the_acl_that_guards_them() {
         "/p".to_owned(),
         "parent".to_owned(),
     );
-    assert_eq!(guards(&story), [child(ChangeKind::Created), parent.clone()]);
-    story.set_data("/p/c", "y", 1);
-    assert_eq!(guards(&story), [child(ChangeKind::DataChanged)]);
-    story.delete("/p/c");
-    assert_eq!(guards(&story), [child(ChangeKind::Deleted), parent]);
-    assert_eq!(story.changes[0].zxid, Zxid(4));
+    assert_eq!(
+        guards(&fixture),
+        [child(ChangeKind::Created), parent.clone()]
+    );
+
+    fixture.set_data("/p/c", "y", 1);
+    assert_eq!(guards(&fixture), [child(ChangeKind::DataChanged)]);
+
+    fixture.delete("/p/c");
+    assert_eq!(guards(&fixture), [child(ChangeKind::Deleted), parent]);
+    assert_eq!(fixture.changes[0].zxid, Zxid(4));
 }
 
 #[test]
 fn closing_a_session_deletes_in_the_order_of_the_transaction_then_the_rest() {
-    let mut story = Fixture::new();
-    story.apply(Txn::CreateSession { timeout_ms: 5000 });
-    assert_eq!(story.tree.sessions().get(SessionId(7)), Some(Millis(5000)));
-    story.create("/d", None);
+    let mut fixture = Fixture::new();
+    fixture.apply(Txn::CreateSession { timeout_ms: 5000 });
+    assert_eq!(
+        fixture.tree.sessions().get(SessionId(7)),
+        Some(Millis(5000))
+    );
+
+    fixture.create("/d", None);
     for path in ["/d/1", "/d/2", "/d/3"] {
-        story.create_ephemeral(path);
+        fixture.create_ephemeral(path);
     }
     assert_eq!(
-        story.tree.ephemerals_of(SessionId(7)).collect::<Vec<_>>(),
+        fixture.tree.ephemerals_of(SessionId(7)).collect::<Vec<_>>(),
         ["/d/1", "/d/2", "/d/3"]
     );
-    assert_eq!(story.tree.node("/d/1").unwrap().stat().ephemeral_owner, 7);
+    assert_eq!(fixture.tree.node("/d/1").unwrap().stat().ephemeral_owner, 7);
+
     let paths = Some(vec![
         "/d/3".to_owned(),
         "/gone".to_owned(),
         "/d/1".to_owned(),
     ]);
-    let applied = story.apply(Txn::CloseSession { paths });
+    let applied = fixture.apply(Txn::CloseSession { paths });
     assert_eq!(applied.deleted_ephemerals, ["/d/3", "/d/1", "/d/2"]);
     use ChangeKind::{ChildrenChanged as Children, Deleted};
     assert_eq!(
-        story.kinds(),
+        fixture.kinds(),
         [
             (Deleted, "/d/3"),
             (Children, "/d"),
@@ -228,15 +244,18 @@ fn closing_a_session_deletes_in_the_order_of_the_transaction_then_the_rest() {
         ]
     );
     assert_eq!(
-        (story.tree.sessions().len(), story.tree.ephemerals_count()),
+        (
+            fixture.tree.sessions().len(),
+            fixture.tree.ephemerals_count()
+        ),
         (0, 0)
     );
 }
 
 #[test]
 fn a_multi_has_one_zxid_and_a_failed_one_does_nothing() {
-    let mut story = Fixture::new();
-    let applied = story.apply(Txn::Multi(vec![
+    let mut fixture = Fixture::new();
+    let applied = fixture.apply(Txn::Multi(vec![
         Txn::Check {
             path: "/".into(),
             version: -1,
@@ -248,6 +267,7 @@ fn a_multi_has_one_zxid_and_a_failed_one_does_nothing() {
             path: "/m/n".into(),
         },
     ]));
+
     assert_eq!(
         applied.multi.iter().map(|a| a.op).collect::<Vec<_>>(),
         [
@@ -257,18 +277,19 @@ fn a_multi_has_one_zxid_and_a_failed_one_does_nothing() {
             OpCode::Delete
         ]
     );
-    let stat = story.tree.node("/m").unwrap().stat();
+    let stat = fixture.tree.node("/m").unwrap().stat();
     assert_eq!(
         (stat.czxid, stat.pzxid, stat.cversion),
         (Zxid(1), Zxid(1), 2)
     );
-    let digest = story.tree.digest();
+
+    let digest = fixture.tree.digest();
     let codes = [
         0,
         ErrorCode::BadVersion.number(),
         ErrorCode::RuntimeInconsistency.number(),
     ];
-    let applied = story.apply(Txn::Multi(codes.map(|code| Txn::Error { code }).into()));
+    let applied = fixture.apply(Txn::Multi(codes.map(|code| Txn::Error { code }).into()));
     assert_eq!(
         (applied.error, applied.is_refused()),
         (ErrorCode::BadVersion, false)
@@ -283,9 +304,9 @@ fn a_multi_has_one_zxid_and_a_failed_one_does_nothing() {
     );
     assert_eq!(
         (
-            story.tree.digest(),
-            story.changes.len(),
-            story.tree.last_processed()
+            fixture.tree.digest(),
+            fixture.changes.len(),
+            fixture.tree.last_processed()
         ),
         (digest, 0, Zxid(2))
     );
@@ -293,13 +314,14 @@ fn a_multi_has_one_zxid_and_a_failed_one_does_nothing() {
 
 #[test]
 fn an_error_fails_every_part_of_a_multi() {
-    let mut story = Fixture::new();
+    let mut fixture = Fixture::new();
     let part = |path| create(path, None, open_acl(), false);
-    let applied = story.apply(Txn::Multi(vec![
+    let applied = fixture.apply(Txn::Multi(vec![
         part("/a"),
         Txn::Error { code: -101 },
         part("/b"),
     ]));
+
     let parts: Vec<_> = applied
         .multi
         .iter()
@@ -313,41 +335,45 @@ fn an_error_fails_every_part_of_a_multi() {
             (OpCode::Error, -2)
         ]
     );
-    assert!(!story.tree.contains("/a") && !story.tree.contains("/b"));
+    assert!(!fixture.tree.contains("/a") && !fixture.tree.contains("/b"));
 }
 
 #[test]
 fn quota_usage_follows_without_touching_the_stat() {
-    let mut story = Fixture::new();
-    story.create("/a", Some(b"12345"));
-    story.create("/a/b", Some(b"123"));
-    let digest = story.tree.digest();
-    story.create("/zookeeper/quota/a", None);
+    let mut fixture = Fixture::new();
+    fixture.create("/a", Some(b"12345"));
+    fixture.create("/a/b", Some(b"123"));
+    let digest = fixture.tree.digest();
+
+    fixture.create("/zookeeper/quota/a", None);
     let limits = b"count=2,bytes=-1=;byteHardLimit=100;countHardLimit=9";
-    story.create("/zookeeper/quota/a/zookeeper_limits", Some(limits));
+    fixture.create("/zookeeper/quota/a/zookeeper_limits", Some(limits));
     assert_eq!(
-        story.tree.digest(),
+        fixture.tree.digest(),
         digest,
         "the system's nodes are no part of it"
     );
     assert_eq!(
-        story.set_data("/a", "1", 1).error,
+        fixture.set_data("/a", "1", 1).error,
         ErrorCode::Ok,
         "the statistics node may be missing"
     );
-    story.create(
+
+    fixture.create(
         "/zookeeper/quota/a/zookeeper_stats",
         Some(b"count=0,bytes=0"),
     );
     let stats = "/zookeeper/quota/a/zookeeper_stats";
-    let stat = story.tree.node(stats).unwrap().stat_persisted();
-    assert_eq!(story.text(stats), "count=2,bytes=4");
-    story.create("/a/b/c", Some(b"1234567"));
-    story.set_data("/a/b", "", 1);
-    story.delete("/a/b/c");
-    assert_eq!(story.text(stats), "count=2,bytes=1");
-    assert_eq!(story.tree.node(stats).unwrap().stat_persisted(), stat);
-    let quota = story.tree.quota_for("/a/b/any/where").unwrap();
+    let stat = fixture.tree.node(stats).unwrap().stat_persisted();
+    assert_eq!(fixture.text(stats), "count=2,bytes=4");
+
+    fixture.create("/a/b/c", Some(b"1234567"));
+    fixture.set_data("/a/b", "", 1);
+    fixture.delete("/a/b/c");
+    assert_eq!(fixture.text(stats), "count=2,bytes=1");
+    assert_eq!(fixture.tree.node(stats).unwrap().stat_persisted(), stat);
+
+    let quota = fixture.tree.quota_for("/a/b/any/where").unwrap();
     let limits = quota.limits.unwrap();
     let usage = quota.usage.unwrap();
     assert_eq!(
@@ -362,58 +388,65 @@ fn quota_usage_follows_without_touching_the_stat() {
         (usage.count(), limits.count_hard_limit(), limits.bytes()),
         (2, 9, -1)
     );
-    assert_eq!(story.tree.quota_for("/ab"), None);
+    assert_eq!(fixture.tree.quota_for("/ab"), None);
+
     // Malformed statistics read as -1, and counting continues from there.
-    story.set_data(stats, "spoiled", 1);
-    story.create("/a/d", Some(b"1234567"));
-    assert_eq!(story.text(stats), "count=0,bytes=6");
-    story.delete("/zookeeper/quota/a/zookeeper_limits");
-    assert_eq!(story.tree.quota_for("/a/b"), None);
+    fixture.set_data(stats, "spoiled", 1);
+    fixture.create("/a/d", Some(b"1234567"));
+    assert_eq!(fixture.text(stats), "count=0,bytes=6");
+
+    fixture.delete("/zookeeper/quota/a/zookeeper_limits");
+    assert_eq!(fixture.tree.quota_for("/a/b"), None);
 }
 
 #[test]
 fn reaper_finds_used_containers_and_overdue_ttl_nodes() {
-    let mut story = Fixture::new();
+    let mut fixture = Fixture::new();
     let container = |path: &str| Txn::CreateContainer {
         path: path.into(),
         data: None,
         acl: open_acl(),
         parent_cversion: -1,
     };
-    story.apply(container("/used"));
-    story.apply(container("/unused"));
-    story.create("/used/x", None);
+    fixture.apply(container("/used"));
+    fixture.apply(container("/unused"));
+    fixture.create("/used/x", None);
     let path = "/ttl".to_owned();
     let acl = open_acl();
-    story.apply(Txn::CreateTtl {
+    fixture.apply(Txn::CreateTtl {
         path,
         data: None,
         acl,
         parent_cversion: -1,
         ttl_ms: 500,
     });
+
     let candidates =
-        |story: &Fixture, now, never| story.tree.reaper_candidates(Millis(now), Millis(never));
-    assert!(candidates(&story, 4500, 0).is_empty());
-    story.delete("/used/x");
-    assert_eq!(candidates(&story, 4501, 0), ["/used", "/ttl"]);
-    assert_eq!(candidates(&story, 3001, 1000), ["/used", "/unused"]);
-    story.set_data("/ttl", "again", 1);
-    assert_eq!(candidates(&story, 6500, 0), ["/used"]);
-    story.delete("/used");
+        |fixture: &Fixture, now, never| fixture.tree.reaper_candidates(Millis(now), Millis(never));
+    assert!(candidates(&fixture, 4500, 0).is_empty());
+
+    fixture.delete("/used/x");
+    assert_eq!(candidates(&fixture, 4501, 0), ["/used", "/ttl"]);
+    assert_eq!(candidates(&fixture, 3001, 1000), ["/used", "/unused"]);
+
+    fixture.set_data("/ttl", "again", 1);
+    assert_eq!(candidates(&fixture, 6500, 0), ["/used"]);
+
+    fixture.delete("/used");
     assert_eq!(
-        story
+        fixture
             .tree
             .containers()
             .map(|n| n.path())
             .collect::<Vec<_>>(),
         ["/unused"]
     );
-    let stat = story.tree.node("/ttl").unwrap().stat();
+
+    let stat = fixture.tree.node("/ttl").unwrap().stat();
     assert_eq!(
         (
             stat.ephemeral_owner,
-            story.tree.node("/ttl").unwrap().owner()
+            fixture.tree.node("/ttl").unwrap().owner()
         ),
         (0, Owner::Ttl { ttl_ms: 500 })
     );
@@ -421,47 +454,48 @@ fn reaper_finds_used_containers_and_overdue_ttl_nodes() {
 
 #[test]
 fn the_config_node_is_filled_without_a_transaction() {
-    let mut story = Fixture::new();
-    let digest = story.tree.digest();
-    story
+    let mut fixture = Fixture::new();
+    let digest = fixture.tree.digest();
+    fixture
         .tree
         .write_config("server.1=x", Zxid(0x100), Millis(5));
-    let stat = story.tree.node("/zookeeper/config").unwrap().stat();
+    let stat = fixture.tree.node("/zookeeper/config").unwrap().stat();
     assert_eq!(
         (stat.version, stat.mzxid, stat.mtime, stat.data_length),
         (-1, Zxid(0x100), 5, 10)
     );
     assert_eq!(
-        (story.tree.digest(), story.tree.last_processed()),
+        (fixture.tree.digest(), fixture.tree.last_processed()),
         (digest, Zxid::ZERO)
     );
 }
 
 #[test]
 fn stale_ephemerals_go_after_recovery() {
-    let mut story = Fixture::new();
-    story.create_ephemeral("/left");
-    assert_eq!(story.tree.remove_stale_ephemerals(), [SessionId(7)]);
-    assert!(!story.tree.contains("/left"));
-    story.apply(Txn::CreateSession { timeout_ms: 1 });
-    story.create_ephemeral("/kept");
-    assert!(story.tree.remove_stale_ephemerals().is_empty() && story.tree.contains("/kept"));
+    let mut fixture = Fixture::new();
+    fixture.create_ephemeral("/left");
+    assert_eq!(fixture.tree.remove_stale_ephemerals(), [SessionId(7)]);
+    assert!(!fixture.tree.contains("/left"));
+    fixture.apply(Txn::CreateSession { timeout_ms: 1 });
+    fixture.create_ephemeral("/kept");
+    assert!(fixture.tree.remove_stale_ephemerals().is_empty() && fixture.tree.contains("/kept"));
 }
 
 #[test]
 fn the_digest_is_logged_every_128_zxids_and_mismatches_are_counted() {
-    let mut story = Fixture::new();
+    let mut fixture = Fixture::new();
     for n in 0..300 {
-        story.create(&format!("/n{n}"), None);
+        fixture.create(&format!("/n{n}"), None);
     }
     assert_eq!(
-        story
+        fixture
             .tree
             .digest_log()
             .map(|(zxid, _)| zxid.0)
             .collect::<Vec<_>>(),
         [128, 256]
     );
+
     let header = TxnHeader {
         session: SessionId(7),
         cxid: 0,
@@ -469,7 +503,7 @@ fn the_digest_is_logged_every_128_zxids_and_mismatches_are_counted() {
         time: 0,
     };
     let txn = Txn::Error { code: -101 };
-    let right = story.tree.digest();
+    let right = fixture.tree.digest();
     let mut with = |version, tree_digest| {
         let entry = TxnEntry {
             header,
@@ -479,8 +513,9 @@ fn the_digest_is_logged_every_128_zxids_and_mismatches_are_counted() {
                 tree_digest,
             }),
         };
-        story.tree.apply(&entry, &mut vec![]).digest
+        fixture.tree.apply(&entry, &mut vec![]).digest
     };
+
     assert_eq!(with(DIGEST_VERSION, right), DigestCheck::Match);
     assert_eq!(
         with(DIGEST_VERSION, 1),
@@ -490,59 +525,60 @@ fn the_digest_is_logged_every_128_zxids_and_mismatches_are_counted() {
         }
     );
     assert_eq!(with(DIGEST_VERSION + 1, 1), DigestCheck::Unchecked);
-    assert_eq!(story.tree.digest_mismatches(), 1);
+    assert_eq!(fixture.tree.digest_mismatches(), 1);
 }
 
 #[test]
 fn a_logged_digest_is_the_trees_at_its_zxid() {
-    let mut story = Fixture::new();
+    let mut fixture = Fixture::new();
     for n in 1..=128 {
-        story.create(&format!("/n{n}"), None);
+        fixture.create(&format!("/n{n}"), None);
     }
-    let then = story.tree.digest();
-    story.create("/later", None);
+    let then = fixture.tree.digest();
+    fixture.create("/later", None);
     assert_eq!(
-        story.tree.digest_log().collect::<Vec<_>>(),
+        fixture.tree.digest_log().collect::<Vec<_>>(),
         [(Zxid(128), then)]
     );
-    assert_ne!(story.tree.digest(), then);
+    assert_ne!(fixture.tree.digest(), then);
 }
 
 #[test]
 fn the_last_1024_digests_are_kept() {
-    let mut story = Fixture::new();
+    let mut fixture = Fixture::new();
     for zxid in [128, 256, 300, 128 * 1024, 128 * 1025] {
-        story.zxid = zxid - 1;
-        story.apply(Txn::Error { code: -101 });
+        fixture.zxid = zxid - 1;
+        fixture.apply(Txn::Error { code: -101 });
     }
-    assert_eq!(story.tree.digest_log().count(), 4);
+    assert_eq!(fixture.tree.digest_log().count(), 4);
     for n in 3..=1030 {
-        story.zxid = 128 * n - 1;
-        story.apply(Txn::Error { code: -101 });
+        fixture.zxid = 128 * n - 1;
+        fixture.apply(Txn::Error { code: -101 });
     }
-    assert_eq!(story.tree.digest_log().count(), 1024);
+    assert_eq!(fixture.tree.digest_log().count(), 1024);
 }
 
-/// The tree after `/a`, `/b` and `/c`, with the digest of a snapshot awaited from behind `/a` on.
+/// The tree after `/a`, `/b` and `/c`, with the digest of a snapshot awaited after `/a`.
 fn with_awaited(zxid: i64, digest: u64, snapshot: i64) -> (Tree, Vec<DigestCheck>) {
-    let mut story = Fixture::new();
-    story.create("/a", None);
-    story
+    let mut fixture = Fixture::new();
+    fixture.create("/a", None);
+    fixture
         .tree
         .await_snapshot_digest(Zxid(zxid), DIGEST_VERSION, digest, Zxid(snapshot));
+
     let checks = ["/b", "/c"].map(|path| {
-        story.zxid += 1;
+        fixture.zxid += 1;
         let header = TxnHeader {
             session: SessionId(7),
             cxid: 0,
-            zxid: Zxid(story.zxid),
-            time: 1000 * story.zxid,
+            zxid: Zxid(fixture.zxid),
+            time: 1000 * fixture.zxid,
         };
         let digest = Some(TxnDigest {
             version: DIGEST_VERSION,
             tree_digest: 1,
         });
-        story
+        fixture
             .tree
             .replay(&TxnEntry {
                 header,
@@ -551,7 +587,8 @@ fn with_awaited(zxid: i64, digest: u64, snapshot: i64) -> (Tree, Vec<DigestCheck
             })
             .digest
     });
-    (story.tree, checks.to_vec())
+
+    (fixture.tree, checks.to_vec())
 }
 
 #[test]
@@ -607,6 +644,7 @@ fn without_digests_nothing_is_computed_or_compared() {
         txn: create("/a", None, open_acl(), false),
         digest,
     };
+
     assert_eq!(
         tree.apply(&entry, &mut vec![]).digest,
         DigestCheck::Unchecked
@@ -654,6 +692,7 @@ fn bad_snapshots_are_refused_with_path_and_offset() {
         (error.at as usize, error.nodes, &error.last_path[..]),
         (8 + root().len() * 2 + 2, 2, "/a")
     );
+
     let kind = |records: &[Vec<u8>]| load(records).unwrap_err().kind;
     assert_eq!(kind(&[]), LoadErrorKind::MissingRoot);
     assert_eq!(kind(&[record("/a", -1, 0)]), LoadErrorKind::MissingRoot);
@@ -673,6 +712,7 @@ fn bad_snapshots_are_refused_with_path_and_offset() {
         kind(&[root(), record("/a/", -1, 0)]),
         LoadErrorKind::BadPath { path: "/a/".into() }
     );
+
     let raw = 0xff00_0100_0000_0001_u64 as i64;
     assert_eq!(
         kind(&[root(), record("/a", -1, raw)]),
@@ -681,12 +721,14 @@ fn bad_snapshots_are_refused_with_path_and_offset() {
             raw
         }
     );
+
     let mut loader = ImageLoader::new(options());
     loader.feed(&[0, 0, 0, 0, 0, 0]).unwrap();
     assert_eq!(
         loader.finish().unwrap_err().kind,
         LoadErrorKind::Truncated { left: 2 }
     );
+
     let negative = ImageLoader::load(options(), &[0xff; 8]).unwrap_err();
     assert_eq!(
         negative.kind,
@@ -703,6 +745,7 @@ fn a_node_with_an_unlisted_acl_denies_access_until_replay() {
     assert_eq!(loaded.acls_missing, 1);
     let mut tree = loaded.tree;
     assert_eq!(tree.node("/a").unwrap().acl()[0].perms, Perms(0));
+
     let header = TxnHeader {
         session: SessionId(7),
         cxid: 0,
@@ -715,6 +758,7 @@ fn a_node_with_an_unlisted_acl_denies_access_until_replay() {
         digest: None,
     };
     let outcome = tree.replay(&entry);
+
     assert_eq!(
         (outcome.error, outcome.refused),
         (ErrorCode::NodeExists, true)
@@ -727,26 +771,28 @@ fn a_node_with_an_unlisted_acl_denies_access_until_replay() {
 
 #[test]
 fn writing_the_config_tolerates_a_missing_system_node() {
-    let mut story = Fixture::new();
+    let mut fixture = Fixture::new();
     for path in ["/zookeeper/config", "/zookeeper/quota", "/zookeeper"] {
-        assert_eq!(story.delete(path).error, ErrorCode::Ok);
+        assert_eq!(fixture.delete(path).error, ErrorCode::Ok);
     }
-    story.tree.write_config("version=0", Zxid::ZERO, Millis(1));
-    assert!(story.tree.node("/zookeeper/config").is_none());
+    fixture
+        .tree
+        .write_config("version=0", Zxid::ZERO, Millis(1));
+    assert!(fixture.tree.node("/zookeeper/config").is_none());
 }
 
 #[test]
 fn a_deep_tree_is_walked_without_deep_recursion() {
-    let mut story = Fixture::new();
+    let mut fixture = Fixture::new();
     let mut path = String::new();
     for _ in 0..5000 {
         path.push_str("/d");
-        story.create(&path, None);
+        fixture.create(&path, None);
     }
     assert_eq!(
         (
-            story.tree.descendants("/d"),
-            story.tree.node(&path).unwrap().path()
+            fixture.tree.descendants("/d"),
+            fixture.tree.node(&path).unwrap().path()
         ),
         (4999, path)
     );
@@ -754,25 +800,28 @@ fn a_deep_tree_is_walked_without_deep_recursion() {
 
 #[test]
 fn an_image_costs_memory_only_for_what_changes() {
-    let mut story = Fixture::new();
+    let mut fixture = Fixture::new();
     for n in 0..1000 {
-        story.create(&format!("/n{n}"), None);
+        fixture.create(&format!("/n{n}"), None);
     }
-    let id = story.tree.freeze();
+
+    let id = fixture.tree.freeze();
     assert_eq!(
-        (story.tree.image_changed(id), story.tree.image_zxid(id)),
+        (fixture.tree.image_changed(id), fixture.tree.image_zxid(id)),
         (0, Zxid(1000))
     );
+
     for version in 1..=5 {
-        story.set_data("/n1", "x", version);
+        fixture.set_data("/n1", "x", version);
     }
-    story.create("/new", None);
+    fixture.create("/new", None);
     assert_eq!(
-        story.tree.image_changed(id),
+        fixture.tree.image_changed(id),
         2,
         "the node that was written, and the root as a parent"
     );
-    story.tree.thaw(id);
+
+    fixture.tree.thaw(id);
 }
 
 #[test]
@@ -783,25 +832,27 @@ fn readers_on_other_threads_may_share_the_tree() {
 
 #[test]
 fn the_time_of_the_last_write_survives_a_snapshot() {
-    let mut story = Fixture::new();
-    assert_eq!(story.tree.last_write_time(), None);
+    let mut fixture = Fixture::new();
+    assert_eq!(fixture.tree.last_write_time(), None);
 
-    story.create("/a", None);
-    story.create("/b", None);
-    story.set_data("/a", "x", 1);
-    story.apply(Txn::CreateSession { timeout_ms: 1 });
-    story.tree.write_config("version=9", Zxid(9), Millis(9000));
-    assert_eq!(story.tree.last_write_time(), Some(Millis(3000)));
+    fixture.create("/a", None);
+    fixture.create("/b", None);
+    fixture.set_data("/a", "x", 1);
+    fixture.apply(Txn::CreateSession { timeout_ms: 1 });
+    fixture
+        .tree
+        .write_config("version=9", Zxid(9), Millis(9000));
+    assert_eq!(fixture.tree.last_write_time(), Some(Millis(3000)));
 
     let mut bytes = Vec::new();
-    let image = story.tree.freeze();
-    let mut cursor = story.tree.image_cursor(image);
-    story.tree.image_next(&mut cursor, &mut bytes, 1 << 20);
+    let image = fixture.tree.freeze();
+    let mut cursor = fixture.tree.image_cursor(image);
+    fixture.tree.image_next(&mut cursor, &mut bytes, 1 << 20);
     let (loaded, _) = ImageLoader::load(options(), &bytes).unwrap();
     assert_eq!(loaded.tree.last_write_time(), Some(Millis(3000)));
 
-    story.tree.reduce_to_outline();
-    assert_eq!(story.tree.last_write_time(), Some(Millis(3000)));
+    fixture.tree.reduce_to_outline();
+    assert_eq!(fixture.tree.last_write_time(), Some(Millis(3000)));
 }
 
 /// The digest of a JVM that encodes the non-ASCII paths as given.
@@ -857,21 +908,21 @@ fn digests_match_in_the_charsets_of_other_locales() {
     ];
 
     for first_compared in 0..txns.len() {
-        let mut story = Fixture::new();
+        let mut fixture = Fixture::new();
         for (index, txn) in txns.iter().enumerate() {
-            assert!(!story.apply(txn.clone()).is_refused());
+            assert!(!fixture.apply(txn.clone()).is_refused());
             if index < first_compared {
                 continue;
             }
 
             for encoded in [&ascii[..], &latin1, &[]] {
-                let digest = digest_with_paths(&story.tree, encoded);
-                assert!(story.tree.matches_digest(digest), "{txn:?}");
-                assert!(!story.tree.matches_digest(digest + 1), "{txn:?}");
+                let digest = digest_with_paths(&fixture.tree, encoded);
+                assert!(fixture.tree.matches_digest(digest), "{txn:?}");
+                assert!(!fixture.tree.matches_digest(digest + 1), "{txn:?}");
             }
             assert_eq!(
-                story.tree.digest_depends_on_charset(),
-                story.tree.contains("/é")
+                fixture.tree.digest_depends_on_charset(),
+                fixture.tree.contains("/é")
             );
         }
     }

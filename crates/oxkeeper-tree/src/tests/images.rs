@@ -72,6 +72,7 @@ fn events() -> impl Strategy<Value = Vec<Event>> {
         2 => (0usize..4, 0usize..400).prop_map(|(which, bytes)| Event::Drain { which, bytes }),
         1 => (0usize..4, 1usize..300).prop_map(|(which, piece)| Event::Finish { which, piece }),
     ];
+
     (
         history(true, 60),
         prop::collection::vec((0usize..60, others), 1..30),
@@ -94,11 +95,13 @@ fn fuzzy_snapshot(states: &[Model], moments: &[usize]) -> Vec<u8> {
     let mut out = Vec::new();
     let mut moments = moments.iter().cycle();
     let mut w = Writer::new(&mut out);
+
     w.count(states[0].sessions.len());
     for (session, timeout) in &states[0].sessions {
         w.long(session.0);
         w.int(timeout.0 as i32);
     }
+
     // ACL ids as of the beginning; lists that come later have ids that the table lacks.
     let mut ids: BTreeMap<Vec<Acl>, i64> = BTreeMap::new();
     for acl in states
@@ -119,6 +122,7 @@ fn fuzzy_snapshot(states: &[Model], moments: &[usize]) -> Vec<u8> {
         w.long(*id);
         w.acl_list(acl);
     }
+
     let mut stack = vec![String::new()];
     let mut now = 0;
     while let Some(path) = stack.pop() {
@@ -134,6 +138,7 @@ fn fuzzy_snapshot(states: &[Model], moments: &[usize]) -> Vec<u8> {
             );
         }
     }
+
     w.string("/");
     out
 }
@@ -163,7 +168,9 @@ proptest! {
 
     #[test]
     fn images_show_the_tree_as_it_was_frozen(events in events()) {
-        let (mut tree, mut model, mut n) = (Tree::new(options()), Model::new(), 0);
+        let mut tree = Tree::new(options());
+        let mut model = Model::new();
+        let mut n = 0;
         let mut images: Vec<Draining> = Vec::new();
         for event in events {
             match event {
@@ -176,7 +183,10 @@ proptest! {
                     let image = &mut images[which];
                     let before = image.bytes.len();
                     let progress = tree.image_next(&mut image.cursor, &mut image.bytes, bytes);
-                    assert!(progress == ImageProgress::Done || image.bytes.len() >= before + bytes.max(1));
+                    assert!(
+                        progress == ImageProgress::Done
+                            || image.bytes.len() >= before + bytes.max(1)
+                    );
                 }
                 Event::Finish { which, piece } if which < images.len() => {
                     images.swap_remove(which).finish(&mut tree, piece);
@@ -218,14 +228,23 @@ proptest! {
     }
 
     #[test]
-    fn an_outline_identifies_its_tree(ops in history(false, 50), memory_max in 0u64..3000, piece in 1usize..300) {
+    fn an_outline_identifies_its_tree(
+        ops in history(false, 50),
+        memory_max in 0u64..3000,
+        piece in 1usize..300,
+    ) {
         let mut tree = Tree::new(options());
         let mut model = Model::new();
         for ((session, op), n) in ops.iter().zip(1..) {
             step(&mut tree, &mut model, *session, op, n, false);
         }
         let identity = |tree: &Tree| {
-            (tree.digest(), content_proof::oldest_node(tree), content_proof::is_pristine(tree), tree.sessions().len())
+            (
+                tree.digest(),
+                content_proof::oldest_node(tree),
+                content_proof::is_pristine(tree),
+                tree.sessions().len(),
+            )
         };
         let expected = identity(&tree);
 
@@ -239,10 +258,21 @@ proptest! {
         assert!(loaded.is_outline() || loaded.memory().needed() <= memory_max);
         assert_eq!(identity(&loaded), expected);
 
-        let before = (tree.last_processed(), tree.last_change(), tree.node("/").unwrap().acl().to_vec());
+        let before = (
+            tree.last_processed(),
+            tree.last_change(),
+            tree.node("/").unwrap().acl().to_vec(),
+        );
         tree.reduce_to_outline();
         assert_eq!(identity(&tree), expected);
-        assert_eq!((tree.last_processed(), tree.last_change(), tree.node("/").unwrap().acl().to_vec()), before);
+        assert_eq!(
+            (
+                tree.last_processed(),
+                tree.last_change(),
+                tree.node("/").unwrap().acl().to_vec()
+            ),
+            before
+        );
         assert!(tree.contains(path::CONFIG) && !tree.has_image(image.id));
     }
 
@@ -256,13 +286,25 @@ proptest! {
         earlier in 0usize..5,
         moments in prop::collection::vec(0usize..4, 1..20),
     ) {
-        let (mut tree, mut model) = (Tree::new(options()), Model::new());
+        let mut tree = Tree::new(options());
+        let mut model = Model::new();
         let mut states = vec![model.clone()];
         let mut entries: Vec<TxnEntry> = Vec::new();
         for (n, (session, op)) in ops.iter().enumerate() {
             let with_paths = Op::CloseSession { with_paths: true };
-            let op = if let Op::CloseSession { .. } = op { &with_paths } else { op };
-            entries.push(step(&mut tree, &mut model, *session, op, n as i64 + 1, false));
+            let op = if let Op::CloseSession { .. } = op {
+                &with_paths
+            } else {
+                op
+            };
+            entries.push(step(
+                &mut tree,
+                &mut model,
+                *session,
+                op,
+                n as i64 + 1,
+                false,
+            ));
             states.push(model.clone());
         }
         let start = start.min(ops.len());

@@ -118,10 +118,17 @@ fn encoded_listings_stay_within_their_limit() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, cases: 100, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        failure_persistence: None,
+        cases: 100,
+        ..ProptestConfig::default()
+    })]
 
     #[test]
-    fn listings_follow_every_change(width in 2..30_usize, steps in prop::collection::vec((0..30_usize, 0..8), 150)) {
+    fn listings_follow_every_change(
+        width in 2..30_usize,
+        steps in prop::collection::vec((0..30_usize, 0..8), 150),
+    ) {
         let mut tree = directory(width);
         let mut views = Vec::new();
         for (n, choice) in steps {
@@ -132,7 +139,11 @@ proptest! {
 
             // A grandchild gives the child an extension, to which its segment moves.
             let child = format!("/d/é{}", n % width);
-            let path = if choice == 1 && tree.contains(&child) { child + "/x" } else { child };
+            let path = if choice == 1 && tree.contains(&child) {
+                child + "/x"
+            } else {
+                child
+            };
             toggle(&mut tree, path);
 
             for (id, expected) in &views {
@@ -143,6 +154,9 @@ proptest! {
 
         toggle(&mut tree, "/d".into());
         assert_eq!(tree.memory().listings, 0);
-        assert_eq!(tree.segments.slab.len(), Tree::new(TreeOptions::default()).segments.slab.len());
+        assert_eq!(
+            tree.segments.slab.len(),
+            Tree::new(TreeOptions::default()).segments.slab.len()
+        );
     }
 }

@@ -57,6 +57,7 @@ impl Model {
         for path in ["", "/zookeeper", "/zookeeper/quota"] {
             nodes.insert(path.to_owned(), fresh.clone());
         }
+
         let read = vec![Acl::new(Perms::READ, Id::anyone())];
         let stat = StatPersisted {
             aversion: -1,
@@ -70,6 +71,7 @@ impl Model {
                 ..fresh
             },
         );
+
         Model {
             nodes,
             sessions: BTreeMap::new(),
@@ -114,6 +116,7 @@ impl Model {
         let Some(parent) = self.nodes.get_mut(parent_of(path)) else {
             return ErrorCode::NoNode;
         };
+
         let cversion = if cv == -1 {
             parent.stat.cversion + 1
         } else {
@@ -123,10 +126,12 @@ impl Model {
             parent.stat.cversion = cversion;
             parent.stat.pzxid = h.zxid;
         }
+
         if let Some(node) = self.nodes.get_mut(path) {
             node.acl = acl.to_vec();
             return ErrorCode::NodeExists;
         }
+
         let stat = StatPersisted {
             czxid: h.zxid,
             mzxid: h.zxid,
@@ -144,6 +149,7 @@ impl Model {
                 stat,
             },
         );
+
         self.changes.push((ChangeKind::Created, path.to_owned()));
         self.changes
             .push((ChangeKind::ChildrenChanged, shown(parent_of(path))));
@@ -225,6 +231,7 @@ impl Model {
                 let Some(node) = self.nodes.get_mut(path) else {
                     return ErrorCode::NoNode;
                 };
+
                 node.data = data.as_deref().map(<[u8]>::to_vec);
                 node.stat.mzxid = h.zxid;
                 node.stat.mtime = h.time;
@@ -236,6 +243,7 @@ impl Model {
                 let Some(node) = self.nodes.get_mut(path) else {
                     return ErrorCode::NoNode;
                 };
+
                 node.acl = acl.clone();
                 node.stat.aversion = *version;
                 ErrorCode::Ok
@@ -248,6 +256,7 @@ impl Model {
                 {
                     return ErrorCode::from_number(*code).unwrap();
                 }
+
                 let errors: Vec<ErrorCode> =
                     txns.iter().map(|t| self.apply_txn(h, t, order)).collect();
                 errors
@@ -289,6 +298,7 @@ impl Model {
             if !self.nodes.contains_key(&limits) {
                 continue;
             }
+
             let below = format!("{target}/");
             let counted: Vec<usize> = self
                 .nodes
@@ -318,10 +328,12 @@ impl Model {
             };
             let found = tree.node(&path).expect("a visited node can be looked up");
             assert_eq!(found.stat(), node.stat());
+
             let mut names: Vec<&str> = node.children().collect();
             names.sort_unstable();
             assert_eq!(names, self.children(&path), "children of {path:?}");
             assert_eq!(node.num_children(), names.len());
+
             let stat = node.stat();
             assert_eq!(
                 stat.cversion,
@@ -331,6 +343,7 @@ impl Model {
                 stat.data_length as usize,
                 node.data().map_or(0, <[u8]>::len)
             );
+
             if is_digested(&path) {
                 assert_eq!(
                     node.content_crc(),
@@ -343,6 +356,7 @@ impl Model {
                 node_digest(&path, node.data(), &node.stat_persisted()),
                 "{path:?}"
             );
+
             let below = format!("{path}/");
             assert_eq!(
                 tree.descendants(&path),
@@ -356,6 +370,7 @@ impl Model {
                 .map(|(_, n)| n.data.as_ref().map_or(0, Vec::len))
                 .sum();
             assert_eq!(node.subtree_bytes(), bytes as u64, "bytes under {path:?}");
+
             let data = node.data().map(<[u8]>::to_vec);
             let old = seen.insert(
                 path,
@@ -367,12 +382,14 @@ impl Model {
             );
             assert_eq!(old, None, "a node is visited once");
         });
+
         assert_eq!(seen, self.nodes);
         assert_eq!(
             tree.sessions().iter().collect::<BTreeMap<_, _>>(),
             self.sessions
         );
         assert_eq!(tree.node_count(), self.nodes.len() + 1);
+
         let size = |(path, n): (&String, &NodeModel)| {
             path.encode_utf16().count() + n.data.as_ref().map_or(0, Vec::len)
         };
@@ -383,6 +400,7 @@ impl Model {
         );
         assert_eq!(tree.digest(), self.digest());
         self.check_owners(tree);
+
         let mut acls: Vec<&Vec<Acl>> = self
             .nodes
             .values()
@@ -410,6 +428,7 @@ impl Model {
                 Owner::Ttl { .. } => ttls.push(path.clone()),
             }
         }
+
         sessions.sort_unstable();
         sessions.dedup();
         assert_eq!(
@@ -422,6 +441,7 @@ impl Model {
             paths.sort_unstable();
             assert_eq!(paths, self.owned_by(session.0));
         }
+
         let sorted = |nodes: Vec<String>| {
             let mut nodes = nodes;
             nodes.sort_unstable();

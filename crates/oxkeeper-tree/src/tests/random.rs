@@ -68,6 +68,7 @@ pub(crate) fn history(quotas: bool, length: usize) -> impl Strategy<Value = Vec<
     } else {
         path.clone()
     };
+
     let target = || prop::sample::select(vec!["/a".to_owned(), "/b".to_owned()]);
     let set_or_drop =
         prop_oneof![2 => target().prop_map(Op::SetQuota), 1 => target().prop_map(Op::DropQuota)];
@@ -76,6 +77,7 @@ pub(crate) fn history(quotas: bool, length: usize) -> impl Strategy<Value = Vec<
     } else {
         Just(Op::OpenSession).boxed()
     };
+
     let op = prop_oneof![
         12 => single(with_quotas),
         2 => quota,
@@ -105,6 +107,7 @@ fn prepare(model: &Model, op: &Op, raw: bool) -> Txn {
     let error = |code: ErrorCode| Txn::Error {
         code: code.number(),
     };
+
     match op {
         Op::Create {
             path,
@@ -134,6 +137,7 @@ fn prepare(model: &Model, op: &Op, raw: bool) -> Txn {
             {
                 return error(ErrorCode::NoNode);
             }
+
             // The model counts quotas after a whole transaction, so a session's end must not delete
             // parts of one.
             let kind = if is_quota { &1 } else { kind };
@@ -233,6 +237,7 @@ pub(crate) fn entry_for(model: &Model, session: i64, op: &Op, n: i64, raw: bool)
         zxid: Zxid((1 << 32) | n),
         time: 1_000_000 + n,
     };
+
     let txn = match op {
         Op::OpenSession => Txn::CreateSession {
             timeout_ms: 4000 + n as i32,
@@ -280,6 +285,7 @@ pub(crate) fn entry_for(model: &Model, session: i64, op: &Op, n: i64, raw: bool)
         }
         single => prepare(model, single, raw),
     };
+
     TxnEntry {
         header,
         txn,
@@ -302,6 +308,7 @@ fn prepare_multi(model: &Model, header: &TxnHeader, ops: &[Op], raw: bool) -> Tx
         if let Txn::Error { .. } = txn {
             return Txn::Multi(vec![Txn::Error { code: 0 }, txn]);
         }
+
         model.apply(
             &TxnEntry {
                 header: *header,
@@ -316,6 +323,7 @@ fn prepare_multi(model: &Model, header: &TxnHeader, ops: &[Op], raw: bool) -> Tx
         });
         txns.push(txn);
     }
+
     Txn::Multi(txns)
 }
 
@@ -376,7 +384,8 @@ proptest! {
     /// `raw` histories also include what prep would refuse, as valid ones do over a fuzzy snapshot.
     #[test]
     fn any_history_matches_the_model(ops in history(true, 60), raw in any::<bool>()) {
-        let (mut tree, mut model) = (Tree::new(options()), Model::new());
+        let mut tree = Tree::new(options());
+        let mut model = Model::new();
         let mut pass = Compaction::default();
         model.check(&tree);
         for (n, (session, op)) in ops.iter().enumerate() {

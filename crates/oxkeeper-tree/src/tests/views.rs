@@ -59,20 +59,39 @@ fn a_view_ends_when_it_is_not_kept_or_the_tree_is_replaced() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, cases: 100, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        failure_persistence: None,
+        cases: 100,
+        ..ProptestConfig::default()
+    })]
 
     #[test]
-    fn views_show_the_tree_as_it_was_when_they_began(ops in history(true, 80), raw in any::<bool>()) {
-        let (mut tree, mut model) = (Tree::new(options()), Model::new());
-        let (mut paths, mut views) = (BTreeSet::from(["/".to_owned(), "/a/".to_owned()]), Vec::new());
+    fn views_show_the_tree_as_it_was_when_they_began(
+        ops in history(true, 80),
+        raw in any::<bool>(),
+    ) {
+        let mut tree = Tree::new(options());
+        let mut model = Model::new();
+        let mut paths = BTreeSet::from(["/".to_owned(), "/a/".to_owned()]);
+        let mut views = Vec::new();
         let mut used = Vec::new();
         for (n, (session, op)) in ops.iter().enumerate() {
             paths.extend(model.nodes.keys().cloned());
             if n % 10 == 0 {
-                let nodes: Vec<_> = paths.iter().map(|path| (path.clone(), in_tree(&tree, path))).collect();
+                let nodes: Vec<_> = paths
+                    .iter()
+                    .map(|path| (path.clone(), in_tree(&tree, path)))
+                    .collect();
                 let owner = SessionId(*session);
-                let owned = (tree.ephemerals_cursor(owner), Vec::from_iter(tree.ephemerals_of(owner)));
-                views.push((tree.view_id(), std::collections::BTreeMap::from_iter(nodes), owned));
+                let owned = (
+                    tree.ephemerals_cursor(owner),
+                    Vec::from_iter(tree.ephemerals_of(owner)),
+                );
+                views.push((
+                    tree.view_id(),
+                    std::collections::BTreeMap::from_iter(nodes),
+                    owned,
+                ));
                 used.push(tree.view_id());
             }
             tree.keep_views(&used);
@@ -82,7 +101,11 @@ proptest! {
         for (id, nodes, (cursor, owned)) in views {
             let view = tree.view(id).unwrap();
             for path in &paths {
-                assert_eq!(in_view(view, path), nodes.get(path).cloned().flatten(), "{path:?}");
+                assert_eq!(
+                    in_view(view, path),
+                    nodes.get(path).cloned().flatten(),
+                    "{path:?}"
+                );
             }
             assert_eq!(list(view, cursor), owned);
         }
