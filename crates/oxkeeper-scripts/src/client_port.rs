@@ -2,9 +2,24 @@
 //! file, and last the TLS port. The order and the notes are those of ZooKeeper's
 //! `zkServer.sh status`.
 
+use crate::error::ZooCfgError;
 use crate::zoo_cfg::ZooCfg;
 use oxkeeper_config::read_text;
-use std::path::Path;
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// The client port cannot be determined.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PortError {
+    #[error(transparent)]
+    Config(#[from] ZooCfgError),
+
+    #[error("{config}: there is no client port; {notes}")]
+    NotConfigured { config: PathBuf, notes: String },
+
+    #[error("{path}: cannot read the server's ID: {error}")]
+    ReadMyId { path: PathBuf, error: io::Error },
+}
 
 /// A server's client address.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -40,24 +55,22 @@ pub fn find(config: &Path) -> Search {
 }
 
 /// The port, or why there is none.
-pub(crate) fn require(config: &Path) -> Result<ClientPort, String> {
+pub(crate) fn require(config: &Path) -> Result<ClientPort, PortError> {
     let mut unreadable = None;
     let Search { notes, found } = search(config, &mut unreadable);
 
-    let not_configured = || {
-        format!(
-            "{}: there is no client port; {}",
-            config.display(),
-            notes.join(" ")
-        )
+    let not_configured = || PortError::NotConfigured {
+        config: config.to_owned(),
+        notes: notes.join(" "),
     };
     found.ok_or_else(|| unreadable.unwrap_or_else(not_configured))
 }
 
 /// Stores the error in `unreadable` if a file cannot be read.
-pub(crate) fn search(config: &Path, unreadable: &mut Option<String>) -> Search {
+pub(crate) fn search(config: &Path, unreadable: &mut Option<PortError>) -> Search {
     let file = read_or_empty(config, unreadable);
     let mut search = Search::default();
+
     let host = file.value("clientPortAddress").unwrap_or("localhost");
     if let Some(port) = file.value("clientPort").and_then(|port| port.parse().ok()) {
         search.found = Some(ClientPort {
@@ -67,6 +80,7 @@ pub(crate) fn search(config: &Path, unreadable: &mut Option<String>) -> Search {
         });
         return search;
     }
+
     search.found = of_server_line(&file, host, &mut search.notes, unreadable);
     if search.found.is_none() {
         search.notes.push(TO_SECURE);
@@ -86,12 +100,13 @@ pub(crate) fn search(config: &Path, unreadable: &mut Option<String>) -> Search {
             search.notes.push(NO_CLIENT_PORT);
         }
     }
+
     search
 }
 
-fn read_or_empty(path: &Path, unreadable: &mut Option<String>) -> ZooCfg {
-    ZooCfg::read(path).unwrap_or_else(|error| {
-        *unreadable = Some(error);
+fn read_or_empty(path: &Path, unreadable: &mut Option<PortError>) -> ZooCfg {
+    ZooCfg::load(path).unwrap_or_else(|error| {
+        *unreadable = Some(error.into());
         ZooCfg::default()
     })
 }
@@ -102,17 +117,17 @@ fn of_server_line(
     file: &ZooCfg,
     host: &str,
     notes: &mut Vec<&'static str>,
-    unreadable: &mut Option<String>,
+    unreadable: &mut Option<PortError>,
 ) -> Option<ClientPort> {
     let data = file.value("dataDir").unwrap_or_default();
     let myid = Path::new(data).join("myid");
     let text = read_text(&myid)
         .map(Option::unwrap_or_default)
         .unwrap_or_else(|error| {
-            *unreadable = Some(format!(
-                "{}: cannot read the server's ID: {error}",
-                myid.display()
-            ));
+            *unreadable = Some(PortError::ReadMyId {
+                path: myid.clone(),
+                error,
+            });
             String::new()
         });
     let Some(id) = text
@@ -123,6 +138,7 @@ fn of_server_line(
         notes.push(NO_MYID);
         return None;
     };
+
     let key = format!("server.{id}");
     let listen = |file: &ZooCfg| Some(file.value(&key)?.rsplit_once(';')?.1.trim().to_owned());
     let listen = listen(file).or_else(|| {
@@ -132,6 +148,7 @@ fn of_server_line(
             unreadable,
         ))
     });
+
     let found = listen.and_then(|listen| {
         let (host, port) = listen.rsplit_once(':').unwrap_or((host, &listen));
         let host = host
@@ -147,14 +164,13 @@ fn of_server_line(
     if found.is_none() {
         notes.push(NOT_IN_SERVERS);
     }
+
     found
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    /// A directory that is gone when the test ends.
 
     #[test]
     fn finds_the_port_as_zookeeper_does() {

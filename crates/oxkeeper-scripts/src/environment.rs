@@ -38,6 +38,7 @@ impl Environment {
     /// ended the script, which has been reported.
     pub fn read(words: Vec<String>) -> Result<Environment, ExitCode> {
         let mut environment = Environment::new(words);
+
         // Resolved once: a sourced file may change the working directory, and `restart` comes here
         // again.
         static BIN_DIR: OnceLock<PathBuf> = OnceLock::new();
@@ -46,6 +47,7 @@ impl Environment {
             .display()
             .to_string();
         environment.set("ZOOKEEPER_PREFIX", format!("{bin}/.."));
+
         if environment.words.len() > 1 && environment.words[0] == "--config" {
             let dir = environment.words.drain(..2).nth(1).unwrap_or_default();
             environment.set("ZOOCFGDIR", dir);
@@ -56,6 +58,7 @@ impl Environment {
                 conf_dir_in_use(Path::new(&dir)).display().to_string(),
             );
         }
+
         if environment.value("ZOOCFGDIR").is_none() {
             let dirs = [
                 format!("{bin}/../conf"),
@@ -68,6 +71,7 @@ impl Environment {
                 .unwrap_or(&dirs[1]);
             environment.set("ZOOCFGDIR", found.clone());
         }
+
         // The default next to the scripts would be /usr/logs.
         let is_packaged = Path::new(&environment.text("ZOOCFGDIR")) == Path::new(PACKAGE_CONF_DIR)
             || matches!(bin.as_str(), "/usr/bin" | "/bin");
@@ -77,6 +81,7 @@ impl Environment {
         {
             environment.set("ZOO_LOG_DIR", PACKAGE_LOG_DIR.to_owned());
         }
+
         environment.set("ZOOBINDIR", bin);
         environment.source("zookeeper-env.sh")?;
         let name = environment
@@ -84,12 +89,14 @@ impl Environment {
             .unwrap_or_else(|| "zoo.cfg".into());
         environment.set("ZOOCFG", environment.in_config_dir(&name));
         environment.source("java.env")?;
+
         if environment.value("ZOO_LOG_DIR").is_none() {
             environment.set(
                 "ZOO_LOG_DIR",
                 format!("{}/../logs", environment.text("ZOOBINDIR")),
             );
         }
+
         Ok(environment)
     }
 
@@ -197,6 +204,7 @@ impl Environment {
                 crate::note(&format!("{path}: {error}; continuing without its settings"));
                 return Ok(());
             }
+
             let changes = shell_file::read(Path::new(&path), self)?;
             self.change(&changes);
         }
@@ -214,6 +222,7 @@ fn found_in_path(name: &str) -> PathBuf {
     {
         return path.into();
     }
+
     let dirs = std::env::var_os("PATH").unwrap_or_default();
     std::env::split_paths(&dirs)
         .map(|dir| dir.join(name))
@@ -230,15 +239,17 @@ fn bin_dir(called: &str) -> PathBuf {
         found_in_path(called)
     };
     let dir = called.parent().unwrap_or(Path::new(""));
-    let whole = std::env::current_dir().unwrap_or_default().join(dir);
-    let mut plain = PathBuf::new();
-    for part in whole.components() {
+    let absolute = std::env::current_dir().unwrap_or_default().join(dir);
+
+    let mut normalized = PathBuf::new();
+    for part in absolute.components() {
         match part {
             Component::CurDir => {}
             // Like a shell, without resolving links.
-            Component::ParentDir => drop(plain.pop()),
-            part => plain.push(part),
+            Component::ParentDir => drop(normalized.pop()),
+            part => normalized.push(part),
         }
     }
-    plain
+
+    normalized
 }

@@ -10,8 +10,11 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
+#[allow(deprecated)]
+pub use crate::legacy::PATIENCE;
+
 /// The default timeout, as in ZooKeeper's `FourLetterWordMain`.
-pub const PATIENCE: Duration = Duration::from_secs(5);
+pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// `None` is plaintext.
 pub type Tls = Option<Arc<Context>>;
@@ -28,7 +31,7 @@ pub fn ask(host: &str, port: u16, tls: &Tls, word: &str, timeout: Duration) -> i
 
 /// Prints the response and a line feed, as `FourLetterWordMain` does.
 pub fn print(host: &str, port: u16, tls: &Tls, word: &str) -> ExitCode {
-    match ask(host, port, tls, word, PATIENCE) {
+    match ask(host, port, tls, word, DEFAULT_TIMEOUT) {
         Ok(response) if response.is_empty() && !MAY_BE_EMPTY.contains(&word) => fail(&format!(
             "{host}:{port}: connection closed without a response; check the word, and whether the \
              port requires TLS"
@@ -66,7 +69,7 @@ mod tests {
     use std::io::Read;
     use std::net::TcpListener;
 
-    fn serving(answer: &'static [u8]) -> u16 {
+    fn serving(response: &'static [u8]) -> u16 {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
         std::thread::spawn(move || {
@@ -74,7 +77,7 @@ mod tests {
             let mut word = [0; 4];
             socket.read_exact(&mut word).unwrap();
             assert_eq!(&word, b"ruok");
-            socket.write_all(answer).unwrap();
+            socket.write_all(response).unwrap();
         });
         port
     }
@@ -82,11 +85,25 @@ mod tests {
     #[test]
     fn returns_the_whole_response() {
         assert_eq!(
-            ask("localhost", serving(b"imok"), &None, "ruok", PATIENCE).unwrap(),
+            ask(
+                "localhost",
+                serving(b"imok"),
+                &None,
+                "ruok",
+                DEFAULT_TIMEOUT
+            )
+            .unwrap(),
             "imok"
         );
         assert_eq!(
-            ask("127.0.0.1", serving(b"im\xffok"), &None, "ruok", PATIENCE).unwrap(),
+            ask(
+                "127.0.0.1",
+                serving(b"im\xffok"),
+                &None,
+                "ruok",
+                DEFAULT_TIMEOUT
+            )
+            .unwrap(),
             "im\u{fffd}ok"
         );
     }
@@ -100,11 +117,12 @@ mod tests {
             error.to_string(),
             format!("127.0.0.1:{port}: no response within 50ms")
         );
+
         // Nothing can listen on this port, whereas a dropped listener may live on in a forked
         // child.
         let held = std::net::TcpStream::connect(silent.local_addr().unwrap()).unwrap();
         let port = held.local_addr().unwrap().port();
-        let error = ask("127.0.0.1", port, &None, "ruok", PATIENCE).unwrap_err();
+        let error = ask("127.0.0.1", port, &None, "ruok", DEFAULT_TIMEOUT).unwrap_err();
         assert!(
             error
                 .to_string()

@@ -2,15 +2,60 @@
 //! match ZooKeeper's script. A directory in use by a server is never touched, even with `--force`.
 
 use crate::environment::Environment;
+use crate::error::ZooCfgError;
 use crate::zoo_cfg::ZooCfg;
-use crate::{FAILED, say};
+use crate::{FAILED, print_out};
 use oxkeeper_storage::names::{INITIALIZE, VERSION_DIR};
-use oxkeeper_storage::{DirLock, Dirs};
+use oxkeeper_storage::{DirLock, Dirs, StorageError};
 use std::io::{self, ErrorKind};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-/// What is to be done.
+/// Why the directories were not initialized.
+#[derive(Debug, thiserror::Error)]
+enum InitError {
+    #[error(transparent)]
+    Config(#[from] ZooCfgError),
+
+    #[error(transparent)]
+    Lock(#[from] StorageError),
+
+    #[error("{option}: expected a value\n{usage}")]
+    MissingValue { option: String, usage: String },
+
+    #[error("Unknown option: {option}\n{usage}")]
+    UnknownOption { option: String, usage: String },
+
+    #[error("{usage}")]
+    Help { usage: String },
+
+    #[error("--myid={id}: expected the number of this server's server.N line")]
+    InvalidMyId { id: String },
+
+    #[error("Unable to find config file at {config}")]
+    MissingConfig { config: String },
+
+    #[error("Unable to determine dataDir from {config}")]
+    MissingDataDir { config: String },
+
+    #[error(
+        "ZooKeeper {kind} directory already exists at {dir} (or use --force to force \
+         re-initialization)"
+    )]
+    AlreadyExists { kind: &'static str, dir: String },
+
+    #[error(
+        "cannot {action} {path}: {error}; run this as the server's user, or correct the \
+         configuration"
+    )]
+    Io {
+        action: &'static str,
+        path: PathBuf,
+        error: io::Error,
+    },
+}
+
+/// The parsed command line.
 struct Task {
     config: String,
     my_id: Option<String>,
@@ -26,19 +71,20 @@ pub fn run(words: Vec<String>) -> ExitCode {
     match done {
         Ok(()) => ExitCode::SUCCESS,
         // On standard output, as ZooKeeper's.
-        Err(text) => {
-            say(&format!("{text}\n"));
+        Err(error) => {
+            print_out(&format!("{error}\n"));
             ExitCode::from(FAILED)
         }
     }
 }
 
-fn task(environment: &Environment) -> Result<Task, String> {
+fn task(environment: &Environment) -> Result<Task, InitError> {
     let mut task = Task {
         config: environment.text("ZOOCFG"),
         my_id: None,
         force: false,
     };
+
     let mut words = environment.words.iter();
     while let Some(word) = words.next().filter(|word| !word.is_empty()) {
         let (option, joined) = word
@@ -52,20 +98,32 @@ fn task(environment: &Environment) -> Result<Task, String> {
                 .filter(|value| !value.is_empty());
             value
                 .map(str::to_owned)
-                .ok_or_else(|| format!("{option}: expected a value\n{}", usage(environment)))
+                .ok_or_else(|| InitError::MissingValue {
+                    option: option.to_owned(),
+                    usage: usage(environment),
+                })
         };
+
         match option {
             "--configfile" => task.config = value()?,
             "--myid" => task.my_id = Some(value()?),
             "--force" if joined.is_none() => task.force = true,
-            "-h" | "--help" if joined.is_none() => return Err(usage(environment)),
-            _ => return Err(format!("Unknown option: {word}\n{}", usage(environment))),
+            "-h" | "--help" if joined.is_none() => {
+                return Err(InitError::Help {
+                    usage: usage(environment),
+                });
+            }
+            _ => {
+                return Err(InitError::UnknownOption {
+                    option: word.clone(),
+                    usage: usage(environment),
+                });
+            }
         }
     }
+
     match &task.my_id {
-        Some(id) if id.parse::<i64>().is_err() => Err(format!(
-            "--myid={id}: expected the number of this server's server.N line"
-        )),
+        Some(id) if id.parse::<i64>().is_err() => Err(InitError::InvalidMyId { id: id.clone() }),
         _ => Ok(task),
     }
 }
@@ -91,73 +149,89 @@ fn usage(environment: &Environment) -> String {
     .concat()
 }
 
-fn initialize(task: &Task) -> Result<(), String> {
+fn initialize(task: &Task) -> Result<(), InitError> {
     let config = Path::new(&task.config);
     if matches!(config.try_exists(), Ok(false)) {
-        return Err(format!("Unable to find config file at {}", task.config));
+        return Err(InitError::MissingConfig {
+            config: task.config.clone(),
+        });
     }
-    let zoo_cfg = ZooCfg::read(config)?;
+
+    let zoo_cfg = ZooCfg::load(config)?;
     let Some(data_dir) = zoo_cfg.value("dataDir") else {
-        return Err(format!("Unable to determine dataDir from {}", task.config));
+        return Err(InitError::MissingDataDir {
+            config: task.config.clone(),
+        });
     };
     let log_dir = zoo_cfg.value("dataLogDir");
+
     if task.force {
-        say("Force enabled, data/txnlog directories will be re-initialized\n");
+        print_out("Force enabled, data/txnlog directories will be re-initialized\n");
     } else {
-        let there = |(what, dir): (&str, &str)| {
-            let text = format!(
-                "ZooKeeper {what} directory already exists at {dir} (or use --force to force \
-                 re-initialization)"
-            );
-            Path::new(dir).join(VERSION_DIR).is_dir().then_some(text)
-        };
-        if let Some(text) = there(("data", data_dir)).or_else(|| there(("txnlog", log_dir?))) {
-            return Err(text);
+        check_uninitialized("data", data_dir)?;
+        if let Some(log_dir) = log_dir {
+            check_uninitialized("txnlog", log_dir)?;
         }
     }
+
     std::fs::create_dir_all(data_dir)
-        .map_err(|error| cannot("create the directory", Path::new(data_dir), &error))?;
+        .map_err(|error| cannot("create the directory", Path::new(data_dir), error))?;
     let dirs = Dirs::new(Path::new(data_dir), log_dir.map(Path::new));
-    let _lock = DirLock::for_dirs(&dirs, false).map_err(|error| error.to_string())?;
+    let _lock = DirLock::for_dirs(&dirs, false)?;
     for dir in [Some(data_dir), log_dir].into_iter().flatten() {
         empty(Path::new(dir))?;
     }
+
     match &task.my_id {
         Some(id) => {
-            say(&format!("Using myid of {id}\n"));
+            print_out(&format!("Using myid of {id}\n"));
             write(&Path::new(data_dir).join("myid"), &format!("{id}\n"))?;
         }
-        None => say(&format!(
+        None => print_out(&format!(
             "No myid provided, be sure to specify it in {data_dir}/myid if using non-standalone\n"
         )),
     }
     write(&Path::new(data_dir).join(INITIALIZE), "")
 }
 
+fn check_uninitialized(kind: &'static str, dir: &str) -> Result<(), InitError> {
+    if Path::new(dir).join(VERSION_DIR).is_dir() {
+        return Err(InitError::AlreadyExists {
+            kind,
+            dir: dir.to_owned(),
+        });
+    }
+
+    Ok(())
+}
+
 /// Removes the server's files from the directory, and nothing else.
-fn empty(dir: &Path) -> Result<(), String> {
+fn empty(dir: &Path) -> Result<(), InitError> {
     let versions = dir.join(VERSION_DIR);
     let my_id = dir.join("myid");
-    let gone = |result: io::Result<()>| {
+    let ignore_missing = |result: io::Result<()>| {
         result.or_else(|error| match error.kind() {
             ErrorKind::NotFound => Ok(()),
             _ => Err(error),
         })
     };
-    gone(std::fs::remove_file(&my_id)).map_err(|error| cannot("remove", &my_id, &error))?;
-    gone(std::fs::remove_dir_all(&versions))
-        .map_err(|error| cannot("remove", &versions, &error))?;
+
+    ignore_missing(std::fs::remove_file(&my_id))
+        .map_err(|error| cannot("remove", &my_id, error))?;
+    ignore_missing(std::fs::remove_dir_all(&versions))
+        .map_err(|error| cannot("remove", &versions, error))?;
     std::fs::create_dir_all(&versions)
-        .map_err(|error| cannot("create the directory", &versions, &error))
+        .map_err(|error| cannot("create the directory", &versions, error))
 }
 
-fn write(path: &Path, text: &str) -> Result<(), String> {
-    std::fs::write(path, text).map_err(|error| cannot("write", path, &error))
+fn write(path: &Path, text: &str) -> Result<(), InitError> {
+    std::fs::write(path, text).map_err(|error| cannot("write", path, error))
 }
 
-fn cannot(what: &str, path: &Path, error: &io::Error) -> String {
-    format!(
-        "cannot {what} {}: {error}; run this as the server's user, or correct the configuration",
-        path.display()
-    )
+fn cannot(action: &'static str, path: &Path, error: io::Error) -> InitError {
+    InitError::Io {
+        action,
+        path: path.to_owned(),
+        error,
+    }
 }

@@ -5,17 +5,25 @@
 //! four-letter words.
 
 pub mod client_port;
+mod client_tls;
 pub mod container;
 pub mod environment;
+mod error;
 pub mod four_letter;
 pub mod initialize;
+#[doc(hidden)]
+pub mod internal;
+mod legacy;
 pub mod links;
 mod process_state;
 pub mod server_script;
 mod shell_file;
-pub mod tls;
 pub mod zoo_cfg;
 
+#[doc(hidden)]
+pub use legacy::tls;
+
+use std::fmt::Display;
 use std::io::Write;
 use std::process::ExitCode;
 
@@ -23,7 +31,7 @@ use std::process::ExitCode;
 const FAILED: u8 = 1;
 
 /// Writes to standard output and flushes. A closed pipe is ignored.
-fn say(text: &str) {
+fn print_out(text: &str) {
     let mut out = std::io::stdout();
     let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());
 }
@@ -35,12 +43,14 @@ fn own_binary() -> std::io::Result<std::path::PathBuf> {
 }
 
 /// A line on standard error.
-fn note(line: &str) {
+fn note(line: &(impl Display + ?Sized)) {
+    // Standard error is unbuffered, so formatting into it would write the text in pieces.
+    let line = line.to_string();
     let _ = writeln!(std::io::stderr(), "{line}");
 }
 
 /// Prints a line on standard error, and returns the failure status.
-fn fail(line: &str) -> ExitCode {
+fn fail(line: &(impl Display + ?Sized)) -> ExitCode {
     note(line);
     ExitCode::from(FAILED)
 }

@@ -3,6 +3,23 @@
 
 use rustix::fs::{Mode, RawMode};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, umask};
+use std::io;
+
+/// The shell's state cannot be applied to this process.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum AdoptError {
+    #[error("the shell did not report its umask")]
+    MissingUmask,
+
+    #[error("cannot apply ulimit -{letter}: {error}")]
+    Limit {
+        letter: char,
+        error: rustix::io::Errno,
+    },
+
+    #[error("cannot change to directory {dir}: {error}")]
+    Directory { dir: String, error: io::Error },
+}
 
 /// The option letters of `ulimit`.
 const LIMITS: [(char, Resource); 9] = [
@@ -29,12 +46,13 @@ pub(crate) fn report_script() -> String {
 }
 
 /// Applies what [`report_script`] printed.
-pub(crate) fn adopt(report: &str, is_bash: bool) -> Result<(), String> {
+pub(crate) fn adopt(report: &str, is_bash: bool) -> Result<(), AdoptError> {
     let mut lines = report.splitn(2 * LIMITS.len() + 2, '\n');
     let mut line = || lines.next().unwrap_or_default();
-    let mask =
-        RawMode::from_str_radix(line(), 8).map_err(|_| "the shell did not report its umask")?;
+
+    let mask = RawMode::from_str_radix(line(), 8).map_err(|_| AdoptError::MissingUmask)?;
     umask(Mode::from_raw_mode(mask));
+
     for (letter, resource) in LIMITS {
         let unit = match letter {
             'n' | 'u' | 't' => 1,
@@ -47,17 +65,19 @@ pub(crate) fn adopt(report: &str, is_bash: bool) -> Result<(), String> {
             maximum: limit(line(), unit, old.maximum),
         };
         if new != old {
-            setrlimit(resource, new)
-                .map_err(|error| format!("cannot apply ulimit -{letter}: {error}"))?;
+            setrlimit(resource, new).map_err(|error| AdoptError::Limit { letter, error })?;
         }
     }
+
     let dir = line().trim_end_matches('\n');
     // An inherited directory may be one that this user cannot enter again.
     if dir.is_empty() || std::env::current_dir().is_ok_and(|old| old.to_string_lossy() == dir) {
         return Ok(());
     }
-    std::env::set_current_dir(dir)
-        .map_err(|error| format!("cannot change to directory {dir}: {error}"))
+    std::env::set_current_dir(dir).map_err(|error| AdoptError::Directory {
+        dir: dir.to_owned(),
+        error,
+    })
 }
 
 /// `None` is unlimited. `old` is kept if the shell only rounded it, or does not know this limit.

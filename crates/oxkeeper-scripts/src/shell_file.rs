@@ -2,7 +2,7 @@
 //! line.
 
 use crate::environment::Environment;
-use crate::{FAILED, fail, note, process_state, say};
+use crate::{FAILED, fail, note, print_out, process_state};
 use oxkeeper_config::text::{self, Encoding};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -39,20 +39,23 @@ pub(crate) fn read(path: &Path, environment: &Environment) -> Result<Changes, Ex
     let bytes = std::fs::read(path).map_err(unreadable)?;
     let (source, encoding) = text::decode(&bytes).map_err(unreadable)?;
     let Some(shell) = SHELLS.iter().find(|shell| Path::new(shell).exists()) else {
-        return plain(path, &source, environment);
+        return read_without_shell(path, &source, environment);
     };
+
     let mut command = Command::new(shell);
     // A shell would misread CRLF, a byte order mark or UTF-16, so such a file is passed as decoded
     // text.
-    let load =
-        if source.contains("\r\n") || encoding != Encoding::Latin1 && source.as_bytes() != bytes {
-            command.env("OXKEEPER_SHELL_TEXT", source.replace("\r\n", "\n"));
-            "eval \"$OXKEEPER_SHELL_TEXT\""
-        } else {
-            ". \"$OXKEEPER_SHELL_FILE\""
-        };
+    let needs_decoding =
+        source.contains("\r\n") || (encoding != Encoding::Latin1 && source.as_bytes() != bytes);
+    let load = if needs_decoding {
+        command.env("OXKEEPER_SHELL_TEXT", source.replace("\r\n", "\n"));
+        "eval \"$OXKEEPER_SHELL_TEXT\""
+    } else {
+        ". \"$OXKEEPER_SHELL_FILE\""
+    };
     let report = process_state::report_script();
     let script = format!("set -a; {load}; printf '\\0\\0'; {report}; printf '\\0\\0'; exec env -0");
+
     // Pass the arguments as ZooKeeper does, because some files set other variables for `start`.
     command
         .args(["-c", &script, &environment.called])
@@ -67,9 +70,10 @@ pub(crate) fn read(path: &Path, environment: &Environment) -> Result<Changes, Ex
             path.display()
         ))
     })?;
+
     let text = String::from_utf8_lossy(&output.stdout);
     let [printed, state, variables] = text.splitn(3, MARK).collect::<Vec<_>>()[..] else {
-        say(&text);
+        print_out(&text);
         let code = output
             .status
             .code()
@@ -82,11 +86,13 @@ pub(crate) fn read(path: &Path, environment: &Environment) -> Result<Changes, Ex
         ));
         return Err(ExitCode::from(code));
     };
-    say(printed);
+
+    print_out(printed);
     process_state::adopt(state, shell.ends_with("bash"))
         .map_err(|error| fail(&format!("{}: {error}", path.display())))?;
+
     if variables.is_empty() {
-        return plain(path, &source, environment);
+        return read_without_shell(path, &source, environment);
     }
     Ok(changes(variables, environment))
 }
@@ -96,14 +102,17 @@ fn changes(variables: &str, environment: &Environment) -> Changes {
         .split('\0')
         .filter_map(|variable| variable.split_once('='))
         .collect();
+
     let set = now
         .iter()
         .filter(|(name, value)| environment.text(name) != **value);
     let set = set.map(|(name, value)| ((*name).to_owned(), Some((*value).to_owned())));
+
     let before = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     let gone = before
         .filter(|name| !now.contains_key(name.as_str()))
         .map(|name| (name, None));
+
     set.chain(gone)
         .filter(|(name, _)| !SHELL_VARIABLES.contains(&name.as_str()))
         .collect()
@@ -111,7 +120,11 @@ fn changes(variables: &str, environment: &Environment) -> Changes {
 
 /// Without a shell, only `NAME=value` and `export NAME=value` are understood, with `$NAME` in the
 /// value. Other lines are reported.
-fn plain(path: &Path, text: &str, environment: &Environment) -> Result<Changes, ExitCode> {
+fn read_without_shell(
+    path: &Path,
+    text: &str,
+    environment: &Environment,
+) -> Result<Changes, ExitCode> {
     let mut changes = Changes::new();
     let mut known = environment.clone();
     for (at, line) in text.lines().enumerate() {
@@ -119,6 +132,7 @@ fn plain(path: &Path, text: &str, environment: &Environment) -> Result<Changes, 
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
+
         match assignment(line, &known) {
             Some((name, value)) => {
                 changes.insert(name.to_owned(), Some(value));
@@ -140,6 +154,7 @@ fn plain(path: &Path, text: &str, environment: &Environment) -> Result<Changes, 
             }
         }
     }
+
     Ok(changes)
 }
 
@@ -150,6 +165,7 @@ fn assignment<'a>(line: &'a str, known: &Environment) -> Option<(&'a str, String
     if !is_name || name.starts_with(|c: char| c.is_ascii_digit()) {
         return None;
     }
+
     let inside = |quote: char| {
         value
             .strip_prefix(quote)?
@@ -169,6 +185,7 @@ fn assignment<'a>(line: &'a str, known: &Environment) -> Option<(&'a str, String
         }
         (None, None) => expand(value, known)?,
     };
+
     Some((name, value))
 }
 
@@ -177,6 +194,7 @@ fn expand(text: &str, known: &Environment) -> Option<String> {
     if text.contains(['`', '\\']) {
         return None;
     }
+
     let mut parts = text.split('$');
     let mut out = parts.next()?.to_owned();
     for part in parts {
@@ -193,6 +211,7 @@ fn expand(text: &str, known: &Environment) -> Option<String> {
         out.push_str(&known.text(name));
         out.push_str(rest);
     }
+
     Some(out)
 }
 
@@ -203,7 +222,7 @@ mod tests {
     #[test]
     fn without_a_shell_a_line_with_properties_is_never_skipped() {
         let read = |text| {
-            plain(
+            read_without_shell(
                 Path::new("java.env"),
                 text,
                 &Environment::empty("zkServer.sh"),
@@ -219,6 +238,7 @@ mod tests {
         known.change(&Changes::from([("FLAGS".into(), Some("-Da=b".into()))]));
         let value =
             |line: &str| assignment(line, &known).map(|(name, value)| format!("{name}={value}"));
+
         for (line, expected) in [
             ("ZOO_LOG_DIR=/var/log/zk", Some("ZOO_LOG_DIR=/var/log/zk")),
             ("export  A=", Some("A=")),

@@ -1,5 +1,6 @@
 //! Single configuration values, for commands that query a server without starting one.
 
+use crate::error::ZooCfgError;
 use oxkeeper_config::{is_misspelling, properties, read_text};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,24 +10,26 @@ use std::path::{Path, PathBuf};
 pub struct ZooCfg(Vec<properties::Entry>);
 
 impl ZooCfg {
-    /// An error includes the next step.
-    pub fn read(path: &Path) -> Result<ZooCfg, String> {
-        let shown = path.display();
+    /// Reads and parses the file. Not API.
+    #[doc(hidden)]
+    pub fn load(path: &Path) -> Result<ZooCfg, ZooCfgError> {
         let text =
             read_text(path).and_then(|text| text.ok_or_else(|| io::ErrorKind::NotFound.into()));
         let text = text.map_err(|error| match error.kind() {
-            io::ErrorKind::NotFound => {
-                format!("{shown}: configuration file not found; create it, or use --config")
-            }
-            _ => format!("{shown}: cannot read the configuration file: {error}"),
+            io::ErrorKind::NotFound => ZooCfgError::NotFound {
+                path: path.to_owned(),
+            },
+            _ => ZooCfgError::Read {
+                path: path.to_owned(),
+                error,
+            },
         })?;
-        let mut entries = properties::parse(&text).map_err(|error| {
-            format!(
-                "{shown}:{}: expected four hexadecimal digits after \\u; write \\\\ for a \
-                 backslash",
-                error.line
-            )
+
+        let mut entries = properties::parse(&text).map_err(|error| ZooCfgError::Escape {
+            path: path.to_owned(),
+            line: error.line,
         })?;
+
         for entry in entries
             .iter_mut()
             .filter(|entry| ["dataDir", "dataLogDir"].contains(&entry.key.as_str()))
@@ -36,6 +39,7 @@ impl ZooCfg {
                 entry.value = dir;
             }
         }
+
         Ok(ZooCfg(entries))
     }
 

@@ -2,6 +2,7 @@
 //! them. It reads no files except those that a `..._FILE` variable names.
 
 use super::bitnami_auth;
+use super::error::PlanError;
 use super::plan::Plan;
 use super::variables::Variables;
 use oxkeeper_config::read_text;
@@ -97,7 +98,7 @@ const OTHERS_FROM_FILES: &[&str] = &[
     "JVMFLAGS",
 ];
 
-pub(crate) fn is_meant(variables: &Variables) -> bool {
+pub(crate) fn is_selected(variables: &Variables) -> bool {
     selected_by(variables).is_some()
 }
 
@@ -110,15 +111,17 @@ pub(super) fn selected_by(variables: &Variables) -> Option<String> {
 }
 
 /// An error names the unsupported variable and the next step.
-pub(crate) fn plan(mut variables: Variables) -> Result<Plan, String> {
+pub(crate) fn plan(mut variables: Variables) -> Result<Plan, PlanError> {
     let mut notes = read_files(&mut variables)?;
-    refuse(&variables)?;
+    check_security_switches(&variables)?;
+
     let data_dir = variables.below_root("/bitnami/zookeeper/data");
     let log_dir = variables.below_root("/opt/bitnami/zookeeper/logs");
     let data_log_dir = variables
         .value("ZOO_DATA_LOG_DIR")
         .map(|dir| variables.below_root(dir));
     let port = variables.value("ZOO_PORT_NUMBER").unwrap_or("2181");
+
     let mut file = Entries::default();
     file.set("dataDir", &data_dir.display().to_string());
     if let Some(dir) = &data_log_dir {
@@ -138,12 +141,14 @@ pub(crate) fn plan(mut variables: Variables) -> Result<Plan, String> {
             },
         );
     }
+
     for (key, value) in servers(variables.value("ZOO_SERVERS").unwrap_or_default(), port)? {
         file.set(&key, &value);
     }
     for (key, value) in tls(&variables)? {
         file.set(&key, value);
     }
+
     if variables.is_yes("ZOO_ENABLE_PROMETHEUS_METRICS") {
         file.set(
             "metricsProvider.className",
@@ -157,9 +162,11 @@ pub(crate) fn plan(mut variables: Variables) -> Result<Plan, String> {
         );
         file.set("metricsProvider.exportJvmInfo", "true");
     }
+
     for (name, value) in variables.with_prefix("ZOO_CFG_") {
         file.set(&name.replace('_', "."), value);
     }
+
     if variables.value("ZOO_HEAP_SIZE").is_some() {
         notes.push("ZOO_HEAP_SIZE is ignored: there is no Java heap".into());
     }
@@ -187,7 +194,7 @@ pub(crate) fn plan(mut variables: Variables) -> Result<Plan, String> {
     })
 }
 
-fn refuse(variables: &Variables) -> Result<(), String> {
+fn check_security_switches(variables: &Variables) -> Result<(), PlanError> {
     for name in [
         "ZOO_ENABLE_AUTH",
         "ZOO_ENABLE_QUORUM_AUTH",
@@ -195,75 +202,83 @@ fn refuse(variables: &Variables) -> Result<(), String> {
         "ZOO_TLS_QUORUM_ENABLE",
     ] {
         let value = variables.or(name, "");
-        if !variables.is_yes(name)
-            && !matches!(
-                value.trim().to_lowercase().as_str(),
-                "" | "0" | "no" | "false" | "off"
-            )
-        {
-            return Err(format!("{name}: expected yes or no, got {value:?}"));
+        let is_no = matches!(
+            value.trim().to_lowercase().as_str(),
+            "" | "0" | "no" | "false" | "off"
+        );
+        if !variables.is_yes(name) && !is_no {
+            return Err(PlanError::NotYesOrNo {
+                name,
+                value: value.to_owned(),
+            });
         }
     }
-    if ![
+
+    let access_modes = [
         "ZOO_ENABLE_AUTH",
         "ALLOW_ANONYMOUS_LOGIN",
         "ALLOW_EMPTY_PASSWORD",
-    ]
-    .iter()
-    .any(|name| variables.is_yes(name))
-    {
-        return Err("authentication is disabled; set ZOO_ENABLE_AUTH=yes, or \
-                    ALLOW_ANONYMOUS_LOGIN=yes to allow anonymous clients"
-            .into());
+    ];
+    if !access_modes.iter().any(|name| variables.is_yes(name)) {
+        return Err(PlanError::AuthDisabled);
     }
+
     Ok(())
 }
 
 /// Turns a list separated by blanks, commas or semicolons into configuration lines. A single server
 /// is no ensemble.
-fn servers(list: &str, client_port: &str) -> Result<Vec<(String, String)>, String> {
+fn servers(list: &str, client_port: &str) -> Result<Vec<(String, String)>, PlanError> {
     let entries: Vec<&str> = list
         .split([' ', '\t', '\n', ',', ';'])
         .filter(|entry| !entry.is_empty())
         .collect();
     let with_ids = list.contains("::");
+
     let mut lines = Vec::new();
     for (at, entry) in entries.iter().enumerate() {
         let (server, id) = match entry.rsplit_once("::") {
             Some((server, id)) if with_ids => (server, id.to_owned()),
             _ => (*entry, (at + 1).to_string()),
         };
-        let is_number =
-            |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-        let plain = server
-            .strip_suffix(":observer")
-            .or(server.strip_suffix(":participant"))
-            .unwrap_or(server);
-        let mut parts = plain.rsplitn(3, ':');
-        let ports = parts.next().is_some_and(is_number) && parts.next().is_some_and(is_number);
-        if !ports
-            || parts.next().unwrap_or_default().is_empty()
-            || !is_number(&id)
-            || entry.contains("::") != with_ids
-        {
-            let id = if with_ids { "::id" } else { "" };
-            return Err(format!(
-                "ZOO_SERVERS: expected host:port:port{id} or host:port:port:observer{id}, got \
-                 '{entry}'"
-            ));
+        if !is_server_address(server) || !is_number(&id) || entry.contains("::") != with_ids {
+            let id_suffix = if with_ids { "::id" } else { "" };
+            return Err(PlanError::BitnamiServer {
+                id_suffix,
+                entry: (*entry).to_owned(),
+            });
         }
+
         lines.push((format!("server.{id}"), format!("{server};{client_port}")));
     }
+
     Ok(if lines.len() > 1 { lines } else { Vec::new() })
 }
 
+/// Whether `server` is `host:port:port`, with an optional role.
+fn is_server_address(server: &str) -> bool {
+    let plain = server
+        .strip_suffix(":observer")
+        .or(server.strip_suffix(":participant"))
+        .unwrap_or(server);
+
+    let mut parts = plain.rsplitn(3, ':');
+    let has_ports = parts.next().is_some_and(is_number) && parts.next().is_some_and(is_number);
+    has_ports && parts.next().is_some_and(|host| !host.is_empty())
+}
+
+fn is_number(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
+}
+
 /// The store settings and TLS switches. As in Bitnami's image, the plaintext port stays open.
-fn tls(variables: &Variables) -> Result<Vec<(String, &str)>, String> {
+fn tls(variables: &Variables) -> Result<Vec<(String, &str)>, PlanError> {
     let mut entries = Vec::new();
-    for (begin, auth, prefix) in TLS {
-        if !variables.is_yes(&format!("{begin}_ENABLE")) {
+    for (group, auth, prefix) in TLS {
+        if !variables.is_yes(&format!("{group}_ENABLE")) {
             continue;
         }
+
         match prefix {
             "ssl." => entries.push((
                 "secureClientPort".into(),
@@ -271,39 +286,41 @@ fn tls(variables: &Variables) -> Result<Vec<(String, &str)>, String> {
             )),
             _ => entries.push(("sslQuorum".into(), "true")),
         }
+
         match variables.value(auth).unwrap_or("need") {
             known @ ("none" | "want" | "need") => {
                 entries.push((format!("{prefix}clientAuth"), known))
             }
             other => {
-                return Err(format!(
-                    "{auth}: expected none, want or need, got '{other}'"
-                ));
+                return Err(PlanError::ClientAuth {
+                    name: auth,
+                    value: other.to_owned(),
+                });
             }
         }
-        for (end, variable, is_needed) in STORES {
-            let name = format!("{begin}_{variable}");
+
+        for (suffix, variable, is_needed) in STORES {
+            let name = format!("{group}_{variable}");
             match variables.value(&name) {
-                Some(value) => entries.push((format!("{prefix}{end}"), value)),
+                Some(value) => entries.push((format!("{prefix}{suffix}"), value)),
                 None if is_needed => {
-                    return Err(format!(
-                        "{name}: expected the path of a store, since {begin}_ENABLE is set"
-                    ));
+                    return Err(PlanError::MissingStore { name, group });
                 }
                 None => {}
             }
         }
     }
+
     Ok(entries)
 }
 
-fn peer_type(variables: &Variables) -> Result<Option<String>, String> {
+fn peer_type(variables: &Variables) -> Result<Option<String>, PlanError> {
     match variables.value("ZOO_PEER_TYPE") {
         None => Ok(None),
         Some(known @ ("observer" | "participant")) => Ok(Some(known.to_owned())),
-        Some(other) => Err(format!(
-            "ZOO_PEER_TYPE: expected observer or participant, got '{other}'"
-        )),
+        Some(other) => Err(PlanError::PeerType {
+            value: other.to_owned(),
+        }),
     }
 }
 
@@ -317,6 +334,7 @@ fn exports(variables: &Variables) -> Vec<(&'static str, String)> {
     };
     let flags = variables.value("JVMFLAGS").unwrap_or_default();
     let flags = format!("{flags}{fips} -Dzookeeper.electionPortBindRetry=0");
+
     let level = variables
         .value("ZOO_LOG_LEVEL")
         .map(|level| ("OXKEEPER_LOG", level.to_lowercase()));
@@ -328,12 +346,13 @@ fn exports(variables: &Variables) -> Vec<(&'static str, String)> {
 
 /// Replaces variables with the content of their `_FILE`. An unreadable file gives a warning, as in
 /// Bitnami's scripts, or an error if it may hold a security setting.
-fn read_files(variables: &mut Variables) -> Result<Vec<String>, String> {
+fn read_files(variables: &mut Variables) -> Result<Vec<String>, PlanError> {
     let keys = KEYS
         .iter()
         .map(|(_, variable, _)| *variable)
         .chain(SWITCHES.iter().map(|(_, variable)| *variable));
     let credentials = bitnami_auth::CREDENTIALS.as_flattened();
+
     let mut notes = Vec::new();
     for name in keys
         .chain(credentials.iter().copied())
@@ -343,6 +362,11 @@ fn read_files(variables: &mut Variables) -> Result<Vec<String>, String> {
         let Some(path) = variables.value(&format!("{name}_FILE")).map(str::to_owned) else {
             continue;
         };
+
+        let is_security_setting = credentials.contains(&name)
+            || ["AUTH", "TLS", "FIPS", "JVMFLAGS"]
+                .iter()
+                .any(|part| name.contains(part));
         match read_text(&variables.below_root(&path))
             .and_then(|text| text.ok_or(ErrorKind::NotFound.into()))
         {
@@ -350,20 +374,13 @@ fn read_files(variables: &mut Variables) -> Result<Vec<String>, String> {
                 name,
                 text.replace("\r\n", "\n").trim_end_matches('\n').to_owned(),
             ),
-            Err(error)
-                if credentials.contains(&name)
-                    || ["AUTH", "TLS", "FIPS", "JVMFLAGS"]
-                        .iter()
-                        .any(|part| name.contains(part)) =>
-            {
-                return Err(format!(
-                    "{name}_FILE={path}: {error}; mount a readable file there, or unset the \
-                     variable"
-                ));
+            Err(error) if is_security_setting => {
+                return Err(PlanError::VariableFile { name, path, error });
             }
             Err(error) => notes.push(format!("{name}_FILE={path} is ignored: {error}")),
         }
     }
+
     Ok(notes)
 }
 

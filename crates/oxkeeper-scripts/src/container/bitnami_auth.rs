@@ -1,5 +1,6 @@
 //! Bitnami's SASL variables: the JAAS file and the settings that they stand for.
 
+use super::error::PlanError;
 use super::variables::Variables;
 use oxkeeper_config::jvm;
 use std::fmt;
@@ -39,6 +40,7 @@ pub(crate) fn settings(variables: &Variables) -> Vec<(&'static str, String)> {
             lines.push(("sessionRequireClientSASLAuth", "true"));
         }
     }
+
     if variables.is_yes("ZOO_ENABLE_QUORUM_AUTH") {
         let keys = [
             "quorum.auth.enableSasl",
@@ -47,6 +49,7 @@ pub(crate) fn settings(variables: &Variables) -> Vec<(&'static str, String)> {
         ];
         lines.extend(keys.map(|key| (key, "true")));
     }
+
     let given = |key: &str| variables.value(&format!("ZOO_CFG_{}", key.replace('.', "_")));
     lines
         .into_iter()
@@ -54,9 +57,10 @@ pub(crate) fn settings(variables: &Variables) -> Vec<(&'static str, String)> {
         .collect()
 }
 
-pub(crate) fn credentials(variables: &Variables) -> Result<Auth, String> {
+pub(crate) fn credentials(variables: &Variables) -> Result<Auth, PlanError> {
     let mut auth = Auth::default();
     let is_set = |names: &[&str]| names.iter().any(|name| variables.value(name).is_some());
+
     // The server reports malformed flags.
     let flags = jvm::properties(jvm::SERVER, &[], &|name| {
         variables.value(name).map(str::to_owned)
@@ -65,6 +69,7 @@ pub(crate) fn credentials(variables: &Variables) -> Result<Auth, String> {
     {
         return Ok(auth);
     }
+
     if variables.is_yes("ZOO_ENABLE_AUTH") {
         let reader = Reader {
             variables,
@@ -77,6 +82,7 @@ pub(crate) fn credentials(variables: &Variables) -> Result<Auth, String> {
             auth.jaas += &reader.login_section("Client", CLIENT)?;
         }
     }
+
     if variables.is_yes("ZOO_ENABLE_QUORUM_AUTH") {
         let reader = Reader {
             variables,
@@ -85,37 +91,37 @@ pub(crate) fn credentials(variables: &Variables) -> Result<Auth, String> {
         auth.jaas += &accepting_section("QuorumServer", &reader.users(QUORUM_SERVER)?);
         auth.jaas += &reader.login_section("QuorumLearner", QUORUM_LEARNER)?;
     }
+
     Ok(auth)
 }
 
 /// Reads the variables that `switch` requires.
 struct Reader<'a> {
     variables: &'a Variables,
-    switch: &'a str,
+    switch: &'static str,
 }
 
 impl Reader<'_> {
-    fn value(&self, name: &str) -> Result<&str, String> {
+    fn value(&self, name: &str) -> Result<&str, PlanError> {
         match self
             .variables
             .value(name)
             .map(|value| value.trim_end_matches(['\r', '\n']))
         {
-            None | Some("") => Err(format!(
-                "{}=yes enables SASL, which requires {name}",
-                self.switch
-            )),
+            None | Some("") => Err(PlanError::MissingCredential {
+                switch: self.switch,
+                name: name.to_owned(),
+            }),
             Some(value) if value.contains("${") || value.contains(char::is_control) => {
-                Err(format!(
-                    "{name}: a JAAS file cannot hold control characters or \"${{\"; choose \
-                     another value"
-                ))
+                Err(PlanError::UnquotableCredential {
+                    name: name.to_owned(),
+                })
             }
             Some(value) => Ok(value),
         }
     }
 
-    fn users(&self, [users, passwords]: [&str; 2]) -> Result<Vec<(String, String)>, String> {
+    fn users(&self, [users, passwords]: [&str; 2]) -> Result<Vec<(String, String)>, PlanError> {
         let split = |list: &str| {
             Vec::from_iter(
                 list.split([',', ';', ' '])
@@ -123,20 +129,22 @@ impl Reader<'_> {
                     .map(String::from),
             )
         };
+
         let names = split(self.value(users)?);
         let secrets = split(self.value(passwords)?);
         if names.is_empty() || names.len() != secrets.len() {
-            return Err(format!(
-                "{users} has {} entries and {passwords} has {}; give each user one password \
-                 without commas, semicolons or spaces",
-                names.len(),
-                secrets.len()
-            ));
+            return Err(PlanError::PasswordCount {
+                users: users.to_owned(),
+                user_count: names.len(),
+                passwords: passwords.to_owned(),
+                password_count: secrets.len(),
+            });
         }
+
         Ok(names.into_iter().zip(secrets).collect())
     }
 
-    fn login_section(&self, name: &str, [user, password]: [&str; 2]) -> Result<String, String> {
+    fn login_section(&self, name: &str, [user, password]: [&str; 2]) -> Result<String, PlanError> {
         Ok(section(
             name,
             [
@@ -184,7 +192,7 @@ mod tests {
                 (SERVER[0], "a,b"),
                 (SERVER[1], passwords),
             ]);
-            let error = credentials(&variables).unwrap_err();
+            let error = credentials(&variables).unwrap_err().to_string();
             assert!(
                 error.contains(expected) && error.contains(SERVER[1]) && !error.contains("hunter2"),
                 "{error}"
@@ -201,6 +209,7 @@ mod tests {
             ("ZOO_CFG_quorum_auth_serverRequireSasl", "false"),
             ("JVMFLAGS", "-Djava.security.auth.login.config=/own.conf"),
         ]);
+
         let enabled = Vec::from_iter(
             settings(&variables)
                 .into_iter()
@@ -211,6 +220,6 @@ mod tests {
             enabled,
             ["quorum.auth.enableSasl", "quorum.auth.learnerRequireSasl"]
         );
-        assert_eq!(credentials(&variables), Ok(Auth::default()));
+        assert_eq!(credentials(&variables).unwrap(), Auth::default());
     }
 }

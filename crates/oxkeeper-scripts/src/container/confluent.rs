@@ -1,5 +1,6 @@
 //! The variables of Confluent's `cp-zookeeper` image, and the configuration that they stand for.
 
+use super::error::PlanError;
 use super::plan::Plan;
 use super::variables::Variables;
 use super::{confluent_volumes, official};
@@ -117,11 +118,9 @@ fn is_service_link(name: &str, value: &str) -> bool {
 }
 
 /// An error names the variable and the next step.
-pub(super) fn plan(variables: &Variables) -> Result<Plan, String> {
+pub(super) fn plan(variables: &Variables) -> Result<Plan, PlanError> {
     if port_variable(variables).is_none() {
-        return Err("ZOOKEEPER_SERVERS is set, so set ZOOKEEPER_CLIENT_PORT or \
-                    ZOOKEEPER_SECURE_CLIENT_PORT too"
-            .into());
+        return Err(PlanError::MissingClientPort);
     }
 
     let mut plan = official::plan(variables);
@@ -166,10 +165,9 @@ pub(super) fn plan(variables: &Variables) -> Result<Plan, String> {
                 ));
             }
             "SSL_CONTEXT_SUPPLIER_CLASS" | "SSL_QUORUM_CONTEXT_SUPPLIER_CLASS" => {
-                return Err(format!(
-                    "{PREFIX}{name}: Java classes cannot be loaded; use a key store and a trust \
-                     store"
-                ));
+                return Err(PlanError::JavaClass {
+                    name: format!("{PREFIX}{name}"),
+                });
             }
             _ => match key_of(name) {
                 Some(key) => lines.push(format!("{key}={value}")),
@@ -204,7 +202,7 @@ pub(super) fn defer_to(
     mut plan: Plan,
     selector: &str,
     variables: &Variables,
-) -> Result<Plan, String> {
+) -> Result<Plan, PlanError> {
     let Some(name) = selected_by(variables) else {
         return Ok(plan);
     };
@@ -218,10 +216,10 @@ pub(super) fn defer_to(
         || variables.or("KAFKA_OPTS", "").contains("auth")
         || confluent_volumes::has_other_data(variables, &plan.data_dir);
     if misses_volume || (is_needed && !is_configured) {
-        return Err(format!(
-            "{name} belongs to Confluent's image and {selector} to another; keep the variables of \
-             only one image"
-        ));
+        return Err(PlanError::MixedImages {
+            name,
+            selector: selector.to_owned(),
+        });
     }
 
     plan.notes.push(format!(
@@ -230,34 +228,33 @@ pub(super) fn defer_to(
     Ok(plan)
 }
 
-fn check_membership(variables: &Variables, data_dir: &Path) -> Result<(), String> {
+fn check_membership(variables: &Variables, data_dir: &Path) -> Result<(), PlanError> {
     let servers = variables.or("ZOOKEEPER_SERVERS", "");
     let is_malformed =
         |entry: &&str| entry.matches(':').count() < 2 || entry.contains([',', ' ', '\n']);
     if let Some(entry) = entries(servers).find(is_malformed) {
-        return Err(format!(
-            "ZOOKEEPER_SERVERS: expected host:port:port entries between semicolons, got '{entry}'"
-        ));
+        return Err(PlanError::ConfluentServer {
+            entry: entry.to_owned(),
+        });
     }
 
     let count = entries(servers).count();
     let id = variables.or("ZOOKEEPER_SERVER_ID", "").trim();
     if count > 1 && !id.parse().is_ok_and(|id: usize| (1..=count).contains(&id)) {
-        return Err(format!(
-            "ZOOKEEPER_SERVER_ID: expected this server's position in ZOOKEEPER_SERVERS, from 1 to \
-             {count}, got '{id}'"
-        ));
+        return Err(PlanError::ServerIdRange {
+            count,
+            id: id.to_owned(),
+        });
     }
 
     // An unreadable file is reported by the server.
     let path = data_dir.join("myid");
     match std::fs::read_to_string(&path) {
-        Ok(stored) if count > 1 && stored.trim() != id => Err(format!(
-            "ZOOKEEPER_SERVER_ID is {id}, but {} holds {}: the data belongs to another member or \
-             to a standalone server; mount this member's volumes, or empty ones",
-            path.display(),
-            stored.trim()
-        )),
+        Ok(stored) if count > 1 && stored.trim() != id => Err(PlanError::ServerIdMismatch {
+            id: id.to_owned(),
+            path,
+            stored: stored.trim().to_owned(),
+        }),
         _ => Ok(()),
     }
 }

@@ -4,6 +4,7 @@
 //! the volumes are. Our images cannot declare Confluent's directories as volumes either: that would
 //! hide data on a mounted `/var/lib/zookeeper`.
 
+use super::error::PlanError;
 use super::files;
 use super::variables::Variables;
 use std::path::{Path, PathBuf};
@@ -15,7 +16,7 @@ const NESTED_LOG_DIR: &str = "/var/lib/zookeeper/data/datalog";
 const MOUNTS: &str = "/proc/self/mounts";
 
 /// Returns `dataDir` and `dataLogDir`.
-pub(super) fn choose(variables: &Variables) -> Result<(PathBuf, PathBuf), String> {
+pub(super) fn choose(variables: &Variables) -> Result<(PathBuf, PathBuf), PlanError> {
     let root = variables.below_root("/");
     let confluent_data = variables.below_root(DATA_DIR);
     let confluent_log = variables.below_root(DATA_LOG_DIR);
@@ -40,10 +41,10 @@ pub(super) fn choose(variables: &Variables) -> Result<(PathBuf, PathBuf), String
 
     // The logs are probably on an anonymous volume of the previous container.
     if has_data(&confluent_data) && log != confluent_log && !has_data(&log) {
-        return Err(format!(
-            "{DATA_DIR} holds data, but its transaction logs are not mounted; mount their volume \
-             at {DATA_LOG_DIR}, or an empty one to give up the writes since the last snapshot"
-        ));
+        return Err(PlanError::LogsNotMounted {
+            data_dir: DATA_DIR,
+            log_dir: DATA_LOG_DIR,
+        });
     }
 
     Ok((data, log))
@@ -56,7 +57,7 @@ pub(super) fn has_other_data(variables: &Variables, data_dir: &Path) -> bool {
 }
 
 /// Whether a server in `data_dir` would start empty and leave a volume at Confluent's path unused.
-pub(super) fn would_miss_volume(variables: &Variables, data_dir: &Path) -> Result<bool, String> {
+pub(super) fn would_miss_volume(variables: &Variables, data_dir: &Path) -> Result<bool, PlanError> {
     if has_data(data_dir) || data_dir.starts_with(variables.below_root(HOME)) {
         return Ok(false);
     }
@@ -65,13 +66,12 @@ pub(super) fn would_miss_volume(variables: &Variables, data_dir: &Path) -> Resul
 }
 
 /// Existing data decides. A new server takes Confluent's directory only if that is on a volume.
-fn choose_between(confluent: &Path, official: &Path, root: &Path) -> Result<PathBuf, String> {
+fn choose_between(confluent: &Path, official: &Path, root: &Path) -> Result<PathBuf, PlanError> {
     match (has_data(confluent), has_data(official)) {
-        (true, true) if !files::is_same(confluent, official) => Err(format!(
-            "both {} and {} hold data; unmount the one that this server must not use",
-            confluent.display(),
-            official.display()
-        )),
+        (true, true) if !files::is_same(confluent, official) => Err(PlanError::AmbiguousData {
+            confluent: confluent.to_owned(),
+            official: official.to_owned(),
+        }),
         (true, _) => Ok(confluent.to_owned()),
         (false, false) if is_on_volume(confluent, root)? => Ok(confluent.to_owned()),
         (false, _) => Ok(official.to_owned()),
@@ -84,9 +84,11 @@ fn has_data(dir: &Path) -> bool {
 
 /// Device numbers would not tell, because a volume can be on the file system of the container's
 /// root.
-fn is_on_volume(dir: &Path, root: &Path) -> Result<bool, String> {
-    let mounts = std::fs::read(MOUNTS)
-        .map_err(|error| format!("{MOUNTS}: cannot list the volumes: {error}"))?;
+fn is_on_volume(dir: &Path, root: &Path) -> Result<bool, PlanError> {
+    let mounts = std::fs::read(MOUNTS).map_err(|error| PlanError::ListVolumes {
+        path: MOUNTS,
+        error,
+    })?;
     let mounts = String::from_utf8_lossy(&mounts);
 
     let mut mount_points = mounts.lines().filter_map(|line| line.split(' ').nth(1));

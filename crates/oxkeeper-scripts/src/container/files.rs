@@ -2,6 +2,7 @@
 //! fallback directory for the configuration, and the offset for deriving the server id from the
 //! host name.
 
+use super::error::SetupError;
 use super::plan::Plan;
 use super::program::User;
 use super::variables::Variables;
@@ -40,90 +41,96 @@ pub(crate) fn is_same(one: &Path, other: &Path) -> bool {
     real(one) == real(other)
 }
 
-pub(crate) fn make_directories(directories: &[PathBuf]) -> Result<(), String> {
+pub(crate) fn make_directories(directories: &[PathBuf]) -> Result<(), SetupError> {
     directories.iter().try_for_each(|dir| {
-        std::fs::create_dir_all(dir).map_err(|error| {
-            format!(
-                "{}: cannot create the directory: {error}; mount a writable volume there",
-                dir.display()
-            )
+        std::fs::create_dir_all(dir).map_err(|error| SetupError::CreateDirectory {
+            path: dir.clone(),
+            error,
         })
     })
 }
 
 /// Creates the directories and gives their contents to the user. Files that the user already owns
 /// are skipped, so that this works without the right to change owners.
-pub(crate) fn hand_over(directories: &[PathBuf], user: &User) -> Result<(), String> {
+pub(crate) fn change_owner(directories: &[PathBuf], user: &User) -> Result<(), SetupError> {
     make_directories(directories)?;
-    let mut open = directories.to_vec();
-    while let Some(path) = open.pop() {
-        let cannot = |error: io::Error| {
-            let name = path.display();
-            format!(
-                "{name}: cannot change the owner to user {}: {error}; start the container with \
-                 --user {}",
-                user.id, user.id
-            )
+
+    let mut pending = directories.to_vec();
+    while let Some(path) = pending.pop() {
+        let failed = |error: io::Error| SetupError::ChangeOwner {
+            path: path.clone(),
+            user: user.id,
+            error,
         };
+
         let found = match std::fs::symlink_metadata(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => continue,
-            found => found.map_err(cannot)?,
+            found => found.map_err(failed)?,
         };
         if found.uid() != user.id {
-            lchown(&path, Some(user.id), None).map_err(cannot)?;
+            lchown(&path, Some(user.id), None).map_err(failed)?;
         }
+
         if found.is_dir() {
-            for entry in std::fs::read_dir(&path).map_err(cannot)? {
-                open.push(entry.map_err(cannot)?.path());
+            for entry in std::fs::read_dir(&path).map_err(failed)? {
+                pending.push(entry.map_err(failed)?.path());
             }
         }
     }
+
     Ok(())
 }
 
 /// Writes `zoo.cfg` if it is missing, and adds the required lines. Returns its directory, which is
 /// the spare one if the usual one is read-only.
-pub(crate) fn write_configuration(plan: &Plan, spare: &Path) -> Result<PathBuf, String> {
+pub(crate) fn write_configuration(plan: &Plan, spare: &Path) -> Result<PathBuf, SetupError> {
     let path = plan.conf_dir.join("zoo.cfg");
     let existing = path
         .is_file()
         .then(|| decode(&std::fs::read(&path)?))
         .transpose();
-    let (there, encoding) = existing
-        .map_err(|error| format!("{}: {error}", path.display()))?
+    let (old_text, encoding) = existing
+        .map_err(|error| SetupError::Io {
+            path: path.clone(),
+            error,
+        })?
         .unzip();
+
     let text = plan
         .always
         .iter()
-        .fold(there.clone().unwrap_or(plan.zoo_cfg.clone()), with_line);
-    if there.as_ref() == Some(&text) {
+        .fold(old_text.clone().unwrap_or(plan.zoo_cfg.clone()), with_line);
+    if old_text.as_ref() == Some(&text) {
         return Ok(plan.conf_dir.clone());
     }
+
     // The added lines are ASCII, so a Latin-1 file can stay one.
     let bytes = match encoding {
         Some(Encoding::Latin1) => text.chars().map(|c| c as u8).collect(),
         _ => text.into_bytes(),
     };
-    let written = std::fs::create_dir_all(&plan.conf_dir).and_then(|()| match there {
+    let written = std::fs::create_dir_all(&plan.conf_dir).and_then(|()| match old_text {
         Some(_) => overwrite(&path, &bytes),
         None => create(&path, &bytes),
     });
     let Err(error) = written else {
         return Ok(plan.conf_dir.clone());
     };
-    fill_spare(spare, &plan.conf_dir, &bytes).map_err(|other| {
-        format!(
-            "{}: write failed: {error}; the fallback {} failed too: {other}; mount a writable \
-             directory or a zoo.cfg",
-            path.display(),
-            spare.display()
-        )
-    })?;
+
+    if let Err(spare_error) = fill_spare(spare, &plan.conf_dir, &bytes) {
+        return Err(SetupError::WriteConfig {
+            path,
+            error,
+            spare: spare.to_owned(),
+            spare_error,
+        });
+    }
     note(&format!(
         "{}: write failed: {error}; the configuration is in {}",
         path.display(),
         spare.display()
     ));
+
     Ok(spare.to_owned())
 }
 
@@ -165,8 +172,13 @@ fn with_line(text: String, (key, value): &(&str, String)) -> String {
             .is_some_and(|(known, _)| known.trim() == *key)
     };
     if text.lines().any(is_key) {
-        return text.lines().map(|old| if is_key(old) { line.clone() } else { old.to_owned() } + "\n").collect();
+        return text
+            .lines()
+            .map(|old| if is_key(old) { line.as_str() } else { old })
+            .flat_map(|line| [line, "\n"])
+            .collect();
     }
+
     let end = if text.is_empty() || text.ends_with('\n') {
         ""
     } else {
@@ -176,17 +188,16 @@ fn with_line(text: String, (key, value): &(&str, String)) -> String {
 }
 
 /// Writes `myid` if it is missing.
-pub(crate) fn write_my_id(plan: &Plan, variables: &Variables) -> Result<(), String> {
+pub(crate) fn write_my_id(plan: &Plan, variables: &Variables) -> Result<(), SetupError> {
     let path = plan.data_dir.join("myid");
-    let unlisted = |error| {
-        format!(
-            "{}: cannot list the data directory: {error}",
-            plan.data_dir.display()
-        )
+    let unlisted = |error| SetupError::ListDataDir {
+        path: plan.data_dir.clone(),
+        error,
     };
     if path.is_file() || plan.only_into_empty && !is_empty(&plan.data_dir).map_err(unlisted)? {
         return Ok(());
     }
+
     let id = match variables.value(MY_ID_OFFSET) {
         Some(offset) => from_host_name(
             &rustix::system::uname().nodename().to_string_lossy(),
@@ -194,26 +205,24 @@ pub(crate) fn write_my_id(plan: &Plan, variables: &Variables) -> Result<(), Stri
         )?,
         None => plan.my_id.clone(),
     };
-    create(&path, format!("{id}\n").as_bytes()).map_err(|error| {
-        format!(
-            "{}: write failed: {error}; mount a volume there that this user can write to",
-            path.display()
-        )
-    })
+
+    create(&path, format!("{id}\n").as_bytes())
+        .map_err(|error| SetupError::WriteMyId { path, error })
 }
 
-pub(crate) fn from_host_name(name: &str, offset: &str) -> Result<String, String> {
+pub(crate) fn from_host_name(name: &str, offset: &str) -> Result<String, SetupError> {
     let digits = name.len() - name.trim_end_matches(|c: char| c.is_ascii_digit()).len();
     let number = name[name.len() - digits..].parse::<u32>().ok();
     let id = number
         .zip(offset.parse().ok())
         .and_then(|(number, offset)| number.checked_add(offset));
-    id.map(|id| id.to_string()).ok_or_else(|| {
-        format!(
-            "{MY_ID_OFFSET}={offset}: expected a number, and a host name that ends in a number; \
-             got the host '{name}'"
-        )
-    })
+
+    id.map(|id| id.to_string())
+        .ok_or_else(|| SetupError::MyIdOffset {
+            variable: MY_ID_OFFSET,
+            offset: offset.to_owned(),
+            host: name.to_owned(),
+        })
 }
 
 /// Ignores what file systems create, and the remains of an interrupted first start.

@@ -1,15 +1,17 @@
 //! `oxkeeper healthcheck`: liveness and readiness of the container's server. It uses four-letter
 //! words, and finds the port as `zkServer.sh status` does.
 
-use crate::client_port::{self, ClientPort};
+use super::session::SessionError;
+use crate::client_port::{self, ClientPort, PortError};
 use crate::environment::Environment;
+use crate::error::TlsSetupError;
 use crate::four_letter::{self, Tls};
 use crate::zoo_cfg::ZooCfg;
-use crate::{fail, note, say, tls};
+use crate::{client_tls, fail, note, print_out};
 use oxkeeper_client::Login;
 use oxkeeper_config::jvm;
 use std::io::{self, ErrorKind};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
@@ -19,6 +21,51 @@ pub enum Question {
     Live,
     /// The server serves clients, as a member of a quorum or standalone.
     Ready,
+}
+
+/// Why a health check failed.
+#[derive(Debug, thiserror::Error)]
+enum HealthError {
+    #[error(transparent)]
+    Port(#[from] PortError),
+
+    #[error(transparent)]
+    Tls(#[from] TlsSetupError),
+
+    #[error(transparent)]
+    Session(#[from] SessionError),
+
+    #[error(transparent)]
+    Query(#[from] io::Error),
+
+    #[error("--login needs a value, or a JAAS file with a Client section in CLIENT_JVMFLAGS")]
+    MissingLogin,
+
+    #[error("{host}:{port}: {REJECTED}")]
+    Rejected { host: String, port: u16 },
+
+    #[error("{error}; {FOR_PROBES}")]
+    CertificateRefused { error: io::Error },
+
+    #[error("{host}:{port}: {reason}")]
+    NotServing {
+        host: String,
+        port: u16,
+        reason: NotServing,
+    },
+
+    #[error("{host}:{port}: no status command is enabled; add srvr to 4lw.commands.whitelist")]
+    NoStatusCommand { host: String, port: u16 },
+}
+
+/// Why a running server is not ready. `advice` holds its own hints, each after a line feed.
+#[derive(PartialEq, Debug, thiserror::Error)]
+enum NotServing {
+    #[error("the server is running but has no quorum{advice}")]
+    NoQuorum { advice: String },
+
+    #[error("the server is read-only because it has no quorum{advice}")]
+    ReadOnly { advice: String },
 }
 
 /// The words that report a server's mode, starting with the most likely to be allowed.
@@ -35,22 +82,24 @@ const NOT_SERVING: &str = "not currently serving requests";
 
 /// `config` is the path of a zoo.cfg. By default it is found from the environment, as in
 /// `zkServer.sh`.
-pub fn run(question: Question, config: Option<PathBuf>, patience: Duration) -> ExitCode {
+pub fn run(question: Question, config: Option<PathBuf>, timeout: Duration) -> ExitCode {
     let (environment, config) = match locate(config) {
         Ok(found) => found,
         Err(code) => return code,
     };
-    let zoo_cfg = match ZooCfg::read(&config) {
+    let zoo_cfg = match ZooCfg::load(&config) {
         Ok(zoo_cfg) => zoo_cfg,
         Err(error) => return fail(&error),
     };
+
     let healthy = match client_port::require(&config) {
-        Err(error) => Err(error),
+        Err(error) => Err(error.into()),
         Ok(port) if port.is_secure => {
-            let tls = tls::of_server(&environment, &zoo_cfg);
-            tls.and_then(|tls| ask(question, &port, &tls, patience))
+            let tls = client_tls::of_server(&environment, &zoo_cfg);
+            tls.map_err(HealthError::Tls)
+                .and_then(|tls| check(question, &port, &tls, timeout))
         }
-        Ok(port) => ask(question, &port, &None, patience),
+        Ok(port) => check(question, &port, &None, timeout),
     };
     report(healthy)
 }
@@ -64,23 +113,37 @@ pub fn run(question: Question, config: Option<PathBuf>, patience: Duration) -> E
 pub unsafe fn run_with_login(
     option: Option<&str>,
     config: Option<PathBuf>,
-    patience: Duration,
+    timeout: Duration,
 ) -> ExitCode {
     let (environment, config) = match locate(config) {
         Ok(found) => found,
         Err(code) => return code,
     };
-    let logged_in = tls::flags(&environment, jvm::CLIENT).and_then(|properties| {
-        // SAFETY: guaranteed by the caller.
-        unsafe { oxkeeper_client::login::export_krb5_config(&properties) };
-        let login = Login::resolve(option, &properties).map_err(|error| error.to_string())?;
-        let login = login.ok_or(
-            "--login needs a value, or a JAAS file with a Client section in CLIENT_JVMFLAGS",
-        )?;
-        // Only a server with a quorum grants this session.
-        super::session::run(&environment, &config, login, patience, |_| Ok(()))
-    });
-    report(logged_in.map(|()| "ready: logged in".into()))
+
+    let properties = match client_tls::flags(&environment, jvm::CLIENT) {
+        Ok(properties) => properties,
+        Err(error) => return fail(&error),
+    };
+    // SAFETY: guaranteed by the caller.
+    unsafe { oxkeeper_client::login::export_krb5_config(&properties) };
+
+    match Login::resolve(option, &properties) {
+        Ok(login) => report(log_in(&environment, &config, login, timeout)),
+        Err(error) => fail(&error),
+    }
+}
+
+fn log_in(
+    environment: &Environment,
+    config: &Path,
+    login: Option<Login>,
+    timeout: Duration,
+) -> Result<String, HealthError> {
+    let login = login.ok_or(HealthError::MissingLogin)?;
+
+    // Only a server with a quorum grants this session.
+    super::session::run(environment, config, login, timeout, |_| Ok(()))?;
+    Ok("ready: logged in".into())
 }
 
 fn locate(config: Option<PathBuf>) -> Result<(Environment, PathBuf), ExitCode> {
@@ -92,10 +155,10 @@ fn locate(config: Option<PathBuf>) -> Result<(Environment, PathBuf), ExitCode> {
     Ok((environment, config))
 }
 
-fn report(healthy: Result<String, String>) -> ExitCode {
+fn report(healthy: Result<String, HealthError>) -> ExitCode {
     match healthy {
         Ok(state) => {
-            say(&format!("{state}\n"));
+            print_out(&format!("{state}\n"));
             ExitCode::SUCCESS
         }
         Err(error) => fail(&error),
@@ -115,61 +178,73 @@ pub fn run_script(_words: Vec<String>) -> ExitCode {
                 })
                 .ok()
         });
+
     run(
         Question::Live,
         None,
-        seconds.map_or(four_letter::PATIENCE, Duration::from_secs),
+        seconds.map_or(four_letter::DEFAULT_TIMEOUT, Duration::from_secs),
     )
 }
 
-fn ask(
+fn check(
     question: Question,
     port: &ClientPort,
     tls: &Tls,
-    patience: Duration,
-) -> Result<String, String> {
+    timeout: Duration,
+) -> Result<String, HealthError> {
     let started = Instant::now();
-    let ask = |word: &str| {
-        let left = patience.saturating_sub(started.elapsed());
+    let query = |word: &str| {
+        let left = timeout.saturating_sub(started.elapsed());
         four_letter::ask(&port.host, port.port, tls, word, left)
     };
     // The server has rejected our certificate.
     let is_refusal = |error: &io::Error| tls.is_some() && error.kind() == ErrorKind::InvalidData;
+
     if question == Question::Live {
         // Whether `ruok` is allowed does not matter: a refusal is a sign of life.
-        return match ask("ruok") {
-            answer if is_rejected(&answer) => Ok(format!("live: {REJECTED}")),
+        return match query("ruok") {
+            response if is_rejected(&response) => Ok(format!("live: {REJECTED}")),
             Ok(_) => Ok("live".into()),
             Err(error) if is_refusal(&error) => Ok(format!("live: {error}")),
-            Err(error) => Err(error.to_string()),
+            Err(error) => Err(HealthError::Query(error)),
         };
     }
+
     for word in WORDS {
-        let answer = ask(word);
-        if is_rejected(&answer) {
-            return Err(format!("{}:{}: {REJECTED}", port.host, port.port));
+        let response = query(word);
+        if is_rejected(&response) {
+            return Err(HealthError::Rejected {
+                host: port.host.clone(),
+                port: port.port,
+            });
         }
-        let answer = answer.map_err(|error| match is_refusal(&error) {
-            true => format!("{error}; {FOR_PROBES}"),
-            false => error.to_string(),
+
+        let response = response.map_err(|error| match is_refusal(&error) {
+            true => HealthError::CertificateRefused { error },
+            false => HealthError::Query(error),
         })?;
-        if let Some(state) = state(&answer) {
+        if let Some(state) = state(&response) {
             return state
                 .map(|mode| format!("ready: {mode}"))
-                .map_err(|why| format!("{}:{}: {why}", port.host, port.port));
+                .map_err(|reason| HealthError::NotServing {
+                    host: port.host.clone(),
+                    port: port.port,
+                    reason,
+                });
         }
     }
-    Err(format!(
-        "{}:{}: no status command is enabled; add srvr to 4lw.commands.whitelist",
-        port.host, port.port
-    ))
+
+    Err(HealthError::NoStatusCommand {
+        host: port.host.clone(),
+        port: port.port,
+    })
 }
 
 /// Only a running server accepts a connection and then closes it. One that hangs leaves it in the
 /// backlog.
-fn is_rejected(answer: &io::Result<String>) -> bool {
+fn is_rejected(response: &io::Result<String>) -> bool {
     use ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
-    answer.as_ref().map_or_else(
+    response.as_ref().map_or_else(
         |error| matches!(error.kind(), BrokenPipe | ConnectionReset | UnexpectedEof),
         String::is_empty,
     )
@@ -177,11 +252,12 @@ fn is_rejected(answer: &io::Result<String>) -> bool {
 
 /// Parses a response: the mode of a serving server, or why it does not serve. `None` if it shows
 /// neither.
-fn state(answer: &str) -> Option<Result<&str, String>> {
-    if answer.contains(NOT_ALLOWED) {
+fn state(response: &str) -> Option<Result<&str, NotServing>> {
+    if response.contains(NOT_ALLOWED) {
         return None;
     }
-    let advice: String = answer
+
+    let advice: String = response
         .lines()
         .filter_map(|line| line.strip_prefix("Advice: "))
         .flat_map(|line| ["\n", line])
@@ -189,19 +265,16 @@ fn state(answer: &str) -> Option<Result<&str, String>> {
     if advice.contains("(leaderServes=no)") {
         return Some(Ok("leader (leaderServes=no)"));
     }
-    if answer.contains(NOT_SERVING) || answer == "null" {
-        return Some(Err(format!(
-            "the server is running but has no quorum{advice}"
-        )));
+    if response.contains(NOT_SERVING) || response == "null" {
+        return Some(Err(NotServing::NoQuorum { advice }));
     }
-    let mode = answer.lines().find_map(|line| {
+
+    let mode = response.lines().find_map(|line| {
         line.strip_prefix("Mode: ")
             .or(line.strip_prefix("zk_server_state\t"))
     });
-    match mode.or(Some(answer)).map(str::trim)? {
-        "ro" | "read-only" => Some(Err(format!(
-            "the server is read-only because it has no quorum{advice}"
-        ))),
+    match mode.or(Some(response)).map(str::trim)? {
+        "ro" | "read-only" => Some(Err(NotServing::ReadOnly { advice })),
         "rw" => Some(Ok("serving")),
         _ => mode.map(Ok),
     }
@@ -222,26 +295,27 @@ mod tests {
             Some(Ok("standalone"))
         );
         assert_eq!(state("rw"), Some(Ok("serving")));
-        for answer in [
+
+        for response in [
             "null",
             "ro",
             "Mode: read-only\n",
             "This ZooKeeper instance is not currently serving requests\n",
         ] {
-            assert!(matches!(state(answer), Some(Err(_))), "{answer}");
+            assert!(matches!(state(response), Some(Err(_))), "{response}");
         }
+
         assert_eq!(
             state("srvr is not executed because it is not in the whitelist.\n"),
             None
         );
         assert_eq!(state("something else"), None);
+
         let advised =
             state("This ZooKeeper instance is not currently serving requests\nAdvice: run this\n");
         assert_eq!(
-            advised,
-            Some(Err(
-                "the server is running but has no quorum\nrun this".into()
-            ))
+            advised.unwrap().unwrap_err().to_string(),
+            "the server is running but has no quorum\nrun this"
         );
     }
 }

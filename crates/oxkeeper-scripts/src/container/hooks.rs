@@ -27,6 +27,7 @@ pub(crate) fn run(
         })?,
     };
     paths.sort();
+
     for path in paths {
         match path.extension().and_then(|extension| extension.to_str()) {
             Some("envsh") => {
@@ -47,6 +48,7 @@ pub(crate) fn run(
             )),
         }
     }
+
     Ok(())
 }
 
@@ -57,6 +59,7 @@ fn is_program(path: &Path) -> bool {
 fn program(path: &Path, environment: &Environment) -> Result<(), ExitCode> {
     let mut command = Command::new(path);
     environment.apply(&mut command);
+
     match command.status() {
         Ok(status) if status.success() => Ok(()),
         Ok(status) => Err(fail(&format!(

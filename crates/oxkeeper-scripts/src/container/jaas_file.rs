@@ -1,6 +1,7 @@
 //! Stores a container's generated JAAS file, and points `zkCli.sh` at it.
 
 use super::bitnami_auth::JAAS_KEY;
+use super::error::SetupError;
 use crate::note;
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -12,7 +13,7 @@ const HEADER: &str = "// Generated from the ZOO_* variables at every start.\n";
 
 /// Returns the path of the file: in `conf_dir`, or in `spare` if that is read-only. A file that the
 /// user supplied stays.
-pub(crate) fn write(text: &str, conf_dir: &Path, spare: &Path) -> Result<PathBuf, String> {
+pub(crate) fn write(text: &str, conf_dir: &Path, spare: &Path) -> Result<PathBuf, SetupError> {
     let path = conf_dir.join(NAME);
     if path.exists() && !fs::read(&path).is_ok_and(|old| old.starts_with(HEADER.as_bytes())) {
         note(&format!(
@@ -21,14 +22,13 @@ pub(crate) fn write(text: &str, conf_dir: &Path, spare: &Path) -> Result<PathBuf
         ));
         return Ok(path);
     }
+
     write_into(conf_dir, text).or_else(|error| {
-        write_into(spare, text).map_err(|other| {
-            let path = path.display();
-            let spare = spare.display();
-            format!(
-                "{path}: write failed: {error}; the fallback {spare} failed too: {other}; mount a \
-                 writable directory"
-            )
+        write_into(spare, text).map_err(|spare_error| SetupError::WriteJaas {
+            path,
+            error,
+            spare: spare.to_owned(),
+            spare_error,
         })
     })
 }
@@ -37,6 +37,7 @@ fn write_into(dir: &Path, text: &str) -> io::Result<PathBuf> {
     fs::create_dir_all(dir)?;
     let path = std::path::absolute(dir.join(NAME))?;
     let temporary = path.with_extension("tmp");
+
     let mut file = File::options()
         .write(true)
         .create(true)
@@ -45,6 +46,7 @@ fn write_into(dir: &Path, text: &str) -> io::Result<PathBuf> {
         .open(&temporary)?;
     write!(file, "{HEADER}{text}")?;
     file.sync_all()?;
+
     fs::rename(temporary, &path)?;
     Ok(path)
 }
@@ -56,6 +58,7 @@ pub(crate) fn offer_to_shell(jaas: &Path, conf_dir: &Path) {
         "export CLIENT_JVMFLAGS=\"-D{JAAS_KEY}={} $CLIENT_JVMFLAGS\"\n",
         jaas.display()
     );
+
     if let Err(error) = File::create_new(&path).and_then(|mut file| file.write_all(line.as_bytes()))
         && !fs::read_to_string(&path).is_ok_and(|text| text.contains(JAAS_KEY))
     {

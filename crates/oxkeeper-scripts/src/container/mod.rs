@@ -8,6 +8,7 @@ mod bitnami;
 mod bitnami_auth;
 mod confluent;
 mod confluent_volumes;
+mod error;
 mod files;
 pub mod health;
 mod hooks;
@@ -26,6 +27,7 @@ pub use files::conf_dir_in_use;
 
 use crate::environment::Environment;
 use crate::{fail, note};
+use error::{PlanError, SetupError};
 use plan::Plan;
 use program::{Program, User};
 use std::path::{Path, PathBuf};
@@ -55,6 +57,7 @@ pub fn run_server(words: Vec<String>, own_names: &[&str]) -> ExitCode {
         .chain(words)
         .collect();
     let user = program::is_root().then(|| User::of_image(&Variables::of_process(Path::new(""))));
+
     Program {
         words,
         own_names,
@@ -62,7 +65,7 @@ pub fn run_server(words: Vec<String>, own_names: &[&str]) -> ExitCode {
         user,
         environment: Environment::new(Vec::new()),
     }
-    .become_it()
+    .exec()
 }
 
 fn enter(mut words: Vec<String>, own_names: &[&str], is_bitnami: bool) -> ExitCode {
@@ -78,6 +81,7 @@ fn enter(mut words: Vec<String>, own_names: &[&str], is_bitnami: bool) -> ExitCo
     if words.is_empty() {
         words = SERVER.iter().map(|word| (*word).to_owned()).collect();
     }
+
     let own_first = !root.as_os_str().is_empty();
     let name = Path::new(&words[0])
         .file_name()
@@ -85,6 +89,7 @@ fn enter(mut words: Vec<String>, own_names: &[&str], is_bitnami: bool) -> ExitCo
         .unwrap_or_default();
     let is_server = matches!(name, "zkServer.sh" | "run.sh");
     let mut variables = Variables::of_process(&root);
+
     if let [option, server_pid] = &words[..]
         && option == root_acl::OPTION
     {
@@ -93,17 +98,20 @@ fn enter(mut words: Vec<String>, own_names: &[&str], is_bitnami: bool) -> ExitCo
             |plan| root_acl::run(&plan, server_pid),
         );
     }
+
     let mut environment = Environment::new(words.clone());
     if is_server && program::is_root() {
         // As in the official image, re-execute as the server's user for everything else.
         let user = User::of_image(&variables);
         let owned = plan(&variables, is_bitnami)
-            .and_then(|plan| files::hand_over(&plan.directories, &user));
+            .map_err(SetupError::Plan)
+            .and_then(|plan| files::change_owner(&plan.directories, &user));
         return match owned {
-            Ok(()) => program::again(all_words, user),
+            Ok(()) => program::exec_as(all_words, user),
             Err(error) => fail(&error),
         };
     }
+
     if let Err(code) = hooks::run(
         &variables.below_root("/docker-entrypoint.d"),
         &mut environment,
@@ -111,10 +119,11 @@ fn enter(mut words: Vec<String>, own_names: &[&str], is_bitnami: bool) -> ExitCo
     ) {
         return code;
     }
+
     // Bitnami's scripts prepare nothing for other commands; the official image's do, though such a
     // command needs none of it.
-    let is_prepared = is_server || !(is_bitnami || bitnami::is_meant(&variables));
-    let prepared = if is_prepared {
+    let needs_files = is_server || !(is_bitnami || bitnami::is_selected(&variables));
+    let prepared = if needs_files {
         prepare(&variables, is_bitnami, is_server)
     } else {
         Ok(Vec::new())
@@ -133,12 +142,15 @@ fn enter(mut words: Vec<String>, own_names: &[&str], is_bitnami: bool) -> ExitCo
         }
         Err(error) => note(&error),
     }
+
     if is_server
         && let Err(error) = plan(&variables, is_bitnami)
+            .map_err(SetupError::Plan)
             .and_then(|plan| root_acl::spawn_if_pending(&plan, &root, &environment))
     {
         return fail(&error);
     }
+
     Program {
         words,
         own_names,
@@ -146,11 +158,11 @@ fn enter(mut words: Vec<String>, own_names: &[&str], is_bitnami: bool) -> ExitCo
         user: None,
         environment,
     }
-    .become_it()
+    .exec()
 }
 
-fn plan(variables: &Variables, is_bitnami: bool) -> Result<Plan, String> {
-    if is_bitnami || bitnami::is_meant(variables) {
+fn plan(variables: &Variables, is_bitnami: bool) -> Result<Plan, PlanError> {
+    if is_bitnami || bitnami::is_selected(variables) {
         let selector = bitnami::selected_by(variables).unwrap_or_else(|| "/entrypoint.sh".into());
         return confluent::defer_to(bitnami::plan(variables.clone())?, &selector, variables);
     }
@@ -167,10 +179,11 @@ fn prepare(
     variables: &Variables,
     is_bitnami: bool,
     is_server: bool,
-) -> Result<Vec<(&'static str, String)>, String> {
+) -> Result<Vec<(&'static str, String)>, SetupError> {
     let mut plan = plan(variables, is_bitnami)?;
-    plan.notes.iter().for_each(|line| note(line));
+    plan.notes.iter().for_each(note);
     files::make_directories(&plan.directories)?;
+
     let spare = files::spare_dir(variables);
     let jaas = (!plan.auth.jaas.is_empty())
         .then(|| jaas_file::write(&plan.auth.jaas, &plan.conf_dir, &spare))
@@ -179,6 +192,7 @@ fn prepare(
         jaas.as_ref()
             .map(|path| (bitnami_auth::JAAS_KEY, path.display().to_string())),
     );
+
     let conf_dir = files::write_configuration(&plan, &spare)?;
     if let Some(path) = &jaas {
         // Later commands look in the spare directory only if the usual one has no zoo.cfg.
@@ -189,11 +203,13 @@ fn prepare(
         };
         jaas_file::offer_to_shell(path, shell_dir);
     }
+
     root_acl::mark_if_new(&plan)?;
     files::write_my_id(&plan, variables)?;
     if is_server {
         files::touch_audit_log(&plan.log_dir);
     }
+
     // A configuration that the user has supplied and named takes precedence.
     let named = variables
         .value("ZOOCFGDIR")
@@ -205,12 +221,9 @@ fn prepare(
             .value("ZOOCFG")
             .is_some_and(|name| name != "zoo.cfg");
     if uses_other_file && !bitnami_auth::settings(variables).is_empty() {
-        return Err(
-            "ZOO_ENABLE_AUTH and ZOO_ENABLE_QUORUM_AUTH do not apply to the file that ZOOCFGDIR \
-             or ZOOCFG names; configure SASL in that file instead"
-                .into(),
-        );
+        return Err(SetupError::AuthWithOtherConfig);
     }
+
     let conf_dir = named.unwrap_or(conf_dir);
     let mut exports = plan.exports;
     if is_server
@@ -220,6 +233,7 @@ fn prepare(
     }
     exports.push(("ZOOCFGDIR", conf_dir.display().to_string()));
     exports.push(("ZOO_LOG_DIR", plan.log_dir.display().to_string()));
+
     Ok(exports)
 }
 

@@ -46,6 +46,7 @@ pub(crate) fn plan(variables: &Variables) -> Plan {
     let data_dir = variables.path("ZOO_DATA_DIR", "/data");
     let data_log_dir = variables.path("ZOO_DATA_LOG_DIR", "/datalog");
     let log_dir = variables.path("ZOO_LOG_DIR", "/logs");
+
     let mut lines = vec![
         format!("dataDir={}", data_dir.display()),
         format!("dataLogDir={}", data_log_dir.display()),
@@ -63,6 +64,7 @@ pub(crate) fn plan(variables: &Variables) -> Plan {
             .map(|list| format!("4lw.commands.whitelist={list}")),
     );
     lines.extend(words(variables.or("ZOO_CFG_EXTRA", "")));
+
     Plan {
         zoo_cfg: lines.join("\n") + "\n",
         always: Vec::new(),

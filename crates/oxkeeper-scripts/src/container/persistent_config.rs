@@ -5,6 +5,7 @@
 //! settings from the container's file and keeps that membership, because voting with an older one
 //! can lose acknowledged writes.
 
+use super::error::SetupError;
 use super::files;
 use super::variables::Variables;
 use crate::zoo_cfg::ZooCfg;
@@ -22,7 +23,7 @@ pub(super) fn refresh(
     variables: &Variables,
     conf_dir: &Path,
     data_dir: &Path,
-) -> Result<Option<PathBuf>, String> {
+) -> Result<Option<PathBuf>, SetupError> {
     let source = conf_dir.join(variables.value("ZOOCFG").unwrap_or("zoo.cfg"));
     let default_dir = data_dir.join("conf");
     let in_memory = files::is_same(conf_dir, &files::spare_dir(variables));
@@ -35,72 +36,79 @@ pub(super) fn refresh(
         }
         None => return Ok(None),
     };
+
     let copy = std::path::absolute(dir.join("zoo.cfg"))
-        .map_err(|error| format!("{}: {error}", dir.display()))?;
+        .map_err(|error| SetupError::Io { path: dir, error })?;
     let old = read(&copy)?;
     let new = if old.is_some() {
         merge(&source, &copy, data_dir)?
     } else {
         read_existing(&source)?
     };
+
     if old.as_ref() != Some(&new) {
-        replace(&copy, &new).map_err(|error| {
-            format!(
-                "cannot write {}: {error}. Set {DIR_VARIABLE} to a directory on a writable volume.",
-                copy.display()
-            )
+        replace(&copy, &new).map_err(|error| SetupError::WriteWorkingCopy {
+            path: copy.clone(),
+            error,
+            variable: DIR_VARIABLE,
         })?;
     }
+
     Ok(Some(copy))
 }
 
-fn allows_reconfig(config: &Path) -> Result<bool, String> {
-    Ok(ZooCfg::read(config)?
+fn allows_reconfig(config: &Path) -> Result<bool, SetupError> {
+    Ok(ZooCfg::load(config)?
         .value("reconfigEnabled")
         .is_some_and(|value| value.eq_ignore_ascii_case("true")))
 }
 
 /// The settings of `source` with the membership that `copy` points to.
-fn merge(source: &Path, copy: &Path, data_dir: &Path) -> Result<String, String> {
+fn merge(source: &Path, copy: &Path, data_dir: &Path) -> Result<String, SetupError> {
     let text = read_existing(source)?;
-    let stored = ZooCfg::read(copy)?;
+    let stored = ZooCfg::load(copy)?;
     let Some(dynamic_file) = stored.value("dynamicConfigFile") else {
         return Ok(text);
     };
+
     let myid = stored
         .value("dataDir")
         .map_or(data_dir, Path::new)
         .join("myid");
     let own_key = format!("server.{}", read_existing(&myid)?.trim());
-    let is_member = ZooCfg::read(Path::new(dynamic_file))?
+    let is_member = ZooCfg::load(Path::new(dynamic_file))?
         .value(&own_key)
         .is_some();
+
     // A server that waits to be added may join again as an observer. A removed voter must not get
     // its vote back this way.
     if !is_member
-        && ZooCfg::read(source)?
+        && ZooCfg::load(source)?
             .value(&own_key)
             .is_some_and(|line| line.contains(":observer"))
     {
         return Ok(text);
     }
+
     // clientPortAddress stays: if the membership contradicts it, the server must refuse to start,
     // not listen more widely.
-    rewrite::static_file(&text, dynamic_file, false).map_err(|error| {
-        format!(
-            "{} line {}: malformed \\u escape",
-            source.display(),
-            error.line
-        )
+    rewrite::static_file(&text, dynamic_file, false).map_err(|error| SetupError::Escape {
+        path: source.to_owned(),
+        line: error.line,
     })
 }
 
-fn read(path: &Path) -> Result<Option<String>, String> {
-    read_text(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
+fn read(path: &Path) -> Result<Option<String>, SetupError> {
+    read_text(path).map_err(|error| SetupError::Read {
+        path: path.to_owned(),
+        error,
+    })
 }
 
-fn read_existing(path: &Path) -> Result<String, String> {
-    read(path)?.ok_or_else(|| format!("{} does not exist", path.display()))
+fn read_existing(path: &Path) -> Result<String, SetupError> {
+    read(path)?.ok_or_else(|| SetupError::NotFound {
+        path: path.to_owned(),
+    })
 }
 
 /// Replaces the file atomically and durably. It may contain passwords.
@@ -115,6 +123,7 @@ fn replace(path: &Path, text: &str) -> io::Result<()> {
         .open(&temporary)?;
     file.write_all(text.as_bytes())?;
     file.sync_all()?;
+
     fs::rename(&temporary, path)?;
     // The directory may be new, so its parent is synced too.
     path.ancestors()

@@ -38,6 +38,7 @@ impl User {
                 _ => None,
             }
         };
+
         users.lines().find_map(parse).unwrap_or(User {
             id: 1000,
             group: 1000,
@@ -51,7 +52,7 @@ impl User {
 }
 
 /// Re-executes this program with the same arguments as another user.
-pub(crate) fn again(words: Vec<String>, user: User) -> ExitCode {
+pub(crate) fn exec_as(words: Vec<String>, user: User) -> ExitCode {
     let called = std::env::args().next().unwrap_or_default();
     let failed = crate::own_binary().map(|program| {
         let mut command = Command::new(program);
@@ -59,6 +60,7 @@ pub(crate) fn again(words: Vec<String>, user: User) -> ExitCode {
         user.apply(&mut command);
         command.exec()
     });
+
     let error = failed.unwrap_or_else(|error| error);
     fail(&format!(
         "cannot switch to user {}: {error}; start the container with --user {}",
@@ -78,19 +80,21 @@ pub(crate) struct Program<'a> {
 
 impl Program<'_> {
     /// Returns only if it cannot be run.
-    pub(crate) fn become_it(self) -> ExitCode {
+    pub(crate) fn exec(self) -> ExitCode {
         let name = &self.words[0];
         let own = Path::new(name)
             .file_name()
             .and_then(|name| name.to_str())
             .filter(|name| self.own_names.contains(name));
+
         let error = match own {
             Some(own) if self.own_first => self.exec_own(own),
-            _ => match (self.exec(Command::new(name)), own) {
+            _ => match (self.exec_command(Command::new(name)), own) {
                 (error, Some(own)) if error.kind() == ErrorKind::NotFound => self.exec_own(own),
                 (error, _) => error,
             },
         };
+
         note(&format!(
             "{name}: cannot be run: {error}; expected a program in the image, or one of {}",
             self.own_names.join(", ")
@@ -103,13 +107,13 @@ impl Program<'_> {
             Ok(program) => {
                 let mut command = Command::new(program);
                 command.arg0(name);
-                self.exec(command)
+                self.exec_command(command)
             }
             Err(error) => error,
         }
     }
 
-    fn exec(&self, mut command: Command) -> io::Error {
+    fn exec_command(&self, mut command: Command) -> io::Error {
         command.args(&self.words[1..]);
         self.environment.apply(&mut command);
         if let Some(user) = &self.user {

@@ -4,6 +4,7 @@
 //! The change needs a quorum, so a child process makes it once the server is ready. A marker in the
 //! data directory keeps it pending across restarts.
 
+use super::error::SetupError;
 use super::plan::Plan;
 use super::{files, session};
 use crate::environment::Environment;
@@ -25,13 +26,12 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 const ATTEMPTS_PER_WARNING: u64 = 30;
 
 /// Must run before `myid` is written.
-pub(crate) fn mark_if_new(plan: &Plan) -> Result<(), String> {
-    let failed = |error| {
-        format!(
-            "{}: {error}; mount a writable volume there",
-            plan.data_dir.display()
-        )
+pub(crate) fn mark_if_new(plan: &Plan) -> Result<(), SetupError> {
+    let failed = |error| SetupError::WriteMarker {
+        path: plan.data_dir.clone(),
+        error,
     };
+
     if plan.my_id == "1"
         && !plan.auth.users.is_empty()
         && files::is_empty(&plan.data_dir).map_err(failed)?
@@ -45,10 +45,11 @@ pub(crate) fn spawn_if_pending(
     plan: &Plan,
     root: &Path,
     environment: &Environment,
-) -> Result<(), String> {
+) -> Result<(), SetupError> {
     if plan.auth.users.is_empty() || !plan.data_dir.join(MARKER).exists() {
         return Ok(());
     }
+
     let spawned = crate::own_binary().and_then(|binary| {
         let mut command = Command::new(binary);
         environment.apply(&mut command);
@@ -59,9 +60,10 @@ pub(crate) fn spawn_if_pending(
             .args([OPTION, &std::process::id().to_string()]);
         command.stdin(Stdio::null()).spawn()
     });
+
     spawned
         .map(drop)
-        .map_err(|error| format!("cannot start the process that sets the ACL of /: {error}"))
+        .map_err(|error| SetupError::SpawnAclProcess { error })
 }
 
 /// Retries until it succeeds or the server exits.
@@ -71,6 +73,7 @@ pub(crate) fn run(plan: &Plan, server_pid: &str) -> ExitCode {
     else {
         return ExitCode::FAILURE;
     };
+
     let acl = Vec::from_iter(
         plan.auth
             .users
@@ -78,6 +81,7 @@ pub(crate) fn run(plan: &Plan, server_pid: &str) -> ExitCode {
             .map(|(user, _)| Acl::new(Perms::ALL, Id::new("sasl", user))),
     );
     let config = environment.config(None);
+
     let attempt = || {
         let login = Login::digest(user, password);
         session::run(
@@ -87,9 +91,12 @@ pub(crate) fn run(plan: &Plan, server_pid: &str) -> ExitCode {
             CONNECT_TIMEOUT,
             |client| restrict(client, &acl),
         )?;
-        std::fs::remove_file(plan.data_dir.join(MARKER))
-            .map_err(|error| format!("{MARKER}: {error}"))
+        std::fs::remove_file(plan.data_dir.join(MARKER)).map_err(|error| SetupError::Io {
+            path: MARKER.into(),
+            error,
+        })
     };
+
     for count in (1..).take_while(|_| parent_id().to_string() == server_pid) {
         std::thread::sleep(RETRY_PAUSE);
         match attempt() {
@@ -100,6 +107,7 @@ pub(crate) fn run(plan: &Plan, server_pid: &str) -> ExitCode {
             Err(_) => {}
         }
     }
+
     ExitCode::FAILURE
 }
 

@@ -1,6 +1,7 @@
 //! Texts that are written for many sets of variables. Those of the official image were compared
 //! with what its own script writes.
 
+use super::error::PlanError;
 use super::files::{from_host_name, write_configuration, write_my_id};
 use super::plan::Plan;
 use super::variables::Variables;
@@ -22,7 +23,7 @@ fn official(pairs: &[(&str, &str)]) -> String {
     official::plan(&Variables::of(pairs)).zoo_cfg
 }
 
-fn bitnami(pairs: &[(&str, &str)]) -> Result<Plan, String> {
+fn bitnami(pairs: &[(&str, &str)]) -> Result<Plan, PlanError> {
     let mut variables = Variables::of(pairs);
     variables.set("ALLOW_ANONYMOUS_LOGIN", "yes".into());
     bitnami::plan(variables)
@@ -89,6 +90,7 @@ fn every_variable_has_its_line() {
         ("ZOO_STANDALONE_ENABLED", "false"),
         ("ZOO_ADMINSERVER_ENABLED", ""),
     ]);
+
     let expected = "dataDir=/a\n\
                     dataLogDir=/b\n\
                     tickTime=1\n\
@@ -110,6 +112,7 @@ fn bitnami_writes_a_client_port_and_its_own_defaults() {
         ("ZOO_TICK_TIME", ""),
     ])
     .unwrap();
+
     let expected = "dataDir=/bitnami/zookeeper/data\n\
                     clientPort=2181\n\
                     tickTime=2000\n\
@@ -147,6 +150,7 @@ fn bitnami_numbers_its_servers_or_takes_their_numbers() {
             .map(str::to_owned);
         lines.collect::<Vec<_>>()
     };
+
     assert_eq!(
         servers("a:2888:3888,b:2888:3888; c:2888:3888:observer"),
         [
@@ -166,6 +170,7 @@ fn bitnami_numbers_its_servers_or_takes_their_numbers() {
         servers("a:2888:3888").is_empty(),
         "one alone is no ensemble"
     );
+
     for wrong in [
         "a:2888",
         "a:2888:x",
@@ -175,6 +180,7 @@ fn bitnami_numbers_its_servers_or_takes_their_numbers() {
         assert!(
             bitnami(&[("ZOO_SERVERS", wrong)])
                 .unwrap_err()
+                .to_string()
                 .contains("ZOO_SERVERS"),
             "{wrong}"
         );
@@ -183,7 +189,8 @@ fn bitnami_numbers_its_servers_or_takes_their_numbers() {
 
 #[test]
 fn bitnami_refuses_what_would_leave_a_server_open() {
-    let refusal = |pairs: &[(&str, &str)]| bitnami::plan(Variables::of(pairs)).unwrap_err();
+    let refusal =
+        |pairs: &[(&str, &str)]| bitnami::plan(Variables::of(pairs)).unwrap_err().to_string();
     assert!(refusal(&[]).contains("ALLOW_ANONYMOUS_LOGIN=yes"));
     assert!(refusal(&[("ZOO_ENABLE_AUTH", "yes")]).contains("SASL"));
     assert!(
@@ -196,6 +203,7 @@ fn bitnami_refuses_what_would_leave_a_server_open() {
     assert!(
         bitnami(&[("ZOO_PEER_TYPE", "leader")])
             .unwrap_err()
+            .to_string()
             .contains("observer or participant")
     );
 }
@@ -208,13 +216,14 @@ fn bitnami_writes_the_stores_for_tls() {
             .zoo_cfg
             .lines()
             .filter(|line| line.starts_with("s") && !line.starts_with("sn"));
-        Ok::<_, String>(
+        Ok::<_, PlanError>(
             lines
                 .filter(|line| !line.starts_with("syncLimit"))
                 .collect::<Vec<_>>()
                 .join(" "),
         )
     };
+
     let clients = [
         ("ZOO_TLS_CLIENT_ENABLE", "true"),
         ("ZOO_TLS_CLIENT_KEYSTORE_FILE", "/certs/key.jks"),
@@ -225,7 +234,8 @@ fn bitnami_writes_the_stores_for_tls() {
     let expected = "secureClientPort=3181 ssl.clientAuth=need \
                     ssl.keyStore.location=/certs/key.jks ssl.keyStore.password=secret \
                     ssl.trustStore.location=/certs/trust ssl.trustStore.type=PEM";
-    assert_eq!(lines(&clients).as_deref(), Ok(expected));
+    assert_eq!(lines(&clients).unwrap(), expected);
+
     let servers = [
         ("ZOO_TLS_QUORUM_ENABLE", "yes"),
         ("ZOO_TLS_QUORUM_KEYSTORE_FILE", "/certs/key.p12"),
@@ -235,17 +245,21 @@ fn bitnami_writes_the_stores_for_tls() {
     let expected = "sslQuorum=true ssl.quorum.clientAuth=want \
                     ssl.quorum.keyStore.location=/certs/key.p12 \
                     ssl.quorum.trustStore.location=/certs/trust.p12";
-    assert_eq!(lines(&servers).as_deref(), Ok(expected));
+    assert_eq!(lines(&servers).unwrap(), expected);
+
     assert!(
         lines(&clients[..1])
             .unwrap_err()
+            .to_string()
             .starts_with("ZOO_TLS_CLIENT_KEYSTORE_FILE: expected")
     );
     assert!(
         lines(&[clients[0], ("ZOO_TLS_CLIENT_AUTH", "maybe")])
             .unwrap_err()
+            .to_string()
             .contains("none, want or need")
     );
+
     let flags = bitnami(&[("ZOO_FIPS_MODE", "no")])
         .unwrap()
         .exports
@@ -259,7 +273,7 @@ fn bitnami_writes_the_stores_for_tls() {
 
 #[test]
 fn only_variables_of_bitnami_make_it_that_image() {
-    let is_meant = |name: &str| bitnami::is_meant(&Variables::of(&[(name, "yes")]));
+    let is_meant = |name: &str| bitnami::is_selected(&Variables::of(&[(name, "yes")]));
     assert!(
         is_meant("ALLOW_ANONYMOUS_LOGIN")
             && is_meant("ZOO_SERVER_ID")
@@ -310,6 +324,7 @@ fn a_role_is_set_in_a_configuration_that_was_there_and_an_id_only_in_an_empty_di
         "peerType = participant\nclientPort=1",
     )
     .unwrap();
+
     let dir = write_configuration(&plan, Path::new("/is/not/used")).unwrap();
     assert_eq!(
         (dir, scratch.text("zoo.cfg").unwrap().as_str()),
@@ -318,9 +333,11 @@ fn a_role_is_set_in_a_configuration_that_was_there_and_an_id_only_in_an_empty_di
             "peerType=observer\nclientPort=1\n"
         )
     );
+
     std::fs::create_dir_all(plan.data_dir.join("version-2")).unwrap();
     write_my_id(&plan, &Variables::default()).unwrap();
     assert_eq!(scratch.text("data/myid"), None);
+
     std::fs::rename(
         plan.data_dir.join("version-2"),
         plan.data_dir.join("lost+found"),
@@ -332,9 +349,14 @@ fn a_role_is_set_in_a_configuration_that_was_there_and_an_id_only_in_an_empty_di
 
 #[test]
 fn a_pod_gets_its_number_from_its_name() {
-    assert_eq!(from_host_name("zoo-0", "1").as_deref(), Ok("1"));
-    assert_eq!(from_host_name("zoo-12", "100").as_deref(), Ok("112"));
-    assert!(from_host_name("zoo", "1").unwrap_err().contains("'zoo'"));
+    assert_eq!(from_host_name("zoo-0", "1").unwrap(), "1");
+    assert_eq!(from_host_name("zoo-12", "100").unwrap(), "112");
+    assert!(
+        from_host_name("zoo", "1")
+            .unwrap_err()
+            .to_string()
+            .contains("'zoo'")
+    );
     assert!(from_host_name("zoo-1", "x").is_err());
 }
 
@@ -342,13 +364,18 @@ fn a_pod_gets_its_number_from_its_name() {
 fn a_security_switch_is_never_lost() {
     let scratch = Scratch::new();
     let file = scratch.0.path().join("auth").display().to_string();
-    let refusal = || bitnami(&[("ZOO_ENABLE_AUTH_FILE", &file)]).unwrap_err();
+    let refusal = || {
+        bitnami(&[("ZOO_ENABLE_AUTH_FILE", &file)])
+            .unwrap_err()
+            .to_string()
+    };
     assert!(refusal().contains("mount a readable file"));
     std::fs::write(&file, "\u{feff}yes\r\n").unwrap();
     assert!(refusal().starts_with("ZOO_ENABLE_AUTH=yes "));
     assert!(
         bitnami(&[("ZOO_TLS_QUORUM_ENABLE", "\"yes\"")])
             .unwrap_err()
+            .to_string()
             .contains("expected yes or no")
     );
 }

@@ -1,7 +1,7 @@
 //! The server's command line and environment, as the scripts build them.
 
 use crate::environment::Environment;
-use crate::say;
+use crate::print_out;
 use oxkeeper_config::jvm;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -36,12 +36,14 @@ fn properties(environment: &Environment) -> Vec<(&'static str, String)> {
         ("zookeeper.log.dir", environment.text("ZOO_LOG_DIR")),
         (LOG_FILE, file),
     ];
+
     // A variable of the scripts before 3.8, which environment files still set.
     properties.extend(
         environment
             .value("ZOO_LOG4J_PROP")
             .map(|level_and_targets| ("zookeeper.root.logger", level_and_targets)),
     );
+
     // ZooKeeper's script puts the flags after these defaults, so the flags win.
     let flags = flag_properties(environment);
     properties.retain(|(name, _)| !flags.contains_key(*name));
@@ -83,7 +85,8 @@ pub(crate) fn print_command(environment: &Environment, config: &str) -> ExitCode
         .map(|(name, value)| format!("-D{name}={value}"));
     let properties =
         properties.chain(flags.map(|flag| format!(" '{}'", flag.replace('\'', "'\\''"))));
-    say(&format!(
+
+    print_out(&format!(
         "\"{}\" server{} \"{config}\" > \"{}\" 2>&1 < /dev/null\n",
         program.display(),
         properties.collect::<String>(),

@@ -12,11 +12,21 @@ mod unit;
 
 use crate::environment::Environment;
 use crate::zoo_cfg::ZooCfg;
-use crate::{FAILED, fail, note, say};
+use crate::{FAILED, fail, note, print_out};
 use oxkeeper_types::release::COMPATIBLE_WITH;
 use pid_file::PidFile;
 use std::path::Path;
 use std::process::ExitCode;
+
+/// The location of the PID file is unknown.
+#[derive(Debug, thiserror::Error)]
+enum PidFileError {
+    #[error("{config}: dataDir is missing; {key} is an unknown key, did you mean dataDir?")]
+    MisspelledDataDir { config: String, key: String },
+
+    #[error("{config}: dataDir is missing; expected a line dataDir=DIRECTORY")]
+    MissingDataDir { config: String },
+}
 
 /// The context of every command that deals with a server.
 struct Script {
@@ -34,10 +44,11 @@ pub fn run(words: Vec<String>) -> ExitCode {
 }
 
 fn command(environment: Environment) -> ExitCode {
-    greet(&environment);
+    print_jmx_notice(&environment);
     let action = environment.words.first().cloned().unwrap_or_default();
     let config = environment.config(environment.words.get(1).map(String::as_str));
     note(&format!("Using config: {config}"));
+
     match action.as_str() {
         "start" => with_config(environment, config, start::start),
         "start-foreground" => with_config(environment, config, start::start_foreground),
@@ -47,7 +58,7 @@ fn command(environment: Environment) -> ExitCode {
         "print-cmd" => launch::print_command(&environment, &config),
         "print-classpath" => {
             // ZooKeeper's output without the jars.
-            say(&format!(
+            print_out(&format!(
                 "CLASSPATH={}:{}\n",
                 environment.text("ZOOCFGDIR"),
                 environment.text("CLASSPATH")
@@ -55,14 +66,14 @@ fn command(environment: Environment) -> ExitCode {
             ExitCode::SUCCESS
         }
         "version" => {
-            say(&format!(
+            print_out(&format!(
                 "Apache ZooKeeper, version {COMPATIBLE_WITH} by oxkeeper {}\n",
                 env!("CARGO_PKG_VERSION")
             ));
             ExitCode::SUCCESS
         }
         "upgrade" => {
-            say(
+            print_out(
                 "There is nothing to upgrade: the server reads the files of ZooKeeper 3.4 and \
                  later directly.\n",
             );
@@ -83,16 +94,17 @@ fn command(environment: Environment) -> ExitCode {
 }
 
 /// There is no JMX, but the line is there: scripts count lines.
-fn greet(environment: &Environment) {
-    let asked_not_to = environment
+fn print_jmx_notice(environment: &Environment) {
+    let is_disabled = environment
         .value("JMXDISABLE")
         .is_some_and(|value| value != "false");
-    note(if asked_not_to {
+    note(if is_disabled {
         "JMX disabled by user request"
     } else {
         "ZooKeeper JMX enabled by default"
     });
-    if let Some(port) = environment.value("JMXPORT").filter(|_| !asked_not_to) {
+
+    if let Some(port) = environment.value("JMXPORT").filter(|_| !is_disabled) {
         note(&format!(
             "JMXPORT={port} is ignored: JMX is not supported; use the four-letter word mntr for \
              metrics"
@@ -107,10 +119,11 @@ fn with_config(
     config: String,
     command: impl FnOnce(Script) -> ExitCode,
 ) -> ExitCode {
-    let zoo_cfg = match ZooCfg::read(Path::new(&config)) {
+    let zoo_cfg = match ZooCfg::load(Path::new(&config)) {
         Ok(zoo_cfg) => zoo_cfg,
         Err(error) => return fail(&error),
     };
+
     if environment
         .value("ZOO_DATADIR_AUTOCREATE_DISABLE")
         .is_some()
@@ -127,12 +140,13 @@ fn with_config(
             if let Err(error) = oxkeeper_storage::check_access(&Path::new(dir).join("version-2")) {
                 return fail(&error);
             }
-            say(&format!(
+            print_out(&format!(
                 "ZooKeeper {what} directory is missing at {dir} fix the path or run initialize\n"
             ));
             return ExitCode::from(FAILED);
         }
     }
+
     command(Script {
         environment,
         config,
@@ -144,7 +158,7 @@ fn with_config(
 /// `--config` on the way.
 fn restart(environment: &Environment, config: String) -> ExitCode {
     // A unit that runs but is not enabled would no longer be in charge after `stop`.
-    let script = ZooCfg::read(Path::new(&config)).map(|zoo_cfg| Script {
+    let script = ZooCfg::load(Path::new(&config)).map(|zoo_cfg| Script {
         environment: environment.clone(),
         config,
         zoo_cfg,
@@ -156,6 +170,7 @@ fn restart(environment: &Environment, config: String) -> ExitCode {
             "STOPPED\nStarting zookeeper ... STARTED\n",
         );
     }
+
     let again = |action: &str| {
         let words = environment.words.iter().skip(1).cloned();
         let words = [
@@ -167,6 +182,7 @@ fn restart(environment: &Environment, config: String) -> ExitCode {
         .chain(words);
         run(words.collect())
     };
+
     let stopped = again("stop");
     if stopped == ExitCode::SUCCESS {
         again("start")
@@ -177,20 +193,21 @@ fn restart(environment: &Environment, config: String) -> ExitCode {
 
 impl Script {
     /// The server's PID file. An error includes the next step.
-    fn pid_file(&self) -> Result<PidFile, String> {
-        let path = match self.environment.value("ZOOPIDFILE") {
-            Some(path) => path.into(),
-            None => match self.zoo_cfg.data_dir() {
-                Some(dir) => dir.join("zookeeper_server.pid"),
-                None => {
-                    let advice = match self.zoo_cfg.misspelling_of("dataDir") {
-                        Some(key) => format!("{key} is an unknown key, did you mean dataDir?"),
-                        None => "expected a line dataDir=DIRECTORY".to_owned(),
-                    };
-                    return Err(format!("{}: dataDir is missing; {advice}", self.config));
-                }
+    fn pid_file(&self) -> Result<PidFile, PidFileError> {
+        if let Some(path) = self.environment.value("ZOOPIDFILE") {
+            return Ok(PidFile::new(path.into()));
+        }
+        if let Some(dir) = self.zoo_cfg.data_dir() {
+            return Ok(PidFile::new(dir.join("zookeeper_server.pid")));
+        }
+
+        let config = self.config.clone();
+        Err(match self.zoo_cfg.misspelling_of("dataDir") {
+            Some(key) => PidFileError::MisspelledDataDir {
+                config,
+                key: key.to_owned(),
             },
-        };
-        Ok(PidFile::new(path))
+            None => PidFileError::MissingDataDir { config },
+        })
     }
 }

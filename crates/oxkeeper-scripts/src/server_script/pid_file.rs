@@ -72,6 +72,7 @@ impl Process {
             stat.rsplit_once(") ")
                 .is_some_and(|(_, state)| state.starts_with(['Z', 'X']))
         };
+
         // Signalling another user's process fails with a permission error.
         !matches!(test_kill_process(self.0), Err(rustix::io::Errno::SRCH)) && !has_ended()
     }
@@ -85,6 +86,7 @@ impl Process {
                 .ps("args=")
                 .is_none_or(|line| line.contains(&ours) || line.contains("org.apache.zookeeper"));
         };
+
         let line = String::from_utf8_lossy(&bytes);
         let words: Vec<&str> = line.split('\0').collect();
         let is_ours =
@@ -105,7 +107,7 @@ impl Process {
     }
 
     /// Requests a clean shutdown.
-    pub(crate) fn end(self) -> io::Result<()> {
+    pub(crate) fn terminate(self) -> io::Result<()> {
         Ok(kill_process(self.0, Signal::TERM)?)
     }
 }
@@ -120,13 +122,16 @@ mod tests {
         let path = scratch.path().join("pid-file");
         let file = PidFile::new(path.clone());
         assert!(file.process().is_none(), "there is no file");
+
         PidFile::write(file.open().unwrap(), std::process::id()).unwrap();
         let process = file.process().unwrap();
         assert!(process.is_running() && !process.may_be_server() && file.server().is_none());
+
         std::fs::write(&path, "nonsense").unwrap();
         assert!(file.process().is_none());
         std::fs::write(&path, "-5").unwrap();
         assert!(file.process().is_none());
+
         let mut child = std::process::Command::new("true").spawn().unwrap();
         PidFile::write(file.open().unwrap(), child.id()).unwrap();
         let process = file.process().unwrap();
@@ -138,6 +143,7 @@ mod tests {
             );
             std::thread::sleep(std::time::Duration::from_millis(1));
         }
+
         child.wait().unwrap();
         std::fs::remove_file(&path).unwrap();
     }

@@ -1,99 +1,118 @@
 //! `zkServer.sh start` and `start-foreground`.
 
 use super::{Script, launch, pid_file::PidFile, unit};
-use crate::{FAILED, fail, note, say};
+use crate::{FAILED, fail, note, print_out};
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::fd::AsFd;
 use std::os::unix::process::CommandExt;
-use std::path::Path;
-use std::process::{Child, Command, ExitCode, Stdio};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, ExitCode, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 /// A server that still runs after this time has started. A configuration error ends it much sooner.
 const STARTUP_WAIT: Duration = Duration::from_secs(1);
 
-/// The script's message for a failed start, and the cause.
-type Failure = (&'static str, String);
+/// Why `start` failed.
+#[derive(Debug, thiserror::Error)]
+enum StartError {
+    #[error("{path}: write failed: {error}; set ZOO_LOG_DIR to a directory with write access")]
+    OutFile { path: PathBuf, error: io::Error },
+
+    #[error(
+        "{path}: write failed: {error}; set ZOOPIDFILE to a file with write access, or make \
+         dataDir writable"
+    )]
+    PidFile { path: PathBuf, error: io::Error },
+
+    #[error("cannot launch the server: {error}")]
+    Spawn { error: io::Error },
+
+    #[error("the server exited ({status}); {out_path}: {reason}")]
+    Exited {
+        status: ExitStatus,
+        out_path: PathBuf,
+        reason: String,
+    },
+}
+
+impl StartError {
+    /// What ZooKeeper's script prints on standard output in this case.
+    fn summary(&self) -> &'static str {
+        match self {
+            StartError::OutFile { .. } | StartError::Exited { .. } => "FAILED TO START",
+            StartError::PidFile { .. } => "FAILED TO WRITE PID",
+            StartError::Spawn { .. } => "SERVER DID NOT START",
+        }
+    }
+}
 
 pub(crate) fn start(script: Script) -> ExitCode {
     if unit::manages(&script) {
         return unit::run("start", "Starting zookeeper ... ", "STARTED\n");
     }
+
     let pid_file = match script.pid_file() {
         Ok(pid_file) => pid_file,
         Err(error) => return fail(&error),
     };
-    say("Starting zookeeper ... ");
+
+    print_out("Starting zookeeper ... ");
     if let Some(server) = pid_file.server() {
-        say(&format!(
+        print_out(&format!(
             "already running as process {}.\n",
             server.number()
         ));
         return ExitCode::from(FAILED);
     }
+
     match start_server(&script, &pid_file) {
         Ok(()) => {
-            say("STARTED\n");
+            print_out("STARTED\n");
             ExitCode::SUCCESS
         }
-        Err((said, why)) => {
-            say(&format!("{said}\n"));
-            fail(&why)
+        Err(error) => {
+            print_out(&format!("{}\n", error.summary()));
+            fail(&error)
         }
     }
 }
 
-fn start_server(script: &Script, pid_file: &PidFile) -> Result<(), Failure> {
-    let cannot_write = |path: &Path, error: io::Error, way_out: &str| {
-        format!("{}: write failed: {error}; {way_out}", path.display())
-    };
+fn start_server(script: &Script, pid_file: &PidFile) -> Result<(), StartError> {
     let out_path = launch::out_file(&script.environment);
-    let out = open_out(&out_path).map_err(|error| {
-        (
-            "FAILED TO START",
-            cannot_write(
-                &out_path,
-                error,
-                "set ZOO_LOG_DIR to a directory with write access",
-            ),
-        )
+    let out = open_out(&out_path).map_err(|error| StartError::OutFile {
+        path: out_path.clone(),
+        error,
     })?;
-    let pid_failure = |error| {
-        let way_out = "set ZOOPIDFILE to a file with write access, or make dataDir writable";
-        (
-            "FAILED TO WRITE PID",
-            cannot_write(&pid_file.path, error, way_out),
-        )
+
+    let pid_failure = |error| StartError::PidFile {
+        path: pid_file.path.clone(),
+        error,
     };
     let opened = pid_file.open().map_err(pid_failure)?;
-    let mut server = spawn(script, out).map_err(|error| {
-        (
-            "SERVER DID NOT START",
-            format!("cannot launch the server: {error}"),
-        )
-    })?;
+
+    let mut server = spawn(script, out).map_err(|error| StartError::Spawn { error })?;
     if let Err(error) = PidFile::write(opened, server.id()) {
         // Without a PID file it could not be stopped later.
         let _ = server.kill().and_then(|()| server.wait());
         return Err(pid_failure(error));
     }
-    let end = Instant::now() + STARTUP_WAIT;
-    while Instant::now() < end {
+
+    let deadline = Instant::now() + STARTUP_WAIT;
+    while Instant::now() < deadline {
         if let Ok(Some(status)) = server.try_wait() {
             // The PID is stale.
             let _ = std::fs::remove_file(&pid_file.path);
             let reason = log_tail(&out_path);
-            return Err((
-                "FAILED TO START",
-                format!(
-                    "the server exited ({status}); {}: {reason}",
-                    out_path.display()
-                ),
-            ));
+            return Err(StartError::Exited {
+                status,
+                out_path,
+                reason,
+            });
         }
         std::thread::sleep(Duration::from_millis(10));
     }
+
     Ok(())
 }
 
@@ -116,6 +135,7 @@ fn spawn(script: &Script, out: File) -> io::Result<Child> {
         .stdin(Stdio::null())
         .stdout(out.try_clone()?)
         .stderr(out);
+
     // SAFETY: between fork and exec only calls that are safe in a signal handler are allowed; these
     // two are system calls, and touch no memory of this process.
     unsafe {
@@ -126,10 +146,11 @@ fn spawn(script: &Script, out: File) -> io::Result<Child> {
             Ok(())
         });
     }
+
     command.spawn()
 }
 
-/// The line that is likeliest to say why a server has ended.
+/// The line that most likely explains why the server exited.
 fn log_tail(out: &Path) -> String {
     let text = std::fs::read(out)
         .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
@@ -150,6 +171,7 @@ pub(crate) fn start_foreground(script: Script) -> ExitCode {
             command.stderr(io::stdout().as_fd().try_clone_to_owned()?);
             Ok(command)
         });
+
     let ended =
         command.and_then(|command| run(command, script.environment.value("ZOO_NOEXEC").is_none()));
     ended.unwrap_or_else(|error| fail(&format!("cannot launch the server: {error}")))
@@ -159,6 +181,7 @@ fn run(mut command: Command, in_place: bool) -> io::Result<ExitCode> {
     if in_place {
         return Err(command.exec());
     }
+
     let status = command.status()?;
     match status.code() {
         Some(code) => Ok(ExitCode::from(u8::try_from(code).unwrap_or(FAILED))),

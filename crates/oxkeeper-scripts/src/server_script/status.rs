@@ -2,9 +2,31 @@
 
 use super::Script;
 use crate::client_port::{self, ClientPort};
-use crate::{FAILED, four_letter, note, say, tls};
+use crate::error::TlsSetupError;
+use crate::{FAILED, client_tls, fail, four_letter, note, print_out};
+use std::io;
 use std::path::Path;
 use std::process::ExitCode;
+
+/// The server's mode cannot be determined.
+#[derive(Debug, thiserror::Error)]
+enum StatusError {
+    #[error(transparent)]
+    Tls(#[from] TlsSetupError),
+
+    #[error("{error}; {advice}")]
+    Query {
+        advice: &'static str,
+        error: io::Error,
+    },
+
+    #[error("{host}:{port}: expected a Mode line in the response to srvr, got '{response}'")]
+    MissingMode {
+        host: String,
+        port: u16,
+        response: String,
+    },
+}
 
 pub(crate) fn status(script: &Script) -> ExitCode {
     let mut unreadable = None;
@@ -12,7 +34,7 @@ pub(crate) fn status(script: &Script) -> ExitCode {
     search
         .notes
         .iter()
-        .for_each(|line| say(&format!("{line}\n")));
+        .for_each(|line| print_out(&format!("{line}\n")));
     if let Some(error) = unreadable {
         note(&error);
     }
@@ -25,32 +47,46 @@ pub(crate) fn status(script: &Script) -> ExitCode {
     else {
         return ExitCode::from(FAILED);
     };
-    say(&format!(
+    print_out(&format!(
         "Client port found: {port}. Client address: {host}. Client SSL: {is_secure}.\n"
     ));
+
+    match query_mode(script, host, port, is_secure) {
+        Ok(mode) => {
+            print_out(&format!("{mode}\n"));
+            ExitCode::SUCCESS
+        }
+        Err(error) => {
+            print_out("Error contacting service. It is probably not running.\n");
+            fail(&error)
+        }
+    }
+}
+
+/// The `Mode` line of the server's response to `srvr`.
+fn query_mode(
+    script: &Script,
+    host: String,
+    port: u16,
+    is_secure: bool,
+) -> Result<String, StatusError> {
     let tls = if is_secure {
-        tls::of_script(&script.environment, &script.zoo_cfg)
+        client_tls::of_script(&script.environment, &script.zoo_cfg)?
     } else {
-        Ok(None)
+        None
     };
-    let asked = tls.and_then(|tls| {
-        four_letter::ask(&host, port, &tls, "srvr", four_letter::PATIENCE)
-            .map_err(|error| format!("{error}; {}", four_letter::advice(&error)))
-    });
-    let why = match asked {
-        Ok(answer) => match answer.lines().find(|line| line.contains("Mode")) {
-            Some(mode) => {
-                say(&format!("{mode}\n"));
-                return ExitCode::SUCCESS;
-            }
-            None => format!(
-                "{host}:{port}: expected a Mode line in the response to srvr, got '{}'",
-                answer.trim()
-            ),
-        },
-        Err(error) => error,
-    };
-    say("Error contacting service. It is probably not running.\n");
-    note(&why);
-    ExitCode::from(FAILED)
+    let response = four_letter::ask(&host, port, &tls, "srvr", four_letter::DEFAULT_TIMEOUT)
+        .map_err(|error| StatusError::Query {
+            advice: four_letter::advice(&error),
+            error,
+        })?;
+
+    match response.lines().find(|line| line.contains("Mode")) {
+        Some(mode) => Ok(mode.to_owned()),
+        None => Err(StatusError::MissingMode {
+            host,
+            port,
+            response: response.trim().to_owned(),
+        }),
+    }
 }

@@ -1,17 +1,18 @@
 //! TLS settings for the scripts, from the user's flags or from the server's own configuration.
 
 use crate::environment::Environment;
+use crate::error::TlsSetupError;
 use crate::four_letter::Tls;
 use crate::note;
 use crate::zoo_cfg::ZooCfg;
-use oxkeeper_config::jvm;
+use oxkeeper_config::{ConfigError, jvm};
 use oxkeeper_tls::client::{self, PREFIX, PemFiles, SECURE};
-use oxkeeper_tls::{Context, Options, Reload, TlsError};
+use oxkeeper_tls::{Context, Options, Reload};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// From `CLIENT_JVMFLAGS` and the given files. `is_secure` requires TLS even if they do not.
-pub fn of_user(files: &PemFiles, is_secure: bool) -> Result<Tls, String> {
+pub fn of_user(files: &PemFiles, is_secure: bool) -> Result<Tls, TlsSetupError> {
     let flags = flags(&Environment::new(Vec::new()), jvm::CLIENT)?;
     let find = |key: &str| {
         if is_secure && key == SECURE {
@@ -20,18 +21,17 @@ pub fn of_user(files: &PemFiles, is_secure: bool) -> Result<Tls, String> {
             flags.get(key).cloned()
         }
     };
-    client::context(&find, files, Reload::Never)
-        .transpose()
-        .map(finish)
-        .transpose()
+
+    Ok(client::context(&find, files, Reload::Never)?.map(Arc::new))
 }
 
 /// For `status`: from the client flags or, if they have no TLS settings, as [`of_server`].
-pub fn of_script(environment: &Environment, config: &ZooCfg) -> Result<Tls, String> {
+pub(crate) fn of_script(environment: &Environment, config: &ZooCfg) -> Result<Tls, TlsSetupError> {
     let flags = flags(environment, jvm::CLIENT)?;
     if !flags.keys().any(|key| key.starts_with(PREFIX)) {
         return of_server(environment, config);
     }
+
     let find = |key: &str| {
         if key == SECURE {
             Some("true".into())
@@ -39,16 +39,14 @@ pub fn of_script(environment: &Environment, config: &ZooCfg) -> Result<Tls, Stri
             flags.get(key).cloned()
         }
     };
-    client::context(&find, &PemFiles::default(), Reload::Never)
-        .transpose()
-        .map(finish)
-        .transpose()
+
+    Ok(client::context(&find, &PemFiles::default(), Reload::Never)?.map(Arc::new))
 }
 
 /// For a local probe without a certificate of its own. It presents the server's, whose CA the
 /// server most likely trusts. It does not verify the server: it sends no secret, and would
 /// otherwise restart a server that does not use its new certificate yet.
-pub fn of_server(environment: &Environment, config: &ZooCfg) -> Result<Tls, String> {
+pub(crate) fn of_server(environment: &Environment, config: &ZooCfg) -> Result<Tls, TlsSetupError> {
     let flags = flags(environment, jvm::SERVER)?;
     let find = |key: &str| {
         let own = key
@@ -56,8 +54,8 @@ pub fn of_server(environment: &Environment, config: &ZooCfg) -> Result<Tls, Stri
             .and_then(|key| config.value(key));
         own.map(str::to_owned).or_else(|| flags.get(key).cloned())
     };
-    let options =
-        client::options(&client::without_crls(&find)).map_err(|error| error.to_string())?;
+    let options = client::options(&client::without_crls(&find))?;
+
     let probe = Context::for_probe(options.clone()).or_else(|error| {
         // The server may still use the store that it loaded earlier, and a refusal also shows that
         // it is alive.
@@ -67,17 +65,13 @@ pub fn of_server(environment: &Environment, config: &ZooCfg) -> Result<Tls, Stri
             ..options
         })
     });
-    finish(probe).map(Some)
+
+    Ok(Some(Arc::new(probe?)))
 }
 
 pub(crate) fn flags(
     environment: &Environment,
     variables: [&str; 2],
-) -> Result<BTreeMap<String, String>, String> {
+) -> Result<BTreeMap<String, String>, ConfigError> {
     jvm::properties(variables, &[], &|name| environment.value(name))
-        .map_err(|error| error.to_string())
-}
-
-fn finish(loaded: Result<Context, TlsError>) -> Result<Arc<Context>, String> {
-    loaded.map(Arc::new).map_err(|error| error.to_string())
 }
