@@ -10,8 +10,10 @@ pub mod client;
 pub mod election;
 pub mod extension;
 pub mod frame;
+#[doc(hidden)]
+pub mod internal;
 pub mod jute;
 pub mod quorum;
-pub mod splice;
+mod splice;
 pub mod status;
 pub mod txn;

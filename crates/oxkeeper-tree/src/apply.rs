@@ -8,7 +8,8 @@ use crate::content::Modified;
 use crate::digest::ContentCrc;
 use crate::node::{Extension, NodeId};
 use crate::tree::{NewNode, Tree};
-use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader, is_node_write};
+use oxkeeper_proto::internal::is_node_write;
+use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
 use oxkeeper_types::node::{CONTAINER_OWNER, TTL_MS_MAX};
 use oxkeeper_types::{
     Acl, AclList, ErrorCode, Millis, OpCode, Owner, SessionId, Stat, StatPersisted, Zxid, path,

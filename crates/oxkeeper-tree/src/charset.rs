@@ -21,14 +21,15 @@ impl Tree {
     /// Whether another server's digest describes this tree, with paths hashed as UTF-8, US-ASCII or
     /// ISO-8859-1.
     ///
-    /// The first digest that differs from [`Tree::digest`] costs one pass over the nodes.
+    /// The first digest that differs from [`Tree::digest`] costs one pass over the nodes. Not API.
+    #[doc(hidden)]
     #[inline]
     pub fn matches_digest(&mut self, digest: u64) -> bool {
         digest == self.digest.value || self.matches_in_other_charset(digest)
     }
 
     /// Whether the digest depends on the charset, so that a mismatch may come from one that
-    /// [`Tree::matches_digest`] does not know.
+    /// [`Tree::matches_digest`] does not know. Not API.
     #[doc(hidden)]
     pub fn digest_depends_on_charset(&mut self) -> bool {
         self.charset_offsets() != CharsetOffsets::default()

@@ -51,7 +51,8 @@ impl Compaction {
 
 impl Tree {
     /// Runs one step of a pass that shrinks the tables and defragments the heap. Returns whether
-    /// more steps are left.
+    /// more steps are left. Not API.
+    #[doc(hidden)]
     pub fn compact(&mut self, pass: &mut Compaction) -> bool {
         let tables = self.nodes.chunk_count().max(self.index.shard_count());
         let slots = self.slot_count();

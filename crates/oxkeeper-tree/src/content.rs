@@ -6,7 +6,7 @@
 //! Large data has its own allocation, which responses, images and views share.
 
 use crate::relocation::Relocation;
-use oxkeeper_proto::splice::SharedBytes;
+use oxkeeper_proto::internal::SharedBytes;
 use oxkeeper_types::Zxid;
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
 use std::mem::ManuallyDrop;

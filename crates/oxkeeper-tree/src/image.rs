@@ -92,7 +92,8 @@ pub struct ImageCursor {
 }
 
 impl ImageCursor {
-    /// The cursor's progress, for [`Tree::free_written`].
+    /// The cursor's progress, for [`Tree::free_written`]. Not API.
+    #[doc(hidden)]
     pub fn mark(&self) -> ImageMark {
         let next_slot = match self.at {
             Position::Sessions(_) | Position::Acls(_) => 0,
@@ -173,6 +174,8 @@ impl Tree {
 
     /// Frees the pre-images that a cursor has written, and saves no more for the nodes that it has
     /// passed. No other cursor may read the image afterwards. It does nothing if the image is gone.
+    /// Not API.
+    #[doc(hidden)]
     pub fn free_written(&mut self, mark: ImageMark) {
         let Some(image) = self.images.iter_mut().find(|image| image.id == mark.image) else {
             return;
@@ -185,7 +188,8 @@ impl Tree {
     }
 
     /// Drops the image or view with the most saved bytes. Its reader notices through
-    /// [`Tree::has_image`] or [`Tree::view`].
+    /// [`Tree::has_image`] or [`Tree::view`]. Not API.
+    #[doc(hidden)]
     pub fn abandon_largest_reader(&mut self) {
         // The largest of each kind, as its bytes and its position.
         let image = self
@@ -368,7 +372,8 @@ impl Tree {
     }
 
     /// Like [`Tree::image_next`], but begins with the nodes that have changed, so that
-    /// [`Tree::free_written`] can free them.
+    /// [`Tree::free_written`] can free them. Not API.
+    #[doc(hidden)]
     pub fn image_next_saved_first(
         &self,
         cursor: &mut ImageCursor,

@@ -23,6 +23,7 @@ mod apply;
 mod change;
 mod charset;
 mod compaction;
+mod comparison;
 mod container;
 mod content;
 pub mod content_proof;
@@ -31,6 +32,8 @@ mod digest;
 mod ephemeral;
 mod image;
 mod index;
+#[doc(hidden)]
+pub mod internal;
 mod load;
 mod memory;
 mod node;
@@ -47,18 +50,16 @@ mod tree;
 mod view;
 
 pub use change::{Applied, Change, ChangeKind};
-pub use compaction::Compaction;
 pub use digest::{ContentCrc, DigestCheck, content_crc, is_digested, node_digest, node_digest_of};
-pub use image::{ImageCursor, ImageId, ImageMark, ImageProgress};
+pub use image::{ImageCursor, ImageId, ImageProgress};
 pub use load::{ImageLoader, LoadError, LoadErrorKind, Loaded};
 pub use memory::Memory;
 pub use quota::{QuotaTotals, QuotaUsage, StatsTrack};
 pub use read::{Children, Node};
 pub use replay::ReplayOutcome;
-pub use segment::EncodedNames;
 pub use sessions::Sessions;
 pub use tree::{Tree, TreeOptions};
-pub use view::{ListCursor, Names, View, ViewId, ViewNode};
+pub use view::{ListCursor, View, ViewId, ViewNode};
 
 #[cfg(test)]
 mod tests;

@@ -113,7 +113,8 @@ impl ImageLoader {
 
     /// A loader that keeps only [an outline](Tree::is_outline) once the tree needs more than
     /// `memory_max`. It still decodes every record and computes the digest, but no longer checks
-    /// that the nodes form a tree.
+    /// that the nodes form a tree. Not API.
+    #[doc(hidden)]
     pub fn within(options: TreeOptions, memory_max: u64) -> ImageLoader {
         ImageLoader {
             tree: Tree::empty(options),

@@ -27,12 +27,13 @@ const OS_PAGE_BYTES: usize = 4 << 10;
 pub struct Memory {
     /// Nodes, ACLs and sessions: what a copy of the tree would take.
     pub live: u64,
-    /// The slots of deleted nodes, until new nodes reuse them or [`Tree::compact`] frees them.
+    /// The slots of deleted nodes, until new nodes reuse them or compaction frees them.
     pub vacant: u64,
     /// The old states of nodes that have changed since a snapshot or a large read in progress
     /// began.
     pub saved: u64,
-    /// Encoded listings, which [`Tree::trim_listings`] bounds.
+    /// Encoded listings, which [`Tree::trim_listings`] bounds. Not API.
+    #[doc(hidden)]
     pub listings: u64,
 }
 

@@ -12,13 +12,15 @@ use oxkeeper_types::{Acl, StatPersisted, path};
 use std::mem::swap;
 
 impl Tree {
-    /// Whether most nodes have been left out; see [`Tree::reduce_to_outline`].
+    /// Whether most nodes have been left out; see [`Tree::reduce_to_outline`]. Not API.
+    #[doc(hidden)]
     pub fn is_outline(&self) -> bool {
         self.is_outline
     }
 
     /// Frees the nodes, images and views, apart from what identifies the tree. Only a replacement
-    /// makes it usable again.
+    /// makes it usable again. Not API.
+    #[doc(hidden)]
     pub fn reduce_to_outline(&mut self) {
         let mut outline = Tree::empty(self.options);
         outline.is_outline = true;

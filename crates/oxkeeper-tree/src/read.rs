@@ -4,7 +4,7 @@ use crate::digest::ContentCrc;
 use crate::node::{Extension, NodeId, Record};
 use crate::sessions::Sessions;
 use crate::tree::{Tree, TreeOptions};
-use oxkeeper_proto::splice::SharedBytes;
+use oxkeeper_proto::internal::SharedBytes;
 use oxkeeper_types::{AclList, Millis, Owner, Stat, StatPersisted, Zxid};
 
 /// A node as it is now.
@@ -24,7 +24,8 @@ impl<'a> Node<'a> {
         self.tree.record(self.id).content.data()
     }
 
-    /// The data without a copy, if it is large. Later writes do not change it.
+    /// The data without a copy, if it is large. Later writes do not change it. Not API.
+    #[doc(hidden)]
     #[inline]
     pub fn shared_data(&self) -> Option<SharedBytes> {
         self.tree.record(self.id).content.shared()
@@ -193,7 +194,7 @@ impl Tree {
     }
 
     /// The leader's wall clock at the last write. A snapshot keeps only the times of its nodes'
-    /// creates and updates.
+    /// creates and updates. Not API.
     #[doc(hidden)]
     pub fn last_write_time(&self) -> Option<Millis> {
         self.last_write_time

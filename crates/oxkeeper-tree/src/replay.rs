@@ -41,12 +41,14 @@ impl Tree {
     }
 
     /// The zxid from which the digests in the data files differed from this tree when it was
-    /// recovered. It is kept here so that it ends when a leader's snapshot replaces the tree.
+    /// recovered. It is kept here so that it ends when a leader's snapshot replaces the tree. Not
+    /// API.
     #[doc(hidden)]
     pub fn recovery_mismatch(&self) -> Option<Zxid> {
         self.digest.recovery_mismatch
     }
 
+    /// Not API.
     #[doc(hidden)]
     pub fn set_recovery_mismatch(&mut self, zxid: Option<Zxid>) {
         self.digest.recovery_mismatch = zxid;

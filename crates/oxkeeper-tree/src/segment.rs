@@ -8,8 +8,8 @@
 use crate::node::{Link, NodeId};
 use crate::slab::Slab;
 use crate::tree::Tree;
+use oxkeeper_proto::internal::SharedBytes;
 use oxkeeper_proto::jute::Writer;
-use oxkeeper_proto::splice::SharedBytes;
 use oxkeeper_types::path::utf16_length;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -92,7 +92,8 @@ fn encoded_len(name: &str) -> usize {
 
 impl Tree {
     /// Limits the memory of encoded listings. Call this regularly: near the limit it discards some,
-    /// to make room for the directories that are listed now.
+    /// to make room for the directories that are listed now. Not API.
+    #[doc(hidden)]
     #[inline]
     pub fn trim_listings(&mut self, bytes_max: usize) {
         let segments = &mut self.segments;

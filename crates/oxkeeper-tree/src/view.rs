@@ -9,7 +9,7 @@ use crate::memory::content_bytes;
 use crate::node::{Extension, NodeId, Record};
 use crate::segment::{EncodedNames, FEW_NAMES};
 use crate::tree::Tree;
-use oxkeeper_proto::splice::SharedBytes;
+use oxkeeper_proto::internal::SharedBytes;
 use oxkeeper_types::{AclList, SessionId, Stat};
 use std::collections::BTreeMap;
 
@@ -258,7 +258,8 @@ impl<'a> View<'a> {
         Some(node)
     }
 
-    /// Like [`View::next`] for names alone, of which it returns many at once where it can.
+    /// Like [`View::next`] for names alone, of which it returns many at once where it can. Not API.
+    #[doc(hidden)]
     #[inline]
     pub fn next_names(self, cursor: &mut ListCursor) -> Option<Names<'a>> {
         let node = self.next(cursor)?;
@@ -340,7 +341,8 @@ impl<'a> ViewNode<'a> {
         self.record().content.data()
     }
 
-    /// Like [`crate::Node::shared_data`].
+    /// Like [`crate::Node::shared_data`]. Not API.
+    #[doc(hidden)]
     pub fn shared_data(self) -> Option<SharedBytes> {
         self.record().content.shared()
     }

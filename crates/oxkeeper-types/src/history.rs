@@ -3,8 +3,7 @@
 
 pub mod audit;
 pub mod tail;
-#[doc(hidden)]
-pub mod text;
+pub(crate) mod text;
 
 use crate::{Epoch, Millis, ServerId, Zxid};
 use std::collections::BTreeMap;
@@ -186,9 +185,11 @@ pub struct MemberStatus {
     /// No later transaction has changed a node.
     pub last_change: Zxid,
     /// The leader's wall clock at the last write in its log. Degraded members and older releases
-    /// report none.
+    /// report none. Not API.
+    #[doc(hidden)]
     pub last_write_time: Option<Millis>,
-    /// Degraded members and older releases report none.
+    /// Degraded members and older releases report none. Not API.
+    #[doc(hidden)]
     pub node_count: Option<u32>,
     /// The last transaction that the member knows to be committed.
     pub committed: Zxid,

@@ -15,6 +15,8 @@ pub mod ensemble;
 pub mod error;
 pub mod history;
 pub mod id;
+#[doc(hidden)]
+pub mod internal;
 pub mod limits;
 pub mod node;
 pub mod op;

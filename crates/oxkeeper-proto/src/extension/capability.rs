@@ -26,10 +26,10 @@ pub const LEASES: Capabilities = Capabilities(0x40);
 
 /// The peer ties leases to session timeouts. Between two such peers, that replaces most of
 /// [`LEASES`].
-pub const SESSION_LEASES: Capabilities = Capabilities(0x80);
+pub(crate) const SESSION_LEASES: Capabilities = Capabilities(0x80);
 
 /// The learner obeys a [`WritePause`](super::flow_control::WritePause).
-pub const FLOW_CONTROL: Capabilities = Capabilities(0x100);
+pub(crate) const FLOW_CONTROL: Capabilities = Capabilities(0x100);
 
 impl Capabilities {
     pub const fn bits(self) -> i32 {

@@ -9,7 +9,7 @@ use oxkeeper_types::Xid;
 const OP: i32 = 0x4f58_0100;
 
 /// Which client writes must wait. It is sent only to a learner with
-/// [`FLOW_CONTROL`](super::capability::FLOW_CONTROL), and holds until the next one or the end of
+/// [`FLOW_CONTROL`](crate::internal::FLOW_CONTROL), and holds until the next one or the end of
 /// the connection.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub enum WritePause {

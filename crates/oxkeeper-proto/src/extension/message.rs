@@ -116,7 +116,7 @@ pub enum Message {
         target: ServerId,
     },
     /// In either direction, between peers with
-    /// [`SESSION_LEASES`](super::capability::SESSION_LEASES).
+    /// [`SESSION_LEASES`](crate::internal::SESSION_LEASES). Not API.
     #[doc(hidden)]
     Lease(LeaseMessage),
 }

@@ -5,9 +5,8 @@
 
 pub mod capability;
 pub mod command;
-pub mod flow_control;
-#[doc(hidden)]
-pub mod lease;
+pub(crate) mod flow_control;
+pub(crate) mod lease;
 pub mod message;
 pub mod query;
 mod transfer_error;

@@ -1,6 +1,8 @@
 //! Transactions as they are proposed, logged and replayed: a `TxnHeader`, the record and an
 //! optional digest (ZooKeeper's `SerializeUtils.deserializeTxn`).
 
+pub(crate) mod node_write;
+
 use crate::jute::{DecodeError, Reader, Writer, read_acl_list};
 use bytes::Bytes;
 use oxkeeper_types::{Acl, OpCode, SessionId, Zxid};
@@ -248,30 +250,6 @@ impl TxnEntry {
 /// Whether an encoded transaction is a refused write, which changes nothing ([`Txn::Error`]).
 pub fn is_refusal(bytes: &[u8]) -> bool {
     bytes.get(TYPE_BYTES) == Some(&OpCode::Error.number().to_be_bytes())
-}
-
-/// Whether a transaction of this type writes to nodes, unlike the start or end of a session and a
-/// refusal.
-#[doc(hidden)]
-#[inline]
-pub fn is_node_write(op: OpCode) -> bool {
-    !matches!(
-        op,
-        OpCode::CreateSession | OpCode::CloseSession | OpCode::Error
-    )
-}
-
-/// The time of an encoded transaction, if it [`is_node_write`].
-#[doc(hidden)]
-#[inline]
-pub fn write_time(bytes: &[u8]) -> Option<i64> {
-    const TIME_OFFSET: usize = 20;
-
-    let mut r = Reader::unbounded(bytes.get(TIME_OFFSET..)?);
-    let time = r.long().ok()?;
-    let op = OpCode::from_number(r.int().ok()?)?;
-
-    is_node_write(op).then_some(time)
 }
 
 /// The membership that an encoded reconfig transaction proposes. `None` for other or undecodable

@@ -1,5 +1,6 @@
 //! Encoded listings equal the ring of children, in the tree and in its views.
 
+use crate::view::Names;
 use crate::*;
 use oxkeeper_proto::jute::Writer;
 use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};

@@ -1,6 +1,7 @@
 //! Random histories: what clients may do, turned into transactions as the leader's prep would.
 
 use super::model::{Model, options, parent_of};
+use crate::compaction::Compaction;
 use crate::*;
 use bytes::Bytes;
 use oxkeeper_proto::txn::{DIGEST_VERSION, Txn, TxnDigest, TxnEntry, TxnHeader};

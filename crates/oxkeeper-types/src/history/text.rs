@@ -56,7 +56,7 @@ pub fn pending_decision(chosen_at: Option<Millis>, config: &str) -> String {
 
 /// A wall-clock time in RFC 3339. Date libraries read the clock and the time zone, so pure crates
 /// use none.
-pub fn utc(time: Millis) -> String {
+fn utc(time: Millis) -> String {
     const DAYS_PER_400_YEARS: i64 = 146_097;
     const SECONDS_PER_DAY: i64 = 86_400;
 

@@ -1,0 +1,18 @@
+//! Shared with the other Oxkeeper crates, which pin this one's version. Not API.
+
+use crate::extension::capability::{self, Capabilities};
+
+pub use crate::extension::flow_control::WritePause;
+pub use crate::splice::{SharedBytes, Splices};
+pub use crate::txn::node_write::{is_node_write, write_time};
+
+// These are defined with the released bits, so that no bit is assigned twice.
+pub const FLOW_CONTROL: Capabilities = capability::FLOW_CONTROL;
+pub const SESSION_LEASES: Capabilities = capability::SESSION_LEASES;
+
+/// The messages of session leases.
+pub mod lease {
+    pub use crate::extension::lease::{
+        Grant, HolderId, LONG_AGO, LeaseMessage, RANGE, READY, Report, decode_all, encode_all,
+    };
+}

@@ -1,0 +1,7 @@
+//! Shared with the other Oxkeeper crates, which pin this one's version. Not API.
+
+pub use crate::compaction::Compaction;
+pub use crate::comparison::Comparison;
+pub use crate::image::ImageMark;
+pub use crate::segment::EncodedNames;
+pub use crate::view::Names;
