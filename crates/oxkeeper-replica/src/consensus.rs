@@ -7,9 +7,9 @@ use crate::clients::Upstream;
 use bytes::Bytes;
 use oxkeeper_proto::client::keeper::{NOT_AN_ENVELOPE, open_envelope};
 use oxkeeper_proto::extension::capability::{
-    Capabilities, DISK_SPACE, FAILOVER, FLOW_CONTROL, KEEPER_WRITES, LEASES, SESSION_LEASES,
-    TRANSFER, TRUNCATES_ACROSS_EPOCHS,
+    Capabilities, DISK_SPACE, FAILOVER, KEEPER_WRITES, LEASES, TRANSFER, TRUNCATES_ACROSS_EPOCHS,
 };
+use oxkeeper_proto::internal::{FLOW_CONTROL, SESSION_LEASES};
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::{Millis, OpCode};
 use oxkeeper_zab::{LinkId, RoleChange, Zab};

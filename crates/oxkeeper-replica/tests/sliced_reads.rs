@@ -6,8 +6,8 @@ use oxkeeper_proto::client::{
     CreateRequest, DeleteRequest, MultiOp, PathWatchRequest, SetDataRequest, SetWatches2Request,
     write_multi,
 };
+use oxkeeper_proto::internal::Splices;
 use oxkeeper_proto::jute::Writer;
-use oxkeeper_proto::splice::Splices;
 use oxkeeper_replica::Options;
 use oxkeeper_replica::read::{ReadContext, ReadRequest, Slice, SlicedRead};
 use oxkeeper_replica::state::Caller;

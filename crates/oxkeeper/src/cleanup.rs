@@ -15,7 +15,7 @@ pub(crate) fn run(words: Vec<String>) -> ExitCode {
         Ok(environment) => environment,
         Err(code) => return code,
     };
-    let config = match ZooCfg::read(Path::new(&environment.config(None))) {
+    let config = match ZooCfg::load(Path::new(&environment.config(None))) {
         Ok(config) => config,
         Err(why) => {
             eprintln!("{why}");

@@ -1,7 +1,8 @@
 //! The arguments of `oxkeeper 4lw`.
 
 use clap::Args;
-use oxkeeper_scripts::{four_letter, tls};
+use oxkeeper_scripts::four_letter;
+use oxkeeper_scripts::internal::user_tls;
 use oxkeeper_tls::client::PemFiles;
 use std::io;
 use std::path::PathBuf;
@@ -45,7 +46,7 @@ impl FourLetterWord {
             certificate: self.tls_cert,
             key: self.tls_key,
         };
-        match tls::of_user(&files, is_secure) {
+        match user_tls(&files, is_secure) {
             Ok(tls) => four_letter::print(host, port, &tls, word),
             Err(error) => {
                 eprintln!("{error}");
@@ -74,8 +75,8 @@ fn parse<'a>(address: &'a str, words: &'a [String]) -> Option<(&'a str, u16, &'a
 
 /// Uses TLS if CLIENT_JVMFLAGS has `zookeeper.client.secure=true`.
 pub(crate) fn ask(host: &str, port: u16, word: &str) -> io::Result<String> {
-    let tls = tls::of_user(&PemFiles::default(), false).map_err(io::Error::other)?;
-    four_letter::ask(host, port, &tls, word, four_letter::PATIENCE)
+    let tls = user_tls(&PemFiles::default(), false).map_err(io::Error::other)?;
+    four_letter::ask(host, port, &tls, word, four_letter::DEFAULT_TIMEOUT)
 }
 
 #[cfg(test)]

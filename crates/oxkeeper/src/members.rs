@@ -2,7 +2,7 @@
 
 use oxkeeper_client::{Builder, Client};
 use oxkeeper_config::{Config, EnsembleConfig};
-use oxkeeper_scripts::four_letter::{self, PATIENCE, Tls};
+use oxkeeper_scripts::four_letter::{self, DEFAULT_TIMEOUT, Tls};
 use oxkeeper_server::settings::ServerSettings;
 use oxkeeper_tls::Context;
 use oxkeeper_types::ensemble::{Member, MemberAddress};
@@ -19,13 +19,13 @@ pub(crate) struct ClientAddress<'a> {
 
 impl ClientAddress<'_> {
     pub(crate) fn srvr(&self) -> io::Result<String> {
-        four_letter::ask(self.host, self.port, self.tls, "srvr", PATIENCE)
+        four_letter::ask(self.host, self.port, self.tls, "srvr", DEFAULT_TIMEOUT)
     }
 
     pub(crate) fn builder(&self) -> Builder {
         let builder = Client::builder()
-            .connect_timeout(PATIENCE)
-            .request_timeout(PATIENCE);
+            .connect_timeout(DEFAULT_TIMEOUT)
+            .request_timeout(DEFAULT_TIMEOUT);
         match self.tls {
             Some(context) => {
                 builder.transport(oxkeeper_client::tls::Tls::with_config(context.client(None)))
@@ -103,7 +103,8 @@ pub(crate) fn client_address<'a>(
 pub(crate) fn probe(address: &MemberAddress) -> io::Result<()> {
     let mut outcome = Err(io::ErrorKind::NotFound.into());
     for address in (address.host.as_str(), address.election_port).to_socket_addrs()? {
-        outcome = outcome.or_else(|_| TcpStream::connect_timeout(&address, PATIENCE).map(drop));
+        outcome =
+            outcome.or_else(|_| TcpStream::connect_timeout(&address, DEFAULT_TIMEOUT).map(drop));
     }
     outcome
 }

@@ -8,7 +8,7 @@ use crate::interface::lease_io::{ServerLease, serving_time};
 use crate::interface::output::{CloseReason, Mode};
 use crate::interface::step::Step;
 use crate::session::timing::Timing;
-use oxkeeper_proto::extension::lease::LONG_AGO;
+use oxkeeper_proto::internal::lease::LONG_AGO;
 use oxkeeper_types::{ConnId, Millis, SessionId};
 use std::collections::BTreeSet;
 

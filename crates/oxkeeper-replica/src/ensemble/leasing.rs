@@ -9,9 +9,9 @@ use crate::interface::lease_io::{LeaseEvent, ServerLease, eviction_time};
 use crate::interface::step::Step;
 use crate::service::Service;
 use crate::session::timing::{Timing, at_most};
-use oxkeeper_proto::extension::capability::SESSION_LEASES;
-use oxkeeper_proto::extension::lease::{Grant, LONG_AGO, LeaseMessage, Report};
 use oxkeeper_proto::extension::message::Message;
+use oxkeeper_proto::internal::SESSION_LEASES;
+use oxkeeper_proto::internal::lease::{Grant, LONG_AGO, LeaseMessage, Report};
 use oxkeeper_types::{Epoch, Millis};
 use oxkeeper_zab::{Event, LinkId, Standing};
 

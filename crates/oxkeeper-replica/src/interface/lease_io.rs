@@ -1,7 +1,7 @@
 //! What the I/O layer does for session leases: it enforces them on each request, and carries their
 //! messages past a congested quorum link. `docs/ZAB.md` gives the argument.
 
-use oxkeeper_proto::extension::lease::LeaseMessage;
+use oxkeeper_proto::internal::lease::LeaseMessage;
 use oxkeeper_types::{ConnId, Millis, ServerId, SessionId};
 use std::collections::BTreeMap;
 

@@ -8,8 +8,8 @@ use crate::watch::WatchKind;
 use oxkeeper_proto::client::keeper::{
     ChildFilter, Extension, Read, write_part_header, write_parts_end,
 };
+use oxkeeper_proto::internal::Splices;
 use oxkeeper_proto::jute::{Reader, Writer};
-use oxkeeper_proto::splice::Splices;
 use oxkeeper_tree::{ListCursor, ViewNode};
 use oxkeeper_types::{ErrorCode, OpCode, Perms, Stat};
 use std::borrow::Cow;

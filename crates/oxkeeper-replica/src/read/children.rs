@@ -5,7 +5,8 @@ use crate::state::WatchAccess;
 use crate::watch::WatchKind;
 use oxkeeper_proto::client::{PathRequest, PathWatchRequest};
 use oxkeeper_proto::jute::{Reader, Writer};
-use oxkeeper_tree::{ListCursor, Names, ViewNode};
+use oxkeeper_tree::internal::Names;
+use oxkeeper_tree::{ListCursor, ViewNode};
 use oxkeeper_types::path::utf16_length;
 use oxkeeper_types::{ErrorCode, Perms, Stat};
 

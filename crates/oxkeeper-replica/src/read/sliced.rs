@@ -12,8 +12,8 @@ use super::{ReadContext, ReadDone, ReadRequest, Reading, Refusal, write_refusal}
 use crate::keeper::{self, KeeperRead};
 use crate::state::{State, WatchAccess};
 use oxkeeper_proto::client::{PathWatchRequest, ReplyHeader};
+use oxkeeper_proto::internal::Splices;
 use oxkeeper_proto::jute::{Reader, Writer};
-use oxkeeper_proto::splice::Splices;
 use oxkeeper_tree::ViewId;
 use oxkeeper_types::{ErrorCode, OpCode, Xid, Zxid};
 

@@ -4,7 +4,8 @@ use crate::interface::options::Options;
 use crate::interface::output::{Control, Outputs};
 use crate::observability::report::Counters;
 use crate::pipeline::snapshot_policy::SnapshotPolicy;
-use oxkeeper_tree::{ImageId, ImageMark, Tree};
+use oxkeeper_tree::internal::ImageMark;
+use oxkeeper_tree::{ImageId, Tree};
 use oxkeeper_types::persist::Persist;
 use oxkeeper_types::{Millis, Zxid};
 

@@ -12,7 +12,7 @@
 use super::timing::{Timing, at_most, renewal_max};
 use super::tracker::Live;
 use hashbrown::HashMap;
-use oxkeeper_proto::extension::lease::{HolderId, LONG_AGO};
+use oxkeeper_proto::internal::lease::{HolderId, LONG_AGO};
 use oxkeeper_types::limits::TOUCH_DELAY_MS_MAX;
 use oxkeeper_types::{Millis, SessionId};
 use std::collections::BTreeMap;

@@ -6,8 +6,8 @@ mod leases;
 
 use bytes::Bytes;
 use oxkeeper_proto::client::{ConnectRequest, ConnectResponse, ReplyHeader};
-use oxkeeper_proto::extension::capability::SESSION_LEASES;
 use oxkeeper_proto::frame::{self, Frame};
+use oxkeeper_proto::internal::SESSION_LEASES;
 use oxkeeper_proto::jute::{Reader, Writer};
 use oxkeeper_proto::quorum::{LEARNER_PROTOCOL, LearnerInfo, Packet};
 use oxkeeper_replica::lease_io::LeaseEvent;

@@ -16,7 +16,7 @@ use crate::shared::state::{ReadResponses, Waiting};
 use crate::shared::views::ViewGuard;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
-use oxkeeper_proto::splice::Splices;
+use oxkeeper_proto::internal::Splices;
 use oxkeeper_replica::namespaces::Namespaces;
 use oxkeeper_replica::output::Delivery;
 use oxkeeper_replica::output::Denial;

@@ -11,7 +11,8 @@ use crate::shared::server_state::ServerState;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::time::Duration;
 use oxkeeper_replica::Input;
-use oxkeeper_tree::{Compaction, Memory};
+use oxkeeper_tree::Memory;
+use oxkeeper_tree::internal::Compaction;
 use oxkeeper_types::Millis;
 
 const INTERVAL_MIN: Duration = Duration::from_millis(20);

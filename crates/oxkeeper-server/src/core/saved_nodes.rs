@@ -3,7 +3,7 @@
 //! Writers wait only while that makes progress. A stalled snapshot therefore reaches its limit, and
 //! is abandoned.
 
-use oxkeeper_proto::extension::flow_control::WritePause;
+use oxkeeper_proto::internal::WritePause;
 use oxkeeper_types::Millis;
 
 const STALL_MAX: Millis = Millis(1000);

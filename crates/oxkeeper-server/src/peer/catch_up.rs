@@ -6,7 +6,7 @@
 
 use crate::shared::memory::MemoryState;
 use oxkeeper_machine::time::Duration;
-use oxkeeper_proto::extension::flow_control::WritePause;
+use oxkeeper_proto::internal::WritePause;
 use oxkeeper_proto::quorum::Packet;
 
 /// A learner holds a transaction as two packets, and in decoded form.

@@ -10,7 +10,7 @@ use super::shared::PeerShared;
 use crate::util::clock::Clock;
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::atomic::Ordering::{Acquire, Relaxed};
-use oxkeeper_proto::extension::flow_control::WritePause;
+use oxkeeper_proto::internal::WritePause;
 use oxkeeper_types::Millis;
 
 /// How often a pause is reviewed without an event, since a follower that has stopped causes none.

@@ -16,7 +16,7 @@ use oxkeeper_machine::sync::{Arc, Condvar, Mutex, PoisonError};
 use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_peer::dial::{connect, secure};
 use oxkeeper_proto::election::write_lost;
-use oxkeeper_proto::extension::lease::{LeaseMessage, RANGE, READY, decode_all, encode_all};
+use oxkeeper_proto::internal::lease::{LeaseMessage, RANGE, READY, decode_all, encode_all};
 use oxkeeper_replica::Event;
 use oxkeeper_replica::lease_io::{LeaseEffects, LeaseEvent};
 use oxkeeper_types::ServerId;

@@ -19,7 +19,7 @@ use oxkeeper_machine::net::{SendWindow, TcpStream};
 use oxkeeper_machine::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
 use oxkeeper_machine::sync::{Condvar, Mutex, PoisonError};
 use oxkeeper_machine::time::{Duration, Instant};
-use oxkeeper_proto::extension::flow_control::WritePause;
+use oxkeeper_proto::internal::WritePause;
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_proto::status::{is_handshake, write_handshake};
 use oxkeeper_tree::ImageId;

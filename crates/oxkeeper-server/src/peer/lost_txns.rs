@@ -148,7 +148,7 @@ pub fn answer(
     if (after, before) == oxkeeper_proto::extension::query::RANGE {
         return queries::respond(shared, socket, address);
     }
-    if (after, before) == oxkeeper_proto::extension::lease::RANGE {
+    if (after, before) == oxkeeper_proto::internal::lease::RANGE {
         return super::lease_connections::accept(shared, socket, address);
     }
     if shared.is_answering.swap(true, SeqCst) {

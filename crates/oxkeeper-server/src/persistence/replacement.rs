@@ -9,7 +9,8 @@ use oxkeeper_storage::names::SnapshotFile;
 use oxkeeper_storage::recovery::{identity, replaced};
 use oxkeeper_storage::snapshot::{Item, read_items};
 use oxkeeper_tree::Tree;
-use oxkeeper_tree::content_proof::{Comparison, is_pristine, unproven_after};
+use oxkeeper_tree::content_proof::{is_pristine, unproven_after};
+use oxkeeper_tree::internal::Comparison;
 use oxkeeper_types::Zxid;
 
 /// What must happen before a replacement. It is decided while the old tree is still in memory.

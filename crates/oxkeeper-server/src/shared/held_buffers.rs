@@ -5,7 +5,7 @@
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use oxkeeper_machine::sync::{Arc, Mutex};
-use oxkeeper_proto::splice::SharedBytes;
+use oxkeeper_proto::internal::SharedBytes;
 use oxkeeper_types::ConnId;
 use std::collections::BTreeMap;
 

@@ -8,7 +8,7 @@ use crate::util::lock::lock;
 use oxkeeper_machine::sync::atomic::Ordering::{Relaxed, SeqCst};
 use oxkeeper_machine::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize};
 use oxkeeper_machine::sync::{Arc, Mutex, MutexGuard};
-use oxkeeper_proto::extension::flow_control::WritePause;
+use oxkeeper_proto::internal::WritePause;
 use oxkeeper_replica::State;
 use oxkeeper_storage::Disk;
 use oxkeeper_storage::snapshot::SnapshotWriter;

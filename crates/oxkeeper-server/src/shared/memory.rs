@@ -14,7 +14,7 @@ use crate::util::lock::lock;
 use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use oxkeeper_machine::sync::{Arc, Mutex, Weak};
-use oxkeeper_proto::extension::flow_control::WritePause;
+use oxkeeper_proto::internal::WritePause;
 use oxkeeper_tree::Memory;
 use std::sync::OnceLock;
 use std::time::Duration;

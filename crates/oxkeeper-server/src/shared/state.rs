@@ -10,7 +10,7 @@
 use super::primitives::{
     AtomicBool, Mutex, MutexGuard, Ordering, RwLock, RwLockReadGuard, RwLockWriteGuard,
 };
-use oxkeeper_proto::splice::Splices;
+use oxkeeper_proto::internal::Splices;
 
 /// The state that readers share and the core changes.
 #[derive(Debug)]

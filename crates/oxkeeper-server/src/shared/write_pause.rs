@@ -2,7 +2,7 @@
 //! `peer::flow_control` decides.
 
 use oxkeeper_machine::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use oxkeeper_proto::extension::flow_control::WritePause;
+use oxkeeper_proto::internal::WritePause;
 
 /// Large writes wait while a member's clients have this much in flight. That bounds the requests
 /// queued for the leader, and what the member adds to other queues before it learns of a pause.

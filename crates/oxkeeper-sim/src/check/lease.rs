@@ -7,7 +7,7 @@ use super::{Checks, SessionActivity};
 use crate::foreign::plan::Others;
 use crate::members::Members;
 use crate::swarm::RunOptions;
-use oxkeeper_proto::extension::lease::HolderId;
+use oxkeeper_proto::internal::lease::HolderId;
 use oxkeeper_types::ensemble::Ensemble;
 use oxkeeper_types::limits::TOUCH_DELAY_MS_MAX;
 use oxkeeper_types::{Millis, ServerId, SessionId};

@@ -3,8 +3,8 @@
 use super::kernel::with;
 use crate::check::LeaseObservation;
 use oxkeeper_proto::extension::capability::LEASES;
-use oxkeeper_proto::extension::lease::LeaseMessage;
 use oxkeeper_proto::extension::message::{Message, is_transfer_packet};
+use oxkeeper_proto::internal::lease::LeaseMessage;
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_replica::lease_io::LeaseEvent;
 use oxkeeper_replica::{Event, FailoverEvent, Input};

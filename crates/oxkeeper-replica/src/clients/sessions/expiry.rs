@@ -2,7 +2,7 @@
 //! that depends.
 
 use super::Sessions;
-use oxkeeper_proto::extension::lease::HolderId;
+use oxkeeper_proto::internal::lease::HolderId;
 use oxkeeper_types::{Millis, SessionId};
 
 /// How long activity of an unknown session is kept. A report can overtake the upgrade of a local

@@ -3,7 +3,7 @@
 use super::lineage::{Relation, faces_standalone, may_join, rank, relation};
 use super::verdict::{Evidence, Servers, Verdict};
 use oxkeeper_types::history::MemberStatus;
-use oxkeeper_types::history::text::describe;
+use oxkeeper_types::internal::describe;
 use oxkeeper_types::{ServerId, Zxid};
 use oxkeeper_zab::Participation::Abstainer;
 

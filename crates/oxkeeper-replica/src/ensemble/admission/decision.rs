@@ -8,7 +8,7 @@ use super::Admission;
 use super::verdict::Servers;
 use crate::interface::admission_io::{Action, Finding};
 use crate::interface::step::Step;
-use oxkeeper_types::history::text::describe;
+use oxkeeper_types::internal::describe;
 use oxkeeper_zab::Zab;
 
 impl Admission {

@@ -11,7 +11,7 @@ use oxkeeper_proto::quorum::Packet;
 use oxkeeper_tree::content_proof::{is_pristine, oldest_node};
 use oxkeeper_types::history::MemberStatus;
 use oxkeeper_types::history::audit::{agrees, positions};
-use oxkeeper_types::history::text::describe;
+use oxkeeper_types::internal::describe;
 use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
 use oxkeeper_zab::Participation::{Abstainer, Candidate, Supporter};
 use oxkeeper_zab::{Event, Input, LinkId, Zab};

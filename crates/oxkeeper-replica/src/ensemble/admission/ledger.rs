@@ -9,7 +9,7 @@ use super::verdict::Servers;
 use crate::interface::admission_io::{
     Action, AdmissionEffects, AdmissionSetup, Record, Retention, Store, When,
 };
-use oxkeeper_proto::txn::write_time;
+use oxkeeper_proto::internal::write_time;
 use oxkeeper_tree::Tree;
 use oxkeeper_tree::content_proof::{is_pristine, oldest_node};
 use oxkeeper_types::history::tail::{Tail, tail};

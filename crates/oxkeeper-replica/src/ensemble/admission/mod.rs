@@ -43,7 +43,7 @@ use ledger::{Company, Ledger};
 use lineage::Relation;
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::history::MemberStatus;
-use oxkeeper_types::history::text::pending_decision;
+use oxkeeper_types::internal::pending_decision;
 use oxkeeper_types::persist::Persist;
 use oxkeeper_types::{Epoch, Millis, ServerId};
 use oxkeeper_zab::{Event, LinkId, Output, RoleChange, Zab};

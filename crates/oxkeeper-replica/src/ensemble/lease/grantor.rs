@@ -6,7 +6,8 @@ use crate::interface::lease_io::ServerLease;
 use crate::interface::step::Step;
 use crate::session::holders::Holders;
 use crate::session::timing::Timing;
-use oxkeeper_proto::extension::capability::{LEASES, SESSION_LEASES};
+use oxkeeper_proto::extension::capability::LEASES;
+use oxkeeper_proto::internal::SESSION_LEASES;
 use oxkeeper_types::{Millis, ServerId};
 
 /// The time between two searches for activity that no longer matters.
@@ -24,7 +25,7 @@ pub(crate) struct Grantor {
     gap_max: Millis,
     /// After an outage, expiry waits until then for the reports of the other learners.
     paused_until: Option<Millis>,
-    /// See [`oxkeeper_proto::extension::lease::Grant::is_enforced`].
+    /// See [`oxkeeper_proto::internal::lease::Grant::is_enforced`].
     pub is_enforced: bool,
 }
 

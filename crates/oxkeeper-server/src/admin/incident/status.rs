@@ -10,7 +10,7 @@ use crate::shared::server_state::NotServing;
 use crate::util::lock::lock;
 use oxkeeper_replica::output::Mode;
 use oxkeeper_types::ServerId;
-use oxkeeper_types::history::text::describe;
+use oxkeeper_types::internal::describe;
 use serde_json::{Value, json};
 
 impl Service {

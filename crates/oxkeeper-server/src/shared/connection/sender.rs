@@ -9,7 +9,7 @@ use super::unsent::{COPIED_BYTES_MAX, Unsent, UnsentMemory};
 use crate::shared::held_buffers::HeldBuffers;
 use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::sync::Arc;
-use oxkeeper_proto::splice::Splices;
+use oxkeeper_proto::internal::Splices;
 use oxkeeper_types::ConnId;
 use std::io::{self, ErrorKind, Write};
 

@@ -3,7 +3,7 @@
 use crate::shared::held_buffers::{HeldBuffers, Hold};
 use crate::util::io_slices::prefix;
 use oxkeeper_machine::sync::Arc;
-use oxkeeper_proto::splice::{SharedBytes, Splices};
+use oxkeeper_proto::internal::{SharedBytes, Splices};
 use oxkeeper_types::ConnId;
 use std::collections::VecDeque;
 use std::io::IoSlice;
