@@ -21,14 +21,15 @@ impl Tree {
     /// Whether another server's digest describes this tree, with paths hashed as UTF-8, US-ASCII or
     /// ISO-8859-1.
     ///
-    /// The first digest that differs from [`Tree::digest`] costs one pass over the nodes.
+    /// The first digest that differs from [`Tree::digest`] costs one pass over the nodes. Not API.
+    #[doc(hidden)]
     #[inline]
     pub fn matches_digest(&mut self, digest: u64) -> bool {
         digest == self.digest.value || self.matches_in_other_charset(digest)
     }
 
     /// Whether the digest depends on the charset, so that a mismatch may come from one that
-    /// [`Tree::matches_digest`] does not know.
+    /// [`Tree::matches_digest`] does not know. Not API.
     #[doc(hidden)]
     pub fn digest_depends_on_charset(&mut self) -> bool {
         self.charset_offsets() != CharsetOffsets::default()
@@ -55,11 +56,13 @@ impl Tree {
         let mut found = Vec::new();
         self.visit_below(NodeId::ROOT, |id| {
             let node = self.record(id);
+            // Start only at the topmost such name, so that no node is listed twice.
             if !node.content.name().is_ascii() && self.path_of(node.parent).is_ascii() {
                 found.push(id);
                 self.visit_below(id, |descendant| found.push(descendant));
             }
         });
+
         found
     }
 
@@ -79,6 +82,7 @@ impl Tree {
         }
     }
 
+    /// Adds or subtracts, for each charset, how much the node's digest differs from its UTF-8 one.
     #[cold]
     fn update_charset_offsets(&mut self, id: NodeId, path: &str, combine: fn(u64, u64) -> u64) {
         if path.is_ascii() || !self.covers(path) {

@@ -20,6 +20,8 @@ pub struct Compaction {
     relocation: Relocation,
 }
 
+/// The phases of a pass, in order. The tables are the slabs' chunks and the index's shards.
+/// Counting finds the allocator's sparse pages, and moving reallocates the blocks on them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 enum Phase {
     #[default]
@@ -49,7 +51,8 @@ impl Compaction {
 
 impl Tree {
     /// Runs one step of a pass that shrinks the tables and defragments the heap. Returns whether
-    /// more steps are left.
+    /// more steps are left. Not API.
+    #[doc(hidden)]
     pub fn compact(&mut self, pass: &mut Compaction) -> bool {
         let tables = self.nodes.chunk_count().max(self.index.shard_count());
         let slots = self.slot_count();

@@ -27,12 +27,13 @@ const OS_PAGE_BYTES: usize = 4 << 10;
 pub struct Memory {
     /// Nodes, ACLs and sessions: what a copy of the tree would take.
     pub live: u64,
-    /// The slots of deleted nodes, until new nodes reuse them or [`Tree::compact`] frees them.
+    /// The slots of deleted nodes, until new nodes reuse them or compaction frees them.
     pub vacant: u64,
     /// The old states of nodes that have changed since a snapshot or a large read in progress
     /// began.
     pub saved: u64,
-    /// Encoded listings, which [`Tree::trim_listings`] bounds.
+    /// Encoded listings, which [`Tree::trim_listings`] bounds. Not API.
+    #[doc(hidden)]
     pub listings: u64,
 }
 
@@ -79,8 +80,10 @@ impl Tree {
             nodes * SLOT_BYTES + extensions * extension_bytes + self.sessions.len() * SESSION_BYTES;
         let vacant = self.nodes.vacant() * SLOT_BYTES + self.extensions.vacant() * extension_bytes;
         let segments = self.segments.slab.len() * Slab::<Segment>::SLOT_BYTES;
+
         let for_images: usize = self.images.iter().map(|image| image.saved.bytes).sum();
         let for_views: usize = self.views.iter().map(|(_, undo)| undo.bytes).sum();
+
         Memory {
             live: (slots + segments + self.content_bytes + self.acls.bytes()) as u64,
             vacant: vacant as u64,
@@ -138,6 +141,7 @@ mod tests {
         let ephemeral = false;
         let parent_cversion = 1;
         assert!(!tree.shares_acl(&acl));
+
         let create = Txn::Create {
             op,
             path: path.clone(),
@@ -170,6 +174,7 @@ mod tests {
                 ..full
             }
         );
+
         tree.thaw(image);
         apply(
             &mut tree,

@@ -5,20 +5,22 @@
 //! changed by a transaction or written to a snapshot.
 
 use crate::content_proof::TOP_LEVEL_MAX;
-use crate::load::nobody_acl;
+use crate::load::deny_all_acl;
 use crate::node::NodeId;
 use crate::tree::{NewNode, Tree};
 use oxkeeper_types::{Acl, StatPersisted, path};
 use std::mem::swap;
 
 impl Tree {
-    /// Whether most nodes have been left out; see [`Tree::reduce_to_outline`].
+    /// Whether most nodes have been left out; see [`Tree::reduce_to_outline`]. Not API.
+    #[doc(hidden)]
     pub fn is_outline(&self) -> bool {
         self.is_outline
     }
 
     /// Frees the nodes, images and views, apart from what identifies the tree. Only a replacement
-    /// makes it usable again.
+    /// makes it usable again. Not API.
+    #[doc(hidden)]
     pub fn reduce_to_outline(&mut self) {
         let mut outline = Tree::empty(self.options);
         outline.is_outline = true;
@@ -42,7 +44,7 @@ impl Tree {
                 );
             }
             for node in root.children().nodes().take(TOP_LEVEL_MAX + 1) {
-                outline.add_to_outline(&node.path(), None, &nobody_acl(), node.stat_persisted());
+                outline.add_to_outline(&node.path(), None, &deny_all_acl(), node.stat_persisted());
             }
         }
 
@@ -98,6 +100,7 @@ impl Tree {
                 });
             }
         }
+
         self.digest.value = digest;
     }
 }

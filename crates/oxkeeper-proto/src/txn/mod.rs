@@ -1,12 +1,18 @@
 //! Transactions as they are proposed, logged and replayed: a `TxnHeader`, the record and an
 //! optional digest (ZooKeeper's `SerializeUtils.deserializeTxn`).
 
+pub(crate) mod node_write;
+
 use crate::jute::{DecodeError, Reader, Writer, read_acl_list};
 use bytes::Bytes;
 use oxkeeper_types::{Acl, OpCode, SessionId, Zxid};
+use std::ops::Range;
 
 /// The digest algorithm of ZooKeeper since 3.6; other versions are not compared.
 pub const DIGEST_VERSION: i32 = 2;
+
+/// Where an encoded header holds the type: after the session, the cxid, the zxid and the time.
+const TYPE_BYTES: Range<usize> = 28..32;
 
 /// The 32 bytes that precede every transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -208,6 +214,7 @@ impl TxnEntry {
         let cxid = r.int()?;
         let zxid = Zxid(r.long()?);
         let time = r.long()?;
+
         let at = r.position();
         let number = r.int()?;
         let unknown = DecodeError::Unknown {
@@ -217,6 +224,7 @@ impl TxnEntry {
         };
         let op = OpCode::from_number(number).ok_or(unknown)?;
         let txn = read_record(op, &mut r, bytes, unknown)?;
+
         // A truncated digest reads as none, as in ZooKeeper.
         let digest = match (r.int(), r.long()) {
             (Ok(version), Ok(digest)) => Some(TxnDigest {
@@ -225,6 +233,7 @@ impl TxnEntry {
             }),
             _ => None,
         };
+
         Ok(TxnEntry {
             header: TxnHeader {
                 session,
@@ -240,39 +249,16 @@ impl TxnEntry {
 
 /// Whether an encoded transaction is a refused write, which changes nothing ([`Txn::Error`]).
 pub fn is_refusal(bytes: &[u8]) -> bool {
-    bytes.get(28..32) == Some(&OpCode::Error.number().to_be_bytes())
-}
-
-/// Whether a transaction of this type writes to nodes, unlike the start or end of a session and a
-/// refusal.
-#[doc(hidden)]
-#[inline]
-pub fn is_node_write(op: OpCode) -> bool {
-    !matches!(
-        op,
-        OpCode::CreateSession | OpCode::CloseSession | OpCode::Error
-    )
-}
-
-/// The time of an encoded transaction, if it [`is_node_write`].
-#[doc(hidden)]
-#[inline]
-pub fn write_time(bytes: &[u8]) -> Option<i64> {
-    const TIME_OFFSET: usize = 20;
-
-    let mut r = Reader::unbounded(bytes.get(TIME_OFFSET..)?);
-    let time = r.long().ok()?;
-    let op = OpCode::from_number(r.int().ok()?)?;
-
-    is_node_write(op).then_some(time)
+    bytes.get(TYPE_BYTES) == Some(&OpCode::Error.number().to_be_bytes())
 }
 
 /// The membership that an encoded reconfig transaction proposes. `None` for other or undecodable
 /// transactions.
 pub fn proposed_members(bytes: &Bytes) -> Option<String> {
-    if bytes.get(28..32) != Some(&OpCode::Reconfig.number().to_be_bytes()) {
+    if bytes.get(TYPE_BYTES) != Some(&OpCode::Reconfig.number().to_be_bytes()) {
         return None;
     }
+
     match TxnEntry::read(bytes).ok()?.txn {
         Txn::SetData {
             data: Some(data), ..
@@ -289,6 +275,7 @@ pub fn write_txn(header: &TxnHeader, txn: &Txn, digest: Option<TxnDigest>, out: 
     w.long(header.zxid.0);
     w.long(header.time);
     w.int(txn.op().number());
+
     txn.write(&mut w);
     if let Some(digest) = digest {
         w.int(digest.version);
@@ -304,6 +291,7 @@ fn read_record(
 ) -> Result<Txn, DecodeError> {
     let data = |r: &mut Reader| r.buffer().map(|b| b.map(|b| bytes.slice_ref(b)));
     let path = |r: &mut Reader| r.required_string().map(|p| p.into_owned());
+
     Ok(match op {
         OpCode::Create | OpCode::Create2 => {
             let path = path(r)?;
@@ -376,6 +364,7 @@ fn read_close_session(r: &mut Reader) -> Result<Option<Vec<String>>, DecodeError
     if left.is_empty() || digest_only {
         return Ok(None);
     }
+
     let at = r.position();
     let paths: Vec<String> = r.strings()?.into_iter().map(|p| p.into_owned()).collect();
     if paths.iter().any(String::is_empty) {
@@ -385,6 +374,7 @@ fn read_close_session(r: &mut Reader) -> Result<Option<Vec<String>>, DecodeError
             value: 0,
         });
     }
+
     Ok(Some(paths))
 }
 
@@ -402,6 +392,7 @@ fn read_multi(r: &mut Reader, bytes: &Bytes) -> Result<Vec<Txn>, DecodeError> {
         let op = OpCode::from_number(number)
             .filter(|op| *op != OpCode::Multi)
             .ok_or(unknown)?;
+
         let record = r.buffer()?.ok_or(DecodeError::Null { at })?;
         read_record(op, &mut Reader::unbounded(record), bytes, unknown)
     })
