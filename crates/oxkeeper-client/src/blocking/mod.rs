@@ -13,9 +13,11 @@
 //! ```
 
 mod api;
+mod connector;
 mod driver;
 
 pub use api::Client;
 #[cfg(feature = "tls")]
-pub(crate) use driver::connect_tcp;
-pub use driver::{Connector, Options, Pending, TcpConnector, Wire};
+pub(crate) use connector::connect_tcp;
+pub use connector::{Connector, TcpConnector, Wire};
+pub use driver::{Options, Pending};
