@@ -94,6 +94,7 @@ impl Addresses {
                 self.shuffle.then(|| random.hash_one(address)),
             )
         });
+
         let mut targets = Target::all(server, &addresses);
         let first = targets.next().expect("every name has a target");
         self.deferred.extend(targets);
@@ -110,6 +111,7 @@ impl Addresses {
         ) {
             return true;
         }
+
         let sibling = self
             .deferred
             .iter()
@@ -145,6 +147,7 @@ mod tests {
             });
             std::collections::BTreeSet::from_iter(firsts.skip(1)).len()
         };
+
         assert_eq!(
             [Addresses::new(true), Addresses::fully_shuffled()].map(distinct_firsts),
             [3, 4]
@@ -156,11 +159,14 @@ mod tests {
         let all = [1, 2, 3].map(|n| SocketAddr::from(([127, 0, 0, n], 2181)));
         let mut addresses = Addresses::new(false);
         let server = ("zk".to_string(), 2181);
+
         let first = addresses.begin(&server, all.into());
         assert!(addresses.failed(&first, &ErrorKind::ConnectionRefused.into()));
+
         let second = addresses.pending(false).unwrap();
         assert!(addresses.failed(&second, &ErrorKind::TimedOut.into()));
         assert!(addresses.pending(false).is_none() && !addresses.is_exhausted());
+
         let third = addresses.pending(true).unwrap();
         assert!(!addresses.failed(&third, &ErrorKind::ConnectionRefused.into()));
         assert!(addresses.is_exhausted());

@@ -35,6 +35,7 @@ pub async fn query(
             connection.flush().await
         }
         .await;
+
         // Read even if the write failed: a TLS alert that explains the failure may be waiting.
         let mut response = Vec::new();
         match connection
@@ -54,8 +55,10 @@ pub async fn query(
             }
             Ok(_) => {}
         }
+
         sent.map(|()| String::from_utf8_lossy(&response).into_owned())
     };
+
     let timed_out = |_| {
         io::Error::new(
             ErrorKind::TimedOut,
@@ -84,6 +87,7 @@ pub fn query_blocking(
         runtime.shutdown_background();
         response
     };
+
     // `block_on` panics on a thread that already drives a runtime.
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().spawn_scoped(scope, run)?;

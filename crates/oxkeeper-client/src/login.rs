@@ -89,6 +89,7 @@ impl Login {
         if !is_on(properties, ENABLED)? {
             return Ok(None);
         }
+
         let names_section = properties.contains_key(SECTION);
         let Some(path) = properties.get(JAAS_FILE) else {
             return if names_section {
@@ -97,11 +98,13 @@ impl Login {
                 Ok(None)
             };
         };
+
         let jaas = Jaas::load(Path::new(path), properties)?;
         // JVMFLAGS gives clients the server's file too.
         if !names_section && jaas.section(DEFAULT_SECTION).is_none() {
             return Ok(None);
         }
+
         Login::from_jaas(&jaas, properties).map(Some)
     }
 
@@ -166,11 +169,13 @@ impl Login {
         } else if let Some(service) = value(properties, "zookeeper.sasl.client.username") {
             self.server_principal = format!("{service}/{HOST}");
         }
+
         if let Some(realm) = value(properties, "zookeeper.server.realm")
             .filter(|_| !self.server_principal.contains('@'))
         {
             self.server_principal += &format!("@{realm}");
         }
+
         self.canonicalize = is_on(properties, "zookeeper.sasl.client.canonicalize.hostname")?
             && is_on(properties, "zookeeper.sasl.client.allowReverseDnsLookup")?;
         Ok(self)
@@ -184,6 +189,7 @@ impl Login {
             .address
             .filter(|_| looks_up)
             .and_then(|address| canonical_name(address.ip()));
+
         let host = canonical.as_ref().unwrap_or(&target.server.0);
         self.server_principal
             .replace(HOST, &host.trim_end_matches('.').to_lowercase())
@@ -207,6 +213,7 @@ impl Authenticator for Login {
         if !self.initiator.mechanism().may_block() {
             return done(self.begin(target));
         }
+
         let login = self.clone();
         let target = target.clone();
         // Detached, so that a silent KDC cannot delay shutdown. A failed spawn drops `done`, which

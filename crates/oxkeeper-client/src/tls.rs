@@ -119,6 +119,7 @@ impl Tls {
         Box::pin(async move {
             let name = rustls::pki_types::ServerName::try_from(host.to_owned())
                 .map_err(io::Error::other)?;
+
             let mut pause = REVOCATION_PAUSE_MIN;
             loop {
                 let plain = dial().await?;
@@ -129,12 +130,14 @@ impl Tls {
                     Ok(secured) => return Ok(Box::new(secured) as Box<dyn Connection>),
                     Err(error) => error,
                 };
+
                 let cause = error.get_ref().and_then(|inner| inner.downcast_ref());
                 if !cause.is_some_and(oxkeeper_tls::is_revocation_pending)
                     || pause > REVOCATION_PAUSE_MAX
                 {
                     return Err(reason(error, self.0.options.prefix));
                 }
+
                 tokio::time::sleep(pause).await;
                 pause *= 2;
             }
@@ -183,6 +186,7 @@ impl Tls {
     fn secure_blocking(&self, host: &str, plain: TcpStream, timeout: Duration) -> io::Result<Wire> {
         let stream = Arc::new(Stream::connect(plain, &self.0, host, None)?);
         stream.finish_handshake(timeout)?;
+
         let reader = Half(stream.clone());
         let writer = Half(stream.clone());
         let shutdown = Box::new(move || drop(stream.shutdown(Shutdown::Both)));

@@ -57,6 +57,7 @@ async fn story(stage: Stage) -> Result<(), ClientError> {
         }
         other => return other.map(drop),
     }
+
     let (text, newest) = retry(|| operator.get("/config")).await?;
     println!(
         "another operator: reads {} and sets workers=9",
@@ -81,6 +82,7 @@ async fn application(name: &str, stage: Stage, tell: &Sender<Told>) -> Told {
     // Set the watch before the first read, so that no change is missed.
     let mut changes = client.watch("/config").await?;
     let mut used = None;
+
     loop {
         match retry(|| client.get("/config")).await {
             // The previous read already saw this change.
@@ -102,6 +104,7 @@ async fn application(name: &str, stage: Stage, tell: &Sender<Told>) -> Told {
             // Includes the end of the session.
             Err(error) => return Err(error),
         }
+
         // After an event, or a gap caused by a reconnect, read the node again.
         changes.next().await;
     }

@@ -58,6 +58,7 @@ async fn story(stage: Stage) -> Result<(), Failure> {
     while let Some(sent) = sending.join_next().await {
         sent??;
     }
+
     client.sync("/").await?;
     println!("  {}", shown(&loads(&client).await?));
 
@@ -99,6 +100,7 @@ async fn least_loaded(client: &Client) -> Result<String, Failure> {
         else {
             return Err("no server is there".into());
         };
+
         // The version check keeps the choice correct when several clients choose at once.
         match client
             .set(
@@ -122,6 +124,7 @@ async fn least_loaded(client: &Client) -> Result<String, Failure> {
 async fn loads(client: &Client) -> Result<Vec<(u64, String, Stat)>, ClientError> {
     let (mut names, _) = retry(|| client.children(SERVERS)).await?;
     names.sort();
+
     let read_all = || {
         names
             .iter()
@@ -131,6 +134,7 @@ async fn loads(client: &Client) -> Result<Vec<(u64, String, Stat)>, ClientError>
             .fetch()
     };
     let answers = retry(read_all).await?;
+
     let load = |(name, answer): (&String, ReadAnswer)| match answer {
         ReadAnswer::Data(count, stat) => Some((
             String::from_utf8_lossy(&count).parse().ok()?,

@@ -79,6 +79,7 @@ async fn member(servers: &str, dir: &str, name: &str) -> Result<(), Box<dyn Erro
         .connect(servers)
         .await?
         .at(dir)?;
+
     // The node lives as long as the session, which expires if this process stops sending pings.
     client
         .create(
@@ -87,12 +88,14 @@ async fn member(servers: &str, dir: &str, name: &str) -> Result<(), Box<dyn Erro
             CreateMode::Ephemeral,
         )
         .await?;
+
     let work = async { tokio::io::stdin().read_to_end(&mut Vec::new()).await };
     tokio::select! {
         asked_to_leave = work => drop(asked_to_leave?),
         // The node was deleted with the session, so the others consider this member gone.
         reason = client.ended() => return Err(reason.into()),
     }
+
     Ok(client.close().await?)
 }
 
@@ -122,6 +125,7 @@ impl Cluster {
             let (names, _) = retry(|| self.client.children("/")).await?;
             let now: BTreeSet<String> = names.into_iter().collect();
             let before = std::mem::replace(&mut self.members, now);
+
             let all = self
                 .members
                 .iter()
@@ -134,6 +138,7 @@ impl Cluster {
             before
                 .difference(&self.members)
                 .for_each(|name| println!("- {name} left: [{all}]"));
+
             if before != self.members {
                 return Ok(());
             }

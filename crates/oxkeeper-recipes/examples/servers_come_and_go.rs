@@ -115,6 +115,7 @@ async fn follow(
             }
         }
         let _ = tell.send(Ok(())).await;
+
         // A gap means that there may have been a change while there was no connection.
         if changes.next().await.is_none() {
             return Err(client.ended().await.into());
@@ -127,6 +128,7 @@ async fn follow(
 async fn server_list(client: &Client) -> Result<Vec<String>, ClientError> {
     let (mut names, _) = retry(|| client.children(ROOT)).await?;
     names.sort();
+
     let read_all = || {
         names
             .iter()
@@ -135,6 +137,7 @@ async fn server_list(client: &Client) -> Result<Vec<String>, ClientError> {
             })
             .fetch()
     };
+
     let address = |answer| match answer {
         ReadAnswer::Data(host, _) => Some(String::from_utf8_lossy(&host).into_owned()),
         // It was deleted after the listing; the next event reports that.

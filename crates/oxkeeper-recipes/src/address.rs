@@ -26,6 +26,7 @@ pub(crate) fn local() -> Vec<u8> {
         socket.connect(afar).ok()?;
         socket.local_addr().ok()
     };
+
     REMOTE_ADDRESSES
         .iter()
         .find_map(towards)

@@ -133,6 +133,7 @@ impl DoubleBarrier {
             gone: false,
         };
         let ready = member.path(READY);
+
         loop {
             // Set the watch before counting, so that a later arrival of the last member is not
             // missed.
@@ -145,6 +146,7 @@ impl DoubleBarrier {
                 CreateMode::Ephemeral,
             )
             .await?;
+
             if is_ready.is_some() {
                 return Ok(Some(member));
             }
@@ -158,6 +160,7 @@ impl DoubleBarrier {
                 .await?;
                 return Ok(Some(member));
             }
+
             if deadline.wait(changed).await.transpose()?.is_none() {
                 return member.go().await.map(|()| None);
             }
@@ -217,6 +220,7 @@ impl Member {
             if *awaited == self.name {
                 break;
             }
+
             let (there, gone) =
                 until_answered(|| self.client.exists_and_watch(&self.path(awaited))).await?;
             if *first != self.name {
@@ -226,6 +230,7 @@ impl Member {
                 drop(gone.await?);
             }
         }
+
         self.go().await?;
         delete(&self.client, &self.path(READY)).await
     }

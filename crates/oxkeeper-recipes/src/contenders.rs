@@ -23,6 +23,7 @@ pub(crate) fn sequence(name: &str) -> Option<i32> {
     if digits >= DIGITS - 1 && (before.ends_with("--") || before.ends_with("_-")) {
         return name[before.len() - 1..].parse().ok();
     }
+
     name[name.len() - digits.min(DIGITS)..]
         .parse()
         .ok()
@@ -34,6 +35,7 @@ pub(crate) fn sequence(name: &str) -> Option<i32> {
 pub(crate) fn in_order(children: Vec<String>) -> Vec<Contender> {
     let contender = |name: String| sequence(&name).map(|sequence| Contender { name, sequence });
     let mut contenders: Vec<Contender> = children.into_iter().filter_map(contender).collect();
+
     let base = contenders.first().map_or(0, |any| any.sequence);
     contenders.sort_by(|a, b| {
         (a.sequence.wrapping_sub(base), &a.name).cmp(&(b.sequence.wrapping_sub(base), &b.name))
@@ -109,8 +111,10 @@ mod tests {
                 .map(|(n, kind)| format!("x{kind}{n:010}"))
                 .collect(),
         );
+
         let waits = [0, 2, 4, 5].map(|at| Rule::NoWriterBefore.who_goes_first(&line, at));
         assert_eq!(waits, [None, Some(1), Some(3), Some(3)]);
+
         let kazoos = in_order(
             [
                 "a__rlock__0000000000",
@@ -124,6 +128,7 @@ mod tests {
             [1, 2].map(|at| Rule::NoWriterBefore.who_goes_first(&kazoos, at)),
             [None, Some(1)]
         );
+
         let waits = [0, 3].map(|at| Rule::First(1).who_goes_first(&line, at));
         assert_eq!(waits, [None, Some(2)]);
         assert_eq!(Rule::First(3).who_goes_first(&line, 3), Some(0));
@@ -155,6 +160,7 @@ mod tests {
         ] {
             assert_eq!(sequence(name), Some(number), "{name}");
         }
+
         let names = [
             "l--2147483647",
             "l-2147483646",

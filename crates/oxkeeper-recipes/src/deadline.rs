@@ -53,6 +53,7 @@ impl Deadline {
             })
             .await
         };
+
         tokio::select! {
             biased;
             result = attempt => result,

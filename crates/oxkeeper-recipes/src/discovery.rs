@@ -177,6 +177,7 @@ impl<T: DeserializeOwned> ServiceDiscovery<T> {
             instances: Vec::new(),
             unreadable: Vec::new(),
         };
+
         let asked: Vec<_> = ids
             .iter()
             .map(|id| self.client.get(&self.path(name, id)))
@@ -196,6 +197,7 @@ impl<T: DeserializeOwned> ServiceDiscovery<T> {
                 },
             }
         }
+
         Ok(found)
     }
 
@@ -246,9 +248,11 @@ impl<T: Serialize> ServiceDiscovery<T> {
             ServiceType::DynamicSequential => CreateMode::EphemeralSequential,
             ServiceType::Static | ServiceType::Permanent => CreateMode::Persistent,
         };
+
         if !mode.is_sequential() {
             self.delete(&path).await?;
         }
+
         let maintainer = Maintainer::new(&self.client, &path, mode.into()).with_unique_name();
         let node = PersistentNode::begin(
             if mode.is_ephemeral() {
@@ -258,6 +262,7 @@ impl<T: Serialize> ServiceDiscovery<T> {
             },
             &data,
         );
+
         let registration = Registration {
             discovery: self.clone(),
             instance,
@@ -332,6 +337,7 @@ impl<T: Serialize> Registration<T> {
         if expected != got {
             return Err(DiscoveryError::OtherInstance { expected, got });
         }
+
         self.node.set_data(self.discovery.write(&instance)?).await?;
         self.instance = instance;
         Ok(())

@@ -23,6 +23,7 @@ pub(crate) async fn drive_until<M: Machine>(
 ) -> Result<Option<M::Output>, ClientError> {
     let mut watch = None;
     let mut input = Input::Begin;
+
     loop {
         input = match machine.step(input)? {
             Step::Ask(ask) => {

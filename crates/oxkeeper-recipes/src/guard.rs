@@ -78,9 +78,11 @@ impl Line {
             node: None,
             gone: false,
         };
+
         let Some(placed) = drive_until(&self.client, &mut ours.turn, deadline).await? else {
             return ours.leave().await.map(|()| None);
         };
+
         ours.node = Some(placed.node.clone());
         Ok(Some(Seat {
             ours,
@@ -118,6 +120,7 @@ impl Seat {
         let mut vigil = Vigil::new(&self.placed.node, self.placed.fence);
         let gone = drive(&self.ours.client, &mut vigil);
         tokio::pin!(gone);
+
         while self.is_held() {
             let Some(until) = self.ours.client.lives_until() else {
                 return;
@@ -154,11 +157,13 @@ impl Drop for OwnNode {
         if self.gone {
             return;
         }
+
         // Queued now, so that this session's next request finds the lock free. The task below
         // handles a failure.
         if let Some(node) = &self.node {
             drop(self.client.delete(node, -1));
         }
+
         let leave = self.turn.leave();
         cleanup::spawn(&self.client, move |client| {
             let mut leave = leave.clone();

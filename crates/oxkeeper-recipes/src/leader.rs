@@ -79,12 +79,14 @@ impl LeaderElection {
             Err(error) if error.is(ErrorCode::NoNode) => return Ok(Vec::new()),
             result => result?.0,
         };
+
         // Pipelined reads, because servers before 3.6 have no multiRead.
         let Line { client, dir, .. } = &self.line;
         let reads: Vec<_> = in_order(names)
             .iter()
             .map(|contender| client.get(&child(dir, &contender.name)))
             .collect();
+
         let mut participants = Vec::new();
         for read in reads {
             let id = match read.await {

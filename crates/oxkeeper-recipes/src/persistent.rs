@@ -162,6 +162,7 @@ impl PersistentNode {
             version = wish.version;
             wish.data = data.as_ref().to_vec();
         });
+
         self.until(|told| match &told.refused {
             Some((refused, error)) if *refused == version => Some(Err(error.clone())),
             _ => (told.written >= version).then_some(Ok(())),
@@ -267,6 +268,7 @@ impl PersistentTtlNode {
             Maintainer::new(client, path, options.clone()).without_deletion(),
             data.as_ref(),
         );
+
         let (tell, touched) = watch::channel(Ok(()));
         let task = tokio::spawn(keep_touching(
             client.clone(),
@@ -332,6 +334,7 @@ async fn keep_touching(
         {
             touched = touch(&client, &path, &options).await;
         }
+
         tell.send_modify(|last| *last = touched);
         if client.current_state().is_final() {
             return;
@@ -344,6 +347,7 @@ async fn touch(client: &Client, path: &str, options: &NodeOptions) -> Result<(),
         Err(error) if error.is(ErrorCode::NoNode) => {}
         result => return result.map(drop),
     }
+
     match client.create(path, address::local(), options.clone()).await {
         // Another client touches it too, or the parent is about to be recreated.
         Err(error) if error.is(ErrorCode::NodeExists) || error.is(ErrorCode::NoNode) => Ok(()),

@@ -68,6 +68,7 @@ impl SharedValue {
             let Some(after) = change(&before) else {
                 return Ok((before.clone(), before));
             };
+
             match self.set_if(&after, version).await {
                 Ok(Some(_)) => return Ok((before, after)),
                 Err(error) if !error.is(ErrorCode::NoNode) => return Err(error),

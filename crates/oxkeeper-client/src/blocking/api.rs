@@ -60,6 +60,7 @@ impl Client {
             threads: Mutex::new(threads),
             chroot: connect.chroot,
         };
+
         for (scheme, data) in auth {
             drop(client.driver.send(call::auth(&scheme, &data))?);
         }

@@ -116,6 +116,7 @@ impl Driver {
                 reason,
             });
         };
+
         let session = Session::new(SessionOptions {
             timeout_ms: i32::try_from(options.session_timeout.as_millis()).unwrap_or(i32::MAX),
             read_only: options.read_only,
@@ -126,6 +127,7 @@ impl Driver {
             Some(seed) => Hosts::shuffled(servers.clone(), seed),
             None => Hosts::in_order(servers.clone()),
         };
+
         let driver = Arc::new(Driver {
             state: Mutex::new(State {
                 session,
@@ -144,6 +146,7 @@ impl Driver {
             hosts: connect.servers.to_string(),
             started: Instant::now(),
         });
+
         let spawn = |name: &str, run: Box<dyn FnOnce() + Send>| {
             std::thread::Builder::new()
                 .name(name.to_string())
@@ -174,6 +177,7 @@ impl Driver {
             state.slots.insert(ticket, slot.clone());
             ticket
         };
+
         self.flush();
         Ok(Pending {
             driver: self.clone(),
@@ -190,6 +194,7 @@ impl Driver {
                 return;
             };
             let Some(wire) = writer.as_mut() else { return };
+
             let bytes = lock(&self.state).session.take_output();
             if wire.write_all(&bytes).and_then(|()| wire.flush()).is_err() {
                 *writer = None;
@@ -227,6 +232,7 @@ impl Driver {
                     }
                 }
             }
+
             // A failed attempt ends a closing session, so first give the name's other addresses a
             // chance to deliver the close.
             if addresses.is_exhausted() || self.look(Session::state) != SessionState::Disconnected {
@@ -242,6 +248,7 @@ impl Driver {
         let timeout = Duration::from_millis(
             (self.look(Session::silence_ms_max) / shares as i64).max(50) as u64,
         );
+
         let (host, port) = &target.server;
         let connected = match target.address {
             Some(address) => self
@@ -250,6 +257,7 @@ impl Driver {
                 .connect_address(host, address, timeout),
             None => self.options.connector.connect(host, *port, timeout),
         };
+
         match connected.and_then(|wire| self.prepare_login(target).map(|()| wire)) {
             Ok(wire) => {
                 if self.serve(wire, &target.to_string()) {
@@ -269,11 +277,13 @@ impl Driver {
         let Some(login) = &self.login else {
             return Ok(());
         };
+
         let (sender, receiver) = channel();
         login.prepare(
             target,
             Box::new(move |prepared| drop(sender.send(prepared))),
         );
+
         let prepared = loop {
             match receiver.recv_timeout(STOP_POLL) {
                 Err(RecvTimeoutError::Timeout) if !self.look(Session::state).is_final() => {
@@ -282,6 +292,7 @@ impl Driver {
                 result => break result.ok(),
             }
         };
+
         self.deliver(|session| authenticator::install(session, prepared))
             .map_err(io::Error::other)
     }
@@ -299,6 +310,7 @@ impl Driver {
         }
         *lock(&self.writer) = Some(wire.writer);
         self.flush();
+
         let mut buffer = vec![0; 256 * 1024];
         let mut had_session = false;
         let failure = loop {
@@ -308,18 +320,21 @@ impl Driver {
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => continue,
                 Err(e) => break e.to_string(),
             };
+
             let now = self.now();
             let result = self.deliver(|session| session.on_bytes(&buffer[..n], now));
             self.ask_for_flush();
             if let Err(misbehaved) = result {
                 break format!("invalid ZooKeeper response: {misbehaved}");
             }
+
             let session_state = lock(&self.state).session.state();
             had_session |= session_state.is_connected();
             if session_state.is_final() {
                 break "the session has ended".to_string();
             }
         };
+
         let mut state = lock(&self.state);
         state.last_failure = format!("{name}: {failure}");
         if let Some(shutdown) = state.shutdown.take() {
@@ -344,6 +359,7 @@ impl Driver {
             if !self.pause(Duration::from_millis(wait), true) {
                 return;
             }
+
             let now = self.now();
             let dead = self.deliver(|session| session.on_tick(now));
             self.flush();
@@ -363,6 +379,7 @@ impl Driver {
             if state.stop {
                 return false;
             }
+
             let left = deadline
                 .checked_duration_since(Instant::now())
                 .filter(|left| !left.is_zero());
@@ -384,6 +401,7 @@ impl Driver {
         let mut guard = lock(&self.state);
         let state = &mut *guard;
         let result = step(&mut state.session);
+
         let mut notify = false;
         for outcome in state.session.take_outcomes() {
             match outcome {
@@ -402,6 +420,7 @@ impl Driver {
                 }
             }
         }
+
         if notify {
             self.changed.notify_all();
         }
@@ -424,6 +443,7 @@ impl Driver {
                 SessionState::Closed => return Err(ClientError::Closed),
                 SessionState::Disconnected | SessionState::Handshake => {}
             }
+
             let Some(left) = deadline.checked_duration_since(Instant::now()) else {
                 return Err(ClientError::Unreachable {
                     hosts: self.hosts.clone(),
@@ -446,6 +466,7 @@ impl Driver {
             if let Some(event) = state.events.pop_front() {
                 return Some(event);
             }
+
             let left = deadline.checked_duration_since(Instant::now())?;
             if left.is_zero() || state.session.state().is_final() {
                 return None;
@@ -465,6 +486,7 @@ impl Driver {
     /// Stops without notifying the server, where the session remains until it expires.
     pub(crate) fn abandon(&self) {
         self.deliver(|session| session.abandon(SessionState::Closed));
+
         let mut state = lock(&self.state);
         state.stop = true;
         if let Some(shutdown) = &state.shutdown {
@@ -537,14 +559,17 @@ impl<T> Pending<T> {
             }
         }
         drop(result);
+
         let mut state = lock(&self.driver.state);
         let never_sent = state.session.withdraw(self.ticket);
         state.slots.remove(&self.ticket);
         drop(state);
+
         // The result may have arrived between the two locks.
         if let Some(result) = lock(&self.slot.result).take() {
             return result;
         }
+
         let after_ms = timeout.as_millis() as i64;
         Err(ClientError::Timeout {
             op: self.reader.op,

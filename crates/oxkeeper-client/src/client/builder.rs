@@ -235,6 +235,7 @@ impl Builder {
             None => session,
         };
         session.restores_watches = self.restore_watches;
+
         let source = Source::new(
             &servers.servers,
             self.in_order,
@@ -250,6 +251,7 @@ impl Builder {
         for (scheme, data) in &self.auth {
             shared.submit_silently(call::auth(scheme, data).request);
         }
+
         let runtime = tokio::runtime::Handle::current();
         runtime.spawn(connection::run(
             shared.clone(),
@@ -262,6 +264,7 @@ impl Builder {
             self.transport,
             self.login,
         ));
+
         Ok(Client {
             handle: Arc::new(Handle { shared, runtime }),
             chroot: servers.chroot.as_str().into(),

@@ -106,9 +106,11 @@ pub(crate) async fn run(
                 }
             }
         };
+
         if let Some(failure) = failure {
             shared.lock().last_failure = failure;
         }
+
         // A failed attempt ends a closing session, so first give the name's other addresses a
         // chance to deliver the close.
         if addresses.is_exhausted() || shared.lock().session.state() != SessionState::Disconnected {
@@ -117,6 +119,7 @@ pub(crate) async fn run(
         if source.is_between_rounds() && addresses.is_exhausted() {
             shared.on_unreachable();
         }
+
         if shared.lock().session.state().is_final() {
             return;
         }
@@ -135,10 +138,12 @@ async fn next_server(shared: &Shared, source: &mut Source, limit: Duration) -> O
             shared.abandon();
             return None;
         }
+
         if let Err(why) = &next {
             shared.lock().last_failure.clone_from(why);
             shared.on_unreachable();
         }
+
         unless_closed(shared, sleep(jitter(pause_ms))).await?;
         if let Ok((server, _)) = next {
             return Some(server);
@@ -159,12 +164,14 @@ async fn open(
     if let Some(login) = login {
         let (sender, receiver) = tokio::sync::oneshot::channel();
         login.prepare(target, Box::new(|prepared| drop(sender.send(prepared))));
+
         let earlier = std::mem::replace(
             &mut shared.lock().last_failure,
             authenticator::WAITING.to_owned(),
         );
         let prepared = receiver.await.ok();
         shared.lock().last_failure = earlier;
+
         shared
             .step(|session, _| authenticator::install(session, prepared))
             .map_err(io::Error::other)?;
@@ -224,14 +231,17 @@ async fn serve(
 ) -> Served {
     let (mut reader, mut writer) = tokio::io::split(connection);
     shared.step(|session, now| session.on_connected(name, now));
+
     let mut input = vec![0; READ_BYTES];
     let mut output = Vec::new();
     let mut at = 0;
     let mut kept_back = false;
+
     let mut tick = interval(Duration::from_millis(
         shared.lock().session.ping_ms().clamp(4, TICK_MS_MAX) as u64 / 4 + 1,
     ));
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
     let mut served = Served {
         why: String::new(),
         had_session: false,
@@ -239,12 +249,14 @@ async fn serve(
     };
     let search = search(shared, hosts, transport);
     tokio::pin!(search);
+
     loop {
         if at == output.len() {
             output.clear();
             at = 0;
             shared.lock().session.swap_output(&mut output);
         }
+
         let sending = at < output.len();
         let result = tokio::select! {
             read = reader.read(&mut input) => match read {
@@ -272,6 +284,7 @@ async fn serve(
                 Err("moving to a server with a quorum".to_string())
             }
         };
+
         let state = shared.lock().session.state();
         served.had_session |= state.is_connected();
         if let Err(why) = result {
@@ -305,6 +318,7 @@ fn send(
         }
         *kept_back = true;
     }
+
     if n == output.len() {
         match writer.poll_flush(cx) {
             Poll::Ready(flushed) => flushed.map(|()| *kept_back = false)?,
@@ -312,6 +326,7 @@ fn send(
             Poll::Pending => {}
         }
     }
+
     Poll::Ready(Ok(n))
 }
 
@@ -323,6 +338,7 @@ async fn search(shared: &Shared, hosts: &Hosts, transport: &Arc<dyn Transport>) 
         if shared.lock().session.state() != SessionState::ConnectedReadOnly {
             continue;
         }
+
         for server in hosts.all() {
             let Ok(found) = within(PROBE_TIMEOUT, transport.addresses(&server.0, server.1)).await
             else {
@@ -334,6 +350,7 @@ async fn search(shared: &Shared, hosts: &Hosts, transport: &Arc<dyn Transport>) 
                 }
             }
         }
+
         pause = (pause * 2).min(SEARCH_PAUSE_MAX);
     }
 }
@@ -342,6 +359,7 @@ async fn is_writable(target: &Target, transport: &Arc<dyn Transport>) -> bool {
     let Ok(mut connection) = connect(target, &**transport).await else {
         return false;
     };
+
     let mut answer = [0; 2];
     let asked = connection.write_all(b"isro").await.is_ok() && connection.flush().await.is_ok();
     asked && connection.read_exact(&mut answer).await.is_ok() && answer == *b"rw"
@@ -365,6 +383,7 @@ pub(crate) async fn wait_connected(
     })
     .await;
     shared.forget_states(states.mailbox());
+
     result.unwrap_or_else(|_| {
         Err(crate::ClientError::Unreachable {
             hosts: shared.hosts.clone(),

@@ -21,6 +21,7 @@ impl Due {
     /// triggered.
     pub(crate) fn tell(self) {
         self.readers.into_iter().for_each(Waker::wake);
+
         // A dropped receiver is not an error.
         for (fire, event) in self.fired {
             let _ = fire.send(event);

@@ -42,12 +42,14 @@ impl Client {
         if filter == ChildFilter::All {
             return self.children(path).await;
         }
+
         if let Some(list) = self
             .try_list(keeper::filtered_list(&self.checked(path)?, filter, false))
             .await?
         {
             return Ok(list);
         }
+
         let (children, stat) = self.read_children(path, |child| self.exists(child)).await?;
         let admitted = children
             .into_iter()
@@ -68,6 +70,7 @@ impl Client {
         {
             return Ok(list);
         }
+
         let (children, stat) = self.read_children(path, |child| self.get(child)).await?;
         let children = children
             .into_iter()
@@ -99,6 +102,7 @@ impl Client {
                 zxid: Zxid::ZERO,
             });
         }
+
         // The extension has no field for a TTL.
         if options.ttl.is_none() {
             let call =
@@ -107,6 +111,7 @@ impl Client {
                 return Ok(());
             }
         }
+
         match self.create(path, data, options).await {
             Err(error) if !error.is(ErrorCode::NodeExists) => Err(error),
             _ => Ok(()),
@@ -124,6 +129,7 @@ impl Client {
                 Err(error) => return Err(error),
             }
         }
+
         let Some(sent) = self.shared().submit_extended(extended)? else {
             return Ok(None);
         };
@@ -150,6 +156,7 @@ impl Client {
     ) -> Result<(Vec<(String, T)>, Stat), ClientError> {
         let (names, stat) = self.children(path).await?;
         let parent = path.trim_end_matches('/');
+
         let mut children = Vec::with_capacity(names.len());
         for batch in names.chunks(PIPELINE_DEPTH) {
             let requests: Vec<Request<T>> = batch
@@ -164,6 +171,7 @@ impl Client {
                 }
             }
         }
+
         Ok((children, stat))
     }
 }

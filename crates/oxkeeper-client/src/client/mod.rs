@@ -356,6 +356,7 @@ impl Client {
             Ok(full) => full,
             Err(error) => return Request::refused(error),
         };
+
         let data = Some(data.as_ref());
         let call = match ttl {
             Some(ttl) => call::create_ttl(&full, data, &acl, mode, ttl.as_millis() as i64),
@@ -555,6 +556,7 @@ impl Client {
             path: path.to_string(),
             error,
         })?;
+
         Ok(match path {
             _ if self.chroot.is_empty() => path.into(),
             "/" if !sequential => self.chroot.to_string().into(),

@@ -124,6 +124,7 @@ impl Registry {
         if self.streams.is_empty() {
             return;
         }
+
         let mut last: Option<&Mailbox<Watched>> = None;
         for at in upwards(&event.path) {
             let is_node = at.len() == event.path.len();
@@ -145,6 +146,7 @@ impl Registry {
                 }
             }
         }
+
         // The last stream, usually the only one, takes the event without a copy.
         if let Some(mailbox) = last {
             due.readers.extend(put(mailbox, Watched::Event(event)));
@@ -155,6 +157,7 @@ impl Registry {
         let Some(one_shots) = self.one_shots.get_mut(&event.path) else {
             return;
         };
+
         let fires = |one_shot: &mut OneShot| match event.kind {
             EventType::NodeCreated => one_shot.kind == OneShotKind::Node,
             EventType::NodeDataChanged => one_shot.kind == OneShotKind::Node,
@@ -184,12 +187,14 @@ impl Registry {
         let Some(one_shots) = self.one_shots.get_mut(path) else {
             return false;
         };
+
         one_shots.wanted[kind as usize] -= 1;
         let is_last = one_shots.wanted[kind as usize] == 0;
         one_shots.set.retain(|one_shot| !one_shot.fire.is_closed());
         if one_shots.wanted == [0, 0] {
             self.one_shots.remove(path);
         }
+
         let is_streamed =
             |is_recursive| self.wanted.contains_key(&(path.to_string(), is_recursive));
         is_last && (self.wanted.is_empty() || !(is_streamed(false) || is_streamed(true)))
@@ -224,6 +229,7 @@ impl Registry {
                 self.streams.remove(path);
             }
         }
+
         let key = (path.to_string(), kind.is_recursive());
         let Some(count) = self.wanted.get_mut(&key) else {
             return false;

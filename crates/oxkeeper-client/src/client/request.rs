@@ -124,12 +124,14 @@ impl<T> Future for Request<T> {
             }
             Stage::Sent(sent) => sent,
         };
+
         if let Poll::Ready(reply) = Pin::new(&mut sent.answer).poll(cx) {
             // The sender is dropped only if the runtime shuts down.
             let reply = reply.unwrap_or(Err(ClientError::Closed))?;
             let value = sent.reader.read(&reply, &sent.shared.hosts)?;
             return Poll::Ready(Ok((sent.localise)(&sent.chroot, value)));
         }
+
         let Some((deadline, patience)) = &mut sent.deadline else {
             return Poll::Pending;
         };

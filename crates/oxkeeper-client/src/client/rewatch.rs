@@ -48,6 +48,7 @@ pub(crate) async fn start(
         mailbox,
         stream,
     };
+
     let (first, below) = rewatch.grow(false).await?;
     tokio::spawn(rewatch.follow(first, below));
     Ok(feeding)
@@ -82,6 +83,7 @@ impl Rewatch {
                     children: None,
                 });
             }
+
             match self.client.children_and_watch(&self.path).await {
                 Ok(((names, _), watch)) => {
                     let children = Some((names.into_iter().collect(), watch));
@@ -138,6 +140,7 @@ impl Rewatch {
                 let Ok(event) = fired else {
                     return self.mailbox.close();
                 };
+
                 let next = loop {
                     match self.look().await {
                         Err(error) if error.is_of_the_connection() => {}
@@ -145,6 +148,7 @@ impl Rewatch {
                         Ok(next) => break next,
                     }
                 };
+
                 self.report(event, &look, &next);
                 if self
                     .follow_listed(&mut followed, &next, true)
@@ -168,6 +172,7 @@ impl Rewatch {
         if !is_list || self.kind == StreamKind::Children {
             self.tell(Watched::Event(event.clone()));
         }
+
         let was = before.stat.as_ref();
         let is = now.stat.as_ref();
         let steps = match (was, is) {
@@ -199,13 +204,16 @@ impl Rewatch {
         if !self.kind.is_recursive() {
             return Ok(());
         }
+
         let nobody = BTreeSet::new();
         let names = look.children.as_ref().map_or(&nobody, |(names, _)| names);
         followed.retain(|name, _| names.contains(name));
+
         for name in names {
             if followed.contains_key(name) {
                 continue;
             }
+
             let path = if self.path == "/" {
                 format!("/{name}")
             } else {
@@ -217,6 +225,7 @@ impl Rewatch {
                 stream,
                 ..self.clone()
             };
+
             if are_new {
                 let event = WatchEvent {
                     kind: EventType::NodeCreated,
@@ -225,13 +234,16 @@ impl Rewatch {
                 };
                 self.tell(Watched::Event(event));
             }
+
             let (first, below) = child.grow(are_new).await?;
             if are_new && first.stat.is_none_or(|stat| stat.version > 0) {
                 self.tell(Watched::Gap);
             }
+
             tokio::spawn(child.follow(first, below));
             followed.insert(name.clone(), feeding);
         }
+
         Ok(())
     }
 }

@@ -121,6 +121,7 @@ impl Shared {
         if !inner.session.submit_extended(ticket, extended, now)? {
             return Ok(None);
         }
+
         let answer = inner.wait_for(ticket, named, None, now);
         drop(inner);
         self.wake.notify_one();
@@ -186,10 +187,12 @@ impl Shared {
         let mut due = Due::default();
         let mut guard = self.lock();
         let inner = &mut *guard;
+
         let result = step(&mut inner.session, self.now());
         for outcome in inner.session.take_outcomes() {
             inner.dispatch_outcome(outcome, &mut due);
         }
+
         drop(guard);
         due.tell();
         result
@@ -207,6 +210,7 @@ impl Shared {
             .filter(|(_, waiting)| is_late(waiting))
             .map(|(t, _)| *t)
             .collect();
+
         for ticket in late {
             if let Some((answer, error)) = inner.give_up(ticket, timeout) {
                 // The future may have been dropped.
@@ -230,6 +234,7 @@ impl Shared {
             mailbox.put(state, 1, |_| {}).is_none(),
             "nobody can wait for what has just been made"
         );
+
         if state.is_final() {
             mailbox.close();
         } else {
@@ -251,6 +256,7 @@ impl Shared {
             mailbox.put(Event::State(state), 1, |_| {}).is_none(),
             "nobody can wait for what has just been made"
         );
+
         if state.is_final() {
             mailbox.close();
         } else {
@@ -268,6 +274,7 @@ impl Shared {
         if !self.is_impatient {
             return;
         }
+
         let mut inner = self.lock();
         let tickets: Vec<Ticket> = inner.waiting.keys().copied().collect();
         for ticket in tickets {
@@ -348,16 +355,19 @@ impl Inner {
         let Some(waiting) = self.waiting.remove(&ticket) else {
             return;
         };
+
         if let (Some(watch), Ok(reply)) = (waiting.watch, &result) {
             let absent = waiting.op == OpCode::Exists && reply.error == ErrorCode::NoNode.number();
             if reply.error == 0 || absent {
                 self.registry.begin(&waiting.path, watch, absent);
             }
         }
+
         let is_unimplemented = result
             .as_ref()
             .is_ok_and(|reply| reply.error == ErrorCode::Unimplemented.number());
         self.registry.keeps_watches |= waiting.op == OpCode::RemoveWatches && is_unimplemented;
+
         due.answers.push((waiting.answer, result));
     }
 
@@ -370,6 +380,7 @@ impl Inner {
                     }));
             }
         }
+
         match outcome {
             Outcome::Done { ticket, result } => self.finish(ticket, result, due),
             Outcome::Event(Event::Watch(event)) => self.registry.fire(event, due),
@@ -380,6 +391,7 @@ impl Inner {
                     due.readers
                         .extend(mailbox.put(state, STATES_WAITING_MAX, |last| *last = state));
                 }
+
                 if state.is_final() {
                     self.states.drain(..).for_each(|mailbox| mailbox.close());
                     self.events.drain(..).for_each(|mailbox| mailbox.close());

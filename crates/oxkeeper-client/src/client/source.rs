@@ -70,6 +70,7 @@ impl Source {
                 hosts.replace(found.clone());
             }
         }
+
         let due = self
             .service
             .as_ref()
@@ -85,6 +86,7 @@ impl Source {
                 Err(_) => {}
             }
         }
+
         Ok(self
             .hosts
             .as_mut()
@@ -129,17 +131,20 @@ impl Service {
                 ));
             }
         };
+
         found.retain(|record| record.port != 0 && !record.host.is_empty());
         if found.is_empty() {
             return Err(format!(
                 "dns-srv://{name}: there is no server in the SRV records of this name"
             ));
         }
+
         if !self.in_order {
             let random = RandomState::new();
             found.sort_by_cached_key(|record| random.hash_one((&record.host, record.port)));
         }
         found.sort_by_key(|record| record.priority);
+
         Ok(found
             .into_iter()
             .map(|SrvRecord { host, port, .. }| (host, port))

@@ -99,12 +99,14 @@ impl SrvLookup for Dns {
                     TokioResolver::builder_with_config(config, TokioRuntimeProvider::default())
                 }
             };
+
             let found = builder
                 .build()
                 .map_err(io::Error::other)?
                 .srv_lookup(name)
                 .await
                 .map_err(io::Error::other)?;
+
             let record = |data: &RData| match data {
                 RData::SRV(srv) => Some(SrvRecord {
                     // Some resolvers reject the trailing dot of a fully qualified name.

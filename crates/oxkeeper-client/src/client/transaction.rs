@@ -182,6 +182,7 @@ impl Transaction {
             .iter()
             .map(|op| (op.op(), op.path().to_string()))
             .collect();
+
         let request = match wrong {
             Some(error) => Request::refused(error),
             None => client.submit(call::multi(&operations), None, |chroot, results| {
@@ -211,6 +212,7 @@ impl Future for Committing {
         let Some((at, code)) = call::multi_failure(&results) else {
             return Poll::Ready(Ok(results));
         };
+
         let (op, path) = self
             .named
             .get(at)
@@ -306,6 +308,7 @@ impl MultiRead {
         if let Some(error) = wrong {
             return Request::refused(error);
         }
+
         let request = |path: &str| PathWatchRequest {
             path: path.to_string().into(),
             watch: false,
@@ -317,6 +320,7 @@ impl MultiRead {
                 false => MultiOp::GetData(request(path)),
             })
             .collect();
+
         let call =
             call::multi_read(&operations).decoded(|r| Ok(read_answers(read_multi_results(r)?)));
         client.submit(call, None, |_, answers| answers)

@@ -69,6 +69,7 @@ impl<T> WatchRequest<T> {
         let path = call.request.path.clone();
         client.shared().lock().registry.want_one_shot(&path, kind);
         let request = client.submit(call, Some(NewWatch::OneShot(kind, fire)), |_, value| value);
+
         WatchRequest {
             request,
             watch: Some(OneShotWatch {
@@ -154,6 +155,7 @@ impl Watch {
             events: mailbox.inbox(),
             fed: None,
         };
+
         let call = call::add_watch(&stream.path, kind.is_recursive());
         let new = NewWatch::Stream(kind, mailbox.clone());
         stream
@@ -162,6 +164,7 @@ impl Watch {
             .lock()
             .registry
             .want(&stream.path, kind);
+
         match stream.client.submit(call, Some(new), |_, ()| ()).await {
             Ok(()) => Ok(stream),
             Err(error) if error.is(ErrorCode::Unimplemented) => {

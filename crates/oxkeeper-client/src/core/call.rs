@@ -61,6 +61,7 @@ impl<T> Call<T> {
     ) -> Call<T> {
         let mut out = Vec::with_capacity(path.len() + FIELDS_BYTES);
         body(&mut Writer::new(&mut out));
+
         let request = Request {
             op,
             path: path.to_string(),
@@ -126,6 +127,7 @@ impl<T> ReplyReader<T> {
                 zxid: reply.zxid,
             });
         }
+
         (self.decode)(&mut Reader::unbounded(&reply.body)).map_err(|error| ClientError::Malformed {
             op: self.op,
             path: self.path.clone(),

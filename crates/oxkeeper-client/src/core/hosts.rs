@@ -60,6 +60,7 @@ impl ConnectString {
             text: text.to_string(),
             reason,
         };
+
         let service = text.strip_prefix(SRV);
         let rest = service.unwrap_or(text);
         let (servers, chroot) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
@@ -68,6 +69,7 @@ impl ConnectString {
             path::validate(chroot, false).map_err(|e| wrong(format!("chroot: {e}")))?;
         }
         let chroot = chroot.to_string();
+
         if service.is_some() {
             let name = servers.trim();
             if name.is_empty() || name.contains([',', ' ']) {
@@ -78,6 +80,7 @@ impl ConnectString {
                 chroot,
             });
         }
+
         let mut hosts = Vec::new();
         for part in servers.split(',').map(str::trim).filter(|p| !p.is_empty()) {
             hosts.push(parse_host(part).map_err(wrong)?);
@@ -85,6 +88,7 @@ impl ConnectString {
         if hosts.is_empty() {
             return Err(wrong("no server is listed".to_string()));
         }
+
         Ok(ConnectString {
             servers: Servers::Hosts(hosts),
             chroot,
@@ -106,6 +110,7 @@ fn parse_host(part: &str) -> Result<(String, u16), String> {
         text.parse::<u16>()
             .map_err(|_| format!("'{text}' in '{part}' is not a port"))
     };
+
     if let Some(rest) = part.strip_prefix('[') {
         let (host, after) = rest
             .split_once(']')
@@ -118,6 +123,7 @@ fn parse_host(part: &str) -> Result<(String, u16), String> {
             )),
         };
     }
+
     match part.rsplit_once(':') {
         Some((host, _)) if host.contains(':') => Ok((part.to_string(), DEFAULT_PORT)),
         Some((host, text)) => Ok((host.to_string(), port(text)?)),
@@ -162,6 +168,7 @@ impl Hosts {
     pub fn next_server(&mut self) -> ((String, u16), i64) {
         let host = self.order[self.next % self.order.len()].clone();
         self.next += 1;
+
         // No pause within a round; between rounds, exponential backoff from 20 ms to 1 s.
         let rounds = self.failed / self.order.len();
         let pause = if self.is_between_rounds() {
@@ -169,6 +176,7 @@ impl Hosts {
         } else {
             0
         };
+
         self.failed += 1;
         (host, pause)
     }

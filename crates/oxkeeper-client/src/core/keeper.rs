@@ -111,6 +111,7 @@ pub fn list_with_data(
 fn children(r: &mut Reader) -> Result<(Vec<Child>, Stat), DecodeError> {
     let names = call::texts(r)?;
     let parent = read_stat(r)?;
+
     let count = |r: &mut Reader| match (r.position(), r.int()?) {
         (_, count) if usize::try_from(count) == Ok(names.len()) => Ok(names.len()),
         (at, count) => Err(DecodeError::Unknown {
@@ -122,6 +123,7 @@ fn children(r: &mut Reader) -> Result<(Vec<Child>, Stat), DecodeError> {
     let stats = count(r).and_then(|n| r.items(n, read_stat))?;
     let data =
         count(r).and_then(|n| r.items(n, |r| Ok(r.buffer()?.unwrap_or_default().to_vec())))?;
+
     let children = names
         .into_iter()
         .zip(data)
@@ -172,6 +174,7 @@ fn raw(
         .filter_map(Write::extension)
         .map(Extension::flag)
         .fold(Flags::NONE, Flags::union);
+
     let mut body = Vec::new();
     encode(&mut Writer::new(&mut body));
     extended(

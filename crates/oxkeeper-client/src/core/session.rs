@@ -247,10 +247,12 @@ impl Session {
             SessionState::Disconnected,
             "a session has one connection at a time"
         );
+
         self.host = host.to_string();
         self.input.clear();
         self.output.clear();
         self.exchange = None;
+
         let request = ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: self.last_zxid,
@@ -268,6 +270,7 @@ impl Session {
             read_only: Some(self.options.read_only),
         };
         frame::append(&mut self.output, |b| request.write(&mut Writer::new(b)));
+
         self.state = SessionState::Handshake;
         self.last_sent = now;
         self.last_heard = now;
@@ -278,6 +281,7 @@ impl Session {
         self.keeper_flags = None;
         self.output.clear();
         self.input.clear();
+
         let lists = [
             &mut self.in_flight,
             &mut self.pings,
@@ -304,6 +308,7 @@ impl Session {
             };
             self.outcomes.push(Outcome::Done { ticket, result });
         }
+
         if self.closing {
             self.end(SessionState::Closed);
         } else if !self.state.is_final() && self.state != SessionState::Disconnected {
@@ -323,10 +328,12 @@ impl Session {
         if self.state.is_final() || self.closing {
             return Err(self.end_reason());
         }
+
         let waiting = self.waiting.len() + self.in_flight.len();
         if waiting >= REQUESTS_WAITING_MAX {
             return Err(ClientError::TooManyRequests { waiting });
         }
+
         let bytes = HEADER_BYTES + request.body.len();
         if bytes > self.options.request_bytes_max {
             let max = self.options.request_bytes_max;
@@ -337,6 +344,7 @@ impl Session {
                 max,
             });
         }
+
         Ok(())
     }
 
@@ -355,6 +363,7 @@ impl Session {
         now: Millis,
     ) -> Result<bool, ClientError> {
         self.check_limits(&extended.request)?;
+
         let is_supported = self
             .keeper_flags
             .is_some_and(|flags| flags.contains(extended.needs));
@@ -372,6 +381,7 @@ impl Session {
         now: Millis,
     ) -> Result<(), ClientError> {
         self.check_limits(&request)?;
+
         if request.op == OpCode::Auth {
             self.credentials
                 .push((request.path.clone(), request.body.clone()));
@@ -384,6 +394,7 @@ impl Session {
         if request.op == OpCode::CloseSession {
             self.closing = true;
         }
+
         if self.state.is_connected() {
             self.send(Some(ticket), request, now);
         } else {
@@ -441,6 +452,7 @@ impl Session {
             };
             self.send(None, ping, now);
         }
+
         let silence = (now - self.last_heard).0;
         match self.state {
             SessionState::Handshake => silence >= self.silence_ms_max() / 2,
@@ -465,6 +477,7 @@ impl Session {
         self.last_heard = now;
         let mut input = std::mem::take(&mut self.input);
         input.extend_from_slice(bytes);
+
         let mut at = 0;
         loop {
             match frame::next(&input[at..], FRAME_BYTES_MAX) {
@@ -482,6 +495,7 @@ impl Session {
                 }
             }
         }
+
         input.drain(..at);
         self.input = input;
         Ok(())
@@ -498,9 +512,11 @@ impl Session {
             self.end(SessionState::Expired);
             return Ok(());
         }
+
         self.id = response.session;
         self.password = response.password;
         self.timeout_ms = response.timeout_ms;
+
         let read_only = response.read_only == Some(true);
         if !read_only {
             self.proven = self.proven.max(self.last_sent);
@@ -512,6 +528,7 @@ impl Session {
             SessionState::Connected
         };
         self.is_global |= !read_only;
+
         match self.sasl.as_mut().map(|mechanism| mechanism.0.start()) {
             None => self.enter(next, now),
             Some(token) => self.send_token(token.map(Some), next, now),
@@ -553,6 +570,7 @@ impl Session {
         let Some(Exchange { xid, next }) = self.exchange.take() else {
             return Ok(());
         };
+
         let undecodable = |what| move |error| ServerMisbehaved::Undecodable { what, error };
         let mut r = Reader::unbounded(body);
         let header = ReplyHeader::read(&mut r).map_err(undecodable("reply header"))?;
@@ -562,10 +580,12 @@ impl Session {
                 expected: Some(xid),
             });
         }
+
         if header.error != 0 {
             self.refuse(format!("sasl (the server returned code {})", header.error));
             return Ok(());
         }
+
         let challenge = r
             .buffer()
             .map_err(undecodable("SASL challenge"))?
@@ -588,6 +608,7 @@ impl Session {
         let (auths, others): (VecDeque<_>, VecDeque<_>) =
             waiting.into_iter().partition(|(_, r)| r.op == OpCode::Auth);
         let mut tickets: VecDeque<Ticket> = auths.into_iter().map(|(ticket, _)| ticket).collect();
+
         let credentials = self.credentials.clone();
         let sent_before = credentials.len() - tickets.len();
         for (i, (scheme, body)) in credentials.into_iter().enumerate() {
@@ -605,6 +626,7 @@ impl Session {
             };
             self.send(ticket, auth, now);
         }
+
         self.seen_before = self.last_zxid;
         for (op, body) in self
             .watches
@@ -619,6 +641,7 @@ impl Session {
             };
             self.send(None, request, now);
         }
+
         for (ticket, request) in others {
             self.send(Some(ticket), request, now);
         }
@@ -638,6 +661,7 @@ impl Session {
         } = request;
         let xid = xid.unwrap_or_else(|| self.take_xid());
         self.put(xid, number, &body, now);
+
         let list = match xid {
             XID_PING => &mut self.pings,
             XID_AUTH => &mut self.auths,
@@ -677,6 +701,7 @@ impl Session {
         let mut r = Reader::unbounded(body);
         let undecodable = |what| move |error| ServerMisbehaved::Undecodable { what, error };
         let header = ReplyHeader::read(&mut r).map_err(undecodable("reply header"))?;
+
         if header.xid == XID_EVENT {
             let event = WatcherEvent::read(&mut r).map_err(undecodable("watch event"))?;
             self.watches.on_event(event.kind, &event.path);
@@ -688,6 +713,7 @@ impl Session {
             self.outcomes.push(Outcome::Event(Event::Watch(event)));
             return Ok(());
         }
+
         let list = match header.xid {
             XID_PING => &mut self.pings,
             XID_AUTH => &mut self.auths,
@@ -702,6 +728,7 @@ impl Session {
             });
         }
         let entry = list.pop_front().expect("the front was just looked at");
+
         // A read-only server keeps responding while the quorum expires the session.
         if self.state == SessionState::Connected {
             self.proven = self.proven.max(entry.sent);
@@ -709,15 +736,18 @@ impl Session {
         if header.zxid.0 > 0 {
             self.last_zxid = header.zxid;
         }
+
         if header.xid == XID_SET_WATCHES && entry.ticket.is_none() && self.set_watches.is_empty() {
             let missed = self.last_zxid != self.seen_before || header.error != 0;
             self.outcomes
                 .push(Outcome::Event(Event::Rewatched { missed }));
         }
         self.note_watch(&entry, header.error);
+
         if entry.op == OpCode::GetData && entry.path == keeper::FLAGS_PATH {
             self.keeper_flags = Some(keeper::announced(r.remaining()));
         }
+
         if entry.op == OpCode::Auth && header.error != 0 {
             let result = Err(ClientError::AuthFailed {
                 scheme: entry.path.clone(),
@@ -727,6 +757,7 @@ impl Session {
             self.refuse(entry.path);
             return Ok(());
         }
+
         if let Some(ticket) = entry.ticket {
             let body = Bytes::copy_from_slice(r.remaining());
             let reply = Reply {
@@ -739,6 +770,7 @@ impl Session {
                 result: Ok(reply),
             });
         }
+
         if entry.op == OpCode::CloseSession {
             self.end(SessionState::Closed);
         }
@@ -764,8 +796,10 @@ impl Session {
         if self.state.is_final() {
             return;
         }
+
         self.state = state;
         let reason = self.end_reason();
+
         let lists = [
             &mut self.in_flight,
             &mut self.pings,
@@ -785,6 +819,7 @@ impl Session {
                 result: Err(reason.clone()),
             });
         }
+
         self.outcomes.push(Outcome::Event(Event::State(state)));
     }
 }

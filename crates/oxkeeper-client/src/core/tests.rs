@@ -105,15 +105,18 @@ fn responses_are_matched_in_order() {
     s.submit(Ticket(2), call::get_data("/b", true).request, Millis(2))
         .unwrap();
     assert_eq!(headers(&s.take_output()), [(1, 2), (2, 4)]);
+
     // Frames are reassembled wherever the input is split.
     let bytes = [answer(1, 5, -101, &[]), answer(2, 5, 0, b"body")].concat();
     s.on_bytes(&bytes[..7], Millis(3)).unwrap();
     s.on_bytes(&bytes[7..], Millis(3)).unwrap();
+
     let results = done(&mut s);
     assert_eq!(results[0].1.as_ref().unwrap().error, -101);
     assert_eq!(results[1].1.as_ref().unwrap().body.as_ref(), b"body");
     assert_eq!(s.last_zxid(), Zxid(5));
     assert!(s.watches().has(WatchKind::Data, "/b"));
+
     assert_eq!(
         s.on_bytes(&answer(9, 5, 0, &[]), Millis(3)),
         Err(ServerMisbehaved::OutOfOrder {
@@ -193,15 +196,18 @@ fn restoring_watches_reports_missed_transactions() {
 fn a_response_confirms_the_session_for_two_thirds_of_its_timeout() {
     let mut s = connected();
     assert_eq!(s.lives_until(), Millis(2000), "the handshake left at 0");
+
     s.submit(Ticket(1), call::sync("/").request, Millis(100))
         .unwrap();
     assert_eq!(s.lives_until(), Millis(2000), "nobody has heard it yet");
+
     s.on_bytes(&answer(1, 6, 0, &[0; 4]), Millis(900)).unwrap();
     assert_eq!(
         s.lives_until(),
         Millis(2100),
         "the answer may have been long on its way"
     );
+
     let mut closing = connected();
     closing
         .submit(Ticket(1), call::close_session().request, Millis(100))
@@ -211,6 +217,7 @@ fn a_response_confirms_the_session_for_two_thirds_of_its_timeout() {
         Millis(i64::MIN),
         "it may be closed before the answer is here"
     );
+
     s.abandon(SessionState::Closed);
     assert_eq!(s.lives_until(), Millis(i64::MIN));
 }
@@ -232,9 +239,11 @@ fn a_read_only_session_is_not_resumed_elsewhere() {
     s.on_bytes(&framed(|w| response.write(w)), Millis(1))
         .unwrap();
     assert_eq!(s.state(), SessionState::ConnectedReadOnly);
+
     s.on_disconnected();
     s.take_output();
     s.on_connected("b:1", Millis(2));
+
     let hello = s.take_output();
     let request = ConnectRequest::read(&mut Reader::unbounded(&hello[4..])).unwrap();
     assert_eq!(
@@ -260,11 +269,13 @@ fn a_refused_handshake_ends_the_session() {
     s.submit(Ticket(1), call::sync("/").request, Millis(0))
         .unwrap();
     s.on_connected("a:1", Millis(0));
+
     s.on_bytes(
         &framed(|w| ConnectResponse::refused(Some(false)).write(w)),
         Millis(1),
     )
     .unwrap();
+
     assert_eq!(s.state(), SessionState::Expired);
     assert!(matches!(
         &done(&mut s)[..],
@@ -321,6 +332,7 @@ fn events_use_up_one_shot_watches_only() {
     )
     .unwrap();
     s.take_outcomes();
+
     s.on_bytes(&event(EventType::NodeDataChanged, "/a"), Millis(4))
         .unwrap();
     let fired = WatchEvent {
@@ -332,6 +344,7 @@ fn events_use_up_one_shot_watches_only() {
     assert!(
         !s.watches().has(WatchKind::Data, "/a") && s.watches().has(WatchKind::Persistent, "/a")
     );
+
     s.submit(Ticket(3), call::remove_watches("/a", 4).request, Millis(5))
         .unwrap();
     s.on_bytes(&answer(3, 6, 0, &[]), Millis(6)).unwrap();
@@ -391,12 +404,14 @@ fn restored_watches_are_split_to_fit_the_request_limit() {
             &format!("/some/path/that/is/long/{i:05}"),
         );
     }
+
     for (request_bytes_max, due_max) in [
         (REQUEST_BYTES_MAX, SET_WATCHES_BYTES_MAX + 28),
         (4096, 4096 - 8),
     ] {
         let packets = watches.packets(Zxid(7), request_bytes_max);
         assert!(packets.len() > 1);
+
         let mut seen = 0;
         for packet in &packets {
             assert!(packet.1.len() <= due_max, "{} bytes", packet.1.len());
@@ -425,6 +440,7 @@ fn parses_connect_strings_and_rejects_malformed_ones() {
         [("a", 1), ("b", 2181), ("::1", 3), ("fe80::1", 2181)]
     );
     assert_eq!(parsed.chroot, "/x/y");
+
     assert_eq!(ConnectString::parse("a/").unwrap().chroot, "");
     for wrong in ["", "/x", "a:port", "a//x", "a/x/", "[::1"] {
         assert!(
@@ -465,6 +481,7 @@ fn messages_say_what_to_do() {
         failed.to_string(),
         "KeeperErrorCode = NoNode for getData /a (code -101)"
     );
+
     let late = ClientError::Timeout {
         op: OpCode::SetData,
         path: "/a".into(),
@@ -512,6 +529,7 @@ fn a_sasl_exchange_comes_before_everything_else_on_each_connection() {
         .unwrap();
     s.submit(Ticket(2), call::sync("/").request, Millis(0))
         .unwrap();
+
     for connection in 0..2 {
         let first_xid = 1 + 3 * connection;
         s.on_connected("a:1", Millis(0));
@@ -526,12 +544,14 @@ fn a_sasl_exchange_comes_before_everything_else_on_each_connection() {
             SessionState::Handshake,
             "nobody counts on a session that is not let in yet"
         );
+
         s.on_bytes(&challenge(first_xid, b"who"), Millis(2))
             .unwrap();
         assert_eq!(
             headers(&s.take_output()),
             [(first_xid + 1, OpCode::Sasl.number())]
         );
+
         s.on_bytes(&challenge(first_xid + 1, b"welcome"), Millis(3))
             .unwrap();
         assert_eq!(s.state(), SessionState::Connected);
@@ -544,6 +564,7 @@ fn a_sasl_exchange_comes_before_everything_else_on_each_connection() {
             sent[1..],
             [OpCode::Sync.number()][..if connection == 0 { 1 } else { 0 }]
         );
+
         if connection == 0 {
             s.on_disconnected();
         }
@@ -563,8 +584,10 @@ fn a_sasl_exchange_that_fails_on_either_side_ends_the_session() {
         let (_, result) = done(&mut s).pop().unwrap();
         result.unwrap_err().to_string()
     };
+
     assert!(refused(challenge(1, b"no")).contains("sasl (not my server)"));
     assert!(refused(answer(1, 0, -115, &[])).contains("sasl (the server returned code -115)"));
+
     let mut s = session().with_sasl(Box::new(TwoStepSasl { asked: 0 }));
     s.on_connected("a:1", Millis(0));
     s.on_bytes(&granted(), Millis(1)).unwrap();

@@ -162,6 +162,7 @@ impl Watches {
         let mut packets = Vec::new();
         let mut lists: [Vec<&str>; 5] = Default::default();
         let mut bytes = 0;
+
         for kind in WatchKind::ALL {
             for path in self.sorted(kind) {
                 if bytes > 0 && bytes + path.len() + 4 > bytes_max {
@@ -173,6 +174,7 @@ impl Watches {
                 lists[kind as usize].push(path);
             }
         }
+
         if bytes > 0 {
             packets.push(packet(relative_zxid, &lists));
         }
@@ -192,6 +194,7 @@ fn packet(relative_zxid: Zxid, lists: &[Vec<&str>; 5]) -> (OpCode, Vec<u8>) {
     let child = list(WatchKind::Child);
     let persistent = list(WatchKind::Persistent);
     let recursive = list(WatchKind::Recursive);
+
     let mut out = Vec::new();
     if persistent.is_empty() && recursive.is_empty() {
         SetWatchesRequest {
@@ -203,6 +206,7 @@ fn packet(relative_zxid: Zxid, lists: &[Vec<&str>; 5]) -> (OpCode, Vec<u8>) {
         .write(&mut Writer::new(&mut out));
         return (OpCode::SetWatches, out);
     }
+
     SetWatches2Request {
         relative_zxid,
         data,

@@ -26,6 +26,7 @@ async fn requests_are_queued_when_called() {
         .create("/a", "", CreateMode::Persistent)
         .await
         .unwrap();
+
     let sets: Vec<_> = (0..100)
         .map(|i| client.set("/a", i.to_string(), -1))
         .collect();
@@ -34,9 +35,11 @@ async fn requests_are_queued_when_called() {
         versions.push(set.await.unwrap().version);
     }
     assert_eq!(versions, (1..=100).rev().collect::<Vec<_>>());
+
     // A request is sent even if its future is never polled.
     drop(client.set("/a", "unpolled", -1));
     assert_eq!(client.get("/a").await.unwrap().0, b"unpolled");
+
     client.close().await.unwrap();
     assert_eq!(client.get("/a").await.unwrap_err(), ClientError::Closed);
     assert_eq!(client.current_state(), SessionState::Closed);
@@ -85,6 +88,7 @@ async fn views_have_their_own_root_on_the_same_session() {
         .unwrap();
     let app = root.at("/app").unwrap();
     let mut below = app.watch("/").recursive().await.unwrap();
+
     let (path, stat) = app
         .create("/member-", "x", CreateMode::EphemeralSequential)
         .await
@@ -103,6 +107,7 @@ async fn views_have_their_own_root_on_the_same_session() {
     );
     assert_eq!(app.ephemerals("/").await.unwrap(), [path.as_str()]);
     assert_eq!(app.at("/x").unwrap().chroot(), "/app/x");
+
     let done = app
         .transaction()
         .set("/", "here", -1)
@@ -112,6 +117,7 @@ async fn views_have_their_own_root_on_the_same_session() {
         .unwrap();
     assert_eq!(done.len(), 2);
     assert_eq!(root.get("/app").await.unwrap().0, b"here");
+
     root.close().await.unwrap();
     assert_eq!(app.get("/").await.unwrap_err(), ClientError::Closed);
 }
@@ -124,6 +130,7 @@ async fn transactions_and_reads_of_several_nodes() {
         .create("/a", "1", CreateMode::Persistent)
         .await
         .unwrap();
+
     let refused = client
         .transaction()
         .create("/b", "", CreateMode::Persistent)
@@ -136,6 +143,7 @@ async fn transactions_and_reads_of_several_nodes() {
     );
     assert!(error.is(ErrorCode::BadVersion) && !error.may_have_happened());
     assert_eq!(client.exists("/b").await.unwrap(), None);
+
     let answers = client
         .multi_read()
         .get("/a")
@@ -153,6 +161,7 @@ async fn transactions_and_reads_of_several_nodes() {
         "{answers:?}"
     );
     assert_eq!(answers[2], ReadAnswer::Error(ErrorCode::NoNode.number()));
+
     // The node options are passed on.
     let options =
         NodeOptions::from(CreateMode::Persistent).acl(vec![Acl::new(Perms::READ, Id::anyone())]);
@@ -174,6 +183,7 @@ async fn streams_deliver_their_events_and_the_last_removes_the_watch() {
     let mut all = client.watch("/").recursive().await.unwrap();
     let (found, once) = client.exists_and_watch("/a/b").await.unwrap();
     assert_eq!(found, None);
+
     client
         .create("/a", "", CreateMode::Persistent)
         .await
@@ -185,6 +195,7 @@ async fn streams_deliver_their_events_and_the_last_removes_the_watch() {
     client.set("/a", "1", -1).await.unwrap();
     use EventType::{NodeChildrenChanged, NodeCreated, NodeDataChanged};
     let a = || "/a".to_string();
+
     for due in [(NodeCreated, a()), (NodeDataChanged, a())] {
         assert_eq!(event(&mut node).await, due);
     }
@@ -203,6 +214,7 @@ async fn streams_deliver_their_events_and_the_last_removes_the_watch() {
         assert_eq!(event(&mut all).await, due);
     }
     assert_eq!(soon("event", once).await.unwrap().kind, NodeCreated);
+
     let watches = || ask(port(&server), "wchs");
     drop(node);
     drop(all);
@@ -212,6 +224,7 @@ async fn streams_deliver_their_events_and_the_last_removes_the_watch() {
         "the twin's watch stays: {}",
         watches()
     );
+
     drop(twin);
     client.sync("/").await.unwrap();
     assert!(watches().contains("Total watches:0"), "{}", watches());
@@ -229,6 +242,7 @@ async fn a_stream_reports_a_gap_only_if_events_may_be_missing() {
         .unwrap();
     let mut changes = client.watch("/").recursive().await.unwrap();
     client.sync("/").await.unwrap();
+
     // No change during the outage, so no gap.
     proxy.cut();
     let mut states = client.state();
@@ -241,12 +255,14 @@ async fn a_stream_reports_a_gap_only_if_events_may_be_missing() {
         event(&mut changes).await,
         (EventType::NodeDataChanged, "/a".into())
     );
+
     // One change during the outage.
     proxy.cut();
     until(&mut states, SessionState::Disconnected).await;
     other.set("/a", "2", -1).await.unwrap();
     proxy.restore();
     assert_eq!(soon("gap", changes.next()).await, Some(Watched::Gap));
+
     other.set("/a", "3", -1).await.unwrap();
     assert_eq!(
         event(&mut changes).await,
@@ -287,6 +303,7 @@ async fn streams_without_persistent_watches_report_every_gap() {
     let mut list = client.watch("/r").children().await.unwrap();
     let mut all = client.watch("/r").recursive().await.unwrap();
     use EventType::{NodeChildrenChanged, NodeCreated, NodeDataChanged, NodeDeleted};
+
     other.set("/r/x", "1", -1).await.unwrap();
     assert_eq!(event(&mut all).await, (NodeDataChanged, "/r/x".into()));
     other
@@ -295,6 +312,7 @@ async fn streams_without_persistent_watches_report_every_gap() {
         .unwrap();
     assert_eq!(event(&mut list).await, (NodeChildrenChanged, "/r".into()));
     assert_eq!(event(&mut all).await, (NodeCreated, "/r/y".into()));
+
     other
         .create("/r/y/z", "", CreateMode::Persistent)
         .await
@@ -304,11 +322,13 @@ async fn streams_without_persistent_watches_report_every_gap() {
     event_or_gap(&mut all, NodeDataChanged, "/r/y/z").await;
     other.delete("/r/y/z", -1).await.unwrap();
     event_or_gap(&mut all, NodeDeleted, "/r/y/z").await;
+
     other
         .create("/n", "", CreateMode::Persistent)
         .await
         .unwrap();
     assert_eq!(event(&mut node).await, (NodeCreated, "/n".into()));
+
     // Two changes during the outage: one event, and a gap for the other.
     proxy.cut();
     let mut states = client.state();
@@ -319,6 +339,7 @@ async fn streams_without_persistent_watches_report_every_gap() {
     proxy.restore();
     assert_eq!(event(&mut node).await, (NodeDataChanged, "/n".into()));
     assert_eq!(soon("gap", node.next()).await, Some(Watched::Gap));
+
     // Dropping the last stream and clone closes the session.
     client
         .create("/mine", "", CreateMode::Ephemeral)
@@ -337,6 +358,7 @@ async fn the_end_of_a_session_is_a_state_an_error_and_the_end_of_streams() {
         .session_timeout(Duration::from_secs(4))
         .request_timeout(TIMEOUT);
     let client = builder.connect(&proxy.address()).await.unwrap();
+
     client
         .create("/e", "", CreateMode::Ephemeral)
         .await
@@ -346,6 +368,7 @@ async fn the_end_of_a_session_is_a_state_an_error_and_the_end_of_streams() {
     let mut states = client.state();
     let other = direct(&server).await;
     let (_, gone) = other.exists_and_watch("/e").await.unwrap();
+
     proxy.cut();
     let lived_until = client.lives_until().unwrap();
     assert_eq!(
@@ -356,6 +379,7 @@ async fn the_end_of_a_session_is_a_state_an_error_and_the_end_of_streams() {
         lived_until <= Instant::now(),
         "the client must know of the end before others do"
     );
+
     proxy.restore();
     let mut seen = Vec::new();
     while let Some(state) = soon("state", states.next()).await {
@@ -363,6 +387,7 @@ async fn the_end_of_a_session_is_a_state_an_error_and_the_end_of_streams() {
     }
     assert_eq!(seen.first(), Some(&SessionState::Connected));
     assert_eq!(seen.last(), Some(&SessionState::Expired));
+
     let expired = ClientError::SessionExpired {
         session: client.session(),
     };
@@ -377,6 +402,7 @@ async fn the_end_of_a_session_is_a_state_an_error_and_the_end_of_streams() {
 async fn invalid_requests_fail_before_they_are_sent() {
     let server = start("");
     let client = direct(&server).await;
+
     for wrong in ["", "a", "/a/", "/a//b", "/a/../b"] {
         let error = client.get(wrong).await.unwrap_err();
         assert!(
@@ -384,6 +410,7 @@ async fn invalid_requests_fail_before_they_are_sent() {
             "{wrong}: {error}"
         );
     }
+
     let error = client
         .create("/big", vec![0; 1 << 20], CreateMode::Persistent)
         .await
@@ -397,6 +424,7 @@ async fn invalid_requests_fail_before_they_are_sent() {
         None,
         "the connection is as it was"
     );
+
     for wrong in ["", "/x", "host:port", "host//x"] {
         assert!(
             matches!(
@@ -422,9 +450,11 @@ async fn events_arrive_in_order_and_before_later_responses() {
         events.try_next(),
         Some(Event::State(SessionState::Connected))
     );
+
     // Only the stream waits for this watch.
     client.call(call::get_data("/app", true)).await.unwrap();
     assert_eq!(app.watches_at("/").unwrap(), [WatchKind::Data]);
+
     app.set("/", "x", -1).await.unwrap();
     let told = events.try_next();
     let is_change =
@@ -437,6 +467,7 @@ async fn events_arrive_in_order_and_before_later_responses() {
         (events.try_next(), app.watches_at("/").unwrap()),
         (None, vec![])
     );
+
     client.close().await.unwrap();
     assert_eq!(
         soon("end", events.next()).await,
@@ -455,6 +486,7 @@ async fn a_fail_fast_client_does_not_wait_for_unreachable_servers() {
         .create("/a", "", CreateMode::Ephemeral)
         .await
         .unwrap();
+
     proxy.cut();
     let lost = |error: &ClientError| {
         matches!(
@@ -464,9 +496,11 @@ async fn a_fail_fast_client_does_not_wait_for_unreachable_servers() {
     };
     let error = soon("refusal", client.get("/a")).await.unwrap_err();
     assert!(lost(&error), "{error}");
+
     proxy.restore();
     soon("connection", client.connected()).await.unwrap();
     client.get("/a").await.unwrap();
+
     // The session and its nodes stay on the server.
     client.abandon();
     assert_eq!(client.current_state(), SessionState::Closed);
@@ -488,13 +522,16 @@ async fn recursive_delete_removes_leaves_first_and_ignores_missing_nodes() {
     for path in ["/a", "/a/b", "/a/b/c", "/a/d", "/e"] {
         app.create(path, "", CreateMode::Persistent).await.unwrap();
     }
+
     app.delete_all("/a").await.unwrap();
     assert_eq!(app.children("/").await.unwrap().0, ["e"]);
     app.delete_all("/a").await.unwrap();
+
     app.delete_all("/").await.unwrap();
     let mut left = root.children("/").await.unwrap().0;
     left.sort();
     assert_eq!(left, ["apple", "zookeeper"]);
+
     let error = root.delete_all("/").await.unwrap_err();
     assert!(
         error.is(ErrorCode::BadArguments),
@@ -518,6 +555,7 @@ async fn the_client_leaves_a_silent_or_malformed_server() {
         silent.local_addr().unwrap(),
         proxy.address()
     );
+
     std::thread::spawn(move || {
         for stream in babbler.incoming() {
             // The client may be gone already.
@@ -526,6 +564,7 @@ async fn the_client_leaves_a_silent_or_malformed_server() {
                 .write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n");
         }
     });
+
     let builder = Client::builder()
         .in_order()
         .session_timeout(Duration::from_secs(4))
@@ -535,6 +574,7 @@ async fn the_client_leaves_a_silent_or_malformed_server() {
         .create("/a", "", CreateMode::Persistent)
         .await
         .unwrap();
+
     proxy.mute();
     let error = client
         .get("/a")
@@ -547,6 +587,7 @@ async fn the_client_leaves_a_silent_or_malformed_server() {
         matches!(error, ClientError::Timeout { sent: true, .. }),
         "{error}"
     );
+
     soon("response", oxkeeper_client::retry(|| client.get("/a")))
         .await
         .unwrap();
@@ -567,9 +608,11 @@ async fn a_hundred_thousand_watches_survive_a_restart_of_the_server() {
     for watch in asked {
         watches.push(watch.await.unwrap().1);
     }
+
     server.restart().unwrap();
     let other = direct(&server).await;
     watches_are(&server, 100_000).await;
+
     for path in [
         "/watched",
         "/watched/by",

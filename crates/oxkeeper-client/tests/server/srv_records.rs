@@ -104,6 +104,7 @@ async fn an_unknown_service_is_a_clear_error() {
             .srv_lookup(registry.clone());
         builder.connect(name).await.unwrap_err()
     };
+
     let error = connect("dns-srv://nowhere.example.org").await;
     let said = error.to_string();
     assert!(matches!(error, ClientError::Unreachable { .. }), "{said}");
@@ -111,9 +112,11 @@ async fn an_unknown_service_is_a_clear_error() {
         said.contains("dns-srv://nowhere.example.org: the registry is down"),
         "{said}"
     );
+
     registry.say(&[(0, 1)]);
     let said = connect("dns-srv://nowhere.example.org").await.to_string();
     assert!(said.contains("no server in the SRV records"), "{said}");
+
     for wrong in [
         "dns-srv://",
         "dns-srv:///app",
@@ -131,6 +134,7 @@ async fn an_unknown_service_is_a_clear_error() {
 fn name_server(service: &'static str, port: u16) -> SocketAddr {
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     let address = socket.local_addr().unwrap();
+
     std::thread::spawn(move || {
         let mut query = [0; 512];
         while let Ok((_, client)) = socket.recv_from(&mut query) {
@@ -141,6 +145,7 @@ fn name_server(service: &'static str, port: u16) -> SocketAddr {
                 .flat_map(|label| [&[label.len() as u8], label.as_bytes()].concat());
             let is_known = question[..name_bytes - 1].iter().copied().eq(labels)
                 && question[name_bytes + 1] == 33;
+
             let count = u8::from(is_known);
             let head = [
                 query[0],
@@ -162,11 +167,13 @@ fn name_server(service: &'static str, port: u16) -> SocketAddr {
             record.extend(port.to_be_bytes());
             record.extend(b"\x09localhost\x00");
             record.truncate(if is_known { record.len() } else { 0 });
+
             socket
                 .send_to(&[&head[..], question, &record].concat(), client)
                 .unwrap();
         }
     });
+
     address
 }
 
@@ -210,6 +217,7 @@ async fn a_refreshed_list_applies_at_the_next_reconnect() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
+
     registry.say(&[(added.port(), 1)]);
     registry.asked.lock().unwrap().clear();
     soon(
@@ -218,11 +226,13 @@ async fn a_refreshed_list_applies_at_the_next_reconnect() {
     )
     .await;
     assert_eq!(added.connections(), 0);
+
     let mut states = client.state();
     first.cut();
     until(&mut states, SessionState::Disconnected).await;
     until(&mut states, SessionState::Connected).await;
     assert_eq!((retired.connections(), added.connections()), (0, 1));
+
     client.close().await.unwrap();
     soon(
         "end of the refresh task",

@@ -43,6 +43,7 @@ pub(crate) async fn play<E: Display + From<ClientError>>(
         eprintln!("{name}: the pause must be a number of seconds, got '{seconds}'");
         return ExitCode::FAILURE;
     };
+
     end(name, on_stage(name, servers, pause, story).await)
 }
 
@@ -58,12 +59,14 @@ async fn on_stage<E: From<ClientError>>(
         .create(&format!("/{name}-"), "", CreateMode::PersistentSequential)
         .await?;
     eprintln!("{name}: working under {dir}");
+
     let told = story(Stage {
         servers,
         dir: dir.clone(),
         pause,
     })
     .await;
+
     let tidied = client.delete_all(&dir).await;
     client.close().await?;
     told.and(Ok(tidied?))

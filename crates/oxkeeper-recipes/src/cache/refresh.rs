@@ -103,6 +103,7 @@ impl Refresher {
                 Err(error) => break error,
             }
         };
+
         self.shared.set_state(CacheState::Ended(error));
     }
 
@@ -112,6 +113,7 @@ impl Refresher {
             Extent::Node => watch.await?,
             Extent::Tree => watch.recursive().await?,
         };
+
         self.due.everything = true;
         self.shared.set_state(CacheState::MayBeStale);
         Ok(stream)
@@ -135,15 +137,18 @@ impl Refresher {
                     return self.ended().await;
                 }
             }
+
             if !self.due.is_empty() && self.client.current_state().is_connected() {
                 if !self.read_due(states).await? {
                     return self.ended().await;
                 }
                 continue;
             }
+
             if self.due.is_empty() && self.connected {
                 self.shared.set_state(CacheState::Whole);
             }
+
             let heard = tokio::select! {
                 state = states.next() => Notification::State(state),
                 watched = stream.next() => Notification::Of(watched),
@@ -195,6 +200,7 @@ impl Refresher {
             state = states.next() => Err(state),
             result = self.read_all_of(&due) => Ok(result),
         };
+
         match result {
             Ok(Ok(())) => return Ok(true),
             // Other users of this client have filled its request queue.
@@ -202,10 +208,12 @@ impl Refresher {
             Ok(Err(error)) if !error.is_of_the_connection() => return Err(error),
             _ => {}
         }
+
         // The unfinished reads join the next batch.
         self.due.everything |= due.everything;
         self.due.answer |= due.answer;
         self.due.paths.extend(due.paths);
+
         Ok(match result {
             Err(state) => self.note(Notification::State(state)),
             Ok(_) => true,
@@ -285,6 +293,7 @@ impl Refresher {
         let mut asked = 0;
         let mut done = 0;
         let mut under_way = VecDeque::new();
+
         loop {
             while under_way.len() < READS_AT_ONCE && asked < paths.len() {
                 let count = if self.one_by_one {
@@ -295,6 +304,7 @@ impl Refresher {
                 under_way.push_back((count, self.ask(&paths[asked..][..count], what)));
                 asked += count;
             }
+
             let Some((count, request)) = under_way.pop_front() else {
                 return Ok(());
             };
@@ -311,6 +321,7 @@ impl Refresher {
                 }
                 result => result?,
             };
+
             if answers.len() != count && !self.one_by_one {
                 // The server has no multiRead.
                 self.one_by_one = true;
@@ -318,6 +329,7 @@ impl Refresher {
                 asked = done;
                 continue;
             }
+
             paths[done..][..count]
                 .iter()
                 .zip(answers)
@@ -371,6 +383,7 @@ impl PendingReads {
                 request.await.map(|(names, _)| ReadAnswer::Children(names))
             }
         };
+
         match one {
             Err(ClientError::Server { code, .. }) => Ok(vec![ReadAnswer::Error(code)]),
             result => result.map(|answer| vec![answer]),

@@ -68,6 +68,7 @@ impl Shared {
         if inner.state == CacheState::Filling && state == CacheState::MayBeStale {
             return;
         }
+
         inner.state = state.clone();
         inner.tell(&CacheEvent::State(state));
         inner.waiting.drain(..).for_each(Waker::wake);
@@ -79,6 +80,7 @@ impl Shared {
         if inner.state != CacheState::Filling {
             return Poll::Ready(inner.state.clone());
         }
+
         inner.waiting.retain(|waker| !waker.will_wake(cx.waker()));
         inner.waiting.push(cx.waker().clone());
         Poll::Pending
@@ -111,12 +113,14 @@ impl Shared {
             .iter_mut()
             .find(|follower| follower.id == id)
             .expect("it is taken out when it is dropped");
+
         if std::mem::take(&mut follower.behind) {
             follower
                 .queue
                 .push_back(CacheEvent::State(inner.state.clone()));
             return Poll::Ready(Some(CacheEvent::Everything(inner.tree.all())));
         }
+
         match follower.queue.pop_front() {
             Some(event) => Poll::Ready(Some(event)),
             None if matches!(inner.state, CacheState::Ended(_)) => Poll::Ready(None),

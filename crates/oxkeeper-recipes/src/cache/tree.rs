@@ -66,6 +66,7 @@ impl Tree {
             data,
             stat,
         });
+
         let Some(known) = self.nodes.get(path) else {
             if self.adopt(path) {
                 self.nodes.insert(
@@ -79,6 +80,7 @@ impl Tree {
             }
             return events;
         };
+
         let before = known.node.clone();
         if stat.czxid > before.stat.czxid {
             // The node was recreated. Cached descendants that are older than it belonged to its
@@ -97,6 +99,7 @@ impl Tree {
                 after: node.clone(),
             });
         }
+
         self.nodes
             .get_mut(path)
             .expect("it was looked at above")
@@ -157,6 +160,7 @@ impl Tree {
         let Some(known) = self.nodes.get(path) else {
             return;
         };
+
         let names: Vec<String> = known.children.iter().cloned().collect();
         for name in names {
             let path = child(path, &name);

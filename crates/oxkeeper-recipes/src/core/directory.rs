@@ -72,6 +72,7 @@ impl Directory {
             }
             _ => return Err(error),
         }
+
         Ok(self.create())
     }
 }
@@ -86,6 +87,7 @@ impl Machine for Directory {
             Input::Answer { result, .. } => result,
             Input::Changed(_) => unreachable!("no watch was set"),
         };
+
         match (result, self.denied.take()) {
             (Err(ClientError::ConnectionLost { .. }), _) => Ok(self.create()),
             (Err(error), None) => self.on_error(error),

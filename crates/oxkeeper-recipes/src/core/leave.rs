@@ -69,6 +69,7 @@ impl Machine for Leave {
             Input::Answer { result, .. } => result,
             Input::Changed(_) => unreachable!("nothing is watched here"),
         };
+
         let is_ordered = result
             .as_ref()
             .err()
@@ -76,6 +77,7 @@ impl Machine for Leave {
         if std::mem::take(&mut self.awaits_barrier) && is_ordered {
             return Ok(self.list());
         }
+
         match result {
             Ok(Answer::Names(mut names)) => {
                 names.retain(|name| name.starts_with(&self.prefix));

@@ -169,6 +169,7 @@ impl Turn {
         let Some(at) = ours.next() else {
             return self.create();
         };
+
         let doomed = ours.map(|at| line[at].name.clone()).collect();
         self.tidy(doomed, line, at)
     }
@@ -179,6 +180,7 @@ impl Turn {
             self.state = State::Tidying { doomed, line, at };
             return Step::Ask(Ask::Delete { path });
         }
+
         match self.rule.who_goes_first(&line, at) {
             Some(first) => self.watch(self.path(&line[first].name)),
             None => {
@@ -218,6 +220,7 @@ impl Machine for Turn {
             Input::Changed(_) => return Ok(self.look()),
             Input::Answer { session, result } => (session, result),
         };
+
         let of_the_connection = |error: &ClientError| error.is_of_the_connection();
         match std::mem::replace(&mut self.state, State::Looking) {
             State::Creating => self.on_created(result),

@@ -107,6 +107,7 @@ impl<T> ServiceInstance<T> {
         let now = SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .unwrap_or_default();
+
         ServiceInstance {
             name: name.to_string(),
             id: Uuid::new_v4().to_string(),
@@ -138,6 +139,7 @@ impl<T> ServiceInstance<T> {
                 )
             }
         };
+
         self.uri_spec
             .iter()
             .flat_map(|spec| &spec.parts)
@@ -194,6 +196,7 @@ impl FromStr for UriSpec {
             text: text.to_string(),
             at,
         };
+
         let mut parts = Vec::new();
         let mut at = 0;
         let mut open = None;
@@ -204,6 +207,7 @@ impl FromStr for UriSpec {
                 let value = if variable { piece.trim() } else { piece }.to_string();
                 parts.push(UriPart { value, variable });
             }
+
             match (text[brace..].chars().next(), open) {
                 (Some('{'), None) => open = Some(brace),
                 (Some('}'), Some(_)) => open = None,
@@ -213,6 +217,7 @@ impl FromStr for UriSpec {
             }
             at = brace + 1;
         }
+
         Ok(UriSpec { parts })
     }
 }
@@ -270,6 +275,7 @@ impl Codec {
             .as_ref()
             .map(|payload| self.write_payload(payload))
             .transpose()?;
+
         serde_json::to_vec(&Written {
             name: &instance.name,
             id: &instance.id,
@@ -291,6 +297,7 @@ impl Codec {
         let Some(class) = self.payload_class.as_ref().filter(|_| text != "null") else {
             return RawValue::from_string(text);
         };
+
         let class = serde_json::to_string(class)?;
         RawValue::from_string(match text.strip_prefix('{') {
             Some("}") => format!("{{\"@class\":{class}}}"),
@@ -309,6 +316,7 @@ impl Codec {
             .payload
             .map(|payload| self.read_payload(payload.get()))
             .transpose()?;
+
         Ok(ServiceInstance {
             name: read.name,
             id: read.id,
@@ -327,6 +335,7 @@ impl Codec {
         if self.payload_class.is_none() {
             return serde_json::from_str(text);
         }
+
         serde_json::from_value(match serde_json::from_str(text)? {
             Value::Object(mut members) => {
                 members.remove("@class");

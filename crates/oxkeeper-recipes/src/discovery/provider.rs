@@ -127,6 +127,7 @@ impl<T: DeserializeOwned> ServiceProvider<T> {
         if all.is_empty() {
             return None;
         }
+
         let mut inner = self.lock();
         let random = || RandomState::new().hash_one(all.len()) as usize % all.len();
         let at = match self.strategy {
@@ -156,6 +157,7 @@ impl<T: DeserializeOwned> ServiceProvider<T> {
         inner
             .errors
             .retain(|_, (since, _)| now.duration_since(*since) < self.errors_count_for);
+
         let is_up = |inner: &Inner<T>, instance: &ServiceInstance<T>| {
             inner
                 .errors

@@ -123,13 +123,16 @@ impl Maintainer {
             data,
             settled: 0,
         };
+
         let ended = running.keep(&mut states).await;
         let Running {
             maintainer, tell, ..
         } = running;
+
         if let Err(error) = ended {
             tell.send_modify(|told| told.state = NodeState::Ended(error));
         }
+
         if maintainer.stays {
             Ok(())
         } else {
@@ -142,14 +145,17 @@ impl Maintainer {
         if self.unsure && self.node.is_none() {
             self.node = self.found().await?.into_iter().next();
         }
+
         loop {
             let (path, options) = match &self.node {
                 Some(node) => (node.as_str(), without_number(&self.options)),
                 None => (self.path.as_str(), self.options.clone()),
             };
+
             let was_unsure = std::mem::replace(&mut self.unsure, true);
             let created = self.client.create(path, data, options).await;
             self.unsure = was_unsure || created.as_ref().is_err_and(ClientError::may_have_happened);
+
             match created {
                 Ok((path, _)) => {
                     self.node = Some(path.clone());
@@ -176,10 +182,12 @@ impl Maintainer {
         if !self.own {
             return Ok(self.node.iter().cloned().collect());
         }
+
         let names = match self.client.children(self.parent()).await {
             Err(error) if error.is(ErrorCode::NoNode) => return Ok(Vec::new()),
             result => result?.0,
         };
+
         let is_number = |rest: &str| rest.len() >= 10 && rest.parse::<i32>().is_ok();
         let ours = names
             .iter()
@@ -224,6 +232,7 @@ impl Maintainer {
                     continue;
                 }
             }
+
             // An ephemeral node is deleted with its session.
             let is_gone =
                 self.options.mode.is_ephemeral() && self.client.current_state().is_final();
@@ -266,6 +275,7 @@ impl Running {
                 Err(error) if is_connection_error(&error) => Next::Connect,
                 held => held?,
             };
+
             let next = match next {
                 Next::Connect => self.connect(states).await?,
                 next => next,
@@ -300,15 +310,18 @@ impl Running {
                 result => result?,
             };
         }
+
         // By then the server has closed the connection that lost a response.
         let sure_at = Instant::now() + self.maintainer.client.session_timeout();
         if self.maintainer.unsure {
             self.maintainer.remove_duplicates().await?;
         }
+
         loop {
             self.write(&node).await?;
             let (stat, mut changed) = self.maintainer.client.exists_and_watch(&node).await?;
             let Some(stat) = stat else { break };
+
             let of_another = self.maintainer.is_foreign(stat.ephemeral_owner);
             self.tell.send_modify(|told| told.path = Some(node.clone()));
             self.tell(if of_another {
@@ -316,6 +329,7 @@ impl Running {
             } else {
                 NodeState::There
             });
+
             tokio::select! {
                 event = &mut changed => if event?.kind == EventType::NodeDeleted {
                     break;
@@ -329,6 +343,7 @@ impl Running {
                 }
             }
         }
+
         self.tell(NodeState::Missing);
         Ok(Next::Create)
     }
@@ -340,6 +355,7 @@ impl Running {
             wish if wish.version == self.settled => return Ok(()),
             wish => (wish.data.clone(), wish.version),
         };
+
         match self.maintainer.client.set(node, &data, -1).await {
             Ok(_) => {
                 self.data = data;
@@ -357,6 +373,7 @@ impl Running {
                 .tell
                 .send_modify(|told| told.refused = Some((version, error))),
         }
+
         self.settled = version;
         Ok(())
     }

@@ -41,6 +41,7 @@ pub(crate) fn from_bytes(bytes: &[u8]) -> Result<Vec<Vec<u8>>, String> {
             "begins with {version:#010x} where {VERSION:#010x} is expected"
         ));
     }
+
     let mut items = Vec::new();
     loop {
         let (code, behind) = rest
@@ -137,6 +138,7 @@ mod tests {
                 "{length} bytes"
             );
         }
+
         assert!(from_bytes(b"hello").unwrap_err().contains("0x00010001"));
         assert!(from_bytes(&[0, 1, 0, 1, 9]).unwrap_err().contains("has 9"));
         assert!(
@@ -160,6 +162,7 @@ mod tests {
         let mut sorted = [5, -5, 0, i32::MAX, i32::MIN].map(with_priority);
         sorted.sort();
         assert_eq!(sorted, [i32::MIN, -5, 0, 5, i32::MAX].map(with_priority));
+
         let name = format!("{}0000000001", with_due(1_700_000_000_000));
         assert_eq!(
             (name.as_str(), due_ms(&name)),
@@ -173,6 +176,7 @@ mod tests {
             ],
             [0; 3]
         );
+
         let name = format!("{}0000000001", with_id("a/b|c"));
         assert_eq!(
             (name.as_str(), id(&name)),

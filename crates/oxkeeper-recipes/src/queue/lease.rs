@@ -52,11 +52,13 @@ pub(crate) async fn wait(line: &Line, locks: &str) -> Result<Lease, QueueError> 
         let (_, freed) = watch_children(&line.client, locks).await?;
         let (names, changed) = line.names_and_watch().await?;
         let (due, next) = line.split_due(names);
+
         for name in &due {
             if let Some(lease) = hold(line, locks, name).await? {
                 return Ok(lease);
             }
         }
+
         tokio::select! {
             waited = line.wait(changed, next) => waited?,
             event = freed => drop(event?),
@@ -72,6 +74,7 @@ async fn hold(line: &Line, locks: &str, name: &str) -> Result<Option<Lease>, Que
     let Some((data, _)) = line.read(name).await? else {
         return Ok(None);
     };
+
     match item::from_bytes(&data) {
         Ok(items) => Ok(Some(Lease {
             held,
@@ -101,6 +104,7 @@ impl Held {
             id,
             is_gone: false,
         };
+
         let is_new = create(
             &held.client,
             &held.path,
@@ -111,6 +115,7 @@ impl Held {
         if is_new || held.is_ours().await? {
             return Ok(Some(held));
         }
+
         held.is_gone = true;
         Ok(None)
     }

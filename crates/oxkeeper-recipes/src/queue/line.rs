@@ -222,6 +222,7 @@ impl Line {
         if let Some(taken) = self.take_ahead().await? {
             return Ok(taken);
         }
+
         loop {
             let (names, changed) = self.names_and_watch().await?;
             let (names, next) = self.split_due(names);

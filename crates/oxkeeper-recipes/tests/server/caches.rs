@@ -34,6 +34,7 @@ async fn on_server(client: &Client, root: &str) -> Content {
             .iter()
             .map(|path| (client.get(path), client.children(path)))
             .collect();
+
         let paths = std::mem::take(&mut open);
         for (path, (data, names)) in paths.into_iter().zip(asked) {
             let ((data, stat), (names, _)) = match (data.await, names.await) {
@@ -45,6 +46,7 @@ async fn on_server(client: &Client, root: &str) -> Content {
                 }
                 failed => panic!("{path}: {failed:?}"),
             };
+
             let below = if path == "/" { "" } else { &path };
             open.extend(names.iter().map(|name| format!("{below}/{name}")));
             all.insert(path, (data, stat.czxid.0, stat.mzxid.0));
@@ -323,6 +325,7 @@ async fn session_expiry_ends_a_cache_and_its_streams() {
         .await
         .unwrap()
         .0;
+
     let cache = TreeCache::start(&client, "/");
     soon("fill", cache.ready()).await.unwrap();
     let never = TreeCache::start(&client, "no/path");
@@ -330,6 +333,7 @@ async fn session_expiry_ends_a_cache_and_its_streams() {
         soon("refusal", never.ready()).await,
         Err(ClientError::Path { .. })
     ));
+
     let mut events = cache.events();
     proxy.cut();
     eventually("expiry", async || {
@@ -337,6 +341,7 @@ async fn session_expiry_ends_a_cache_and_its_streams() {
     })
     .await;
     proxy.restore();
+
     let mut last = None;
     while let Some(event) = soon("end", events.next()).await {
         last = Some(event);
@@ -365,11 +370,13 @@ async fn a_slow_reader_gets_a_snapshot_instead_of_missed_events() {
         .create("/t", "", CreateMode::Persistent)
         .await
         .unwrap();
+
     let cache = TreeCache::start(&client, "/t");
     soon("fill", cache.ready()).await.unwrap();
     let mut slow = cache.events_up_to(3);
     let mut follower = Follower::default();
     follower.until(&mut slow, |f| f.states.len() == 1).await;
+
     for i in 0..20 {
         other
             .create(&format!("/t/{i}"), "", CreateMode::Persistent)
@@ -379,6 +386,7 @@ async fn a_slow_reader_gets_a_snapshot_instead_of_missed_events() {
     agrees(&cache, &other, "/t").await;
     follower.until(&mut slow, |f| f.content.len() == 21).await;
     assert_eq!(follower.everything, 2);
+
     other.delete("/t/7", -1).await.unwrap();
     follower.until(&mut slow, |f| f.content.len() == 20).await;
     assert_eq!(follower.everything, 2);
@@ -396,9 +404,11 @@ async fn caches_work_without_persistent_watches_and_multi_read() {
             .await
             .unwrap();
     }
+
     let cache = TreeCache::start(&client, "/t");
     soon("fill", cache.ready()).await.unwrap();
     agrees(&cache, &other, "/t").await;
+
     for step in 0..5 {
         other.set("/t/a/b", step.to_string(), -1).await.unwrap();
         other
@@ -407,6 +417,7 @@ async fn caches_work_without_persistent_watches_and_multi_read() {
             .unwrap();
         agrees(&cache, &other, "/t").await;
     }
+
     proxy.cut();
     other.delete_all("/t/a").await.unwrap();
     other
@@ -428,6 +439,7 @@ async fn a_cache_fails_over_when_servers_are_killed() {
     }
     let cache = TreeCache::start(&client, "/t");
     let mut random = Random(7);
+
     for round in 0..6 {
         let id = round % 3 + 1;
         ensemble.kill(id).unwrap();
@@ -446,6 +458,7 @@ async fn a_cache_fails_over_when_servers_are_killed() {
                     .map(drop),
             };
         }
+
         ensemble.restart(id).unwrap();
         ensemble.leader().unwrap();
         retry(|| other.set("/t", round.to_string(), -1))
@@ -453,6 +466,7 @@ async fn a_cache_fails_over_when_servers_are_killed() {
             .unwrap();
         agrees(&cache, &other, "/t").await;
     }
+
     client.close().await.unwrap();
     other.close().await.unwrap();
 }
@@ -471,6 +485,7 @@ async fn a_recreated_node_is_followed_without_persistent_watches() {
         .unwrap();
     let cache = TreeCache::start(&client, "/t");
     soon("fill", cache.ready()).await.unwrap();
+
     for round in 0..12 {
         let paths: Vec<_> = (0..6).map(|n| format!("/t/{round}-{n}")).collect();
         let mut asked = Vec::new();
@@ -487,6 +502,7 @@ async fn a_recreated_node_is_followed_without_persistent_watches() {
             written.await.unwrap();
         }
         agrees(&cache, &other, "/t").await;
+
         for path in &paths {
             other.set(path, "followed", -1).await.unwrap();
         }
@@ -531,6 +547,7 @@ async fn ten_thousand_nodes_agree_with_the_tree_through_random_writes_cuts_and_a
         );
         writes.commit().await.unwrap();
     }
+
     let cache = TreeCache::start(&client, "/t");
     let following = tokio::spawn({
         let mut events = cache.events();
@@ -542,6 +559,7 @@ async fn ten_thousand_nodes_agree_with_the_tree_through_random_writes_cuts_and_a
             follower
         }
     });
+
     let seed = 20_261_201;
     println!("seed {seed}");
     let mut random = Random(seed);
@@ -550,11 +568,13 @@ async fn ten_thousand_nodes_agree_with_the_tree_through_random_writes_cuts_and_a
         if round % 3 == 0 {
             proxy.cut();
         }
+
         let mut done = 0;
         for change in changes {
             done += usize::from(change.await.is_ok());
         }
         assert!(done > 100, "{done} changes were made");
+
         proxy.restore();
         if round == 10 {
             server.restart().unwrap();
@@ -564,8 +584,10 @@ async fn ten_thousand_nodes_agree_with_the_tree_through_random_writes_cuts_and_a
             agrees(&cache, &other, "/t").await;
         }
     }
+
     agrees(&cache, &other, "/t").await;
     assert!(cache.len() > 9_000, "{}", cache.len());
+
     let due = cached(&cache);
     client.close().await.unwrap();
     let follower = soon("end", following).await.unwrap();

@@ -70,6 +70,7 @@ async fn a_guard_dropped_during_an_outage_is_released_afterwards() {
         .unwrap();
     let lock = Lock::new(&client, "/lock");
     let guard = lock.acquire().await.unwrap();
+
     proxy.cut();
     until(&mut client.state(), SessionState::Disconnected).await;
     drop(guard);
@@ -79,6 +80,7 @@ async fn a_guard_dropped_during_an_outage_is_released_afterwards() {
             Err(ClientError::Unreachable { .. })
         ));
     }
+
     proxy.restore();
     wait_for_children(&observer, "/lock", 0).await;
 }
@@ -89,6 +91,7 @@ async fn a_zero_timeout_succeeds_if_there_is_nothing_to_wait_for() {
     let proxy = Proxy::to(port(&server));
     let client = connect(&proxy.address()).await;
     let lock = Lock::new(&client, "/a/b/lock");
+
     for timeout in [Duration::ZERO, Duration::ZERO, Duration::MAX] {
         let _guard = lock
             .try_acquire(timeout)
@@ -98,6 +101,7 @@ async fn a_zero_timeout_succeeds_if_there_is_nothing_to_wait_for() {
         assert!(lock.try_acquire(Duration::ZERO).await.unwrap().is_none());
         assert_eq!(observer.children("/a/b/lock").await.unwrap().0.len(), 1);
     }
+
     assert!(
         DoubleBarrier::new(&client, "/one", 1)
             .try_enter(Duration::ZERO)
@@ -114,6 +118,7 @@ async fn a_zero_timeout_succeeds_if_there_is_nothing_to_wait_for() {
                 .is_none()
         );
     }
+
     proxy.cut();
     assert!(
         soon("timeout", lock.try_acquire(Duration::ZERO))
@@ -133,6 +138,7 @@ async fn a_corrupt_counter_is_reported_and_left_unchanged() {
     let long = AtomicLong::new(&client, "/n");
     let count = SharedCount::new(&client, "/n", 0);
     assert_eq!(long.get().await, Ok(0));
+
     for length in 1..8 {
         client.set("/n", vec![1; length], -1).await.unwrap();
         let error = long.get().await.unwrap_err();
@@ -147,6 +153,7 @@ async fn a_corrupt_counter_is_reported_and_left_unchanged() {
         assert_eq!(count.get().await.is_err(), length < 4);
         assert_eq!(client.get("/n").await.unwrap().0, vec![1; length]);
     }
+
     client
         .set("/n", [0, 0, 0, 0, 0, 0, 0, 7, 9], -1)
         .await
@@ -165,6 +172,7 @@ async fn recipes_need_no_permissions_above_the_deepest_existing_ancestor() {
         .set_acl("/", &[Acl::new(Perms::READ, Id::anyone())], -1)
         .await
         .unwrap();
+
     assert!(
         Lock::new(&client, "/app/a/b/lock")
             .acquire()
@@ -186,11 +194,13 @@ async fn recipes_need_no_permissions_above_the_deepest_existing_ancestor() {
 async fn root_paths_empty_name_prefixes_and_missing_chroots_are_handled() {
     let (_server, client) = with_client().await;
     assert!(Lock::new(&client, "/").acquire().await.unwrap().is_held());
+
     let plain = PersistentNode::start(&client, "/plain/", "", CreateMode::EphemeralSequential);
     assert_eq!(
         soon("node", plain.created()).await.unwrap(),
         "/plain/0000000000"
     );
+
     let protected =
         PersistentNode::start_protected(&client, "/own/", "", CreateMode::EphemeralSequential);
     assert!(
@@ -199,6 +209,7 @@ async fn root_paths_empty_name_prefixes_and_missing_chroots_are_handled() {
             .unwrap()
             .starts_with("/own/_c_")
     );
+
     let barrier = Barrier::new(&client.at("/missing").unwrap(), "/barrier");
     assert!(
         soon("error", barrier.set())
@@ -212,6 +223,7 @@ async fn root_paths_empty_name_prefixes_and_missing_chroots_are_handled() {
 async fn an_item_that_falls_due_during_a_scan_is_leased() {
     let (_server, client) = with_client().await;
     let queue = DelayQueue::new(&client, "/queue");
+
     // Items that other consumers have locked make the scan outlast the delay.
     let mut setup = client.transaction();
     for parent in ["/queue", "/locks"] {
@@ -221,6 +233,7 @@ async fn an_item_that_falls_due_during_a_scan_is_leased() {
         }
     }
     setup.commit().await.unwrap();
+
     queue
         .put(["job"], SystemTime::now() + Duration::from_millis(25))
         .await

@@ -34,6 +34,7 @@ async fn contend<G: Send + 'static, F>(
 {
     let inside = Arc::new(AtomicUsize::new(0));
     let turns = Arc::new(AtomicUsize::new(0));
+
     let mut tasks = JoinSet::new();
     for client in clients {
         let inside = inside.clone();
@@ -50,6 +51,7 @@ async fn contend<G: Send + 'static, F>(
             }
         });
     }
+
     while let Some(done) = soon("turn", tasks.join_next()).await {
         done.unwrap();
     }
@@ -61,6 +63,7 @@ async fn a_lock_has_one_owner_at_a_time_and_fences_that_grow() {
     let server = start("");
     let clients = clients(&server, TASKS).await;
     let observer = clients[0].clone();
+
     let largest = Arc::new(AtomicI64::new(0));
     let mut tasks = JoinSet::new();
     for client in clients.clone() {
@@ -83,6 +86,7 @@ async fn a_lock_has_one_owner_at_a_time_and_fences_that_grow() {
     while let Some(done) = soon("turn", tasks.join_next()).await {
         done.unwrap();
     }
+
     contend(clients, 1, |client| async move {
         Lock::new(&client, "/locks/two").acquire().await
     })
@@ -100,12 +104,14 @@ async fn a_lock_has_one_owner_at_a_time_and_fences_that_grow() {
 async fn a_lock_node_holds_the_hosts_address_by_default() {
     let server = start("");
     let client = direct(&server).await;
+
     let silent = Lock::new(&client, "/silent").acquire().await.unwrap();
     let text = String::from_utf8(client.get(silent.node()).await.unwrap().0).unwrap();
     assert!(
         text.is_empty() || text.parse::<std::net::IpAddr>().is_ok(),
         "{text}"
     );
+
     let told = Lock::new(&client, "/told")
         .data("host-7")
         .acquire()
@@ -131,6 +137,7 @@ async fn semaphores_and_read_write_locks_respect_their_limits() {
         ReadWriteLock::new(&client, "/rw").write().await
     })
     .await;
+
     let lock = |n: usize| ReadWriteLock::new(&all[n], "/rw");
     let (first, second) = (lock(0).read().await.unwrap(), lock(1).read().await.unwrap());
     let writer = tokio::spawn({
@@ -141,6 +148,7 @@ async fn semaphores_and_read_write_locks_respect_their_limits() {
     while waiting().await < 3 {
         tokio::task::yield_now().await;
     }
+
     let late = tokio::spawn({
         let lock = lock(3);
         async move { lock.read().await.unwrap() }
@@ -148,11 +156,13 @@ async fn semaphores_and_read_write_locks_respect_their_limits() {
     while waiting().await < 4 {
         tokio::task::yield_now().await;
     }
+
     first.release().await.unwrap();
     assert!(!writer.is_finished() && !late.is_finished());
     second.release().await.unwrap();
     let writing = soon("writer", writer).await.unwrap();
     assert!(!late.is_finished(), "a reader behind a writer waits for it");
+
     writing.release().await.unwrap();
     soon("reader", late).await.unwrap().release().await.unwrap();
 }
@@ -162,6 +172,7 @@ async fn a_cancelled_waiter_leaves_the_queue() {
     let server = start("");
     let clients = clients(&server, 2).await;
     let guard = Lock::new(&clients[0], "/lock").acquire().await.unwrap();
+
     let second = Lock::new(&clients[1], "/lock");
     assert!(
         second
@@ -172,6 +183,7 @@ async fn a_cancelled_waiter_leaves_the_queue() {
     );
     let gone = async || clients[0].children("/lock").await.unwrap().0.len() == 1;
     eventually("leaving", async || gone().await).await;
+
     // So does a release that is started and then cancelled.
     tokio::select! {
         biased;
@@ -195,23 +207,27 @@ async fn a_disconnected_holder_is_notified_before_the_lock_passes() {
         .request_timeout(TIMEOUT);
     let cut_off = builder.connect(&proxy.address()).await.unwrap();
     let other = direct(&server).await;
+
     let guard = Lock::new(&cut_off, "/lock").acquire().await.unwrap();
     let next = tokio::spawn(async move {
         let guard = Lock::new(&other, "/lock").acquire().await.unwrap();
         (guard, Instant::now())
     });
+
     let mut states = cut_off.state();
     proxy.cut();
     until(&mut states, SessionState::Disconnected).await;
     let known_until = cut_off.lives_until().unwrap();
     soon("loss", guard.lost()).await;
     assert!(!guard.is_held());
+
     let (later, owned_since) = soon("owner", next).await.unwrap();
     assert!(
         known_until <= owned_since,
         "the first counted on its lock when another owned it"
     );
     assert!(later.fence() > guard.fence() && later.is_held() && !guard.is_held());
+
     proxy.restore();
     assert!(
         soon("end", guard.transaction().set("/lock", "late", -1).commit())
@@ -245,14 +261,17 @@ async fn a_short_outage_leaves_a_lock_with_its_owner_and_no_second_node() {
     let client = connect(&proxy.address()).await;
     let other = direct(&server).await;
     let lock = Lock::new(&client, "/lock");
+
     for _ in 0..10 {
         let acquiring = tokio::spawn({
             let lock = lock.clone();
             async move { lock.acquire().await.unwrap() }
         });
+
         tokio::task::yield_now().await;
         proxy.cut();
         proxy.restore();
+
         let guard = soon("owner", acquiring).await.unwrap();
         assert!(guard.is_held());
         guard.release().await.unwrap();
@@ -274,6 +293,7 @@ async fn leadership_passes_on_resignation_or_session_end() {
             tokio::task::yield_now().await;
         }
     }
+
     let named = |id: &str, leads| Participant {
         id: id.into(),
         leads,
@@ -287,9 +307,11 @@ async fn leadership_passes_on_resignation_or_session_end() {
             named("host-2", false)
         ]
     );
+
     first.release().await.unwrap();
     let second = soon("leader", others.remove(0)).await.unwrap();
     assert!(second.is_held());
+
     clients[1].close().await.unwrap();
     soon("loss", second.lost()).await;
     let third = soon("leader", others.remove(0)).await.unwrap();

@@ -86,6 +86,7 @@ async fn a_persistent_node_keeps_its_number_and_is_not_duplicated_by_lost_respon
     let proxy = Proxy::to(port(&server));
     let client = short_lived(&proxy.address()).await;
     let other = direct(&server).await;
+
     for mode in [
         CreateMode::EphemeralSequential,
         CreateMode::PersistentSequential,
@@ -95,11 +96,13 @@ async fn a_persistent_node_keeps_its_number_and_is_not_duplicated_by_lost_respon
             tokio::task::yield_now().await;
             proxy.cut();
             proxy.restore();
+
             let path = soon("creation", node.created()).await.unwrap();
             assert!(
                 path.starts_with("/line/_c_") && path.contains("-n-00000"),
                 "{path}"
             );
+
             other.delete(&path, -1).await.unwrap();
             eventually("coming back", async || {
                 other.exists(&path).await.unwrap().is_some()
@@ -125,6 +128,7 @@ async fn an_unacknowledged_create_is_adopted_and_a_late_duplicate_deleted() {
         .await
         .unwrap();
     let line = async || other.children("/line").await.unwrap().0;
+
     proxy.mute();
     let node =
         PersistentNode::start_protected(&client, "/line/n-", "x", CreateMode::EphemeralSequential);
@@ -133,6 +137,7 @@ async fn an_unacknowledged_create_is_adopted_and_a_late_duplicate_deleted() {
     proxy.cut();
     proxy.restore();
     assert_eq!(soon("creation", node.created()).await.unwrap(), due);
+
     // Simulates a second create that the server received on the lost connection.
     let name = due.strip_suffix("0000000000").unwrap();
     let late = client
@@ -145,6 +150,7 @@ async fn an_unacknowledged_create_is_adopted_and_a_late_duplicate_deleted() {
     })
     .await;
     assert_eq!(node.state(), NodeState::There);
+
     // A create that is abandoned before its response leaves no node either.
     proxy.mute();
     let unwanted =
@@ -170,6 +176,7 @@ async fn an_outage_is_reported_and_a_deleted_node_recreated() {
     let mut states = node.states();
     comes(&mut states, &NodeState::There).await;
     let before = other.exists("/node").await.unwrap().unwrap().czxid;
+
     proxy.cut();
     comes(&mut states, &NodeState::MayBeGone).await;
     other.delete("/node", -1).await.unwrap();
@@ -177,11 +184,13 @@ async fn an_outage_is_reported_and_a_deleted_node_recreated() {
         node.set_data("2").await.unwrap();
         node
     });
+
     proxy.restore();
     comes(&mut states, &NodeState::There).await;
     let node = soon("write", setting).await.unwrap();
     assert_eq!(data(&other, "/node").await.unwrap(), b"2");
     assert!(before < other.exists("/node").await.unwrap().unwrap().czxid);
+
     // Another client's data stays until the next reconnect, which rewrites the node.
     other.set("/node", "theirs", -1).await.unwrap();
     proxy.cut();
@@ -198,16 +207,19 @@ async fn a_persistent_node_ends_with_its_session_and_its_successor_waits() {
     let proxy = Proxy::to(port(&server));
     let client = short_lived(&proxy.address()).await;
     let other = direct(&server).await;
+
     let lasting = PersistentNode::start(&client, "/lasting", "", CreateMode::Persistent);
     soon("creation", lasting.created()).await.unwrap();
     let old = PersistentNode::start(&client, "/node", "old", CreateMode::Ephemeral);
     let mut states = old.states();
     comes(&mut states, &NodeState::There).await;
+
     // A restarted program begins before its previous session has expired.
     let new = PersistentNode::start(&other, "/node", "new", CreateMode::Ephemeral);
     let mut new_states = new.states();
     comes(&mut new_states, &NodeState::OfAnother).await;
     assert_eq!(data(&other, "/node").await.unwrap(), b"new");
+
     proxy.cut();
     comes(&mut states, &NodeState::MayBeGone).await;
     comes(&mut new_states, &NodeState::There).await;
@@ -220,6 +232,7 @@ async fn a_persistent_node_ends_with_its_session_and_its_successor_waits() {
             .ephemeral_owner,
         other.session().0
     );
+
     proxy.restore();
     let mut last = None;
     while let Some(state) = soon("end", states.next()).await {
@@ -235,6 +248,7 @@ async fn a_persistent_node_ends_with_its_session_and_its_successor_waits() {
             .unwrap_err()
             .is(ErrorCode::SessionExpired)
     );
+
     old.close().await.unwrap();
     assert_eq!(
         data(&other, "/node").await.unwrap(),
@@ -260,6 +274,7 @@ async fn a_refused_request_ends_a_persistent_node() {
         .create("/e", "", CreateMode::Ephemeral)
         .await
         .unwrap();
+
     let node = PersistentNode::start(&client, "/e/below", "", CreateMode::Ephemeral);
     assert!(
         soon("refusal", node.created())
@@ -267,6 +282,7 @@ async fn a_refused_request_ends_a_persistent_node() {
             .unwrap_err()
             .is(ErrorCode::NoChildrenForEphemerals)
     );
+
     let node = PersistentTtlNode::start(&client, "/ttl", "", Duration::from_secs(60));
     assert!(
         soon("refusal", node.created())
@@ -275,6 +291,7 @@ async fn a_refused_request_ends_a_persistent_node() {
             .is(ErrorCode::Unimplemented),
         "without extended types"
     );
+
     let node = PersistentNode::start(&client, "no/path", "", CreateMode::Ephemeral);
     assert!(matches!(
         soon("refusal", node.created()).await,
@@ -292,6 +309,7 @@ async fn a_ttl_node_is_refreshed_and_expires_after_its_owner() {
         soon("creation", node.created()).await.unwrap(),
         "/jobs/nightly"
     );
+
     let mut touches = BTreeMap::new();
     eventually("five touches", async || {
         if let Some(stat) = other.exists("/jobs/nightly/touch").await.unwrap() {
@@ -304,6 +322,7 @@ async fn a_ttl_node_is_refreshed_and_expires_after_its_owner() {
         (node.last_touch(), node.state()),
         (Ok(()), NodeState::There)
     );
+
     soon("write", node.set_data("2")).await.unwrap();
     drop(node);
     assert_eq!(
@@ -338,9 +357,11 @@ async fn group_members_see_joins_updates_and_leaves() {
         members[1].members().contains_key("host-1"),
         "each is a member in its own eyes from the start"
     );
+
     for member in &members {
         soon("membership", member.ready()).await.unwrap();
     }
+
     let group = |pairs: &[(&str, &str)]| -> BTreeMap<String, Vec<u8>> {
         pairs
             .iter()
@@ -351,12 +372,14 @@ async fn group_members_see_joins_updates_and_leaves() {
     for member in &members {
         eventually("the same view", async || member.members() == all).await;
     }
+
     soon("write", members[0].set_data("zero")).await.unwrap();
     soon("leaving", members.remove(2).leave()).await.unwrap();
     let left = group(&[("host-0", "zero"), ("host-1", "1")]);
     for member in &members {
         eventually("the same view", async || member.members() == left).await;
     }
+
     clients[1].close().await.unwrap();
     eventually("one is left", async || members[0].members().len() == 1).await;
     assert!(
@@ -364,6 +387,7 @@ async fn group_members_see_joins_updates_and_leaves() {
         "{:?}",
         members[1].state()
     );
+
     let by_address = GroupMember::start(&clients[0], "/others", "a");
     soon("membership", by_address.ready()).await.unwrap();
     assert_eq!(

@@ -32,11 +32,13 @@ async fn two_leaders_after_a_reconnect() {
     let clients = [through(&gates[0]).await, through(&gates[1]).await];
     let election = |n: usize| LeaderElection::latch(&clients[n], "/leader", "x");
     let mut leading = election(0).lead().await.unwrap();
+
     for round in 1..10 {
         let next = tokio::spawn({
             let election = election(round % 2);
             async move { election.lead().await.unwrap() }
         });
+
         // It reconnects before its session expires. Whatever the outcome, there are never two
         // leaders.
         let proxy = &gates[(round - 1) % 2];
@@ -50,6 +52,7 @@ async fn two_leaders_after_a_reconnect() {
             );
             yield_now().await;
         }
+
         // Its session may have expired; the next participant leads either way.
         let _ = leading.release().await;
         leading = soon("leader", next).await.unwrap();
@@ -82,11 +85,13 @@ async fn a_protected_create_that_finds_the_node_of_the_closing_session() {
         )
         .await
         .unwrap();
+
     let mut turn = Turn::new("/lock", &prefix, "lock-", b"", Rule::First(1));
     let mut input = Input::Begin;
     let mut waited: Option<OneShotWatch> = None;
     let mut created = 0;
     let mut lost = false;
+
     let placed = loop {
         input = match turn.step(input).unwrap() {
             Step::Done(placed) => break placed,
@@ -138,6 +143,7 @@ async fn a_protected_create_that_finds_the_node_of_the_closing_session() {
             }
         };
     };
+
     assert_ne!(placed.node, theirs);
     assert_eq!(created, 1, "a node of its own, once the other was gone");
     assert_eq!(
@@ -157,6 +163,7 @@ async fn an_abandoned_attempt_does_not_affect_the_next() {
     let client = direct(&server).await;
     let other = direct(&server).await;
     let election = LeaderElection::latch(&client, "/leader", "x");
+
     for moment in 0..20 {
         let given_up = tokio::spawn({
             let election = election.clone();
@@ -168,6 +175,7 @@ async fn an_abandoned_attempt_does_not_affect_the_next() {
         given_up.abort();
         // If the attempt succeeded first, this drops its guard.
         drop(given_up);
+
         let leading = soon("leader", election.lead()).await.unwrap();
         assert!(leading.is_held());
         eventually("end of what was given up", async || {
@@ -192,6 +200,7 @@ async fn suspended_is_not_ignored() {
         .await
         .unwrap();
     Queue::new(&other, "/jobs").put(["job"]).await.unwrap();
+
     let lock = Lock::new(&client, "/lock").acquire().await.unwrap();
     let leading = LeaderElection::latch(&client, "/leader", "x")
         .lead()
@@ -207,6 +216,7 @@ async fn suspended_is_not_ignored() {
     let kept = PersistentNode::start(&client, "/kept", "", CreateMode::Ephemeral);
     kept.created().await.unwrap();
     assert!(member.is_held());
+
     let (_, expiry) = other.exists_and_watch(lock.node()).await.unwrap();
     proxy.cut();
     tokio::select! {
@@ -214,6 +224,7 @@ async fn suspended_is_not_ignored() {
         _ = async { tokio::join!(lock.lost(), leading.lost()) } => {}
         _ = soon("expiry", expiry) => panic!("the session expired before the loss was reported"),
     }
+
     assert!(!lock.is_held() && !leading.is_held() && !lease.is_held() && !member.is_held());
     eventually("doubt", async || {
         cache.state() == CacheState::MayBeStale && kept.state() == NodeState::MayBeGone
@@ -232,12 +243,14 @@ async fn a_spurious_wake_up_at_a_barrier() {
     let barrier = Barrier::new(&client, "/barrier");
     let double = DoubleBarrier::new(&client, "/double", 2);
     barrier.set().await.unwrap();
+
     let waiting = tokio::spawn({
         let barrier = barrier.clone();
         async move { barrier.wait().await }
     });
     let entering = tokio::spawn(async move { double.enter().await.unwrap() });
     watches_are(&server, 2).await;
+
     let mut states = client.state();
     for round in 0..3 {
         other.set("/barrier", format!("{round}"), -1).await.unwrap();
@@ -253,8 +266,10 @@ async fn a_spurious_wake_up_at_a_barrier() {
             "round {round}: somebody has passed"
         );
     }
+
     other.delete("/barrier", -1).await.unwrap();
     soon("open way", waiting).await.unwrap().unwrap();
+
     let member = DoubleBarrier::new(&other, "/double", 2)
         .enter()
         .await

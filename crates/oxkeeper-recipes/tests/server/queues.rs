@@ -22,6 +22,7 @@ async fn a_barrier_blocks_all_waiters_until_it_is_removed() {
     let other = direct(&server).await;
     let barrier = Barrier::new(&client, "/deep/barrier");
     soon("open way", barrier.wait()).await.unwrap();
+
     barrier.set().await.unwrap();
     barrier.set().await.unwrap();
     let mut waiting = JoinSet::new();
@@ -32,6 +33,7 @@ async fn a_barrier_blocks_all_waiters_until_it_is_removed() {
     // The sync completes after the requests that the others sent earlier.
     other.sync("/").await.unwrap();
     assert!(waiting.try_join_next().is_none());
+
     barrier.remove().await.unwrap();
     barrier.remove().await.unwrap();
     while let Some(passed) = soon("passing", waiting.join_next()).await {
@@ -43,6 +45,7 @@ async fn a_barrier_blocks_all_waiters_until_it_is_removed() {
 async fn members_of_a_double_barrier_begin_and_end_together_round_after_round() {
     let server = start("");
     const MEMBERS: usize = 4;
+
     for round in 0..3 {
         let mut inside = JoinSet::new();
         for n in 0..MEMBERS {
@@ -63,10 +66,12 @@ async fn members_of_a_double_barrier_begin_and_end_together_round_after_round() 
             }
             inside.spawn(async move { (barrier.enter().await.unwrap(), client) });
         }
+
         let mut members = Vec::new();
         while let Some(member) = soon("member", inside.join_next()).await {
             members.push(member.unwrap());
         }
+
         let (last, client) = members.pop().unwrap();
         let mut leaving = JoinSet::new();
         for (member, client) in members {
@@ -82,6 +87,7 @@ async fn members_of_a_double_barrier_begin_and_end_together_round_after_round() 
             leaving.try_join_next().is_none(),
             "nobody has left before all do"
         );
+
         soon("leaving", last.leave()).await.unwrap();
         while let Some(left) = soon("leaving", leaving.join_next()).await {
             left.unwrap();
@@ -99,6 +105,7 @@ async fn a_cancelled_entry_does_not_count() {
     let server = start("");
     let client = direct(&server).await;
     let barrier = DoubleBarrier::new(&client, "/rounds", 2);
+
     assert!(
         barrier
             .try_enter(Duration::from_millis(50))
@@ -110,6 +117,7 @@ async fn a_cancelled_entry_does_not_count() {
         names(&client, "/rounds").await.is_empty()
     })
     .await;
+
     let (one, two) = tokio::join!(barrier.enter(), barrier.enter());
     let (one, two) = tokio::join!(one.unwrap().leave(), two.unwrap().leave());
     one.unwrap();
@@ -123,12 +131,14 @@ async fn a_simple_queue_gives_its_items_in_their_order() {
     let queue = SimpleQueue::new(&client, "/deep/queue");
     assert_eq!(queue.peek().await.unwrap(), None);
     assert_eq!(queue.poll().await.unwrap(), None);
+
     let waiting = tokio::spawn({
         let queue = queue.clone();
         async move { queue.take().await.unwrap() }
     });
     queue.offer("first").await.unwrap();
     assert_eq!(soon("item", waiting).await.unwrap(), b"first");
+
     for item in ["a", "b", "c"] {
         queue.offer(item).await.unwrap();
     }
@@ -140,11 +150,13 @@ async fn a_simple_queue_gives_its_items_in_their_order() {
         names(&client, "/deep/queue").await,
         ["other", "qn-0000000001", "qn-0000000002", "qn-0000000003"]
     );
+
     assert_eq!(queue.peek().await.unwrap().unwrap(), b"a");
     assert_eq!(
         [queue.take().await, queue.take().await].map(Result::unwrap),
         [b"a", b"b"]
     );
+
     queue.offer("d").await.unwrap();
     assert_eq!(queue.poll().await.unwrap().unwrap(), b"c");
     assert_eq!(queue.poll().await.unwrap().unwrap(), b"d");
@@ -158,6 +170,7 @@ async fn concurrent_consumers_take_every_item_once() {
     const ITEMS: usize = 200;
     const TAKERS: usize = 4;
     let producer = direct(&server).await;
+
     let mut takers = JoinSet::new();
     for _ in 0..TAKERS {
         let client = direct(&server).await;
@@ -172,6 +185,7 @@ async fn concurrent_consumers_take_every_item_once() {
             }
         });
     }
+
     let queue = Queue::new(&producer, "/jobs");
     for n in 0..ITEMS {
         queue.put([format!("{n:04}")]).await.unwrap();
@@ -179,6 +193,7 @@ async fn concurrent_consumers_take_every_item_once() {
     for _ in 0..TAKERS {
         queue.put([""; 0]).await.unwrap();
     }
+
     let mut all = Vec::new();
     while let Some(taken) = soon("taker", takers.join_next()).await {
         let taken = taken.unwrap();
@@ -247,6 +262,7 @@ async fn a_malformed_item_is_an_error_and_does_not_stop_the_queue() {
     let server = start("");
     let client = direct(&server).await;
     let queue = Queue::new(&client, "/jobs");
+
     queue.put(["before"]).await.unwrap();
     client
         .create(
@@ -261,6 +277,7 @@ async fn a_malformed_item_is_an_error_and_does_not_stop_the_queue() {
         .await
         .unwrap();
     queue.put(["behind"]).await.unwrap();
+
     assert_eq!(queue.take().await.unwrap(), [b"before"]);
     let Err(QueueError::Damaged { path, data, .. }) = queue.take().await else {
         panic!("it is no item")
@@ -283,6 +300,7 @@ async fn a_leased_item_is_exclusive_until_it_is_completed_or_returned() {
     let other = direct(&server).await;
     let queue = |client: &Client| Queue::new(client, "/jobs");
     queue(&client).put(["one", "two"]).await.unwrap();
+
     let lease = queue(&client).lease("/locks").await.unwrap();
     assert_eq!(lease.items(), [b"one", b"two"]);
     assert!(lease.is_held());
@@ -290,11 +308,13 @@ async fn a_leased_item_is_exclusive_until_it_is_completed_or_returned() {
         names(&client, "/jobs").await,
         names(&client, "/locks").await
     );
+
     let next = queue(&other);
     let second = tokio::spawn(async move { next.lease("/locks").await.unwrap() });
     lease.put_back().await.unwrap();
     let second = soon("lease", second).await.unwrap();
     assert_eq!(second.items(), [b"one", b"two"]);
+
     drop(second);
     let third = soon("lease", queue(&client).lease("/locks")).await.unwrap();
     third.done().await.unwrap();
@@ -316,15 +336,18 @@ async fn a_disconnected_consumer_loses_its_lease_and_cannot_complete_it() {
         .request_timeout(TIMEOUT);
     let cut_off = builder.connect(&proxy.address()).await.unwrap();
     let other = direct(&server).await;
+
     Queue::new(&other, "/jobs").put(["job"]).await.unwrap();
     let lease = Queue::new(&cut_off, "/jobs").lease("/locks").await.unwrap();
     let next =
         tokio::spawn(async move { Queue::new(&other, "/jobs").lease("/locks").await.unwrap() });
+
     let mut states = cut_off.state();
     proxy.cut();
     until(&mut states, SessionState::Disconnected).await;
     let next = soon("lease", next).await.unwrap();
     assert!(!lease.is_held() && next.is_held());
+
     proxy.restore();
     assert!(
         soon("end", lease.done()).await.is_err(),
@@ -344,6 +367,7 @@ async fn outages_lose_no_item() {
     for n in 0..ITEMS {
         queue.offer(format!("{n:04}")).await.unwrap();
     }
+
     let taking = tokio::spawn(async move {
         let queue = SimpleQueue::new(&client, "/jobs");
         let mut taken: BTreeMap<Vec<u8>, usize> = BTreeMap::new();
@@ -353,6 +377,7 @@ async fn outages_lose_no_item() {
         }
         taken
     });
+
     loop {
         let before = names(&producer, "/jobs").await.len();
         if before == 0 {
@@ -364,6 +389,7 @@ async fn outages_lose_no_item() {
             yield_now().await;
         }
     }
+
     let taken = soon("items", taking).await.unwrap();
     assert_eq!(taken.len(), ITEMS);
     assert!(

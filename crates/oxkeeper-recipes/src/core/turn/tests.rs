@@ -138,6 +138,7 @@ fn a_create_without_a_response_is_found_or_retried_without_duplicates() {
         "it may come yet, or never"
     );
     assert_eq!(next(&mut turn, done()), LIST);
+
     let both = ["_c_me-lock-0000000003", "_c_me-lock-0000000002"];
     assert_eq!(
         next(&mut turn, names(&both)),
@@ -216,11 +217,13 @@ fn only_missing_ancestors_are_created() {
         next(&mut directory, refused(ErrorCode::NodeExists)),
         "create /app/a/b Container"
     );
+
     assert_eq!(
         next(&mut directory, refused(ErrorCode::NoNode)),
         "create /app/a Container",
         "the container was removed"
     );
+
     assert_eq!(
         next(&mut directory, refused(ErrorCode::NoAuth)),
         "exists /app/a false"
@@ -232,6 +235,7 @@ fn only_missing_ancestors_are_created() {
             .unwrap_err()
             .is(ErrorCode::NoAuth)
     );
+
     assert_eq!(
         next(&mut directory, stat(ME, 1)),
         "create /app/a/b Container"

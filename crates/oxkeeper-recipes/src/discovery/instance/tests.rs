@@ -139,6 +139,7 @@ fn reads_instances_of_other_clients() {
             .port,
         Some(-1)
     );
+
     for wrong in [
         "",
         "10.0.0.7",
@@ -159,6 +160,7 @@ fn reads_instances_of_other_clients() {
             "{wrong}"
         );
     }
+
     let anything = Codec::default()
         .read::<Value>(more.as_bytes())
         .unwrap()
@@ -182,11 +184,13 @@ fn builds_an_address_from_its_parts() {
         of.uri(),
         "http://10.0.0.7:8080:/web/id-1/1700000000123/dynamic_sequential/{x}"
     );
+
     of.ssl_port = Some(6);
     assert_eq!(
         of.uri_with(&[("id", "mine"), ("what", "!")]),
         "https://10.0.0.7:8080:6/web/mine/1700000000123/dynamic_sequential/{x}!"
     );
+
     let part = |value: &str, variable| UriPart {
         value: value.into(),
         variable,
@@ -196,6 +200,7 @@ fn builds_an_address_from_its_parts() {
         spec.parts,
         [part("one", true), part("two", true), part("three", false)]
     );
+
     for (wrong, at) in [("a{b", 1), ("a}", 1), ("{a{b}}", 2), ("é{", 2)] {
         assert_eq!(
             wrong.parse::<UriSpec>(),
