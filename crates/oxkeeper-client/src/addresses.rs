@@ -88,11 +88,10 @@ impl Addresses {
         let ipv4_first = addresses.first().is_some_and(SocketAddr::is_ipv4);
         let random = RandomState::new();
         addresses.sort_by_key(|&address| {
-            (
-                address.is_ipv4() != ipv4_first && !self.mix_families,
-                Some(address) == self.lost,
-                self.shuffle.then(|| random.hash_one(address)),
-            )
+            let is_other_family = address.is_ipv4() != ipv4_first && !self.mix_families;
+            let was_lost = Some(address) == self.lost;
+            let rank = self.shuffle.then(|| random.hash_one(address));
+            (is_other_family, was_lost, rank)
         });
 
         let mut targets = Target::all(server, &addresses);
@@ -105,10 +104,11 @@ impl Addresses {
     /// address must not hide a more useful error, such as a bad certificate on the first one.
     pub(crate) fn failed(&mut self, target: &Target, error: &io::Error) -> bool {
         use ErrorKind::{AddrNotAvailable, ConnectionRefused, NetworkUnreachable};
-        if !matches!(
+        let failed_fast = matches!(
             error.kind(),
             AddrNotAvailable | ConnectionRefused | NetworkUnreachable
-        ) {
+        );
+        if !failed_fast {
             return true;
         }
 

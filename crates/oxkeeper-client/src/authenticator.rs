@@ -16,18 +16,29 @@ pub(crate) struct Unprepared {
     pub is_transient: bool,
 }
 
+/// A connection is unusable because it has no SASL exchange.
+#[derive(PartialEq, Eq, Debug, thiserror::Error)]
+pub(crate) enum InstallError {
+    #[error("the Kerberos thread failed; check ulimit -u")]
+    ThreadFailed,
+    #[error("{reason}")]
+    Unprepared { reason: String },
+}
+
 pub(crate) trait Authenticator: Send + Sync {
     /// Returns at once, and calls `done` now or from another thread.
     fn prepare(&self, target: &Target, done: Box<dyn FnOnce(Prepared) + Send>);
 }
 
-/// Gives the session its next exchange, or returns why this connection is unusable. `None` means
-/// that `done` was dropped.
+/// Gives the session its next exchange. `None` means that `done` was dropped.
 ///
 /// Bad credentials end a new client. An existing session keeps trying, because `kinit` or a new
 /// keytab can still save it.
-pub(crate) fn install(session: &mut Session, prepared: Option<Prepared>) -> Result<(), String> {
-    match prepared.ok_or("the Kerberos thread failed; check ulimit -u")? {
+pub(crate) fn install(
+    session: &mut Session,
+    prepared: Option<Prepared>,
+) -> Result<(), InstallError> {
+    match prepared.ok_or(InstallError::ThreadFailed)? {
         Ok(exchange) => {
             session.set_sasl(exchange);
             Ok(())
@@ -39,7 +50,7 @@ pub(crate) fn install(session: &mut Session, prepared: Option<Prepared>) -> Resu
             if !is_transient && session.id() == SessionId::NONE {
                 session.refuse(format!("sasl ({reason})"));
             }
-            Err(reason)
+            Err(InstallError::Unprepared { reason })
         }
     }
 }
@@ -70,7 +81,9 @@ mod tests {
             };
             assert_eq!(
                 install(&mut session, Some(Err(failure))),
-                Err("no ticket".into())
+                Err(InstallError::Unprepared {
+                    reason: "no ticket".into()
+                })
             );
             assert_eq!(session.state(), expected);
         }

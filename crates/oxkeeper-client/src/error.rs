@@ -54,7 +54,10 @@ pub enum ClientError {
     #[error("this client was closed: connect a new one")]
     Closed,
     /// No server granted a session in time. `last` describes the most recent failure.
-    #[error("could not reach any of {hosts} within {after_ms} ms (last attempt: {last}){}", unreachable_advice(.last))]
+    #[error(
+        "could not reach any of {hosts} within {after_ms} ms (last attempt: {last}){}",
+        unreachable_advice(.last)
+    )]
     Unreachable {
         hosts: String,
         after_ms: i64,
@@ -176,6 +179,9 @@ fn text(code: i32) -> &'static str {
 }
 
 /// Advice for bare system errors. Other causes, such as TLS failures, carry their own explanation.
+///
+/// This matches on text because [`ClientError::Unreachable`] has the cause only as a string, and a
+/// new field would break callers.
 fn unreachable_advice(cause: &str) -> &'static str {
     if cause.contains("Connection refused") {
         "; check that a server is listening on that port"

@@ -5,7 +5,8 @@
 //! use oxkeeper_client::{Tcp, four_letter};
 //! use std::time::Duration;
 //!
-//! print!("{}", four_letter::query_blocking(&Tcp, "localhost", 2181, "srvr", Duration::from_secs(5))?);
+//! let timeout = Duration::from_secs(5);
+//! print!("{}", four_letter::query_blocking(&Tcp, "localhost", 2181, "srvr", timeout)?);
 //! # Ok::<(), std::io::Error>(())
 //! ```
 

@@ -49,12 +49,9 @@ mod addresses;
 mod authenticator;
 pub mod blocking;
 mod client;
-#[expect(
-    missing_docs,
-    reason = "for those who drive a session themselves: simulators, fuzzers; most names say what \
-              they are"
-)]
+#[expect(missing_docs, reason = "low-level API for simulators and fuzzers")]
 pub mod core;
+mod disconnect;
 mod error;
 pub mod four_letter;
 #[cfg(feature = "sasl")]

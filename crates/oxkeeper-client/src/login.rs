@@ -19,11 +19,25 @@ const HOST: &str = "_HOST";
 /// Credentials that cannot be loaded. The message contains no secret.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{0}")]
-pub struct LoginError(String);
+pub struct LoginError(Cause);
+
+#[derive(Clone, Debug, thiserror::Error)]
+enum Cause {
+    #[error(transparent)]
+    Sasl(oxkeeper_sasl::Error),
+    #[error("{SECTION} requires {JAAS_FILE}")]
+    SectionWithoutFile,
+    #[error("--login: expected USER, USER:PASSWORD, kerberos or a JAAS file")]
+    InvalidOption,
+    #[error("--login: no password; set {PASSWORD_VARIABLE} or use USER:PASSWORD")]
+    NoPassword,
+    #[error("{key}: expected true or false, got {text:?}")]
+    NotBoolean { key: &'static str, text: String },
+}
 
 impl From<oxkeeper_sasl::Error> for LoginError {
     fn from(error: oxkeeper_sasl::Error) -> LoginError {
-        LoginError(error.to_string())
+        LoginError(Cause::Sasl(error))
     }
 }
 
@@ -93,7 +107,7 @@ impl Login {
         let names_section = properties.contains_key(SECTION);
         let Some(path) = properties.get(JAAS_FILE) else {
             return if names_section {
-                Err(LoginError(format!("{SECTION} requires {JAAS_FILE}")))
+                Err(LoginError(Cause::SectionWithoutFile))
             } else {
                 Ok(None)
             };
@@ -117,9 +131,7 @@ impl Login {
         prompt: impl FnOnce(&str) -> Option<String>,
     ) -> Result<Login, LoginError> {
         if option.is_empty() || option.starts_with([':', '-']) {
-            Err(LoginError(
-                "--login: expected USER, USER:PASSWORD, kerberos or a JAAS file".into(),
-            ))
+            Err(LoginError(Cause::InvalidOption))
         } else if let Some((user, password)) = option.split_once(':') {
             Ok(Login::digest(user, password))
         } else if option == "kerberos" {
@@ -129,13 +141,9 @@ impl Login {
         } else {
             let password = std::env::var(PASSWORD_VARIABLE)
                 .ok()
-                .or_else(|| prompt(option));
-            let missing = || {
-                LoginError(format!(
-                    "--login: no password; set {PASSWORD_VARIABLE} or use USER:PASSWORD"
-                ))
-            };
-            Ok(Login::digest(option, &password.ok_or_else(missing)?))
+                .or_else(|| prompt(option))
+                .ok_or(LoginError(Cause::NoPassword))?;
+            Ok(Login::digest(option, &password))
         }
     }
 
@@ -171,7 +179,7 @@ impl Login {
         }
 
         if let Some(realm) = value(properties, "zookeeper.server.realm")
-            .filter(|_| !self.server_principal.contains('@'))
+            && !self.server_principal.contains('@')
         {
             self.server_principal += &format!("@{realm}");
         }
@@ -240,11 +248,14 @@ fn value<'a>(properties: &'a Properties, key: &str) -> Option<&'a str> {
 }
 
 /// Reads a switch that is on by default.
-fn is_on(properties: &Properties, key: &str) -> Result<bool, LoginError> {
+fn is_on(properties: &Properties, key: &'static str) -> Result<bool, LoginError> {
     let text = value(properties, key).unwrap_or("true");
-    text.to_lowercase()
-        .parse()
-        .map_err(|_| LoginError(format!("{key}: expected true or false, got {text:?}")))
+    text.to_lowercase().parse().map_err(|_| {
+        LoginError(Cause::NotBoolean {
+            key,
+            text: text.to_owned(),
+        })
+    })
 }
 
 /// The exchange of one connection.

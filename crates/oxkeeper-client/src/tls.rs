@@ -43,7 +43,8 @@ const REVOCATION_PAUSE_MAX: Duration = Duration::from_secs(8);
 /// use oxkeeper_client::tls::{StoreFile, Tls};
 ///
 /// let tls = Tls::new(StoreFile::pem("ca.pem"), None)?;
-/// let client = Client::connect("zk1:2281", Options { connector: std::sync::Arc::new(tls), ..Options::default() })?;
+/// let options = Options { connector: std::sync::Arc::new(tls), ..Options::default() };
+/// let client = Client::connect("zk1:2281", options)?;
 /// # drop(client);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
@@ -132,9 +133,8 @@ impl Tls {
                 };
 
                 let cause = error.get_ref().and_then(|inner| inner.downcast_ref());
-                if !cause.is_some_and(oxkeeper_tls::is_revocation_pending)
-                    || pause > REVOCATION_PAUSE_MAX
-                {
+                let awaits_revocation = cause.is_some_and(oxkeeper_tls::is_revocation_pending);
+                if !awaits_revocation || pause > REVOCATION_PAUSE_MAX {
                     return Err(reason(error, self.0.options.prefix));
                 }
 

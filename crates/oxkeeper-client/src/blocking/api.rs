@@ -287,27 +287,27 @@ impl Client {
 
     /// The current session state.
     pub fn state(&self) -> SessionState {
-        self.driver.look(|session| session.state())
+        self.driver.with_session(|session| session.state())
     }
 
     /// The session id, or 0 before the first connection.
     pub fn session(&self) -> SessionId {
-        self.driver.look(|session| session.id())
+        self.driver.with_session(|session| session.id())
     }
 
     /// The session password, for [`Options::resume`].
     pub fn password(&self) -> Password {
-        self.driver.look(|session| session.password())
+        self.driver.with_session(|session| session.password())
     }
 
     /// The negotiated session timeout.
     pub fn session_timeout(&self) -> Duration {
-        Duration::from_millis(self.driver.look(|session| session.timeout_ms()) as u64)
+        Duration::from_millis(self.driver.with_session(|session| session.timeout_ms()) as u64)
     }
 
     /// The last zxid that this client has seen.
     pub fn last_zxid(&self) -> Zxid {
-        self.driver.look(|session| session.last_zxid())
+        self.driver.with_session(|session| session.last_zxid())
     }
 
     /// Drops the connection to simulate a network fault. The client reconnects automatically.

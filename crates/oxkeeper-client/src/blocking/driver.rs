@@ -9,6 +9,7 @@ use crate::authenticator::{self, Authenticator};
 use crate::core::call::{Call, Reply, ReplyReader};
 use crate::core::hosts::{ConnectString, Hosts, Servers};
 use crate::core::session::*;
+use crate::disconnect::Disconnect;
 use oxkeeper_proto::client::Password;
 use oxkeeper_types::{Millis, SessionId};
 use std::collections::{HashMap, VecDeque};
@@ -103,6 +104,25 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
         .unwrap_or_else(|poisoned| poisoned.into_inner())
 }
 
+/// Ignores poisoning, as [`lock`] does.
+fn wait_timeout<'a, T>(
+    condvar: &Condvar,
+    guard: MutexGuard<'a, T>,
+    timeout: Duration,
+) -> MutexGuard<'a, T> {
+    let (guard, _) = condvar
+        .wait_timeout(guard, timeout)
+        .unwrap_or_else(|poisoned| poisoned.into_inner());
+    guard
+}
+
+/// Returns `None` once the deadline is reached.
+fn time_left(deadline: Instant) -> Option<Duration> {
+    deadline
+        .checked_duration_since(Instant::now())
+        .filter(|left| !left.is_zero())
+}
+
 impl Driver {
     pub(crate) fn start(
         connect: &ConnectString,
@@ -154,10 +174,10 @@ impl Driver {
                 .expect("the system can start a thread")
         };
         let reader = driver.clone();
-        let keeper = driver.clone();
+        let timer = driver.clone();
         let threads = vec![
             spawn("client-reader", Box::new(move || reader.read_loop(hosts))),
-            spawn("client-timer", Box::new(move || keeper.time_loop())),
+            spawn("client-timer", Box::new(move || timer.timer_loop())),
         ];
         Ok((driver, threads))
     }
@@ -235,7 +255,9 @@ impl Driver {
 
             // A failed attempt ends a closing session, so first give the name's other addresses a
             // chance to deliver the close.
-            if addresses.is_exhausted() || self.look(Session::state) != SessionState::Disconnected {
+            if addresses.is_exhausted()
+                || self.with_session(Session::state) != SessionState::Disconnected
+            {
                 self.deliver(|session| session.on_disconnected());
             }
         }
@@ -246,7 +268,7 @@ impl Driver {
         // Leave time to try the other servers before the session expires.
         let shares = hosts.all().len() + usize::from(!addresses.is_exhausted());
         let timeout = Duration::from_millis(
-            (self.look(Session::silence_ms_max) / shares as i64).max(50) as u64,
+            (self.with_session(Session::silence_ms_max) / shares as i64).max(50) as u64,
         );
 
         let (host, port) = &target.server;
@@ -286,7 +308,7 @@ impl Driver {
 
         let prepared = loop {
             match receiver.recv_timeout(STOP_POLL) {
-                Err(RecvTimeoutError::Timeout) if !self.look(Session::state).is_final() => {
+                Err(RecvTimeoutError::Timeout) if !self.with_session(Session::state).is_final() => {
                     lock(&self.state).last_failure = authenticator::WAITING.to_owned();
                 }
                 result => break result.ok(),
@@ -315,23 +337,23 @@ impl Driver {
         let mut had_session = false;
         let failure = loop {
             let n = match wire.reader.read(&mut buffer) {
-                Ok(0) => break "the server closed the connection".to_string(),
+                Ok(0) => break Disconnect::Closed,
                 Ok(n) => n,
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => continue,
-                Err(e) => break e.to_string(),
+                Err(e) => break Disconnect::Io(e),
             };
 
             let now = self.now();
             let result = self.deliver(|session| session.on_bytes(&buffer[..n], now));
-            self.ask_for_flush();
+            self.request_flush();
             if let Err(misbehaved) = result {
-                break format!("invalid ZooKeeper response: {misbehaved}");
+                break Disconnect::Protocol(misbehaved);
             }
 
             let session_state = lock(&self.state).session.state();
             had_session |= session_state.is_connected();
             if session_state.is_final() {
-                break "the session has ended".to_string();
+                break Disconnect::SessionEnded;
             }
         };
 
@@ -345,7 +367,7 @@ impl Driver {
         had_session
     }
 
-    fn ask_for_flush(&self) {
+    fn request_flush(&self) {
         let mut state = lock(&self.state);
         if state.session.has_output() {
             state.flush_wanted = true;
@@ -353,7 +375,7 @@ impl Driver {
         }
     }
 
-    fn time_loop(&self) {
+    fn timer_loop(&self) {
         loop {
             let wait = lock(&self.state).session.ping_ms().clamp(5, 1000) as u64 / 4 + 1;
             if !self.pause(Duration::from_millis(wait), true) {
@@ -364,7 +386,7 @@ impl Driver {
             let dead = self.deliver(|session| session.on_tick(now));
             self.flush();
             if dead {
-                lock(&self.state).last_failure = "the server is not responding".to_string();
+                lock(&self.state).last_failure = Disconnect::Unresponsive.to_string();
                 self.break_connection();
             }
         }
@@ -380,19 +402,14 @@ impl Driver {
                 return false;
             }
 
-            let left = deadline
-                .checked_duration_since(Instant::now())
-                .filter(|left| !left.is_zero());
-            let Some(left) =
-                left.filter(|_| !(wake_to_flush && std::mem::take(&mut state.flush_wanted)))
-            else {
+            let Some(left) = time_left(deadline) else {
                 return true;
             };
-            state = self
-                .changed
-                .wait_timeout(state, left)
-                .unwrap_or_else(|p| p.into_inner())
-                .0;
+            if wake_to_flush && std::mem::take(&mut state.flush_wanted) {
+                return true;
+            }
+
+            state = wait_timeout(&self.changed, state, left);
         }
     }
 
@@ -451,11 +468,7 @@ impl Driver {
                     last: state.last_failure.clone(),
                 });
             };
-            state = self
-                .changed
-                .wait_timeout(state, left)
-                .unwrap_or_else(|p| p.into_inner())
-                .0;
+            state = wait_timeout(&self.changed, state, left);
         }
     }
 
@@ -471,16 +484,12 @@ impl Driver {
             if left.is_zero() || state.session.state().is_final() {
                 return None;
             }
-            state = self
-                .changed
-                .wait_timeout(state, left)
-                .unwrap_or_else(|p| p.into_inner())
-                .0;
+            state = wait_timeout(&self.changed, state, left);
         }
     }
 
-    pub(crate) fn look<R>(&self, at: impl FnOnce(&Session) -> R) -> R {
-        at(&lock(&self.state).session)
+    pub(crate) fn with_session<R>(&self, read: impl FnOnce(&Session) -> R) -> R {
+        read(&lock(&self.state).session)
     }
 
     /// Stops without notifying the server, where the session remains until it expires.
@@ -543,20 +552,10 @@ impl<T> Pending<T> {
             if let Some(result) = result.take() {
                 return result;
             }
-            match deadline
-                .checked_duration_since(Instant::now())
-                .filter(|left| !left.is_zero())
-            {
-                Some(left) => {
-                    result = self
-                        .slot
-                        .filled
-                        .wait_timeout(result, left)
-                        .unwrap_or_else(|p| p.into_inner())
-                        .0
-                }
-                None => break,
-            }
+            let Some(left) = time_left(deadline) else {
+                break;
+            };
+            result = wait_timeout(&self.slot.filled, result, left);
         }
         drop(result);
 

@@ -158,8 +158,10 @@ impl Builder {
     ///
     /// ```no_run
     /// # async fn example(earlier: oxkeeper_client::Client) -> Result<(), oxkeeper_client::ClientError> {
-    /// let (session, password) = (earlier.session(), earlier.password());
-    /// let later = oxkeeper_client::Client::builder().resume(session, password).connect("zk1,zk2,zk3").await?;
+    /// let later = oxkeeper_client::Client::builder()
+    ///     .resume(earlier.session(), earlier.password())
+    ///     .connect("zk1,zk2,zk3")
+    ///     .await?;
     /// # drop(later);
     /// # Ok(())
     /// # }
@@ -210,9 +212,9 @@ impl Builder {
     /// after the connect timeout, or [`ClientError::SessionExpired`] if the session given to
     /// [`Builder::resume`] has expired.
     pub async fn connect(self, servers: &str) -> Result<Client, ClientError> {
-        let patience = self.connect_timeout;
+        let timeout = self.connect_timeout;
         let client = self.start(&servers.parse()?)?;
-        match connection::wait_connected(client.shared(), patience).await {
+        match connection::wait_connected(client.shared(), timeout).await {
             Ok(()) => Ok(client),
             Err(error) => {
                 client.shared().abandon();
@@ -252,15 +254,16 @@ impl Builder {
             shared.submit_silently(call::auth(scheme, data).request);
         }
 
+        let addresses = if self.shuffle_dns_response {
+            Addresses::fully_shuffled()
+        } else {
+            Addresses::new(!self.in_order)
+        };
         let runtime = tokio::runtime::Handle::current();
         runtime.spawn(connection::run(
             shared.clone(),
             source,
-            if self.shuffle_dns_response {
-                Addresses::fully_shuffled()
-            } else {
-                Addresses::new(!self.in_order)
-            },
+            addresses,
             self.transport,
             self.login,
         ));

@@ -8,6 +8,7 @@ use crate::addresses::{Addresses, Target};
 use crate::authenticator::{self, Authenticator};
 use crate::core::hosts::Hosts;
 use crate::core::session::SessionState;
+use crate::disconnect::Disconnect;
 use std::future::{Future, poll_fn};
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, ErrorKind};
@@ -37,11 +38,19 @@ pub(crate) type Server = (String, u16);
 
 /// The outcome of one connection.
 struct Served {
-    why: String,
+    reason: Disconnect,
     /// A session was established.
     had_session: bool,
     /// A writable server, found while this one was read-only.
-    better: Option<Target>,
+    writable: Option<Target>,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("{host}:{port}: cannot resolve the host name: {error}")]
+struct ResolveError {
+    host: String,
+    port: u16,
+    error: io::Error,
 }
 
 /// Runs until the session ends.
@@ -56,57 +65,34 @@ pub(crate) async fn run(
         // An unresponsive server gets a third of the session timeout.
         let limit =
             Duration::from_millis((shared.lock().session.silence_ms_max() / 2).max(50) as u64);
-        let target = match addresses.pending(source.is_between_rounds()) {
-            Some(target) => Ok(target),
-            None => {
-                let Some(server) = next_server(&shared, &mut source, limit).await else {
-                    return;
-                };
-                let (host, port) = &server;
-                let Some(found) =
-                    unless_closed(&shared, within(limit, transport.addresses(host, *port))).await
-                else {
-                    return;
-                };
-                found
-                    .map(|found| addresses.begin(&server, found))
-                    .map_err(|error| {
-                        format!("{host}:{port}: cannot resolve the host name: {error}")
-                    })
-            }
+        let Some(target) =
+            next_target(&shared, &mut source, &mut addresses, &*transport, limit).await
+        else {
+            return;
         };
+
         let failure = match target {
-            Err(why) => Some(why),
+            Err(error) => Some(error.to_string()),
             Ok(target) => {
-                match unless_closed(
-                    &shared,
-                    open(&shared, &target, &*transport, login.as_deref(), limit),
-                )
-                .await
-                {
+                let opening = open(&shared, &target, &*transport, login.as_deref(), limit);
+                match unless_closed(&shared, opening).await {
                     None => return,
                     Some(Err(error)) => addresses
                         .failed(&target, &error)
                         .then(|| format!("{target}: {error}")),
                     Some(Ok(connection)) => {
-                        let served = serve(
-                            &shared,
-                            connection,
-                            &target.to_string(),
-                            source.hosts(),
-                            &transport,
-                        )
-                        .await;
+                        let name = target.to_string();
+                        let served =
+                            serve(&shared, connection, &name, source.hosts(), &transport).await;
                         if served.had_session {
                             source.hosts().connected();
-                            addresses.restart(&target, served.better);
+                            addresses.restart(&target, served.writable);
                         }
-                        Some(format!("{target}: {}", served.why))
+                        Some(format!("{name}: {}", served.reason))
                     }
                 }
             }
         };
-
         if let Some(failure) = failure {
             shared.lock().last_failure = failure;
         }
@@ -126,6 +112,27 @@ pub(crate) async fn run(
     }
 }
 
+/// Picks an address that is left from this round, or else resolves the next server's name. Returns
+/// `None` once the session has ended.
+async fn next_target(
+    shared: &Shared,
+    source: &mut Source,
+    addresses: &mut Addresses,
+    transport: &dyn Transport,
+    limit: Duration,
+) -> Option<Result<Target, ResolveError>> {
+    if let Some(target) = addresses.pending(source.is_between_rounds()) {
+        return Some(Ok(target));
+    }
+
+    let (host, port) = next_server(shared, source, limit).await?;
+    let resolved = unless_closed(shared, within(limit, transport.addresses(&host, port))).await?;
+    Some(match resolved {
+        Ok(found) => Ok(addresses.begin(&(host, port), found)),
+        Err(error) => Err(ResolveError { host, port, error }),
+    })
+}
+
 /// Picks the next server, backing off between rounds. Returns `None` once the session has ended.
 async fn next_server(shared: &Shared, source: &mut Source, limit: Duration) -> Option<Server> {
     loop {
@@ -139,8 +146,8 @@ async fn next_server(shared: &Shared, source: &mut Source, limit: Duration) -> O
             return None;
         }
 
-        if let Err(why) = &next {
-            shared.lock().last_failure.clone_from(why);
+        if let Err(error) = &next {
+            shared.lock().last_failure = error.to_string();
             shared.on_unreachable();
         }
 
@@ -207,14 +214,14 @@ fn jitter(pause_ms: i64) -> Duration {
     Duration::from_millis(pause_ms as u64 * (512 + random) / 1024)
 }
 
-/// Runs `what` while disconnected, and times out waiting requests meanwhile. Returns `None` if the
-/// session ends first.
-async fn unless_closed<T>(shared: &Shared, what: impl Future<Output = T>) -> Option<T> {
-    tokio::pin!(what);
+/// Runs `operation` while disconnected, and times out waiting requests meanwhile. Returns `None` if
+/// the session ends first.
+async fn unless_closed<T>(shared: &Shared, operation: impl Future<Output = T>) -> Option<T> {
+    tokio::pin!(operation);
     let mut tick = interval(Duration::from_millis(TICK_MS_MAX as u64));
     while !shared.lock().session.state().is_final() {
         tokio::select! {
-            done = &mut what => return Some(done),
+            done = &mut operation => return Some(done),
             _ = tick.tick() => shared.expire(),
             () = shared.wake.notified() => {}
         }
@@ -222,6 +229,7 @@ async fn unless_closed<T>(shared: &Shared, what: impl Future<Output = T>) -> Opt
     None
 }
 
+/// Moves bytes and runs the timers on one connection until it ends.
 async fn serve(
     shared: &Shared,
     connection: Box<dyn Connection>,
@@ -235,22 +243,19 @@ async fn serve(
     let mut input = vec![0; READ_BYTES];
     let mut output = Vec::new();
     let mut at = 0;
-    let mut kept_back = false;
+    let mut needs_flush = false;
 
     let mut tick = interval(Duration::from_millis(
         shared.lock().session.ping_ms().clamp(4, TICK_MS_MAX) as u64 / 4 + 1,
     ));
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
 
-    let mut served = Served {
-        why: String::new(),
-        had_session: false,
-        better: None,
-    };
-    let search = search(shared, hosts, transport);
+    let mut had_session = false;
+    let mut writable = None;
+    let search = find_writable(shared, hosts, transport);
     tokio::pin!(search);
 
-    loop {
+    let reason = loop {
         if at == output.len() {
             output.clear();
             at = 0;
@@ -260,52 +265,62 @@ async fn serve(
         let sending = at < output.len();
         let result = tokio::select! {
             read = reader.read(&mut input) => match read {
-                Ok(0) if served.had_session => Err("the server closed the connection".to_string()),
-                Ok(0) => Err("the server closed the connection during the handshake: it may have \
-                              no quorum, require TLS, or have reached maxClientCnxns".to_string()),
+                Ok(0) if had_session => Err(Disconnect::Closed),
+                Ok(0) => Err(Disconnect::ClosedInHandshake),
                 Ok(n) => shared
                     .step(|session, now| session.on_bytes(&input[..n], now))
-                    .map_err(|misbehaved| format!("invalid ZooKeeper response: {misbehaved}")),
-                Err(error) => Err(error.to_string()),
+                    .map_err(Disconnect::Protocol),
+                Err(error) => Err(Disconnect::Io(error)),
             },
-            written = poll_fn(|cx| send(Pin::new(&mut writer), cx, &output[at..], &mut kept_back)), if sending || kept_back => {
-                written.map(|n| at += n).map_err(|error| error.to_string())
+            written = poll_fn(|cx| {
+                send(Pin::new(&mut writer), cx, &output[at..], &mut needs_flush)
+            }), if sending || needs_flush => {
+                written.map(|n| at += n).map_err(Disconnect::Io)
             }
             () = shared.wake.notified(), if !sending => Ok(()),
-            _ = tick.tick() => match shared.step(|session, now| session.on_tick(now) || session.is_stuck(now)) {
-                false => {
-                    shared.expire();
-                    Ok(())
-                }
-                true => Err("the server is not responding".to_string()),
-            },
-            better = &mut search => {
-                served.better = Some(better);
-                Err("moving to a server with a quorum".to_string())
+            _ = tick.tick() => on_tick(shared),
+            target = &mut search => {
+                writable = Some(target);
+                Err(Disconnect::FoundWritableServer)
             }
         };
 
         let state = shared.lock().session.state();
-        served.had_session |= state.is_connected();
-        if let Err(why) = result {
-            served.why = why;
-            return served;
+        had_session |= state.is_connected();
+        if let Err(reason) = result {
+            break reason;
         }
         if state.is_final() {
             // The closeSession has its response, or the session was abandoned.
-            served.why = "the session has ended".to_string();
-            return served;
+            break Disconnect::SessionEnded;
         }
+    };
+
+    Served {
+        reason,
+        had_session,
+        writable,
     }
 }
 
-/// Writes, and then flushes what the connection has `kept_back`, as TLS does when the socket is
+/// Sends a ping if one is due, and times out the connection or else its overdue requests.
+fn on_tick(shared: &Shared) -> Result<(), Disconnect> {
+    let is_silent = shared.step(|session, now| session.on_tick(now) || session.is_stuck(now));
+    if is_silent {
+        return Err(Disconnect::Unresponsive);
+    }
+
+    shared.expire();
+    Ok(())
+}
+
+/// Writes, and then flushes what the connection has buffered, as TLS does when the socket is
 /// full. Progress is reported at once, so that cancellation cannot cause bytes to be written twice.
 fn send(
     mut writer: Pin<&mut impl AsyncWrite>,
     cx: &mut Context,
     output: &[u8],
-    kept_back: &mut bool,
+    needs_flush: &mut bool,
 ) -> Poll<io::Result<usize>> {
     let mut n = 0;
     if !output.is_empty() {
@@ -316,12 +331,12 @@ fn send(
                 "the connection accepts no more data",
             )));
         }
-        *kept_back = true;
+        *needs_flush = true;
     }
 
     if n == output.len() {
         match writer.poll_flush(cx) {
-            Poll::Ready(flushed) => flushed.map(|()| *kept_back = false)?,
+            Poll::Ready(flushed) => flushed.map(|()| *needs_flush = false)?,
             Poll::Pending if n == 0 => return Poll::Pending,
             Poll::Pending => {}
         }
@@ -331,7 +346,7 @@ fn send(
 }
 
 /// While connected to a read-only server, probes for a writable one with backoff.
-async fn search(shared: &Shared, hosts: &Hosts, transport: &Arc<dyn Transport>) -> Target {
+async fn find_writable(shared: &Shared, hosts: &Hosts, transport: &Arc<dyn Transport>) -> Target {
     let mut pause = SEARCH_PAUSE_MIN;
     loop {
         sleep(pause).await;
@@ -360,18 +375,18 @@ async fn is_writable(target: &Target, transport: &Arc<dyn Transport>) -> bool {
         return false;
     };
 
-    let mut answer = [0; 2];
-    let asked = connection.write_all(b"isro").await.is_ok() && connection.flush().await.is_ok();
-    asked && connection.read_exact(&mut answer).await.is_ok() && answer == *b"rw"
+    let mut response = [0; 2];
+    let sent = connection.write_all(b"isro").await.is_ok() && connection.flush().await.is_ok();
+    sent && connection.read_exact(&mut response).await.is_ok() && response == *b"rw"
 }
 
 /// Waits for a session, or returns why none can be established.
 pub(crate) async fn wait_connected(
     shared: &Shared,
-    patience: Duration,
+    limit: Duration,
 ) -> Result<(), crate::ClientError> {
     let mut states = shared.states();
-    let result = timeout(patience, async {
+    let result = timeout(limit, async {
         loop {
             let state = std::future::poll_fn(|cx| states.poll(cx)).await;
             match state {
@@ -387,7 +402,7 @@ pub(crate) async fn wait_connected(
     result.unwrap_or_else(|_| {
         Err(crate::ClientError::Unreachable {
             hosts: shared.hosts.clone(),
-            after_ms: patience.as_millis() as i64,
+            after_ms: limit.as_millis() as i64,
             last: shared.lock().last_failure.clone(),
         })
     })

@@ -7,27 +7,27 @@ use crate::core::session::WatchEvent;
 use std::task::Waker;
 use tokio::sync::oneshot;
 
-pub(crate) type Asker = oneshot::Sender<Result<Reply, ClientError>>;
+pub(crate) type ResponseSender = oneshot::Sender<Result<Reply, ClientError>>;
 
 #[derive(Default)]
 pub(crate) struct Due {
     pub readers: Vec<Waker>,
     pub fired: Vec<(oneshot::Sender<WatchEvent>, WatchEvent)>,
-    pub answers: Vec<(Asker, Result<Reply, ClientError>)>,
+    pub responses: Vec<(ResponseSender, Result<Reply, ClientError>)>,
 }
 
 impl Due {
     /// Sends events before responses, so that a write is never visible before the watch that it
     /// triggered.
-    pub(crate) fn tell(self) {
+    pub(crate) fn deliver(self) {
         self.readers.into_iter().for_each(Waker::wake);
 
         // A dropped receiver is not an error.
         for (fire, event) in self.fired {
             let _ = fire.send(event);
         }
-        for (asker, answer) in self.answers {
-            let _ = asker.send(answer);
+        for (sender, response) in self.responses {
+            let _ = sender.send(response);
         }
     }
 }

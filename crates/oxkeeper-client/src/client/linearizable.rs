@@ -9,8 +9,8 @@ impl Client {
     /// client and any server.
     ///
     /// This costs one `sync`: nothing is written to disk, and concurrent calls share quorum
-    /// confirmations. Without a quorum it fails and never calls `read`. A ZooKeeper leader answers
-    /// `sync` without confirmation, so the guarantee needs an Oxkeeper leader. Nothing is sent
+    /// confirmations. Without a quorum it fails and never calls `read`. A ZooKeeper leader responds
+    /// to `sync` without confirmation, so the guarantee needs an Oxkeeper leader. Nothing is sent
     /// until the future is polled. Cancel safe if `read` is.
     ///
     /// ```no_run

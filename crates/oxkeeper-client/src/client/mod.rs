@@ -311,7 +311,9 @@ impl Client {
 /// use oxkeeper_client::{Acl, Client, CreateMode, ErrorCode, Id, Perms};
 ///
 /// # async fn example(client: Client) -> Result<(), oxkeeper_client::ClientError> {
-/// let (path, _) = client.create("/jobs/job-", "resize 17.png", CreateMode::EphemeralSequential).await?;
+/// let (path, _) = client
+///     .create("/jobs/job-", "resize 17.png", CreateMode::EphemeralSequential)
+///     .await?;
 /// let (data, stat) = client.get(&path).await?;
 /// match client.set(&path, [&data[..], b", twice"].concat(), stat.version).await {
 ///     Err(error) if error.is(ErrorCode::BadVersion) => println!("modified concurrently"),

@@ -128,7 +128,7 @@ impl Registry {
         let mut last: Option<&Mailbox<Watched>> = None;
         for at in upwards(&event.path) {
             let is_node = at.len() == event.path.len();
-            let is_told = |kind| match kind {
+            let receives = |kind| match kind {
                 StreamKind::Node => is_node && event.kind != EventType::NodeChildrenChanged,
                 StreamKind::Children => is_node,
                 StreamKind::Recursive => event.kind != EventType::NodeChildrenChanged,
@@ -138,7 +138,7 @@ impl Registry {
                 .get(at)
                 .into_iter()
                 .flatten()
-                .filter(|(kind, _)| is_told(*kind))
+                .filter(|(kind, _)| receives(*kind))
             {
                 if let Some(before) = last.replace(mailbox) {
                     due.readers
@@ -197,7 +197,8 @@ impl Registry {
 
         let is_streamed =
             |is_recursive| self.wanted.contains_key(&(path.to_string(), is_recursive));
-        is_last && (self.wanted.is_empty() || !(is_streamed(false) || is_streamed(true)))
+        let has_stream = || !self.wanted.is_empty() && (is_streamed(false) || is_streamed(true));
+        is_last && !has_stream()
     }
 
     /// Notifies all streams that events may have been missed.
@@ -274,6 +275,6 @@ fn upwards(path: &str) -> impl Iterator<Item = &str> {
 
 /// Also used for emulated streams. Returns the waker of a waiting consumer.
 #[must_use = "a reader that waits must be woken"]
-pub(crate) fn put(mailbox: &Mailbox<Watched>, what: Watched) -> Option<Waker> {
-    mailbox.put(what, EVENTS_WAITING_MAX, |last| *last = Watched::Gap)
+pub(crate) fn put(mailbox: &Mailbox<Watched>, item: Watched) -> Option<Waker> {
+    mailbox.put(item, EVENTS_WAITING_MAX, |last| *last = Watched::Gap)
 }

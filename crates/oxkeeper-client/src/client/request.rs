@@ -1,6 +1,6 @@
 //! The future of a request in flight.
 
-use super::shared::{Answer, Shared};
+use super::shared::{ResponseReceiver, Shared};
 use crate::ClientError;
 use crate::core::call::ReplyReader;
 use crate::core::session::Ticket;
@@ -18,12 +18,14 @@ use tokio::time::{Sleep, sleep};
 ///
 /// # Errors
 ///
-/// * [`ClientError::Server`]: the server rejected the request. Test the code with [`ClientError::is`].
+/// * [`ClientError::Server`]: the server rejected the request. Test the code with
+///   [`ClientError::is`].
 /// * [`ClientError::ConnectionLost`], [`ClientError::Timeout`]: no response arrived. Reads can be
 ///   retried; for writes, see [`ClientError::may_have_happened`].
 /// * [`ClientError::SessionExpired`], [`ClientError::AuthFailed`], [`ClientError::Closed`]: the
 ///   session has ended, and all later requests fail the same way.
-/// * [`ClientError::Unreachable`]: an [impatient](crate::Builder::impatient) client found no server.
+/// * [`ClientError::Unreachable`]: an [impatient](crate::Builder::impatient) client found no
+///   server.
 /// * [`ClientError::Path`], [`ClientError::TooLarge`], [`ClientError::TooManyRequests`]: nothing
 ///   was sent.
 /// * [`ClientError::Malformed`]: the response could not be decoded.
@@ -52,7 +54,7 @@ enum Stage<T> {
 struct Sent<T> {
     shared: Arc<Shared>,
     ticket: Ticket,
-    answer: Answer,
+    response: ResponseReceiver,
     reader: ReplyReader<T>,
     /// Strips the chroot from the result.
     localise: fn(&str, T) -> T,
@@ -72,7 +74,7 @@ impl<T> Request<T> {
 
     pub(super) fn sent(
         shared: &Arc<Shared>,
-        (ticket, answer): (Ticket, Answer),
+        (ticket, response): (Ticket, ResponseReceiver),
         reader: ReplyReader<T>,
         chroot: &Arc<str>,
         localise: fn(&str, T) -> T,
@@ -83,7 +85,7 @@ impl<T> Request<T> {
             stage: Stage::Sent(Sent {
                 shared,
                 ticket,
-                answer,
+                response,
                 reader,
                 localise,
                 chroot,
@@ -104,9 +106,9 @@ impl<T> Request<T> {
     /// # Ok(())
     /// # }
     /// ```
-    pub fn timeout(mut self, patience: Duration) -> Request<T> {
+    pub fn timeout(mut self, timeout: Duration) -> Request<T> {
         if let Stage::Sent(sent) = &mut self.stage {
-            sent.deadline = Some((Box::pin(sleep(patience)), patience));
+            sent.deadline = Some((Box::pin(sleep(timeout)), timeout));
         }
         self
     }
@@ -125,18 +127,18 @@ impl<T> Future for Request<T> {
             Stage::Sent(sent) => sent,
         };
 
-        if let Poll::Ready(reply) = Pin::new(&mut sent.answer).poll(cx) {
+        if let Poll::Ready(reply) = Pin::new(&mut sent.response).poll(cx) {
             // The sender is dropped only if the runtime shuts down.
             let reply = reply.unwrap_or(Err(ClientError::Closed))?;
             let value = sent.reader.read(&reply, &sent.shared.hosts)?;
             return Poll::Ready(Ok((sent.localise)(&sent.chroot, value)));
         }
 
-        let Some((deadline, patience)) = &mut sent.deadline else {
+        let Some((deadline, timeout)) = &mut sent.deadline else {
             return Poll::Pending;
         };
         ready!(deadline.as_mut().poll(cx));
-        match sent.shared.give_up(sent.ticket, *patience) {
+        match sent.shared.give_up(sent.ticket, *timeout) {
             Some(error) => Poll::Ready(Err(error)),
             // The response has just arrived.
             None => {

@@ -37,7 +37,7 @@ pub(crate) async fn start(
     kind: StreamKind,
     mailbox: &Mailbox<Watched>,
 ) -> Result<watch::Sender<()>, ClientError> {
-    let (feeding, stream) = watch::channel(());
+    let (keep_alive, stream) = watch::channel(());
     let client = client.root();
     let path = path.to_string();
     let mailbox = mailbox.clone();
@@ -49,9 +49,9 @@ pub(crate) async fn start(
         stream,
     };
 
-    let (first, below) = rewatch.grow(false).await?;
+    let (first, below) = rewatch.register(false).await?;
     tokio::spawn(rewatch.follow(first, below));
-    Ok(feeding)
+    Ok(keep_alive)
 }
 
 /// The watched children by name. Dropping a sender stops that child's task.
@@ -70,7 +70,7 @@ struct Observation {
 
 impl Rewatch {
     /// Sets the watches and reads the node. Retries after a connection loss.
-    async fn look(&self) -> Result<Observation, ClientError> {
+    async fn observe(&self) -> Result<Observation, ClientError> {
         loop {
             let (stat, changed) = match self.client.exists_and_watch(&self.path).await {
                 Err(ClientError::ConnectionLost { .. }) => continue,
@@ -104,12 +104,13 @@ impl Rewatch {
 
     /// Reads the node and, for a recursive stream, watches all descendants before it returns. If
     /// the node `is_new`, they are reported as created.
-    fn grow(&self, is_new: bool) -> Registering<'_> {
+    fn register(&self, is_new: bool) -> Registering<'_> {
         Box::pin(async move {
-            let look = self.look().await?;
+            let observation = self.observe().await?;
             let mut followed = Followed::new();
-            self.follow_listed(&mut followed, &look, is_new).await?;
-            Ok((look, followed))
+            self.follow_listed(&mut followed, &observation, is_new)
+                .await?;
+            Ok((observation, followed))
         })
     }
 
@@ -121,11 +122,11 @@ impl Rewatch {
         mut followed: Followed,
     ) -> Pin<Box<dyn Future<Output = ()> + Send>> {
         Box::pin(async move {
-            let mut look = first;
+            let mut observation = first;
             let mut stream = self.stream.clone();
             loop {
                 let listed = async {
-                    match &mut look.children {
+                    match &mut observation.children {
                         Some((_, listed)) => listed.await,
                         None => pending().await,
                     }
@@ -133,7 +134,7 @@ impl Rewatch {
                 let fired = tokio::select! {
                     // Deliver a pending event before stopping.
                     biased;
-                    fired = &mut look.changed => fired,
+                    fired = &mut observation.changed => fired,
                     fired = listed => fired,
                     _ = stream.changed() => return,
                 };
@@ -142,14 +143,14 @@ impl Rewatch {
                 };
 
                 let next = loop {
-                    match self.look().await {
+                    match self.observe().await {
                         Err(error) if error.is_of_the_connection() => {}
                         Err(_) => return self.mailbox.close(),
                         Ok(next) => break next,
                     }
                 };
 
-                self.report(event, &look, &next);
+                self.report(event, &observation, &next);
                 if self
                     .follow_listed(&mut followed, &next, true)
                     .await
@@ -157,40 +158,47 @@ impl Rewatch {
                 {
                     return self.mailbox.close();
                 }
-                look = next;
+                observation = next;
             }
         })
     }
 
-    fn tell(&self, what: Watched) {
-        put(&self.mailbox, what).into_iter().for_each(Waker::wake);
+    fn emit(&self, item: Watched) {
+        put(&self.mailbox, item).into_iter().for_each(Waker::wake);
     }
 
     /// Reports the event, and a gap if other changes may have been missed.
     fn report(&self, event: WatchEvent, before: &Observation, now: &Observation) {
         let is_list = event.kind == EventType::NodeChildrenChanged;
         if !is_list || self.kind == StreamKind::Children {
-            self.tell(Watched::Event(event.clone()));
+            self.emit(Watched::Event(event.clone()));
         }
 
-        let was = before.stat.as_ref();
-        let is = now.stat.as_ref();
-        let steps = match (was, is) {
-            (Some(was), Some(is)) if was.czxid != is.czxid => 2,
-            (Some(was), Some(is)) => {
-                let lists = if self.kind == StreamKind::Node {
+        if self.count_changes(event.kind, before, now) > 1 {
+            self.emit(Watched::Gap);
+        }
+    }
+
+    /// A lower bound on the changes between two observations, of which `event` reports the first.
+    fn count_changes(&self, event: EventType, before: &Observation, now: &Observation) -> i32 {
+        match (&before.stat, &now.stat) {
+            // Deleted and recreated.
+            (Some(old), Some(new)) if old.czxid != new.czxid => 2,
+            (Some(old), Some(new)) => {
+                let child_changes = if self.kind == StreamKind::Node {
                     0
                 } else {
-                    is.cversion.wrapping_sub(was.cversion)
+                    new.cversion.wrapping_sub(old.cversion)
                 };
-                is.version.wrapping_sub(was.version).wrapping_add(lists)
+                new.version
+                    .wrapping_sub(old.version)
+                    .wrapping_add(child_changes)
             }
-            (None, Some(is)) => 1 + is.version,
-            (_, None) if event.kind != EventType::NodeDeleted => 2,
+            // Created, and then set `version` times.
+            (None, Some(new)) => 1 + new.version,
+            // Deleted after the reported change.
+            (_, None) if event != EventType::NodeDeleted => 2,
             (_, None) => 1,
-        };
-        if steps > 1 {
-            self.tell(Watched::Gap);
         }
     }
 
@@ -198,15 +206,18 @@ impl Rewatch {
     async fn follow_listed(
         &self,
         followed: &mut Followed,
-        look: &Observation,
+        observation: &Observation,
         are_new: bool,
     ) -> Result<(), ClientError> {
         if !self.kind.is_recursive() {
             return Ok(());
         }
 
-        let nobody = BTreeSet::new();
-        let names = look.children.as_ref().map_or(&nobody, |(names, _)| names);
+        let empty = BTreeSet::new();
+        let names = observation
+            .children
+            .as_ref()
+            .map_or(&empty, |(names, _)| names);
         followed.retain(|name, _| names.contains(name));
 
         for name in names {
@@ -219,7 +230,7 @@ impl Rewatch {
             } else {
                 format!("{}/{name}", self.path)
             };
-            let (feeding, stream) = watch::channel(());
+            let (keep_alive, stream) = watch::channel(());
             let child = Rewatch {
                 path,
                 stream,
@@ -232,16 +243,16 @@ impl Rewatch {
                     path: child.path.clone(),
                     zxid: Zxid::NONE,
                 };
-                self.tell(Watched::Event(event));
+                self.emit(Watched::Event(event));
             }
 
-            let (first, below) = child.grow(are_new).await?;
+            let (first, below) = child.register(are_new).await?;
             if are_new && first.stat.is_none_or(|stat| stat.version > 0) {
-                self.tell(Watched::Gap);
+                self.emit(Watched::Gap);
             }
 
             tokio::spawn(child.follow(first, below));
-            followed.insert(name.clone(), feeding);
+            followed.insert(name.clone(), keep_alive);
         }
 
         Ok(())

@@ -4,7 +4,7 @@
 //! Requests enter the session under one lock, so they are sent in call order. The task does all
 //! I/O; this module has no sockets.
 
-use super::due::{Asker, Due};
+use super::due::{Due, ResponseSender};
 use super::mailbox::{Inbox, Mailbox};
 use super::registry::{NewWatch, OneShotKind, Registry, StreamKind, Watched};
 use crate::ClientError;
@@ -24,7 +24,7 @@ const STATES_WAITING_MAX: usize = 64;
 /// The same limit for an event stream.
 const EVENTS_WAITING_MAX: usize = 1 << 16;
 
-pub(crate) type Answer = oneshot::Receiver<Result<Reply, ClientError>>;
+pub(crate) type ResponseReceiver = oneshot::Receiver<Result<Reply, ClientError>>;
 
 pub(crate) struct Shared {
     inner: Mutex<Inner>,
@@ -52,7 +52,7 @@ pub(crate) struct Inner {
 }
 
 struct Waiting {
-    answer: Asker,
+    sender: ResponseSender,
     watch: Option<NewWatch>,
     since: Millis,
     op: OpCode,
@@ -103,7 +103,7 @@ impl Shared {
         &self,
         request: Request,
         watch: Option<NewWatch>,
-    ) -> Result<(Ticket, Answer), ClientError> {
+    ) -> Result<(Ticket, ResponseReceiver), ClientError> {
         let sent = self.lock().submit(request, watch, self.now())?;
         self.wake.notify_one();
         Ok(sent)
@@ -113,7 +113,7 @@ impl Shared {
     pub(crate) fn submit_extended(
         &self,
         extended: Extended,
-    ) -> Result<Option<(Ticket, Answer)>, ClientError> {
+    ) -> Result<Option<(Ticket, ResponseReceiver)>, ClientError> {
         let mut inner = self.lock();
         let now = self.now();
         let ticket = inner.take_ticket();
@@ -122,10 +122,10 @@ impl Shared {
             return Ok(None);
         }
 
-        let answer = inner.wait_for(ticket, named, None, now);
+        let receiver = inner.wait_for(ticket, named, None, now);
         drop(inner);
         self.wake.notify_one();
-        Ok(Some((ticket, answer)))
+        Ok(Some((ticket, receiver)))
     }
 
     /// Queues a request and ignores its result. If the session has ended, it is no longer needed.
@@ -141,21 +141,21 @@ impl Shared {
         path: &str,
         kind: StreamKind,
         mailbox: &Mailbox<Watched>,
-        is_fed: bool,
+        is_emulated: bool,
     ) {
         let mut inner = self.lock();
-        if inner.registry.forget(path, kind, mailbox) && !is_fed {
+        if inner.registry.forget(path, kind, mailbox) && !is_emulated {
             self.remove_server_watch(inner, path, kind.watcher_type());
         }
     }
 
-    /// Like [`Shared::forget_stream`], for a one-shot watch. Until its request `is_answered`, the
+    /// Like [`Shared::forget_stream`], for a one-shot watch. Until its request `is_complete`, the
     /// server may have a watch that the session has not recorded.
-    pub(crate) fn forget_one_shot(&self, path: &str, kind: OneShotKind, is_answered: bool) {
+    pub(crate) fn forget_one_shot(&self, path: &str, kind: OneShotKind, is_complete: bool) {
         let mut inner = self.lock();
         if inner.registry.forget_one_shot(path, kind) {
             let watcher_type = kind.watcher_type();
-            if !is_answered || inner.session.watches().has_of_type(watcher_type, path) {
+            if !is_complete || inner.session.watches().has_of_type(watcher_type, path) {
                 self.remove_server_watch(inner, path, watcher_type);
             }
         }
@@ -194,7 +194,7 @@ impl Shared {
         }
 
         drop(guard);
-        due.tell();
+        due.deliver();
         result
     }
 
@@ -212,9 +212,9 @@ impl Shared {
             .collect();
 
         for ticket in late {
-            if let Some((answer, error)) = inner.give_up(ticket, timeout) {
+            if let Some((sender, error)) = inner.give_up(ticket, timeout) {
                 // The future may have been dropped.
-                let _ = answer.send(Err(error));
+                let _ = sender.send(Err(error));
             }
         }
     }
@@ -232,7 +232,7 @@ impl Shared {
         let state = inner.session.state();
         assert!(
             mailbox.put(state, 1, |_| {}).is_none(),
-            "nobody can wait for what has just been made"
+            "a new mailbox has no waiting reader"
         );
 
         if state.is_final() {
@@ -254,7 +254,7 @@ impl Shared {
         let state = inner.session.state();
         assert!(
             mailbox.put(Event::State(state), 1, |_| {}).is_none(),
-            "nobody can wait for what has just been made"
+            "a new mailbox has no waiting reader"
         );
 
         if state.is_final() {
@@ -285,7 +285,7 @@ impl Shared {
                 let hosts = self.hosts.clone();
                 let last = inner.last_failure.clone();
                 // The future may have been dropped.
-                let _ = waiting.answer.send(Err(ClientError::Unreachable {
+                let _ = waiting.sender.send(Err(ClientError::Unreachable {
                     hosts,
                     after_ms,
                     last,
@@ -301,7 +301,7 @@ impl Inner {
         request: Request,
         watch: Option<NewWatch>,
         now: Millis,
-    ) -> Result<(Ticket, Answer), ClientError> {
+    ) -> Result<(Ticket, ResponseReceiver), ClientError> {
         let ticket = self.take_ticket();
         let named = (request.op, request.path.clone());
         self.session.submit(ticket, request, now)?;
@@ -319,12 +319,12 @@ impl Inner {
         (op, path): (OpCode, String),
         watch: Option<NewWatch>,
         now: Millis,
-    ) -> Answer {
-        let (answer, receiver) = oneshot::channel();
+    ) -> ResponseReceiver {
+        let (sender, receiver) = oneshot::channel();
         self.waiting.insert(
             ticket,
             Waiting {
-                answer,
+                sender,
                 watch,
                 since: now,
                 op,
@@ -335,13 +335,17 @@ impl Inner {
     }
 
     /// A late response may still set a watch. The session keeps it, without a receiver.
-    fn give_up(&mut self, ticket: Ticket, after: Duration) -> Option<(Asker, ClientError)> {
+    fn give_up(
+        &mut self,
+        ticket: Ticket,
+        after: Duration,
+    ) -> Option<(ResponseSender, ClientError)> {
         let Waiting {
-            answer, op, path, ..
+            sender, op, path, ..
         } = self.waiting.remove(&ticket)?;
         let never_sent = self.session.withdraw(ticket);
         Some((
-            answer,
+            sender,
             ClientError::Timeout {
                 op,
                 path,
@@ -368,7 +372,7 @@ impl Inner {
             .is_ok_and(|reply| reply.error == ErrorCode::Unimplemented.number());
         self.registry.keeps_watches |= waiting.op == OpCode::RemoveWatches && is_unimplemented;
 
-        due.answers.push((waiting.answer, result));
+        due.responses.push((waiting.sender, result));
     }
 
     fn dispatch_outcome(&mut self, outcome: Outcome, due: &mut Due) {
@@ -386,20 +390,22 @@ impl Inner {
             Outcome::Event(Event::Watch(event)) => self.registry.fire(event, due),
             Outcome::Event(Event::Rewatched { missed: true }) => self.registry.gap(due),
             Outcome::Event(Event::Rewatched { missed: false }) => {}
-            Outcome::Event(Event::State(state)) => {
-                for mailbox in &self.states {
-                    due.readers
-                        .extend(mailbox.put(state, STATES_WAITING_MAX, |last| *last = state));
-                }
+            Outcome::Event(Event::State(state)) => self.on_state(state, due),
+        }
+    }
 
-                if state.is_final() {
-                    self.states.drain(..).for_each(|mailbox| mailbox.close());
-                    self.events.drain(..).for_each(|mailbox| mailbox.close());
-                    self.registry.end();
-                } else if state == SessionState::Disconnected && !self.session.restores_watches {
-                    self.registry.drop_watches();
-                }
-            }
+    fn on_state(&mut self, state: SessionState, due: &mut Due) {
+        for mailbox in &self.states {
+            due.readers
+                .extend(mailbox.put(state, STATES_WAITING_MAX, |last| *last = state));
+        }
+
+        if state.is_final() {
+            self.states.drain(..).for_each(|mailbox| mailbox.close());
+            self.events.drain(..).for_each(|mailbox| mailbox.close());
+            self.registry.end();
+        } else if state == SessionState::Disconnected && !self.session.restores_watches {
+            self.registry.drop_watches();
         }
     }
 }

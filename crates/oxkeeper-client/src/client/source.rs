@@ -6,6 +6,7 @@ use super::srv::{SrvLookup, SrvRecord};
 use crate::core::hosts::{Hosts, Servers};
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -26,6 +27,17 @@ struct Service {
     name: String,
     lookup: Arc<dyn SrvLookup>,
     in_order: bool,
+}
+
+/// An SRV lookup that yielded no server.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LookupError {
+    #[error("dns-srv://{name}: {error}")]
+    Failed { name: String, error: io::Error },
+    #[error("dns-srv://{name}: lookup timed out after {} ms", .limit.as_millis())]
+    TimedOut { name: String, limit: Duration },
+    #[error("dns-srv://{name}: there is no server in the SRV records of this name")]
+    NoServers { name: String },
 }
 
 impl Source {
@@ -62,7 +74,7 @@ impl Source {
 
     /// Returns the next server and the milliseconds to wait first, or why none is known. `limit`
     /// bounds an SRV lookup.
-    pub(crate) async fn next(&mut self, limit: Duration) -> Result<(Server, i64), String> {
+    pub(crate) async fn next(&mut self, limit: Duration) -> Result<(Server, i64), LookupError> {
         if let (Some(hosts), Ok(true)) = (&mut self.hosts, self.refreshed.has_changed()) {
             let found = self.refreshed.borrow_and_update();
             // An unchanged list must not restart the round.
@@ -71,18 +83,15 @@ impl Source {
             }
         }
 
-        let due = self
-            .service
-            .as_ref()
-            .filter(|_| self.hosts.as_ref().is_none_or(Hosts::is_between_rounds));
-        if let Some(service) = due {
+        let needs_lookup = self.hosts.as_ref().is_none_or(Hosts::is_between_rounds);
+        if needs_lookup && let Some(service) = &self.service {
             match service.find(limit).await {
                 Ok(found) => match &mut self.hosts {
                     Some(hosts) => hosts.replace(found),
                     None => self.hosts = Some(Hosts::in_order(found)),
                 },
                 // The previous list may still be valid.
-                Err(why) if self.hosts.is_none() => return Err(why),
+                Err(error) if self.hosts.is_none() => return Err(error),
                 Err(_) => {}
             }
         }
@@ -90,7 +99,7 @@ impl Source {
         Ok(self
             .hosts
             .as_mut()
-            .expect("known, or found just now")
+            .expect("the list is fixed, or a lookup has succeeded")
             .next_server())
     }
 
@@ -103,7 +112,7 @@ impl Source {
     pub(crate) fn hosts(&mut self) -> &mut Hosts {
         self.hosts
             .as_mut()
-            .expect("asked for behind a connection only")
+            .expect("a connection implies a server list")
     }
 }
 
@@ -119,24 +128,17 @@ impl Service {
 
     /// Returns at least one server, by ascending priority and shuffled within each. Weights are
     /// ignored, as in Java's `DnsSrvHostProvider`.
-    async fn find(&self, limit: Duration) -> Result<Vec<Server>, String> {
-        let name = &self.name;
-        let mut found = match timeout(limit, self.lookup.lookup(name)).await {
+    async fn find(&self, limit: Duration) -> Result<Vec<Server>, LookupError> {
+        let name = self.name.clone();
+        let mut found = match timeout(limit, self.lookup.lookup(&self.name)).await {
             Ok(Ok(found)) => found,
-            Ok(Err(error)) => return Err(format!("dns-srv://{name}: {error}")),
-            Err(_) => {
-                return Err(format!(
-                    "dns-srv://{name}: lookup timed out after {} ms",
-                    limit.as_millis()
-                ));
-            }
+            Ok(Err(error)) => return Err(LookupError::Failed { name, error }),
+            Err(_) => return Err(LookupError::TimedOut { name, limit }),
         };
 
         found.retain(|record| record.port != 0 && !record.host.is_empty());
         if found.is_empty() {
-            return Err(format!(
-                "dns-srv://{name}: there is no server in the SRV records of this name"
-            ));
+            return Err(LookupError::NoServers { name });
         }
 
         if !self.in_order {

@@ -29,7 +29,8 @@ pub type LookingUp<'a> = Pin<Box<dyn Future<Output = io::Result<Vec<SrvRecord>>>
 /// struct Registry;
 /// impl SrvLookup for Registry {
 ///     fn lookup<'a>(&'a self, name: &'a str) -> LookingUp<'a> {
-///         Box::pin(async move { Ok(vec![SrvRecord { host: format!("zk1.{name}"), port: 2181, priority: 0 }]) })
+///         let record = SrvRecord { host: format!("zk1.{name}"), port: 2181, priority: 0 };
+///         Box::pin(async move { Ok(vec![record]) })
 ///     }
 /// }
 /// let builder = oxkeeper_client::Client::builder().srv_lookup(Registry);
@@ -53,7 +54,7 @@ pub struct Dns {
     /// `None` uses the system's name servers.
     #[cfg_attr(
         not(feature = "dns-srv"),
-        expect(dead_code, reason = "only who asks needs to know whom")
+        expect(dead_code, reason = "only the DNS resolver reads it")
     )]
     server: Option<std::net::SocketAddr>,
 }
@@ -70,11 +71,11 @@ impl Dns {
 #[cfg(not(feature = "dns-srv"))]
 impl SrvLookup for Dns {
     fn lookup<'a>(&'a self, name: &'a str) -> LookingUp<'a> {
-        let why = format!(
+        let message = format!(
             "cannot look up {name}: enable the dns-srv feature of oxkeeper-client, or supply a \
              SrvLookup"
         );
-        Box::pin(async { Err(io::Error::new(io::ErrorKind::Unsupported, why)) })
+        Box::pin(async { Err(io::Error::new(io::ErrorKind::Unsupported, message)) })
     }
 }
 
@@ -107,7 +108,7 @@ impl SrvLookup for Dns {
                 .await
                 .map_err(io::Error::other)?;
 
-            let record = |data: &RData| match data {
+            let to_srv = |data: &RData| match data {
                 RData::SRV(srv) => Some(SrvRecord {
                     // Some resolvers reject the trailing dot of a fully qualified name.
                     host: srv.target.to_utf8().trim_end_matches('.').to_string(),
@@ -119,7 +120,7 @@ impl SrvLookup for Dns {
             Ok(found
                 .answers()
                 .iter()
-                .filter_map(|answer| record(&answer.data))
+                .filter_map(|record| to_srv(&record.data))
                 .collect())
         })
     }

@@ -108,7 +108,7 @@ pub struct Transaction {
     client: Client,
     writes: Vec<Write>,
     /// The error for the first invalid path.
-    wrong: Option<ClientError>,
+    path_error: Option<ClientError>,
 }
 
 impl Transaction {
@@ -116,7 +116,7 @@ impl Transaction {
         Transaction {
             client: client.clone(),
             writes: Vec::new(),
-            wrong: None,
+            path_error: None,
         }
     }
 
@@ -128,7 +128,7 @@ impl Transaction {
     ) -> Transaction {
         match self.client.checked_for(path, sequential) {
             Ok(path) => self.writes.push(write(path.into_owned())),
-            Err(error) => self.wrong = self.wrong.or(Some(error)),
+            Err(error) => self.path_error = self.path_error.or(Some(error)),
         }
         self
     }
@@ -175,7 +175,7 @@ impl Transaction {
         let Transaction {
             client,
             writes,
-            wrong,
+            path_error,
         } = self;
         let operations: Vec<MultiOp> = writes.iter().map(Write::to_op).collect();
         let named = operations
@@ -183,7 +183,7 @@ impl Transaction {
             .map(|op| (op.op(), op.path().to_string()))
             .collect();
 
-        let request = match wrong {
+        let request = match path_error {
             Some(error) => Request::refused(error),
             None => client.submit(call::multi(&operations), None, |chroot, results| {
                 results
@@ -244,8 +244,8 @@ fn localised(chroot: &str, result: MultiResult) -> MultiResult {
 ///
 /// ```no_run
 /// # async fn example(client: oxkeeper_client::Client) -> Result<(), oxkeeper_client::ClientError> {
-/// let answers = client.multi_read().get("/a").get("/b").children("/").fetch().await?;
-/// assert_eq!(answers.len(), 3);
+/// let results = client.multi_read().get("/a").get("/b").children("/").fetch().await?;
+/// assert_eq!(results.len(), 3);
 /// # Ok(())
 /// # }
 /// ```
@@ -255,7 +255,7 @@ pub struct MultiRead {
     client: Client,
     /// Paths, and whether the children are wanted.
     reads: Vec<(String, bool)>,
-    wrong: Option<ClientError>,
+    path_error: Option<ClientError>,
 }
 
 /// The result of one read in a [`MultiRead`].
@@ -274,14 +274,14 @@ impl MultiRead {
         MultiRead {
             client: client.clone(),
             reads: Vec::new(),
-            wrong: None,
+            path_error: None,
         }
     }
 
     fn with(mut self, path: &str, children: bool) -> MultiRead {
         match self.client.checked(path) {
             Ok(path) => self.reads.push((path.into_owned(), children)),
-            Err(error) => self.wrong = self.wrong.or(Some(error)),
+            Err(error) => self.path_error = self.path_error.or(Some(error)),
         }
         self
     }
@@ -303,9 +303,9 @@ impl MultiRead {
         let MultiRead {
             client,
             reads,
-            wrong,
+            path_error,
         } = self;
-        if let Some(error) = wrong {
+        if let Some(error) = path_error {
             return Request::refused(error);
         }
 
@@ -322,18 +322,18 @@ impl MultiRead {
             .collect();
 
         let call =
-            call::multi_read(&operations).decoded(|r| Ok(read_answers(read_multi_results(r)?)));
-        client.submit(call, None, |_, answers| answers)
+            call::multi_read(&operations).decoded(|r| Ok(to_read_results(read_multi_results(r)?)));
+        client.submit(call, None, |_, results| results)
     }
 }
 
-fn read_answers(results: Vec<MultiResult>) -> Vec<ReadAnswer> {
-    let answer = |result| match result {
+fn to_read_results(results: Vec<MultiResult>) -> Vec<ReadAnswer> {
+    let convert = |result| match result {
         MultiResult::GetData { data, stat } => ReadAnswer::Data(data.unwrap_or_default(), stat),
         MultiResult::GetChildren { names } => ReadAnswer::Children(names),
         MultiResult::Error(code) => ReadAnswer::Error(code),
         // A write result is invalid in a multiRead.
         _ => ReadAnswer::Error(oxkeeper_types::ErrorCode::MarshallingError.number()),
     };
-    results.into_iter().map(answer).collect()
+    results.into_iter().map(convert).collect()
 }

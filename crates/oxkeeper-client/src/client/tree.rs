@@ -8,7 +8,7 @@ use std::future::Future;
 /// reads and idempotent writes; for other writes, see [`ClientError::may_have_happened`].
 ///
 /// If no server is reachable, it fails with [`ClientError::Timeout`] after the request timeout.
-/// Cancel safe if `ask` is.
+/// Cancel safe if `request` is.
 ///
 /// ```no_run
 /// use oxkeeper_client::retry;
@@ -19,12 +19,12 @@ use std::future::Future;
 /// # Ok(())
 /// # }
 /// ```
-pub async fn retry<T, F>(mut ask: impl FnMut() -> F) -> Result<T, ClientError>
+pub async fn retry<T, F>(mut request: impl FnMut() -> F) -> Result<T, ClientError>
 where
     F: Future<Output = Result<T, ClientError>>,
 {
     loop {
-        match ask().await {
+        match request().await {
             Err(ClientError::ConnectionLost { .. }) => {}
             result => return result,
         }
@@ -87,15 +87,16 @@ mod tests {
             after_ms: 1,
             sent: true,
         };
-        for (answers, due) in [
+        for (responses, expected) in [
             (vec![Ok(1), Ok(2)], Ok(1)),
             (vec![Err(lost.clone()), Err(lost.clone()), Ok(3)], Ok(3)),
             (vec![Err(lost), Err(late.clone()), Ok(4)], Err(late)),
         ] {
-            let mut answers = answers.into_iter();
-            let asked =
-                retry(|| std::future::ready(answers.next().expect("it stops at the first answer")));
-            assert_eq!(asked.await, due);
+            let mut responses = responses.into_iter();
+            let retried = retry(|| {
+                std::future::ready(responses.next().expect("it stops at the first response"))
+            });
+            assert_eq!(retried.await, expected);
         }
     }
 }

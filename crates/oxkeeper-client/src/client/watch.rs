@@ -27,7 +27,7 @@ pub struct OneShotWatch {
     path: String,
     kind: OneShotKind,
     /// The read that sets the watch has its response.
-    is_answered: bool,
+    is_complete: bool,
 }
 
 impl Drop for OneShotWatch {
@@ -35,7 +35,7 @@ impl Drop for OneShotWatch {
         self.fired.close();
         self.client
             .shared()
-            .forget_one_shot(&self.path, self.kind, self.is_answered);
+            .forget_one_shot(&self.path, self.kind, self.is_complete);
     }
 }
 
@@ -77,7 +77,7 @@ impl<T> WatchRequest<T> {
                 client: client.clone(),
                 path,
                 kind,
-                is_answered: false,
+                is_complete: false,
             }),
         }
     }
@@ -97,10 +97,11 @@ impl<T> Future for WatchRequest<T> {
         Pin::new(&mut self.request).poll(cx).map(|result| {
             let mut watch = self.watch.take();
             // The response to a request that timed out may still arrive.
-            let is_answered = !matches!(result, Err(ClientError::Timeout { .. }));
-            watch
-                .iter_mut()
-                .for_each(|watch| watch.is_answered = is_answered);
+            let is_complete = !matches!(result, Err(ClientError::Timeout { .. }));
+            if let Some(watch) = &mut watch {
+                watch.is_complete = is_complete;
+            }
+
             Ok((
                 result?,
                 watch.expect("a future is not polled once it is done"),
@@ -153,7 +154,7 @@ impl Watch {
             path: full,
             kind,
             events: mailbox.inbox(),
-            fed: None,
+            emulation: None,
         };
 
         let call = call::add_watch(&stream.path, kind.is_recursive());
@@ -170,7 +171,7 @@ impl Watch {
             Err(error) if error.is(ErrorCode::Unimplemented) => {
                 // A server before 3.6 has only one-shot watches, and has closed the connection over
                 // this request.
-                stream.fed =
+                stream.emulation =
                     Some(rewatch::start(&stream.client, &stream.path, kind, &mailbox).await?);
                 Ok(stream)
             }
@@ -212,7 +213,7 @@ pub struct WatchStream {
     kind: StreamKind,
     events: Inbox<Watched>,
     /// Keeps the emulation running on a server without persistent watches.
-    fed: Option<watch::Sender<()>>,
+    emulation: Option<watch::Sender<()>>,
 }
 
 impl WatchStream {
@@ -243,7 +244,7 @@ impl Drop for WatchStream {
             &self.path,
             self.kind,
             self.events.mailbox(),
-            self.fed.is_some(),
+            self.emulation.is_some(),
         );
     }
 }

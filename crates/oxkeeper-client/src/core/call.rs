@@ -231,18 +231,11 @@ pub fn create_ttl(
 
 /// `version` -1 matches any.
 pub fn delete(path: &str, version: i32) -> Call<()> {
-    Call::new(
-        OpCode::Delete,
-        path,
-        |w| {
-            DeleteRequest {
-                path: path.into(),
-                version,
-            }
-            .write(w)
-        },
-        nothing,
-    )
+    let body = DeleteRequest {
+        path: path.into(),
+        version,
+    };
+    Call::new(OpCode::Delete, path, |w| body.write(w), nothing)
 }
 
 /// Returns `None` if the node does not exist. A watch is set in either case.
@@ -277,19 +270,12 @@ pub fn get(path: &str, watch: bool) -> Call<(Vec<u8>, Stat)> {
 }
 
 pub fn set_data(path: &str, data: Option<&[u8]>, version: i32) -> Call<Stat> {
-    Call::new(
-        OpCode::SetData,
-        path,
-        |w| {
-            SetDataRequest {
-                path: path.into(),
-                data,
-                version,
-            }
-            .write(w)
-        },
-        read_stat,
-    )
+    let body = SetDataRequest {
+        path: path.into(),
+        data,
+        version,
+    };
+    Call::new(OpCode::SetData, path, |w| body.write(w), read_stat)
 }
 
 pub fn get_acl(path: &str) -> Call<(Vec<Acl>, Stat)> {
@@ -312,19 +298,12 @@ pub fn set_acl(path: &str, acl: &[Acl], version: i32) -> Call<Stat> {
 
 /// `getChildren` (8): returns only the names.
 pub fn get_children(path: &str, watch: bool) -> Call<Vec<String>> {
-    Call::new(
-        OpCode::GetChildren,
-        path,
-        |w| {
-            PathWatchRequest {
-                path: path.into(),
-                watch,
-            }
-            .write(w)
-        },
-        texts,
-    )
-    .watching(watch, WatchEffect::Add(WatchKind::Child))
+    let body = PathWatchRequest {
+        path: path.into(),
+        watch,
+    };
+    Call::new(OpCode::GetChildren, path, |w| body.write(w), texts)
+        .watching(watch, WatchEffect::Add(WatchKind::Child))
 }
 
 /// `getChildren2` (12): names and the node's stat.

@@ -56,7 +56,7 @@ impl fmt::Display for Servers {
 
 impl ConnectString {
     pub fn parse(text: &str) -> Result<ConnectString, ClientError> {
-        let wrong = |reason: String| ClientError::ConnectString {
+        let invalid = |reason: String| ClientError::ConnectString {
             text: text.to_string(),
             reason,
         };
@@ -66,14 +66,14 @@ impl ConnectString {
         let (servers, chroot) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
         let chroot = if chroot == "/" { "" } else { chroot };
         if !chroot.is_empty() {
-            path::validate(chroot, false).map_err(|e| wrong(format!("chroot: {e}")))?;
+            path::validate(chroot, false).map_err(|e| invalid(format!("chroot: {e}")))?;
         }
         let chroot = chroot.to_string();
 
         if service.is_some() {
             let name = servers.trim();
             if name.is_empty() || name.contains([',', ' ']) {
-                return Err(wrong(format!("'{name}' is not a valid service name")));
+                return Err(invalid(format!("'{name}' is not a valid service name")));
             }
             return Ok(ConnectString {
                 servers: Servers::Srv(name.to_string()),
@@ -83,10 +83,10 @@ impl ConnectString {
 
         let mut hosts = Vec::new();
         for part in servers.split(',').map(str::trim).filter(|p| !p.is_empty()) {
-            hosts.push(parse_host(part).map_err(wrong)?);
+            hosts.push(parse_host(part).map_err(|error| invalid(error.to_string()))?);
         }
         if hosts.is_empty() {
-            return Err(wrong("no server is listed".to_string()));
+            return Err(invalid("no server is listed".to_string()));
         }
 
         Ok(ConnectString {
@@ -104,23 +104,32 @@ impl FromStr for ConnectString {
     }
 }
 
+/// An invalid entry in a connect string's server list.
+#[derive(Debug, thiserror::Error)]
+enum HostError<'a> {
+    #[error("'{text}' in '{part}' is not a port")]
+    InvalidPort { part: &'a str, text: &'a str },
+    #[error("'{part}' has no closing bracket")]
+    UnclosedBracket { part: &'a str },
+    #[error("unexpected '{after}' after the closing bracket in '{part}'")]
+    TrailingText { part: &'a str, after: &'a str },
+}
+
 /// `host`, `host:port`, `[v6]:port`, or a bare IPv6 address.
-fn parse_host(part: &str) -> Result<(String, u16), String> {
-    let port = |text: &str| {
+fn parse_host<'a>(part: &'a str) -> Result<(String, u16), HostError<'a>> {
+    let port = |text: &'a str| {
         text.parse::<u16>()
-            .map_err(|_| format!("'{text}' in '{part}' is not a port"))
+            .map_err(|_| HostError::InvalidPort { part, text })
     };
 
     if let Some(rest) = part.strip_prefix('[') {
         let (host, after) = rest
             .split_once(']')
-            .ok_or_else(|| format!("'{part}' has no closing bracket"))?;
+            .ok_or(HostError::UnclosedBracket { part })?;
         return match after.strip_prefix(':') {
             Some(text) => Ok((host.to_string(), port(text)?)),
             None if after.is_empty() => Ok((host.to_string(), DEFAULT_PORT)),
-            None => Err(format!(
-                "unexpected '{after}' after the closing bracket in '{part}'"
-            )),
+            None => Err(HostError::TrailingText { part, after }),
         };
     }
 

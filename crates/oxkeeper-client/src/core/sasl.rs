@@ -20,7 +20,8 @@ use std::fmt;
 ///         Ok(None)
 ///     }
 /// }
-/// let builder = oxkeeper_client::Client::builder().sasl(|| Box::new(Plain(b"\0user\0secret".to_vec())));
+/// let builder = oxkeeper_client::Client::builder()
+///     .sasl(|| Box::new(Plain(b"\0user\0secret".to_vec())));
 /// # drop(builder);
 /// ```
 pub trait Sasl: Send {

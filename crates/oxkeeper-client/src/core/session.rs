@@ -253,20 +253,18 @@ impl Session {
         self.output.clear();
         self.exchange = None;
 
+        // No other server can resume a session that a read-only server created.
+        let (session, password) = if self.is_global {
+            (self.id, self.password.to_vec())
+        } else {
+            (SessionId::NONE, vec![0; PASSWORD_BYTES])
+        };
         let request = ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: self.last_zxid,
             timeout_ms: self.options.timeout_ms,
-            session: if self.is_global {
-                self.id
-            } else {
-                SessionId::NONE
-            },
-            password: if self.is_global {
-                self.password.to_vec()
-            } else {
-                vec![0; PASSWORD_BYTES]
-            },
+            session,
+            password,
             read_only: Some(self.options.read_only),
         };
         frame::append(&mut self.output, |b| request.write(&mut Writer::new(b)));
@@ -412,7 +410,7 @@ impl Session {
 
     /// Enters a final state without notifying the server.
     pub fn abandon(&mut self, state: SessionState) {
-        assert!(state.is_final(), "{state:?} is not an end");
+        assert!(state.is_final(), "{state:?} is not a final state");
         self.end(state);
     }
 
@@ -539,7 +537,7 @@ impl Session {
     fn enter(&mut self, state: SessionState, now: Millis) {
         self.state = state;
         self.outcomes.push(Outcome::Event(Event::State(state)));
-        self.greet(now);
+        self.prime_connection(now);
     }
 
     /// Continues the SASL exchange, which ends in the state `next`.
@@ -603,12 +601,14 @@ impl Session {
 
     /// Sends credentials, watches and then the queued requests on a new connection (ZooKeeper's
     /// `ClientCnxn.SendThread.primeConnection`).
-    fn greet(&mut self, now: Millis) {
+    fn prime_connection(&mut self, now: Millis) {
         let waiting = std::mem::take(&mut self.waiting);
         let (auths, others): (VecDeque<_>, VecDeque<_>) =
             waiting.into_iter().partition(|(_, r)| r.op == OpCode::Auth);
         let mut tickets: VecDeque<Ticket> = auths.into_iter().map(|(ticket, _)| ticket).collect();
 
+        // `submit` has added each queued auth request to `credentials` too, so the tickets go to
+        // the last entries.
         let credentials = self.credentials.clone();
         let sent_before = credentials.len() - tickets.len();
         for (i, (scheme, body)) in credentials.into_iter().enumerate() {
@@ -662,13 +662,7 @@ impl Session {
         let xid = xid.unwrap_or_else(|| self.take_xid());
         self.put(xid, number, &body, now);
 
-        let list = match xid {
-            XID_PING => &mut self.pings,
-            XID_AUTH => &mut self.auths,
-            XID_SET_WATCHES => &mut self.set_watches,
-            _ => &mut self.in_flight,
-        };
-        list.push_back(InFlight {
+        self.in_flight_for(xid).push_back(InFlight {
             xid,
             ticket,
             op,
@@ -676,6 +670,30 @@ impl Session {
             watch,
             sent: now,
         });
+    }
+
+    /// The queue of the requests in flight with this xid. Responses are ordered only within a
+    /// queue.
+    #[inline]
+    fn in_flight_for(&mut self, xid: Xid) -> &mut VecDeque<InFlight> {
+        match xid {
+            XID_PING => &mut self.pings,
+            XID_AUTH => &mut self.auths,
+            XID_SET_WATCHES => &mut self.set_watches,
+            _ => &mut self.in_flight,
+        }
+    }
+
+    /// Removes the request that a response belongs to, which must be the oldest in its queue.
+    #[inline]
+    fn take_in_flight(&mut self, xid: Xid) -> Result<InFlight, ServerMisbehaved> {
+        let queue = self.in_flight_for(xid);
+        let expected = queue.front().map(|entry| entry.xid);
+        if expected != Some(xid) {
+            return Err(ServerMisbehaved::OutOfOrder { got: xid, expected });
+        }
+
+        Ok(queue.pop_front().expect("the front has the expected xid"))
     }
 
     fn take_xid(&mut self) -> Xid {
@@ -714,20 +732,7 @@ impl Session {
             return Ok(());
         }
 
-        let list = match header.xid {
-            XID_PING => &mut self.pings,
-            XID_AUTH => &mut self.auths,
-            XID_SET_WATCHES => &mut self.set_watches,
-            _ => &mut self.in_flight,
-        };
-        let expected = list.front().map(|entry| entry.xid);
-        if expected != Some(header.xid) {
-            return Err(ServerMisbehaved::OutOfOrder {
-                got: header.xid,
-                expected,
-            });
-        }
-        let entry = list.pop_front().expect("the front was just looked at");
+        let entry = self.take_in_flight(header.xid)?;
 
         // A read-only server keeps responding while the quorum expires the session.
         if self.state == SessionState::Connected {
@@ -737,7 +742,9 @@ impl Session {
             self.last_zxid = header.zxid;
         }
 
-        if header.xid == XID_SET_WATCHES && entry.ticket.is_none() && self.set_watches.is_empty() {
+        let all_watches_restored =
+            header.xid == XID_SET_WATCHES && entry.ticket.is_none() && self.set_watches.is_empty();
+        if all_watches_restored {
             let missed = self.last_zxid != self.seen_before || header.error != 0;
             self.outcomes
                 .push(Outcome::Event(Event::Rewatched { missed }));

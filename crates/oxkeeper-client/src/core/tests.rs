@@ -37,7 +37,7 @@ fn granted() -> Vec<u8> {
     framed(|w| response.write(w))
 }
 
-fn answer(xid: i32, zxid: i64, error: i32, body: &[u8]) -> Vec<u8> {
+fn reply(xid: i32, zxid: i64, error: i32, body: &[u8]) -> Vec<u8> {
     framed(|w| {
         ReplyHeader {
             xid: Xid(xid),
@@ -70,7 +70,7 @@ fn headers(bytes: &[u8]) -> Vec<(i32, i32)> {
         found.push((header.xid.0, header.op));
         at += consumed;
     }
-    assert_eq!(at, bytes.len(), "only whole frames leave");
+    assert_eq!(at, bytes.len(), "the output holds only whole frames");
     found
 }
 
@@ -107,7 +107,7 @@ fn responses_are_matched_in_order() {
     assert_eq!(headers(&s.take_output()), [(1, 2), (2, 4)]);
 
     // Frames are reassembled wherever the input is split.
-    let bytes = [answer(1, 5, -101, &[]), answer(2, 5, 0, b"body")].concat();
+    let bytes = [reply(1, 5, -101, &[]), reply(2, 5, 0, b"body")].concat();
     s.on_bytes(&bytes[..7], Millis(3)).unwrap();
     s.on_bytes(&bytes[7..], Millis(3)).unwrap();
 
@@ -118,7 +118,7 @@ fn responses_are_matched_in_order() {
     assert!(s.watches().has(WatchKind::Data, "/b"));
 
     assert_eq!(
-        s.on_bytes(&answer(9, 5, 0, &[]), Millis(3)),
+        s.on_bytes(&reply(9, 5, 0, &[]), Millis(3)),
         Err(ServerMisbehaved::OutOfOrder {
             got: Xid(9),
             expected: None
@@ -139,9 +139,9 @@ fn a_reconnect_resumes_the_session_and_sends_credentials_and_watches_first() {
         .unwrap();
     s.on_bytes(
         &[
-            answer(-4, 0, 0, &[]),
-            answer(1, 6, -101, &[]),
-            answer(2, 6, 0, &[0; 4]),
+            reply(-4, 0, 0, &[]),
+            reply(1, 6, -101, &[]),
+            reply(2, 6, 0, &[0; 4]),
         ]
         .concat(),
         Millis(3),
@@ -179,11 +179,11 @@ fn restoring_watches_reports_missed_transactions() {
     let mut s = connected();
     s.submit(Ticket(1), call::add_watch("/r", true).request, Millis(2))
         .unwrap();
-    s.on_bytes(&answer(1, 6, 0, &[]), Millis(3)).unwrap();
+    s.on_bytes(&reply(1, 6, 0, &[]), Millis(3)).unwrap();
     for (zxid, missed) in [(6, false), (7, true)] {
         s.on_disconnected();
         s.on_connected("b:1", Millis(5));
-        s.on_bytes(&[granted(), answer(-8, zxid, 0, &[])].concat(), Millis(6))
+        s.on_bytes(&[granted(), reply(-8, zxid, 0, &[])].concat(), Millis(6))
             .unwrap();
         assert_eq!(
             s.take_outcomes().last(),
@@ -199,13 +199,17 @@ fn a_response_confirms_the_session_for_two_thirds_of_its_timeout() {
 
     s.submit(Ticket(1), call::sync("/").request, Millis(100))
         .unwrap();
-    assert_eq!(s.lives_until(), Millis(2000), "nobody has heard it yet");
+    assert_eq!(
+        s.lives_until(),
+        Millis(2000),
+        "the request has no response yet"
+    );
 
-    s.on_bytes(&answer(1, 6, 0, &[0; 4]), Millis(900)).unwrap();
+    s.on_bytes(&reply(1, 6, 0, &[0; 4]), Millis(900)).unwrap();
     assert_eq!(
         s.lives_until(),
         Millis(2100),
-        "the answer may have been long on its way"
+        "the response may have been delayed"
     );
 
     let mut closing = connected();
@@ -215,7 +219,7 @@ fn a_response_confirms_the_session_for_two_thirds_of_its_timeout() {
     assert_eq!(
         closing.lives_until(),
         Millis(i64::MIN),
-        "it may be closed before the answer is here"
+        "it may be closed before the response arrives"
     );
 
     s.abandon(SessionState::Closed);
@@ -312,7 +316,7 @@ fn a_server_without_a_response_for_a_third_of_the_timeout_is_stuck() {
         .unwrap();
     assert!(!s.is_stuck(Millis(1999)));
     s.on_bytes(
-        &answer(1, 5, 0, &framed(|w| w.string("/"))[4..]),
+        &reply(1, 5, 0, &framed(|w| w.string("/"))[4..]),
         Millis(1500),
     )
     .unwrap();
@@ -327,7 +331,7 @@ fn events_use_up_one_shot_watches_only() {
     s.submit(Ticket(2), call::add_watch("/a", false).request, Millis(2))
         .unwrap();
     s.on_bytes(
-        &[answer(1, 6, 0, &[]), answer(2, 6, 0, &[])].concat(),
+        &[reply(1, 6, 0, &[]), reply(2, 6, 0, &[])].concat(),
         Millis(3),
     )
     .unwrap();
@@ -347,7 +351,7 @@ fn events_use_up_one_shot_watches_only() {
 
     s.submit(Ticket(3), call::remove_watches("/a", 4).request, Millis(5))
         .unwrap();
-    s.on_bytes(&answer(3, 6, 0, &[]), Millis(6)).unwrap();
+    s.on_bytes(&reply(3, 6, 0, &[]), Millis(6)).unwrap();
     assert!(s.watches().is_empty());
 }
 
@@ -378,7 +382,7 @@ fn a_failed_authentication_ends_the_client() {
     let mut s = connected();
     s.submit(Ticket(1), call::auth("digest", b"bad").request, Millis(2))
         .unwrap();
-    s.on_bytes(&answer(-4, 0, -115, &[]), Millis(3)).unwrap();
+    s.on_bytes(&reply(-4, 0, -115, &[]), Millis(3)).unwrap();
     assert_eq!(
         done(&mut s),
         [(
@@ -405,7 +409,7 @@ fn restored_watches_are_split_to_fit_the_request_limit() {
         );
     }
 
-    for (request_bytes_max, due_max) in [
+    for (request_bytes_max, expected_max) in [
         (REQUEST_BYTES_MAX, SET_WATCHES_BYTES_MAX + 28),
         (4096, 4096 - 8),
     ] {
@@ -414,11 +418,11 @@ fn restored_watches_are_split_to_fit_the_request_limit() {
 
         let mut seen = 0;
         for packet in &packets {
-            assert!(packet.1.len() <= due_max, "{} bytes", packet.1.len());
+            assert!(packet.1.len() <= expected_max, "{} bytes", packet.1.len());
             assert_eq!(
                 packet.0,
                 OpCode::SetWatches,
-                "nothing in it asks for the newer kind"
+                "only persistent watches need setWatches2"
             );
             let request = SetWatchesRequest::read(&mut Reader::unbounded(&packet.1)).unwrap();
             assert_eq!(request.relative_zxid, Zxid(7));
@@ -497,18 +501,18 @@ fn messages_say_what_to_do() {
 
 /// A mechanism that sends the password twice and then completes.
 struct TwoStepSasl {
-    asked: usize,
+    challenges: usize,
 }
 
 impl Sasl for TwoStepSasl {
     fn start(&mut self) -> Result<Vec<u8>, String> {
-        self.asked = 0;
+        self.challenges = 0;
         Ok(b"begin".to_vec())
     }
 
     fn answer(&mut self, challenge: &[u8]) -> Result<Option<Vec<u8>>, String> {
-        self.asked += 1;
-        match (challenge, self.asked) {
+        self.challenges += 1;
+        match (challenge, self.challenges) {
             (b"no", _) => Err("not my server".to_string()),
             (_, 1) => Ok(Some(b"secret".to_vec())),
             _ => Ok(None),
@@ -519,12 +523,12 @@ impl Sasl for TwoStepSasl {
 fn challenge(xid: i32, token: &[u8]) -> Vec<u8> {
     let mut body = Vec::new();
     Writer::new(&mut body).buffer(Some(token));
-    answer(xid, 0, 0, &body)
+    reply(xid, 0, 0, &body)
 }
 
 #[test]
 fn a_sasl_exchange_comes_before_everything_else_on_each_connection() {
-    let mut s = session().with_sasl(Box::new(TwoStepSasl { asked: 0 }));
+    let mut s = session().with_sasl(Box::new(TwoStepSasl { challenges: 0 }));
     s.submit(Ticket(1), call::auth("digest", b"a:b").request, Millis(0))
         .unwrap();
     s.submit(Ticket(2), call::sync("/").request, Millis(0))
@@ -542,7 +546,7 @@ fn a_sasl_exchange_comes_before_everything_else_on_each_connection() {
         assert_eq!(
             s.state(),
             SessionState::Handshake,
-            "nobody counts on a session that is not let in yet"
+            "the session is unusable until it is authenticated"
         );
 
         s.on_bytes(&challenge(first_xid, b"who"), Millis(2))
@@ -574,7 +578,7 @@ fn a_sasl_exchange_comes_before_everything_else_on_each_connection() {
 #[test]
 fn a_sasl_exchange_that_fails_on_either_side_ends_the_session() {
     let refused = |body: Vec<u8>| {
-        let mut s = session().with_sasl(Box::new(TwoStepSasl { asked: 0 }));
+        let mut s = session().with_sasl(Box::new(TwoStepSasl { challenges: 0 }));
         s.submit(Ticket(1), call::sync("/").request, Millis(0))
             .unwrap();
         s.on_connected("a:1", Millis(0));
@@ -586,9 +590,9 @@ fn a_sasl_exchange_that_fails_on_either_side_ends_the_session() {
     };
 
     assert!(refused(challenge(1, b"no")).contains("sasl (not my server)"));
-    assert!(refused(answer(1, 0, -115, &[])).contains("sasl (the server returned code -115)"));
+    assert!(refused(reply(1, 0, -115, &[])).contains("sasl (the server returned code -115)"));
 
-    let mut s = session().with_sasl(Box::new(TwoStepSasl { asked: 0 }));
+    let mut s = session().with_sasl(Box::new(TwoStepSasl { challenges: 0 }));
     s.on_connected("a:1", Millis(0));
     s.on_bytes(&granted(), Millis(1)).unwrap();
     assert!(matches!(
@@ -612,7 +616,7 @@ fn a_read_only_server_does_not_extend_the_guaranteed_session_lifetime() {
         s.on_bytes(&framed(|w| read_only.write(w)), Millis(1001))
             .unwrap();
         s.on_tick(Millis(5000));
-        s.on_bytes(&answer(XID_PING.0, 0, 0, &[]), Millis(5001))
+        s.on_bytes(&reply(XID_PING.0, 0, 0, &[]), Millis(5001))
             .unwrap();
         assert_eq!(
             (s.state(), s.lives_until()),

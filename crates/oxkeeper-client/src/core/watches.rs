@@ -34,7 +34,7 @@ impl WatchKind {
         WatchKind::Recursive,
     ];
 
-    fn is_used_up(self) -> bool {
+    fn is_one_shot(self) -> bool {
         !matches!(self, WatchKind::Persistent | WatchKind::Recursive)
     }
 }
@@ -48,8 +48,8 @@ type Kinds = HashMap<String, u8, FixedState>;
 pub struct Watches {
     /// One-shot watches are kept separately, so that a client without any skips the lookup for each
     /// event.
-    once: Kinds,
-    lasting: Kinds,
+    one_shot: Kinds,
+    persistent: Kinds,
 }
 
 fn bits(kinds: &[WatchKind]) -> u8 {
@@ -57,11 +57,11 @@ fn bits(kinds: &[WatchKind]) -> u8 {
 }
 
 fn remove(map: &mut Kinds, kinds: &[WatchKind], path: &str) {
-    let Some(there) = map.get_mut(path) else {
+    let Some(registered) = map.get_mut(path) else {
         return;
     };
-    *there &= !bits(kinds);
-    if *there == 0 {
+    *registered &= !bits(kinds);
+    if *registered == 0 {
         map.remove(path);
     }
 }
@@ -80,18 +80,18 @@ fn kinds_of_type(watcher_type: i32) -> &'static [WatchKind] {
 
 impl Watches {
     fn of(&self, kind: WatchKind) -> &Kinds {
-        if kind.is_used_up() {
-            &self.once
+        if kind.is_one_shot() {
+            &self.one_shot
         } else {
-            &self.lasting
+            &self.persistent
         }
     }
 
     pub fn add(&mut self, kind: WatchKind, path: &str) {
-        let map = if kind.is_used_up() {
-            &mut self.once
+        let map = if kind.is_one_shot() {
+            &mut self.one_shot
         } else {
-            &mut self.lasting
+            &mut self.persistent
         };
         match map.get_mut(path) {
             Some(kinds) => *kinds |= bits(&[kind]),
@@ -106,15 +106,15 @@ impl Watches {
     }
 
     pub fn len(&self) -> usize {
-        self.once
+        self.one_shot
             .values()
-            .chain(self.lasting.values())
+            .chain(self.persistent.values())
             .map(|kinds| kinds.count_ones() as usize)
             .sum()
     }
 
     pub fn is_empty(&self) -> bool {
-        self.once.is_empty() && self.lasting.is_empty()
+        self.one_shot.is_empty() && self.persistent.is_empty()
     }
 
     /// Removes the one-shot watches that an event triggers.
@@ -126,14 +126,14 @@ impl Watches {
             EventType::NodeDeleted => &[WatchKind::Data, WatchKind::Exist, WatchKind::Child],
             EventType::NodeChildrenChanged => &[WatchKind::Child],
         };
-        remove(&mut self.once, used, path);
+        remove(&mut self.one_shot, used, path);
     }
 
     /// Removes the watches that a `removeWatches` of this type removes on the server.
     pub fn on_removed(&mut self, watcher_type: i32, path: &str) {
         let gone = kinds_of_type(watcher_type);
-        remove(&mut self.once, gone, path);
-        remove(&mut self.lasting, gone, path);
+        remove(&mut self.one_shot, gone, path);
+        remove(&mut self.persistent, gone, path);
     }
 
     /// Whether a `removeWatches` of this type would remove anything.

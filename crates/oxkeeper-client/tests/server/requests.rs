@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 async fn event(stream: &mut oxkeeper_client::WatchStream) -> (EventType, String) {
     match soon("event", stream.next()).await {
         Some(Watched::Event(event)) => (event.kind, event.path),
-        other => panic!("an event was due, not {other:?}"),
+        other => panic!("expected an event, got {other:?}"),
     }
 }
 
@@ -144,7 +144,7 @@ async fn transactions_and_reads_of_several_nodes() {
     assert!(error.is(ErrorCode::BadVersion) && !error.may_have_happened());
     assert_eq!(client.exists("/b").await.unwrap(), None);
 
-    let answers = client
+    let results = client
         .multi_read()
         .get("/a")
         .children("/")
@@ -153,14 +153,14 @@ async fn transactions_and_reads_of_several_nodes() {
         .await
         .unwrap();
     assert!(
-        matches!(&answers[0], ReadAnswer::Data(data, _) if data == b"1"),
-        "{answers:?}"
+        matches!(&results[0], ReadAnswer::Data(data, _) if data == b"1"),
+        "{results:?}"
     );
     assert!(
-        matches!(&answers[1], ReadAnswer::Children(names) if names.contains(&"a".into())),
-        "{answers:?}"
+        matches!(&results[1], ReadAnswer::Children(names) if names.contains(&"a".into())),
+        "{results:?}"
     );
-    assert_eq!(answers[2], ReadAnswer::Error(ErrorCode::NoNode.number()));
+    assert_eq!(results[2], ReadAnswer::Error(ErrorCode::NoNode.number()));
 
     // The node options are passed on.
     let options =
@@ -196,22 +196,22 @@ async fn streams_deliver_their_events_and_the_last_removes_the_watch() {
     use EventType::{NodeChildrenChanged, NodeCreated, NodeDataChanged};
     let a = || "/a".to_string();
 
-    for due in [(NodeCreated, a()), (NodeDataChanged, a())] {
-        assert_eq!(event(&mut node).await, due);
+    for expected in [(NodeCreated, a()), (NodeDataChanged, a())] {
+        assert_eq!(event(&mut node).await, expected);
     }
-    for due in [
+    for expected in [
         (NodeCreated, a()),
         (NodeChildrenChanged, a()),
         (NodeDataChanged, a()),
     ] {
-        assert_eq!(event(&mut twin).await, due);
+        assert_eq!(event(&mut twin).await, expected);
     }
-    for due in [
+    for expected in [
         (NodeCreated, a()),
         (NodeCreated, "/a/b".into()),
         (NodeDataChanged, a()),
     ] {
-        assert_eq!(event(&mut all).await, due);
+        assert_eq!(event(&mut all).await, expected);
     }
     assert_eq!(soon("event", once).await.unwrap().kind, NodeCreated);
 
@@ -456,12 +456,12 @@ async fn events_arrive_in_order_and_before_later_responses() {
     assert_eq!(app.watches_at("/").unwrap(), [WatchKind::Data]);
 
     app.set("/", "x", -1).await.unwrap();
-    let told = events.try_next();
+    let received = events.try_next();
     let is_change =
         |event: &WatchEvent| event.kind == EventType::NodeDataChanged && event.path == "/";
     assert!(
-        matches!(&told, Some(Event::Watch(event)) if is_change(event)),
-        "{told:?}"
+        matches!(&received, Some(Event::Watch(event)) if is_change(event)),
+        "{received:?}"
     );
     assert_eq!(
         (events.try_next(), app.watches_at("/").unwrap()),
@@ -535,7 +535,7 @@ async fn recursive_delete_removes_leaves_first_and_ignores_missing_nodes() {
     let error = root.delete_all("/").await.unwrap_err();
     assert!(
         error.is(ErrorCode::BadArguments),
-        "the whole of a server is not deleted: {error}"
+        "the server's root cannot be deleted: {error}"
     );
     assert!(matches!(
         root.delete_all("/a/").await,
@@ -600,12 +600,12 @@ async fn a_hundred_thousand_watches_survive_a_restart_of_the_server() {
     let paths: Vec<String> = (0..100_000)
         .map(|i| format!("/watched/by/one/client/{i:06}"))
         .collect();
-    let asked: Vec<_> = paths
+    let requests: Vec<_> = paths
         .iter()
         .map(|path| client.exists_and_watch(path))
         .collect();
     let mut watches = Vec::new();
-    for watch in asked {
+    for watch in requests {
         watches.push(watch.await.unwrap().1);
     }
 

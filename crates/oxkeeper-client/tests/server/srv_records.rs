@@ -13,11 +13,11 @@ use std::time::Duration;
 #[derive(Clone, Default)]
 struct Registry {
     records: Arc<Mutex<Vec<SrvRecord>>>,
-    asked: Arc<Mutex<Vec<String>>>,
+    lookups: Arc<Mutex<Vec<String>>>,
 }
 
 impl Registry {
-    fn say(&self, records: &[(u16, u16)]) {
+    fn set_records(&self, records: &[(u16, u16)]) {
         let record = |(port, priority): &(u16, u16)| SrvRecord {
             host: "127.0.0.1".into(),
             port: *port,
@@ -29,7 +29,7 @@ impl Registry {
 
 impl SrvLookup for Registry {
     fn lookup<'a>(&'a self, name: &'a str) -> LookingUp<'a> {
-        self.asked.lock().unwrap().push(name.to_string());
+        self.lookups.lock().unwrap().push(name.to_string());
         let records = self.records.lock().unwrap().clone();
         Box::pin(async move {
             if records.is_empty() {
@@ -60,7 +60,7 @@ async fn a_service_is_found_and_followed_to_where_it_moves() {
     let dead = oxkeeper_launcher::free_port().unwrap();
     let registry = Registry::default();
     // The lower priority number is tried first.
-    registry.say(&[(dead, 2), (first.port(), 1)]);
+    registry.set_records(&[(dead, 2), (first.port(), 1)]);
     let client = find(&registry, "dns-srv://_zk._tcp.example.org/app").await;
     assert_eq!(client.chroot(), "/app");
     client
@@ -73,7 +73,10 @@ async fn a_service_is_found_and_followed_to_where_it_moves() {
         .await
         .unwrap();
     assert_eq!(
-        (first.connections(), registry.asked.lock().unwrap().clone()),
+        (
+            first.connections(),
+            registry.lookups.lock().unwrap().clone()
+        ),
         (1, vec!["_zk._tcp.example.org".to_string()])
     );
     let session = client.session();
@@ -81,14 +84,14 @@ async fn a_service_is_found_and_followed_to_where_it_moves() {
 
     // The server moves while the registry is down. The client retries the known list until it gets
     // a new one.
-    registry.say(&[]);
+    registry.set_records(&[]);
     first.cut();
     until(&mut states, SessionState::Disconnected).await;
     eventually("another look", async || {
-        registry.asked.lock().unwrap().len() >= 3
+        registry.lookups.lock().unwrap().len() >= 3
     })
     .await;
-    registry.say(&[(second.port(), 1)]);
+    registry.set_records(&[(second.port(), 1)]);
     until(&mut states, SessionState::Connected).await;
     assert!(client.exists("/here").await.unwrap().is_some());
     assert_eq!((client.session(), second.connections()), (session, 1));
@@ -106,16 +109,22 @@ async fn an_unknown_service_is_a_clear_error() {
     };
 
     let error = connect("dns-srv://nowhere.example.org").await;
-    let said = error.to_string();
-    assert!(matches!(error, ClientError::Unreachable { .. }), "{said}");
+    let message = error.to_string();
     assert!(
-        said.contains("dns-srv://nowhere.example.org: the registry is down"),
-        "{said}"
+        matches!(error, ClientError::Unreachable { .. }),
+        "{message}"
+    );
+    assert!(
+        message.contains("dns-srv://nowhere.example.org: the registry is down"),
+        "{message}"
     );
 
-    registry.say(&[(0, 1)]);
-    let said = connect("dns-srv://nowhere.example.org").await.to_string();
-    assert!(said.contains("no server in the SRV records"), "{said}");
+    registry.set_records(&[(0, 1)]);
+    let message = connect("dns-srv://nowhere.example.org").await.to_string();
+    assert!(
+        message.contains("no server in the SRV records"),
+        "{message}"
+    );
 
     for wrong in [
         "dns-srv://",
@@ -207,7 +216,7 @@ async fn a_refreshed_list_applies_at_the_next_reconnect() {
     let server = start("");
     let [first, retired, added] = [(); 3].map(|()| Proxy::to(port(&server)));
     let registry = Registry::default();
-    registry.say(&[(first.port(), 1), (retired.port(), 2)]);
+    registry.set_records(&[(first.port(), 1), (retired.port(), 2)]);
     let builder = Client::builder()
         .srv_lookup(registry.clone())
         .srv_refresh(Duration::from_millis(5));
@@ -218,11 +227,11 @@ async fn a_refreshed_list_applies_at_the_next_reconnect() {
         }
     };
 
-    registry.say(&[(added.port(), 1)]);
-    registry.asked.lock().unwrap().clear();
+    registry.set_records(&[(added.port(), 1)]);
+    registry.lookups.lock().unwrap().clear();
     soon(
         "refresh",
-        wait_until(&|| registry.asked.lock().unwrap().len() >= 2),
+        wait_until(&|| registry.lookups.lock().unwrap().len() >= 2),
     )
     .await;
     assert_eq!(added.connections(), 0);
@@ -236,7 +245,7 @@ async fn a_refreshed_list_applies_at_the_next_reconnect() {
     client.close().await.unwrap();
     soon(
         "end of the refresh task",
-        wait_until(&|| Arc::strong_count(&registry.asked) == 1),
+        wait_until(&|| Arc::strong_count(&registry.lookups) == 1),
     )
     .await;
 }
