@@ -2,7 +2,7 @@
 //! docs/examples/configuration.md.
 //!
 //! ```text
-//! cargo run --release -p oxkeeper-recipes --example configuration [SERVERS [SECONDS BETWEEN STEPS]]
+//! cargo run --release -p oxkeeper-recipes --example configuration [SERVERS [PAUSE_SECONDS]]
 //! ```
 
 mod stage;
@@ -17,14 +17,14 @@ use tokio::task::JoinSet;
 const APPLICATIONS: [&str; 3] = ["web", "worker", "mailer"];
 
 /// An application's report that it has applied a configuration, or has failed.
-type Told = Result<(), ClientError>;
+type Report = Result<(), ClientError>;
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    stage::play("configuration", story).await
+    stage::run("configuration", example).await
 }
 
-async fn story(stage: Stage) -> Result<(), ClientError> {
+async fn example(stage: Stage) -> Result<(), ClientError> {
     let operator = Client::connect(&stage.servers).await?.at(&stage.dir)?;
     let (_, first) = operator
         .create("/config", "workers=4", CreateMode::Persistent)
@@ -32,22 +32,22 @@ async fn story(stage: Stage) -> Result<(), ClientError> {
 
     // In practice each is a separate process with its own session.
     let mut applications = JoinSet::new();
-    let (tell, mut told) = channel(APPLICATIONS.len());
+    let (reporter, mut reports) = channel(APPLICATIONS.len());
     for name in APPLICATIONS {
         let stage = stage.clone();
-        let tell = tell.clone();
+        let reporter = reporter.clone();
         applications.spawn(async move {
-            let ended = application(name, stage, &tell).await;
+            let ended = application(name, stage, &reporter).await;
             // The receiver is gone if the example has ended early.
-            let _ = tell.send(ended).await;
+            let _ = reporter.send(ended).await;
         });
     }
-    all_have_said_so(&mut told).await?;
+    wait_for_reports(&mut reports).await?;
     stage.pause().await;
 
     println!("operator: sets workers=8");
     operator.set("/config", "workers=8", first.version).await?;
-    all_have_said_so(&mut told).await?;
+    wait_for_reports(&mut reports).await?;
     stage.pause().await;
 
     // A versioned write fails instead of overwriting a change that its client has not seen.
@@ -64,18 +64,18 @@ async fn story(stage: Stage) -> Result<(), ClientError> {
         String::from_utf8_lossy(&text)
     );
     operator.set("/config", "workers=9", newest.version).await?;
-    all_have_said_so(&mut told).await?;
+    wait_for_reports(&mut reports).await?;
     stage.pause().await;
 
     println!("operator: removes the configuration");
     operator.delete("/config", -1).await?;
-    all_have_said_so(&mut told).await?;
+    wait_for_reports(&mut reports).await?;
     while applications.join_next().await.is_some() {}
     operator.close().await
 }
 
 /// Reads the configuration, and rereads it after each change, until it is deleted.
-async fn application(name: &str, stage: Stage, tell: &Sender<Told>) -> Told {
+async fn application(name: &str, stage: Stage, reporter: &Sender<Report>) -> Report {
     let client = Client::connect(&stage.servers).await?.at(&stage.dir)?;
     // Makes earlier writes of other clients visible, whichever server this session is on.
     client.sync("/").await?;
@@ -95,7 +95,7 @@ async fn application(name: &str, stage: Stage, tell: &Sender<Told>) -> Told {
                 );
                 used = Some(stat.version);
                 // The receiver is gone if the example has ended early.
-                let _ = tell.send(Ok(())).await;
+                let _ = reporter.send(Ok(())).await;
             }
             Err(error) if error.is(ErrorCode::NoNode) => {
                 println!("{name}: configuration deleted, exiting");
@@ -111,11 +111,12 @@ async fn application(name: &str, stage: Stage, tell: &Sender<Told>) -> Told {
 }
 
 /// Waits for a report from each application.
-async fn all_have_said_so(told: &mut Receiver<Told>) -> Told {
+async fn wait_for_reports(reports: &mut Receiver<Report>) -> Report {
     for _ in APPLICATIONS {
-        told.recv()
+        reports
+            .recv()
             .await
-            .expect("the story holds a sender itself")?;
+            .expect("the example holds a sender itself")?;
     }
     Ok(())
 }

@@ -2,7 +2,7 @@
 //! docs/examples/load_balancing.md.
 //!
 //! ```text
-//! cargo run --release -p oxkeeper-recipes --example load_balancing [SERVERS [SECONDS BETWEEN STEPS]]
+//! cargo run --release -p oxkeeper-recipes --example load_balancing [SERVERS [PAUSE_SECONDS]]
 //! ```
 
 mod stage;
@@ -20,10 +20,10 @@ type Failure = Box<dyn Error + Send + Sync>;
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    stage::play("load_balancing", story).await
+    stage::run("load_balancing", example).await
 }
 
-async fn story(stage: Stage) -> Result<(), Failure> {
+async fn example(stage: Stage) -> Result<(), Failure> {
     let client = Client::connect(&stage.servers).await?.at(&stage.dir)?;
     client.create(SERVERS, "", CreateMode::Persistent).await?;
 
@@ -133,9 +133,9 @@ async fn loads(client: &Client) -> Result<Vec<(u64, String, Stat)>, ClientError>
             })
             .fetch()
     };
-    let answers = retry(read_all).await?;
+    let results = retry(read_all).await?;
 
-    let load = |(name, answer): (&String, ReadAnswer)| match answer {
+    let load = |(name, result): (&String, ReadAnswer)| match result {
         ReadAnswer::Data(count, stat) => Some((
             String::from_utf8_lossy(&count).parse().ok()?,
             name.clone(),
@@ -144,7 +144,7 @@ async fn loads(client: &Client) -> Result<Vec<(u64, String, Stat)>, ClientError>
         // It was deleted after the listing.
         _ => None,
     };
-    Ok(names.iter().zip(answers).filter_map(load).collect())
+    Ok(names.iter().zip(results).filter_map(load).collect())
 }
 
 fn shown(loads: &[(u64, String, Stat)]) -> String {

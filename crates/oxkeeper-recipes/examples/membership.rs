@@ -2,7 +2,7 @@
 //! docs/examples/membership.md.
 //!
 //! ```text
-//! cargo run --release -p oxkeeper-recipes --example membership [SERVERS [SECONDS BETWEEN STEPS]]
+//! cargo run --release -p oxkeeper-recipes --example membership [SERVERS [PAUSE_SECONDS]]
 //! ```
 //!
 //! The members are processes: this program again, started with three arguments (servers, directory,
@@ -26,11 +26,11 @@ const SESSION: Duration = Duration::from_secs(4);
 async fn main() -> ExitCode {
     match std::env::args().skip(1).collect::<Vec<_>>().as_slice() {
         [servers, dir, name] => stage::end(name, member(servers, dir, name).await),
-        _ => stage::play("membership", story).await,
+        _ => stage::run("membership", example).await,
     }
 }
 
-async fn story(stage: Stage) -> Result<(), Box<dyn Error>> {
+async fn example(stage: Stage) -> Result<(), Box<dyn Error>> {
     let mut cluster = Cluster::observe(&stage).await?;
 
     let mut alice = start(&stage, "alice")?;

@@ -2,7 +2,7 @@
 //! docs/examples/naming.md.
 //!
 //! ```text
-//! cargo run --release -p oxkeeper-recipes --example naming [SERVERS [SECONDS BETWEEN STEPS]]
+//! cargo run --release -p oxkeeper-recipes --example naming [SERVERS [PAUSE_SECONDS]]
 //! ```
 
 mod stage;
@@ -13,10 +13,10 @@ use std::process::ExitCode;
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    stage::play("naming", story).await
+    stage::run("naming", example).await
 }
 
-async fn story(stage: Stage) -> Result<(), ClientError> {
+async fn example(stage: Stage) -> Result<(), ClientError> {
     let client = Client::connect(&stage.servers).await?.at(&stage.dir)?;
     client.create("/names", "", CreateMode::Persistent).await?;
 

@@ -1,7 +1,7 @@
 //! Servers come and go, and their clients follow. See docs/examples/servers_come_and_go.md.
 //!
 //! ```text
-//! cargo run --release -p oxkeeper-recipes --example servers_come_and_go [SERVERS [SECONDS BETWEEN STEPS]]
+//! cargo run --release -p oxkeeper-recipes --example servers_come_and_go [SERVERS [PAUSE_SECONDS]]
 //! ```
 //!
 //! The example's servers are ZooKeeper clients too. Each server and each client has its own
@@ -27,10 +27,10 @@ type Failure = Box<dyn Error + Send + Sync>;
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    stage::play("servers_come_and_go", story).await
+    stage::run("servers_come_and_go", example).await
 }
 
-async fn story(stage: Stage) -> Result<(), Failure> {
+async fn example(stage: Stage) -> Result<(), Failure> {
     let root = connect(&stage).await?;
     root.create(ROOT, "server root znode", CreateMode::Persistent)
         .await?;
@@ -40,29 +40,29 @@ async fn story(stage: Stage) -> Result<(), Failure> {
         servers.push(start_server(&stage, host).await?);
     }
 
-    let (tell, mut told) = channel(CLIENTS.len());
+    let (reporter, mut reports) = channel(CLIENTS.len());
     let mut clients = Vec::new();
     for host in CLIENTS {
         let client = connect(&stage).await?;
         let followed = client.clone();
-        let tell = tell.clone();
+        let reporter = reporter.clone();
         tokio::spawn(async move {
-            let ended = follow(followed, host, &tell).await;
+            let ended = follow(followed, host, &reporter).await;
             // The receiver is gone once the example has ended.
-            let _ = tell.send(ended).await;
+            let _ = reporter.send(ended).await;
         });
         clients.push(client);
     }
-    all_have_the_list(&mut told).await?;
+    all_have_the_list(&mut reports).await?;
     stage.pause().await;
 
     println!("【server {}】server off line", SERVERS[0]);
     servers.remove(0).close().await?;
-    all_have_the_list(&mut told).await?;
+    all_have_the_list(&mut reports).await?;
     stage.pause().await;
 
     servers.push(start_server(&stage, SERVERS[0]).await?);
-    all_have_the_list(&mut told).await?;
+    all_have_the_list(&mut reports).await?;
 
     for session in clients.iter().chain(&servers).chain([&root]) {
         session.close().await?;
@@ -101,7 +101,7 @@ async fn start_server(stage: &Stage, host: &str) -> Result<Client, Failure> {
 async fn follow(
     client: Client,
     host: &str,
-    tell: &Sender<Result<(), Failure>>,
+    reporter: &Sender<Result<(), Failure>>,
 ) -> Result<(), Failure> {
     let mut changes = client.watch(ROOT).children().await?;
     loop {
@@ -114,7 +114,7 @@ async fn follow(
                 return Err(format!("【client {host}】get server list error: {error}").into());
             }
         }
-        let _ = tell.send(Ok(())).await;
+        let _ = reporter.send(Ok(())).await;
 
         // A gap means that there may have been a change while there was no connection.
         if changes.next().await.is_none() {
@@ -138,7 +138,7 @@ async fn server_list(client: &Client) -> Result<Vec<String>, ClientError> {
             .fetch()
     };
 
-    let address = |answer| match answer {
+    let address = |result| match result {
         ReadAnswer::Data(host, _) => Some(String::from_utf8_lossy(&host).into_owned()),
         // It was deleted after the listing; the next event reports that.
         _ => None,
@@ -150,11 +150,12 @@ async fn server_list(client: &Client) -> Result<Vec<String>, ClientError> {
         .collect())
 }
 
-async fn all_have_the_list(told: &mut Receiver<Result<(), Failure>>) -> Result<(), Failure> {
+async fn all_have_the_list(reports: &mut Receiver<Result<(), Failure>>) -> Result<(), Failure> {
     for _ in CLIENTS {
-        told.recv()
+        reports
+            .recv()
             .await
-            .expect("the story holds a sender itself")?;
+            .expect("the example holds a sender itself")?;
     }
     Ok(())
 }

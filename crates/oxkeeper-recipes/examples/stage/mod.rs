@@ -28,9 +28,9 @@ impl Stage {
 }
 
 /// Runs the example `name`. The exit status is 1 after an error.
-pub(crate) async fn play<E: Display + From<ClientError>>(
+pub(crate) async fn run<E: Display + From<ClientError>>(
     name: &str,
-    story: impl AsyncFnOnce(Stage) -> Result<(), E>,
+    example: impl AsyncFnOnce(Stage) -> Result<(), E>,
 ) -> ExitCode {
     let mut arguments = std::env::args().skip(1);
     let servers = arguments.next().unwrap_or_else(|| QUICK_START.to_string());
@@ -44,14 +44,14 @@ pub(crate) async fn play<E: Display + From<ClientError>>(
         return ExitCode::FAILURE;
     };
 
-    end(name, on_stage(name, servers, pause, story).await)
+    end(name, run_under_parent(name, servers, pause, example).await)
 }
 
-async fn on_stage<E: From<ClientError>>(
+async fn run_under_parent<E: From<ClientError>>(
     name: &str,
     servers: String,
     pause: Duration,
-    story: impl AsyncFnOnce(Stage) -> Result<(), E>,
+    example: impl AsyncFnOnce(Stage) -> Result<(), E>,
 ) -> Result<(), E> {
     eprintln!("{name}: connecting to {servers}");
     let client = Client::connect(&servers).await?;
@@ -60,16 +60,16 @@ async fn on_stage<E: From<ClientError>>(
         .await?;
     eprintln!("{name}: working under {dir}");
 
-    let told = story(Stage {
+    let result = example(Stage {
         servers,
         dir: dir.clone(),
         pause,
     })
     .await;
 
-    let tidied = client.delete_all(&dir).await;
+    let cleanup = client.delete_all(&dir).await;
     client.close().await?;
-    told.and(Ok(tidied?))
+    result.and(Ok(cleanup?))
 }
 
 /// Prints any error to stderr, and returns the exit status.
