@@ -16,20 +16,20 @@ const REMOTE_ADDRESSES: [SocketAddr; 2] = [
 /// The source address of the default route, or empty if the host has only loopback. It uses an
 /// unused socket instead of a name lookup, which could be slow.
 pub(crate) fn local() -> Vec<u8> {
-    let towards = |afar: &SocketAddr| {
-        let any: SocketAddr = if afar.is_ipv4() {
+    let source_for = |remote: &SocketAddr| {
+        let any: SocketAddr = if remote.is_ipv4() {
             (Ipv4Addr::UNSPECIFIED, 0).into()
         } else {
             (Ipv6Addr::UNSPECIFIED, 0).into()
         };
         let socket = UdpSocket::bind(any).ok()?;
-        socket.connect(afar).ok()?;
+        socket.connect(remote).ok()?;
         socket.local_addr().ok()
     };
 
     REMOTE_ADDRESSES
         .iter()
-        .find_map(towards)
+        .find_map(source_for)
         .map_or(Vec::new(), |address| address.ip().to_string().into_bytes())
 }
 

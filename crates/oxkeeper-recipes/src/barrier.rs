@@ -8,7 +8,7 @@ use crate::cleanup;
 use crate::core::is_certain;
 use crate::deadline::Deadline;
 use crate::paths::child;
-use crate::retry::{create, delete, until_answered};
+use crate::retry::{create, delete, until_response};
 use oxkeeper_client::{Client, ClientError, CreateMode, ErrorCode};
 use std::time::{Duration, Instant};
 use uuid::Uuid;
@@ -64,7 +64,7 @@ impl Barrier {
     /// Waits until the barrier is not set. Fails if the session ends. Cancel safe.
     pub async fn wait(&self) -> Result<(), ClientError> {
         loop {
-            match until_answered(|| self.client.exists_and_watch(&self.path)).await? {
+            match until_response(|| self.client.exists_and_watch(&self.path)).await? {
                 (None, _) => return Ok(()),
                 (Some(_), changed) => drop(changed.await?),
             }
@@ -137,8 +137,8 @@ impl DoubleBarrier {
         loop {
             // Set the watch before counting, so that a later arrival of the last member is not
             // missed.
-            let (is_ready, changed) =
-                until_answered(|| self.client.exists_and_watch(&ready)).await?;
+            let (ready_stat, changed) =
+                until_response(|| self.client.exists_and_watch(&ready)).await?;
             create(
                 &self.client,
                 &member.node(),
@@ -147,10 +147,10 @@ impl DoubleBarrier {
             )
             .await?;
 
-            if is_ready.is_some() {
+            if ready_stat.is_some() {
                 return Ok(Some(member));
             }
-            if member.all().await?.len() >= self.members {
+            if member.members().await?.len() >= self.members {
                 create(
                     &self.client,
                     &ready,
@@ -162,7 +162,7 @@ impl DoubleBarrier {
             }
 
             if deadline.wait(changed).await.transpose()?.is_none() {
-                return member.go().await.map(|()| None);
+                return member.delete_node().await.map(|()| None);
             }
         }
     }
@@ -187,8 +187,8 @@ impl Member {
     }
 
     /// The sorted names of the members that have entered.
-    async fn all(&self) -> Result<Vec<String>, ClientError> {
-        match until_answered(|| self.client.children(&self.dir)).await {
+    async fn members(&self) -> Result<Vec<String>, ClientError> {
+        match until_response(|| self.client.children(&self.dir)).await {
             Ok((mut names, _)) => {
                 names.retain(|name| name != READY);
                 names.sort();
@@ -212,7 +212,7 @@ impl Member {
     /// others watch it.
     pub async fn leave(mut self) -> Result<(), ClientError> {
         loop {
-            let names = self.all().await?;
+            let names = self.members().await?;
             let (Some(first), Some(last)) = (names.first(), names.last()) else {
                 break;
             };
@@ -221,21 +221,21 @@ impl Member {
                 break;
             }
 
-            let (there, gone) =
-                until_answered(|| self.client.exists_and_watch(&self.path(awaited))).await?;
+            let (stat, changed) =
+                until_response(|| self.client.exists_and_watch(&self.path(awaited))).await?;
             if *first != self.name {
-                self.go().await?;
+                self.delete_node().await?;
             }
-            if there.is_some() {
-                drop(gone.await?);
+            if stat.is_some() {
+                drop(changed.await?);
             }
         }
 
-        self.go().await?;
+        self.delete_node().await?;
         delete(&self.client, &self.path(READY)).await
     }
 
-    async fn go(&mut self) -> Result<(), ClientError> {
+    async fn delete_node(&mut self) -> Result<(), ClientError> {
         if !self.gone {
             delete(&self.client, &self.node()).await?;
             self.gone = true;

@@ -110,7 +110,7 @@ impl Handle {
 
     fn events(self: &Arc<Handle>, waiting_max: usize) -> CacheEvents {
         CacheEvents {
-            id: self.shared.follow(waiting_max),
+            id: self.shared.subscribe(waiting_max),
             handle: self.clone(),
         }
     }
@@ -149,7 +149,9 @@ impl fmt::Debug for Handle {
 /// while let Some(event) = events.next().await {
 ///     match event {
 ///         CacheEvent::Created(node) => println!("new: {}", node.path),
-///         CacheEvent::Changed { before, after } => println!("{}: {:?} to {:?}", after.path, before.data, after.data),
+///         CacheEvent::Changed { before, after } => {
+///             println!("{}: {:?} to {:?}", after.path, before.data, after.data)
+///         }
 ///         CacheEvent::Deleted(node) => println!("gone: {}", node.path),
 ///         CacheEvent::Everything(nodes) => println!("all: {}", nodes.len()),
 ///         CacheEvent::State(state) => println!("{state:?}"),
@@ -309,6 +311,6 @@ impl Stream for CacheEvents {
 
 impl Drop for CacheEvents {
     fn drop(&mut self) {
-        self.handle.shared.forget(self.id);
+        self.handle.shared.unsubscribe(self.id);
     }
 }

@@ -20,7 +20,8 @@ pub struct Contender {
 pub(crate) fn sequence(name: &str) -> Option<i32> {
     let digits = name.bytes().rev().take_while(u8::is_ascii_digit).count();
     let before = &name[..name.len() - digits];
-    if digits >= DIGITS - 1 && (before.ends_with("--") || before.ends_with("_-")) {
+    let is_negative = digits >= DIGITS - 1 && (before.ends_with("--") || before.ends_with("_-"));
+    if is_negative {
         return name[before.len() - 1..].parse().ok();
     }
 

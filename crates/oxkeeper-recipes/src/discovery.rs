@@ -86,7 +86,11 @@ pub struct Found<T> {
 /// # async fn example() -> Result<(), oxkeeper_recipes::DiscoveryError> {
 /// let client = Client::connect("127.0.0.1:2181").await?;
 /// let discovery = ServiceDiscovery::new(&client, "/services");
-/// let web = ServiceInstance { port: Some(8080), payload: Some(Load { weight: 3 }), ..ServiceInstance::new("web") };
+/// let web = ServiceInstance {
+///     port: Some(8080),
+///     payload: Some(Load { weight: 3 }),
+///     ..ServiceInstance::new("web")
+/// };
 /// let registration = discovery.register(web).await?;
 /// for web in discovery.instances("web").await?.instances {
 ///     println!("{:?}:{:?}", web.address, web.port);
@@ -178,20 +182,20 @@ impl<T: DeserializeOwned> ServiceDiscovery<T> {
             unreadable: Vec::new(),
         };
 
-        let asked: Vec<_> = ids
+        let requests: Vec<_> = ids
             .iter()
             .map(|id| self.client.get(&self.path(name, id)))
             .collect();
-        for (id, asked) in ids.iter().zip(asked) {
-            let answer = match asked.await {
+        for (id, request) in ids.iter().zip(requests) {
+            let response = match request.await {
                 Err(ClientError::ConnectionLost { .. }) => {
                     retry(|| self.client.get(&self.path(name, id))).await
                 }
-                answer => answer,
+                response => response,
             };
-            match answer {
+            match response {
                 Err(error) if error.is(ErrorCode::NoNode) => {}
-                answer => match self.read(self.path(name, id), &answer?.0) {
+                response => match self.read(self.path(name, id), &response?.0) {
                     Ok(instance) => found.instances.push(instance),
                     Err(unreadable) => found.unreadable.push(unreadable),
                 },
@@ -211,7 +215,7 @@ impl<T: DeserializeOwned> ServiceDiscovery<T> {
         let path = self.path(name, id);
         match retry(|| self.client.get(&path)).await {
             Err(error) if error.is(ErrorCode::NoNode) => Ok(None),
-            answer => Ok(Some(self.read(path, &answer?.0)?)),
+            response => Ok(Some(self.read(path, &response?.0)?)),
         }
     }
 
@@ -253,15 +257,11 @@ impl<T: Serialize> ServiceDiscovery<T> {
             self.delete(&path).await?;
         }
 
-        let maintainer = Maintainer::new(&self.client, &path, mode.into()).with_unique_name();
-        let node = PersistentNode::begin(
-            if mode.is_ephemeral() {
-                maintainer
-            } else {
-                maintainer.without_deletion()
-            },
-            &data,
-        );
+        let mut maintainer = Maintainer::new(&self.client, &path, mode.into()).with_unique_name();
+        if !mode.is_ephemeral() {
+            maintainer = maintainer.without_deletion();
+        }
+        let node = PersistentNode::begin(maintainer, &data);
 
         let registration = Registration {
             discovery: self.clone(),
@@ -296,7 +296,10 @@ impl<T: Serialize> ServiceDiscovery<T> {
 /// ```no_run
 /// # use oxkeeper_recipes::{DiscoveryError, Registration};
 /// # async fn example(mut registration: Registration<String>) -> Result<(), DiscoveryError> {
-/// let busy = oxkeeper_recipes::ServiceInstance { payload: Some("busy".to_string()), ..registration.instance().clone() };
+/// let busy = oxkeeper_recipes::ServiceInstance {
+///     payload: Some("busy".to_string()),
+///     ..registration.instance().clone()
+/// };
 /// registration.update(busy).await?;
 /// # Ok(())
 /// # }
@@ -332,8 +335,8 @@ impl<T: Serialize> Registration<T> {
     /// Updates the instance; its name and id must not change. If cancelled, the update is still
     /// written, but [`Registration::instance`] keeps the old value.
     pub async fn update(&mut self, instance: ServiceInstance<T>) -> Result<(), DiscoveryError> {
-        let [expected, got] = [&self.instance, &instance]
-            .map(|instance| format!("{}/{}", instance.name, instance.id));
+        let expected = format!("{}/{}", self.instance.name, self.instance.id);
+        let got = format!("{}/{}", instance.name, instance.id);
         if expected != got {
             return Err(DiscoveryError::OtherInstance { expected, got });
         }

@@ -36,7 +36,7 @@ pub(crate) async fn drive_until<M: Machine>(
             Step::Wait => {
                 let watch = watch
                     .take()
-                    .expect("a machine that waits has asked for a watch just before");
+                    .expect("a machine sets a watch before it waits");
                 let Some(event) = deadline.wait(watch).await else {
                     return Ok(None);
                 };

@@ -51,7 +51,7 @@ mod barrier;
 mod cache;
 mod cleanup;
 mod contenders;
-#[expect(missing_docs, reason = "for simulators; most names say what they are")]
+#[expect(missing_docs, reason = "low-level API for simulators")]
 pub mod core;
 mod deadline;
 mod discovery;

@@ -62,8 +62,8 @@ pub enum NodeState {
 #[derive(Debug)]
 pub struct PersistentNode {
     /// Dropping it stops the task.
-    wish: watch::Sender<Desired>,
-    told: watch::Receiver<Status>,
+    desired: watch::Sender<Desired>,
+    status: watch::Receiver<Status>,
     task: JoinHandle<Result<(), ClientError>>,
 }
 
@@ -89,8 +89,10 @@ impl PersistentNode {
     /// # use oxkeeper_client::{Client, CreateMode};
     /// # async fn example(client: Client) -> Result<(), oxkeeper_client::ClientError> {
     /// # use oxkeeper_recipes::PersistentNode;
-    /// let node = PersistentNode::start_protected(&client, "/line/n-", "", CreateMode::EphemeralSequential);
-    /// println!("{}", node.created().await?); // /line/_c_53345f98-9423-4e0c-a7b5-9f819e3ec2e1-n-0000000003
+    /// let mode = CreateMode::EphemeralSequential;
+    /// let node = PersistentNode::start_protected(&client, "/line/n-", "", mode);
+    /// // Prints /line/_c_53345f98-9423-4e0c-a7b5-9f819e3ec2e1-n-0000000003
+    /// println!("{}", node.created().await?);
     /// # Ok(())
     /// # }
     /// ```
@@ -112,60 +114,60 @@ impl PersistentNode {
     }
 
     pub(crate) fn begin(maintainer: Maintainer, data: &[u8]) -> PersistentNode {
-        let (wish, wished) = watch::channel(Desired {
+        let (desired, desired_receiver) = watch::channel(Desired {
             data: data.to_vec(),
             version: 0,
         });
-        let (tell, told) = watch::channel(Status::default());
+        let (status_sender, status) = watch::channel(Status::default());
         PersistentNode {
-            wish,
-            told,
-            task: tokio::spawn(maintainer.run(wished, tell)),
+            desired,
+            status,
+            task: tokio::spawn(maintainer.run(desired_receiver, status_sender)),
         }
     }
 
     /// Waits until the node has been created or adopted, and returns its path. Fails if maintenance
     /// stops first. Cancel safe.
     pub async fn created(&self) -> Result<String, ClientError> {
-        self.until(|told| told.path.clone().map(Ok)).await
+        self.until(|status| status.path.clone().map(Ok)).await
     }
 
     /// The node's path, including any sequence number, or `None` before it is created.
     pub fn path(&self) -> Option<String> {
-        self.told.borrow().path.clone()
+        self.status.borrow().path.clone()
     }
 
     /// The node's current state.
     pub fn state(&self) -> NodeState {
-        self.told.borrow().state.clone()
+        self.status.borrow().state.clone()
     }
 
     /// Returns the node's state changes, starting with the current state.
     pub fn states(&self) -> NodeStates {
         NodeStates {
-            told: self.told.clone(),
+            status: self.status.clone(),
             last: None,
         }
     }
 
     /// The most recently requested data.
     pub fn data(&self) -> Vec<u8> {
-        self.wish.borrow().data.clone()
+        self.desired.borrow().data.clone()
     }
 
     /// Sets the data and waits until it, or a later value, is written. Fails if the server rejects
     /// the write or maintenance has stopped. If cancelled, the data is still written.
     pub async fn set_data(&self, data: impl AsRef<[u8]>) -> Result<(), ClientError> {
         let mut version = 0;
-        self.wish.send_modify(|wish| {
-            wish.version += 1;
-            version = wish.version;
-            wish.data = data.as_ref().to_vec();
+        self.desired.send_modify(|desired| {
+            desired.version += 1;
+            version = desired.version;
+            desired.data = data.as_ref().to_vec();
         });
 
-        self.until(|told| match &told.refused {
+        self.until(|status| match &status.refused {
             Some((refused, error)) if *refused == version => Some(Err(error.clone())),
-            _ => (told.written >= version).then_some(Ok(())),
+            _ => (status.written >= version).then_some(Ok(())),
         })
         .await
     }
@@ -173,7 +175,7 @@ impl PersistentNode {
     /// Deletes the node and waits for the deletion. After an error, the node may still exist. If
     /// cancelled, it is deleted in the background.
     pub async fn close(self) -> Result<(), ClientError> {
-        drop(self.wish);
+        drop(self.desired);
         // The task is cancelled only with its runtime, which ends the session too.
         self.task.await.unwrap_or(Ok(()))
     }
@@ -182,10 +184,10 @@ impl PersistentNode {
         &self,
         mut check: impl FnMut(&Status) -> Option<Result<T, ClientError>>,
     ) -> Result<T, ClientError> {
-        let mut told = self.told.clone();
+        let mut status = self.status.clone();
         loop {
             {
-                let now = told.borrow_and_update();
+                let now = status.borrow_and_update();
                 if let Some(result) = check(&now) {
                     return result;
                 }
@@ -193,7 +195,7 @@ impl PersistentNode {
                     return Err(error.clone());
                 }
             }
-            if told.changed().await.is_err() {
+            if status.changed().await.is_err() {
                 return Err(ClientError::Closed);
             }
         }
@@ -213,7 +215,7 @@ impl PersistentNode {
 /// ```
 #[derive(Clone, Debug)]
 pub struct NodeStates {
-    told: watch::Receiver<Status>,
+    status: watch::Receiver<Status>,
     last: Option<NodeState>,
 }
 
@@ -222,12 +224,12 @@ impl NodeStates {
     /// has stopped. Cancel safe.
     pub async fn next(&mut self) -> Option<NodeState> {
         loop {
-            let state = self.told.borrow_and_update().state.clone();
+            let state = self.status.borrow_and_update().state.clone();
             if self.last.as_ref() != Some(&state) {
                 self.last = Some(state.clone());
                 return Some(state);
             }
-            self.told.changed().await.ok()?;
+            self.status.changed().await.ok()?;
         }
     }
 }
@@ -243,7 +245,8 @@ impl NodeStates {
 /// use std::time::Duration;
 ///
 /// # async fn example(client: oxkeeper_client::Client) -> Result<(), oxkeeper_client::ClientError> {
-/// let job = PersistentTtlNode::start(&client, "/jobs/nightly", "running", Duration::from_secs(600));
+/// let ttl = Duration::from_secs(600);
+/// let job = PersistentTtlNode::start(&client, "/jobs/nightly", "running", ttl);
 /// job.created().await?;
 /// # Ok(())
 /// # }
@@ -269,12 +272,12 @@ impl PersistentTtlNode {
             data.as_ref(),
         );
 
-        let (tell, touched) = watch::channel(Ok(()));
+        let (results, touched) = watch::channel(Ok(()));
         let task = tokio::spawn(keep_touching(
             client.clone(),
             child(path, TOUCHED),
             options,
-            tell,
+            results,
         ));
         PersistentTtlNode {
             node,
@@ -321,7 +324,7 @@ async fn keep_touching(
     client: Client,
     path: String,
     options: NodeOptions,
-    tell: watch::Sender<Result<(), ClientError>>,
+    results: watch::Sender<Result<(), ClientError>>,
 ) {
     let pause = (options.ttl.unwrap_or_default() / TOUCHES_PER_TTL).max(Duration::from_millis(1));
     loop {
@@ -335,7 +338,7 @@ async fn keep_touching(
             touched = touch(&client, &path, &options).await;
         }
 
-        tell.send_modify(|last| *last = touched);
+        results.send_modify(|last| *last = touched);
         if client.current_state().is_final() {
             return;
         }

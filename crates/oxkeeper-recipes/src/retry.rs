@@ -3,12 +3,12 @@
 use oxkeeper_client::{Client, ClientError, CreateMode, ErrorCode};
 
 /// Retries until the server responds or the session ends. Only for idempotent requests.
-pub(crate) async fn until_answered<T, F>(mut ask: impl FnMut() -> F) -> Result<T, ClientError>
+pub(crate) async fn until_response<T, F>(mut request: impl FnMut() -> F) -> Result<T, ClientError>
 where
     F: Future<Output = Result<T, ClientError>>,
 {
     loop {
-        match ask().await {
+        match request().await {
             Err(error) if error.is_of_the_connection() => {}
             result => return result,
         }
@@ -24,7 +24,7 @@ pub(crate) async fn create(
     mode: CreateMode,
 ) -> Result<bool, ClientError> {
     loop {
-        match until_answered(|| client.create(path, data, mode)).await {
+        match until_response(|| client.create(path, data, mode)).await {
             Ok(_) => return Ok(true),
             Err(error) if error.is(ErrorCode::NodeExists) => return Ok(false),
             Err(error) if error.is(ErrorCode::NoNode) => {
@@ -33,7 +33,7 @@ pub(crate) async fn create(
                 if parent == "/" {
                     return Err(error);
                 }
-                until_answered(|| crate::parents::create(client, parent)).await?;
+                until_response(|| crate::parents::create(client, parent)).await?;
             }
             Err(error) => return Err(error),
         }
@@ -42,7 +42,7 @@ pub(crate) async fn create(
 
 /// Deletes a node that may be gone already.
 pub(crate) async fn delete(client: &Client, path: &str) -> Result<(), ClientError> {
-    match until_answered(|| client.delete(path, -1)).await {
+    match until_response(|| client.delete(path, -1)).await {
         Err(error) if error.is(ErrorCode::NoNode) => Ok(()),
         result => result,
     }

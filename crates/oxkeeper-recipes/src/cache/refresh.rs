@@ -39,7 +39,7 @@ pub(crate) struct Refresher {
     due: Due,
     /// Connected to a server with a quorum.
     connected: bool,
-    /// The server is older than 3.6 and has no multiRead.
+    /// The server is older than 3.6 and has no multiRead, or has rejected one as too large.
     one_by_one: bool,
 }
 
@@ -50,18 +50,18 @@ struct Due {
     paths: BTreeSet<String>,
     /// Any response is needed: the first one on a connection shows whether the watches have missed
     /// events.
-    answer: bool,
+    round_trip: bool,
 }
 
 impl Due {
     fn is_empty(&self) -> bool {
-        !self.everything && !self.answer && self.paths.is_empty()
+        !self.everything && !self.round_trip && self.paths.is_empty()
     }
 }
 
 /// The input that starts a batch.
 enum Notification {
-    Of(Option<Watched>),
+    Watch(Option<Watched>),
     State(Option<SessionState>),
 }
 
@@ -90,7 +90,7 @@ impl Refresher {
         let mut states = self.client.state();
         let error = loop {
             let result = match self.watch().await {
-                Ok(stream) => self.keep(stream, &mut states).await,
+                Ok(stream) => self.follow(stream, &mut states).await,
                 Err(error) => Err(error),
             };
             match result {
@@ -120,20 +120,20 @@ impl Refresher {
     }
 
     /// Runs until the stream ends.
-    async fn keep(
+    async fn follow(
         &mut self,
         mut stream: WatchStream,
         states: &mut StateStream,
     ) -> Result<(), ClientError> {
         loop {
             for _ in 0..EVENTS_PER_TURN {
-                let heard = tokio::select! {
+                let notification = tokio::select! {
                     biased;
                     state = states.next() => Notification::State(state),
-                    watched = stream.next() => Notification::Of(watched),
+                    watched = stream.next() => Notification::Watch(watched),
                     () = ready(()) => break,
                 };
-                if !self.note(heard) {
+                if !self.note(notification) {
                     return self.ended().await;
                 }
             }
@@ -149,11 +149,11 @@ impl Refresher {
                 self.shared.set_state(CacheState::Whole);
             }
 
-            let heard = tokio::select! {
+            let notification = tokio::select! {
                 state = states.next() => Notification::State(state),
-                watched = stream.next() => Notification::Of(watched),
+                watched = stream.next() => Notification::Watch(watched),
             };
-            if !self.note(heard) {
+            if !self.note(notification) {
                 return self.ended().await;
             }
         }
@@ -169,24 +169,24 @@ impl Refresher {
     }
 
     /// Returns false if the input has ended.
-    fn note(&mut self, heard: Notification) -> bool {
-        match heard {
-            Notification::Of(Some(Watched::Event(event))) => {
+    fn note(&mut self, notification: Notification) -> bool {
+        match notification {
+            Notification::Watch(Some(Watched::Event(event))) => {
                 self.due.paths.insert(event.path);
             }
-            Notification::Of(Some(Watched::Gap)) => {
+            Notification::Watch(Some(Watched::Gap)) => {
                 self.due.everything = true;
                 self.shared.set_state(CacheState::MayBeStale);
             }
             Notification::State(Some(state)) if !state.is_final() => {
                 self.connected = state == SessionState::Connected;
                 if self.connected {
-                    self.due.answer = true;
+                    self.due.round_trip = true;
                 } else {
                     self.shared.set_state(CacheState::MayBeStale);
                 }
             }
-            Notification::State(_) | Notification::Of(None) => return false,
+            Notification::State(_) | Notification::Watch(None) => return false,
         }
         true
     }
@@ -211,7 +211,7 @@ impl Refresher {
 
         // The unfinished reads join the next batch.
         self.due.everything |= due.everything;
-        self.due.answer |= due.answer;
+        self.due.round_trip |= due.round_trip;
         self.due.paths.extend(due.paths);
 
         Ok(match result {
@@ -252,7 +252,7 @@ impl Refresher {
     async fn read_nodes(&mut self, paths: &[String]) -> Result<Vec<String>, ClientError> {
         let shared = self.shared.clone();
         let mut parents = Vec::new();
-        self.read(paths, Read::Node, |path, answer| match answer {
+        self.read(paths, Read::Node, |path, result| match result {
             ReadAnswer::Data(data, stat) => {
                 shared.change(|tree| tree.put(path, data, stat));
                 if stat.num_children > 0 {
@@ -271,7 +271,7 @@ impl Refresher {
     async fn read_lists(&mut self, parents: &[String]) -> Result<Vec<String>, ClientError> {
         let shared = self.shared.clone();
         let mut below = Vec::new();
-        self.read(parents, Read::Children, |path, answer| match answer {
+        self.read(parents, Read::Children, |path, result| match result {
             ReadAnswer::Children(names) => {
                 below.extend(names.iter().map(|name| child(path, name)));
                 let names = names.into_iter().collect();
@@ -290,55 +290,45 @@ impl Refresher {
         what: Read,
         mut take: impl FnMut(&str, ReadAnswer),
     ) -> Result<(), ClientError> {
-        let mut asked = 0;
+        let mut sent = 0;
         let mut done = 0;
-        let mut under_way = VecDeque::new();
+        let mut in_flight = VecDeque::new();
 
         loop {
-            while under_way.len() < READS_AT_ONCE && asked < paths.len() {
+            while in_flight.len() < READS_AT_ONCE && sent < paths.len() {
                 let count = if self.one_by_one {
                     1
                 } else {
-                    NODES_PER_READ.min(paths.len() - asked)
+                    NODES_PER_READ.min(paths.len() - sent)
                 };
-                under_way.push_back((count, self.ask(&paths[asked..][..count], what)));
-                asked += count;
+                in_flight.push_back((count, self.send(&paths[sent..][..count], what)));
+                sent += count;
             }
 
-            let Some((count, request)) = under_way.pop_front() else {
+            let Some((count, request)) = in_flight.pop_front() else {
                 return Ok(());
             };
-            let answers = match request.answers().await {
-                Err(error) if error.is(ErrorCode::Unimplemented) && !self.one_by_one => Vec::new(),
-                // The response would exceed the server's limit.
-                Err(error)
-                    if matches!(
-                        error.code(),
-                        Some(ErrorCode::MarshallingError | ErrorCode::BadArguments)
-                    ) && !self.one_by_one =>
-                {
-                    Vec::new()
-                }
+            let results = match request.results().await {
+                Err(error) if !self.one_by_one && rejects_multi_read(&error) => Vec::new(),
                 result => result?,
             };
-
-            if answers.len() != count && !self.one_by_one {
-                // The server has no multiRead.
+            if results.len() != count && !self.one_by_one {
+                // Repeat the unfinished reads, with one request per node from now on.
                 self.one_by_one = true;
-                under_way.clear();
-                asked = done;
+                in_flight.clear();
+                sent = done;
                 continue;
             }
 
             paths[done..][..count]
                 .iter()
-                .zip(answers)
-                .for_each(|(path, answer)| take(path, answer));
+                .zip(results)
+                .for_each(|(path, result)| take(path, result));
             done += count;
         }
     }
 
-    fn ask(&self, paths: &[String], what: Read) -> PendingReads {
+    fn send(&self, paths: &[String], what: Read) -> PendingReads {
         let client = &self.client;
         match (self.one_by_one, what) {
             (true, Read::Node) => PendingReads::Node(client.get(&paths[0])),
@@ -359,6 +349,14 @@ impl Refresher {
     }
 }
 
+/// Whether the server has no multiRead (`Unimplemented`), or the response would exceed its limit.
+fn rejects_multi_read(error: &ClientError) -> bool {
+    matches!(
+        error.code(),
+        Some(ErrorCode::Unimplemented | ErrorCode::MarshallingError | ErrorCode::BadArguments)
+    )
+}
+
 #[derive(Clone, Copy)]
 enum Read {
     Node,
@@ -373,7 +371,7 @@ enum PendingReads {
 }
 
 impl PendingReads {
-    async fn answers(self) -> Result<Vec<ReadAnswer>, ClientError> {
+    async fn results(self) -> Result<Vec<ReadAnswer>, ClientError> {
         let one = match self {
             PendingReads::Several(request) => return request.await,
             PendingReads::Node(request) => request
@@ -386,7 +384,7 @@ impl PendingReads {
 
         match one {
             Err(ClientError::Server { code, .. }) => Ok(vec![ReadAnswer::Error(code)]),
-            result => result.map(|answer| vec![answer]),
+            result => result.map(|read| vec![read]),
         }
     }
 }

@@ -17,18 +17,18 @@ pub(crate) struct Shared {
 pub(crate) struct Inner {
     pub tree: Tree,
     pub state: CacheState,
-    followers: Vec<Follower>,
+    subscribers: Vec<Subscriber>,
     next_id: u64,
     /// The tasks that wait for a state change.
     waiting: Vec<Waker>,
 }
 
-struct Follower {
+struct Subscriber {
     id: u64,
     queue: VecDeque<CacheEvent>,
     max: usize,
     /// Its queue overflowed, or it has read nothing yet, so its next event is a full snapshot.
-    behind: bool,
+    needs_snapshot: bool,
     reader: Option<Waker>,
 }
 
@@ -40,7 +40,7 @@ impl Shared {
             inner: Mutex::new(Inner {
                 tree,
                 state,
-                followers: Vec::new(),
+                subscribers: Vec::new(),
                 next_id: 0,
                 waiting: Vec::new(),
             }),
@@ -56,7 +56,7 @@ impl Shared {
     pub(crate) fn change(&self, change: impl FnOnce(&mut Tree) -> Vec<CacheEvent>) {
         let mut inner = self.lock();
         let events = change(&mut inner.tree);
-        events.into_iter().for_each(|event| inner.tell(&event));
+        events.into_iter().for_each(|event| inner.publish(&event));
     }
 
     pub(crate) fn set_state(&self, state: CacheState) {
@@ -70,7 +70,7 @@ impl Shared {
         }
 
         inner.state = state.clone();
-        inner.tell(&CacheEvent::State(state));
+        inner.publish(&CacheEvent::State(state));
         inner.waiting.drain(..).for_each(Waker::wake);
     }
 
@@ -86,46 +86,48 @@ impl Shared {
         Poll::Pending
     }
 
-    pub(crate) fn follow(&self, max: usize) -> u64 {
+    pub(crate) fn subscribe(&self, max: usize) -> u64 {
         let mut inner = self.lock();
         inner.next_id += 1;
         let id = inner.next_id;
-        inner.followers.push(Follower {
+        inner.subscribers.push(Subscriber {
             id,
             queue: VecDeque::new(),
             max: max.max(1),
-            behind: true,
+            needs_snapshot: true,
             reader: None,
         });
         id
     }
 
-    pub(crate) fn forget(&self, id: u64) {
-        self.lock().followers.retain(|follower| follower.id != id);
+    pub(crate) fn unsubscribe(&self, id: u64) {
+        self.lock()
+            .subscribers
+            .retain(|subscriber| subscriber.id != id);
     }
 
     /// The next event, or `None` after the final state.
     pub(crate) fn poll_event(&self, id: u64, cx: &mut Context) -> Poll<Option<CacheEvent>> {
         let mut guard = self.lock();
         let inner = &mut *guard;
-        let follower = inner
-            .followers
+        let subscriber = inner
+            .subscribers
             .iter_mut()
-            .find(|follower| follower.id == id)
-            .expect("it is taken out when it is dropped");
+            .find(|subscriber| subscriber.id == id)
+            .expect("a subscriber exists until its stream is dropped");
 
-        if std::mem::take(&mut follower.behind) {
-            follower
+        if std::mem::take(&mut subscriber.needs_snapshot) {
+            subscriber
                 .queue
                 .push_back(CacheEvent::State(inner.state.clone()));
             return Poll::Ready(Some(CacheEvent::Everything(inner.tree.all())));
         }
 
-        match follower.queue.pop_front() {
+        match subscriber.queue.pop_front() {
             Some(event) => Poll::Ready(Some(event)),
             None if matches!(inner.state, CacheState::Ended(_)) => Poll::Ready(None),
             None => {
-                follower.reader = Some(cx.waker().clone());
+                subscriber.reader = Some(cx.waker().clone());
                 Poll::Pending
             }
         }
@@ -133,16 +135,16 @@ impl Shared {
 }
 
 impl Inner {
-    fn tell(&mut self, event: &CacheEvent) {
-        for follower in &mut self.followers {
-            if follower.queue.len() == follower.max {
-                follower.behind = true;
-                follower.queue.clear();
+    fn publish(&mut self, event: &CacheEvent) {
+        for subscriber in &mut self.subscribers {
+            if subscriber.queue.len() == subscriber.max {
+                subscriber.needs_snapshot = true;
+                subscriber.queue.clear();
             }
-            if !follower.behind {
-                follower.queue.push_back(event.clone());
+            if !subscriber.needs_snapshot {
+                subscriber.queue.push_back(event.clone());
             }
-            follower.reader.take().into_iter().for_each(Waker::wake);
+            subscriber.reader.take().into_iter().for_each(Waker::wake);
         }
     }
 }

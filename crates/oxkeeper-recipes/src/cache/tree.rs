@@ -82,16 +82,16 @@ impl Tree {
         };
 
         let before = known.node.clone();
+        let is_stale = stat.czxid < before.stat.czxid
+            || stat.mzxid < before.stat.mzxid
+            || stat.pzxid < before.stat.pzxid;
         if stat.czxid > before.stat.czxid {
             // The node was recreated. Cached descendants that are older than it belonged to its
             // predecessor.
             self.forget_below(path, |below| below.stat.czxid < stat.czxid, &mut events);
             events.push(CacheEvent::Deleted(before));
             events.push(CacheEvent::Created(node.clone()));
-        } else if stat.czxid < before.stat.czxid
-            || stat.mzxid < before.stat.mzxid
-            || stat.pzxid < before.stat.pzxid
-        {
+        } else if is_stale {
             return events;
         } else if stat.mzxid > before.stat.mzxid {
             events.push(CacheEvent::Changed {
@@ -100,10 +100,7 @@ impl Tree {
             });
         }
 
-        self.nodes
-            .get_mut(path)
-            .expect("it was looked at above")
-            .node = node;
+        self.nodes.get_mut(path).expect("the node is cached").node = node;
         events
     }
 
@@ -113,11 +110,15 @@ impl Tree {
         if path == self.root {
             return true;
         }
-        let parent =
-            split(path).and_then(|(parent, name)| Some((self.nodes.get_mut(parent)?, name)));
-        parent
-            .map(|(parent, name)| parent.children.insert(name.to_string()))
-            .is_some()
+        let Some((parent, name)) = split(path) else {
+            return false;
+        };
+        let Some(parent) = self.nodes.get_mut(parent) else {
+            return false;
+        };
+
+        parent.children.insert(name.to_string());
+        true
     }
 
     /// Removes a node that no longer exists, with its descendants.
@@ -186,7 +187,7 @@ mod tests {
     }
 
     /// `+/a`, `-/a`, `~/a` for what was created, deleted and changed.
-    fn told(events: &[CacheEvent]) -> Vec<String> {
+    fn describe(events: &[CacheEvent]) -> Vec<String> {
         let word = |event: &CacheEvent| match event {
             CacheEvent::Created(node) => format!("+{}", node.path),
             CacheEvent::Deleted(node) => format!("-{}", node.path),
@@ -200,7 +201,7 @@ mod tests {
         let mut tree = Tree::new("/r");
         for (path, zxid) in [("/r", 1), ("/r/a", 2), ("/r/a/b", 3), ("/r/c", 4)] {
             assert_eq!(
-                told(&tree.put(path, vec![], stat(zxid, zxid))),
+                describe(&tree.put(path, vec![], stat(zxid, zxid))),
                 [format!("+{path}")]
             );
         }
@@ -211,19 +212,19 @@ mod tests {
     fn a_stale_response_changes_nothing() {
         let mut tree = filled();
         assert_eq!(
-            told(&tree.put("/r/a", b"new".to_vec(), stat(2, 7))),
+            describe(&tree.put("/r/a", b"new".to_vec(), stat(2, 7))),
             ["~/r/a"]
         );
         assert_eq!(
-            told(&tree.put("/r/a", b"old".to_vec(), stat(2, 5))),
+            describe(&tree.put("/r/a", b"old".to_vec(), stat(2, 5))),
             [""; 0]
         );
         assert_eq!(
-            told(&tree.put("/r/a", b"former".to_vec(), stat(1, 9))),
+            describe(&tree.put("/r/a", b"former".to_vec(), stat(1, 9))),
             [""; 0]
         );
         assert_eq!(
-            told(&tree.put("/r/a", b"new".to_vec(), stat(2, 7))),
+            describe(&tree.put("/r/a", b"new".to_vec(), stat(2, 7))),
             [""; 0]
         );
         assert_eq!(tree.get("/r/a").unwrap().data, b"new");
@@ -232,9 +233,12 @@ mod tests {
     #[test]
     fn a_recreated_node_loses_only_its_older_descendants() {
         let mut tree = filled();
-        assert_eq!(told(&tree.put("/r/a/d", vec![], stat(11, 11))), ["+/r/a/d"]);
         assert_eq!(
-            told(&tree.put("/r/a", vec![], stat(10, 10))),
+            describe(&tree.put("/r/a/d", vec![], stat(11, 11))),
+            ["+/r/a/d"]
+        );
+        assert_eq!(
+            describe(&tree.put("/r/a", vec![], stat(10, 10))),
             ["-/r/a/b", "-/r/a", "+/r/a"]
         );
         let names: Vec<_> = tree
@@ -249,18 +253,18 @@ mod tests {
     #[test]
     fn a_deletion_removes_descendants_deepest_first() {
         let mut tree = filled();
-        assert_eq!(told(&tree.remove("/r/a")), ["-/r/a/b", "-/r/a"]);
-        assert_eq!(told(&tree.remove("/r/a")), [""; 0]);
+        assert_eq!(describe(&tree.remove("/r/a")), ["-/r/a/b", "-/r/a"]);
+        assert_eq!(describe(&tree.remove("/r/a")), [""; 0]);
         assert_eq!(
-            told(&tree.put("/r/a/b", vec![], stat(8, 8))),
+            describe(&tree.put("/r/a/b", vec![], stat(8, 8))),
             [""; 0],
             "its parent is not known yet"
         );
         assert_eq!(
-            told(&tree.keep_children("/r", &BTreeSet::from(["x".to_string()]))),
+            describe(&tree.keep_children("/r", &BTreeSet::from(["x".to_string()]))),
             ["-/r/c"]
         );
-        assert_eq!(told(&tree.remove("/r")), ["-/r"]);
+        assert_eq!(describe(&tree.remove("/r")), ["-/r"]);
         assert_eq!(tree.len(), 0);
     }
 }

@@ -13,20 +13,20 @@ pub struct Leave {
     prefix: String,
     /// A create had no response. A server that has not applied it yet would not list its node; see
     /// [`super::Turn`].
-    unanswered: bool,
+    create_in_doubt: bool,
     /// The names to delete. The last one is being deleted.
-    doomed: Vec<String>,
+    to_delete: Vec<String>,
     /// The write that orders this server after any lost creation is in flight.
     awaits_barrier: bool,
 }
 
 impl Leave {
-    pub(super) fn new(dir: &str, prefix: &str, unanswered: bool) -> Leave {
+    pub(super) fn new(dir: &str, prefix: &str, create_in_doubt: bool) -> Leave {
         Leave {
             dir: dir.to_string(),
             prefix: prefix.to_string(),
-            unanswered,
-            doomed: Vec::new(),
+            create_in_doubt,
+            to_delete: Vec::new(),
             awaits_barrier: false,
         }
     }
@@ -34,8 +34,8 @@ impl Leave {
     /// The barrier deletes the bare prefix, which never exists. A sync would not do, because a
     /// ZooKeeper leader that has lost its quorum still responds to one.
     fn begin(&mut self) -> Step<()> {
-        self.awaits_barrier = self.unanswered;
-        if self.unanswered {
+        self.awaits_barrier = self.create_in_doubt;
+        if self.create_in_doubt {
             Step::Ask(Ask::Delete {
                 path: child(&self.dir, &self.prefix),
             })
@@ -51,7 +51,7 @@ impl Leave {
     }
 
     fn remove(&self) -> Step<()> {
-        match self.doomed.last() {
+        match self.to_delete.last() {
             Some(name) => Step::Ask(Ask::Delete {
                 path: child(&self.dir, name),
             }),
@@ -81,25 +81,25 @@ impl Machine for Leave {
         match result {
             Ok(Answer::Names(mut names)) => {
                 names.retain(|name| name.starts_with(&self.prefix));
-                self.doomed = names;
+                self.to_delete = names;
                 Ok(self.remove())
             }
             Ok(Answer::Done) => {
-                self.doomed.pop();
+                self.to_delete.pop();
                 Ok(self.remove())
             }
             // A missing parent, like a missing node, leaves nothing to delete.
             Err(error) if error.is(ErrorCode::NoNode) => {
-                self.doomed.pop();
+                self.to_delete.pop();
                 Ok(self.remove())
             }
             Err(error) if error.is_of_the_connection() => {
-                self.doomed.clear();
+                self.to_delete.clear();
                 Ok(self.begin())
             }
             Err(ClientError::SessionExpired { .. } | ClientError::Closed) => Ok(Step::Done(())),
             Err(error) => Err(error),
-            Ok(Answer::Stat(_)) => unreachable!("no stat was asked for"),
+            Ok(Answer::Stat(_)) => unreachable!("no stat was requested"),
         }
     }
 }

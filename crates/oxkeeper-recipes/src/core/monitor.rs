@@ -20,7 +20,7 @@ impl Vigil {
         }
     }
 
-    fn look(&self) -> Step<()> {
+    fn watch(&self) -> Step<()> {
         Step::Ask(Ask::Exists {
             path: self.node.clone(),
             watch: true,
@@ -33,20 +33,15 @@ impl Machine for Vigil {
 
     fn step(&mut self, input: Input) -> Result<Step<()>, ClientError> {
         match input {
-            Input::Begin => Ok(self.look()),
+            Input::Begin => Ok(self.watch()),
             Input::Changed(EventType::NodeDeleted) => Ok(Step::Done(())),
-            Input::Changed(_) => Ok(self.look()),
-            Input::Answer {
-                result: Ok(Answer::Stat(Some(stat))),
-                ..
-            } if stat.czxid == self.created => Ok(Step::Wait),
-            Input::Answer { result: Ok(_), .. } => Ok(Step::Done(())),
-            Input::Answer {
-                result: Err(error), ..
-            } if error.is_of_the_connection() => Ok(self.look()),
-            Input::Answer {
-                result: Err(error), ..
-            } => Err(error),
+            Input::Changed(_) => Ok(self.watch()),
+            Input::Answer { result, .. } => match result {
+                Ok(Answer::Stat(Some(stat))) if stat.czxid == self.created => Ok(Step::Wait),
+                Ok(_) => Ok(Step::Done(())),
+                Err(error) if error.is_of_the_connection() => Ok(self.watch()),
+                Err(error) => Err(error),
+            },
         }
     }
 }

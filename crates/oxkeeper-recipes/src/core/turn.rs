@@ -52,7 +52,7 @@ pub struct Turn {
     rule: Rule,
     state: State,
     /// A create was sent and no later one has a response, so a node of ours may still appear.
-    unanswered: bool,
+    create_in_doubt: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -61,15 +61,15 @@ enum State {
     /// Creating the parent.
     Directory(Directory),
     /// Listing the contenders.
-    Looking,
+    Listing,
     /// Deleting our duplicate nodes before continuing with the listing.
-    Tidying {
-        doomed: Vec<String>,
-        line: Vec<Contender>,
+    Deduplicating {
+        duplicates: Vec<String>,
+        contenders: Vec<Contender>,
         at: usize,
     },
     /// Admitted by the rule; checking the node's owner.
-    Owning {
+    CheckingOwner {
         node: String,
     },
     /// Setting a watch on the predecessor, and waiting for its event.
@@ -91,14 +91,14 @@ impl Turn {
             data,
             rule,
             state: State::Creating,
-            unanswered: false,
+            create_in_doubt: false,
         }
     }
 
     /// Returns the machine that deletes this contender's nodes. Valid at any point, even with a
     /// request in flight.
     pub fn leave(&self) -> Leave {
-        Leave::new(&self.dir, &self.prefix, self.unanswered)
+        Leave::new(&self.dir, &self.prefix, self.create_in_doubt)
     }
 
     fn path(&self, name: &str) -> String {
@@ -107,7 +107,7 @@ impl Turn {
 
     fn create(&mut self) -> Step<Placed> {
         self.state = State::Creating;
-        self.unanswered = true;
+        self.create_in_doubt = true;
         let path = self.path(&format!("{}{}", self.prefix, self.kind));
         Step::Ask(Ask::Create {
             path,
@@ -116,8 +116,8 @@ impl Turn {
         })
     }
 
-    fn look(&mut self) -> Step<Placed> {
-        self.state = State::Looking;
+    fn list(&mut self) -> Step<Placed> {
+        self.state = State::Listing;
         Step::Ask(Ask::Children {
             path: self.dir.clone(),
         })
@@ -134,14 +134,14 @@ impl Turn {
     ) -> Result<Step<Placed>, ClientError> {
         match result {
             Ok(_) => {
-                self.unanswered = false;
-                Ok(self.look())
+                self.create_in_doubt = false;
+                Ok(self.list())
             }
             Err(error) if error.is(ErrorCode::NoNode) => {
                 self.on_directory(Directory::new(&self.dir), Input::Begin)
             }
             // It may have been created; the listing will show.
-            Err(error) if error.is_of_the_connection() => Ok(self.look()),
+            Err(error) if error.is_of_the_connection() => Ok(self.list()),
             Err(error) => Err(error),
         }
     }
@@ -163,29 +163,41 @@ impl Turn {
         }
     }
 
-    fn on_line(&mut self, names: Vec<String>) -> Step<Placed> {
-        let line = in_order(names);
-        let mut ours = (0..line.len()).filter(|at| line[*at].name.starts_with(&self.prefix));
+    fn on_listing(&mut self, names: Vec<String>) -> Step<Placed> {
+        let contenders = in_order(names);
+        let mut ours =
+            (0..contenders.len()).filter(|at| contenders[*at].name.starts_with(&self.prefix));
         let Some(at) = ours.next() else {
             return self.create();
         };
 
-        let doomed = ours.map(|at| line[at].name.clone()).collect();
-        self.tidy(doomed, line, at)
+        let duplicates = ours.map(|at| contenders[at].name.clone()).collect();
+        self.advance(duplicates, contenders, at)
     }
 
-    fn tidy(&mut self, mut doomed: Vec<String>, line: Vec<Contender>, at: usize) -> Step<Placed> {
-        if let Some(name) = doomed.pop() {
+    /// Deletes the next duplicate. When none is left, applies the rule to our node,
+    /// `contenders[at]`.
+    fn advance(
+        &mut self,
+        mut duplicates: Vec<String>,
+        contenders: Vec<Contender>,
+        at: usize,
+    ) -> Step<Placed> {
+        if let Some(name) = duplicates.pop() {
             let path = self.path(&name);
-            self.state = State::Tidying { doomed, line, at };
+            self.state = State::Deduplicating {
+                duplicates,
+                contenders,
+                at,
+            };
             return Step::Ask(Ask::Delete { path });
         }
 
-        match self.rule.who_goes_first(&line, at) {
-            Some(first) => self.watch(self.path(&line[first].name)),
+        match self.rule.who_goes_first(&contenders, at) {
+            Some(first) => self.watch(self.path(&contenders[first].name)),
             None => {
-                let node = self.path(&line[at].name);
-                self.state = State::Owning { node: node.clone() };
+                let node = self.path(&contenders[at].name);
+                self.state = State::CheckingOwner { node: node.clone() };
                 Step::Ask(Ask::Exists {
                     path: node,
                     watch: false,
@@ -194,7 +206,12 @@ impl Turn {
         }
     }
 
-    fn on_front(&mut self, node: String, session: SessionId, stat: Option<Stat>) -> Step<Placed> {
+    fn check_owner(
+        &mut self,
+        node: String,
+        session: SessionId,
+        stat: Option<Stat>,
+    ) -> Step<Placed> {
         match stat {
             Some(stat) if stat.ephemeral_owner == session.0 => Step::Done(Placed {
                 node,
@@ -202,7 +219,7 @@ impl Turn {
             }),
             // A node with our name belongs to another session, and will be deleted with it.
             Some(_) => self.watch(node),
-            None => self.look(),
+            None => self.list(),
         }
     }
 }
@@ -217,37 +234,41 @@ impl Machine for Turn {
     fn step(&mut self, input: Input) -> Result<Step<Placed>, ClientError> {
         let (session, result) = match input {
             Input::Begin => return Ok(self.create()),
-            Input::Changed(_) => return Ok(self.look()),
+            Input::Changed(_) => return Ok(self.list()),
             Input::Answer { session, result } => (session, result),
         };
 
-        let of_the_connection = |error: &ClientError| error.is_of_the_connection();
-        match std::mem::replace(&mut self.state, State::Looking) {
+        let no_response = result
+            .as_ref()
+            .is_err_and(ClientError::is_of_the_connection);
+        match std::mem::replace(&mut self.state, State::Listing) {
             State::Creating => self.on_created(result),
             State::Directory(directory) => {
                 self.on_directory(directory, Input::Answer { session, result })
             }
-            State::Tidying { doomed, line, at } => match result {
-                Err(error) if !error.is(ErrorCode::NoNode) && !of_the_connection(&error) => {
-                    Err(error)
-                }
-                _ => Ok(self.tidy(doomed, line, at)),
+            State::Deduplicating {
+                duplicates,
+                contenders,
+                at,
+            } => match result {
+                Err(error) if !error.is(ErrorCode::NoNode) && !no_response => Err(error),
+                _ => Ok(self.advance(duplicates, contenders, at)),
             },
             // Reads are retried, starting with the listing.
-            _ if result.as_ref().is_err_and(of_the_connection) => Ok(self.look()),
-            State::Looking => match result {
-                Ok(Answer::Names(names)) => Ok(self.on_line(names)),
+            _ if no_response => Ok(self.list()),
+            State::Listing => match result {
+                Ok(Answer::Names(names)) => Ok(self.on_listing(names)),
                 Err(error) if error.is(ErrorCode::NoNode) => Ok(self.create()),
                 Err(error) => Err(error),
-                Ok(other) => unreachable!("{other:?} where names were asked for"),
+                Ok(other) => unreachable!("expected names, got {other:?}"),
             },
-            state @ (State::Owning { .. } | State::Watching) => match (state, result?) {
-                (State::Owning { node }, Answer::Stat(stat)) => {
-                    Ok(self.on_front(node, session, stat))
+            state @ (State::CheckingOwner { .. } | State::Watching) => match (state, result?) {
+                (State::CheckingOwner { node }, Answer::Stat(stat)) => {
+                    Ok(self.check_owner(node, session, stat))
                 }
                 (_, Answer::Stat(Some(_))) => Ok(Step::Wait),
-                (_, Answer::Stat(None)) => Ok(self.look()),
-                (_, other) => unreachable!("{other:?} where a stat was asked for"),
+                (_, Answer::Stat(None)) => Ok(self.list()),
+                (_, other) => unreachable!("expected a stat, got {other:?}"),
             },
         }
     }

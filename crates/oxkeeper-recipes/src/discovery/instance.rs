@@ -152,12 +152,8 @@ impl<T> ServiceInstance<T> {
         let number =
             |number: Option<i32>| number.map(|number| number.to_string()).unwrap_or_default();
         match name {
-            "scheme" => if self.ssl_port.is_some() {
-                "https"
-            } else {
-                "http"
-            }
-            .to_string(),
+            "scheme" if self.ssl_port.is_some() => "https".to_string(),
+            "scheme" => "http".to_string(),
             "name" => self.name.clone(),
             "id" => self.id.clone(),
             "address" => self.address.clone().unwrap_or_default(),

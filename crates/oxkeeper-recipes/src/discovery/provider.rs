@@ -37,16 +37,17 @@ pub enum Strategy {
 ///
 /// # async fn example() -> Result<(), oxkeeper_client::ClientError> {
 /// let client = Client::connect("127.0.0.1:2181").await?;
-/// let provider = ServiceDiscovery::<()>::new(&client, "/services").provider("web", Strategy::RoundRobin);
+/// let provider = ServiceDiscovery::<()>::new(&client, "/services")
+///     .provider("web", Strategy::RoundRobin);
 /// provider.ready().await?;
 /// if let Some(web) = provider.instance() {
-///     if ask(&web.uri()).await.is_err() {
+///     if call(&web.uri()).await.is_err() {
 ///         provider.note_error(&web);
 ///     }
 /// }
 /// # Ok(())
 /// # }
-/// # async fn ask(_uri: &str) -> Result<(), ()> { Ok(()) }
+/// # async fn call(_uri: &str) -> Result<(), ()> { Ok(()) }
 /// ```
 #[derive(Debug)]
 pub struct ServiceProvider<T> {
@@ -55,17 +56,17 @@ pub struct ServiceProvider<T> {
     codec: Codec,
     strategy: Strategy,
     errors_until_down: u32,
-    errors_count_for: Duration,
+    error_window: Duration,
     inner: Mutex<Inner<T>>,
 }
 
-/// A node's instance, or why it could not be parsed.
-type Reading<T> = Result<Arc<ServiceInstance<T>>, String>;
+/// The result of parsing a node.
+type Parsed<T> = Result<Arc<ServiceInstance<T>>, Arc<Unreadable>>;
 
 #[derive(Debug)]
 struct Inner<T> {
     /// Each node's last parsed content and its zxid, by path.
-    read: HashMap<String, (Zxid, Reading<T>)>,
+    read: HashMap<String, (Zxid, Parsed<T>)>,
     /// The time of the first error and the error count, by id and registration time.
     errors: HashMap<(String, i64), (Instant, u32)>,
     /// The round-robin counter.
@@ -93,7 +94,7 @@ impl<T: DeserializeOwned> ServiceProvider<T> {
             codec,
             strategy,
             errors_until_down: ERRORS_UNTIL_DOWN,
-            errors_count_for: ERROR_WINDOW,
+            error_window: ERROR_WINDOW,
             inner: Mutex::new(inner),
         }
     }
@@ -102,7 +103,7 @@ impl<T: DeserializeOwned> ServiceProvider<T> {
     /// (default: 2 errors, 30 s).
     pub fn down_after(mut self, errors: u32, window: Duration) -> ServiceProvider<T> {
         self.errors_until_down = errors;
-        self.errors_count_for = window;
+        self.error_window = window;
         self
     }
 
@@ -156,7 +157,7 @@ impl<T: DeserializeOwned> ServiceProvider<T> {
         let now = Instant::now();
         inner
             .errors
-            .retain(|_, (since, _)| now.duration_since(*since) < self.errors_count_for);
+            .retain(|_, (since, _)| now.duration_since(*since) < self.error_window);
 
         let is_up = |inner: &Inner<T>, instance: &ServiceInstance<T>| {
             inner
@@ -175,13 +176,10 @@ impl<T: DeserializeOwned> ServiceProvider<T> {
     pub fn unreadable(&self) -> Vec<Unreadable> {
         let nodes = self.cache.children(&self.path).unwrap_or_default();
         let read = self.lock().decode_nodes(&nodes, &self.codec);
-        let unreadable = |(node, read): (&Arc<CachedNode>, Reading<T>)| {
-            read.err().map(|reason| Unreadable {
-                path: node.path.clone(),
-                reason,
-            })
-        };
-        nodes.iter().zip(read).filter_map(unreadable).collect()
+        read.into_iter()
+            .filter_map(Result::err)
+            .map(Arc::unwrap_or_clone)
+            .collect()
     }
 
     /// Records a failed call to an instance.
@@ -191,7 +189,7 @@ impl<T: DeserializeOwned> ServiceProvider<T> {
             .errors
             .entry(key(instance))
             .or_insert((Instant::now(), 0));
-        if since.elapsed() >= self.errors_count_for {
+        if since.elapsed() >= self.error_window {
             *since = Instant::now();
             *errors = 0;
         }
@@ -204,26 +202,34 @@ impl<T: DeserializeOwned> ServiceProvider<T> {
     }
 }
 
+fn parse<T: DeserializeOwned>(node: &CachedNode, codec: &Codec) -> Parsed<T> {
+    match codec.read(&node.data) {
+        Ok(instance) => Ok(Arc::new(instance)),
+        Err(error) => Err(Arc::new(Unreadable {
+            path: node.path.clone(),
+            reason: error.to_string(),
+        })),
+    }
+}
+
 fn key<T>(instance: &ServiceInstance<T>) -> (String, i64) {
     (instance.id.clone(), instance.registration_time_utc)
 }
 
 impl<T: DeserializeOwned> Inner<T> {
     /// Parses the nodes that have changed since the last call.
-    fn decode_nodes(&mut self, nodes: &[Arc<CachedNode>], codec: &Codec) -> Vec<Reading<T>> {
+    fn decode_nodes(&mut self, nodes: &[Arc<CachedNode>], codec: &Codec) -> Vec<Parsed<T>> {
         let mut before = std::mem::take(&mut self.read);
-        let mut look = |node: &Arc<CachedNode>| {
-            let (_, read) = before
-                .remove(&node.path)
-                .filter(|(zxid, _)| *zxid == node.stat.mzxid)
-                .unwrap_or_else(|| {
-                    let read = codec.read(&node.data).map(Arc::new);
-                    (node.stat.mzxid, read.map_err(|error| error.to_string()))
-                });
+        let mut results = Vec::with_capacity(nodes.len());
+        for node in nodes {
+            let read = match before.remove(&node.path) {
+                Some((zxid, read)) if zxid == node.stat.mzxid => read,
+                _ => parse(node, codec),
+            };
             self.read
                 .insert(node.path.clone(), (node.stat.mzxid, read.clone()));
-            read
-        };
-        nodes.iter().map(&mut look).collect()
+            results.push(read);
+        }
+        results
     }
 }

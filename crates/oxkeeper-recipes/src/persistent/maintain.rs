@@ -50,20 +50,20 @@ pub(crate) struct Maintainer {
     path: String,
     options: NodeOptions,
     /// No other client creates nodes with this name.
-    own: bool,
+    has_unique_name: bool,
     /// The node is not deleted at the end.
-    stays: bool,
+    keeps_node: bool,
     /// The path at which it was, or may have been, created.
     node: Option<String>,
     /// A create had no response, so an unknown node may exist or still appear.
-    unsure: bool,
+    create_in_doubt: bool,
 }
 
 /// The state of a running task.
 struct Running {
     maintainer: Maintainer,
-    wished: watch::Receiver<Desired>,
-    tell: watch::Sender<Status>,
+    desired: watch::Receiver<Desired>,
+    status: watch::Sender<Status>,
     /// The data that the server has accepted.
     data: Vec<u8>,
     /// All versions up to this one have been written or rejected.
@@ -88,21 +88,24 @@ impl Maintainer {
             client,
             path,
             options,
-            own: false,
-            stays: false,
+            has_unique_name: false,
+            keeps_node: false,
             node: None,
-            unsure: false,
+            create_in_doubt: false,
         }
     }
 
     /// Marks the name as unique, so that the node can be found after a lost response.
     pub(crate) fn with_unique_name(self) -> Maintainer {
-        Maintainer { own: true, ..self }
+        Maintainer {
+            has_unique_name: true,
+            ..self
+        }
     }
 
     pub(crate) fn without_deletion(self) -> Maintainer {
         Maintainer {
-            stays: true,
+            keeps_node: true,
             ..self
         }
     }
@@ -111,29 +114,29 @@ impl Maintainer {
     /// not be deleted.
     pub(crate) async fn run(
         self,
-        wished: watch::Receiver<Desired>,
-        tell: watch::Sender<Status>,
+        desired: watch::Receiver<Desired>,
+        status: watch::Sender<Status>,
     ) -> Result<(), ClientError> {
         let mut states = self.client.state();
-        let data = wished.borrow().data.clone();
+        let data = desired.borrow().data.clone();
         let mut running = Running {
             maintainer: self,
-            wished,
-            tell,
+            desired,
+            status,
             data,
             settled: 0,
         };
 
-        let ended = running.keep(&mut states).await;
+        let ended = running.maintain(&mut states).await;
         let Running {
-            maintainer, tell, ..
+            maintainer, status, ..
         } = running;
 
         if let Err(error) = ended {
-            tell.send_modify(|told| told.state = NodeState::Ended(error));
+            status.send_modify(|status| status.state = NodeState::Ended(error));
         }
 
-        if maintainer.stays {
+        if maintainer.keeps_node {
             Ok(())
         } else {
             maintainer.remove().await
@@ -142,8 +145,8 @@ impl Maintainer {
 
     /// Returns the node's path, and whether it already existed.
     async fn create(&mut self, data: &[u8]) -> Result<(String, bool), ClientError> {
-        if self.unsure && self.node.is_none() {
-            self.node = self.found().await?.into_iter().next();
+        if self.create_in_doubt && self.node.is_none() {
+            self.node = self.candidates().await?.into_iter().next();
         }
 
         loop {
@@ -152,9 +155,10 @@ impl Maintainer {
                 None => (self.path.as_str(), self.options.clone()),
             };
 
-            let was_unsure = std::mem::replace(&mut self.unsure, true);
+            let was_in_doubt = std::mem::replace(&mut self.create_in_doubt, true);
             let created = self.client.create(path, data, options).await;
-            self.unsure = was_unsure || created.as_ref().is_err_and(ClientError::may_have_happened);
+            self.create_in_doubt =
+                was_in_doubt || created.as_ref().is_err_and(ClientError::may_have_happened);
 
             match created {
                 Ok((path, _)) => {
@@ -175,11 +179,11 @@ impl Maintainer {
     }
 
     /// Our nodes that may exist. Sequential nodes can be recognised only if the name is unique.
-    async fn found(&self) -> Result<Vec<String>, ClientError> {
+    async fn candidates(&self) -> Result<Vec<String>, ClientError> {
         if !self.options.mode.is_sequential() {
             return Ok(vec![self.path.clone()]);
         }
-        if !self.own {
+        if !self.has_unique_name {
             return Ok(self.node.iter().cloned().collect());
         }
 
@@ -191,14 +195,14 @@ impl Maintainer {
         let is_number = |rest: &str| rest.len() >= 10 && rest.parse::<i32>().is_ok();
         let ours = names
             .iter()
-            .filter(|found| found.strip_prefix(name(&self.path)).is_some_and(is_number));
+            .filter(|child| child.strip_prefix(name(&self.path)).is_some_and(is_number));
         Ok(ours.map(|name| child(self.parent(), name)).collect())
     }
 
     /// Deletes duplicates. A server may apply a request of a lost connection after those of the
     /// next one, so one listing is not enough.
     async fn remove_duplicates(&self) -> Result<(), ClientError> {
-        for path in self.found().await? {
+        for path in self.candidates().await? {
             if self.node.as_ref().is_some_and(|node| *node != path) {
                 self.delete(&path).await?;
             }
@@ -241,8 +245,8 @@ impl Maintainer {
     }
 
     async fn try_remove(&self) -> Result<(), ClientError> {
-        let paths = if self.unsure {
-            self.found().await?
+        let paths = if self.create_in_doubt {
+            self.candidates().await?
         } else {
             self.node.iter().cloned().collect()
         };
@@ -259,7 +263,7 @@ impl Maintainer {
 
 impl Running {
     /// Returns `Ok` once the handle is dropped.
-    async fn keep(&mut self, states: &mut StateStream) -> Result<(), ClientError> {
+    async fn maintain(&mut self, states: &mut StateStream) -> Result<(), ClientError> {
         loop {
             let held = tokio::select! {
                 biased;
@@ -287,13 +291,13 @@ impl Running {
     }
 
     async fn connect(&mut self, states: &mut StateStream) -> Result<Next, ClientError> {
-        self.tell(NodeState::MayBeGone);
+        self.set_state(NodeState::MayBeGone);
         while self.maintainer.client.current_state() != SessionState::Connected {
             tokio::select! {
                 state = states.next() => if state.is_none_or(SessionState::is_final) {
                     return Err(self.maintainer.client.ended().await);
                 },
-                wished = self.wished.changed() => if wished.is_err() {
+                update = self.desired.changed() => if update.is_err() {
                     return Ok(Next::End);
                 },
             }
@@ -312,8 +316,8 @@ impl Running {
         }
 
         // By then the server has closed the connection that lost a response.
-        let sure_at = Instant::now() + self.maintainer.client.session_timeout();
-        if self.maintainer.unsure {
+        let doubt_ends = Instant::now() + self.maintainer.client.session_timeout();
+        if self.maintainer.create_in_doubt {
             self.maintainer.remove_duplicates().await?;
         }
 
@@ -322,9 +326,10 @@ impl Running {
             let (stat, mut changed) = self.maintainer.client.exists_and_watch(&node).await?;
             let Some(stat) = stat else { break };
 
-            let of_another = self.maintainer.is_foreign(stat.ephemeral_owner);
-            self.tell.send_modify(|told| told.path = Some(node.clone()));
-            self.tell(if of_another {
+            let is_foreign = self.maintainer.is_foreign(stat.ephemeral_owner);
+            self.status
+                .send_modify(|status| status.path = Some(node.clone()));
+            self.set_state(if is_foreign {
                 NodeState::OfAnother
             } else {
                 NodeState::There
@@ -334,32 +339,32 @@ impl Running {
                 event = &mut changed => if event?.kind == EventType::NodeDeleted {
                     break;
                 },
-                wished = self.wished.changed() => if wished.is_err() {
+                update = self.desired.changed() => if update.is_err() {
                     return Ok(Next::End);
                 },
-                () = sleep_until(sure_at), if self.maintainer.unsure => {
+                () = sleep_until(doubt_ends), if self.maintainer.create_in_doubt => {
                     self.maintainer.remove_duplicates().await?;
-                    self.maintainer.unsure = false;
+                    self.maintainer.create_in_doubt = false;
                 }
             }
         }
 
-        self.tell(NodeState::Missing);
+        self.set_state(NodeState::Missing);
         Ok(Next::Create)
     }
 
     /// Writes the requested data, unless it is written already. If the node is missing, that
     /// happens after it is recreated.
     async fn write(&mut self, node: &str) -> Result<(), ClientError> {
-        let (data, version) = match self.wished.borrow() {
-            wish if wish.version == self.settled => return Ok(()),
-            wish => (wish.data.clone(), wish.version),
+        let (data, version) = match self.desired.borrow() {
+            desired if desired.version == self.settled => return Ok(()),
+            desired => (desired.data.clone(), desired.version),
         };
 
         match self.maintainer.client.set(node, &data, -1).await {
             Ok(_) => {
                 self.data = data;
-                self.tell.send_modify(|told| told.written = version);
+                self.status.send_modify(|status| status.written = version);
             }
             Err(error) if error.is(ErrorCode::NoNode) => return Ok(()),
             Err(error @ ClientError::TooManyRequests { .. }) => return Err(error),
@@ -370,18 +375,18 @@ impl Running {
                 return Err(error);
             }
             Err(error) => self
-                .tell
-                .send_modify(|told| told.refused = Some((version, error))),
+                .status
+                .send_modify(|status| status.refused = Some((version, error))),
         }
 
         self.settled = version;
         Ok(())
     }
 
-    fn tell(&self, state: NodeState) {
-        self.tell.send_if_modified(|told| {
-            let is_new = told.state != state;
-            told.state = state;
+    fn set_state(&self, state: NodeState) {
+        self.status.send_if_modified(|status| {
+            let is_new = status.state != state;
+            status.state = state;
             is_new
         });
     }

@@ -29,42 +29,52 @@ pub(crate) fn to_bytes<I: AsRef<[u8]>>(items: impl IntoIterator<Item = I>) -> Ve
     bytes
 }
 
+/// Data that is not in Curator's item format. Each message continues "its data ..." in
+/// [`super::QueueError::Damaged`].
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DecodeError {
+    #[error("ends at byte {at} where {expected} is expected")]
+    Truncated { at: usize, expected: &'static str },
+    #[error("begins with {0:#010x} where {VERSION:#010x} is expected")]
+    UnknownVersion(u32),
+    #[error("has {0} where {ITEM} (an item) or {END} (the end) is expected")]
+    UnknownMarker(u8),
+}
+
 /// Decodes a node's items. As in Curator, bytes after the end marker are ignored.
-pub(crate) fn from_bytes(bytes: &[u8]) -> Result<Vec<Vec<u8>>, String> {
-    let cut_short = |what| format!("ends at byte {} where {what} is expected", bytes.len());
+pub(crate) fn from_bytes(bytes: &[u8]) -> Result<Vec<Vec<u8>>, DecodeError> {
+    let truncated = |expected| DecodeError::Truncated {
+        at: bytes.len(),
+        expected,
+    };
+
     let (version, mut rest) = bytes
         .split_first_chunk()
-        .ok_or_else(|| cut_short("the version"))?;
+        .ok_or_else(|| truncated("the version"))?;
     let version = u32::from_be_bytes(*version);
     if version != VERSION {
-        return Err(format!(
-            "begins with {version:#010x} where {VERSION:#010x} is expected"
-        ));
+        return Err(DecodeError::UnknownVersion(version));
     }
 
     let mut items = Vec::new();
     loop {
-        let (code, behind) = rest
+        let (code, tail) = rest
             .split_first()
-            .ok_or_else(|| cut_short("an item or the end"))?;
+            .ok_or_else(|| truncated("an item or the end"))?;
         match *code {
             END => return Ok(items),
             ITEM => {
-                let (length, behind) = behind
+                let (length, tail) = tail
                     .split_first_chunk()
-                    .ok_or_else(|| cut_short("an item's length"))?;
+                    .ok_or_else(|| truncated("an item's length"))?;
                 let length = u32::from_be_bytes(*length) as usize;
-                let (item, behind) = behind
+                let (item, tail) = tail
                     .split_at_checked(length)
-                    .ok_or_else(|| cut_short("the end of an item"))?;
+                    .ok_or_else(|| truncated("the end of an item"))?;
                 items.push(item.to_vec());
-                rest = behind;
+                rest = tail;
             }
-            other => {
-                return Err(format!(
-                    "has {other} where {ITEM} (an item) or {END} (the end) is expected"
-                ));
-            }
+            other => return Err(DecodeError::UnknownMarker(other)),
         }
     }
 }
@@ -87,8 +97,9 @@ pub(crate) fn with_id(id: &str) -> String {
 /// When an item is due; immediately if its name has no time.
 pub(crate) fn due_ms(name: &str) -> u64 {
     let mut parts = name.rsplit(BAR).skip(1);
-    let said = parts.next().filter(|_| parts.next().is_some());
-    said.and_then(|hex| u64::from_str_radix(hex, 16).ok())
+    let field = parts.next().filter(|_| parts.next().is_some());
+    field
+        .and_then(|hex| u64::from_str_radix(hex, 16).ok())
         .unwrap_or(0)
 }
 
@@ -134,16 +145,28 @@ mod tests {
             assert!(
                 from_bytes(&whole[..length])
                     .unwrap_err()
+                    .to_string()
                     .contains("expected"),
                 "{length} bytes"
             );
         }
 
-        assert!(from_bytes(b"hello").unwrap_err().contains("0x00010001"));
-        assert!(from_bytes(&[0, 1, 0, 1, 9]).unwrap_err().contains("has 9"));
+        assert!(
+            from_bytes(b"hello")
+                .unwrap_err()
+                .to_string()
+                .contains("0x00010001")
+        );
+        assert!(
+            from_bytes(&[0, 1, 0, 1, 9])
+                .unwrap_err()
+                .to_string()
+                .contains("has 9")
+        );
         assert!(
             from_bytes(&[0, 1, 0, 1, 1, 255, 255, 255, 255, 0])
                 .unwrap_err()
+                .to_string()
                 .contains("the end of an item")
         );
     }

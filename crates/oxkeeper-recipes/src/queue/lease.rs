@@ -7,7 +7,7 @@ use super::line::{Line, watch_children};
 use crate::cleanup;
 use crate::core::is_certain;
 use crate::paths::child;
-use crate::retry::{create, until_answered};
+use crate::retry::{create, until_response};
 use oxkeeper_client::{Client, ClientError, CreateMode, ErrorCode};
 use std::time::Instant;
 use uuid::Uuid;
@@ -81,11 +81,11 @@ async fn hold(line: &Line, locks: &str, name: &str) -> Result<Option<Lease>, Que
             node: line.path(name),
             items,
         })),
-        Err(reason) => {
+        Err(error) => {
             line.remove(name, -1).await?;
             Err(QueueError::Damaged {
                 path: line.path(name),
-                reason,
+                reason: error.to_string(),
                 data,
             })
         }
@@ -121,7 +121,7 @@ impl Held {
     }
 
     async fn is_ours(&self) -> Result<bool, ClientError> {
-        match until_answered(|| self.client.get(&self.path)).await {
+        match until_response(|| self.client.get(&self.path)).await {
             Ok((data, _)) => Ok(data == self.id.as_bytes()),
             Err(error) if error.is(ErrorCode::NoNode) => Ok(false),
             Err(error) => Err(error),
@@ -132,7 +132,7 @@ impl Held {
     async fn remove(&self) -> Result<(), ClientError> {
         // Every retry rechecks ownership: after a lost response, the name may already be another
         // consumer's lock.
-        until_answered(|| async {
+        until_response(|| async {
             self.client.sync(&self.path).await?;
             if !self.is_ours().await? {
                 return Ok(());

@@ -3,7 +3,7 @@
 use super::{QueueError, item};
 use crate::parents;
 use crate::paths::child;
-use crate::retry::until_answered;
+use crate::retry::until_response;
 use oxkeeper_client::{Client, ClientError, CreateMode, ErrorCode, OneShotWatch, Stat};
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -16,7 +16,7 @@ pub(crate) enum Order {
     /// By name. New items sort last, so one listing serves many takes.
     Name,
     /// By name. A new item may sort first, so each take lists the children again.
-    NewestFirst,
+    Priority,
     /// By the time in the name, and not before it.
     Due,
     /// By name, ignoring the id.
@@ -43,9 +43,9 @@ pub(crate) struct Taken {
 
 impl Taken {
     pub(crate) fn items(self) -> Result<Vec<Vec<u8>>, QueueError> {
-        item::from_bytes(&self.data).map_err(|reason| QueueError::Damaged {
+        item::from_bytes(&self.data).map_err(|error| QueueError::Damaged {
             path: self.path,
-            reason,
+            reason: error.to_string(),
             data: self.data,
         })
     }
@@ -82,7 +82,7 @@ impl Line {
                 .await
             {
                 Err(error) if error.is(ErrorCode::NoNode) => {
-                    until_answered(|| parents::create(&self.client, &self.dir)).await?;
+                    until_response(|| parents::create(&self.client, &self.dir)).await?;
                 }
                 result => return result.map(drop),
             }
@@ -92,7 +92,7 @@ impl Line {
     fn sorted(&self, mut names: Vec<String>) -> Vec<String> {
         names.retain(|name| name.starts_with(self.prefix));
         match self.order {
-            Order::Name | Order::NewestFirst => names.sort(),
+            Order::Name | Order::Priority => names.sort(),
             Order::Due => names.sort_by(|a, b| (item::due_ms(a), a).cmp(&(item::due_ms(b), b))),
             Order::WithoutId => names.sort_by(|a, b| item::without_id(a).cmp(&item::without_id(b))),
         }
@@ -101,7 +101,7 @@ impl Line {
 
     /// All items in delivery order.
     pub(crate) async fn names(&self) -> Result<Vec<String>, ClientError> {
-        match until_answered(|| self.client.children(&self.dir)).await {
+        match until_response(|| self.client.children(&self.dir)).await {
             Ok((names, _)) => Ok(self.sorted(names)),
             Err(error) if error.is(ErrorCode::NoNode) => Ok(Vec::new()),
             Err(error) => Err(error),
@@ -116,7 +116,7 @@ impl Line {
 
     /// An item's data, or `None` if another consumer has removed it.
     pub(crate) async fn read(&self, name: &str) -> Result<Option<(Vec<u8>, Stat)>, ClientError> {
-        match until_answered(|| self.client.get(&self.path(name))).await {
+        match until_response(|| self.client.get(&self.path(name))).await {
             Ok(item) => Ok(Some(item)),
             Err(error) if error.is(ErrorCode::NoNode) => Ok(None),
             Err(error) => Err(error),
@@ -255,10 +255,10 @@ pub(crate) async fn watch_children(
     dir: &str,
 ) -> Result<(Vec<String>, OneShotWatch), ClientError> {
     loop {
-        match until_answered(|| client.children_and_watch(dir)).await {
+        match until_response(|| client.children_and_watch(dir)).await {
             Ok(((names, _), changed)) => return Ok((names, changed)),
             Err(error) if error.is(ErrorCode::NoNode) => {
-                until_answered(|| parents::create(client, dir)).await?
+                until_response(|| parents::create(client, dir)).await?
             }
             Err(error) => return Err(error),
         }

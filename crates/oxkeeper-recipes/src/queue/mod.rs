@@ -195,7 +195,7 @@ impl PriorityQueue {
     /// Uses `path`, which is created on demand, as the queue's parent node.
     pub fn new(client: &Client, path: &str) -> PriorityQueue {
         PriorityQueue {
-            line: Line::new(client, path, item::NAME, Order::NewestFirst),
+            line: Line::new(client, path, item::NAME, Order::Priority),
         }
     }
 
@@ -278,10 +278,12 @@ macro_rules! consumer {
             pub async fn take(&self) -> Result<Vec<Vec<u8>>, QueueError> {
                 self.line.take().await?.items()
             }
+
             /// Like [`take`](Self::take), but returns `None` if no node is available.
             pub async fn poll(&self) -> Result<Option<Vec<Vec<u8>>>, QueueError> {
                 self.line.poll().await?.map(|taken| taken.items()).transpose()
             }
+
             /// Waits for an unleased node and leases it. `locks` is Curator's lock path and must be
             /// the same for all consumers. Cancel safe.
             pub async fn lease(&self, locks: &str) -> Result<Lease, QueueError> {

@@ -30,13 +30,13 @@ async fn on_server(client: &Client, root: &str) -> Content {
     let mut all = Content::new();
     let mut open = vec![root.to_string()];
     while !open.is_empty() {
-        let asked: Vec<_> = open
+        let requests: Vec<_> = open
             .iter()
             .map(|path| (client.get(path), client.children(path)))
             .collect();
 
         let paths = std::mem::take(&mut open);
-        for (path, (data, names)) in paths.into_iter().zip(asked) {
+        for (path, (data, names)) in paths.into_iter().zip(requests) {
             let ((data, stat), (names, _)) = match (data.await, names.await) {
                 (Ok(data), Ok(names)) => (data, names),
                 (Err(error), _) | (_, Err(error)) if error.is(ErrorCode::NoNode) => continue,
@@ -258,7 +258,7 @@ async fn changes_during_an_outage_are_reported_as_exact_differences() {
     assert_eq!(
         cache.get("/t/change").unwrap().data,
         b"1",
-        "it shows what was true once"
+        "the cache serves stale data"
     );
     other.set("/t/change", "2", -1).await.unwrap();
     other.delete_all("/t/go").await.unwrap();
@@ -272,20 +272,20 @@ async fn changes_during_an_outage_are_reported_as_exact_differences() {
         .await
         .unwrap();
     proxy.restore();
-    let mut told = Vec::new();
+    let mut reported = Vec::new();
     while follower.states.last() != Some(&CacheState::Whole) {
         let event = soon("event", events.next()).await.unwrap();
         match &event {
-            CacheEvent::Created(node) => told.push(format!("+{}", node.path)),
-            CacheEvent::Deleted(node) => told.push(format!("-{}", node.path)),
-            CacheEvent::Changed { after, .. } => told.push(format!("~{}", after.path)),
+            CacheEvent::Created(node) => reported.push(format!("+{}", node.path)),
+            CacheEvent::Deleted(node) => reported.push(format!("-{}", node.path)),
+            CacheEvent::Changed { after, .. } => reported.push(format!("~{}", after.path)),
             _ => {}
         }
         follower.take(event);
     }
-    told.sort();
+    reported.sort();
     assert_eq!(
-        told,
+        reported,
         [
             "+/t/come",
             "+/t/new",
@@ -350,7 +350,10 @@ async fn session_expiry_ends_a_cache_and_its_streams() {
         panic!("{last:?}")
     };
     assert!(reason.is(ErrorCode::SessionExpired), "{reason}");
-    assert!(cache.get(&witness).is_some(), "it shows what it knew last");
+    assert!(
+        cache.get(&witness).is_some(),
+        "the cache keeps its last known data"
+    );
     assert_eq!(client.current_state(), SessionState::Expired);
     assert!(
         TreeCache::start(&client, "/")
@@ -488,17 +491,17 @@ async fn a_recreated_node_is_followed_without_persistent_watches() {
 
     for round in 0..12 {
         let paths: Vec<_> = (0..6).map(|n| format!("/t/{round}-{n}")).collect();
-        let mut asked = Vec::new();
+        let mut requests = Vec::new();
         for time in 0..2 * 20 + 1 {
             for path in &paths {
                 let writes = other.transaction();
-                asked.push(match time % 2 {
+                requests.push(match time % 2 {
                     0 => writes.create(path, "", CreateMode::Persistent).commit(),
                     _ => writes.delete(path, -1).commit(),
                 });
             }
         }
-        for written in asked {
+        for written in requests {
             written.await.unwrap();
         }
         agrees(&cache, &other, "/t").await;
@@ -588,12 +591,12 @@ async fn ten_thousand_nodes_agree_with_the_tree_through_random_writes_cuts_and_a
     agrees(&cache, &other, "/t").await;
     assert!(cache.len() > 9_000, "{}", cache.len());
 
-    let due = cached(&cache);
+    let expected = cached(&cache);
     client.close().await.unwrap();
     let follower = soon("end", following).await.unwrap();
     assert!(
-        follower.content == due,
-        "who followed the events knows what the cache knows"
+        follower.content == expected,
+        "replaying the events reproduces the cache"
     );
     assert!(matches!(
         follower.states.last(),

@@ -42,8 +42,8 @@ async fn contend<G: Send + 'static, F>(
         tasks.spawn(async move {
             for _ in 0..TURNS {
                 let guard = take(client.clone()).await.unwrap();
-                let beside = inside.fetch_add(1, SeqCst);
-                assert!(beside < max, "{beside} were inside already");
+                let holders = inside.fetch_add(1, SeqCst);
+                assert!(holders < max, "{holders} were inside already");
                 tokio::task::yield_now().await;
                 inside.fetch_sub(1, SeqCst);
                 turns.fetch_add(1, SeqCst);
@@ -112,16 +112,16 @@ async fn a_lock_node_holds_the_hosts_address_by_default() {
         "{text}"
     );
 
-    let told = Lock::new(&client, "/told")
+    let with_data = Lock::new(&client, "/with-data")
         .data("host-7")
         .acquire()
         .await
         .unwrap();
-    assert_eq!(client.get(told.node()).await.unwrap().0, b"host-7");
+    assert_eq!(client.get(with_data.node()).await.unwrap().0, b"host-7");
     assert_eq!(
-        client.get("/told").await.unwrap().0,
+        client.get("/with-data").await.unwrap().0,
         b"",
-        "its directory says nothing"
+        "the parent has no data"
     );
 }
 
@@ -139,7 +139,8 @@ async fn semaphores_and_read_write_locks_respect_their_limits() {
     .await;
 
     let lock = |n: usize| ReadWriteLock::new(&all[n], "/rw");
-    let (first, second) = (lock(0).read().await.unwrap(), lock(1).read().await.unwrap());
+    let first = lock(0).read().await.unwrap();
+    let second = lock(1).read().await.unwrap();
     let writer = tokio::spawn({
         let lock = lock(2);
         async move { lock.write().await.unwrap() }
@@ -161,7 +162,10 @@ async fn semaphores_and_read_write_locks_respect_their_limits() {
     assert!(!writer.is_finished() && !late.is_finished());
     second.release().await.unwrap();
     let writing = soon("writer", writer).await.unwrap();
-    assert!(!late.is_finished(), "a reader behind a writer waits for it");
+    assert!(
+        !late.is_finished(),
+        "a reader queued after a writer waits for it"
+    );
 
     writing.release().await.unwrap();
     soon("reader", late).await.unwrap().release().await.unwrap();
@@ -187,7 +191,7 @@ async fn a_cancelled_waiter_leaves_the_queue() {
     // So does a release that is started and then cancelled.
     tokio::select! {
         biased;
-        _ = guard.release() => panic!("no answer can be there yet"),
+        _ = guard.release() => panic!("the response cannot have arrived yet"),
         () = std::future::ready(()) => {}
     }
     assert!(
@@ -363,7 +367,7 @@ async fn shared_values_apply_every_change_once() {
     assert_eq!(
         count.set_if(9, 0).await.unwrap(),
         None,
-        "somebody was faster"
+        "the version is stale"
     );
     assert_eq!(client.get("/count").await.unwrap().0, [0, 0, 0, 8]);
 

@@ -18,8 +18,8 @@ async fn short_lived(address: &str) -> Client {
     builder.connect(address).await.unwrap()
 }
 
-async fn comes(states: &mut NodeStates, due: &NodeState) {
-    while soon("state", states.next()).await.as_ref() != Some(due) {}
+async fn comes(states: &mut NodeStates, expected: &NodeState) {
+    while soon("state", states.next()).await.as_ref() != Some(expected) {}
 }
 
 async fn data(client: &Client, path: &str) -> Option<Vec<u8>> {
@@ -43,12 +43,12 @@ async fn a_persistent_node_is_recreated_until_it_is_closed() {
     );
     let full = "/app/deep/down/node";
     for round in 0..5 {
-        let due = round.to_string().into_bytes();
-        soon("write", node.set_data(&due)).await.unwrap();
-        assert_eq!(data(&other, full).await, Some(due.clone()));
+        let expected = round.to_string().into_bytes();
+        soon("write", node.set_data(&expected)).await.unwrap();
+        assert_eq!(data(&other, full).await, Some(expected.clone()));
         other.delete(full, -1).await.unwrap();
         eventually("coming back", async || {
-            data(&other, full).await == Some(due.clone())
+            data(&other, full).await == Some(expected.clone())
         })
         .await;
     }
@@ -133,13 +133,13 @@ async fn an_unacknowledged_create_is_adopted_and_a_late_duplicate_deleted() {
     let node =
         PersistentNode::start_protected(&client, "/line/n-", "x", CreateMode::EphemeralSequential);
     eventually("creation", async || line().await.len() == 1).await;
-    let due = format!("/line/{}", line().await[0]);
+    let expected = format!("/line/{}", line().await[0]);
     proxy.cut();
     proxy.restore();
-    assert_eq!(soon("creation", node.created()).await.unwrap(), due);
+    assert_eq!(soon("creation", node.created()).await.unwrap(), expected);
 
     // Simulates a second create that the server received on the lost connection.
-    let name = due.strip_suffix("0000000000").unwrap();
+    let name = expected.strip_suffix("0000000000").unwrap();
     let late = client
         .create(name, "x", CreateMode::EphemeralSequential)
         .await
@@ -163,7 +163,7 @@ async fn an_unacknowledged_create_is_adopted_and_a_late_duplicate_deleted() {
         line().await.len() == 1
     })
     .await;
-    assert_eq!(format!("/line/{}", line().await[0]), due);
+    assert_eq!(format!("/line/{}", line().await[0]), expected);
 }
 
 #[tokio::test]
@@ -253,7 +253,7 @@ async fn a_persistent_node_ends_with_its_session_and_its_successor_waits() {
     assert_eq!(
         data(&other, "/node").await.unwrap(),
         b"new",
-        "what is another's is not deleted"
+        "another session's node is not deleted"
     );
     assert!(
         lasting
@@ -355,7 +355,7 @@ async fn group_members_see_joins_updates_and_leaves() {
     }
     assert!(
         members[1].members().contains_key("host-1"),
-        "each is a member in its own eyes from the start"
+        "a member lists itself from the start"
     );
 
     for member in &members {
@@ -515,7 +515,7 @@ async fn services_are_registered_found_updated_and_unregistered() {
     for registration in registrations {
         registration.unregister().await.unwrap();
     }
-    eventually("nobody is left", async || {
+    eventually("no instance is left", async || {
         other.children("/services/web").await.unwrap().0 == ["notes"]
     })
     .await;

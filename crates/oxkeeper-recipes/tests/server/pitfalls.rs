@@ -263,7 +263,7 @@ async fn a_spurious_wake_up_at_a_barrier() {
         client.sync("/").await.unwrap();
         assert!(
             !waiting.is_finished() && !entering.is_finished(),
-            "round {round}: somebody has passed"
+            "round {round}: a waiter has passed"
         );
     }
 

@@ -61,7 +61,7 @@ async fn members_of_a_double_barrier_begin_and_end_together_round_after_round() 
                 }
                 assert!(
                     inside.try_join_next().is_none(),
-                    "nobody enters before all are there"
+                    "no member enters before all have arrived"
                 );
             }
             inside.spawn(async move { (barrier.enter().await.unwrap(), client) });
@@ -85,7 +85,7 @@ async fn members_of_a_double_barrier_begin_and_end_together_round_after_round() 
         }
         assert!(
             leaving.try_join_next().is_none(),
-            "nobody has left before all do"
+            "no member finishes leaving before the last one starts"
         );
 
         soon("leaving", last.leave()).await.unwrap();
@@ -280,7 +280,7 @@ async fn a_malformed_item_is_an_error_and_does_not_stop_the_queue() {
 
     assert_eq!(queue.take().await.unwrap(), [b"before"]);
     let Err(QueueError::Damaged { path, data, .. }) = queue.take().await else {
-        panic!("it is no item")
+        panic!("expected a damaged item")
     };
     assert_eq!(
         (path.as_str(), data.as_slice()),
@@ -351,7 +351,7 @@ async fn a_disconnected_consumer_loses_its_lease_and_cannot_complete_it() {
     proxy.restore();
     assert!(
         soon("end", lease.done()).await.is_err(),
-        "its session has ended, and its right with it"
+        "its session has ended, and the lease with it"
     );
     next.done().await.unwrap();
 }
@@ -394,7 +394,7 @@ async fn outages_lose_no_item() {
     assert_eq!(taken.len(), ITEMS);
     assert!(
         taken.values().all(|times| *times == 1),
-        "nobody else took any, so none came twice: {taken:?}"
+        "a single consumer receives no item twice: {taken:?}"
     );
 }
 

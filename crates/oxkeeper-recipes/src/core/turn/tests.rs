@@ -10,7 +10,7 @@ fn turn() -> Turn {
     Turn::new("/lock", "_c_me-", "lock-", b"here", Rule::First(1))
 }
 
-fn answer(result: Result<Answer, ClientError>) -> Input {
+fn response(result: Result<Answer, ClientError>) -> Input {
     Input::Answer {
         session: ME,
         result,
@@ -18,17 +18,17 @@ fn answer(result: Result<Answer, ClientError>) -> Input {
 }
 
 fn done() -> Input {
-    answer(Ok(Answer::Done))
+    response(Ok(Answer::Done))
 }
 
 fn names(names: &[&str]) -> Input {
-    answer(Ok(Answer::Names(
+    response(Ok(Answer::Names(
         names.iter().map(|name| name.to_string()).collect(),
     )))
 }
 
 fn stat(owner: SessionId, czxid: i64) -> Input {
-    answer(Ok(Answer::Stat(Some(Stat {
+    response(Ok(Answer::Stat(Some(Stat {
         ephemeral_owner: owner.0,
         czxid: Zxid(czxid),
         ..Stat::default()
@@ -36,7 +36,7 @@ fn stat(owner: SessionId, czxid: i64) -> Input {
 }
 
 fn lost() -> Input {
-    answer(Err(ClientError::ConnectionLost {
+    response(Err(ClientError::ConnectionLost {
         op: OpCode::Create2,
         path: String::new(),
         host: String::new(),
@@ -46,7 +46,7 @@ fn lost() -> Input {
 fn refused(code: ErrorCode) -> Input {
     let op = OpCode::Create2;
     let path = String::new();
-    answer(Err(ClientError::Server {
+    response(Err(ClientError::Server {
         code: code.number(),
         op,
         path,
@@ -135,7 +135,7 @@ fn a_create_without_a_response_is_found_or_retried_without_duplicates() {
     assert_eq!(
         next(&mut turn, names(&["_c_a-lock-0000000001"])),
         CREATE,
-        "it may come yet, or never"
+        "the first create may never be applied"
     );
     assert_eq!(next(&mut turn, done()), LIST);
 
@@ -165,7 +165,7 @@ fn withdrawing_during_a_create_orders_the_listing_after_it() {
     assert_eq!(
         next(&mut turn.leave(), Input::Begin),
         BARRIER,
-        "an earlier creation may be under way"
+        "an earlier creation may be in flight"
     );
 }
 
@@ -231,7 +231,7 @@ fn only_missing_ancestors_are_created() {
     assert!(
         directory
             .clone()
-            .step(answer(Ok(Answer::Stat(None))))
+            .step(response(Ok(Answer::Stat(None))))
             .unwrap_err()
             .is(ErrorCode::NoAuth)
     );

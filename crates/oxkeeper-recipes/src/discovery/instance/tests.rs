@@ -168,7 +168,7 @@ fn reads_instances_of_other_clients() {
         .unwrap();
     assert_eq!(
         anything["@class"], "com.example.Payload",
-        "without a class of its own it stays as it stands"
+        "without a payload class, the payload is unchanged"
     );
 }
 
