@@ -88,12 +88,12 @@ impl Addresses {
         let ipv4_first = addresses.first().is_some_and(SocketAddr::is_ipv4);
         let random = RandomState::new();
         addresses.sort_by_key(|&address| {
-            (
-                address.is_ipv4() != ipv4_first && !self.mix_families,
-                Some(address) == self.lost,
-                self.shuffle.then(|| random.hash_one(address)),
-            )
+            let is_other_family = address.is_ipv4() != ipv4_first && !self.mix_families;
+            let was_lost = Some(address) == self.lost;
+            let rank = self.shuffle.then(|| random.hash_one(address));
+            (is_other_family, was_lost, rank)
         });
+
         let mut targets = Target::all(server, &addresses);
         let first = targets.next().expect("every name has a target");
         self.deferred.extend(targets);
@@ -104,12 +104,14 @@ impl Addresses {
     /// address must not hide a more useful error, such as a bad certificate on the first one.
     pub(crate) fn failed(&mut self, target: &Target, error: &io::Error) -> bool {
         use ErrorKind::{AddrNotAvailable, ConnectionRefused, NetworkUnreachable};
-        if !matches!(
+        let failed_fast = matches!(
             error.kind(),
             AddrNotAvailable | ConnectionRefused | NetworkUnreachable
-        ) {
+        );
+        if !failed_fast {
             return true;
         }
+
         let sibling = self
             .deferred
             .iter()
@@ -145,6 +147,7 @@ mod tests {
             });
             std::collections::BTreeSet::from_iter(firsts.skip(1)).len()
         };
+
         assert_eq!(
             [Addresses::new(true), Addresses::fully_shuffled()].map(distinct_firsts),
             [3, 4]
@@ -156,11 +159,14 @@ mod tests {
         let all = [1, 2, 3].map(|n| SocketAddr::from(([127, 0, 0, n], 2181)));
         let mut addresses = Addresses::new(false);
         let server = ("zk".to_string(), 2181);
+
         let first = addresses.begin(&server, all.into());
         assert!(addresses.failed(&first, &ErrorKind::ConnectionRefused.into()));
+
         let second = addresses.pending(false).unwrap();
         assert!(addresses.failed(&second, &ErrorKind::TimedOut.into()));
         assert!(addresses.pending(false).is_none() && !addresses.is_exhausted());
+
         let third = addresses.pending(true).unwrap();
         assert!(!addresses.failed(&third, &ErrorKind::ConnectionRefused.into()));
         assert!(addresses.is_exhausted());

@@ -5,7 +5,8 @@
 //! use oxkeeper_client::{Tcp, four_letter};
 //! use std::time::Duration;
 //!
-//! print!("{}", four_letter::query_blocking(&Tcp, "localhost", 2181, "srvr", Duration::from_secs(5))?);
+//! let timeout = Duration::from_secs(5);
+//! print!("{}", four_letter::query_blocking(&Tcp, "localhost", 2181, "srvr", timeout)?);
 //! # Ok::<(), std::io::Error>(())
 //! ```
 
@@ -35,6 +36,7 @@ pub async fn query(
             connection.flush().await
         }
         .await;
+
         // Read even if the write failed: a TLS alert that explains the failure may be waiting.
         let mut response = Vec::new();
         match connection
@@ -54,8 +56,10 @@ pub async fn query(
             }
             Ok(_) => {}
         }
+
         sent.map(|()| String::from_utf8_lossy(&response).into_owned())
     };
+
     let timed_out = |_| {
         io::Error::new(
             ErrorKind::TimedOut,
@@ -84,6 +88,7 @@ pub fn query_blocking(
         runtime.shutdown_background();
         response
     };
+
     // `block_on` panics on a thread that already drives a runtime.
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().spawn_scoped(scope, run)?;

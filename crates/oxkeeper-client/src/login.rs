@@ -19,11 +19,25 @@ const HOST: &str = "_HOST";
 /// Credentials that cannot be loaded. The message contains no secret.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{0}")]
-pub struct LoginError(String);
+pub struct LoginError(Cause);
+
+#[derive(Clone, Debug, thiserror::Error)]
+enum Cause {
+    #[error(transparent)]
+    Sasl(oxkeeper_sasl::Error),
+    #[error("{SECTION} requires {JAAS_FILE}")]
+    SectionWithoutFile,
+    #[error("--login: expected USER, USER:PASSWORD, kerberos or a JAAS file")]
+    InvalidOption,
+    #[error("--login: no password; set {PASSWORD_VARIABLE} or use USER:PASSWORD")]
+    NoPassword,
+    #[error("{key}: expected true or false, got {text:?}")]
+    NotBoolean { key: &'static str, text: String },
+}
 
 impl From<oxkeeper_sasl::Error> for LoginError {
     fn from(error: oxkeeper_sasl::Error) -> LoginError {
-        LoginError(error.to_string())
+        LoginError(Cause::Sasl(error))
     }
 }
 
@@ -89,19 +103,22 @@ impl Login {
         if !is_on(properties, ENABLED)? {
             return Ok(None);
         }
+
         let names_section = properties.contains_key(SECTION);
         let Some(path) = properties.get(JAAS_FILE) else {
             return if names_section {
-                Err(LoginError(format!("{SECTION} requires {JAAS_FILE}")))
+                Err(LoginError(Cause::SectionWithoutFile))
             } else {
                 Ok(None)
             };
         };
+
         let jaas = Jaas::load(Path::new(path), properties)?;
         // JVMFLAGS gives clients the server's file too.
         if !names_section && jaas.section(DEFAULT_SECTION).is_none() {
             return Ok(None);
         }
+
         Login::from_jaas(&jaas, properties).map(Some)
     }
 
@@ -114,9 +131,7 @@ impl Login {
         prompt: impl FnOnce(&str) -> Option<String>,
     ) -> Result<Login, LoginError> {
         if option.is_empty() || option.starts_with([':', '-']) {
-            Err(LoginError(
-                "--login: expected USER, USER:PASSWORD, kerberos or a JAAS file".into(),
-            ))
+            Err(LoginError(Cause::InvalidOption))
         } else if let Some((user, password)) = option.split_once(':') {
             Ok(Login::digest(user, password))
         } else if option == "kerberos" {
@@ -126,13 +141,9 @@ impl Login {
         } else {
             let password = std::env::var(PASSWORD_VARIABLE)
                 .ok()
-                .or_else(|| prompt(option));
-            let missing = || {
-                LoginError(format!(
-                    "--login: no password; set {PASSWORD_VARIABLE} or use USER:PASSWORD"
-                ))
-            };
-            Ok(Login::digest(option, &password.ok_or_else(missing)?))
+                .or_else(|| prompt(option))
+                .ok_or(LoginError(Cause::NoPassword))?;
+            Ok(Login::digest(option, &password))
         }
     }
 
@@ -166,11 +177,13 @@ impl Login {
         } else if let Some(service) = value(properties, "zookeeper.sasl.client.username") {
             self.server_principal = format!("{service}/{HOST}");
         }
+
         if let Some(realm) = value(properties, "zookeeper.server.realm")
-            .filter(|_| !self.server_principal.contains('@'))
+            && !self.server_principal.contains('@')
         {
             self.server_principal += &format!("@{realm}");
         }
+
         self.canonicalize = is_on(properties, "zookeeper.sasl.client.canonicalize.hostname")?
             && is_on(properties, "zookeeper.sasl.client.allowReverseDnsLookup")?;
         Ok(self)
@@ -184,6 +197,7 @@ impl Login {
             .address
             .filter(|_| looks_up)
             .and_then(|address| canonical_name(address.ip()));
+
         let host = canonical.as_ref().unwrap_or(&target.server.0);
         self.server_principal
             .replace(HOST, &host.trim_end_matches('.').to_lowercase())
@@ -207,6 +221,7 @@ impl Authenticator for Login {
         if !self.initiator.mechanism().may_block() {
             return done(self.begin(target));
         }
+
         let login = self.clone();
         let target = target.clone();
         // Detached, so that a silent KDC cannot delay shutdown. A failed spawn drops `done`, which
@@ -233,11 +248,14 @@ fn value<'a>(properties: &'a Properties, key: &str) -> Option<&'a str> {
 }
 
 /// Reads a switch that is on by default.
-fn is_on(properties: &Properties, key: &str) -> Result<bool, LoginError> {
+fn is_on(properties: &Properties, key: &'static str) -> Result<bool, LoginError> {
     let text = value(properties, key).unwrap_or("true");
-    text.to_lowercase()
-        .parse()
-        .map_err(|_| LoginError(format!("{key}: expected true or false, got {text:?}")))
+    text.to_lowercase().parse().map_err(|_| {
+        LoginError(Cause::NotBoolean {
+            key,
+            text: text.to_owned(),
+        })
+    })
 }
 
 /// The exchange of one connection.

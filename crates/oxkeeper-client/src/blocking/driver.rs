@@ -2,17 +2,18 @@
 //! also connects, and a timer thread for pings and timeouts. Callers write their own requests. All
 //! protocol decisions are the session's.
 
+use super::connector::{Connector, TcpConnector, Wire};
 use crate::ClientError;
 use crate::addresses::{Addresses, Target};
 use crate::authenticator::{self, Authenticator};
 use crate::core::call::{Call, Reply, ReplyReader};
 use crate::core::hosts::{ConnectString, Hosts, Servers};
 use crate::core::session::*;
+use crate::disconnect::Disconnect;
 use oxkeeper_proto::client::Password;
 use oxkeeper_types::{Millis, SessionId};
 use std::collections::{HashMap, VecDeque};
 use std::io::{self, Read, Write};
-use std::net::{Shutdown, SocketAddr, TcpStream, ToSocketAddrs};
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread::JoinHandle;
@@ -63,90 +64,6 @@ impl Default for Options {
     }
 }
 
-/// The two halves of a connection, and a way to close it from another thread.
-pub struct Wire {
-    /// Reads from the server.
-    pub reader: Box<dyn Read + Send>,
-    /// Writes to the server.
-    pub writer: Box<dyn Write + Send>,
-    /// Makes a blocked read or write return.
-    pub shutdown: Box<dyn Fn() + Send + Sync>,
-}
-
-/// Opens connections for the blocking client.
-pub trait Connector: Send + Sync {
-    /// Connects to one server within `timeout`.
-    fn connect(&self, host: &str, port: u16, timeout: Duration) -> io::Result<Wire>;
-
-    /// Resolves a host name so that the client can try each address with
-    /// [`Connector::connect_address`]. The default returns no addresses, which leaves resolution to
-    /// [`Connector::connect`].
-    fn addresses(&self, _host: &str, _port: u16) -> io::Result<Vec<SocketAddr>> {
-        Ok(Vec::new())
-    }
-
-    /// Connects to one address of `host`. Implement this together with [`Connector::addresses`].
-    fn connect_address(
-        &self,
-        host: &str,
-        address: SocketAddr,
-        timeout: Duration,
-    ) -> io::Result<Wire> {
-        self.connect(host, address.port(), timeout)
-    }
-}
-
-/// Plain TCP.
-pub struct TcpConnector;
-
-impl Connector for TcpConnector {
-    fn connect(&self, host: &str, port: u16, timeout: Duration) -> io::Result<Wire> {
-        plain_wire(connect_tcp((host, port), timeout)?)
-    }
-
-    fn addresses(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
-        Ok((host, port).to_socket_addrs()?.collect())
-    }
-
-    fn connect_address(
-        &self,
-        _host: &str,
-        address: SocketAddr,
-        timeout: Duration,
-    ) -> io::Result<Wire> {
-        plain_wire(connect_tcp(address, timeout)?)
-    }
-}
-
-fn plain_wire(stream: TcpStream) -> io::Result<Wire> {
-    let reader = stream.try_clone()?;
-    let writer = stream.try_clone()?;
-    let shutdown = Box::new(move || drop(stream.shutdown(Shutdown::Both)));
-    Ok(Wire {
-        reader: Box::new(reader),
-        writer: Box::new(writer),
-        shutdown,
-    })
-}
-
-/// Connects to the first address that accepts.
-pub(crate) fn connect_tcp(
-    addresses: impl ToSocketAddrs,
-    timeout: Duration,
-) -> io::Result<TcpStream> {
-    let mut last = io::Error::new(io::ErrorKind::NotFound, "the host name has no address");
-    for address in addresses.to_socket_addrs()? {
-        match TcpStream::connect_timeout(&address, timeout) {
-            Ok(stream) => {
-                stream.set_nodelay(true)?;
-                return Ok(stream);
-            }
-            Err(e) => last = e,
-        }
-    }
-    Err(last)
-}
-
 /// Receives the result of one call.
 #[derive(Default)]
 struct Slot {
@@ -187,6 +104,25 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
         .unwrap_or_else(|poisoned| poisoned.into_inner())
 }
 
+/// Ignores poisoning, as [`lock`] does.
+fn wait_timeout<'a, T>(
+    condvar: &Condvar,
+    guard: MutexGuard<'a, T>,
+    timeout: Duration,
+) -> MutexGuard<'a, T> {
+    let (guard, _) = condvar
+        .wait_timeout(guard, timeout)
+        .unwrap_or_else(|poisoned| poisoned.into_inner());
+    guard
+}
+
+/// Returns `None` once the deadline is reached.
+fn time_left(deadline: Instant) -> Option<Duration> {
+    deadline
+        .checked_duration_since(Instant::now())
+        .filter(|left| !left.is_zero())
+}
+
 impl Driver {
     pub(crate) fn start(
         connect: &ConnectString,
@@ -200,6 +136,7 @@ impl Driver {
                 reason,
             });
         };
+
         let session = Session::new(SessionOptions {
             timeout_ms: i32::try_from(options.session_timeout.as_millis()).unwrap_or(i32::MAX),
             read_only: options.read_only,
@@ -210,6 +147,7 @@ impl Driver {
             Some(seed) => Hosts::shuffled(servers.clone(), seed),
             None => Hosts::in_order(servers.clone()),
         };
+
         let driver = Arc::new(Driver {
             state: Mutex::new(State {
                 session,
@@ -228,6 +166,7 @@ impl Driver {
             hosts: connect.servers.to_string(),
             started: Instant::now(),
         });
+
         let spawn = |name: &str, run: Box<dyn FnOnce() + Send>| {
             std::thread::Builder::new()
                 .name(name.to_string())
@@ -235,10 +174,10 @@ impl Driver {
                 .expect("the system can start a thread")
         };
         let reader = driver.clone();
-        let keeper = driver.clone();
+        let timer = driver.clone();
         let threads = vec![
             spawn("client-reader", Box::new(move || reader.read_loop(hosts))),
-            spawn("client-timer", Box::new(move || keeper.time_loop())),
+            spawn("client-timer", Box::new(move || timer.timer_loop())),
         ];
         Ok((driver, threads))
     }
@@ -258,6 +197,7 @@ impl Driver {
             state.slots.insert(ticket, slot.clone());
             ticket
         };
+
         self.flush();
         Ok(Pending {
             driver: self.clone(),
@@ -274,6 +214,7 @@ impl Driver {
                 return;
             };
             let Some(wire) = writer.as_mut() else { return };
+
             let bytes = lock(&self.state).session.take_output();
             if wire.write_all(&bytes).and_then(|()| wire.flush()).is_err() {
                 *writer = None;
@@ -311,9 +252,12 @@ impl Driver {
                     }
                 }
             }
+
             // A failed attempt ends a closing session, so first give the name's other addresses a
             // chance to deliver the close.
-            if addresses.is_exhausted() || self.look(Session::state) != SessionState::Disconnected {
+            if addresses.is_exhausted()
+                || self.with_session(Session::state) != SessionState::Disconnected
+            {
                 self.deliver(|session| session.on_disconnected());
             }
         }
@@ -324,8 +268,9 @@ impl Driver {
         // Leave time to try the other servers before the session expires.
         let shares = hosts.all().len() + usize::from(!addresses.is_exhausted());
         let timeout = Duration::from_millis(
-            (self.look(Session::silence_ms_max) / shares as i64).max(50) as u64,
+            (self.with_session(Session::silence_ms_max) / shares as i64).max(50) as u64,
         );
+
         let (host, port) = &target.server;
         let connected = match target.address {
             Some(address) => self
@@ -334,6 +279,7 @@ impl Driver {
                 .connect_address(host, address, timeout),
             None => self.options.connector.connect(host, *port, timeout),
         };
+
         match connected.and_then(|wire| self.prepare_login(target).map(|()| wire)) {
             Ok(wire) => {
                 if self.serve(wire, &target.to_string()) {
@@ -353,19 +299,22 @@ impl Driver {
         let Some(login) = &self.login else {
             return Ok(());
         };
+
         let (sender, receiver) = channel();
         login.prepare(
             target,
             Box::new(move |prepared| drop(sender.send(prepared))),
         );
+
         let prepared = loop {
             match receiver.recv_timeout(STOP_POLL) {
-                Err(RecvTimeoutError::Timeout) if !self.look(Session::state).is_final() => {
+                Err(RecvTimeoutError::Timeout) if !self.with_session(Session::state).is_final() => {
                     lock(&self.state).last_failure = authenticator::WAITING.to_owned();
                 }
                 result => break result.ok(),
             }
         };
+
         self.deliver(|session| authenticator::install(session, prepared))
             .map_err(io::Error::other)
     }
@@ -383,27 +332,31 @@ impl Driver {
         }
         *lock(&self.writer) = Some(wire.writer);
         self.flush();
+
         let mut buffer = vec![0; 256 * 1024];
         let mut had_session = false;
         let failure = loop {
             let n = match wire.reader.read(&mut buffer) {
-                Ok(0) => break "the server closed the connection".to_string(),
+                Ok(0) => break Disconnect::Closed,
                 Ok(n) => n,
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => continue,
-                Err(e) => break e.to_string(),
+                Err(e) => break Disconnect::Io(e),
             };
+
             let now = self.now();
             let result = self.deliver(|session| session.on_bytes(&buffer[..n], now));
-            self.ask_for_flush();
+            self.request_flush();
             if let Err(misbehaved) = result {
-                break format!("invalid ZooKeeper response: {misbehaved}");
+                break Disconnect::Protocol(misbehaved);
             }
+
             let session_state = lock(&self.state).session.state();
             had_session |= session_state.is_connected();
             if session_state.is_final() {
-                break "the session has ended".to_string();
+                break Disconnect::SessionEnded;
             }
         };
+
         let mut state = lock(&self.state);
         state.last_failure = format!("{name}: {failure}");
         if let Some(shutdown) = state.shutdown.take() {
@@ -414,7 +367,7 @@ impl Driver {
         had_session
     }
 
-    fn ask_for_flush(&self) {
+    fn request_flush(&self) {
         let mut state = lock(&self.state);
         if state.session.has_output() {
             state.flush_wanted = true;
@@ -422,17 +375,18 @@ impl Driver {
         }
     }
 
-    fn time_loop(&self) {
+    fn timer_loop(&self) {
         loop {
             let wait = lock(&self.state).session.ping_ms().clamp(5, 1000) as u64 / 4 + 1;
             if !self.pause(Duration::from_millis(wait), true) {
                 return;
             }
+
             let now = self.now();
             let dead = self.deliver(|session| session.on_tick(now));
             self.flush();
             if dead {
-                lock(&self.state).last_failure = "the server is not responding".to_string();
+                lock(&self.state).last_failure = Disconnect::Unresponsive.to_string();
                 self.break_connection();
             }
         }
@@ -447,19 +401,15 @@ impl Driver {
             if state.stop {
                 return false;
             }
-            let left = deadline
-                .checked_duration_since(Instant::now())
-                .filter(|left| !left.is_zero());
-            let Some(left) =
-                left.filter(|_| !(wake_to_flush && std::mem::take(&mut state.flush_wanted)))
-            else {
+
+            let Some(left) = time_left(deadline) else {
                 return true;
             };
-            state = self
-                .changed
-                .wait_timeout(state, left)
-                .unwrap_or_else(|p| p.into_inner())
-                .0;
+            if wake_to_flush && std::mem::take(&mut state.flush_wanted) {
+                return true;
+            }
+
+            state = wait_timeout(&self.changed, state, left);
         }
     }
 
@@ -468,6 +418,7 @@ impl Driver {
         let mut guard = lock(&self.state);
         let state = &mut *guard;
         let result = step(&mut state.session);
+
         let mut notify = false;
         for outcome in state.session.take_outcomes() {
             match outcome {
@@ -486,6 +437,7 @@ impl Driver {
                 }
             }
         }
+
         if notify {
             self.changed.notify_all();
         }
@@ -508,6 +460,7 @@ impl Driver {
                 SessionState::Closed => return Err(ClientError::Closed),
                 SessionState::Disconnected | SessionState::Handshake => {}
             }
+
             let Some(left) = deadline.checked_duration_since(Instant::now()) else {
                 return Err(ClientError::Unreachable {
                     hosts: self.hosts.clone(),
@@ -515,11 +468,7 @@ impl Driver {
                     last: state.last_failure.clone(),
                 });
             };
-            state = self
-                .changed
-                .wait_timeout(state, left)
-                .unwrap_or_else(|p| p.into_inner())
-                .0;
+            state = wait_timeout(&self.changed, state, left);
         }
     }
 
@@ -530,25 +479,23 @@ impl Driver {
             if let Some(event) = state.events.pop_front() {
                 return Some(event);
             }
+
             let left = deadline.checked_duration_since(Instant::now())?;
             if left.is_zero() || state.session.state().is_final() {
                 return None;
             }
-            state = self
-                .changed
-                .wait_timeout(state, left)
-                .unwrap_or_else(|p| p.into_inner())
-                .0;
+            state = wait_timeout(&self.changed, state, left);
         }
     }
 
-    pub(crate) fn look<R>(&self, at: impl FnOnce(&Session) -> R) -> R {
-        at(&lock(&self.state).session)
+    pub(crate) fn with_session<R>(&self, read: impl FnOnce(&Session) -> R) -> R {
+        read(&lock(&self.state).session)
     }
 
     /// Stops without notifying the server, where the session remains until it expires.
     pub(crate) fn abandon(&self) {
         self.deliver(|session| session.abandon(SessionState::Closed));
+
         let mut state = lock(&self.state);
         state.stop = true;
         if let Some(shutdown) = &state.shutdown {
@@ -605,30 +552,23 @@ impl<T> Pending<T> {
             if let Some(result) = result.take() {
                 return result;
             }
-            match deadline
-                .checked_duration_since(Instant::now())
-                .filter(|left| !left.is_zero())
-            {
-                Some(left) => {
-                    result = self
-                        .slot
-                        .filled
-                        .wait_timeout(result, left)
-                        .unwrap_or_else(|p| p.into_inner())
-                        .0
-                }
-                None => break,
-            }
+            let Some(left) = time_left(deadline) else {
+                break;
+            };
+            result = wait_timeout(&self.slot.filled, result, left);
         }
         drop(result);
+
         let mut state = lock(&self.driver.state);
         let never_sent = state.session.withdraw(self.ticket);
         state.slots.remove(&self.ticket);
         drop(state);
+
         // The result may have arrived between the two locks.
         if let Some(result) = lock(&self.slot.result).take() {
             return result;
         }
+
         let after_ms = timeout.as_millis() as i64;
         Err(ClientError::Timeout {
             op: self.reader.op,

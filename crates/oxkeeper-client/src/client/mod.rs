@@ -311,7 +311,9 @@ impl Client {
 /// use oxkeeper_client::{Acl, Client, CreateMode, ErrorCode, Id, Perms};
 ///
 /// # async fn example(client: Client) -> Result<(), oxkeeper_client::ClientError> {
-/// let (path, _) = client.create("/jobs/job-", "resize 17.png", CreateMode::EphemeralSequential).await?;
+/// let (path, _) = client
+///     .create("/jobs/job-", "resize 17.png", CreateMode::EphemeralSequential)
+///     .await?;
 /// let (data, stat) = client.get(&path).await?;
 /// match client.set(&path, [&data[..], b", twice"].concat(), stat.version).await {
 ///     Err(error) if error.is(ErrorCode::BadVersion) => println!("modified concurrently"),
@@ -356,6 +358,7 @@ impl Client {
             Ok(full) => full,
             Err(error) => return Request::refused(error),
         };
+
         let data = Some(data.as_ref());
         let call = match ttl {
             Some(ttl) => call::create_ttl(&full, data, &acl, mode, ttl.as_millis() as i64),
@@ -555,6 +558,7 @@ impl Client {
             path: path.to_string(),
             error,
         })?;
+
         Ok(match path {
             _ if self.chroot.is_empty() => path.into(),
             "/" if !sequential => self.chroot.to_string().into(),

@@ -124,10 +124,11 @@ impl Registry {
         if self.streams.is_empty() {
             return;
         }
+
         let mut last: Option<&Mailbox<Watched>> = None;
         for at in upwards(&event.path) {
             let is_node = at.len() == event.path.len();
-            let is_told = |kind| match kind {
+            let receives = |kind| match kind {
                 StreamKind::Node => is_node && event.kind != EventType::NodeChildrenChanged,
                 StreamKind::Children => is_node,
                 StreamKind::Recursive => event.kind != EventType::NodeChildrenChanged,
@@ -137,7 +138,7 @@ impl Registry {
                 .get(at)
                 .into_iter()
                 .flatten()
-                .filter(|(kind, _)| is_told(*kind))
+                .filter(|(kind, _)| receives(*kind))
             {
                 if let Some(before) = last.replace(mailbox) {
                     due.readers
@@ -145,6 +146,7 @@ impl Registry {
                 }
             }
         }
+
         // The last stream, usually the only one, takes the event without a copy.
         if let Some(mailbox) = last {
             due.readers.extend(put(mailbox, Watched::Event(event)));
@@ -155,6 +157,7 @@ impl Registry {
         let Some(one_shots) = self.one_shots.get_mut(&event.path) else {
             return;
         };
+
         let fires = |one_shot: &mut OneShot| match event.kind {
             EventType::NodeCreated => one_shot.kind == OneShotKind::Node,
             EventType::NodeDataChanged => one_shot.kind == OneShotKind::Node,
@@ -184,15 +187,18 @@ impl Registry {
         let Some(one_shots) = self.one_shots.get_mut(path) else {
             return false;
         };
+
         one_shots.wanted[kind as usize] -= 1;
         let is_last = one_shots.wanted[kind as usize] == 0;
         one_shots.set.retain(|one_shot| !one_shot.fire.is_closed());
         if one_shots.wanted == [0, 0] {
             self.one_shots.remove(path);
         }
+
         let is_streamed =
             |is_recursive| self.wanted.contains_key(&(path.to_string(), is_recursive));
-        is_last && (self.wanted.is_empty() || !(is_streamed(false) || is_streamed(true)))
+        let has_stream = || !self.wanted.is_empty() && (is_streamed(false) || is_streamed(true));
+        is_last && !has_stream()
     }
 
     /// Notifies all streams that events may have been missed.
@@ -224,6 +230,7 @@ impl Registry {
                 self.streams.remove(path);
             }
         }
+
         let key = (path.to_string(), kind.is_recursive());
         let Some(count) = self.wanted.get_mut(&key) else {
             return false;
@@ -268,6 +275,6 @@ fn upwards(path: &str) -> impl Iterator<Item = &str> {
 
 /// Also used for emulated streams. Returns the waker of a waiting consumer.
 #[must_use = "a reader that waits must be woken"]
-pub(crate) fn put(mailbox: &Mailbox<Watched>, what: Watched) -> Option<Waker> {
-    mailbox.put(what, EVENTS_WAITING_MAX, |last| *last = Watched::Gap)
+pub(crate) fn put(mailbox: &Mailbox<Watched>, item: Watched) -> Option<Waker> {
+    mailbox.put(item, EVENTS_WAITING_MAX, |last| *last = Watched::Gap)
 }

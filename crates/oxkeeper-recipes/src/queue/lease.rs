@@ -7,7 +7,7 @@ use super::line::{Line, watch_children};
 use crate::cleanup;
 use crate::core::is_certain;
 use crate::paths::child;
-use crate::retry::{create, until_answered};
+use crate::retry::{create, until_response};
 use oxkeeper_client::{Client, ClientError, CreateMode, ErrorCode};
 use std::time::Instant;
 use uuid::Uuid;
@@ -52,11 +52,13 @@ pub(crate) async fn wait(line: &Line, locks: &str) -> Result<Lease, QueueError> 
         let (_, freed) = watch_children(&line.client, locks).await?;
         let (names, changed) = line.names_and_watch().await?;
         let (due, next) = line.split_due(names);
+
         for name in &due {
             if let Some(lease) = hold(line, locks, name).await? {
                 return Ok(lease);
             }
         }
+
         tokio::select! {
             waited = line.wait(changed, next) => waited?,
             event = freed => drop(event?),
@@ -72,17 +74,18 @@ async fn hold(line: &Line, locks: &str, name: &str) -> Result<Option<Lease>, Que
     let Some((data, _)) = line.read(name).await? else {
         return Ok(None);
     };
+
     match item::from_bytes(&data) {
         Ok(items) => Ok(Some(Lease {
             held,
             node: line.path(name),
             items,
         })),
-        Err(reason) => {
+        Err(error) => {
             line.remove(name, -1).await?;
             Err(QueueError::Damaged {
                 path: line.path(name),
-                reason,
+                reason: error.to_string(),
                 data,
             })
         }
@@ -101,6 +104,7 @@ impl Held {
             id,
             is_gone: false,
         };
+
         let is_new = create(
             &held.client,
             &held.path,
@@ -111,12 +115,13 @@ impl Held {
         if is_new || held.is_ours().await? {
             return Ok(Some(held));
         }
+
         held.is_gone = true;
         Ok(None)
     }
 
     async fn is_ours(&self) -> Result<bool, ClientError> {
-        match until_answered(|| self.client.get(&self.path)).await {
+        match until_response(|| self.client.get(&self.path)).await {
             Ok((data, _)) => Ok(data == self.id.as_bytes()),
             Err(error) if error.is(ErrorCode::NoNode) => Ok(false),
             Err(error) => Err(error),
@@ -127,7 +132,7 @@ impl Held {
     async fn remove(&self) -> Result<(), ClientError> {
         // Every retry rechecks ownership: after a lost response, the name may already be another
         // consumer's lock.
-        until_answered(|| async {
+        until_response(|| async {
             self.client.sync(&self.path).await?;
             if !self.is_ours().await? {
                 return Ok(());

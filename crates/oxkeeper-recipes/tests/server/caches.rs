@@ -30,12 +30,13 @@ async fn on_server(client: &Client, root: &str) -> Content {
     let mut all = Content::new();
     let mut open = vec![root.to_string()];
     while !open.is_empty() {
-        let asked: Vec<_> = open
+        let requests: Vec<_> = open
             .iter()
             .map(|path| (client.get(path), client.children(path)))
             .collect();
+
         let paths = std::mem::take(&mut open);
-        for (path, (data, names)) in paths.into_iter().zip(asked) {
+        for (path, (data, names)) in paths.into_iter().zip(requests) {
             let ((data, stat), (names, _)) = match (data.await, names.await) {
                 (Ok(data), Ok(names)) => (data, names),
                 (Err(error), _) | (_, Err(error)) if error.is(ErrorCode::NoNode) => continue,
@@ -45,6 +46,7 @@ async fn on_server(client: &Client, root: &str) -> Content {
                 }
                 failed => panic!("{path}: {failed:?}"),
             };
+
             let below = if path == "/" { "" } else { &path };
             open.extend(names.iter().map(|name| format!("{below}/{name}")));
             all.insert(path, (data, stat.czxid.0, stat.mzxid.0));
@@ -256,7 +258,7 @@ async fn changes_during_an_outage_are_reported_as_exact_differences() {
     assert_eq!(
         cache.get("/t/change").unwrap().data,
         b"1",
-        "it shows what was true once"
+        "the cache serves stale data"
     );
     other.set("/t/change", "2", -1).await.unwrap();
     other.delete_all("/t/go").await.unwrap();
@@ -270,20 +272,20 @@ async fn changes_during_an_outage_are_reported_as_exact_differences() {
         .await
         .unwrap();
     proxy.restore();
-    let mut told = Vec::new();
+    let mut reported = Vec::new();
     while follower.states.last() != Some(&CacheState::Whole) {
         let event = soon("event", events.next()).await.unwrap();
         match &event {
-            CacheEvent::Created(node) => told.push(format!("+{}", node.path)),
-            CacheEvent::Deleted(node) => told.push(format!("-{}", node.path)),
-            CacheEvent::Changed { after, .. } => told.push(format!("~{}", after.path)),
+            CacheEvent::Created(node) => reported.push(format!("+{}", node.path)),
+            CacheEvent::Deleted(node) => reported.push(format!("-{}", node.path)),
+            CacheEvent::Changed { after, .. } => reported.push(format!("~{}", after.path)),
             _ => {}
         }
         follower.take(event);
     }
-    told.sort();
+    reported.sort();
     assert_eq!(
-        told,
+        reported,
         [
             "+/t/come",
             "+/t/new",
@@ -323,6 +325,7 @@ async fn session_expiry_ends_a_cache_and_its_streams() {
         .await
         .unwrap()
         .0;
+
     let cache = TreeCache::start(&client, "/");
     soon("fill", cache.ready()).await.unwrap();
     let never = TreeCache::start(&client, "no/path");
@@ -330,6 +333,7 @@ async fn session_expiry_ends_a_cache_and_its_streams() {
         soon("refusal", never.ready()).await,
         Err(ClientError::Path { .. })
     ));
+
     let mut events = cache.events();
     proxy.cut();
     eventually("expiry", async || {
@@ -337,6 +341,7 @@ async fn session_expiry_ends_a_cache_and_its_streams() {
     })
     .await;
     proxy.restore();
+
     let mut last = None;
     while let Some(event) = soon("end", events.next()).await {
         last = Some(event);
@@ -345,7 +350,10 @@ async fn session_expiry_ends_a_cache_and_its_streams() {
         panic!("{last:?}")
     };
     assert!(reason.is(ErrorCode::SessionExpired), "{reason}");
-    assert!(cache.get(&witness).is_some(), "it shows what it knew last");
+    assert!(
+        cache.get(&witness).is_some(),
+        "the cache keeps its last known data"
+    );
     assert_eq!(client.current_state(), SessionState::Expired);
     assert!(
         TreeCache::start(&client, "/")
@@ -365,11 +373,13 @@ async fn a_slow_reader_gets_a_snapshot_instead_of_missed_events() {
         .create("/t", "", CreateMode::Persistent)
         .await
         .unwrap();
+
     let cache = TreeCache::start(&client, "/t");
     soon("fill", cache.ready()).await.unwrap();
     let mut slow = cache.events_up_to(3);
     let mut follower = Follower::default();
     follower.until(&mut slow, |f| f.states.len() == 1).await;
+
     for i in 0..20 {
         other
             .create(&format!("/t/{i}"), "", CreateMode::Persistent)
@@ -379,6 +389,7 @@ async fn a_slow_reader_gets_a_snapshot_instead_of_missed_events() {
     agrees(&cache, &other, "/t").await;
     follower.until(&mut slow, |f| f.content.len() == 21).await;
     assert_eq!(follower.everything, 2);
+
     other.delete("/t/7", -1).await.unwrap();
     follower.until(&mut slow, |f| f.content.len() == 20).await;
     assert_eq!(follower.everything, 2);
@@ -396,9 +407,11 @@ async fn caches_work_without_persistent_watches_and_multi_read() {
             .await
             .unwrap();
     }
+
     let cache = TreeCache::start(&client, "/t");
     soon("fill", cache.ready()).await.unwrap();
     agrees(&cache, &other, "/t").await;
+
     for step in 0..5 {
         other.set("/t/a/b", step.to_string(), -1).await.unwrap();
         other
@@ -407,6 +420,7 @@ async fn caches_work_without_persistent_watches_and_multi_read() {
             .unwrap();
         agrees(&cache, &other, "/t").await;
     }
+
     proxy.cut();
     other.delete_all("/t/a").await.unwrap();
     other
@@ -428,6 +442,7 @@ async fn a_cache_fails_over_when_servers_are_killed() {
     }
     let cache = TreeCache::start(&client, "/t");
     let mut random = Random(7);
+
     for round in 0..6 {
         let id = round % 3 + 1;
         ensemble.kill(id).unwrap();
@@ -446,6 +461,7 @@ async fn a_cache_fails_over_when_servers_are_killed() {
                     .map(drop),
             };
         }
+
         ensemble.restart(id).unwrap();
         ensemble.leader().unwrap();
         retry(|| other.set("/t", round.to_string(), -1))
@@ -453,6 +469,7 @@ async fn a_cache_fails_over_when_servers_are_killed() {
             .unwrap();
         agrees(&cache, &other, "/t").await;
     }
+
     client.close().await.unwrap();
     other.close().await.unwrap();
 }
@@ -471,22 +488,24 @@ async fn a_recreated_node_is_followed_without_persistent_watches() {
         .unwrap();
     let cache = TreeCache::start(&client, "/t");
     soon("fill", cache.ready()).await.unwrap();
+
     for round in 0..12 {
         let paths: Vec<_> = (0..6).map(|n| format!("/t/{round}-{n}")).collect();
-        let mut asked = Vec::new();
+        let mut requests = Vec::new();
         for time in 0..2 * 20 + 1 {
             for path in &paths {
                 let writes = other.transaction();
-                asked.push(match time % 2 {
+                requests.push(match time % 2 {
                     0 => writes.create(path, "", CreateMode::Persistent).commit(),
                     _ => writes.delete(path, -1).commit(),
                 });
             }
         }
-        for written in asked {
+        for written in requests {
             written.await.unwrap();
         }
         agrees(&cache, &other, "/t").await;
+
         for path in &paths {
             other.set(path, "followed", -1).await.unwrap();
         }
@@ -531,6 +550,7 @@ async fn ten_thousand_nodes_agree_with_the_tree_through_random_writes_cuts_and_a
         );
         writes.commit().await.unwrap();
     }
+
     let cache = TreeCache::start(&client, "/t");
     let following = tokio::spawn({
         let mut events = cache.events();
@@ -542,6 +562,7 @@ async fn ten_thousand_nodes_agree_with_the_tree_through_random_writes_cuts_and_a
             follower
         }
     });
+
     let seed = 20_261_201;
     println!("seed {seed}");
     let mut random = Random(seed);
@@ -550,11 +571,13 @@ async fn ten_thousand_nodes_agree_with_the_tree_through_random_writes_cuts_and_a
         if round % 3 == 0 {
             proxy.cut();
         }
+
         let mut done = 0;
         for change in changes {
             done += usize::from(change.await.is_ok());
         }
         assert!(done > 100, "{done} changes were made");
+
         proxy.restore();
         if round == 10 {
             server.restart().unwrap();
@@ -564,14 +587,16 @@ async fn ten_thousand_nodes_agree_with_the_tree_through_random_writes_cuts_and_a
             agrees(&cache, &other, "/t").await;
         }
     }
+
     agrees(&cache, &other, "/t").await;
     assert!(cache.len() > 9_000, "{}", cache.len());
-    let due = cached(&cache);
+
+    let expected = cached(&cache);
     client.close().await.unwrap();
     let follower = soon("end", following).await.unwrap();
     assert!(
-        follower.content == due,
-        "who followed the events knows what the cache knows"
+        follower.content == expected,
+        "replaying the events reproduces the cache"
     );
     assert!(matches!(
         follower.states.last(),
