@@ -32,6 +32,7 @@ pub(crate) fn check(root: &Path) -> Vec<String> {
     let mut findings = Vec::new();
     let mut seen: BTreeMap<String, String> = BTreeMap::new();
     let mut verdicts: BTreeMap<String, [u32; 4]> = BTreeMap::new();
+
     let mut pages: Vec<_> = fs::read_dir(root.join("tests/compat"))
         .map(|entries| {
             entries
@@ -42,6 +43,7 @@ pub(crate) fn check(root: &Path) -> Vec<String> {
         })
         .unwrap_or_default();
     pages.sort();
+
     for page in pages {
         let shown = page
             .strip_prefix(root)
@@ -62,6 +64,7 @@ pub(crate) fn check(root: &Path) -> Vec<String> {
             let Some(id) = cells.first().filter(|c| is_id(c)) else {
                 continue;
             };
+
             let place = format!("{shown}:{}", at + 1);
             if let Some(before) = seen.insert(id.to_string(), place.clone()) {
                 findings.push(format!("{place}: {id} already has a row at {before}"));
@@ -72,8 +75,10 @@ pub(crate) fn check(root: &Path) -> Vec<String> {
             }
         }
     }
+
     check_advisories(root, &mut findings);
     check_counts(root, &verdicts, &mut findings);
+
     for (prefix, last) in IDS {
         let missing: Vec<String> = (1..=*last)
             .map(|n| format!("{prefix}{n:03}"))
@@ -87,6 +92,7 @@ pub(crate) fn check(root: &Path) -> Vec<String> {
             ));
         }
     }
+
     findings
 }
 
@@ -114,6 +120,7 @@ fn check_row(root: &Path, place: &str, cells: &[&str], findings: &mut Vec<String
         ));
         return;
     };
+
     if !known(id) {
         findings.push(format!("{place}: {id} is not a known ID"));
     }
@@ -125,6 +132,7 @@ fn check_row(root: &Path, place: &str, cells: &[&str], findings: &mut Vec<String
     if words.is_empty() {
         findings.push(format!("{place}: {id} has no description"));
     }
+
     let named: Vec<&str> = tests
         .split(", ")
         .map(|t| t.trim_matches('`'))
@@ -139,6 +147,7 @@ fn check_row(root: &Path, place: &str, cells: &[&str], findings: &mut Vec<String
             evidence::fault(root, file, name).map(|fault| format!("{place}: {id}: {fault}")),
         );
     }
+
     let is_differential = |test: &&str| {
         test.split_once("::")
             .is_some_and(|(file, _)| file == evidence::DIFFERENTIAL)
@@ -163,6 +172,7 @@ fn check_counts(root: &Path, verdicts: &BTreeMap<String, [u32; 4]>, findings: &m
         let total: u32 = counts.iter().sum();
         expect_counts(&text, &format!("| {chapter} {total} | "), counts, findings);
     }
+
     expect_counts(
         &text,
         &format!("| All | {} | ", all.iter().sum::<u32>()),

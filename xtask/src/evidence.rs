@@ -59,9 +59,11 @@ pub(crate) fn fault(root: &Path, file: &str, name: &str) -> Option<String> {
         return (!steps(root).contains(name))
             .then(|| format!("the differential test has no step '{name}'"));
     }
+
     let Ok(text) = fs::read_to_string(root.join(file)) else {
         return Some(format!("{file} is not there"));
     };
+
     let there = if file.starts_with("tests/parts/") {
         text.lines().any(|line| {
             line.trim()
@@ -73,6 +75,7 @@ pub(crate) fn fault(root: &Path, file: &str, name: &str) -> Option<String> {
     } else {
         is_test(&text, name) || is_stage(file, &text, name)
     };
+
     let wanted = if file.starts_with("tests/") {
         "named check"
     } else {
@@ -103,6 +106,7 @@ fn is_test(text: &str, name: &str) -> bool {
             attributed = false;
         }
     }
+
     false
 }
 
@@ -121,6 +125,7 @@ fn is_stage(file: &str, text: &str, name: &str) -> bool {
 fn checks(text: &str) -> BTreeSet<&str> {
     let openings = ["@check(\"", "check(\"", "checks.put(\"", "{\"", "(\""];
     let mut names = BTreeSet::new();
+
     for line in text.lines().map(str::trim) {
         if let Some(class) = line.strip_prefix("quick ").or(line.strip_prefix("long ")) {
             names.insert(class);
@@ -137,6 +142,7 @@ fn checks(text: &str) -> BTreeSet<&str> {
             names.extend(rest.split('"').next());
         }
     }
+
     names
 }
 
@@ -155,6 +161,7 @@ fn steps(root: &Path) -> BTreeSet<String> {
                 .and_then(|rest| rest.split('"').next());
             steps.extend(kind.or(departure).map(str::to_owned));
         }
+
         steps.extend(body(&text, "pub enum Step {").lines().filter_map(variant));
         steps.extend(
             body(&text, "pub const WORDS: &[&str] = &[")
@@ -164,6 +171,7 @@ fn steps(root: &Path) -> BTreeSet<String> {
                 .map(str::to_owned),
         );
     }
+
     steps
 }
 
@@ -200,6 +208,7 @@ mod tests {
                     fn it_holds() {\n    helper();\n\
                     }\n\
                     fn another() {\n}\n";
+
         assert!(is_test(text, "it_holds"));
         assert!(!is_test(text, "helper"));
         assert!(!is_test(text, "another"));

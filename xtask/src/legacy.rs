@@ -33,6 +33,7 @@ pub(crate) fn check(root: &Path) -> Vec<String> {
             &fs::read_to_string(&path).unwrap_or_default(),
         ));
     }
+
     findings
 }
 
@@ -43,6 +44,7 @@ fn check_file(file: &str, text: &str) -> Vec<String> {
     {
         return Vec::new();
     }
+
     let lines: Vec<&str> = text
         .lines()
         .map(|line| line.split("//").next().unwrap_or(line).trim())
@@ -50,6 +52,7 @@ fn check_file(file: &str, text: &str) -> Vec<String> {
     let is_export = |line: &str| {
         line.ends_with("mod legacy;") || line.starts_with("pub use ") && line.contains("legacy::")
     };
+
     let mut findings = Vec::new();
     for (at, line) in lines.iter().enumerate() {
         // The item that an attribute applies to.
@@ -60,6 +63,7 @@ fn check_file(file: &str, text: &str) -> Vec<String> {
         {
             continue;
         }
+
         let silences =
             (line.contains("allow(") || line.contains("expect(")) && line.starts_with('#');
         if silences && line.contains("deprecated") && !EXEMPT.contains(&file) {
@@ -75,6 +79,7 @@ fn check_file(file: &str, text: &str) -> Vec<String> {
             ));
         }
     }
+
     findings
 }
 

@@ -35,6 +35,7 @@ pub(crate) fn check(root: &Path) -> Vec<String> {
         }
         _ => return vec!["cannot list the Markdown files: `git ls-files` failed".to_owned()],
     };
+
     let check_file = |page: &str| match fs::read_to_string(root.join(page)) {
         Ok(text) => check_page(root, page, &text),
         Err(error) => vec![format!("{page}: {error}")],
@@ -59,9 +60,11 @@ fn check_page(root: &Path, page: &str, text: &str) -> Vec<String> {
             }
             _ => continue,
         };
+
         let line = text[..range.start].matches('\n').count() + 1;
         findings.push(format!("{page}:{line}: {missing} does not exist"));
     }
+
     findings
 }
 
@@ -69,12 +72,14 @@ fn resolves(page: &Path, link: &str) -> bool {
     if link.contains("://") {
         return true;
     }
+
     let (path, anchor) = link.split_once('#').unwrap_or((link, ""));
     let target = if path.is_empty() {
         page.to_path_buf()
     } else {
         page.with_file_name(path)
     };
+
     if anchor.is_empty() {
         return target.exists();
     }
@@ -103,6 +108,7 @@ fn anchors(text: &str) -> Vec<String> {
             _ => {}
         }
     }
+
     anchors
 }
 

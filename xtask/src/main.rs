@@ -37,10 +37,12 @@ fn main() -> ExitCode {
             findings.extend(mutants::check(&root));
             findings.extend(links::check(&root));
             findings.extend(test_targets::check(&root));
+
             for finding in &findings {
                 println!("tidy: {finding}");
             }
             println!("tidy: {} findings", findings.len());
+
             if findings.is_empty() {
                 ExitCode::SUCCESS
             } else {

@@ -50,6 +50,7 @@ fn check_crate(dir: &Path) -> Vec<String> {
             }
         }
     }
+
     findings
 }
 
@@ -62,6 +63,7 @@ fn undeclared_files(tests: &Path, manifest: &str) -> Vec<PathBuf> {
             || main.contains(&format!("\nmod {name};"))
             || manifest.contains(&format!("name = \"{name}\""))
     };
+
     rust_files(tests)
         .into_iter()
         .filter(|file| file.parent() == Some(tests) && !is_declared(file))

@@ -163,6 +163,7 @@ pub(crate) fn check(root: &Path) -> Vec<String> {
             .to_string_lossy()
             .into_owned();
         check_edges(&name, &dir, &mut findings);
+
         for file in rust_files(&dir) {
             let text = fs::read_to_string(&file).unwrap_or_default();
             let shown = file
@@ -173,6 +174,7 @@ pub(crate) fn check(root: &Path) -> Vec<String> {
             check_file(&name, &shown, &text, &mut findings);
         }
     }
+
     findings
 }
 
@@ -186,6 +188,7 @@ pub(crate) fn crate_dirs(root: &Path) -> Vec<PathBuf> {
                 .collect()
         })
         .unwrap_or_default();
+
     dirs.push(root.join("xtask"));
     dirs.sort();
     dirs
@@ -205,6 +208,7 @@ pub(crate) fn rust_files(dir: &Path) -> Vec<PathBuf> {
             }
         }
     }
+
     files.sort();
     files
 }
@@ -217,6 +221,7 @@ fn check_edges(name: &str, dir: &Path, findings: &mut Vec<String>) {
         ));
         return;
     };
+
     for line in manifest.lines() {
         let Some(rest) = line.trim().strip_prefix("oxkeeper-") else {
             continue;
@@ -240,9 +245,11 @@ fn check_edges(name: &str, dir: &Path, findings: &mut Vec<String>) {
 fn check_file(crate_name: &str, shown: &str, text: &str, findings: &mut Vec<String>) {
     let is_test =
         shown.contains("/tests/") || shown.ends_with("tests.rs") || shown.contains("/examples/");
+
     if !text.starts_with("//!") {
         findings.push(format!("{shown}: starts without a module doc (//!)"));
     }
+
     let production = text.split("\n#[cfg(test)]\nmod ").next().unwrap_or(text);
     let lines = production.lines().count();
     if !is_test && lines > FILE_LINES_MAX && !text.contains(LONG_FILE_EXCUSE) {
@@ -251,6 +258,7 @@ fn check_file(crate_name: &str, shown: &str, text: &str, findings: &mut Vec<Stri
              '{LONG_FILE_EXCUSE}'"
         ));
     }
+
     if matches!(crate_name, "oxkeeper-server" | "oxkeeper-peer") && !is_test {
         for (at, line) in production.lines().enumerate() {
             let code = line.split("//").next().unwrap_or(line);
@@ -266,6 +274,7 @@ fn check_file(crate_name: &str, shown: &str, text: &str, findings: &mut Vec<Stri
             }
         }
     }
+
     let is_pure =
         PURE.contains(&crate_name) || PURE_PARTS.iter().any(|part| shown.starts_with(part));
     if is_pure && !is_test {

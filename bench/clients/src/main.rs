@@ -49,13 +49,16 @@ fn main() {
         .take()
         .or(started_at)
         .expect("a server that is there, or one that was started");
+
     if options.writer {
         return writer::run(&servers);
     }
+
     if options.workloads.is_empty() {
         options.workloads = Workload::all();
     }
     writer::prepare(&servers);
+
     println!(
         "{} rounds, {} threads; medians. us is CPU of the client's process for one operation or \
          event.",
@@ -71,6 +74,7 @@ fn main() {
         "rate",
         "CPU"
     );
+
     for workload in &options.workloads {
         let mut ours = Vec::new();
         let mut others = Vec::new();
@@ -78,6 +82,7 @@ fn main() {
             ours.push(turn::<Ours>(&options, *workload, &servers));
             others.push(turn::<Other>(&options, *workload, &servers));
         }
+
         let ours = Figure::median(ours);
         let other = Figure::median(others);
         println!(

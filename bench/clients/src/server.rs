@@ -17,6 +17,7 @@ impl Server {
         let dir = std::env::temp_dir().join(format!("client-bench-{}", std::process::id()));
         std::fs::create_dir(&dir).expect("a directory for the server");
         let port = free_port().expect("a free port");
+
         let mut command = Command::new(&binary);
         command
             .args(["server", "-Dzookeeper.admin.enableServer=false"])
@@ -28,6 +29,7 @@ impl Server {
                 binary.display()
             )
         });
+
         let mut server = Server {
             address: format!("127.0.0.1:{port}"),
             process,
@@ -39,6 +41,7 @@ impl Server {
         {
             panic!("{error}:\n{}", server.process.log());
         }
+
         server
     }
 }

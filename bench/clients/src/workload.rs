@@ -76,6 +76,7 @@ async fn under_way<F: Future<Output = ()>>(
     let mut clock = Clock::start();
     let mut done = 0;
     let mut is_warm = false;
+
     while clock.since.elapsed() < time {
         for _ in 0..depth {
             waiting
@@ -85,12 +86,14 @@ async fn under_way<F: Future<Output = ()>>(
             waiting.push_back(Box::pin(request()));
             done += 1;
         }
+
         if !is_warm && clock.since.elapsed() > time / WARM_UP {
             clock = Clock::start();
             done = 0;
             is_warm = true;
         }
     }
+
     let figure = clock.stop(done);
     for request in waiting {
         request.await;
@@ -101,6 +104,7 @@ async fn under_way<F: Future<Output = ()>>(
 async fn watch_once<S: Subject>(client: &S, servers: &str) -> Figure {
     let mut writer = Writer::start(servers);
     let nodes: Vec<String> = (0..NODES).map(node).collect();
+
     let clock = Clock::start();
     for _ in 0..ROUNDS_OF_ONCE {
         let mut watches = Vec::with_capacity(NODES);
@@ -114,11 +118,13 @@ async fn watch_once<S: Subject>(client: &S, servers: &str) -> Figure {
         for request in asked {
             watches.push(request.await);
         }
+
         writer.change_all(1);
         for watch in watches {
             S::fired(watch).await;
         }
     }
+
     clock.stop(u64::from(ROUNDS_OF_ONCE) * NODES as u64)
 }
 

@@ -47,6 +47,7 @@ pub fn run(servers: &str) {
         let client = Client::connect(servers)
             .await
             .expect("a session for the writer");
+
         for line in stdin().lock().lines() {
             let times: usize = line.expect("a line").parse().expect("a number of rounds");
             let mut under_way = VecDeque::new();
@@ -64,10 +65,12 @@ pub fn run(servers: &str) {
                         .expect("a transaction");
                 }
             }
+
             for transaction in under_way {
                 transaction.await.expect("a transaction");
             }
         }
+
         client.close().await.expect("the end");
     });
 }

@@ -64,6 +64,7 @@ impl Conn {
             made: 0,
             to_delete: None,
         };
+
         let request = ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: Zxid::ZERO,
@@ -86,6 +87,7 @@ impl Conn {
         } else {
             self.xid + 1
         };
+
         let xid = self.xid;
         frame::append(&mut self.unsent, |out| {
             let mut w = Writer::new(out);
@@ -164,6 +166,7 @@ impl Conn {
         if let Some(session) = self.tls.as_mut().filter(|_| self.connected) {
             return tls::send(session, &mut self.socket, &mut self.unsent);
         }
+
         while self.connected && self.sent < self.unsent.len() {
             match self.socket.write(&self.unsent[self.sent..]) {
                 Ok(0) => return Err(ErrorKind::WriteZero.into()),
@@ -172,6 +175,7 @@ impl Conn {
                 Err(e) => return Err(e),
             }
         }
+
         if self.sent == self.unsent.len() {
             self.unsent.clear();
             self.sent = 0;
@@ -186,6 +190,7 @@ impl Conn {
             if self.filled == self.buffer.len() {
                 self.buffer.resize((2 * self.filled).max(READ_BYTES), 0);
             }
+
             let read = match &mut self.tls {
                 Some(session) => {
                     tls::receive(session, &mut self.socket, &mut self.buffer[self.filled..])
@@ -198,6 +203,7 @@ impl Conn {
                 Err(e) if e.kind() == ErrorKind::WouldBlock => return Ok(()),
                 Err(e) => return Err(e),
             }
+
             // After a short read the socket is empty, and more input raises an event.
             let more = self.filled == self.buffer.len() || self.tls.is_some();
             let mut at = 0;
@@ -209,6 +215,7 @@ impl Conn {
                     self.ready = true;
                     continue;
                 }
+
                 let number = |from: usize| {
                     i32::from_be_bytes(body[from..from + 4].try_into().expect("four bytes"))
                 };
@@ -225,6 +232,7 @@ impl Conn {
                     }
                 }
             }
+
             self.buffer.copy_within(at..self.filled, 0);
             self.filled -= at;
             if !more {

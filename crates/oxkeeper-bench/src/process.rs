@@ -27,6 +27,7 @@ impl Usage {
             let Some((_, rest)) = stat.rsplit_once(") ") else {
                 continue;
             };
+
             let field = |n: usize| {
                 rest.split(' ')
                     .nth(n - 3)
@@ -36,6 +37,7 @@ impl Usage {
             sum.cpu_seconds += (field(14) + field(15)) / TICKS_PER_SECOND;
             sum.rss_bytes += field(24) * PAGE_BYTES;
         }
+
         sum
     }
 }

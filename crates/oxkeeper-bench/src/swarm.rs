@@ -66,6 +66,7 @@ impl Swarm {
             session.set_buffer_limit(None);
             conn.tls = Some(Box::new(session));
         }
+
         let token = Token(self.conns.len());
         self.poll.registry().register(
             &mut conn.socket,
@@ -84,6 +85,7 @@ impl Swarm {
         mut answered: impl FnMut(&mut Conn, usize, i32, Instant),
     ) -> io::Result<()> {
         self.poll.poll(&mut self.events, Some(timeout))?;
+
         for event in &self.events {
             let i = event.token().0;
             let conn = &mut self.conns[i];
@@ -94,12 +96,14 @@ impl Swarm {
                 }
                 conn.flush().map_err(|e| failed(i, e))?;
             }
+
             if event.is_readable() || event.is_read_closed() {
                 conn.pump(|conn, error, due| answered(conn, i, error, due))
                     .map_err(|e| failed(i, e))?;
                 conn.flush().map_err(|e| failed(i, e))?;
             }
         }
+
         Ok(())
     }
 
@@ -131,6 +135,7 @@ impl Swarm {
                 )));
             }
         }
+
         Ok(())
     }
 }

@@ -15,6 +15,7 @@ pub(crate) fn config(ca: &Path) -> io::Result<Arc<ClientConfig>> {
         .map_err(|error| io::Error::other(format!("--tls {}: {error}", ca.display())))?;
     let mut roots = RootCertStore::empty();
     roots.add(certificate).map_err(io::Error::other)?;
+
     let builder = ClientConfig::builder_with_provider(oxkeeper_tls::default_provider().into());
     let builder = builder
         .with_safe_default_protocol_versions()
@@ -32,6 +33,7 @@ pub(crate) fn send(
 ) -> io::Result<()> {
     session.writer().write_all(plaintext)?;
     plaintext.clear();
+
     while session.wants_write() {
         match session.write_tls(socket) {
             Err(error) if error.kind() == ErrorKind::WouldBlock => break,

@@ -52,6 +52,7 @@ impl Workload {
         self.random ^= self.random << 13;
         self.random ^= self.random >> 7;
         self.random ^= self.random << 17;
+
         match self.kind {
             Kind::Mix { reads_percent } => {
                 let key = &self.keys[(self.random >> 32) as usize % self.keys.len()];

@@ -40,6 +40,7 @@ pub fn play(server: &str) -> Vec<String> {
     named.auth("digest", b"bob:secret").expect("digest is on");
     named.set("/named", b"1", -1).expect("the node exists");
     named.close().expect("the server responds");
+
     sessions
 }
 
@@ -71,6 +72,7 @@ fn creates(client: &Client) {
     client
         .call(call::create("/old", None, &open_acl(), Persistent))
         .expect("the create succeeds");
+
     refused(client.create("/Persistent", b"", Persistent));
     refused(client.create("/nowhere/x", b"", EphemeralSequential));
     refused(client.create_ttl(
@@ -85,6 +87,7 @@ fn creates(client: &Client) {
 fn changes(client: &Client) {
     client.set("/old", b"1", -1).expect("the node exists");
     refused(client.set("/old", b"2", 7));
+
     let some = Perms(Perms::READ.0 | Perms::ADMIN.0 | Perms::DELETE.0);
     let acl = [
         Acl::new(Perms::ALL, Id::new("ip", "127.0.0.1")),
@@ -95,6 +98,7 @@ fn changes(client: &Client) {
         .set_acl("/old", &acl[..1], -1)
         .expect("the node exists");
     refused(client.set_acl("/none", &acl, -1));
+
     client.delete("/old", -1).expect("the node exists");
     refused(client.delete("/old", -1));
 }
@@ -131,6 +135,7 @@ fn multis(client: &Client) {
         path: "/m".into(),
         version: 1,
     });
+
     let good = [
         create("/m", CreateMode::Persistent),
         create("/m/e", CreateMode::Ephemeral),
@@ -142,6 +147,7 @@ fn multis(client: &Client) {
     ];
     let results = client.multi(&good).expect("the server responds");
     assert_eq!(call::multi_failure(&results), None);
+
     let results = client
         .multi(&[create("/x", CreateMode::Persistent), delete("/none")])
         .expect("the server responds");
@@ -159,6 +165,7 @@ pub fn neutral(log: &str, sessions: &[String], os_user: &str) -> String {
             .map(|c| if c.is_ascii_digit() { '0' } else { c })
             .collect();
         assert_eq!(digits, "0000-00-00 00:00:00,000 ", "{line}");
+
         let mut line = rest.replace(&format!("user={os_user}\t"), "user=OS\t");
         for (at, session) in sessions.iter().enumerate() {
             line = line.replace(
@@ -168,6 +175,7 @@ pub fn neutral(log: &str, sessions: &[String], os_user: &str) -> String {
         }
         lines.push(with_sorted_users(&line));
     }
+
     let ends = |line: &String| line.contains("ephemeralZNodeDeletionOnSessionCloseOrExpire");
     lines
         .chunk_by_mut(|a, b| ends(a) && ends(b))

@@ -215,12 +215,14 @@ fn is_odd_container(request: &Request) -> bool {
 pub fn check(departure: &Departure, address: SocketAddr, is_reference: bool) -> Result<(), String> {
     let mut player = Player::new(address, is_reference);
     player.play_departures = true;
+
     let mut transcript = Vec::new();
     let mut last = Vec::new();
     for step in (departure.script)() {
         last = player.play(&step);
         transcript.extend(last.iter().cloned());
     }
+
     let expected = if is_reference {
         departure.reference
     } else {
@@ -237,6 +239,7 @@ pub fn check(departure: &Departure, address: SocketAddr, is_reference: bool) -> 
         };
         rest = &rest[at + part.len()..];
     }
+
     match expected.absent.iter().find(|part| text.contains(**part)) {
         Some(part) => Err(format!(
             "'{part}' must not be in:\n{}",
@@ -368,6 +371,7 @@ fn null_id_in_acl() -> Vec<Step> {
         ]
         .concat(),
     );
+
     vec![
         open(0, Identity::New(1)),
         request(

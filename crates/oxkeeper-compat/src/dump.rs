@@ -39,6 +39,7 @@ fn options() -> Options {
 pub fn tree(address: SocketAddr) -> Result<Tree, ClientError> {
     let client = Client::connect(&address.to_string(), options())?;
     client.sync("/")?;
+
     let mut tree = Tree::new();
     let mut open = vec!["/".to_string()];
     while let Some(path) = open.pop() {
@@ -57,6 +58,7 @@ pub fn tree(address: SocketAddr) -> Result<Tree, ClientError> {
             },
         );
     }
+
     client.close()?;
     Ok(tree)
 }
@@ -79,6 +81,7 @@ pub fn resume(
         Err(e) if e.is(ErrorCode::SessionExpired) => return Ok(None),
         Err(e) => return Err(e),
     };
+
     let paths = client.ephemerals("/")?;
     Ok((client.session() == session).then(|| paths.into_iter().collect()))
 }
@@ -106,6 +109,7 @@ pub fn differences(left: (&str, &Tree), right: (&str, &Tree)) -> Vec<String> {
             )),
         }
     }
+
     let more = lines.len().saturating_sub(DIFFERENCES_MAX);
     lines.truncate(DIFFERENCES_MAX);
     if more > 0 {

@@ -84,11 +84,13 @@ impl Round {
         let held = format!("{} and then {}", writer.name(), other.name());
         let directories = Directories::copied_from(dir)?;
         let files = count_files(&directories.left);
+
         let opened = (|| {
             let left = open(other, &self.config(), &directories.other, &survivors)?;
             let right = open(writer, &self.config(), &directories.writer, &survivors)?;
             Ok::<_, Vec<String>>((left, right))
         })();
+
         let mut lines = Vec::new();
         match opened {
             Ok((left, right)) => {
@@ -125,6 +127,7 @@ impl Round {
             }
             Err(trouble) => lines.extend(trouble),
         }
+
         lines.insert(0, format!("  {held}: {} ({files})", self.show()));
         Err(RoundError::Mismatch {
             lines,
@@ -148,6 +151,7 @@ impl Round {
                 multi_creates: true,
             })
             .collect();
+
         let mut ledger = Ledger::default();
         let mut survivors = Vec::new();
         let mut dir = PathBuf::new();
@@ -156,6 +160,7 @@ impl Round {
                 .into_iter()
                 .map(|plan| scope.spawn(|| writers::write(&address, plan, &progress)))
                 .collect();
+
             let deadline = Instant::now() + LOAD_TIME_MAX;
             let short = || progress.acknowledged.load(Ordering::Relaxed) < self.kill_after;
             while short()
@@ -164,6 +169,7 @@ impl Round {
             {
                 std::thread::sleep(Duration::from_micros(200));
             }
+
             dir = server.keep_files();
             progress.over.store(true, Ordering::Relaxed);
             threads
@@ -171,11 +177,13 @@ impl Round {
                 .map(|thread| thread.join().expect("a writer has panicked"))
                 .collect::<Vec<_>>()
         });
+
         for result in results {
             let (part, survivor) = result.map_err(broken)?;
             ledger.merge(part);
             survivors.extend(survivor);
         }
+
         if progress.acknowledged.load(Ordering::Relaxed) < self.kill_after {
             let n = progress.acknowledged.load(Ordering::Relaxed);
             return Err(RoundError::Broken(format!(
@@ -194,6 +202,7 @@ fn summary(ledger: &Ledger, tree: &Tree, sessions: usize, files: &str) -> String
         ephemeral += (node.stat.ephemeral_owner != 0) as usize;
         null += node.data.is_none() as usize;
     }
+
     format!(
         "{} writes acknowledged, {} refused, {} in flight; {} nodes ({ephemeral} ephemeral, \
          {null} null), {sessions} sessions; {files}",
@@ -220,6 +229,7 @@ pub(crate) fn open(
     let name = kind.name();
     let server = Server::start_on(kind, config, dir)
         .map_err(|e| vec![format!("  {name} does not start: {e}")])?;
+
     let read = dump::tree(server.address);
     let mut trouble = Vec::new();
     if let Ok(tree) = &read {
@@ -244,6 +254,7 @@ pub(crate) fn open(
             }
         }
     }
+
     let output = server.output();
     // The directories belong to the round.
     let _ = server.keep_files();
@@ -272,6 +283,7 @@ impl Directories {
             left,
             keep: false,
         };
+
         for copy in [&directories.other, &directories.writer] {
             copy_dir(&directories.left.join("data"), &copy.join("data")).map_err(|e| {
                 RoundError::Broken(format!("can not copy {}: {e}", directories.left.display()))
@@ -322,6 +334,7 @@ fn count_files(dir: &Path) -> String {
             logs += name.starts_with("log.") as u32;
         }
     }
+
     format!("{snapshots} snapshots, {logs} logs")
 }
 

@@ -46,6 +46,7 @@ pub fn compare(left: SocketAddr, right: SocketAddr) -> std::io::Result<Vec<Diffe
             });
         }
     }
+
     Ok(differences)
 }
 
@@ -64,6 +65,7 @@ fn line_shape(word: &str, line: &str) -> Option<String> {
         line.split_once(separator)
             .filter(|(key, _)| !is_java_only(word, key))
     };
+
     match word {
         // Added in ZooKeeper 3.10.
         "mntr" if line.starts_with("zk_ttl_node_") => None,
@@ -100,6 +102,7 @@ fn without_namespace(key: &str) -> String {
     else {
         return key.to_string();
     };
+
     let statistic_end = key.match_indices('_').nth(1).map_or(0, |(at, _)| at + 1);
     if statistic_end <= at {
         format!("{}*{}", &key[..statistic_end], &key[at..])
@@ -133,6 +136,7 @@ fn without_numbers(line: &str) -> String {
             at += c.len_utf8();
         }
     }
+
     out
 }
 

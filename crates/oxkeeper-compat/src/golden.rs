@@ -37,6 +37,7 @@ impl Proxy {
         let address = listener.local_addr()?;
         let frames = Arc::new(Mutex::new(Vec::new()));
         let sink = frames.clone();
+
         std::thread::spawn(move || {
             for (connection, client) in listener.incoming().flatten().enumerate() {
                 let Ok(server) = TcpStream::connect(upstream) else {
@@ -45,12 +46,14 @@ impl Proxy {
                 let (Ok(client2), Ok(server2)) = (client.try_clone(), server.try_clone()) else {
                     continue;
                 };
+
                 let up = sink.clone();
                 let down = sink.clone();
                 std::thread::spawn(move || pass(client, server, connection, true, &up));
                 std::thread::spawn(move || pass(server2, client2, connection, false, &down));
             }
         });
+
         Ok(Proxy { address, frames })
     }
 
@@ -77,6 +80,7 @@ fn pass(
                 let _ = to.shutdown(Shutdown::Both);
                 return;
             }
+
             let recorded = Recorded {
                 connection,
                 from_client,
@@ -90,6 +94,7 @@ fn pass(
             buffer.drain(..consumed);
         }
     }
+
     // Propagate the close. The other end may be gone already.
     let _ = to.shutdown(Shutdown::Both);
 }
@@ -106,6 +111,7 @@ pub fn exchanges(frames: &[Recorded]) -> BTreeMap<String, String> {
         *n += 1;
         format!("{name}-{n}")
     };
+
     for frame in frames {
         let word = |at: usize| {
             frame.body[at..at + 4]
@@ -113,6 +119,7 @@ pub fn exchanges(frames: &[Recorded]) -> BTreeMap<String, String> {
                 .map(i32::from_be_bytes)
                 .expect("four bytes")
         };
+
         if !greeted.contains_key(&(frame.connection, frame.from_client)) {
             let file = match greeted.get(&(frame.connection, !frame.from_client)) {
                 Some(file) => file.clone(),
@@ -131,6 +138,7 @@ pub fn exchanges(frames: &[Recorded]) -> BTreeMap<String, String> {
             greeted.insert((frame.connection, frame.from_client), file);
             continue;
         }
+
         let xid = word(0);
         if frame.from_client {
             let name = OpCode::from_number(word(4)).map_or("unknown", OpCode::name);
@@ -150,6 +158,7 @@ pub fn exchanges(frames: &[Recorded]) -> BTreeMap<String, String> {
             add(&mut files, &file, &format!("{name} reply"), &frame.body);
         }
     }
+
     files
 }
 
@@ -182,6 +191,7 @@ pub fn capture(version: &str, target: &Target) -> Outcome<()> {
         }
         fs::create_dir_all(dir).map_err(text("create", dir))?;
     }
+
     let mut config = ServerConfig {
         reaper_interval_ms: Some(200),
         ..ServerConfig::default()
@@ -191,6 +201,7 @@ pub fn capture(version: &str, target: &Target) -> Outcome<()> {
         "preAllocSize=1".to_string(),
         "minSessionTimeout=4000".to_string(),
     ];
+
     let mut server = Server::start(&kind, &config).map_err(|e| e.to_string())?;
     let proxy = Proxy::start(server.address).map_err(|e| e.to_string())?;
     run_client(&kind, proxy.address, "all")?;
@@ -198,6 +209,7 @@ pub fn capture(version: &str, target: &Target) -> Outcome<()> {
         let path = target.records.join(format!("{name}.hex"));
         fs::write(&path, content).map_err(text("write", &path))?;
     }
+
     // A snapshot is written at each start, in the way that is configured then.
     for method in ["", "gz", "snappy"] {
         config.extra = vec![
@@ -206,6 +218,7 @@ pub fn capture(version: &str, target: &Target) -> Outcome<()> {
         ];
         server.restart(&kind, &config).map_err(|e| e.to_string())?;
     }
+
     copy_files(&server, &target.storage)?;
     drop(server);
     capture_reconfig(&kind, &target.storage.join("reconfig"))
@@ -229,6 +242,7 @@ fn capture_reconfig(kind: &ServerKind, to: &Path) -> Outcome<()> {
         ],
         ..ServerConfig::default()
     };
+
     let server = Server::start_as(kind, &config, Some(1)).map_err(|e| e.to_string())?;
     run_client(kind, server.address, "reconfig")?;
     fs::create_dir_all(to).map_err(text("create", to))?;
@@ -250,6 +264,7 @@ fn run_client(kind: &ServerKind, address: SocketAddr, what: &str) -> Outcome<()>
     let ServerKind::Java { version, script } = kind else {
         return Err("only ZooKeeper can be captured".into());
     };
+
     let classpath = Command::new(script)
         .args([version, "--classpath"])
         .output()
@@ -264,6 +279,7 @@ fn run_client(kind: &ServerKind, address: SocketAddr, what: &str) -> Outcome<()>
         .args([&address.to_string(), what])
         .output()
         .map_err(|e| format!("can not run java: {e}; a JDK is needed to capture"))?;
+
     if output.status.success() {
         return Ok(());
     }

@@ -113,6 +113,7 @@ impl Ledger {
                 (Known::Absent, None) => {}
             }
         }
+
         for (path, node) in tree {
             let system = path == "/" || path.starts_with("/zookeeper");
             if !system && !known.contains_key(path) && !self.may_be_created(path) {
@@ -128,6 +129,7 @@ impl Ledger {
                 ));
             }
         }
+
         lines
     }
 
@@ -135,6 +137,7 @@ impl Ledger {
     fn replay(&self) -> BTreeMap<String, Known> {
         let mut done: Vec<&Done> = self.done.iter().collect();
         done.sort_by_key(|done| done.zxid);
+
         let mut nodes = BTreeMap::new();
         for Done { changes, .. } in done {
             for change in changes {
@@ -177,12 +180,14 @@ impl Ledger {
                 }
             }
         }
+
         for known in nodes.values_mut() {
             if matches!(known, Known::Present { stat, .. } if self.closed.contains(&stat.ephemeral_owner))
             {
                 *known = Known::Absent;
             }
         }
+
         nodes
     }
 
@@ -285,6 +290,7 @@ mod tests {
             done: vec![create("/a", 2, 0)],
             ..Ledger::default()
         };
+
         assert_eq!(
             ledger.check(&tree(&[("/a", stat(2, 2, 0))])),
             Vec::<String>::new()
@@ -305,6 +311,7 @@ mod tests {
             unsure,
             ..Ledger::default()
         };
+
         assert_eq!(
             ledger.check(&tree(&[("/b", stat(3, 3, 0))])),
             Vec::<String>::new()
@@ -322,6 +329,7 @@ mod tests {
             done: vec![delete("/a", 3), create("/a", 2, 0)],
             ..Ledger::default()
         };
+
         assert_eq!(ledger.check(&tree(&[])), Vec::<String>::new());
         assert_eq!(
             ledger
@@ -340,6 +348,7 @@ mod tests {
             closed,
             ..Ledger::default()
         };
+
         assert_eq!(ledger.check(&tree(&[])), Vec::<String>::new());
         assert!(!ledger.check(&tree(&[("/a", stat(2, 2, 7))])).is_empty());
     }
@@ -356,6 +365,7 @@ mod tests {
             unsure: vec![change],
             ..Ledger::default()
         };
+
         assert_eq!(
             ledger.check(&tree(&[("/s-0000000004", stat(2, 2, 0))])),
             Vec::<String>::new()

@@ -59,6 +59,7 @@ impl Pair {
                 java_wrote_before: false,
             })
         };
+
         let (left, right) = both(|| start(left), || start(right))?;
         Ok(Pair { left, right })
     }
@@ -74,6 +75,7 @@ impl Pair {
             if let Step::Restart { swap } = step {
                 self.restart(&program.config, *swap)?;
             }
+
             let l = self.left.play(step);
             let r = self.right.play(step);
             // A program that crashes both servers proves nothing. It has hit a ZooKeeper defect
@@ -86,9 +88,11 @@ impl Pair {
                     before,
                 }));
             }
+
             show(step, &l);
             before.push((at, l));
         }
+
         Ok(None)
     }
 
@@ -98,11 +102,13 @@ impl Pair {
             side.server.stop();
             side.player.drop_connections();
         }
+
         if swap {
             self.left.server.swap_files(&mut self.right.server);
             self.left.player.swap_sessions(&mut self.right.player);
             std::mem::swap(&mut self.left.java_wrote, &mut self.right.java_wrote);
         }
+
         let restart = |side: &mut Side| {
             side.server.restart(&side.kind, config)?;
             side.player.address = side.server.address;
@@ -137,6 +143,7 @@ impl Side {
                     .map(|line| line.to_string()),
             );
         }
+
         lines
     }
 }

@@ -96,6 +96,7 @@ pub fn takes_no_zxid(request: &Request) -> bool {
     let Some(op) = OpCode::from_number(*op) else {
         return false;
     };
+
     let has_form = !matches!(
         op,
         OpCode::Multi | OpCode::CloseSession | OpCode::CreateSession | OpCode::DeleteContainer
@@ -118,6 +119,7 @@ pub fn body(op: OpCode, proper: Vec<u8>, rng: &mut Rng) -> Data {
         multi(&mut body, rng);
         return Data(Some(body));
     }
+
     let spans = spans(op, &body).expect("a proper body has all its fields");
     let mut counted: Vec<usize> = spans
         .iter()
@@ -128,6 +130,7 @@ pub fn body(op: OpCode, proper: Vec<u8>, rng: &mut Rng) -> Data {
         // ZooKeeper registers the watches of the lists before the malformed one.
         counted.clear();
     }
+
     match rng.weighted(&[1, 3, 3, 4, 3, 3, 2]) {
         0 => body.clear(),
         1 => body.truncate(rng.below(body.len().max(1))),
@@ -148,6 +151,7 @@ pub fn body(op: OpCode, proper: Vec<u8>, rng: &mut Rng) -> Data {
         }
         _ => body.extend((0..1 + rng.below(12)).map(|i| i as u8)),
     }
+
     Data(Some(body))
 }
 
@@ -208,6 +212,7 @@ mod tests {
             op: OpCode::Create.number(),
             body: Data(Some(body.to_vec())),
         };
+
         assert!(!takes_no_zxid(&raw(&proper)));
         for cut in 0..proper.len() {
             assert!(takes_no_zxid(&raw(&proper[..cut])), "{cut}");
@@ -240,6 +245,7 @@ mod tests {
                     .expect("a body")
             })
             .collect();
+
         assert!(bodies.iter().any(Vec::is_empty));
         assert!(bodies.iter().any(|b| b.len() > proper.len()));
         assert!(

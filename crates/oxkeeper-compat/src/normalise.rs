@@ -48,11 +48,13 @@ impl Names {
             } else {
                 names.session(id)
             };
+
             let password = r.buffer()?;
             let password = match password {
                 Some(bytes) if bytes == password_of(id) => "derived from the session".to_string(),
                 other => show_bytes(other),
             };
+
             write_to(
                 out,
                 format_args!(
@@ -149,6 +151,7 @@ impl Names {
             // Other operations have no body: all there is will be shown in hex.
             _ => {}
         }
+
         Ok(())
     }
 
@@ -162,6 +165,7 @@ impl Names {
                 out.push('}');
                 return Ok(());
             }
+
             out.push(' ');
             match OpCode::from_number(number) {
                 Some(OpCode::Error) => write_to(out, format_args!("{}", r.int()?)),
@@ -191,6 +195,7 @@ impl Names {
         let length = r.int()?;
         let children = r.int()?;
         let pzxid = r.long()?;
+
         write_to(
             out,
             format_args!(
@@ -234,6 +239,7 @@ fn sorted_list(r: &mut Reader, out: &mut String) -> Result<(), DecodeError> {
         out.push_str("null");
         return Ok(());
     };
+
     let mut names = r.items(n, |r| r.buffer().map(show_bytes))?;
     names.sort();
     write_to(out, format_args!("{n}[{}]", names.join(",")));
@@ -247,12 +253,14 @@ fn acl_list(r: &mut Reader, out: &mut String) -> Result<(), DecodeError> {
         out.push_str("null");
         return Ok(());
     };
+
     let mut entries = r.items(n, |r| {
         Ok((r.int()?, show_bytes(r.buffer()?), show_bytes(r.buffer()?)))
     })?;
     for run in entries.chunk_by_mut(|a, b| a.0 == b.0) {
         run.sort();
     }
+
     let shown: Vec<String> = entries
         .iter()
         .map(|(perms, scheme, id)| format!("{scheme}:{id}:{perms:#x}"))
@@ -321,6 +329,7 @@ mod tests {
             Names::default().reply(&request, &frame),
             "xid=1 zxid=0x2 err=0 7"
         );
+
         frame.push(0xab);
         assert_eq!(
             Names::default().reply(&request, &frame),

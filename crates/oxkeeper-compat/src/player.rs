@@ -141,6 +141,7 @@ impl Player {
             Step::Restart { .. } => self.open_if_closed(0, &mut lines),
             Step::Dump => self.dump(&mut lines),
         }
+
         self.barrier(&mut lines);
         if step.deletes_ephemerals() {
             // ZooKeeper deletes a session's ephemeral nodes in hash order (`PrepRequestProcessor`,
@@ -187,12 +188,14 @@ impl Player {
                     ));
                     return;
                 }
+
                 if !right_password {
                     known.password[0] ^= 0xff;
                 }
                 (of, known)
             }
         };
+
         // Close the slot's previous connection first. Its session stays open.
         *self.slot(slot) = None;
         let connection = match Connection::open(self.address, TIMEOUT) {
@@ -202,6 +205,7 @@ impl Player {
                 return;
             }
         };
+
         let mut open = Open {
             connection,
             identity: id,
@@ -221,10 +225,12 @@ impl Player {
             last_zxid,
             read_only,
         });
+
         let Received::Frame(body) = open.connection.receive() else {
             lines.push(format!("c{slot} closed without an answer"));
             return;
         };
+
         lines.push(format!(
             "c{slot} connected {}",
             self.names.connect_response(&body)
@@ -241,6 +247,7 @@ impl Player {
                 },
             );
         }
+
         *self.slot(slot) = Some(open);
     }
 
@@ -271,6 +278,7 @@ impl Player {
             lines.push(format!("c{slot} is not open"));
             return;
         };
+
         let xid = xid.map_or_else(|| open.next_xid(), Xid);
         let body = request.body(open.last_zxid);
         let repeats = self.repeats(request);
@@ -313,6 +321,7 @@ impl Player {
             lines.push(format!("c{slot} is not open"));
             return;
         };
+
         let mut out = Vec::new();
         let filler = filler();
         for (request, repeats) in requests.iter().zip(&repeats) {
@@ -328,6 +337,7 @@ impl Player {
             }
         }
         open.connection.send_bytes(&out);
+
         for (request, repeats) in requests.iter().zip(&repeats) {
             self.read_reply(slot, request, lines);
             if *repeats {
@@ -347,6 +357,7 @@ impl Player {
                     if self.repeats(request) {
                         malformed::count_zxid(&mut frame);
                     }
+
                     let Some(open) = self.slot(slot) else { return };
                     let closes = request.number() == OpCode::CloseSession.number();
                     let last = open.note_header(&frame) || closes;
@@ -403,6 +414,7 @@ impl Player {
                     .send_request(XID_PING, OpCode::Ping.number(), &[]);
             }
         }
+
         for slot in 0..self.slots.len() {
             while let Some(open) = self.slot(slot) {
                 match open.connection.receive() {
@@ -432,6 +444,7 @@ impl Player {
             path: path.to_string(),
             watch: false,
         };
+
         loop {
             let Some(open) = self.slot(slot) else { return };
             let body = request.body(open.last_zxid);
@@ -439,6 +452,7 @@ impl Player {
                 .send_request(Xid(0), request.number(), &body);
             let mut response = Vec::new();
             self.read_reply(slot, &request, &mut response);
+
             let gone = response.last().is_none_or(|line| line.contains("err=-101"));
             let events = response
                 .iter()
@@ -467,6 +481,7 @@ impl Player {
             data: Data::text("super:secret"),
         };
         self.request(SLOT, Some(-4), &auth, lines);
+
         let mut paths = vec!["/".to_string()];
         while let Some(path) = paths.pop() {
             for op in [OpCode::GetData, OpCode::GetAcl] {
@@ -483,6 +498,7 @@ impl Player {
                 };
                 self.request(SLOT, Some(0), &request, lines);
             }
+
             let Some(open) = self.slot(SLOT) else { return };
             let request = Request::Read {
                 op: OpCode::GetChildren,
@@ -495,6 +511,7 @@ impl Player {
                 return;
             };
             lines.push(format!("{path}: {}", self.names.reply(&request, &frame)));
+
             let mut r = Reader::unbounded(&frame);
             let mut names: Vec<String> = match ReplyHeader::read(&mut r).and_then(|_| r.strings()) {
                 Ok(names) => names.into_iter().map(String::from).collect(),

@@ -68,6 +68,7 @@ pub fn generate(seed: u64, requests: usize) -> Program {
     } else {
         5 + rng.below(40) as u32
     };
+
     let mut weights: Vec<u32> = KINDS.iter().map(|(_, weight)| *weight).collect();
     for weight in &mut weights {
         // Some kinds come much more often in this program, some not at all.
@@ -80,12 +81,14 @@ pub fn generate(seed: u64, requests: usize) -> Program {
             .position(|(k, _)| *k == Kind::SetWatches)
             .expect("it is in the table")] = 0;
     }
+
     let theme = Theme {
         acl_percent,
         quota_percent: if rng.chance(30) { 12 } else { 0 },
         bad_path_percent: if rng.chance(30) { 12 } else { 2 },
         weights,
     };
+
     let enforces_quota = config.enforce_quota && theme.quota_percent > 0;
     let mut generator = Generator {
         rng,
@@ -94,6 +97,7 @@ pub fn generate(seed: u64, requests: usize) -> Program {
         next_identity: 1,
         open: [None; SLOTS],
     };
+
     let mut steps = vec![generator.open_new(0), generator.open_new(1)];
     if generator.theme.quota_percent > 0 {
         steps.extend(generator.quota_nodes());
@@ -101,6 +105,7 @@ pub fn generate(seed: u64, requests: usize) -> Program {
     while steps.len() < requests {
         steps.push(generator.step());
     }
+
     Program {
         seed,
         config,
@@ -131,6 +136,7 @@ pub fn generate_with_restarts(seed: u64, requests: usize) -> Program {
     program.steps.retain(|step| !rewrites_quota(step));
     set_up.append(&mut program.steps);
     program.steps = set_up;
+
     let mut rng = Rng::fork(seed, 1);
     for part in [1, 2, 3] {
         let at = program.steps.len() * part / 4 + rng.below(1 + requests / 20);
@@ -141,6 +147,7 @@ pub fn generate_with_restarts(seed: u64, requests: usize) -> Program {
             },
         );
     }
+
     program
         .steps
         .extend([Step::Dump, Step::Restart { swap: true }, Step::Dump]);
@@ -198,6 +205,7 @@ impl Generator {
                 request,
             });
         }
+
         steps
     }
 
@@ -205,6 +213,7 @@ impl Generator {
         let of = 1 + self.rng.below(self.next_identity as usize - 1) as u32;
         let right_password = self.rng.chance(85);
         let zxid_ahead = self.rng.chance(5);
+
         if right_password && !zxid_ahead {
             for open in &mut self.open {
                 if *open == Some(of) {
@@ -215,6 +224,7 @@ impl Generator {
         } else {
             self.open[slot] = None;
         }
+
         let identity = Identity::Resume { of, right_password };
         Step::Open {
             slot,
@@ -234,6 +244,7 @@ impl Generator {
                 self.open_new(slot)
             };
         }
+
         match self.rng.weighted(&[915, 55, 8, 8, 8, 6]) {
             0 => self.request_step(slot),
             1 => self.burst(slot),
@@ -277,6 +288,7 @@ impl Generator {
             Kind::Rare => self.rare(slot),
             kind => self.plain(kind),
         };
+
         let xid = match &request {
             Request::Auth { .. } if self.rng.chance(90) => Some(-4),
             Request::SetWatches { .. } if self.rng.chance(90) => Some(-8),
@@ -298,6 +310,7 @@ impl Generator {
         } else {
             BURST_REQUEST_BYTES_MAX
         };
+
         let mut requests = Vec::new();
         while requests.len() < n {
             let request = match KINDS[self.rng.weighted(&self.theme.weights.clone())].0 {
@@ -307,6 +320,7 @@ impl Generator {
                 Kind::Malformed => self.plain(Kind::Create),
                 kind => self.plain(kind),
             };
+
             // ZooKeeper reads limits from the applied tree, so the result would depend on a race.
             if request.writes_below(path::QUOTA) {
                 continue;
@@ -327,6 +341,7 @@ impl Generator {
                 !is_write || !std::mem::replace(&mut has_write, true)
             });
         }
+
         Step::Burst { slot, requests }
     }
 
@@ -418,6 +433,7 @@ impl Generator {
         };
         let data = theme.data(&path, rng);
         let acl = theme.acl(rng);
+
         let ttl_op = matches!(flags, 5 | 6) && rng.chance(80) || rng.chance(2);
         if ttl_op {
             let mut ttl_ms = *rng.pick(&[
@@ -442,6 +458,7 @@ impl Generator {
                 ttl_ms,
             };
         }
+
         let op = match flags {
             4 if rng.chance(70) => OpCode::CreateContainer,
             _ => *rng.pick(&[
@@ -482,6 +499,7 @@ impl Generator {
             let at = self.rng.below(parts.len() + 1);
             parts.insert(at, odd);
         }
+
         Request::Multi {
             op: OpCode::Multi,
             parts,
@@ -502,6 +520,7 @@ impl Generator {
                     version: universe::version(&mut self.rng),
                 },
             };
+
             // Bad flags fail the whole multi: seldom, or little else would be seen.
             match &request {
                 Request::Create { flags, .. }
@@ -512,6 +531,7 @@ impl Generator {
                 _ => break request,
             }
         };
+
         Part::of(request)
     }
 
@@ -549,6 +569,7 @@ impl Generator {
                 Part::of(Request::Read { op, path, watch })
             })
             .collect();
+
         if self.rng.chance(8) {
             parts.push(self.multi_part());
         }
@@ -614,6 +635,7 @@ impl Generator {
                 },
             };
         }
+
         if self.rng.chance(10) {
             // These get no response: the connection is closed.
             self.open[slot] = None;
@@ -629,6 +651,7 @@ impl Generator {
                 body: Data(Some(self.rng.pick(&body).to_vec())),
             };
         }
+
         self.with_malformed_body()
     }
 
@@ -660,6 +683,7 @@ impl Generator {
             SetWatches,
             SetWatches2,
         ]);
+
         let proper = self.proper(op).body(Zxid(0));
         Request::Raw {
             op: op.number(),
@@ -678,6 +702,7 @@ impl Generator {
         } else {
             Data::text("x")
         };
+
         match op {
             OpCode::Create | OpCode::Create2 => Request::Create {
                 op,
@@ -804,6 +829,7 @@ pub fn reaper_program(seed: u64) -> Program {
         next_identity: 1,
         open: [None; SLOTS],
     };
+
     let mut steps = vec![generator.open_new(0), generator.open_new(1)];
     let request = |request| Step::Request {
         slot: 0,
@@ -811,6 +837,7 @@ pub fn reaper_program(seed: u64) -> Program {
         request,
     };
     let open = || AclArg(Some(open_acl()));
+
     for i in 0..6 {
         let path = format!("/n{i}");
         if rng.chance(50) {
@@ -823,6 +850,7 @@ pub fn reaper_program(seed: u64) -> Program {
                 },
             });
         }
+
         if rng.chance(50) {
             let data = Data::text("x");
             let flags = 4;
@@ -858,6 +886,7 @@ pub fn reaper_program(seed: u64) -> Program {
                 ttl_ms,
             }));
         }
+
         steps.push(Step::AwaitGone { slot: 0, path });
         steps.push(request(Request::Read {
             op: OpCode::GetChildren2,
@@ -865,6 +894,7 @@ pub fn reaper_program(seed: u64) -> Program {
             watch: false,
         }));
     }
+
     Program {
         seed,
         config,
@@ -894,6 +924,7 @@ mod tests {
             assert!(writes.iter().all(|at| *at < 6), "seed {seed}: {writes:?}");
             with_quotas += usize::from(writes == [3, 4, 5]);
         }
+
         assert!(
             with_quotas > 20,
             "{with_quotas} of 200 programs have quotas"

@@ -11,6 +11,7 @@ pub fn mismatch(program: &Program, mismatch: &Mismatch, left: &str, right: &str)
     let mut out = String::new();
     let mut line =
         |text: String| writeln!(out, "{text}").expect("writing to a string can not fail");
+
     line(format!("seed {}, {:?}", program.seed, program.config));
     let from = mismatch.before.len().saturating_sub(STEPS_BEFORE_MAX);
     if from > 0 {
@@ -22,10 +23,12 @@ pub fn mismatch(program: &Program, mismatch: &Mismatch, left: &str, right: &str)
             line(format!("        {text}"));
         }
     }
+
     line(format!(
         "* {:>3} {:?}",
         mismatch.at, program.steps[mismatch.at]
     ));
+
     let l = &mismatch.left;
     let r = &mismatch.right;
     for text in l.iter().filter(|text| r.contains(text)) {
@@ -39,6 +42,7 @@ pub fn mismatch(program: &Program, mismatch: &Mismatch, left: &str, right: &str)
     for text in r.iter().filter(|text| !l.contains(text)) {
         line(format!("      + {text}"));
     }
+
     let mut sorted = (l.clone(), r.clone());
     sorted.0.sort();
     sorted.1.sort();
@@ -51,5 +55,6 @@ pub fn mismatch(program: &Program, mismatch: &Mismatch, left: &str, right: &str)
             }
         }
     }
+
     out
 }

@@ -156,6 +156,7 @@ impl ServerConfig {
         let mut conf = base_config(data_dir, (Ipv4Addr::LOCALHOST, port).into());
         let mut line =
             |text: String| writeln!(conf, "{text}").expect("writing to a string can not fail");
+
         line("tickTime=2000".into());
         // An expiring session would consume a zxid at an unpredictable moment.
         line("minSessionTimeout=120000".into());
@@ -170,6 +171,7 @@ impl ServerConfig {
         line(format!("extendedTypesEnabled={}", self.extended_types));
         line(format!("enforceQuota={}", self.enforce_quota));
         line(format!("reconfigEnabled={}", self.reconfig_enabled));
+
         if let Some(interval) = self.reaper_interval_ms {
             line(format!("znode.container.checkIntervalMs={interval}"));
         }
@@ -183,6 +185,7 @@ impl ServerConfig {
         for text in &self.extra {
             line(text.clone());
         }
+
         conf
     }
 }
@@ -214,6 +217,7 @@ impl Server {
             fs::create_dir_all(dir.join("data")).map_err(io("create", &path))?;
             fs::write(&path, myid.to_string()).map_err(io("write", &path))?;
         }
+
         let result = Server::start_in(kind, config, &dir);
         if result.is_err() {
             // The error includes the server's output, so the directory can go.
@@ -251,6 +255,7 @@ impl Server {
                 other => return other,
             }
         }
+
         Err(last.expect("three attempts leave an error"))
     }
 
@@ -281,6 +286,7 @@ impl Server {
         let conf_path = dir.join("zoo.cfg");
         let conf = config.text(&data_dir, port);
         fs::write(&conf_path, &conf).map_err(io("write", &conf_path))?;
+
         let output_path = dir.join("output");
         // The log covers only this run.
         fs::write(&output_path, "").map_err(io("create", &output_path))?;
@@ -292,6 +298,7 @@ impl Server {
                 what: shown.clone(),
                 error,
             })?;
+
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
         let mut server = Server {
             child,
@@ -314,6 +321,7 @@ impl Server {
         if self.child.wait_until_serving(self.address).is_ok() {
             return Ok(());
         }
+
         let command = self.command.clone();
         let output = self.output();
         Err(match self.child.try_wait() {
@@ -389,6 +397,7 @@ fn command(kind: &ServerKind, config: &ServerConfig, conf: &Path) -> Command {
                     dir.display()
                 ));
             }
+
             command
                 .env("SERVER_JVMFLAGS", flags)
                 .env("ZK_SERVER_HEAP", "256");

@@ -22,14 +22,17 @@ pub fn shrink(
 ) -> (Program, Mismatch) {
     let started = Instant::now();
     let mut tries = 0;
+
     // Steps after the failing one do not matter.
     let mut best = program.clone();
     best.steps.truncate(mismatch.at + 1);
     let mut found = mismatch;
+
     let mut attempt = |steps: Vec<Step>, best: &mut Program, found: &mut Mismatch| -> bool {
         if tries >= bounds.tries_max || started.elapsed() >= bounds.time_max {
             return false;
         }
+
         tries += 1;
         let candidate = Program {
             steps,
@@ -38,11 +41,13 @@ pub fn shrink(
         let Some(mismatch) = run(&candidate) else {
             return false;
         };
+
         *best = candidate;
         best.steps.truncate(mismatch.at + 1);
         *found = mismatch;
         true
     };
+
     let mut size = best.steps.len().div_ceil(2);
     while size > 0 {
         // Remove runs of `size` steps, always keeping the last step.
@@ -56,6 +61,7 @@ pub fn shrink(
         }
         size /= 2;
     }
+
     for at in (0..best.steps.len()).rev() {
         for smaller in smaller_steps(best.steps.get(at)) {
             let mut steps = best.steps.clone();
@@ -65,6 +71,7 @@ pub fn shrink(
             }
         }
     }
+
     (best, found)
 }
 
@@ -132,12 +139,14 @@ mod tests {
                 before: vec![],
             })
         };
+
         let first = run(&program).unwrap();
         let bounds = Bounds {
             tries_max: 200,
             time_max: Duration::from_secs(60),
         };
         let (small, _) = shrink(&program, first, bounds, run);
+
         assert_eq!(
             small.steps,
             [Step::Drop { slot: 17 }, Step::Drop { slot: 63 }]

@@ -177,10 +177,12 @@ pub fn play(
         }
         By::Candidate => (candidate.clone(), 9),
     };
+
     let mut server = Server::start(&kind, &config).map_err(|e| e.to_string())?;
     server.stop();
     (story.before)(&server.data_dir())?;
     server.restart(&kind, &config).map_err(|e| e.to_string())?;
+
     let mut runner = Runner {
         server,
         kind,
@@ -192,6 +194,7 @@ pub fn play(
     };
     (story.script)(&mut runner)
         .map_err(|e| format!("{e}\n  the server's output: {}", runner.server.output()))?;
+
     let Runner { server, config, .. } = runner;
     let left = server.keep_files();
     let result = (story.after)(&left.join("data"));
@@ -217,6 +220,7 @@ fn compare(
         open(kind, config, dir, &[]).map_err(|lines| lines.join("\n"))
     };
     let ours = read(candidate, &directories.other)?.tree;
+
     // Each release opens the files that the previous one left.
     let others = story
         .readers
@@ -229,6 +233,7 @@ fn compare(
             return Err(lines.join("\n"));
         }
     }
+
     Ok(ours.len())
 }
 
@@ -263,6 +268,7 @@ impl Runner {
             self.session = (response.session, response.password.to_vec());
             self.open = Some(connection);
         }
+
         Ok(self.open.as_mut().expect("opened above"))
     }
 
@@ -272,6 +278,7 @@ impl Runner {
         let xid = Xid(self.xid);
         let connection = self.connection()?;
         connection.send_request(xid, request.number(), &request.body(Zxid(0)));
+
         match connection.receive() {
             Received::Frame(frame) => match ReplyHeader::read(&mut Reader::unbounded(&frame)) {
                 Ok(header) => Ok(Some(header.error)),
@@ -351,6 +358,7 @@ fn unreadable(minor: u32) -> Vec<Request> {
         acl: AclArg(None),
         flags: 0,
     };
+
     let mut requests = vec![
         Request::Multi {
             op: OpCode::Multi,
@@ -383,6 +391,7 @@ fn unreadable(minor: u32) -> Vec<Request> {
         ),
         raw(OpCode::Reconfig, Data(Some(Vec::new()))),
     ];
+
     // Releases before 3.5 have no such operations, and close the connection.
     requests.retain(|request| {
         minor >= 5
@@ -399,6 +408,7 @@ fn unreadable_writes(runner: &mut Runner) -> ScriptResult {
         runner.refused(request)?;
         runner.done(create(&format!("/behind-{n}")))?;
     }
+
     // Several under one zxid, then as the first transaction after a restart.
     for round in 0..2 {
         unreadable(runner.minor)
@@ -411,6 +421,7 @@ fn unreadable_writes(runner: &mut Runner) -> ScriptResult {
             .try_for_each(|request| runner.refused(request))?;
         runner.done(create(&format!("/round-{round}")))?;
     }
+
     Ok(())
 }
 
@@ -434,6 +445,7 @@ fn every_write(runner: &mut Runner) -> ScriptResult {
         if runner.minor >= 5 {
             odd.push(Acl::new(Perms(1), Id::new("ip", "10.0.0.0/8")));
         }
+
         runner.done(create(&top))?;
         runner.done(create_as(&below("null"), Data(None), open_acl(), 0))?;
         runner.done(create_as(
@@ -447,6 +459,7 @@ fn every_write(runner: &mut Runner) -> ScriptResult {
             runner.done(create_as(&below("s-"), Data::text("s"), open_acl(), 2))
         })?;
         runner.done(create_as(&below("es-"), Data::text("s"), open_acl(), 3))?;
+
         if runner.minor >= 5 {
             let op = OpCode::CreateContainer;
             let acl = AclArg(Some(open_acl()));
@@ -475,6 +488,7 @@ fn every_write(runner: &mut Runner) -> ScriptResult {
                 ttl_ms: 3_600_000,
             })?;
         }
+
         runner.done(set(&below("null"), Data::text("now some"), 0))?;
         runner.done(set(&below("null"), Data(None), 1))?;
         runner.refused(set(&below("null"), Data::text("late"), 1))?;
@@ -483,6 +497,7 @@ fn every_write(runner: &mut Runner) -> ScriptResult {
             acl: AclArg(Some(odd)),
             version: -1,
         })?;
+
         runner.done(create(&below("gone")))?;
         runner.done(Request::Delete {
             path: below("gone"),
@@ -492,6 +507,7 @@ fn every_write(runner: &mut Runner) -> ScriptResult {
             path: top.clone(),
             version: -1,
         })?;
+
         let check = |version| {
             Part::of(Request::Check {
                 path: top.clone(),
@@ -517,6 +533,7 @@ fn every_write(runner: &mut Runner) -> ScriptResult {
             op: OpCode::Multi,
             parts: Vec::new(),
         })?;
+
         if round == 0 {
             runner.done(Request::Bare {
                 op: OpCode::CloseSession,
@@ -527,6 +544,7 @@ fn every_write(runner: &mut Runner) -> ScriptResult {
             runner.restart()?;
         }
     }
+
     Ok(())
 }
 
@@ -547,6 +565,7 @@ fn snapshot_before_the_end(data: &Path) -> ScriptResult {
         .tree;
     remove_snapshots(data)?;
     tree.set_last_processed(BEFORE_THE_END);
+
     // As 3.4 wrote them.
     let options = SnapshotOptions {
         digest: false,
@@ -572,6 +591,7 @@ fn repeat_the_last(data: &Path) -> ScriptResult {
     let Opened::Log(mut reader) = LogFileReader::open(&RealDisk, log).map_err(text)? else {
         return Err(format!("{} has no header", log.display()));
     };
+
     let mut records = Vec::new();
     let end = loop {
         match reader.read_next().map_err(text)? {
@@ -579,6 +599,7 @@ fn repeat_the_last(data: &Path) -> ScriptResult {
             Next::Stop(stop) => break stop.offset(),
         }
     };
+
     let mut again = Vec::new();
     records
         .iter()

@@ -117,6 +117,7 @@ impl Theme {
         if rng.chance(self.quota_percent) {
             return rng.pick(QUOTA_PATHS).to_string();
         }
+
         match rng.weighted(&[78, 5, 6, 9]) {
             0 => plain_path(rng),
             1 => rng.pick(ODD_PATHS).to_string(),
@@ -142,6 +143,7 @@ impl Theme {
         if path.starts_with("/zookeeper/quota/") {
             return Data::text(rng.pick::<&str>(QUOTA_TEXTS));
         }
+
         match rng.weighted(&[10, 10, 60, 15, 4, 1]) {
             0 => Data(None),
             1 => Data(Some(Vec::new())),
@@ -163,6 +165,7 @@ impl Theme {
         if rng.chance(15) {
             return bad_acl(rng);
         }
+
         let n = 1 + rng.weighted(&[70, 20, 10]);
         let mut list: Vec<Acl> = (0..n).map(|_| Acl::new(perms(rng), good_id(rng))).collect();
         if rng.chance(10) {

@@ -118,11 +118,13 @@ pub fn write(
         session: client.session(),
         password: client.password(),
     };
+
     let mut rng = plan.rng;
     let mut ledger = Ledger::default();
     let mut waiting: VecDeque<(Write, Response)> = VecDeque::new();
     let mut sent = 0;
     let mut broken = false;
+
     while !broken
         && !progress.over.load(Ordering::Relaxed)
         && plan.close_after.is_none_or(|n| sent < n)
@@ -133,9 +135,11 @@ pub fn write(
             waiting.push_back((write, response));
             sent += 1;
         }
+
         let (write, response) = waiting.pop_front().expect("the window was just filled");
         broken =
             !record(write, response, RESPONSE_TIMEOUT, progress, &mut ledger) && !plan.survives;
+
         if plan.survives {
             // Server restarts take seconds, so limit the growth of the tree meanwhile.
             std::thread::sleep(Duration::from_millis(3));
@@ -144,6 +148,7 @@ pub fn write(
             client.drop_connection();
         }
     }
+
     for (write, response) in waiting {
         let gone = progress.over.load(Ordering::Relaxed) && !plan.survives;
         let timeout = if gone {
@@ -153,6 +158,7 @@ pub fn write(
         };
         broken |= !record(write, response, timeout, progress, &mut ledger);
     }
+
     if plan.close_after.is_some_and(|n| sent >= n) && !broken {
         ledger.closing.insert(survivor.session.0);
         if client.close().is_ok() {
@@ -160,6 +166,7 @@ pub fn write(
         }
         return Ok((ledger, None));
     }
+
     Ok((ledger, Some(survivor)))
 }
 
@@ -210,6 +217,7 @@ fn wait(write: &Write, response: Response, timeout: Duration) -> Result<Option<D
             if call::multi_failure(&results).is_some() {
                 return Ok(None);
             }
+
             for (change, result) in changes.iter_mut().zip(results) {
                 match result {
                     MultiResult::Create2 { path, stat } => complete(change, Some(path), Some(stat)),
@@ -220,6 +228,7 @@ fn wait(write: &Write, response: Response, timeout: Duration) -> Result<Option<D
             zxid
         }
     };
+
     Ok(Some(Done { zxid, changes }))
 }
 
@@ -372,6 +381,7 @@ fn create(rng: &mut Rng) -> Write {
     } else {
         path(rng)
     };
+
     Write::Create {
         path,
         data: data(rng),

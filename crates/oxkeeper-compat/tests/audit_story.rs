@@ -16,8 +16,10 @@ fn every_operation_leaves_the_lines_of_the_reference() {
     };
     let mut server =
         Server::start(&ServerKind::parse(&candidate), &config).unwrap_or_else(|e| panic!("{e}"));
+
     let sessions = play(&server.address.to_string());
     server.end().unwrap();
+
     let log = server.audit_log().unwrap();
     let lines = neutral(&log, &sessions, &os_user());
     if std::env::var_os("OXKEEPER_RECORD").is_some() {
@@ -28,6 +30,7 @@ fn every_operation_leaves_the_lines_of_the_reference() {
         .unwrap();
         return;
     }
+
     assert_eq!(lines, RECORDED, "{log}");
 }
 

@@ -55,6 +55,7 @@ fn code<T: std::fmt::Debug>(result: Result<T, ClientError>) -> ErrorCode {
 fn the_client_library_does_every_operation() {
     let server = start();
     let client = connect(&server);
+
     for mode in [
         CreateMode::Persistent,
         CreateMode::Ephemeral,
@@ -69,6 +70,7 @@ fn the_client_library_does_every_operation() {
             Some(&b"data"[..])
         );
     }
+
     let ttl = CreateMode::PersistentWithTtl;
     assert_eq!(
         client
@@ -93,6 +95,7 @@ fn the_client_library_does_every_operation() {
         code(client.create("/plain", b"", CreateMode::Persistent)),
         ErrorCode::NodeExists
     );
+
     assert_eq!(client.set("/plain", b"x", 0).unwrap().version, 1);
     assert_eq!(code(client.set("/plain", b"x", 0)), ErrorCode::BadVersion);
     assert_eq!(client.exists("/none", false).unwrap(), None);
@@ -104,6 +107,7 @@ fn the_client_library_does_every_operation() {
         8
     );
     assert_eq!(client.all_children_number("/").unwrap(), 10);
+
     assert_eq!(client.sync("/plain").unwrap(), "/plain");
     assert_eq!(client.who_am_i().unwrap(), [Id::new("ip", "127.0.0.1")]);
     assert_eq!(client.sasl(b"token").unwrap(), None);
@@ -120,6 +124,7 @@ fn the_client_library_does_every_operation() {
     let other = connect(&server);
     assert_eq!(code(other.get("/plain", false)), ErrorCode::NoAuth);
     other.close().unwrap();
+
     client.delete("/plain", -1).unwrap();
     client.close().unwrap();
     assert_eq!(client.state(), SessionState::Closed);
@@ -153,15 +158,18 @@ fn multis_succeed_or_fail_as_a_whole() {
         path: "/a".into(),
         version: 0,
     });
+
     let results = client
         .multi(&[create("/a"), create("/a/b"), check, delete("/a/b")])
         .unwrap();
     assert_eq!(call::multi_failure(&results), None);
     assert!(matches!(&results[0], MultiResult::Create2 { path, .. } if path == "/a"));
+
     let results = client
         .multi(&[create("/x"), delete("/none"), create("/y")])
         .unwrap();
     assert_eq!(call::multi_failure(&results), Some((1, ErrorCode::NoNode)));
+
     let read = |path: &'static str| {
         MultiOp::GetData(PathWatchRequest {
             path: path.into(),
@@ -212,6 +220,7 @@ fn watches_and_ephemerals_survive_a_broken_connection() {
         next_watch(&client),
         (EventType::NodeDataChanged, "/a".to_string())
     );
+
     client.remove_watches("/a", 3).unwrap();
     client
         .set_watches(&SetWatches2Request {
@@ -227,6 +236,7 @@ fn watches_and_ephemerals_survive_a_broken_connection() {
         next_watch(&client),
         (EventType::NodeDataChanged, "/a".to_string())
     );
+
     assert_eq!(client.ephemerals("/").unwrap(), ["/mine"]);
     client.close().unwrap();
     assert_eq!(other.exists("/mine", false).unwrap(), None);
@@ -239,6 +249,7 @@ fn pipelined_calls_are_answered_in_order() {
     let server = start();
     let client = connect(&server);
     client.create("/p", b"", CreateMode::Persistent).unwrap();
+
     let mode = CreateMode::PersistentSequential;
     let pending: Vec<_> = (0..2000)
         .map(|_| {
@@ -247,6 +258,7 @@ fn pipelined_calls_are_answered_in_order() {
                 .unwrap()
         })
         .collect();
+
     for (i, call) in pending.into_iter().enumerate() {
         assert_eq!(call.wait().unwrap(), format!("/p/{i:010}"));
     }
@@ -261,6 +273,7 @@ fn a_chroot_is_added_and_taken_away() {
     let root = connect(&server);
     root.create("/app", b"", CreateMode::Persistent).unwrap();
     let client = Client::connect(&format!("{}/app", server.address), Options::default()).unwrap();
+
     client.add_watch("/", true).unwrap();
     assert_eq!(
         client.create("/x", b"1", CreateMode::Ephemeral).unwrap(),
@@ -272,6 +285,7 @@ fn a_chroot_is_added_and_taken_away() {
     );
     assert_eq!(client.ephemerals("/").unwrap(), ["/x"]);
     assert_eq!(root.children("/app", false).unwrap().0, ["x"]);
+
     client.close().unwrap();
     root.close().unwrap();
 }
@@ -284,6 +298,7 @@ fn a_session_is_resumed_by_another_client() {
     first.create("/e", b"", CreateMode::Ephemeral).unwrap();
     let resume = Some((first.session(), first.password()));
     drop(first);
+
     let second = Client::connect(
         &server.address.to_string(),
         Options {
@@ -294,6 +309,7 @@ fn a_session_is_resumed_by_another_client() {
     .unwrap();
     assert_eq!(second.ephemerals("/").unwrap(), ["/e"]);
     second.close().unwrap();
+
     let third = Client::connect(
         &server.address.to_string(),
         Options {
@@ -328,6 +344,7 @@ fn an_unreachable_server_is_named_in_the_error() {
     let error = Client::connect("127.0.0.1:1", options)
         .err()
         .expect("nothing serves on port 1");
+
     let text = error.to_string();
     assert!(
         text.starts_with("could not reach any of 127.0.0.1:1 within 300 ms"),

@@ -36,10 +36,12 @@ const RESERVED_PORTS_MAX: usize = 256;
 pub fn free_base(offsets: &[u16]) -> io::Result<u16> {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     static RESERVED: Mutex<VecDeque<UdpSocket>> = Mutex::new(VecDeque::new());
+
     let count = PORTS.end - PORTS.start;
     let first = std::process::id().wrapping_mul(7919) % count;
     // Skips the ports just above the base, which the caller is about to use.
     let step = offsets.len().max(1) as u32;
+
     for _ in 0..count {
         let base = (PORTS.start + (first + NEXT.fetch_add(step, Ordering::Relaxed)) % count) as u16;
         let reservations: io::Result<Vec<_>> = offsets
@@ -55,6 +57,7 @@ pub fn free_base(offsets: &[u16]) -> io::Result<u16> {
             return Ok(base);
         }
     }
+
     Err(io::ErrorKind::AddrInUse.into())
 }
 
@@ -104,6 +107,7 @@ fn poll<T>(what: &str, mut check: impl FnMut() -> io::Result<Option<T>>) -> io::
         }
         std::thread::sleep(Duration::from_millis(5));
     }
+
     Err(io::Error::new(
         io::ErrorKind::TimedOut,
         format!("timed out waiting for {what}"),
@@ -144,6 +148,7 @@ pub fn signal(child: &Child, signal: Signal) -> io::Result<()> {
     if signal != Signal::STOP {
         return Ok(());
     }
+
     poll("all threads to stop", || {
         let tasks = fs::read_dir(format!("/proc/{}/task", child.id()))?.flatten();
         let mut states = tasks.flat_map(|task| fs::read_to_string(task.path().join("status")));

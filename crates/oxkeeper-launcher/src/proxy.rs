@@ -61,6 +61,7 @@ impl Proxy {
             count: count.clone(),
             open: open.clone(),
         };
+
         std::thread::spawn(move || {
             for client in listener.incoming() {
                 let client = client.unwrap();
@@ -68,11 +69,13 @@ impl Proxy {
                 let Ok(server) = TcpStream::connect(("127.0.0.1", server)) else {
                     continue;
                 };
+
                 // The lock makes `cut` see either the flag or the connection.
                 let mut open = open.lock().unwrap();
                 if cut.load(Ordering::SeqCst) {
                     continue;
                 }
+
                 let [a, b, c, d] =
                     [&client, &server, &client, &server].map(|stream| stream.try_clone().unwrap());
                 open.extend([client, server]);
@@ -81,6 +84,7 @@ impl Proxy {
                 std::thread::spawn(move || forward_unless(&mute, d, c));
             }
         });
+
         proxy
     }
 
@@ -125,6 +129,7 @@ fn forward_unless(mute: &AtomicBool, mut from: TcpStream, mut to: TcpStream) {
             break;
         }
     }
+
     // Either side may have closed it already.
     let _ = from.shutdown(Shutdown::Both);
     let _ = to.shutdown(Shutdown::Both);
@@ -137,6 +142,7 @@ fn forward_except(unknown: &[i32], mut from: TcpStream, mut to: TcpStream) {
         if from.read_exact(&mut frame).is_err() {
             break;
         }
+
         // The handshake has zeros at this offset: its protocol version and initial zxid.
         if unknown.iter().any(|op| frame[4..8] == op.to_be_bytes()) {
             let unimplemented = UNIMPLEMENTED.to_be_bytes();
@@ -150,10 +156,12 @@ fn forward_except(unknown: &[i32], mut from: TcpStream, mut to: TcpStream) {
             from.write_all(&response).unwrap();
             break;
         }
+
         if to.write_all(&[&length[..], &frame].concat()).is_err() {
             break;
         }
     }
+
     // The client may have closed it already.
     let _ = from.shutdown(Shutdown::Both);
     let _ = to.shutdown(Shutdown::Both);

@@ -28,9 +28,11 @@ pub(crate) fn search(
             break;
         };
         start = seed + 1;
+
         if first_failure(program, "", seed, 1)?.is_some() {
             continue;
         }
+
         for mutant in std::mem::take(&mut mutants) {
             match first_failure(program, mutant.name, seed, 1)? {
                 Some((_, rule)) => report(mutant, Some(format!("seed {seed}, {rule}"))),
@@ -38,6 +40,7 @@ pub(crate) fn search(
             }
         }
     }
+
     mutants.iter().for_each(|mutant| report(mutant, None));
     Ok(())
 }
@@ -63,6 +66,7 @@ fn first_failure(
     command
         .env("OXKEEPER_MUTANT", mutants)
         .env("RUST_BACKTRACE", "0");
+
     let failure =
         watch(command, SEED_TIME_MAX).map_err(|error| format!("{}: {error}", program.display()))?;
     Ok(failure.map(|(passed, rule)| (start + passed, rule)))
@@ -74,6 +78,7 @@ fn watch(mut worker: Command, seed_time_max: Duration) -> std::io::Result<Option
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
         .spawn()?;
+
     let stdout = child.stdout.take().expect("it is piped");
     let (sender, lines) = channel();
     std::thread::spawn(move || {
@@ -82,6 +87,7 @@ fn watch(mut worker: Command, seed_time_max: Duration) -> std::io::Result<Option
             .map_while(Result::ok)
             .try_for_each(|l| sender.send(l))
     });
+
     let mut passed = 0;
     let rule = loop {
         match lines.recv_timeout(seed_time_max) {
@@ -96,6 +102,7 @@ fn watch(mut worker: Command, seed_time_max: Duration) -> std::io::Result<Option
             }
         }
     };
+
     child.kill().and_then(|()| child.wait())?;
     Ok(rule.map(|rule| (passed, rule)))
 }

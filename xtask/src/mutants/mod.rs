@@ -206,6 +206,7 @@ fn run_mutants(root: &Path, Options { names, seeds, jobs }: Options) -> Result<u
             println!("FAIL {name}: no test notices that {what} (similar bugs: {like})");
         }
     };
+
     scratch::copy_sources(root)?;
     for (tests, names) in UNIT_TESTED {
         let tested: Vec<_> = mutants
@@ -214,10 +215,12 @@ fn run_mutants(root: &Path, Options { names, seeds, jobs }: Options) -> Result<u
         if !tested.is_empty() && scratch::first_failure(root, tests, "")?.is_some() {
             return Err(format!("'cargo test {tests}' fails without a mutant"));
         }
+
         for mutant in tested {
             report(mutant, scratch::first_failure(root, tests, mutant.name)?);
         }
     }
+
     if !mutants.is_empty() {
         let program = scratch::build_simulator(root)?;
         std::thread::scope(|scope| {
@@ -229,5 +232,6 @@ fn run_mutants(root: &Path, Options { names, seeds, jobs }: Options) -> Result<u
                 .try_for_each(|worker| worker.join().expect("no thread panics"))
         })?;
     }
+
     Ok(survivors.into_inner())
 }

@@ -42,6 +42,7 @@ pub(crate) fn mismatches(root: &Path) -> Vec<String> {
             }
         }
     }
+
     findings
 }
 
@@ -53,6 +54,7 @@ fn switch(name: &str, file: &str, text: &str, to: &str) -> String {
         Some("types") => "crate",
         _ => "oxkeeper_types",
     };
+
     let switch = format!("if {types}::Zxid::is_mutated(\"{name}\") {{ {to} }} else {{ {text} }}");
     if text.ends_with([';', '}']) {
         switch
@@ -73,17 +75,20 @@ fn mutated(root: &Path) -> Result<BTreeMap<String, String>, String> {
         .collect();
     // Longest first: a mutant nested in another's text is then switched in both branches.
     edits.sort_by_key(|(_, _, from, _)| std::cmp::Reverse(from.len()));
+
     let mut files = BTreeMap::new();
     let read = |path: &str| {
         fs::read_to_string(root.join(path)).map_err(|error| format!("{path}: {error}"))
     };
     files.insert(TYPES.to_string(), read(TYPES)? + SWITCH);
+
     for (mutant, file, from, to) in edits {
         let path = path_of(file);
         let mut text = match files.remove(&path) {
             Some(text) => text,
             None => read(&path)?,
         };
+
         let ranges = pattern::find(from, &text);
         if ranges.is_empty() {
             return Err(format!(
@@ -98,6 +103,7 @@ fn mutated(root: &Path) -> Result<BTreeMap<String, String>, String> {
         }
         files.insert(path, text);
     }
+
     Ok(files)
 }
 
@@ -111,6 +117,7 @@ pub(crate) fn build_simulator(root: &Path) -> Result<PathBuf, String> {
     {
         return Err("the mutants do not build".to_string());
     }
+
     Ok(root.join(SCRATCH).join("build/release/oxkeeper-sim"))
 }
 
@@ -141,6 +148,7 @@ pub(crate) fn first_failure(
     let output = command
         .output()
         .map_err(|error| format!("cargo: {error}"))?;
+
     let stdout = String::from_utf8_lossy(&output.stdout);
     let stderr = String::from_utf8_lossy(&output.stderr);
     match failed_test(&stdout, &stderr) {
@@ -165,17 +173,20 @@ fn failed_test<'a>(stdout: &'a str, stderr: &'a str) -> Option<&'a str> {
 pub(crate) fn copy_sources(root: &Path) -> Result<(), String> {
     let tree = &root.join(SCRATCH).join("tree");
     let mut mutated = mutated(root)?;
+
     let mut git = Command::new("git");
     git.args(["ls-files", "--cached", "--others", "--exclude-standard"]);
     git.args(["Cargo.toml", "Cargo.lock", "crates", "xtask"])
         .current_dir(root);
     let listed = git.output().map_err(|error| format!("git: {error}"))?;
+
     // A file that has moved would otherwise define its module twice.
     for copy in crate::tidy::rust_files(tree) {
         if !root.join(copy.strip_prefix(tree).unwrap_or(&copy)).exists() {
             fs::remove_file(&copy).map_err(|error| format!("{}: {error}", copy.display()))?;
         }
     }
+
     for name in String::from_utf8_lossy(&listed.stdout).lines() {
         let to = tree.join(name);
         let bytes = match mutated.remove(name) {
@@ -185,14 +196,17 @@ pub(crate) fn copy_sources(root: &Path) -> Result<(), String> {
                 Err(_) => continue,
             },
         };
+
         if fs::read(&to).is_ok_and(|there| there == bytes) {
             continue;
         }
+
         let parent = to.parent().expect("a file of the tree has a directory");
         fs::create_dir_all(parent)
             .and_then(|()| fs::write(&to, bytes))
             .map_err(|error| format!("{name}: {error}"))?;
     }
+
     Ok(())
 }
 

@@ -63,6 +63,7 @@ impl Caller {
         if op == Op::Lock {
             return Ok(Caller::ZooKeeper(Client::connect(host).await?));
         }
+
         let socket = tokio::net::TcpStream::connect(host).await?;
         socket.set_nodelay(true)?;
         let (sender, connection) = h2::client::Builder::new()
@@ -80,6 +81,7 @@ impl Caller {
             }
             Caller::Etcd(sender) => sender,
         };
+
         let key = field(1, format!("{root}/key{}", key % KEYS).as_bytes());
         const SERIALIZABLE: [u8; 2] = [7 << 3, 1];
         if op == Op::Set {
@@ -99,6 +101,7 @@ impl Caller {
         {
             return Err("etcd returned no value".into());
         }
+
         Ok(())
     }
 }
@@ -128,12 +131,14 @@ async fn grpc(sender: &SendRequest<Bytes>, method: &str, message: &[u8]) -> Resu
             .into(),
         true,
     )?;
+
     let (head, mut body) = response.await?.into_parts();
     let mut size = 0;
     while let Some(data) = body.data().await.transpose()? {
         size += data.len();
         body.flow_control().release_capacity(data.len())?;
     }
+
     let status = body.trailers().await?.unwrap_or(head.headers);
     if status.get("grpc-status").is_some_and(|code| code == "0") {
         Ok(size)
@@ -154,10 +159,12 @@ async fn main() -> Result<()> {
         pids,
         root,
     } = Args::parse();
+
     let mut callers = Vec::new();
     for host in hosts.iter().cycle().take(conns) {
         callers.extend(vec![Caller::connect(op, host).await?; pipeline]);
     }
+
     if op == Op::Get {
         // A write through each connection also brings its server up to date.
         for (key, caller) in callers
@@ -170,6 +177,7 @@ async fn main() -> Result<()> {
             caller.call(Op::Set, &root, key).await?;
         }
     }
+
     let start = Instant::now() + Duration::from_secs_f64(warmup);
     let end = start + Duration::from_secs_f64(secs);
     let mut tasks = JoinSet::<Result<Vec<Duration>>>::new();
@@ -190,16 +198,19 @@ async fn main() -> Result<()> {
             Ok(latencies)
         });
     }
+
     tokio::time::sleep_until(start.into()).await;
     let before = Usage::of(&pids);
     tokio::time::sleep_until(end.into()).await;
     let after = Usage::of(&pids);
+
     let mut latency = Histogram::<u64>::new(3)?;
     for latencies in tasks.join_all().await {
         latencies?
             .iter()
             .try_for_each(|took| latency.record(took.as_micros() as u64))?;
     }
+
     println!(
         "ops={:.0} p99_us={} server_cpu_us_per_op={:.2} rss_mb={:.1}",
         latency.len() as f64 / secs,

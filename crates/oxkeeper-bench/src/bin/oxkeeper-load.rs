@@ -84,12 +84,15 @@ fn main() -> io::Result<()> {
         .split(',')
         .filter_map(|p| p.trim().parse().ok())
         .collect();
+
     if args.op == "connect" {
         return connect(&args, &hosts, &pids);
     }
+
     let mut swarm = Swarm::trusting(args.tls.as_deref())?.with_sessions(&hosts, args.conns)?;
     swarm.conns[0].create(&args.root, b"", 0, Instant::now());
     swarm.drain()?;
+
     let (name, parameter) = args.op.split_once(':').unwrap_or((&args.op, ""));
     let number = || {
         parameter
@@ -110,6 +113,7 @@ fn main() -> io::Result<()> {
         "register" => return register(&args, number()?, &mut swarm, &pids),
         other => return Err(io::Error::other(format!("--op {other}: see --help"))),
     };
+
     let mut workload = Workload::new(kind, &args.root, args.keys, args.size);
     set_up(&workload, &mut swarm)?;
     if let Some(count) = args.requests {
@@ -128,6 +132,7 @@ fn set_up(workload: &Workload, swarm: &mut Swarm) -> io::Result<()> {
             swarm.drain()?;
         }
     }
+
     swarm.drain()
 }
 
@@ -137,12 +142,14 @@ fn steady(args: &Args, workload: &mut Workload, swarm: &mut Swarm, pids: &[u32])
         Histogram::<u64>::new_with_bounds(1, 60_000_000, 3).expect("bounds of a histogram");
     let mut errors = 0u64;
     let mut measuring = false;
+
     let start = Instant::now();
     let warm = start + Duration::from_secs_f64(args.warmup);
     let end = warm + Duration::from_secs_f64(args.secs);
     let mut before = Usage::default();
     let mut from = start;
     let mut sent = 0u64;
+
     if args.rate == 0.0 {
         for i in 0..swarm.conns.len() {
             for _ in 0..args.pipeline {
@@ -151,11 +158,13 @@ fn steady(args: &Args, workload: &mut Workload, swarm: &mut Swarm, pids: &[u32])
         }
         swarm.flush()?;
     }
+
     loop {
         let now = Instant::now();
         if now >= end {
             break;
         }
+
         if !measuring && now >= warm {
             measuring = true;
             errors = 0;
@@ -163,6 +172,7 @@ fn steady(args: &Args, workload: &mut Workload, swarm: &mut Swarm, pids: &[u32])
             from = now;
             latency.reset();
         }
+
         let mut wait = Duration::from_millis(20);
         if args.rate > 0.0 {
             let due = |n: u64| start + Duration::from_secs_f64(n as f64 / args.rate);
@@ -176,6 +186,7 @@ fn steady(args: &Args, workload: &mut Workload, swarm: &mut Swarm, pids: &[u32])
                 .saturating_duration_since(Instant::now())
                 .min(Duration::from_millis(1));
         }
+
         swarm.step(wait, |conn, i, error, due| {
             let now = Instant::now();
             errors += u64::from(error != 0);
@@ -185,6 +196,7 @@ fn steady(args: &Args, workload: &mut Workload, swarm: &mut Swarm, pids: &[u32])
             }
         })?;
     }
+
     let seconds = from.elapsed().as_secs_f64();
     let after = Usage::of(pids);
     let ops = latency.len() as f64;
@@ -209,6 +221,7 @@ fn connect(args: &Args, hosts: &[SocketAddr], pids: &[u32]) -> io::Result<()> {
     let start = Instant::now();
     let mut swarm = Swarm::trusting(args.tls.as_deref())?;
     let mut ready = 0;
+
     while ready < args.conns {
         while swarm.conns.len() < args.conns && swarm.conns.len() - ready < HANDSHAKES_MAX {
             swarm.add(hosts[swarm.conns.len() % hosts.len()])?;
@@ -217,6 +230,7 @@ fn connect(args: &Args, hosts: &[SocketAddr], pids: &[u32]) -> io::Result<()> {
         while ready < swarm.conns.len() && swarm.conns[ready].ready {
             ready += 1;
         }
+
         if start.elapsed() > Duration::from_secs(120) {
             return Err(io::Error::other(format!(
                 "{ready} of {} sessions after 120 s",
@@ -224,6 +238,7 @@ fn connect(args: &Args, hosts: &[SocketAddr], pids: &[u32]) -> io::Result<()> {
             )));
         }
     }
+
     let seconds = start.elapsed().as_secs_f64();
     let after = Usage::of(pids);
     println!(
@@ -247,6 +262,7 @@ fn fill(args: &Args, count: usize, swarm: &mut Swarm, pids: &[u32]) -> io::Resul
         }
     }
     swarm.drain()?;
+
     let data = vec![b'v'; args.size];
     counted(args, count, swarm, pids, ErrorCode::Ok, |conn, n| {
         conn.create(
@@ -289,10 +305,12 @@ fn counted(
             next += 1;
         }
     };
+
     for conn in &mut swarm.conns {
         (0..args.pipeline).for_each(|_| send(conn));
     }
     swarm.flush()?;
+
     while done < count {
         swarm.step(Duration::from_millis(50), |conn, _, error, _| {
             done += 1;
@@ -300,6 +318,7 @@ fn counted(
             send(conn);
         })?;
     }
+
     let seconds = start.elapsed().as_secs_f64();
     let after = Usage::of(pids);
     println!(
@@ -325,6 +344,7 @@ fn watch(args: &Args, watchers: usize, swarm: &mut Swarm) -> io::Result<()> {
         swarm.conns[0].create(node, b"", 0, Instant::now());
     }
     swarm.drain()?;
+
     let mut rounds = Vec::new();
     for _ in 0..args.rounds.get() {
         for conn in &mut swarm.conns[1..] {
@@ -333,6 +353,7 @@ fn watch(args: &Args, watchers: usize, swarm: &mut Swarm) -> io::Result<()> {
                 .for_each(|node| conn.exists(node, true, Instant::now()));
         }
         swarm.drain()?;
+
         let events = |s: &Swarm| s.conns.iter().map(|c| c.events).sum::<u64>();
         let wanted = events(swarm) + (watching * nodes.len()) as u64;
         let start = Instant::now();
@@ -344,6 +365,7 @@ fn watch(args: &Args, watchers: usize, swarm: &mut Swarm) -> io::Result<()> {
         rounds.push(start.elapsed().as_secs_f64());
         swarm.drain()?;
     }
+
     rounds.sort_by(f64::total_cmp);
     let total = (watching * nodes.len()) as f64;
     println!(

@@ -71,6 +71,7 @@ impl Session {
             Token(slot),
             Interest::READABLE | Interest::WRITABLE,
         )?;
+
         let request = ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: Zxid::ZERO,
@@ -81,6 +82,7 @@ impl Session {
         };
         let mut output = Vec::new();
         frame::append(&mut output, |body| request.write(&mut Writer::new(body)));
+
         Ok(Session {
             socket,
             exchange,
@@ -100,6 +102,7 @@ impl Session {
             self.input.extend_from_slice(&buffer[..length]);
             self.respond()?;
         }
+
         if event.is_read_closed() {
             return if self.closed {
                 Ok(true)
@@ -107,6 +110,7 @@ impl Session {
                 Err("the server closed a connection early".into())
             };
         }
+
         if !self.output.is_empty() {
             let written = or_zero(self.socket.write(&self.output))?;
             self.output.drain(..written);
@@ -118,6 +122,7 @@ impl Session {
         let Frame::Whole { body, .. } = frame::next(&self.input, TOKEN_BYTES_MAX) else {
             return Ok(());
         };
+
         let mut token = self.first_token.take();
         if token.is_none() {
             let mut reader = Reader::unbounded(body);
@@ -133,6 +138,7 @@ impl Session {
                 .exchange
                 .step(SaslRequest::read(&mut reader)?.token.unwrap_or_default())?;
         }
+
         self.input.clear();
         self.closing = token.is_none();
         let op = if self.closing {
@@ -170,6 +176,7 @@ fn run_batch(arguments: &Arguments, prepared: Vec<(ClientExchange, Vec<u8>)>) ->
     let mut events = Events::with_capacity(1024);
     let mut buffer = vec![0; TOKEN_BYTES_MAX];
     let mut remaining = prepared.len();
+
     let mut waiting = prepared.into_iter().zip(arguments.hosts.iter().cycle());
     let mut open = |poll: &Poll, slot: usize| {
         waiting
@@ -180,11 +187,13 @@ fn run_batch(arguments: &Arguments, prepared: Vec<(ClientExchange, Vec<u8>)>) ->
     let mut slots = (0..usize::from(arguments.clients))
         .map(|slot| open(&poll, slot))
         .collect::<Result<Vec<_>>>()?;
+
     while remaining > 0 {
         poll.poll(&mut events, Some(Duration::from_secs(60)))?;
         if events.is_empty() {
             return Err("no response for a minute".into());
         }
+
         for event in &events {
             let Token(slot) = event.token();
             if let Some(session) = &mut slots[slot]
@@ -195,6 +204,7 @@ fn run_batch(arguments: &Arguments, prepared: Vec<(ClientExchange, Vec<u8>)>) ->
             }
         }
     }
+
     Ok(())
 }
 
@@ -207,12 +217,14 @@ fn main() -> Result<()> {
         let token = exchange.initial()?;
         Ok((exchange, token))
     };
+
     let own_cpu = || Usage::of(&[std::process::id()]).cpu_seconds;
     let start = Instant::now();
     let server_before = Usage::of(&arguments.pids).cpu_seconds;
     let mut sessions = 0;
     let mut seconds = 0.0;
     let mut generator_cpu = 0.0;
+
     while sessions == 0 || start.elapsed().as_secs() < arguments.seconds {
         let prepared = (0..BATCH).map(prepare).collect::<Result<Vec<_>>>()?;
         let cpu_before = own_cpu();
@@ -222,6 +234,7 @@ fn main() -> Result<()> {
         generator_cpu += own_cpu() - cpu_before;
         sessions += BATCH;
     }
+
     let server_cpu = Usage::of(&arguments.pids).cpu_seconds - server_before;
     println!(
         "sessions={sessions} rate={:.0} server_us={:.1} generator_us={:.1}",

@@ -84,6 +84,7 @@ fn check_departures(o: &Options) -> ExitCode {
                     return ExitCode::from(2);
                 }
             };
+
             failed |= result.is_err();
             println!(
                 "{} {} {}",
@@ -96,6 +97,7 @@ fn check_departures(o: &Options) -> ExitCode {
             }
         }
     }
+
     ExitCode::from(failed as u8)
 }
 
@@ -119,6 +121,7 @@ fn play(o: &Options) -> ExitCode {
             scope.spawn(|| work(o, &progress));
         }
     });
+
     let count = |n: &AtomicU64| n.load(Ordering::Relaxed);
     println!(
         "{} of {} programs agree ({} steps, {} s): {} against {}",
@@ -129,6 +132,7 @@ fn play(o: &Options) -> ExitCode {
         o.candidate.name(),
         o.reference.name()
     );
+
     if count(&progress.broken) > 0 {
         return ExitCode::from(2);
     }
@@ -143,12 +147,14 @@ fn work(o: &Options, progress: &Progress) {
         if n >= o.programs || enough {
             return;
         }
+
         let seed = o.seed.wrapping_add(n);
         let program = match (o.reaper, o.restarts) {
             (true, _) => program::reaper_program(seed),
             (_, true) => program::generate_with_restarts(seed, o.requests),
             _ => program::generate(seed, o.requests),
         };
+
         match one(o, &program) {
             Ok(None) => {
                 progress.agreed.fetch_add(1, Ordering::Relaxed);
@@ -186,8 +192,10 @@ fn one(o: &Options, program: &Program) -> Result<Option<String>, String> {
         let differences = four_letter::compare(left, right).map_err(|e| e.to_string())?;
         return Ok(four_letter_report(program, &differences));
     };
+
     let outputs = pair.outputs();
     drop(pair);
+
     let bounds = shrink::Bounds {
         tries_max: o.shrink_tries,
         time_max: Duration::from_secs(180),
@@ -198,6 +206,7 @@ fn one(o: &Options, program: &Program) -> Result<Option<String>, String> {
             .ok()
             .flatten()
     });
+
     let mut text = report::mismatch(
         &program,
         &mismatch,
@@ -217,6 +226,7 @@ fn one(o: &Options, program: &Program) -> Result<Option<String>, String> {
             text.push_str(&format!("  | {line}\n"));
         }
     }
+
     Ok(Some(text))
 }
 
@@ -237,5 +247,6 @@ fn four_letter_report(
             text.push_str(&format!("    + {line}\n"));
         }
     }
+
     Some(text)
 }

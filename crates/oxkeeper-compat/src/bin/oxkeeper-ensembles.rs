@@ -229,11 +229,13 @@ fn run_mixed(args: &Args, versions: &[String], only: &str) -> ExitCode {
                 seed,
             }
         };
+
         for mix in [mix(&ours, &java, false), mix(&java, &ours, true)] {
             let name = format!("mixed {version}, {}", mix.name());
             if !name.contains(only) {
                 continue;
             }
+
             let started = Instant::now();
             let mut legs = 0;
             let result = mix.run(&mut |leg| {
@@ -243,6 +245,7 @@ fn run_mixed(args: &Args, versions: &[String], only: &str) -> ExitCode {
             report.line(&name, started, result.map(|()| format!("all {legs} legs")));
         }
     }
+
     report.code()
 }
 
@@ -250,6 +253,7 @@ fn run_pipelined(args: &Args, versions: &[String], solo: &str, seconds: u64) -> 
     let mut report = Report { failed: 0 };
     let time = Duration::from_secs(seconds);
     let solo_is_ours = solo == "ours";
+
     for version in versions {
         let ours = args.ours();
         let java = java(version);
@@ -264,6 +268,7 @@ fn run_pipelined(args: &Args, versions: &[String], solo: &str, seconds: u64) -> 
             time,
             seed: args.seed,
         };
+
         let started = Instant::now();
         report.line(
             &format!("pipelined {version}, {}", pipelined.name()),
@@ -271,6 +276,7 @@ fn run_pipelined(args: &Args, versions: &[String], solo: &str, seconds: u64) -> 
             pipelined.run(),
         );
     }
+
     report.code()
 }
 
@@ -284,6 +290,7 @@ fn run_unreadable(args: &Args, versions: &[String]) -> ExitCode {
         });
         report.line(&name, started, result);
     }
+
     report.code()
 }
 
@@ -301,6 +308,7 @@ fn run_rollover(args: &Args, versions: &[String]) -> ExitCode {
             report.line(&name, started, result);
         }
     }
+
     report.code()
 }
 
@@ -314,6 +322,7 @@ fn run_rolling(args: &Args, versions: &[String]) -> ExitCode {
         });
         report.line(&name, started, result);
     }
+
     report.code()
 }
 
@@ -328,12 +337,14 @@ fn run_secured(args: &Args, versions: &[String], only: &str) -> ExitCode {
             if !name.contains(only) {
                 continue;
             }
+
             let result = secured::run(pair, solo, args.seed, &mut |step| {
                 println!("ok {name}: {step}")
             });
             report.line(&name, started, result);
         }
     }
+
     report.code()
 }
 
@@ -348,6 +359,7 @@ fn run_members(args: &Args, kinds: &[String]) -> ExitCode {
         });
         report.line(&name, started, result);
     }
+
     report.code()
 }
 
@@ -362,6 +374,7 @@ fn run_reconfigure(args: &Args, kinds: &[String]) -> ExitCode {
         let result = reconfigure::run(&kinds, args.seed, &mut |step| println!("ok {name}: {step}"));
         report.line(&name, started, result);
     }
+
     report.code()
 }
 
@@ -382,6 +395,7 @@ fn run_client(args: &Args, kinds: &[String]) -> ExitCode {
             result.map(|()| "every stage was run".to_string()),
         );
     }
+
     report.code()
 }
 
@@ -393,6 +407,7 @@ fn run_beside(args: &Args, kinds: &[String], seconds: u64) -> ExitCode {
         time: Duration::from_secs(seconds),
         seed: args.seed,
     };
+
     let all = Instant::now();
     let mut started = all;
     let result = beside.run(&mut |part, verdict| {
@@ -402,6 +417,7 @@ fn run_beside(args: &Args, kinds: &[String], seconds: u64) -> ExitCode {
         }
         started = Instant::now();
     });
+
     report.line(
         "beside",
         all,
@@ -424,10 +440,12 @@ fn run_faults(args: &Args, seconds: u64, network: &str, kind: &str) -> ExitCode 
     } else {
         "faults on processes"
     };
+
     if let Some(why) = network.then(Network::missing).flatten() {
         println!("skip {name}: no network of our own here: {why}");
         return ExitCode::SUCCESS;
     }
+
     let started = Instant::now();
     report.line(name, started, faults.run());
     report.code()
@@ -456,6 +474,7 @@ fn layout(args: &Args, members: &[String], ports: &[u16]) -> Layout {
         };
         kinds.push((args.kind(kind_text), observer));
     }
+
     let mut layout = Layout::of(kinds);
     layout.client_ports.extend(ports);
     layout
@@ -473,6 +492,7 @@ fn run_with(
     layout.extra.push("reconfigEnabled=true".into());
     layout.reaper_interval_ms = reaper;
     let ensemble = Ensemble::start(&layout).map_err(|e| e.to_string())?;
+
     let hosts = ensemble.hosts();
     let pids: Vec<String> = ensemble
         .members
@@ -487,6 +507,7 @@ fn run_with(
                 .replace("{pids}", &pids.join(","))
         })
         .collect();
+
     let status = Command::new(&words[0])
         .args(&words[1..])
         .env("ZK_HOSTS", &hosts)

@@ -53,6 +53,7 @@ fn run_scenarios(o: &Options) -> ExitCode {
         .iter()
         .filter(|story| o.story.as_ref().is_none_or(|name| name == story.name));
     let mut failed = false;
+
     for (story, writer) in
         selected.flat_map(|story| story.writers.iter().map(move |writer| (story, *writer)))
     {
@@ -66,6 +67,7 @@ fn run_scenarios(o: &Options) -> ExitCode {
             println!("skip {name}: {why}");
             continue;
         }
+
         match stories::play(story, writer, &o.reference, &o.candidate) {
             Ok(what) => println!("ok {name}: {what}; {}", story.why),
             Err(why) => {
@@ -74,6 +76,7 @@ fn run_scenarios(o: &Options) -> ExitCode {
             }
         }
     }
+
     ExitCode::from(failed as u8)
 }
 
@@ -98,6 +101,7 @@ fn main() -> ExitCode {
     if o.stories || o.story.is_some() {
         return run_scenarios(&o);
     }
+
     let directions = [
         ("to-reference", &o.candidate, &o.reference),
         ("to-candidate", &o.reference, &o.candidate),
@@ -105,12 +109,14 @@ fn main() -> ExitCode {
     let mut good = 0;
     let mut failed = 0;
     let all = Instant::now();
+
     for n in o.from..o.from + o.rounds {
         let round = Round::new(o.seed, n);
         for (name, writer, other) in directions {
             if o.only.as_ref().is_some_and(|only| only != name) {
                 continue;
             }
+
             let started = Instant::now();
             match round.run(writer, other) {
                 Ok(summary) => {
@@ -137,6 +143,7 @@ fn main() -> ExitCode {
             }
         }
     }
+
     println!(
         "{good} of {} rounds agree ({} s)",
         good + failed,

@@ -33,6 +33,7 @@ fn main() -> ExitCode {
             records: golden("oxkeeper-proto"),
             storage: golden("oxkeeper-storage"),
         };
+
         if let Err(message) = capture(&version, &target) {
             eprintln!("oxkeeper-golden: {version}: {message}");
             return ExitCode::FAILURE;
@@ -43,5 +44,6 @@ fn main() -> ExitCode {
             target.storage.display()
         );
     }
+
     ExitCode::SUCCESS
 }

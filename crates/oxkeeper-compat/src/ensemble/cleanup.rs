@@ -76,6 +76,7 @@ fn end_all() {
     for pid in processes {
         signal(pid, Signal::KILL);
     }
+
     undo_commands();
     for path in std::mem::take(&mut registry().directories) {
         // Best effort: the process is exiting.
@@ -90,6 +91,7 @@ pub fn install() {
         before(info);
         end_all();
     }));
+
     let signals = [
         signal_hook::consts::SIGINT,
         signal_hook::consts::SIGTERM,

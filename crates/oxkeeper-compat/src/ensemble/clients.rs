@@ -127,6 +127,7 @@ pub fn set_up(hosts: &str) -> Result<(), ClientError> {
 pub fn last_state(hosts: &str) -> Result<Final, ClientError> {
     let client = patient_client(hosts)?;
     client.sync("/")?;
+
     let mut last = Final::default();
     for key in 0..KEYS {
         let (data, stat) = client.get(&path(key), false)?;
@@ -137,6 +138,7 @@ pub fn last_state(hosts: &str) -> Result<Final, ClientError> {
         let (data, _) = client.get(&format!("{ADDITIONS}/{name}"), false)?;
         last.added.push((value(data.as_deref()), number(&name)));
     }
+
     client.close()?;
     Ok(last)
 }
@@ -154,6 +156,7 @@ pub fn run(hosts: &str, n: usize, mut rng: Rng, shared: &Shared) {
     let len = order.len();
     order.rotate_left(n % len);
     let servers = order.join(",");
+
     while !shared.over.load(Ordering::Relaxed) {
         let options = Options {
             session_timeout: SESSION_TIMEOUT,
@@ -165,6 +168,7 @@ pub fn run(hosts: &str, n: usize, mut rng: Rng, shared: &Shared) {
         let Ok(client) = Client::connect(&servers, options) else {
             continue;
         };
+
         let number = shared.new_session();
         let mut session = Session {
             client,
@@ -176,6 +180,7 @@ pub fn run(hosts: &str, n: usize, mut rng: Rng, shared: &Shared) {
             session.step(&mut rng);
             std::thread::sleep(Duration::from_micros(500 + rng.below(5000) as u64));
         }
+
         // If the close fails, the session expires.
         let _ = session.client.close();
     }
@@ -218,12 +223,14 @@ impl Session<'_> {
             value,
             expected,
         };
+
         let start = self.shared.now();
         let sent = self
             .client
             .send(call::set_data(&path(key), Some(&data(value)), expected));
         // Not sent: not in the history.
         let Ok(pending) = sent else { return };
+
         let answer = match pending.wait_with_zxid(CALL_TIMEOUT) {
             Ok((stat, zxid)) => {
                 self.versions[key] = stat.version;
@@ -244,6 +251,7 @@ impl Session<'_> {
 
     fn read(&mut self, key: Key, sync: bool) {
         while self.client.next_event(Duration::ZERO).is_some() {}
+
         let start = self.shared.now();
         let synced = if sync {
             let Ok(pending) = self.client.send(call::sync(&path(key))) else {
@@ -256,15 +264,18 @@ impl Session<'_> {
         let Ok(pending) = self.client.send(call::get_data(&path(key), false)) else {
             return;
         };
+
         let synced = synced.map(|pending| pending.wait_for(CALL_TIMEOUT).is_ok());
         let Ok(((bytes, stat), seen)) = pending.wait_with_zxid(CALL_TIMEOUT) else {
             return;
         };
+
         // The sync covers the read only if both used the same connection.
         let mut moved = false;
         while let Some(event) = self.client.next_event(Duration::ZERO) {
             moved |= matches!(event, Event::State(_));
         }
+
         self.versions[key] = stat.version;
         let answer = Answer::Value {
             value: value(bytes.as_deref()),
@@ -288,6 +299,7 @@ impl Session<'_> {
         let Ok(pending) = self.client.send(create) else {
             return;
         };
+
         let answer = match pending.wait_with_zxid(CALL_TIMEOUT) {
             Ok(((path, _), zxid)) => Answer::Added {
                 zxid: zxid.0,

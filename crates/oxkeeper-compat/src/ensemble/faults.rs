@@ -81,6 +81,7 @@ impl Faults {
     fn run_faults(&self, ensemble: &mut Ensemble) -> Result<String, EnsembleError> {
         let hosts = ensemble.hosts();
         clients::set_up(&hosts).map_err(during("creating the nodes"))?;
+
         // A ZooKeeper leader responds to a sync without confirming its quorum, so a deposed one can
         // return stale data.
         let shared = Shared::new(!self.kind.is_java());
@@ -95,10 +96,12 @@ impl Faults {
             shared.over.store(true, Ordering::Relaxed);
             result
         })?;
+
         let tree = agree(ensemble)?;
         let last = clients::last_state(&hosts).map_err(during("reading the last state"))?;
         let operations = shared.take();
         check_history(ensemble, &operations, &last)?;
+
         let unknown = operations
             .iter()
             .filter(|op| op.answer == history::Answer::Unknown)
@@ -120,11 +123,13 @@ impl Faults {
         shared
             .wait_for_writes(WRITES_BETWEEN, PATIENCE)
             .map_err(EnsembleError::Wrong)?;
+
         while Instant::now() < end {
             let fault = *rng.pick(if self.network { ON_LINKS } else { ON_PROCESSES });
             let leader = ensemble.leader().unwrap_or(1);
             // Some are shorter than the failure detection time, and some longer.
             let time = Duration::from_millis(*rng.pick(&[20, 150, 600, 1500, 3500]));
+
             let outcome = strike(ensemble, fault, leader, time, &mut rng);
             let healed = heal(ensemble);
             let with_context = |e: EnsembleError| {
@@ -134,12 +139,14 @@ impl Faults {
                 .and(healed)
                 .and_then(|()| ensemble.wait_serving())
                 .map_err(with_context)?;
+
             let writes = shared.wait_for_writes(WRITES_BETWEEN, PATIENCE);
             writes.map_err(|e| {
                 with_context(EnsembleError::Wrong(format!("{e}\n{}", ensemble.state())))
             })?;
             count += 1;
         }
+
         Ok(count)
     }
 }
@@ -154,6 +161,7 @@ pub(super) fn check_history(
     if violations.is_empty() {
         return Ok(());
     }
+
     let path = std::path::Path::new(&ensemble.keep_files()).join("history");
     let mut text: String = operations.iter().map(|op| format!("{op:?}\n")).collect();
     text.push_str(&format!("{last:?}\n"));
@@ -185,6 +193,7 @@ pub(super) fn strike(
             .expect("faults on links need a network");
         what(network).map_err(EnsembleError::Wrong)
     };
+
     match fault {
         Fault::KillLeader => ensemble.member(leader).kill(),
         Fault::KillFollower => ensemble.member(follower).kill(),
@@ -211,6 +220,7 @@ pub(super) fn strike(
             cut(ensemble, &|network| network.cut_from_clients(index(leader)))?
         }
     }
+
     std::thread::sleep(time);
     Ok(())
 }
@@ -220,6 +230,7 @@ pub(super) fn heal(ensemble: &mut Ensemble) -> Result<(), EnsembleError> {
     if let Some(network) = &ensemble.network {
         network.heal().map_err(EnsembleError::Wrong)?;
     }
+
     for member in &mut ensemble.members {
         if member.is_paused() {
             member.resume();

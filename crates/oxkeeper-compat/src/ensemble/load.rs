@@ -29,6 +29,7 @@ impl Load {
             .members
             .iter()
             .any(|member| member.kind.short() == "java-3.8.0");
+
         let progress = Arc::new(Progress::default());
         let threads = (0..addresses.len())
             .map(|n| {
@@ -46,6 +47,7 @@ impl Load {
                 std::thread::spawn(move || writers::write(&order.join(","), plan, &progress))
             })
             .collect();
+
         Load { progress, threads }
     }
 
@@ -66,12 +68,14 @@ impl Load {
             }
             std::thread::sleep(Duration::from_millis(2));
         }
+
         Ok(())
     }
 
     /// Stops the writers, and leaves their sessions open.
     pub fn finish(mut self) -> Result<Outcome, EnsembleError> {
         self.progress.over.store(true, Ordering::Relaxed);
+
         let mut outcome = Outcome::default();
         for thread in std::mem::take(&mut self.threads) {
             let written = thread
@@ -81,6 +85,7 @@ impl Load {
             outcome.ledger.merge(ledger);
             outcome.survivors.extend(survivor);
         }
+
         Ok(outcome)
     }
 }
@@ -109,6 +114,7 @@ impl Outcome {
     pub fn check(&self, ensemble: &Ensemble) -> Result<Tree, EnsembleError> {
         let tree = agree(ensemble)?;
         let mut lines = self.ledger.check(&tree);
+
         let addresses = ensemble.addresses();
         for (n, survivor) in self.survivors.iter().enumerate() {
             let owner = survivor.session.0;
@@ -131,6 +137,7 @@ impl Outcome {
                 Some(_) => {}
             }
         }
+
         if lines.is_empty() {
             Ok(tree)
         } else {
@@ -166,5 +173,6 @@ pub fn agree(ensemble: &Ensemble) -> Result<Tree, EnsembleError> {
             }
         }
     }
+
     Ok(first.map(|(_, tree)| tree).unwrap_or_default())
 }

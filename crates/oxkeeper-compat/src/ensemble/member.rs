@@ -99,6 +99,7 @@ impl Member {
     /// Starts the process; it serves once the ensemble has a quorum.
     pub fn start(&mut self) -> Result<(), ServerError> {
         assert!(self.child.is_none(), "{} runs already", self.name());
+
         let conf = self.dir.join("zoo.cfg");
         let mut command = self.command(&conf);
         let child = Process::spawn(&mut command, &self.dir.join("output")).map_err(|error| {
@@ -108,6 +109,7 @@ impl Member {
                 error,
             }
         })?;
+
         cleanup::add_process(child.id());
         self.child = Some(child);
         self.paused = false;
@@ -135,6 +137,7 @@ impl Member {
                 );
             }
         }
+
         let mut command = Command::new(&words[0]);
         command.args(&words[1..]).current_dir(&self.dir);
         command
@@ -154,6 +157,7 @@ impl Member {
         let Some(child) = &mut self.child else {
             return Ok(());
         };
+
         let exited = child.terminate();
         self.reap();
         exited

@@ -58,6 +58,7 @@ pub fn run(
         outcome: Outcome::default(),
         seed,
     };
+
     let result = run.changes(step);
     run.ensemble.explained(result)
 }
@@ -137,6 +138,7 @@ impl Run {
         }
         self.voters.retain(|id| next.contains_key(id));
         self.serves()?;
+
         let mut order = first.to_vec();
         order.extend(self.voters.iter().filter(|id| !first.contains(id)));
         order.extend(
@@ -148,10 +150,12 @@ impl Run {
             .leader()
             .filter(|leader| !first.contains(leader));
         order.sort_by_key(|id| Some(*id) == leader);
+
         for id in order {
             self.restart(id, next)?;
             self.serves()?;
         }
+
         self.voters = next
             .iter()
             .filter(|(_, seat)| !seat.observer)
@@ -166,6 +170,7 @@ impl Run {
         dead.iter().for_each(|id| self.ensemble.member(*id).kill());
         self.ensemble.wait_serving()?;
         load.wait(WRITES_BETWEEN)?;
+
         for id in dead {
             self.ensemble.member(*id).start()?;
         }
@@ -229,6 +234,7 @@ impl Run {
         if !running.iter().any(|id| is_quorum(&files[id], &running)) {
             return Ok(());
         }
+
         self.ensemble
             .until("whoever may follow serves, and one leads", |ensemble| {
                 let roles: Vec<(u8, Option<Role>)> = ensemble
@@ -247,6 +253,7 @@ impl Run {
                 let &[leader] = &leaders[..] else {
                     return false;
                 };
+
                 let serving: Vec<u8> = roles
                     .iter()
                     .filter(|(_, role)| role.is_some())
@@ -269,6 +276,7 @@ impl Run {
         let Some(files) = self.files.get(&id).filter(|files| !files.is_empty()) else {
             return Ok(());
         };
+
         let expected = format!("{}\nversion=0", self.lines(files).join("\n"));
         let member = self.ensemble.member(id);
         let reading = format!("reading the list of {}", member.name());
@@ -278,10 +286,12 @@ impl Run {
             .get("/zookeeper/config", false)
             .map_err(during(reading.clone()))?;
         client.close().map_err(during(reading))?;
+
         let got = String::from_utf8_lossy(data.as_deref().unwrap_or_default()).into_owned();
         if got == expected && stat.version == -1 {
             return Ok(());
         }
+
         let name = self.ensemble.member(id).name();
         Err(EnsembleError::Wrong(format!(
             "/zookeeper/config at {name}: expected\n\

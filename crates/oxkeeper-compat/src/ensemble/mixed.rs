@@ -159,6 +159,7 @@ impl Run {
             tree.len(),
             self.outcome.summary()
         ));
+
         for member in &mut self.ensemble.members {
             member.stop().map_err(EnsembleError::Wrong)?;
         }
@@ -196,12 +197,15 @@ impl Run {
         self.seed += 1;
         let load = Load::start(&self.ensemble, self.seed, None);
         load.wait(50)?;
+
         self.ensemble.member(id).kill();
         self.ensemble.wait_serving()?;
         load.wait(missed)?;
+
         self.ensemble.member(id).start()?;
         self.ensemble.wait_serving()?;
         load.wait(50)?;
+
         self.outcome.merge(load.finish()?);
         agree(&self.ensemble)?;
         Ok(())
@@ -219,6 +223,7 @@ impl Run {
         };
         let client =
             Client::connect(&server, options).map_err(during("connecting to the leader"))?;
+
         let others: Vec<u8> = (1..=4).filter(|id| *id != leader).collect();
         for id in &others {
             self.ensemble.member(*id).pause();
@@ -233,6 +238,7 @@ impl Run {
             );
             drop(client.send(create).map_err(during("sending a write"))?);
         }
+
         let last = format!("/{tail}-{}", TAIL_WRITES - 1);
         let logged = self
             .ensemble
@@ -246,11 +252,13 @@ impl Run {
         }
         logged?;
         drop(client);
+
         self.ensemble.start_some(&others)?;
         if back == Rejoin::Replaced {
             self.load(30)?;
         }
         let next = self.ensemble.some_leader()?;
+
         let member = self.ensemble.member(leader);
         if back == Rejoin::Kept {
             begin_with_snapshot(member).map_err(|error| EnsembleError::Wrong(error.to_string()))?;
@@ -261,6 +269,7 @@ impl Run {
         let before = log_counts(member);
         member.start()?;
         self.ensemble.wait_serving()?;
+
         let member = self.ensemble.member(leader);
         let [asked, kept] = std::array::from_fn(|i| log_counts(member)[i] > before[i]);
         if (asked, kept) != (back != Rejoin::Replaced, back == Rejoin::Kept) {
@@ -270,6 +279,7 @@ impl Run {
                 self.ensemble.state()
             )));
         }
+
         self.load(30)?;
         let tree = agree(&self.ensemble)?;
         match tree.keys().find(|path| path.contains(TAIL)) {
@@ -292,6 +302,7 @@ fn begin_with_snapshot(member: &Member) -> StorageResult<()> {
         &mut recovered.tree,
         &SnapshotOptions::default(),
     )?;
+
     let logs = list_logs(&*disk, &dirs.logs)?
         .into_iter()
         .map(|log| log.path);

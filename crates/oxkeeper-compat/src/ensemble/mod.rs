@@ -150,6 +150,7 @@ impl Ensemble {
     pub fn prepare(layout: &Layout) -> Result<Ensemble, EnsembleError> {
         let dir = new_dir()?;
         cleanup::add_directory(&dir);
+
         let mut members = Vec::new();
         for (n, (kind, observer)) in layout.members.iter().enumerate() {
             let id = n as u8 + 1;
@@ -175,6 +176,7 @@ impl Ensemble {
             );
             members.push(member);
         }
+
         let mut ensemble = Ensemble {
             members,
             network: None,
@@ -196,6 +198,7 @@ impl Ensemble {
             member.address.set_ip(IpAddr::V4(network.client_ip(n)));
             member.peer_ip = IpAddr::V4(network.peer_ip(n));
         }
+
         self.network = Some(network);
         Ok(())
     }
@@ -223,6 +226,7 @@ impl Ensemble {
         for line in lines {
             writeln!(text, "{line}").expect("writing to a string can not fail");
         }
+
         let path = member.dir.join("zoo.cfg");
         fs::write(&path, text).map_err(io("write", &path))
     }
@@ -312,6 +316,7 @@ impl Ensemble {
             }
             std::thread::sleep(Duration::from_millis(20));
         }
+
         Err(EnsembleError::Late {
             what: what.to_string(),
             state: self.state(),
@@ -333,6 +338,7 @@ impl Ensemble {
                 writeln!(text, "{}", member.output()).expect("a string takes all");
             }
         }
+
         text
     }
 
@@ -436,6 +442,7 @@ fn conf(member: &Member, layout: &Layout) -> String {
     let mut conf = oxkeeper_launcher::base_config(&member.data_dir(), member.address);
     let mut line =
         |text: String| writeln!(conf, "{text}").expect("writing to a string can not fail");
+
     line(format!("tickTime={TICK_MS}"));
     line("initLimit=60".into());
     line(format!("syncLimit={}", layout.sync_limit));
@@ -453,6 +460,7 @@ fn conf(member: &Member, layout: &Layout) -> String {
         "znode.container.checkIntervalMs={}",
         layout.reaper_interval_ms
     ));
+
     if member.observer {
         line("peerType=observer".into());
     }

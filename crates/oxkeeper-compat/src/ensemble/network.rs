@@ -41,6 +41,7 @@ impl Network {
         // Concurrent test processes should get different subnets.
         let subnet = (std::process::id() % 120) as u8 * 2;
         let network = Network { members, subnet };
+
         for (bridge, third) in [
             (network.bridge('p'), subnet),
             (network.bridge('c'), subnet + 1),
@@ -50,6 +51,7 @@ impl Network {
             ip(&format!("link set {bridge} up"))?;
             ip(&format!("addr add 10.213.{third}.254/24 dev {bridge}"))?;
         }
+
         for n in 0..members {
             network.add_namespace(n)?;
         }
@@ -61,6 +63,7 @@ impl Network {
         ip(&format!("netns add {namespace}"))?;
         cleanup::add_command(&["ip", "netns", "del", &namespace]);
         ip(&format!("-n {namespace} link set lo up"))?;
+
         for (side, address) in [('p', self.peer_ip(n)), ('c', self.client_ip(n))] {
             let outside = self.link(side, n);
             let inside = format!("oxk{side}");
@@ -75,6 +78,7 @@ impl Network {
             ))?;
             ip(&format!("-n {namespace} link set {inside} up"))?;
         }
+
         Ok(())
     }
 

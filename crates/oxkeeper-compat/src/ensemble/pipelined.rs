@@ -97,6 +97,7 @@ impl Pipelined {
             snap_count: 2000,
             ..Layout::of(members)
         };
+
         let mut ensemble = Ensemble::prepare(&layout)?;
         let result = self.run_faults(&mut ensemble, namespaces);
         ensemble.explained(result)
@@ -115,6 +116,7 @@ impl Pipelined {
             closed: Mutex::default(),
             stuck: Mutex::default(),
         };
+
         let injected = std::thread::scope(|scope| {
             for n in 0..addresses.len() * (SETTLED + MOVING) {
                 let known = &known;
@@ -126,6 +128,7 @@ impl Pipelined {
             known.shared.over.store(true, Ordering::Relaxed);
             injected
         });
+
         let stuck = std::mem::take(&mut *locked(&known.stuck));
         let injected = match (injected, stuck.is_empty()) {
             (injected, true) => injected?,
@@ -145,6 +148,7 @@ impl Pipelined {
         injected: FaultSummary,
     ) -> Result<String, EnsembleError> {
         probe(ensemble)?;
+
         // Abandoned sessions may still expire, and delete their nodes while the trees are read.
         let deadline = Instant::now() + PATIENCE;
         let tree = loop {
@@ -155,11 +159,13 @@ impl Pipelined {
                 result => break result?,
             }
         };
+
         let closed = locked(&known.closed);
         let last =
             clients::last_state(&ensemble.hosts()).map_err(during("reading the last state"))?;
         let operations = known.shared.take();
         check_history(ensemble, &operations, &last)?;
+
         let unknown = operations
             .iter()
             .filter(|op| op.answer == history::Answer::Unknown)
@@ -173,6 +179,7 @@ impl Pipelined {
             .iter()
             .map(|(kind, n)| format!("{kind} {n} times"))
             .collect();
+
         Ok(format!(
             "{} faults{}, led by {}; {} answered, {unknown} writes without an answer, {} \
              sessions, {} closed: linearizable; {} nodes alike at all five",
@@ -204,6 +211,7 @@ impl Pipelined {
             .shared
             .wait_for_writes(WRITES_BETWEEN, PATIENCE)
             .map_err(EnsembleError::Wrong)?;
+
         loop {
             let leader = ensemble.leader().unwrap_or(SOLO);
             *injected
@@ -217,6 +225,7 @@ impl Pipelined {
             if start.elapsed() > self.time + 2 * PATIENCE {
                 return Err(EnsembleError::Wrong(format!("only {:?} led", injected.led)));
             }
+
             // Also run undisturbed for a while.
             std::thread::sleep(Duration::from_millis(200 + rng.below(1500) as u64));
             let on_links = links && rng.below(2) == 0;
@@ -225,6 +234,7 @@ impl Pipelined {
                 false => *rng.pick(if on_links { ON_LINKS } else { ON_PROCESSES }),
             };
             let time = Duration::from_millis(*rng.pick(&[20, 150, 600, 1500, 3500]));
+
             let outcome = strike(ensemble, fault, leader, time, &mut rng);
             let healed = heal(ensemble);
             let with_context = |e: EnsembleError| {
@@ -234,6 +244,7 @@ impl Pipelined {
                 .and(healed)
                 .and_then(|()| ensemble.wait_serving())
                 .map_err(with_context)?;
+
             let writes = known
                 .shared
                 .wait_for_writes(WRITES_BETWEEN, PATIENCE)
@@ -269,6 +280,7 @@ fn probe(ensemble: &Ensemble) -> Result<(), EnsembleError> {
             ensemble.state()
         )))?;
     }
+
     Ok(())
 }
 
@@ -299,6 +311,7 @@ fn live(addresses: &[SocketAddr], n: usize, mut rng: Rng, known: &Knowledge) {
     } else {
         order[0].clone()
     };
+
     while !known.shared.over.load(Ordering::Relaxed) {
         let short = rng.below(4) == 0;
         let session_timeout = if short { SHORT } else { LONG };
@@ -315,6 +328,7 @@ fn live(addresses: &[SocketAddr], n: usize, mut rng: Rng, known: &Knowledge) {
                 return;
             }
         };
+
         let number = known.shared.new_session();
         let id = client.session().0;
         let mut session = Session {
@@ -326,11 +340,13 @@ fn live(addresses: &[SocketAddr], n: usize, mut rng: Rng, known: &Knowledge) {
             in_flight: VecDeque::new(),
         };
         session.work(100 + rng.below(500), moves, &mut rng);
+
         if short && rng.below(2) == 0 {
             // Abandon the session so that it expires. Its writes still count in the history.
             session.settle(0);
             continue;
         }
+
         // The close is pipelined after the whole window.
         let closed = session.client.close();
         session.settle(0);
@@ -368,6 +384,7 @@ impl Session<'_> {
             if self.known.shared.over.load(Ordering::Relaxed) || self.client.state().is_final() {
                 break;
             }
+
             while self.client.next_event(Duration::ZERO).is_some() {}
             // A request that was not sent is not recorded.
             if let Ok(in_flight) = self.send_random(rng) {
@@ -376,6 +393,7 @@ impl Session<'_> {
             if moves && n % 60 == 59 {
                 self.client.drop_connection();
             }
+
             self.settle(WINDOW);
             std::thread::sleep(Duration::from_micros(500 + rng.below(6000) as u64));
         }
@@ -386,6 +404,7 @@ impl Session<'_> {
         let start = self.known.shared.now();
         let path = clients::path(key);
         let additions = &self.known.additions;
+
         let (what, waits) = match rng.weighted(&[22, 10, 12, 24, 20, 2, 8, 4]) {
             n @ (0 | 1) => {
                 let value = self.known.shared.fresh_value();
@@ -465,6 +484,7 @@ impl Session<'_> {
                 Waits::Read(key, self.client.send(call::get_data(&path, false))?),
             ),
         };
+
         Ok(InFlight { what, start, waits })
     }
 
@@ -482,6 +502,7 @@ impl Session<'_> {
                 }
                 continue;
             }
+
             *locked(&self.known.answered)
                 .entry(in_flight.what)
                 .or_default() += 1;
@@ -579,6 +600,7 @@ impl Session<'_> {
             }
             Err(error) => (Answer::Unknown, without_code(error)),
         };
+
         self.note(call, answer, start);
         result
     }

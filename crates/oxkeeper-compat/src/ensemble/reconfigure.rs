@@ -31,6 +31,7 @@ pub fn run(
         seed,
         unanswered: 0,
     };
+
     let result = run.changes(step);
     run.ensemble.explained(result)
 }
@@ -52,6 +53,7 @@ impl Run {
             self.ensemble.write_list(id, &first)?;
         }
         self.ensemble.start_some(&[1, 2, 3])?;
+
         for id in [4, 5] {
             let load = self.load();
             self.joins(id, &first)?;
@@ -107,6 +109,7 @@ impl Run {
         self.list_everywhere(Some(&list))?;
         let tree = self.outcome.check(&self.ensemble)?;
         report("all came back with the last list");
+
         let summary = self.outcome.summary();
         Ok(format!(
             "{} nodes alike at all; {summary}; {} changes without an answer",
@@ -144,6 +147,7 @@ impl Run {
         } else {
             self.voters.insert(id)
         };
+
         let what = format!("server {id} is {role:?}");
         self.ensemble.until(&what, |ensemble| {
             ensemble.members[usize::from(id) - 1].role() == Some(role)
@@ -156,6 +160,7 @@ impl Run {
         let client = free_port()?;
         let quorum = free_port()?;
         let election = free_port()?;
+
         let member = self.ensemble.member(id);
         let before = std::mem::replace(
             &mut member.address,
@@ -164,6 +169,7 @@ impl Run {
         member.peer_ports = (quorum, election);
         let line = self.line(id, "participant");
         self.ensemble.member(id).address = before;
+
         let list = self.list_everywhere(None)?;
         self.reconfigure(&[line], &[], |run| {
             run.ensemble.member(id).address.set_port(client);
@@ -199,6 +205,7 @@ impl Run {
         let some = |text: &str| (!text.is_empty()).then(|| text.to_owned());
         let joining = some(&joining);
         let leaving = some(&leaving);
+
         let deadline = Instant::now() + PATIENCE;
         loop {
             let client = self.operator(&self.ensemble.hosts())?;
@@ -247,6 +254,7 @@ impl Run {
             let list =
                 |at: &SocketAddr| self.list_at(*at).unwrap_or_else(|error| error.to_string());
             let lists: BTreeSet<String> = addresses.iter().map(list).collect();
+
             let is_wanted = |list: &&String| {
                 expected.map_or(list.contains("version="), |wanted| wanted == *list)
             };
@@ -254,6 +262,7 @@ impl Run {
             if let Some(list) = only {
                 return Ok(list.clone());
             }
+
             if Instant::now() > deadline {
                 let got: Vec<String> = lists.into_iter().collect();
                 let wanted = expected.unwrap_or("one list everywhere");
@@ -282,6 +291,7 @@ impl Run {
         let mut dying = vec![leader];
         dying.extend(self.voters.iter().filter(|id| **id != leader));
         dying.truncate((self.voters.len() - 1) / 2);
+
         dying.iter().for_each(|id| self.ensemble.member(*id).kill());
         self.ensemble.wait_serving()?;
         load.wait(WRITES_BETWEEN)?;

@@ -30,6 +30,7 @@ fn replace_all(
 ) -> Result<String, EnsembleError> {
     let load = Load::start(ensemble, seed, Some(400));
     load.wait(WRITES_BETWEEN)?;
+
     for kind in [to, from] {
         let started = Instant::now();
         let acknowledged = load.acknowledged();
@@ -41,6 +42,7 @@ fn replace_all(
             ensemble.wait_serving()?;
             load.wait(WRITES_BETWEEN)?;
         }
+
         let writes = load.acknowledged() - acknowledged;
         let seconds = started.elapsed().as_secs_f32();
         step(&format!(
@@ -48,6 +50,7 @@ fn replace_all(
             kind.short()
         ));
     }
+
     let outcome = load.finish()?;
     let tree = outcome.check(ensemble)?;
     Ok(format!(

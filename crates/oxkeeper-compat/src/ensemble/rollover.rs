@@ -35,6 +35,7 @@ pub fn run(
         snap_count: SNAP_COUNT,
         ..Layout::of(members)
     };
+
     let mut ensemble = Ensemble::prepare(&layout)?;
     let result = legs(&mut ensemble, seed, step);
     ensemble.explained(result)
@@ -64,6 +65,7 @@ fn legs(
         );
         return Err(EnsembleError::Wrong(text));
     }
+
     let started = Instant::now();
     while last_zxid(ensemble)?.epoch() == first.epoch() {
         if started.elapsed() > PATIENCE {
@@ -74,10 +76,12 @@ fn legs(
         }
         std::thread::sleep(Duration::from_millis(20));
     }
+
     ensemble.wait_serving()?;
     load.wait(WRITES_AFTER)?;
     outcome.merge(load.finish()?);
     let nodes = outcome.check(ensemble)?.len();
+
     let next = last_zxid(ensemble)?;
     let leader = ensemble.leader().unwrap_or_default();
     let name = ensemble.member(leader).name();

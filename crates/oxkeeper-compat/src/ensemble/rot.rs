@@ -45,6 +45,7 @@ pub fn run(
         snap_count: 200,
         ..Layout::of(members.into())
     };
+
     let mut ensemble = Ensemble::start(&layout)?;
     let result = lose_all(
         &mut ensemble,
@@ -64,11 +65,13 @@ fn lose_all(
     let load = Load::start(ensemble, seed, Some(400));
     // Produces several logs and snapshots on each server.
     load.wait(600)?;
+
     let started = Instant::now();
     let mut rng = Rng::fork(seed, 77);
     let mut done: BTreeMap<(String, Loss, When), usize> = BTreeMap::new();
     let mut rounds = 0;
     let mut longest = Duration::ZERO;
+
     while started.elapsed() < time {
         let id = rounds % victims + 1;
         rounds += 1;
@@ -80,6 +83,7 @@ fn lose_all(
         if when == When::Down {
             ensemble.member(id).stop().map_err(EnsembleError::Wrong)?;
         }
+
         let files = files_of(&ensemble.member(id).data_dir().join("version-2"))?;
         let loss = if rng.below(2) == 0 {
             Loss::Removed
@@ -93,12 +97,14 @@ fn lose_all(
         let Some((kind, path)) = least else {
             return Err(EnsembleError::Wrong("a server has no files".into()));
         };
+
         lose(path, loss, &mut rng)?;
         *done.entry((kind.clone(), loss, when)).or_default() += 1;
         if when == When::Running {
             load.wait(WRITES_BETWEEN)?;
             ensemble.member(id).kill();
         }
+
         let began = Instant::now();
         ensemble.member(id).start()?;
         let what = format!(
@@ -109,12 +115,15 @@ fn lose_all(
             ensemble.members[usize::from(id) - 1].role().is_some()
         })?;
         longest = longest.max(began.elapsed());
+
         ensemble.wait_serving()?;
         load.wait(WRITES_BETWEEN)?;
     }
+
     let outcome = load.finish()?;
     ensemble.wait_level()?;
     let tree = outcome.check(ensemble)?;
+
     let healed: usize = ensemble
         .members
         .iter()
@@ -130,6 +139,7 @@ fn lose_all(
             member.name()
         )));
     }
+
     Ok(format!(
         "{rounds} losses, {} kinds of them, {healed} healed by the others, the longest start took \
          {:.1} s; {} nodes alike at all; {}",
@@ -156,6 +166,7 @@ fn files_of(dir: &Path) -> Result<Vec<(String, PathBuf)>, EnsembleError> {
         !name.ends_with(".tmp") && !name.starts_with('.') && dir.join(name).is_file()
     });
     names.sort_by_key(|name| (name.split('.').next().map(str::to_owned), hex(name)));
+
     let kind_of = |at: usize| {
         let kind = names[at].split('.').next().unwrap_or_default().to_owned();
         let is_last = names
@@ -176,6 +187,7 @@ fn lose(path: &Path, loss: Loss, rng: &mut Rng) -> Result<(), EnsembleError> {
     if loss == Loss::Removed {
         return Ok(fs::remove_file(path).map_err(io("remove", path))?);
     }
+
     let mut bytes = fs::read(path).map_err(io("read", path))?;
     let written = bytes
         .iter()
@@ -184,11 +196,13 @@ fn lose(path: &Path, loss: Loss, rng: &mut Rng) -> Result<(), EnsembleError> {
     if written == 0 {
         return Ok(());
     }
+
     let at = rng.below(written);
     let end = (at + 1 + rng.below(40)).min(written);
     bytes[at..end]
         .iter_mut()
         .for_each(|byte| *byte ^= 1 << rng.below(8));
+
     // Write in place, so that a server with the file open sees the damage.
     let file = fs::File::options()
         .write(true)

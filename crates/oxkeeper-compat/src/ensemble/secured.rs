@@ -38,6 +38,7 @@ fn secure(
 ) -> Result<String, EnsembleError> {
     let load = Load::start(ensemble, seed, Some(400));
     load.wait(WRITES_BETWEEN)?;
+
     for (lines, what) in [
         (&["portUnification=true"][..], "understands TLS"),
         (&["portUnification=true", "sslQuorum=true"], "speaks TLS"),
@@ -58,6 +59,7 @@ fn secure(
             lines.iter().map(ToString::to_string).collect(),
         ]
         .concat();
+
         for id in [1, 2, 3] {
             ensemble.member(id).stop().map_err(EnsembleError::Wrong)?;
             ensemble.write_conf(&ensemble.members[usize::from(id) - 1])?;
@@ -70,12 +72,14 @@ fn secure(
             started.elapsed().as_secs_f32()
         ));
     }
+
     let outcome = load.finish()?;
     let tree = outcome.check(ensemble)?;
     for id in [1, 2, 3] {
         check_tls_identity(ensemble, id)?;
     }
     step("ZooKeeper's shell is known by its certificate at every member");
+
     Ok(format!(
         "{} nodes alike at all three; {}",
         tree.len(),
@@ -113,9 +117,11 @@ fn check_tls_identity(ensemble: &mut Ensemble, id: u8) -> Result<(), EnsembleErr
         |error: std::io::Error| EnsembleError::Wrong(format!("{}: {error}", conf.display()));
     let text = fs::read_to_string(&conf).map_err(wrong)?;
     fs::write(&conf, format!("{text}{}\n", lines.concat().join("\n"))).map_err(wrong)?;
+
     ensemble.member(id).stop().map_err(EnsembleError::Wrong)?;
     ensemble.member(id).start()?;
     ensemble.wait_serving()?;
+
     let flags: Vec<String> = stores("zookeeper.ssl.")
         .iter()
         .map(|line| format!("-D{line}"))
@@ -139,6 +145,7 @@ fn check_tls_identity(ensemble: &mut Ensemble, id: u8) -> Result<(), EnsembleErr
         .stdin(Stdio::null())
         .output()
         .map_err(wrong)?;
+
     let stdout = String::from_utf8_lossy(&output.stdout);
     if !stdout.contains(SUBJECT) {
         let name = ensemble.member(id).name();

@@ -38,6 +38,7 @@ pub fn tour(ensemble: &Ensemble) -> Result<usize, EnsembleError> {
     first
         .create(TOP, b"", CreateMode::Persistent)
         .map_err(during("creating /tour"))?;
+
     let mut pairs = 0;
     for writer in &running {
         for reader in &running {
@@ -52,6 +53,7 @@ pub fn tour(ensemble: &Ensemble) -> Result<usize, EnsembleError> {
             pairs += 1;
         }
     }
+
     catch_up(&first, running[0]).map_err(EnsembleError::Wrong)?;
     first.delete(TOP, -1).map_err(during("deleting /tour"))?;
     first.close().map_err(during("closing"))?;
@@ -134,6 +136,7 @@ fn event(client: &Client, kind: EventType, path: &str) -> Checked {
             );
         }
     }
+
     Err(format!(
         "no event {kind:?} {path} within {} s",
         PATIENCE.as_secs()
@@ -158,6 +161,7 @@ impl<'a> Pair<'a> {
             self.writer
                 .create(&self.base, b"base", CreateMode::Persistent),
         )?;
+
         self.creates()?;
         self.changes()?;
         self.multi()?;
@@ -191,6 +195,7 @@ impl<'a> Pair<'a> {
                 self.writer.create_with(&path, Some(&data), &acl, mode)
             };
             let (made, stat) = done(&format!("create {mode:?}"), made)?;
+
             let number = if mode.is_sequential() {
                 format!("{n:010}")
             } else {
@@ -199,6 +204,7 @@ impl<'a> Pair<'a> {
             same("the path", &made, &format!("{path}{number}"))?;
             self.seen(&made, &data, stat)?;
         }
+
         let count = done("count", self.reader.all_children_number(&self.base))?;
         same("nodes below the base", count, MODES.len() as i32)
     }
@@ -211,6 +217,7 @@ impl<'a> Pair<'a> {
         )?;
         let stat = done("set", self.writer.set(&path, b"two", 0))?;
         self.seen(&path, b"two", stat)?;
+
         let acl = vec![
             Acl::new(Perms::ALL, Id::anyone()),
             Acl::new(Perms::READ, Id::new("ip", "127.0.0.1")),
@@ -219,6 +226,7 @@ impl<'a> Pair<'a> {
         self.seen(&path, b"two", stat)?;
         let (got, _) = done("read the ACL", self.reader.get_acl(&path))?;
         same("the ACL", got, acl)?;
+
         done("delete", self.writer.delete(&path, 1))?;
         catch_up(&self.reader, self.reader_at)?;
         same(
@@ -256,6 +264,7 @@ impl<'a> Pair<'a> {
             path: b.as_str().into(),
             version: 0,
         };
+
         let ops = [
             create(&a),
             create(&b),
@@ -265,6 +274,7 @@ impl<'a> Pair<'a> {
         ];
         let results = done("multi", self.writer.multi(&ops))?;
         same("the multi", call::multi_failure(&results), None)?;
+
         catch_up(&self.reader, self.reader_at)?;
         let (data, stat) = done("read", self.reader.get(&a, false))?;
         same(
@@ -296,6 +306,7 @@ impl<'a> Pair<'a> {
         let path = self.path("multi-a");
         let missing = self.path("missing");
         let node = |path: &str| self.writer.create(path, b"", CreateMode::Persistent);
+
         refused("a second create", node(&path), ErrorCode::NodeExists)?;
         refused(
             "a create without a parent",
@@ -308,6 +319,7 @@ impl<'a> Pair<'a> {
             node(&below_ephemeral),
             ErrorCode::NoChildrenForEphemerals,
         )?;
+
         refused(
             "a set of another version",
             self.writer.set(&path, b"", 9),
@@ -340,13 +352,16 @@ impl<'a> Pair<'a> {
             done("exists", reader.exists(&path, true))?,
             None,
         )?;
+
         done("watch children", reader.children(&self.base, true))?;
         done("create", writer.create(&path, b"0", CreateMode::Persistent))?;
         event(reader, EventType::NodeCreated, &path)?;
         event(reader, EventType::NodeChildrenChanged, &self.base)?;
+
         done("watch data", reader.get(&path, true))?;
         done("set", writer.set(&path, b"1", 0))?;
         event(reader, EventType::NodeDataChanged, &path)?;
+
         done("watch for good", reader.add_watch(&self.base, true))?;
         let child = format!("{path}/child");
         done("create", writer.create(&child, b"", CreateMode::Persistent))?;
@@ -369,10 +384,12 @@ impl<'a> Pair<'a> {
         )?;
         done("create", before.create(&own, b"", CreateMode::Ephemeral))?;
         done("watch", before.get(&watched, true))?;
+
         let resume = Some((before.session(), before.password()));
         let session = before.session();
         let relative_zxid = before.last_zxid();
         drop(before);
+
         done("set", self.writer.set(&watched, b"meanwhile", -1))?;
         catch_up(&self.reader, self.reader_at)?;
         let after = Client::connect(
@@ -384,6 +401,7 @@ impl<'a> Pair<'a> {
         );
         let after = done("take the session along", after)?;
         same("the session", after.session(), session)?;
+
         let request = SetWatches2Request {
             relative_zxid,
             data: vec![watched.as_str().into()],
@@ -399,6 +417,7 @@ impl<'a> Pair<'a> {
             done("list", after.ephemerals("/"))?,
             vec![own.clone()],
         )?;
+
         done("close", after.close())?;
         catch_up(&self.writer, self.writer_at)?;
         same(
@@ -415,6 +434,7 @@ impl<'a> Pair<'a> {
             done("clean", self.reader.delete(&self.path(&name), -1))?;
         }
         done("clean", self.reader.delete(&self.base, -1))?;
+
         done("close", self.reader.close())?;
         done("close", self.writer.close())
     }

@@ -57,6 +57,7 @@ pub fn run(
         acknowledged: BTreeSet::new(),
         refused: 0,
     };
+
     let result = run.legs(step);
     run.ensemble.explained(result)
 }
@@ -117,6 +118,7 @@ impl Run {
                 self.ensemble.state()
             )));
         }
+
         let skipped = self.skip_counts();
         let unanswered = self.pipelined(PATIENCE)?;
         self.ensemble.expect_leader(leader)?;
@@ -126,6 +128,7 @@ impl Run {
                 "{unanswered} requests had not the right answer where {name} leads"
             )));
         }
+
         self.agree()?;
         step(&format!(
             "{} leads on through such pipelines, and all is answered",
@@ -180,9 +183,11 @@ impl Run {
         self.ensemble.member(JAVA).kill();
         self.ensemble.wait_serving()?;
         self.everybody_serves()?;
+
         self.ensemble.member(JAVA).start()?;
         self.ensemble.wait_serving()?;
         self.everybody_serves()?;
+
         self.agree()?;
         let leader = self.ensemble.some_leader()?;
         Ok(self.name(leader))
@@ -192,6 +197,7 @@ impl Run {
     fn alone(&mut self, client: &Client) -> Result<(), EnsembleError> {
         let good = self.send_good(client)?;
         let unanswered = self.await_responses(vec![good], Vec::new(), PATIENCE);
+
         let bad = self.send_unreadable(client)?;
         let started = Instant::now();
         while unanswered > 0
@@ -210,6 +216,7 @@ impl Run {
             }
             std::thread::sleep(Duration::from_millis(20));
         }
+
         self.await_responses(Vec::new(), vec![bad], RESPONSE_TIMEOUT);
         Ok(())
     }
@@ -227,6 +234,7 @@ impl Run {
             .iter()
             .map(|id| self.client(*id))
             .collect::<Result<Vec<Client>, _>>()?;
+
         let mut good = Vec::new();
         let mut bad = Vec::new();
         for _ in 0..WRITES {
@@ -237,6 +245,7 @@ impl Run {
                 }
             }
         }
+
         Ok(self.await_responses(good, bad, patience))
     }
 
@@ -261,6 +270,7 @@ impl Run {
             2 => call::create(TOP, None, &open_acl(), CreateMode::Persistent).request,
             _ => call::delete(TOP, -1).request,
         };
+
         let cut = call.request.body.len() - 1 - self.rng.below(4);
         call.request.body.truncate(cut);
         client
@@ -277,6 +287,7 @@ impl Run {
     ) -> usize {
         let deadline = Instant::now() + patience;
         let left = || deadline.saturating_duration_since(Instant::now());
+
         let mut unanswered = 0;
         for (path, pending) in good {
             match pending.wait_for(left()) {
@@ -290,6 +301,7 @@ impl Run {
                 Ok(()) | Err(_) => unanswered += 1,
             }
         }
+
         unanswered
     }
 
@@ -312,6 +324,7 @@ impl Run {
                 }
             }
         }
+
         self.ensemble.wait_serving()
     }
 
@@ -323,6 +336,7 @@ impl Run {
             call_timeout: patience,
             ..Options::default()
         };
+
         self.sent += 1;
         let path = format!("{TOP}/n-{}", self.sent);
         let Ok(client) = Client::connect(&member.address.to_string(), options) else {

@@ -42,12 +42,14 @@ pub fn check(history: &[Operation], last: &Final) -> Vec<Violation> {
     let per_key: Vec<Vec<Placed>> = (0..keys)
         .map(|key| place(history, key, last, &written, &mut found))
         .collect();
+
     for (key, writes) in per_key.iter().enumerate() {
         versions_follow_the_order(key, writes, history, &mut found);
         refusals_are_justified(key, writes, history, &mut found);
         reads_see_the_latest(key, writes, history, &mut found);
         nothing_is_lost(key, writes, last.nodes[key], &mut found);
     }
+
     order_agrees_with_time(history, &per_key, &mut found);
     sessions_keep_their_order(history, &mut found);
     additions_stay(history, last, &mut found);
@@ -96,6 +98,7 @@ fn place(
         if k != key {
             continue;
         }
+
         let placed = Placed {
             zxid,
             version,
@@ -110,6 +113,7 @@ fn place(
             );
         }
     }
+
     let seen = history.iter().filter_map(|op| match (op.call, op.answer) {
         (
             Call::Read { key: k, .. },
@@ -135,6 +139,7 @@ fn place(
             }
             continue;
         }
+
         if value == FIRST_VALUE {
             let first = Placed {
                 zxid: mzxid,
@@ -146,6 +151,7 @@ fn place(
             by_zxid.insert(mzxid, first);
             continue;
         }
+
         match written.get(&value) {
             Some(op) if op.answer == Answer::Unknown && op.start < end => {
                 by_zxid.insert(
@@ -169,6 +175,7 @@ fn place(
             ),
         }
     }
+
     by_zxid.into_values().collect()
 }
 
@@ -197,6 +204,7 @@ fn versions_follow_the_order(
         .filter(|op| matches!(op.call, Call::Write { key: k, value, .. } if k == key && !placed.contains(&value)))
         .filter(|op| op.answer == Answer::Unknown)
         .count() as i32;
+
     let mut hidden = 0;
     for pair in writes.windows(2) {
         let step = pair[1].version - pair[0].version;
@@ -215,6 +223,7 @@ fn versions_follow_the_order(
         );
         found.add("every version has its write", text);
     }
+
     for write in writes {
         if conditional
             .get(&write.value)
@@ -243,6 +252,7 @@ fn refusals_are_justified(key: Key, writes: &[Placed], history: &[Operation], fo
         if k != key {
             continue;
         }
+
         let after = writes.partition_point(|write| write.zxid < zxid);
         let (Some(before), Some(next)) =
             (after.checked_sub(1).map(|n| writes[n]), writes.get(after))
@@ -275,6 +285,7 @@ fn reads_see_the_latest(key: Key, writes: &[Placed], history: &[Operation], foun
             _ => None,
         })
         .collect();
+
     floors.extend(reads.iter().map(|(op, mzxid, _)| (op.end, *mzxid)));
     floors.sort_unstable();
     let mut highest = i64::MIN;
@@ -286,6 +297,7 @@ fn reads_see_the_latest(key: Key, writes: &[Placed], history: &[Operation], foun
         let n = floors.partition_point(|(end, _)| *end < moment);
         n.checked_sub(1).map_or(i64::MIN, |n| floors[n].1)
     };
+
     for (op, mzxid, synced) in &reads {
         if *synced && *mzxid < floor_at(op.start) {
             let text = format!(
@@ -294,6 +306,7 @@ fn reads_see_the_latest(key: Key, writes: &[Placed], history: &[Operation], foun
             );
             found.add("a read behind a sync is up to date", text);
         }
+
         let at = writes.partition_point(|write| write.zxid < *mzxid);
         if writes
             .get(at)
@@ -332,11 +345,13 @@ fn order_agrees_with_time(history: &[Operation], per_key: &[Vec<Placed>], found:
         _ => None,
     }));
     all.sort_unstable();
+
     for pair in all.windows(2) {
         if pair[0].0 == pair[1].0 {
             found.add("one write has one zxid", format!("{:#x} twice", pair[0].0));
         }
     }
+
     // In reverse zxid order: no operation with a higher zxid may have ended before this one
     // started.
     let mut earliest: Option<(Moment, i64)> = None;
@@ -360,11 +375,13 @@ fn sessions_keep_their_order(history: &[Operation], found: &mut Found) {
     for op in history {
         sessions.entry(op.session).or_default().push(op);
     }
+
     for (session, mut ops) in sessions {
         ops.sort_by_key(|op| op.start);
         let mut seen = i64::MIN;
         let mut written = i64::MIN;
         let mut of_key: HashMap<Key, i64> = HashMap::new();
+
         for op in ops {
             let mut rule = |ok: bool, what: &str| {
                 if !ok {
@@ -374,6 +391,7 @@ fn sessions_keep_their_order(history: &[Operation], found: &mut Found) {
                     );
                 }
             };
+
             match (op.call, op.answer) {
                 (
                     _,
@@ -429,6 +447,7 @@ fn additions_stay(history: &[Operation], last: &Final, found: &mut Found) {
             format!("{} nodes, {} values", last.added.len(), there.len()),
         );
     }
+
     let mut requested: BTreeSet<Value> = BTreeSet::new();
     let mut numbers: BTreeMap<i64, u64> = BTreeMap::new();
     for op in history {
@@ -445,6 +464,7 @@ fn additions_stay(history: &[Operation], last: &Final, found: &mut Found) {
             found.add("no acknowledged addition is lost", text);
         }
     }
+
     for (value, number) in &last.added {
         if !requested.contains(value) {
             found.add(
@@ -453,6 +473,7 @@ fn additions_stay(history: &[Operation], last: &Final, found: &mut Found) {
             );
         }
     }
+
     let ordered: Vec<u64> = numbers.into_values().collect();
     for pair in ordered.windows(2) {
         if pair[0] >= pair[1] {

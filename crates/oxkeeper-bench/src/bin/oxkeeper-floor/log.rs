@@ -48,6 +48,7 @@ impl Log {
             self.file.write_all_at(blocks, self.offset as u64)?;
             self.offset += blocks.len();
         }
+
         Ok(())
     }
 }

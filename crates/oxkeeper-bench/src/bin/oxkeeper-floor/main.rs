@@ -59,13 +59,16 @@ fn main() -> io::Result<()> {
         Some(log) => Some(Leader::new(log, args.inline, &args.peer, poll.registry())?),
         None => None,
     };
+
     let mut listener = TcpListener::bind(([127, 0, 0, 1], args.port).into())?;
     poll.registry()
         .register(&mut listener, LISTENER, Interest::READABLE)?;
+
     let mut clients: Vec<Option<(Connection, bool)>> = Vec::new();
     // Log position, client and response bytes.
     let mut uncommitted: VecDeque<(u64, usize, usize)> = VecDeque::new();
     let mut events = Events::with_capacity(1024);
+
     loop {
         poll.poll(&mut events, None)?;
         for token in events.iter().map(|event| event.token()) {
@@ -90,6 +93,7 @@ fn main() -> io::Result<()> {
                     position = leader.as_mut().map(|leader| leader.append(body));
                     Some(consumed)
                 });
+
                 if let Some(position) = position {
                     client.held += client.output.len() - before;
                     uncommitted.push_back((position, token.0, client.output.len() - before));
@@ -99,6 +103,7 @@ fn main() -> io::Result<()> {
                 }
             }
         }
+
         let Some(leader) = &mut leader else { continue };
         leader.flush()?;
         let committed = leader.committed();
@@ -143,6 +148,7 @@ impl Connection {
             }
             self.input.resize(2 * self.filled, 0);
         }
+
         let mut at = 0;
         while let Some(consumed) = parse(&self.input[at..self.filled], &mut self.output) {
             at += consumed;
@@ -177,6 +183,7 @@ fn answer(greeted: &mut bool, request: &[u8], out: &mut Vec<u8>) {
             out.extend_from_slice(&[0; 17]);
             return;
         }
+
         out.extend_from_slice(&request[..4]);
         out.extend_from_slice(&1i64.to_be_bytes());
         out.extend_from_slice(&0i32.to_be_bytes());

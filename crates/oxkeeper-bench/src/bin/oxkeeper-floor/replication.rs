@@ -49,6 +49,7 @@ impl Leader {
             });
             Writer::Thread(sender)
         };
+
         let mut followers = Vec::new();
         for port in ports {
             let socket = TcpStream::connect(("127.0.0.1", *port))?;
@@ -58,6 +59,7 @@ impl Leader {
                 0,
             ));
         }
+
         Ok(Leader {
             writer,
             synced,
@@ -80,6 +82,7 @@ impl Leader {
             follower.output.extend_from_slice(&self.batch);
             follower.send()?;
         }
+
         match &mut self.writer {
             _ if self.batch.is_empty() => {}
             Writer::Inline(log) => {
@@ -88,6 +91,7 @@ impl Leader {
             }
             Writer::Thread(sender) => sender.send(self.batch.clone()).map_err(io::Error::other)?,
         }
+
         self.batch.clear();
         Ok(())
     }
@@ -122,11 +126,13 @@ pub(crate) fn follow(mut log: Log, port: u16) -> io::Result<()> {
         let mut leader = leader?;
         let mut position = 0u64;
         leader.set_nodelay(true)?;
+
         while let Ok(length @ 1..) = leader.read(&mut buffer) {
             log.append(&buffer[..length])?;
             position += length as u64;
             leader.write_all(&position.to_be_bytes())?;
         }
     }
+
     Ok(())
 }

@@ -37,6 +37,7 @@ fn command(name: &str) -> std::io::Result<Command> {
         command.arg(program).env("ZK_BUILD", build);
         Ok(command)
     };
+
     match name {
         "curator" => of_others("Beside"),
         "kazoo" => of_others("beside.py"),
@@ -65,6 +66,7 @@ impl Companion {
         let mut child =
             started.map_err(|error| Failure(format!("{name} does not start: {error}")))?;
         cleanup::add_process(child.id());
+
         let output = BufReader::new(child.stdout.take().expect("the output was asked for"));
         let (sender, lines) = unbounded_channel();
         std::thread::spawn(move || {
@@ -73,6 +75,7 @@ impl Companion {
                 .map_while(Result::ok)
                 .try_for_each(|line| sender.send(line))
         });
+
         let mut companion = Companion {
             name: name.to_string(),
             child,

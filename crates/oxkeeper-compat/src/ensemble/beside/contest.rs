@@ -51,6 +51,7 @@ impl Log {
         if std::mem::replace(&mut self.entry, entry.to_string()) == entry {
             return Ok(());
         }
+
         let words: Vec<&str> = entry.split(' ').collect();
         let [fence, name, step] = words[..] else {
             return Err(Failure(format!("'{entry}' is no entry")));
@@ -58,6 +59,7 @@ impl Log {
         let fence = fence
             .parse()
             .map_err(|_| Failure(format!("'{entry}' has no fence")))?;
+
         let (last, owner) = &self.last;
         expect(
             fence > *last || (fence == *last && name == owner),
@@ -66,6 +68,7 @@ impl Log {
                  at once"
             ),
         )?;
+
         self.owners += usize::from(fence > *last);
         self.last = (fence, name.to_string());
         if step == "out" {
@@ -80,6 +83,7 @@ async fn read(client: &Client, path: &str, kind: &str, log: &mut Log) -> Result<
     let (mut names, _) = retry(|| client.children(path)).await?;
     names.sort();
     let paths: Vec<String> = names.iter().map(|name| format!("{path}/{name}")).collect();
+
     for some in paths.chunks(ENTRIES_AT_ONCE) {
         for answer in retry(|| {
             some.iter()
@@ -93,6 +97,7 @@ async fn read(client: &Client, path: &str, kind: &str, log: &mut Log) -> Result<
             };
             log.take(kind, &String::from_utf8_lossy(&entry))?;
         }
+
         let remove = || {
             some.iter()
                 .fold(client.transaction(), |all, path| all.delete(path, -1))
@@ -104,6 +109,7 @@ async fn read(client: &Client, path: &str, kind: &str, log: &mut Log) -> Result<
             result => drop(result?),
         }
     }
+
     Ok(())
 }
 
@@ -112,6 +118,7 @@ async fn proxy(line: &Line, server: SocketAddr) -> std::io::Result<SocketAddr> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
     let line = line.clone();
     let address = listener.local_addr()?;
+
     tokio::spawn(async move {
         while let Ok((mut client, _)) = listener.accept().await {
             let line = line.clone();
@@ -124,6 +131,7 @@ async fn proxy(line: &Line, server: SocketAddr) -> std::io::Result<SocketAddr> {
             });
         }
     });
+
     Ok(address)
 }
 
@@ -137,6 +145,7 @@ impl Contender {
                 .map_err(|error| Failure(format!("a port for {name}: {error}")))?;
             hosts.push(proxy.to_string());
         }
+
         Ok(Contender {
             process: Companion::start(name, &hosts.join(",")).await?,
             line,
@@ -158,6 +167,7 @@ impl Contest {
         let client = connect(&ensemble.hosts()).await?;
         let top = format!("/contest-{name}");
         client.create(&top, "", CreateMode::Persistent).await?;
+
         let (kinds, number) = if name == "kazoo" {
             (KAZOOS, "count")
         } else {
@@ -168,6 +178,7 @@ impl Contest {
                 .create(&format!("{top}/{kind}-log"), "", CreateMode::Persistent)
                 .await?;
         }
+
         let mut contenders = Vec::new();
         for (n, name) in ["ours", name, "ours", name].into_iter().enumerate() {
             let mut contender = Contender::start(ensemble, name).await?;
@@ -183,6 +194,7 @@ impl Contest {
                 .await?;
             contenders.push(contender);
         }
+
         Ok(Contest {
             client,
             contenders,
@@ -197,6 +209,7 @@ impl Contest {
         let before: Vec<BTreeMap<String, usize>> =
             self.logs.values().map(|log| log.turns.clone()).collect();
         let since = Instant::now();
+
         loop {
             let mut waiting = Vec::new();
             for ((kind, log), before) in self.logs.iter_mut().zip(&before) {
@@ -210,6 +223,7 @@ impl Contest {
                     waiting.push(format!("{kind}: {:?}, before {before:?}", log.turns));
                 }
             }
+
             if waiting.is_empty() {
                 return Ok(());
             }
@@ -231,6 +245,7 @@ impl Contest {
     ) -> Result<&'static str, Failure> {
         let contender = rng.pick(&self.contenders);
         let longer_than_sessions = SESSION + Duration::from_secs(1);
+
         Ok(match number % 6 {
             2 => {
                 contender.process.pause();
@@ -273,6 +288,7 @@ impl Contest {
                 .parse::<usize>()
                 .map_err(|error| Failure(format!("{answer}: {error}")))?;
         }
+
         let path = format!("{}/{}", self.top, self.number);
         let is = match self.number {
             "count" => SharedCount::new(&self.client, &path, 0).get().await?.0 as usize,
@@ -282,6 +298,7 @@ impl Contest {
             is >= added,
             format_args!("{added} additions were answered, and the number is {is}"),
         )?;
+
         self.client.delete_all(&self.top).await?;
         Ok(added)
     }
@@ -290,6 +307,7 @@ impl Contest {
 pub(crate) async fn run(ensemble: &mut Ensemble, name: &str, time: Duration, seed: u64) -> Verdict {
     let mut contest = Contest::start(ensemble, name).await?;
     contest.everybody_has_a_turn().await?;
+
     let end = Instant::now() + time;
     let mut rng = Rng::fork(seed, 7);
     let mut faults = BTreeMap::<&str, usize>::new();
@@ -303,6 +321,7 @@ pub(crate) async fn run(ensemble: &mut Ensemble, name: &str, time: Duration, see
             Failure(format!("behind {faults:?}, the last: {fault}: {why}"))
         })?;
     }
+
     let owners: Vec<String> = contest
         .logs
         .iter()
@@ -314,6 +333,7 @@ pub(crate) async fn run(ensemble: &mut Ensemble, name: &str, time: Duration, see
         .map(|log| log.owners - log.turns.values().sum::<usize>())
         .sum();
     let added = soon("end of the contest", contest.finish()).await??;
+
     Ok(format!(
         "{faults:?}; owners one behind the other, each with a larger fence: {}, {cut_short} of \
          them lost it before their second write; {added} additions, none lost",

@@ -51,11 +51,13 @@ pub(crate) async fn all(theirs: &mut Companion, hosts: &str, report: Report<'_>)
         Ok(client) => client,
         Err(Failure(why)) => return report(&name, Some(Err(why))),
     };
+
     macro_rules! meet {
         ($($part:literal $meeting:expr),* $(,)?) => {$(
             report_part(report, &name, $part, $meeting.await);
         )*};
     }
+
     let seats = if name == "kazoo" {
         &["lock", "write", "selector"][..]
     } else {
@@ -80,6 +82,7 @@ pub(crate) async fn all(theirs: &mut Companion, hosts: &str, report: Report<'_>)
             "services" services(&client, theirs, &format!("{top}/services")),
         ];
     }
+
     if let Err(error) = client.delete_all(&top).await {
         report(&format!("{name}: clean-up"), Some(Err(error.to_string())));
     }
@@ -117,6 +120,7 @@ async fn one_at_a_time(
             .ask(format_args!("take {kind} {path} {}", SHORT.as_millis()))
             .await?;
         expect_eq(&format!("{kind} that is ours"), got.as_str(), "-")?;
+
         theirs.send(format_args!("take {kind} {path} {LONG}"))?;
         eventually("second in line", async || {
             contenders(client, path).await == 2
@@ -129,10 +133,12 @@ async fn one_at_a_time(
             second > first,
             format_args!("{kind}: fence {second} behind {first}"),
         )?;
+
         expect(
             at_once(client, kind, path).await?.is_none(),
             format_args!("{kind} that is theirs was given to us"),
         )?;
+
         theirs.send(format_args!("give {kind} {path}"))?;
         let seat = soon("seat that is given back", sit(client, kind, path)).await??;
         theirs.answer().await?;
@@ -142,6 +148,7 @@ async fn one_at_a_time(
         )?;
         seat.release().await?;
     }
+
     Ok(format!(
         "{}: from us to them and back, each with a larger fence",
         kinds.join(", ")
@@ -152,23 +159,27 @@ async fn readers_and_writers(client: &Client, theirs: &mut Companion, path: &str
     let reading = soon("read lock", sit(client, "read", path)).await??;
     number(theirs.ask(format_args!("take read {path} {LONG}")).await?)?;
     reading.release().await?;
+
     let reading = soon("read lock beside theirs", sit(client, "read", path)).await??;
     expect(
         at_once(client, "write", path).await?.is_none(),
         "we write beside their reader",
     )?;
     theirs.ask(format_args!("give read {path}")).await?;
+
     let got = theirs
         .ask(format_args!("take write {path} {}", SHORT.as_millis()))
         .await?;
     expect_eq("their writer beside our reader", got.as_str(), "-")?;
     reading.release().await?;
+
     number(theirs.ask(format_args!("take write {path} {LONG}")).await?)?;
     expect(
         at_once(client, "read", path).await?.is_none(),
         "we read beside their writer",
     )?;
     theirs.ask(format_args!("give write {path}")).await?;
+
     Ok("readers beside each other, writers alone, on either side".into())
 }
 
@@ -183,12 +194,14 @@ async fn semaphore(client: &Client, theirs: &mut Companion, path: &str) -> Verdi
         at_once(client, "semaphore", path).await?.is_none(),
         format_args!("more than {LEASES} leases"),
     )?;
+
     theirs.ask(format_args!("give semaphore {path}")).await?;
     let second = soon("lease that is free again", sit(client, "semaphore", path)).await??;
     let got = theirs
         .ask(format_args!("take semaphore {path} {}", SHORT.as_millis()))
         .await?;
     expect_eq(&format!("more than {LEASES} leases"), got.as_str(), "-")?;
+
     ours.release().await?;
     second.release().await?;
     Ok(format!("{LEASES} leases for both together"))
@@ -203,6 +216,7 @@ async fn numbers(client: &Client, theirs: &mut Companion, top: &str, kinds: &[&s
             add(client, &path).await?;
         }
         theirs.answer().await?;
+
         let due = 2 * ADDITIONS as i64 + 1;
         let ours = match *kind {
             "count" => SharedCount::new(client, &path, 0).get().await?.0.into(),
@@ -215,6 +229,7 @@ async fn numbers(client: &Client, theirs: &mut Companion, top: &str, kinds: &[&s
             due,
         )?;
     }
+
     Ok(format!(
         "{ADDITIONS} additions of each at the same time, none lost, in {}",
         kinds.join(" and ")
@@ -232,11 +247,13 @@ async fn value(client: &Client, theirs: &mut Companion, path: &str) -> Verdict {
             .into_bytes(),
         seed,
     )?;
+
     theirs.ask(format_args!("set value {path} theirs")).await?;
     expect(
         value.set_if(b"late", version).await?.is_none(),
         "a version that is old was taken",
     )?;
+
     let (now, version) = value.get().await?;
     expect_eq("their value", now, b"theirs".to_vec())?;
     expect(
@@ -248,12 +265,14 @@ async fn value(client: &Client, theirs: &mut Companion, path: &str) -> Verdict {
         theirs.ask(format_args!("get value {path}")).await?.as_str(),
         "ours",
     )?;
+
     Ok("what one sets the other reads, and nobody sets on an old version".into())
 }
 
 async fn barriers(client: &Client, theirs: &mut Companion, path: &str) -> Verdict {
     let single = &format!("{path}/single");
     let double = &format!("{path}/double");
+
     let barrier = Barrier::new(client, single);
     barrier.set().await?;
     let passed = theirs
@@ -267,6 +286,7 @@ async fn barriers(client: &Client, theirs: &mut Companion, path: &str) -> Verdic
         theirs.answer().await?.as_str(),
         "true",
     )?;
+
     theirs.ask(format_args!("barrier set {single}")).await?;
     expect(
         timeout(SHORT, barrier.wait()).await.is_err(),
@@ -275,6 +295,7 @@ async fn barriers(client: &Client, theirs: &mut Companion, path: &str) -> Verdic
     theirs.send(format_args!("barrier remove {single}"))?;
     soon("way past their barrier", barrier.wait()).await??;
     theirs.answer().await?;
+
     for _ in 0..2 {
         theirs.send(format_args!("double enter {double} 2"))?;
         let member = soon("round", DoubleBarrier::new(client, double, 2).enter()).await??;
@@ -283,6 +304,7 @@ async fn barriers(client: &Client, theirs: &mut Companion, path: &str) -> Verdic
         soon("end of the round", member.leave()).await??;
         expect_eq("their end", theirs.answer().await?.as_str(), "true")?;
     }
+
     Ok("both are held and let go by either side; two rounds begun and ended together".into())
 }
 
@@ -292,6 +314,7 @@ async fn caches(client: &Client, theirs: &mut Companion, path: &str) -> Verdict 
     theirs.ask(format_args!("follow - {path}")).await?;
     let cache = TreeCache::start(client, path);
     cache.ready().await?;
+
     let mut due = vec![format!("{path}/ours=2")];
     if theirs.name() == "curator" {
         theirs.ask(format_args!("keep - {path}/theirs 1")).await?;
@@ -300,6 +323,7 @@ async fn caches(client: &Client, theirs: &mut Companion, path: &str) -> Verdict 
     }
     client.delete(&format!("{path}/ours"), -1).await?;
     kept.set_data("2").await?;
+
     let text = |node: &CachedNode| format!("{}={}", node.path, String::from_utf8_lossy(&node.data));
     let see = || {
         cache
@@ -324,6 +348,7 @@ async fn caches(client: &Client, theirs: &mut Companion, path: &str) -> Verdict 
         }
     })
     .await??;
+
     kept.close().await?;
     if due.len() == 2 {
         theirs.ask(format_args!("drop - {path}/theirs")).await?;
@@ -340,6 +365,7 @@ async fn enduring(client: &Client, theirs: &mut Companion, path: &str) -> Verdic
         .await?;
     let ours = PersistentTtlNode::start(client, &format!("{path}/ours"), "ours", TTL);
     ours.created().await?;
+
     let mut kept = Vec::new();
     for side in ["theirs", "ours"] {
         let node = format!("{path}/{side}");
@@ -354,6 +380,7 @@ async fn enduring(client: &Client, theirs: &mut Companion, path: &str) -> Verdic
             kept.push(client.get(&path).await?.1.ephemeral_owner);
         }
     }
+
     expect_eq("time to live of our nodes", &kept[2..], &kept[..2])?;
     Ok("the same two nodes with the same time on either side".into())
 }
@@ -362,6 +389,7 @@ async fn members(client: &Client, theirs: &mut Companion, path: &str) -> Verdict
     let ours = GroupMember::start_with(client, path, "ours", "1");
     ours.ready().await?;
     theirs.ask(format_args!("join theirs {path} 2")).await?;
+
     let due = if theirs.name() == "kazoo" {
         "ours,theirs"
     } else {
@@ -372,12 +400,14 @@ async fn members(client: &Client, theirs: &mut Companion, path: &str) -> Verdict
         Ok::<(), Failure>(())
     })
     .await??;
+
     // kazoo adds a random prefix to the name.
     let see = |members: usize| {
         let all = ours.members();
         all.len() == members && (members < 2 || all.keys().any(|id| id.ends_with("theirs")))
     };
     eventually("both members on ours", async || see(2)).await?;
+
     theirs.ask(format_args!("leave - {path}")).await?;
     eventually("that it has left", async || see(1)).await?;
     ours.leave().await?;
@@ -444,6 +474,7 @@ async fn queues(client: &Client, theirs: &mut Companion, path: &str) -> Verdict 
         ("priority", [5, -5]),
         ("delay", [now + 300, now + 1]),
     ];
+
     for (kind, more) in kinds {
         let path = &format!("{path}/{kind}");
         let due = if more[1] < more[0] {
@@ -452,6 +483,7 @@ async fn queues(client: &Client, theirs: &mut Companion, path: &str) -> Verdict 
             ["a", "b"]
         };
         let their_kind = if kind == "leased" { "queue" } else { kind };
+
         for (item, more) in ["a", "b"].iter().zip(more) {
             theirs
                 .ask(format_args!("put {their_kind} {path} {item} {more}"))
@@ -464,12 +496,14 @@ async fn queues(client: &Client, theirs: &mut Companion, path: &str) -> Verdict 
                 item,
             )?;
         }
+
         for (item, more) in ["a", "b"].iter().zip(more) {
             put(client, kind, path, item, more).await?;
         }
         let got = theirs.ask(format_args!("out {kind} {path} 2")).await?;
         expect_eq(&format!("our items of {kind}"), got, due.join(","))?;
     }
+
     Ok(format!(
         "{}: items either way, in their order",
         kinds.map(|(kind, _)| kind).join(", ")
@@ -495,6 +529,7 @@ async fn services(client: &Client, theirs: &mut Companion, path: &str) -> Verdic
         seen,
         ("theirs", Some("heavy"), "http://10.0.0.8:9001".to_string()),
     )?;
+
     let ours = ServiceInstance {
         id: "ours".into(),
         address: Some("10.0.0.7".into()),
@@ -510,6 +545,7 @@ async fn services(client: &Client, theirs: &mut Companion, path: &str) -> Verdic
         found.as_str(),
         "ours=light@http://10.0.0.7:9000,theirs=heavy@http://10.0.0.8:9001",
     )?;
+
     registration.unregister().await?;
     Ok("registered here and found there, with payload and address, both ways".into())
 }
@@ -528,6 +564,7 @@ pub(crate) async fn of_others(companions: &mut [Companion], hosts: &str, report:
             verdict,
         );
     }
+
     if let [first, second] = companions {
         let (curator, kazoo) = if first.name() == "curator" {
             (first, second)
@@ -552,6 +589,7 @@ async fn strangers(hosts: &str, kazoo: &mut Companion) -> Verdict {
             .ask(format_args!("take untold /untold {LONG}"))
             .await?,
     )?;
+
     kazoo.ask("give untold /untold").await?;
     ours.release().await?;
     client.delete_all("/untold").await?;
@@ -565,6 +603,7 @@ async fn both_own(curator: &mut Companion, kazoo: &mut Companion) -> Verdict {
     for owner in [&mut *curator, &mut *kazoo] {
         owner.ask("give lock /both").await?;
     }
+
     number(curator.ask(take(&LONG)).await?)?;
     expect_eq(
         "kazoo behind Curator",

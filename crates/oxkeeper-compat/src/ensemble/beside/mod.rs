@@ -40,6 +40,7 @@ impl Beside {
             .build();
         let runtime = runtime.expect("the system can start two threads");
         let mut ensemble = Ensemble::start(&Layout::of(vec![(self.server.clone(), false); 3]))?;
+
         runtime.block_on(async {
             let mut all = Vec::new();
             for name in &self.companions {
@@ -51,10 +52,12 @@ impl Beside {
                     },
                 }
             }
+
             for companion in &mut all {
                 meetings::all(companion, &ensemble.hosts(), report).await;
             }
             meetings::of_others(&mut all, &ensemble.hosts(), report).await;
+
             let names: Vec<String> = all
                 .into_iter()
                 .map(|companion| companion.name().to_string())
@@ -66,6 +69,7 @@ impl Beside {
                 report(&format!("{name}: a contest under faults"), Some(verdict));
             }
         });
+
         Ok(())
     }
 }

@@ -50,6 +50,7 @@ async fn turn(client: &Client, kind: &str, path: &str, name: &str) -> Result<(),
             .await?;
         sleep(Duration::from_millis(1)).await;
     }
+
     seat.release().await
 }
 
@@ -58,6 +59,7 @@ pub(super) async fn add(client: &Client, path: &str) -> Result<(), ClientError> 
     if !path.ends_with("count") {
         return AtomicLong::new(client, path).add(1).await.map(drop);
     }
+
     let count = SharedCount::new(client, path, 0);
     loop {
         let (number, version) = count.get().await?;
@@ -91,12 +93,14 @@ async fn again(
                 Err(_) => continue,
             },
         };
+
         // A lost connection, session or lock, or a timeout, only costs this turn.
         if let Ok(Ok(())) = timeout(PATIENCE, work(&now)).await {
             done += 1;
         }
         client = Some(now);
     }
+
     done
 }
 
@@ -119,6 +123,7 @@ pub fn run(hosts: &str) {
     let over = Arc::new(AtomicBool::new(false));
     let mut turning = Vec::new();
     let mut adding = Vec::new();
+
     println!("ready");
     for line in std::io::stdin().lock().lines().map_while(Result::ok) {
         let words: Vec<String> = line.split(' ').map(String::from).collect();

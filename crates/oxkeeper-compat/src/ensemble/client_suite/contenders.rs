@@ -33,6 +33,7 @@ async fn contend(client: Client, board: Arc<Board>) -> Result<(), Failure> {
             before < guard.fence() || !guard.is_held(),
             format_args!("fence {} behind {before}", guard.fence()),
         )?;
+
         tokio::time::sleep(Duration::from_millis(2)).await;
         let after = board.fence.load(Ordering::SeqCst);
         // Another owner may exist only if this one knows that it may have lost the lock.
@@ -40,6 +41,7 @@ async fn contend(client: Client, board: Arc<Board>) -> Result<(), Failure> {
             after == guard.fence() || !guard.is_held(),
             format_args!("{after} owns beside {}", guard.fence()),
         )?;
+
         match guard
             .transaction()
             .set("/lock", guard.fence().to_string(), -1)
@@ -53,9 +55,11 @@ async fn contend(client: Client, board: Arc<Board>) -> Result<(), Failure> {
             }
             Err(error) => return Err(error.into()),
         }
+
         guard.release().await?;
         board.turns.fetch_add(1, Ordering::SeqCst);
     }
+
     Ok(())
 }
 
@@ -71,6 +75,7 @@ pub(crate) async fn lock(world: &mut World) -> Verdict {
         contending.push(tokio::spawn(contend(client.clone(), board.clone())));
         clients.push(client);
     }
+
     let mut faults = 0;
     while board.turns.load(Ordering::SeqCst) + TURNS_BETWEEN < CONTENDERS * TURNS {
         let before = board.turns.load(Ordering::SeqCst);
@@ -82,6 +87,7 @@ pub(crate) async fn lock(world: &mut World) -> Verdict {
         if contending.iter().any(|task| task.is_finished()) {
             break;
         }
+
         match faults % 3 {
             0 => {
                 lines[0].cut();
@@ -102,15 +108,18 @@ pub(crate) async fn lock(world: &mut World) -> Verdict {
         }
         faults += 1;
     }
+
     for task in contending {
         soon("everybody's turns", task)
             .await?
             .map_err(|error| Failure(error.to_string()))??;
     }
+
     let turns = board.turns.load(Ordering::SeqCst);
     clients[0].sync("/").await?;
     let left = clients[0].children("/lock").await?.0;
     expect(left.is_empty(), format_args!("left behind: {left:?}"))?;
+
     clients[0].delete_all("/lock").await?;
     for client in clients {
         client.close().await?;

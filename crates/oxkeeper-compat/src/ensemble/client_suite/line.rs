@@ -42,6 +42,7 @@ impl Transport for Line {
                     "the line is cut",
                 ));
             }
+
             let mut server = TcpStream::connect((host, port)).await?;
             server.set_nodelay(true)?;
             let (client, mut ours) = duplex(PIPE_BYTES);

@@ -149,6 +149,7 @@ impl World {
             }
             sleep(PAUSE).await;
         }
+
         Err(Failure(format!("no server holds session {session}")))
     }
 
@@ -180,6 +181,7 @@ pub fn run(
         (kind.clone(), false);
         3
     ]))?);
+
     macro_rules! stages {
         ($($name:literal $stage:path),* $(,)?) => {$(
             let verdict = runtime.block_on(async {
@@ -189,6 +191,7 @@ pub fn run(
             report($name, verdict.map_err(|Failure(why)| format!("{why}\n{}", world.ensemble.state())));
         )*};
     }
+
     stages![
         "operations" operations::all_of_them,
         "order" operations::order_of_calls,

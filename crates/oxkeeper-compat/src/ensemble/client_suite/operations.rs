@@ -17,11 +17,13 @@ pub(crate) async fn all_of_them(world: &mut World) -> Verdict {
     let root = world.client(&line).await?;
     root.create("/operations", "", CreateMode::Persistent)
         .await?;
+
     let client = root.at("/operations")?;
     modes(&client).await?;
     nodes(&client).await?;
     transactions(&client).await?;
     of_the_ensemble(&client).await?;
+
     // Once the close is acknowledged, the ephemeral nodes are gone on every server that has applied
     // it.
     root.close().await?;
@@ -31,6 +33,7 @@ pub(crate) async fn all_of_them(world: &mut World) -> Verdict {
         !left.iter().any(|name| name.starts_with("ephemeral")),
         format_args!("left by a closed session: {left:?}"),
     )?;
+
     other.delete_all("/operations").await?;
     other.close().await?;
     Ok(
@@ -50,6 +53,7 @@ async fn modes(client: &Client) -> Result<(), Failure> {
         expect_eq("path", path.as_str(), name)?;
         expect_eq("length", stat.data_length, 4)?;
     }
+
     for (mode, name) in [
         (CreateMode::PersistentSequential, "/numbered-"),
         (CreateMode::EphemeralSequential, "/ephemeral-"),
@@ -61,6 +65,7 @@ async fn modes(client: &Client) -> Result<(), Failure> {
             format_args!("{path} has no number"),
         )?;
     }
+
     let short = NodeOptions::with_ttl(CreateMode::PersistentWithTtl, Duration::from_secs(3600));
     client.create("/ttl", "", short).await?;
     let numbered = NodeOptions::with_ttl(
@@ -68,6 +73,7 @@ async fn modes(client: &Client) -> Result<(), Failure> {
         Duration::from_secs(3600),
     );
     client.create("/ttl-", "", numbered).await?;
+
     let again = client
         .create("/persistent", "", CreateMode::Persistent)
         .await
@@ -93,6 +99,7 @@ async fn nodes(client: &Client) -> Result<(), Failure> {
     expect_eq("absent", client.exists("/nothing").await?, None)?;
     let wrong = client.set("/persistent", "", 0).await.unwrap_err();
     expect(wrong.is(ErrorCode::BadVersion), wrong)?;
+
     let (names, _) = client.children("/").await?;
     expect_eq("children", names.len(), 7)?;
     expect_eq("below", client.count_below("/").await?, 7)?;
@@ -104,6 +111,7 @@ async fn nodes(client: &Client) -> Result<(), Failure> {
         Some("/ephemeral"),
     )?;
     expect_eq("number of ephemerals", ephemerals.len(), 2)?;
+
     let read_only = [Acl {
         perms: Perms(1),
         id: Id {
@@ -117,6 +125,7 @@ async fn nodes(client: &Client) -> Result<(), Failure> {
     expect_eq("version of the acl", stat.aversion, 1)?;
     let refused = client.set("/persistent", "", -1).await.unwrap_err();
     expect(refused.is(ErrorCode::NoAuth), refused)?;
+
     client.auth("digest", b"somebody:secret").await?;
     let ids = client.who_am_i().await?;
     expect(
@@ -124,6 +133,7 @@ async fn nodes(client: &Client) -> Result<(), Failure> {
             .any(|id| id.scheme == "digest" && id.id.starts_with("somebody")),
         format_args!("{ids:?}"),
     )?;
+
     client.sync("/").await?;
     client.delete("/container", -1).await?;
     let gone = client.delete("/container", -1).await.unwrap_err();
@@ -149,6 +159,7 @@ async fn transactions(client: &Client) -> Result<(), Failure> {
         format_args!("{results:?}"),
     )?;
     expect_eq("results", results.len(), 5)?;
+
     let refused = client
         .transaction()
         .set("/t", "3", -1)
@@ -171,6 +182,7 @@ async fn transactions(client: &Client) -> Result<(), Failure> {
             )));
         }
     }
+
     let answers = client
         .multi_read()
         .get("/t")
@@ -204,6 +216,7 @@ async fn of_the_ensemble(client: &Client) -> Result<(), Failure> {
             .count(),
         3,
     )?;
+
     let refused = client.reconfig(None, Some("3"), -1).await.unwrap_err();
     expect(refused.is(ErrorCode::ReconfigDisabled), refused)
 }
@@ -211,11 +224,13 @@ async fn of_the_ensemble(client: &Client) -> Result<(), Failure> {
 pub(crate) async fn order_of_calls(world: &mut World) -> Verdict {
     let client = world.client(&Line::new()).await?;
     client.create("/order", "", CreateMode::Persistent).await?;
+
     // Each succeeds only if the previous one has.
     let mut sets: Vec<_> = (0..REQUESTS)
         .map(|version| client.set("/order", version.to_string(), version))
         .collect();
     let last = client.get("/order");
+
     // Awaited from the last to the first.
     let (data, stat) = last.await?;
     while let Some(set) = sets.pop() {
@@ -226,6 +241,7 @@ pub(crate) async fn order_of_calls(world: &mut World) -> Verdict {
         (data, stat.version),
         ((REQUESTS - 1).to_string().into_bytes(), REQUESTS),
     )?;
+
     client.delete("/order", -1).await?;
     client.close().await?;
     Ok(format!(

@@ -38,6 +38,7 @@ async fn write(
         if end.load(Ordering::SeqCst) {
             break;
         }
+
         let name = format!("n-{n:06}");
         match client
             .create(&format!("/moves/{name}"), "", CreateMode::Persistent)
@@ -53,6 +54,7 @@ async fn write(
             Err(error) => return Err(error.into()),
         }
     }
+
     Ok(written)
 }
 
@@ -69,6 +71,7 @@ async fn read(client: Client, end: Arc<AtomicBool>) -> Result<usize, Failure> {
         reads += 1;
         most = stat.cversion;
     }
+
     Ok(reads)
 }
 
@@ -79,10 +82,12 @@ pub(crate) async fn moves(world: &mut World) -> Verdict {
     writer.create("/moves", "", CreateMode::Persistent).await?;
     reader.sync("/").await?;
     let sessions = (writer.session(), reader.session());
+
     let end = Arc::new(AtomicBool::new(false));
     let progress = Arc::new(std::sync::atomic::AtomicUsize::new(0));
     let writing = tokio::spawn(write(writer.clone(), end.clone(), progress.clone()));
     let reading = tokio::spawn(read(reader.clone(), end.clone()));
+
     let mut faults = 0;
     for round in 0..ROUNDS * 3 {
         let before = progress.load(Ordering::SeqCst);
@@ -90,6 +95,7 @@ pub(crate) async fn moves(world: &mut World) -> Verdict {
             progress.load(Ordering::SeqCst) >= before + WRITES_BETWEEN
         })
         .await?;
+
         let holder = world.find_holder(sessions.0).await?;
         match round % 3 {
             0 => world.ensemble.member(holder).kill(),
@@ -101,6 +107,7 @@ pub(crate) async fn moves(world: &mut World) -> Verdict {
             tokio::time::sleep(Duration::from_millis(200)).await;
             line.mend();
         }
+
         let before = progress.load(Ordering::SeqCst);
         eventually("writes during a fault", async || {
             progress.load(Ordering::SeqCst) >= before + WRITES_BETWEEN
@@ -108,6 +115,7 @@ pub(crate) async fn moves(world: &mut World) -> Verdict {
         .await?;
         world.everybody_serves().await?;
     }
+
     end.store(true, Ordering::SeqCst);
     let written = soon("end of writing", writing)
         .await?
@@ -115,6 +123,7 @@ pub(crate) async fn moves(world: &mut World) -> Verdict {
     let reads = soon("end of reading", reading)
         .await?
         .map_err(|error| Failure(error.to_string()))??;
+
     expect_eq("sessions", (writer.session(), reader.session()), sessions)?;
     reader.sync("/").await?;
     let there: BTreeSet<String> = reader.children("/moves").await?.0.into_iter().collect();
@@ -131,9 +140,11 @@ pub(crate) async fn moves(world: &mut World) -> Verdict {
         strange.is_empty(),
         format_args!("there and never written: {strange:?}"),
     )?;
+
     reader.delete_all("/moves").await?;
     writer.close().await?;
     reader.close().await?;
+
     let done = written.done.len();
     let open = written.open.len();
     Ok(format!(
@@ -152,6 +163,7 @@ pub(crate) async fn expiry(world: &mut World) -> Verdict {
     let (_, watch) = client.get_and_watch(&path).await?;
     let mut stream = client.watch("/").recursive().await?;
     let mut states = client.state();
+
     line.cut();
     until(&mut states, SessionState::Disconnected).await?;
     let certain = client.lives_until().ok_or(Failure(
@@ -165,6 +177,7 @@ pub(crate) async fn expiry(world: &mut World) -> Verdict {
         Instant::now() >= certain,
         "the session ended before the time until which the client counted on it",
     )?;
+
     line.mend();
     until(&mut states, SessionState::Expired).await?;
     expect_eq("end of the states", soon("end", states.next()).await?, None)?;
@@ -173,6 +186,7 @@ pub(crate) async fn expiry(world: &mut World) -> Verdict {
         matches!(refused, ClientError::SessionExpired { .. }),
         refused,
     )?;
+
     // The watch misses what happened while the client was disconnected, but reports the expiry.
     let told = soon("end of the watch", watch).await?;
     expect(
@@ -180,6 +194,7 @@ pub(crate) async fn expiry(world: &mut World) -> Verdict {
         format_args!("{told:?}"),
     )?;
     while soon("end of the stream", stream.next()).await?.is_some() {}
+
     other.close().await?;
     Ok("its node is gone; states, requests, a watch and a stream tell of the end".into())
 }
@@ -193,6 +208,7 @@ pub(crate) async fn resumption(world: &mut World) -> Verdict {
         .await?;
     let session = first.session();
     let password = first.password();
+
     line.cut();
     let second = builder(&other, SESSION)
         .resume(session, password)
@@ -205,6 +221,7 @@ pub(crate) async fn resumption(world: &mut World) -> Verdict {
         stat.map(|stat| stat.ephemeral_owner),
         Some(session.0),
     )?;
+
     let wrong = builder(&other, SESSION)
         .resume(session, [9; 16])
         .connect(&world.hosts)
@@ -213,6 +230,7 @@ pub(crate) async fn resumption(world: &mut World) -> Verdict {
         matches!(wrong, Err(ClientError::SessionExpired { .. })),
         format_args!("a wrong password: {wrong:?}"),
     )?;
+
     second.delete(&path, -1).await?;
     second.close().await?;
     Ok("another client went on with the session and its node; a wrong password is refused".into())
@@ -223,11 +241,13 @@ pub(crate) async fn deadlines(world: &mut World) -> Verdict {
     client
         .create("/deadlines", "", CreateMode::Persistent)
         .await?;
+
     let mut states = client.state();
     for id in [1, 2, 3] {
         world.ensemble.member(id).kill();
     }
     until(&mut states, SessionState::Disconnected).await?;
+
     let asked = Instant::now();
     let late = client
         .set("/deadlines", "late", -1)
@@ -242,6 +262,7 @@ pub(crate) async fn deadlines(world: &mut World) -> Verdict {
         !late.may_have_happened() && asked.elapsed() >= Duration::from_millis(300),
         late,
     )?;
+
     let waiting = client.set("/deadlines", "patient", -1);
     world.everybody_serves().await?;
     expect_eq(
@@ -249,6 +270,7 @@ pub(crate) async fn deadlines(world: &mut World) -> Verdict {
         soon("the write that waited", waiting).await??.version,
         1,
     )?;
+
     client.delete("/deadlines", -1).await?;
     client.close().await?;
     Ok(
@@ -266,6 +288,7 @@ fn with_read_only_mode(kind: ServerKind) -> Result<Ensemble, EnsembleError> {
         "localSessionsUpgradingEnabled=true",
     ];
     layout.extra.extend(lines.map(String::from));
+
     let mut ensemble = Ensemble::prepare(&layout)?;
     for member in &mut ensemble.members {
         // ZooKeeper reads this only as a system property, not from zoo.cfg.
@@ -287,6 +310,7 @@ pub(crate) async fn read_only(world: &mut World) -> Verdict {
         .create("/read-only-", "1", CreateMode::EphemeralSequential)
         .await?;
     let session = of_the_quorum.session();
+
     // The surviving server must have the node.
     world.ensemble.wait_level()?;
     for member in &mut world.ensemble.members[1..] {
@@ -298,6 +322,7 @@ pub(crate) async fn read_only(world: &mut World) -> Verdict {
         survivor.word("isro").as_deref() == Some("ro")
     })
     .await?;
+
     let client = builder(&Line::new(), SESSION)
         .read_only()
         .connect(&world.hosts)
@@ -310,6 +335,7 @@ pub(crate) async fn read_only(world: &mut World) -> Verdict {
         refused.is(ErrorCode::NotReadOnly) && !refused.may_have_happened(),
         refused,
     )?;
+
     world.everybody_serves().await?;
     until(&mut states, SessionState::Connected).await?;
     retry(|| client.set(&path, "2", -1)).await?;
@@ -323,6 +349,7 @@ pub(crate) async fn read_only(world: &mut World) -> Verdict {
         stat.map(|stat| stat.ephemeral_owner),
         Some(session.0),
     )?;
+
     of_the_quorum.close().await?;
     client.close().await?;
     Ok("reads without a quorum, writes once there was one again, and a session of the quorum that \

@@ -22,6 +22,7 @@ pub(crate) async fn once(world: &mut World) -> Verdict {
     let client = world.client(&Line::new()).await?;
     let other = world.client(&Line::new()).await?;
     client.create("/once", "", CreateMode::Persistent).await?;
+
     let (_, created) = client.exists_and_watch("/once/a").await?;
     let (_, listed) = client.children_and_watch("/once").await?;
     other.create("/once/a", "", CreateMode::Persistent).await?;
@@ -37,6 +38,7 @@ pub(crate) async fn once(world: &mut World) -> Verdict {
         (list.kind, list.path.as_str()),
         (EventType::NodeChildrenChanged, "/once"),
     )?;
+
     let (_, changed) = client.get_and_watch("/once/a").await?;
     other.set("/once/a", "1", -1).await?;
     let change = soon("change", changed).await??;
@@ -45,6 +47,7 @@ pub(crate) async fn once(world: &mut World) -> Verdict {
         (change.kind, change.path.as_str()),
         (EventType::NodeDataChanged, "/once/a"),
     )?;
+
     let (_, deleted) = client.get_and_watch("/once/a").await?;
     other.delete_all("/once").await?;
     expect_eq(
@@ -52,6 +55,7 @@ pub(crate) async fn once(world: &mut World) -> Verdict {
         soon("end", deleted).await??.kind,
         EventType::NodeDeleted,
     )?;
+
     client.close().await?;
     other.close().await?;
     Ok("creation, change, list and end".into())
@@ -81,6 +85,7 @@ pub(crate) async fn streams(world: &mut World) -> Verdict {
     let mut node = client.watch("/a").await?;
     let mut children = client.watch("/a").children().await?;
     let mut below = client.watch("/").recursive().await?;
+
     other
         .create("/streams/a", "", CreateMode::Persistent)
         .await?;
@@ -91,6 +96,7 @@ pub(crate) async fn streams(world: &mut World) -> Verdict {
     other.set("/streams/a", "1", -1).await?;
     other.delete("/streams/a/b", -1).await?;
     other.delete("/streams/a", -1).await?;
+
     let of = |events: &[(EventType, &str)]| {
         events
             .iter()
@@ -124,6 +130,7 @@ pub(crate) async fn streams(world: &mut World) -> Verdict {
         (NodeDeleted, "/a"),
     ];
     expect_eq("recursive", next_events(&mut below, 6).await?, of(&due))?;
+
     drop((node, children, below));
     client.sync("/").await?;
     let id = format!("0x{:x}", root.session().0);
@@ -137,6 +144,7 @@ pub(crate) async fn streams(world: &mut World) -> Verdict {
         !watches().contains(&id)
     })
     .await?;
+
     root.close().await?;
     other.delete_all("/streams").await?;
     other.close().await?;
@@ -184,10 +192,12 @@ pub(crate) async fn over_cuts(world: &mut World) -> Verdict {
             .create(&format!("/cuts/{n}"), "", CreateMode::Persistent)
             .await?;
     }
+
     client.sync("/").await?;
     let stream = client.watch("/cuts").recursive().await?;
     let seen = std::sync::Arc::new(std::sync::Mutex::new(BTreeMap::new()));
     let following = tokio::spawn(follow(client.clone(), stream, seen.clone()));
+
     let mut states = client.state();
     for cut in 0..CUTS {
         for n in 0..NODES {
@@ -202,6 +212,7 @@ pub(crate) async fn over_cuts(world: &mut World) -> Verdict {
         line.mend();
         until(&mut states, SessionState::Connected).await?;
     }
+
     // Write each node once more after the last gap, so that the final count is complete.
     for n in 0..NODES {
         other.set(&format!("/cuts/{n}"), "end", -1).await?;
@@ -212,6 +223,7 @@ pub(crate) async fn over_cuts(world: &mut World) -> Verdict {
         seen.len() == NODES && seen.values().all(|version| *version >= least)
     };
     eventually("complete knowledge behind the gaps", async || knows_all()).await?;
+
     client.close().await?;
     soon("end of the stream", following)
         .await?
@@ -228,6 +240,7 @@ pub(crate) async fn many(world: &mut World) -> Verdict {
     let client = world.client(&Line::new()).await?;
     let other = world.client(&Line::new()).await?;
     other.create("/many", "", CreateMode::Persistent).await?;
+
     let mut watches = BTreeMap::new();
     let names: Vec<usize> = (0..MANY).collect();
     for some in names.chunks(DEPTH) {
@@ -239,12 +252,14 @@ pub(crate) async fn many(world: &mut World) -> Verdict {
             watches.insert(n, request.await?.1);
         }
     }
+
     let mut states = client.state();
     let holder = world.find_holder(client.session()).await?;
     world.ensemble.member(holder).kill();
     until(&mut states, SessionState::Disconnected).await?;
     until(&mut states, SessionState::Connected).await?;
     world.everybody_serves().await?;
+
     for n in (0..MANY).step_by(SAMPLE) {
         let path = format!("/many/{n}");
         // This client's server may be the one that was killed.
@@ -252,6 +267,7 @@ pub(crate) async fn many(world: &mut World) -> Verdict {
             Err(error) if error.is(oxkeeper_client::ErrorCode::NodeExists) => {}
             result => drop(result?),
         }
+
         let watch = watches.remove(&n).expect("every one is watched");
         let event = soon("event", watch).await??;
         expect(
@@ -259,6 +275,7 @@ pub(crate) async fn many(world: &mut World) -> Verdict {
             format_args!("{event:?} for {path}"),
         )?;
     }
+
     client.close().await?;
     other.delete_all("/many").await?;
     other.close().await?;
