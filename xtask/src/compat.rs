@@ -65,11 +65,11 @@ pub(crate) fn check(root: &Path) -> Vec<String> {
                 continue;
             };
 
-            let place = format!("{shown}:{}", at + 1);
-            if let Some(before) = seen.insert(id.to_string(), place.clone()) {
-                findings.push(format!("{place}: {id} already has a row at {before}"));
+            let location = format!("{shown}:{}", at + 1);
+            if let Some(before) = seen.insert(id.to_string(), location.clone()) {
+                findings.push(format!("{location}: {id} already has a row at {before}"));
             }
-            check_row(root, &place, &cells, &mut findings);
+            check_row(root, &location, &cells, &mut findings);
             if let Some(at) = VERDICTS.iter().position(|v| cells.get(1) == Some(v)) {
                 verdicts.entry(id[..2].to_owned()).or_default()[at] += 1;
             }
@@ -112,25 +112,25 @@ fn check_advisories(root: &Path, findings: &mut Vec<String>) {
     }
 }
 
-fn check_row(root: &Path, place: &str, cells: &[&str], findings: &mut Vec<String>) {
+fn check_row(root: &Path, location: &str, cells: &[&str], findings: &mut Vec<String>) {
     let [id, verdict, words, tests] = cells else {
         findings.push(format!(
-            "{place}: {} cells, expected ID, verdict, behaviour, tests",
+            "{location}: {} cells, expected ID, verdict, behaviour, tests",
             cells.len()
         ));
         return;
     };
 
     if !known(id) {
-        findings.push(format!("{place}: {id} is not a known ID"));
+        findings.push(format!("{location}: {id} is not a known ID"));
     }
     if !VERDICTS.contains(verdict) {
         findings.push(format!(
-            "{place}: verdict '{verdict}', expected one of {VERDICTS:?}"
+            "{location}: verdict '{verdict}', expected one of {VERDICTS:?}"
         ));
     }
     if words.is_empty() {
-        findings.push(format!("{place}: {id} has no description"));
+        findings.push(format!("{location}: {id} has no description"));
     }
 
     let named: Vec<&str> = tests
@@ -139,12 +139,12 @@ fn check_row(root: &Path, place: &str, cells: &[&str], findings: &mut Vec<String
         .filter(|t| t.contains("::"))
         .collect();
     if named.is_empty() && *verdict != "absent" {
-        findings.push(format!("{place}: {id} is '{verdict}' and names no test"));
+        findings.push(format!("{location}: {id} is '{verdict}' and names no test"));
     }
     for test in &named {
         let (file, name) = test.split_once("::").expect("filtered on it");
         findings.extend(
-            evidence::fault(root, file, name).map(|fault| format!("{place}: {id}: {fault}")),
+            evidence::fault(root, file, name).map(|fault| format!("{location}: {id}: {fault}")),
         );
     }
 
@@ -155,7 +155,7 @@ fn check_row(root: &Path, place: &str, cells: &[&str], findings: &mut Vec<String
     let differential_only = !named.is_empty() && named.iter().all(is_differential);
     if differential_only && !words.contains("differential") {
         findings.push(format!(
-            "{place}: {id} has no other test, so add '(differential test only)'"
+            "{location}: {id} has no other test, so add '(differential test only)'"
         ));
     }
 }

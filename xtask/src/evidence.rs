@@ -29,7 +29,7 @@ const STAGES: &[(&str, &[&str])] = &[
     ("ensemble/rolling.rs", &["run"]),
     ("ensemble/secured.rs", &["secure"]),
     (
-        "ensemble/tour.rs",
+        "ensemble/visibility.rs",
         &[
             "creates",
             "changes",

@@ -183,9 +183,9 @@ impl Conn {
         Ok(())
     }
 
-    /// Reads the available input, and calls `answered` with the error code and due time of each
+    /// Reads the available input, and calls `on_response` with the error code and due time of each
     /// completed request.
-    pub fn pump(&mut self, mut answered: impl FnMut(&mut Conn, i32, Instant)) -> io::Result<()> {
+    pub fn pump(&mut self, mut on_response: impl FnMut(&mut Conn, i32, Instant)) -> io::Result<()> {
         loop {
             if self.filled == self.buffer.len() {
                 self.buffer.resize((2 * self.filled).max(READ_BYTES), 0);
@@ -228,7 +228,7 @@ impl Conn {
                             .waiting
                             .pop_front()
                             .expect("an answer belongs to a request");
-                        answered(self, error, due);
+                        on_response(self, error, due);
                     }
                 }
             }

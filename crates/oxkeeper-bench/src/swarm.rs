@@ -77,12 +77,12 @@ impl Swarm {
         Ok(())
     }
 
-    /// Polls for at most `timeout`, and calls `answered` with the connection, its index, the error
-    /// code and the due time.
+    /// Polls for at most `timeout`, and calls `on_response` with the connection, its index, the
+    /// error code and the due time.
     pub fn step(
         &mut self,
         timeout: Duration,
-        mut answered: impl FnMut(&mut Conn, usize, i32, Instant),
+        mut on_response: impl FnMut(&mut Conn, usize, i32, Instant),
     ) -> io::Result<()> {
         self.poll.poll(&mut self.events, Some(timeout))?;
 
@@ -98,7 +98,7 @@ impl Swarm {
             }
 
             if event.is_readable() || event.is_read_closed() {
-                conn.pump(|conn, error, due| answered(conn, i, error, due))
+                conn.pump(|conn, error, due| on_response(conn, i, error, due))
                     .map_err(|e| failed(i, e))?;
                 conn.flush().map_err(|e| failed(i, e))?;
             }

@@ -2,10 +2,10 @@
 //! distinguishes them. Random programs avoid these requests ([`of`]), and `tests/compat` must list
 //! each one. Any other difference is a bug.
 
-use crate::player::Player;
+use crate::executor::Executor;
+use crate::pools::DIGEST_U1;
 use crate::requests::{AclArg, Data, Part, Request};
 use crate::step::{Identity, Step};
-use crate::universe::DIGEST_U1;
 use oxkeeper_types::acl::open_acl;
 use oxkeeper_types::{Acl, Id, OpCode, Perms, Zxid};
 use std::net::SocketAddr;
@@ -15,7 +15,7 @@ pub struct Departure {
     pub name: &'static str,
     /// Its IDs in the compatibility inventory.
     pub ids: &'static str,
-    pub why: &'static str,
+    pub reason: &'static str,
     pub script: fn() -> Vec<Step>,
     /// What the lines of the last step contain, in order.
     pub reference: Expected,
@@ -38,8 +38,8 @@ pub const ALL: &[Departure] = &[
     Departure {
         name: "malformed_write_takes_a_zxid_of_its_own",
         ids: "CW275 BG034",
-        why: "ZooKeeper repeats the zxid of the last transaction, which blocks all commits in an \
-              ensemble",
+        reason: "ZooKeeper repeats the zxid of the last transaction, which blocks all commits in \
+                 an ensemble",
         script: malformed_write,
         reference: Expected {
             present: &["reply xid=2 zxid=0x2 err=0"],
@@ -53,7 +53,7 @@ pub const ALL: &[Departure] = &[
     Departure {
         name: "delete_container_is_refused_from_clients",
         ids: "CW083 BG035",
-        why: "ZooKeeper closes the connection without a response",
+        reason: "ZooKeeper closes the connection without a response",
         script: delete_container,
         reference: Expected {
             present: &["c0 closed"],
@@ -64,8 +64,8 @@ pub const ALL: &[Departure] = &[
     Departure {
         name: "create_session_is_refused_from_clients",
         ids: "CW052 CW094 BG035",
-        why: "ZooKeeper responds with a bare connect response and gives the session a timeout \
-              beyond the maximum",
+        reason: "ZooKeeper responds with a bare connect response and gives the session a timeout \
+                 beyond the maximum",
         script: create_session,
         // The response has no header: the error field overlaps the session ID, so it can have any
         // value.
@@ -78,8 +78,8 @@ pub const ALL: &[Departure] = &[
     Departure {
         name: "set_watches_keeps_a_watch_on_an_unreadable_node",
         ids: "CW178 BG036",
-        why: "ZooKeeper drops the watch if the node has changed, so checkWatches reveals the \
-              change",
+        reason: "ZooKeeper drops the watch if the node has changed, so checkWatches reveals the \
+                 change",
         script: set_watches_leak,
         reference: Expected {
             present: &["c1 reply", "err=-121"],
@@ -93,8 +93,8 @@ pub const ALL: &[Departure] = &[
     Departure {
         name: "null_acl_in_multi_fails_that_part",
         ids: "CW149 CW187",
-        why: "ZooKeeper treats the multi as undecodable; alone, the same create has always failed \
-              with -114",
+        reason: "ZooKeeper treats the multi as undecodable; alone, the same create has always \
+                 failed with -114",
         script: null_acl_in_multi,
         reference: Expected {
             present: &["reply xid=1", "err=-5"],
@@ -108,7 +108,7 @@ pub const ALL: &[Departure] = &[
     Departure {
         name: "wrong_password_leaves_the_live_connection_alone",
         ids: "CW030 CW031",
-        why: "ZooKeeper closes the connection of the session before it checks the password",
+        reason: "ZooKeeper closes the connection of the session before it checks the password",
         script: wrong_password,
         reference: Expected {
             present: &["c1 connected", "session=0", "c0 closed"],
@@ -122,8 +122,8 @@ pub const ALL: &[Departure] = &[
     Departure {
         name: "create_ttl_without_a_ttl_mode_is_refused_whatever_the_ttl",
         ids: "CW122",
-        why: "with a ttl below 0 ZooKeeper logs a transaction that it can not apply, exits, and \
-              cannot start again",
+        reason: "with a ttl below 0 ZooKeeper logs a transaction that it can not apply, exits, \
+                 and cannot start again",
         script: ttl_without_mode,
         reference: Expected {
             present: &["c0 closed"],
@@ -137,8 +137,8 @@ pub const ALL: &[Departure] = &[
     Departure {
         name: "create_container_in_a_pipeline_is_the_container_it_will_be",
         ids: "CW122 CW082",
-        why: "createContainer always makes a container; until it is applied, ZooKeeper validates \
-              later requests by its flag",
+        reason: "createContainer always makes a container; until it is applied, ZooKeeper \
+                 validates later requests by its flag",
         script: container_by_another_flag,
         // ZooKeeper returns -108 or succeeds, depending on a race between its threads.
         reference: Expected {
@@ -153,7 +153,7 @@ pub const ALL: &[Departure] = &[
     Departure {
         name: "a_null_id_in_an_acl_is_malformed_as_others_are",
         ids: "CW149",
-        why: "ZooKeeper calls the scheme before it checks for a missing ID, and fails with -5",
+        reason: "ZooKeeper calls the scheme before it checks for a missing ID, and fails with -5",
         script: null_id_in_acl,
         reference: Expected {
             present: &["reply xid=1 zxid=0x2 err=-5"],
@@ -167,7 +167,7 @@ pub const ALL: &[Departure] = &[
 ];
 
 /// The departure that a request would trigger, if the request alone shows that. Malformed writes do
-/// not count, because [`Player`] compensates for their missing zxid.
+/// not count, because [`Executor`] compensates for their missing zxid.
 pub fn of(request: &Request) -> Option<&'static str> {
     let null_acl = |part: &Part| matches!(&part.request, Request::Create { acl, .. } | Request::CreateTtl { acl, .. } if acl.0.is_none());
     match request {
@@ -213,13 +213,13 @@ fn is_odd_container(request: &Request) -> bool {
 
 /// Runs a departure's script and checks the server's behaviour.
 pub fn check(departure: &Departure, address: SocketAddr, is_reference: bool) -> Result<(), String> {
-    let mut player = Player::new(address, is_reference);
-    player.play_departures = true;
+    let mut executor = Executor::new(address, is_reference);
+    executor.runs_departures = true;
 
     let mut transcript = Vec::new();
     let mut last = Vec::new();
     for step in (departure.script)() {
-        last = player.play(&step);
+        last = executor.execute(&step);
         transcript.extend(last.iter().cloned());
     }
 

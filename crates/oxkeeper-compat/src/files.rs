@@ -109,13 +109,13 @@ impl Round {
                     dump::differences((&left_name, &left.tree), (&right_name, &right.tree));
                 lines.extend(differences.into_iter().map(|line| format!("  {line}")));
                 lines.extend(
-                    left.trouble
+                    left.problems
                         .into_iter()
                         .map(|line| format!("  {left_name} {line}")),
                 );
                 lines.extend(
                     right
-                        .trouble
+                        .problems
                         .into_iter()
                         .map(|line| format!("  {right_name} {line}")),
                 );
@@ -125,7 +125,7 @@ impl Round {
                     });
                 }
             }
-            Err(trouble) => lines.extend(trouble),
+            Err(problems) => lines.extend(problems),
         }
 
         lines.insert(0, format!("  {held}: {} ({files})", self.show()));
@@ -216,7 +216,7 @@ fn summary(ledger: &Ledger, tree: &Tree, sessions: usize, files: &str) -> String
 /// What a server recovered from a directory.
 pub(crate) struct Opened {
     pub(crate) tree: Tree,
-    trouble: Vec<String>,
+    problems: Vec<String>,
 }
 
 /// Starts a server, reads its tree, resumes the sessions and stops it.
@@ -231,7 +231,7 @@ pub(crate) fn open(
         .map_err(|e| vec![format!("  {name} does not start: {e}")])?;
 
     let read = dump::tree(server.address);
-    let mut trouble = Vec::new();
+    let mut problems = Vec::new();
     if let Ok(tree) = &read {
         for survivor in survivors {
             let owned = |(path, node): (&String, &dump::Node)| {
@@ -240,17 +240,17 @@ pub(crate) fn open(
             let owned = tree.iter().filter_map(owned).collect();
             match dump::resume(server.address, survivor.session, survivor.password) {
                 Ok(Some(paths)) if paths == owned => {}
-                Ok(Some(paths)) => trouble.push(format!(
+                Ok(Some(paths)) => problems.push(format!(
                     "session {} lists {} ephemeral nodes, the tree has {}",
                     survivor.session,
                     paths.len(),
                     owned.len()
                 )),
-                Ok(None) => trouble.push(format!(
+                Ok(None) => problems.push(format!(
                     "session {} was not taken up again",
                     survivor.session
                 )),
-                Err(e) => trouble.push(format!("session {}: {e}", survivor.session)),
+                Err(e) => problems.push(format!("session {}: {e}", survivor.session)),
             }
         }
     }
@@ -259,7 +259,7 @@ pub(crate) fn open(
     // The directories belong to the round.
     let _ = server.keep_files();
     match read {
-        Ok(tree) => Ok(Opened { tree, trouble }),
+        Ok(tree) => Ok(Opened { tree, problems }),
         Err(e) => Err(vec![format!(
             "  {name} can not be read: {e}; its output: {output}"
         )]),
@@ -276,10 +276,10 @@ pub(crate) struct Directories {
 
 impl Directories {
     pub(crate) fn copied_from(left: PathBuf) -> Result<Directories, RoundError> {
-        let beside = |name: &str| left.with_extension(name);
+        let sibling = |name: &str| left.with_extension(name);
         let directories = Directories {
-            other: beside("other"),
-            writer: beside("writer"),
+            other: sibling("other"),
+            writer: sibling("writer"),
             left,
             keep: false,
         };

@@ -9,17 +9,17 @@
 //!
 //! [`files`] makes each server open the data that the other left when it was killed: [`writers`]
 //! generate load, [`ledger`] records what was acknowledged and [`dump`] reads the tree back.
-//! [`stories`] are scenarios whose data directories, written by particular releases, both servers
-//! must read.
+//! [`file_scenarios`] are scenarios whose data directories, written by particular releases, both
+//! servers must read.
 //!
-//! [`audit_story`] is the workload for comparing audit logs.
+//! [`audit_workload`] is the workload for comparing audit logs.
 //!
 //! [`ensemble`] runs mixed ensembles, rolling replacements and faults, and [`history`] checks what
 //! clients saw. All tests are black-box: they use only sockets and processes.
 
 #![forbid(unsafe_code)]
 
-pub mod audit_story;
+pub mod audit_workload;
 pub mod departures;
 pub mod dump;
 pub mod ensemble;
@@ -27,12 +27,14 @@ pub mod files;
 pub mod four_letter;
 pub mod golden;
 
+pub mod executor;
+pub mod file_scenarios;
 pub mod history;
 pub mod ledger;
 pub mod lockstep;
 pub mod malformed;
 pub mod normalise;
-pub mod player;
+pub mod pools;
 pub mod program;
 pub mod report;
 pub mod requests;
@@ -40,7 +42,5 @@ pub mod rng;
 pub mod servers;
 pub mod shrink;
 pub mod step;
-pub mod stories;
-pub mod universe;
 pub mod wire;
 pub mod writers;

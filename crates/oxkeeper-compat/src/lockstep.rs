@@ -1,6 +1,6 @@
 //! Runs a program on two servers, one step at a time, and stops at the first difference.
 
-use crate::player::{NO_SERVER, Player};
+use crate::executor::{Executor, NO_SERVER};
 use crate::servers::{Server, ServerConfig, ServerError, ServerKind};
 use crate::step::{Program, Step};
 use std::net::SocketAddr;
@@ -20,7 +20,7 @@ pub struct Mismatch {
 struct Side {
     kind: ServerKind,
     server: Server,
-    player: Player,
+    executor: Executor,
     /// Whether ZooKeeper has ever written to these files.
     java_wrote: bool,
     /// The same, before the last start.
@@ -50,11 +50,11 @@ impl Pair {
     ) -> Result<Pair, ServerError> {
         let start = |kind: &ServerKind| {
             let server = Server::start(kind, &program.config)?;
-            let player = Player::new(server.address, kind.is_java());
+            let executor = Executor::new(server.address, kind.is_java());
             Ok::<Side, ServerError>(Side {
                 kind: kind.clone(),
                 server,
-                player,
+                executor,
                 java_wrote: kind.is_java(),
                 java_wrote_before: false,
             })
@@ -76,8 +76,8 @@ impl Pair {
                 self.restart(&program.config, *swap)?;
             }
 
-            let l = self.left.play(step);
-            let r = self.right.play(step);
+            let l = self.left.execute(step);
+            let r = self.right.execute(step);
             // A program that crashes both servers proves nothing. It has hit a ZooKeeper defect
             // that programs must avoid.
             if l != r || l.iter().any(|line| line.contains(NO_SERVER)) {
@@ -100,18 +100,18 @@ impl Pair {
     fn restart(&mut self, config: &ServerConfig, swap: bool) -> Result<(), ServerError> {
         for side in [&mut self.left, &mut self.right] {
             side.server.stop();
-            side.player.drop_connections();
+            side.executor.drop_connections();
         }
 
         if swap {
             self.left.server.swap_files(&mut self.right.server);
-            self.left.player.swap_sessions(&mut self.right.player);
+            self.left.executor.swap_sessions(&mut self.right.executor);
             std::mem::swap(&mut self.left.java_wrote, &mut self.right.java_wrote);
         }
 
         let restart = |side: &mut Side| {
             side.server.restart(&side.kind, config)?;
-            side.player.address = side.server.address;
+            side.executor.address = side.server.address;
             side.java_wrote_before = side.java_wrote;
             side.java_wrote |= side.kind.is_java();
             Ok(())
@@ -130,8 +130,8 @@ impl Pair {
 }
 
 impl Side {
-    fn play(&mut self, step: &Step) -> Vec<String> {
-        let mut lines = self.player.play(step);
+    fn execute(&mut self, step: &Step) -> Vec<String> {
+        let mut lines = self.executor.execute(step);
         // ZooKeeper verifies each transaction's digest while it replays a log. Its own logs prove
         // nothing, because it writes wrong digests for some creates (CW122).
         if matches!(step, Step::Restart { .. }) && self.kind.is_java() && !self.java_wrote_before {

@@ -3,11 +3,11 @@
 
 use crate::departures;
 use crate::malformed;
+use crate::pools::{self, Bias};
 use crate::requests::{AclArg, Data, Part, Request};
 use crate::rng::Rng;
 use crate::servers::ServerConfig;
 use crate::step::{Identity, Program, Step};
-use crate::universe::{self, Theme};
 use oxkeeper_types::acl::open_acl;
 use oxkeeper_types::{OpCode, Zxid, path};
 
@@ -82,24 +82,24 @@ pub fn generate(seed: u64, requests: usize) -> Program {
             .expect("it is in the table")] = 0;
     }
 
-    let theme = Theme {
+    let bias = Bias {
         acl_percent,
         quota_percent: if rng.chance(30) { 12 } else { 0 },
         bad_path_percent: if rng.chance(30) { 12 } else { 2 },
         weights,
     };
 
-    let enforces_quota = config.enforce_quota && theme.quota_percent > 0;
+    let enforces_quota = config.enforce_quota && bias.quota_percent > 0;
     let mut generator = Generator {
         rng,
-        theme,
+        bias,
         enforces_quota,
         next_identity: 1,
         open: [None; SLOTS],
     };
 
     let mut steps = vec![generator.open_new(0), generator.open_new(1)];
-    if generator.theme.quota_percent > 0 {
+    if generator.bias.quota_percent > 0 {
         steps.extend(generator.quota_nodes());
     }
     while steps.len() < requests {
@@ -163,7 +163,7 @@ fn rewrites_quota(step: &Step) -> bool {
 
 struct Generator {
     rng: Rng,
-    theme: Theme,
+    bias: Bias,
     enforces_quota: bool,
     next_identity: u32,
     /// Each slot's probable session. It is a guess, since responses are unknown here.
@@ -190,7 +190,7 @@ impl Generator {
     fn quota_nodes(&mut self) -> Vec<Step> {
         let mut steps = Vec::new();
         for path in QUOTA_NODES {
-            let data = self.theme.data(path, &mut self.rng);
+            let data = self.bias.data(path, &mut self.rng);
             let acl = AclArg(Some(open_acl()));
             let request = Request::Create {
                 op: OpCode::Create,
@@ -268,10 +268,10 @@ impl Generator {
     }
 
     fn request_step(&mut self, slot: usize) -> Step {
-        let kind = KINDS[self.rng.weighted(&self.theme.weights.clone())].0;
+        let kind = KINDS[self.rng.weighted(&self.bias.weights.clone())].0;
         let request = match kind {
             Kind::Auth => {
-                let (scheme, data, good) = universe::credentials(&mut self.rng);
+                let (scheme, data, good) = pools::credentials(&mut self.rng);
                 if !good {
                     self.open[slot] = None;
                 }
@@ -313,10 +313,10 @@ impl Generator {
 
         let mut requests = Vec::new();
         while requests.len() < n {
-            let request = match KINDS[self.rng.weighted(&self.theme.weights.clone())].0 {
+            let request = match KINDS[self.rng.weighted(&self.bias.weights.clone())].0 {
                 Kind::Auth | Kind::Rare | Kind::SetWatches => self.plain(Kind::Create),
                 // A request with trailing bytes is still executed.
-                Kind::Malformed if self.theme.quota_percent == 0 => self.with_malformed_body(),
+                Kind::Malformed if self.bias.quota_percent == 0 => self.with_malformed_body(),
                 Kind::Malformed => self.plain(Kind::Create),
                 kind => self.plain(kind),
             };
@@ -356,26 +356,26 @@ impl Generator {
     }
 
     fn any(&mut self, kind: Kind) -> Request {
-        let theme = &self.theme;
+        let bias = &self.bias;
         let rng = &mut self.rng;
         match kind {
             Kind::Create => self.create(),
             Kind::Delete => Request::Delete {
-                path: theme.path(rng),
-                version: universe::version(rng),
+                path: bias.path(rng),
+                version: pools::version(rng),
             },
             Kind::SetData => self.set_data(),
             Kind::SetAcl => Request::SetAcl {
-                path: theme.path(rng),
-                acl: theme.acl(rng),
-                version: universe::version(rng),
+                path: bias.path(rng),
+                acl: bias.acl(rng),
+                version: pools::version(rng),
             },
             Kind::Read => {
                 use OpCode::{Exists, GetChildren, GetChildren2, GetData};
                 let op = *rng.pick(&[Exists, GetData, GetData, GetChildren, GetChildren2]);
                 Request::Read {
                     op,
-                    path: theme.path(rng),
+                    path: bias.path(rng),
                     watch: rng.chance(45),
                 }
             }
@@ -389,7 +389,7 @@ impl Generator {
                 let null = op == OpCode::GetEphemerals && rng.chance(10);
                 Request::Path {
                     op,
-                    path: if null { None } else { Some(theme.path(rng)) },
+                    path: if null { None } else { Some(bias.path(rng)) },
                 }
             }
             Kind::Multi => self.multi(),
@@ -398,12 +398,12 @@ impl Generator {
                 let op = *rng.pick(&[OpCode::CheckWatches, OpCode::RemoveWatches]);
                 Request::Watches {
                     op,
-                    path: theme.path(rng),
+                    path: bias.path(rng),
                     kind: *rng.pick(&[1, 2, 3, 3, 4, 5, 0, 6, -1]),
                 }
             }
             Kind::AddWatch => Request::AddWatch {
-                path: theme.path(rng),
+                path: bias.path(rng),
                 mode: *rng.pick(&[0, 0, 1, 1, 0, 1, 2, -1]),
             },
             Kind::SetWatches => {
@@ -412,7 +412,7 @@ impl Generator {
                 Request::SetWatches {
                     op,
                     back,
-                    lists: std::array::from_fn(|_| universe::watch_list(rng)),
+                    lists: std::array::from_fn(|_| pools::watch_list(rng)),
                 }
             }
             Kind::Auth | Kind::Rare | Kind::Malformed => unreachable!("{kind:?} is not plain"),
@@ -420,19 +420,19 @@ impl Generator {
     }
 
     fn create(&mut self) -> Request {
-        let theme = &self.theme;
+        let bias = &self.bias;
         let rng = &mut self.rng;
         let flags = match rng.weighted(&[40, 18, 14, 10, 5, 4, 3, 2]) {
             7 => *rng.pick(&[7, 8, -1, 100]),
             flag => flag as i32,
         };
         let path = if matches!(flags, 2 | 3 | 6) && rng.chance(80) {
-            theme.sequence_path(rng)
+            bias.sequence_path(rng)
         } else {
-            theme.path(rng)
+            bias.path(rng)
         };
-        let data = theme.data(&path, rng);
-        let acl = theme.acl(rng);
+        let data = bias.data(&path, rng);
+        let acl = bias.acl(rng);
 
         let ttl_op = matches!(flags, 5 | 6) && rng.chance(80) || rng.chance(2);
         if ttl_op {
@@ -479,14 +479,14 @@ impl Generator {
     }
 
     fn set_data(&mut self) -> Request {
-        let theme = &self.theme;
+        let bias = &self.bias;
         let rng = &mut self.rng;
-        let path = theme.path(rng);
-        let data = theme.data(&path, rng);
+        let path = bias.path(rng);
+        let data = bias.data(&path, rng);
         Request::SetData {
             path,
             data,
-            version: universe::version(rng),
+            version: pools::version(rng),
         }
     }
 
@@ -511,13 +511,13 @@ impl Generator {
             let request = match self.rng.weighted(&[40, 20, 20, 20]) {
                 0 => self.create(),
                 1 => Request::Delete {
-                    path: self.theme.path(&mut self.rng),
-                    version: universe::version(&mut self.rng),
+                    path: self.bias.path(&mut self.rng),
+                    version: pools::version(&mut self.rng),
                 },
                 2 => self.set_data(),
                 _ => Request::Check {
-                    path: self.theme.path(&mut self.rng),
-                    version: universe::version(&mut self.rng),
+                    path: self.bias.path(&mut self.rng),
+                    version: pools::version(&mut self.rng),
                 },
             };
 
@@ -536,7 +536,7 @@ impl Generator {
     }
 
     fn odd_part(&mut self) -> Part {
-        let path = self.theme.path(&mut self.rng);
+        let path = self.bias.path(&mut self.rng);
         match self.rng.below(4) {
             0 => Part::of(Request::Read {
                 op: OpCode::GetData,
@@ -564,7 +564,7 @@ impl Generator {
         let mut parts: Vec<Part> = (0..n)
             .map(|_| {
                 let op = *self.rng.pick(&[OpCode::GetData, OpCode::GetChildren]);
-                let path = self.theme.path(&mut self.rng);
+                let path = self.bias.path(&mut self.rng);
                 let watch = self.rng.chance(20);
                 Part::of(Request::Read { op, path, watch })
             })
@@ -620,7 +620,7 @@ impl Generator {
 
     /// Malformed requests and unknown operations.
     fn malformed(&mut self, slot: usize) -> Request {
-        let path = self.theme.path(&mut self.rng);
+        let path = self.bias.path(&mut self.rng);
         if self.rng.chance(15) {
             self.open[slot] = None;
             return match self.rng.below(3) {
@@ -693,12 +693,12 @@ impl Generator {
 
     /// A request of this operation as a client would send it.
     fn proper(&mut self, op: OpCode) -> Request {
-        let theme = &self.theme;
+        let bias = &self.bias;
         let rng = &mut self.rng;
-        let path = theme.path(rng);
+        let path = bias.path(rng);
         let acl = || AclArg(Some(open_acl()));
         let data = if path.starts_with(path::QUOTA) {
-            theme.data(&path, rng)
+            bias.data(&path, rng)
         } else {
             Data::text("x")
         };
@@ -816,7 +816,7 @@ pub fn reaper_program(seed: u64) -> Program {
         reaper_interval_ms: Some(300),
         ..ServerConfig::default()
     };
-    let theme = Theme {
+    let bias = Bias {
         acl_percent: 0,
         quota_percent: 0,
         bad_path_percent: 0,
@@ -824,7 +824,7 @@ pub fn reaper_program(seed: u64) -> Program {
     };
     let mut generator = Generator {
         rng: rng.clone(),
-        theme,
+        bias,
         enforces_quota: false,
         next_identity: 1,
         open: [None; SLOTS],

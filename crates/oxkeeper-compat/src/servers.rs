@@ -438,15 +438,15 @@ pub(crate) fn free_port() -> Result<u16, ServerError> {
 
 /// Sends a four-letter word and reads the whole response.
 pub fn four_letter(address: SocketAddr, word: &str) -> std::io::Result<String> {
-    ask(address, word, Duration::from_secs(10))
+    query(address, word, Duration::from_secs(10))
 }
 
-pub(crate) fn ask(address: SocketAddr, word: &str, patience: Duration) -> std::io::Result<String> {
+pub(crate) fn query(address: SocketAddr, word: &str, timeout: Duration) -> std::io::Result<String> {
     query_blocking(
         &Tcp,
         &address.ip().to_string(),
         address.port(),
         word,
-        patience,
+        timeout,
     )
 }

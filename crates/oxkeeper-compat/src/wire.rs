@@ -35,9 +35,9 @@ pub struct Connection {
 }
 
 impl Connection {
-    pub fn open(address: SocketAddr, patience: Duration) -> std::io::Result<Connection> {
-        let stream = wire::connect(address, patience)?;
-        stream.set_write_timeout(Some(patience))?;
+    pub fn open(address: SocketAddr, timeout: Duration) -> std::io::Result<Connection> {
+        let stream = wire::connect(address, timeout)?;
+        stream.set_write_timeout(Some(timeout))?;
         Ok(Connection { stream })
     }
 

@@ -2,8 +2,8 @@
 //! it acknowledged.
 
 use crate::ledger::{Change, Done, Ledger};
+use crate::pools::{DIGEST_U1, DIGEST_U2};
 use crate::rng::Rng;
-use crate::universe::{DIGEST_U1, DIGEST_U2};
 use oxkeeper_client::blocking::{Client, Options, Pending};
 use oxkeeper_client::{Acl, ClientError, CreateMode, Id, MultiOp, MultiResult, OpCode};
 use oxkeeper_client::{Perms, SessionId, Stat, Zxid, call};

@@ -15,7 +15,7 @@ use oxkeeper_types::Zxid;
 use oxkeeper_types::acl::open_acl;
 use std::time::{Duration, Instant};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn candidate() -> ServerKind {
     ServerKind::parse(
@@ -34,13 +34,13 @@ fn connect(server: &Server) -> Client {
 
 /// The next watch event, states left out.
 fn next_watch(client: &Client) -> (EventType, String) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while let Some(event) = client.next_event(deadline - Instant::now()) {
         if let Event::Watch(WatchEvent { kind, path, .. }) = event {
             return (kind, path);
         }
     }
-    panic!("no watch event within {PATIENCE:?}");
+    panic!("no watch event within {TIMEOUT:?}");
 }
 
 fn code<T: std::fmt::Debug>(result: Result<T, ClientError>) -> ErrorCode {
@@ -245,7 +245,7 @@ fn watches_and_ephemerals_survive_a_broken_connection() {
 
 #[test]
 #[ignore = "needs a server: run by `./test --only live`"]
-fn pipelined_calls_are_answered_in_order() {
+fn pipelined_calls_complete_in_order() {
     let server = start();
     let client = connect(&server);
     client.create("/p", b"", CreateMode::Persistent).unwrap();

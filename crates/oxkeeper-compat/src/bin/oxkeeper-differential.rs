@@ -69,7 +69,7 @@ fn main() -> ExitCode {
     if options.departures {
         check_departures(&options)
     } else {
-        play(&options)
+        run_programs(&options)
     }
 }
 
@@ -113,7 +113,7 @@ struct Progress {
     print: Mutex<()>,
 }
 
-fn play(o: &Options) -> ExitCode {
+fn run_programs(o: &Options) -> ExitCode {
     let started = Instant::now();
     let progress = Progress::default();
     std::thread::scope(|scope| {
@@ -155,7 +155,7 @@ fn work(o: &Options, progress: &Progress) {
             _ => program::generate(seed, o.requests),
         };
 
-        match one(o, &program) {
+        match run_program(o, &program) {
             Ok(None) => {
                 progress.agreed.fetch_add(1, Ordering::Relaxed);
                 progress
@@ -177,7 +177,7 @@ fn work(o: &Options, progress: &Progress) {
 }
 
 /// Runs one program, and describes any difference.
-fn one(o: &Options, program: &Program) -> Result<Option<String>, String> {
+fn run_program(o: &Options, program: &Program) -> Result<Option<String>, String> {
     let mut pair = Pair::start(program, &o.reference, &o.candidate).map_err(|e| e.to_string())?;
     let show = |step: &Step, lines: &[String]| {
         if o.show {

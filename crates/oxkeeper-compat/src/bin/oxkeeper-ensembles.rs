@@ -3,14 +3,14 @@
 #![forbid(unsafe_code)]
 
 use clap::{Parser, Subcommand};
-use oxkeeper_compat::ensemble::beside::{self, Beside};
 use oxkeeper_compat::ensemble::cleanup;
 use oxkeeper_compat::ensemble::faults::Faults;
+use oxkeeper_compat::ensemble::interop::{self, Interop};
 use oxkeeper_compat::ensemble::mixed::Mix;
 use oxkeeper_compat::ensemble::network::Network;
 use oxkeeper_compat::ensemble::pipelined::Pipelined;
 use oxkeeper_compat::ensemble::{
-    Ensemble, Layout, client_suite, members, reconfigure, rolling, rollover, rot, secured,
+    Ensemble, Layout, client_suite, corruption, members, reconfigure, rolling, rollover, secured,
     unreadable,
 };
 use oxkeeper_compat::servers::{DEFAULT_CANDIDATE, SUPER, ServerKind};
@@ -154,8 +154,8 @@ enum Scenario {
         command: Vec<String>,
     },
     /// Started by `beside`, as a process that can be paused
-    #[command(name = beside::ours::COMMAND, hide = true)]
-    Companion { hosts: String },
+    #[command(name = interop::ours::COMMAND, hide = true)]
+    ClientProcess { hosts: String },
 }
 
 impl Args {
@@ -237,12 +237,16 @@ fn run_mixed(args: &Args, versions: &[String], only: &str) -> ExitCode {
             }
 
             let started = Instant::now();
-            let mut legs = 0;
-            let result = mix.run(&mut |leg| {
-                legs += 1;
-                println!("ok {name}: {leg}");
+            let mut stages = 0;
+            let result = mix.run(&mut |stage| {
+                stages += 1;
+                println!("ok {name}: {stage}");
             });
-            report.line(&name, started, result.map(|()| format!("all {legs} legs")));
+            report.line(
+                &name,
+                started,
+                result.map(|()| format!("all {stages} legs")),
+            );
         }
     }
 
@@ -399,18 +403,18 @@ fn run_client(args: &Args, kinds: &[String]) -> ExitCode {
     report.code()
 }
 
-fn run_beside(args: &Args, kinds: &[String], seconds: u64) -> ExitCode {
+fn run_interop(args: &Args, kinds: &[String], seconds: u64) -> ExitCode {
     let mut report = Report { failed: 0 };
-    let beside = Beside {
+    let interop = Interop {
         server: args.ours(),
-        companions: kinds.to_vec(),
+        clients: kinds.to_vec(),
         time: Duration::from_secs(seconds),
         seed: args.seed,
     };
 
     let all = Instant::now();
     let mut started = all;
-    let result = beside.run(&mut |part, verdict| {
+    let result = interop.run(&mut |part, verdict| {
         match verdict {
             Some(verdict) => report.line(&format!("beside {part}"), started, verdict),
             None => println!("skip beside {part}"),
@@ -441,8 +445,8 @@ fn run_faults(args: &Args, seconds: u64, network: &str, kind: &str) -> ExitCode 
         "faults on processes"
     };
 
-    if let Some(why) = network.then(Network::missing).flatten() {
-        println!("skip {name}: no network of our own here: {why}");
+    if let Some(reason) = network.then(Network::missing).flatten() {
+        println!("skip {name}: no network of our own here: {reason}");
         return ExitCode::SUCCESS;
     }
 
@@ -451,11 +455,11 @@ fn run_faults(args: &Args, seconds: u64, network: &str, kind: &str) -> ExitCode 
     report.code()
 }
 
-fn run_rot(args: &Args, seconds: u64, third: &str) -> ExitCode {
+fn run_corruption(args: &Args, seconds: u64, third: &str) -> ExitCode {
     let mut report = Report { failed: 0 };
     let other = (third != "ours").then(|| args.kind(third));
     let started = Instant::now();
-    let result = rot::run(
+    let result = corruption::run(
         &args.ours(),
         other.as_ref(),
         Duration::from_secs(seconds),
@@ -538,13 +542,13 @@ fn main() -> ExitCode {
         Scenario::Members { kinds } => run_members(args, kinds),
         Scenario::Reconfigure { kinds } => run_reconfigure(args, kinds),
         Scenario::Client { kinds } => run_client(args, kinds),
-        Scenario::Beside { kinds, seconds } => run_beside(args, kinds, *seconds),
+        Scenario::Beside { kinds, seconds } => run_interop(args, kinds, *seconds),
         Scenario::Faults {
             seconds,
             network,
             kind,
         } => run_faults(args, *seconds, network, kind),
-        Scenario::Rot { seconds, third } => run_rot(args, *seconds, third),
+        Scenario::Rot { seconds, third } => run_corruption(args, *seconds, third),
         Scenario::With {
             members,
             ports,
@@ -554,8 +558,8 @@ fn main() -> ExitCode {
             eprintln!("oxkeeper-ensembles: {message}");
             ExitCode::from(2)
         }),
-        Scenario::Companion { hosts } => {
-            beside::ours::run(hosts);
+        Scenario::ClientProcess { hosts } => {
+            interop::ours::run(hosts);
             ExitCode::SUCCESS
         }
     }

@@ -3,9 +3,9 @@
 #![forbid(unsafe_code)]
 
 use clap::Parser;
+use oxkeeper_compat::file_scenarios::{self, WrittenBy};
 use oxkeeper_compat::files::{Round, RoundError};
 use oxkeeper_compat::servers::{DEFAULT_CANDIDATE, ServerKind, reference_script};
-use oxkeeper_compat::stories::{self, By};
 use std::process::{Command, ExitCode};
 use std::time::Instant;
 
@@ -34,11 +34,11 @@ struct Options {
     only: Option<String>,
     /// Instead, open directories that particular releases leave, with ZooKeeper and with the
     /// candidate
-    #[arg(long)]
-    stories: bool,
-    /// Run only this one of the stories
-    #[arg(long)]
-    story: Option<String>,
+    #[arg(long, alias = "stories")]
+    scenarios: bool,
+    /// Run only this scenario
+    #[arg(long, alias = "story")]
+    scenario: Option<String>,
     /// java:VERSION, or a command with {conf} for the path of its zoo.cfg
     #[arg(long, default_value = "java:3.9.6")]
     reference: ServerKind,
@@ -49,30 +49,33 @@ struct Options {
 
 /// Prints a line for each scenario and writer. An unavailable release is reported as skipped.
 fn run_scenarios(o: &Options) -> ExitCode {
-    let selected = stories::ALL
+    let selected = file_scenarios::ALL
         .iter()
-        .filter(|story| o.story.as_ref().is_none_or(|name| name == story.name));
+        .filter(|scenario| o.scenario.as_ref().is_none_or(|name| name == scenario.name));
     let mut failed = false;
 
-    for (story, writer) in
-        selected.flat_map(|story| story.writers.iter().map(move |writer| (story, *writer)))
-    {
+    for (scenario, writer) in selected.flat_map(|scenario| {
+        scenario
+            .writers
+            .iter()
+            .map(move |writer| (scenario, *writer))
+    }) {
         let name = match writer {
-            By::Release(version) => format!("{} of {version}", story.name),
-            By::Candidate => format!("{} of ours", story.name),
+            WrittenBy::Release(version) => format!("{} of {version}", scenario.name),
+            WrittenBy::Candidate => format!("{} of ours", scenario.name),
         };
-        if let By::Release(version) = writer
-            && let Err(why) = has_release(version)
+        if let WrittenBy::Release(version) = writer
+            && let Err(reason) = has_release(version)
         {
-            println!("skip {name}: {why}");
+            println!("skip {name}: {reason}");
             continue;
         }
 
-        match stories::play(story, writer, &o.reference, &o.candidate) {
-            Ok(what) => println!("ok {name}: {what}; {}", story.why),
-            Err(why) => {
+        match file_scenarios::run(scenario, writer, &o.reference, &o.candidate) {
+            Ok(what) => println!("ok {name}: {what}; {}", scenario.reason),
+            Err(reason) => {
                 failed = true;
-                println!("{why}\nFAIL {name}");
+                println!("{reason}\nFAIL {name}");
             }
         }
     }
@@ -98,7 +101,7 @@ fn has_release(version: &str) -> Result<(), String> {
 
 fn main() -> ExitCode {
     let o = Options::parse();
-    if o.stories || o.story.is_some() {
+    if o.scenarios || o.scenario.is_some() {
         return run_scenarios(&o);
     }
 

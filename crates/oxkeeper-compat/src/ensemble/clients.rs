@@ -1,8 +1,8 @@
 //! Sessions that read and write a few nodes and record their operations.
 
 use super::faults::create;
-use super::patient_client;
-use crate::history::{Answer, Call, Final, Key, Moment, Operation, Value};
+use super::long_timeout_client;
+use crate::history::{Call, Final, Key, Moment, Operation, Response, Value};
 use crate::rng::Rng;
 use oxkeeper_client::blocking::{Client, Options};
 use oxkeeper_client::{ClientError, CreateMode, ErrorCode, Event, call};
@@ -49,7 +49,7 @@ impl Shared {
     }
 
     pub(super) fn note(&self, operation: Operation) {
-        if matches!(operation.answer, Answer::Written { .. }) {
+        if matches!(operation.response, Response::Written { .. }) {
             self.acknowledged.fetch_add(1, Ordering::Relaxed);
         }
         self.operations
@@ -79,9 +79,9 @@ impl Shared {
         self.sessions.load(Ordering::Relaxed)
     }
 
-    pub fn wait_for_writes(&self, more: usize, patience: Duration) -> Result<(), String> {
+    pub fn wait_for_writes(&self, more: usize, timeout: Duration) -> Result<(), String> {
         let from = self.acknowledged.load(Ordering::Relaxed);
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + timeout;
         loop {
             let got = self.acknowledged.load(Ordering::Relaxed) - from;
             if got >= more {
@@ -90,7 +90,7 @@ impl Shared {
             if Instant::now() > deadline {
                 return Err(format!(
                     "{got} of {more} writes within {} s",
-                    patience.as_secs()
+                    timeout.as_secs()
                 ));
             }
             std::thread::sleep(Duration::from_millis(2));
@@ -115,7 +115,7 @@ pub(super) fn value(data: Option<&[u8]>) -> Value {
 
 /// Creates the nodes with the checker's initial value.
 pub fn set_up(hosts: &str) -> Result<(), ClientError> {
-    let client = patient_client(hosts)?;
+    let client = long_timeout_client(hosts)?;
     create(&client, TOP, b"")?;
     create(&client, ADDITIONS, b"")?;
     for key in 0..KEYS {
@@ -125,7 +125,7 @@ pub fn set_up(hosts: &str) -> Result<(), ClientError> {
 }
 
 pub fn last_state(hosts: &str) -> Result<Final, ClientError> {
-    let client = patient_client(hosts)?;
+    let client = long_timeout_client(hosts)?;
     client.sync("/")?;
 
     let mut last = Final::default();
@@ -206,11 +206,11 @@ impl Session<'_> {
         }
     }
 
-    fn note(&self, call: Call, answer: Answer, start: Moment) {
+    fn note(&self, call: Call, response: Response, start: Moment) {
         self.shared.note(Operation {
             session: self.number,
             call,
-            answer,
+            response,
             start,
             end: self.shared.now(),
         });
@@ -231,10 +231,10 @@ impl Session<'_> {
         // Not sent: not in the history.
         let Ok(pending) = sent else { return };
 
-        let answer = match pending.wait_with_zxid(CALL_TIMEOUT) {
+        let response = match pending.wait_with_zxid(CALL_TIMEOUT) {
             Ok((stat, zxid)) => {
                 self.versions[key] = stat.version;
-                Answer::Written {
+                Response::Written {
                     zxid: zxid.0,
                     version: stat.version,
                 }
@@ -242,11 +242,11 @@ impl Session<'_> {
             Err(ClientError::Server { code, zxid, .. })
                 if code == ErrorCode::BadVersion.number() =>
             {
-                Answer::Refused { zxid: zxid.0 }
+                Response::Refused { zxid: zxid.0 }
             }
-            Err(_) => Answer::Unknown,
+            Err(_) => Response::Unknown,
         };
-        self.note(op, answer, start);
+        self.note(op, response, start);
     }
 
     fn read(&mut self, key: Key, sync: bool) {
@@ -277,14 +277,14 @@ impl Session<'_> {
         }
 
         self.versions[key] = stat.version;
-        let answer = Answer::Value {
+        let response = Response::Value {
             value: value(bytes.as_deref()),
             version: stat.version,
             mzxid: stat.mzxid.0,
             seen: seen.0,
         };
         let synced = self.shared.trust_sync && synced == Some(true) && !moved;
-        self.note(Call::Read { key, synced }, answer, start);
+        self.note(Call::Read { key, synced }, response, start);
     }
 
     fn add(&mut self) {
@@ -300,13 +300,13 @@ impl Session<'_> {
             return;
         };
 
-        let answer = match pending.wait_with_zxid(CALL_TIMEOUT) {
-            Ok(((path, _), zxid)) => Answer::Added {
+        let response = match pending.wait_with_zxid(CALL_TIMEOUT) {
+            Ok(((path, _), zxid)) => Response::Added {
                 zxid: zxid.0,
                 number: number(&path),
             },
-            Err(_) => Answer::Unknown,
+            Err(_) => Response::Unknown,
         };
-        self.note(Call::Add { value }, answer, start);
+        self.note(Call::Add { value }, response, start);
     }
 }

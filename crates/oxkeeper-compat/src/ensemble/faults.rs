@@ -3,7 +3,7 @@
 
 use super::clients::{self, Shared};
 use super::load::agree;
-use super::{Ensemble, EnsembleError, Layout, PATIENCE, during};
+use super::{Ensemble, EnsembleError, Layout, TIMEOUT, during};
 use crate::history::{self, Final};
 use crate::rng::Rng;
 use crate::servers::ServerKind;
@@ -104,7 +104,7 @@ impl Faults {
 
         let unknown = operations
             .iter()
-            .filter(|op| op.answer == history::Answer::Unknown)
+            .filter(|op| op.response == history::Response::Unknown)
             .count();
         Ok(format!(
             "{faults} faults, {} operations, {unknown} without an answer, {} sessions: \
@@ -121,7 +121,7 @@ impl Faults {
         let end = Instant::now() + self.time;
         let mut count = 0;
         shared
-            .wait_for_writes(WRITES_BETWEEN, PATIENCE)
+            .wait_for_writes(WRITES_BETWEEN, TIMEOUT)
             .map_err(EnsembleError::Wrong)?;
 
         while Instant::now() < end {
@@ -130,17 +130,17 @@ impl Faults {
             // Some are shorter than the failure detection time, and some longer.
             let time = Duration::from_millis(*rng.pick(&[20, 150, 600, 1500, 3500]));
 
-            let outcome = strike(ensemble, fault, leader, time, &mut rng);
-            let healed = heal(ensemble);
+            let outcome = inject_fault(ensemble, fault, leader, time, &mut rng);
+            let restored = restore(ensemble);
             let with_context = |e: EnsembleError| {
                 EnsembleError::Wrong(format!("after {fault:?} of {leader} for {time:?}: {e}"))
             };
             outcome
-                .and(healed)
+                .and(restored)
                 .and_then(|()| ensemble.wait_serving())
                 .map_err(with_context)?;
 
-            let writes = shared.wait_for_writes(WRITES_BETWEEN, PATIENCE);
+            let writes = shared.wait_for_writes(WRITES_BETWEEN, TIMEOUT);
             writes.map_err(|e| {
                 with_context(EnsembleError::Wrong(format!("{e}\n{}", ensemble.state())))
             })?;
@@ -174,7 +174,7 @@ pub(super) fn check_history(
     )))
 }
 
-pub(super) fn strike(
+pub(super) fn inject_fault(
     ensemble: &mut Ensemble,
     fault: Fault,
     leader: u8,
@@ -226,9 +226,9 @@ pub(super) fn strike(
 }
 
 /// Restores all links, and resumes or restarts all servers.
-pub(super) fn heal(ensemble: &mut Ensemble) -> Result<(), EnsembleError> {
+pub(super) fn restore(ensemble: &mut Ensemble) -> Result<(), EnsembleError> {
     if let Some(network) = &ensemble.network {
-        network.heal().map_err(EnsembleError::Wrong)?;
+        network.restore().map_err(EnsembleError::Wrong)?;
     }
 
     for member in &mut ensemble.members {

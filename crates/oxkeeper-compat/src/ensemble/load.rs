@@ -1,6 +1,6 @@
 //! Background write load during faults, and the checks that follow it.
 
-use super::{Ensemble, EnsembleError, PATIENCE, during};
+use super::{Ensemble, EnsembleError, TIMEOUT, during};
 use crate::dump::{self, Tree};
 use crate::ledger::Ledger;
 use crate::rng::Rng;
@@ -58,7 +58,7 @@ impl Load {
     /// Waits for `more` further acknowledged writes.
     pub fn wait(&self, more: usize) -> Result<(), EnsembleError> {
         let target = self.acknowledged() + more;
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while self.acknowledged() < target {
             if Instant::now() > deadline || self.threads.iter().any(JoinHandle::is_finished) {
                 let got = self.acknowledged() + more - target;

@@ -2,7 +2,7 @@
 //! pausing it.
 
 use super::cleanup;
-use crate::servers::{ServerError, ServerKind, ask};
+use crate::servers::{ServerError, ServerKind, query};
 use oxkeeper_launcher::{Process, Signal};
 use oxkeeper_types::Zxid;
 use std::fs;
@@ -12,10 +12,10 @@ use std::process::Command;
 use std::time::Duration;
 
 /// How long anything may take on a busy machine.
-pub const PATIENCE: Duration = oxkeeper_launcher::TIMEOUT;
+pub const TIMEOUT: Duration = oxkeeper_launcher::TIMEOUT;
 
 /// Short, because a starting ZooKeeper may accept a connection and never respond.
-const WORD_PATIENCE: Duration = Duration::from_millis(500);
+const WORD_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Lines of a server's output that an error shows.
 const OUTPUT_LINES_MAX: usize = 25;
@@ -218,13 +218,13 @@ impl Member {
 
     /// The response to a four-letter word; `None` after a timeout.
     pub fn word(&self, word: &str) -> Option<String> {
-        ask(self.address, word, WORD_PATIENCE)
+        query(self.address, word, WORD_TIMEOUT)
             .ok()
             .filter(|text| !text.is_empty())
     }
 
     /// A metric from `mntr`.
-    pub fn figure(&self, name: &str) -> Option<f64> {
+    pub fn metric(&self, name: &str) -> Option<f64> {
         let text = self.word("mntr")?;
         text.lines().find_map(|line| {
             line.split_once('\t')
@@ -261,7 +261,7 @@ impl Member {
     }
 
     /// The number of output lines that contain `words`.
-    pub fn times_said(&self, words: &str) -> usize {
+    pub fn count_log_lines(&self, words: &str) -> usize {
         let text = fs::read(self.dir.join("output")).unwrap_or_default();
         String::from_utf8_lossy(&text)
             .lines()

@@ -5,7 +5,7 @@
 //! server must report the membership in its own files.
 
 use super::load::{Load, Outcome};
-use super::{Ensemble, EnsembleError, Layout, Member, Role, during, patient_client, timed};
+use super::{Ensemble, EnsembleError, Layout, Member, Role, during, long_timeout_client, timed};
 use crate::servers::{ServerError, ServerKind, io};
 use std::collections::BTreeMap;
 use std::fs;
@@ -13,33 +13,33 @@ use std::fs;
 /// Acknowledged writes after each restart and each kill.
 const WRITES_BETWEEN: usize = 40;
 
-const VOTER: Seat = Seat {
+const VOTER: Entry = Entry {
     host: "127.0.0.1",
     observer: false,
 };
 
-const NAMED: Seat = Seat {
+const NAMED: Entry = Entry {
     host: "localhost",
     observer: false,
 };
 
-const OBSERVER: Seat = Seat {
+const OBSERVER: Entry = Entry {
     host: "localhost",
     observer: true,
 };
 
 /// A member's server line, apart from its ports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Seat {
+struct Entry {
     host: &'static str,
     observer: bool,
 }
 
 /// A membership; empty for a standalone server.
-type List = BTreeMap<u8, Seat>;
+type Membership = BTreeMap<u8, Entry>;
 
-fn list(ids: &[u8], seat: Seat) -> List {
-    ids.iter().map(|id| (*id, seat)).collect()
+fn membership(ids: &[u8], entry: Entry) -> Membership {
+    ids.iter().map(|id| (*id, entry)).collect()
 }
 
 /// Five servers, of which server 4 is of kind `other`. Calls `step` after each successful change.
@@ -66,7 +66,7 @@ pub fn run(
 struct Run {
     ensemble: Ensemble,
     /// The membership in each server's files.
-    files: BTreeMap<u8, List>,
+    files: BTreeMap<u8, Membership>,
     /// The voters of the membership that all servers have.
     voters: Vec<u8>,
     outcome: Outcome,
@@ -76,43 +76,43 @@ struct Run {
 impl Run {
     fn changes(&mut self, step: &mut dyn FnMut(&str)) -> Result<String, EnsembleError> {
         let mut report = timed(step);
-        self.restart(1, &List::new())?;
+        self.restart(1, &Membership::new())?;
         self.voters = vec![1];
         self.serves()?;
 
-        self.change_to(&list(&[1, 2, 3], VOTER), &[1, 2, 3])?;
+        self.change_to(&membership(&[1, 2, 3], VOTER), &[1, 2, 3])?;
         self.survives_without(&[3])?;
         report("a server on its own became three");
 
-        self.change_to(&list(&[1, 2, 3, 4], VOTER), &[4])?;
-        self.change_to(&list(&[1, 2, 3, 4, 5], VOTER), &[5])?;
+        self.change_to(&membership(&[1, 2, 3, 4], VOTER), &[4])?;
+        self.change_to(&membership(&[1, 2, 3, 4, 5], VOTER), &[5])?;
         self.survives_without(&[1, 2])?;
         self.survives_without(&[4, 5])?;
         report("three became four and five; any three of them serve");
 
-        self.change_to(&list(&[3, 4, 5], VOTER), &[])?;
+        self.change_to(&membership(&[3, 4, 5], VOTER), &[])?;
         for gone in [3, 4, 5] {
             self.survives_without(&[gone])?;
         }
         report("two of five retired; any two of the three serve");
 
         self.forget_history(1)?;
-        self.change_to(&list(&[1, 4, 5], VOTER), &[1])?;
+        self.change_to(&membership(&[1, 4, 5], VOTER), &[1])?;
         self.survives_without(&[5])?;
         report("one was exchanged for an empty one");
 
-        self.change_to(&list(&[1, 4, 5], NAMED), &[])?;
+        self.change_to(&membership(&[1, 4, 5], NAMED), &[])?;
         self.survives_without(&[4])?;
         report("names took the place of addresses");
 
-        let mut with_observer = list(&[1, 4, 5], NAMED);
+        let mut with_observer = membership(&[1, 4, 5], NAMED);
         with_observer.insert(2, OBSERVER);
         self.change_to(&with_observer, &[2])?;
-        self.change_to(&list(&[1, 2, 4, 5], NAMED), &[2])?;
+        self.change_to(&membership(&[1, 2, 4, 5], NAMED), &[2])?;
         self.survives_without(&[5])?;
         report("an observer came and became a voter");
 
-        self.change_to(&list(&[1, 2, 4, 5], VOTER), &[])?;
+        self.change_to(&membership(&[1, 2, 4, 5], VOTER), &[])?;
         let tree = self.outcome.check(&self.ensemble)?;
         Ok(format!(
             "{} nodes alike at all four; {}",
@@ -123,7 +123,7 @@ impl Run {
 
     /// Stops the removed members, then restarts the others with the new membership: `first` first,
     /// the leader last.
-    fn change_to(&mut self, next: &List, first: &[u8]) -> Result<(), EnsembleError> {
+    fn change_to(&mut self, next: &Membership, first: &[u8]) -> Result<(), EnsembleError> {
         let load = self.load();
         for gone in self
             .ensemble
@@ -158,7 +158,7 @@ impl Run {
 
         self.voters = next
             .iter()
-            .filter(|(_, seat)| !seat.observer)
+            .filter(|(_, entry)| !entry.observer)
             .map(|(id, _)| *id)
             .collect();
         self.settled(load)
@@ -194,25 +194,25 @@ impl Run {
         Load::start(&self.ensemble, self.seed, Some(400))
     }
 
-    fn restart(&mut self, id: u8, files: &List) -> Result<(), EnsembleError> {
+    fn restart(&mut self, id: u8, files: &Membership) -> Result<(), EnsembleError> {
         let member = self.ensemble.member(id);
         member.stop().map_err(EnsembleError::Wrong)?;
-        member.observer = files.get(&id).is_some_and(|seat| seat.observer);
-        self.ensemble.write_list(id, &self.lines(files))?;
+        member.observer = files.get(&id).is_some_and(|entry| entry.observer);
+        self.ensemble.write_membership(id, &self.lines(files))?;
         self.files.insert(id, files.clone());
         self.ensemble.member(id).start()?;
         Ok(())
     }
 
-    fn lines(&self, files: &List) -> Vec<String> {
-        let line = |(id, seat): (&u8, &Seat)| {
+    fn lines(&self, files: &Membership) -> Vec<String> {
+        let line = |(id, entry): (&u8, &Entry)| {
             let (quorum, election) = self.ensemble.members[usize::from(*id) - 1].peer_ports;
-            let role = if seat.observer {
+            let role = if entry.observer {
                 "observer"
             } else {
                 "participant"
             };
-            format!("server.{id}={}:{quorum}:{election}:{role}", seat.host)
+            format!("server.{id}={}:{quorum}:{election}:{role}", entry.host)
         };
         files.iter().map(line).collect()
     }
@@ -223,10 +223,10 @@ impl Run {
     fn serves(&mut self) -> Result<(), EnsembleError> {
         let files = self.files.clone();
         let running = self.ensemble.running();
-        let is_quorum = |files: &List, up: &[u8]| {
+        let is_quorum = |files: &Membership, up: &[u8]| {
             let voters = files
                 .iter()
-                .filter(|(_, seat)| !seat.observer)
+                .filter(|(_, entry)| !entry.observer)
                 .map(|(id, _)| id);
             let (up, down): (Vec<u8>, Vec<u8>) = voters.partition(|id| up.contains(id));
             files.is_empty() || up.len() > down.len()
@@ -281,7 +281,7 @@ impl Run {
         let member = self.ensemble.member(id);
         let reading = format!("reading the list of {}", member.name());
         let client =
-            patient_client(&member.address.to_string()).map_err(during(reading.clone()))?;
+            long_timeout_client(&member.address.to_string()).map_err(during(reading.clone()))?;
         let (data, stat) = client
             .get("/zookeeper/config", false)
             .map_err(during(reading.clone()))?;

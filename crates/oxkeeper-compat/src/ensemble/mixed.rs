@@ -3,7 +3,7 @@
 
 use super::load::{Load, Outcome, agree};
 use super::member::Member;
-use super::tour::tour;
+use super::visibility;
 use super::{Ensemble, EnsembleError, Layout, during, timed};
 use crate::servers::ServerKind;
 use oxkeeper_client::blocking::{Client, Options};
@@ -81,14 +81,14 @@ impl Mix {
         }
     }
 
-    /// Calls `leg` after each successful stage.
-    pub fn run(&self, leg: &mut dyn FnMut(&str)) -> Result<(), EnsembleError> {
+    /// Calls `stage` after each successful stage.
+    pub fn run(&self, stage: &mut dyn FnMut(&str)) -> Result<(), EnsembleError> {
         let mut run = Run {
             ensemble: Ensemble::prepare(&self.layout())?,
             outcome: Outcome::default(),
             seed: self.seed,
         };
-        let result = run.legs(leg);
+        let result = run.legs(stage);
         run.ensemble.explained(result)
     }
 }
@@ -100,12 +100,12 @@ struct Run {
 }
 
 impl Run {
-    fn legs(&mut self, leg: &mut dyn FnMut(&str)) -> Result<(), EnsembleError> {
-        let mut report = timed(leg);
+    fn legs(&mut self, stage: &mut dyn FnMut(&str)) -> Result<(), EnsembleError> {
+        let mut report = timed(stage);
         self.ensemble.start_some(&[SOLO, PAIR[1]])?;
         self.ensemble.expect_leader(SOLO)?;
         self.ensemble.start_all()?;
-        let pairs = tour(&self.ensemble)?;
+        let pairs = visibility::check_pairs(&self.ensemble)?;
         self.load(600)?;
         report(&format!(
             "{} leads: every write seen everywhere, {pairs} pairs of members",
@@ -138,7 +138,7 @@ impl Run {
             self.synchronisations(leader)
         ));
 
-        tour(&self.ensemble)?;
+        visibility::check_pairs(&self.ensemble)?;
         let is_ours = matches!(self.ensemble.member(leader).kind, ServerKind::Command(_));
         let (back, how) = if is_ours {
             (Rejoin::Kept, ", by snapshot")
@@ -173,8 +173,8 @@ impl Run {
     fn synchronisations(&mut self, leader: u8) -> String {
         let member = self.ensemble.member(leader);
         match (
-            member.figure("zk_diff_count"),
-            member.figure("zk_snap_count"),
+            member.metric("zk_diff_count"),
+            member.metric("zk_snap_count"),
         ) {
             (Some(diffs), Some(snaps)) => {
                 format!(" ({diffs} times by transactions, {snaps} by snapshot)")
@@ -264,18 +264,18 @@ impl Run {
             begin_with_snapshot(member).map_err(|error| EnsembleError::Wrong(error.to_string()))?;
         }
         let log_counts = |member: &Member| {
-            [TRUNCATED_MESSAGE, CANNOT_TRUNCATE_MESSAGE].map(|words| member.times_said(words))
+            [TRUNCATED_MESSAGE, CANNOT_TRUNCATE_MESSAGE].map(|words| member.count_log_lines(words))
         };
         let before = log_counts(member);
         member.start()?;
         self.ensemble.wait_serving()?;
 
         let member = self.ensemble.member(leader);
-        let [asked, kept] = std::array::from_fn(|i| log_counts(member)[i] > before[i]);
-        if (asked, kept) != (back != Rejoin::Replaced, back == Rejoin::Kept) {
+        let [requested, kept] = std::array::from_fn(|i| log_counts(member)[i] > before[i]);
+        if (requested, kept) != (back != Rejoin::Replaced, back == Rejoin::Kept) {
             let name = self.name(leader);
             return Err(EnsembleError::Wrong(format!(
-                "{name} came back, asked to cut its log: {asked}, unable to: {kept}\n{}",
+                "{name} came back, asked to cut its log: {requested}, unable to: {kept}\n{}",
                 self.ensemble.state()
             )));
         }

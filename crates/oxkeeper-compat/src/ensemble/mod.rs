@@ -2,11 +2,12 @@
 //! stops them, and finds the leader. The other modules are scenarios and their tools, which treat
 //! the servers as black boxes.
 
-pub mod beside;
 pub mod cleanup;
 pub mod client_suite;
 pub mod clients;
+pub mod corruption;
 pub mod faults;
+pub mod interop;
 pub mod load;
 pub mod member;
 pub mod members;
@@ -16,12 +17,11 @@ pub mod pipelined;
 pub mod reconfigure;
 pub mod rolling;
 pub mod rollover;
-pub mod rot;
 pub mod secured;
-pub mod tour;
 pub mod unreadable;
+pub mod visibility;
 
-pub use member::{Member, PATIENCE, Role};
+pub use member::{Member, Role, TIMEOUT};
 
 use crate::servers::{SUPER_DIGEST, ServerError, ServerKind, free_port, io, new_dir};
 use network::Network;
@@ -43,7 +43,7 @@ const QUICK_JVM: &str = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfDa
 pub enum EnsembleError {
     #[error(transparent)]
     Server(#[from] ServerError),
-    #[error("after {} s still not: {what}\n{state}", PATIENCE.as_secs())]
+    #[error("after {} s still not: {what}\n{state}", TIMEOUT.as_secs())]
     Late { what: String, state: String },
     #[error("{0}")]
     Wrong(String),
@@ -75,12 +75,12 @@ fn timed(step: &mut dyn FnMut(&str)) -> impl FnMut(&str) {
 }
 
 /// A client with long timeouts, for set-up and verification.
-pub(super) fn patient_client(hosts: &str) -> Result<Client, oxkeeper_client::ClientError> {
+pub(super) fn long_timeout_client(hosts: &str) -> Result<Client, oxkeeper_client::ClientError> {
     Client::connect(
         hosts,
         Options {
-            connect_timeout: PATIENCE,
-            call_timeout: PATIENCE,
+            connect_timeout: TIMEOUT,
+            call_timeout: TIMEOUT,
             ..Options::default()
         },
     )
@@ -216,11 +216,11 @@ impl Ensemble {
 
     fn write_conf(&self, member: &Member) -> Result<(), ServerError> {
         let lines: Vec<String> = self.members.iter().map(Member::line).collect();
-        self.write_list(member.id, &lines)
+        self.write_membership(member.id, &lines)
     }
 
     /// The zoo.cfg of a member, with these lines for the list of members.
-    pub fn write_list(&self, id: u8, lines: &[String]) -> Result<(), ServerError> {
+    pub fn write_membership(&self, id: u8, lines: &[String]) -> Result<(), ServerError> {
         let member = &self.members[usize::from(id) - 1];
         let mut text = conf(member, &self.layout);
         for line in lines {
@@ -280,7 +280,7 @@ impl Ensemble {
     }
 
     /// Waits until all running members have applied the same zxid.
-    pub fn wait_level(&mut self) -> Result<(), EnsembleError> {
+    pub fn wait_caught_up(&mut self) -> Result<(), EnsembleError> {
         self.until("all show one zxid", |ensemble| {
             let mut zxids = ensemble
                 .members
@@ -293,8 +293,8 @@ impl Ensemble {
     }
 
     /// Stops all members at the same zxid, so that the highest ID wins the next election.
-    pub fn stop_level(&mut self) -> Result<(), EnsembleError> {
-        self.wait_level()?;
+    pub fn stop_caught_up(&mut self) -> Result<(), EnsembleError> {
+        self.wait_caught_up()?;
         self.members
             .iter_mut()
             .try_for_each(|member| member.stop().map_err(EnsembleError::Wrong))
@@ -306,7 +306,7 @@ impl Ensemble {
         what: &str,
         done: impl Fn(&Ensemble) -> bool,
     ) -> Result<(), EnsembleError> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while Instant::now() < deadline {
             if done(self) {
                 return Ok(());

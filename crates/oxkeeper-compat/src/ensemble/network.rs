@@ -123,7 +123,7 @@ impl Network {
     }
 
     /// Undoes every cut.
-    pub fn heal(&self) -> Result<(), String> {
+    pub fn restore(&self) -> Result<(), String> {
         for n in 0..self.members {
             run(
                 "bridge",

@@ -4,11 +4,11 @@
 //! each fault, and the history is checked as in [`super::faults`].
 
 use super::clients::{self, KEYS, Shared, TOP};
-use super::faults::{Fault, ON_LINKS, ON_PROCESSES, check_history, heal, strike};
+use super::faults::{Fault, ON_LINKS, ON_PROCESSES, check_history, inject_fault, restore};
 use super::load::agree;
 use super::network::Network;
-use super::{Ensemble, EnsembleError, Layout, PATIENCE, during, patient_client};
-use crate::history::{self, Answer, Call, Key, Moment, Operation};
+use super::{Ensemble, EnsembleError, Layout, TIMEOUT, during, long_timeout_client};
+use crate::history::{self, Call, Key, Moment, Operation, Response};
 use crate::rng::Rng;
 use crate::servers::ServerKind;
 use oxkeeper_client::blocking::{Client, Options, Pending};
@@ -55,11 +55,11 @@ pub struct Pipelined {
 }
 
 /// The state that the sessions share, in addition to the history.
-struct Knowledge {
+struct RunState {
     shared: Shared,
     additions: AtomicUsize,
     /// Completed requests, by kind.
-    answered: Mutex<BTreeMap<&'static str, usize>>,
+    completed: Mutex<BTreeMap<&'static str, usize>>,
     /// Sessions whose close was acknowledged or followed by a disconnect; the client does not
     /// distinguish the two.
     closed: Mutex<BTreeSet<i64>>,
@@ -108,49 +108,52 @@ impl Pipelined {
         ensemble.start_all()?;
         let addresses = ensemble.addresses();
         clients::set_up(&ensemble.hosts()).map_err(during("creating the nodes"))?;
-        let known = Knowledge {
+        let state = RunState {
             // A ZooKeeper leader responds to a sync without confirming its quorum.
             shared: Shared::new(false),
             additions: AtomicUsize::new(0),
-            answered: Mutex::default(),
+            completed: Mutex::default(),
             closed: Mutex::default(),
             stuck: Mutex::default(),
         };
 
         let injected = std::thread::scope(|scope| {
             for n in 0..addresses.len() * (SETTLED + MOVING) {
-                let known = &known;
+                let state = &state;
                 let addresses = &addresses;
                 let rng = Rng::fork(self.seed, 100 + n as u64);
-                scope.spawn(move || live(addresses, n, rng, known));
+                scope.spawn(move || run_sessions(addresses, n, rng, state));
             }
-            let injected = self.inject(ensemble, links, &known);
-            known.shared.over.store(true, Ordering::Relaxed);
+            let injected = self.inject(ensemble, links, &state);
+            state.shared.over.store(true, Ordering::Relaxed);
             injected
         });
 
-        let stuck = std::mem::take(&mut *locked(&known.stuck));
+        let stuck = std::mem::take(&mut *locked(&state.stuck));
         let injected = match (injected, stuck.is_empty()) {
             (injected, true) => injected?,
             (injected, false) => {
-                let why = injected.err().map_or(String::new(), |e| format!("\n{e}"));
-                return Err(EnsembleError::Wrong(format!("{}{why}", stuck.join("\n"))));
+                let reason = injected.err().map_or(String::new(), |e| format!("\n{e}"));
+                return Err(EnsembleError::Wrong(format!(
+                    "{}{reason}",
+                    stuck.join("\n")
+                )));
             }
         };
-        self.verify(ensemble, &known, injected)
+        self.verify(ensemble, &state, injected)
     }
 
     /// The final check: every server serves the same tree, and the history is valid.
     fn verify(
         &self,
         ensemble: &mut Ensemble,
-        known: &Knowledge,
+        state: &RunState,
         injected: FaultSummary,
     ) -> Result<String, EnsembleError> {
         probe(ensemble)?;
 
         // Abandoned sessions may still expire, and delete their nodes while the trees are read.
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let tree = loop {
             match agree(ensemble) {
                 Err(_) if Instant::now() < deadline => {
@@ -160,17 +163,17 @@ impl Pipelined {
             }
         };
 
-        let closed = locked(&known.closed);
+        let closed = locked(&state.closed);
         let last =
             clients::last_state(&ensemble.hosts()).map_err(during("reading the last state"))?;
-        let operations = known.shared.take();
+        let operations = state.shared.take();
         check_history(ensemble, &operations, &last)?;
 
         let unknown = operations
             .iter()
-            .filter(|op| op.answer == history::Answer::Unknown)
+            .filter(|op| op.response == history::Response::Unknown)
             .count();
-        let answered: Vec<String> = locked(&known.answered)
+        let completed: Vec<String> = locked(&state.completed)
             .iter()
             .map(|(what, n)| format!("{n} {what}"))
             .collect();
@@ -186,8 +189,8 @@ impl Pipelined {
             injected.faults,
             if injected.links { ", on links too" } else { "" },
             led.join(" and "),
-            answered.join(", "),
-            known.shared.sessions(),
+            completed.join(", "),
+            state.shared.sessions(),
             closed.len(),
             tree.len()
         ))
@@ -198,7 +201,7 @@ impl Pipelined {
         &self,
         ensemble: &mut Ensemble,
         links: bool,
-        known: &Knowledge,
+        state: &RunState,
     ) -> Result<FaultSummary, EnsembleError> {
         let mut rng = Rng::fork(self.seed, 1);
         let start = Instant::now();
@@ -207,9 +210,9 @@ impl Pipelined {
             links,
             led: BTreeMap::new(),
         };
-        known
+        state
             .shared
-            .wait_for_writes(WRITES_BETWEEN, PATIENCE)
+            .wait_for_writes(WRITES_BETWEEN, TIMEOUT)
             .map_err(EnsembleError::Wrong)?;
 
         loop {
@@ -219,10 +222,10 @@ impl Pipelined {
                 .entry(ensemble.member(leader).kind.short())
                 .or_default() += 1;
             let one_sided = injected.led.len() < 2;
-            if !locked(&known.stuck).is_empty() || (start.elapsed() > self.time && !one_sided) {
+            if !locked(&state.stuck).is_empty() || (start.elapsed() > self.time && !one_sided) {
                 return Ok(injected);
             }
-            if start.elapsed() > self.time + 2 * PATIENCE {
+            if start.elapsed() > self.time + 2 * TIMEOUT {
                 return Err(EnsembleError::Wrong(format!("only {:?} led", injected.led)));
             }
 
@@ -235,19 +238,19 @@ impl Pipelined {
             };
             let time = Duration::from_millis(*rng.pick(&[20, 150, 600, 1500, 3500]));
 
-            let outcome = strike(ensemble, fault, leader, time, &mut rng);
-            let healed = heal(ensemble);
+            let outcome = inject_fault(ensemble, fault, leader, time, &mut rng);
+            let restored = restore(ensemble);
             let with_context = |e: EnsembleError| {
                 EnsembleError::Wrong(format!("after {fault:?} of {leader} for {time:?}: {e}"))
             };
             outcome
-                .and(healed)
+                .and(restored)
                 .and_then(|()| ensemble.wait_serving())
                 .map_err(with_context)?;
 
-            let writes = known
+            let writes = state
                 .shared
-                .wait_for_writes(WRITES_BETWEEN, PATIENCE)
+                .wait_for_writes(WRITES_BETWEEN, TIMEOUT)
                 .map_err(EnsembleError::Wrong);
             writes
                 .and_then(|()| probe(ensemble))
@@ -268,7 +271,7 @@ struct FaultSummary {
 fn probe(ensemble: &Ensemble) -> Result<(), EnsembleError> {
     for member in ensemble.members.iter().filter(|member| member.is_running()) {
         let verify = || -> Result<(), ClientError> {
-            let client = patient_client(&member.address.to_string())?;
+            let client = long_timeout_client(&member.address.to_string())?;
             client.sync(TOP)?;
             client.set(TOP, b"probe", -1)?;
             client.get(TOP, false)?;
@@ -288,10 +291,10 @@ fn probe(ensemble: &Ensemble) -> Result<(), EnsembleError> {
 struct InFlight {
     what: &'static str,
     start: Moment,
-    waits: Waits,
+    pending_call: PendingCall,
 }
 
-enum Waits {
+enum PendingCall {
     Set(Call, Pending<Stat>),
     MultiSet(Call, Pending<Vec<MultiResult>>),
     Add(Call, Pending<(String, Stat)>),
@@ -302,7 +305,7 @@ enum Waits {
 }
 
 /// Runs one session after another until the test ends.
-fn live(addresses: &[SocketAddr], n: usize, mut rng: Rng, known: &Knowledge) {
+fn run_sessions(addresses: &[SocketAddr], n: usize, mut rng: Rng, state: &RunState) {
     let mut order: Vec<String> = addresses.iter().map(SocketAddr::to_string).collect();
     order.rotate_left(n % addresses.len());
     let moves = n / addresses.len() >= SETTLED;
@@ -312,29 +315,29 @@ fn live(addresses: &[SocketAddr], n: usize, mut rng: Rng, known: &Knowledge) {
         order[0].clone()
     };
 
-    while !known.shared.over.load(Ordering::Relaxed) {
+    while !state.shared.over.load(Ordering::Relaxed) {
         let short = rng.below(4) == 0;
         let session_timeout = if short { SHORT } else { LONG };
         let options = Options {
             session_timeout,
-            call_timeout: PATIENCE,
-            connect_timeout: PATIENCE,
+            call_timeout: TIMEOUT,
+            connect_timeout: TIMEOUT,
             ..Options::default()
         };
         let client = match Client::connect(&servers, options) {
             Ok(client) => client,
             Err(error) => {
-                known.stop(format!("no session to be had: {error}"));
+                state.stop(format!("no session to be had: {error}"));
                 return;
             }
         };
 
-        let number = known.shared.new_session();
+        let number = state.shared.new_session();
         let id = client.session().0;
         let mut session = Session {
             client,
             number,
-            known,
+            state,
             servers: &servers,
             versions: [-1; KEYS],
             in_flight: VecDeque::new(),
@@ -351,16 +354,16 @@ fn live(addresses: &[SocketAddr], n: usize, mut rng: Rng, known: &Knowledge) {
         let closed = session.client.close();
         session.settle(0);
         match closed {
-            Ok(()) => drop(locked(&known.closed).insert(id)),
+            Ok(()) => drop(locked(&state.closed).insert(id)),
             Err(error @ ClientError::Timeout { .. }) => {
-                known.stop(format!("{servers}: closing {id:#x}: {error}"))
+                state.stop(format!("{servers}: closing {id:#x}: {error}"))
             }
             Err(_) => {}
         }
     }
 }
 
-impl Knowledge {
+impl RunState {
     /// Records a failure and ends the test.
     fn stop(&self, text: String) {
         locked(&self.stuck).push(text);
@@ -371,7 +374,7 @@ impl Knowledge {
 struct Session<'a> {
     client: Client,
     number: u64,
-    known: &'a Knowledge,
+    state: &'a RunState,
     servers: &'a str,
     /// The last version of each key that this session knows.
     versions: [i32; KEYS],
@@ -381,7 +384,7 @@ struct Session<'a> {
 impl Session<'_> {
     fn work(&mut self, requests: usize, moves: bool, rng: &mut Rng) {
         for n in 0..requests {
-            if self.known.shared.over.load(Ordering::Relaxed) || self.client.state().is_final() {
+            if self.state.shared.over.load(Ordering::Relaxed) || self.client.state().is_final() {
                 break;
             }
 
@@ -401,13 +404,13 @@ impl Session<'_> {
 
     fn send_random(&self, rng: &mut Rng) -> Result<InFlight, ClientError> {
         let key = rng.below(KEYS);
-        let start = self.known.shared.now();
+        let start = self.state.shared.now();
         let path = clients::path(key);
-        let additions = &self.known.additions;
+        let additions = &self.state.additions;
 
-        let (what, waits) = match rng.weighted(&[22, 10, 12, 24, 20, 2, 8, 4]) {
+        let (what, pending_call) = match rng.weighted(&[22, 10, 12, 24, 20, 2, 8, 4]) {
             n @ (0 | 1) => {
-                let value = self.known.shared.fresh_value();
+                let value = self.state.shared.fresh_value();
                 let expected = if n == 0 { -1 } else { self.versions[key] };
                 let write = Call::Write {
                     key,
@@ -417,7 +420,7 @@ impl Session<'_> {
                 let data = clients::data(value);
                 (
                     "sets",
-                    Waits::Set(
+                    PendingCall::Set(
                         write,
                         self.client
                             .send(call::set_data(&path, Some(&data), expected))?,
@@ -425,7 +428,7 @@ impl Session<'_> {
                 )
             }
             2 => {
-                let value = self.known.shared.fresh_value();
+                let value = self.state.shared.fresh_value();
                 let expected = self.versions[key];
                 let write = Call::Write {
                     key,
@@ -443,11 +446,17 @@ impl Session<'_> {
                     version: -1,
                 };
                 let multi = call::multi(&[MultiOp::Check(check), MultiOp::SetData(set)]);
-                ("multis", Waits::MultiSet(write, self.client.send(multi)?))
+                (
+                    "multis",
+                    PendingCall::MultiSet(write, self.client.send(multi)?),
+                )
             }
-            3 => ("syncs", Waits::Sync(self.client.send(call::sync(&path))?)),
+            3 => (
+                "syncs",
+                PendingCall::Sync(self.client.send(call::sync(&path))?),
+            ),
             5 if additions.fetch_add(1, Ordering::Relaxed) < ADDITIONS_MAX => {
-                let value = self.known.shared.fresh_value();
+                let value = self.state.shared.fresh_value();
                 let parent = format!("{}/n-", clients::ADDITIONS);
                 let data = clients::data(value);
                 let create = call::create2(
@@ -458,7 +467,7 @@ impl Session<'_> {
                 );
                 (
                     "additions",
-                    Waits::Add(Call::Add { value }, self.client.send(create)?),
+                    PendingCall::Add(Call::Add { value }, self.client.send(create)?),
                 )
             }
             6 => {
@@ -468,7 +477,7 @@ impl Session<'_> {
                     rng.below(4)
                 );
                 let create = call::create2(&path, None, &open_acl(), CreateMode::Ephemeral);
-                ("ephemerals", Waits::Create(self.client.send(create)?))
+                ("ephemerals", PendingCall::Create(self.client.send(create)?))
             }
             7 => {
                 let set = SetDataRequest {
@@ -477,25 +486,32 @@ impl Session<'_> {
                     version: -1,
                 };
                 let multi = call::multi(&[MultiOp::SetData(set)]);
-                ("multis", Waits::RefusedMulti(self.client.send(multi)?))
+                (
+                    "multis",
+                    PendingCall::RefusedMulti(self.client.send(multi)?),
+                )
             }
             _ => (
                 "reads",
-                Waits::Read(key, self.client.send(call::get_data(&path, false))?),
+                PendingCall::Read(key, self.client.send(call::get_data(&path, false))?),
             ),
         };
 
-        Ok(InFlight { what, start, waits })
+        Ok(InFlight {
+            what,
+            start,
+            pending_call,
+        })
     }
 
     /// Waits for the oldest responses until at most `left` requests are in flight.
     fn settle(&mut self, left: usize) {
         while self.in_flight.len() > left {
             let in_flight = self.in_flight.pop_front().expect("more than none");
-            if let Err(error) = self.take(in_flight.waits, in_flight.start) {
+            if let Err(error) = self.take(in_flight.pending_call, in_flight.start) {
                 if let ClientError::Timeout { .. } = error {
                     let session = self.client.session();
-                    self.known.stop(format!(
+                    self.state.stop(format!(
                         "{}, session {session}: {error}; its connection stands",
                         self.servers
                     ));
@@ -503,25 +519,25 @@ impl Session<'_> {
                 continue;
             }
 
-            *locked(&self.known.answered)
+            *locked(&self.state.completed)
                 .entry(in_flight.what)
                 .or_default() += 1;
         }
     }
 
     /// Fails if no response came.
-    fn take(&mut self, waits: Waits, start: Moment) -> Result<(), ClientError> {
-        match waits {
-            Waits::Set(call, pending) => {
-                let answer = pending
-                    .wait_with_zxid(PATIENCE)
+    fn take(&mut self, pending_call: PendingCall, start: Moment) -> Result<(), ClientError> {
+        match pending_call {
+            PendingCall::Set(call, pending) => {
+                let response = pending
+                    .wait_with_zxid(TIMEOUT)
                     .map(|(stat, zxid)| (Some(stat), zxid.0));
-                self.note_write(call, answer, start)
+                self.note_write(call, response, start)
             }
-            Waits::MultiSet(call, pending) => {
-                let answer =
+            PendingCall::MultiSet(call, pending) => {
+                let response =
                     pending
-                        .wait_with_zxid(PATIENCE)
+                        .wait_with_zxid(TIMEOUT)
                         .map(|(results, zxid)| match results[..] {
                             [_, MultiResult::SetData { stat }] => (Some(stat), zxid.0),
                             _ if call::multi_failure(&results)
@@ -531,13 +547,13 @@ impl Session<'_> {
                             }
                             _ => (None, -1),
                         });
-                self.note_write(call, answer, start)
+                self.note_write(call, response, start)
             }
-            Waits::Add(call, pending) => match pending.wait_with_zxid(PATIENCE) {
+            PendingCall::Add(call, pending) => match pending.wait_with_zxid(TIMEOUT) {
                 Ok(((path, _), zxid)) => {
                     self.note(
                         call,
-                        Answer::Added {
+                        Response::Added {
                             zxid: zxid.0,
                             number: clients::number(&path),
                         },
@@ -546,27 +562,29 @@ impl Session<'_> {
                     Ok(())
                 }
                 Err(error) => {
-                    self.note(call, Answer::Unknown, start);
+                    self.note(call, Response::Unknown, start);
                     without_code(error)
                 }
             },
-            Waits::Read(key, pending) => {
-                let ((bytes, stat), seen) = pending.wait_with_zxid(PATIENCE)?;
+            PendingCall::Read(key, pending) => {
+                let ((bytes, stat), seen) = pending.wait_with_zxid(TIMEOUT)?;
                 self.versions[key] = stat.version;
                 let value = clients::value(bytes.as_deref());
-                let answer = Answer::Value {
+                let response = Response::Value {
                     value,
                     version: stat.version,
                     mzxid: stat.mzxid.0,
                     seen: seen.0,
                 };
-                self.note(Call::Read { key, synced: false }, answer, start);
+                self.note(Call::Read { key, synced: false }, response, start);
                 Ok(())
             }
-            Waits::Sync(pending) => pending.wait_for(PATIENCE).map(drop).or_else(without_code),
-            Waits::Create(pending) => pending.wait_for(PATIENCE).map(drop).or_else(without_code),
-            Waits::RefusedMulti(pending) => {
-                pending.wait_for(PATIENCE).map(drop).or_else(without_code)
+            PendingCall::Sync(pending) => pending.wait_for(TIMEOUT).map(drop).or_else(without_code),
+            PendingCall::Create(pending) => {
+                pending.wait_for(TIMEOUT).map(drop).or_else(without_code)
+            }
+            PendingCall::RefusedMulti(pending) => {
+                pending.wait_for(TIMEOUT).map(drop).or_else(without_code)
             }
         }
     }
@@ -575,42 +593,42 @@ impl Session<'_> {
     fn note_write(
         &mut self,
         call: Call,
-        answer: Result<(Option<Stat>, i64), ClientError>,
+        response: Result<(Option<Stat>, i64), ClientError>,
         start: Moment,
     ) -> Result<(), ClientError> {
-        let (answer, result) = match answer {
+        let (response, result) = match response {
             Ok((Some(stat), zxid)) => {
                 if let Call::Write { key, .. } = call {
                     self.versions[key] = stat.version;
                 }
                 (
-                    Answer::Written {
+                    Response::Written {
                         zxid,
                         version: stat.version,
                     },
                     Ok(()),
                 )
             }
-            Ok((None, zxid)) if zxid > 0 => (Answer::Refused { zxid }, Ok(())),
-            Ok((None, _)) => (Answer::Unknown, Ok(())),
+            Ok((None, zxid)) if zxid > 0 => (Response::Refused { zxid }, Ok(())),
+            Ok((None, _)) => (Response::Unknown, Ok(())),
             Err(ClientError::Server { code, zxid, .. })
                 if code == ErrorCode::BadVersion.number() =>
             {
-                (Answer::Refused { zxid: zxid.0 }, Ok(()))
+                (Response::Refused { zxid: zxid.0 }, Ok(()))
             }
-            Err(error) => (Answer::Unknown, without_code(error)),
+            Err(error) => (Response::Unknown, without_code(error)),
         };
 
-        self.note(call, answer, start);
+        self.note(call, response, start);
         result
     }
 
-    fn note(&self, call: Call, answer: Answer, start: Moment) {
-        let end = self.known.shared.now();
-        self.known.shared.note(Operation {
+    fn note(&self, call: Call, response: Response, start: Moment) {
+        let end = self.state.shared.now();
+        self.state.shared.note(Operation {
             session: self.number,
             call,
-            answer,
+            response,
             start,
             end,
         });

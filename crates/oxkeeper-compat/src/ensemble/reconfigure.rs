@@ -4,7 +4,7 @@
 //! may be lost, and a restart must read the last membership.
 
 use super::load::{Load, Outcome};
-use super::{Ensemble, EnsembleError, Layout, PATIENCE, Role, during, free_port, timed};
+use super::{Ensemble, EnsembleError, Layout, Role, TIMEOUT, during, free_port, timed};
 use crate::servers::{SUPER, ServerKind};
 use oxkeeper_client::blocking::{Client, Options};
 use oxkeeper_types::ErrorCode;
@@ -29,7 +29,7 @@ pub fn run(
         voters: BTreeSet::from([1, 2, 3]),
         outcome: Outcome::default(),
         seed,
-        unanswered: 0,
+        missing_responses: 0,
     };
 
     let result = run.changes(step);
@@ -42,7 +42,7 @@ struct Run {
     outcome: Outcome,
     seed: u64,
     /// Changes that took effect although their response was lost.
-    unanswered: usize,
+    missing_responses: usize,
 }
 
 impl Run {
@@ -50,7 +50,7 @@ impl Run {
         let mut report = timed(step);
         let first: Vec<String> = [1, 2, 3].map(|id| self.ensemble.member(id).line()).into();
         for id in [1, 2, 3] {
-            self.ensemble.write_list(id, &first)?;
+            self.ensemble.write_membership(id, &first)?;
         }
         self.ensemble.start_some(&[1, 2, 3])?;
 
@@ -96,7 +96,7 @@ impl Run {
         self.loses_a_minority()?;
         report("a follower and the leader moved to other ports");
 
-        self.ensemble.wait_level()?;
+        self.ensemble.wait_caught_up()?;
         let list = self.list_everywhere(None)?;
         for id in self.ensemble.running() {
             self.ensemble
@@ -114,7 +114,7 @@ impl Run {
         Ok(format!(
             "{} nodes alike at all; {summary}; {} changes without an answer",
             tree.len(),
-            self.unanswered
+            self.missing_responses
         ))
     }
 
@@ -122,7 +122,7 @@ impl Run {
     fn joins(&mut self, id: u8, first: &[String]) -> Result<(), EnsembleError> {
         let own = self.ensemble.member(id).line();
         self.ensemble
-            .write_list(id, &[first, &[format!("{own}:observer")]].concat())?;
+            .write_membership(id, &[first, &[format!("{own}:observer")]].concat())?;
         self.ensemble.start_some(&[id])?;
         self.change(&[self.line(id, "participant")], &[])?;
         self.voters.insert(id);
@@ -206,7 +206,7 @@ impl Run {
         let joining = some(&joining);
         let leaving = some(&leaving);
 
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let client = self.operator(&self.ensemble.hosts())?;
             match client.reconfig(joining.as_deref(), leaving.as_deref(), None, -1) {
@@ -224,7 +224,7 @@ impl Run {
                     std::thread::sleep(Duration::from_millis(100));
                 }
                 Err(error) if error.is(ErrorCode::ConnectionLoss) => {
-                    self.unanswered += 1;
+                    self.missing_responses += 1;
                     if is_done(self)? {
                         return Ok(());
                     }
@@ -237,8 +237,8 @@ impl Run {
     fn operator(&self, hosts: &str) -> Result<Client, EnsembleError> {
         let auth = vec![("digest".into(), SUPER.into())];
         let options = Options {
-            connect_timeout: PATIENCE,
-            call_timeout: PATIENCE,
+            connect_timeout: TIMEOUT,
+            call_timeout: TIMEOUT,
             auth,
             ..Options::default()
         };
@@ -247,7 +247,7 @@ impl Run {
 
     /// Waits until all servers report the same membership, and `expected` if that is given.
     fn list_everywhere(&mut self, expected: Option<&str>) -> Result<String, EnsembleError> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let addresses: Vec<SocketAddr> = self.ensemble.addresses();
             // A server whose role changes closes the connection, so retry.
@@ -302,7 +302,7 @@ impl Run {
     fn settled(&mut self, load: Load) -> Result<(), EnsembleError> {
         load.wait(WRITES_BETWEEN)?;
         self.outcome.merge(load.finish()?);
-        self.ensemble.wait_level()?;
+        self.ensemble.wait_caught_up()?;
         self.outcome.check(&self.ensemble).map(|_| ())
     }
 

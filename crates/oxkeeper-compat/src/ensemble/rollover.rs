@@ -4,7 +4,7 @@
 
 use super::load::{Load, Outcome};
 use super::member::Member;
-use super::{Ensemble, EnsembleError, Layout, PATIENCE};
+use super::{Ensemble, EnsembleError, Layout, TIMEOUT};
 use crate::servers::{ServerError, ServerKind};
 use oxkeeper_types::Zxid;
 use std::time::{Duration, Instant};
@@ -51,7 +51,7 @@ fn legs(
     // and the proposals after the hook would not follow it.
     start_in_order(ensemble)?;
     write(ensemble, seed, 50, &mut outcome)?;
-    ensemble.stop_level()?;
+    ensemble.stop_caught_up()?;
     set_hook(ensemble, true)?;
     start_in_order(ensemble)?;
 
@@ -68,7 +68,7 @@ fn legs(
 
     let started = Instant::now();
     while last_zxid(ensemble)?.epoch() == first.epoch() {
-        if started.elapsed() > PATIENCE {
+        if started.elapsed() > TIMEOUT {
             return Err(EnsembleError::Late {
                 what: format!("the epoch of {first} ends"),
                 state: ensemble.state(),
@@ -89,13 +89,13 @@ fn legs(
         "the epoch of {first} came to its end; {name} leads at {next}, {nodes} nodes alike"
     ));
 
-    ensemble.stop_level()?;
+    ensemble.stop_caught_up()?;
     set_hook(ensemble, false)?;
     ensemble.start_all()?;
     outcome.check(ensemble)?;
     write(ensemble, seed + 2, 100, &mut outcome)?;
     let nodes = outcome.check(ensemble)?.len();
-    ensemble.stop_level()?;
+    ensemble.stop_caught_up()?;
     step(&format!(
         "all were started again on their files and serve, {nodes} nodes alike"
     ));
@@ -129,13 +129,13 @@ fn set_hook(ensemble: &mut Ensemble, on: bool) -> Result<(), ServerError> {
             COUNTER_MAX - EPOCH_TXNS
         ));
     }
-    ensemble.write_list(LEADER, &lines)
+    ensemble.write_membership(LEADER, &lines)
 }
 
 /// The highest zxid that any member reports.
 fn last_zxid(ensemble: &Ensemble) -> Result<Zxid, EnsembleError> {
     let started = Instant::now();
-    while started.elapsed() < PATIENCE {
+    while started.elapsed() < TIMEOUT {
         if let Some(last) = ensemble.members.iter().filter_map(Member::zxid).max() {
             return Ok(last);
         }

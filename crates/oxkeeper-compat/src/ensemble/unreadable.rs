@@ -9,7 +9,7 @@
 //! detect that, so its observer is stopped for that phase.
 
 use super::load::agree;
-use super::{Ensemble, EnsembleError, Layout, PATIENCE, during};
+use super::{Ensemble, EnsembleError, Layout, TIMEOUT, during};
 use crate::dump;
 use crate::rng::Rng;
 use crate::servers::ServerKind;
@@ -92,14 +92,14 @@ impl Run {
         ));
 
         self.java_leads()?;
-        let unanswered = self.pipelined(RESPONSE_TIMEOUT)?;
+        let missing_responses = self.pipelined(RESPONSE_TIMEOUT)?;
         let leader = self.restart_java()?;
         self.ensemble.start_all()?;
         let name = self.name(JAVA);
         let skipped = self.skip_counts();
         step(&format!(
-            "{name} was sent pipelines with some, owed {unanswered} answers and was restarted; \
-             ours passed over {skipped:?}, {leader} leads"
+            "{name} was sent pipelines with some, owed {missing_responses} answers and was \
+             restarted; ours passed over {skipped:?}, {leader} leads"
         ));
 
         for id in OURS.into_iter().chain([OBSERVER, JAVA]) {
@@ -120,12 +120,12 @@ impl Run {
         }
 
         let skipped = self.skip_counts();
-        let unanswered = self.pipelined(PATIENCE)?;
+        let missing_responses = self.pipelined(TIMEOUT)?;
         self.ensemble.expect_leader(leader)?;
-        if unanswered > 0 || skipped != self.skip_counts() {
+        if missing_responses > 0 || skipped != self.skip_counts() {
             let name = self.name(leader);
             return Err(EnsembleError::Wrong(format!(
-                "{unanswered} requests had not the right answer where {name} leads"
+                "{missing_responses} requests had not the right answer where {name} leads"
             )));
         }
 
@@ -153,7 +153,7 @@ impl Run {
             .members
             .iter()
             .filter(|member| !member.kind.is_java());
-        ours.map(|member| member.times_said(SKIPPED_MESSAGE))
+        ours.map(|member| member.count_log_lines(SKIPPED_MESSAGE))
             .collect()
     }
 
@@ -161,8 +161,8 @@ impl Run {
         let member = &self.ensemble.members[usize::from(id) - 1];
         let options = Options {
             session_timeout: Duration::from_secs(120),
-            connect_timeout: PATIENCE,
-            call_timeout: PATIENCE,
+            connect_timeout: TIMEOUT,
+            call_timeout: TIMEOUT,
             ..Options::default()
         };
         Client::connect(&member.address.to_string(), options)
@@ -172,7 +172,7 @@ impl Run {
     /// Restarts the voters so that ZooKeeper leads.
     fn java_leads(&mut self) -> Result<(), EnsembleError> {
         self.agree()?;
-        self.ensemble.stop_level()?;
+        self.ensemble.stop_caught_up()?;
         self.ensemble.start_some(&[JAVA, OURS[1]])?;
         self.ensemble.expect_leader(JAVA)?;
         self.ensemble.start_some(&[OURS[0]])
@@ -182,11 +182,11 @@ impl Run {
     fn restart_java(&mut self) -> Result<String, EnsembleError> {
         self.ensemble.member(JAVA).kill();
         self.ensemble.wait_serving()?;
-        self.everybody_serves()?;
+        self.wait_writable()?;
 
         self.ensemble.member(JAVA).start()?;
         self.ensemble.wait_serving()?;
-        self.everybody_serves()?;
+        self.wait_writable()?;
 
         self.agree()?;
         let leader = self.ensemble.some_leader()?;
@@ -196,21 +196,21 @@ impl Run {
     /// One acknowledged write, then a malformed one, which reuses a committed zxid.
     fn alone(&mut self, client: &Client) -> Result<(), EnsembleError> {
         let good = self.send_good(client)?;
-        let unanswered = self.await_responses(vec![good], Vec::new(), PATIENCE);
+        let missing_responses = self.await_responses(vec![good], Vec::new(), TIMEOUT);
 
         let bad = self.send_unreadable(client)?;
         let started = Instant::now();
-        while unanswered > 0
+        while missing_responses > 0
             || self
                 .skip_counts()
                 .iter()
                 .take(OURS.len())
                 .any(|skipped| *skipped == 0)
         {
-            if unanswered > 0 || started.elapsed() > PATIENCE {
+            if missing_responses > 0 || started.elapsed() > TIMEOUT {
                 let skipped = self.skip_counts();
                 return Err(EnsembleError::Wrong(format!(
-                    "{unanswered} good writes had no answer; passed over by our voters and \
+                    "{missing_responses} good writes had no answer; passed over by our voters and \
                      observer: {skipped:?}"
                 )));
             }
@@ -223,7 +223,7 @@ impl Run {
 
     /// Pipelines valid and malformed writes through each server. Returns how many lacked the
     /// expected response.
-    fn pipelined(&mut self, patience: Duration) -> Result<usize, EnsembleError> {
+    fn pipelined(&mut self, timeout: Duration) -> Result<usize, EnsembleError> {
         let running = self
             .ensemble
             .members
@@ -246,7 +246,7 @@ impl Run {
             }
         }
 
-        Ok(self.await_responses(good, bad, patience))
+        Ok(self.await_responses(good, bad, timeout))
     }
 
     fn send_good(&mut self, client: &Client) -> Result<(String, Pending<String>), EnsembleError> {
@@ -283,31 +283,31 @@ impl Run {
         &mut self,
         good: Vec<(String, Pending<String>)>,
         bad: Vec<Pending<()>>,
-        patience: Duration,
+        timeout: Duration,
     ) -> usize {
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + timeout;
         let left = || deadline.saturating_duration_since(Instant::now());
 
-        let mut unanswered = 0;
+        let mut missing_responses = 0;
         for (path, pending) in good {
             match pending.wait_for(left()) {
                 Ok(_) => drop(self.acknowledged.insert(path)),
-                Err(_) => unanswered += 1,
+                Err(_) => missing_responses += 1,
             }
         }
         for pending in bad {
             match pending.wait_for(left()) {
                 Err(error) if error.is(ErrorCode::MarshallingError) => self.refused += 1,
-                Ok(()) | Err(_) => unanswered += 1,
+                Ok(()) | Err(_) => missing_responses += 1,
             }
         }
 
-        unanswered
+        missing_responses
     }
 
     /// Waits until every running member accepts sessions and writes.
-    fn everybody_serves(&mut self) -> Result<(), EnsembleError> {
-        let deadline = Instant::now() + PATIENCE;
+    fn wait_writable(&mut self) -> Result<(), EnsembleError> {
+        let deadline = Instant::now() + TIMEOUT;
         let running = self
             .ensemble
             .members
@@ -330,10 +330,10 @@ impl Run {
 
     fn takes_a_write(&mut self, id: u8) -> bool {
         let member = &self.ensemble.members[usize::from(id) - 1];
-        let patience = Duration::from_secs(2);
+        let timeout = Duration::from_secs(2);
         let options = Options {
-            connect_timeout: patience,
-            call_timeout: patience,
+            connect_timeout: timeout,
+            call_timeout: timeout,
             ..Options::default()
         };
 

@@ -1,7 +1,7 @@
 //! The checker's rules, over the writes in zxid order. Together they require that writes and reads
 //! after a sync are linearizable, and that each session sees its own order.
 
-use super::{Answer, Call, Final, Key, Moment, Operation, Value};
+use super::{Call, Final, Key, Moment, Operation, Response, Value};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// A violated rule and its evidence.
@@ -22,7 +22,7 @@ const LINES_MAX: usize = 5;
 
 /// A write with its place in the order.
 #[derive(Clone, Copy, Debug)]
-struct Placed {
+struct OrderedWrite {
     zxid: i64,
     version: i32,
     value: Value,
@@ -39,8 +39,8 @@ pub fn check(history: &[Operation], last: &Final) -> Vec<Violation> {
         .iter()
         .filter_map(|op| Some((value_of(&op.call)?, op)))
         .collect();
-    let per_key: Vec<Vec<Placed>> = (0..keys)
-        .map(|key| place(history, key, last, &written, &mut found))
+    let per_key: Vec<Vec<OrderedWrite>> = (0..keys)
+        .map(|key| order_writes(history, key, last, &written, &mut found))
         .collect();
 
     for (key, writes) in per_key.iter().enumerate() {
@@ -81,17 +81,17 @@ fn value_of(call: &Call) -> Option<Value> {
 
 /// A key's writes in zxid order: the acknowledged ones, and unacknowledged ones that a read has
 /// seen.
-fn place(
+fn order_writes(
     history: &[Operation],
     key: Key,
     last: &Final,
     written: &HashMap<Value, &Operation>,
     found: &mut Found,
-) -> Vec<Placed> {
-    let mut by_zxid: BTreeMap<i64, Placed> = BTreeMap::new();
+) -> Vec<OrderedWrite> {
+    let mut by_zxid: BTreeMap<i64, OrderedWrite> = BTreeMap::new();
     for op in history {
-        let (Call::Write { key: k, value, .. }, Answer::Written { zxid, version }) =
-            (op.call, op.answer)
+        let (Call::Write { key: k, value, .. }, Response::Written { zxid, version }) =
+            (op.call, op.response)
         else {
             continue;
         };
@@ -99,14 +99,14 @@ fn place(
             continue;
         }
 
-        let placed = Placed {
+        let ordered = OrderedWrite {
             zxid,
             version,
             value,
             start: op.start,
             end: Some(op.end),
         };
-        if let Some(other) = by_zxid.insert(zxid, placed) {
+        if let Some(other) = by_zxid.insert(zxid, ordered) {
             found.add(
                 "one write has one zxid",
                 format!("{op:?} and value {} have the same", other.value),
@@ -114,34 +114,36 @@ fn place(
         }
     }
 
-    let seen = history.iter().filter_map(|op| match (op.call, op.answer) {
-        (
-            Call::Read { key: k, .. },
-            Answer::Value {
-                value,
-                version,
-                mzxid,
-                ..
-            },
-        ) if k == key => Some((value, version, mzxid, op.end)),
-        _ => None,
-    });
+    let seen = history
+        .iter()
+        .filter_map(|op| match (op.call, op.response) {
+            (
+                Call::Read { key: k, .. },
+                Response::Value {
+                    value,
+                    version,
+                    mzxid,
+                    ..
+                },
+            ) if k == key => Some((value, version, mzxid, op.end)),
+            _ => None,
+        });
     for (value, version, mzxid, end) in
         seen.chain([last.nodes[key]].map(|(v, n, z)| (v, n, z, Moment::MAX)))
     {
         let what = format!("key {key}, value {value}, version {version}, mzxid {mzxid:#x}");
-        if let Some(placed) = by_zxid.get(&mzxid) {
-            if (placed.value, placed.version) != (value, version) {
+        if let Some(ordered) = by_zxid.get(&mzxid) {
+            if (ordered.value, ordered.version) != (value, version) {
                 found.add(
                     "reads see what was written",
-                    format!("{what}; that write was {placed:?}"),
+                    format!("{what}; that write was {ordered:?}"),
                 );
             }
             continue;
         }
 
         if value == FIRST_VALUE {
-            let first = Placed {
+            let first = OrderedWrite {
                 zxid: mzxid,
                 version,
                 value,
@@ -153,10 +155,10 @@ fn place(
         }
 
         match written.get(&value) {
-            Some(op) if op.answer == Answer::Unknown && op.start < end => {
+            Some(op) if op.response == Response::Unknown && op.start < end => {
                 by_zxid.insert(
                     mzxid,
-                    Placed {
+                    OrderedWrite {
                         zxid: mzxid,
                         version,
                         value,
@@ -183,7 +185,7 @@ fn place(
 /// unobserved writes.
 fn versions_follow_the_order(
     key: Key,
-    writes: &[Placed],
+    writes: &[OrderedWrite],
     history: &[Operation],
     found: &mut Found,
 ) {
@@ -198,11 +200,11 @@ fn versions_follow_the_order(
             _ => None,
         })
         .collect();
-    let placed: BTreeSet<Value> = writes.iter().map(|write| write.value).collect();
+    let ordered: BTreeSet<Value> = writes.iter().map(|write| write.value).collect();
     let unseen = history
         .iter()
-        .filter(|op| matches!(op.call, Call::Write { key: k, value, .. } if k == key && !placed.contains(&value)))
-        .filter(|op| op.answer == Answer::Unknown)
+        .filter(|op| matches!(op.call, Call::Write { key: k, value, .. } if k == key && !ordered.contains(&value)))
+        .filter(|op| op.response == Response::Unknown)
         .count() as i32;
 
     let mut hidden = 0;
@@ -238,14 +240,19 @@ fn versions_follow_the_order(
 }
 
 /// A write that failed its version check must have met a different version.
-fn refusals_are_justified(key: Key, writes: &[Placed], history: &[Operation], found: &mut Found) {
+fn refusals_are_justified(
+    key: Key,
+    writes: &[OrderedWrite],
+    history: &[Operation],
+    found: &mut Found,
+) {
     for op in history {
         let (
             Call::Write {
                 key: k, expected, ..
             },
-            Answer::Refused { zxid },
-        ) = (op.call, op.answer)
+            Response::Refused { zxid },
+        ) = (op.call, op.response)
         else {
             continue;
         };
@@ -270,7 +277,12 @@ fn refusals_are_justified(key: Key, writes: &[Placed], history: &[Operation], fo
 }
 
 /// A read after a sync sees nothing older than what was acknowledged or read before the sync began.
-fn reads_see_the_latest(key: Key, writes: &[Placed], history: &[Operation], found: &mut Found) {
+fn reads_see_the_latest(
+    key: Key,
+    writes: &[OrderedWrite],
+    history: &[Operation],
+    found: &mut Found,
+) {
     // (end, zxid): from `end` on, `zxid` or later must be seen.
     let mut floors: Vec<(Moment, i64)> = writes
         .iter()
@@ -278,8 +290,8 @@ fn reads_see_the_latest(key: Key, writes: &[Placed], history: &[Operation], foun
         .collect();
     let reads: Vec<(&Operation, i64, bool)> = history
         .iter()
-        .filter_map(|op| match (op.call, op.answer) {
-            (Call::Read { key: k, synced }, Answer::Value { mzxid, .. }) if k == key => {
+        .filter_map(|op| match (op.call, op.response) {
+            (Call::Read { key: k, synced }, Response::Value { mzxid, .. }) if k == key => {
                 Some((op, mzxid, synced))
             }
             _ => None,
@@ -318,7 +330,7 @@ fn reads_see_the_latest(key: Key, writes: &[Placed], history: &[Operation], foun
 }
 
 /// No acknowledged write may be newer than the final state.
-fn nothing_is_lost(key: Key, writes: &[Placed], last: (Value, i32, i64), found: &mut Found) {
+fn nothing_is_lost(key: Key, writes: &[OrderedWrite], last: (Value, i32, i64), found: &mut Found) {
     let (value, version, mzxid) = last;
     if let Some(write) = writes.last()
         && write.zxid > mzxid
@@ -332,14 +344,14 @@ fn nothing_is_lost(key: Key, writes: &[Placed], last: (Value, i32, i64), found: 
 }
 
 /// An operation that ended before another began has the lower zxid, across all keys and additions.
-fn order_agrees_with_time(history: &[Operation], per_key: &[Vec<Placed>], found: &mut Found) {
+fn order_agrees_with_time(history: &[Operation], per_key: &[Vec<OrderedWrite>], found: &mut Found) {
     let mut all: Vec<(i64, Moment, Option<Moment>)> = per_key
         .iter()
         .flatten()
         .map(|w| (w.zxid, w.start, w.end))
         .collect();
-    all.extend(history.iter().filter_map(|op| match op.answer {
-        Answer::Added { zxid, .. } | Answer::Refused { zxid } => {
+    all.extend(history.iter().filter_map(|op| match op.response {
+        Response::Added { zxid, .. } | Response::Refused { zxid } => {
             Some((zxid, op.start, Some(op.end)))
         }
         _ => None,
@@ -392,12 +404,12 @@ fn sessions_keep_their_order(history: &[Operation], found: &mut Found) {
                 }
             };
 
-            match (op.call, op.answer) {
+            match (op.call, op.response) {
                 (
                     _,
-                    Answer::Written { zxid, .. }
-                    | Answer::Added { zxid, .. }
-                    | Answer::Refused { zxid },
+                    Response::Written { zxid, .. }
+                    | Response::Added { zxid, .. }
+                    | Response::Refused { zxid },
                 ) => {
                     rule(
                         zxid > written && zxid > seen,
@@ -406,14 +418,14 @@ fn sessions_keep_their_order(history: &[Operation], found: &mut Found) {
                     written = zxid;
                     seen = zxid;
                     if let Call::Write { key, .. } = op.call
-                        && matches!(op.answer, Answer::Written { .. })
+                        && matches!(op.response, Response::Written { .. })
                     {
                         of_key.insert(key, zxid);
                     }
                 }
                 (
                     Call::Read { key, .. },
-                    Answer::Value {
+                    Response::Value {
                         mzxid,
                         seen: header,
                         ..
@@ -455,7 +467,7 @@ fn additions_stay(history: &[Operation], last: &Final, found: &mut Found) {
             continue;
         };
         requested.insert(value);
-        let Answer::Added { zxid, number } = op.answer else {
+        let Response::Added { zxid, number } = op.response else {
             continue;
         };
         numbers.insert(zxid, number);

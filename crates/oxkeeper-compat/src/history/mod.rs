@@ -34,7 +34,7 @@ pub enum Call {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Answer {
+pub enum Response {
     /// `version` is the node's after the write.
     Written {
         zxid: i64,
@@ -65,9 +65,9 @@ pub struct Operation {
     /// The session's number. A client's replacement session has a new one.
     pub session: u64,
     pub call: Call,
-    pub answer: Answer,
+    pub response: Response,
     pub start: Moment,
-    /// For [`Answer::Unknown`], when the client gave up.
+    /// For [`Response::Unknown`], when the client gave up.
     pub end: Moment,
 }
 

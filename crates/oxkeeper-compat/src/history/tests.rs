@@ -2,11 +2,11 @@
 
 use super::*;
 
-fn op(session: u64, start: Moment, end: Moment, call: Call, answer: Answer) -> Operation {
+fn op(session: u64, start: Moment, end: Moment, call: Call, response: Response) -> Operation {
     Operation {
         session,
         call,
-        answer,
+        response,
         start,
         end,
     }
@@ -25,7 +25,13 @@ fn write(
         value,
         expected: -1,
     };
-    op(session, start, end, call, Answer::Written { zxid, version })
+    op(
+        session,
+        start,
+        end,
+        call,
+        Response::Written { zxid, version },
+    )
 }
 
 fn unknown(session: u64, start: Moment, value: Value) -> Operation {
@@ -38,11 +44,11 @@ fn unknown(session: u64, start: Moment, value: Value) -> Operation {
             value,
             expected: -1,
         },
-        Answer::Unknown,
+        Response::Unknown,
     )
 }
 
-fn conditional(start: Moment, expected: i32, answer: Answer) -> Operation {
+fn conditional(start: Moment, expected: i32, response: Response) -> Operation {
     op(
         9,
         start,
@@ -52,7 +58,7 @@ fn conditional(start: Moment, expected: i32, answer: Answer) -> Operation {
             value: 900 + start,
             expected,
         },
-        answer,
+        response,
     )
 }
 
@@ -65,13 +71,13 @@ fn read(
     version: i32,
     mzxid: i64,
 ) -> Operation {
-    let answer = Answer::Value {
+    let response = Response::Value {
         value,
         version,
         mzxid,
         seen: mzxid.max(1),
     };
-    op(session, start, end, Call::Read { key: 0, synced }, answer)
+    op(session, start, end, Call::Read { key: 0, synced }, response)
 }
 
 fn ends(value: Value, version: i32, mzxid: i64) -> Final {
@@ -87,7 +93,7 @@ fn add(start: Moment, value: Value, zxid: i64, number: u64) -> Operation {
         start,
         start + 1,
         Call::Add { value },
-        Answer::Added { zxid, number },
+        Response::Added { zxid, number },
     )
 }
 
@@ -115,12 +121,12 @@ fn a_correct_history_passes() {
         conditional(
             30,
             2,
-            Answer::Written {
+            Response::Written {
                 zxid: 4,
                 version: 3,
             },
         ),
-        conditional(40, 2, Answer::Refused { zxid: 5 }),
+        conditional(40, 2, Response::Refused { zxid: 5 }),
         write(1, 50, 60, 4, 6, 4),
     ];
     good(&history, &ends(4, 4, 6));
@@ -210,7 +216,7 @@ fn a_read_that_falls_behind_another_clients_read_is_found() {
                 value: 2,
                 expected: -1,
             },
-            Answer::Written {
+            Response::Written {
                 zxid: 3,
                 version: 2,
             },
@@ -258,7 +264,7 @@ fn conditional_writes_are_held_to_their_version() {
         conditional(
             20,
             0,
-            Answer::Written {
+            Response::Written {
                 zxid: 3,
                 version: 2,
             },
@@ -271,7 +277,7 @@ fn conditional_writes_are_held_to_their_version() {
     );
     let refused = [
         write(1, 0, 10, 1, 2, 1),
-        conditional(20, 1, Answer::Refused { zxid: 3 }),
+        conditional(20, 1, Response::Refused { zxid: 3 }),
         write(1, 30, 40, 2, 4, 2),
     ];
     bad(

@@ -89,7 +89,7 @@ fn main() -> io::Result<()> {
                     else {
                         return None;
                     };
-                    answer(greeted, body, output);
+                    respond(greeted, body, output);
                     position = leader.as_mut().map(|leader| leader.append(body));
                     Some(consumed)
                 });
@@ -173,7 +173,7 @@ impl Connection {
     }
 }
 
-fn answer(greeted: &mut bool, request: &[u8], out: &mut Vec<u8>) {
+fn respond(greeted: &mut bool, request: &[u8], out: &mut Vec<u8>) {
     frame::append(out, |out| {
         if !std::mem::replace(greeted, true) {
             out.extend_from_slice(&0i32.to_be_bytes());

@@ -6,14 +6,14 @@
 //! of faults, and [`contenders`] a lock under faults.
 
 mod contenders;
-pub(super) mod line;
+pub(super) mod link;
 mod operations;
 mod outages;
 mod watches;
 
-use super::{Ensemble, EnsembleError, Layout, PATIENCE};
+use super::{Ensemble, EnsembleError, Layout, TIMEOUT};
 use crate::servers::ServerKind;
-use line::Line;
+use link::Link;
 use oxkeeper_client::{Builder, Client, ClientError, SessionId, SessionState, StateStream};
 use std::fmt::{Debug, Display};
 use std::future::Future;
@@ -68,10 +68,13 @@ pub(super) fn expect_eq<T: PartialEq + Debug>(
 }
 
 /// Awaits `future` with a generous timeout.
-pub(super) async fn soon<T>(what: &str, future: impl Future<Output = T>) -> Result<T, Failure> {
-    timeout(PATIENCE, future)
+pub(super) async fn with_timeout<T>(
+    what: &str,
+    future: impl Future<Output = T>,
+) -> Result<T, Failure> {
+    timeout(TIMEOUT, future)
         .await
-        .map_err(|_| Failure(format!("no {what} within {} s", PATIENCE.as_secs())))
+        .map_err(|_| Failure(format!("no {what} within {} s", TIMEOUT.as_secs())))
 }
 
 /// Polls until the condition holds.
@@ -79,7 +82,7 @@ pub(super) async fn eventually<F: Future<Output = bool>>(
     what: &str,
     mut condition: impl FnMut() -> F,
 ) -> Result<(), Failure> {
-    soon(what, async {
+    with_timeout(what, async {
         while !condition().await {
             sleep(PAUSE).await;
         }
@@ -88,7 +91,7 @@ pub(super) async fn eventually<F: Future<Output = bool>>(
 }
 
 async fn until(states: &mut StateStream, state: SessionState) -> Result<(), Failure> {
-    soon(&format!("state {state:?}"), async {
+    with_timeout(&format!("state {state:?}"), async {
         while let Some(next) = states.next().await {
             if next == state {
                 return Ok(());
@@ -101,29 +104,29 @@ async fn until(states: &mut StateStream, state: SessionState) -> Result<(), Fail
     .await?
 }
 
-pub(super) fn builder(line: &Line, session: Duration) -> Builder {
+pub(super) fn builder(link: &Link, session: Duration) -> Builder {
     let builder = Client::builder()
         .session_timeout(session)
-        .transport(line.clone());
-    builder.connect_timeout(PATIENCE).request_timeout(PATIENCE)
+        .transport(link.clone());
+    builder.connect_timeout(TIMEOUT).request_timeout(TIMEOUT)
 }
 
 /// Three servers and how clients reach them.
-struct World {
+struct Fixture {
     ensemble: Ensemble,
     hosts: String,
 }
 
-impl World {
-    fn of(ensemble: Ensemble) -> World {
-        World {
+impl Fixture {
+    fn of(ensemble: Ensemble) -> Fixture {
+        Fixture {
             hosts: ensemble.hosts(),
             ensemble,
         }
     }
 
-    async fn client(&self, line: &Line) -> Result<Client, Failure> {
-        Ok(builder(line, SESSION).connect(&self.hosts).await?)
+    async fn client(&self, link: &Link) -> Result<Client, Failure> {
+        Ok(builder(link, SESSION).connect(&self.hosts).await?)
     }
 
     /// The server that holds a session.
@@ -143,7 +146,7 @@ impl World {
     /// Polls until a server holds the session, which may be moving.
     async fn find_holder(&self, session: SessionId) -> Result<u8, Failure> {
         let since = Instant::now();
-        while since.elapsed() < PATIENCE {
+        while since.elapsed() < TIMEOUT {
             if let Some(id) = self.holder(session) {
                 return Ok(id);
             }
@@ -153,7 +156,7 @@ impl World {
         Err(Failure(format!("no server holds session {session}")))
     }
 
-    async fn everybody_serves(&mut self) -> Result<(), Failure> {
+    async fn restore_servers(&mut self) -> Result<(), Failure> {
         for member in self
             .ensemble
             .members
@@ -177,7 +180,7 @@ pub fn run(
         .enable_all()
         .build();
     let runtime = runtime.expect("the system can start two threads");
-    let mut world = World::of(Ensemble::start(&Layout::of(vec![
+    let mut fixture = Fixture::of(Ensemble::start(&Layout::of(vec![
         (kind.clone(), false);
         3
     ]))?);
@@ -185,10 +188,10 @@ pub fn run(
     macro_rules! stages {
         ($($name:literal $stage:path),* $(,)?) => {$(
             let verdict = runtime.block_on(async {
-                world.everybody_serves().await?;
-                $stage(&mut world).await
+                fixture.restore_servers().await?;
+                $stage(&mut fixture).await
             });
-            report($name, verdict.map_err(|Failure(why)| format!("{why}\n{}", world.ensemble.state())));
+            report($name, verdict.map_err(|Failure(reason)| format!("{reason}\n{}", fixture.ensemble.state())));
         )*};
     }
 

@@ -1,7 +1,7 @@
 //! Every operation of the protocol, and the order in which requests are sent.
 
-use super::line::Line;
-use super::{Failure, Verdict, World, expect, expect_eq};
+use super::link::Link;
+use super::{Failure, Fixture, Verdict, expect, expect_eq};
 use oxkeeper_client::{
     Acl, Client, ClientError, CreateMode, ErrorCode, Id, MultiResult, NodeOptions, Perms,
     ReadAnswer,
@@ -11,10 +11,10 @@ use std::time::Duration;
 /// Requests in flight at once.
 const REQUESTS: i32 = 500;
 
-pub(crate) async fn all_of_them(world: &mut World) -> Verdict {
-    let line = Line::new();
-    let other = world.client(&Line::new()).await?;
-    let root = world.client(&line).await?;
+pub(crate) async fn all_of_them(fixture: &mut Fixture) -> Verdict {
+    let link = Link::new();
+    let other = fixture.client(&Link::new()).await?;
+    let root = fixture.client(&link).await?;
     root.create("/operations", "", CreateMode::Persistent)
         .await?;
 
@@ -183,7 +183,7 @@ async fn transactions(client: &Client) -> Result<(), Failure> {
         }
     }
 
-    let answers = client
+    let responses = client
         .multi_read()
         .get("/t")
         .children("/t")
@@ -191,16 +191,16 @@ async fn transactions(client: &Client) -> Result<(), Failure> {
         .fetch()
         .await?;
     expect(
-        matches!(&answers[0], ReadAnswer::Data(data, _) if data == b"2"),
-        format_args!("{answers:?}"),
+        matches!(&responses[0], ReadAnswer::Data(data, _) if data == b"2"),
+        format_args!("{responses:?}"),
     )?;
     expect(
-        matches!(&answers[1], ReadAnswer::Children(names) if names.is_empty()),
-        format_args!("{answers:?}"),
+        matches!(&responses[1], ReadAnswer::Children(names) if names.is_empty()),
+        format_args!("{responses:?}"),
     )?;
     expect_eq(
         "absent",
-        &answers[2],
+        &responses[2],
         &ReadAnswer::Error(ErrorCode::NoNode.number()),
     )
 }
@@ -221,8 +221,8 @@ async fn of_the_ensemble(client: &Client) -> Result<(), Failure> {
     expect(refused.is(ErrorCode::ReconfigDisabled), refused)
 }
 
-pub(crate) async fn order_of_calls(world: &mut World) -> Verdict {
-    let client = world.client(&Line::new()).await?;
+pub(crate) async fn order_of_calls(fixture: &mut Fixture) -> Verdict {
+    let client = fixture.client(&Link::new()).await?;
     client.create("/order", "", CreateMode::Persistent).await?;
 
     // Each succeeds only if the previous one has.

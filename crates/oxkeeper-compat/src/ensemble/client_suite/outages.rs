@@ -1,10 +1,10 @@
 //! A client's view of killed and paused servers, cut connections and session expiry.
 
-use super::line::Line;
+use super::link::Link;
 use super::{Ensemble, EnsembleError, Layout, ServerKind};
 use super::{
-    Failure, SESSION, SHORT_SESSION, Verdict, World, builder, eventually, expect, expect_eq, soon,
-    until,
+    Failure, Fixture, SESSION, SHORT_SESSION, Verdict, builder, eventually, expect, expect_eq,
+    until, with_timeout,
 };
 use oxkeeper_client::{Client, ClientError, CreateMode, ErrorCode, SessionState, retry};
 use std::collections::BTreeSet;
@@ -75,10 +75,10 @@ async fn read(client: Client, end: Arc<AtomicBool>) -> Result<usize, Failure> {
     Ok(reads)
 }
 
-pub(crate) async fn moves(world: &mut World) -> Verdict {
-    let line = Line::new();
-    let writer = world.client(&line).await?;
-    let reader = world.client(&line).await?;
+pub(crate) async fn moves(fixture: &mut Fixture) -> Verdict {
+    let link = Link::new();
+    let writer = fixture.client(&link).await?;
+    let reader = fixture.client(&link).await?;
     writer.create("/moves", "", CreateMode::Persistent).await?;
     reader.sync("/").await?;
     let sessions = (writer.session(), reader.session());
@@ -96,16 +96,16 @@ pub(crate) async fn moves(world: &mut World) -> Verdict {
         })
         .await?;
 
-        let holder = world.find_holder(sessions.0).await?;
+        let holder = fixture.find_holder(sessions.0).await?;
         match round % 3 {
-            0 => world.ensemble.member(holder).kill(),
-            1 => world.ensemble.member(holder).pause(),
-            _ => line.cut(),
+            0 => fixture.ensemble.member(holder).kill(),
+            1 => fixture.ensemble.member(holder).pause(),
+            _ => link.cut(),
         }
         faults += 1;
         if round % 3 == 2 {
             tokio::time::sleep(Duration::from_millis(200)).await;
-            line.mend();
+            link.restore();
         }
 
         let before = progress.load(Ordering::SeqCst);
@@ -113,14 +113,14 @@ pub(crate) async fn moves(world: &mut World) -> Verdict {
             progress.load(Ordering::SeqCst) >= before + WRITES_BETWEEN
         })
         .await?;
-        world.everybody_serves().await?;
+        fixture.restore_servers().await?;
     }
 
     end.store(true, Ordering::SeqCst);
-    let written = soon("end of writing", writing)
+    let written = with_timeout("end of writing", writing)
         .await?
         .map_err(|error| Failure(error.to_string()))??;
-    let reads = soon("end of reading", reading)
+    let reads = with_timeout("end of reading", reading)
         .await?
         .map_err(|error| Failure(error.to_string()))??;
 
@@ -153,10 +153,12 @@ pub(crate) async fn moves(world: &mut World) -> Verdict {
     ))
 }
 
-pub(crate) async fn expiry(world: &mut World) -> Verdict {
-    let line = Line::new();
-    let other = world.client(&Line::new()).await?;
-    let client = builder(&line, SHORT_SESSION).connect(&world.hosts).await?;
+pub(crate) async fn expiry(fixture: &mut Fixture) -> Verdict {
+    let link = Link::new();
+    let other = fixture.client(&Link::new()).await?;
+    let client = builder(&link, SHORT_SESSION)
+        .connect(&fixture.hosts)
+        .await?;
     let (path, _) = client
         .create("/expiry-", "", CreateMode::EphemeralSequential)
         .await?;
@@ -164,7 +166,7 @@ pub(crate) async fn expiry(world: &mut World) -> Verdict {
     let mut stream = client.watch("/").recursive().await?;
     let mut states = client.state();
 
-    line.cut();
+    link.cut();
     until(&mut states, SessionState::Disconnected).await?;
     let certain = client.lives_until().ok_or(Failure(
         "a session that has not ended lives until some time".into(),
@@ -178,9 +180,13 @@ pub(crate) async fn expiry(world: &mut World) -> Verdict {
         "the session ended before the time until which the client counted on it",
     )?;
 
-    line.mend();
+    link.restore();
     until(&mut states, SessionState::Expired).await?;
-    expect_eq("end of the states", soon("end", states.next()).await?, None)?;
+    expect_eq(
+        "end of the states",
+        with_timeout("end", states.next()).await?,
+        None,
+    )?;
     let refused = client.get("/").await.unwrap_err();
     expect(
         matches!(refused, ClientError::SessionExpired { .. }),
@@ -188,31 +194,34 @@ pub(crate) async fn expiry(world: &mut World) -> Verdict {
     )?;
 
     // The watch misses what happened while the client was disconnected, but reports the expiry.
-    let told = soon("end of the watch", watch).await?;
+    let notified = with_timeout("end of the watch", watch).await?;
     expect(
-        matches!(told, Err(ClientError::SessionExpired { .. })),
-        format_args!("{told:?}"),
+        matches!(notified, Err(ClientError::SessionExpired { .. })),
+        format_args!("{notified:?}"),
     )?;
-    while soon("end of the stream", stream.next()).await?.is_some() {}
+    while with_timeout("end of the stream", stream.next())
+        .await?
+        .is_some()
+    {}
 
     other.close().await?;
     Ok("its node is gone; states, requests, a watch and a stream tell of the end".into())
 }
 
-pub(crate) async fn resumption(world: &mut World) -> Verdict {
-    let line = Line::new();
-    let other = Line::new();
-    let first = world.client(&line).await?;
+pub(crate) async fn resumption(fixture: &mut Fixture) -> Verdict {
+    let link = Link::new();
+    let other = Link::new();
+    let first = fixture.client(&link).await?;
     let (path, _) = first
         .create("/resumption-", "", CreateMode::EphemeralSequential)
         .await?;
     let session = first.session();
     let password = first.password();
 
-    line.cut();
+    link.cut();
     let second = builder(&other, SESSION)
         .resume(session, password)
-        .connect(&world.hosts)
+        .connect(&fixture.hosts)
         .await?;
     expect_eq("session", second.session(), session)?;
     let stat = second.exists(&path).await?;
@@ -224,7 +233,7 @@ pub(crate) async fn resumption(world: &mut World) -> Verdict {
 
     let wrong = builder(&other, SESSION)
         .resume(session, [9; 16])
-        .connect(&world.hosts)
+        .connect(&fixture.hosts)
         .await;
     expect(
         matches!(wrong, Err(ClientError::SessionExpired { .. })),
@@ -236,19 +245,19 @@ pub(crate) async fn resumption(world: &mut World) -> Verdict {
     Ok("another client went on with the session and its node; a wrong password is refused".into())
 }
 
-pub(crate) async fn deadlines(world: &mut World) -> Verdict {
-    let client = world.client(&Line::new()).await?;
+pub(crate) async fn deadlines(fixture: &mut Fixture) -> Verdict {
+    let client = fixture.client(&Link::new()).await?;
     client
         .create("/deadlines", "", CreateMode::Persistent)
         .await?;
 
     let mut states = client.state();
     for id in [1, 2, 3] {
-        world.ensemble.member(id).kill();
+        fixture.ensemble.member(id).kill();
     }
     until(&mut states, SessionState::Disconnected).await?;
 
-    let asked = Instant::now();
+    let started = Instant::now();
     let late = client
         .set("/deadlines", "late", -1)
         .timeout(Duration::from_millis(300))
@@ -259,15 +268,17 @@ pub(crate) async fn deadlines(world: &mut World) -> Verdict {
         format_args!("{late}"),
     )?;
     expect(
-        !late.may_have_happened() && asked.elapsed() >= Duration::from_millis(300),
+        !late.may_have_happened() && started.elapsed() >= Duration::from_millis(300),
         late,
     )?;
 
     let waiting = client.set("/deadlines", "patient", -1);
-    world.everybody_serves().await?;
+    fixture.restore_servers().await?;
     expect_eq(
         "version",
-        soon("the write that waited", waiting).await??.version,
+        with_timeout("the write that waited", waiting)
+            .await??
+            .version,
         1,
     )?;
 
@@ -300,11 +311,13 @@ fn with_read_only_mode(kind: ServerKind) -> Result<Ensemble, EnsembleError> {
 
 /// Servers without a quorum create read-only local sessions and refuse global ones (ZooKeeper's
 /// `ReadOnlyZooKeeperServer.validateSession`), so a client with a global session waits.
-pub(crate) async fn read_only(world: &mut World) -> Verdict {
-    let mut world = World::of(with_read_only_mode(world.ensemble.members[0].kind.clone())?);
-    let of_the_quorum = builder(&Line::new(), Duration::from_secs(60))
+pub(crate) async fn read_only(fixture: &mut Fixture) -> Verdict {
+    let mut fixture = Fixture::of(with_read_only_mode(
+        fixture.ensemble.members[0].kind.clone(),
+    )?);
+    let of_the_quorum = builder(&Link::new(), Duration::from_secs(60))
         .read_only()
-        .connect(&world.hosts)
+        .connect(&fixture.hosts)
         .await?;
     let (path, _) = of_the_quorum
         .create("/read-only-", "1", CreateMode::EphemeralSequential)
@@ -312,20 +325,20 @@ pub(crate) async fn read_only(world: &mut World) -> Verdict {
     let session = of_the_quorum.session();
 
     // The surviving server must have the node.
-    world.ensemble.wait_level()?;
-    for member in &mut world.ensemble.members[1..] {
+    fixture.ensemble.wait_caught_up()?;
+    for member in &mut fixture.ensemble.members[1..] {
         member.kill();
     }
     // Until it notices the loss, it would create a local session that ends with its role.
-    let survivor = &world.ensemble.members[0];
+    let survivor = &fixture.ensemble.members[0];
     eventually("server without a quorum", async || {
         survivor.word("isro").as_deref() == Some("ro")
     })
     .await?;
 
-    let client = builder(&Line::new(), SESSION)
+    let client = builder(&Link::new(), SESSION)
         .read_only()
-        .connect(&world.hosts)
+        .connect(&fixture.hosts)
         .await?;
     let mut states = client.state();
     until(&mut states, SessionState::ConnectedReadOnly).await?;
@@ -336,10 +349,10 @@ pub(crate) async fn read_only(world: &mut World) -> Verdict {
         refused,
     )?;
 
-    world.everybody_serves().await?;
+    fixture.restore_servers().await?;
     until(&mut states, SessionState::Connected).await?;
     retry(|| client.set(&path, "2", -1)).await?;
-    let stat = soon(
+    let stat = with_timeout(
         "the quorum's session",
         retry(|| of_the_quorum.exists(&path)),
     )

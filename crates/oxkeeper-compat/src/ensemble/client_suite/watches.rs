@@ -1,7 +1,7 @@
 //! One-shot watches and watch streams, including across lost connections.
 
-use super::line::Line;
-use super::{Failure, Verdict, World, eventually, expect, expect_eq, soon, until};
+use super::link::Link;
+use super::{Failure, Fixture, Verdict, eventually, expect, expect_eq, until, with_timeout};
 use oxkeeper_client::{Client, CreateMode, EventType, SessionState, WatchStream, Watched, retry};
 use std::collections::BTreeMap;
 
@@ -18,16 +18,16 @@ const CUTS: usize = 4;
 /// Nodes under the stream whose connection is cut.
 const NODES: usize = 20;
 
-pub(crate) async fn once(world: &mut World) -> Verdict {
-    let client = world.client(&Line::new()).await?;
-    let other = world.client(&Line::new()).await?;
+pub(crate) async fn once(fixture: &mut Fixture) -> Verdict {
+    let client = fixture.client(&Link::new()).await?;
+    let other = fixture.client(&Link::new()).await?;
     client.create("/once", "", CreateMode::Persistent).await?;
 
     let (_, created) = client.exists_and_watch("/once/a").await?;
     let (_, listed) = client.children_and_watch("/once").await?;
     other.create("/once/a", "", CreateMode::Persistent).await?;
-    let event = soon("creation", created).await??;
-    let list = soon("list", listed).await??;
+    let event = with_timeout("creation", created).await??;
+    let list = with_timeout("list", listed).await??;
     expect_eq(
         "creation",
         (event.kind, event.path.as_str()),
@@ -41,7 +41,7 @@ pub(crate) async fn once(world: &mut World) -> Verdict {
 
     let (_, changed) = client.get_and_watch("/once/a").await?;
     other.set("/once/a", "1", -1).await?;
-    let change = soon("change", changed).await??;
+    let change = with_timeout("change", changed).await??;
     expect_eq(
         "change",
         (change.kind, change.path.as_str()),
@@ -52,7 +52,7 @@ pub(crate) async fn once(world: &mut World) -> Verdict {
     other.delete_all("/once").await?;
     expect_eq(
         "end",
-        soon("end", deleted).await??.kind,
+        with_timeout("end", deleted).await??.kind,
         EventType::NodeDeleted,
     )?;
 
@@ -68,7 +68,7 @@ async fn next_events(
 ) -> Result<Vec<(EventType, String)>, Failure> {
     let mut events = Vec::new();
     while events.len() < count {
-        match soon("event", stream.next()).await? {
+        match with_timeout("event", stream.next()).await? {
             Some(Watched::Event(event)) => events.push((event.kind, event.path)),
             other => return Err(Failure(format!("{other:?} behind {events:?}"))),
         }
@@ -76,10 +76,10 @@ async fn next_events(
     Ok(events)
 }
 
-pub(crate) async fn streams(world: &mut World) -> Verdict {
+pub(crate) async fn streams(fixture: &mut Fixture) -> Verdict {
     use EventType::*;
-    let root = world.client(&Line::new()).await?;
-    let other = world.client(&Line::new()).await?;
+    let root = fixture.client(&Link::new()).await?;
+    let other = fixture.client(&Link::new()).await?;
     root.create("/streams", "", CreateMode::Persistent).await?;
     let client = root.at("/streams")?;
     let mut node = client.watch("/a").await?;
@@ -112,7 +112,7 @@ pub(crate) async fn streams(world: &mut World) -> Verdict {
             (NodeDeleted, "/a"),
         ]),
     )?;
-    let due = [
+    let expected = [
         NodeCreated,
         NodeChildrenChanged,
         NodeDataChanged,
@@ -120,8 +120,12 @@ pub(crate) async fn streams(world: &mut World) -> Verdict {
         NodeDeleted,
     ]
     .map(|kind| (kind, "/a"));
-    expect_eq("children", next_events(&mut children, 5).await?, of(&due))?;
-    let due = [
+    expect_eq(
+        "children",
+        next_events(&mut children, 5).await?,
+        of(&expected),
+    )?;
+    let expected = [
         (NodeCreated, "/a"),
         (NodeCreated, "/a/b"),
         (NodeDataChanged, "/a/b"),
@@ -129,14 +133,18 @@ pub(crate) async fn streams(world: &mut World) -> Verdict {
         (NodeDeleted, "/a/b"),
         (NodeDeleted, "/a"),
     ];
-    expect_eq("recursive", next_events(&mut below, 6).await?, of(&due))?;
+    expect_eq(
+        "recursive",
+        next_events(&mut below, 6).await?,
+        of(&expected),
+    )?;
 
     drop((node, children, below));
     client.sync("/").await?;
     let id = format!("0x{:x}", root.session().0);
-    let holder = world.find_holder(root.session()).await?;
+    let holder = fixture.find_holder(root.session()).await?;
     let watches = || {
-        world.ensemble.members[usize::from(holder) - 1]
+        fixture.ensemble.members[usize::from(holder) - 1]
             .word("wchc")
             .unwrap_or_default()
     };
@@ -182,10 +190,10 @@ async fn follow(
     }
 }
 
-pub(crate) async fn over_cuts(world: &mut World) -> Verdict {
-    let line = Line::new();
-    let other = world.client(&Line::new()).await?;
-    let client = world.client(&line).await?;
+pub(crate) async fn over_cuts(fixture: &mut Fixture) -> Verdict {
+    let link = Link::new();
+    let other = fixture.client(&Link::new()).await?;
+    let client = fixture.client(&link).await?;
     other.create("/cuts", "", CreateMode::Persistent).await?;
     for n in 0..NODES {
         other
@@ -202,14 +210,14 @@ pub(crate) async fn over_cuts(world: &mut World) -> Verdict {
     for cut in 0..CUTS {
         for n in 0..NODES {
             if n == NODES / 2 {
-                line.cut();
+                link.cut();
                 until(&mut states, SessionState::Disconnected).await?;
             }
             other
                 .set(&format!("/cuts/{n}"), format!("{cut}"), -1)
                 .await?;
         }
-        line.mend();
+        link.restore();
         until(&mut states, SessionState::Connected).await?;
     }
 
@@ -225,7 +233,7 @@ pub(crate) async fn over_cuts(world: &mut World) -> Verdict {
     eventually("complete knowledge behind the gaps", async || knows_all()).await?;
 
     client.close().await?;
-    soon("end of the stream", following)
+    with_timeout("end of the stream", following)
         .await?
         .map_err(|error| Failure(error.to_string()))?;
     other.delete_all("/cuts").await?;
@@ -236,29 +244,29 @@ pub(crate) async fn over_cuts(world: &mut World) -> Verdict {
     ))
 }
 
-pub(crate) async fn many(world: &mut World) -> Verdict {
-    let client = world.client(&Line::new()).await?;
-    let other = world.client(&Line::new()).await?;
+pub(crate) async fn many(fixture: &mut Fixture) -> Verdict {
+    let client = fixture.client(&Link::new()).await?;
+    let other = fixture.client(&Link::new()).await?;
     other.create("/many", "", CreateMode::Persistent).await?;
 
     let mut watches = BTreeMap::new();
     let names: Vec<usize> = (0..MANY).collect();
     for some in names.chunks(DEPTH) {
-        let asked: Vec<_> = some
+        let requests: Vec<_> = some
             .iter()
             .map(|n| (*n, client.exists_and_watch(&format!("/many/{n}"))))
             .collect();
-        for (n, request) in asked {
+        for (n, request) in requests {
             watches.insert(n, request.await?.1);
         }
     }
 
     let mut states = client.state();
-    let holder = world.find_holder(client.session()).await?;
-    world.ensemble.member(holder).kill();
+    let holder = fixture.find_holder(client.session()).await?;
+    fixture.ensemble.member(holder).kill();
     until(&mut states, SessionState::Disconnected).await?;
     until(&mut states, SessionState::Connected).await?;
-    world.everybody_serves().await?;
+    fixture.restore_servers().await?;
 
     for n in (0..MANY).step_by(SAMPLE) {
         let path = format!("/many/{n}");
@@ -269,7 +277,7 @@ pub(crate) async fn many(world: &mut World) -> Verdict {
         }
 
         let watch = watches.remove(&n).expect("every one is watched");
-        let event = soon("event", watch).await??;
+        let event = with_timeout("event", watch).await??;
         expect(
             event.path == path && event.kind == EventType::NodeCreated,
             format_args!("{event:?} for {path}"),

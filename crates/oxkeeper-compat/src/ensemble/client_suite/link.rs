@@ -11,13 +11,13 @@ const PIPE_BYTES: usize = 64 << 10;
 
 /// Clones are cut together.
 #[derive(Clone, Debug)]
-pub(crate) struct Line {
+pub(crate) struct Link {
     is_cut: watch::Sender<bool>,
 }
 
-impl Line {
-    pub(crate) fn new() -> Line {
-        Line {
+impl Link {
+    pub(crate) fn new() -> Link {
+        Link {
             is_cut: watch::Sender::new(false),
         }
     }
@@ -27,12 +27,12 @@ impl Line {
         self.is_cut.send_replace(true);
     }
 
-    pub(crate) fn mend(&self) {
+    pub(crate) fn restore(&self) {
         self.is_cut.send_replace(false);
     }
 }
 
-impl Transport for Line {
+impl Transport for Link {
     fn connect<'a>(&'a self, host: &'a str, port: u16) -> Connecting<'a> {
         Box::pin(async move {
             let mut cut = self.is_cut.subscribe();

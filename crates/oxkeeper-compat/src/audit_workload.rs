@@ -11,12 +11,12 @@ use oxkeeper_proto::client::{
 };
 use oxkeeper_types::acl::open_acl;
 
-/// Apache ZooKeeper 3.9.6's audit log for [`play`], normalised by [`neutral`].
+/// Apache ZooKeeper 3.9.6's audit log for [`run`], normalised by [`normalise`].
 pub const RECORDED: &str = include_str!("../golden/audit-3.9.6.txt");
 
 /// Runs the workload on a fresh server with `extendedTypesEnabled`. Returns the session IDs in
 /// creation order.
-pub fn play(server: &str) -> Vec<String> {
+pub fn run(server: &str) -> Vec<String> {
     let first = Client::connect(server, Options::default()).unwrap_or_else(|e| panic!("{e}"));
     let mut sessions = vec![first.session().to_string()];
     creates(&first);
@@ -156,7 +156,7 @@ fn multis(client: &Client) {
 
 /// Removes timestamps, numbers the sessions and replaces the system user with `OS`. It also sorts a
 /// client's identities and the deletions of a closed session, whose order is unspecified.
-pub fn neutral(log: &str, sessions: &[String], os_user: &str) -> String {
+pub fn normalise(log: &str, sessions: &[String], os_user: &str) -> String {
     let mut lines: Vec<String> = Vec::new();
     for line in log.lines() {
         let (time, rest) = line.split_at(line.len().min("2026-12-31 23:59:59,999 ".len()));

@@ -56,7 +56,7 @@ struct Known {
 }
 
 /// One server's side of a program: its connections and sessions.
-pub struct Player {
+pub struct Executor {
     pub(crate) address: SocketAddr,
     slots: Vec<Option<Open>>,
     known: HashMap<u32, Known>,
@@ -65,21 +65,21 @@ pub struct Player {
     unforeseen: u32,
     /// Whether to run the steps on which the servers differ intentionally, which random programs
     /// skip.
-    pub play_departures: bool,
-    /// Whether a malformed write consumes no zxid on this server; see [`Player::fill`].
+    pub runs_departures: bool,
+    /// Whether a malformed write consumes no zxid on this server; see [`Executor::fill`].
     repeats_zxids: bool,
 }
 
-impl Player {
+impl Executor {
     /// `is_reference`: the server is ZooKeeper's.
-    pub fn new(address: SocketAddr, is_reference: bool) -> Player {
-        Player {
+    pub fn new(address: SocketAddr, is_reference: bool) -> Executor {
+        Executor {
             address,
             slots: Vec::new(),
             known: HashMap::new(),
             names: Names::default(),
             unforeseen: 0,
-            play_departures: false,
+            runs_departures: false,
             repeats_zxids: is_reference,
         }
     }
@@ -90,13 +90,13 @@ impl Player {
     }
 
     /// Sessions are stored in the files, so they are swapped with them.
-    pub fn swap_sessions(&mut self, other: &mut Player) {
+    pub fn swap_sessions(&mut self, other: &mut Executor) {
         std::mem::swap(&mut self.known, &mut other.known);
         std::mem::swap(&mut self.names, &mut other.names);
     }
 
     /// Runs one step and returns everything received, one line each.
-    pub fn play(&mut self, step: &Step) -> Vec<String> {
+    pub fn execute(&mut self, step: &Step) -> Vec<String> {
         let mut lines = Vec::new();
         match step {
             Step::Open {
@@ -181,7 +181,7 @@ impl Player {
                     return;
                 };
                 let live = self.slots.iter().flatten().any(|open| open.identity == of);
-                if live && !right_password && !self.play_departures {
+                if live && !right_password && !self.runs_departures {
                     // A departure: ZooKeeper closes the live connection, and Oxkeeper keeps it.
                     lines.push(format!(
                         "c{slot} wrong password for a live session: left out"
@@ -292,7 +292,7 @@ impl Player {
 
     /// Whether ZooKeeper responds to this with the previous transaction's zxid.
     fn repeats(&self, request: &Request) -> bool {
-        self.repeats_zxids && !self.play_departures && malformed::takes_no_zxid(request)
+        self.repeats_zxids && !self.runs_departures && malformed::takes_no_zxid(request)
     }
 
     /// A malformed write consumes a zxid on Oxkeeper but not on ZooKeeper (a departure). There, a
@@ -471,7 +471,7 @@ impl Player {
     }
 }
 
-impl Player {
+impl Executor {
     /// Reads the whole tree with the rights of the super user.
     fn dump(&mut self, lines: &mut Vec<String>) {
         const SLOT: usize = 0;

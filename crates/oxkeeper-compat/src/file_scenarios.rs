@@ -19,22 +19,22 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The snapshot from which a hundred creates cross the end of the 32-bit counter.
 const BEFORE_THE_END: Zxid = Zxid(0xffff_ffd0);
 
 /// The server that writes the files.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum By {
+pub enum WrittenBy {
     Release(&'static str),
     Candidate,
 }
 
-pub struct Story {
+pub struct Scenario {
     pub name: &'static str,
-    pub why: &'static str,
-    pub writers: &'static [By],
+    pub reason: &'static str,
+    pub writers: &'static [WrittenBy],
     /// Extra zoo.cfg lines for all servers.
     extra: &'static [&'static str],
     /// Changes to the directory before the script, and (`after`) to the files after it.
@@ -47,21 +47,21 @@ pub struct Story {
 
 type ScriptResult = Result<(), String>;
 
-const OLD_RELEASES: &[By] = &[
-    By::Release("3.4.14"),
-    By::Release("3.5.10"),
-    By::Release("3.6.4"),
-    By::Release("3.7.2"),
-    By::Release("3.8.4"),
-    By::Release("3.9.6"),
+const OLD_RELEASES: &[WrittenBy] = &[
+    WrittenBy::Release("3.4.14"),
+    WrittenBy::Release("3.5.10"),
+    WrittenBy::Release("3.6.4"),
+    WrittenBy::Release("3.7.2"),
+    WrittenBy::Release("3.8.4"),
+    WrittenBy::Release("3.9.6"),
 ];
 
 const NOTHING: fn(&Path) -> ScriptResult = |_| Ok(());
 
-pub const ALL: &[Story] = &[
-    Story {
+pub const ALL: &[Scenario] = &[
+    Scenario {
         name: "refused_writes_that_the_server_cannot_read",
-        why: "3.9 logs them under the zxid before, also as the first of a file",
+        reason: "3.9 logs them under the zxid before, also as the first of a file",
         writers: OLD_RELEASES,
         // A 3.4 server that stops early has no snapshot yet.
         extra: &["snapshot.trust.empty=true"],
@@ -70,26 +70,30 @@ pub const ALL: &[Story] = &[
         after: NOTHING,
         readers: &[],
     },
-    Story {
+    Scenario {
         name: "a_hundred_creates_across_the_end_of_the_counter",
-        why: "a server on its own counts on into the epoch's half",
-        writers: &[By::Release("3.4.14"), By::Release("3.9.6"), By::Candidate],
+        reason: "a server on its own counts on into the epoch's half",
+        writers: &[
+            WrittenBy::Release("3.4.14"),
+            WrittenBy::Release("3.9.6"),
+            WrittenBy::Candidate,
+        ],
         extra: &[],
         before: snapshot_before_the_end,
         script: hundred_creates,
         after: NOTHING,
         readers: &[],
     },
-    Story {
+    Scenario {
         name: "every_kind_of_write",
-        why: "each release has its own records",
+        reason: "each release has its own records",
         // A 3.4 server that stops early has no snapshot yet; a later scenario covers that.
         writers: &[
-            By::Release("3.5.10"),
-            By::Release("3.6.4"),
-            By::Release("3.7.2"),
-            By::Release("3.8.4"),
-            By::Release("3.9.6"),
+            WrittenBy::Release("3.5.10"),
+            WrittenBy::Release("3.6.4"),
+            WrittenBy::Release("3.7.2"),
+            WrittenBy::Release("3.8.4"),
+            WrittenBy::Release("3.9.6"),
         ],
         extra: &[],
         before: NOTHING,
@@ -97,10 +101,10 @@ pub const ALL: &[Story] = &[
         after: NOTHING,
         readers: &[],
     },
-    Story {
+    Scenario {
         name: "every_kind_of_write_without_digests_and_paths_of_closed_sessions",
-        why: "switches of 3.6 and later leave out what they log",
-        writers: &[By::Release("3.6.4"), By::Release("3.9.6")],
+        reason: "switches of 3.6 and later leave out what they log",
+        writers: &[WrittenBy::Release("3.6.4"), WrittenBy::Release("3.9.6")],
         extra: &[
             "digest.enabled=false",
             "closeSessionTxn.enabled=false",
@@ -111,40 +115,40 @@ pub const ALL: &[Story] = &[
         after: NOTHING,
         readers: &[],
     },
-    Story {
+    Scenario {
         name: "nodes_with_a_time_to_live_as_3_5_3_marked_them",
-        why: "the mark stands in the owner of the node",
-        writers: &[By::Release("3.5.10"), By::Release("3.9.6")],
+        reason: "the mark stands in the owner of the node",
+        writers: &[WrittenBy::Release("3.5.10"), WrittenBy::Release("3.9.6")],
         extra: &["emulate353TTLNodes=true"],
         before: NOTHING,
         script: every_write,
         after: NOTHING,
         readers: &[],
     },
-    Story {
+    Scenario {
         name: "a_log_without_its_snapshot",
-        why: "servers of 3.4 have none before their first",
-        writers: &[By::Release("3.4.14"), By::Release("3.9.6")],
+        reason: "servers of 3.4 have none before their first",
+        writers: &[WrittenBy::Release("3.4.14"), WrittenBy::Release("3.9.6")],
         extra: &["snapshot.trust.empty=true"],
         before: NOTHING,
         script: every_write,
         after: remove_snapshots,
         readers: &[],
     },
-    Story {
+    Scenario {
         name: "older_releases_read_what_we_leave",
-        why: "they ignore what stands behind what they expect",
-        writers: &[By::Candidate],
+        reason: "they ignore what stands behind what they expect",
+        writers: &[WrittenBy::Candidate],
         extra: &[],
         before: NOTHING,
         script: every_write,
         after: NOTHING,
         readers: &["3.6.4", "3.8.4"],
     },
-    Story {
+    Scenario {
         name: "transactions_that_stand_in_the_log_twice",
-        why: "followers before 3.9 log again what they are sent again",
-        writers: &[By::Release("3.8.4")],
+        reason: "followers before 3.9 log again what they are sent again",
+        writers: &[WrittenBy::Release("3.8.4")],
         extra: &[],
         before: NOTHING,
         script: hundred_creates,
@@ -154,18 +158,18 @@ pub const ALL: &[Story] = &[
 ];
 
 /// Runs the scenario on `writer`, then compares the trees that `reference` and `candidate` recover.
-pub fn play(
-    story: &Story,
-    writer: By,
+pub fn run(
+    scenario: &Scenario,
+    writer: WrittenBy,
     reference: &ServerKind,
     candidate: &ServerKind,
 ) -> Result<String, String> {
     let mut config = ServerConfig::default();
     config
         .extra
-        .extend(story.extra.iter().map(|line| line.to_string()));
+        .extend(scenario.extra.iter().map(|line| line.to_string()));
     let (kind, minor) = match writer {
-        By::Release(version) => {
+        WrittenBy::Release(version) => {
             let minor = version
                 .split('.')
                 .nth(1)
@@ -175,12 +179,12 @@ pub fn play(
                 minor.ok_or(format!("{version} is no release"))?,
             )
         }
-        By::Candidate => (candidate.clone(), 9),
+        WrittenBy::Candidate => (candidate.clone(), 9),
     };
 
     let mut server = Server::start(&kind, &config).map_err(|e| e.to_string())?;
     server.stop();
-    (story.before)(&server.data_dir())?;
+    (scenario.before)(&server.data_dir())?;
     server.restart(&kind, &config).map_err(|e| e.to_string())?;
 
     let mut runner = Runner {
@@ -192,17 +196,17 @@ pub fn play(
         open: None,
         xid: 0,
     };
-    (story.script)(&mut runner)
+    (scenario.script)(&mut runner)
         .map_err(|e| format!("{e}\n  the server's output: {}", runner.server.output()))?;
 
     let Runner { server, config, .. } = runner;
     let left = server.keep_files();
-    let result = (story.after)(&left.join("data"));
+    let result = (scenario.after)(&left.join("data"));
     let directories = Directories::copied_from(left).map_err(|e| e.to_string())?;
-    match result.and_then(|()| compare(story, &config, &directories, reference, candidate)) {
+    match result.and_then(|()| compare(scenario, &config, &directories, reference, candidate)) {
         Ok(nodes) => Ok(format!("{nodes} nodes")),
-        Err(why) => Err(format!(
-            "{why}\n  files as the kill left them: {}",
+        Err(reason) => Err(format!(
+            "{reason}\n  files as the kill left them: {}",
             directories.keep()
         )),
     }
@@ -210,7 +214,7 @@ pub fn play(
 
 /// Checks that all readers see the same tree, and returns its size.
 fn compare(
-    story: &Story,
+    scenario: &Scenario,
     config: &ServerConfig,
     directories: &Directories,
     reference: &ServerKind,
@@ -222,7 +226,7 @@ fn compare(
     let ours = read(candidate, &directories.other)?.tree;
 
     // Each release opens the files that the previous one left.
-    let others = story
+    let others = scenario
         .readers
         .iter()
         .map(|version| ServerKind::parse(&format!("java:{version}")));
@@ -253,7 +257,7 @@ impl Runner {
     fn connection(&mut self) -> Result<&mut Connection, String> {
         if self.open.is_none() {
             let mut connection =
-                Connection::open(self.server.address, PATIENCE).map_err(|e| e.to_string())?;
+                Connection::open(self.server.address, TIMEOUT).map_err(|e| e.to_string())?;
             let (session, password) = self.session.clone();
             let hello = Hello {
                 session,

@@ -1,7 +1,7 @@
 //! Performs every kind of write through one member and checks the result through another, for every
 //! pair. It covers watches, failed requests and session moves, and removes its nodes afterwards.
 
-use super::{Ensemble, EnsembleError, PATIENCE, during};
+use super::{Ensemble, EnsembleError, TIMEOUT, during};
 use crate::ensemble::Member;
 use crate::servers::ServerKind;
 use oxkeeper_client::blocking::{Client, Options};
@@ -14,7 +14,7 @@ use oxkeeper_proto::client::{
 use oxkeeper_types::acl::open_acl;
 use std::time::Instant;
 
-const TOP: &str = "/tour";
+const TOP: &str = "/visibility";
 const TTL_MS: i64 = 3_600_000;
 
 const MODES: [CreateMode; 7] = [
@@ -28,7 +28,7 @@ const MODES: [CreateMode; 7] = [
 ];
 
 /// Checks all ordered pairs of running members, and returns their number.
-pub fn tour(ensemble: &Ensemble) -> Result<usize, EnsembleError> {
+pub fn check_pairs(ensemble: &Ensemble) -> Result<usize, EnsembleError> {
     let running: Vec<&Member> = ensemble
         .members
         .iter()
@@ -37,15 +37,15 @@ pub fn tour(ensemble: &Ensemble) -> Result<usize, EnsembleError> {
     let first = connect(running[0])?;
     first
         .create(TOP, b"", CreateMode::Persistent)
-        .map_err(during("creating /tour"))?;
+        .map_err(during("creating /visibility"))?;
 
     let mut pairs = 0;
     for writer in &running {
         for reader in &running {
             let pair = Pair::open(writer, reader)?;
-            pair.go().map_err(|why| {
+            pair.go().map_err(|reason| {
                 EnsembleError::Wrong(format!(
-                    "written at {}, seen at {}: {why}",
+                    "written at {}, seen at {}: {reason}",
                     writer.name(),
                     reader.name()
                 ))
@@ -55,15 +55,17 @@ pub fn tour(ensemble: &Ensemble) -> Result<usize, EnsembleError> {
     }
 
     catch_up(&first, running[0]).map_err(EnsembleError::Wrong)?;
-    first.delete(TOP, -1).map_err(during("deleting /tour"))?;
+    first
+        .delete(TOP, -1)
+        .map_err(during("deleting /visibility"))?;
     first.close().map_err(during("closing"))?;
     Ok(pairs)
 }
 
 fn options() -> Options {
     Options {
-        connect_timeout: PATIENCE,
-        call_timeout: PATIENCE,
+        connect_timeout: TIMEOUT,
+        call_timeout: TIMEOUT,
         session_timeout: std::time::Duration::from_secs(120),
         ..Options::default()
     }
@@ -126,7 +128,7 @@ fn refused<T: std::fmt::Debug>(
 }
 
 fn event(client: &Client, kind: EventType, path: &str) -> Checked {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while let Some(event) = client.next_event(deadline.saturating_duration_since(Instant::now())) {
         if let Event::Watch(watch) = event {
             return same(
@@ -139,7 +141,7 @@ fn event(client: &Client, kind: EventType, path: &str) -> Checked {
 
     Err(format!(
         "no event {kind:?} {path} within {} s",
-        PATIENCE.as_secs()
+        TIMEOUT.as_secs()
     ))
 }
 

@@ -8,7 +8,7 @@ use oxkeeper_types::{Acl, Id, Perms};
 
 /// A program's bias, drawn once per program so that programs differ in character.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Theme {
+pub struct Bias {
     /// Percent of creates and setACLs that restrict access. If nonzero, setWatches is not generated
     /// (see `departures`).
     pub acl_percent: u32,
@@ -108,7 +108,7 @@ const MALFORMED_LIMITS: &[Option<&str>] = &[
     Some("count=1,bytes=1=;other=2"),
 ];
 
-impl Theme {
+impl Bias {
     /// A path for a create, or for anything else.
     pub fn path(&self, rng: &mut Rng) -> String {
         if rng.chance(self.bad_path_percent) {

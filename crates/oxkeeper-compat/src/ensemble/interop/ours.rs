@@ -1,7 +1,7 @@
 //! Oxkeeper's client as a contender in its own process, so that it can be paused. It implements the
-//! commands of the programs in `tests/clients` that [`super::contest`] uses.
+//! commands of the programs in `tests/clients` that [`super::contention`] uses.
 
-use super::PATIENCE;
+use super::TIMEOUT;
 use oxkeeper_client::{Client, ClientError, CreateMode};
 use oxkeeper_recipes::{
     AtomicLong, LeaderElection, Lock, ReadWriteLock, Seat, Semaphore, SharedCount,
@@ -25,7 +25,7 @@ pub(super) const LEASES: usize = 2;
 const ADDITION_PAUSE: Duration = Duration::from_millis(5);
 
 /// Acquires a lock, lease or leadership of this kind.
-pub(super) async fn sit(client: &Client, kind: &str, path: &str) -> Result<Seat, ClientError> {
+pub(super) async fn acquire(client: &Client, kind: &str, path: &str) -> Result<Seat, ClientError> {
     match kind {
         "lock" => Lock::new(client, path).acquire().await,
         "read" => ReadWriteLock::new(client, path).read().await,
@@ -40,7 +40,7 @@ pub(super) async fn sit(client: &Client, kind: &str, path: &str) -> Result<Seat,
 /// Writes two log entries, each conditional on still being the owner. The reader checks their
 /// fences.
 async fn turn(client: &Client, kind: &str, path: &str, name: &str) -> Result<(), ClientError> {
-    let seat = sit(client, kind, path).await?;
+    let seat = acquire(client, kind, path).await?;
     for step in ["in", "out"] {
         let entry = format!("{path}-log/w-");
         let text = format!("{} {name} {step}", seat.fence());
@@ -70,7 +70,7 @@ pub(super) async fn add(client: &Client, path: &str) -> Result<(), ClientError> 
 }
 
 /// Repeats `work`, replacing a session that has ended. Returns the number of successes.
-async fn again(
+async fn repeat(
     hosts: String,
     over: Arc<AtomicBool>,
     work: impl AsyncFn(&Client) -> Result<(), ClientError>,
@@ -85,7 +85,7 @@ async fn again(
             Some(client) => client,
             None => match Client::builder()
                 .session_timeout(SESSION)
-                .request_timeout(PATIENCE)
+                .request_timeout(TIMEOUT)
                 .connect(&hosts)
                 .await
             {
@@ -95,7 +95,7 @@ async fn again(
         };
 
         // A lost connection, session or lock, or a timeout, only costs this turn.
-        if let Ok(Ok(())) = timeout(PATIENCE, work(&now)).await {
+        if let Ok(Ok(())) = timeout(TIMEOUT, work(&now)).await {
             done += 1;
         }
         client = Some(now);
@@ -135,7 +135,7 @@ pub fn run(hosts: &str) {
                 let path = path.clone();
                 let name = name.clone();
                 let work = async move |client: &Client| turn(client, &kind, &path, &name).await;
-                turning.push(start(&runtime, again(hosts, over, work)));
+                turning.push(start(&runtime, repeat(hosts, over, work)));
                 println!("= ");
             }
             [verb, _, path] if verb == "adds" => {
@@ -145,7 +145,7 @@ pub fn run(hosts: &str) {
                     sleep(ADDITION_PAUSE).await;
                     Ok(())
                 };
-                adding.push(start(&runtime, again(hosts, over, work)));
+                adding.push(start(&runtime, repeat(hosts, over, work)));
                 println!("= ");
             }
             [verb] if verb == "halt" => {

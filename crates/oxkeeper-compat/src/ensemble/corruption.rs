@@ -16,10 +16,10 @@ const WRITES_BETWEEN: usize = 60;
 
 /// The damage to a file.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Loss {
+enum Damage {
     Removed,
     /// Bits are flipped in the written part.
-    Turned,
+    Corrupted,
 }
 
 /// The server's state when the file is damaged.
@@ -47,7 +47,7 @@ pub fn run(
     };
 
     let mut ensemble = Ensemble::start(&layout)?;
-    let result = lose_all(
+    let result = damage_files(
         &mut ensemble,
         if other.is_some() { 2 } else { 3 },
         time,
@@ -56,7 +56,7 @@ pub fn run(
     ensemble.explained(result)
 }
 
-fn lose_all(
+fn damage_files(
     ensemble: &mut Ensemble,
     victims: u8,
     time: Duration,
@@ -68,7 +68,7 @@ fn lose_all(
 
     let started = Instant::now();
     let mut rng = Rng::fork(seed, 77);
-    let mut done: BTreeMap<(String, Loss, When), usize> = BTreeMap::new();
+    let mut done: BTreeMap<(String, Damage, When), usize> = BTreeMap::new();
     let mut rounds = 0;
     let mut longest = Duration::ZERO;
 
@@ -85,21 +85,23 @@ fn lose_all(
         }
 
         let files = files_of(&ensemble.member(id).data_dir().join("version-2"))?;
-        let loss = if rng.below(2) == 0 {
-            Loss::Removed
+        let damage = if rng.below(2) == 0 {
+            Damage::Removed
         } else {
-            Loss::Turned
+            Damage::Corrupted
         };
         // Pick the kind of file with the fewest such faults so far.
-        let least = files
-            .iter()
-            .min_by_key(|(kind, _)| done.get(&(kind.clone(), loss, when)).copied().unwrap_or(0));
+        let least = files.iter().min_by_key(|(kind, _)| {
+            done.get(&(kind.clone(), damage, when))
+                .copied()
+                .unwrap_or(0)
+        });
         let Some((kind, path)) = least else {
             return Err(EnsembleError::Wrong("a server has no files".into()));
         };
 
-        lose(path, loss, &mut rng)?;
-        *done.entry((kind.clone(), loss, when)).or_default() += 1;
+        damage_file(path, damage, &mut rng)?;
+        *done.entry((kind.clone(), damage, when)).or_default() += 1;
         if when == When::Running {
             load.wait(WRITES_BETWEEN)?;
             ensemble.member(id).kill();
@@ -108,7 +110,7 @@ fn lose_all(
         let began = Instant::now();
         ensemble.member(id).start()?;
         let what = format!(
-            "server {id} serves again; {} was {loss:?} ({when:?})",
+            "server {id} serves again; {} was {damage:?} ({when:?})",
             path.display()
         );
         ensemble.until(&what, |ensemble| {
@@ -121,13 +123,13 @@ fn lose_all(
     }
 
     let outcome = load.finish()?;
-    ensemble.wait_level()?;
+    ensemble.wait_caught_up()?;
     let tree = outcome.check(ensemble)?;
 
-    let healed: usize = ensemble
+    let repaired: usize = ensemble
         .members
         .iter()
-        .map(|member| member.times_said("is no longer degraded"))
+        .map(|member| member.count_log_lines("is no longer degraded"))
         .sum();
     if let Some(member) = ensemble
         .members
@@ -141,8 +143,8 @@ fn lose_all(
     }
 
     Ok(format!(
-        "{rounds} losses, {} kinds of them, {healed} healed by the others, the longest start took \
-         {:.1} s; {} nodes alike at all; {}",
+        "{rounds} losses, {} kinds of them, {repaired} healed by the others, the longest start \
+         took {:.1} s; {} nodes alike at all; {}",
         done.len(),
         longest.as_secs_f32(),
         tree.len(),
@@ -183,8 +185,8 @@ fn files_of(dir: &Path) -> Result<Vec<(String, PathBuf)>, EnsembleError> {
         .collect())
 }
 
-fn lose(path: &Path, loss: Loss, rng: &mut Rng) -> Result<(), EnsembleError> {
-    if loss == Loss::Removed {
+fn damage_file(path: &Path, damage: Damage, rng: &mut Rng) -> Result<(), EnsembleError> {
+    if damage == Damage::Removed {
         return Ok(fs::remove_file(path).map_err(io("remove", path))?);
     }
 

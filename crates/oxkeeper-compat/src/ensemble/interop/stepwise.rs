@@ -1,9 +1,9 @@
 //! Uses each recipe from Oxkeeper's client and another client on the same path, without faults. An
 //! owner must exclude the other client, and each must read what the other writes.
 
-use super::companion::Companion;
-use super::ours::{LEASES, add, sit};
-use super::{Failure, Seen, Verdict, connect, eventually, expect, expect_eq, soon};
+use super::client_process::ClientProcess;
+use super::ours::{LEASES, acquire, add};
+use super::{Failure, PartResult, Verdict, connect, eventually, expect, expect_eq, with_timeout};
 use oxkeeper_client::{Client, ClientError, CreateMode};
 use oxkeeper_recipes::*;
 use std::fmt::Display;
@@ -22,12 +22,12 @@ const TTL: Duration = Duration::from_millis(400);
 /// Increments of one counter by each side.
 const ADDITIONS: usize = 50;
 
-type Report<'a> = &'a mut dyn FnMut(&str, Seen);
+type Report<'a> = &'a mut dyn FnMut(&str, PartResult);
 
 fn report_part(report: Report, name: &str, part: &str, verdict: Verdict) {
     report(
         &format!("{name}: {part}"),
-        Some(verdict.map_err(|Failure(why)| why)),
+        Some(verdict.map_err(|Failure(reason)| reason)),
     );
 }
 
@@ -44,17 +44,17 @@ impl From<DiscoveryError> for Failure {
 }
 
 /// Tests every recipe whose znode layout this client shares with ours.
-pub(crate) async fn all(theirs: &mut Companion, hosts: &str, report: Report<'_>) {
+pub(crate) async fn all(theirs: &mut ClientProcess, hosts: &str, report: Report<'_>) {
     let name = theirs.name().to_string();
     let top = format!("/beside-{}", theirs.name());
     let client = match connect(hosts).await {
         Ok(client) => client,
-        Err(Failure(why)) => return report(&name, Some(Err(why))),
+        Err(Failure(reason)) => return report(&name, Some(Err(reason))),
     };
 
-    macro_rules! meet {
-        ($($part:literal $meeting:expr),* $(,)?) => {$(
-            report_part(report, &name, $part, $meeting.await);
+    macro_rules! check_parts {
+        ($($part:literal $check:expr),* $(,)?) => {$(
+            report_part(report, &name, $part, $check.await);
         )*};
     }
 
@@ -63,21 +63,21 @@ pub(crate) async fn all(theirs: &mut Companion, hosts: &str, report: Report<'_>)
     } else {
         &["lock", "write", "latch", "selector"]
     };
-    meet![
-        "locks and leaders, one at a time" one_at_a_time(&client, theirs, &top, seats),
+    check_parts![
+        "locks and leaders, one at a time" mutual_exclusion(&client, theirs, &top, seats),
         "readers and writers" readers_and_writers(&client, theirs, &format!("{top}/shared")),
         "barriers" barriers(&client, theirs, &format!("{top}/barriers")),
         "caches and kept nodes" caches(&client, theirs, &format!("{top}/tree")),
         "members of a group" members(&client, theirs, &format!("{top}/group")),
     ];
     if name == "kazoo" {
-        meet!["one count" numbers(&client, theirs, &top, &["count"])];
+        check_parts!["one count" counters(&client, theirs, &top, &["count"])];
     } else {
-        meet![
-            "values, counts and numbers" numbers(&client, theirs, &top, &["count", "number"]),
+        check_parts![
+            "values, counts and numbers" counters(&client, theirs, &top, &["count", "number"]),
             "one value" value(&client, theirs, &format!("{top}/value")),
             "a semaphore" semaphore(&client, theirs, &format!("{top}/semaphore")),
-            "nodes with a time to live" enduring(&client, theirs, &format!("{top}/enduring")),
+            "nodes with a time to live" ttl_nodes(&client, theirs, &format!("{top}/enduring")),
             "queues" queues(&client, theirs, &format!("{top}/queues")),
             "services" services(&client, theirs, &format!("{top}/services")),
         ];
@@ -89,8 +89,8 @@ pub(crate) async fn all(theirs: &mut Companion, hosts: &str, report: Report<'_>)
 }
 
 /// Acquires with our client, unless that has to wait.
-async fn at_once(client: &Client, kind: &str, path: &str) -> Result<Option<Seat>, ClientError> {
-    timeout(SHORT, sit(client, kind, path))
+async fn try_acquire(client: &Client, kind: &str, path: &str) -> Result<Option<Seat>, ClientError> {
+    timeout(SHORT, acquire(client, kind, path))
         .await
         .map_or(Ok(None), |seat| seat.map(Some))
 }
@@ -107,17 +107,17 @@ async fn contenders(client: &Client, path: &str) -> usize {
         .map_or(0, |(names, _)| names.len())
 }
 
-async fn one_at_a_time(
+async fn mutual_exclusion(
     client: &Client,
-    theirs: &mut Companion,
+    theirs: &mut ClientProcess,
     top: &str,
     kinds: &[&str],
 ) -> Verdict {
     for kind in kinds {
         let path = &format!("{top}/{kind}");
-        let seat = soon("free seat", sit(client, kind, path)).await??;
+        let seat = with_timeout("free seat", acquire(client, kind, path)).await??;
         let got = theirs
-            .ask(format_args!("take {kind} {path} {}", SHORT.as_millis()))
+            .request(format_args!("take {kind} {path} {}", SHORT.as_millis()))
             .await?;
         expect_eq(&format!("{kind} that is ours"), got.as_str(), "-")?;
 
@@ -128,20 +128,20 @@ async fn one_at_a_time(
         .await?;
         let first = seat.fence();
         seat.release().await?;
-        let second = number(theirs.answer().await?)?;
+        let second = number(theirs.response().await?)?;
         expect(
             second > first,
             format_args!("{kind}: fence {second} behind {first}"),
         )?;
 
         expect(
-            at_once(client, kind, path).await?.is_none(),
+            try_acquire(client, kind, path).await?.is_none(),
             format_args!("{kind} that is theirs was given to us"),
         )?;
 
         theirs.send(format_args!("give {kind} {path}"))?;
-        let seat = soon("seat that is given back", sit(client, kind, path)).await??;
-        theirs.answer().await?;
+        let seat = with_timeout("seat that is given back", acquire(client, kind, path)).await??;
+        theirs.response().await?;
         expect(
             seat.fence() > second,
             format_args!("{kind}: fence {} behind {second}", seat.fence()),
@@ -155,50 +155,64 @@ async fn one_at_a_time(
     ))
 }
 
-async fn readers_and_writers(client: &Client, theirs: &mut Companion, path: &str) -> Verdict {
-    let reading = soon("read lock", sit(client, "read", path)).await??;
-    number(theirs.ask(format_args!("take read {path} {LONG}")).await?)?;
+async fn readers_and_writers(client: &Client, theirs: &mut ClientProcess, path: &str) -> Verdict {
+    let reading = with_timeout("read lock", acquire(client, "read", path)).await??;
+    number(
+        theirs
+            .request(format_args!("take read {path} {LONG}"))
+            .await?,
+    )?;
     reading.release().await?;
 
-    let reading = soon("read lock beside theirs", sit(client, "read", path)).await??;
+    let reading = with_timeout("read lock beside theirs", acquire(client, "read", path)).await??;
     expect(
-        at_once(client, "write", path).await?.is_none(),
+        try_acquire(client, "write", path).await?.is_none(),
         "we write beside their reader",
     )?;
-    theirs.ask(format_args!("give read {path}")).await?;
+    theirs.request(format_args!("give read {path}")).await?;
 
     let got = theirs
-        .ask(format_args!("take write {path} {}", SHORT.as_millis()))
+        .request(format_args!("take write {path} {}", SHORT.as_millis()))
         .await?;
     expect_eq("their writer beside our reader", got.as_str(), "-")?;
     reading.release().await?;
 
-    number(theirs.ask(format_args!("take write {path} {LONG}")).await?)?;
+    number(
+        theirs
+            .request(format_args!("take write {path} {LONG}"))
+            .await?,
+    )?;
     expect(
-        at_once(client, "read", path).await?.is_none(),
+        try_acquire(client, "read", path).await?.is_none(),
         "we read beside their writer",
     )?;
-    theirs.ask(format_args!("give write {path}")).await?;
+    theirs.request(format_args!("give write {path}")).await?;
 
     Ok("readers beside each other, writers alone, on either side".into())
 }
 
-async fn semaphore(client: &Client, theirs: &mut Companion, path: &str) -> Verdict {
-    let ours = soon("lease", sit(client, "semaphore", path)).await??;
+async fn semaphore(client: &Client, theirs: &mut ClientProcess, path: &str) -> Verdict {
+    let ours = with_timeout("lease", acquire(client, "semaphore", path)).await??;
     number(
         theirs
-            .ask(format_args!("take semaphore {path} {LONG}"))
+            .request(format_args!("take semaphore {path} {LONG}"))
             .await?,
     )?;
     expect(
-        at_once(client, "semaphore", path).await?.is_none(),
+        try_acquire(client, "semaphore", path).await?.is_none(),
         format_args!("more than {LEASES} leases"),
     )?;
 
-    theirs.ask(format_args!("give semaphore {path}")).await?;
-    let second = soon("lease that is free again", sit(client, "semaphore", path)).await??;
+    theirs
+        .request(format_args!("give semaphore {path}"))
+        .await?;
+    let second = with_timeout(
+        "lease that is free again",
+        acquire(client, "semaphore", path),
+    )
+    .await??;
     let got = theirs
-        .ask(format_args!("take semaphore {path} {}", SHORT.as_millis()))
+        .request(format_args!("take semaphore {path} {}", SHORT.as_millis()))
         .await?;
     expect_eq(&format!("more than {LEASES} leases"), got.as_str(), "-")?;
 
@@ -207,7 +221,12 @@ async fn semaphore(client: &Client, theirs: &mut Companion, path: &str) -> Verdi
     Ok(format!("{LEASES} leases for both together"))
 }
 
-async fn numbers(client: &Client, theirs: &mut Companion, top: &str, kinds: &[&str]) -> Verdict {
+async fn counters(
+    client: &Client,
+    theirs: &mut ClientProcess,
+    top: &str,
+    kinds: &[&str],
+) -> Verdict {
     for kind in kinds {
         let path = format!("{top}/{kind}");
         add(client, &path).await?;
@@ -215,7 +234,7 @@ async fn numbers(client: &Client, theirs: &mut Companion, top: &str, kinds: &[&s
         for _ in 0..ADDITIONS {
             add(client, &path).await?;
         }
-        theirs.answer().await?;
+        theirs.response().await?;
 
         let due = 2 * ADDITIONS as i64 + 1;
         let ours = match *kind {
@@ -225,7 +244,7 @@ async fn numbers(client: &Client, theirs: &mut Companion, top: &str, kinds: &[&s
         expect_eq(&format!("our {kind}"), ours, due)?;
         expect_eq(
             &format!("their {kind}"),
-            number(theirs.ask(format_args!("get {kind} {path}")).await?)?,
+            number(theirs.request(format_args!("get {kind} {path}")).await?)?,
             due,
         )?;
     }
@@ -236,19 +255,21 @@ async fn numbers(client: &Client, theirs: &mut Companion, top: &str, kinds: &[&s
     ))
 }
 
-async fn value(client: &Client, theirs: &mut Companion, path: &str) -> Verdict {
+async fn value(client: &Client, theirs: &mut ClientProcess, path: &str) -> Verdict {
     let value = SharedValue::new(client, path, b"seed");
     let (seed, version) = value.get().await?;
     expect_eq(
         "seed",
         theirs
-            .ask(format_args!("get value {path}"))
+            .request(format_args!("get value {path}"))
             .await?
             .into_bytes(),
         seed,
     )?;
 
-    theirs.ask(format_args!("set value {path} theirs")).await?;
+    theirs
+        .request(format_args!("set value {path} theirs"))
+        .await?;
     expect(
         value.set_if(b"late", version).await?.is_none(),
         "a version that is old was taken",
@@ -262,62 +283,67 @@ async fn value(client: &Client, theirs: &mut Companion, path: &str) -> Verdict {
     )?;
     expect_eq(
         "our value",
-        theirs.ask(format_args!("get value {path}")).await?.as_str(),
+        theirs
+            .request(format_args!("get value {path}"))
+            .await?
+            .as_str(),
         "ours",
     )?;
 
     Ok("what one sets the other reads, and nobody sets on an old version".into())
 }
 
-async fn barriers(client: &Client, theirs: &mut Companion, path: &str) -> Verdict {
+async fn barriers(client: &Client, theirs: &mut ClientProcess, path: &str) -> Verdict {
     let single = &format!("{path}/single");
     let double = &format!("{path}/double");
 
     let barrier = Barrier::new(client, single);
     barrier.set().await?;
     let passed = theirs
-        .ask(format_args!("barrier wait {single} {}", SHORT.as_millis()))
+        .request(format_args!("barrier wait {single} {}", SHORT.as_millis()))
         .await?;
     expect_eq("passed a barrier that is set", passed.as_str(), "false")?;
     theirs.send(format_args!("barrier wait {single} {LONG}"))?;
     barrier.remove().await?;
     expect_eq(
         "passed one that is removed",
-        theirs.answer().await?.as_str(),
+        theirs.response().await?.as_str(),
         "true",
     )?;
 
-    theirs.ask(format_args!("barrier set {single}")).await?;
+    theirs.request(format_args!("barrier set {single}")).await?;
     expect(
         timeout(SHORT, barrier.wait()).await.is_err(),
         "we passed their barrier",
     )?;
     theirs.send(format_args!("barrier remove {single}"))?;
-    soon("way past their barrier", barrier.wait()).await??;
-    theirs.answer().await?;
+    with_timeout("way past their barrier", barrier.wait()).await??;
+    theirs.response().await?;
 
     for _ in 0..2 {
         theirs.send(format_args!("double enter {double} 2"))?;
-        let member = soon("round", DoubleBarrier::new(client, double, 2).enter()).await??;
-        expect_eq("their entry", theirs.answer().await?.as_str(), "true")?;
+        let member = with_timeout("round", DoubleBarrier::new(client, double, 2).enter()).await??;
+        expect_eq("their entry", theirs.response().await?.as_str(), "true")?;
         theirs.send(format_args!("double leave {double}"))?;
-        soon("end of the round", member.leave()).await??;
-        expect_eq("their end", theirs.answer().await?.as_str(), "true")?;
+        with_timeout("end of the round", member.leave()).await??;
+        expect_eq("their end", theirs.response().await?.as_str(), "true")?;
     }
 
     Ok("both are held and let go by either side; two rounds begun and ended together".into())
 }
 
-async fn caches(client: &Client, theirs: &mut Companion, path: &str) -> Verdict {
+async fn caches(client: &Client, theirs: &mut ClientProcess, path: &str) -> Verdict {
     let kept = PersistentNode::start(client, &format!("{path}/ours"), "1", CreateMode::Ephemeral);
     kept.created().await?;
-    theirs.ask(format_args!("follow - {path}")).await?;
+    theirs.request(format_args!("follow - {path}")).await?;
     let cache = TreeCache::start(client, path);
     cache.ready().await?;
 
     let mut due = vec![format!("{path}/ours=2")];
     if theirs.name() == "curator" {
-        theirs.ask(format_args!("keep - {path}/theirs 1")).await?;
+        theirs
+            .request(format_args!("keep - {path}/theirs 1"))
+            .await?;
         client.delete(&format!("{path}/theirs"), -1).await?;
         due.push(format!("{path}/theirs=1"));
     }
@@ -333,9 +359,9 @@ async fn caches(client: &Client, theirs: &mut Companion, path: &str) -> Verdict 
             .filter(|line| !line.starts_with(&format!("{path}=")))
             .collect()
     };
-    soon("the same in both caches", async {
+    with_timeout("the same in both caches", async {
         loop {
-            let theirs = theirs.ask(format_args!("cached - {path}")).await?;
+            let theirs = theirs.request(format_args!("cached - {path}")).await?;
             let theirs: Vec<&str> = theirs
                 .split(',')
                 .filter(|line| !line.starts_with(&format!("{path}=")))
@@ -351,7 +377,7 @@ async fn caches(client: &Client, theirs: &mut Companion, path: &str) -> Verdict 
 
     kept.close().await?;
     if due.len() == 2 {
-        theirs.ask(format_args!("drop - {path}/theirs")).await?;
+        theirs.request(format_args!("drop - {path}/theirs")).await?;
     }
     Ok(format!(
         "what is kept came back, and both caches show it: {}",
@@ -359,9 +385,9 @@ async fn caches(client: &Client, theirs: &mut Companion, path: &str) -> Verdict 
     ))
 }
 
-async fn enduring(client: &Client, theirs: &mut Companion, path: &str) -> Verdict {
+async fn ttl_nodes(client: &Client, theirs: &mut ClientProcess, path: &str) -> Verdict {
     theirs
-        .ask(format_args!("endure - {path}/theirs {}", TTL.as_millis()))
+        .request(format_args!("endure - {path}/theirs {}", TTL.as_millis()))
         .await?;
     let ours = PersistentTtlNode::start(client, &format!("{path}/ours"), "ours", TTL);
     ours.created().await?;
@@ -385,18 +411,18 @@ async fn enduring(client: &Client, theirs: &mut Companion, path: &str) -> Verdic
     Ok("the same two nodes with the same time on either side".into())
 }
 
-async fn members(client: &Client, theirs: &mut Companion, path: &str) -> Verdict {
+async fn members(client: &Client, theirs: &mut ClientProcess, path: &str) -> Verdict {
     let ours = GroupMember::start_with(client, path, "ours", "1");
     ours.ready().await?;
-    theirs.ask(format_args!("join theirs {path} 2")).await?;
+    theirs.request(format_args!("join theirs {path} 2")).await?;
 
     let due = if theirs.name() == "kazoo" {
         "ours,theirs"
     } else {
         "ours=1,theirs=2"
     };
-    soon("both members on their side", async {
-        while theirs.ask(format_args!("members - {path}")).await? != due {}
+    with_timeout("both members on their side", async {
+        while theirs.request(format_args!("members - {path}")).await? != due {}
         Ok::<(), Failure>(())
     })
     .await??;
@@ -408,7 +434,7 @@ async fn members(client: &Client, theirs: &mut Companion, path: &str) -> Verdict
     };
     eventually("both members on ours", async || see(2)).await?;
 
-    theirs.ask(format_args!("leave - {path}")).await?;
+    theirs.request(format_args!("leave - {path}")).await?;
     eventually("that it has left", async || see(1)).await?;
     ours.leave().await?;
     Ok("each sees the other come, and we see it go".into())
@@ -461,7 +487,7 @@ async fn take(client: &Client, kind: &str, path: &str) -> Result<String, QueueEr
     Ok(String::from_utf8_lossy(&items.concat()).into_owned())
 }
 
-async fn queues(client: &Client, theirs: &mut Companion, path: &str) -> Verdict {
+async fn queues(client: &Client, theirs: &mut ClientProcess, path: &str) -> Verdict {
     let now = SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .map_or(0, |since| since.as_millis() as i64);
@@ -486,13 +512,15 @@ async fn queues(client: &Client, theirs: &mut Companion, path: &str) -> Verdict 
 
         for (item, more) in ["a", "b"].iter().zip(more) {
             theirs
-                .ask(format_args!("put {their_kind} {path} {item} {more}"))
+                .request(format_args!("put {their_kind} {path} {item} {more}"))
                 .await?;
         }
         for item in due {
             expect_eq(
                 &format!("their item of {kind}"),
-                soon("item", take(client, kind, path)).await??.as_str(),
+                with_timeout("item", take(client, kind, path))
+                    .await??
+                    .as_str(),
                 item,
             )?;
         }
@@ -500,7 +528,7 @@ async fn queues(client: &Client, theirs: &mut Companion, path: &str) -> Verdict 
         for (item, more) in ["a", "b"].iter().zip(more) {
             put(client, kind, path, item, more).await?;
         }
-        let got = theirs.ask(format_args!("out {kind} {path} 2")).await?;
+        let got = theirs.request(format_args!("out {kind} {path} 2")).await?;
         expect_eq(&format!("our items of {kind}"), got, due.join(","))?;
     }
 
@@ -510,9 +538,9 @@ async fn queues(client: &Client, theirs: &mut Companion, path: &str) -> Verdict 
     ))
 }
 
-async fn services(client: &Client, theirs: &mut Companion, path: &str) -> Verdict {
+async fn services(client: &Client, theirs: &mut ClientProcess, path: &str) -> Verdict {
     theirs
-        .ask(format_args!("register web {path} theirs heavy"))
+        .request(format_args!("register web {path} theirs heavy"))
         .await?;
     let discovery = ServiceDiscovery::<String>::new(client, path);
     let found = discovery.instances("web").await?;
@@ -539,7 +567,7 @@ async fn services(client: &Client, theirs: &mut Companion, path: &str) -> Verdic
         ..ServiceInstance::new("web")
     };
     let registration = discovery.register(ours).await?;
-    let found = theirs.ask(format_args!("found web {path}")).await?;
+    let found = theirs.request(format_args!("found web {path}")).await?;
     expect_eq(
         "both",
         found.as_str(),
@@ -551,12 +579,13 @@ async fn services(client: &Client, theirs: &mut Companion, path: &str) -> Verdic
 }
 
 /// Reproduces the incompatible lock combinations that the guide warns about.
-pub(crate) async fn of_others(companions: &mut [Companion], hosts: &str, report: Report<'_>) {
-    for theirs in companions
-        .iter_mut()
-        .filter(|theirs| theirs.name() == "kazoo")
-    {
-        let verdict = strangers(hosts, theirs).await;
+pub(crate) async fn incompatible_locks(
+    clients: &mut [ClientProcess],
+    hosts: &str,
+    report: Report<'_>,
+) {
+    for theirs in clients.iter_mut().filter(|theirs| theirs.name() == "kazoo") {
+        let verdict = without_lock_pattern(hosts, theirs).await;
         report_part(
             report,
             "kazoo",
@@ -565,7 +594,7 @@ pub(crate) async fn of_others(companions: &mut [Companion], hosts: &str, report:
         );
     }
 
-    if let [first, second] = companions {
+    if let [first, second] = clients {
         let (curator, kazoo) = if first.name() == "curator" {
             (first, second)
         } else {
@@ -581,35 +610,35 @@ pub(crate) async fn of_others(companions: &mut [Companion], hosts: &str, report:
     }
 }
 
-async fn strangers(hosts: &str, kazoo: &mut Companion) -> Verdict {
+async fn without_lock_pattern(hosts: &str, kazoo: &mut ClientProcess) -> Verdict {
     let client = connect(hosts).await?;
-    let ours = sit(&client, "lock", "/untold").await?;
+    let ours = acquire(&client, "lock", "/untold").await?;
     number(
         kazoo
-            .ask(format_args!("take untold /untold {LONG}"))
+            .request(format_args!("take untold /untold {LONG}"))
             .await?,
     )?;
 
-    kazoo.ask("give untold /untold").await?;
+    kazoo.request("give untold /untold").await?;
     ours.release().await?;
     client.delete_all("/untold").await?;
     Ok("it was given what is ours".into())
 }
 
-async fn both_own(curator: &mut Companion, kazoo: &mut Companion) -> Verdict {
+async fn both_own(curator: &mut ClientProcess, kazoo: &mut ClientProcess) -> Verdict {
     let take = |ms: &dyn Display| format!("take lock /both {ms}");
-    number(kazoo.ask(take(&LONG)).await?)?;
-    number(curator.ask(take(&LONG)).await?)?;
+    number(kazoo.request(take(&LONG)).await?)?;
+    number(curator.request(take(&LONG)).await?)?;
     for owner in [&mut *curator, &mut *kazoo] {
-        owner.ask("give lock /both").await?;
+        owner.request("give lock /both").await?;
     }
 
-    number(curator.ask(take(&LONG)).await?)?;
+    number(curator.request(take(&LONG)).await?)?;
     expect_eq(
         "kazoo behind Curator",
-        kazoo.ask(take(&SHORT.as_millis())).await?.as_str(),
+        kazoo.request(take(&SHORT.as_millis())).await?.as_str(),
         "-",
     )?;
-    curator.ask("give lock /both").await?;
+    curator.request("give lock /both").await?;
     Ok("Curator takes what kazoo has; the other way round kazoo waits".into())
 }

@@ -2,7 +2,7 @@
 //! `./test --only live` checks both the server under test and ZooKeeper; OXKEEPER_CANDIDATE works
 //! as in `live.rs`. OXKEEPER_RECORD=yes records the log.
 
-use oxkeeper_compat::audit_story::{RECORDED, neutral, play};
+use oxkeeper_compat::audit_workload::{RECORDED, normalise, run};
 use oxkeeper_compat::servers::{Server, ServerConfig, ServerKind, workspace_root};
 
 #[test]
@@ -17,11 +17,11 @@ fn every_operation_leaves_the_lines_of_the_reference() {
     let mut server =
         Server::start(&ServerKind::parse(&candidate), &config).unwrap_or_else(|e| panic!("{e}"));
 
-    let sessions = play(&server.address.to_string());
+    let sessions = run(&server.address.to_string());
     server.end().unwrap();
 
     let log = server.audit_log().unwrap();
-    let lines = neutral(&log, &sessions, &os_user());
+    let lines = normalise(&log, &sessions, &os_user());
     if std::env::var_os("OXKEEPER_RECORD").is_some() {
         std::fs::write(
             workspace_root().join("crates/oxkeeper-compat/golden/audit-3.9.6.txt"),

@@ -6,10 +6,10 @@
 //! existing. So no entry may follow one with a larger fence, which would mean two owners. After
 //! each fault every contender must get a turn in every recipe.
 
-use super::companion::Companion;
+use super::client_process::ClientProcess;
 use super::ours::SESSION;
-use super::{Ensemble, Failure, PAUSE, Verdict, connect, expect, soon};
-use crate::ensemble::client_suite::line::Line;
+use super::{Ensemble, Failure, PAUSE, Verdict, connect, expect, with_timeout};
+use crate::ensemble::client_suite::link::Link;
 use crate::ensemble::faults::{self, Fault};
 use crate::rng::Rng;
 use oxkeeper_client::{Client, CreateMode, ErrorCode, ReadAnswer, Transport, retry};
@@ -30,8 +30,8 @@ const KAZOOS: [&str; 3] = ["lock", "write", "selector"];
 
 /// A contender, and how it reaches the servers.
 struct Contender {
-    process: Companion,
-    line: Line,
+    process: ClientProcess,
+    link: Link,
 }
 
 /// What the owners of one kind have written so far.
@@ -85,15 +85,15 @@ async fn read(client: &Client, path: &str, kind: &str, log: &mut Log) -> Result<
     let paths: Vec<String> = names.iter().map(|name| format!("{path}/{name}")).collect();
 
     for some in paths.chunks(ENTRIES_AT_ONCE) {
-        for answer in retry(|| {
+        for response in retry(|| {
             some.iter()
                 .fold(client.multi_read(), |reads, path| reads.get(path))
                 .fetch()
         })
         .await?
         {
-            let ReadAnswer::Data(entry, _) = answer else {
-                return Err(Failure(format!("{answer:?} in {path}")));
+            let ReadAnswer::Data(entry, _) = response else {
+                return Err(Failure(format!("{response:?} in {path}")));
             };
             log.take(kind, &String::from_utf8_lossy(&entry))?;
         }
@@ -113,18 +113,18 @@ async fn read(client: &Client, path: &str, kind: &str, log: &mut Log) -> Result<
     Ok(())
 }
 
-/// Opens a loopback proxy to `server` over `line`.
-async fn proxy(line: &Line, server: SocketAddr) -> std::io::Result<SocketAddr> {
+/// Opens a loopback proxy to `server` over `link`.
+async fn proxy(link: &Link, server: SocketAddr) -> std::io::Result<SocketAddr> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
-    let line = line.clone();
+    let link = link.clone();
     let address = listener.local_addr()?;
 
     tokio::spawn(async move {
         while let Ok((mut client, _)) = listener.accept().await {
-            let line = line.clone();
+            let link = link.clone();
             tokio::spawn(async move {
                 // If the server is down, the client sees its connection close.
-                if let Ok(mut server) = line.connect(&server.ip().to_string(), server.port()).await
+                if let Ok(mut server) = link.connect(&server.ip().to_string(), server.port()).await
                 {
                     let _ = copy_bidirectional(&mut client, &mut server).await;
                 }
@@ -137,23 +137,23 @@ async fn proxy(line: &Line, server: SocketAddr) -> std::io::Result<SocketAddr> {
 
 impl Contender {
     async fn start(ensemble: &Ensemble, name: &str) -> Result<Contender, Failure> {
-        let line = Line::new();
+        let link = Link::new();
         let mut hosts = Vec::new();
         for server in ensemble.addresses() {
-            let proxy = proxy(&line, server)
+            let proxy = proxy(&link, server)
                 .await
                 .map_err(|error| Failure(format!("a port for {name}: {error}")))?;
             hosts.push(proxy.to_string());
         }
 
         Ok(Contender {
-            process: Companion::start(name, &hosts.join(",")).await?,
-            line,
+            process: ClientProcess::start(name, &hosts.join(",")).await?,
+            link,
         })
     }
 }
 
-struct Contest {
+struct Contention {
     client: Client,
     contenders: Vec<Contender>,
     logs: BTreeMap<&'static str, Log>,
@@ -162,8 +162,8 @@ struct Contest {
     number: &'static str,
 }
 
-impl Contest {
-    async fn start(ensemble: &Ensemble, name: &str) -> Result<Contest, Failure> {
+impl Contention {
+    async fn start(ensemble: &Ensemble, name: &str) -> Result<Contention, Failure> {
         let client = connect(&ensemble.hosts()).await?;
         let top = format!("/contest-{name}");
         client.create(&top, "", CreateMode::Persistent).await?;
@@ -185,17 +185,17 @@ impl Contest {
             for kind in kinds {
                 contender
                     .process
-                    .ask(format_args!("turns {kind} {top}/{kind} {name}-{n}"))
+                    .request(format_args!("turns {kind} {top}/{kind} {name}-{n}"))
                     .await?;
             }
             contender
                 .process
-                .ask(format_args!("adds number {top}/{number}"))
+                .request(format_args!("adds number {top}/{number}"))
                 .await?;
             contenders.push(contender);
         }
 
-        Ok(Contest {
+        Ok(Contention {
             client,
             contenders,
             logs: kinds.map(|kind| (kind, Log::default())).into(),
@@ -205,7 +205,7 @@ impl Contest {
     }
 
     /// Waits until every contender has had a turn in every recipe.
-    async fn everybody_has_a_turn(&mut self) -> Result<(), Failure> {
+    async fn wait_for_all_turns(&mut self) -> Result<(), Failure> {
         let before: Vec<BTreeMap<String, usize>> =
             self.logs.values().map(|log| log.turns.clone()).collect();
         let since = Instant::now();
@@ -214,12 +214,12 @@ impl Contest {
             let mut waiting = Vec::new();
             for ((kind, log), before) in self.logs.iter_mut().zip(&before) {
                 read(&self.client, &format!("{}/{kind}-log", self.top), kind, log).await?;
-                let comes = log
+                let progressed = log
                     .turns
                     .iter()
                     .filter(|(name, turns)| before.get(*name) != Some(turns))
                     .count();
-                if comes < self.contenders.len() {
+                if progressed < self.contenders.len() {
                     waiting.push(format!("{kind}: {:?}, before {before:?}", log.turns));
                 }
             }
@@ -228,7 +228,7 @@ impl Contest {
                 return Ok(());
             }
             expect(
-                since.elapsed() < super::PATIENCE,
+                since.elapsed() < super::TIMEOUT,
                 format_args!("somebody's turn does not come: {waiting:?}"),
             )?;
             sleep(PAUSE).await;
@@ -237,7 +237,7 @@ impl Contest {
 
     /// Injects and ends fault `number`. Faults rotate among server failures, short cuts and session
     /// expiries.
-    async fn strike(
+    async fn inject_fault(
         &self,
         ensemble: &mut Ensemble,
         number: usize,
@@ -254,22 +254,22 @@ impl Contest {
                 "contenders paused"
             }
             n @ (1 | 4) => {
-                contender.line.cut();
+                contender.link.cut();
                 sleep(if n == 1 {
                     Duration::from_millis(300)
                 } else {
                     longer_than_sessions
                 })
                 .await;
-                contender.line.mend();
+                contender.link.restore();
                 "connections cut"
             }
             _ => {
                 let fault = *rng.pick(faults::ON_PROCESSES);
                 let time = Duration::from_millis(*rng.pick(&[20, 600, 2500]));
                 let leader = ensemble.leader().unwrap_or(1);
-                faults::strike(ensemble, fault, leader, time, rng)?;
-                faults::heal(ensemble)?;
+                faults::inject_fault(ensemble, fault, leader, time, rng)?;
+                faults::restore(ensemble)?;
                 ensemble.wait_serving()?;
                 match fault {
                     Fault::PauseLeader | Fault::PauseFollower => "servers paused",
@@ -283,10 +283,10 @@ impl Contest {
     async fn finish(mut self) -> Result<usize, Failure> {
         let mut added = 0;
         for contender in &mut self.contenders {
-            let answer = contender.process.ask("halt").await?;
-            added += answer
+            let response = contender.process.request("halt").await?;
+            added += response
                 .parse::<usize>()
-                .map_err(|error| Failure(format!("{answer}: {error}")))?;
+                .map_err(|error| Failure(format!("{response}: {error}")))?;
         }
 
         let path = format!("{}/{}", self.top, self.number);
@@ -305,34 +305,34 @@ impl Contest {
 }
 
 pub(crate) async fn run(ensemble: &mut Ensemble, name: &str, time: Duration, seed: u64) -> Verdict {
-    let mut contest = Contest::start(ensemble, name).await?;
-    contest.everybody_has_a_turn().await?;
+    let mut contention = Contention::start(ensemble, name).await?;
+    contention.wait_for_all_turns().await?;
 
     let end = Instant::now() + time;
     let mut rng = Rng::fork(seed, 7);
     let mut faults = BTreeMap::<&str, usize>::new();
     while Instant::now() < end {
-        let fault = contest
-            .strike(ensemble, faults.values().sum(), &mut rng)
+        let fault = contention
+            .inject_fault(ensemble, faults.values().sum(), &mut rng)
             .await?;
         *faults.entry(fault).or_default() += 1;
-        let checked = contest.everybody_has_a_turn().await;
-        checked.map_err(|Failure(why)| {
-            Failure(format!("behind {faults:?}, the last: {fault}: {why}"))
+        let checked = contention.wait_for_all_turns().await;
+        checked.map_err(|Failure(reason)| {
+            Failure(format!("behind {faults:?}, the last: {fault}: {reason}"))
         })?;
     }
 
-    let owners: Vec<String> = contest
+    let owners: Vec<String> = contention
         .logs
         .iter()
         .map(|(kind, log)| format!("{} of {kind}", log.owners))
         .collect();
-    let cut_short: usize = contest
+    let cut_short: usize = contention
         .logs
         .values()
         .map(|log| log.owners - log.turns.values().sum::<usize>())
         .sum();
-    let added = soon("end of the contest", contest.finish()).await??;
+    let added = with_timeout("end of the contest", contention.finish()).await??;
 
     Ok(format!(
         "{faults:?}; owners one behind the other, each with a larger fence: {}, {cut_short} of \

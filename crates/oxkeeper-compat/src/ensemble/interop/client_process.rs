@@ -2,7 +2,7 @@
 //! per output line.
 
 use super::super::cleanup;
-use super::{Failure, soon};
+use super::{Failure, with_timeout};
 use crate::servers::workspace_root;
 use rustix::process::Signal;
 use std::fmt::Display;
@@ -13,11 +13,11 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::time::timeout;
 
 /// Maven or pip may have to download the client first.
-const START_PATIENCE: Duration = Duration::from_secs(600);
+const START_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Dropping it ends the process.
 #[derive(Debug)]
-pub(crate) struct Companion {
+pub(crate) struct ClientProcess {
     name: String,
     child: Child,
     lines: UnboundedReceiver<String>,
@@ -25,7 +25,7 @@ pub(crate) struct Companion {
 
 /// The command for a client. The programs of the other clients are in `tests/clients`.
 fn command(name: &str) -> std::io::Result<Command> {
-    let of_others = |program: &str| -> std::io::Result<Command> {
+    let external = |program: &str| -> std::io::Result<Command> {
         let build = workspace_root().join("target/clients").join(name);
         std::fs::create_dir_all(&build)?;
         let mut command = Command::new(
@@ -39,8 +39,8 @@ fn command(name: &str) -> std::io::Result<Command> {
     };
 
     match name {
-        "curator" => of_others("Beside"),
-        "kazoo" => of_others("beside.py"),
+        "curator" => external("Beside"),
+        "kazoo" => external("beside.py"),
         "ours" => {
             let mut command = Command::new(std::env::current_exe()?);
             command.arg(super::ours::COMMAND);
@@ -52,10 +52,10 @@ fn command(name: &str) -> std::io::Result<Command> {
     }
 }
 
-impl Companion {
+impl ClientProcess {
     /// Returns once it has a session. The error starts with `skip` if the client is unavailable on
     /// this machine.
-    pub(crate) async fn start(name: &str, hosts: &str) -> Result<Companion, Failure> {
+    pub(crate) async fn start(name: &str, hosts: &str) -> Result<ClientProcess, Failure> {
         let started = command(name).and_then(|mut command| {
             command
                 .arg(hosts)
@@ -76,19 +76,19 @@ impl Companion {
                 .try_for_each(|line| sender.send(line))
         });
 
-        let mut companion = Companion {
+        let mut process = ClientProcess {
             name: name.to_string(),
             child,
             lines,
         };
-        match timeout(START_PATIENCE, companion.lines.recv())
+        match timeout(START_TIMEOUT, process.lines.recv())
             .await
             .ok()
             .flatten()
             .as_deref()
         {
-            Some("ready") => Ok(companion),
-            Some(why) => Err(Failure(why.to_string())),
+            Some("ready") => Ok(process),
+            Some(reason) => Err(Failure(reason.to_string())),
             None => Err(Failure(format!(
                 "{name} has not begun; its errors stand above"
             ))),
@@ -99,27 +99,27 @@ impl Companion {
         &self.name
     }
 
-    /// Sends a request; [`Companion::answer`] receives the response.
+    /// Sends a request; [`ClientProcess::response`] receives the response.
     pub(crate) fn send(&mut self, request: impl Display) -> Result<(), Failure> {
         let input = self.child.stdin.as_mut().expect("the input was asked for");
         writeln!(input, "{request}")
             .map_err(|error| Failure(format!("{} takes no request: {error}", self.name)))
     }
 
-    pub(crate) async fn answer(&mut self) -> Result<String, Failure> {
-        let line = soon(&format!("answer of {}", self.name), self.lines.recv()).await?;
+    pub(crate) async fn response(&mut self) -> Result<String, Failure> {
+        let line = with_timeout(&format!("answer of {}", self.name), self.lines.recv()).await?;
         match line.as_deref().and_then(|line| line.split_once(' ')) {
             Some(("=", value)) => Ok(value.to_string()),
             _ => Err(Failure(format!("{} answers {line:?}", self.name))),
         }
     }
 
-    pub(crate) async fn ask(&mut self, request: impl Display) -> Result<String, Failure> {
+    pub(crate) async fn request(&mut self, request: impl Display) -> Result<String, Failure> {
         self.send(request)?;
-        self.answer().await
+        self.response().await
     }
 
-    /// Suspends the process until [`Companion::resume`]. Its connections stay open.
+    /// Suspends the process until [`ClientProcess::resume`]. Its connections stay open.
     pub(crate) fn pause(&self) {
         cleanup::signal(self.child.id(), Signal::STOP);
     }
@@ -129,7 +129,7 @@ impl Companion {
     }
 }
 
-impl Drop for Companion {
+impl Drop for ClientProcess {
     fn drop(&mut self) {
         cleanup::signal(self.child.id(), Signal::KILL);
         cleanup::remove_process(self.child.id());

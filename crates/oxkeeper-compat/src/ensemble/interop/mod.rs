@@ -1,0 +1,83 @@
+//! Tests Oxkeeper's recipes against Curator's and kazoo's on the same paths, using the programs in
+//! `tests/clients`.
+//!
+//! [`stepwise`] checks each recipe step by step, and [`contention`] makes all clients contend under
+//! faults. [`client_process`] drives a client process, and [`ours`] is Oxkeeper's client as such a
+//! process.
+
+mod client_process;
+mod contention;
+pub mod ours;
+mod stepwise;
+
+use super::client_suite::{Failure, PAUSE, Verdict, eventually, expect, expect_eq, with_timeout};
+use super::{Ensemble, EnsembleError, Layout, TIMEOUT};
+use crate::servers::ServerKind;
+use client_process::ClientProcess;
+use oxkeeper_client::Client;
+use std::time::Duration;
+
+/// The summary or failure of one part; `None` if the other client is unavailable.
+pub type PartResult = Option<Result<String, String>>;
+
+/// The settings of a run.
+#[derive(Clone, Debug)]
+pub struct Interop {
+    pub server: ServerKind,
+    /// `curator`, `kazoo`.
+    pub clients: Vec<String>,
+    /// The duration of the faults, per client.
+    pub time: Duration,
+    pub seed: u64,
+}
+
+impl Interop {
+    /// Calls `report` with the name and result of each part.
+    pub fn run(&self, report: &mut dyn FnMut(&str, PartResult)) -> Result<(), EnsembleError> {
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(2)
+            .enable_all()
+            .build();
+        let runtime = runtime.expect("the system can start two threads");
+        let mut ensemble = Ensemble::start(&Layout::of(vec![(self.server.clone(), false); 3]))?;
+
+        runtime.block_on(async {
+            let mut all = Vec::new();
+            for name in &self.clients {
+                match ClientProcess::start(name, &ensemble.hosts()).await {
+                    Ok(process) => all.push(process),
+                    Err(Failure(reason)) => match reason.strip_prefix("skip ") {
+                        Some(reason) => report(reason, None),
+                        None => report(name, Some(Err(reason))),
+                    },
+                }
+            }
+
+            for process in &mut all {
+                stepwise::all(process, &ensemble.hosts(), report).await;
+            }
+            stepwise::incompatible_locks(&mut all, &ensemble.hosts(), report).await;
+
+            let names: Vec<String> = all
+                .into_iter()
+                .map(|process| process.name().to_string())
+                .collect();
+            for name in names {
+                let verdict = contention::run(&mut ensemble, &name, self.time, self.seed).await;
+                let verdict =
+                    verdict.map_err(|Failure(reason)| format!("{reason}\n{}", ensemble.state()));
+                report(&format!("{name}: a contest under faults"), Some(verdict));
+            }
+        });
+
+        Ok(())
+    }
+}
+
+async fn connect(hosts: &str) -> Result<Client, Failure> {
+    Ok(Client::builder()
+        .connect_timeout(TIMEOUT)
+        .request_timeout(TIMEOUT)
+        .connect(hosts)
+        .await?)
+}
