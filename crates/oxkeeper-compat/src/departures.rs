@@ -2,6 +2,7 @@
 //! distinguishes them. Random programs avoid these requests ([`of`]), and `tests/compat` must list
 //! each one. Any other difference is a bug.
 
+use crate::Failure;
 use crate::executor::Executor;
 use crate::pools::DIGEST_U1;
 use crate::requests::{AclArg, Data, Part, Request};
@@ -212,7 +213,11 @@ fn is_odd_container(request: &Request) -> bool {
 }
 
 /// Runs a departure's script and checks the server's behaviour.
-pub fn check(departure: &Departure, address: SocketAddr, is_reference: bool) -> Result<(), String> {
+pub fn check(
+    departure: &Departure,
+    address: SocketAddr,
+    is_reference: bool,
+) -> Result<(), Failure> {
     let mut executor = Executor::new(address, is_reference);
     executor.runs_departures = true;
 
@@ -232,19 +237,19 @@ pub fn check(departure: &Departure, address: SocketAddr, is_reference: bool) -> 
     let mut rest = text.as_str();
     for part in expected.present {
         let Some(at) = rest.find(part) else {
-            return Err(format!(
+            return Err(Failure(format!(
                 "'{part}' is missing (or out of order) in:\n{}",
                 transcript.join("\n")
-            ));
+            )));
         };
         rest = &rest[at + part.len()..];
     }
 
     match expected.absent.iter().find(|part| text.contains(**part)) {
-        Some(part) => Err(format!(
+        Some(part) => Err(Failure(format!(
             "'{part}' must not be in:\n{}",
             transcript.join("\n")
-        )),
+        ))),
         None => Ok(()),
     }
 }

@@ -2,6 +2,7 @@
 //! that is then killed. Oxkeeper and the ZooKeeper release that it matches must both start on the
 //! files and show the same tree.
 
+use crate::Failure;
 use crate::dump;
 use crate::files::{Directories, open};
 use crate::requests::{AclArg, Data, Part, Request};
@@ -45,7 +46,7 @@ pub struct Scenario {
     readers: &'static [&'static str],
 }
 
-type ScriptResult = Result<(), String>;
+type ScriptResult = Result<(), Failure>;
 
 const OLD_RELEASES: &[WrittenBy] = &[
     WrittenBy::Release("3.4.14"),
@@ -163,7 +164,7 @@ pub fn run(
     writer: WrittenBy,
     reference: &ServerKind,
     candidate: &ServerKind,
-) -> Result<String, String> {
+) -> Result<String, Failure> {
     let mut config = ServerConfig::default();
     config
         .extra
@@ -176,16 +177,16 @@ pub fn run(
                 .and_then(|minor| minor.parse().ok());
             (
                 ServerKind::parse(&format!("java:{version}")),
-                minor.ok_or(format!("{version} is no release"))?,
+                minor.ok_or(Failure(format!("{version} is no release")))?,
             )
         }
         WrittenBy::Candidate => (candidate.clone(), 9),
     };
 
-    let mut server = Server::start(&kind, &config).map_err(|e| e.to_string())?;
+    let mut server = Server::start(&kind, &config)?;
     server.stop();
     (scenario.before)(&server.data_dir())?;
-    server.restart(&kind, &config).map_err(|e| e.to_string())?;
+    server.restart(&kind, &config)?;
 
     let mut runner = Runner {
         server,
@@ -196,19 +197,23 @@ pub fn run(
         open: None,
         xid: 0,
     };
-    (scenario.script)(&mut runner)
-        .map_err(|e| format!("{e}\n  the server's output: {}", runner.server.output()))?;
+    (scenario.script)(&mut runner).map_err(|e| {
+        Failure(format!(
+            "{e}\n  the server's output: {}",
+            runner.server.output()
+        ))
+    })?;
 
     let Runner { server, config, .. } = runner;
     let left = server.keep_files();
     let result = (scenario.after)(&left.join("data"));
-    let directories = Directories::copied_from(left).map_err(|e| e.to_string())?;
+    let directories = Directories::copied_from(left)?;
     match result.and_then(|()| compare(scenario, &config, &directories, reference, candidate)) {
         Ok(nodes) => Ok(format!("{nodes} nodes")),
-        Err(reason) => Err(format!(
+        Err(reason) => Err(Failure(format!(
             "{reason}\n  files as the kill left them: {}",
             directories.keep()
-        )),
+        ))),
     }
 }
 
@@ -219,9 +224,9 @@ fn compare(
     directories: &Directories,
     reference: &ServerKind,
     candidate: &ServerKind,
-) -> Result<usize, String> {
+) -> Result<usize, Failure> {
     let read = |kind: &ServerKind, dir: &Path| {
-        open(kind, config, dir, &[]).map_err(|lines| lines.join("\n"))
+        open(kind, config, dir, &[]).map_err(|lines| Failure(lines.join("\n")))
     };
     let ours = read(candidate, &directories.other)?.tree;
 
@@ -234,7 +239,7 @@ fn compare(
         let theirs = read(&kind, &directories.writer)?.tree;
         let lines = dump::differences((&kind.name(), &theirs), (&candidate.name(), &ours));
         if !lines.is_empty() {
-            return Err(lines.join("\n"));
+            return Err(Failure(lines.join("\n")));
         }
     }
 
@@ -254,10 +259,9 @@ struct Runner {
 }
 
 impl Runner {
-    fn connection(&mut self) -> Result<&mut Connection, String> {
+    fn connection(&mut self) -> Result<&mut Connection, Failure> {
         if self.open.is_none() {
-            let mut connection =
-                Connection::open(self.server.address, TIMEOUT).map_err(|e| e.to_string())?;
+            let mut connection = Connection::open(self.server.address, TIMEOUT)?;
             let (session, password) = self.session.clone();
             let hello = Hello {
                 session,
@@ -268,7 +272,7 @@ impl Runner {
             };
             let response = connection
                 .handshake(&hello)
-                .ok_or("the server answers no handshake")?;
+                .ok_or(Failure("the server answers no handshake".into()))?;
             self.session = (response.session, response.password.to_vec());
             self.open = Some(connection);
         }
@@ -277,7 +281,7 @@ impl Runner {
     }
 
     /// The response's error code, or `None` if the server closed the connection.
-    fn call(&mut self, request: &Request) -> Result<Option<i32>, String> {
+    fn call(&mut self, request: &Request) -> Result<Option<i32>, Failure> {
         self.xid += 1;
         let xid = Xid(self.xid);
         let connection = self.connection()?;
@@ -286,20 +290,20 @@ impl Runner {
         match connection.receive() {
             Received::Frame(frame) => match ReplyHeader::read(&mut Reader::unbounded(&frame)) {
                 Ok(header) => Ok(Some(header.error)),
-                Err(e) => Err(format!("{request:?} has no answer: {e}")),
+                Err(e) => Err(Failure(format!("{request:?} has no answer: {e}"))),
             },
             Received::Closed => {
                 self.open = None;
                 Ok(None)
             }
-            Received::Silence => Err(format!("{request:?} is not answered")),
+            Received::Silence => Err(Failure(format!("{request:?} is not answered"))),
         }
     }
 
     fn done(&mut self, request: Request) -> ScriptResult {
         match self.call(&request)? {
             Some(0) => Ok(()),
-            other => Err(format!("{request:?} is answered with {other:?}")),
+            other => Err(Failure(format!("{request:?} is answered with {other:?}"))),
         }
     }
 
@@ -307,7 +311,7 @@ impl Runner {
         match self.call(&request)? {
             // A multi reports its failure in the body.
             Some(0) if !matches!(request, Request::Multi { .. }) => {
-                Err(format!("{request:?} is not refused"))
+                Err(Failure(format!("{request:?} is not refused")))
             }
             _ => Ok(()),
         }
@@ -318,7 +322,7 @@ impl Runner {
         self.open = None;
         self.server
             .restart(&self.kind, &self.config)
-            .map_err(|e| e.to_string())
+            .map_err(Failure::from)
     }
 }
 
@@ -556,17 +560,11 @@ fn dirs(data: &Path) -> Dirs {
     Dirs::new(data, None)
 }
 
-fn text(error: impl std::fmt::Display) -> String {
-    error.to_string()
-}
-
 /// Replaces the files with a snapshot of an empty tree at a high zxid.
 fn snapshot_before_the_end(data: &Path) -> ScriptResult {
     let dirs = dirs(data);
-    std::fs::remove_dir_all(&dirs.snapshots).map_err(text)?;
-    let mut tree = recover(Arc::new(RealDisk), &dirs, &RecoverOptions::default())
-        .map_err(text)?
-        .tree;
+    std::fs::remove_dir_all(&dirs.snapshots)?;
+    let mut tree = recover(Arc::new(RealDisk), &dirs, &RecoverOptions::default())?.tree;
     remove_snapshots(data)?;
     tree.set_last_processed(BEFORE_THE_END);
 
@@ -576,29 +574,32 @@ fn snapshot_before_the_end(data: &Path) -> ScriptResult {
         last_processed: false,
         ..Default::default()
     };
-    write_frozen(Arc::new(RealDisk), &dirs, &mut tree, &options).map_err(text)?;
+    write_frozen(Arc::new(RealDisk), &dirs, &mut tree, &options)?;
     Ok(())
 }
 
 fn remove_snapshots(data: &Path) -> ScriptResult {
-    let snapshots = list_snapshots(&RealDisk, &dirs(data).snapshots).map_err(text)?;
+    let snapshots = list_snapshots(&RealDisk, &dirs(data).snapshots)?;
     snapshots
         .iter()
         .try_for_each(|snapshot| std::fs::remove_file(&snapshot.path))
-        .map_err(text)
+        .map_err(Failure::from)
 }
 
 /// Appends the last ten transactions to the log a second time.
 fn repeat_the_last(data: &Path) -> ScriptResult {
-    let logs = list_logs(&RealDisk, &dirs(data).logs).map_err(text)?;
-    let log = &logs.last().ok_or("the server has left no log")?.path;
-    let Opened::Log(mut reader) = LogFileReader::open(&RealDisk, log).map_err(text)? else {
-        return Err(format!("{} has no header", log.display()));
+    let logs = list_logs(&RealDisk, &dirs(data).logs)?;
+    let log = &logs
+        .last()
+        .ok_or(Failure("the server has left no log".into()))?
+        .path;
+    let Opened::Log(mut reader) = LogFileReader::open(&RealDisk, log)? else {
+        return Err(Failure(format!("{} has no header", log.display())));
     };
 
     let mut records = Vec::new();
     let end = loop {
-        match reader.read_next().map_err(text)? {
+        match reader.read_next()? {
             Next::Record(record) => records.push(record.body),
             Next::Stop(stop) => break stop.offset(),
         }
@@ -614,5 +615,5 @@ fn repeat_the_last(data: &Path) -> ScriptResult {
     RealDisk
         .open(log)
         .and_then(|file| file.write_at(end, &again))
-        .map_err(text)
+        .map_err(Failure::from)
 }

@@ -1,6 +1,7 @@
 //! Records ZooKeeper's bytes for tests that need no Java. ZooKeeper's client talks to its server
 //! through a proxy that records every frame, and then the server's files are copied.
 
+use crate::Failure;
 use crate::normalise::hex;
 use crate::servers::{Server, ServerConfig, ServerKind};
 use oxkeeper_proto::frame::{self, Frame};
@@ -175,11 +176,11 @@ pub struct Target {
     pub storage: PathBuf,
 }
 
-type Outcome<T> = Result<T, String>;
+type Outcome<T> = Result<T, Failure>;
 
-fn text(doing: &'static str, path: &Path) -> impl FnOnce(std::io::Error) -> String {
+fn failed_to(doing: &'static str, path: &Path) -> impl FnOnce(std::io::Error) -> Failure {
     let path = path.display().to_string();
-    move |e| format!("can not {doing} {path}: {e}")
+    move |e| Failure(format!("can not {doing} {path}: {e}"))
 }
 
 /// Captures everything of one version. What was there before in the target directories is replaced.
@@ -187,9 +188,9 @@ pub fn capture(version: &str, target: &Target) -> Outcome<()> {
     let kind = ServerKind::parse(&format!("java:{version}"));
     for dir in [&target.records, &target.storage] {
         if dir.exists() {
-            fs::remove_dir_all(dir).map_err(text("remove", dir))?;
+            fs::remove_dir_all(dir).map_err(failed_to("remove", dir))?;
         }
-        fs::create_dir_all(dir).map_err(text("create", dir))?;
+        fs::create_dir_all(dir).map_err(failed_to("create", dir))?;
     }
 
     let mut config = ServerConfig {
@@ -202,12 +203,12 @@ pub fn capture(version: &str, target: &Target) -> Outcome<()> {
         "minSessionTimeout=4000".to_string(),
     ];
 
-    let mut server = Server::start(&kind, &config).map_err(|e| e.to_string())?;
-    let proxy = Proxy::start(server.address).map_err(|e| e.to_string())?;
+    let mut server = Server::start(&kind, &config)?;
+    let proxy = Proxy::start(server.address)?;
     run_client(&kind, proxy.address, "all")?;
     for (name, content) in exchanges(&proxy.recorded()) {
         let path = target.records.join(format!("{name}.hex"));
-        fs::write(&path, content).map_err(text("write", &path))?;
+        fs::write(&path, content).map_err(failed_to("write", &path))?;
     }
 
     // A snapshot is written at each start, in the way that is configured then.
@@ -216,7 +217,7 @@ pub fn capture(version: &str, target: &Target) -> Outcome<()> {
             "preAllocSize=1".to_string(),
             format!("snapshot.compression.method={method}"),
         ];
-        server.restart(&kind, &config).map_err(|e| e.to_string())?;
+        server.restart(&kind, &config)?;
     }
 
     copy_files(&server, &target.storage)?;
@@ -227,8 +228,8 @@ pub fn capture(version: &str, target: &Target) -> Outcome<()> {
 /// A log with a reconfig transaction needs a quorum; one server is one.
 fn capture_reconfig(kind: &ServerKind, to: &Path) -> Outcome<()> {
     let port = || {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).map_err(|e| e.to_string())?;
-        Ok::<u16, String>(listener.local_addr().map_err(|e| e.to_string())?.port())
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+        Ok::<u16, Failure>(listener.local_addr()?.port())
     };
     let config = ServerConfig {
         reconfig_enabled: true,
@@ -243,18 +244,18 @@ fn capture_reconfig(kind: &ServerKind, to: &Path) -> Outcome<()> {
         ..ServerConfig::default()
     };
 
-    let server = Server::start_as(kind, &config, Some(1)).map_err(|e| e.to_string())?;
+    let server = Server::start_as(kind, &config, Some(1))?;
     run_client(kind, server.address, "reconfig")?;
-    fs::create_dir_all(to).map_err(text("create", to))?;
+    fs::create_dir_all(to).map_err(failed_to("create", to))?;
     copy_files(&server, to)
 }
 
 fn copy_files(server: &Server, to: &Path) -> Outcome<()> {
     let from = server.data_dir().join("version-2");
-    for entry in fs::read_dir(&from).map_err(text("read", &from))? {
-        let path = entry.map_err(|e| e.to_string())?.path();
+    for entry in fs::read_dir(&from).map_err(failed_to("read", &from))? {
+        let path = entry?.path();
         let name = path.file_name().expect("a directory entry has a name");
-        fs::copy(&path, to.join(name)).map_err(text("copy", &path))?;
+        fs::copy(&path, to.join(name)).map_err(failed_to("copy", &path))?;
     }
     Ok(())
 }
@@ -262,13 +263,13 @@ fn copy_files(server: &Server, to: &Path) -> Outcome<()> {
 /// Runs the Java client that sends one of each request.
 fn run_client(kind: &ServerKind, address: SocketAddr, what: &str) -> Outcome<()> {
     let ServerKind::Java { version, script } = kind else {
-        return Err("only ZooKeeper can be captured".into());
+        return Err(Failure("only ZooKeeper can be captured".into()));
     };
 
     let classpath = Command::new(script)
         .args([version, "--classpath"])
         .output()
-        .map_err(text("run", script))?;
+        .map_err(failed_to("run", script))?;
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("golden/GoldenClient.java");
     let output = Command::new("java")
         .arg("-XX:-UsePerfData")
@@ -278,14 +279,14 @@ fn run_client(kind: &ServerKind, address: SocketAddr, what: &str) -> Outcome<()>
         .arg(&source)
         .args([&address.to_string(), what])
         .output()
-        .map_err(|e| format!("can not run java: {e}; a JDK is needed to capture"))?;
+        .map_err(|e| Failure(format!("can not run java: {e}; a JDK is needed to capture")))?;
 
     if output.status.success() {
         return Ok(());
     }
-    Err(format!(
+    Err(Failure(format!(
         "the client ended with {}: {}",
         output.status,
         String::from_utf8_lossy(&output.stderr)
-    ))
+    )))
 }

@@ -23,12 +23,12 @@ pub mod audit_workload;
 pub mod departures;
 pub mod dump;
 pub mod ensemble;
+pub mod executor;
+mod failure;
+pub mod file_scenarios;
 pub mod files;
 pub mod four_letter;
 pub mod golden;
-
-pub mod executor;
-pub mod file_scenarios;
 pub mod history;
 pub mod ledger;
 pub mod lockstep;
@@ -44,3 +44,5 @@ pub mod shrink;
 pub mod step;
 pub mod wire;
 pub mod writers;
+
+pub use failure::Failure;

@@ -4,6 +4,7 @@
 #![forbid(unsafe_code)]
 
 use clap::Parser;
+use oxkeeper_compat::Failure;
 use oxkeeper_compat::lockstep::{self, Pair};
 use oxkeeper_compat::program;
 use oxkeeper_compat::servers::{DEFAULT_CANDIDATE, Server, ServerConfig, ServerKind};
@@ -177,19 +178,19 @@ fn work(o: &Options, progress: &Progress) {
 }
 
 /// Runs one program, and describes any difference.
-fn run_program(o: &Options, program: &Program) -> Result<Option<String>, String> {
-    let mut pair = Pair::start(program, &o.reference, &o.candidate).map_err(|e| e.to_string())?;
+fn run_program(o: &Options, program: &Program) -> Result<Option<String>, Failure> {
+    let mut pair = Pair::start(program, &o.reference, &o.candidate)?;
     let show = |step: &Step, lines: &[String]| {
         if o.show {
             println!("{step:?}\n    {}", lines.join("\n    "));
         }
     };
-    let Some(mismatch) = pair.compare(program, show).map_err(|e| e.to_string())? else {
+    let Some(mismatch) = pair.compare(program, show)? else {
         if !o.four_letter {
             return Ok(None);
         }
         let (left, right) = pair.addresses();
-        let differences = four_letter::compare(left, right).map_err(|e| e.to_string())?;
+        let differences = four_letter::compare(left, right)?;
         return Ok(four_letter_report(program, &differences));
     };
 

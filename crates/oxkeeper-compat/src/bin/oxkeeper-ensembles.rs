@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 
 use clap::{Parser, Subcommand};
+use oxkeeper_compat::Failure;
 use oxkeeper_compat::ensemble::cleanup;
 use oxkeeper_compat::ensemble::faults::Faults;
 use oxkeeper_compat::ensemble::interop::{self, Interop};
@@ -490,12 +491,12 @@ fn run_with(
     ports: &[u16],
     reaper: u32,
     command: &[String],
-) -> Result<ExitCode, String> {
+) -> Result<ExitCode, Failure> {
     let mut layout = layout(args, members, ports);
     layout.snap_count = 100_000;
     layout.extra.push("reconfigEnabled=true".into());
     layout.reaper_interval_ms = reaper;
-    let ensemble = Ensemble::start(&layout).map_err(|e| e.to_string())?;
+    let ensemble = Ensemble::start(&layout)?;
 
     let hosts = ensemble.hosts();
     let pids: Vec<String> = ensemble
@@ -517,7 +518,7 @@ fn run_with(
         .env("ZK_HOSTS", &hosts)
         .env("ZK_SUPER", SUPER)
         .status();
-    let status = status.map_err(|e| format!("{}: {e}", words[0]))?;
+    let status = status.map_err(|e| Failure(format!("{}: {e}", words[0])))?;
     if !status.success() {
         eprintln!("{}", ensemble.state());
     }

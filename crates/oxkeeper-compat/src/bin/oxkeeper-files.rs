@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 
 use clap::Parser;
+use oxkeeper_compat::Failure;
 use oxkeeper_compat::file_scenarios::{self, WrittenBy};
 use oxkeeper_compat::files::{Round, RoundError};
 use oxkeeper_compat::servers::{DEFAULT_CANDIDATE, ServerKind, reference_script};
@@ -83,20 +84,18 @@ fn run_scenarios(o: &Options) -> ExitCode {
     ExitCode::from(failed as u8)
 }
 
-fn has_release(version: &str) -> Result<(), String> {
+fn has_release(version: &str) -> Result<(), Failure> {
     let script = reference_script();
     let output = Command::new(&script)
         .args([version, "--classpath"])
-        .output()
-        .map_err(|e| e.to_string())?;
-    match output.status.success() {
-        true => Ok(()),
-        false => Err(String::from_utf8_lossy(&output.stderr)
-            .lines()
-            .last()
-            .unwrap_or("no reason given")
-            .to_string()),
+        .output()?;
+    if output.status.success() {
+        return Ok(());
     }
+
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    let reason = stderr.lines().last().unwrap_or("no reason given");
+    Err(Failure(reason.to_string()))
 }
 
 fn main() -> ExitCode {

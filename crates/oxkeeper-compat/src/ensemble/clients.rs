@@ -1,7 +1,7 @@
 //! Sessions that read and write a few nodes and record their operations.
 
 use super::faults::create;
-use super::long_timeout_client;
+use super::{EnsembleError, long_timeout_client};
 use crate::history::{Call, Final, Key, Moment, Operation, Response, Value};
 use crate::rng::Rng;
 use oxkeeper_client::blocking::{Client, Options};
@@ -79,7 +79,7 @@ impl Shared {
         self.sessions.load(Ordering::Relaxed)
     }
 
-    pub fn wait_for_writes(&self, more: usize, timeout: Duration) -> Result<(), String> {
+    pub fn wait_for_writes(&self, more: usize, timeout: Duration) -> Result<(), EnsembleError> {
         let from = self.acknowledged.load(Ordering::Relaxed);
         let deadline = Instant::now() + timeout;
         loop {
@@ -88,10 +88,10 @@ impl Shared {
                 return Ok(());
             }
             if Instant::now() > deadline {
-                return Err(format!(
+                return Err(EnsembleError::Wrong(format!(
                     "{got} of {more} writes within {} s",
                     timeout.as_secs()
-                ));
+                )));
             }
             std::thread::sleep(Duration::from_millis(2));
         }

@@ -81,7 +81,7 @@ fn damage_files(
             When::Running
         };
         if when == When::Down {
-            ensemble.member(id).stop().map_err(EnsembleError::Wrong)?;
+            ensemble.member(id).stop()?;
         }
 
         let files = files_of(&ensemble.member(id).data_dir().join("version-2"))?;

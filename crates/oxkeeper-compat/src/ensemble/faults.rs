@@ -3,6 +3,7 @@
 
 use super::clients::{self, Shared};
 use super::load::agree;
+use super::network::Network;
 use super::{Ensemble, EnsembleError, Layout, TIMEOUT, during};
 use crate::history::{self, Final};
 use crate::rng::Rng;
@@ -120,9 +121,7 @@ impl Faults {
         let mut rng = Rng::fork(self.seed, 1);
         let end = Instant::now() + self.time;
         let mut count = 0;
-        shared
-            .wait_for_writes(WRITES_BETWEEN, TIMEOUT)
-            .map_err(EnsembleError::Wrong)?;
+        shared.wait_for_writes(WRITES_BETWEEN, TIMEOUT)?;
 
         while Instant::now() < end {
             let fault = *rng.pick(if self.network { ON_LINKS } else { ON_PROCESSES });
@@ -185,14 +184,6 @@ pub(super) fn inject_fault(
     let others: Vec<u8> = all.iter().copied().filter(|id| *id != leader).collect();
     let follower = *rng.pick(&others);
     let index = |id: u8| usize::from(id) - 1;
-    let cut = |ensemble: &Ensemble,
-               what: &dyn Fn(&super::network::Network) -> Result<(), String>| {
-        let network = ensemble
-            .network
-            .as_ref()
-            .expect("faults on links need a network");
-        what(network).map_err(EnsembleError::Wrong)
-    };
 
     match fault {
         Fault::KillLeader => ensemble.member(leader).kill(),
@@ -201,34 +192,30 @@ pub(super) fn inject_fault(
             .into_iter()
             .for_each(|id| ensemble.member(id).kill()),
         Fault::KillAll => all.into_iter().for_each(|id| ensemble.member(id).kill()),
-        Fault::StopLeader => ensemble
-            .member(leader)
-            .stop()
-            .map_err(EnsembleError::Wrong)?,
+        Fault::StopLeader => ensemble.member(leader).stop()?,
         Fault::PauseLeader => ensemble.member(leader).pause(),
         Fault::PauseFollower => ensemble.member(follower).pause(),
-        Fault::CutLeaderFromPeers => {
-            cut(ensemble, &|network| network.cut_from_peers(index(leader)))?
-        }
-        Fault::CutFollowerFromPeers => {
-            cut(ensemble, &|network| network.cut_from_peers(index(follower)))?
-        }
-        Fault::CutPair => cut(ensemble, &|network| {
-            network.cut_pair(index(leader), index(follower))
-        })?,
-        Fault::CutLeaderFromClients => {
-            cut(ensemble, &|network| network.cut_from_clients(index(leader)))?
-        }
+        Fault::CutLeaderFromPeers => network(ensemble).cut_from_peers(index(leader))?,
+        Fault::CutFollowerFromPeers => network(ensemble).cut_from_peers(index(follower))?,
+        Fault::CutPair => network(ensemble).cut_pair(index(leader), index(follower))?,
+        Fault::CutLeaderFromClients => network(ensemble).cut_from_clients(index(leader))?,
     }
 
     std::thread::sleep(time);
     Ok(())
 }
 
+fn network(ensemble: &Ensemble) -> &Network {
+    ensemble
+        .network
+        .as_ref()
+        .expect("faults on links need a network")
+}
+
 /// Restores all links, and resumes or restarts all servers.
 pub(super) fn restore(ensemble: &mut Ensemble) -> Result<(), EnsembleError> {
     if let Some(network) = &ensemble.network {
-        network.restore().map_err(EnsembleError::Wrong)?;
+        network.restore()?;
     }
 
     for member in &mut ensemble.members {

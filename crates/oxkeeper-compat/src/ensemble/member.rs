@@ -1,7 +1,7 @@
 //! One ensemble member as a process: its files and ports, and starting, stopping, killing and
 //! pausing it.
 
-use super::cleanup;
+use super::{EnsembleError, cleanup};
 use crate::servers::{ServerError, ServerKind, query};
 use oxkeeper_launcher::{Process, Signal};
 use oxkeeper_types::Zxid;
@@ -153,16 +153,16 @@ impl Member {
     }
 
     /// Sends SIGTERM and waits for the exit.
-    pub fn stop(&mut self) -> Result<(), String> {
+    pub fn stop(&mut self) -> Result<(), EnsembleError> {
         let Some(child) = &mut self.child else {
             return Ok(());
         };
 
         let exited = child.terminate();
         self.reap();
-        exited
-            .map(drop)
-            .map_err(|error| format!("{} did not exit on SIGTERM: {error}", self.name()))
+        exited.map(drop).map_err(|error| {
+            EnsembleError::Wrong(format!("{} did not exit on SIGTERM: {error}", self.name()))
+        })
     }
 
     /// Freezes the process until [`Member::resume`]; its sockets stay open.

@@ -131,10 +131,7 @@ impl Run {
             .into_iter()
             .filter(|id| !next.contains_key(id))
         {
-            self.ensemble
-                .member(gone)
-                .stop()
-                .map_err(EnsembleError::Wrong)?;
+            self.ensemble.member(gone).stop()?;
         }
         self.voters.retain(|id| next.contains_key(id));
         self.serves()?;
@@ -196,7 +193,7 @@ impl Run {
 
     fn restart(&mut self, id: u8, files: &Membership) -> Result<(), EnsembleError> {
         let member = self.ensemble.member(id);
-        member.stop().map_err(EnsembleError::Wrong)?;
+        member.stop()?;
         member.observer = files.get(&id).is_some_and(|entry| entry.observer);
         self.ensemble.write_membership(id, &self.lines(files))?;
         self.files.insert(id, files.clone());

@@ -161,7 +161,7 @@ impl Run {
         ));
 
         for member in &mut self.ensemble.members {
-            member.stop().map_err(EnsembleError::Wrong)?;
+            member.stop()?;
         }
         Ok(())
     }

@@ -185,13 +185,13 @@ impl Ensemble {
             keep: false,
         };
         if layout.namespaces {
-            ensemble.enter_namespaces().map_err(EnsembleError::Wrong)?;
+            ensemble.enter_namespaces()?;
         }
         ensemble.write_files()?;
         Ok(ensemble)
     }
 
-    fn enter_namespaces(&mut self) -> Result<(), String> {
+    fn enter_namespaces(&mut self) -> Result<(), EnsembleError> {
         let network = Network::set_up(self.members.len())?;
         for (n, member) in self.members.iter_mut().enumerate() {
             member.namespace = Some(network.namespace(n));
@@ -295,9 +295,7 @@ impl Ensemble {
     /// Stops all members at the same zxid, so that the highest ID wins the next election.
     pub fn stop_caught_up(&mut self) -> Result<(), EnsembleError> {
         self.wait_caught_up()?;
-        self.members
-            .iter_mut()
-            .try_for_each(|member| member.stop().map_err(EnsembleError::Wrong))
+        self.members.iter_mut().try_for_each(Member::stop)
     }
 
     /// Polls until `done`, and fails when a member has ended or time is up.

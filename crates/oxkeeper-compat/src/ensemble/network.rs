@@ -1,7 +1,7 @@
 //! A private network for an ensemble on one machine. Each member has a namespace with one link to
 //! its peers and one to its clients, so that either can be cut. Needs root and `ip`.
 
-use super::cleanup;
+use super::{EnsembleError, cleanup};
 use std::net::Ipv4Addr;
 use std::process::Command;
 
@@ -13,31 +13,31 @@ pub struct Network {
     subnet: u8,
 }
 
-fn ip(words: &str) -> Result<(), String> {
+fn ip(words: &str) -> Result<(), EnsembleError> {
     run("ip", words)
 }
 
-fn run(program: &str, words: &str) -> Result<(), String> {
+fn run(program: &str, words: &str) -> Result<(), EnsembleError> {
     let output = Command::new(program)
         .args(words.split_whitespace())
         .output()
-        .map_err(|e| format!("{program}: {e}"))?;
+        .map_err(|e| EnsembleError::Wrong(format!("{program}: {e}")))?;
     if output.status.success() {
         return Ok(());
     }
-    Err(format!(
+    Err(EnsembleError::Wrong(format!(
         "{program} {words}: {}",
         String::from_utf8_lossy(&output.stderr).trim()
-    ))
+    )))
 }
 
 impl Network {
     /// Why network namespaces are unavailable here, if they are.
-    pub fn missing() -> Option<String> {
+    pub fn missing() -> Option<EnsembleError> {
         Network::set_up(1).err()
     }
 
-    pub fn set_up(members: usize) -> Result<Network, String> {
+    pub fn set_up(members: usize) -> Result<Network, EnsembleError> {
         // Concurrent test processes should get different subnets.
         let subnet = (std::process::id() % 120) as u8 * 2;
         let network = Network { members, subnet };
@@ -58,7 +58,7 @@ impl Network {
         Ok(network)
     }
 
-    fn add_namespace(&self, n: usize) -> Result<(), String> {
+    fn add_namespace(&self, n: usize) -> Result<(), EnsembleError> {
         let namespace = self.namespace(n);
         ip(&format!("netns add {namespace}"))?;
         cleanup::add_command(&["ip", "netns", "del", &namespace]);
@@ -103,16 +103,16 @@ impl Network {
     }
 
     /// Drops all packets between member `n` and its peers.
-    pub fn cut_from_peers(&self, n: usize) -> Result<(), String> {
+    pub fn cut_from_peers(&self, n: usize) -> Result<(), EnsembleError> {
         ip(&format!("link set {} down", self.link('p', n)))
     }
 
-    pub fn cut_from_clients(&self, n: usize) -> Result<(), String> {
+    pub fn cut_from_clients(&self, n: usize) -> Result<(), EnsembleError> {
         ip(&format!("link set {} down", self.link('c', n)))
     }
 
     /// Partitions two members from each other only.
-    pub fn cut_pair(&self, a: usize, b: usize) -> Result<(), String> {
+    pub fn cut_pair(&self, a: usize, b: usize) -> Result<(), EnsembleError> {
         for n in [a, b] {
             run(
                 "bridge",
@@ -123,7 +123,7 @@ impl Network {
     }
 
     /// Undoes every cut.
-    pub fn restore(&self) -> Result<(), String> {
+    pub fn restore(&self) -> Result<(), EnsembleError> {
         for n in 0..self.members {
             run(
                 "bridge",

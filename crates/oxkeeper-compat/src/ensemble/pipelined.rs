@@ -210,10 +210,7 @@ impl Pipelined {
             links,
             led: BTreeMap::new(),
         };
-        state
-            .shared
-            .wait_for_writes(WRITES_BETWEEN, TIMEOUT)
-            .map_err(EnsembleError::Wrong)?;
+        state.shared.wait_for_writes(WRITES_BETWEEN, TIMEOUT)?;
 
         loop {
             let leader = ensemble.leader().unwrap_or(SOLO);
@@ -248,10 +245,7 @@ impl Pipelined {
                 .and_then(|()| ensemble.wait_serving())
                 .map_err(with_context)?;
 
-            let writes = state
-                .shared
-                .wait_for_writes(WRITES_BETWEEN, TIMEOUT)
-                .map_err(EnsembleError::Wrong);
+            let writes = state.shared.wait_for_writes(WRITES_BETWEEN, TIMEOUT);
             writes
                 .and_then(|()| probe(ensemble))
                 .map_err(with_context)?;

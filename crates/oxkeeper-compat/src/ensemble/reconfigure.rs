@@ -72,10 +72,7 @@ impl Run {
         })?;
         self.ensemble.wait_serving()?;
         self.settled(load)?;
-        self.ensemble
-            .member(leader)
-            .stop()
-            .map_err(EnsembleError::Wrong)?;
+        self.ensemble.member(leader).stop()?;
         self.loses_a_minority()?;
         report("the leader left, and another went on");
 
@@ -99,10 +96,7 @@ impl Run {
         self.ensemble.wait_caught_up()?;
         let list = self.list_everywhere(None)?;
         for id in self.ensemble.running() {
-            self.ensemble
-                .member(id)
-                .stop()
-                .map_err(EnsembleError::Wrong)?;
+            self.ensemble.member(id).stop()?;
         }
         self.ensemble
             .start_some(&self.voters.iter().copied().collect::<Vec<_>>())?;

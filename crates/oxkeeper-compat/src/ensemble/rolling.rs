@@ -36,7 +36,7 @@ fn replace_all(
         let acknowledged = load.acknowledged();
         for id in [1, 2, 3] {
             let member = ensemble.member(id);
-            member.stop().map_err(EnsembleError::Wrong)?;
+            member.stop()?;
             member.kind = kind.clone();
             ensemble.member(id).start()?;
             ensemble.wait_serving()?;

@@ -61,7 +61,7 @@ fn secure(
         .concat();
 
         for id in [1, 2, 3] {
-            ensemble.member(id).stop().map_err(EnsembleError::Wrong)?;
+            ensemble.member(id).stop()?;
             ensemble.write_conf(&ensemble.members[usize::from(id) - 1])?;
             ensemble.member(id).start()?;
             ensemble.wait_serving()?;
@@ -118,7 +118,7 @@ fn check_tls_identity(ensemble: &mut Ensemble, id: u8) -> Result<(), EnsembleErr
     let text = fs::read_to_string(&conf).map_err(wrong)?;
     fs::write(&conf, format!("{text}{}\n", lines.concat().join("\n"))).map_err(wrong)?;
 
-    ensemble.member(id).stop().map_err(EnsembleError::Wrong)?;
+    ensemble.member(id).stop()?;
     ensemble.member(id).start()?;
     ensemble.wait_serving()?;
 

@@ -2,6 +2,7 @@
 //! pair. It covers watches, failed requests and session moves, and removes its nodes afterwards.
 
 use super::{Ensemble, EnsembleError, TIMEOUT, during};
+use crate::Failure;
 use crate::ensemble::Member;
 use crate::servers::ServerKind;
 use oxkeeper_client::blocking::{Client, Options};
@@ -54,7 +55,7 @@ pub fn check_pairs(ensemble: &Ensemble) -> Result<usize, EnsembleError> {
         }
     }
 
-    catch_up(&first, running[0]).map_err(EnsembleError::Wrong)?;
+    catch_up(&first, running[0]).map_err(|Failure(reason)| EnsembleError::Wrong(reason))?;
     first
         .delete(TOP, -1)
         .map_err(during("deleting /visibility"))?;
@@ -85,10 +86,10 @@ struct Pair<'a> {
 }
 
 /// The error describes the mismatch.
-type Checked = Result<(), String>;
+type Checked = Result<(), Failure>;
 
-fn done<T>(what: &str, result: Result<T, ClientError>) -> Result<T, String> {
-    result.map_err(|e| format!("{what}: {e}"))
+fn done<T>(what: &str, result: Result<T, ClientError>) -> Result<T, Failure> {
+    result.map_err(|e| Failure(format!("{what}: {e}")))
 }
 
 /// Makes a member apply everything acknowledged so far. A ZooKeeper leader serves its own client's
@@ -112,7 +113,9 @@ fn same<T: PartialEq + std::fmt::Debug>(what: &str, got: T, expected: T) -> Chec
     if got == expected {
         Ok(())
     } else {
-        Err(format!("{what}: got {got:?}, expected {expected:?}"))
+        Err(Failure(format!(
+            "{what}: got {got:?}, expected {expected:?}"
+        )))
     }
 }
 
@@ -123,7 +126,7 @@ fn refused<T: std::fmt::Debug>(
 ) -> Checked {
     match result {
         Err(e) if e.is(code) => Ok(()),
-        other => Err(format!("{what}: got {other:?}, expected {code:?}")),
+        other => Err(Failure(format!("{what}: got {other:?}, expected {code:?}"))),
     }
 }
 
@@ -139,10 +142,10 @@ fn event(client: &Client, kind: EventType, path: &str) -> Checked {
         }
     }
 
-    Err(format!(
+    Err(Failure(format!(
         "no event {kind:?} {path} within {} s",
         TIMEOUT.as_secs()
-    ))
+    )))
 }
 
 impl<'a> Pair<'a> {

@@ -110,9 +110,7 @@ pub(crate) async fn lock(fixture: &mut Fixture) -> Verdict {
     }
 
     for task in contending {
-        with_timeout("everybody's turns", task)
-            .await?
-            .map_err(|error| Failure(error.to_string()))??;
+        with_timeout("everybody's turns", task).await???;
     }
 
     let turns = shared.turns.load(Ordering::SeqCst);

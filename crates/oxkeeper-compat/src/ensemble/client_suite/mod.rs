@@ -12,9 +12,10 @@ mod outages;
 mod watches;
 
 use super::{Ensemble, EnsembleError, Layout, TIMEOUT};
+use crate::Failure;
 use crate::servers::ServerKind;
 use link::Link;
-use oxkeeper_client::{Builder, Client, ClientError, SessionId, SessionState, StateStream};
+use oxkeeper_client::{Builder, Client, SessionId, SessionState, StateStream};
 use std::fmt::{Debug, Display};
 use std::future::Future;
 use std::time::{Duration, Instant};
@@ -28,22 +29,6 @@ const SESSION: Duration = Duration::from_secs(10);
 
 /// The timeout of sessions that must expire.
 const SHORT_SESSION: Duration = Duration::from_secs(2);
-
-/// Why a stage has failed.
-#[derive(Debug)]
-pub(super) struct Failure(pub(super) String);
-
-impl From<ClientError> for Failure {
-    fn from(error: ClientError) -> Failure {
-        Failure(error.to_string())
-    }
-}
-
-impl From<EnsembleError> for Failure {
-    fn from(error: EnsembleError) -> Failure {
-        Failure(error.to_string())
-    }
-}
 
 /// A short summary of a stage, or its failure.
 pub(super) type Verdict = Result<String, Failure>;
@@ -65,6 +50,11 @@ pub(super) fn expect_eq<T: PartialEq + Debug>(
         got == expected,
         format_args!("{what}: got {got:?}, expected {expected:?}"),
     )
+}
+
+/// Appends each member's role and recent output.
+pub(super) fn with_state(failure: Failure, ensemble: &Ensemble) -> Failure {
+    Failure(format!("{failure}\n{}", ensemble.state()))
 }
 
 /// Awaits `future` with a generous timeout.
@@ -173,7 +163,7 @@ impl Fixture {
 /// Runs every stage, and calls `report` with its name and result.
 pub fn run(
     kind: &ServerKind,
-    report: &mut dyn FnMut(&str, Result<String, String>),
+    report: &mut dyn FnMut(&str, Result<String, Failure>),
 ) -> Result<(), EnsembleError> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
@@ -191,7 +181,7 @@ pub fn run(
                 fixture.restore_servers().await?;
                 $stage(&mut fixture).await
             });
-            report($name, verdict.map_err(|Failure(reason)| format!("{reason}\n{}", fixture.ensemble.state())));
+            report($name, verdict.map_err(|failure| with_state(failure, &fixture.ensemble)));
         )*};
     }
 

@@ -117,12 +117,8 @@ pub(crate) async fn moves(fixture: &mut Fixture) -> Verdict {
     }
 
     end.store(true, Ordering::SeqCst);
-    let written = with_timeout("end of writing", writing)
-        .await?
-        .map_err(|error| Failure(error.to_string()))??;
-    let reads = with_timeout("end of reading", reading)
-        .await?
-        .map_err(|error| Failure(error.to_string()))??;
+    let written = with_timeout("end of writing", writing).await???;
+    let reads = with_timeout("end of reading", reading).await???;
 
     expect_eq("sessions", (writer.session(), reader.session()), sessions)?;
     reader.sync("/").await?;

@@ -233,9 +233,7 @@ pub(crate) async fn over_cuts(fixture: &mut Fixture) -> Verdict {
     eventually("complete knowledge behind the gaps", async || knows_all()).await?;
 
     client.close().await?;
-    with_timeout("end of the stream", following)
-        .await?
-        .map_err(|error| Failure(error.to_string()))?;
+    with_timeout("end of the stream", following).await??;
     other.delete_all("/cuts").await?;
     other.close().await?;
     Ok(format!(

@@ -15,6 +15,15 @@ use tokio::time::timeout;
 /// Maven or pip may have to download the client first.
 const START_TIMEOUT: Duration = Duration::from_secs(600);
 
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum StartError {
+    /// The client's program reported that it cannot run on this machine.
+    #[error("unavailable: {0}")]
+    Unavailable(String),
+    #[error("{0}")]
+    Failed(String),
+}
+
 /// Dropping it ends the process.
 #[derive(Debug)]
 pub(crate) struct ClientProcess {
@@ -53,9 +62,8 @@ fn command(name: &str) -> std::io::Result<Command> {
 }
 
 impl ClientProcess {
-    /// Returns once it has a session. The error starts with `skip` if the client is unavailable on
-    /// this machine.
-    pub(crate) async fn start(name: &str, hosts: &str) -> Result<ClientProcess, Failure> {
+    /// Returns once it has a session.
+    pub(crate) async fn start(name: &str, hosts: &str) -> Result<ClientProcess, StartError> {
         let started = command(name).and_then(|mut command| {
             command
                 .arg(hosts)
@@ -64,7 +72,7 @@ impl ClientProcess {
                 .spawn()
         });
         let mut child =
-            started.map_err(|error| Failure(format!("{name} does not start: {error}")))?;
+            started.map_err(|error| StartError::Failed(format!("cannot start {name}: {error}")))?;
         cleanup::add_process(child.id());
 
         let output = BufReader::new(child.stdout.take().expect("the output was asked for"));
@@ -88,9 +96,12 @@ impl ClientProcess {
             .as_deref()
         {
             Some("ready") => Ok(process),
-            Some(reason) => Err(Failure(reason.to_string())),
-            None => Err(Failure(format!(
-                "{name} has not begun; its errors stand above"
+            Some(line) => Err(match line.strip_prefix("skip ") {
+                Some(reason) => StartError::Unavailable(reason.to_string()),
+                None => StartError::Failed(line.to_string()),
+            }),
+            None => Err(StartError::Failed(format!(
+                "{name} did not start; see its errors above"
             ))),
         }
     }

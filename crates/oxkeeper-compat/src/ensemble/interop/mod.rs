@@ -10,15 +10,18 @@ mod contention;
 pub mod ours;
 mod stepwise;
 
-use super::client_suite::{Failure, PAUSE, Verdict, eventually, expect, expect_eq, with_timeout};
+use super::client_suite::{
+    PAUSE, Verdict, eventually, expect, expect_eq, with_state, with_timeout,
+};
 use super::{Ensemble, EnsembleError, Layout, TIMEOUT};
+use crate::Failure;
 use crate::servers::ServerKind;
-use client_process::ClientProcess;
+use client_process::{ClientProcess, StartError};
 use oxkeeper_client::Client;
 use std::time::Duration;
 
 /// The summary or failure of one part; `None` if the other client is unavailable.
-pub type PartResult = Option<Result<String, String>>;
+pub type PartResult = Option<Result<String, Failure>>;
 
 /// The settings of a run.
 #[derive(Clone, Debug)]
@@ -46,10 +49,8 @@ impl Interop {
             for name in &self.clients {
                 match ClientProcess::start(name, &ensemble.hosts()).await {
                     Ok(process) => all.push(process),
-                    Err(Failure(reason)) => match reason.strip_prefix("skip ") {
-                        Some(reason) => report(reason, None),
-                        None => report(name, Some(Err(reason))),
-                    },
+                    Err(StartError::Unavailable(reason)) => report(&reason, None),
+                    Err(StartError::Failed(reason)) => report(name, Some(Err(Failure(reason)))),
                 }
             }
 
@@ -64,8 +65,7 @@ impl Interop {
                 .collect();
             for name in names {
                 let verdict = contention::run(&mut ensemble, &name, self.time, self.seed).await;
-                let verdict =
-                    verdict.map_err(|Failure(reason)| format!("{reason}\n{}", ensemble.state()));
+                let verdict = verdict.map_err(|failure| with_state(failure, &ensemble));
                 report(&format!("{name}: a contest under faults"), Some(verdict));
             }
         });

@@ -25,22 +25,7 @@ const ADDITIONS: usize = 50;
 type Report<'a> = &'a mut dyn FnMut(&str, PartResult);
 
 fn report_part(report: Report, name: &str, part: &str, verdict: Verdict) {
-    report(
-        &format!("{name}: {part}"),
-        Some(verdict.map_err(|Failure(reason)| reason)),
-    );
-}
-
-impl From<QueueError> for Failure {
-    fn from(error: QueueError) -> Failure {
-        Failure(error.to_string())
-    }
-}
-
-impl From<DiscoveryError> for Failure {
-    fn from(error: DiscoveryError) -> Failure {
-        Failure(error.to_string())
-    }
+    report(&format!("{name}: {part}"), Some(verdict));
 }
 
 /// Tests every recipe whose znode layout this client shares with ours.
@@ -49,7 +34,7 @@ pub(crate) async fn all(theirs: &mut ClientProcess, hosts: &str, report: Report<
     let top = format!("/beside-{}", theirs.name());
     let client = match connect(hosts).await {
         Ok(client) => client,
-        Err(Failure(reason)) => return report(&name, Some(Err(reason))),
+        Err(failure) => return report(&name, Some(Err(failure))),
     };
 
     macro_rules! check_parts {
@@ -84,7 +69,7 @@ pub(crate) async fn all(theirs: &mut ClientProcess, hosts: &str, report: Report<
     }
 
     if let Err(error) = client.delete_all(&top).await {
-        report(&format!("{name}: clean-up"), Some(Err(error.to_string())));
+        report(&format!("{name}: clean-up"), Some(Err(error.into())));
     }
 }
 
