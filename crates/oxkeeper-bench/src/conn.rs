@@ -219,6 +219,7 @@ impl Conn {
                 let number = |from: usize| {
                     i32::from_be_bytes(body[from..from + 4].try_into().expect("four bytes"))
                 };
+                // The xid is -1 for a watch event, and -2 for a ping.
                 match number(0) {
                     -1 => self.events += 1,
                     -2 => {}

@@ -170,7 +170,6 @@ pub const ALL: &[Departure] = &[
 /// The departure that a request would trigger, if the request alone shows that. Malformed writes do
 /// not count, because [`Executor`] compensates for their missing zxid.
 pub fn of(request: &Request) -> Option<&'static str> {
-    let null_acl = |part: &Part| matches!(&part.request, Request::Create { acl, .. } | Request::CreateTtl { acl, .. } if acl.0.is_none());
     match request {
         Request::CreateTtl { flags, ttl_ms, .. } if !matches!(flags, 5 | 6) && *ttl_ms < 0 => {
             Some(ALL[6].name)
@@ -183,7 +182,7 @@ pub fn of(request: &Request) -> Option<&'static str> {
         Request::Multi {
             op: OpCode::Multi,
             parts,
-        } if parts.iter().any(null_acl) => Some(ALL[4].name),
+        } if parts.iter().any(has_null_acl) => Some(ALL[4].name),
         // Later parts of a multi are validated against it, as in a pipeline.
         Request::Multi {
             op: OpCode::Multi,
@@ -204,6 +203,13 @@ pub fn when_pipelined(request: &Request) -> Option<&'static str> {
     match request {
         other if is_odd_container(other) => Some(ALL[7].name),
         other => of(other),
+    }
+}
+
+fn has_null_acl(part: &Part) -> bool {
+    match &part.request {
+        Request::Create { acl, .. } | Request::CreateTtl { acl, .. } => acl.0.is_none(),
+        _ => false,
     }
 }
 

@@ -85,54 +85,49 @@ impl Round {
         let directories = Directories::copied_from(dir)?;
         let files = count_files(&directories.left);
 
-        let opened = (|| {
-            let left = open(other, &self.config(), &directories.other, &survivors)?;
-            let right = open(writer, &self.config(), &directories.writer, &survivors)?;
-            Ok::<_, Vec<String>>((left, right))
-        })();
-
-        let mut lines = Vec::new();
-        match opened {
-            Ok((left, right)) => {
-                let left_name = format!("[{}]", other.name());
-                let right_name = format!("[{} again]", writer.name());
-                let prefixed = |name: &str, tree: &Tree| {
-                    ledger
-                        .check(tree)
-                        .into_iter()
-                        .map(|line| format!("  {name} {line}"))
-                        .collect::<Vec<_>>()
-                };
-                lines.extend(prefixed(&left_name, &left.tree));
-                lines.extend(prefixed(&right_name, &right.tree));
-                let differences =
-                    dump::differences((&left_name, &left.tree), (&right_name, &right.tree));
-                lines.extend(differences.into_iter().map(|line| format!("  {line}")));
-                lines.extend(
-                    left.problems
-                        .into_iter()
-                        .map(|line| format!("  {left_name} {line}")),
-                );
-                lines.extend(
-                    right
-                        .problems
-                        .into_iter()
-                        .map(|line| format!("  {right_name} {line}")),
-                );
-                if lines.is_empty() {
-                    return Ok(Summary {
-                        text: summary(&ledger, &left.tree, survivors.len(), &files),
-                    });
-                }
+        let mut lines = match self.compare(writer, other, &directories, &ledger, &survivors) {
+            Ok(tree) => {
+                let text = summary(&ledger, &tree, survivors.len(), &files);
+                return Ok(Summary { text });
             }
-            Err(problems) => lines.extend(problems),
-        }
+            Err(lines) => lines,
+        };
 
         lines.insert(0, format!("  {held}: {} ({files})", self.show()));
         Err(RoundError::Mismatch {
             lines,
             kept: directories.keep(),
         })
+    }
+
+    /// Has each server open its copy of the files. Returns the tree if both agree with each other
+    /// and with the ledger, or else one line per problem.
+    fn compare(
+        &self,
+        writer: &ServerKind,
+        other: &ServerKind,
+        directories: &Directories,
+        ledger: &Ledger,
+        survivors: &[Survivor],
+    ) -> Result<Tree, Vec<String>> {
+        let left = open(other, &self.config(), &directories.other, survivors)?;
+        let right = open(writer, &self.config(), &directories.writer, survivors)?;
+        let left_name = format!("[{}]", other.name());
+        let right_name = format!("[{} again]", writer.name());
+
+        let differences = dump::differences((&left_name, &left.tree), (&right_name, &right.tree));
+        let mut lines = Vec::new();
+        lines.extend(prefixed(&left_name, ledger.check(&left.tree)));
+        lines.extend(prefixed(&right_name, ledger.check(&right.tree)));
+        lines.extend(differences.into_iter().map(|line| format!("  {line}")));
+        lines.extend(prefixed(&left_name, left.problems));
+        lines.extend(prefixed(&right_name, right.problems));
+
+        if lines.is_empty() {
+            Ok(left.tree)
+        } else {
+            Err(lines)
+        }
     }
 
     /// Writes until the kill, and a moment longer.
@@ -193,6 +188,12 @@ impl Round {
         }
         Ok((ledger, survivors, dir))
     }
+}
+
+fn prefixed(name: &str, lines: Vec<String>) -> impl Iterator<Item = String> {
+    lines
+        .into_iter()
+        .map(move |line| format!("  {name} {line}"))
 }
 
 fn summary(ledger: &Ledger, tree: &Tree, sessions: usize, files: &str) -> String {

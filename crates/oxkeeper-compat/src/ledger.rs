@@ -182,7 +182,8 @@ impl Ledger {
         }
 
         for known in nodes.values_mut() {
-            if matches!(known, Known::Present { stat, .. } if self.closed.contains(&stat.ephemeral_owner))
+            if let Known::Present { stat, .. } = known
+                && self.closed.contains(&stat.ephemeral_owner)
             {
                 *known = Known::Absent;
             }
@@ -207,9 +208,10 @@ impl Ledger {
 
     fn may_have_changed(&self, path: &str) -> bool {
         self.may_be_created(path)
-            || self.unsure.iter().any(
-                |change| matches!(change, Change::Set { path: p, .. } | Change::SetAcl { path: p, .. } if p == path),
-            )
+            || self.unsure.iter().any(|change| match change {
+                Change::Set { path: p, .. } | Change::SetAcl { path: p, .. } => p == path,
+                _ => false,
+            })
     }
 
     fn may_be_gone(&self, path: &str, stat: &Stat) -> bool {

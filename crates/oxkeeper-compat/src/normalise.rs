@@ -86,7 +86,9 @@ impl Names {
     /// A watch event frame.
     pub fn event(&self, frame: &[u8]) -> String {
         self.clone().record(frame, |_, r, out| {
-            let (_, zxid, error) = (r.int()?, r.long()?, r.int()?);
+            let _xid = r.int()?;
+            let zxid = r.long()?;
+            let error = r.int()?;
             let kind = r.int()?;
             let state = r.int()?;
             let kind = EventType::from_number(kind)

@@ -76,12 +76,12 @@ impl Proxy {
                     continue;
                 }
 
-                let [a, b, c, d] =
+                let [from_client, to_server, to_client, from_server] =
                     [&client, &server, &client, &server].map(|stream| stream.try_clone().unwrap());
                 open.extend([client, server]);
-                std::thread::spawn(move || up(a, b));
+                std::thread::spawn(move || up(from_client, to_server));
                 let mute = mute.clone();
-                std::thread::spawn(move || forward_unless(&mute, d, c));
+                std::thread::spawn(move || forward_unless(&mute, from_server, to_client));
             }
         });
 

@@ -167,7 +167,10 @@ pub(crate) fn check(root: &Path) -> Vec<String> {
 #[derive(clap::Args)]
 pub(crate) struct Options {
     /// The mutants to try; all by default
-    #[arg(value_parser = PossibleValuesParser::new(all().map(|mutant| mutant.name)), hide_possible_values = true)]
+    #[arg(
+        value_parser = PossibleValuesParser::new(all().map(|mutant| mutant.name)),
+        hide_possible_values = true
+    )]
     names: Vec<String>,
     /// The most simulator seeds to search
     #[arg(long, default_value_t = SEEDS, value_parser = clap::value_parser!(u64).range(1..))]

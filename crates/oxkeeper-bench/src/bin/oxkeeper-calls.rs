@@ -18,6 +18,9 @@ type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>
 const KEYS: usize = 1000;
 const VALUE: [u8; 1024] = [b'v'; 1024];
 
+/// The encoded field `serializable = true` of a Range request.
+const SERIALIZABLE: [u8; 2] = [7 << 3, 1];
+
 #[derive(Clone, Copy, PartialEq, ValueEnum)]
 enum Op {
     /// Acquire and release one shared lock
@@ -83,22 +86,16 @@ impl Caller {
         };
 
         let key = field(1, format!("{root}/key{}", key % KEYS).as_bytes());
-        const SERIALIZABLE: [u8; 2] = [7 << 3, 1];
+
         if op == Op::Set {
-            grpc(
-                sender,
-                "http://etcd/etcdserverpb.KV/Put",
-                &[key, field(2, &VALUE)].concat(),
-            )
-            .await?;
-        } else if grpc(
-            sender,
-            "http://etcd/etcdserverpb.KV/Range",
-            &[&key[..], &SERIALIZABLE].concat(),
-        )
-        .await?
-            < VALUE.len()
-        {
+            let request = [key, field(2, &VALUE)].concat();
+            grpc(sender, "http://etcd/etcdserverpb.KV/Put", &request).await?;
+            return Ok(());
+        }
+
+        let request = [&key[..], &SERIALIZABLE].concat();
+        let response_bytes = grpc(sender, "http://etcd/etcdserverpb.KV/Range", &request).await?;
+        if response_bytes < VALUE.len() {
             return Err("etcd returned no value".into());
         }
 

@@ -125,17 +125,12 @@ impl Run {
 
     fn becomes(&mut self, id: u8, role: Role) -> Result<(), EnsembleError> {
         let is_observer = role == Role::Observer;
-        self.change(
-            &[self.line(
-                id,
-                if is_observer {
-                    "observer"
-                } else {
-                    "participant"
-                },
-            )],
-            &[],
-        )?;
+        let role_name = if is_observer {
+            "observer"
+        } else {
+            "participant"
+        };
+        self.change(&[self.line(id, role_name)], &[])?;
         if is_observer {
             self.voters.remove(&id)
         } else {

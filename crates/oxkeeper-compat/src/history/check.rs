@@ -203,7 +203,10 @@ fn versions_follow_the_order(
     let ordered: BTreeSet<Value> = writes.iter().map(|write| write.value).collect();
     let unseen = history
         .iter()
-        .filter(|op| matches!(op.call, Call::Write { key: k, value, .. } if k == key && !ordered.contains(&value)))
+        .filter(|op| match op.call {
+            Call::Write { key: k, value, .. } => k == key && !ordered.contains(&value),
+            _ => false,
+        })
         .filter(|op| op.response == Response::Unknown)
         .count() as i32;
 

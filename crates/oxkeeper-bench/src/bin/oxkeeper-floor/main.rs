@@ -176,6 +176,7 @@ impl Connection {
 fn respond(greeted: &mut bool, request: &[u8], out: &mut Vec<u8>) {
     frame::append(out, |out| {
         if !std::mem::replace(greeted, true) {
+            // The connect response: version, timeout, session, password and read-only flag.
             out.extend_from_slice(&0i32.to_be_bytes());
             out.extend_from_slice(&30_000i32.to_be_bytes());
             out.extend_from_slice(&1i64.to_be_bytes());
@@ -184,6 +185,7 @@ fn respond(greeted: &mut bool, request: &[u8], out: &mut Vec<u8>) {
             return;
         }
 
+        // The header (xid, zxid, error), the data if this is a getData, and a stat.
         out.extend_from_slice(&request[..4]);
         out.extend_from_slice(&1i64.to_be_bytes());
         out.extend_from_slice(&0i32.to_be_bytes());
