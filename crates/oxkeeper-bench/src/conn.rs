@@ -32,7 +32,7 @@ pub struct Conn {
     sent: usize,
     buffer: Vec<u8>,
     filled: usize,
-    /// When each unanswered request was due, oldest first.
+    /// When each request in flight was due, oldest first.
     waiting: VecDeque<Instant>,
     xid: i32,
     /// The handshake is complete.
@@ -228,7 +228,7 @@ impl Conn {
                         let due = self
                             .waiting
                             .pop_front()
-                            .expect("an answer belongs to a request");
+                            .expect("a response belongs to a request");
                         on_response(self, error, due);
                     }
                 }

@@ -119,7 +119,7 @@ impl Swarm {
         self.flush()?;
         self.until(
             |s| s.conns.iter().all(|c| c.in_flight() == 0),
-            "not every request was answered",
+            "not every request got a response",
         )
     }
 

@@ -47,7 +47,7 @@ pub fn run(server: &str) -> Vec<String> {
 fn refused<T>(result: Result<T, ClientError>) {
     assert!(
         result.is_err_and(|e| e.code().is_some()),
-        "the server is to refuse this"
+        "the server must refuse this"
     );
 }
 

@@ -123,7 +123,7 @@ pub const ALL: &[Departure] = &[
     Departure {
         name: "create_ttl_without_a_ttl_mode_is_refused_whatever_the_ttl",
         ids: "CW122",
-        reason: "with a ttl below 0 ZooKeeper logs a transaction that it can not apply, exits, \
+        reason: "with a ttl below 0 ZooKeeper logs a transaction that it cannot apply, exits, \
                  and cannot start again",
         script: ttl_without_mode,
         reference: Expected {

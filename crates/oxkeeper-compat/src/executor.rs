@@ -21,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(8);
 const UNFORESEEN: u32 = 1 << 30;
 
 /// The text reported when the server is unreachable.
-pub(crate) const NO_SERVER: &str = "can not connect";
+pub(crate) const NO_SERVER: &str = "cannot connect";
 
 /// How long the reaper may take to delete a node.
 const REAPER_TIMEOUT: Duration = Duration::from_secs(60);
@@ -227,7 +227,7 @@ impl Executor {
         });
 
         let Received::Frame(body) = open.connection.receive() else {
-            lines.push(format!("c{slot} closed without an answer"));
+            lines.push(format!("c{slot} closed without a response"));
             return;
         };
 

@@ -73,7 +73,7 @@ pub const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "a_hundred_creates_across_the_end_of_the_counter",
-        reason: "a server on its own counts on into the epoch's half",
+        reason: "a standalone server's counter overflows into the epoch",
         writers: &[
             WrittenBy::Release("3.4.14"),
             WrittenBy::Release("3.9.6"),
@@ -118,7 +118,7 @@ pub const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "nodes_with_a_time_to_live_as_3_5_3_marked_them",
-        reason: "the mark stands in the owner of the node",
+        reason: "the TTL is encoded in the node's owner",
         writers: &[WrittenBy::Release("3.5.10"), WrittenBy::Release("3.9.6")],
         extra: &["emulate353TTLNodes=true"],
         before: NOTHING,
@@ -138,7 +138,7 @@ pub const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "older_releases_read_what_we_leave",
-        reason: "they ignore what stands behind what they expect",
+        reason: "they ignore trailing fields",
         writers: &[WrittenBy::Candidate],
         extra: &[],
         before: NOTHING,
@@ -177,7 +177,7 @@ pub fn run(
                 .and_then(|minor| minor.parse().ok());
             (
                 ServerKind::parse(&format!("java:{version}")),
-                minor.ok_or(Failure(format!("{version} is no release")))?,
+                minor.ok_or(Failure(format!("{version} is not a release")))?,
             )
         }
         WrittenBy::Candidate => (candidate.clone(), 9),
@@ -272,7 +272,7 @@ impl Runner {
             };
             let response = connection
                 .handshake(&hello)
-                .ok_or(Failure("the server answers no handshake".into()))?;
+                .ok_or(Failure("no response to the handshake".into()))?;
             self.session = (response.session, response.password.to_vec());
             self.open = Some(connection);
         }
@@ -290,20 +290,20 @@ impl Runner {
         match connection.receive() {
             Received::Frame(frame) => match ReplyHeader::read(&mut Reader::unbounded(&frame)) {
                 Ok(header) => Ok(Some(header.error)),
-                Err(e) => Err(Failure(format!("{request:?} has no answer: {e}"))),
+                Err(e) => Err(Failure(format!("{request:?} got an invalid response: {e}"))),
             },
             Received::Closed => {
                 self.open = None;
                 Ok(None)
             }
-            Received::Silence => Err(Failure(format!("{request:?} is not answered"))),
+            Received::Silence => Err(Failure(format!("{request:?} got no response"))),
         }
     }
 
     fn done(&mut self, request: Request) -> ScriptResult {
         match self.call(&request)? {
             Some(0) => Ok(()),
-            other => Err(Failure(format!("{request:?} is answered with {other:?}"))),
+            other => Err(Failure(format!("{request:?} returned {other:?}"))),
         }
     }
 

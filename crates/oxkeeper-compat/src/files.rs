@@ -247,10 +247,9 @@ pub(crate) fn open(
                     paths.len(),
                     owned.len()
                 )),
-                Ok(None) => problems.push(format!(
-                    "session {} was not taken up again",
-                    survivor.session
-                )),
+                Ok(None) => {
+                    problems.push(format!("session {} could not be resumed", survivor.session))
+                }
                 Err(e) => problems.push(format!("session {}: {e}", survivor.session)),
             }
         }
@@ -262,7 +261,7 @@ pub(crate) fn open(
     match read {
         Ok(tree) => Ok(Opened { tree, problems }),
         Err(e) => Err(vec![format!(
-            "  {name} can not be read: {e}; its output: {output}"
+            "  {name} cannot be read: {e}; its output: {output}"
         )]),
     }
 }
@@ -287,7 +286,7 @@ impl Directories {
 
         for copy in [&directories.other, &directories.writer] {
             copy_dir(&directories.left.join("data"), &copy.join("data")).map_err(|e| {
-                RoundError::Broken(format!("can not copy {}: {e}", directories.left.display()))
+                RoundError::Broken(format!("cannot copy {}: {e}", directories.left.display()))
             })?;
         }
         Ok(directories)

@@ -180,7 +180,7 @@ type Outcome<T> = Result<T, Failure>;
 
 fn failed_to(doing: &'static str, path: &Path) -> impl FnOnce(std::io::Error) -> Failure {
     let path = path.display().to_string();
-    move |e| Failure(format!("can not {doing} {path}: {e}"))
+    move |e| Failure(format!("cannot {doing} {path}: {e}"))
 }
 
 /// Captures everything of one version. What was there before in the target directories is replaced.
@@ -279,7 +279,7 @@ fn run_client(kind: &ServerKind, address: SocketAddr, what: &str) -> Outcome<()>
         .arg(&source)
         .args([&address.to_string(), what])
         .output()
-        .map_err(|e| Failure(format!("can not run java: {e}; a JDK is needed to capture")))?;
+        .map_err(|e| Failure(format!("cannot run java: {e}; a JDK is needed to capture")))?;
 
     if output.status.success() {
         return Ok(());

@@ -301,7 +301,7 @@ mod tests {
         assert_eq!(
             ledger.check(&tree(&[("/a", stat(2, 3, 0))])).len(),
             1,
-            "a set that nobody asked for"
+            "a set that was never sent"
         );
     }
 

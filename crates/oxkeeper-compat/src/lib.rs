@@ -9,7 +9,7 @@
 //!
 //! [`files`] makes each server open the data that the other left when it was killed: [`writers`]
 //! generate load, [`ledger`] records what was acknowledged and [`dump`] reads the tree back.
-//! [`file_scenarios`] are scenarios whose data directories, written by particular releases, both
+//! [`file_scenarios`] has particular releases write data directories, which both
 //! servers must read.
 //!
 //! [`audit_workload`] is the workload for comparing audit logs.

@@ -27,13 +27,13 @@ struct Side {
     java_wrote_before: bool,
 }
 
-/// Two servers that play the same program.
+/// Two servers that run the same program.
 pub struct Pair {
     left: Side,
     right: Side,
 }
 
-/// Starts two fresh servers and plays the program on them.
+/// Starts two fresh servers and runs the program on them.
 pub fn run(
     program: &Program,
     left: &ServerKind,

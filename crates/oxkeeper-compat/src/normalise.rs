@@ -313,7 +313,7 @@ pub fn hex(bytes: &[u8]) -> String {
 
 fn write_to(out: &mut String, text: std::fmt::Arguments) {
     out.write_fmt(text)
-        .expect("writing to a string can not fail");
+        .expect("writing to a string cannot fail");
 }
 
 #[cfg(test)]

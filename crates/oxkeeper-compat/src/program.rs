@@ -304,7 +304,7 @@ impl Generator {
     fn burst(&mut self, slot: usize) -> Step {
         let is_deep = self.rng.chance(20);
         let n = 2 + self.rng.below(if is_deep { 120 } else { 6 });
-        // The player reads no response until it has sent everything.
+        // The executor reads no response until it has sent everything.
         let bytes_max = if is_deep {
             DEEP_BURST_REQUEST_BYTES_MAX
         } else {

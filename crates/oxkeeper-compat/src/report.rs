@@ -9,8 +9,7 @@ const STEPS_BEFORE_MAX: usize = 25;
 
 pub fn mismatch(program: &Program, mismatch: &Mismatch, left: &str, right: &str) -> String {
     let mut out = String::new();
-    let mut line =
-        |text: String| writeln!(out, "{text}").expect("writing to a string can not fail");
+    let mut line = |text: String| writeln!(out, "{text}").expect("writing to a string cannot fail");
 
     line(format!("seed {}, {:?}", program.seed, program.config));
     let from = mismatch.before.len().saturating_sub(STEPS_BEFORE_MAX);

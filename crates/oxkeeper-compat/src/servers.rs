@@ -30,7 +30,7 @@ pub(crate) const SUPER_DIGEST: &str = "super:lK75jTNcA+U9vtVEw5vB51mj/w4=";
 
 #[derive(Debug, thiserror::Error)]
 pub enum ServerError {
-    #[error("can not {doing} {what}: {error}")]
+    #[error("cannot {doing} {what}: {error}")]
     Io {
         doing: &'static str,
         what: String,
@@ -47,7 +47,7 @@ pub enum ServerError {
         output: String,
         conf: String,
     },
-    #[error("server '{command}' ended at its start with {status} (its output: {output})")]
+    #[error("server '{command}' failed to start with {status} (its output: {output})")]
     Ended {
         command: String,
         status: String,
@@ -132,7 +132,7 @@ pub struct ServerConfig {
     /// Milliseconds between runs of the reaper of containers and TTL nodes; `None`: not during a
     /// program.
     pub reaper_interval_ms: Option<u32>,
-    /// `zookeeper_audit.log` is kept beside the data directory.
+    /// `zookeeper_audit.log` is kept next to the data directory.
     pub audited: bool,
     /// More `key=value` lines.
     pub extra: Vec<String>,
@@ -155,7 +155,7 @@ impl ServerConfig {
     fn text(&self, data_dir: &Path, port: u16) -> String {
         let mut conf = base_config(data_dir, (Ipv4Addr::LOCALHOST, port).into());
         let mut line =
-            |text: String| writeln!(conf, "{text}").expect("writing to a string can not fail");
+            |text: String| writeln!(conf, "{text}").expect("writing to a string cannot fail");
 
         line("tickTime=2000".into());
         // An expiring session would consume a zxid at an unpredictable moment.

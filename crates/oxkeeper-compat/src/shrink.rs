@@ -12,8 +12,8 @@ pub struct Bounds {
     pub time_max: Duration,
 }
 
-/// The smallest failing program that was found, with its mismatch. `run` plays a program on fresh
-/// servers; `None` from it means that both sides agree.
+/// The smallest failing program that was found, with its mismatch. `run` executes a program on
+/// fresh servers; `None` from it means that both sides agree.
 pub fn shrink(
     program: &Program,
     mismatch: Mismatch,

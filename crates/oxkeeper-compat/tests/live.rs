@@ -45,7 +45,7 @@ fn next_watch(client: &Client) -> (EventType, String) {
 
 fn code<T: std::fmt::Debug>(result: Result<T, ClientError>) -> ErrorCode {
     result
-        .expect_err("the server is to refuse this")
+        .expect_err("the server must refuse this")
         .code()
         .expect("a code of the server")
 }

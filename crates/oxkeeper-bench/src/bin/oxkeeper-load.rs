@@ -23,7 +23,7 @@ const SETUP_CHUNK: usize = 2000;
 const HANDSHAKES_MAX: usize = 200;
 
 #[derive(Parser)]
-#[command(about = "Load on anything that speaks the ZooKeeper client protocol")]
+#[command(about = "Generate load on servers that speak the ZooKeeper client protocol")]
 struct Args {
     /// Comma-separated host:port
     #[arg(long, default_value = "127.0.0.1:2181")]

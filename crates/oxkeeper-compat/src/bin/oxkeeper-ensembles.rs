@@ -246,7 +246,7 @@ fn run_mixed(args: &Args, versions: &[String], only: &str) -> ExitCode {
             report.line(
                 &name,
                 started,
-                result.map(|()| format!("all {stages} legs")),
+                result.map(|()| format!("all {stages} stages")),
             );
         }
     }
@@ -447,7 +447,7 @@ fn run_faults(args: &Args, seconds: u64, network: &str, kind: &str) -> ExitCode 
     };
 
     if let Some(reason) = network.then(Network::missing).flatten() {
-        println!("skip {name}: no network of our own here: {reason}");
+        println!("skip {name}: network namespaces are unavailable: {reason}");
         return ExitCode::SUCCESS;
     }
 

@@ -137,14 +137,14 @@ fn damage_files(
         .find(|m| m.data_dir().join("version-2/wounded").exists())
     {
         return Err(EnsembleError::Wrong(format!(
-            "{} serves, and is still marked as wounded",
+            "{} serves, and is still marked as degraded",
             member.name()
         )));
     }
 
     Ok(format!(
-        "{rounds} losses, {} kinds of them, {repaired} healed by the others, the longest start \
-         took {:.1} s; {} nodes alike at all; {}",
+        "{rounds} faults of {} kinds, {repaired} repaired from peers, the longest start \
+         took {:.1} s; {} nodes identical on all servers; {}",
         done.len(),
         longest.as_secs_f32(),
         tree.len(),

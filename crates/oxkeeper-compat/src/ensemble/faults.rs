@@ -108,8 +108,8 @@ impl Faults {
             .filter(|op| op.response == history::Response::Unknown)
             .count();
         Ok(format!(
-            "{faults} faults, {} operations, {unknown} without an answer, {} sessions: \
-             linearizable; {} nodes alike at all three",
+            "{faults} faults, {} operations, {unknown} without a response, {} sessions: \
+             linearizable; {} nodes identical on all three servers",
             operations.len(),
             shared.sessions(),
             tree.len()

@@ -147,7 +147,7 @@ impl Outcome {
 
     pub fn summary(&self) -> String {
         format!(
-            "{} writes acknowledged, {} refused, {} without an answer, {} sessions alive",
+            "{} writes acknowledged, {} refused, {} without a response, {} sessions alive",
             self.ledger.done.len(),
             self.ledger.refused,
             self.ledger.unsure.len(),

@@ -82,7 +82,7 @@ impl Run {
 
         self.change_to(&membership(&[1, 2, 3], VOTER), &[1, 2, 3])?;
         self.survives_without(&[3])?;
-        report("a server on its own became three");
+        report("a standalone server became three");
 
         self.change_to(&membership(&[1, 2, 3, 4], VOTER), &[4])?;
         self.change_to(&membership(&[1, 2, 3, 4, 5], VOTER), &[5])?;
@@ -103,7 +103,7 @@ impl Run {
 
         self.change_to(&membership(&[1, 4, 5], NAMED), &[])?;
         self.survives_without(&[4])?;
-        report("names took the place of addresses");
+        report("host names replaced addresses");
 
         let mut with_observer = membership(&[1, 4, 5], NAMED);
         with_observer.insert(2, OBSERVER);
@@ -115,7 +115,7 @@ impl Run {
         self.change_to(&membership(&[1, 2, 4, 5], VOTER), &[])?;
         let tree = self.outcome.check(&self.ensemble)?;
         Ok(format!(
-            "{} nodes alike at all four; {}",
+            "{} nodes identical on all four servers; {}",
             tree.len(),
             self.outcome.summary()
         ))
@@ -233,7 +233,7 @@ impl Run {
         }
 
         self.ensemble
-            .until("whoever may follow serves, and one leads", |ensemble| {
+            .until("every eligible member serves and one leads", |ensemble| {
                 let roles: Vec<(u8, Option<Role>)> = ensemble
                     .members
                     .iter()
@@ -276,7 +276,7 @@ impl Run {
 
         let expected = format!("{}\nversion=0", self.lines(files).join("\n"));
         let member = self.ensemble.member(id);
-        let reading = format!("reading the list of {}", member.name());
+        let reading = format!("reading the membership of {}", member.name());
         let client =
             long_timeout_client(&member.address.to_string()).map_err(during(reading.clone()))?;
         let (data, stat) = client

@@ -123,7 +123,7 @@ impl Run {
 
         let leader = self.lose_a_tail(SOLO, Rejoin::Truncated)?;
         report(&format!(
-            "{} logged what nobody had; {} had it cut that off",
+            "{} logged uncommitted writes; {} made it truncate them",
             self.name(SOLO),
             self.name(leader)
         ));
@@ -155,7 +155,7 @@ impl Run {
         self.load(300)?;
         let tree = self.outcome.check(&self.ensemble)?;
         report(&format!(
-            "{} nodes alike at all four; {}",
+            "{} nodes identical on all four servers; {}",
             tree.len(),
             self.outcome.summary()
         ));
@@ -275,7 +275,7 @@ impl Run {
         if (requested, kept) != (back != Rejoin::Replaced, back == Rejoin::Kept) {
             let name = self.name(leader);
             return Err(EnsembleError::Wrong(format!(
-                "{name} came back, asked to cut its log: {requested}, unable to: {kept}\n{}",
+                "{name} rejoined; truncation requested: {requested}, impossible: {kept}\n{}",
                 self.ensemble.state()
             )));
         }

@@ -219,12 +219,12 @@ impl Ensemble {
         self.write_membership(member.id, &lines)
     }
 
-    /// The zoo.cfg of a member, with these lines for the list of members.
+    /// The zoo.cfg of a member, with these lines for the membership.
     pub fn write_membership(&self, id: u8, lines: &[String]) -> Result<(), ServerError> {
         let member = &self.members[usize::from(id) - 1];
         let mut text = conf(member, &self.layout);
         for line in lines {
-            writeln!(text, "{line}").expect("writing to a string can not fail");
+            writeln!(text, "{line}").expect("writing to a string cannot fail");
         }
 
         let path = member.dir.join("zoo.cfg");
@@ -331,9 +331,9 @@ impl Ensemble {
                 (true, false) => format!("{:?}", member.role()),
             };
             writeln!(text, "--- {} at {}: {role}", member.name(), member.address)
-                .expect("a string takes all");
+                .expect("writing to a string cannot fail");
             if member.is_running() {
-                writeln!(text, "{}", member.output()).expect("a string takes all");
+                writeln!(text, "{}", member.output()).expect("writing to a string cannot fail");
             }
         }
 
@@ -352,7 +352,7 @@ impl Ensemble {
     /// Like [`Ensemble::leader`], but having no leader is an error.
     pub fn some_leader(&self) -> Result<u8, EnsembleError> {
         self.leader()
-            .ok_or_else(|| EnsembleError::Wrong(format!("nobody leads\n{}", self.state())))
+            .ok_or_else(|| EnsembleError::Wrong(format!("there is no leader\n{}", self.state())))
     }
 
     pub fn expect_leader(&self, id: u8) -> Result<(), EnsembleError> {
@@ -439,7 +439,7 @@ impl Drop for Ensemble {
 fn conf(member: &Member, layout: &Layout) -> String {
     let mut conf = oxkeeper_launcher::base_config(&member.data_dir(), member.address);
     let mut line =
-        |text: String| writeln!(conf, "{text}").expect("writing to a string can not fail");
+        |text: String| writeln!(conf, "{text}").expect("writing to a string cannot fail");
 
     line(format!("tickTime={TICK_MS}"));
     line("initLimit=60".into());

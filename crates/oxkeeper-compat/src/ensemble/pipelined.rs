@@ -184,8 +184,8 @@ impl Pipelined {
             .collect();
 
         Ok(format!(
-            "{} faults{}, led by {}; {} answered, {unknown} writes without an answer, {} \
-             sessions, {} closed: linearizable; {} nodes alike at all five",
+            "{} faults{}, led by {}; {} completed, {unknown} writes without a response, {} \
+             sessions, {} closed: linearizable; {} nodes identical on all five servers",
             injected.faults,
             if injected.links { ", on links too" } else { "" },
             led.join(" and "),
@@ -321,7 +321,7 @@ fn run_sessions(addresses: &[SocketAddr], n: usize, mut rng: Rng, state: &RunSta
         let client = match Client::connect(&servers, options) {
             Ok(client) => client,
             Err(error) => {
-                state.stop(format!("no session to be had: {error}"));
+                state.stop(format!("cannot open a session: {error}"));
                 return;
             }
         };
@@ -506,7 +506,7 @@ impl Session<'_> {
                 if let ClientError::Timeout { .. } = error {
                     let session = self.client.session();
                     self.state.stop(format!(
-                        "{}, session {session}: {error}; its connection stands",
+                        "{}, session {session}: {error}; its connection is still open",
                         self.servers
                     ));
                 }

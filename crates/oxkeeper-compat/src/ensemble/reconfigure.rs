@@ -102,11 +102,11 @@ impl Run {
             .start_some(&self.voters.iter().copied().collect::<Vec<_>>())?;
         self.list_everywhere(Some(&list))?;
         let tree = self.outcome.check(&self.ensemble)?;
-        report("all came back with the last list");
+        report("all came back with the last membership");
 
         let summary = self.outcome.summary();
         Ok(format!(
-            "{} nodes alike at all; {summary}; {} changes without an answer",
+            "{} nodes identical on all servers; {summary}; {} changes without a response",
             tree.len(),
             self.missing_responses
         ))
@@ -203,7 +203,7 @@ impl Run {
                 Ok((list, _)) => {
                     let list = String::from_utf8_lossy(&list.unwrap_or_default()).into_owned();
                     return Err(EnsembleError::Wrong(format!(
-                        "answered with {list}, and everybody has the list of before"
+                        "reconfig returned {list}, but all servers have the old membership"
                     )));
                 }
                 // A server that has just joined may not count as synchronised yet.
@@ -254,7 +254,7 @@ impl Run {
 
             if Instant::now() > deadline {
                 let got: Vec<String> = lists.into_iter().collect();
-                let wanted = expected.unwrap_or("one list everywhere");
+                let wanted = expected.unwrap_or("one membership everywhere");
                 return Err(EnsembleError::Wrong(format!(
                     "expected\n{wanted}\ngot\n{}",
                     got.join("\n--\n")
@@ -268,8 +268,8 @@ impl Run {
         let client = self.operator(&address.to_string())?;
         let (data, _) = client
             .get("/zookeeper/config", false)
-            .map_err(during("reading the list"))?;
-        client.close().map_err(during("reading the list"))?;
+            .map_err(during("reading the membership"))?;
+        client.close().map_err(during("reading the membership"))?;
         Ok(String::from_utf8_lossy(&data.unwrap_or_default()).into_owned())
     }
 

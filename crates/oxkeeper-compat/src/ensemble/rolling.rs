@@ -54,7 +54,7 @@ fn replace_all(
     let outcome = load.finish()?;
     let tree = outcome.check(ensemble)?;
     Ok(format!(
-        "{} nodes alike at all three; {}",
+        "{} nodes identical on all three servers; {}",
         tree.len(),
         outcome.summary()
     ))

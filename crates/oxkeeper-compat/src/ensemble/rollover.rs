@@ -86,7 +86,7 @@ fn legs(
     let leader = ensemble.leader().unwrap_or_default();
     let name = ensemble.member(leader).name();
     step(&format!(
-        "the epoch of {first} came to its end; {name} leads at {next}, {nodes} nodes alike"
+        "the epoch of {first} came to its end; {name} leads at {next}, {nodes} nodes identical"
     ));
 
     ensemble.stop_caught_up()?;
@@ -97,7 +97,7 @@ fn legs(
     let nodes = outcome.check(ensemble)?.len();
     ensemble.stop_caught_up()?;
     step(&format!(
-        "all were started again on their files and serve, {nodes} nodes alike"
+        "all were started again on their files and serve, {nodes} nodes identical"
     ));
     Ok(outcome.summary())
 }
@@ -141,7 +141,7 @@ fn last_zxid(ensemble: &Ensemble) -> Result<Zxid, EnsembleError> {
         }
     }
     Err(EnsembleError::Late {
-        what: "somebody shows a zxid".into(),
+        what: "a member reports a zxid".into(),
         state: ensemble.state(),
     })
 }

@@ -40,8 +40,8 @@ fn secure(
     load.wait(WRITES_BETWEEN)?;
 
     for (lines, what) in [
-        (&["portUnification=true"][..], "understands TLS"),
-        (&["portUnification=true", "sslQuorum=true"], "speaks TLS"),
+        (&["portUnification=true"][..], "accepts TLS"),
+        (&["portUnification=true", "sslQuorum=true"], "uses TLS"),
         // This round also leaves ZooKeeper's FIPS mode, and syncs each restarted member by
         // snapshot.
         (
@@ -50,7 +50,7 @@ fn secure(
                 "fips-mode=false",
                 "forceSnapshotSync=true",
             ],
-            "takes nothing else",
+            "requires TLS",
         ),
     ] {
         let started = Instant::now();
@@ -81,7 +81,7 @@ fn secure(
     step("ZooKeeper's shell is known by its certificate at every member");
 
     Ok(format!(
-        "{} nodes alike at all three; {}",
+        "{} nodes identical on all three servers; {}",
         tree.len(),
         outcome.summary()
     ))

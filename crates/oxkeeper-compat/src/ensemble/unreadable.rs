@@ -87,7 +87,7 @@ impl Run {
         drop(client);
         let leader = self.restart_java()?;
         step(&format!(
-            "{} was sent one alone and restarted; everybody serves, {leader} leads",
+            "{} got one malformed write and was restarted; all serve, {leader} leads",
             self.name(JAVA)
         ));
 
@@ -98,8 +98,8 @@ impl Run {
         let name = self.name(JAVA);
         let skipped = self.skip_counts();
         step(&format!(
-            "{name} was sent pipelines with some, owed {missing_responses} answers and was \
-             restarted; ours passed over {skipped:?}, {leader} leads"
+            "{name} got pipelined malformed writes, owed {missing_responses} responses and was \
+             restarted; ours skipped {skipped:?}, {leader} leads"
         ));
 
         for id in OURS.into_iter().chain([OBSERVER, JAVA]) {
@@ -109,12 +109,12 @@ impl Run {
             self.ensemble.wait_serving()?;
         }
         self.agree()?;
-        step("each was killed and came back; all trees are alike");
+        step("each was killed and came back; all trees are identical");
 
         let leader = self.ensemble.some_leader()?;
         if leader == JAVA {
             return Err(EnsembleError::Wrong(format!(
-                "nobody of ours leads\n{}",
+                "no Oxkeeper member leads\n{}",
                 self.ensemble.state()
             )));
         }
@@ -125,13 +125,13 @@ impl Run {
         if missing_responses > 0 || skipped != self.skip_counts() {
             let name = self.name(leader);
             return Err(EnsembleError::Wrong(format!(
-                "{missing_responses} requests had not the right answer where {name} leads"
+                "{missing_responses} requests lacked the expected response while {name} led"
             )));
         }
 
         self.agree()?;
         step(&format!(
-            "{} leads on through such pipelines, and all is answered",
+            "{} stays leader under such pipelines, and every request gets a response",
             self.name(leader)
         ));
         Ok(format!(
@@ -210,7 +210,7 @@ impl Run {
             if missing_responses > 0 || started.elapsed() > TIMEOUT {
                 let skipped = self.skip_counts();
                 return Err(EnsembleError::Wrong(format!(
-                    "{missing_responses} good writes had no answer; passed over by our voters and \
+                    "{missing_responses} good writes had no response; skipped by our voters and \
                      observer: {skipped:?}"
                 )));
             }
@@ -275,7 +275,7 @@ impl Run {
         call.request.body.truncate(cut);
         client
             .send(call)
-            .map_err(during("sending what cannot be read"))
+            .map_err(during("sending a malformed write"))
     }
 
     /// Waits for the responses. Returns how many were missing or unexpected.

@@ -367,7 +367,7 @@ impl<'a> Pair<'a> {
         done("set", writer.set(&path, b"1", 0))?;
         event(reader, EventType::NodeDataChanged, &path)?;
 
-        done("watch for good", reader.add_watch(&self.base, true))?;
+        done("add a persistent watch", reader.add_watch(&self.base, true))?;
         let child = format!("{path}/child");
         done("create", writer.create(&child, b"", CreateMode::Persistent))?;
         done("delete", writer.delete(&child, 0))?;
@@ -404,7 +404,7 @@ impl<'a> Pair<'a> {
                 ..options()
             },
         );
-        let after = done("take the session along", after)?;
+        let after = done("resume the session", after)?;
         same("the session", after.session(), session)?;
 
         let request = SetWatches2Request {

@@ -173,7 +173,7 @@ fn order_writes(
             ),
             None => found.add(
                 "reads see what was written",
-                format!("{what}: nobody wrote that"),
+                format!("{what}: no client wrote that"),
             ),
         }
     }
@@ -222,10 +222,8 @@ fn versions_follow_the_order(
         hidden += (step - 1).max(0);
     }
     if hidden > unseen {
-        let text = format!(
-            "key {key}: {hidden} versions that nobody asked for, {unseen} writes are without an \
-             answer"
-        );
+        let text =
+            format!("key {key}: {hidden} unexplained versions, {unseen} writes without a response");
         found.add("every version has its write", text);
     }
 
@@ -319,7 +317,7 @@ fn reads_see_the_latest(
                 "{op:?}, but {:#x} was known before it began",
                 floor_at(op.start)
             );
-            found.add("a read behind a sync is up to date", text);
+            found.add("a read after a sync is up to date", text);
         }
 
         let at = writes.partition_point(|write| write.zxid < *mzxid);
@@ -374,7 +372,7 @@ fn order_agrees_with_time(history: &[Operation], per_key: &[Vec<OrderedWrite>], 
         if let Some((end, later)) = earliest
             && end < *start
         {
-            let text = format!("{later:#x} was acknowledged before {zxid:#x} was asked for");
+            let text = format!("{later:#x} was acknowledged before {zxid:#x} was requested");
             found.add("the order of writes agrees with time", text);
         }
         if let Some(end) = end {
@@ -416,7 +414,7 @@ fn sessions_keep_their_order(history: &[Operation], found: &mut Found) {
                 ) => {
                     rule(
                         zxid > written && zxid > seen,
-                        "a write behind what it has seen",
+                        "a write ordered before what it has seen",
                     );
                     written = zxid;
                     seen = zxid;
@@ -437,7 +435,7 @@ fn sessions_keep_their_order(history: &[Operation], found: &mut Found) {
                     rule(header >= seen, "a server behind what it has seen");
                     rule(
                         mzxid <= header,
-                        "data from behind the server's last transaction",
+                        "data newer than the server's last transaction",
                     );
                     rule(
                         of_key.get(&key).is_none_or(|known| mzxid >= *known),
@@ -484,7 +482,7 @@ fn additions_stay(history: &[Operation], last: &Final, found: &mut Found) {
         if !requested.contains(value) {
             found.add(
                 "reads see what was written",
-                format!("node {number} has value {value}, which nobody added"),
+                format!("node {number} has value {value}, which no client added"),
             );
         }
     }
@@ -494,7 +492,7 @@ fn additions_stay(history: &[Operation], last: &Final, found: &mut Found) {
         if pair[0] >= pair[1] {
             found.add(
                 "numbers follow the zxids",
-                format!("{} stands before {}", pair[0], pair[1]),
+                format!("{} precedes {}", pair[0], pair[1]),
             );
         }
     }

@@ -197,7 +197,7 @@ fn stale_read_is_a_violation_only_after_sync() {
     bad(
         &history(true),
         &ends(2, 2, 3),
-        "a read behind a sync is up to date",
+        "a read after a sync is up to date",
     );
     good(&history(false), &ends(2, 2, 3));
 }
@@ -227,7 +227,7 @@ fn a_read_that_falls_behind_another_clients_read_is_found() {
     bad(
         &history,
         &ends(2, 2, 3),
-        "a read behind a sync is up to date",
+        "a read after a sync is up to date",
     );
 }
 

@@ -31,7 +31,7 @@ async fn contend(client: Client, shared: Arc<Shared>) -> Result<(), Failure> {
         let before = shared.fence.fetch_max(guard.fence(), Ordering::SeqCst);
         expect(
             before < guard.fence() || !guard.is_held(),
-            format_args!("fence {} behind {before}", guard.fence()),
+            format_args!("fence {} after {before}", guard.fence()),
         )?;
 
         tokio::time::sleep(Duration::from_millis(2)).await;
@@ -39,7 +39,10 @@ async fn contend(client: Client, shared: Arc<Shared>) -> Result<(), Failure> {
         // Another owner may exist only if this one knows that it may have lost the lock.
         expect(
             after == guard.fence() || !guard.is_held(),
-            format_args!("{after} owns beside {}", guard.fence()),
+            format_args!(
+                "{after} owns the lock at the same time as {}",
+                guard.fence()
+            ),
         )?;
 
         match guard
@@ -110,7 +113,7 @@ pub(crate) async fn lock(fixture: &mut Fixture) -> Verdict {
     }
 
     for task in contending {
-        with_timeout("everybody's turns", task).await???;
+        with_timeout("end of all turns", task).await???;
     }
 
     let turns = shared.turns.load(Ordering::SeqCst);

@@ -39,7 +39,7 @@ impl Transport for Link {
             if *cut.borrow() {
                 return Err(io::Error::new(
                     io::ErrorKind::ConnectionRefused,
-                    "the line is cut",
+                    "the link is cut",
                 ));
             }
 

@@ -36,11 +36,7 @@ pub(crate) async fn all_of_them(fixture: &mut Fixture) -> Verdict {
 
     other.delete_all("/operations").await?;
     other.close().await?;
-    Ok(
-        "creation in every mode, reads, writes, permissions, transactions, what the ensemble says \
-         of itself"
-            .into(),
-    )
+    Ok("creation in every mode, reads, writes, permissions, transactions, membership".into())
 }
 
 async fn modes(client: &Client) -> Result<(), Failure> {
@@ -177,9 +173,7 @@ async fn transactions(client: &Client) -> Result<(), Failure> {
             )?;
         }
         other => {
-            return Err(Failure(format!(
-                "{other} in the place of a refused transaction"
-            )));
+            return Err(Failure(format!("{other} instead of a refused transaction")));
         }
     }
 
@@ -237,7 +231,7 @@ pub(crate) async fn order_of_calls(fixture: &mut Fixture) -> Verdict {
         expect_eq("version", set.await?.version, sets.len() as i32 + 1)?;
     }
     expect_eq(
-        "the read behind them",
+        "the read after them",
         (data, stat.version),
         ((REQUESTS - 1).to_string().into_bytes(), REQUESTS),
     )?;

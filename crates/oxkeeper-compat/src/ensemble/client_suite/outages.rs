@@ -66,7 +66,7 @@ async fn read(client: Client, end: Arc<AtomicBool>) -> Result<usize, Failure> {
         let (_, stat) = retry(|| client.children("/moves")).await?;
         expect(
             stat.cversion >= most,
-            format_args!("a read of version {} behind one of {most}", stat.cversion),
+            format_args!("a read of version {} after one of {most}", stat.cversion),
         )?;
         reads += 1;
         most = stat.cversion;
@@ -126,7 +126,7 @@ pub(crate) async fn moves(fixture: &mut Fixture) -> Verdict {
     let lost: Vec<_> = written.done.difference(&there).take(5).collect();
     expect(
         lost.is_empty(),
-        format_args!("answered and not there: {lost:?}"),
+        format_args!("acknowledged but missing: {lost:?}"),
     )?;
     let strange: Vec<_> = there
         .iter()
@@ -134,7 +134,7 @@ pub(crate) async fn moves(fixture: &mut Fixture) -> Verdict {
         .collect();
     expect(
         strange.is_empty(),
-        format_args!("there and never written: {strange:?}"),
+        format_args!("present but never written: {strange:?}"),
     )?;
 
     reader.delete_all("/moves").await?;
@@ -144,8 +144,8 @@ pub(crate) async fn moves(fixture: &mut Fixture) -> Verdict {
     let done = written.done.len();
     let open = written.open.len();
     Ok(format!(
-        "{faults} kills, pauses and cuts: {done} writes answered and there, {open} open, {reads} \
-         reads, none backwards"
+        "{faults} kills, pauses and cuts: {done} writes acknowledged and present, {open} unknown, \
+         {reads} reads, none backwards"
     ))
 }
 
@@ -164,16 +164,16 @@ pub(crate) async fn expiry(fixture: &mut Fixture) -> Verdict {
 
     link.cut();
     until(&mut states, SessionState::Disconnected).await?;
-    let certain = client.lives_until().ok_or(Failure(
-        "a session that has not ended lives until some time".into(),
-    ))?;
+    let certain = client
+        .lives_until()
+        .ok_or(Failure("a live session has no lease".into()))?;
     eventually("end of the ephemeral node", async || {
         other.sync("/").await.is_ok() && matches!(other.exists(&path).await, Ok(None))
     })
     .await?;
     expect(
         Instant::now() >= certain,
-        "the session ended before the time until which the client counted on it",
+        "the session ended before the client's lease",
     )?;
 
     link.restore();
@@ -201,7 +201,7 @@ pub(crate) async fn expiry(fixture: &mut Fixture) -> Verdict {
     {}
 
     other.close().await?;
-    Ok("its node is gone; states, requests, a watch and a stream tell of the end".into())
+    Ok("its node is gone; states, requests, a watch and a stream report the expiry".into())
 }
 
 pub(crate) async fn resumption(fixture: &mut Fixture) -> Verdict {
@@ -238,7 +238,7 @@ pub(crate) async fn resumption(fixture: &mut Fixture) -> Verdict {
 
     second.delete(&path, -1).await?;
     second.close().await?;
-    Ok("another client went on with the session and its node; a wrong password is refused".into())
+    Ok("another client resumed the session with its node; a wrong password is refused".into())
 }
 
 pub(crate) async fn deadlines(fixture: &mut Fixture) -> Verdict {
@@ -280,10 +280,7 @@ pub(crate) async fn deadlines(fixture: &mut Fixture) -> Verdict {
 
     client.delete("/deadlines", -1).await?;
     client.close().await?;
-    Ok(
-        "without servers one write gave up in time and never left, another waited and was done"
-            .into(),
-    )
+    Ok("without servers one write timed out unsent, another waited and succeeded".into())
 }
 
 /// An ensemble with read-only mode, for which ZooKeeper also needs local sessions.
@@ -361,6 +358,9 @@ pub(crate) async fn read_only(fixture: &mut Fixture) -> Verdict {
 
     of_the_quorum.close().await?;
     client.close().await?;
-    Ok("reads without a quorum, writes once there was one again, and a session of the quorum that \
-        has lived on".into())
+    Ok(
+        "reads without a quorum, writes once there was one again, and a global session that \
+        survived"
+            .into(),
+    )
 }

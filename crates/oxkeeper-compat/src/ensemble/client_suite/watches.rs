@@ -70,7 +70,7 @@ async fn next_events(
     while events.len() < count {
         match with_timeout("event", stream.next()).await? {
             Some(Watched::Event(event)) => events.push((event.kind, event.path)),
-            other => return Err(Failure(format!("{other:?} behind {events:?}"))),
+            other => return Err(Failure(format!("{other:?} after {events:?}"))),
         }
     }
     Ok(events)
@@ -156,7 +156,7 @@ pub(crate) async fn streams(fixture: &mut Fixture) -> Verdict {
     root.close().await?;
     other.delete_all("/streams").await?;
     other.close().await?;
-    Ok("three kinds, their events in order, and no watch behind them".into())
+    Ok("three kinds, their events in order, and no watch left afterwards".into())
 }
 
 /// Tracks node versions from a stream, and rereads all nodes after a gap.
@@ -230,7 +230,7 @@ pub(crate) async fn over_cuts(fixture: &mut Fixture) -> Verdict {
         let seen = seen.lock().expect("not poisoned");
         seen.len() == NODES && seen.values().all(|version| *version >= least)
     };
-    eventually("complete knowledge behind the gaps", async || knows_all()).await?;
+    eventually("complete state after the gaps", async || knows_all()).await?;
 
     client.close().await?;
     with_timeout("end of the stream", following).await??;

@@ -56,7 +56,7 @@ fn command(name: &str) -> std::io::Result<Command> {
             Ok(command)
         }
         _ => Err(std::io::Error::other(format!(
-            "nobody is called {name}; there are curator and kazoo"
+            "unknown client {name}; expected curator or kazoo"
         ))),
     }
 }
@@ -75,7 +75,7 @@ impl ClientProcess {
             started.map_err(|error| StartError::Failed(format!("cannot start {name}: {error}")))?;
         cleanup::add_process(child.id());
 
-        let output = BufReader::new(child.stdout.take().expect("the output was asked for"));
+        let output = BufReader::new(child.stdout.take().expect("stdout is piped"));
         let (sender, lines) = unbounded_channel();
         std::thread::spawn(move || {
             output
@@ -112,16 +112,16 @@ impl ClientProcess {
 
     /// Sends a request; [`ClientProcess::response`] receives the response.
     pub(crate) fn send(&mut self, request: impl Display) -> Result<(), Failure> {
-        let input = self.child.stdin.as_mut().expect("the input was asked for");
+        let input = self.child.stdin.as_mut().expect("stdin is piped");
         writeln!(input, "{request}")
-            .map_err(|error| Failure(format!("{} takes no request: {error}", self.name)))
+            .map_err(|error| Failure(format!("cannot send a request to {}: {error}", self.name)))
     }
 
     pub(crate) async fn response(&mut self) -> Result<String, Failure> {
-        let line = with_timeout(&format!("answer of {}", self.name), self.lines.recv()).await?;
+        let line = with_timeout(&format!("response from {}", self.name), self.lines.recv()).await?;
         match line.as_deref().and_then(|line| line.split_once(' ')) {
             Some(("=", value)) => Ok(value.to_string()),
-            _ => Err(Failure(format!("{} answers {line:?}", self.name))),
+            _ => Err(Failure(format!("{} responded with {line:?}", self.name))),
         }
     }
 

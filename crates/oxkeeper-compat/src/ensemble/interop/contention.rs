@@ -54,7 +54,7 @@ impl Log {
 
         let words: Vec<&str> = entry.split(' ').collect();
         let [fence, name, step] = words[..] else {
-            return Err(Failure(format!("'{entry}' is no entry")));
+            return Err(Failure(format!("'{entry}' is not a log entry")));
         };
         let fence = fence
             .parse()
@@ -64,7 +64,7 @@ impl Log {
         expect(
             fence > *last || (fence == *last && name == owner),
             format_args!(
-                "{kind}: {name} wrote with fence {fence} behind {owner} with {last}: two owners \
+                "{kind}: {name} wrote with fence {fence} after {owner} with {last}: two owners \
                  at once"
             ),
         )?;
@@ -229,7 +229,7 @@ impl Contention {
             }
             expect(
                 since.elapsed() < super::TIMEOUT,
-                format_args!("somebody's turn does not come: {waiting:?}"),
+                format_args!("a contender is starved: {waiting:?}"),
             )?;
             sleep(PAUSE).await;
         }
@@ -296,7 +296,7 @@ impl Contention {
         };
         expect(
             is >= added,
-            format_args!("{added} additions were answered, and the number is {is}"),
+            format_args!("{added} increments were acknowledged, but the counter is {is}"),
         )?;
 
         self.client.delete_all(&self.top).await?;
@@ -318,7 +318,7 @@ pub(crate) async fn run(ensemble: &mut Ensemble, name: &str, time: Duration, see
         *faults.entry(fault).or_default() += 1;
         let checked = contention.wait_for_all_turns().await;
         checked.map_err(|Failure(reason)| {
-            Failure(format!("behind {faults:?}, the last: {fault}: {reason}"))
+            Failure(format!("after {faults:?}, the last: {fault}: {reason}"))
         })?;
     }
 
@@ -332,10 +332,10 @@ pub(crate) async fn run(ensemble: &mut Ensemble, name: &str, time: Duration, see
         .values()
         .map(|log| log.owners - log.turns.values().sum::<usize>())
         .sum();
-    let added = with_timeout("end of the contest", contention.finish()).await??;
+    let added = with_timeout("end of the contention", contention.finish()).await??;
 
     Ok(format!(
-        "{faults:?}; owners one behind the other, each with a larger fence: {}, {cut_short} of \
+        "{faults:?}; successive owners, each with a larger fence: {}, {cut_short} of \
          them lost it before their second write; {added} additions, none lost",
         owners.join(", ")
     ))

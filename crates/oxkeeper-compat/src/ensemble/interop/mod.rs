@@ -66,7 +66,7 @@ impl Interop {
             for name in names {
                 let verdict = contention::run(&mut ensemble, &name, self.time, self.seed).await;
                 let verdict = verdict.map_err(|failure| with_state(failure, &ensemble));
-                report(&format!("{name}: a contest under faults"), Some(verdict));
+                report(&format!("{name}: contention under faults"), Some(verdict));
             }
         });
 

@@ -33,7 +33,7 @@ pub(super) async fn acquire(client: &Client, kind: &str, path: &str) -> Result<S
         "semaphore" => Semaphore::new(client, path, LEASES).acquire().await,
         "latch" => LeaderElection::latch(client, path, "ours").lead().await,
         "selector" => LeaderElection::selector(client, path, "ours").lead().await,
-        other => panic!("no place is called {other}"),
+        other => panic!("unknown recipe {other}"),
     }
 }
 
@@ -114,7 +114,7 @@ fn start(
 }
 
 fn finish(work: JoinHandle<usize>) -> usize {
-    work.join().expect("what contends does not panic")
+    work.join().expect("a contender does not panic")
 }
 
 /// Executes commands from standard input until it ends.
@@ -153,7 +153,7 @@ pub fn run(hosts: &str) {
                 turning.drain(..).map(finish).for_each(|_turns| {});
                 println!("= {}", adding.drain(..).map(finish).sum::<usize>());
             }
-            _ => println!("! no request is {line}"),
+            _ => println!("! unknown request: {line}"),
         }
     }
 }

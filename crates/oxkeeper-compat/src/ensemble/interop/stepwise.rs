@@ -52,7 +52,7 @@ pub(crate) async fn all(theirs: &mut ClientProcess, hosts: &str, report: Report<
         "locks and leaders, one at a time" mutual_exclusion(&client, theirs, &top, seats),
         "readers and writers" readers_and_writers(&client, theirs, &format!("{top}/shared")),
         "barriers" barriers(&client, theirs, &format!("{top}/barriers")),
-        "caches and kept nodes" caches(&client, theirs, &format!("{top}/tree")),
+        "caches and persistent nodes" caches(&client, theirs, &format!("{top}/tree")),
         "members of a group" members(&client, theirs, &format!("{top}/group")),
     ];
     if name == "kazoo" {
@@ -82,7 +82,7 @@ async fn try_acquire(client: &Client, kind: &str, path: &str) -> Result<Option<S
 
 fn number(text: String) -> Result<i64, Failure> {
     text.parse()
-        .map_err(|error| Failure(format!("'{text}' is no number: {error}")))
+        .map_err(|error| Failure(format!("'{text}' is not a number: {error}")))
 }
 
 async fn contenders(client: &Client, path: &str) -> usize {
@@ -116,7 +116,7 @@ async fn mutual_exclusion(
         let second = number(theirs.response().await?)?;
         expect(
             second > first,
-            format_args!("{kind}: fence {second} behind {first}"),
+            format_args!("{kind}: fence {second} after {first}"),
         )?;
 
         expect(
@@ -129,7 +129,7 @@ async fn mutual_exclusion(
         theirs.response().await?;
         expect(
             seat.fence() > second,
-            format_args!("{kind}: fence {} behind {second}", seat.fence()),
+            format_args!("{kind}: fence {} after {second}", seat.fence()),
         )?;
         seat.release().await?;
     }
@@ -149,17 +149,18 @@ async fn readers_and_writers(client: &Client, theirs: &mut ClientProcess, path: 
     )?;
     reading.release().await?;
 
-    let reading = with_timeout("read lock beside theirs", acquire(client, "read", path)).await??;
+    let reading =
+        with_timeout("read lock alongside theirs", acquire(client, "read", path)).await??;
     expect(
         try_acquire(client, "write", path).await?.is_none(),
-        "we write beside their reader",
+        "we got the write lock despite their reader",
     )?;
     theirs.request(format_args!("give read {path}")).await?;
 
     let got = theirs
         .request(format_args!("take write {path} {}", SHORT.as_millis()))
         .await?;
-    expect_eq("their writer beside our reader", got.as_str(), "-")?;
+    expect_eq("their writer alongside our reader", got.as_str(), "-")?;
     reading.release().await?;
 
     number(
@@ -169,11 +170,11 @@ async fn readers_and_writers(client: &Client, theirs: &mut ClientProcess, path: 
     )?;
     expect(
         try_acquire(client, "read", path).await?.is_none(),
-        "we read beside their writer",
+        "we got the read lock despite their writer",
     )?;
     theirs.request(format_args!("give write {path}")).await?;
 
-    Ok("readers beside each other, writers alone, on either side".into())
+    Ok("readers share the lock and writers exclude, in both directions".into())
 }
 
 async fn semaphore(client: &Client, theirs: &mut ClientProcess, path: &str) -> Verdict {
@@ -257,14 +258,14 @@ async fn value(client: &Client, theirs: &mut ClientProcess, path: &str) -> Verdi
         .await?;
     expect(
         value.set_if(b"late", version).await?.is_none(),
-        "a version that is old was taken",
+        "a stale version was accepted",
     )?;
 
     let (now, version) = value.get().await?;
     expect_eq("their value", now, b"theirs".to_vec())?;
     expect(
         value.set_if(b"ours", version).await?.is_some(),
-        "a version that is right was not taken",
+        "the current version was refused",
     )?;
     expect_eq(
         "our value",
@@ -275,7 +276,7 @@ async fn value(client: &Client, theirs: &mut ClientProcess, path: &str) -> Verdi
         "ours",
     )?;
 
-    Ok("what one sets the other reads, and nobody sets on an old version".into())
+    Ok("each reads the other's value, and a stale version is refused".into())
 }
 
 async fn barriers(client: &Client, theirs: &mut ClientProcess, path: &str) -> Verdict {
@@ -314,7 +315,7 @@ async fn barriers(client: &Client, theirs: &mut ClientProcess, path: &str) -> Ve
         expect_eq("their end", theirs.response().await?.as_str(), "true")?;
     }
 
-    Ok("both are held and let go by either side; two rounds begun and ended together".into())
+    Ok("either side blocks and releases the other; two rounds begun and ended together".into())
 }
 
 async fn caches(client: &Client, theirs: &mut ClientProcess, path: &str) -> Verdict {
@@ -365,7 +366,7 @@ async fn caches(client: &Client, theirs: &mut ClientProcess, path: &str) -> Verd
         theirs.request(format_args!("drop - {path}/theirs")).await?;
     }
     Ok(format!(
-        "what is kept came back, and both caches show it: {}",
+        "persistent nodes were recreated, and both caches show them: {}",
         due.join(", ")
     ))
 }
@@ -422,7 +423,7 @@ async fn members(client: &Client, theirs: &mut ClientProcess, path: &str) -> Ver
     theirs.request(format_args!("leave - {path}")).await?;
     eventually("that it has left", async || see(1)).await?;
     ours.leave().await?;
-    Ok("each sees the other come, and we see it go".into())
+    Ok("each sees the other join, and we see it leave".into())
 }
 
 /// Enqueues `item`. `more` is its priority, due time or ID, depending on the kind.
@@ -574,7 +575,7 @@ pub(crate) async fn incompatible_locks(
         report_part(
             report,
             "kazoo",
-            "a lock that is not told of -lock- is no lock beside ours",
+            "a lock without the -lock- pattern ignores ours",
             verdict,
         );
     }
@@ -607,7 +608,7 @@ async fn without_lock_pattern(hosts: &str, kazoo: &mut ClientProcess) -> Verdict
     kazoo.request("give untold /untold").await?;
     ours.release().await?;
     client.delete_all("/untold").await?;
-    Ok("it was given what is ours".into())
+    Ok("kazoo acquired the lock that we hold".into())
 }
 
 async fn both_own(curator: &mut ClientProcess, kazoo: &mut ClientProcess) -> Verdict {
@@ -620,7 +621,7 @@ async fn both_own(curator: &mut ClientProcess, kazoo: &mut ClientProcess) -> Ver
 
     number(curator.request(take(&LONG)).await?)?;
     expect_eq(
-        "kazoo behind Curator",
+        "kazoo after Curator",
         kazoo.request(take(&SHORT.as_millis())).await?.as_str(),
         "-",
     )?;
