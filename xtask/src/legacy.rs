@@ -45,37 +45,23 @@ fn check_file(file: &str, text: &str) -> Vec<String> {
         return Vec::new();
     }
 
-    let lines: Vec<&str> = text
-        .lines()
-        .map(|line| line.split("//").next().unwrap_or(line).trim())
-        .collect();
-    let is_export = |line: &str| {
-        line.ends_with("mod legacy;") || line.starts_with("pub use ") && line.contains("legacy::")
-    };
-
+    let lines = logical_lines(text);
     let mut findings = Vec::new();
-    for (at, line) in lines.iter().enumerate() {
-        // The item that an attribute applies to.
-        if lines[at..]
-            .iter()
-            .find(|line| !line.starts_with("#["))
-            .is_some_and(|item| is_export(item))
-        {
+    for (at, Line { number, code }) in lines.iter().enumerate() {
+        // An attribute belongs to the item that follows it.
+        let item = lines[at..].iter().find(|line| !line.code.starts_with("#["));
+        if item.is_some_and(|item| is_export(&item.code)) {
             continue;
         }
 
-        let silences =
-            (line.contains("allow(") || line.contains("expect(")) && line.starts_with('#');
-        if silences && line.contains("deprecated") && !EXEMPT.contains(&file) {
+        let names_legacy = code.contains("legacy::") && !file.starts_with("xtask/");
+        if allows_deprecated(code) && !EXEMPT.contains(&file) {
             findings.push(format!(
-                "{file}:{}: allows deprecated items; use their replacements",
-                at + 1
+                "{file}:{number}: allows deprecated items; use their replacements"
             ));
-        } else if line.contains("legacy::") && !file.starts_with("xtask/") || names_old_module(line)
-        {
+        } else if names_legacy || names_old_module(code) {
             findings.push(format!(
-                "{file}:{}: uses a legacy path; use the current one",
-                at + 1
+                "{file}:{number}: uses a legacy path; use the current one"
             ));
         }
     }
@@ -83,13 +69,56 @@ fn check_file(file: &str, text: &str) -> Vec<String> {
     findings
 }
 
+struct Line {
+    number: usize,
+    code: String,
+}
+
+/// The lines without comments. An attribute or import that rustfmt has wrapped is joined again, and
+/// has the number of its first line.
+fn logical_lines(text: &str) -> Vec<Line> {
+    let mut lines: Vec<Line> = Vec::new();
+    for (number, line) in (1..).zip(text.lines()) {
+        let code = line.split("//").next().unwrap_or(line).trim();
+        match lines.last_mut() {
+            Some(last) if is_unfinished(&last.code) => last.code.push_str(code),
+            _ => lines.push(Line {
+                number,
+                code: code.to_owned(),
+            }),
+        }
+    }
+
+    lines
+}
+
+/// Whether this is the start of an import, or of an attribute that can silence a lint.
+fn is_unfinished(code: &str) -> bool {
+    if let Some(attribute) = code.strip_prefix("#[").or(code.strip_prefix("#![")) {
+        let name = attribute.split('(').next();
+        return matches!(name, Some("allow" | "expect" | "cfg_attr")) && !code.contains(")]");
+    }
+
+    let keyword = code.split(' ').find(|word| !word.starts_with("pub"));
+    keyword == Some("use") && !code.contains(';')
+}
+
+fn is_export(code: &str) -> bool {
+    code.ends_with("mod legacy;") || code.starts_with("pub use ") && code.contains("legacy::")
+}
+
+fn allows_deprecated(code: &str) -> bool {
+    let silences = code.starts_with('#') && (code.contains("allow(") || code.contains("expect("));
+    silences && code.contains("deprecated")
+}
+
 fn names_old_module(line: &str) -> bool {
     // Log filters in string literals may name old modules.
     let code = line.split('"').next().unwrap_or(line);
     code.split("oxkeeper_server::").skip(1).any(|rest| {
-        let paths: Vec<&str> = rest
-            .strip_prefix('{')
-            .map_or(vec![rest], |group| group.split(", ").collect());
+        let paths: Vec<&str> = rest.strip_prefix('{').map_or(vec![rest], |group| {
+            group.split(',').map(str::trim).collect()
+        });
         let mut modules = paths.iter().filter_map(|path| {
             path.split(|c: char| !c.is_alphanumeric() && c != '_')
                 .next()
@@ -113,6 +142,12 @@ mod tests {
     }
 
     #[test]
+    fn wrapped_re_exports_pass() {
+        let text = "#[expect(\n    deprecated,\n)]\npub use crate::{\n    legacy::Old,\n};";
+        assert_eq!(check_file("crates/a/src/lib.rs", text), [""; 0]);
+    }
+
+    #[test]
     fn uses_fail_outside_the_module_and_its_test() {
         for text in [
             "use crate::legacy::Old;",
@@ -120,6 +155,9 @@ mod tests {
             "#![expect(unused, deprecated)]",
             "use oxkeeper_server::run::start;",
             "use oxkeeper_server::{admin, seed};",
+            "use oxkeeper_server::{\n    admin,\n    seed,\n};",
+            "#[expect(\n    deprecated,\n    reason = \"none\"\n)]\nfn f() {}",
+            "#[cfg_attr(\n    test,\n    allow(deprecated)\n)]\nfn f() {}",
         ] {
             assert_eq!(check_file("crates/a/src/b.rs", text).len(), 1, "{text}");
             assert_eq!(check_file("crates/a/tests/legacy.rs", text), [""; 0]);
