@@ -250,7 +250,7 @@ fn check_file(crate_name: &str, shown: &str, text: &str, findings: &mut Vec<Stri
         findings.push(format!("{shown}: starts without a module doc (//!)"));
     }
 
-    let production = text.split("\n#[cfg(test)]\nmod ").next().unwrap_or(text);
+    let production = production_code(text);
     let lines = production.lines().count();
     if !is_test && lines > FILE_LINES_MAX && !text.contains(LONG_FILE_EXCUSE) {
         findings.push(format!(
@@ -266,10 +266,9 @@ fn check_file(crate_name: &str, shown: &str, text: &str, findings: &mut Vec<Stri
                 .iter()
                 .filter(|banned| code.contains(**banned))
             {
-                let place = at + 1;
+                let number = at + 1;
                 findings.push(format!(
-                    "{shown}:{place}: {banned}: take oxkeeper_machine's, which a simulator can \
-                     stand for"
+                    "{shown}:{number}: {banned}: use oxkeeper_machine's, which can be simulated"
                 ));
             }
         }
@@ -289,5 +288,29 @@ fn check_file(crate_name: &str, shown: &str, text: &str, findings: &mut Vec<Stri
                 }
             }
         }
+    }
+}
+
+/// The text before the first inline test module. Production code may follow a `mod tests;`.
+fn production_code(text: &str) -> &str {
+    for (at, marker) in text.match_indices("\n#[cfg(test)]\nmod ") {
+        let declaration = text[at + marker.len()..].lines().next();
+        if declaration.is_some_and(|line| line.ends_with('{')) {
+            return &text[..at];
+        }
+    }
+
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_inline_test_module_ends_the_production_code() {
+        let production = "//! A.\n#[cfg(test)]\nmod model;\nuse std::fs;";
+        let text = format!("{production}\n#[cfg(test)]\nmod tests {{\n}}");
+        assert_eq!(production_code(&text), production);
     }
 }
