@@ -1,7 +1,7 @@
 //! Clients contend for one lock while servers are killed and paused and connections are cut.
 
 use super::link::Link;
-use super::{Failure, Fixture, Verdict, builder, eventually, expect, with_timeout};
+use super::{Failure, Fixture, Verdict, builder, eventually, expect, join, with_timeout};
 use oxkeeper_client::{Client, ErrorCode};
 use oxkeeper_recipes::Lock;
 use std::sync::Arc;
@@ -113,7 +113,7 @@ pub(crate) async fn lock(fixture: &mut Fixture) -> Verdict {
     }
 
     for task in contending {
-        with_timeout("end of all turns", task).await???;
+        join("end of all turns", task).await?;
     }
 
     let turns = shared.turns.load(Ordering::SeqCst);

@@ -19,6 +19,7 @@ use oxkeeper_client::{Builder, Client, SessionId, SessionState, StateStream};
 use std::fmt::{Debug, Display};
 use std::future::Future;
 use std::time::{Duration, Instant};
+use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 /// The polling interval.
@@ -65,6 +66,11 @@ pub(super) async fn with_timeout<T>(
     timeout(TIMEOUT, future)
         .await
         .map_err(|_| Failure(format!("no {what} within {} s", TIMEOUT.as_secs())))
+}
+
+/// Awaits a task. A timeout or a panic is a failure too.
+async fn join<T>(what: &str, task: JoinHandle<Result<T, Failure>>) -> Result<T, Failure> {
+    with_timeout(what, task).await??
 }
 
 /// Polls until the condition holds.

@@ -1,7 +1,7 @@
 //! A client's view of killed and paused servers, cut connections and session expiry.
 
 use super::link::Link;
-use super::{Ensemble, EnsembleError, Layout, ServerKind};
+use super::{Ensemble, EnsembleError, Layout, ServerKind, join};
 use super::{
     Failure, Fixture, SESSION, SHORT_SESSION, Verdict, builder, eventually, expect, expect_eq,
     until, with_timeout,
@@ -117,8 +117,8 @@ pub(crate) async fn moves(fixture: &mut Fixture) -> Verdict {
     }
 
     end.store(true, Ordering::SeqCst);
-    let written = with_timeout("end of writing", writing).await???;
-    let reads = with_timeout("end of reading", reading).await???;
+    let written = join("end of writing", writing).await?;
+    let reads = join("end of reading", reading).await?;
 
     expect_eq("sessions", (writer.session(), reader.session()), sessions)?;
     reader.sync("/").await?;
@@ -360,7 +360,7 @@ pub(crate) async fn read_only(fixture: &mut Fixture) -> Verdict {
     client.close().await?;
     Ok(
         "reads without a quorum, writes once there was one again, and a global session that \
-        survived"
+         survived"
             .into(),
     )
 }
