@@ -2,8 +2,8 @@
 //! when it cannot be written.
 
 #[allow(unreachable_pub)]
-#[path = "../../oxkeeper-compat/src/audit_story.rs"]
-mod story;
+#[path = "../../oxkeeper-compat/src/audit_workload.rs"]
+mod workload;
 
 use crate::processes::*;
 use oxkeeper_client::CreateMode;
@@ -29,12 +29,12 @@ fn every_operation_logs_zookeepers_recorded_lines() {
     let scratch = Scratch::new("audit");
     let logs = scratch.0.join("logs");
     let server = Single::start(&scratch.config(&audited(&logs, "extendedTypesEnabled=true")));
-    let sessions = story::play(&format!("127.0.0.1:{}", server.port));
+    let sessions = workload::run(&format!("127.0.0.1:{}", server.port));
     server.stop();
     let log = read(&logs);
     assert_eq!(
-        story::neutral(&log, &sessions, &os_user()),
-        story::RECORDED,
+        workload::normalise(&log, &sessions, &os_user()),
+        workload::RECORDED,
         "{log}"
     );
 }
