@@ -163,6 +163,7 @@ pub(crate) fn check(root: &Path) -> Vec<String> {
             .to_string_lossy()
             .into_owned();
         check_edges(&name, &dir, &mut findings);
+
         for file in rust_files(&dir) {
             let text = fs::read_to_string(&file).unwrap_or_default();
             let shown = file
@@ -173,6 +174,7 @@ pub(crate) fn check(root: &Path) -> Vec<String> {
             check_file(&name, &shown, &text, &mut findings);
         }
     }
+
     findings
 }
 
@@ -186,6 +188,7 @@ pub(crate) fn crate_dirs(root: &Path) -> Vec<PathBuf> {
                 .collect()
         })
         .unwrap_or_default();
+
     dirs.push(root.join("xtask"));
     dirs.sort();
     dirs
@@ -205,6 +208,7 @@ pub(crate) fn rust_files(dir: &Path) -> Vec<PathBuf> {
             }
         }
     }
+
     files.sort();
     files
 }
@@ -217,6 +221,7 @@ fn check_edges(name: &str, dir: &Path, findings: &mut Vec<String>) {
         ));
         return;
     };
+
     for line in manifest.lines() {
         let Some(rest) = line.trim().strip_prefix("oxkeeper-") else {
             continue;
@@ -240,10 +245,12 @@ fn check_edges(name: &str, dir: &Path, findings: &mut Vec<String>) {
 fn check_file(crate_name: &str, shown: &str, text: &str, findings: &mut Vec<String>) {
     let is_test =
         shown.contains("/tests/") || shown.ends_with("tests.rs") || shown.contains("/examples/");
+
     if !text.starts_with("//!") {
         findings.push(format!("{shown}: starts without a module doc (//!)"));
     }
-    let production = text.split("\n#[cfg(test)]\nmod ").next().unwrap_or(text);
+
+    let production = production_code(text);
     let lines = production.lines().count();
     if !is_test && lines > FILE_LINES_MAX && !text.contains(LONG_FILE_EXCUSE) {
         findings.push(format!(
@@ -251,6 +258,7 @@ fn check_file(crate_name: &str, shown: &str, text: &str, findings: &mut Vec<Stri
              '{LONG_FILE_EXCUSE}'"
         ));
     }
+
     if matches!(crate_name, "oxkeeper-server" | "oxkeeper-peer") && !is_test {
         for (at, line) in production.lines().enumerate() {
             let code = line.split("//").next().unwrap_or(line);
@@ -258,14 +266,14 @@ fn check_file(crate_name: &str, shown: &str, text: &str, findings: &mut Vec<Stri
                 .iter()
                 .filter(|banned| code.contains(**banned))
             {
-                let place = at + 1;
+                let number = at + 1;
                 findings.push(format!(
-                    "{shown}:{place}: {banned}: take oxkeeper_machine's, which a simulator can \
-                     stand for"
+                    "{shown}:{number}: {banned}: use oxkeeper_machine's, which can be simulated"
                 ));
             }
         }
     }
+
     let is_pure =
         PURE.contains(&crate_name) || PURE_PARTS.iter().any(|part| shown.starts_with(part));
     if is_pure && !is_test {
@@ -280,5 +288,29 @@ fn check_file(crate_name: &str, shown: &str, text: &str, findings: &mut Vec<Stri
                 }
             }
         }
+    }
+}
+
+/// The text before the first inline test module. Production code may follow a `mod tests;`.
+fn production_code(text: &str) -> &str {
+    for (at, marker) in text.match_indices("\n#[cfg(test)]\nmod ") {
+        let declaration = text[at + marker.len()..].lines().next();
+        if declaration.is_some_and(|line| line.ends_with('{')) {
+            return &text[..at];
+        }
+    }
+
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_inline_test_module_ends_the_production_code() {
+        let production = "//! A.\n#[cfg(test)]\nmod model;\nuse std::fs;";
+        let text = format!("{production}\n#[cfg(test)]\nmod tests {{\n}}");
+        assert_eq!(production_code(&text), production);
     }
 }

@@ -32,7 +32,7 @@ pub struct Conn {
     sent: usize,
     buffer: Vec<u8>,
     filled: usize,
-    /// When each unanswered request was due, oldest first.
+    /// When each request in flight was due, oldest first.
     waiting: VecDeque<Instant>,
     xid: i32,
     /// The handshake is complete.
@@ -64,6 +64,7 @@ impl Conn {
             made: 0,
             to_delete: None,
         };
+
         let request = ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: Zxid::ZERO,
@@ -86,6 +87,7 @@ impl Conn {
         } else {
             self.xid + 1
         };
+
         let xid = self.xid;
         frame::append(&mut self.unsent, |out| {
             let mut w = Writer::new(out);
@@ -164,6 +166,7 @@ impl Conn {
         if let Some(session) = self.tls.as_mut().filter(|_| self.connected) {
             return tls::send(session, &mut self.socket, &mut self.unsent);
         }
+
         while self.connected && self.sent < self.unsent.len() {
             match self.socket.write(&self.unsent[self.sent..]) {
                 Ok(0) => return Err(ErrorKind::WriteZero.into()),
@@ -172,6 +175,7 @@ impl Conn {
                 Err(e) => return Err(e),
             }
         }
+
         if self.sent == self.unsent.len() {
             self.unsent.clear();
             self.sent = 0;
@@ -179,13 +183,14 @@ impl Conn {
         Ok(())
     }
 
-    /// Reads the available input, and calls `answered` with the error code and due time of each
+    /// Reads the available input, and calls `on_response` with the error code and due time of each
     /// completed request.
-    pub fn pump(&mut self, mut answered: impl FnMut(&mut Conn, i32, Instant)) -> io::Result<()> {
+    pub fn pump(&mut self, mut on_response: impl FnMut(&mut Conn, i32, Instant)) -> io::Result<()> {
         loop {
             if self.filled == self.buffer.len() {
                 self.buffer.resize((2 * self.filled).max(READ_BYTES), 0);
             }
+
             let read = match &mut self.tls {
                 Some(session) => {
                     tls::receive(session, &mut self.socket, &mut self.buffer[self.filled..])
@@ -198,6 +203,7 @@ impl Conn {
                 Err(e) if e.kind() == ErrorKind::WouldBlock => return Ok(()),
                 Err(e) => return Err(e),
             }
+
             // After a short read the socket is empty, and more input raises an event.
             let more = self.filled == self.buffer.len() || self.tls.is_some();
             let mut at = 0;
@@ -209,9 +215,11 @@ impl Conn {
                     self.ready = true;
                     continue;
                 }
+
                 let number = |from: usize| {
                     i32::from_be_bytes(body[from..from + 4].try_into().expect("four bytes"))
                 };
+                // The xid is -1 for a watch event, and -2 for a ping.
                 match number(0) {
                     -1 => self.events += 1,
                     -2 => {}
@@ -220,11 +228,12 @@ impl Conn {
                         let due = self
                             .waiting
                             .pop_front()
-                            .expect("an answer belongs to a request");
-                        answered(self, error, due);
+                            .expect("a response belongs to a request");
+                        on_response(self, error, due);
                     }
                 }
             }
+
             self.buffer.copy_within(at..self.filled, 0);
             self.filled -= at;
             if !more {

@@ -66,6 +66,7 @@ impl Swarm {
             session.set_buffer_limit(None);
             conn.tls = Some(Box::new(session));
         }
+
         let token = Token(self.conns.len());
         self.poll.registry().register(
             &mut conn.socket,
@@ -76,14 +77,15 @@ impl Swarm {
         Ok(())
     }
 
-    /// Polls for at most `timeout`, and calls `answered` with the connection, its index, the error
-    /// code and the due time.
+    /// Polls for at most `timeout`, and calls `on_response` with the connection, its index, the
+    /// error code and the due time.
     pub fn step(
         &mut self,
         timeout: Duration,
-        mut answered: impl FnMut(&mut Conn, usize, i32, Instant),
+        mut on_response: impl FnMut(&mut Conn, usize, i32, Instant),
     ) -> io::Result<()> {
         self.poll.poll(&mut self.events, Some(timeout))?;
+
         for event in &self.events {
             let i = event.token().0;
             let conn = &mut self.conns[i];
@@ -94,12 +96,14 @@ impl Swarm {
                 }
                 conn.flush().map_err(|e| failed(i, e))?;
             }
+
             if event.is_readable() || event.is_read_closed() {
-                conn.pump(|conn, error, due| answered(conn, i, error, due))
+                conn.pump(|conn, error, due| on_response(conn, i, error, due))
                     .map_err(|e| failed(i, e))?;
                 conn.flush().map_err(|e| failed(i, e))?;
             }
         }
+
         Ok(())
     }
 
@@ -115,7 +119,7 @@ impl Swarm {
         self.flush()?;
         self.until(
             |s| s.conns.iter().all(|c| c.in_flight() == 0),
-            "not every request was answered",
+            "not every request got a response",
         )
     }
 
@@ -131,6 +135,7 @@ impl Swarm {
                 )));
             }
         }
+
         Ok(())
     }
 }

@@ -84,52 +84,50 @@ impl Round {
         let held = format!("{} and then {}", writer.name(), other.name());
         let directories = Directories::copied_from(dir)?;
         let files = count_files(&directories.left);
-        let opened = (|| {
-            let left = open(other, &self.config(), &directories.other, &survivors)?;
-            let right = open(writer, &self.config(), &directories.writer, &survivors)?;
-            Ok::<_, Vec<String>>((left, right))
-        })();
-        let mut lines = Vec::new();
-        match opened {
-            Ok((left, right)) => {
-                let left_name = format!("[{}]", other.name());
-                let right_name = format!("[{} again]", writer.name());
-                let prefixed = |name: &str, tree: &Tree| {
-                    ledger
-                        .check(tree)
-                        .into_iter()
-                        .map(|line| format!("  {name} {line}"))
-                        .collect::<Vec<_>>()
-                };
-                lines.extend(prefixed(&left_name, &left.tree));
-                lines.extend(prefixed(&right_name, &right.tree));
-                let differences =
-                    dump::differences((&left_name, &left.tree), (&right_name, &right.tree));
-                lines.extend(differences.into_iter().map(|line| format!("  {line}")));
-                lines.extend(
-                    left.trouble
-                        .into_iter()
-                        .map(|line| format!("  {left_name} {line}")),
-                );
-                lines.extend(
-                    right
-                        .trouble
-                        .into_iter()
-                        .map(|line| format!("  {right_name} {line}")),
-                );
-                if lines.is_empty() {
-                    return Ok(Summary {
-                        text: summary(&ledger, &left.tree, survivors.len(), &files),
-                    });
-                }
+
+        let mut lines = match self.compare(writer, other, &directories, &ledger, &survivors) {
+            Ok(tree) => {
+                let text = summary(&ledger, &tree, survivors.len(), &files);
+                return Ok(Summary { text });
             }
-            Err(trouble) => lines.extend(trouble),
-        }
+            Err(lines) => lines,
+        };
+
         lines.insert(0, format!("  {held}: {} ({files})", self.show()));
         Err(RoundError::Mismatch {
             lines,
             kept: directories.keep(),
         })
+    }
+
+    /// Has each server open its copy of the files. Returns the tree if both agree with each other
+    /// and with the ledger, or else one line per problem.
+    fn compare(
+        &self,
+        writer: &ServerKind,
+        other: &ServerKind,
+        directories: &Directories,
+        ledger: &Ledger,
+        survivors: &[Survivor],
+    ) -> Result<Tree, Vec<String>> {
+        let left = open(other, &self.config(), &directories.other, survivors)?;
+        let right = open(writer, &self.config(), &directories.writer, survivors)?;
+        let left_name = format!("[{}]", other.name());
+        let right_name = format!("[{} again]", writer.name());
+
+        let differences = dump::differences((&left_name, &left.tree), (&right_name, &right.tree));
+        let mut lines = Vec::new();
+        lines.extend(prefixed(&left_name, ledger.check(&left.tree)));
+        lines.extend(prefixed(&right_name, ledger.check(&right.tree)));
+        lines.extend(differences.into_iter().map(|line| format!("  {line}")));
+        lines.extend(prefixed(&left_name, left.problems));
+        lines.extend(prefixed(&right_name, right.problems));
+
+        if lines.is_empty() {
+            Ok(left.tree)
+        } else {
+            Err(lines)
+        }
     }
 
     /// Writes until the kill, and a moment longer.
@@ -148,6 +146,7 @@ impl Round {
                 multi_creates: true,
             })
             .collect();
+
         let mut ledger = Ledger::default();
         let mut survivors = Vec::new();
         let mut dir = PathBuf::new();
@@ -156,6 +155,7 @@ impl Round {
                 .into_iter()
                 .map(|plan| scope.spawn(|| writers::write(&address, plan, &progress)))
                 .collect();
+
             let deadline = Instant::now() + LOAD_TIME_MAX;
             let short = || progress.acknowledged.load(Ordering::Relaxed) < self.kill_after;
             while short()
@@ -164,6 +164,7 @@ impl Round {
             {
                 std::thread::sleep(Duration::from_micros(200));
             }
+
             dir = server.keep_files();
             progress.over.store(true, Ordering::Relaxed);
             threads
@@ -171,11 +172,13 @@ impl Round {
                 .map(|thread| thread.join().expect("a writer has panicked"))
                 .collect::<Vec<_>>()
         });
+
         for result in results {
             let (part, survivor) = result.map_err(broken)?;
             ledger.merge(part);
             survivors.extend(survivor);
         }
+
         if progress.acknowledged.load(Ordering::Relaxed) < self.kill_after {
             let n = progress.acknowledged.load(Ordering::Relaxed);
             return Err(RoundError::Broken(format!(
@@ -187,6 +190,12 @@ impl Round {
     }
 }
 
+fn prefixed(name: &str, lines: Vec<String>) -> impl Iterator<Item = String> {
+    lines
+        .into_iter()
+        .map(move |line| format!("  {name} {line}"))
+}
+
 fn summary(ledger: &Ledger, tree: &Tree, sessions: usize, files: &str) -> String {
     let mut ephemeral = 0;
     let mut null = 0;
@@ -194,6 +203,7 @@ fn summary(ledger: &Ledger, tree: &Tree, sessions: usize, files: &str) -> String
         ephemeral += (node.stat.ephemeral_owner != 0) as usize;
         null += node.data.is_none() as usize;
     }
+
     format!(
         "{} writes acknowledged, {} refused, {} in flight; {} nodes ({ephemeral} ephemeral, \
          {null} null), {sessions} sessions; {files}",
@@ -207,7 +217,7 @@ fn summary(ledger: &Ledger, tree: &Tree, sessions: usize, files: &str) -> String
 /// What a server recovered from a directory.
 pub(crate) struct Opened {
     pub(crate) tree: Tree,
-    trouble: Vec<String>,
+    problems: Vec<String>,
 }
 
 /// Starts a server, reads its tree, resumes the sessions and stops it.
@@ -220,8 +230,9 @@ pub(crate) fn open(
     let name = kind.name();
     let server = Server::start_on(kind, config, dir)
         .map_err(|e| vec![format!("  {name} does not start: {e}")])?;
+
     let read = dump::tree(server.address);
-    let mut trouble = Vec::new();
+    let mut problems = Vec::new();
     if let Ok(tree) = &read {
         for survivor in survivors {
             let owned = |(path, node): (&String, &dump::Node)| {
@@ -230,27 +241,27 @@ pub(crate) fn open(
             let owned = tree.iter().filter_map(owned).collect();
             match dump::resume(server.address, survivor.session, survivor.password) {
                 Ok(Some(paths)) if paths == owned => {}
-                Ok(Some(paths)) => trouble.push(format!(
+                Ok(Some(paths)) => problems.push(format!(
                     "session {} lists {} ephemeral nodes, the tree has {}",
                     survivor.session,
                     paths.len(),
                     owned.len()
                 )),
-                Ok(None) => trouble.push(format!(
-                    "session {} was not taken up again",
-                    survivor.session
-                )),
-                Err(e) => trouble.push(format!("session {}: {e}", survivor.session)),
+                Ok(None) => {
+                    problems.push(format!("session {} could not be resumed", survivor.session))
+                }
+                Err(e) => problems.push(format!("session {}: {e}", survivor.session)),
             }
         }
     }
+
     let output = server.output();
     // The directories belong to the round.
     let _ = server.keep_files();
     match read {
-        Ok(tree) => Ok(Opened { tree, trouble }),
+        Ok(tree) => Ok(Opened { tree, problems }),
         Err(e) => Err(vec![format!(
-            "  {name} can not be read: {e}; its output: {output}"
+            "  {name} cannot be read: {e}; its output: {output}"
         )]),
     }
 }
@@ -265,16 +276,17 @@ pub(crate) struct Directories {
 
 impl Directories {
     pub(crate) fn copied_from(left: PathBuf) -> Result<Directories, RoundError> {
-        let beside = |name: &str| left.with_extension(name);
+        let sibling = |name: &str| left.with_extension(name);
         let directories = Directories {
-            other: beside("other"),
-            writer: beside("writer"),
+            other: sibling("other"),
+            writer: sibling("writer"),
             left,
             keep: false,
         };
+
         for copy in [&directories.other, &directories.writer] {
             copy_dir(&directories.left.join("data"), &copy.join("data")).map_err(|e| {
-                RoundError::Broken(format!("can not copy {}: {e}", directories.left.display()))
+                RoundError::Broken(format!("cannot copy {}: {e}", directories.left.display()))
             })?;
         }
         Ok(directories)
@@ -322,6 +334,7 @@ fn count_files(dir: &Path) -> String {
             logs += name.starts_with("log.") as u32;
         }
     }
+
     format!("{snapshots} snapshots, {logs} logs")
 }
 

@@ -1,6 +1,7 @@
 //! Records ZooKeeper's bytes for tests that need no Java. ZooKeeper's client talks to its server
 //! through a proxy that records every frame, and then the server's files are copied.
 
+use crate::Failure;
 use crate::normalise::hex;
 use crate::servers::{Server, ServerConfig, ServerKind};
 use oxkeeper_proto::frame::{self, Frame};
@@ -37,6 +38,7 @@ impl Proxy {
         let address = listener.local_addr()?;
         let frames = Arc::new(Mutex::new(Vec::new()));
         let sink = frames.clone();
+
         std::thread::spawn(move || {
             for (connection, client) in listener.incoming().flatten().enumerate() {
                 let Ok(server) = TcpStream::connect(upstream) else {
@@ -45,12 +47,14 @@ impl Proxy {
                 let (Ok(client2), Ok(server2)) = (client.try_clone(), server.try_clone()) else {
                     continue;
                 };
+
                 let up = sink.clone();
                 let down = sink.clone();
                 std::thread::spawn(move || pass(client, server, connection, true, &up));
                 std::thread::spawn(move || pass(server2, client2, connection, false, &down));
             }
         });
+
         Ok(Proxy { address, frames })
     }
 
@@ -77,6 +81,7 @@ fn pass(
                 let _ = to.shutdown(Shutdown::Both);
                 return;
             }
+
             let recorded = Recorded {
                 connection,
                 from_client,
@@ -90,6 +95,7 @@ fn pass(
             buffer.drain(..consumed);
         }
     }
+
     // Propagate the close. The other end may be gone already.
     let _ = to.shutdown(Shutdown::Both);
 }
@@ -106,6 +112,7 @@ pub fn exchanges(frames: &[Recorded]) -> BTreeMap<String, String> {
         *n += 1;
         format!("{name}-{n}")
     };
+
     for frame in frames {
         let word = |at: usize| {
             frame.body[at..at + 4]
@@ -113,6 +120,7 @@ pub fn exchanges(frames: &[Recorded]) -> BTreeMap<String, String> {
                 .map(i32::from_be_bytes)
                 .expect("four bytes")
         };
+
         if !greeted.contains_key(&(frame.connection, frame.from_client)) {
             let file = match greeted.get(&(frame.connection, !frame.from_client)) {
                 Some(file) => file.clone(),
@@ -131,6 +139,7 @@ pub fn exchanges(frames: &[Recorded]) -> BTreeMap<String, String> {
             greeted.insert((frame.connection, frame.from_client), file);
             continue;
         }
+
         let xid = word(0);
         if frame.from_client {
             let name = OpCode::from_number(word(4)).map_or("unknown", OpCode::name);
@@ -150,6 +159,7 @@ pub fn exchanges(frames: &[Recorded]) -> BTreeMap<String, String> {
             add(&mut files, &file, &format!("{name} reply"), &frame.body);
         }
     }
+
     files
 }
 
@@ -166,11 +176,11 @@ pub struct Target {
     pub storage: PathBuf,
 }
 
-type Outcome<T> = Result<T, String>;
+type Outcome<T> = Result<T, Failure>;
 
-fn text(doing: &'static str, path: &Path) -> impl FnOnce(std::io::Error) -> String {
+fn failed_to(doing: &'static str, path: &Path) -> impl FnOnce(std::io::Error) -> Failure {
     let path = path.display().to_string();
-    move |e| format!("can not {doing} {path}: {e}")
+    move |e| Failure(format!("cannot {doing} {path}: {e}"))
 }
 
 /// Captures everything of one version. What was there before in the target directories is replaced.
@@ -178,10 +188,11 @@ pub fn capture(version: &str, target: &Target) -> Outcome<()> {
     let kind = ServerKind::parse(&format!("java:{version}"));
     for dir in [&target.records, &target.storage] {
         if dir.exists() {
-            fs::remove_dir_all(dir).map_err(text("remove", dir))?;
+            fs::remove_dir_all(dir).map_err(failed_to("remove", dir))?;
         }
-        fs::create_dir_all(dir).map_err(text("create", dir))?;
+        fs::create_dir_all(dir).map_err(failed_to("create", dir))?;
     }
+
     let mut config = ServerConfig {
         reaper_interval_ms: Some(200),
         ..ServerConfig::default()
@@ -191,21 +202,24 @@ pub fn capture(version: &str, target: &Target) -> Outcome<()> {
         "preAllocSize=1".to_string(),
         "minSessionTimeout=4000".to_string(),
     ];
-    let mut server = Server::start(&kind, &config).map_err(|e| e.to_string())?;
-    let proxy = Proxy::start(server.address).map_err(|e| e.to_string())?;
+
+    let mut server = Server::start(&kind, &config)?;
+    let proxy = Proxy::start(server.address)?;
     run_client(&kind, proxy.address, "all")?;
     for (name, content) in exchanges(&proxy.recorded()) {
         let path = target.records.join(format!("{name}.hex"));
-        fs::write(&path, content).map_err(text("write", &path))?;
+        fs::write(&path, content).map_err(failed_to("write", &path))?;
     }
+
     // A snapshot is written at each start, in the way that is configured then.
     for method in ["", "gz", "snappy"] {
         config.extra = vec![
             "preAllocSize=1".to_string(),
             format!("snapshot.compression.method={method}"),
         ];
-        server.restart(&kind, &config).map_err(|e| e.to_string())?;
+        server.restart(&kind, &config)?;
     }
+
     copy_files(&server, &target.storage)?;
     drop(server);
     capture_reconfig(&kind, &target.storage.join("reconfig"))
@@ -214,8 +228,8 @@ pub fn capture(version: &str, target: &Target) -> Outcome<()> {
 /// A log with a reconfig transaction needs a quorum; one server is one.
 fn capture_reconfig(kind: &ServerKind, to: &Path) -> Outcome<()> {
     let port = || {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).map_err(|e| e.to_string())?;
-        Ok::<u16, String>(listener.local_addr().map_err(|e| e.to_string())?.port())
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+        Ok::<u16, Failure>(listener.local_addr()?.port())
     };
     let config = ServerConfig {
         reconfig_enabled: true,
@@ -229,18 +243,19 @@ fn capture_reconfig(kind: &ServerKind, to: &Path) -> Outcome<()> {
         ],
         ..ServerConfig::default()
     };
-    let server = Server::start_as(kind, &config, Some(1)).map_err(|e| e.to_string())?;
+
+    let server = Server::start_as(kind, &config, Some(1))?;
     run_client(kind, server.address, "reconfig")?;
-    fs::create_dir_all(to).map_err(text("create", to))?;
+    fs::create_dir_all(to).map_err(failed_to("create", to))?;
     copy_files(&server, to)
 }
 
 fn copy_files(server: &Server, to: &Path) -> Outcome<()> {
     let from = server.data_dir().join("version-2");
-    for entry in fs::read_dir(&from).map_err(text("read", &from))? {
-        let path = entry.map_err(|e| e.to_string())?.path();
+    for entry in fs::read_dir(&from).map_err(failed_to("read", &from))? {
+        let path = entry?.path();
         let name = path.file_name().expect("a directory entry has a name");
-        fs::copy(&path, to.join(name)).map_err(text("copy", &path))?;
+        fs::copy(&path, to.join(name)).map_err(failed_to("copy", &path))?;
     }
     Ok(())
 }
@@ -248,12 +263,13 @@ fn copy_files(server: &Server, to: &Path) -> Outcome<()> {
 /// Runs the Java client that sends one of each request.
 fn run_client(kind: &ServerKind, address: SocketAddr, what: &str) -> Outcome<()> {
     let ServerKind::Java { version, script } = kind else {
-        return Err("only ZooKeeper can be captured".into());
+        return Err(Failure("only ZooKeeper can be captured".into()));
     };
+
     let classpath = Command::new(script)
         .args([version, "--classpath"])
         .output()
-        .map_err(text("run", script))?;
+        .map_err(failed_to("run", script))?;
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("golden/GoldenClient.java");
     let output = Command::new("java")
         .arg("-XX:-UsePerfData")
@@ -263,13 +279,14 @@ fn run_client(kind: &ServerKind, address: SocketAddr, what: &str) -> Outcome<()>
         .arg(&source)
         .args([&address.to_string(), what])
         .output()
-        .map_err(|e| format!("can not run java: {e}; a JDK is needed to capture"))?;
+        .map_err(|e| Failure(format!("cannot run java: {e}; a JDK is needed to capture")))?;
+
     if output.status.success() {
         return Ok(());
     }
-    Err(format!(
+    Err(Failure(format!(
         "the client ended with {}: {}",
         output.status,
         String::from_utf8_lossy(&output.stderr)
-    ))
+    )))
 }

@@ -48,11 +48,13 @@ impl Names {
             } else {
                 names.session(id)
             };
+
             let password = r.buffer()?;
             let password = match password {
                 Some(bytes) if bytes == password_of(id) => "derived from the session".to_string(),
                 other => show_bytes(other),
             };
+
             write_to(
                 out,
                 format_args!(
@@ -84,7 +86,9 @@ impl Names {
     /// A watch event frame.
     pub fn event(&self, frame: &[u8]) -> String {
         self.clone().record(frame, |_, r, out| {
-            let (_, zxid, error) = (r.int()?, r.long()?, r.int()?);
+            let _xid = r.int()?;
+            let zxid = r.long()?;
+            let error = r.int()?;
             let kind = r.int()?;
             let state = r.int()?;
             let kind = EventType::from_number(kind)
@@ -149,6 +153,7 @@ impl Names {
             // Other operations have no body: all there is will be shown in hex.
             _ => {}
         }
+
         Ok(())
     }
 
@@ -162,6 +167,7 @@ impl Names {
                 out.push('}');
                 return Ok(());
             }
+
             out.push(' ');
             match OpCode::from_number(number) {
                 Some(OpCode::Error) => write_to(out, format_args!("{}", r.int()?)),
@@ -191,6 +197,7 @@ impl Names {
         let length = r.int()?;
         let children = r.int()?;
         let pzxid = r.long()?;
+
         write_to(
             out,
             format_args!(
@@ -234,6 +241,7 @@ fn sorted_list(r: &mut Reader, out: &mut String) -> Result<(), DecodeError> {
         out.push_str("null");
         return Ok(());
     };
+
     let mut names = r.items(n, |r| r.buffer().map(show_bytes))?;
     names.sort();
     write_to(out, format_args!("{n}[{}]", names.join(",")));
@@ -247,12 +255,14 @@ fn acl_list(r: &mut Reader, out: &mut String) -> Result<(), DecodeError> {
         out.push_str("null");
         return Ok(());
     };
+
     let mut entries = r.items(n, |r| {
         Ok((r.int()?, show_bytes(r.buffer()?), show_bytes(r.buffer()?)))
     })?;
     for run in entries.chunk_by_mut(|a, b| a.0 == b.0) {
         run.sort();
     }
+
     let shown: Vec<String> = entries
         .iter()
         .map(|(perms, scheme, id)| format!("{scheme}:{id}:{perms:#x}"))
@@ -303,7 +313,7 @@ pub fn hex(bytes: &[u8]) -> String {
 
 fn write_to(out: &mut String, text: std::fmt::Arguments) {
     out.write_fmt(text)
-        .expect("writing to a string can not fail");
+        .expect("writing to a string cannot fail");
 }
 
 #[cfg(test)]
@@ -321,6 +331,7 @@ mod tests {
             Names::default().reply(&request, &frame),
             "xid=1 zxid=0x2 err=0 7"
         );
+
         frame.push(0xab);
         assert_eq!(
             Names::default().reply(&request, &frame),

@@ -9,8 +9,8 @@ const STEPS_BEFORE_MAX: usize = 25;
 
 pub fn mismatch(program: &Program, mismatch: &Mismatch, left: &str, right: &str) -> String {
     let mut out = String::new();
-    let mut line =
-        |text: String| writeln!(out, "{text}").expect("writing to a string can not fail");
+    let mut line = |text: String| writeln!(out, "{text}").expect("writing to a string cannot fail");
+
     line(format!("seed {}, {:?}", program.seed, program.config));
     let from = mismatch.before.len().saturating_sub(STEPS_BEFORE_MAX);
     if from > 0 {
@@ -22,10 +22,12 @@ pub fn mismatch(program: &Program, mismatch: &Mismatch, left: &str, right: &str)
             line(format!("        {text}"));
         }
     }
+
     line(format!(
         "* {:>3} {:?}",
         mismatch.at, program.steps[mismatch.at]
     ));
+
     let l = &mismatch.left;
     let r = &mismatch.right;
     for text in l.iter().filter(|text| r.contains(text)) {
@@ -39,6 +41,7 @@ pub fn mismatch(program: &Program, mismatch: &Mismatch, left: &str, right: &str)
     for text in r.iter().filter(|text| !l.contains(text)) {
         line(format!("      + {text}"));
     }
+
     let mut sorted = (l.clone(), r.clone());
     sorted.0.sort();
     sorted.1.sort();
@@ -51,5 +54,6 @@ pub fn mismatch(program: &Program, mismatch: &Mismatch, left: &str, right: &str)
             }
         }
     }
+
     out
 }

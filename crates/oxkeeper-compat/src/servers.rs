@@ -30,7 +30,7 @@ pub(crate) const SUPER_DIGEST: &str = "super:lK75jTNcA+U9vtVEw5vB51mj/w4=";
 
 #[derive(Debug, thiserror::Error)]
 pub enum ServerError {
-    #[error("can not {doing} {what}: {error}")]
+    #[error("cannot {doing} {what}: {error}")]
     Io {
         doing: &'static str,
         what: String,
@@ -47,7 +47,7 @@ pub enum ServerError {
         output: String,
         conf: String,
     },
-    #[error("server '{command}' ended at its start with {status} (its output: {output})")]
+    #[error("server '{command}' failed to start with {status} (its output: {output})")]
     Ended {
         command: String,
         status: String,
@@ -132,7 +132,7 @@ pub struct ServerConfig {
     /// Milliseconds between runs of the reaper of containers and TTL nodes; `None`: not during a
     /// program.
     pub reaper_interval_ms: Option<u32>,
-    /// `zookeeper_audit.log` is kept beside the data directory.
+    /// `zookeeper_audit.log` is kept next to the data directory.
     pub audited: bool,
     /// More `key=value` lines.
     pub extra: Vec<String>,
@@ -155,7 +155,8 @@ impl ServerConfig {
     fn text(&self, data_dir: &Path, port: u16) -> String {
         let mut conf = base_config(data_dir, (Ipv4Addr::LOCALHOST, port).into());
         let mut line =
-            |text: String| writeln!(conf, "{text}").expect("writing to a string can not fail");
+            |text: String| writeln!(conf, "{text}").expect("writing to a string cannot fail");
+
         line("tickTime=2000".into());
         // An expiring session would consume a zxid at an unpredictable moment.
         line("minSessionTimeout=120000".into());
@@ -170,6 +171,7 @@ impl ServerConfig {
         line(format!("extendedTypesEnabled={}", self.extended_types));
         line(format!("enforceQuota={}", self.enforce_quota));
         line(format!("reconfigEnabled={}", self.reconfig_enabled));
+
         if let Some(interval) = self.reaper_interval_ms {
             line(format!("znode.container.checkIntervalMs={interval}"));
         }
@@ -183,6 +185,7 @@ impl ServerConfig {
         for text in &self.extra {
             line(text.clone());
         }
+
         conf
     }
 }
@@ -214,6 +217,7 @@ impl Server {
             fs::create_dir_all(dir.join("data")).map_err(io("create", &path))?;
             fs::write(&path, myid.to_string()).map_err(io("write", &path))?;
         }
+
         let result = Server::start_in(kind, config, &dir);
         if result.is_err() {
             // The error includes the server's output, so the directory can go.
@@ -251,6 +255,7 @@ impl Server {
                 other => return other,
             }
         }
+
         Err(last.expect("three attempts leave an error"))
     }
 
@@ -281,6 +286,7 @@ impl Server {
         let conf_path = dir.join("zoo.cfg");
         let conf = config.text(&data_dir, port);
         fs::write(&conf_path, &conf).map_err(io("write", &conf_path))?;
+
         let output_path = dir.join("output");
         // The log covers only this run.
         fs::write(&output_path, "").map_err(io("create", &output_path))?;
@@ -292,6 +298,7 @@ impl Server {
                 what: shown.clone(),
                 error,
             })?;
+
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
         let mut server = Server {
             child,
@@ -314,6 +321,7 @@ impl Server {
         if self.child.wait_until_serving(self.address).is_ok() {
             return Ok(());
         }
+
         let command = self.command.clone();
         let output = self.output();
         Err(match self.child.try_wait() {
@@ -389,6 +397,7 @@ fn command(kind: &ServerKind, config: &ServerConfig, conf: &Path) -> Command {
                     dir.display()
                 ));
             }
+
             command
                 .env("SERVER_JVMFLAGS", flags)
                 .env("ZK_SERVER_HEAP", "256");
@@ -429,15 +438,15 @@ pub(crate) fn free_port() -> Result<u16, ServerError> {
 
 /// Sends a four-letter word and reads the whole response.
 pub fn four_letter(address: SocketAddr, word: &str) -> std::io::Result<String> {
-    ask(address, word, Duration::from_secs(10))
+    query(address, word, Duration::from_secs(10))
 }
 
-pub(crate) fn ask(address: SocketAddr, word: &str, patience: Duration) -> std::io::Result<String> {
+pub(crate) fn query(address: SocketAddr, word: &str, timeout: Duration) -> std::io::Result<String> {
     query_blocking(
         &Tcp,
         &address.ip().to_string(),
         address.port(),
         word,
-        patience,
+        timeout,
     )
 }

@@ -167,7 +167,10 @@ pub(crate) fn check(root: &Path) -> Vec<String> {
 #[derive(clap::Args)]
 pub(crate) struct Options {
     /// The mutants to try; all by default
-    #[arg(value_parser = PossibleValuesParser::new(all().map(|mutant| mutant.name)), hide_possible_values = true)]
+    #[arg(
+        value_parser = PossibleValuesParser::new(all().map(|mutant| mutant.name)),
+        hide_possible_values = true
+    )]
     names: Vec<String>,
     /// The most simulator seeds to search
     #[arg(long, default_value_t = SEEDS, value_parser = clap::value_parser!(u64).range(1..))]
@@ -206,6 +209,7 @@ fn run_mutants(root: &Path, Options { names, seeds, jobs }: Options) -> Result<u
             println!("FAIL {name}: no test notices that {what} (similar bugs: {like})");
         }
     };
+
     scratch::copy_sources(root)?;
     for (tests, names) in UNIT_TESTED {
         let tested: Vec<_> = mutants
@@ -214,10 +218,12 @@ fn run_mutants(root: &Path, Options { names, seeds, jobs }: Options) -> Result<u
         if !tested.is_empty() && scratch::first_failure(root, tests, "")?.is_some() {
             return Err(format!("'cargo test {tests}' fails without a mutant"));
         }
+
         for mutant in tested {
             report(mutant, scratch::first_failure(root, tests, mutant.name)?);
         }
     }
+
     if !mutants.is_empty() {
         let program = scratch::build_simulator(root)?;
         std::thread::scope(|scope| {
@@ -229,5 +235,6 @@ fn run_mutants(root: &Path, Options { names, seeds, jobs }: Options) -> Result<u
                 .try_for_each(|worker| worker.join().expect("no thread panics"))
         })?;
     }
+
     Ok(survivors.into_inner())
 }

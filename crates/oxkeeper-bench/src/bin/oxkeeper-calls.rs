@@ -18,6 +18,9 @@ type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>
 const KEYS: usize = 1000;
 const VALUE: [u8; 1024] = [b'v'; 1024];
 
+/// The encoded field `serializable = true` of a Range request.
+const SERIALIZABLE: [u8; 2] = [7 << 3, 1];
+
 #[derive(Clone, Copy, PartialEq, ValueEnum)]
 enum Op {
     /// Acquire and release one shared lock
@@ -63,6 +66,7 @@ impl Caller {
         if op == Op::Lock {
             return Ok(Caller::ZooKeeper(Client::connect(host).await?));
         }
+
         let socket = tokio::net::TcpStream::connect(host).await?;
         socket.set_nodelay(true)?;
         let (sender, connection) = h2::client::Builder::new()
@@ -80,25 +84,21 @@ impl Caller {
             }
             Caller::Etcd(sender) => sender,
         };
+
         let key = field(1, format!("{root}/key{}", key % KEYS).as_bytes());
-        const SERIALIZABLE: [u8; 2] = [7 << 3, 1];
+
         if op == Op::Set {
-            grpc(
-                sender,
-                "http://etcd/etcdserverpb.KV/Put",
-                &[key, field(2, &VALUE)].concat(),
-            )
-            .await?;
-        } else if grpc(
-            sender,
-            "http://etcd/etcdserverpb.KV/Range",
-            &[&key[..], &SERIALIZABLE].concat(),
-        )
-        .await?
-            < VALUE.len()
-        {
+            let request = [key, field(2, &VALUE)].concat();
+            grpc(sender, "http://etcd/etcdserverpb.KV/Put", &request).await?;
+            return Ok(());
+        }
+
+        let request = [&key[..], &SERIALIZABLE].concat();
+        let response_bytes = grpc(sender, "http://etcd/etcdserverpb.KV/Range", &request).await?;
+        if response_bytes < VALUE.len() {
             return Err("etcd returned no value".into());
         }
+
         Ok(())
     }
 }
@@ -128,12 +128,14 @@ async fn grpc(sender: &SendRequest<Bytes>, method: &str, message: &[u8]) -> Resu
             .into(),
         true,
     )?;
+
     let (head, mut body) = response.await?.into_parts();
     let mut size = 0;
     while let Some(data) = body.data().await.transpose()? {
         size += data.len();
         body.flow_control().release_capacity(data.len())?;
     }
+
     let status = body.trailers().await?.unwrap_or(head.headers);
     if status.get("grpc-status").is_some_and(|code| code == "0") {
         Ok(size)
@@ -154,10 +156,12 @@ async fn main() -> Result<()> {
         pids,
         root,
     } = Args::parse();
+
     let mut callers = Vec::new();
     for host in hosts.iter().cycle().take(conns) {
         callers.extend(vec![Caller::connect(op, host).await?; pipeline]);
     }
+
     if op == Op::Get {
         // A write through each connection also brings its server up to date.
         for (key, caller) in callers
@@ -170,6 +174,7 @@ async fn main() -> Result<()> {
             caller.call(Op::Set, &root, key).await?;
         }
     }
+
     let start = Instant::now() + Duration::from_secs_f64(warmup);
     let end = start + Duration::from_secs_f64(secs);
     let mut tasks = JoinSet::<Result<Vec<Duration>>>::new();
@@ -190,16 +195,19 @@ async fn main() -> Result<()> {
             Ok(latencies)
         });
     }
+
     tokio::time::sleep_until(start.into()).await;
     let before = Usage::of(&pids);
     tokio::time::sleep_until(end.into()).await;
     let after = Usage::of(&pids);
+
     let mut latency = Histogram::<u64>::new(3)?;
     for latencies in tasks.join_all().await {
         latencies?
             .iter()
             .try_for_each(|took| latency.record(took.as_micros() as u64))?;
     }
+
     println!(
         "ops={:.0} p99_us={} server_cpu_us_per_op={:.2} rss_mb={:.1}",
         latency.len() as f64 / secs,

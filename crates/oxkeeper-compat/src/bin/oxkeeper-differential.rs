@@ -4,6 +4,7 @@
 #![forbid(unsafe_code)]
 
 use clap::Parser;
+use oxkeeper_compat::Failure;
 use oxkeeper_compat::lockstep::{self, Pair};
 use oxkeeper_compat::program;
 use oxkeeper_compat::servers::{DEFAULT_CANDIDATE, Server, ServerConfig, ServerKind};
@@ -69,7 +70,7 @@ fn main() -> ExitCode {
     if options.departures {
         check_departures(&options)
     } else {
-        play(&options)
+        run_programs(&options)
     }
 }
 
@@ -84,6 +85,7 @@ fn check_departures(o: &Options) -> ExitCode {
                     return ExitCode::from(2);
                 }
             };
+
             failed |= result.is_err();
             println!(
                 "{} {} {}",
@@ -96,6 +98,7 @@ fn check_departures(o: &Options) -> ExitCode {
             }
         }
     }
+
     ExitCode::from(failed as u8)
 }
 
@@ -111,7 +114,7 @@ struct Progress {
     print: Mutex<()>,
 }
 
-fn play(o: &Options) -> ExitCode {
+fn run_programs(o: &Options) -> ExitCode {
     let started = Instant::now();
     let progress = Progress::default();
     std::thread::scope(|scope| {
@@ -119,6 +122,7 @@ fn play(o: &Options) -> ExitCode {
             scope.spawn(|| work(o, &progress));
         }
     });
+
     let count = |n: &AtomicU64| n.load(Ordering::Relaxed);
     println!(
         "{} of {} programs agree ({} steps, {} s): {} against {}",
@@ -129,6 +133,7 @@ fn play(o: &Options) -> ExitCode {
         o.candidate.name(),
         o.reference.name()
     );
+
     if count(&progress.broken) > 0 {
         return ExitCode::from(2);
     }
@@ -143,13 +148,15 @@ fn work(o: &Options, progress: &Progress) {
         if n >= o.programs || enough {
             return;
         }
+
         let seed = o.seed.wrapping_add(n);
         let program = match (o.reaper, o.restarts) {
             (true, _) => program::reaper_program(seed),
             (_, true) => program::generate_with_restarts(seed, o.requests),
             _ => program::generate(seed, o.requests),
         };
-        match one(o, &program) {
+
+        match run_program(o, &program) {
             Ok(None) => {
                 progress.agreed.fetch_add(1, Ordering::Relaxed);
                 progress
@@ -171,23 +178,25 @@ fn work(o: &Options, progress: &Progress) {
 }
 
 /// Runs one program, and describes any difference.
-fn one(o: &Options, program: &Program) -> Result<Option<String>, String> {
-    let mut pair = Pair::start(program, &o.reference, &o.candidate).map_err(|e| e.to_string())?;
+fn run_program(o: &Options, program: &Program) -> Result<Option<String>, Failure> {
+    let mut pair = Pair::start(program, &o.reference, &o.candidate)?;
     let show = |step: &Step, lines: &[String]| {
         if o.show {
             println!("{step:?}\n    {}", lines.join("\n    "));
         }
     };
-    let Some(mismatch) = pair.compare(program, show).map_err(|e| e.to_string())? else {
+    let Some(mismatch) = pair.compare(program, show)? else {
         if !o.four_letter {
             return Ok(None);
         }
         let (left, right) = pair.addresses();
-        let differences = four_letter::compare(left, right).map_err(|e| e.to_string())?;
+        let differences = four_letter::compare(left, right)?;
         return Ok(four_letter_report(program, &differences));
     };
+
     let outputs = pair.outputs();
     drop(pair);
+
     let bounds = shrink::Bounds {
         tries_max: o.shrink_tries,
         time_max: Duration::from_secs(180),
@@ -198,6 +207,7 @@ fn one(o: &Options, program: &Program) -> Result<Option<String>, String> {
             .ok()
             .flatten()
     });
+
     let mut text = report::mismatch(
         &program,
         &mismatch,
@@ -217,6 +227,7 @@ fn one(o: &Options, program: &Program) -> Result<Option<String>, String> {
             text.push_str(&format!("  | {line}\n"));
         }
     }
+
     Ok(Some(text))
 }
 
@@ -237,5 +248,6 @@ fn four_letter_report(
             text.push_str(&format!("    + {line}\n"));
         }
     }
+
     Some(text)
 }

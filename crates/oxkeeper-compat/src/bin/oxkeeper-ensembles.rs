@@ -3,14 +3,15 @@
 #![forbid(unsafe_code)]
 
 use clap::{Parser, Subcommand};
-use oxkeeper_compat::ensemble::beside::{self, Beside};
+use oxkeeper_compat::Failure;
 use oxkeeper_compat::ensemble::cleanup;
 use oxkeeper_compat::ensemble::faults::Faults;
+use oxkeeper_compat::ensemble::interop::{self, Interop};
 use oxkeeper_compat::ensemble::mixed::Mix;
 use oxkeeper_compat::ensemble::network::Network;
 use oxkeeper_compat::ensemble::pipelined::Pipelined;
 use oxkeeper_compat::ensemble::{
-    Ensemble, Layout, client_suite, members, reconfigure, rolling, rollover, rot, secured,
+    Ensemble, Layout, client_suite, corruption, members, reconfigure, rolling, rollover, secured,
     unreadable,
 };
 use oxkeeper_compat::servers::{DEFAULT_CANDIDATE, SUPER, ServerKind};
@@ -154,8 +155,8 @@ enum Scenario {
         command: Vec<String>,
     },
     /// Started by `beside`, as a process that can be paused
-    #[command(name = beside::ours::COMMAND, hide = true)]
-    Companion { hosts: String },
+    #[command(name = interop::ours::COMMAND, hide = true)]
+    ClientProcess { hosts: String },
 }
 
 impl Args {
@@ -229,20 +230,27 @@ fn run_mixed(args: &Args, versions: &[String], only: &str) -> ExitCode {
                 seed,
             }
         };
+
         for mix in [mix(&ours, &java, false), mix(&java, &ours, true)] {
             let name = format!("mixed {version}, {}", mix.name());
             if !name.contains(only) {
                 continue;
             }
+
             let started = Instant::now();
-            let mut legs = 0;
-            let result = mix.run(&mut |leg| {
-                legs += 1;
-                println!("ok {name}: {leg}");
+            let mut stages = 0;
+            let result = mix.run(&mut |stage| {
+                stages += 1;
+                println!("ok {name}: {stage}");
             });
-            report.line(&name, started, result.map(|()| format!("all {legs} legs")));
+            report.line(
+                &name,
+                started,
+                result.map(|()| format!("all {stages} stages")),
+            );
         }
     }
+
     report.code()
 }
 
@@ -250,6 +258,7 @@ fn run_pipelined(args: &Args, versions: &[String], solo: &str, seconds: u64) -> 
     let mut report = Report { failed: 0 };
     let time = Duration::from_secs(seconds);
     let solo_is_ours = solo == "ours";
+
     for version in versions {
         let ours = args.ours();
         let java = java(version);
@@ -264,6 +273,7 @@ fn run_pipelined(args: &Args, versions: &[String], solo: &str, seconds: u64) -> 
             time,
             seed: args.seed,
         };
+
         let started = Instant::now();
         report.line(
             &format!("pipelined {version}, {}", pipelined.name()),
@@ -271,6 +281,7 @@ fn run_pipelined(args: &Args, versions: &[String], solo: &str, seconds: u64) -> 
             pipelined.run(),
         );
     }
+
     report.code()
 }
 
@@ -284,6 +295,7 @@ fn run_unreadable(args: &Args, versions: &[String]) -> ExitCode {
         });
         report.line(&name, started, result);
     }
+
     report.code()
 }
 
@@ -301,6 +313,7 @@ fn run_rollover(args: &Args, versions: &[String]) -> ExitCode {
             report.line(&name, started, result);
         }
     }
+
     report.code()
 }
 
@@ -314,6 +327,7 @@ fn run_rolling(args: &Args, versions: &[String]) -> ExitCode {
         });
         report.line(&name, started, result);
     }
+
     report.code()
 }
 
@@ -328,12 +342,14 @@ fn run_secured(args: &Args, versions: &[String], only: &str) -> ExitCode {
             if !name.contains(only) {
                 continue;
             }
+
             let result = secured::run(pair, solo, args.seed, &mut |step| {
                 println!("ok {name}: {step}")
             });
             report.line(&name, started, result);
         }
     }
+
     report.code()
 }
 
@@ -348,6 +364,7 @@ fn run_members(args: &Args, kinds: &[String]) -> ExitCode {
         });
         report.line(&name, started, result);
     }
+
     report.code()
 }
 
@@ -362,6 +379,7 @@ fn run_reconfigure(args: &Args, kinds: &[String]) -> ExitCode {
         let result = reconfigure::run(&kinds, args.seed, &mut |step| println!("ok {name}: {step}"));
         report.line(&name, started, result);
     }
+
     report.code()
 }
 
@@ -382,26 +400,29 @@ fn run_client(args: &Args, kinds: &[String]) -> ExitCode {
             result.map(|()| "every stage was run".to_string()),
         );
     }
+
     report.code()
 }
 
-fn run_beside(args: &Args, kinds: &[String], seconds: u64) -> ExitCode {
+fn run_interop(args: &Args, kinds: &[String], seconds: u64) -> ExitCode {
     let mut report = Report { failed: 0 };
-    let beside = Beside {
+    let interop = Interop {
         server: args.ours(),
-        companions: kinds.to_vec(),
+        clients: kinds.to_vec(),
         time: Duration::from_secs(seconds),
         seed: args.seed,
     };
+
     let all = Instant::now();
     let mut started = all;
-    let result = beside.run(&mut |part, verdict| {
+    let result = interop.run(&mut |part, verdict| {
         match verdict {
             Some(verdict) => report.line(&format!("beside {part}"), started, verdict),
             None => println!("skip beside {part}"),
         }
         started = Instant::now();
     });
+
     report.line(
         "beside",
         all,
@@ -424,20 +445,22 @@ fn run_faults(args: &Args, seconds: u64, network: &str, kind: &str) -> ExitCode 
     } else {
         "faults on processes"
     };
-    if let Some(why) = network.then(Network::missing).flatten() {
-        println!("skip {name}: no network of our own here: {why}");
+
+    if let Some(reason) = network.then(Network::missing).flatten() {
+        println!("skip {name}: network namespaces are unavailable: {reason}");
         return ExitCode::SUCCESS;
     }
+
     let started = Instant::now();
     report.line(name, started, faults.run());
     report.code()
 }
 
-fn run_rot(args: &Args, seconds: u64, third: &str) -> ExitCode {
+fn run_corruption(args: &Args, seconds: u64, third: &str) -> ExitCode {
     let mut report = Report { failed: 0 };
     let other = (third != "ours").then(|| args.kind(third));
     let started = Instant::now();
-    let result = rot::run(
+    let result = corruption::run(
         &args.ours(),
         other.as_ref(),
         Duration::from_secs(seconds),
@@ -456,6 +479,7 @@ fn layout(args: &Args, members: &[String], ports: &[u16]) -> Layout {
         };
         kinds.push((args.kind(kind_text), observer));
     }
+
     let mut layout = Layout::of(kinds);
     layout.client_ports.extend(ports);
     layout
@@ -467,12 +491,13 @@ fn run_with(
     ports: &[u16],
     reaper: u32,
     command: &[String],
-) -> Result<ExitCode, String> {
+) -> Result<ExitCode, Failure> {
     let mut layout = layout(args, members, ports);
     layout.snap_count = 100_000;
     layout.extra.push("reconfigEnabled=true".into());
     layout.reaper_interval_ms = reaper;
-    let ensemble = Ensemble::start(&layout).map_err(|e| e.to_string())?;
+    let ensemble = Ensemble::start(&layout)?;
+
     let hosts = ensemble.hosts();
     let pids: Vec<String> = ensemble
         .members
@@ -487,12 +512,13 @@ fn run_with(
                 .replace("{pids}", &pids.join(","))
         })
         .collect();
+
     let status = Command::new(&words[0])
         .args(&words[1..])
         .env("ZK_HOSTS", &hosts)
         .env("ZK_SUPER", SUPER)
         .status();
-    let status = status.map_err(|e| format!("{}: {e}", words[0]))?;
+    let status = status.map_err(|e| Failure(format!("{}: {e}", words[0])))?;
     if !status.success() {
         eprintln!("{}", ensemble.state());
     }
@@ -517,13 +543,13 @@ fn main() -> ExitCode {
         Scenario::Members { kinds } => run_members(args, kinds),
         Scenario::Reconfigure { kinds } => run_reconfigure(args, kinds),
         Scenario::Client { kinds } => run_client(args, kinds),
-        Scenario::Beside { kinds, seconds } => run_beside(args, kinds, *seconds),
+        Scenario::Beside { kinds, seconds } => run_interop(args, kinds, *seconds),
         Scenario::Faults {
             seconds,
             network,
             kind,
         } => run_faults(args, *seconds, network, kind),
-        Scenario::Rot { seconds, third } => run_rot(args, *seconds, third),
+        Scenario::Rot { seconds, third } => run_corruption(args, *seconds, third),
         Scenario::With {
             members,
             ports,
@@ -533,8 +559,8 @@ fn main() -> ExitCode {
             eprintln!("oxkeeper-ensembles: {message}");
             ExitCode::from(2)
         }),
-        Scenario::Companion { hosts } => {
-            beside::ours::run(hosts);
+        Scenario::ClientProcess { hosts } => {
+            interop::ours::run(hosts);
             ExitCode::SUCCESS
         }
     }

@@ -1,8 +1,8 @@
 //! Sessions that read and write a few nodes and record their operations.
 
 use super::faults::create;
-use super::patient_client;
-use crate::history::{Answer, Call, Final, Key, Moment, Operation, Value};
+use super::{EnsembleError, long_timeout_client};
+use crate::history::{Call, Final, Key, Moment, Operation, Response, Value};
 use crate::rng::Rng;
 use oxkeeper_client::blocking::{Client, Options};
 use oxkeeper_client::{ClientError, CreateMode, ErrorCode, Event, call};
@@ -49,7 +49,7 @@ impl Shared {
     }
 
     pub(super) fn note(&self, operation: Operation) {
-        if matches!(operation.answer, Answer::Written { .. }) {
+        if matches!(operation.response, Response::Written { .. }) {
             self.acknowledged.fetch_add(1, Ordering::Relaxed);
         }
         self.operations
@@ -79,19 +79,19 @@ impl Shared {
         self.sessions.load(Ordering::Relaxed)
     }
 
-    pub fn wait_for_writes(&self, more: usize, patience: Duration) -> Result<(), String> {
+    pub fn wait_for_writes(&self, more: usize, timeout: Duration) -> Result<(), EnsembleError> {
         let from = self.acknowledged.load(Ordering::Relaxed);
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + timeout;
         loop {
             let got = self.acknowledged.load(Ordering::Relaxed) - from;
             if got >= more {
                 return Ok(());
             }
             if Instant::now() > deadline {
-                return Err(format!(
+                return Err(EnsembleError::Wrong(format!(
                     "{got} of {more} writes within {} s",
-                    patience.as_secs()
-                ));
+                    timeout.as_secs()
+                )));
             }
             std::thread::sleep(Duration::from_millis(2));
         }
@@ -115,7 +115,7 @@ pub(super) fn value(data: Option<&[u8]>) -> Value {
 
 /// Creates the nodes with the checker's initial value.
 pub fn set_up(hosts: &str) -> Result<(), ClientError> {
-    let client = patient_client(hosts)?;
+    let client = long_timeout_client(hosts)?;
     create(&client, TOP, b"")?;
     create(&client, ADDITIONS, b"")?;
     for key in 0..KEYS {
@@ -125,8 +125,9 @@ pub fn set_up(hosts: &str) -> Result<(), ClientError> {
 }
 
 pub fn last_state(hosts: &str) -> Result<Final, ClientError> {
-    let client = patient_client(hosts)?;
+    let client = long_timeout_client(hosts)?;
     client.sync("/")?;
+
     let mut last = Final::default();
     for key in 0..KEYS {
         let (data, stat) = client.get(&path(key), false)?;
@@ -137,6 +138,7 @@ pub fn last_state(hosts: &str) -> Result<Final, ClientError> {
         let (data, _) = client.get(&format!("{ADDITIONS}/{name}"), false)?;
         last.added.push((value(data.as_deref()), number(&name)));
     }
+
     client.close()?;
     Ok(last)
 }
@@ -154,6 +156,7 @@ pub fn run(hosts: &str, n: usize, mut rng: Rng, shared: &Shared) {
     let len = order.len();
     order.rotate_left(n % len);
     let servers = order.join(",");
+
     while !shared.over.load(Ordering::Relaxed) {
         let options = Options {
             session_timeout: SESSION_TIMEOUT,
@@ -165,6 +168,7 @@ pub fn run(hosts: &str, n: usize, mut rng: Rng, shared: &Shared) {
         let Ok(client) = Client::connect(&servers, options) else {
             continue;
         };
+
         let number = shared.new_session();
         let mut session = Session {
             client,
@@ -176,6 +180,7 @@ pub fn run(hosts: &str, n: usize, mut rng: Rng, shared: &Shared) {
             session.step(&mut rng);
             std::thread::sleep(Duration::from_micros(500 + rng.below(5000) as u64));
         }
+
         // If the close fails, the session expires.
         let _ = session.client.close();
     }
@@ -201,11 +206,11 @@ impl Session<'_> {
         }
     }
 
-    fn note(&self, call: Call, answer: Answer, start: Moment) {
+    fn note(&self, call: Call, response: Response, start: Moment) {
         self.shared.note(Operation {
             session: self.number,
             call,
-            answer,
+            response,
             start,
             end: self.shared.now(),
         });
@@ -218,16 +223,18 @@ impl Session<'_> {
             value,
             expected,
         };
+
         let start = self.shared.now();
         let sent = self
             .client
             .send(call::set_data(&path(key), Some(&data(value)), expected));
         // Not sent: not in the history.
         let Ok(pending) = sent else { return };
-        let answer = match pending.wait_with_zxid(CALL_TIMEOUT) {
+
+        let response = match pending.wait_with_zxid(CALL_TIMEOUT) {
             Ok((stat, zxid)) => {
                 self.versions[key] = stat.version;
-                Answer::Written {
+                Response::Written {
                     zxid: zxid.0,
                     version: stat.version,
                 }
@@ -235,15 +242,16 @@ impl Session<'_> {
             Err(ClientError::Server { code, zxid, .. })
                 if code == ErrorCode::BadVersion.number() =>
             {
-                Answer::Refused { zxid: zxid.0 }
+                Response::Refused { zxid: zxid.0 }
             }
-            Err(_) => Answer::Unknown,
+            Err(_) => Response::Unknown,
         };
-        self.note(op, answer, start);
+        self.note(op, response, start);
     }
 
     fn read(&mut self, key: Key, sync: bool) {
         while self.client.next_event(Duration::ZERO).is_some() {}
+
         let start = self.shared.now();
         let synced = if sync {
             let Ok(pending) = self.client.send(call::sync(&path(key))) else {
@@ -256,24 +264,27 @@ impl Session<'_> {
         let Ok(pending) = self.client.send(call::get_data(&path(key), false)) else {
             return;
         };
+
         let synced = synced.map(|pending| pending.wait_for(CALL_TIMEOUT).is_ok());
         let Ok(((bytes, stat), seen)) = pending.wait_with_zxid(CALL_TIMEOUT) else {
             return;
         };
+
         // The sync covers the read only if both used the same connection.
         let mut moved = false;
         while let Some(event) = self.client.next_event(Duration::ZERO) {
             moved |= matches!(event, Event::State(_));
         }
+
         self.versions[key] = stat.version;
-        let answer = Answer::Value {
+        let response = Response::Value {
             value: value(bytes.as_deref()),
             version: stat.version,
             mzxid: stat.mzxid.0,
             seen: seen.0,
         };
         let synced = self.shared.trust_sync && synced == Some(true) && !moved;
-        self.note(Call::Read { key, synced }, answer, start);
+        self.note(Call::Read { key, synced }, response, start);
     }
 
     fn add(&mut self) {
@@ -288,13 +299,14 @@ impl Session<'_> {
         let Ok(pending) = self.client.send(create) else {
             return;
         };
-        let answer = match pending.wait_with_zxid(CALL_TIMEOUT) {
-            Ok(((path, _), zxid)) => Answer::Added {
+
+        let response = match pending.wait_with_zxid(CALL_TIMEOUT) {
+            Ok(((path, _), zxid)) => Response::Added {
                 zxid: zxid.0,
                 number: number(&path),
             },
-            Err(_) => Answer::Unknown,
+            Err(_) => Response::Unknown,
         };
-        self.note(Call::Add { value }, answer, start);
+        self.note(Call::Add { value }, response, start);
     }
 }

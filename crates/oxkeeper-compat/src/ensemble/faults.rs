@@ -3,7 +3,8 @@
 
 use super::clients::{self, Shared};
 use super::load::agree;
-use super::{Ensemble, EnsembleError, Layout, PATIENCE, during};
+use super::network::Network;
+use super::{Ensemble, EnsembleError, Layout, TIMEOUT, during};
 use crate::history::{self, Final};
 use crate::rng::Rng;
 use crate::servers::ServerKind;
@@ -81,6 +82,7 @@ impl Faults {
     fn run_faults(&self, ensemble: &mut Ensemble) -> Result<String, EnsembleError> {
         let hosts = ensemble.hosts();
         clients::set_up(&hosts).map_err(during("creating the nodes"))?;
+
         // A ZooKeeper leader responds to a sync without confirming its quorum, so a deposed one can
         // return stale data.
         let shared = Shared::new(!self.kind.is_java());
@@ -95,17 +97,19 @@ impl Faults {
             shared.over.store(true, Ordering::Relaxed);
             result
         })?;
+
         let tree = agree(ensemble)?;
         let last = clients::last_state(&hosts).map_err(during("reading the last state"))?;
         let operations = shared.take();
         check_history(ensemble, &operations, &last)?;
+
         let unknown = operations
             .iter()
-            .filter(|op| op.answer == history::Answer::Unknown)
+            .filter(|op| op.response == history::Response::Unknown)
             .count();
         Ok(format!(
-            "{faults} faults, {} operations, {unknown} without an answer, {} sessions: \
-             linearizable; {} nodes alike at all three",
+            "{faults} faults, {} operations, {unknown} without a response, {} sessions: \
+             linearizable; {} nodes identical on all three servers",
             operations.len(),
             shared.sessions(),
             tree.len()
@@ -117,29 +121,31 @@ impl Faults {
         let mut rng = Rng::fork(self.seed, 1);
         let end = Instant::now() + self.time;
         let mut count = 0;
-        shared
-            .wait_for_writes(WRITES_BETWEEN, PATIENCE)
-            .map_err(EnsembleError::Wrong)?;
+        shared.wait_for_writes(WRITES_BETWEEN, TIMEOUT)?;
+
         while Instant::now() < end {
             let fault = *rng.pick(if self.network { ON_LINKS } else { ON_PROCESSES });
             let leader = ensemble.leader().unwrap_or(1);
             // Some are shorter than the failure detection time, and some longer.
             let time = Duration::from_millis(*rng.pick(&[20, 150, 600, 1500, 3500]));
-            let outcome = strike(ensemble, fault, leader, time, &mut rng);
-            let healed = heal(ensemble);
+
+            let outcome = inject_fault(ensemble, fault, leader, time, &mut rng);
+            let restored = restore(ensemble);
             let with_context = |e: EnsembleError| {
                 EnsembleError::Wrong(format!("after {fault:?} of {leader} for {time:?}: {e}"))
             };
             outcome
-                .and(healed)
+                .and(restored)
                 .and_then(|()| ensemble.wait_serving())
                 .map_err(with_context)?;
-            let writes = shared.wait_for_writes(WRITES_BETWEEN, PATIENCE);
+
+            let writes = shared.wait_for_writes(WRITES_BETWEEN, TIMEOUT);
             writes.map_err(|e| {
                 with_context(EnsembleError::Wrong(format!("{e}\n{}", ensemble.state())))
             })?;
             count += 1;
         }
+
         Ok(count)
     }
 }
@@ -154,6 +160,7 @@ pub(super) fn check_history(
     if violations.is_empty() {
         return Ok(());
     }
+
     let path = std::path::Path::new(&ensemble.keep_files()).join("history");
     let mut text: String = operations.iter().map(|op| format!("{op:?}\n")).collect();
     text.push_str(&format!("{last:?}\n"));
@@ -166,7 +173,7 @@ pub(super) fn check_history(
     )))
 }
 
-pub(super) fn strike(
+pub(super) fn inject_fault(
     ensemble: &mut Ensemble,
     fault: Fault,
     leader: u8,
@@ -177,14 +184,7 @@ pub(super) fn strike(
     let others: Vec<u8> = all.iter().copied().filter(|id| *id != leader).collect();
     let follower = *rng.pick(&others);
     let index = |id: u8| usize::from(id) - 1;
-    let cut = |ensemble: &Ensemble,
-               what: &dyn Fn(&super::network::Network) -> Result<(), String>| {
-        let network = ensemble
-            .network
-            .as_ref()
-            .expect("faults on links need a network");
-        what(network).map_err(EnsembleError::Wrong)
-    };
+
     match fault {
         Fault::KillLeader => ensemble.member(leader).kill(),
         Fault::KillFollower => ensemble.member(follower).kill(),
@@ -192,34 +192,32 @@ pub(super) fn strike(
             .into_iter()
             .for_each(|id| ensemble.member(id).kill()),
         Fault::KillAll => all.into_iter().for_each(|id| ensemble.member(id).kill()),
-        Fault::StopLeader => ensemble
-            .member(leader)
-            .stop()
-            .map_err(EnsembleError::Wrong)?,
+        Fault::StopLeader => ensemble.member(leader).stop()?,
         Fault::PauseLeader => ensemble.member(leader).pause(),
         Fault::PauseFollower => ensemble.member(follower).pause(),
-        Fault::CutLeaderFromPeers => {
-            cut(ensemble, &|network| network.cut_from_peers(index(leader)))?
-        }
-        Fault::CutFollowerFromPeers => {
-            cut(ensemble, &|network| network.cut_from_peers(index(follower)))?
-        }
-        Fault::CutPair => cut(ensemble, &|network| {
-            network.cut_pair(index(leader), index(follower))
-        })?,
-        Fault::CutLeaderFromClients => {
-            cut(ensemble, &|network| network.cut_from_clients(index(leader)))?
-        }
+        Fault::CutLeaderFromPeers => network(ensemble).cut_from_peers(index(leader))?,
+        Fault::CutFollowerFromPeers => network(ensemble).cut_from_peers(index(follower))?,
+        Fault::CutPair => network(ensemble).cut_pair(index(leader), index(follower))?,
+        Fault::CutLeaderFromClients => network(ensemble).cut_from_clients(index(leader))?,
     }
+
     std::thread::sleep(time);
     Ok(())
 }
 
+fn network(ensemble: &Ensemble) -> &Network {
+    ensemble
+        .network
+        .as_ref()
+        .expect("faults on links need a network")
+}
+
 /// Restores all links, and resumes or restarts all servers.
-pub(super) fn heal(ensemble: &mut Ensemble) -> Result<(), EnsembleError> {
+pub(super) fn restore(ensemble: &mut Ensemble) -> Result<(), EnsembleError> {
     if let Some(network) = &ensemble.network {
-        network.heal().map_err(EnsembleError::Wrong)?;
+        network.restore()?;
     }
+
     for member in &mut ensemble.members {
         if member.is_paused() {
             member.resume();

@@ -1,8 +1,8 @@
 //! One ensemble member as a process: its files and ports, and starting, stopping, killing and
 //! pausing it.
 
-use super::cleanup;
-use crate::servers::{ServerError, ServerKind, ask};
+use super::{EnsembleError, cleanup};
+use crate::servers::{ServerError, ServerKind, query};
 use oxkeeper_launcher::{Process, Signal};
 use oxkeeper_types::Zxid;
 use std::fs;
@@ -12,10 +12,10 @@ use std::process::Command;
 use std::time::Duration;
 
 /// How long anything may take on a busy machine.
-pub const PATIENCE: Duration = oxkeeper_launcher::TIMEOUT;
+pub const TIMEOUT: Duration = oxkeeper_launcher::TIMEOUT;
 
 /// Short, because a starting ZooKeeper may accept a connection and never respond.
-const WORD_PATIENCE: Duration = Duration::from_millis(500);
+const WORD_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Lines of a server's output that an error shows.
 const OUTPUT_LINES_MAX: usize = 25;
@@ -99,6 +99,7 @@ impl Member {
     /// Starts the process; it serves once the ensemble has a quorum.
     pub fn start(&mut self) -> Result<(), ServerError> {
         assert!(self.child.is_none(), "{} runs already", self.name());
+
         let conf = self.dir.join("zoo.cfg");
         let mut command = self.command(&conf);
         let child = Process::spawn(&mut command, &self.dir.join("output")).map_err(|error| {
@@ -108,6 +109,7 @@ impl Member {
                 error,
             }
         })?;
+
         cleanup::add_process(child.id());
         self.child = Some(child);
         self.paused = false;
@@ -135,6 +137,7 @@ impl Member {
                 );
             }
         }
+
         let mut command = Command::new(&words[0]);
         command.args(&words[1..]).current_dir(&self.dir);
         command
@@ -150,15 +153,16 @@ impl Member {
     }
 
     /// Sends SIGTERM and waits for the exit.
-    pub fn stop(&mut self) -> Result<(), String> {
+    pub fn stop(&mut self) -> Result<(), EnsembleError> {
         let Some(child) = &mut self.child else {
             return Ok(());
         };
+
         let exited = child.terminate();
         self.reap();
-        exited
-            .map(drop)
-            .map_err(|error| format!("{} did not exit on SIGTERM: {error}", self.name()))
+        exited.map(drop).map_err(|error| {
+            EnsembleError::Wrong(format!("{} did not exit on SIGTERM: {error}", self.name()))
+        })
     }
 
     /// Freezes the process until [`Member::resume`]; its sockets stay open.
@@ -214,13 +218,13 @@ impl Member {
 
     /// The response to a four-letter word; `None` after a timeout.
     pub fn word(&self, word: &str) -> Option<String> {
-        ask(self.address, word, WORD_PATIENCE)
+        query(self.address, word, WORD_TIMEOUT)
             .ok()
             .filter(|text| !text.is_empty())
     }
 
     /// A metric from `mntr`.
-    pub fn figure(&self, name: &str) -> Option<f64> {
+    pub fn metric(&self, name: &str) -> Option<f64> {
         let text = self.word("mntr")?;
         text.lines().find_map(|line| {
             line.split_once('\t')
@@ -257,7 +261,7 @@ impl Member {
     }
 
     /// The number of output lines that contain `words`.
-    pub fn times_said(&self, words: &str) -> usize {
+    pub fn count_log_lines(&self, words: &str) -> usize {
         let text = fs::read(self.dir.join("output")).unwrap_or_default();
         String::from_utf8_lossy(&text)
             .lines()

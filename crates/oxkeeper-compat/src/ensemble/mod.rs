@@ -2,11 +2,12 @@
 //! stops them, and finds the leader. The other modules are scenarios and their tools, which treat
 //! the servers as black boxes.
 
-pub mod beside;
 pub mod cleanup;
 pub mod client_suite;
 pub mod clients;
+pub mod corruption;
 pub mod faults;
+pub mod interop;
 pub mod load;
 pub mod member;
 pub mod members;
@@ -16,12 +17,11 @@ pub mod pipelined;
 pub mod reconfigure;
 pub mod rolling;
 pub mod rollover;
-pub mod rot;
 pub mod secured;
-pub mod tour;
 pub mod unreadable;
+pub mod visibility;
 
-pub use member::{Member, PATIENCE, Role};
+pub use member::{Member, Role, TIMEOUT};
 
 use crate::servers::{SUPER_DIGEST, ServerError, ServerKind, free_port, io, new_dir};
 use network::Network;
@@ -43,7 +43,7 @@ const QUICK_JVM: &str = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfDa
 pub enum EnsembleError {
     #[error(transparent)]
     Server(#[from] ServerError),
-    #[error("after {} s still not: {what}\n{state}", PATIENCE.as_secs())]
+    #[error("after {} s still not: {what}\n{state}", TIMEOUT.as_secs())]
     Late { what: String, state: String },
     #[error("{0}")]
     Wrong(String),
@@ -75,12 +75,12 @@ fn timed(step: &mut dyn FnMut(&str)) -> impl FnMut(&str) {
 }
 
 /// A client with long timeouts, for set-up and verification.
-pub(super) fn patient_client(hosts: &str) -> Result<Client, oxkeeper_client::ClientError> {
+pub(super) fn long_timeout_client(hosts: &str) -> Result<Client, oxkeeper_client::ClientError> {
     Client::connect(
         hosts,
         Options {
-            connect_timeout: PATIENCE,
-            call_timeout: PATIENCE,
+            connect_timeout: TIMEOUT,
+            call_timeout: TIMEOUT,
             ..Options::default()
         },
     )
@@ -150,6 +150,7 @@ impl Ensemble {
     pub fn prepare(layout: &Layout) -> Result<Ensemble, EnsembleError> {
         let dir = new_dir()?;
         cleanup::add_directory(&dir);
+
         let mut members = Vec::new();
         for (n, (kind, observer)) in layout.members.iter().enumerate() {
             let id = n as u8 + 1;
@@ -175,6 +176,7 @@ impl Ensemble {
             );
             members.push(member);
         }
+
         let mut ensemble = Ensemble {
             members,
             network: None,
@@ -183,19 +185,20 @@ impl Ensemble {
             keep: false,
         };
         if layout.namespaces {
-            ensemble.enter_namespaces().map_err(EnsembleError::Wrong)?;
+            ensemble.enter_namespaces()?;
         }
         ensemble.write_files()?;
         Ok(ensemble)
     }
 
-    fn enter_namespaces(&mut self) -> Result<(), String> {
+    fn enter_namespaces(&mut self) -> Result<(), EnsembleError> {
         let network = Network::set_up(self.members.len())?;
         for (n, member) in self.members.iter_mut().enumerate() {
             member.namespace = Some(network.namespace(n));
             member.address.set_ip(IpAddr::V4(network.client_ip(n)));
             member.peer_ip = IpAddr::V4(network.peer_ip(n));
         }
+
         self.network = Some(network);
         Ok(())
     }
@@ -213,16 +216,17 @@ impl Ensemble {
 
     fn write_conf(&self, member: &Member) -> Result<(), ServerError> {
         let lines: Vec<String> = self.members.iter().map(Member::line).collect();
-        self.write_list(member.id, &lines)
+        self.write_membership(member.id, &lines)
     }
 
-    /// The zoo.cfg of a member, with these lines for the list of members.
-    pub fn write_list(&self, id: u8, lines: &[String]) -> Result<(), ServerError> {
+    /// The zoo.cfg of a member, with these lines for the membership.
+    pub fn write_membership(&self, id: u8, lines: &[String]) -> Result<(), ServerError> {
         let member = &self.members[usize::from(id) - 1];
         let mut text = conf(member, &self.layout);
         for line in lines {
-            writeln!(text, "{line}").expect("writing to a string can not fail");
+            writeln!(text, "{line}").expect("writing to a string cannot fail");
         }
+
         let path = member.dir.join("zoo.cfg");
         fs::write(&path, text).map_err(io("write", &path))
     }
@@ -276,7 +280,7 @@ impl Ensemble {
     }
 
     /// Waits until all running members have applied the same zxid.
-    pub fn wait_level(&mut self) -> Result<(), EnsembleError> {
+    pub fn wait_caught_up(&mut self) -> Result<(), EnsembleError> {
         self.until("all show one zxid", |ensemble| {
             let mut zxids = ensemble
                 .members
@@ -289,11 +293,9 @@ impl Ensemble {
     }
 
     /// Stops all members at the same zxid, so that the highest ID wins the next election.
-    pub fn stop_level(&mut self) -> Result<(), EnsembleError> {
-        self.wait_level()?;
-        self.members
-            .iter_mut()
-            .try_for_each(|member| member.stop().map_err(EnsembleError::Wrong))
+    pub fn stop_caught_up(&mut self) -> Result<(), EnsembleError> {
+        self.wait_caught_up()?;
+        self.members.iter_mut().try_for_each(Member::stop)
     }
 
     /// Polls until `done`, and fails when a member has ended or time is up.
@@ -302,7 +304,7 @@ impl Ensemble {
         what: &str,
         done: impl Fn(&Ensemble) -> bool,
     ) -> Result<(), EnsembleError> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while Instant::now() < deadline {
             if done(self) {
                 return Ok(());
@@ -312,6 +314,7 @@ impl Ensemble {
             }
             std::thread::sleep(Duration::from_millis(20));
         }
+
         Err(EnsembleError::Late {
             what: what.to_string(),
             state: self.state(),
@@ -328,11 +331,12 @@ impl Ensemble {
                 (true, false) => format!("{:?}", member.role()),
             };
             writeln!(text, "--- {} at {}: {role}", member.name(), member.address)
-                .expect("a string takes all");
+                .expect("writing to a string cannot fail");
             if member.is_running() {
-                writeln!(text, "{}", member.output()).expect("a string takes all");
+                writeln!(text, "{}", member.output()).expect("writing to a string cannot fail");
             }
         }
+
         text
     }
 
@@ -348,7 +352,7 @@ impl Ensemble {
     /// Like [`Ensemble::leader`], but having no leader is an error.
     pub fn some_leader(&self) -> Result<u8, EnsembleError> {
         self.leader()
-            .ok_or_else(|| EnsembleError::Wrong(format!("nobody leads\n{}", self.state())))
+            .ok_or_else(|| EnsembleError::Wrong(format!("there is no leader\n{}", self.state())))
     }
 
     pub fn expect_leader(&self, id: u8) -> Result<(), EnsembleError> {
@@ -435,7 +439,8 @@ impl Drop for Ensemble {
 fn conf(member: &Member, layout: &Layout) -> String {
     let mut conf = oxkeeper_launcher::base_config(&member.data_dir(), member.address);
     let mut line =
-        |text: String| writeln!(conf, "{text}").expect("writing to a string can not fail");
+        |text: String| writeln!(conf, "{text}").expect("writing to a string cannot fail");
+
     line(format!("tickTime={TICK_MS}"));
     line("initLimit=60".into());
     line(format!("syncLimit={}", layout.sync_limit));
@@ -453,6 +458,7 @@ fn conf(member: &Member, layout: &Layout) -> String {
         "znode.container.checkIntervalMs={}",
         layout.reaper_interval_ms
     ));
+
     if member.observer {
         line("peerType=observer".into());
     }

@@ -1,7 +1,7 @@
 //! A private network for an ensemble on one machine. Each member has a namespace with one link to
 //! its peers and one to its clients, so that either can be cut. Needs root and `ip`.
 
-use super::cleanup;
+use super::{EnsembleError, cleanup};
 use std::net::Ipv4Addr;
 use std::process::Command;
 
@@ -13,34 +13,35 @@ pub struct Network {
     subnet: u8,
 }
 
-fn ip(words: &str) -> Result<(), String> {
+fn ip(words: &str) -> Result<(), EnsembleError> {
     run("ip", words)
 }
 
-fn run(program: &str, words: &str) -> Result<(), String> {
+fn run(program: &str, words: &str) -> Result<(), EnsembleError> {
     let output = Command::new(program)
         .args(words.split_whitespace())
         .output()
-        .map_err(|e| format!("{program}: {e}"))?;
+        .map_err(|e| EnsembleError::Wrong(format!("{program}: {e}")))?;
     if output.status.success() {
         return Ok(());
     }
-    Err(format!(
+    Err(EnsembleError::Wrong(format!(
         "{program} {words}: {}",
         String::from_utf8_lossy(&output.stderr).trim()
-    ))
+    )))
 }
 
 impl Network {
     /// Why network namespaces are unavailable here, if they are.
-    pub fn missing() -> Option<String> {
+    pub fn missing() -> Option<EnsembleError> {
         Network::set_up(1).err()
     }
 
-    pub fn set_up(members: usize) -> Result<Network, String> {
+    pub fn set_up(members: usize) -> Result<Network, EnsembleError> {
         // Concurrent test processes should get different subnets.
         let subnet = (std::process::id() % 120) as u8 * 2;
         let network = Network { members, subnet };
+
         for (bridge, third) in [
             (network.bridge('p'), subnet),
             (network.bridge('c'), subnet + 1),
@@ -50,17 +51,19 @@ impl Network {
             ip(&format!("link set {bridge} up"))?;
             ip(&format!("addr add 10.213.{third}.254/24 dev {bridge}"))?;
         }
+
         for n in 0..members {
             network.add_namespace(n)?;
         }
         Ok(network)
     }
 
-    fn add_namespace(&self, n: usize) -> Result<(), String> {
+    fn add_namespace(&self, n: usize) -> Result<(), EnsembleError> {
         let namespace = self.namespace(n);
         ip(&format!("netns add {namespace}"))?;
         cleanup::add_command(&["ip", "netns", "del", &namespace]);
         ip(&format!("-n {namespace} link set lo up"))?;
+
         for (side, address) in [('p', self.peer_ip(n)), ('c', self.client_ip(n))] {
             let outside = self.link(side, n);
             let inside = format!("oxk{side}");
@@ -75,6 +78,7 @@ impl Network {
             ))?;
             ip(&format!("-n {namespace} link set {inside} up"))?;
         }
+
         Ok(())
     }
 
@@ -99,16 +103,16 @@ impl Network {
     }
 
     /// Drops all packets between member `n` and its peers.
-    pub fn cut_from_peers(&self, n: usize) -> Result<(), String> {
+    pub fn cut_from_peers(&self, n: usize) -> Result<(), EnsembleError> {
         ip(&format!("link set {} down", self.link('p', n)))
     }
 
-    pub fn cut_from_clients(&self, n: usize) -> Result<(), String> {
+    pub fn cut_from_clients(&self, n: usize) -> Result<(), EnsembleError> {
         ip(&format!("link set {} down", self.link('c', n)))
     }
 
     /// Partitions two members from each other only.
-    pub fn cut_pair(&self, a: usize, b: usize) -> Result<(), String> {
+    pub fn cut_pair(&self, a: usize, b: usize) -> Result<(), EnsembleError> {
         for n in [a, b] {
             run(
                 "bridge",
@@ -119,7 +123,7 @@ impl Network {
     }
 
     /// Undoes every cut.
-    pub fn heal(&self) -> Result<(), String> {
+    pub fn restore(&self) -> Result<(), EnsembleError> {
         for n in 0..self.members {
             run(
                 "bridge",

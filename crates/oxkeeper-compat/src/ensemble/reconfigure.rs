@@ -4,7 +4,7 @@
 //! may be lost, and a restart must read the last membership.
 
 use super::load::{Load, Outcome};
-use super::{Ensemble, EnsembleError, Layout, PATIENCE, Role, during, free_port, timed};
+use super::{Ensemble, EnsembleError, Layout, Role, TIMEOUT, during, free_port, timed};
 use crate::servers::{SUPER, ServerKind};
 use oxkeeper_client::blocking::{Client, Options};
 use oxkeeper_types::ErrorCode;
@@ -29,8 +29,9 @@ pub fn run(
         voters: BTreeSet::from([1, 2, 3]),
         outcome: Outcome::default(),
         seed,
-        unanswered: 0,
+        missing_responses: 0,
     };
+
     let result = run.changes(step);
     run.ensemble.explained(result)
 }
@@ -41,7 +42,7 @@ struct Run {
     outcome: Outcome,
     seed: u64,
     /// Changes that took effect although their response was lost.
-    unanswered: usize,
+    missing_responses: usize,
 }
 
 impl Run {
@@ -49,9 +50,10 @@ impl Run {
         let mut report = timed(step);
         let first: Vec<String> = [1, 2, 3].map(|id| self.ensemble.member(id).line()).into();
         for id in [1, 2, 3] {
-            self.ensemble.write_list(id, &first)?;
+            self.ensemble.write_membership(id, &first)?;
         }
         self.ensemble.start_some(&[1, 2, 3])?;
+
         for id in [4, 5] {
             let load = self.load();
             self.joins(id, &first)?;
@@ -70,10 +72,7 @@ impl Run {
         })?;
         self.ensemble.wait_serving()?;
         self.settled(load)?;
-        self.ensemble
-            .member(leader)
-            .stop()
-            .map_err(EnsembleError::Wrong)?;
+        self.ensemble.member(leader).stop()?;
         self.loses_a_minority()?;
         report("the leader left, and another went on");
 
@@ -94,24 +93,22 @@ impl Run {
         self.loses_a_minority()?;
         report("a follower and the leader moved to other ports");
 
-        self.ensemble.wait_level()?;
+        self.ensemble.wait_caught_up()?;
         let list = self.list_everywhere(None)?;
         for id in self.ensemble.running() {
-            self.ensemble
-                .member(id)
-                .stop()
-                .map_err(EnsembleError::Wrong)?;
+            self.ensemble.member(id).stop()?;
         }
         self.ensemble
             .start_some(&self.voters.iter().copied().collect::<Vec<_>>())?;
         self.list_everywhere(Some(&list))?;
         let tree = self.outcome.check(&self.ensemble)?;
-        report("all came back with the last list");
+        report("all came back with the last membership");
+
         let summary = self.outcome.summary();
         Ok(format!(
-            "{} nodes alike at all; {summary}; {} changes without an answer",
+            "{} nodes identical on all servers; {summary}; {} changes without a response",
             tree.len(),
-            self.unanswered
+            self.missing_responses
         ))
     }
 
@@ -119,7 +116,7 @@ impl Run {
     fn joins(&mut self, id: u8, first: &[String]) -> Result<(), EnsembleError> {
         let own = self.ensemble.member(id).line();
         self.ensemble
-            .write_list(id, &[first, &[format!("{own}:observer")]].concat())?;
+            .write_membership(id, &[first, &[format!("{own}:observer")]].concat())?;
         self.ensemble.start_some(&[id])?;
         self.change(&[self.line(id, "participant")], &[])?;
         self.voters.insert(id);
@@ -128,22 +125,18 @@ impl Run {
 
     fn becomes(&mut self, id: u8, role: Role) -> Result<(), EnsembleError> {
         let is_observer = role == Role::Observer;
-        self.change(
-            &[self.line(
-                id,
-                if is_observer {
-                    "observer"
-                } else {
-                    "participant"
-                },
-            )],
-            &[],
-        )?;
+        let role_name = if is_observer {
+            "observer"
+        } else {
+            "participant"
+        };
+        self.change(&[self.line(id, role_name)], &[])?;
         if is_observer {
             self.voters.remove(&id)
         } else {
             self.voters.insert(id)
         };
+
         let what = format!("server {id} is {role:?}");
         self.ensemble.until(&what, |ensemble| {
             ensemble.members[usize::from(id) - 1].role() == Some(role)
@@ -156,6 +149,7 @@ impl Run {
         let client = free_port()?;
         let quorum = free_port()?;
         let election = free_port()?;
+
         let member = self.ensemble.member(id);
         let before = std::mem::replace(
             &mut member.address,
@@ -164,6 +158,7 @@ impl Run {
         member.peer_ports = (quorum, election);
         let line = self.line(id, "participant");
         self.ensemble.member(id).address = before;
+
         let list = self.list_everywhere(None)?;
         self.reconfigure(&[line], &[], |run| {
             run.ensemble.member(id).address.set_port(client);
@@ -199,7 +194,8 @@ impl Run {
         let some = |text: &str| (!text.is_empty()).then(|| text.to_owned());
         let joining = some(&joining);
         let leaving = some(&leaving);
-        let deadline = Instant::now() + PATIENCE;
+
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let client = self.operator(&self.ensemble.hosts())?;
             match client.reconfig(joining.as_deref(), leaving.as_deref(), None, -1) {
@@ -207,7 +203,7 @@ impl Run {
                 Ok((list, _)) => {
                     let list = String::from_utf8_lossy(&list.unwrap_or_default()).into_owned();
                     return Err(EnsembleError::Wrong(format!(
-                        "answered with {list}, and everybody has the list of before"
+                        "reconfig returned {list}, but all servers have the old membership"
                     )));
                 }
                 // A server that has just joined may not count as synchronised yet.
@@ -217,7 +213,7 @@ impl Run {
                     std::thread::sleep(Duration::from_millis(100));
                 }
                 Err(error) if error.is(ErrorCode::ConnectionLoss) => {
-                    self.unanswered += 1;
+                    self.missing_responses += 1;
                     if is_done(self)? {
                         return Ok(());
                     }
@@ -230,8 +226,8 @@ impl Run {
     fn operator(&self, hosts: &str) -> Result<Client, EnsembleError> {
         let auth = vec![("digest".into(), SUPER.into())];
         let options = Options {
-            connect_timeout: PATIENCE,
-            call_timeout: PATIENCE,
+            connect_timeout: TIMEOUT,
+            call_timeout: TIMEOUT,
             auth,
             ..Options::default()
         };
@@ -240,13 +236,14 @@ impl Run {
 
     /// Waits until all servers report the same membership, and `expected` if that is given.
     fn list_everywhere(&mut self, expected: Option<&str>) -> Result<String, EnsembleError> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let addresses: Vec<SocketAddr> = self.ensemble.addresses();
             // A server whose role changes closes the connection, so retry.
             let list =
                 |at: &SocketAddr| self.list_at(*at).unwrap_or_else(|error| error.to_string());
             let lists: BTreeSet<String> = addresses.iter().map(list).collect();
+
             let is_wanted = |list: &&String| {
                 expected.map_or(list.contains("version="), |wanted| wanted == *list)
             };
@@ -254,9 +251,10 @@ impl Run {
             if let Some(list) = only {
                 return Ok(list.clone());
             }
+
             if Instant::now() > deadline {
                 let got: Vec<String> = lists.into_iter().collect();
-                let wanted = expected.unwrap_or("one list everywhere");
+                let wanted = expected.unwrap_or("one membership everywhere");
                 return Err(EnsembleError::Wrong(format!(
                     "expected\n{wanted}\ngot\n{}",
                     got.join("\n--\n")
@@ -270,8 +268,8 @@ impl Run {
         let client = self.operator(&address.to_string())?;
         let (data, _) = client
             .get("/zookeeper/config", false)
-            .map_err(during("reading the list"))?;
-        client.close().map_err(during("reading the list"))?;
+            .map_err(during("reading the membership"))?;
+        client.close().map_err(during("reading the membership"))?;
         Ok(String::from_utf8_lossy(&data.unwrap_or_default()).into_owned())
     }
 
@@ -282,6 +280,7 @@ impl Run {
         let mut dying = vec![leader];
         dying.extend(self.voters.iter().filter(|id| **id != leader));
         dying.truncate((self.voters.len() - 1) / 2);
+
         dying.iter().for_each(|id| self.ensemble.member(*id).kill());
         self.ensemble.wait_serving()?;
         load.wait(WRITES_BETWEEN)?;
@@ -292,7 +291,7 @@ impl Run {
     fn settled(&mut self, load: Load) -> Result<(), EnsembleError> {
         load.wait(WRITES_BETWEEN)?;
         self.outcome.merge(load.finish()?);
-        self.ensemble.wait_level()?;
+        self.ensemble.wait_caught_up()?;
         self.outcome.check(&self.ensemble).map(|_| ())
     }
 

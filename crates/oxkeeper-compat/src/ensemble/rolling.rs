@@ -30,17 +30,19 @@ fn replace_all(
 ) -> Result<String, EnsembleError> {
     let load = Load::start(ensemble, seed, Some(400));
     load.wait(WRITES_BETWEEN)?;
+
     for kind in [to, from] {
         let started = Instant::now();
         let acknowledged = load.acknowledged();
         for id in [1, 2, 3] {
             let member = ensemble.member(id);
-            member.stop().map_err(EnsembleError::Wrong)?;
+            member.stop()?;
             member.kind = kind.clone();
             ensemble.member(id).start()?;
             ensemble.wait_serving()?;
             load.wait(WRITES_BETWEEN)?;
         }
+
         let writes = load.acknowledged() - acknowledged;
         let seconds = started.elapsed().as_secs_f32();
         step(&format!(
@@ -48,10 +50,11 @@ fn replace_all(
             kind.short()
         ));
     }
+
     let outcome = load.finish()?;
     let tree = outcome.check(ensemble)?;
     Ok(format!(
-        "{} nodes alike at all three; {}",
+        "{} nodes identical on all three servers; {}",
         tree.len(),
         outcome.summary()
     ))

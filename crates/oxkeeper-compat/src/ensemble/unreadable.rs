@@ -9,7 +9,7 @@
 //! detect that, so its observer is stopped for that phase.
 
 use super::load::agree;
-use super::{Ensemble, EnsembleError, Layout, PATIENCE, during};
+use super::{Ensemble, EnsembleError, Layout, TIMEOUT, during};
 use crate::dump;
 use crate::rng::Rng;
 use crate::servers::ServerKind;
@@ -57,6 +57,7 @@ pub fn run(
         acknowledged: BTreeSet::new(),
         refused: 0,
     };
+
     let result = run.legs(step);
     run.ensemble.explained(result)
 }
@@ -86,19 +87,19 @@ impl Run {
         drop(client);
         let leader = self.restart_java()?;
         step(&format!(
-            "{} was sent one alone and restarted; everybody serves, {leader} leads",
+            "{} got one malformed write and was restarted; all serve, {leader} leads",
             self.name(JAVA)
         ));
 
         self.java_leads()?;
-        let unanswered = self.pipelined(RESPONSE_TIMEOUT)?;
+        let missing_responses = self.pipelined(RESPONSE_TIMEOUT)?;
         let leader = self.restart_java()?;
         self.ensemble.start_all()?;
         let name = self.name(JAVA);
         let skipped = self.skip_counts();
         step(&format!(
-            "{name} was sent pipelines with some, owed {unanswered} answers and was restarted; \
-             ours passed over {skipped:?}, {leader} leads"
+            "{name} got pipelined malformed writes, owed {missing_responses} responses and was \
+             restarted; ours skipped {skipped:?}, {leader} leads"
         ));
 
         for id in OURS.into_iter().chain([OBSERVER, JAVA]) {
@@ -108,27 +109,29 @@ impl Run {
             self.ensemble.wait_serving()?;
         }
         self.agree()?;
-        step("each was killed and came back; all trees are alike");
+        step("each was killed and came back; all trees are identical");
 
         let leader = self.ensemble.some_leader()?;
         if leader == JAVA {
             return Err(EnsembleError::Wrong(format!(
-                "nobody of ours leads\n{}",
+                "no Oxkeeper member leads\n{}",
                 self.ensemble.state()
             )));
         }
+
         let skipped = self.skip_counts();
-        let unanswered = self.pipelined(PATIENCE)?;
+        let missing_responses = self.pipelined(TIMEOUT)?;
         self.ensemble.expect_leader(leader)?;
-        if unanswered > 0 || skipped != self.skip_counts() {
+        if missing_responses > 0 || skipped != self.skip_counts() {
             let name = self.name(leader);
             return Err(EnsembleError::Wrong(format!(
-                "{unanswered} requests had not the right answer where {name} leads"
+                "{missing_responses} requests lacked the expected response while {name} led"
             )));
         }
+
         self.agree()?;
         step(&format!(
-            "{} leads on through such pipelines, and all is answered",
+            "{} stays leader under such pipelines, and every request gets a response",
             self.name(leader)
         ));
         Ok(format!(
@@ -150,7 +153,7 @@ impl Run {
             .members
             .iter()
             .filter(|member| !member.kind.is_java());
-        ours.map(|member| member.times_said(SKIPPED_MESSAGE))
+        ours.map(|member| member.count_log_lines(SKIPPED_MESSAGE))
             .collect()
     }
 
@@ -158,8 +161,8 @@ impl Run {
         let member = &self.ensemble.members[usize::from(id) - 1];
         let options = Options {
             session_timeout: Duration::from_secs(120),
-            connect_timeout: PATIENCE,
-            call_timeout: PATIENCE,
+            connect_timeout: TIMEOUT,
+            call_timeout: TIMEOUT,
             ..Options::default()
         };
         Client::connect(&member.address.to_string(), options)
@@ -169,7 +172,7 @@ impl Run {
     /// Restarts the voters so that ZooKeeper leads.
     fn java_leads(&mut self) -> Result<(), EnsembleError> {
         self.agree()?;
-        self.ensemble.stop_level()?;
+        self.ensemble.stop_caught_up()?;
         self.ensemble.start_some(&[JAVA, OURS[1]])?;
         self.ensemble.expect_leader(JAVA)?;
         self.ensemble.start_some(&[OURS[0]])
@@ -179,10 +182,12 @@ impl Run {
     fn restart_java(&mut self) -> Result<String, EnsembleError> {
         self.ensemble.member(JAVA).kill();
         self.ensemble.wait_serving()?;
-        self.everybody_serves()?;
+        self.wait_writable()?;
+
         self.ensemble.member(JAVA).start()?;
         self.ensemble.wait_serving()?;
-        self.everybody_serves()?;
+        self.wait_writable()?;
+
         self.agree()?;
         let leader = self.ensemble.some_leader()?;
         Ok(self.name(leader))
@@ -191,32 +196,34 @@ impl Run {
     /// One acknowledged write, then a malformed one, which reuses a committed zxid.
     fn alone(&mut self, client: &Client) -> Result<(), EnsembleError> {
         let good = self.send_good(client)?;
-        let unanswered = self.await_responses(vec![good], Vec::new(), PATIENCE);
+        let missing_responses = self.await_responses(vec![good], Vec::new(), TIMEOUT);
+
         let bad = self.send_unreadable(client)?;
         let started = Instant::now();
-        while unanswered > 0
+        while missing_responses > 0
             || self
                 .skip_counts()
                 .iter()
                 .take(OURS.len())
                 .any(|skipped| *skipped == 0)
         {
-            if unanswered > 0 || started.elapsed() > PATIENCE {
+            if missing_responses > 0 || started.elapsed() > TIMEOUT {
                 let skipped = self.skip_counts();
                 return Err(EnsembleError::Wrong(format!(
-                    "{unanswered} good writes had no answer; passed over by our voters and \
+                    "{missing_responses} good writes had no response; skipped by our voters and \
                      observer: {skipped:?}"
                 )));
             }
             std::thread::sleep(Duration::from_millis(20));
         }
+
         self.await_responses(Vec::new(), vec![bad], RESPONSE_TIMEOUT);
         Ok(())
     }
 
     /// Pipelines valid and malformed writes through each server. Returns how many lacked the
     /// expected response.
-    fn pipelined(&mut self, patience: Duration) -> Result<usize, EnsembleError> {
+    fn pipelined(&mut self, timeout: Duration) -> Result<usize, EnsembleError> {
         let running = self
             .ensemble
             .members
@@ -227,6 +234,7 @@ impl Run {
             .iter()
             .map(|id| self.client(*id))
             .collect::<Result<Vec<Client>, _>>()?;
+
         let mut good = Vec::new();
         let mut bad = Vec::new();
         for _ in 0..WRITES {
@@ -237,7 +245,8 @@ impl Run {
                 }
             }
         }
-        Ok(self.await_responses(good, bad, patience))
+
+        Ok(self.await_responses(good, bad, timeout))
     }
 
     fn send_good(&mut self, client: &Client) -> Result<(String, Pending<String>), EnsembleError> {
@@ -261,11 +270,12 @@ impl Run {
             2 => call::create(TOP, None, &open_acl(), CreateMode::Persistent).request,
             _ => call::delete(TOP, -1).request,
         };
+
         let cut = call.request.body.len() - 1 - self.rng.below(4);
         call.request.body.truncate(cut);
         client
             .send(call)
-            .map_err(during("sending what cannot be read"))
+            .map_err(during("sending a malformed write"))
     }
 
     /// Waits for the responses. Returns how many were missing or unexpected.
@@ -273,29 +283,31 @@ impl Run {
         &mut self,
         good: Vec<(String, Pending<String>)>,
         bad: Vec<Pending<()>>,
-        patience: Duration,
+        timeout: Duration,
     ) -> usize {
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + timeout;
         let left = || deadline.saturating_duration_since(Instant::now());
-        let mut unanswered = 0;
+
+        let mut missing_responses = 0;
         for (path, pending) in good {
             match pending.wait_for(left()) {
                 Ok(_) => drop(self.acknowledged.insert(path)),
-                Err(_) => unanswered += 1,
+                Err(_) => missing_responses += 1,
             }
         }
         for pending in bad {
             match pending.wait_for(left()) {
                 Err(error) if error.is(ErrorCode::MarshallingError) => self.refused += 1,
-                Ok(()) | Err(_) => unanswered += 1,
+                Ok(()) | Err(_) => missing_responses += 1,
             }
         }
-        unanswered
+
+        missing_responses
     }
 
     /// Waits until every running member accepts sessions and writes.
-    fn everybody_serves(&mut self) -> Result<(), EnsembleError> {
-        let deadline = Instant::now() + PATIENCE;
+    fn wait_writable(&mut self) -> Result<(), EnsembleError> {
+        let deadline = Instant::now() + TIMEOUT;
         let running = self
             .ensemble
             .members
@@ -312,17 +324,19 @@ impl Run {
                 }
             }
         }
+
         self.ensemble.wait_serving()
     }
 
     fn takes_a_write(&mut self, id: u8) -> bool {
         let member = &self.ensemble.members[usize::from(id) - 1];
-        let patience = Duration::from_secs(2);
+        let timeout = Duration::from_secs(2);
         let options = Options {
-            connect_timeout: patience,
-            call_timeout: patience,
+            connect_timeout: timeout,
+            call_timeout: timeout,
             ..Options::default()
         };
+
         self.sent += 1;
         let path = format!("{TOP}/n-{}", self.sent);
         let Ok(client) = Client::connect(&member.address.to_string(), options) else {

@@ -1,7 +1,7 @@
 //! The checker's rules, over the writes in zxid order. Together they require that writes and reads
 //! after a sync are linearizable, and that each session sees its own order.
 
-use super::{Answer, Call, Final, Key, Moment, Operation, Value};
+use super::{Call, Final, Key, Moment, Operation, Response, Value};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// A violated rule and its evidence.
@@ -22,7 +22,7 @@ const LINES_MAX: usize = 5;
 
 /// A write with its place in the order.
 #[derive(Clone, Copy, Debug)]
-struct Placed {
+struct OrderedWrite {
     zxid: i64,
     version: i32,
     value: Value,
@@ -39,15 +39,17 @@ pub fn check(history: &[Operation], last: &Final) -> Vec<Violation> {
         .iter()
         .filter_map(|op| Some((value_of(&op.call)?, op)))
         .collect();
-    let per_key: Vec<Vec<Placed>> = (0..keys)
-        .map(|key| place(history, key, last, &written, &mut found))
+    let per_key: Vec<Vec<OrderedWrite>> = (0..keys)
+        .map(|key| order_writes(history, key, last, &written, &mut found))
         .collect();
+
     for (key, writes) in per_key.iter().enumerate() {
         versions_follow_the_order(key, writes, history, &mut found);
         refusals_are_justified(key, writes, history, &mut found);
         reads_see_the_latest(key, writes, history, &mut found);
         nothing_is_lost(key, writes, last.nodes[key], &mut found);
     }
+
     order_agrees_with_time(history, &per_key, &mut found);
     sessions_keep_their_order(history, &mut found);
     additions_stay(history, last, &mut found);
@@ -79,64 +81,69 @@ fn value_of(call: &Call) -> Option<Value> {
 
 /// A key's writes in zxid order: the acknowledged ones, and unacknowledged ones that a read has
 /// seen.
-fn place(
+fn order_writes(
     history: &[Operation],
     key: Key,
     last: &Final,
     written: &HashMap<Value, &Operation>,
     found: &mut Found,
-) -> Vec<Placed> {
-    let mut by_zxid: BTreeMap<i64, Placed> = BTreeMap::new();
+) -> Vec<OrderedWrite> {
+    let mut by_zxid: BTreeMap<i64, OrderedWrite> = BTreeMap::new();
     for op in history {
-        let (Call::Write { key: k, value, .. }, Answer::Written { zxid, version }) =
-            (op.call, op.answer)
+        let (Call::Write { key: k, value, .. }, Response::Written { zxid, version }) =
+            (op.call, op.response)
         else {
             continue;
         };
         if k != key {
             continue;
         }
-        let placed = Placed {
+
+        let ordered = OrderedWrite {
             zxid,
             version,
             value,
             start: op.start,
             end: Some(op.end),
         };
-        if let Some(other) = by_zxid.insert(zxid, placed) {
+        if let Some(other) = by_zxid.insert(zxid, ordered) {
             found.add(
                 "one write has one zxid",
                 format!("{op:?} and value {} have the same", other.value),
             );
         }
     }
-    let seen = history.iter().filter_map(|op| match (op.call, op.answer) {
-        (
-            Call::Read { key: k, .. },
-            Answer::Value {
-                value,
-                version,
-                mzxid,
-                ..
-            },
-        ) if k == key => Some((value, version, mzxid, op.end)),
-        _ => None,
-    });
+
+    let seen = history
+        .iter()
+        .filter_map(|op| match (op.call, op.response) {
+            (
+                Call::Read { key: k, .. },
+                Response::Value {
+                    value,
+                    version,
+                    mzxid,
+                    ..
+                },
+            ) if k == key => Some((value, version, mzxid, op.end)),
+            _ => None,
+        });
     for (value, version, mzxid, end) in
         seen.chain([last.nodes[key]].map(|(v, n, z)| (v, n, z, Moment::MAX)))
     {
         let what = format!("key {key}, value {value}, version {version}, mzxid {mzxid:#x}");
-        if let Some(placed) = by_zxid.get(&mzxid) {
-            if (placed.value, placed.version) != (value, version) {
+        if let Some(ordered) = by_zxid.get(&mzxid) {
+            if (ordered.value, ordered.version) != (value, version) {
                 found.add(
                     "reads see what was written",
-                    format!("{what}; that write was {placed:?}"),
+                    format!("{what}; that write was {ordered:?}"),
                 );
             }
             continue;
         }
+
         if value == FIRST_VALUE {
-            let first = Placed {
+            let first = OrderedWrite {
                 zxid: mzxid,
                 version,
                 value,
@@ -146,11 +153,12 @@ fn place(
             by_zxid.insert(mzxid, first);
             continue;
         }
+
         match written.get(&value) {
-            Some(op) if op.answer == Answer::Unknown && op.start < end => {
+            Some(op) if op.response == Response::Unknown && op.start < end => {
                 by_zxid.insert(
                     mzxid,
-                    Placed {
+                    OrderedWrite {
                         zxid: mzxid,
                         version,
                         value,
@@ -165,10 +173,11 @@ fn place(
             ),
             None => found.add(
                 "reads see what was written",
-                format!("{what}: nobody wrote that"),
+                format!("{what}: no client wrote that"),
             ),
         }
     }
+
     by_zxid.into_values().collect()
 }
 
@@ -176,7 +185,7 @@ fn place(
 /// unobserved writes.
 fn versions_follow_the_order(
     key: Key,
-    writes: &[Placed],
+    writes: &[OrderedWrite],
     history: &[Operation],
     found: &mut Found,
 ) {
@@ -191,12 +200,16 @@ fn versions_follow_the_order(
             _ => None,
         })
         .collect();
-    let placed: BTreeSet<Value> = writes.iter().map(|write| write.value).collect();
+    let ordered: BTreeSet<Value> = writes.iter().map(|write| write.value).collect();
     let unseen = history
         .iter()
-        .filter(|op| matches!(op.call, Call::Write { key: k, value, .. } if k == key && !placed.contains(&value)))
-        .filter(|op| op.answer == Answer::Unknown)
+        .filter(|op| match op.call {
+            Call::Write { key: k, value, .. } => k == key && !ordered.contains(&value),
+            _ => false,
+        })
+        .filter(|op| op.response == Response::Unknown)
         .count() as i32;
+
     let mut hidden = 0;
     for pair in writes.windows(2) {
         let step = pair[1].version - pair[0].version;
@@ -209,12 +222,11 @@ fn versions_follow_the_order(
         hidden += (step - 1).max(0);
     }
     if hidden > unseen {
-        let text = format!(
-            "key {key}: {hidden} versions that nobody asked for, {unseen} writes are without an \
-             answer"
-        );
+        let text =
+            format!("key {key}: {hidden} unexplained versions, {unseen} writes without a response");
         found.add("every version has its write", text);
     }
+
     for write in writes {
         if conditional
             .get(&write.value)
@@ -229,20 +241,26 @@ fn versions_follow_the_order(
 }
 
 /// A write that failed its version check must have met a different version.
-fn refusals_are_justified(key: Key, writes: &[Placed], history: &[Operation], found: &mut Found) {
+fn refusals_are_justified(
+    key: Key,
+    writes: &[OrderedWrite],
+    history: &[Operation],
+    found: &mut Found,
+) {
     for op in history {
         let (
             Call::Write {
                 key: k, expected, ..
             },
-            Answer::Refused { zxid },
-        ) = (op.call, op.answer)
+            Response::Refused { zxid },
+        ) = (op.call, op.response)
         else {
             continue;
         };
         if k != key {
             continue;
         }
+
         let after = writes.partition_point(|write| write.zxid < zxid);
         let (Some(before), Some(next)) =
             (after.checked_sub(1).map(|n| writes[n]), writes.get(after))
@@ -260,7 +278,12 @@ fn refusals_are_justified(key: Key, writes: &[Placed], history: &[Operation], fo
 }
 
 /// A read after a sync sees nothing older than what was acknowledged or read before the sync began.
-fn reads_see_the_latest(key: Key, writes: &[Placed], history: &[Operation], found: &mut Found) {
+fn reads_see_the_latest(
+    key: Key,
+    writes: &[OrderedWrite],
+    history: &[Operation],
+    found: &mut Found,
+) {
     // (end, zxid): from `end` on, `zxid` or later must be seen.
     let mut floors: Vec<(Moment, i64)> = writes
         .iter()
@@ -268,13 +291,14 @@ fn reads_see_the_latest(key: Key, writes: &[Placed], history: &[Operation], foun
         .collect();
     let reads: Vec<(&Operation, i64, bool)> = history
         .iter()
-        .filter_map(|op| match (op.call, op.answer) {
-            (Call::Read { key: k, synced }, Answer::Value { mzxid, .. }) if k == key => {
+        .filter_map(|op| match (op.call, op.response) {
+            (Call::Read { key: k, synced }, Response::Value { mzxid, .. }) if k == key => {
                 Some((op, mzxid, synced))
             }
             _ => None,
         })
         .collect();
+
     floors.extend(reads.iter().map(|(op, mzxid, _)| (op.end, *mzxid)));
     floors.sort_unstable();
     let mut highest = i64::MIN;
@@ -286,14 +310,16 @@ fn reads_see_the_latest(key: Key, writes: &[Placed], history: &[Operation], foun
         let n = floors.partition_point(|(end, _)| *end < moment);
         n.checked_sub(1).map_or(i64::MIN, |n| floors[n].1)
     };
+
     for (op, mzxid, synced) in &reads {
         if *synced && *mzxid < floor_at(op.start) {
             let text = format!(
                 "{op:?}, but {:#x} was known before it began",
                 floor_at(op.start)
             );
-            found.add("a read behind a sync is up to date", text);
+            found.add("a read after a sync is up to date", text);
         }
+
         let at = writes.partition_point(|write| write.zxid < *mzxid);
         if writes
             .get(at)
@@ -305,7 +331,7 @@ fn reads_see_the_latest(key: Key, writes: &[Placed], history: &[Operation], foun
 }
 
 /// No acknowledged write may be newer than the final state.
-fn nothing_is_lost(key: Key, writes: &[Placed], last: (Value, i32, i64), found: &mut Found) {
+fn nothing_is_lost(key: Key, writes: &[OrderedWrite], last: (Value, i32, i64), found: &mut Found) {
     let (value, version, mzxid) = last;
     if let Some(write) = writes.last()
         && write.zxid > mzxid
@@ -319,24 +345,26 @@ fn nothing_is_lost(key: Key, writes: &[Placed], last: (Value, i32, i64), found: 
 }
 
 /// An operation that ended before another began has the lower zxid, across all keys and additions.
-fn order_agrees_with_time(history: &[Operation], per_key: &[Vec<Placed>], found: &mut Found) {
+fn order_agrees_with_time(history: &[Operation], per_key: &[Vec<OrderedWrite>], found: &mut Found) {
     let mut all: Vec<(i64, Moment, Option<Moment>)> = per_key
         .iter()
         .flatten()
         .map(|w| (w.zxid, w.start, w.end))
         .collect();
-    all.extend(history.iter().filter_map(|op| match op.answer {
-        Answer::Added { zxid, .. } | Answer::Refused { zxid } => {
+    all.extend(history.iter().filter_map(|op| match op.response {
+        Response::Added { zxid, .. } | Response::Refused { zxid } => {
             Some((zxid, op.start, Some(op.end)))
         }
         _ => None,
     }));
     all.sort_unstable();
+
     for pair in all.windows(2) {
         if pair[0].0 == pair[1].0 {
             found.add("one write has one zxid", format!("{:#x} twice", pair[0].0));
         }
     }
+
     // In reverse zxid order: no operation with a higher zxid may have ended before this one
     // started.
     let mut earliest: Option<(Moment, i64)> = None;
@@ -344,7 +372,7 @@ fn order_agrees_with_time(history: &[Operation], per_key: &[Vec<Placed>], found:
         if let Some((end, later)) = earliest
             && end < *start
         {
-            let text = format!("{later:#x} was acknowledged before {zxid:#x} was asked for");
+            let text = format!("{later:#x} was acknowledged before {zxid:#x} was requested");
             found.add("the order of writes agrees with time", text);
         }
         if let Some(end) = end {
@@ -360,11 +388,13 @@ fn sessions_keep_their_order(history: &[Operation], found: &mut Found) {
     for op in history {
         sessions.entry(op.session).or_default().push(op);
     }
+
     for (session, mut ops) in sessions {
         ops.sort_by_key(|op| op.start);
         let mut seen = i64::MIN;
         let mut written = i64::MIN;
         let mut of_key: HashMap<Key, i64> = HashMap::new();
+
         for op in ops {
             let mut rule = |ok: bool, what: &str| {
                 if !ok {
@@ -374,28 +404,29 @@ fn sessions_keep_their_order(history: &[Operation], found: &mut Found) {
                     );
                 }
             };
-            match (op.call, op.answer) {
+
+            match (op.call, op.response) {
                 (
                     _,
-                    Answer::Written { zxid, .. }
-                    | Answer::Added { zxid, .. }
-                    | Answer::Refused { zxid },
+                    Response::Written { zxid, .. }
+                    | Response::Added { zxid, .. }
+                    | Response::Refused { zxid },
                 ) => {
                     rule(
                         zxid > written && zxid > seen,
-                        "a write behind what it has seen",
+                        "a write ordered before what it has seen",
                     );
                     written = zxid;
                     seen = zxid;
                     if let Call::Write { key, .. } = op.call
-                        && matches!(op.answer, Answer::Written { .. })
+                        && matches!(op.response, Response::Written { .. })
                     {
                         of_key.insert(key, zxid);
                     }
                 }
                 (
                     Call::Read { key, .. },
-                    Answer::Value {
+                    Response::Value {
                         mzxid,
                         seen: header,
                         ..
@@ -404,7 +435,7 @@ fn sessions_keep_their_order(history: &[Operation], found: &mut Found) {
                     rule(header >= seen, "a server behind what it has seen");
                     rule(
                         mzxid <= header,
-                        "data from behind the server's last transaction",
+                        "data newer than the server's last transaction",
                     );
                     rule(
                         of_key.get(&key).is_none_or(|known| mzxid >= *known),
@@ -429,6 +460,7 @@ fn additions_stay(history: &[Operation], last: &Final, found: &mut Found) {
             format!("{} nodes, {} values", last.added.len(), there.len()),
         );
     }
+
     let mut requested: BTreeSet<Value> = BTreeSet::new();
     let mut numbers: BTreeMap<i64, u64> = BTreeMap::new();
     for op in history {
@@ -436,7 +468,7 @@ fn additions_stay(history: &[Operation], last: &Final, found: &mut Found) {
             continue;
         };
         requested.insert(value);
-        let Answer::Added { zxid, number } = op.answer else {
+        let Response::Added { zxid, number } = op.response else {
             continue;
         };
         numbers.insert(zxid, number);
@@ -445,20 +477,22 @@ fn additions_stay(history: &[Operation], last: &Final, found: &mut Found) {
             found.add("no acknowledged addition is lost", text);
         }
     }
+
     for (value, number) in &last.added {
         if !requested.contains(value) {
             found.add(
                 "reads see what was written",
-                format!("node {number} has value {value}, which nobody added"),
+                format!("node {number} has value {value}, which no client added"),
             );
         }
     }
+
     let ordered: Vec<u64> = numbers.into_values().collect();
     for pair in ordered.windows(2) {
         if pair[0] >= pair[1] {
             found.add(
                 "numbers follow the zxids",
-                format!("{} stands before {}", pair[0], pair[1]),
+                format!("{} precedes {}", pair[0], pair[1]),
             );
         }
     }

@@ -6,18 +6,20 @@
 //! of faults, and [`contenders`] a lock under faults.
 
 mod contenders;
-pub(super) mod line;
+pub(super) mod link;
 mod operations;
 mod outages;
 mod watches;
 
-use super::{Ensemble, EnsembleError, Layout, PATIENCE};
+use super::{Ensemble, EnsembleError, Layout, TIMEOUT};
+use crate::Failure;
 use crate::servers::ServerKind;
-use line::Line;
-use oxkeeper_client::{Builder, Client, ClientError, SessionId, SessionState, StateStream};
+use link::Link;
+use oxkeeper_client::{Builder, Client, SessionId, SessionState, StateStream};
 use std::fmt::{Debug, Display};
 use std::future::Future;
 use std::time::{Duration, Instant};
+use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 /// The polling interval.
@@ -28,22 +30,6 @@ const SESSION: Duration = Duration::from_secs(10);
 
 /// The timeout of sessions that must expire.
 const SHORT_SESSION: Duration = Duration::from_secs(2);
-
-/// Why a stage has failed.
-#[derive(Debug)]
-pub(super) struct Failure(pub(super) String);
-
-impl From<ClientError> for Failure {
-    fn from(error: ClientError) -> Failure {
-        Failure(error.to_string())
-    }
-}
-
-impl From<EnsembleError> for Failure {
-    fn from(error: EnsembleError) -> Failure {
-        Failure(error.to_string())
-    }
-}
 
 /// A short summary of a stage, or its failure.
 pub(super) type Verdict = Result<String, Failure>;
@@ -67,11 +53,24 @@ pub(super) fn expect_eq<T: PartialEq + Debug>(
     )
 }
 
+/// Appends each member's role and recent output.
+pub(super) fn with_state(failure: Failure, ensemble: &Ensemble) -> Failure {
+    Failure(format!("{failure}\n{}", ensemble.state()))
+}
+
 /// Awaits `future` with a generous timeout.
-pub(super) async fn soon<T>(what: &str, future: impl Future<Output = T>) -> Result<T, Failure> {
-    timeout(PATIENCE, future)
+pub(super) async fn with_timeout<T>(
+    what: &str,
+    future: impl Future<Output = T>,
+) -> Result<T, Failure> {
+    timeout(TIMEOUT, future)
         .await
-        .map_err(|_| Failure(format!("no {what} within {} s", PATIENCE.as_secs())))
+        .map_err(|_| Failure(format!("no {what} within {} s", TIMEOUT.as_secs())))
+}
+
+/// Awaits a task. A timeout or a panic is a failure too.
+async fn join<T>(what: &str, task: JoinHandle<Result<T, Failure>>) -> Result<T, Failure> {
+    with_timeout(what, task).await??
 }
 
 /// Polls until the condition holds.
@@ -79,7 +78,7 @@ pub(super) async fn eventually<F: Future<Output = bool>>(
     what: &str,
     mut condition: impl FnMut() -> F,
 ) -> Result<(), Failure> {
-    soon(what, async {
+    with_timeout(what, async {
         while !condition().await {
             sleep(PAUSE).await;
         }
@@ -88,7 +87,7 @@ pub(super) async fn eventually<F: Future<Output = bool>>(
 }
 
 async fn until(states: &mut StateStream, state: SessionState) -> Result<(), Failure> {
-    soon(&format!("state {state:?}"), async {
+    with_timeout(&format!("state {state:?}"), async {
         while let Some(next) = states.next().await {
             if next == state {
                 return Ok(());
@@ -101,29 +100,29 @@ async fn until(states: &mut StateStream, state: SessionState) -> Result<(), Fail
     .await?
 }
 
-pub(super) fn builder(line: &Line, session: Duration) -> Builder {
+pub(super) fn builder(link: &Link, session: Duration) -> Builder {
     let builder = Client::builder()
         .session_timeout(session)
-        .transport(line.clone());
-    builder.connect_timeout(PATIENCE).request_timeout(PATIENCE)
+        .transport(link.clone());
+    builder.connect_timeout(TIMEOUT).request_timeout(TIMEOUT)
 }
 
 /// Three servers and how clients reach them.
-struct World {
+struct Fixture {
     ensemble: Ensemble,
     hosts: String,
 }
 
-impl World {
-    fn of(ensemble: Ensemble) -> World {
-        World {
+impl Fixture {
+    fn of(ensemble: Ensemble) -> Fixture {
+        Fixture {
             hosts: ensemble.hosts(),
             ensemble,
         }
     }
 
-    async fn client(&self, line: &Line) -> Result<Client, Failure> {
-        Ok(builder(line, SESSION).connect(&self.hosts).await?)
+    async fn client(&self, link: &Link) -> Result<Client, Failure> {
+        Ok(builder(link, SESSION).connect(&self.hosts).await?)
     }
 
     /// The server that holds a session.
@@ -143,16 +142,17 @@ impl World {
     /// Polls until a server holds the session, which may be moving.
     async fn find_holder(&self, session: SessionId) -> Result<u8, Failure> {
         let since = Instant::now();
-        while since.elapsed() < PATIENCE {
+        while since.elapsed() < TIMEOUT {
             if let Some(id) = self.holder(session) {
                 return Ok(id);
             }
             sleep(PAUSE).await;
         }
+
         Err(Failure(format!("no server holds session {session}")))
     }
 
-    async fn everybody_serves(&mut self) -> Result<(), Failure> {
+    async fn restore_servers(&mut self) -> Result<(), Failure> {
         for member in self
             .ensemble
             .members
@@ -169,26 +169,28 @@ impl World {
 /// Runs every stage, and calls `report` with its name and result.
 pub fn run(
     kind: &ServerKind,
-    report: &mut dyn FnMut(&str, Result<String, String>),
+    report: &mut dyn FnMut(&str, Result<String, Failure>),
 ) -> Result<(), EnsembleError> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()
         .build();
     let runtime = runtime.expect("the system can start two threads");
-    let mut world = World::of(Ensemble::start(&Layout::of(vec![
+    let mut fixture = Fixture::of(Ensemble::start(&Layout::of(vec![
         (kind.clone(), false);
         3
     ]))?);
+
     macro_rules! stages {
         ($($name:literal $stage:path),* $(,)?) => {$(
             let verdict = runtime.block_on(async {
-                world.everybody_serves().await?;
-                $stage(&mut world).await
+                fixture.restore_servers().await?;
+                $stage(&mut fixture).await
             });
-            report($name, verdict.map_err(|Failure(why)| format!("{why}\n{}", world.ensemble.state())));
+            report($name, verdict.map_err(|failure| with_state(failure, &fixture.ensemble)));
         )*};
     }
+
     stages![
         "operations" operations::all_of_them,
         "order" operations::order_of_calls,

@@ -1,7 +1,7 @@
 //! Every operation of the protocol, and the order in which requests are sent.
 
-use super::line::Line;
-use super::{Failure, Verdict, World, expect, expect_eq};
+use super::link::Link;
+use super::{Failure, Fixture, Verdict, expect, expect_eq};
 use oxkeeper_client::{
     Acl, Client, ClientError, CreateMode, ErrorCode, Id, MultiResult, NodeOptions, Perms,
     ReadAnswer,
@@ -11,17 +11,19 @@ use std::time::Duration;
 /// Requests in flight at once.
 const REQUESTS: i32 = 500;
 
-pub(crate) async fn all_of_them(world: &mut World) -> Verdict {
-    let line = Line::new();
-    let other = world.client(&Line::new()).await?;
-    let root = world.client(&line).await?;
+pub(crate) async fn all_of_them(fixture: &mut Fixture) -> Verdict {
+    let link = Link::new();
+    let other = fixture.client(&Link::new()).await?;
+    let root = fixture.client(&link).await?;
     root.create("/operations", "", CreateMode::Persistent)
         .await?;
+
     let client = root.at("/operations")?;
     modes(&client).await?;
     nodes(&client).await?;
     transactions(&client).await?;
     of_the_ensemble(&client).await?;
+
     // Once the close is acknowledged, the ephemeral nodes are gone on every server that has applied
     // it.
     root.close().await?;
@@ -31,13 +33,10 @@ pub(crate) async fn all_of_them(world: &mut World) -> Verdict {
         !left.iter().any(|name| name.starts_with("ephemeral")),
         format_args!("left by a closed session: {left:?}"),
     )?;
+
     other.delete_all("/operations").await?;
     other.close().await?;
-    Ok(
-        "creation in every mode, reads, writes, permissions, transactions, what the ensemble says \
-         of itself"
-            .into(),
-    )
+    Ok("creation in every mode, reads, writes, permissions, transactions, membership".into())
 }
 
 async fn modes(client: &Client) -> Result<(), Failure> {
@@ -50,6 +49,7 @@ async fn modes(client: &Client) -> Result<(), Failure> {
         expect_eq("path", path.as_str(), name)?;
         expect_eq("length", stat.data_length, 4)?;
     }
+
     for (mode, name) in [
         (CreateMode::PersistentSequential, "/numbered-"),
         (CreateMode::EphemeralSequential, "/ephemeral-"),
@@ -61,6 +61,7 @@ async fn modes(client: &Client) -> Result<(), Failure> {
             format_args!("{path} has no number"),
         )?;
     }
+
     let short = NodeOptions::with_ttl(CreateMode::PersistentWithTtl, Duration::from_secs(3600));
     client.create("/ttl", "", short).await?;
     let numbered = NodeOptions::with_ttl(
@@ -68,6 +69,7 @@ async fn modes(client: &Client) -> Result<(), Failure> {
         Duration::from_secs(3600),
     );
     client.create("/ttl-", "", numbered).await?;
+
     let again = client
         .create("/persistent", "", CreateMode::Persistent)
         .await
@@ -93,6 +95,7 @@ async fn nodes(client: &Client) -> Result<(), Failure> {
     expect_eq("absent", client.exists("/nothing").await?, None)?;
     let wrong = client.set("/persistent", "", 0).await.unwrap_err();
     expect(wrong.is(ErrorCode::BadVersion), wrong)?;
+
     let (names, _) = client.children("/").await?;
     expect_eq("children", names.len(), 7)?;
     expect_eq("below", client.count_below("/").await?, 7)?;
@@ -104,6 +107,7 @@ async fn nodes(client: &Client) -> Result<(), Failure> {
         Some("/ephemeral"),
     )?;
     expect_eq("number of ephemerals", ephemerals.len(), 2)?;
+
     let read_only = [Acl {
         perms: Perms(1),
         id: Id {
@@ -117,6 +121,7 @@ async fn nodes(client: &Client) -> Result<(), Failure> {
     expect_eq("version of the acl", stat.aversion, 1)?;
     let refused = client.set("/persistent", "", -1).await.unwrap_err();
     expect(refused.is(ErrorCode::NoAuth), refused)?;
+
     client.auth("digest", b"somebody:secret").await?;
     let ids = client.who_am_i().await?;
     expect(
@@ -124,6 +129,7 @@ async fn nodes(client: &Client) -> Result<(), Failure> {
             .any(|id| id.scheme == "digest" && id.id.starts_with("somebody")),
         format_args!("{ids:?}"),
     )?;
+
     client.sync("/").await?;
     client.delete("/container", -1).await?;
     let gone = client.delete("/container", -1).await.unwrap_err();
@@ -149,6 +155,7 @@ async fn transactions(client: &Client) -> Result<(), Failure> {
         format_args!("{results:?}"),
     )?;
     expect_eq("results", results.len(), 5)?;
+
     let refused = client
         .transaction()
         .set("/t", "3", -1)
@@ -166,12 +173,11 @@ async fn transactions(client: &Client) -> Result<(), Failure> {
             )?;
         }
         other => {
-            return Err(Failure(format!(
-                "{other} in the place of a refused transaction"
-            )));
+            return Err(Failure(format!("{other} instead of a refused transaction")));
         }
     }
-    let answers = client
+
+    let responses = client
         .multi_read()
         .get("/t")
         .children("/t")
@@ -179,16 +185,16 @@ async fn transactions(client: &Client) -> Result<(), Failure> {
         .fetch()
         .await?;
     expect(
-        matches!(&answers[0], ReadAnswer::Data(data, _) if data == b"2"),
-        format_args!("{answers:?}"),
+        matches!(&responses[0], ReadAnswer::Data(data, _) if data == b"2"),
+        format_args!("{responses:?}"),
     )?;
     expect(
-        matches!(&answers[1], ReadAnswer::Children(names) if names.is_empty()),
-        format_args!("{answers:?}"),
+        matches!(&responses[1], ReadAnswer::Children(names) if names.is_empty()),
+        format_args!("{responses:?}"),
     )?;
     expect_eq(
         "absent",
-        &answers[2],
+        &responses[2],
         &ReadAnswer::Error(ErrorCode::NoNode.number()),
     )
 }
@@ -204,28 +210,32 @@ async fn of_the_ensemble(client: &Client) -> Result<(), Failure> {
             .count(),
         3,
     )?;
+
     let refused = client.reconfig(None, Some("3"), -1).await.unwrap_err();
     expect(refused.is(ErrorCode::ReconfigDisabled), refused)
 }
 
-pub(crate) async fn order_of_calls(world: &mut World) -> Verdict {
-    let client = world.client(&Line::new()).await?;
+pub(crate) async fn order_of_calls(fixture: &mut Fixture) -> Verdict {
+    let client = fixture.client(&Link::new()).await?;
     client.create("/order", "", CreateMode::Persistent).await?;
+
     // Each succeeds only if the previous one has.
     let mut sets: Vec<_> = (0..REQUESTS)
         .map(|version| client.set("/order", version.to_string(), version))
         .collect();
     let last = client.get("/order");
+
     // Awaited from the last to the first.
     let (data, stat) = last.await?;
     while let Some(set) = sets.pop() {
         expect_eq("version", set.await?.version, sets.len() as i32 + 1)?;
     }
     expect_eq(
-        "the read behind them",
+        "the read after them",
         (data, stat.version),
         ((REQUESTS - 1).to_string().into_bytes(), REQUESTS),
     )?;
+
     client.delete("/order", -1).await?;
     client.close().await?;
     Ok(format!(

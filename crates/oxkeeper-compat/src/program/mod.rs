@@ -1,13 +1,14 @@
-//! Generates programs from seeds: first the configuration and the theme, then each step. Programs
+//! Generates programs from seeds: first the configuration and the bias, then each step. Programs
 //! avoid [`crate::departures`] and do not depend on responses.
 
+mod invalid;
+
 use crate::departures;
-use crate::malformed;
+use crate::pools::{self, Bias};
 use crate::requests::{AclArg, Data, Part, Request};
 use crate::rng::Rng;
 use crate::servers::ServerConfig;
 use crate::step::{Identity, Program, Step};
-use crate::universe::{self, Theme};
 use oxkeeper_types::acl::open_acl;
 use oxkeeper_types::{OpCode, Zxid, path};
 
@@ -68,6 +69,7 @@ pub fn generate(seed: u64, requests: usize) -> Program {
     } else {
         5 + rng.below(40) as u32
     };
+
     let mut weights: Vec<u32> = KINDS.iter().map(|(_, weight)| *weight).collect();
     for weight in &mut weights {
         // Some kinds come much more often in this program, some not at all.
@@ -80,27 +82,31 @@ pub fn generate(seed: u64, requests: usize) -> Program {
             .position(|(k, _)| *k == Kind::SetWatches)
             .expect("it is in the table")] = 0;
     }
-    let theme = Theme {
+
+    let bias = Bias {
         acl_percent,
         quota_percent: if rng.chance(30) { 12 } else { 0 },
         bad_path_percent: if rng.chance(30) { 12 } else { 2 },
         weights,
     };
-    let enforces_quota = config.enforce_quota && theme.quota_percent > 0;
+
+    let enforces_quota = config.enforce_quota && bias.quota_percent > 0;
     let mut generator = Generator {
         rng,
-        theme,
+        bias,
         enforces_quota,
         next_identity: 1,
         open: [None; SLOTS],
     };
+
     let mut steps = vec![generator.open_new(0), generator.open_new(1)];
-    if generator.theme.quota_percent > 0 {
+    if generator.bias.quota_percent > 0 {
         steps.extend(generator.quota_nodes());
     }
     while steps.len() < requests {
         steps.push(generator.step());
     }
+
     Program {
         seed,
         config,
@@ -131,6 +137,7 @@ pub fn generate_with_restarts(seed: u64, requests: usize) -> Program {
     program.steps.retain(|step| !rewrites_quota(step));
     set_up.append(&mut program.steps);
     program.steps = set_up;
+
     let mut rng = Rng::fork(seed, 1);
     for part in [1, 2, 3] {
         let at = program.steps.len() * part / 4 + rng.below(1 + requests / 20);
@@ -141,6 +148,7 @@ pub fn generate_with_restarts(seed: u64, requests: usize) -> Program {
             },
         );
     }
+
     program
         .steps
         .extend([Step::Dump, Step::Restart { swap: true }, Step::Dump]);
@@ -156,7 +164,7 @@ fn rewrites_quota(step: &Step) -> bool {
 
 struct Generator {
     rng: Rng,
-    theme: Theme,
+    bias: Bias,
     enforces_quota: bool,
     next_identity: u32,
     /// Each slot's probable session. It is a guess, since responses are unknown here.
@@ -183,7 +191,7 @@ impl Generator {
     fn quota_nodes(&mut self) -> Vec<Step> {
         let mut steps = Vec::new();
         for path in QUOTA_NODES {
-            let data = self.theme.data(path, &mut self.rng);
+            let data = self.bias.data(path, &mut self.rng);
             let acl = AclArg(Some(open_acl()));
             let request = Request::Create {
                 op: OpCode::Create,
@@ -198,6 +206,7 @@ impl Generator {
                 request,
             });
         }
+
         steps
     }
 
@@ -205,6 +214,7 @@ impl Generator {
         let of = 1 + self.rng.below(self.next_identity as usize - 1) as u32;
         let right_password = self.rng.chance(85);
         let zxid_ahead = self.rng.chance(5);
+
         if right_password && !zxid_ahead {
             for open in &mut self.open {
                 if *open == Some(of) {
@@ -215,6 +225,7 @@ impl Generator {
         } else {
             self.open[slot] = None;
         }
+
         let identity = Identity::Resume { of, right_password };
         Step::Open {
             slot,
@@ -234,6 +245,7 @@ impl Generator {
                 self.open_new(slot)
             };
         }
+
         match self.rng.weighted(&[915, 55, 8, 8, 8, 6]) {
             0 => self.request_step(slot),
             1 => self.burst(slot),
@@ -257,10 +269,10 @@ impl Generator {
     }
 
     fn request_step(&mut self, slot: usize) -> Step {
-        let kind = KINDS[self.rng.weighted(&self.theme.weights.clone())].0;
+        let kind = KINDS[self.rng.weighted(&self.bias.weights.clone())].0;
         let request = match kind {
             Kind::Auth => {
-                let (scheme, data, good) = universe::credentials(&mut self.rng);
+                let (scheme, data, good) = pools::credentials(&mut self.rng);
                 if !good {
                     self.open[slot] = None;
                 }
@@ -277,6 +289,7 @@ impl Generator {
             Kind::Rare => self.rare(slot),
             kind => self.plain(kind),
         };
+
         let xid = match &request {
             Request::Auth { .. } if self.rng.chance(90) => Some(-4),
             Request::SetWatches { .. } if self.rng.chance(90) => Some(-8),
@@ -292,21 +305,23 @@ impl Generator {
     fn burst(&mut self, slot: usize) -> Step {
         let is_deep = self.rng.chance(20);
         let n = 2 + self.rng.below(if is_deep { 120 } else { 6 });
-        // The player reads no response until it has sent everything.
+        // The executor reads no response until it has sent everything.
         let bytes_max = if is_deep {
             DEEP_BURST_REQUEST_BYTES_MAX
         } else {
             BURST_REQUEST_BYTES_MAX
         };
+
         let mut requests = Vec::new();
         while requests.len() < n {
-            let request = match KINDS[self.rng.weighted(&self.theme.weights.clone())].0 {
+            let request = match KINDS[self.rng.weighted(&self.bias.weights.clone())].0 {
                 Kind::Auth | Kind::Rare | Kind::SetWatches => self.plain(Kind::Create),
                 // A request with trailing bytes is still executed.
-                Kind::Malformed if self.theme.quota_percent == 0 => self.with_malformed_body(),
+                Kind::Malformed if self.bias.quota_percent == 0 => self.with_malformed_body(),
                 Kind::Malformed => self.plain(Kind::Create),
                 kind => self.plain(kind),
             };
+
             // ZooKeeper reads limits from the applied tree, so the result would depend on a race.
             if request.writes_below(path::QUOTA) {
                 continue;
@@ -327,6 +342,7 @@ impl Generator {
                 !is_write || !std::mem::replace(&mut has_write, true)
             });
         }
+
         Step::Burst { slot, requests }
     }
 
@@ -341,26 +357,26 @@ impl Generator {
     }
 
     fn any(&mut self, kind: Kind) -> Request {
-        let theme = &self.theme;
+        let bias = &self.bias;
         let rng = &mut self.rng;
         match kind {
             Kind::Create => self.create(),
             Kind::Delete => Request::Delete {
-                path: theme.path(rng),
-                version: universe::version(rng),
+                path: bias.path(rng),
+                version: pools::version(rng),
             },
             Kind::SetData => self.set_data(),
             Kind::SetAcl => Request::SetAcl {
-                path: theme.path(rng),
-                acl: theme.acl(rng),
-                version: universe::version(rng),
+                path: bias.path(rng),
+                acl: bias.acl(rng),
+                version: pools::version(rng),
             },
             Kind::Read => {
                 use OpCode::{Exists, GetChildren, GetChildren2, GetData};
                 let op = *rng.pick(&[Exists, GetData, GetData, GetChildren, GetChildren2]);
                 Request::Read {
                     op,
-                    path: theme.path(rng),
+                    path: bias.path(rng),
                     watch: rng.chance(45),
                 }
             }
@@ -374,7 +390,7 @@ impl Generator {
                 let null = op == OpCode::GetEphemerals && rng.chance(10);
                 Request::Path {
                     op,
-                    path: if null { None } else { Some(theme.path(rng)) },
+                    path: if null { None } else { Some(bias.path(rng)) },
                 }
             }
             Kind::Multi => self.multi(),
@@ -383,12 +399,12 @@ impl Generator {
                 let op = *rng.pick(&[OpCode::CheckWatches, OpCode::RemoveWatches]);
                 Request::Watches {
                     op,
-                    path: theme.path(rng),
+                    path: bias.path(rng),
                     kind: *rng.pick(&[1, 2, 3, 3, 4, 5, 0, 6, -1]),
                 }
             }
             Kind::AddWatch => Request::AddWatch {
-                path: theme.path(rng),
+                path: bias.path(rng),
                 mode: *rng.pick(&[0, 0, 1, 1, 0, 1, 2, -1]),
             },
             Kind::SetWatches => {
@@ -397,7 +413,7 @@ impl Generator {
                 Request::SetWatches {
                     op,
                     back,
-                    lists: std::array::from_fn(|_| universe::watch_list(rng)),
+                    lists: std::array::from_fn(|_| pools::watch_list(rng)),
                 }
             }
             Kind::Auth | Kind::Rare | Kind::Malformed => unreachable!("{kind:?} is not plain"),
@@ -405,19 +421,20 @@ impl Generator {
     }
 
     fn create(&mut self) -> Request {
-        let theme = &self.theme;
+        let bias = &self.bias;
         let rng = &mut self.rng;
         let flags = match rng.weighted(&[40, 18, 14, 10, 5, 4, 3, 2]) {
             7 => *rng.pick(&[7, 8, -1, 100]),
             flag => flag as i32,
         };
         let path = if matches!(flags, 2 | 3 | 6) && rng.chance(80) {
-            theme.sequence_path(rng)
+            bias.sequence_path(rng)
         } else {
-            theme.path(rng)
+            bias.path(rng)
         };
-        let data = theme.data(&path, rng);
-        let acl = theme.acl(rng);
+        let data = bias.data(&path, rng);
+        let acl = bias.acl(rng);
+
         let ttl_op = matches!(flags, 5 | 6) && rng.chance(80) || rng.chance(2);
         if ttl_op {
             let mut ttl_ms = *rng.pick(&[
@@ -442,6 +459,7 @@ impl Generator {
                 ttl_ms,
             };
         }
+
         let op = match flags {
             4 if rng.chance(70) => OpCode::CreateContainer,
             _ => *rng.pick(&[
@@ -462,14 +480,14 @@ impl Generator {
     }
 
     fn set_data(&mut self) -> Request {
-        let theme = &self.theme;
+        let bias = &self.bias;
         let rng = &mut self.rng;
-        let path = theme.path(rng);
-        let data = theme.data(&path, rng);
+        let path = bias.path(rng);
+        let data = bias.data(&path, rng);
         Request::SetData {
             path,
             data,
-            version: universe::version(rng),
+            version: pools::version(rng),
         }
     }
 
@@ -482,6 +500,7 @@ impl Generator {
             let at = self.rng.below(parts.len() + 1);
             parts.insert(at, odd);
         }
+
         Request::Multi {
             op: OpCode::Multi,
             parts,
@@ -493,15 +512,16 @@ impl Generator {
             let request = match self.rng.weighted(&[40, 20, 20, 20]) {
                 0 => self.create(),
                 1 => Request::Delete {
-                    path: self.theme.path(&mut self.rng),
-                    version: universe::version(&mut self.rng),
+                    path: self.bias.path(&mut self.rng),
+                    version: pools::version(&mut self.rng),
                 },
                 2 => self.set_data(),
                 _ => Request::Check {
-                    path: self.theme.path(&mut self.rng),
-                    version: universe::version(&mut self.rng),
+                    path: self.bias.path(&mut self.rng),
+                    version: pools::version(&mut self.rng),
                 },
             };
+
             // Bad flags fail the whole multi: seldom, or little else would be seen.
             match &request {
                 Request::Create { flags, .. }
@@ -512,11 +532,12 @@ impl Generator {
                 _ => break request,
             }
         };
+
         Part::of(request)
     }
 
     fn odd_part(&mut self) -> Part {
-        let path = self.theme.path(&mut self.rng);
+        let path = self.bias.path(&mut self.rng);
         match self.rng.below(4) {
             0 => Part::of(Request::Read {
                 op: OpCode::GetData,
@@ -544,11 +565,12 @@ impl Generator {
         let mut parts: Vec<Part> = (0..n)
             .map(|_| {
                 let op = *self.rng.pick(&[OpCode::GetData, OpCode::GetChildren]);
-                let path = self.theme.path(&mut self.rng);
+                let path = self.bias.path(&mut self.rng);
                 let watch = self.rng.chance(20);
                 Part::of(Request::Read { op, path, watch })
             })
             .collect();
+
         if self.rng.chance(8) {
             parts.push(self.multi_part());
         }
@@ -596,191 +618,6 @@ impl Generator {
             },
         }
     }
-
-    /// Malformed requests and unknown operations.
-    fn malformed(&mut self, slot: usize) -> Request {
-        let path = self.theme.path(&mut self.rng);
-        if self.rng.chance(15) {
-            self.open[slot] = None;
-            return match self.rng.below(3) {
-                0 => Request::Check { path, version: -1 },
-                1 => Request::Raw {
-                    op: *self.rng.pick(&[-2, 0, 10, 23, 50, 99, 108, 1000, i32::MAX]),
-                    body: Data(None),
-                },
-                _ => Request::Raw {
-                    op: -1,
-                    body: Data(None),
-                },
-            };
-        }
-        if self.rng.chance(10) {
-            // These get no response: the connection is closed.
-            self.open[slot] = None;
-            let op = *self.rng.pick(&[OpCode::Auth, OpCode::Sasl]);
-            let body = [
-                &b""[..],
-                &[0, 0],
-                &[0xff, 0xff, 0xff, 0xfe],
-                &[0x7f, 0xff, 0xff, 0xff, b'/'],
-            ];
-            return Request::Raw {
-                op: op.number(),
-                body: Data(Some(self.rng.pick(&body).to_vec())),
-            };
-        }
-        self.with_malformed_body()
-    }
-
-    /// A request with a malformed body that still gets a response.
-    fn with_malformed_body(&mut self) -> Request {
-        use OpCode::*;
-        let op = *self.rng.pick(&[
-            Create,
-            Create2,
-            CreateContainer,
-            CreateTtl,
-            Delete,
-            SetData,
-            SetAcl,
-            Reconfig,
-            Multi,
-            Exists,
-            GetData,
-            GetAcl,
-            GetChildren,
-            GetChildren2,
-            GetEphemerals,
-            GetAllChildrenNumber,
-            CheckWatches,
-            RemoveWatches,
-            AddWatch,
-            MultiRead,
-            Sync,
-            SetWatches,
-            SetWatches2,
-        ]);
-        let proper = self.proper(op).body(Zxid(0));
-        Request::Raw {
-            op: op.number(),
-            body: malformed::body(op, proper, &mut self.rng),
-        }
-    }
-
-    /// A request of this operation as a client would send it.
-    fn proper(&mut self, op: OpCode) -> Request {
-        let theme = &self.theme;
-        let rng = &mut self.rng;
-        let path = theme.path(rng);
-        let acl = || AclArg(Some(open_acl()));
-        let data = if path.starts_with(path::QUOTA) {
-            theme.data(&path, rng)
-        } else {
-            Data::text("x")
-        };
-        match op {
-            OpCode::Create | OpCode::Create2 => Request::Create {
-                op,
-                path,
-                data,
-                acl: acl(),
-                flags: *rng.pick(&[0, 0, 1, 2, 5, 77]),
-            },
-            OpCode::CreateContainer => Request::Create {
-                op,
-                path,
-                data,
-                acl: acl(),
-                flags: 4,
-            },
-            OpCode::CreateTtl => {
-                let flags = *rng.pick(&[5, 5, 6, 0, 77]);
-                Request::CreateTtl {
-                    path,
-                    data,
-                    acl: acl(),
-                    flags,
-                    ttl_ms: *rng.pick(&[3_600_000, 0]),
-                }
-            }
-            OpCode::Delete => Request::Delete { path, version: -1 },
-            OpCode::SetData => Request::SetData {
-                path,
-                data,
-                version: -1,
-            },
-            OpCode::SetAcl => Request::SetAcl {
-                path,
-                acl: acl(),
-                version: -1,
-            },
-            OpCode::Reconfig => Request::Reconfig {
-                joining: None,
-                leaving: Some("1".into()),
-                members: None,
-                version: -1,
-            },
-            OpCode::Multi => {
-                let set = Request::SetData {
-                    path: path.clone(),
-                    data: data.clone(),
-                    version: -1,
-                };
-                let create = Request::Create {
-                    op: OpCode::Create,
-                    path,
-                    data,
-                    acl: acl(),
-                    flags: 0,
-                };
-                Request::Multi {
-                    op,
-                    parts: vec![Part::of(create), Part::of(set)],
-                }
-            }
-            OpCode::MultiRead => {
-                let get = Request::Read {
-                    op: OpCode::GetData,
-                    path,
-                    watch: false,
-                };
-                Request::Multi {
-                    op,
-                    parts: vec![Part::of(get.clone()), Part::of(get)],
-                }
-            }
-            OpCode::CheckWatches | OpCode::RemoveWatches => Request::Watches { op, path, kind: 3 },
-            OpCode::AddWatch => Request::AddWatch { path, mode: 0 },
-            OpCode::SetWatches | OpCode::SetWatches2 => Request::SetWatches {
-                op,
-                back: 0,
-                lists: Default::default(),
-            },
-            OpCode::GetAcl
-            | OpCode::GetEphemerals
-            | OpCode::GetAllChildrenNumber
-            | OpCode::Sync => Request::Path {
-                op,
-                path: Some(path),
-            },
-            _ => Request::Read {
-                op,
-                path,
-                watch: rng.chance(50),
-            },
-        }
-    }
-
-    fn bad_frame(&mut self, slot: usize) -> Step {
-        self.open[slot] = None;
-        let bytes = match self.rng.below(4) {
-            0 => vec![0, 0, 0, 0],
-            1 => vec![0, 0, 0, 3, 1, 2, 3],
-            2 => vec![0xff, 0xff, 0xff, 0xff],
-            _ => vec![0, 0x10, 0, 0],
-        };
-        Step::Bytes { slot, bytes }
-    }
 }
 
 /// A program that waits for the reaper to delete containers and TTL nodes, one at a time, since
@@ -791,7 +628,7 @@ pub fn reaper_program(seed: u64) -> Program {
         reaper_interval_ms: Some(300),
         ..ServerConfig::default()
     };
-    let theme = Theme {
+    let bias = Bias {
         acl_percent: 0,
         quota_percent: 0,
         bad_path_percent: 0,
@@ -799,11 +636,12 @@ pub fn reaper_program(seed: u64) -> Program {
     };
     let mut generator = Generator {
         rng: rng.clone(),
-        theme,
+        bias,
         enforces_quota: false,
         next_identity: 1,
         open: [None; SLOTS],
     };
+
     let mut steps = vec![generator.open_new(0), generator.open_new(1)];
     let request = |request| Step::Request {
         slot: 0,
@@ -811,6 +649,7 @@ pub fn reaper_program(seed: u64) -> Program {
         request,
     };
     let open = || AclArg(Some(open_acl()));
+
     for i in 0..6 {
         let path = format!("/n{i}");
         if rng.chance(50) {
@@ -823,6 +662,7 @@ pub fn reaper_program(seed: u64) -> Program {
                 },
             });
         }
+
         if rng.chance(50) {
             let data = Data::text("x");
             let flags = 4;
@@ -858,6 +698,7 @@ pub fn reaper_program(seed: u64) -> Program {
                 ttl_ms,
             }));
         }
+
         steps.push(Step::AwaitGone { slot: 0, path });
         steps.push(request(Request::Read {
             op: OpCode::GetChildren2,
@@ -865,6 +706,7 @@ pub fn reaper_program(seed: u64) -> Program {
             watch: false,
         }));
     }
+
     Program {
         seed,
         config,
@@ -894,6 +736,7 @@ mod tests {
             assert!(writes.iter().all(|at| *at < 6), "seed {seed}: {writes:?}");
             with_quotas += usize::from(writes == [3, 4, 5]);
         }
+
         assert!(
             with_quotas > 20,
             "{with_quotas} of 200 programs have quotas"

@@ -2,6 +2,7 @@
 //! that is then killed. Oxkeeper and the ZooKeeper release that it matches must both start on the
 //! files and show the same tree.
 
+use crate::Failure;
 use crate::dump;
 use crate::files::{Directories, open};
 use crate::requests::{AclArg, Data, Part, Request};
@@ -19,22 +20,22 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The snapshot from which a hundred creates cross the end of the 32-bit counter.
 const BEFORE_THE_END: Zxid = Zxid(0xffff_ffd0);
 
 /// The server that writes the files.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum By {
+pub enum WrittenBy {
     Release(&'static str),
     Candidate,
 }
 
-pub struct Story {
+pub struct Scenario {
     pub name: &'static str,
-    pub why: &'static str,
-    pub writers: &'static [By],
+    pub reason: &'static str,
+    pub writers: &'static [WrittenBy],
     /// Extra zoo.cfg lines for all servers.
     extra: &'static [&'static str],
     /// Changes to the directory before the script, and (`after`) to the files after it.
@@ -45,23 +46,23 @@ pub struct Story {
     readers: &'static [&'static str],
 }
 
-type ScriptResult = Result<(), String>;
+type ScriptResult = Result<(), Failure>;
 
-const OLD_RELEASES: &[By] = &[
-    By::Release("3.4.14"),
-    By::Release("3.5.10"),
-    By::Release("3.6.4"),
-    By::Release("3.7.2"),
-    By::Release("3.8.4"),
-    By::Release("3.9.6"),
+const OLD_RELEASES: &[WrittenBy] = &[
+    WrittenBy::Release("3.4.14"),
+    WrittenBy::Release("3.5.10"),
+    WrittenBy::Release("3.6.4"),
+    WrittenBy::Release("3.7.2"),
+    WrittenBy::Release("3.8.4"),
+    WrittenBy::Release("3.9.6"),
 ];
 
 const NOTHING: fn(&Path) -> ScriptResult = |_| Ok(());
 
-pub const ALL: &[Story] = &[
-    Story {
+pub const ALL: &[Scenario] = &[
+    Scenario {
         name: "refused_writes_that_the_server_cannot_read",
-        why: "3.9 logs them under the zxid before, also as the first of a file",
+        reason: "3.9 logs them under the zxid before, also as the first of a file",
         writers: OLD_RELEASES,
         // A 3.4 server that stops early has no snapshot yet.
         extra: &["snapshot.trust.empty=true"],
@@ -70,26 +71,30 @@ pub const ALL: &[Story] = &[
         after: NOTHING,
         readers: &[],
     },
-    Story {
+    Scenario {
         name: "a_hundred_creates_across_the_end_of_the_counter",
-        why: "a server on its own counts on into the epoch's half",
-        writers: &[By::Release("3.4.14"), By::Release("3.9.6"), By::Candidate],
+        reason: "a standalone server's counter overflows into the epoch",
+        writers: &[
+            WrittenBy::Release("3.4.14"),
+            WrittenBy::Release("3.9.6"),
+            WrittenBy::Candidate,
+        ],
         extra: &[],
         before: snapshot_before_the_end,
         script: hundred_creates,
         after: NOTHING,
         readers: &[],
     },
-    Story {
+    Scenario {
         name: "every_kind_of_write",
-        why: "each release has its own records",
+        reason: "each release has its own records",
         // A 3.4 server that stops early has no snapshot yet; a later scenario covers that.
         writers: &[
-            By::Release("3.5.10"),
-            By::Release("3.6.4"),
-            By::Release("3.7.2"),
-            By::Release("3.8.4"),
-            By::Release("3.9.6"),
+            WrittenBy::Release("3.5.10"),
+            WrittenBy::Release("3.6.4"),
+            WrittenBy::Release("3.7.2"),
+            WrittenBy::Release("3.8.4"),
+            WrittenBy::Release("3.9.6"),
         ],
         extra: &[],
         before: NOTHING,
@@ -97,10 +102,10 @@ pub const ALL: &[Story] = &[
         after: NOTHING,
         readers: &[],
     },
-    Story {
+    Scenario {
         name: "every_kind_of_write_without_digests_and_paths_of_closed_sessions",
-        why: "switches of 3.6 and later leave out what they log",
-        writers: &[By::Release("3.6.4"), By::Release("3.9.6")],
+        reason: "switches of 3.6 and later leave out what they log",
+        writers: &[WrittenBy::Release("3.6.4"), WrittenBy::Release("3.9.6")],
         extra: &[
             "digest.enabled=false",
             "closeSessionTxn.enabled=false",
@@ -111,40 +116,40 @@ pub const ALL: &[Story] = &[
         after: NOTHING,
         readers: &[],
     },
-    Story {
+    Scenario {
         name: "nodes_with_a_time_to_live_as_3_5_3_marked_them",
-        why: "the mark stands in the owner of the node",
-        writers: &[By::Release("3.5.10"), By::Release("3.9.6")],
+        reason: "the TTL is encoded in the node's owner",
+        writers: &[WrittenBy::Release("3.5.10"), WrittenBy::Release("3.9.6")],
         extra: &["emulate353TTLNodes=true"],
         before: NOTHING,
         script: every_write,
         after: NOTHING,
         readers: &[],
     },
-    Story {
+    Scenario {
         name: "a_log_without_its_snapshot",
-        why: "servers of 3.4 have none before their first",
-        writers: &[By::Release("3.4.14"), By::Release("3.9.6")],
+        reason: "servers of 3.4 have none before their first",
+        writers: &[WrittenBy::Release("3.4.14"), WrittenBy::Release("3.9.6")],
         extra: &["snapshot.trust.empty=true"],
         before: NOTHING,
         script: every_write,
         after: remove_snapshots,
         readers: &[],
     },
-    Story {
+    Scenario {
         name: "older_releases_read_what_we_leave",
-        why: "they ignore what stands behind what they expect",
-        writers: &[By::Candidate],
+        reason: "they ignore trailing fields",
+        writers: &[WrittenBy::Candidate],
         extra: &[],
         before: NOTHING,
         script: every_write,
         after: NOTHING,
         readers: &["3.6.4", "3.8.4"],
     },
-    Story {
+    Scenario {
         name: "transactions_that_stand_in_the_log_twice",
-        why: "followers before 3.9 log again what they are sent again",
-        writers: &[By::Release("3.8.4")],
+        reason: "followers before 3.9 log again what they are sent again",
+        writers: &[WrittenBy::Release("3.8.4")],
         extra: &[],
         before: NOTHING,
         script: hundred_creates,
@@ -154,33 +159,35 @@ pub const ALL: &[Story] = &[
 ];
 
 /// Runs the scenario on `writer`, then compares the trees that `reference` and `candidate` recover.
-pub fn play(
-    story: &Story,
-    writer: By,
+pub fn run(
+    scenario: &Scenario,
+    writer: WrittenBy,
     reference: &ServerKind,
     candidate: &ServerKind,
-) -> Result<String, String> {
+) -> Result<String, Failure> {
     let mut config = ServerConfig::default();
     config
         .extra
-        .extend(story.extra.iter().map(|line| line.to_string()));
+        .extend(scenario.extra.iter().map(|line| line.to_string()));
     let (kind, minor) = match writer {
-        By::Release(version) => {
+        WrittenBy::Release(version) => {
             let minor = version
                 .split('.')
                 .nth(1)
                 .and_then(|minor| minor.parse().ok());
             (
                 ServerKind::parse(&format!("java:{version}")),
-                minor.ok_or(format!("{version} is no release"))?,
+                minor.ok_or(Failure(format!("{version} is not a release")))?,
             )
         }
-        By::Candidate => (candidate.clone(), 9),
+        WrittenBy::Candidate => (candidate.clone(), 9),
     };
-    let mut server = Server::start(&kind, &config).map_err(|e| e.to_string())?;
+
+    let mut server = Server::start(&kind, &config)?;
     server.stop();
-    (story.before)(&server.data_dir())?;
-    server.restart(&kind, &config).map_err(|e| e.to_string())?;
+    (scenario.before)(&server.data_dir())?;
+    server.restart(&kind, &config)?;
+
     let mut runner = Runner {
         server,
         kind,
@@ -190,35 +197,41 @@ pub fn play(
         open: None,
         xid: 0,
     };
-    (story.script)(&mut runner)
-        .map_err(|e| format!("{e}\n  the server's output: {}", runner.server.output()))?;
+    (scenario.script)(&mut runner).map_err(|e| {
+        Failure(format!(
+            "{e}\n  the server's output: {}",
+            runner.server.output()
+        ))
+    })?;
+
     let Runner { server, config, .. } = runner;
     let left = server.keep_files();
-    let result = (story.after)(&left.join("data"));
-    let directories = Directories::copied_from(left).map_err(|e| e.to_string())?;
-    match result.and_then(|()| compare(story, &config, &directories, reference, candidate)) {
+    let result = (scenario.after)(&left.join("data"));
+    let directories = Directories::copied_from(left)?;
+    match result.and_then(|()| compare(scenario, &config, &directories, reference, candidate)) {
         Ok(nodes) => Ok(format!("{nodes} nodes")),
-        Err(why) => Err(format!(
-            "{why}\n  files as the kill left them: {}",
+        Err(reason) => Err(Failure(format!(
+            "{reason}\n  files as the kill left them: {}",
             directories.keep()
-        )),
+        ))),
     }
 }
 
 /// Checks that all readers see the same tree, and returns its size.
 fn compare(
-    story: &Story,
+    scenario: &Scenario,
     config: &ServerConfig,
     directories: &Directories,
     reference: &ServerKind,
     candidate: &ServerKind,
-) -> Result<usize, String> {
+) -> Result<usize, Failure> {
     let read = |kind: &ServerKind, dir: &Path| {
-        open(kind, config, dir, &[]).map_err(|lines| lines.join("\n"))
+        open(kind, config, dir, &[]).map_err(|lines| Failure(lines.join("\n")))
     };
     let ours = read(candidate, &directories.other)?.tree;
+
     // Each release opens the files that the previous one left.
-    let others = story
+    let others = scenario
         .readers
         .iter()
         .map(|version| ServerKind::parse(&format!("java:{version}")));
@@ -226,9 +239,10 @@ fn compare(
         let theirs = read(&kind, &directories.writer)?.tree;
         let lines = dump::differences((&kind.name(), &theirs), (&candidate.name(), &ours));
         if !lines.is_empty() {
-            return Err(lines.join("\n"));
+            return Err(Failure(lines.join("\n")));
         }
     }
+
     Ok(ours.len())
 }
 
@@ -245,10 +259,9 @@ struct Runner {
 }
 
 impl Runner {
-    fn connection(&mut self) -> Result<&mut Connection, String> {
+    fn connection(&mut self) -> Result<&mut Connection, Failure> {
         if self.open.is_none() {
-            let mut connection =
-                Connection::open(self.server.address, PATIENCE).map_err(|e| e.to_string())?;
+            let mut connection = Connection::open(self.server.address, TIMEOUT)?;
             let (session, password) = self.session.clone();
             let hello = Hello {
                 session,
@@ -259,36 +272,38 @@ impl Runner {
             };
             let response = connection
                 .handshake(&hello)
-                .ok_or("the server answers no handshake")?;
+                .ok_or(Failure("no response to the handshake".into()))?;
             self.session = (response.session, response.password.to_vec());
             self.open = Some(connection);
         }
+
         Ok(self.open.as_mut().expect("opened above"))
     }
 
     /// The response's error code, or `None` if the server closed the connection.
-    fn call(&mut self, request: &Request) -> Result<Option<i32>, String> {
+    fn call(&mut self, request: &Request) -> Result<Option<i32>, Failure> {
         self.xid += 1;
         let xid = Xid(self.xid);
         let connection = self.connection()?;
         connection.send_request(xid, request.number(), &request.body(Zxid(0)));
+
         match connection.receive() {
             Received::Frame(frame) => match ReplyHeader::read(&mut Reader::unbounded(&frame)) {
                 Ok(header) => Ok(Some(header.error)),
-                Err(e) => Err(format!("{request:?} has no answer: {e}")),
+                Err(e) => Err(Failure(format!("{request:?} got an invalid response: {e}"))),
             },
             Received::Closed => {
                 self.open = None;
                 Ok(None)
             }
-            Received::Silence => Err(format!("{request:?} is not answered")),
+            Received::Silence => Err(Failure(format!("{request:?} got no response"))),
         }
     }
 
     fn done(&mut self, request: Request) -> ScriptResult {
         match self.call(&request)? {
             Some(0) => Ok(()),
-            other => Err(format!("{request:?} is answered with {other:?}")),
+            other => Err(Failure(format!("{request:?} returned {other:?}"))),
         }
     }
 
@@ -296,7 +311,7 @@ impl Runner {
         match self.call(&request)? {
             // A multi reports its failure in the body.
             Some(0) if !matches!(request, Request::Multi { .. }) => {
-                Err(format!("{request:?} is not refused"))
+                Err(Failure(format!("{request:?} is not refused")))
             }
             _ => Ok(()),
         }
@@ -307,7 +322,7 @@ impl Runner {
         self.open = None;
         self.server
             .restart(&self.kind, &self.config)
-            .map_err(|e| e.to_string())
+            .map_err(Failure::from)
     }
 }
 
@@ -351,6 +366,7 @@ fn unreadable(minor: u32) -> Vec<Request> {
         acl: AclArg(None),
         flags: 0,
     };
+
     let mut requests = vec![
         Request::Multi {
             op: OpCode::Multi,
@@ -383,6 +399,7 @@ fn unreadable(minor: u32) -> Vec<Request> {
         ),
         raw(OpCode::Reconfig, Data(Some(Vec::new()))),
     ];
+
     // Releases before 3.5 have no such operations, and close the connection.
     requests.retain(|request| {
         minor >= 5
@@ -399,6 +416,7 @@ fn unreadable_writes(runner: &mut Runner) -> ScriptResult {
         runner.refused(request)?;
         runner.done(create(&format!("/behind-{n}")))?;
     }
+
     // Several under one zxid, then as the first transaction after a restart.
     for round in 0..2 {
         unreadable(runner.minor)
@@ -411,6 +429,7 @@ fn unreadable_writes(runner: &mut Runner) -> ScriptResult {
             .try_for_each(|request| runner.refused(request))?;
         runner.done(create(&format!("/round-{round}")))?;
     }
+
     Ok(())
 }
 
@@ -434,6 +453,7 @@ fn every_write(runner: &mut Runner) -> ScriptResult {
         if runner.minor >= 5 {
             odd.push(Acl::new(Perms(1), Id::new("ip", "10.0.0.0/8")));
         }
+
         runner.done(create(&top))?;
         runner.done(create_as(&below("null"), Data(None), open_acl(), 0))?;
         runner.done(create_as(
@@ -447,6 +467,7 @@ fn every_write(runner: &mut Runner) -> ScriptResult {
             runner.done(create_as(&below("s-"), Data::text("s"), open_acl(), 2))
         })?;
         runner.done(create_as(&below("es-"), Data::text("s"), open_acl(), 3))?;
+
         if runner.minor >= 5 {
             let op = OpCode::CreateContainer;
             let acl = AclArg(Some(open_acl()));
@@ -475,6 +496,7 @@ fn every_write(runner: &mut Runner) -> ScriptResult {
                 ttl_ms: 3_600_000,
             })?;
         }
+
         runner.done(set(&below("null"), Data::text("now some"), 0))?;
         runner.done(set(&below("null"), Data(None), 1))?;
         runner.refused(set(&below("null"), Data::text("late"), 1))?;
@@ -483,6 +505,7 @@ fn every_write(runner: &mut Runner) -> ScriptResult {
             acl: AclArg(Some(odd)),
             version: -1,
         })?;
+
         runner.done(create(&below("gone")))?;
         runner.done(Request::Delete {
             path: below("gone"),
@@ -492,6 +515,7 @@ fn every_write(runner: &mut Runner) -> ScriptResult {
             path: top.clone(),
             version: -1,
         })?;
+
         let check = |version| {
             Part::of(Request::Check {
                 path: top.clone(),
@@ -517,6 +541,7 @@ fn every_write(runner: &mut Runner) -> ScriptResult {
             op: OpCode::Multi,
             parts: Vec::new(),
         })?;
+
         if round == 0 {
             runner.done(Request::Bare {
                 op: OpCode::CloseSession,
@@ -527,6 +552,7 @@ fn every_write(runner: &mut Runner) -> ScriptResult {
             runner.restart()?;
         }
     }
+
     Ok(())
 }
 
@@ -534,51 +560,51 @@ fn dirs(data: &Path) -> Dirs {
     Dirs::new(data, None)
 }
 
-fn text(error: impl std::fmt::Display) -> String {
-    error.to_string()
-}
-
 /// Replaces the files with a snapshot of an empty tree at a high zxid.
 fn snapshot_before_the_end(data: &Path) -> ScriptResult {
     let dirs = dirs(data);
-    std::fs::remove_dir_all(&dirs.snapshots).map_err(text)?;
-    let mut tree = recover(Arc::new(RealDisk), &dirs, &RecoverOptions::default())
-        .map_err(text)?
-        .tree;
+    std::fs::remove_dir_all(&dirs.snapshots)?;
+    let mut tree = recover(Arc::new(RealDisk), &dirs, &RecoverOptions::default())?.tree;
     remove_snapshots(data)?;
     tree.set_last_processed(BEFORE_THE_END);
+
     // As 3.4 wrote them.
     let options = SnapshotOptions {
         digest: false,
         last_processed: false,
         ..Default::default()
     };
-    write_frozen(Arc::new(RealDisk), &dirs, &mut tree, &options).map_err(text)?;
+    write_frozen(Arc::new(RealDisk), &dirs, &mut tree, &options)?;
     Ok(())
 }
 
 fn remove_snapshots(data: &Path) -> ScriptResult {
-    let snapshots = list_snapshots(&RealDisk, &dirs(data).snapshots).map_err(text)?;
+    let snapshots = list_snapshots(&RealDisk, &dirs(data).snapshots)?;
     snapshots
         .iter()
         .try_for_each(|snapshot| std::fs::remove_file(&snapshot.path))
-        .map_err(text)
+        .map_err(Failure::from)
 }
 
 /// Appends the last ten transactions to the log a second time.
 fn repeat_the_last(data: &Path) -> ScriptResult {
-    let logs = list_logs(&RealDisk, &dirs(data).logs).map_err(text)?;
-    let log = &logs.last().ok_or("the server has left no log")?.path;
-    let Opened::Log(mut reader) = LogFileReader::open(&RealDisk, log).map_err(text)? else {
-        return Err(format!("{} has no header", log.display()));
+    let logs = list_logs(&RealDisk, &dirs(data).logs)?;
+    let log = &logs
+        .last()
+        .ok_or(Failure("the server has left no log".into()))?
+        .path;
+    let Opened::Log(mut reader) = LogFileReader::open(&RealDisk, log)? else {
+        return Err(Failure(format!("{} has no header", log.display())));
     };
+
     let mut records = Vec::new();
     let end = loop {
-        match reader.read_next().map_err(text)? {
+        match reader.read_next()? {
             Next::Record(record) => records.push(record.body),
             Next::Stop(stop) => break stop.offset(),
         }
     };
+
     let mut again = Vec::new();
     records
         .iter()
@@ -589,5 +615,5 @@ fn repeat_the_last(data: &Path) -> ScriptResult {
     RealDisk
         .open(log)
         .and_then(|file| file.write_at(end, &again))
-        .map_err(text)
+        .map_err(Failure::from)
 }

@@ -1,7 +1,8 @@
 //! Performs every kind of write through one member and checks the result through another, for every
 //! pair. It covers watches, failed requests and session moves, and removes its nodes afterwards.
 
-use super::{Ensemble, EnsembleError, PATIENCE, during};
+use super::{Ensemble, EnsembleError, TIMEOUT, during};
+use crate::Failure;
 use crate::ensemble::Member;
 use crate::servers::ServerKind;
 use oxkeeper_client::blocking::{Client, Options};
@@ -14,7 +15,7 @@ use oxkeeper_proto::client::{
 use oxkeeper_types::acl::open_acl;
 use std::time::Instant;
 
-const TOP: &str = "/tour";
+const TOP: &str = "/visibility";
 const TTL_MS: i64 = 3_600_000;
 
 const MODES: [CreateMode; 7] = [
@@ -28,7 +29,7 @@ const MODES: [CreateMode; 7] = [
 ];
 
 /// Checks all ordered pairs of running members, and returns their number.
-pub fn tour(ensemble: &Ensemble) -> Result<usize, EnsembleError> {
+pub fn check_pairs(ensemble: &Ensemble) -> Result<usize, EnsembleError> {
     let running: Vec<&Member> = ensemble
         .members
         .iter()
@@ -37,14 +38,15 @@ pub fn tour(ensemble: &Ensemble) -> Result<usize, EnsembleError> {
     let first = connect(running[0])?;
     first
         .create(TOP, b"", CreateMode::Persistent)
-        .map_err(during("creating /tour"))?;
+        .map_err(during("creating /visibility"))?;
+
     let mut pairs = 0;
     for writer in &running {
         for reader in &running {
             let pair = Pair::open(writer, reader)?;
-            pair.go().map_err(|why| {
+            pair.go().map_err(|reason| {
                 EnsembleError::Wrong(format!(
-                    "written at {}, seen at {}: {why}",
+                    "written at {}, seen at {}: {reason}",
                     writer.name(),
                     reader.name()
                 ))
@@ -52,16 +54,19 @@ pub fn tour(ensemble: &Ensemble) -> Result<usize, EnsembleError> {
             pairs += 1;
         }
     }
-    catch_up(&first, running[0]).map_err(EnsembleError::Wrong)?;
-    first.delete(TOP, -1).map_err(during("deleting /tour"))?;
+
+    catch_up(&first, running[0]).map_err(|Failure(reason)| EnsembleError::Wrong(reason))?;
+    first
+        .delete(TOP, -1)
+        .map_err(during("deleting /visibility"))?;
     first.close().map_err(during("closing"))?;
     Ok(pairs)
 }
 
 fn options() -> Options {
     Options {
-        connect_timeout: PATIENCE,
-        call_timeout: PATIENCE,
+        connect_timeout: TIMEOUT,
+        call_timeout: TIMEOUT,
         session_timeout: std::time::Duration::from_secs(120),
         ..Options::default()
     }
@@ -81,10 +86,10 @@ struct Pair<'a> {
 }
 
 /// The error describes the mismatch.
-type Checked = Result<(), String>;
+type Checked = Result<(), Failure>;
 
-fn done<T>(what: &str, result: Result<T, ClientError>) -> Result<T, String> {
-    result.map_err(|e| format!("{what}: {e}"))
+fn done<T>(what: &str, result: Result<T, ClientError>) -> Result<T, Failure> {
+    result.map_err(|e| Failure(format!("{what}: {e}")))
 }
 
 /// Makes a member apply everything acknowledged so far. A ZooKeeper leader serves its own client's
@@ -108,7 +113,9 @@ fn same<T: PartialEq + std::fmt::Debug>(what: &str, got: T, expected: T) -> Chec
     if got == expected {
         Ok(())
     } else {
-        Err(format!("{what}: got {got:?}, expected {expected:?}"))
+        Err(Failure(format!(
+            "{what}: got {got:?}, expected {expected:?}"
+        )))
     }
 }
 
@@ -119,12 +126,12 @@ fn refused<T: std::fmt::Debug>(
 ) -> Checked {
     match result {
         Err(e) if e.is(code) => Ok(()),
-        other => Err(format!("{what}: got {other:?}, expected {code:?}")),
+        other => Err(Failure(format!("{what}: got {other:?}, expected {code:?}"))),
     }
 }
 
 fn event(client: &Client, kind: EventType, path: &str) -> Checked {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while let Some(event) = client.next_event(deadline.saturating_duration_since(Instant::now())) {
         if let Event::Watch(watch) = event {
             return same(
@@ -134,10 +141,11 @@ fn event(client: &Client, kind: EventType, path: &str) -> Checked {
             );
         }
     }
-    Err(format!(
+
+    Err(Failure(format!(
         "no event {kind:?} {path} within {} s",
-        PATIENCE.as_secs()
-    ))
+        TIMEOUT.as_secs()
+    )))
 }
 
 impl<'a> Pair<'a> {
@@ -158,6 +166,7 @@ impl<'a> Pair<'a> {
             self.writer
                 .create(&self.base, b"base", CreateMode::Persistent),
         )?;
+
         self.creates()?;
         self.changes()?;
         self.multi()?;
@@ -191,6 +200,7 @@ impl<'a> Pair<'a> {
                 self.writer.create_with(&path, Some(&data), &acl, mode)
             };
             let (made, stat) = done(&format!("create {mode:?}"), made)?;
+
             let number = if mode.is_sequential() {
                 format!("{n:010}")
             } else {
@@ -199,6 +209,7 @@ impl<'a> Pair<'a> {
             same("the path", &made, &format!("{path}{number}"))?;
             self.seen(&made, &data, stat)?;
         }
+
         let count = done("count", self.reader.all_children_number(&self.base))?;
         same("nodes below the base", count, MODES.len() as i32)
     }
@@ -211,6 +222,7 @@ impl<'a> Pair<'a> {
         )?;
         let stat = done("set", self.writer.set(&path, b"two", 0))?;
         self.seen(&path, b"two", stat)?;
+
         let acl = vec![
             Acl::new(Perms::ALL, Id::anyone()),
             Acl::new(Perms::READ, Id::new("ip", "127.0.0.1")),
@@ -219,6 +231,7 @@ impl<'a> Pair<'a> {
         self.seen(&path, b"two", stat)?;
         let (got, _) = done("read the ACL", self.reader.get_acl(&path))?;
         same("the ACL", got, acl)?;
+
         done("delete", self.writer.delete(&path, 1))?;
         catch_up(&self.reader, self.reader_at)?;
         same(
@@ -256,6 +269,7 @@ impl<'a> Pair<'a> {
             path: b.as_str().into(),
             version: 0,
         };
+
         let ops = [
             create(&a),
             create(&b),
@@ -265,6 +279,7 @@ impl<'a> Pair<'a> {
         ];
         let results = done("multi", self.writer.multi(&ops))?;
         same("the multi", call::multi_failure(&results), None)?;
+
         catch_up(&self.reader, self.reader_at)?;
         let (data, stat) = done("read", self.reader.get(&a, false))?;
         same(
@@ -296,6 +311,7 @@ impl<'a> Pair<'a> {
         let path = self.path("multi-a");
         let missing = self.path("missing");
         let node = |path: &str| self.writer.create(path, b"", CreateMode::Persistent);
+
         refused("a second create", node(&path), ErrorCode::NodeExists)?;
         refused(
             "a create without a parent",
@@ -308,6 +324,7 @@ impl<'a> Pair<'a> {
             node(&below_ephemeral),
             ErrorCode::NoChildrenForEphemerals,
         )?;
+
         refused(
             "a set of another version",
             self.writer.set(&path, b"", 9),
@@ -340,14 +357,17 @@ impl<'a> Pair<'a> {
             done("exists", reader.exists(&path, true))?,
             None,
         )?;
+
         done("watch children", reader.children(&self.base, true))?;
         done("create", writer.create(&path, b"0", CreateMode::Persistent))?;
         event(reader, EventType::NodeCreated, &path)?;
         event(reader, EventType::NodeChildrenChanged, &self.base)?;
+
         done("watch data", reader.get(&path, true))?;
         done("set", writer.set(&path, b"1", 0))?;
         event(reader, EventType::NodeDataChanged, &path)?;
-        done("watch for good", reader.add_watch(&self.base, true))?;
+
+        done("add a persistent watch", reader.add_watch(&self.base, true))?;
         let child = format!("{path}/child");
         done("create", writer.create(&child, b"", CreateMode::Persistent))?;
         done("delete", writer.delete(&child, 0))?;
@@ -369,10 +389,12 @@ impl<'a> Pair<'a> {
         )?;
         done("create", before.create(&own, b"", CreateMode::Ephemeral))?;
         done("watch", before.get(&watched, true))?;
+
         let resume = Some((before.session(), before.password()));
         let session = before.session();
         let relative_zxid = before.last_zxid();
         drop(before);
+
         done("set", self.writer.set(&watched, b"meanwhile", -1))?;
         catch_up(&self.reader, self.reader_at)?;
         let after = Client::connect(
@@ -382,8 +404,9 @@ impl<'a> Pair<'a> {
                 ..options()
             },
         );
-        let after = done("take the session along", after)?;
+        let after = done("resume the session", after)?;
         same("the session", after.session(), session)?;
+
         let request = SetWatches2Request {
             relative_zxid,
             data: vec![watched.as_str().into()],
@@ -399,6 +422,7 @@ impl<'a> Pair<'a> {
             done("list", after.ephemerals("/"))?,
             vec![own.clone()],
         )?;
+
         done("close", after.close())?;
         catch_up(&self.writer, self.writer_at)?;
         same(
@@ -415,6 +439,7 @@ impl<'a> Pair<'a> {
             done("clean", self.reader.delete(&self.path(&name), -1))?;
         }
         done("clean", self.reader.delete(&self.base, -1))?;
+
         done("close", self.reader.close())?;
         done("close", self.writer.close())
     }

@@ -2,7 +2,7 @@
 //! per output line.
 
 use super::super::cleanup;
-use super::{Failure, soon};
+use super::{Failure, with_timeout};
 use crate::servers::workspace_root;
 use rustix::process::Signal;
 use std::fmt::Display;
@@ -13,11 +13,20 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::time::timeout;
 
 /// Maven or pip may have to download the client first.
-const START_PATIENCE: Duration = Duration::from_secs(600);
+const START_TIMEOUT: Duration = Duration::from_secs(600);
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum StartError {
+    /// The client's program reported that it cannot run on this machine.
+    #[error("unavailable: {0}")]
+    Unavailable(String),
+    #[error("{0}")]
+    Failed(String),
+}
 
 /// Dropping it ends the process.
 #[derive(Debug)]
-pub(crate) struct Companion {
+pub(crate) struct ClientProcess {
     name: String,
     child: Child,
     lines: UnboundedReceiver<String>,
@@ -25,7 +34,7 @@ pub(crate) struct Companion {
 
 /// The command for a client. The programs of the other clients are in `tests/clients`.
 fn command(name: &str) -> std::io::Result<Command> {
-    let of_others = |program: &str| -> std::io::Result<Command> {
+    let external = |program: &str| -> std::io::Result<Command> {
         let build = workspace_root().join("target/clients").join(name);
         std::fs::create_dir_all(&build)?;
         let mut command = Command::new(
@@ -37,24 +46,24 @@ fn command(name: &str) -> std::io::Result<Command> {
         command.arg(program).env("ZK_BUILD", build);
         Ok(command)
     };
+
     match name {
-        "curator" => of_others("Beside"),
-        "kazoo" => of_others("beside.py"),
+        "curator" => external("Beside"),
+        "kazoo" => external("beside.py"),
         "ours" => {
             let mut command = Command::new(std::env::current_exe()?);
             command.arg(super::ours::COMMAND);
             Ok(command)
         }
         _ => Err(std::io::Error::other(format!(
-            "nobody is called {name}; there are curator and kazoo"
+            "unknown client {name}; expected curator or kazoo"
         ))),
     }
 }
 
-impl Companion {
-    /// Returns once it has a session. The error starts with `skip` if the client is unavailable on
-    /// this machine.
-    pub(crate) async fn start(name: &str, hosts: &str) -> Result<Companion, Failure> {
+impl ClientProcess {
+    /// Returns once it has a session.
+    pub(crate) async fn start(name: &str, hosts: &str) -> Result<ClientProcess, StartError> {
         let started = command(name).and_then(|mut command| {
             command
                 .arg(hosts)
@@ -63,9 +72,10 @@ impl Companion {
                 .spawn()
         });
         let mut child =
-            started.map_err(|error| Failure(format!("{name} does not start: {error}")))?;
+            started.map_err(|error| StartError::Failed(format!("cannot start {name}: {error}")))?;
         cleanup::add_process(child.id());
-        let output = BufReader::new(child.stdout.take().expect("the output was asked for"));
+
+        let output = BufReader::new(child.stdout.take().expect("stdout is piped"));
         let (sender, lines) = unbounded_channel();
         std::thread::spawn(move || {
             output
@@ -73,21 +83,25 @@ impl Companion {
                 .map_while(Result::ok)
                 .try_for_each(|line| sender.send(line))
         });
-        let mut companion = Companion {
+
+        let mut process = ClientProcess {
             name: name.to_string(),
             child,
             lines,
         };
-        match timeout(START_PATIENCE, companion.lines.recv())
+        match timeout(START_TIMEOUT, process.lines.recv())
             .await
             .ok()
             .flatten()
             .as_deref()
         {
-            Some("ready") => Ok(companion),
-            Some(why) => Err(Failure(why.to_string())),
-            None => Err(Failure(format!(
-                "{name} has not begun; its errors stand above"
+            Some("ready") => Ok(process),
+            Some(line) => Err(match line.strip_prefix("skip ") {
+                Some(reason) => StartError::Unavailable(reason.to_string()),
+                None => StartError::Failed(line.to_string()),
+            }),
+            None => Err(StartError::Failed(format!(
+                "{name} did not start; see its errors above"
             ))),
         }
     }
@@ -96,27 +110,27 @@ impl Companion {
         &self.name
     }
 
-    /// Sends a request; [`Companion::answer`] receives the response.
+    /// Sends a request; [`ClientProcess::response`] receives the response.
     pub(crate) fn send(&mut self, request: impl Display) -> Result<(), Failure> {
-        let input = self.child.stdin.as_mut().expect("the input was asked for");
+        let input = self.child.stdin.as_mut().expect("stdin is piped");
         writeln!(input, "{request}")
-            .map_err(|error| Failure(format!("{} takes no request: {error}", self.name)))
+            .map_err(|error| Failure(format!("cannot send a request to {}: {error}", self.name)))
     }
 
-    pub(crate) async fn answer(&mut self) -> Result<String, Failure> {
-        let line = soon(&format!("answer of {}", self.name), self.lines.recv()).await?;
+    pub(crate) async fn response(&mut self) -> Result<String, Failure> {
+        let line = with_timeout(&format!("response from {}", self.name), self.lines.recv()).await?;
         match line.as_deref().and_then(|line| line.split_once(' ')) {
             Some(("=", value)) => Ok(value.to_string()),
-            _ => Err(Failure(format!("{} answers {line:?}", self.name))),
+            _ => Err(Failure(format!("{} responded with {line:?}", self.name))),
         }
     }
 
-    pub(crate) async fn ask(&mut self, request: impl Display) -> Result<String, Failure> {
+    pub(crate) async fn request(&mut self, request: impl Display) -> Result<String, Failure> {
         self.send(request)?;
-        self.answer().await
+        self.response().await
     }
 
-    /// Suspends the process until [`Companion::resume`]. Its connections stay open.
+    /// Suspends the process until [`ClientProcess::resume`]. Its connections stay open.
     pub(crate) fn pause(&self) {
         cleanup::signal(self.child.id(), Signal::STOP);
     }
@@ -126,7 +140,7 @@ impl Companion {
     }
 }
 
-impl Drop for Companion {
+impl Drop for ClientProcess {
     fn drop(&mut self) {
         cleanup::signal(self.child.id(), Signal::KILL);
         cleanup::remove_process(self.child.id());

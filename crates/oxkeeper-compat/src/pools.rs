@@ -8,7 +8,7 @@ use oxkeeper_types::{Acl, Id, Perms};
 
 /// A program's bias, drawn once per program so that programs differ in character.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Theme {
+pub struct Bias {
     /// Percent of creates and setACLs that restrict access. If nonzero, setWatches is not generated
     /// (see `departures`).
     pub acl_percent: u32,
@@ -108,7 +108,7 @@ const MALFORMED_LIMITS: &[Option<&str>] = &[
     Some("count=1,bytes=1=;other=2"),
 ];
 
-impl Theme {
+impl Bias {
     /// A path for a create, or for anything else.
     pub fn path(&self, rng: &mut Rng) -> String {
         if rng.chance(self.bad_path_percent) {
@@ -117,6 +117,7 @@ impl Theme {
         if rng.chance(self.quota_percent) {
             return rng.pick(QUOTA_PATHS).to_string();
         }
+
         match rng.weighted(&[78, 5, 6, 9]) {
             0 => plain_path(rng),
             1 => rng.pick(ODD_PATHS).to_string(),
@@ -142,6 +143,7 @@ impl Theme {
         if path.starts_with("/zookeeper/quota/") {
             return Data::text(rng.pick::<&str>(QUOTA_TEXTS));
         }
+
         match rng.weighted(&[10, 10, 60, 15, 4, 1]) {
             0 => Data(None),
             1 => Data(Some(Vec::new())),
@@ -163,6 +165,7 @@ impl Theme {
         if rng.chance(15) {
             return bad_acl(rng);
         }
+
         let n = 1 + rng.weighted(&[70, 20, 10]);
         let mut list: Vec<Acl> = (0..n).map(|_| Acl::new(perms(rng), good_id(rng))).collect();
         if rng.chance(10) {

@@ -16,10 +16,10 @@ const WRITES_BETWEEN: usize = 60;
 
 /// The damage to a file.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Loss {
+enum Damage {
     Removed,
     /// Bits are flipped in the written part.
-    Turned,
+    Corrupted,
 }
 
 /// The server's state when the file is damaged.
@@ -45,8 +45,9 @@ pub fn run(
         snap_count: 200,
         ..Layout::of(members.into())
     };
+
     let mut ensemble = Ensemble::start(&layout)?;
-    let result = lose_all(
+    let result = damage_files(
         &mut ensemble,
         if other.is_some() { 2 } else { 3 },
         time,
@@ -55,7 +56,7 @@ pub fn run(
     ensemble.explained(result)
 }
 
-fn lose_all(
+fn damage_files(
     ensemble: &mut Ensemble,
     victims: u8,
     time: Duration,
@@ -64,11 +65,13 @@ fn lose_all(
     let load = Load::start(ensemble, seed, Some(400));
     // Produces several logs and snapshots on each server.
     load.wait(600)?;
+
     let started = Instant::now();
     let mut rng = Rng::fork(seed, 77);
-    let mut done: BTreeMap<(String, Loss, When), usize> = BTreeMap::new();
+    let mut done: BTreeMap<(String, Damage, When), usize> = BTreeMap::new();
     let mut rounds = 0;
     let mut longest = Duration::ZERO;
+
     while started.elapsed() < time {
         let id = rounds % victims + 1;
         rounds += 1;
@@ -78,47 +81,55 @@ fn lose_all(
             When::Running
         };
         if when == When::Down {
-            ensemble.member(id).stop().map_err(EnsembleError::Wrong)?;
+            ensemble.member(id).stop()?;
         }
+
         let files = files_of(&ensemble.member(id).data_dir().join("version-2"))?;
-        let loss = if rng.below(2) == 0 {
-            Loss::Removed
+        let damage = if rng.below(2) == 0 {
+            Damage::Removed
         } else {
-            Loss::Turned
+            Damage::Corrupted
         };
         // Pick the kind of file with the fewest such faults so far.
-        let least = files
-            .iter()
-            .min_by_key(|(kind, _)| done.get(&(kind.clone(), loss, when)).copied().unwrap_or(0));
+        let least = files.iter().min_by_key(|(kind, _)| {
+            done.get(&(kind.clone(), damage, when))
+                .copied()
+                .unwrap_or(0)
+        });
         let Some((kind, path)) = least else {
             return Err(EnsembleError::Wrong("a server has no files".into()));
         };
-        lose(path, loss, &mut rng)?;
-        *done.entry((kind.clone(), loss, when)).or_default() += 1;
+
+        damage_file(path, damage, &mut rng)?;
+        *done.entry((kind.clone(), damage, when)).or_default() += 1;
         if when == When::Running {
             load.wait(WRITES_BETWEEN)?;
             ensemble.member(id).kill();
         }
+
         let began = Instant::now();
         ensemble.member(id).start()?;
         let what = format!(
-            "server {id} serves again; {} was {loss:?} ({when:?})",
+            "server {id} serves again; {} was {damage:?} ({when:?})",
             path.display()
         );
         ensemble.until(&what, |ensemble| {
             ensemble.members[usize::from(id) - 1].role().is_some()
         })?;
         longest = longest.max(began.elapsed());
+
         ensemble.wait_serving()?;
         load.wait(WRITES_BETWEEN)?;
     }
+
     let outcome = load.finish()?;
-    ensemble.wait_level()?;
+    ensemble.wait_caught_up()?;
     let tree = outcome.check(ensemble)?;
-    let healed: usize = ensemble
+
+    let repaired: usize = ensemble
         .members
         .iter()
-        .map(|member| member.times_said("is no longer degraded"))
+        .map(|member| member.count_log_lines("is no longer degraded"))
         .sum();
     if let Some(member) = ensemble
         .members
@@ -126,13 +137,14 @@ fn lose_all(
         .find(|m| m.data_dir().join("version-2/wounded").exists())
     {
         return Err(EnsembleError::Wrong(format!(
-            "{} serves, and is still marked as wounded",
+            "{} serves, and is still marked as degraded",
             member.name()
         )));
     }
+
     Ok(format!(
-        "{rounds} losses, {} kinds of them, {healed} healed by the others, the longest start took \
-         {:.1} s; {} nodes alike at all; {}",
+        "{rounds} faults of {} kinds, {repaired} repaired from peers, the longest start \
+         took {:.1} s; {} nodes identical on all servers; {}",
         done.len(),
         longest.as_secs_f32(),
         tree.len(),
@@ -156,6 +168,7 @@ fn files_of(dir: &Path) -> Result<Vec<(String, PathBuf)>, EnsembleError> {
         !name.ends_with(".tmp") && !name.starts_with('.') && dir.join(name).is_file()
     });
     names.sort_by_key(|name| (name.split('.').next().map(str::to_owned), hex(name)));
+
     let kind_of = |at: usize| {
         let kind = names[at].split('.').next().unwrap_or_default().to_owned();
         let is_last = names
@@ -172,10 +185,11 @@ fn files_of(dir: &Path) -> Result<Vec<(String, PathBuf)>, EnsembleError> {
         .collect())
 }
 
-fn lose(path: &Path, loss: Loss, rng: &mut Rng) -> Result<(), EnsembleError> {
-    if loss == Loss::Removed {
+fn damage_file(path: &Path, damage: Damage, rng: &mut Rng) -> Result<(), EnsembleError> {
+    if damage == Damage::Removed {
         return Ok(fs::remove_file(path).map_err(io("remove", path))?);
     }
+
     let mut bytes = fs::read(path).map_err(io("read", path))?;
     let written = bytes
         .iter()
@@ -184,11 +198,13 @@ fn lose(path: &Path, loss: Loss, rng: &mut Rng) -> Result<(), EnsembleError> {
     if written == 0 {
         return Ok(());
     }
+
     let at = rng.below(written);
     let end = (at + 1 + rng.below(40)).min(written);
     bytes[at..end]
         .iter_mut()
         .for_each(|byte| *byte ^= 1 << rng.below(8));
+
     // Write in place, so that a server with the file open sees the damage.
     let file = fs::File::options()
         .write(true)

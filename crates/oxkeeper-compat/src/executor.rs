@@ -21,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(8);
 const UNFORESEEN: u32 = 1 << 30;
 
 /// The text reported when the server is unreachable.
-pub(crate) const NO_SERVER: &str = "can not connect";
+pub(crate) const NO_SERVER: &str = "cannot connect";
 
 /// How long the reaper may take to delete a node.
 const REAPER_TIMEOUT: Duration = Duration::from_secs(60);
@@ -56,7 +56,7 @@ struct Known {
 }
 
 /// One server's side of a program: its connections and sessions.
-pub struct Player {
+pub struct Executor {
     pub(crate) address: SocketAddr,
     slots: Vec<Option<Open>>,
     known: HashMap<u32, Known>,
@@ -65,21 +65,21 @@ pub struct Player {
     unforeseen: u32,
     /// Whether to run the steps on which the servers differ intentionally, which random programs
     /// skip.
-    pub play_departures: bool,
-    /// Whether a malformed write consumes no zxid on this server; see [`Player::fill`].
+    pub runs_departures: bool,
+    /// Whether a malformed write consumes no zxid on this server; see [`Executor::fill`].
     repeats_zxids: bool,
 }
 
-impl Player {
+impl Executor {
     /// `is_reference`: the server is ZooKeeper's.
-    pub fn new(address: SocketAddr, is_reference: bool) -> Player {
-        Player {
+    pub fn new(address: SocketAddr, is_reference: bool) -> Executor {
+        Executor {
             address,
             slots: Vec::new(),
             known: HashMap::new(),
             names: Names::default(),
             unforeseen: 0,
-            play_departures: false,
+            runs_departures: false,
             repeats_zxids: is_reference,
         }
     }
@@ -90,13 +90,13 @@ impl Player {
     }
 
     /// Sessions are stored in the files, so they are swapped with them.
-    pub fn swap_sessions(&mut self, other: &mut Player) {
+    pub fn swap_sessions(&mut self, other: &mut Executor) {
         std::mem::swap(&mut self.known, &mut other.known);
         std::mem::swap(&mut self.names, &mut other.names);
     }
 
     /// Runs one step and returns everything received, one line each.
-    pub fn play(&mut self, step: &Step) -> Vec<String> {
+    pub fn execute(&mut self, step: &Step) -> Vec<String> {
         let mut lines = Vec::new();
         match step {
             Step::Open {
@@ -141,6 +141,7 @@ impl Player {
             Step::Restart { .. } => self.open_if_closed(0, &mut lines),
             Step::Dump => self.dump(&mut lines),
         }
+
         self.barrier(&mut lines);
         if step.deletes_ephemerals() {
             // ZooKeeper deletes a session's ephemeral nodes in hash order (`PrepRequestProcessor`,
@@ -180,19 +181,21 @@ impl Player {
                     return;
                 };
                 let live = self.slots.iter().flatten().any(|open| open.identity == of);
-                if live && !right_password && !self.play_departures {
+                if live && !right_password && !self.runs_departures {
                     // A departure: ZooKeeper closes the live connection, and Oxkeeper keeps it.
                     lines.push(format!(
                         "c{slot} wrong password for a live session: left out"
                     ));
                     return;
                 }
+
                 if !right_password {
                     known.password[0] ^= 0xff;
                 }
                 (of, known)
             }
         };
+
         // Close the slot's previous connection first. Its session stays open.
         *self.slot(slot) = None;
         let connection = match Connection::open(self.address, TIMEOUT) {
@@ -202,6 +205,7 @@ impl Player {
                 return;
             }
         };
+
         let mut open = Open {
             connection,
             identity: id,
@@ -221,10 +225,12 @@ impl Player {
             last_zxid,
             read_only,
         });
+
         let Received::Frame(body) = open.connection.receive() else {
-            lines.push(format!("c{slot} closed without an answer"));
+            lines.push(format!("c{slot} closed without a response"));
             return;
         };
+
         lines.push(format!(
             "c{slot} connected {}",
             self.names.connect_response(&body)
@@ -241,6 +247,7 @@ impl Player {
                 },
             );
         }
+
         *self.slot(slot) = Some(open);
     }
 
@@ -271,6 +278,7 @@ impl Player {
             lines.push(format!("c{slot} is not open"));
             return;
         };
+
         let xid = xid.map_or_else(|| open.next_xid(), Xid);
         let body = request.body(open.last_zxid);
         let repeats = self.repeats(request);
@@ -284,7 +292,7 @@ impl Player {
 
     /// Whether ZooKeeper responds to this with the previous transaction's zxid.
     fn repeats(&self, request: &Request) -> bool {
-        self.repeats_zxids && !self.play_departures && malformed::takes_no_zxid(request)
+        self.repeats_zxids && !self.runs_departures && malformed::takes_no_zxid(request)
     }
 
     /// A malformed write consumes a zxid on Oxkeeper but not on ZooKeeper (a departure). There, a
@@ -313,6 +321,7 @@ impl Player {
             lines.push(format!("c{slot} is not open"));
             return;
         };
+
         let mut out = Vec::new();
         let filler = filler();
         for (request, repeats) in requests.iter().zip(&repeats) {
@@ -328,6 +337,7 @@ impl Player {
             }
         }
         open.connection.send_bytes(&out);
+
         for (request, repeats) in requests.iter().zip(&repeats) {
             self.read_reply(slot, request, lines);
             if *repeats {
@@ -347,6 +357,7 @@ impl Player {
                     if self.repeats(request) {
                         malformed::count_zxid(&mut frame);
                     }
+
                     let Some(open) = self.slot(slot) else { return };
                     let closes = request.number() == OpCode::CloseSession.number();
                     let last = open.note_header(&frame) || closes;
@@ -403,6 +414,7 @@ impl Player {
                     .send_request(XID_PING, OpCode::Ping.number(), &[]);
             }
         }
+
         for slot in 0..self.slots.len() {
             while let Some(open) = self.slot(slot) {
                 match open.connection.receive() {
@@ -432,6 +444,7 @@ impl Player {
             path: path.to_string(),
             watch: false,
         };
+
         loop {
             let Some(open) = self.slot(slot) else { return };
             let body = request.body(open.last_zxid);
@@ -439,6 +452,7 @@ impl Player {
                 .send_request(Xid(0), request.number(), &body);
             let mut response = Vec::new();
             self.read_reply(slot, &request, &mut response);
+
             let gone = response.last().is_none_or(|line| line.contains("err=-101"));
             let events = response
                 .iter()
@@ -457,7 +471,7 @@ impl Player {
     }
 }
 
-impl Player {
+impl Executor {
     /// Reads the whole tree with the rights of the super user.
     fn dump(&mut self, lines: &mut Vec<String>) {
         const SLOT: usize = 0;
@@ -467,6 +481,7 @@ impl Player {
             data: Data::text("super:secret"),
         };
         self.request(SLOT, Some(-4), &auth, lines);
+
         let mut paths = vec!["/".to_string()];
         while let Some(path) = paths.pop() {
             for op in [OpCode::GetData, OpCode::GetAcl] {
@@ -483,6 +498,7 @@ impl Player {
                 };
                 self.request(SLOT, Some(0), &request, lines);
             }
+
             let Some(open) = self.slot(SLOT) else { return };
             let request = Request::Read {
                 op: OpCode::GetChildren,
@@ -495,6 +511,7 @@ impl Player {
                 return;
             };
             lines.push(format!("{path}: {}", self.names.reply(&request, &frame)));
+
             let mut r = Reader::unbounded(&frame);
             let mut names: Vec<String> = match ReplyHeader::read(&mut r).and_then(|_| r.strings()) {
                 Ok(names) => names.into_iter().map(String::from).collect(),
