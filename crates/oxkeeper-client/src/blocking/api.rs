@@ -226,7 +226,7 @@ impl Client {
     /// This session's ephemeral nodes whose path starts with `prefix`.
     pub fn ephemerals(&self, prefix: &str) -> Result<Vec<String>, ClientError> {
         let paths = self.call(call::get_ephemerals(&self.full(prefix)))?;
-        Ok(paths.into_iter().map(|path| self.local(path)).collect())
+        Ok(crate::client::local_paths(&self.chroot, paths))
     }
 
     /// Returns the number of descendants of `path`.

@@ -446,9 +446,7 @@ impl Client {
 
     /// The ephemeral nodes of this session whose path starts with `prefix`.
     pub fn ephemerals(&self, prefix: &str) -> Request<Vec<String>> {
-        self.localised(prefix, call::get_ephemerals, |chroot, paths| {
-            paths.into_iter().map(|path| local(chroot, path)).collect()
-        })
+        self.localised(prefix, call::get_ephemerals, local_paths)
     }
 
     /// Returns the number of descendants of `path`.
@@ -578,4 +576,19 @@ fn local(chroot: &str, mut path: String) -> String {
         }
         _ => path,
     }
+}
+
+/// The paths within the chroot, relative to it. The server matches a prefix as text, so for `/app`
+/// it also returns `/apple`.
+pub(crate) fn local_paths(chroot: &str, paths: Vec<String>) -> Vec<String> {
+    let is_within = |path: &String| {
+        path.strip_prefix(chroot)
+            .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    };
+
+    paths
+        .into_iter()
+        .filter(is_within)
+        .map(|path| local(chroot, path))
+        .collect()
 }

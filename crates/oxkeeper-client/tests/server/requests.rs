@@ -105,6 +105,10 @@ async fn views_have_their_own_root_on_the_same_session() {
         root.children("/app").await.unwrap().0,
         ["member-0000000000"]
     );
+
+    root.create("/apps", "", CreateMode::Ephemeral)
+        .await
+        .unwrap();
     assert_eq!(app.ephemerals("/").await.unwrap(), [path.as_str()]);
     assert_eq!(app.at("/x").unwrap().chroot(), "/app/x");
 
