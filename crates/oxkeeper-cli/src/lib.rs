@@ -14,6 +14,8 @@ mod dispatch;
 mod failure;
 mod files;
 mod incident;
+#[doc(hidden)]
+pub mod internal;
 mod job;
 mod legacy;
 mod line;
@@ -44,9 +46,6 @@ mod words;
 pub use legacy::export;
 #[doc(hidden)]
 pub use signals::ignores_hangup;
-
-#[doc(hidden)]
-pub use incident::member_rows;
 
 use failure::{Failure, Outcome};
 use options::{Start, StartOptions};
@@ -86,8 +85,8 @@ pub fn print_events(result: &serde_json::Value, is_json: bool) -> ExitCode {
     print_result(commands::events::print, result, is_json)
 }
 
-fn print_result(
-    print: fn(&Printer, &serde_json::Value) -> Outcome,
+fn print_result<T: From<serde_json::Value>>(
+    print: fn(&Printer, &T) -> Outcome,
     result: &serde_json::Value,
     is_json: bool,
 ) -> ExitCode {
@@ -99,7 +98,7 @@ fn print_result(
         },
         false,
     );
-    let outcome = print(&printer, result);
+    let outcome = print(&printer, &result.clone().into());
     ExitCode::from(
         printer
             .check_output()

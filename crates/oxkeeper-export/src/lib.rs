@@ -1,10 +1,13 @@
 //! The text formats that the shell shares with the server and the backup tool: the output of
-//! `export -R`, times, and the `recover` command. This is an internal crate.
+//! `export -R`, times, incident results and the `recover` command. This is an internal crate.
 
 #![forbid(unsafe_code)]
 
 pub mod counters;
 pub mod entry;
+#[doc(hidden)]
+pub mod internal;
 pub mod json;
 pub mod recover;
+mod results;
 pub mod time;

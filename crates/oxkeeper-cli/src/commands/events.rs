@@ -3,11 +3,12 @@
 use crate::arguments::{Arguments, CommandOption, Takes};
 use crate::command::{Command, Needs};
 use crate::failure::Outcome;
-use crate::incident::columns::{self, Column, Format};
+use crate::incident::cell::{self, text};
+use crate::incident::columns::{self, Column};
 use crate::incident::{self, Query};
 use crate::printer::Printer;
 use crate::shell::Shell;
-use serde_json::Value;
+use oxkeeper_export::internal::{EventRow, QueryResult};
 
 pub(crate) const COMMAND: Command = Command {
     usage: "[--since time] [--limit count]",
@@ -31,12 +32,12 @@ pub(crate) const COMMAND: Command = Command {
     })
 };
 
-const COLUMNS: &[Column] = &[
-    ("time", "time_ms", Format::Time),
-    ("server", "server", Format::Number),
-    ("event", "kind", Format::Text),
-    ("duration", "duration_ms", Format::Millis),
-    ("details", "text", Format::Text),
+const COLUMNS: &[Column<EventRow>] = &[
+    Column::left("time", |row| cell::time(&row.time_ms)),
+    Column::right("server", |row| text(&row.server)),
+    Column::left("event", |row| text(&row.kind)),
+    Column::right("duration", |row| cell::millis(&row.duration_ms)),
+    Column::left("details", |row| text(&row.text)),
 ];
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
@@ -46,7 +47,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     print(&shell.printer, &query.send_without_session(shell).await?)
 }
 
-pub(crate) fn print(printer: &Printer, result: &Value) -> Outcome {
+pub(crate) fn print(printer: &Printer, result: &QueryResult<EventRow>) -> Outcome {
     columns::print(printer, result, COLUMNS);
-    incident::finish(printer, result)
+    incident::finish(printer, &result.remarks)
 }

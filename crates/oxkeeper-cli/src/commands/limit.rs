@@ -3,10 +3,12 @@
 use crate::arguments::{Arguments, CommandOption, Takes};
 use crate::command::Command;
 use crate::failure::{Failure, Outcome};
-use crate::incident::columns::{self, Column, Format, text};
-use crate::incident::{self, Query, rows};
+use crate::incident::cell::{self, text};
+use crate::incident::columns::{self, Column};
+use crate::incident::{self, Query};
 use crate::output::Fields;
 use crate::shell::Shell;
+use oxkeeper_export::internal::{LimitRow, QueryResult};
 
 pub(crate) const COMMAND: Command = Command {
     usage: "[--rate count | --block | --remove] [--for time] [--force] [target]",
@@ -34,14 +36,14 @@ pub(crate) const COMMAND: Command = Command {
     })
 };
 
-const COLUMNS: &[Column] = &[
-    ("target", "target", Format::Text),
-    ("kind", "kind", Format::Text),
-    ("blocked", "blocked", Format::Text),
-    ("requests/s", "rate", Format::Number),
-    ("remaining", "remaining_ms", Format::Millis),
-    ("connections", "connections", Format::Number),
-    ("set by", "by", Format::Text),
+const COLUMNS: &[Column<LimitRow>] = &[
+    Column::left("target", |row| text(&row.target)),
+    Column::left("kind", |row| text(&row.kind)),
+    Column::left("blocked", |row| text(&row.blocked)),
+    Column::right("requests/s", |row| text(&row.rate)),
+    Column::right("remaining", |row| cell::millis(&row.remaining_ms)),
+    Column::right("connections", |row| text(&row.connections)),
+    Column::left("set by", |row| text(&row.by)),
 ];
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
@@ -64,18 +66,18 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
             query.with(flag, true)
         }),
     };
-    let result = query
+    let result: QueryResult<LimitRow> = query
         .with_options(&arguments, &["rate", "for"])
         .send(shell)
         .await?;
-    match arguments.get(0).filter(|_| rows(&result).is_empty()) {
+    match arguments.get(0).filter(|_| result.rows.is_empty()) {
         Some(target) => {
-            let line = format!("{} has no limit now", text(&target.into()));
+            let line = format!("{} has no limit now", text(&target));
             shell
                 .printer
                 .fields(&line, || Fields::new().with("target", target));
         }
         None => columns::print(&shell.printer, &result, COLUMNS),
     }
-    incident::finish(&shell.printer, &result)
+    incident::finish(&shell.printer, &result.remarks)
 }

@@ -11,6 +11,7 @@ use crate::shell::Shell;
 use crate::subtree::change::{Change, Mode};
 use crate::subtree::json;
 use crate::subtree::location::Place;
+use oxkeeper_export::internal::{ExportSummary, QueryResult};
 use oxkeeper_export::recover::recover_command;
 use oxkeeper_export::time::{parse_hex, time_text};
 use oxkeeper_types::{Stat, Zxid, path};
@@ -56,10 +57,11 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         .with_path(shell, word)?
         .with("recursive", is_recursive)
         .with("zxid", zxid);
-    let result = query.scan(shell).await?;
+    let result: QueryResult<(), ExportSummary> = query.scan(shell).await?;
     let target = place::local(shell, word)?;
     let printer = &shell.printer;
-    let export = json::read(result["export"].as_str().unwrap_or_default().as_bytes());
+    let document = result.summary.export.get().map_or("", String::as_str);
+    let export = json::read(document.as_bytes());
     let export =
         export.map_err(|why| Failure::new(format!("the server's export is invalid: {why}")))?;
     let current = stat_of(&target, &target.path).await?;
@@ -141,7 +143,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         if is_dry { ", none of them made" } else { "" }
     ));
     kept.iter().for_each(|line| printer.err(line));
-    incident::finish(printer, &result)
+    incident::finish(printer, &result.remarks)
 }
 
 /// A note on the existing nodes that `recover -R` leaves as they are, although they have changed.

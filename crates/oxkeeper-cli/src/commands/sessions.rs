@@ -3,12 +3,13 @@
 use crate::arguments::{Arguments, CommandOption, Takes};
 use crate::command::Command;
 use crate::failure::{Failure, Outcome};
-use crate::incident::columns::{self, Column, Format, cell, text};
-use crate::incident::{self, Query, rows};
+use crate::incident::cell::{self, text};
+use crate::incident::columns::{self, Column};
+use crate::incident::{self, Query};
 use crate::output::Fields;
 use crate::shell::Shell;
 use crate::terminal;
-use serde_json::Value;
+use oxkeeper_export::internal::{OwnerRow, QueryResult, Remarks, SessionRow, SessionsSummary};
 
 pub(crate) const SESSIONS: Command = Command {
     usage: "[--sort column] [--limit count] [text]",
@@ -74,73 +75,93 @@ pub(crate) const KILL: Command = Command {
     })
 };
 
-const COLUMNS: &[Column] = &[
-    ("session", "session", Format::Text),
-    ("server", "server", Format::Number),
-    ("address", "address", Format::Text),
-    ("identity", "identity", Format::Text),
-    ("connected", "connected_ms", Format::Time),
-    ("timeout", "timeout_ms", Format::Millis),
-    ("ephemerals", "ephemerals", Format::Number),
-    ("watches", "watches", Format::Number),
-    ("received", "received", Format::Number),
-    ("sent", "sent", Format::Number),
+const COLUMNS: &[Column<SessionRow>] = &[
+    Column::left("session", |row| text(&row.session)),
+    Column::right("server", |row| text(&row.server)),
+    Column::left("address", |row| text(&row.address)),
+    Column::left("identity", |row| text(&row.identity)),
+    Column::left("connected", |row| cell::time(&row.connected_ms)),
+    Column::right("timeout", |row| cell::millis(&row.timeout_ms)),
+    Column::right("ephemerals", |row| text(&row.ephemerals)),
+    Column::right("watches", |row| text(&row.watches)),
+    Column::right("received", |row| text(&row.received)),
+    Column::right("sent", |row| text(&row.sent)),
 ];
 
-const OWNER_COLUMNS: &[Column] = &[
-    ("state", "state", Format::Text),
-    ("session", "session", Format::Text),
-    ("server", "server", Format::Number),
-    ("address", "address", Format::Text),
-    ("identity", "identity", Format::Text),
-    ("since", "created_ms", Format::Time),
-    ("node", "path", Format::Text),
-    ("data", "data", Format::Text),
+const OWNER_COLUMNS: &[Column<OwnerRow>] = &[
+    Column::left("state", |row| text(&row.state)),
+    Column::left("session", |row| text(&row.session)),
+    Column::right("server", |row| text(&row.server)),
+    Column::left("address", |row| text(&row.address)),
+    Column::left("identity", |row| text(&row.identity)),
+    Column::left("since", |row| cell::time(&row.created_ms)),
+    Column::left("node", |row| text(&row.path)),
+    Column::left("data", |row| text(&row.data)),
 ];
 
 async fn sessions(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let query = Query::new("sessions").with("q", arguments.get(0).unwrap_or_default());
-    let result = query
+    let result: QueryResult<SessionRow, SessionsSummary> = query
         .with_options(&arguments, &["sort", "limit"])
         .send(shell)
         .await?;
     columns::print(&shell.printer, &result, COLUMNS);
-    if let Some(total) = result["total"]
-        .as_u64()
-        .filter(|total| *total > rows(&result).len() as u64)
-    {
+    let shown = result.rows.len();
+    if let Some(total) = result.summary.total.get().filter(|total| **total > shown) {
         shell.printer.err(&format!(
-            "note: showing {} of {total} sessions; see --limit",
-            rows(&result).len()
+            "note: showing {shown} of {total} sessions; see --limit"
         ));
     }
-    incident::finish(&shell.printer, &result)
+    incident::finish(&shell.printer, &result.remarks)
+}
+
+/// The result of a command on one session.
+struct SingleSession {
+    row: SessionRow,
+    /// The row as the server sent it, for JSON and table output.
+    fields: Fields,
+    remarks: Remarks,
+}
+
+async fn query_session(
+    shell: &Shell,
+    command: &'static str,
+    id: &str,
+) -> Result<SingleSession, Failure> {
+    let result: QueryResult<SessionRow> = Query::new(command).with("id", id).send(shell).await?;
+    Ok(SingleSession {
+        row: result.rows.into_iter().next().unwrap_or_default(),
+        fields: result
+            .raw_rows
+            .first()
+            .map(Fields::of_object)
+            .unwrap_or_default(),
+        remarks: result.remarks,
+    })
 }
 
 async fn session(shell: &mut Shell, arguments: Arguments) -> Outcome {
-    let result = Query::new("session")
-        .with("id", arguments.get(0).expect("it has an ID"))
-        .send(shell)
-        .await?;
-    let row = &result["rows"][0];
+    let id = arguments.get(0).expect("it has an ID");
+    let result = query_session(shell, "session", id).await?;
+
     shell
         .printer
-        .fields(&describe(row), || Fields::of_object(row));
-    incident::finish(&shell.printer, &result)
+        .fields(&describe(&result.row), || result.fields);
+    incident::finish(&shell.printer, &result.remarks)
 }
 
-fn describe(row: &Value) -> String {
+fn describe(row: &SessionRow) -> String {
     let mut lines = Vec::new();
-    for column @ (heading, field, _) in COLUMNS {
-        lines.push(format!("{heading:12}{}", cell(row, *column)));
-        let paths = match *field {
-            "ephemerals" => &row["ephemeral_paths"],
-            "watches" => &row["watched_paths"],
+    for Column { heading, cell, .. } in COLUMNS {
+        lines.push(format!("{heading:12}{}", cell(row)));
+        let paths = match *heading {
+            "ephemerals" => &row.ephemeral_paths,
+            "watches" => &row.watched_paths,
             _ => continue,
         };
         lines.extend(
             paths
-                .as_array()
+                .get()
                 .into_iter()
                 .flatten()
                 .map(|path| format!("{:12}{}", "", text(path))),
@@ -151,36 +172,34 @@ fn describe(row: &Value) -> String {
 
 async fn owner(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let query = Query::new("owner").with_path(shell, arguments.get(0).expect("it has a path"))?;
-    let result = query
+    let result: QueryResult<OwnerRow> = query
         .with_options(&arguments, &["limit"])
         .send(shell)
         .await?;
-    if !rows(&result).is_empty() {
+    if !result.rows.is_empty() {
         columns::print(&shell.printer, &result, OWNER_COLUMNS);
     }
-    incident::finish(&shell.printer, &result)
+    incident::finish(&shell.printer, &result.remarks)
 }
 
 async fn kill(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let id = arguments.get(0).expect("it has an ID");
     if !arguments.has("y") && terminal::can_ask() {
-        let result = Query::new("session").with("id", id).send(shell).await?;
-        shell.printer.err(&describe(&result["rows"][0]));
+        let result = query_session(shell, "session", id).await?;
+        shell.printer.err(&describe(&result.row));
         // The operator decides whether a partial description is enough.
-        let _ = incident::finish(&shell.printer, &result);
+        let _ = incident::finish(&shell.printer, &result.remarks);
         if !shell.confirm_on_terminal("This expires the session and deletes its ephemeral nodes.") {
             return Err(Failure::new("the session was left open"));
         }
     }
-    let result = Query::new("kill_session")
-        .with("id", id)
-        .send(shell)
-        .await?;
-    let row = &result["rows"][0];
-    let [id, address, count] = ["session", "address", "ephemerals"].map(|field| text(&row[field]));
+    let result = query_session(shell, "kill_session", id).await?;
+    let id = text(&result.row.session);
+    let address = text(&result.row.address);
+    let count = text(&result.row.ephemerals);
     shell.printer.fields(
         &format!("Ended session {id} (address {address}, ephemeral nodes: {count})"),
-        || Fields::of_object(row),
+        || result.fields,
     );
-    incident::finish(&shell.printer, &result)
+    incident::finish(&shell.printer, &result.remarks)
 }

@@ -3,16 +3,16 @@
 use crate::arguments::{Arguments, CommandOption, Takes};
 use crate::command::Command;
 use crate::failure::{Failure, Outcome};
-use crate::incident::{Query, rows};
+use crate::incident::Query;
 use crate::quota::{self, SetLimit};
 use crate::shell::Shell;
 use crate::shell::server_path;
 use crate::tree::visit;
 use oxkeeper_client::{Client, ClientError, CreateMode, ErrorCode, call};
+use oxkeeper_export::internal::{QueryResult, StatusRow, encode};
 use oxkeeper_tree::StatsTrack;
 use oxkeeper_types::acl::open_acl;
 use oxkeeper_types::path::{QUOTA, QUOTA_LIMITS_NODE, parent};
-use serde_json::Value;
 
 pub(crate) const COMMAND: Command = Command {
     usage: "-n|-b|-N|-B val path",
@@ -91,16 +91,18 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
 
 /// Whichever member leads decides, so all need the setting.
 async fn warn_unless_enforced(shell: &Shell) {
-    let status = Query::new("status").send(shell).await.unwrap_or_default();
-    let with = |value: Value| {
-        rows(&status)
-            .iter()
-            .filter(move |row| row["enforce_quota"] == value)
-    };
-    let lacking = Vec::from_iter(with(false.into()).map(|row| row["server"].to_string()));
+    let status: QueryResult<StatusRow> = Query::new("status").send(shell).await.unwrap_or_default();
+    let members = &status.rows;
+    let lacking: Vec<String> = members
+        .iter()
+        .filter(|row| row.enforce_quota.get() == Some(&false))
+        .map(|row| encode(&row.server).to_string())
+        .collect();
+    let is_unknown = members.is_empty() || members.iter().any(|row| row.enforce_quota.is_null());
+
     let advice = "hard limits apply only with enforceQuota=true on all servers";
     if !lacking.is_empty() {
-        let servers = if rows(&status).len() > 1 {
+        let servers = if members.len() > 1 {
             format!(" on server {}", lacking.join(", "))
         } else {
             String::new()
@@ -108,9 +110,7 @@ async fn warn_unless_enforced(shell: &Shell) {
         shell
             .printer
             .err(&format!("warning: enforceQuota is off{servers}; {advice}"));
-    } else if (rows(&status).is_empty() || with(Value::Null).count() > 0)
-        && (shell.is_interactive || shell.is_native_command())
-    {
+    } else if is_unknown && (shell.is_interactive || shell.is_native_command()) {
         shell
             .printer
             .err(&format!("note: {advice}, which could not be checked"));

@@ -3,13 +3,14 @@
 use crate::arguments::Arguments;
 use crate::command::{Command, Needs};
 use crate::failure::{Failure, Outcome};
-use crate::incident::columns::text;
-use crate::incident::{Query, rows};
+use crate::incident::Query;
+use crate::incident::cell::text;
 use crate::output::{Fields, Output};
 use crate::server_id;
 use crate::servers::{Answer, Report, ask_all};
 use crate::shell::Shell;
 use crate::terminal::{Colour, Colours, escaped};
+use oxkeeper_export::internal::{QueryResult, StatusRow};
 use std::collections::BTreeSet;
 
 pub(crate) const STATUS: Command = Command {
@@ -82,9 +83,7 @@ async fn status(shell: &mut Shell, _: Arguments) -> Outcome {
             ..
         }) = &report.answer
         {
-            shell
-                .printer
-                .err(&escaped(&format!("warning: {}: {warning}", report.server)));
+            warn(shell, &format!("{}: {warning}", report.server));
         }
     }
     warn_of_members(shell, &reports).await;
@@ -103,64 +102,67 @@ async fn status(shell: &mut Shell, _: Arguments) -> Outcome {
 
 /// Covers the members that the table does not show as serving.
 async fn warn_of_members(shell: &Shell, reports: &[Report]) {
-    let answers = || {
+    let serving = Vec::from_iter(
         reports
             .iter()
-            .filter_map(|report| report.answer.as_ref().ok())
-    };
-    let members = BTreeSet::from_iter(answers().flat_map(|answer| &answer.members));
-    let unseen = Vec::from_iter(
-        members
-            .iter()
-            .filter(|id| answers().all(|answer| answer.id != Some(***id))),
+            .filter_map(|report| report.answer.as_ref().ok()),
     );
-    let is_covered = unseen.is_empty() && !members.is_empty()
-        || answers().any(|answer| answer.mode == "standalone");
-    if is_covered && answers().count() == reports.len() {
+    let silent = reports.len() - serving.len();
+    let members = BTreeSet::from_iter(
+        serving
+            .iter()
+            .flat_map(|server| server.members.iter().copied()),
+    );
+    let shown_ids = Vec::from_iter(serving.iter().map(|server| server.id));
+    let unseen = Vec::from_iter(members.iter().filter(|id| !shown_ids.contains(&Some(**id))));
+
+    let has_standalone = serving.iter().any(|server| server.mode == "standalone");
+    let has_member = serving.iter().any(|server| server.mode != "standalone");
+    let shows_all_members = unseen.is_empty() && !members.is_empty();
+    if (shows_all_members || has_standalone) && silent == 0 {
         return;
     }
+
     match Query::new("status").send_without_session(shell).await {
-        Ok(result) => {
-            for row in rows(&result).iter().filter(|row| !row["problem"].is_null()) {
-                let zxid = row["zxid"]
-                    .as_str()
-                    .map_or(String::new(), |zxid| format!("; its last zxid is {zxid}"));
-                let warning = format!(
-                    "warning: server {} {}{zxid}",
-                    text(&row["server"]),
-                    text(&row["problem"])
-                );
-                shell.printer.err(&escaped(&warning));
-            }
-            for row in rows(&result)
-                .iter()
-                .filter(|row| answers().all(|answer| answer.id != row["server"].as_i64()))
-            {
-                if let Some(warning) = row["warning"].as_str() {
-                    shell.printer.err(&escaped(&format!(
-                        "warning: server {}: {warning}",
-                        text(&row["server"])
-                    )));
-                }
-            }
-        }
-        Err(failure) if unseen.len() > reports.len() - answers().count() => {
-            shell.printer.err(&escaped(&format!(
-                "warning: the state of servers {unseen:?} is unknown, so add them to the connect \
-                 string. Querying them failed: {}",
-                failure.message
-            )))
-        }
-        Err(failure)
-            if members.is_empty() && answers().any(|answer| answer.mode != "standalone") =>
-        {
-            let why = escaped(&failure.message);
-            shell.printer.err(&format!(
-                "warning: the state of any other members is unknown. Querying them failed: {why}"
-            ));
-        }
+        Ok(status) => warn_of_problems(shell, status, &shown_ids),
+        Err(failure) if unseen.len() > silent => warn(
+            shell,
+            &format!(
+                "the state of servers {unseen:?} is unknown, so add them to the connect string. \
+                 Querying them failed: {failure}"
+            ),
+        ),
+        Err(failure) if members.is_empty() && has_member => warn(
+            shell,
+            &format!("the state of any other members is unknown. Querying them failed: {failure}"),
+        ),
         Err(_) => {}
     }
+}
+
+fn warn_of_problems(shell: &Shell, status: QueryResult<StatusRow>, shown_ids: &[Option<i64>]) {
+    for row in status.rows.iter().filter(|row| !row.problem.is_null()) {
+        let server = text(&row.server);
+        let problem = text(&row.problem);
+        let zxid = row
+            .zxid
+            .get()
+            .map_or(String::new(), |zxid| format!("; its last zxid is {zxid}"));
+        warn(shell, &format!("server {server} {problem}{zxid}"));
+    }
+
+    // The warnings of the servers in the table have been printed already.
+    for row in &status.rows {
+        if let Some(warning) = row.warning.get()
+            && !shown_ids.contains(&row.server.get().copied())
+        {
+            warn(shell, &format!("server {}: {warning}", text(&row.server)));
+        }
+    }
+}
+
+fn warn(shell: &Shell, warning: &str) {
+    shell.printer.err(&escaped(&format!("warning: {warning}")));
 }
 
 /// What `top` showed last, for the request rates.

@@ -5,14 +5,15 @@ use super::status::Monitor;
 use crate::arguments::{Arguments, CommandOption, Takes};
 use crate::command::{Command, Needs};
 use crate::failure::{Failure, Outcome};
-use crate::incident::columns::{self, Column, Format};
+use crate::incident::cell::{self, text};
+use crate::incident::columns::{self, Column};
 use crate::incident::{self, Query};
 use crate::output::Output;
 use crate::screen::Screen;
 use crate::shell::Shell;
 use crate::signals::Signals;
 use crate::terminal::{self, Colour};
-use serde_json::Value;
+use oxkeeper_export::internal::{ClientRow, PathRow, QueryResult, TrafficSummary};
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -46,51 +47,70 @@ pub(crate) const COMMAND: Command = Command {
     ..Command::extension("top", |shell, arguments, _| Box::pin(run(shell, arguments)))
 };
 
-const CLIENTS: &[Column] = &[
-    ("session", "session", Format::Text),
-    ("address", "address", Format::Text),
-    ("identity", "identity", Format::Text),
-    ("server", "servers", Format::Text),
-    ("reads/s", "reads_per_second", Format::Rate),
-    ("writes/s", "writes_per_second", Format::Rate),
-    ("bytes/s", "bytes_per_second", Format::ByteRate),
-    ("ms/s", "server_ms_per_second", Format::Rate),
-    ("busiest path", "top_path", Format::Text),
+const CLIENTS: &[Column<ClientRow>] = &[
+    Column::left("session", |row| text(&row.session)),
+    Column::left("address", |row| text(&row.address)),
+    Column::left("identity", |row| text(&row.identity)),
+    Column::left("server", |row| text(&row.servers)),
+    Column::right("reads/s", |row| {
+        cell::rate(&row.rates.reads_per_second, &row.rates)
+    }),
+    Column::right("writes/s", |row| {
+        cell::rate(&row.rates.writes_per_second, &row.rates)
+    }),
+    Column::right("bytes/s", |row| {
+        cell::byte_rate(&row.rates.bytes_per_second, &row.rates)
+    }),
+    Column::right("ms/s", |row| {
+        cell::rate(&row.rates.server_ms_per_second, &row.rates)
+    }),
+    Column::left("busiest path", |row| text(&row.top_path)),
 ];
 
-const PATHS: &[Column] = &[
-    ("path", "path", Format::Text),
-    ("reads/s", "reads_per_second", Format::Rate),
-    ("writes/s", "writes_per_second", Format::Rate),
-    ("bytes/s", "bytes_per_second", Format::ByteRate),
-    ("ms/s", "server_ms_per_second", Format::Rate),
-    ("nodes", "nodes", Format::Number),
-    ("growth", "nodes_growth", Format::Growth),
-    ("data", "data_bytes", Format::Bytes),
-    ("data growth", "bytes_growth", Format::ByteGrowth),
-    ("busiest client", "top_client", Format::Text),
+const PATHS: &[Column<PathRow>] = &[
+    Column::left("path", |row| text(&row.path)),
+    Column::right("reads/s", |row| {
+        cell::rate(&row.rates.reads_per_second, &row.rates)
+    }),
+    Column::right("writes/s", |row| {
+        cell::rate(&row.rates.writes_per_second, &row.rates)
+    }),
+    Column::right("bytes/s", |row| {
+        cell::byte_rate(&row.rates.bytes_per_second, &row.rates)
+    }),
+    Column::right("ms/s", |row| {
+        cell::rate(&row.rates.server_ms_per_second, &row.rates)
+    }),
+    Column::right("nodes", |row| text(&row.nodes)),
+    Column::right("growth", |row| cell::growth(&row.nodes_growth, &row.rates)),
+    Column::right("data", |row| cell::bytes(&row.data_bytes)),
+    Column::right("data growth", |row| {
+        cell::byte_growth(&row.bytes_growth, &row.rates)
+    }),
+    Column::left("busiest client", |row| text(&row.top_client)),
 ];
 
-/// The fields that a narrow terminal may lose, least important first, each with the `--sort` or
+/// The columns that a narrow terminal may lose, least important first, each with the `--sort` or
 /// `--by` value that needs it.
 const OPTIONAL: [(&str, &str); 11] = [
-    ("servers", ""),
-    ("server_ms_per_second", "time"),
-    ("data_bytes", ""),
-    ("bytes_per_second", "bytes"),
+    ("server", ""),
+    ("ms/s", "time"),
+    ("data", ""),
+    ("bytes/s", "bytes"),
     ("identity", "identity"),
     ("nodes", ""),
-    ("top_client", ""),
-    ("bytes_growth", "growth"),
+    ("busiest client", ""),
+    ("data growth", "growth"),
     ("session", "session"),
-    ("writes_per_second", "requests"),
+    ("writes/s", "requests"),
     ("address", "address"),
 ];
 
 enum View {
     Servers(Monitor),
-    /// With the optional fields.
-    Traffic(Query, &'static [Column], Vec<&'static str>),
+    /// With the headings of the optional columns.
+    Clients(Query, Vec<&'static str>),
+    Paths(Query, Vec<&'static str>),
 }
 
 impl View {
@@ -120,17 +140,16 @@ impl View {
         let optional = OPTIONAL
             .iter()
             .filter(|(_, value)| !needed.contains(value))
-            .map(|(field, _)| *field)
+            .map(|(heading, _)| *heading)
             .collect();
         match (arguments.get(0), arguments.get(1)) {
-            (Some("paths"), None) => Ok(View::Traffic(query("top_paths"), PATHS, optional)),
-            (Some("paths"), Some(path)) => Ok(View::Traffic(
+            (Some("paths"), None) => Ok(View::Paths(query("top_paths"), optional)),
+            (Some("paths"), Some(path)) => Ok(View::Paths(
                 query("top_paths").with_path(shell, path)?,
-                PATHS,
                 optional,
             )),
             (_, Some(word)) => misused(format!("unexpected argument '{word}'")),
-            (Some("clients"), None) => Ok(View::Traffic(query("top_clients"), CLIENTS, optional)),
+            (Some("clients"), None) => Ok(View::Clients(query("top_clients"), optional)),
             (_, None) => Ok(View::Servers(Monitor::default())),
         }
     }
@@ -142,46 +161,58 @@ impl View {
         shell: &Shell,
         is_screen: bool,
     ) -> Result<(String, Outcome), Failure> {
-        let (query, all, optional) = match self {
-            View::Servers(monitor) => {
-                return Ok((monitor.refresh(shell, is_screen).await?, Ok(())));
+        Ok(match self {
+            View::Servers(monitor) => (monitor.refresh(shell, is_screen).await?, Ok(())),
+            View::Clients(query, optional) => {
+                let result = query.send(shell).await?;
+                show_traffic(shell, result, CLIENTS, optional, is_screen)
             }
-            View::Traffic(query, all, optional) => (query, all, optional),
-        };
-        let result = query.send(shell).await?;
-        let columns = columns::fit(
-            &result,
-            all,
-            optional,
-            terminal::columns().unwrap_or(usize::MAX),
-        );
-        let hidden = all.len() - columns.len();
-        let footer = periods(&result)
-            + &if hidden > 0 {
-                format!("; {hidden} column(s) do not fit")
-            } else {
-                String::new()
-            };
-        if !is_screen {
-            columns::print(&shell.printer, &result, &columns);
-            shell.printer.err(&footer);
-            return Ok((String::new(), incident::finish(&shell.printer, &result)));
-        }
-        let mut lines = vec![
-            columns::table(shell.printer.colours, &result, &columns),
-            footer,
-        ];
-        lines.extend(incident::notes(&result));
-        Ok((lines.join("\n"), incident::check_complete(&result)))
+            View::Paths(query, optional) => {
+                let result = query.send(shell).await?;
+                show_traffic(shell, result, PATHS, optional, is_screen)
+            }
+        })
     }
 }
 
-fn periods(result: &Value) -> String {
+fn show_traffic<R>(
+    shell: &Shell,
+    result: QueryResult<R, TrafficSummary>,
+    all: &[Column<R>],
+    optional: &[&str],
+    is_screen: bool,
+) -> (String, Outcome) {
+    let width = terminal::columns().unwrap_or(usize::MAX);
+    let columns = columns::fit(&result.rows, all, optional, width);
+    let hidden = all.len() - columns.len();
+    let mut footer = periods(&result.summary);
+    if hidden > 0 {
+        footer += &format!("; {hidden} column(s) do not fit");
+    }
+
+    if !is_screen {
+        columns::print(&shell.printer, &result, &columns);
+        shell.printer.err(&footer);
+        return (
+            String::new(),
+            incident::finish(&shell.printer, &result.remarks),
+        );
+    }
+
+    let mut lines = vec![
+        columns::table(shell.printer.colours, &result.rows, &columns),
+        footer,
+    ];
+    lines.extend(incident::notes(&result.remarks));
+    (lines.join("\n"), incident::check_complete(&result.remarks))
+}
+
+fn periods(summary: &TrafficSummary) -> String {
     let rates = format!(
         "rates over the last {:.0} s",
-        result["window_seconds"].as_f64().unwrap_or(0.0)
+        summary.window_seconds.get().copied().unwrap_or(0.0)
     );
-    match result["growth_seconds"].as_u64() {
+    match summary.growth_seconds.get().copied() {
         Some(seconds @ ..120) => format!("{rates}, growth over the last {seconds} s"),
         Some(seconds) => format!("{rates}, growth over the last {} min", seconds / 60),
         None => rates,
@@ -206,7 +237,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         None
     };
     let Some(screen) = screen else {
-        let is_single = matches!(view, View::Traffic(..)) && !arguments.has("s");
+        let is_single = !matches!(view, View::Servers(_)) && !arguments.has("s");
         return repeat(shell, view, seconds, count.or(is_single.then_some(1)), None).await;
     };
     // The terminal must be restored before the shell exits.

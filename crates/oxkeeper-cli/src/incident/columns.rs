@@ -1,168 +1,118 @@
 //! The rows of an incident query as aligned text.
 
-use super::rows;
 use crate::output::{Fields, Output};
 use crate::printer::Printer;
 use crate::terminal::{Colour, Colours};
-use oxkeeper_export::time::time_text;
-use serde_json::Value;
+use oxkeeper_export::internal::QueryResult;
 
-/// A heading, the field that it shows, and how.
-pub(crate) type Column = (&'static str, &'static str, Format);
+/// One very long name must not push every other row off the screen, so a cell that is wider than
+/// this does not widen its column.
+const WIDTH_MAX: usize = 80;
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Format {
-    Text,
-    Time,
-    Number,
-    Millis,
-    Bytes,
-    Rate,
-    ByteRate,
-    Growth,
-    ByteGrowth,
+/// A column of a table with rows of type `R`.
+pub(crate) struct Column<R> {
+    pub heading: &'static str,
+    pub cell: fn(&R) -> String,
+    is_right_aligned: bool,
 }
 
-/// One line, with control characters escaped so that no name can drive the terminal or forge a row.
-pub(crate) fn text(value: &Value) -> String {
-    match value {
-        Value::Null => "-".into(),
-        Value::String(text) => text
-            .chars()
-            .map(|c| {
-                if c.is_control() {
-                    c.escape_default().to_string()
-                } else {
-                    c.into()
-                }
-            })
-            .collect(),
-        Value::Array(items) => items.iter().map(text).collect::<Vec<_>>().join(","),
-        other => other.to_string(),
-    }
-}
-
-fn bytes(count: f64) -> String {
-    let unit = (1..=4).rev().find(|unit| count >= 1024_f64.powi(*unit));
-    unit.map_or_else(
-        || format!("{count:.0} B"),
-        |unit| {
-            format!(
-                "{:.1} {}iB",
-                count / 1024_f64.powi(unit),
-                ['K', 'M', 'G', 'T'][unit as usize - 1]
-            )
-        },
-    )
-}
-
-pub(crate) fn cell(row: &Value, (_, field, format): Column) -> String {
-    let Some(number) = row[field].as_f64() else {
-        return text(&row[field]);
-    };
-    let estimate = if row["estimated"] == true && number != 0.0 {
-        "~"
-    } else {
-        ""
-    };
-    let sign = if number > 0.0 {
-        "+"
-    } else if number < 0.0 {
-        "-"
-    } else {
-        ""
-    };
-    match format {
-        Format::Text | Format::Number => text(&row[field]),
-        Format::Time => time_text(number as i64),
-        Format::Millis if number < 1000.0 => format!("{number} ms"),
-        Format::Millis => format!("{:.1} s", number / 1000.0),
-        Format::Bytes => bytes(number),
-        Format::Rate if number < 10.0 => format!("{estimate}{number:.1}"),
-        Format::Rate => format!("{estimate}{number:.0}"),
-        Format::ByteRate => format!("{estimate}{}", bytes(number)),
-        Format::Growth => format!("{estimate}{sign}{}", number.abs()),
-        Format::ByteGrowth => format!("{estimate}{sign}{}", bytes(number.abs())),
-    }
-}
-
-pub(crate) fn table(colours: Colours, result: &Value, columns: &[Column]) -> String {
-    let mut lines = vec![Vec::from_iter(
-        columns.iter().map(|(heading, ..)| (*heading).to_owned()),
-    )];
-    lines.extend(
-        rows(result)
-            .iter()
-            .map(|row| columns.iter().map(|column| cell(row, *column)).collect()),
-    );
-    // One very long name must not push every other row off the screen.
-    let width = |at: usize| {
-        lines
-            .iter()
-            .map(|line| line[at].chars().count())
-            .filter(|width| *width <= 80)
-            .max()
-            .unwrap_or(0)
-    };
-    let widths = Vec::from_iter((0..columns.len()).map(width));
-    let join = |(at, line): (usize, &Vec<String>)| {
-        let cells =
-            line.iter().zip(&widths).zip(columns).map(
-                |((cell, width), (.., format))| match format {
-                    Format::Text | Format::Time => format!("{cell:width$}"),
-                    _ => format!("{cell:>width$}"),
-                },
-            );
-        let line = cells.collect::<Vec<_>>().join("  ");
-        if at == 0 {
-            colours.paint(Colour::Cyan, line.trim_end())
-        } else {
-            line.trim_end().to_owned()
+impl<R> Column<R> {
+    pub(crate) const fn left(heading: &'static str, cell: fn(&R) -> String) -> Column<R> {
+        Column {
+            heading,
+            cell,
+            is_right_aligned: false,
         }
-    };
-    lines
-        .iter()
-        .enumerate()
-        .map(join)
-        .collect::<Vec<_>>()
-        .join("\n")
+    }
+
+    pub(crate) const fn right(heading: &'static str, cell: fn(&R) -> String) -> Column<R> {
+        Column {
+            heading,
+            cell,
+            is_right_aligned: true,
+        }
+    }
+
+    /// The heading and then each row's cell, padded to one width.
+    fn aligned(&self, rows: &[R]) -> Vec<String> {
+        let mut cells = vec![self.heading.to_owned()];
+        cells.extend(rows.iter().map(self.cell));
+
+        let widths = cells.iter().map(|cell| cell.chars().count());
+        let width = widths
+            .filter(|width| *width <= WIDTH_MAX)
+            .max()
+            .unwrap_or(0);
+
+        let pad = |cell| {
+            if self.is_right_aligned {
+                format!("{cell:>width$}")
+            } else {
+                format!("{cell:width$}")
+            }
+        };
+        cells.iter().map(pad).collect()
+    }
 }
 
-/// Drops the columns of the `optional` fields, in that order, until the rows fit in `width`.
-pub(crate) fn fit(
-    result: &Value,
-    columns: &[Column],
+// Deriving it would require `R: Clone`.
+impl<R> Clone for Column<R> {
+    fn clone(&self) -> Column<R> {
+        Column { ..*self }
+    }
+}
+
+pub(crate) fn table<R>(colours: Colours, rows: &[R], columns: &[Column<R>]) -> String {
+    let columns = Vec::from_iter(columns.iter().map(|column| column.aligned(rows)));
+    let line = |at: usize| {
+        let cells = Vec::from_iter(columns.iter().map(|cells| cells[at].as_str()));
+        cells.join("  ").trim_end().to_owned()
+    };
+
+    let mut lines = vec![colours.paint(Colour::Cyan, &line(0))];
+    lines.extend((1..=rows.len()).map(line));
+    lines.join("\n")
+}
+
+/// Drops the columns with the `optional` headings, in that order, until the rows fit in `width`.
+pub(crate) fn fit<R>(
+    rows: &[R],
+    columns: &[Column<R>],
     optional: &[&str],
     width: usize,
-) -> Vec<Column> {
+) -> Vec<Column<R>> {
     let mut columns = columns.to_vec();
-    for field in optional {
-        if table(Colours::default(), result, &columns)
-            .lines()
-            .all(|line| line.chars().count() <= width)
-        {
+    for heading in optional {
+        let table = table(Colours::default(), rows, &columns);
+        if table.lines().all(|line| line.chars().count() <= width) {
             break;
         }
-        columns.retain(|(_, shown, _)| shown != field);
+        columns.retain(|column| column.heading != *heading);
     }
+
     columns
 }
 
 /// JSON has all fields of a row, with their raw values.
-pub(crate) fn print(printer: &Printer, result: &Value, columns: &[Column]) {
+pub(crate) fn print<R, S>(printer: &Printer, result: &QueryResult<R, S>, columns: &[Column<R>]) {
     let cells = |row| {
         columns.iter().fold(Fields::new(), |fields, column| {
-            fields.with(column.0, cell(row, *column))
+            fields.with(column.heading, (column.cell)(row))
         })
     };
+
     match printer.output() {
-        Output::Simple => printer.out(&table(printer.colours, result, columns)),
-        Output::Json => rows(result)
-            .iter()
-            .for_each(|row| printer.row("", || Fields::of_object(row))),
-        Output::Table => rows(result)
-            .iter()
-            .for_each(|row| printer.row("", || cells(row))),
+        Output::Simple => printer.out(&table(printer.colours, &result.rows, columns)),
+        Output::Json => {
+            for row in &result.raw_rows {
+                printer.row("", || Fields::of_object(row));
+            }
+        }
+        Output::Table => {
+            for row in &result.rows {
+                printer.row("", || cells(row));
+            }
+        }
     }
     printer.end_answer();
 }
@@ -170,22 +120,35 @@ pub(crate) fn print(printer: &Printer, result: &Value, columns: &[Column]) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::incident::cell;
+    use oxkeeper_export::internal::{PathRow, decode};
     use serde_json::json;
 
     #[test]
     fn estimates_are_marked_and_names_stay_on_their_line() {
-        let result = json!({ "rows": [
-            { "name": "a\n\u{1b}[2J", "rate": 1234.5, "growth": -2048, "estimated": true },
-            { "name": null, "rate": 0.5, "growth": 0 },
-        ] });
-        let columns = [
-            ("name", "name", Format::Text),
-            ("rate", "rate", Format::Rate),
-            ("growth", "growth", Format::ByteGrowth),
+        let rows = [
+            json!({
+                "path": "a\n\u{1b}[2J",
+                "reads_per_second": 1234.5,
+                "bytes_growth": -2048,
+                "estimated": true,
+            }),
+            json!({ "path": null, "reads_per_second": 0.5, "bytes_growth": 0 }),
+        ]
+        .map(|row| decode(&row));
+        let columns: [Column<PathRow>; 3] = [
+            Column::left("name", |row| cell::text(&row.path)),
+            Column::right("rate", |row| {
+                cell::rate(&row.rates.reads_per_second, &row.rates)
+            }),
+            Column::right("growth", |row| {
+                cell::byte_growth(&row.bytes_growth, &row.rates)
+            }),
         ];
+
         let expected = "name           rate     growth\n\
                         a\\n\\u{1b}[2J  ~1234  ~-2.0 KiB\n\
                         -               0.5        0 B";
-        assert_eq!(table(Colours::default(), &result, &columns), expected);
+        assert_eq!(table(Colours::default(), &rows, &columns), expected);
     }
 }

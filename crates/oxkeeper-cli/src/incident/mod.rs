@@ -1,6 +1,7 @@
 //! Sends incident queries to the server, which answers for the whole ensemble, and prints their
 //! results.
 
+pub(crate) mod cell;
 pub(crate) mod changes;
 pub(crate) mod columns;
 
@@ -11,6 +12,9 @@ use crate::printer::Printer;
 use crate::shell::{Shell, parse};
 use crate::signals::Signals;
 use oxkeeper_client::{Builder, Client, ClientError, OpCode, SessionState, call};
+use oxkeeper_export::internal::{
+    Field, PendingScan, QueryResult, Rejection, Remarks, ScanProgress, StatusRow, decode,
+};
 use oxkeeper_export::time::{Since, time_text};
 use oxkeeper_proto::extension::command::IncidentQuery;
 use serde_json::Value;
@@ -74,13 +78,17 @@ impl Query {
         )
     }
 
-    pub(crate) async fn send(&self, shell: &Shell) -> Result<Value, Failure> {
+    /// `T` is the [`QueryResult`] of this command.
+    pub(crate) async fn send<T: From<Value>>(&self, shell: &Shell) -> Result<T, Failure> {
         checked(self.exchange(shell.client()).await?)
     }
 
     /// For `events` and `status`, which must not wait for a quorum. Older servers need the shell's
     /// session.
-    pub(crate) async fn send_without_session(&self, shell: &Shell) -> Result<Value, Failure> {
+    pub(crate) async fn send_without_session<T: From<Value>>(
+        &self,
+        shell: &Shell,
+    ) -> Result<T, Failure> {
         let client = shell.connect_without_session()?;
         let result = timeout(SESSIONLESS_TIMEOUT, self.exchange(&client)).await;
         let is_refused = client.current_state() == SessionState::AuthFailed;
@@ -114,7 +122,7 @@ impl Query {
     }
 
     /// Sends a query that starts a scan of the logs, and waits for its result.
-    pub(crate) async fn scan(&self, shell: &Shell) -> Result<Value, Failure> {
+    pub(crate) async fn scan<T: From<Value>>(&self, shell: &Shell) -> Result<T, Failure> {
         // A follower may lag. If this fails for lack of a leader, the result says so.
         let _ = shell.client().sync("/").await;
         let mut signals = Signals::catch()?;
@@ -124,27 +132,37 @@ impl Query {
             let poll = scan
                 .as_ref()
                 .map(|id| Query::new(self.name).with("scan", id));
-            let result = tokio::select! {
+            let result: Value = tokio::select! {
                 result = poll.as_ref().unwrap_or(self).send(shell) => result?,
                 signal = signals.next() => {
                     if let Some(poll) = poll {
-                        let _ = timeout(CANCEL_TIMEOUT, poll.with("cancel", true).send(shell)).await;
+                        let cancel = poll.with("cancel", true);
+                        let _ = timeout(CANCEL_TIMEOUT, cancel.send::<Value>(shell)).await;
                     }
                     return Err(Failure::signalled(signal, "cancelled"));
                 }
             };
-            let Some(id) = result["scan"].as_str() else {
-                return Ok(result);
+
+            let pending: PendingScan = decode(&result);
+            let Some(id) = pending.scan.get() else {
+                return Ok(result.into());
             };
-            let count = |name: &str| result["progress"][name].as_u64().unwrap_or(0);
-            progress.show_scan(count("transactions"), count("bytes"), count("total_bytes"));
+
+            let unknown = ScanProgress::default();
+            let read = pending.progress.get().unwrap_or(&unknown);
+            let count = |field: &Field<u64>| field.get().copied().unwrap_or(0);
+            progress.show_scan(
+                count(&read.transactions),
+                count(&read.bytes),
+                count(&read.total_bytes),
+            );
             scan = Some(id.to_owned());
         }
     }
 }
 
 /// The rows of `status` for all members, if `server` reports them. It needs no quorum.
-pub async fn member_rows(builder: Builder, server: &str) -> Option<Vec<Value>> {
+pub async fn member_rows(builder: Builder, server: &str) -> Option<Vec<StatusRow>> {
     let (session, password) = IncidentQuery::SESSIONLESS;
     let client = builder
         .resume(session, password)
@@ -154,32 +172,31 @@ pub async fn member_rows(builder: Builder, server: &str) -> Option<Vec<Value>> {
     let result = timeout(SESSIONLESS_TIMEOUT, Query::new("status").exchange(&client)).await;
     client.abandon();
 
-    result.ok()?.ok()?["rows"].as_array().cloned()
+    let status: QueryResult<StatusRow> = checked(result.ok()?.ok()?).ok()?;
+    Some(status.rows)
 }
 
-fn checked(result: Value) -> Result<Value, Failure> {
-    if result["error"].is_null() {
-        Ok(result)
+fn checked<T: From<Value>>(result: Value) -> Result<T, Failure> {
+    let Rejection { error } = decode(&result);
+    if error.is_null() {
+        Ok(result.into())
     } else {
-        Err(Failure::new(columns::text(&result["error"])))
+        Err(Failure::new(cell::text(&error)))
     }
 }
 
-pub(crate) fn rows(result: &Value) -> &[Value] {
-    result["rows"].as_array().map_or(&[], Vec::as_slice)
-}
-
 /// One line each.
-pub(crate) fn notes(result: &Value) -> impl Iterator<Item = String> {
-    result["notes"]
-        .as_array()
+pub(crate) fn notes(remarks: &Remarks) -> impl Iterator<Item = String> {
+    remarks
+        .notes
+        .get()
         .into_iter()
         .flatten()
-        .map(|note| format!("note: {}", columns::text(note)))
+        .map(|note| format!("note: {}", cell::text(note)))
 }
 
-pub(crate) fn check_complete(result: &Value) -> Outcome {
-    match result["partial"] == true {
+pub(crate) fn check_complete(remarks: &Remarks) -> Outcome {
+    match remarks.partial.is_true() {
         true => Err(Failure {
             message: "this answer is partial; see the notes above".into(),
             exit_code: EXIT_PARTIAL,
@@ -189,8 +206,8 @@ pub(crate) fn check_complete(result: &Value) -> Outcome {
 }
 
 /// Prints the notes below the rows.
-pub(crate) fn finish(printer: &Printer, result: &Value) -> Outcome {
+pub(crate) fn finish(printer: &Printer, remarks: &Remarks) -> Outcome {
     printer.end_answer();
-    notes(result).for_each(|note| printer.err(&note));
-    check_complete(result)
+    notes(remarks).for_each(|note| printer.err(&note));
+    check_complete(remarks)
 }

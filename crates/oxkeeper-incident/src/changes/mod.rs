@@ -20,12 +20,15 @@ use crate::time::{Since, time_text};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use files::Break;
 use oxkeeper_export::entry::{Entry, Kind, below};
+use oxkeeper_export::internal::{
+    ChangeRow, ChangesSummary, Field, NodeValue, Remarks, encode_result,
+};
 use oxkeeper_export::json::{Writer, acl_text};
 use oxkeeper_proto::txn::{TxnEntry, TxnHeader};
 use oxkeeper_types::{Acl, Owner, Perms, SessionId, Stat, Zxid, path};
 use replay::{Data, Node, Nodes, Operation, ancestors, for_each_change, parent};
 use select::Selected;
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet, HashSet, VecDeque};
 
 pub const LIMIT_DEFAULT: usize = 100;
@@ -78,7 +81,7 @@ impl Access for FullAccess {
 
 #[derive(Default)]
 pub struct Changes {
-    rows: VecDeque<(TxnHeader, Value)>,
+    rows: VecDeque<(TxnHeader, ChangeRow)>,
     /// The oldest transaction that could have been reported, with its time.
     from: Option<(Zxid, i64)>,
     undo_siblings: Option<String>,
@@ -105,20 +108,20 @@ impl Changes {
     }
 
     pub fn into_json(self, clients: &Clients) -> Value {
-        let identify = |(header, mut row): (TxnHeader, Value)| {
+        let identify = |(header, mut row): (TxnHeader, ChangeRow)| {
             let client = clients.at(header.session.0, header.zxid);
-            row["address"] = client.map(|client| client.address.as_str()).into();
-            row["identity"] = client.and_then(|client| client.identity.as_deref()).into();
+            row.address = client.map(|client| client.address.as_str()).into();
+            row.identity = client.and_then(|client| client.identity.as_deref()).into();
             row
         };
-        json!({
-            "rows": self.rows.into_iter().map(identify).collect::<Value>(),
-            "from_zxid": self.from.map(|(zxid, _)| zxid.to_string()),
-            "from_ms": self.from.map(|(_, time)| time),
-            "undo_siblings": self.undo_siblings,
-            "notes": self.notes,
-            "partial": self.is_partial,
-        })
+        let summary = ChangesSummary {
+            from_zxid: self.from.map(|(zxid, _)| zxid.to_string()).into(),
+            from_ms: self.from.map(|(_, time)| time).into(),
+            undo_siblings: self.undo_siblings.into(),
+        };
+
+        let result = encode_result(self.rows.into_iter().map(identify), summary);
+        Remarks::new(self.notes, self.is_partial).attach(result)
     }
 }
 
@@ -278,9 +281,9 @@ fn describe(
             );
             // An undo restores the state before the whole multi.
             if !changed.insert(change.path.as_str()) {
-                row["undo"] = Value::Null;
+                row.undo = Field::Absent;
             }
-            if !row["undo"].is_null() {
+            if !row.undo.is_null() {
                 let siblings = change.siblings_since.filter(|_| path != top);
                 changes.undo_siblings =
                     siblings.map(|since| recover_command("-R ", parent(path), since));
@@ -301,16 +304,13 @@ fn row(
     change: &Selected,
     (old, new): (Option<&Node>, Option<&Node>),
     access: &dyn Access,
-) -> Value {
-    let value = |node: Option<&Node>| {
-        match operation {
-        // The new ACL may have shut the reader out.
-        Operation::SetAcl => node
-            .filter(|node| access.allows(&node.acl, Perms::READ) || access.allows(&node.acl, Perms::ADMIN))
-            .map(|node| json!({ "acl": Vec::from_iter(access.listed_acl(&node.acl).iter().map(acl_text)) })),
-        _ => node?.data.as_ref().map(data_json),
-    }
+) -> ChangeRow {
+    let value = |node: Option<&Node>| match operation {
+        Operation::SetAcl => acl_value(node?, access),
+        _ => node?.data.as_ref().map(data_value),
     };
+    let session = Some(header.session).filter(|session| *session != SessionId::NONE);
+
     let is_persistent = old.is_some_and(|old| match old.owner {
         Owner::Session(_) => false,
         // It would be deleted again.
@@ -329,19 +329,31 @@ fn row(
             change.subtree_since.unwrap_or(header.zxid),
         )
     });
-    json!({
-        "time_ms": header.time,
-        "zxid": header.zxid.to_string(),
-        "operation": operation.name(),
-        "path": change.path,
-        "session": Some(header.session).filter(|session| *session != SessionId::NONE).map(|session| session.to_string()),
-        "old": value(old),
-        "new": value(new),
-        "undo": undo,
+
+    ChangeRow {
+        time_ms: header.time.into(),
+        zxid: header.zxid.to_string().into(),
+        operation: operation.name().into(),
+        path: change.path.as_str().into(),
+        session: session.map(|session| session.to_string()).into(),
+        old: value(old).into(),
+        new: value(new).into(),
+        undo: undo.into(),
+        ..ChangeRow::default()
+    }
+}
+
+/// `None` if the ACL shuts the reader out, as a new one may.
+fn acl_value(node: &Node, access: &dyn Access) -> Option<NodeValue> {
+    let is_visible =
+        access.allows(&node.acl, Perms::READ) || access.allows(&node.acl, Perms::ADMIN);
+    is_visible.then(|| NodeValue {
+        acl: Vec::from_iter(access.listed_acl(&node.acl).iter().map(acl_text)).into(),
+        ..NodeValue::default()
     })
 }
 
-fn data_json(Data { start, length }: &Data) -> Value {
+fn data_value(Data { start, length }: &Data) -> NodeValue {
     let is_truncated = start.len() < *length;
     let text = match std::str::from_utf8(start) {
         // The cut may have split a character.
@@ -350,12 +362,17 @@ fn data_json(Data { start, length }: &Data) -> Value {
         }
         text => text,
     };
+
+    let mut value = NodeValue {
+        bytes: (*length).into(),
+        truncated: is_truncated.into(),
+        ..NodeValue::default()
+    };
     match text {
-        Ok(text) => json!({ "text": text, "bytes": length, "truncated": is_truncated }),
-        Err(_) => {
-            json!({ "base64": BASE64_STANDARD.encode(start), "bytes": length, "truncated": is_truncated })
-        }
+        Ok(text) => value.text = text.into(),
+        Err(_) => value.base64 = BASE64_STANDARD.encode(start).into(),
     }
+    value
 }
 
 /// Loads the newest readable snapshot from `base` on that was complete before `zxid`, or else the

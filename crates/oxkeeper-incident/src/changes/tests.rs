@@ -7,6 +7,7 @@ use oxkeeper_storage::snapshot::{SnapshotOptions, write_snapshot};
 use oxkeeper_storage::{Dirs, RealDisk};
 use oxkeeper_tree::{Tree, TreeOptions};
 use oxkeeper_types::{Id, OpCode, acl};
+use serde_json::json;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 

@@ -10,6 +10,7 @@ use super::{Error, ErrorKind, Notes, Result, Service};
 use crate::shared::incidents::Caller;
 use crate::util::lock::lock;
 use crate::util::random;
+use oxkeeper_export::internal::{ExportSummary, PendingScan, ScanProgress, encode_empty};
 use oxkeeper_incident::changes::{
     self, Access, Changes, Files, LIMIT_DEFAULT, LIMIT_MAX, Progress, Request,
 };
@@ -22,7 +23,7 @@ use oxkeeper_machine::sync::{Arc, Condvar, Mutex, PoisonError};
 use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_replica::{Options, auth};
 use oxkeeper_types::{Acl, Id, Perms, Zxid};
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::collections::BTreeMap;
 
 const SCANS_MAX: usize = 4;
@@ -151,12 +152,8 @@ impl Service {
                 texts: export.notes,
                 is_partial: export.is_partial,
             };
-            // The macro would copy the document.
-            let mut fields = json!({ "rows": [] });
-            fields["export"] = String::from_utf8(export.document)
-                .expect("JSON is UTF-8")
-                .into();
-            Ok((fields, notes))
+            let document = String::from_utf8(export.document).expect("JSON is UTF-8");
+            Ok((ExportSummary::encode_result(document), notes))
         };
         self.start_scan(caller, parameters, notes, read, |_, response| response)
     }
@@ -335,7 +332,7 @@ impl Service {
             Relaxed,
         );
         if is_cancelled {
-            return Ok(json!({ "rows": [] }));
+            return Ok(encode_empty(()));
         }
         let mut result = lock(&scan.result);
         if result.is_none() {
@@ -345,16 +342,15 @@ impl Service {
                 .unwrap_or_else(PoisonError::into_inner);
         }
         let Some(result) = result.take() else {
-            let Progress {
-                transactions,
-                bytes,
-                total_bytes,
-            } = &*scan.progress;
-            let [transactions, bytes, total_bytes] =
-                [transactions, bytes, total_bytes].map(|value| value.load(Relaxed));
-            let progress =
-                json!({ "transactions": transactions, "bytes": bytes, "total_bytes": total_bytes });
-            return Ok(json!({ "rows": [], "scan": id, "progress": progress }));
+            let progress = ScanProgress {
+                transactions: scan.progress.transactions.load(Relaxed).into(),
+                bytes: scan.progress.bytes.load(Relaxed).into(),
+                total_bytes: scan.progress.total_bytes.load(Relaxed).into(),
+            };
+            return Ok(encode_empty(PendingScan {
+                scan: id.into(),
+                progress: progress.into(),
+            }));
         };
         lock(&self.scans.0).remove(id);
         let (fields, own) = result?;

@@ -6,9 +6,10 @@ use super::timeline::{Journals, merge};
 use super::{Error, ErrorKind, Notes, Result, Service};
 use crate::observability::journal::Event;
 use crate::shared::incidents::Caller;
+use oxkeeper_export::internal::{EventRow, encode, encode_result};
 use oxkeeper_incident::records::RecordFile;
 use oxkeeper_incident::time::{Since, time_text};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 impl Service {
     pub(super) fn events(
@@ -85,15 +86,14 @@ fn report(journals: &Journals, since: Option<i64>, limit: usize, notes: &mut Not
     } else if let Some(since) = since.filter(|_| rows.is_empty()) {
         notes.add(format!("no event was recorded since {}", time_text(since)));
     }
-    let row = |(server, event): &(i64, Event)| {
-        let Event {
-            time_ms,
-            kind,
-            duration_ms,
-            text,
-            ..
-        } = event;
-        json!({ "time_ms": time_ms, "server": server, "kind": kind, "duration_ms": duration_ms, "text": text })
-    };
-    json!({ "rows": rows[rows.len().saturating_sub(limit)..].iter().map(row).collect::<Value>() })
+
+    let newest = &rows[rows.len().saturating_sub(limit)..];
+    let rows = newest.iter().map(|(server, event)| EventRow {
+        time_ms: event.time_ms.into(),
+        server: (*server).into(),
+        kind: encode(event.kind).as_str().into(),
+        duration_ms: event.duration_ms.into(),
+        text: event.text.as_str().into(),
+    });
+    encode_result(rows, ())
 }

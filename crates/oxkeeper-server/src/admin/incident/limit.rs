@@ -11,11 +11,12 @@ use crate::shared::limits::{DURATION_MAX, Entry, LIMITS_MAX, Target};
 use crate::util::clock::Clock;
 use crate::util::lock::lock;
 use ipnet::IpNet;
+use oxkeeper_export::internal::{LimitRow, encode_result};
 use oxkeeper_incident::time::{parse_duration, parse_hex};
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
 use oxkeeper_types::SessionId;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
@@ -198,28 +199,21 @@ impl Service {
         connections: &BTreeMap<Target, usize>,
         is_shown: impl Fn(&Entry) -> bool,
     ) -> Value {
-        let row = |Entry {
-                       target,
-                       rate,
-                       by,
-                       remaining_ms,
-                       ..
-                   }: Entry| {
-            json!({
-                "kind": target.kind(),
-                "target": target.to_string(),
-                "blocked": rate == 0,
-                "rate": (rate > 0).then_some(rate),
-                "remaining_ms": remaining_ms,
-                "connections": connections.get(&target).unwrap_or(&0),
-                "by": by,
-            })
+        let row = |entry: Entry| LimitRow {
+            kind: entry.target.kind().into(),
+            target: entry.target.to_string().into(),
+            blocked: (entry.rate == 0).into(),
+            rate: (entry.rate > 0).then_some(entry.rate).into(),
+            remaining_ms: entry.remaining_ms.into(),
+            connections: connections.get(&entry.target).copied().unwrap_or(0).into(),
+            by: entry.by.into(),
         };
+
         let entries = self
             .limit_entries()
             .into_iter()
             .filter(|entry| entry.remaining_ms > 0 && is_shown(entry));
-        json!({ "rows": entries.map(row).collect::<Value>() })
+        encode_result(entries.map(row), ())
     }
 
     pub(super) fn limits(

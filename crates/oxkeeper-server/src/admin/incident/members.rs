@@ -75,7 +75,7 @@ impl Service {
             Query::Dirs => word(FourLetterWord::Dirs),
             Query::Console => self.console_url().unwrap_or_default().into(),
             Query::Events => json!(self.journal().events()),
-            Query::Status => self.local_status(),
+            Query::Status => json!(self.local_status()),
             Query::Traffic { growth } => json!(self.local_traffic(growth.as_ref())),
             Query::Connections { sessions } => json!(self.local_connections(sessions.as_ref())),
             Query::Clients { sessions } => json!(self.local_clients(sessions)),

@@ -32,6 +32,7 @@ use crate::shared::incidents::{
     Caller, QueryService, has_all_permissions, identity_text, reads_everything,
 };
 use crate::shared::server_state::ServerState;
+use oxkeeper_export::internal::{Rejection, Remarks, encode};
 use oxkeeper_machine::sync::{Arc, Mutex, RwLockReadGuard, Weak};
 use oxkeeper_replica::output::Mode;
 use oxkeeper_replica::{State, auth};
@@ -39,7 +40,7 @@ use oxkeeper_storage::Disk;
 use oxkeeper_tree::{Node, Tree};
 use oxkeeper_types::{Perms, SessionId, Zxid};
 use parameters::Parameters;
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::sync::OnceLock;
 
 /// The items that a command visits per acquisition of the read lock.
@@ -77,10 +78,8 @@ impl Notes {
     }
 
     /// `fields` must be an object.
-    fn attach(self, mut fields: Value) -> Value {
-        fields["notes"] = self.texts.into();
-        fields["partial"] = self.is_partial.into();
-        fields
+    fn attach(self, fields: Value) -> Value {
+        Remarks::new(self.texts, self.is_partial).attach(fields)
     }
 }
 
@@ -329,7 +328,7 @@ pub(crate) fn works_without_quorum(name: &str) -> bool {
 
 fn to_bytes(result: Result) -> Vec<u8> {
     result
-        .unwrap_or_else(|Error(_, text)| json!({ "error": text }))
+        .unwrap_or_else(|Error(_, text)| encode(Rejection { error: text.into() }))
         .to_string()
         .into_bytes()
 }

@@ -8,10 +8,10 @@ use super::parameters::Parameters;
 use super::{Error, ErrorKind, Notes, Result, Service};
 use crate::observability::journal::shorten;
 use crate::shared::incidents::Caller;
+use oxkeeper_export::internal::{OwnerRow, encode_empty, encode_result};
 use oxkeeper_replica::auth;
 use oxkeeper_tree::{Tree, ViewNode};
 use oxkeeper_types::{Perms, Stat, path};
-use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
 const DATA_BYTES_MAX: usize = 200;
@@ -307,7 +307,7 @@ impl Service {
             notes.add(format!(
                 "no session holds {top}: it is not ephemeral, and has no ephemeral children"
             ));
-            return Ok(json!({ "rows": [] }));
+            return Ok(encode_empty(()));
         }
         if rows
             .iter()
@@ -332,26 +332,24 @@ impl Service {
             );
         }
         let sessions = self.gather(Some(owners().filter(|owner| *owner != 0).collect()), notes);
-        let rows = rows.iter().map(
-            |(
-                state,
-                Contender {
-                    path, stat, data, ..
-                },
-            )| {
-                let session = sessions
-                    .get(&stat.ephemeral_owner)
-                    .map(|session| session.to_json(stat.ephemeral_owner));
-                let session = session.unwrap_or_default();
-                let mut row =
-                    json!({ "state": state, "path": path, "created_ms": stat.ctime, "data": data });
-                ["session", "server", "address", "identity"]
-                    .into_iter()
-                    .for_each(|key| row[key] = session[key].clone());
-                row
-            },
-        );
-        Ok(json!({ "rows": rows.collect::<Value>() }))
+        let rows = rows.into_iter().map(|(state, node)| {
+            let owner = node.stat.ephemeral_owner;
+            let client = sessions
+                .get(&owner)
+                .map(|session| session.to_row(owner))
+                .unwrap_or_default();
+            OwnerRow {
+                state: state.into(),
+                path: node.path.into(),
+                created_ms: node.stat.ctime.into(),
+                data: node.data.into(),
+                session: client.session,
+                server: client.server,
+                address: client.address,
+                identity: client.identity,
+            }
+        });
+        Ok(encode_result(rows, ()))
     }
 }
 

@@ -9,6 +9,7 @@ use crate::observability::journal::Kind;
 use crate::shared::incidents::{Caller, address_text};
 use crate::util::clock::Clock;
 use crate::util::lock::lock;
+use oxkeeper_export::internal::{SessionRow, SessionsSummary, encode_result};
 use oxkeeper_incident::records::ClientRecord;
 use oxkeeper_incident::time::parse_hex;
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
@@ -17,7 +18,7 @@ use oxkeeper_replica::Event;
 use oxkeeper_tree::{ListCursor, Tree, View, ViewNode};
 use oxkeeper_types::{Perms, ServerId, SessionId};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -81,20 +82,24 @@ impl Session {
         self.connection.as_ref().map(|(_, open)| open)
     }
 
-    pub(crate) fn to_json(&self, id: i64) -> Value {
+    pub(crate) fn to_row(&self, id: i64) -> SessionRow {
         let open = self.open();
-        json!({
-            "session": SessionId(id).to_string(),
-            "server": self.connection.as_ref().map(|(server, _)| server),
-            "address": self.address(),
-            "identity": self.identity(),
-            "connected_ms": open.and_then(|open| open.connected_ms),
-            "timeout_ms": open.map(|open| open.timeout_ms).or(self.global_timeout_ms),
-            "ephemerals": self.ephemerals,
-            "watches": open.and_then(|open| open.watches),
-            "received": open.and_then(|open| open.received),
-            "sent": open.and_then(|open| open.sent),
-        })
+        SessionRow {
+            session: SessionId(id).to_string().into(),
+            server: self.connection.as_ref().map(|(server, _)| *server).into(),
+            address: self.address().into(),
+            identity: self.identity().into(),
+            connected_ms: open.and_then(|open| open.connected_ms).into(),
+            timeout_ms: open
+                .map(|open| open.timeout_ms)
+                .or(self.global_timeout_ms)
+                .into(),
+            ephemerals: self.ephemerals.into(),
+            watches: open.and_then(|open| open.watches).into(),
+            received: open.and_then(|open| open.received).into(),
+            sent: open.and_then(|open| open.sent).into(),
+            ..SessionRow::default()
+        }
     }
 }
 
@@ -249,13 +254,16 @@ impl Service {
         });
         // Sessions may have ended since the previous page.
         let offset = offset.min(sessions.len().saturating_sub(1) / limit * limit);
-        let rows: Value = sessions
+        let rows = sessions
             .iter()
             .skip(offset)
             .take(limit)
-            .map(|(id, session)| session.to_json(*id))
-            .collect();
-        Ok(json!({ "rows": rows, "total": sessions.len(), "offset": offset }))
+            .map(|(id, session)| session.to_row(*id));
+        let summary = SessionsSummary {
+            total: sessions.len().into(),
+            offset: offset.into(),
+        };
+        Ok(encode_result(rows, summary))
     }
 
     fn open_session(&self, id: SessionId, notes: &mut Notes) -> Result<Session> {
@@ -296,7 +304,7 @@ impl Service {
                         .then_some(path),
                 )
             });
-            json!(shown)
+            Vec::from_iter(shown).into()
         };
         let ephemerals = self
             .state()
@@ -304,15 +312,15 @@ impl Service {
             .ephemerals_of(id)
             .take(PATHS_MAX)
             .collect();
-        let mut row = session.to_json(id.0);
-        row["ephemeral_paths"] = visible(ephemerals);
-        row["watched_paths"] = visible(
+        let mut row = session.to_row(id.0);
+        row.ephemeral_paths = visible(ephemerals);
+        row.watched_paths = visible(
             session
                 .open()
                 .map(|open| open.watched_paths.clone())
                 .unwrap_or_default(),
         );
-        json!({ "rows": [row] })
+        encode_result([row], ())
     }
 
     pub(super) fn session(

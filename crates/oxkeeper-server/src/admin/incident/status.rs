@@ -8,40 +8,48 @@ use crate::admin::text::mode_name;
 use crate::shared::incidents::Caller;
 use crate::shared::server_state::NotServing;
 use crate::util::lock::lock;
+use oxkeeper_export::internal::{StatusRow, encode, encode_result};
 use oxkeeper_replica::output::Mode;
 use oxkeeper_types::ServerId;
 use oxkeeper_types::history::text::describe;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 impl Service {
-    pub(super) fn local_status(&self) -> Value {
+    pub(super) fn local_status(&self) -> StatusRow {
         let status = self.reporter.status();
         let member = lock(&self.server().history.member.status).clone();
+        let is_chosen = member.as_ref().is_some_and(|member| member.is_chosen);
+
         let problem = match self.server().admission() {
-            _ if member.as_ref().is_some_and(|member| member.is_chosen) => Some(
-                "has no leader, and a pending `resolve --keep` that may replace the others' data"
-                    .to_owned(),
+            _ if is_chosen => Some(
+                "has no leader, and a pending `resolve --keep` that may replace the others' data",
             ),
-            Ok(()) if status.mode == Mode::ReadOnly => {
-                Some("has no quorum, and serves only reads".to_owned())
-            }
+            Ok(()) if status.mode == Mode::ReadOnly => Some("has no quorum, and serves only reads"),
             Ok(()) | Err(NotServing::DedicatedLeader) => None,
-            Err(NotServing::NoLeader) => Some("is running, but has no leader".to_owned()),
-            Err(why) => Some(why.to_string().replacen("this server ", "", 1).replacen(
-                "this server's",
-                "is excluded: its",
-                1,
-            )),
+            Err(NotServing::NoLeader) => Some("is running, but has no leader"),
+            Err(NotServing::Stopping) => Some("is shutting down"),
+            Err(NotServing::NoLease) => {
+                Some("is not serving clients until it hears from a quorum again")
+            }
+            Err(NotServing::OtherHistory) => Some(
+                "is excluded: its data belongs to another history than its peers'; see its log",
+            ),
+            Err(NotServing::DigestMismatch) => {
+                Some("is not serving clients until a quorum has confirmed its digest")
+            }
         };
-        json!({
-            "mode": mode_name(status.mode),
-            "zxid": status.zxid.to_string(),
-            "problem": problem,
-            // Admission does not update it for each write.
-            "history": member.filter(|member| !member.is_serving).as_ref().map(describe),
-            "warning": self.reporter.warning(),
-            "enforce_quota": self.server().options.enforce_quota,
-        })
+
+        // A serving member's history is out of date: admission does not update it for each write.
+        let history = member.filter(|member| !member.is_serving);
+        StatusRow {
+            mode: mode_name(status.mode).into(),
+            zxid: status.zxid.to_string().into(),
+            problem: problem.into(),
+            history: history.as_ref().map(describe).into(),
+            warning: self.reporter.warning().into(),
+            enforce_quota: self.server().options.enforce_quota.into(),
+            ..StatusRow::default()
+        }
     }
 
     /// Another member that is serving with a quorum. It blocks for a few seconds at most.
@@ -51,30 +59,38 @@ impl Service {
             .into_iter()
             .map(|(id, response)| (id, from_srvr(response)));
 
-        rows.find(|(_, row)| matches!(row["mode"].as_str(), Some("leader" | "follower")))
+        let is_voting = |mode: &String| mode == "leader" || mode == "follower";
+        rows.find(|(_, row)| row.mode.get().is_some_and(is_voting))
             .map(|(id, _)| id)
     }
 
     pub(super) fn status(&self, _: &Caller, parameters: &mut Parameters, _: &mut Notes) -> Result {
         parameters.finish()?;
         let mut responses = self.query_others(&Query::Status, || {});
-        responses.insert(ServerId(self.own_id()), Response::Json(self.local_status()));
+        responses.insert(
+            ServerId(self.own_id()),
+            Response::Json(encode(self.local_status())),
+        );
         let row = |(member, response): (ServerId, Response)| {
-            let mut row = match response {
+            let row = match response {
                 Response::Json(status) if status.is_object() => status,
                 // Release 0.1.1 knows only the older query.
-                Response::Unsupported(None) => from_srvr(self.query_member(member, &Query::Srvr)),
-                response => from_srvr(response),
+                Response::Unsupported(None) => {
+                    encode(from_srvr(self.query_member(member, &Query::Srvr)))
+                }
+                response => encode(from_srvr(response)),
             };
-            row["server"] = member.0.into();
-            row
+            StatusRow::with_server(row, member.0)
         };
-        Ok(json!({ "rows": responses.into_iter().map(row).collect::<Value>() }))
+        Ok(encode_result(responses.into_iter().map(row), ()))
     }
 }
 
-fn from_srvr(response: Response) -> Value {
-    let problem = |text: &str| json!({ "problem": text });
+fn from_srvr(response: Response) -> StatusRow {
+    let problem = |text: &str| StatusRow {
+        problem: text.into(),
+        ..StatusRow::default()
+    };
     let text = match response {
         Response::Json(Value::String(text)) | Response::Unsupported(Some(Ok(text))) => text,
         Response::Unsupported(Some(Err(error))) => {
@@ -88,7 +104,11 @@ fn from_srvr(response: Response) -> Value {
     let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name));
     match field("Mode: ") {
         Some("read-only") => problem("has no quorum, and serves only reads"),
-        Some(mode) => json!({ "mode": mode, "zxid": field("Zxid: "), "problem": null }),
+        Some(mode) => StatusRow {
+            mode: mode.into(),
+            zxid: field("Zxid: ").into(),
+            ..StatusRow::default()
+        },
         None if text.contains("not currently serving") => problem("is running, but not serving"),
         None => problem("is running, but does not report its state"),
     }

@@ -6,13 +6,15 @@ use super::parameters::Parameters;
 use super::{Notes, Result, Service};
 use crate::shared::incidents::{Caller, address_text};
 use crate::util::clock::Clock;
+use oxkeeper_export::internal::{
+    ClientRow, Field, PathRow, RequestRates, TrafficSummary, encode_result,
+};
 use oxkeeper_incident::changes::is_within;
 use oxkeeper_tree::Tree;
 use oxkeeper_types::{Perms, SessionId};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 const DEPTH_MAX: usize = 16;
 const NEGLIGIBLE_SHARE: f64 = 0.02;
@@ -66,15 +68,15 @@ impl Rates {
         }
     }
 
-    fn to_json(self) -> Value {
+    fn rounded(self) -> RequestRates {
         let round = |value: f64, scale: f64| (value * scale).round() / scale;
-        json!({
-            "reads_per_second": round(self.reads, 10.0),
-            "writes_per_second": round(self.writes, 10.0),
-            "bytes_per_second": self.bytes.round() as u64,
-            "server_ms_per_second": round(self.millis, 100.0),
-            "estimated": self.is_estimate,
-        })
+        RequestRates {
+            reads_per_second: round(self.reads, 10.0).into(),
+            writes_per_second: round(self.writes, 10.0).into(),
+            bytes_per_second: (self.bytes.round() as u64).into(),
+            server_ms_per_second: round(self.millis, 100.0).into(),
+            estimated: self.is_estimate.into(),
+        }
     }
 }
 
@@ -202,53 +204,48 @@ impl Service {
         let limit = parameters.number("limit", 20, 1..=10_000)?;
         parameters.finish()?;
         let members = self.traffic(caller, None, notes);
-        let mut groups = BTreeMap::<_, (Vec<&Cell>, BTreeSet<i64>)>::new();
-        for (server, cell) in members
+        let clients = rank_clients(&members, by, sort);
+        let rows = clients
             .iter()
-            .flat_map(|(server, traffic)| traffic.cells.iter().map(move |cell| (*server, cell)))
-        {
-            // Handshakes have no session yet, and count by host.
-            let key = match by {
-                "session" if cell.session != 0 => (Some(cell.session), None, None),
-                "identity" => (None, None, cell.identity.as_deref()),
-                _ => (None, Some(cell.address.ip()), None),
-            };
-            let (cells, servers) = groups.entry(key).or_default();
-            cells.push(cell);
-            servers.insert(server);
+            .take(limit)
+            .map(|(key, client)| self.client_row(*key, client, sort));
+        let summary = TrafficSummary {
+            window_seconds: window_seconds(&members).into(),
+            growth_seconds: Field::Absent,
+        };
+        Ok(encode_result(rows, summary))
+    }
+
+    fn client_row(
+        &self,
+        (session, host, identity): ClientKey,
+        client: &Client,
+        sort: &str,
+    ) -> ClientRow {
+        // A session may have used several connections, of which the busiest represents it.
+        let busiest = client
+            .cells
+            .iter()
+            .max_by(|a, b| a.rates.by(sort).total_cmp(&b.rates.by(sort)))
+            .filter(|_| session.is_some());
+        let address = busiest
+            .map(|cell| address_text(cell.address))
+            .or(host.map(|host| host.to_string()));
+        let identity = busiest
+            .and_then(|cell| cell.identity.as_deref())
+            .or(identity);
+        let path = top_path(&client.cells, sort);
+        let node = path.map(|path| nearest_node(&self.state().tree, path));
+
+        ClientRow {
+            session: session.map(|id| SessionId(id).to_string()).into(),
+            address: address.into(),
+            identity: identity.into(),
+            servers: Vec::from_iter(client.servers.iter().copied()).into(),
+            top_path: path.into(),
+            node: node.into(),
+            rates: client.rates.rounded(),
         }
-        let mut groups = Vec::from_iter(
-            groups
-                .into_iter()
-                .map(|(key, group)| (Rates::sum(group.0.iter().copied()), key, group)),
-        );
-        groups.sort_by(|a, b| b.0.by(sort).total_cmp(&a.0.by(sort)));
-        let rows = groups.iter().take(limit).map(
-            |(rates, (session, host, identity), (cells, servers))| {
-                let busiest = cells
-                    .iter()
-                    .max_by(|a, b| a.rates.by(sort).total_cmp(&b.rates.by(sort)))
-                    .filter(|_| session.is_some());
-                let mut row = rates.to_json();
-                row["session"] = session.map(|id| SessionId(id).to_string()).into();
-                row["address"] = busiest
-                    .map(|cell| address_text(cell.address))
-                    .or(host.map(|host| host.to_string()))
-                    .into();
-                row["identity"] = busiest
-                    .and_then(|cell| cell.identity.as_deref())
-                    .or(*identity)
-                    .into();
-                let path = top_path(cells, sort);
-                row["servers"] = json!(servers);
-                row["top_path"] = path.into();
-                row["node"] = path
-                    .map(|path| nearest_node(&self.state().tree, path))
-                    .into();
-                row
-            },
-        );
-        Ok(json!({ "rows": rows.collect::<Value>(), "window_seconds": window_seconds(&members) }))
     }
 
     pub(super) fn top_paths(
@@ -304,32 +301,74 @@ impl Service {
                         .iter()
                         .map(|cell| (cell.address.ip(), cell.rates.by(sort))),
                 );
-                let mut row = Rates {
+                let rates = Rates {
                     is_estimate: group.rates.is_estimate || group.is_estimate,
                     ..group.rates
-                }
-                .to_json();
-                row["path"] = path.into();
-                row["top_client"] = hosts.first().map(|(host, _)| host.to_string()).into();
-                row["node"] = nearest_node(tree, path).into();
-                row["nodes"] = size.map(|size| size.nodes).into();
-                row["data_bytes"] = size.map(|size| size.bytes).into();
+                };
                 let grown = growth
                     .filter(|growth| path != "/" && growth.subtrees.contains_key(path))
                     .map(|_| group.growth);
-                row["nodes_growth"] = grown.map(|size| size.nodes).into();
-                row["bytes_growth"] = grown.map(|size| size.bytes).into();
-                rows.push(row);
+
+                rows.push(PathRow {
+                    path: path.into(),
+                    top_client: hosts.first().map(|(host, _)| host.to_string()).into(),
+                    node: nearest_node(tree, path).into(),
+                    nodes: size.map(|size| size.nodes).into(),
+                    data_bytes: size.map(|size| size.bytes).into(),
+                    nodes_growth: grown.map(|size| size.nodes).into(),
+                    bytes_growth: grown.map(|size| size.bytes).into(),
+                    rates: rates.rounded(),
+                });
             },
         );
         if rows.is_empty() && !self.state().tree.contains(&top) {
             notes.add(format!("{top} does not exist"));
         }
-        let growth_seconds = growth.map(|growth| growth.seconds);
-        Ok(
-            json!({ "rows": rows, "window_seconds": window_seconds(&members), "growth_seconds": growth_seconds }),
-        )
+
+        let summary = TrafficSummary {
+            window_seconds: window_seconds(&members).into(),
+            growth_seconds: growth.map(|growth| growth.seconds).into(),
+        };
+        Ok(encode_result(rows, summary))
     }
+}
+
+/// The session, the host or the identity by which requests are grouped.
+type ClientKey<'a> = (Option<i64>, Option<IpAddr>, Option<&'a str>);
+
+#[derive(Default)]
+struct Client<'a> {
+    rates: Rates,
+    cells: Vec<&'a Cell>,
+    servers: BTreeSet<i64>,
+}
+
+/// Groups the requests of all members, busiest client first.
+fn rank_clients<'a>(
+    members: &'a BTreeMap<i64, Traffic>,
+    by: &str,
+    sort: &str,
+) -> Vec<(ClientKey<'a>, Client<'a>)> {
+    let mut clients = BTreeMap::<ClientKey, Client>::new();
+    for (server, traffic) in members {
+        for cell in &traffic.cells {
+            // Handshakes have no session yet, and count by host.
+            let key = match by {
+                "session" if cell.session != 0 => (Some(cell.session), None, None),
+                "identity" => (None, None, cell.identity.as_deref()),
+                _ => (None, Some(cell.address.ip()), None),
+            };
+
+            let client = clients.entry(key).or_default();
+            client.rates.add(cell.rates);
+            client.cells.push(cell);
+            client.servers.insert(*server);
+        }
+    }
+
+    let mut ranked = Vec::from_iter(clients);
+    ranked.sort_by(|(_, a), (_, b)| b.rates.by(sort).total_cmp(&a.rates.by(sort)));
+    ranked
 }
 
 #[derive(Default)]
