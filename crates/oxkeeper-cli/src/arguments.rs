@@ -84,6 +84,7 @@ impl Arguments {
                 options: Vec::new(),
             });
         }
+
         let known = takes.options();
         let specs = known.iter().map(|option| Spec {
             name: option.name,
@@ -106,6 +107,7 @@ impl Arguments {
                 format!("Missing required option: [{}]", each.join(", ")),
             ));
         }
+
         let options = parsed
             .options
             .into_iter()

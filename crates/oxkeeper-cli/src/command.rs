@@ -129,6 +129,7 @@ pub(crate) fn option_list(options: &[CommandOption]) -> String {
             .all(|(_, about)| width + 3 + about.len() <= TABLE_COLUMNS),
         "it would be wrapped there"
     );
+
     rows.iter()
         .map(|(name, about)| format!("{name:width$}   {about}\n"))
         .collect()

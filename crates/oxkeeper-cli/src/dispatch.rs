@@ -23,6 +23,7 @@ pub(crate) async fn execute_words(shell: &mut Shell, table: Table, words: &[Stri
     shell.printer.begin_answer();
     let outcome = run(shell, table, words).await;
     shell.printer.end_answer();
+
     let outcome = outcome.and(shell.printer.check_output());
     shell.exit_code = match outcome {
         Ok(()) if shell.is_leaving => shell.exit_code,
@@ -35,6 +36,7 @@ pub(crate) async fn execute_words(shell: &mut Shell, table: Table, words: &[Stri
             failure.exit_code
         }
     };
+
     shell.is_leaving |= signals::must_exit();
     shell.printer.flush();
 }
@@ -47,6 +49,7 @@ pub(crate) async fn run(shell: &mut Shell, table: Table, words: &[String]) -> Ou
     if rest == ["--help"] && table.find(name).is_some() {
         return Box::pin(run(shell, table, &["help".to_owned(), name.clone()])).await;
     }
+
     // ZooKeeper has no `help`, and prints its usage as for any unknown command.
     let wants_usage = shell.options.is_zkcli && words == ["help"];
     let Some(command) = table.find(name).filter(|_| !wants_usage) else {
@@ -64,6 +67,7 @@ pub(crate) async fn run(shell: &mut Shell, table: Table, words: &[String]) -> Ou
             exit_code: EXIT_NOT_FOUND,
         });
     };
+
     let state = shell.client().current_state();
     if command.needs == Needs::Session && state.is_final() {
         if state == SessionState::AuthFailed {
@@ -82,6 +86,7 @@ pub(crate) async fn run(shell: &mut Shell, table: Table, words: &[String]) -> Ou
         shell.printer.out("Not connected");
         return Ok(());
     }
+
     // Scripts parse ZooKeeper's texts for its commands; other cases print what was expected.
     let is_plain = shell.is_interactive || command.origin == Origin::Ours;
     let wrong = |failure: Failure| match misplaced_option(shell, name, rest) {
@@ -99,6 +104,7 @@ pub(crate) async fn run(shell: &mut Shell, table: Table, words: &[String]) -> Ou
             Failure::new(command.usage())
         });
     }
+
     if let Some(word) = arguments.leave_out(words_max) {
         // Ignoring `--server` would run the command against localhost.
         if let Some(misplaced) = misplaced_option(shell, name, rest) {
@@ -114,6 +120,7 @@ pub(crate) async fn run(shell: &mut Shell, table: Table, words: &[String]) -> Ou
             command.usage
         ));
     }
+
     (command.run)(shell, arguments, table).await
 }
 

@@ -107,6 +107,7 @@ pub(crate) fn failed(client: &Client, error: ClientError) -> Failure {
         // The message names the servers, since two ensembles may be involved.
         return Failure::new(error.to_string());
     }
+
     let path = match &error {
         ClientError::Server { path, .. }
         | ClientError::Refused { path, .. }
@@ -123,6 +124,7 @@ fn of_code(number: i32, path: &str) -> String {
     let Some(code) = ErrorCode::from_number(number) else {
         return format!("the server returned the unknown error code {number} for {path}");
     };
+
     let said = match code {
         ErrorCode::NoNode => "Node does not exist: ",
         ErrorCode::NoChildrenForEphemerals => "Ephemerals cannot have children: ",

@@ -15,6 +15,7 @@ pub(crate) fn read(shell: &Shell, file: &str) -> Result<Vec<u8>, Failure> {
             "cannot read data from standard input, which supplies the commands; use a file",
         ));
     }
+
     let mut data = Vec::new();
     let result = match file {
         "-" => io::stdin().lock().read_to_end(&mut data).map(drop),
@@ -56,6 +57,7 @@ impl Target {
                 names: None,
             });
         }
+
         let path = Path::new(file);
         let existing = fs::metadata(path).ok();
         let is_descriptor = ["/dev/stdout", "/dev/stderr", "/dev/fd", "/proc"]
@@ -67,12 +69,14 @@ impl Target {
                 names: None,
             });
         }
+
         // A symbolic link stays, and the file that it points to is replaced.
         let path = if path.is_symlink() {
             fs::canonicalize(path)?
         } else {
             std::path::absolute(path)?
         };
+
         let mut part = path.as_os_str().to_owned();
         part.push(format!(".{}.part", std::process::id()));
         let mode = existing.map_or(0o666, |found| found.permissions().mode() & 0o777);

@@ -27,6 +27,7 @@ impl Watchdog {
         // `current_exe` needs /proc on Linux, and names a deleted file after an upgrade.
         let binary = env::current_exe().ok().filter(|path| path.exists());
         let binary = binary.unwrap_or_else(|| env::args_os().next().unwrap_or_default().into());
+
         let (reader, pipe) = io::pipe()?;
         let process = Command::new(binary)
             .arg0("oxkeeper")
@@ -52,6 +53,7 @@ impl Watchdog {
         if has_group {
             command.process_group(0);
         }
+
         let mut pipe = self.pipe.try_clone()?;
         let register = move || {
             // Covers a watchdog that is killed along with the shell. Without a group, it would
@@ -61,6 +63,7 @@ impl Watchdog {
             // The child reports its own pid, so it never runs unwatched.
             pipe.write_all(&std::process::id().to_ne_bytes())
         };
+
         // SAFETY: between fork and exec the closure only makes system calls. It neither allocates
         // nor locks.
         let child = unsafe { command.pre_exec(register) }.spawn()?;
@@ -132,6 +135,7 @@ impl Job {
 fn terminate(program: Pid, grace: Duration) {
     let mut processes = family(vec![program]);
     send(program, &processes, Signal::TERM);
+
     let deadline = Instant::now() + grace;
     while Instant::now() < deadline {
         processes.retain(|pid| process::test_kill_process(*pid).is_ok());
@@ -170,6 +174,7 @@ fn family(mut members: Vec<Pid>) -> Vec<Pid> {
                 .nth(1)?)?,
         ))
     };
+
     let mut others: Vec<_> = fs::read_dir("/proc")
         .into_iter()
         .flatten()

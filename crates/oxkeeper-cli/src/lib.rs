@@ -126,6 +126,7 @@ fn start(words: Vec<String>, is_zkcli: bool) -> ExitCode {
         }
         Err(wrong) => return report(Failure::usage(wrong)).into(),
     };
+
     if let Some(text) = requested_help(&options) {
         let printer = Printer::new(options.output, true);
         printer.begin_answer();
@@ -137,10 +138,12 @@ fn start(words: Vec<String>, is_zkcli: bool) -> ExitCode {
                 .map_or_else(report, |()| 0),
         );
     }
+
     let properties = match settings::Properties::gather(&options) {
         Ok(properties) => properties,
         Err(failure) => return report(failure).into(),
     };
+
     // The session runs on its own thread, so that events and pings continue while this one waits at
     // a prompt.
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -156,6 +159,7 @@ fn start(words: Vec<String>, is_zkcli: bool) -> ExitCode {
             .into();
         }
     };
+
     let code = runtime
         .block_on(Shell::start(options, properties, runtime.handle().clone()))
         .map_or_else(report, repl::run);

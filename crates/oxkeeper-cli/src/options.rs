@@ -113,6 +113,7 @@ impl StartOptions {
                     format!("Error: no argument found for option {word}; expected {expected}")
                 })
             };
+
             match name {
                 "-server" | "--server" => {
                     options.server = value("HOST:PORT[,HOST:PORT..][/CHROOT]")?
@@ -165,10 +166,12 @@ impl StartOptions {
                     }
                 },
             }
+
             if attached.is_some() {
                 return Err(format!("option {name} takes no value"));
             }
         }
+
         Ok(Start::Shell(options.into()))
     }
 }

@@ -98,6 +98,7 @@ impl Fields {
         if !json.contains(char::is_control) {
             return json;
         }
+
         // serde_json leaves DEL and the C1 controls, which terminals obey, unescaped.
         json.chars()
             .map(|c| {
@@ -166,6 +167,7 @@ impl Answer {
             let text = std::mem::take(&mut self.lines).join("\n");
             self.fields.0.push(("text".into(), text.into()));
         }
+
         let fields = std::mem::take(&mut self.fields);
         let mut parts = Vec::new();
         if !self.rows.is_empty() {
@@ -208,6 +210,7 @@ fn rows(rows: &[Fields]) -> String {
     if terminal::columns().is_some_and(|columns| columns < count * COLUMN_WIDTH_MIN) {
         return rows.iter().map(pairs).collect::<Vec<_>>().join("\n");
     }
+
     let mut table = empty_table();
     if let Some(first) = rows.first() {
         table.set_header(first.0.iter().map(|(name, _)| name));

@@ -23,6 +23,7 @@ pub(crate) async fn of(shell: &Shell, word: &str) -> Result<Place, Failure> {
     let Some((servers, path)) = elsewhere(word) else {
         return local(shell, word);
     };
+
     check_path(path, false)?;
     let client = shell.connect_beside(servers, false).await?;
     Ok(Place {

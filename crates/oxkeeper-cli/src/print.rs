@@ -74,16 +74,19 @@ pub(crate) fn hex_dump(data: &[u8], columns: Option<usize>) -> String {
     if data.is_empty() {
         return String::new();
     }
+
     let width = |count: usize| 13 + 4 * count;
     let count = [16, 8]
         .into_iter()
         .find(|count| columns.is_none_or(|columns| width(*count) <= columns))
         .unwrap_or(4);
+
     let blank = " ".repeat(9);
     let line = "-".repeat(3 * count + 1);
     let text_line = "-".repeat(count);
     let places: String = (0..count).map(|at| format!("  {at:x}")).collect();
     let head = format!("{blank}+{line}+\n{blank}|{places} |\n+--------+{line}+{text_line}+");
+
     let rows = data.chunks(count).enumerate().map(|(at, row)| {
         let hex: String = row.iter().map(|byte| format!(" {byte:02x}")).collect();
         let text: String = row
@@ -102,6 +105,7 @@ pub(crate) fn hex_dump(data: &[u8], columns: Option<usize>) -> String {
             hex_width = 3 * count
         )
     });
+
     format!(
         "{head}\n{}+--------+{line}+{text_line}+",
         rows.collect::<String>()

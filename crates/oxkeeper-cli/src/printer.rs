@@ -321,18 +321,21 @@ impl Inner {
         if !self.prints_events || is_no_news {
             return;
         }
+
         if self.answer.output != Output::Simple {
             if let Event::Watch(event) = event {
                 self.line(&Fields::event(event).json());
             }
             return;
         }
+
         if !self.is_terminal {
             if let Some(text) = print::event(event) {
                 self.line(&text);
             }
             return;
         }
+
         let Event::Watch(event) = event else { return };
         let text = format!("{:?} {} 0x{:x}", event.kind, event.path, event.zxid.0);
         let text = self.colours.paint(Colour::Yellow, &text);

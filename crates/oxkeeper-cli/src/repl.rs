@@ -21,6 +21,7 @@ pub(crate) fn run(mut shell: Shell) -> u8 {
     } else {
         runtime.block_on(dispatch::execute_words(&mut shell, COMMANDS, &command));
     }
+
     runtime.block_on(shell.leave());
     shell.exit_code
 }
@@ -38,12 +39,14 @@ fn read_lines(shell: &mut Shell) {
                 .err(&format!("line editing is unavailable: {why}")),
         }
     }
+
     shell
         .printer
         .greet("Welcome to ZooKeeper!\nJLine support is enabled");
     shell.printer.flush();
     // So that the first prompt shows the connection state, after its events.
     let _ = runtime.block_on(async { timeout(PROMPT_TIMEOUT, shell.client().connected()).await });
+
     // A carriage return alone also ends a command.
     let mut lines = Lines::new(std::io::stdin().lock()).flat_map(|line| match line {
         Ok(line) => line.split('\r').map(|part| Ok(part.to_owned())).collect(),

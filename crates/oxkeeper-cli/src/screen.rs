@@ -32,6 +32,7 @@ impl Screen {
         if !terminal::is_interactive() || tcgetpgrp(stdin()).ok()? != getpgrp() {
             return None;
         }
+
         let before = tcgetattr(stdin()).ok()?;
         let mut keys = before.clone();
         // Keys arrive at once and without echo. That includes Ctrl-C, so that the terminal is
@@ -40,6 +41,7 @@ impl Screen {
         keys.special_codes[SpecialCodeIndex::VMIN] = 0;
         keys.special_codes[SpecialCodeIndex::VTIME] = 0;
         tcsetattr(stdin(), OptionalActions::Now, &keys).ok()?;
+
         printer.set_holds_events(true);
         printer.prompt(OPEN);
         Some(Screen {

@@ -66,6 +66,7 @@ pub(crate) async fn ask_all(
             "{servers} is a DNS SRV name; connect to HOST:PORT,HOST:PORT to query the servers"
         )));
     };
+
     let asked: Vec<_> = hosts
         .into_iter()
         .map(|(host, port)| {
@@ -81,6 +82,7 @@ pub(crate) async fn ask_all(
             )
         })
         .collect();
+
     let mut reports = Vec::new();
     for (server, asked) in asked {
         let answer = asked.await.unwrap_or_else(|error| Err(error.to_string()));
@@ -109,6 +111,7 @@ async fn ask(transport: &dyn Transport, host: &str, port: u16) -> Result<Answer,
                 .join("; ")
         }
     })?;
+
     // Many servers disallow this word, and it adds little.
     answer.watches = query("mntr").await.ok().and_then(|text| {
         let values: BTreeMap<&str, &str> = text
@@ -143,6 +146,7 @@ fn srvr(text: &str) -> Option<Answer> {
             _ => {}
         }
     }
+
     (!answer.mode.is_empty()).then_some(answer)
 }
 

@@ -49,6 +49,7 @@ impl Properties {
         if let Some(file) = &options.auth_file {
             gathered.digests = read_digest_credentials(file).map_err(Failure::usage)?;
         }
+
         let wrong = |error: TlsError| Failure::usage(error.to_string());
         gathered.tls = Tls::from_properties(&|key| gathered.values.get(key).cloned(), &options.tls)
             .map_err(wrong)?;
@@ -56,6 +57,7 @@ impl Properties {
             gathered.check_plaintext()?;
         }
         crate::misspelling::check(&gathered.values, gathered.tls.is_some())?;
+
         // SAFETY: the shell has not started a thread yet.
         unsafe { oxkeeper_client::login::export_krb5_config(&gathered.values) };
         gathered.with_login(options.login.as_deref())
@@ -67,6 +69,7 @@ impl Properties {
             self.login = Some(login.map_err(|error| Failure::usage(error.to_string()))?);
             return Ok(self);
         }
+
         let checked =
             |login: Option<Login>| login.as_ref().map_or(Ok(()), Login::check).map(|()| login);
         match Login::from_properties(&self.values).and_then(checked) {
@@ -93,6 +96,7 @@ impl Properties {
                 )));
             }
         }
+
         if let Some(key) = self.values.keys().find(|key| key.starts_with(tls::PREFIX)) {
             terminal::report(&format!(
                 "warning: connecting without TLS: {key:?} has no effect unless {secure}=true"
@@ -116,6 +120,7 @@ impl Properties {
                 file.display()
             ));
         }
+
         for entry in entries {
             let previous = self.values.insert(entry.key.clone(), entry.value.clone());
             if entry.key == tls::SECURE
@@ -158,6 +163,7 @@ impl Properties {
         if let Some(seconds) = self.number(SRV_REFRESH)? {
             builder = builder.srv_refresh(Duration::from_secs(seconds));
         }
+
         let mut left_out = Vec::new();
         if let Some(tls) = &self.tls {
             left_out.extend_from_slice(tls.warnings());
@@ -170,6 +176,7 @@ impl Properties {
             builder.auth("digest", text.as_bytes())
         });
         left_out.extend(self.login_warning.clone());
+
         Ok((builder, left_out))
     }
 

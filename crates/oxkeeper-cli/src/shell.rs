@@ -59,6 +59,7 @@ impl Shell {
         printer.greet(&format!("Connecting to {}", options.server));
         printer.flush();
         runtime.spawn(printer.clone().tell_events());
+
         let client = open(&options, &properties, &hosts, &printer).await?;
         Ok(Shell {
             server: options.server.clone(),
@@ -279,10 +280,12 @@ async fn open(
     if options.read_only {
         builder = builder.read_only();
     }
+
     let client = builder
         .start(hosts)
         .map_err(|error| Failure::new(error.to_string()))?;
     printer.follow(&client);
+
     if options.wait_for_connection {
         let connected = timeout(options.timeout, client.connected());
         if !matches!(connected.await, Ok(Ok(()))) {
@@ -301,5 +304,6 @@ async fn open(
             )));
         }
     }
+
     Ok(client)
 }

@@ -27,6 +27,7 @@ impl Signals {
                 .map_err(|error| Failure::new(format!("cannot handle signals: {error}")))?;
             streams.extend(stream.map(|stream| (signal, stream)));
         }
+
         UNCAUGHT.store(false, SeqCst);
         Ok(Signals(streams))
     }
@@ -40,6 +41,7 @@ impl Signals {
             ready.map_or(Poll::Pending, Poll::Ready)
         })
         .await;
+
         MUST_EXIT.fetch_or(
             signal != Signal::INT || !SURVIVES_INTERRUPT.load(SeqCst),
             SeqCst,

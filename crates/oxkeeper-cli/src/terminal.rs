@@ -37,6 +37,7 @@ pub(crate) fn read_password(user: &str) -> Option<String> {
     let mut silent = original.clone();
     silent.local_modes = (silent.local_modes - LocalModes::ECHO) | LocalModes::ECHONL;
     tcsetattr(stdin(), OptionalActions::Now, &silent).ok()?;
+
     let line = write!(stderr(), "Password for {}: ", escaped(user))
         .ok()
         .and_then(|()| stdin().lines().next());
@@ -114,6 +115,7 @@ pub(crate) fn quoted(word: &str) -> String {
     if is_plain && !word.contains(crate::words::is_blank) {
         return word.to_owned();
     }
+
     match (word.contains('"'), word.contains('\'')) {
         (false, _) => format!("\"{word}\""),
         (true, false) => format!("'{word}'"),

@@ -20,12 +20,14 @@ pub(crate) async fn visit(
     let ask = |path: &str| -> Result<Request<Vec<String>>, Failure> {
         Ok(client.call(call::get_children(&server_path(client, path)?, watch)))
     };
+
     let full = server_path(client, path)?;
     client
         .call(call::get_data(&full, watch))
         .await
         .map_err(|error| Failure::of(error, path))?;
     found(path).await?;
+
     // A stack: the last entry is listed next.
     let mut open = vec![(path.to_string(), None)];
     while let Some((node, asked)) = open.pop() {
@@ -38,9 +40,11 @@ pub(crate) async fn visit(
             names => names.map_err(|error| Failure::of(error, &node))?,
         };
         names.sort_unstable();
+
         for name in &names {
             found(&join(&node, name)).await?;
         }
+
         let ahead = AHEAD_MAX.saturating_sub(open.len());
         let mut below = Vec::with_capacity(names.len());
         for (at, name) in names.iter().enumerate() {

@@ -45,6 +45,7 @@ pub(crate) fn first(text: &str) -> Option<(String, &str)> {
         })?;
         return Some((unescape(&inner[..end]), &inner[end + 1..]));
     }
+
     let (word, after) = match text.chars().next()? {
         quote @ ('"' | '\'') => text[1..].split_once(quote)?,
         _ => text.split_at(text.find(is_blank).unwrap_or(text.len())),

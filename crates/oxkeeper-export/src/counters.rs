@@ -49,6 +49,7 @@ impl Counters {
         if source.is_some_and(|counter| counter > 0) {
             self.0.entry(path.into()).or_default().source = source;
         }
+
         let Some((parent, name)) = path.rsplit_once('/') else {
             return;
         };

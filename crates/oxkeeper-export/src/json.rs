@@ -117,6 +117,7 @@ impl<W: Write> Writer<W> {
                 None
             },
         };
+
         self.out
             .write_all(if self.is_first { b"\n" } else { b",\n" })?;
         self.is_first = false;
@@ -156,11 +157,13 @@ pub fn read(input: &[u8]) -> Result<Export, String> {
             document.format
         ));
     }
+
     let mut entries = Vec::with_capacity(document.nodes.len());
     for (at, record) in document.nodes.into_iter().enumerate() {
         let path = record.path.clone();
         entries.push(entry(record).map_err(|why| format!("node {} ('{path}'): {why}", at + 1))?);
     }
+
     // An edited file may list its nodes in any order.
     entries.sort_by(|a, b| a.path.split('/').cmp(b.path.split('/')));
     for at in 1..entries.len() {
@@ -170,6 +173,7 @@ pub fn read(input: &[u8]) -> Result<Export, String> {
         }
         entries[at - 1].has_children = rest.is_some_and(|rest| rest.starts_with('/'));
     }
+
     if let Some((path, counter)) = document
         .sequences
         .iter()
@@ -180,6 +184,7 @@ pub fn read(input: &[u8]) -> Result<Export, String> {
             i32::MAX
         ));
     }
+
     Ok(Export {
         entries,
         sequences: document.sequences,
@@ -190,6 +195,7 @@ fn entry(record: Record) -> Result<Entry, String> {
     if !record.path.is_empty() {
         oxkeeper_types::path::validate(&record.path, false).map_err(|error| error.to_string())?;
     }
+
     let data = match (record.text, record.base64) {
         (Some(text), None) => text.into_bytes(),
         (None, Some(text)) => BASE64_STANDARD
@@ -203,6 +209,7 @@ fn entry(record: Record) -> Result<Entry, String> {
         (false, Some(ttl_ms)) if ttl_ms > 0 => Kind::Ttl { ttl_ms },
         _ => return Err("expected either 'container' or a 'ttl_ms' above 0".into()),
     };
+
     let acl = record
         .acl
         .iter()
@@ -211,6 +218,7 @@ fn entry(record: Record) -> Result<Entry, String> {
     if acl.is_empty() {
         return Err("its 'acl' has no entry".into());
     }
+
     Ok(Entry {
         path: record.path,
         data,
@@ -238,6 +246,7 @@ fn acl(text: &str) -> Result<Acl, String> {
     };
     let (scheme, rest) = text.split_once(':').ok_or_else(wrong)?;
     let (id, letters) = rest.rsplit_once(':').ok_or_else(wrong)?;
+
     let mut perms = 0;
     for letter in letters.chars() {
         perms |= PERMS
@@ -293,6 +302,7 @@ mod tests {
             ),
             entry("/a b-", b"x", open_acl(), Kind::Persistent, false),
         ];
+
         let text = written(&entries);
         assert_eq!(read(text.as_bytes()).unwrap().entries, entries);
         assert!(

@@ -73,6 +73,7 @@ impl Since {
         if let Some(zxid) = parse_hex(text) {
             return Ok(Since::Zxid(Zxid(zxid)));
         }
+
         // A bare number would be ambiguous, and a time of day also reads as a duration.
         let span = text.strip_prefix('-').unwrap_or(text);
         let is_duration = span.ends_with(char::is_alphabetic) && parse_duration(span).is_ok();
@@ -94,6 +95,7 @@ impl Since {
                 }
             })?,
         };
+
         if time > now.timestamp() {
             return Err(format!(
                 "that is in the future; the time now is {:.0}",
@@ -113,6 +115,7 @@ fn informal(text: &str, now: &Zoned) -> Option<Timestamp> {
     if let Some(time) = civil(text) {
         return earliest(time, now.time_zone());
     }
+
     let words = Vec::from_iter(text.split_whitespace());
     let days_ago = ["today", "yesterday"].iter().position(|day| {
         words
@@ -123,6 +126,7 @@ fn informal(text: &str, now: &Zoned) -> Option<Timestamp> {
         .iter()
         .copied()
         .peekable();
+
     let mut time = None;
     let mut zone = None;
     if let Some(word) = words.next_if(|word| word.starts_with(|c: char| c.is_ascii_digit())) {
@@ -131,6 +135,7 @@ fn informal(text: &str, now: &Zoned) -> Option<Timestamp> {
         time = Some(format!("{padding}{digits}").parse::<Time>().ok()?);
         zone = Some(suffix).filter(|suffix| !suffix.is_empty());
     }
+
     let zone = match (zone.or_else(|| words.next()), words.next()) {
         (_, Some(_)) => return None,
         (Some(zone), _)
@@ -146,6 +151,7 @@ fn informal(text: &str, now: &Zoned) -> Option<Timestamp> {
         }
         _ => now.time_zone().clone(),
     };
+
     let now = now.with_time_zone(zone);
     let days_ago = days_ago.or(time.map(|time| usize::from(time > now.time())))?;
     let day = if days_ago == 0 {
@@ -192,12 +198,14 @@ pub fn parse(text: &str, now: &Zoned) -> Result<Timestamp, String> {
             .checked_sub(parse_duration(&span.join(" "))?)
             .map_err(|error| error.to_string());
     }
+
     // Safari writes "at" between date and time.
     let text = words.join(" ").replace(" at ", ", ");
     let words = Vec::from_iter(text.split(' '));
     if let Ok(time) = text.parse().or_else(|_| Timestamp::strptime("@%s", &text)) {
         return Ok(time);
     }
+
     // The server and audit logs print local time without a zone. The comma tells them from what a
     // person types.
     if let Some(time) = civil(&text) {
@@ -215,6 +223,7 @@ pub fn parse(text: &str, now: &Zoned) -> Result<Timestamp, String> {
             )),
         };
     }
+
     let without = |at: usize| civil(&[&words[..at], &words[at + 1..]].concat().join(" "));
     let (time, zone) = (0..words.len())
         .rev()
@@ -229,6 +238,7 @@ pub fn parse(text: &str, now: &Zoned) -> Result<Timestamp, String> {
             .unambiguous()
             .ok()
     };
+
     local(time, zone, now.time_zone())
         .or_else(stated)
         .or_else(named)
@@ -272,6 +282,7 @@ fn offset(zone: &str) -> Option<Offset> {
     {
         return Some(jiff::tz::offset(*hours));
     }
+
     // Java prints GMT+02:00 for a zone without an abbreviation.
     let numeric = zone
         .strip_prefix("GMT")
@@ -280,6 +291,7 @@ fn offset(zone: &str) -> Option<Offset> {
     let (sign, digits) = numeric
         .split_at_checked(1)
         .filter(|(sign, _)| ["+", "-"].contains(sign))?;
+
     // Browsers print GMT+1 and GMT+5:30.
     let padding = if digits.find(':').unwrap_or(digits.len()) == 1 {
         "0"

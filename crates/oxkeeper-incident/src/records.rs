@@ -95,6 +95,7 @@ impl RecordFile {
             }
             current => length = current,
         }
+
         let mut lines = Vec::new();
         let mut last = [b'\n'];
         // A crash may have left half a line.
@@ -125,6 +126,7 @@ impl RecordFile {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
             read => read,
         };
+
         // In this order, a rotation in between repeats records instead of hiding them.
         let newer = content(&self.path)?;
         let older = content(&self.predecessor())?;
@@ -162,6 +164,7 @@ mod tests {
         assert_eq!(file.read::<u32>(|_| true).unwrap(), [0; 0]);
         (100..110).for_each(|number| file.append(&[number]).unwrap());
         assert_eq!(file.read::<u32>(|_| true).unwrap(), [106, 107, 108, 109]);
+
         std::fs::File::options()
             .append(true)
             .open(file.path())
@@ -189,6 +192,7 @@ mod tests {
             record(5, "anonymous"),
             record(5, "authenticated"),
         ]);
+
         let at = |zxid| {
             clients
                 .at(1, Zxid(zxid))

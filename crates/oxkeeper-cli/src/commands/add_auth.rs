@@ -29,6 +29,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
             "addauth digest: expected user:password, such as ann:secret",
         ));
     }
+
     match shell.client().auth(scheme, data.as_bytes()).await {
         // They are kept, and sent on the next connection.
         Err(ClientError::Unreachable { .. } | ClientError::ConnectionLost { .. }) | Ok(()) => {

@@ -37,6 +37,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     if arguments.len() != 1 {
         return Err(Failure::new(COMMAND.usage()));
     }
+
     let path = shell.path(arguments.get(0).expect("it has a path"));
     shell
         .ask(&path, |path| call::add_watch(path, recursive))

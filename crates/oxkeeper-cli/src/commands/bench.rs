@@ -58,6 +58,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let seconds = within("-t", "4", 600)?;
     let window = within("-c", "64", 10_000)?;
     let bytes = within("-b", "100", 1_000_000)?;
+
     // Its nodes are ephemeral, so they are deleted even if this program crashes.
     let client = shell.connect_beside(&shell.server, true).await?;
     let load = Load {
@@ -67,6 +68,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         time: Duration::from_secs(seconds.into()) / 4,
         client: client.clone(),
     };
+
     let measured = measure(shell, &load).await;
     if let Err(error) = client.delete_all(&load.dir).await
         && measured.is_ok()
@@ -90,6 +92,7 @@ async fn measure(shell: &Shell, load: &Load) -> Result<(), ClientError> {
         }
         created => created?,
     };
+
     let path = |at: usize| format!("{dir}/{at}");
     let head = format!(
         "{:<8}{:>10}{:>12}{:>10}{:>10}{:>10}",
@@ -98,6 +101,7 @@ async fn measure(shell: &Shell, load: &Load) -> Result<(), ClientError> {
     if shell.printer.output() == crate::output::Output::Simple {
         shell.printer.out(&head);
     }
+
     let created = load
         .run(NODES_MAX, |at| {
             client.create(&path(at), data, CreateMode::Ephemeral)
@@ -111,6 +115,7 @@ async fn measure(shell: &Shell, load: &Load) -> Result<(), ClientError> {
     load.run(REQUESTS_MAX, |at| client.get(&path(at % nodes)))
         .await?
         .tell(shell, "get");
+
     let unbound = Load {
         client: client.clone(),
         dir: dir.clone(),
@@ -142,6 +147,7 @@ impl Load {
         let mut count = 0;
         let mut open = VecDeque::new();
         let mut latencies = Vec::new();
+
         loop {
             while open.len() < self.window
                 && count < count_max
@@ -157,6 +163,7 @@ impl Load {
             request.await?;
             latencies.push(sent.elapsed().as_micros() as u32);
         }
+
         Ok(Measured {
             took: begin.elapsed(),
             latencies,
@@ -174,6 +181,7 @@ impl Measured {
         let p50 = at(0.5);
         let p99 = at(0.99);
         let max = at(1.0);
+
         shell.printer.row(
             &format!("{operation:<8}{count:>10}{rate:>12}{p50:>10.2}{p99:>10.2}{max:>10.2}"),
             || {

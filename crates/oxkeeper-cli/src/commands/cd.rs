@@ -40,6 +40,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     {
         return Err(Failure::new(format!("Node does not exist: {path}")));
     }
+
     shell.directory = path;
     Ok(())
 }

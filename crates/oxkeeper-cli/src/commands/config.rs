@@ -32,6 +32,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         .call(call::get_data(CONFIG, arguments.has("w")))
         .await;
     let (data, stat) = answer.map_err(|error| Failure::of(error, CONFIG))?;
+
     let text = data.map_or_else(
         || "null".to_string(),
         |data| String::from_utf8_lossy(&data).into_owned(),
@@ -65,6 +66,7 @@ fn connect_string(config: &str) -> Result<String, Failure> {
             "the server's configuration cannot be read: {error}"
         ))
     })?;
+
     let address = |client: &HostPort| format!("{}:{}", client.host(), client.port());
     let clients: Vec<String> = members
         .members()

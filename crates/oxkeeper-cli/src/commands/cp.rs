@@ -78,6 +78,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
             to.path
         )));
     }
+
     if mode.overwrites && !mode.is_dry && shell.asks() {
         let dry = Mode {
             is_dry: true,
@@ -100,6 +101,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
             return Ok(());
         }
     }
+
     let tally = copy(
         &from,
         &to,
@@ -113,6 +115,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         },
     )
     .await?;
+
     if tally.ephemerals > 0 {
         printer.err(&format!("skipped {} ephemeral node(s)", tally.ephemerals));
     }
@@ -145,6 +148,7 @@ async fn mv(shell: &mut Shell, arguments: Arguments) -> Outcome {
             to.path
         )));
     }
+
     let printer = &shell.printer;
     let atomic = relocate::plan(&from, &to, &printer.progress("Checking")).await?;
     if let Some(atomic) = atomic {
@@ -156,12 +160,14 @@ async fn mv(shell: &mut Shell, arguments: Arguments) -> Outcome {
         )) {
             return Ok(());
         }
+
         let intact = format!(
             "the source is intact, and {} may hold an incomplete copy",
             to.path
         );
         let copied = relocate::copy_source(&from, &to, &printer.progress("Copying")).await;
         let originals = copied.map_err(|failure| failure.followed_by(&intact))?;
+
         let split = format!(
             "keep {}, which holds the full copy, and diff it with what remains of the source",
             to.path
@@ -170,6 +176,7 @@ async fn mv(shell: &mut Shell, arguments: Arguments) -> Outcome {
             relocate::delete_source(&from, &originals, &printer.progress("Deleting")).await;
         deleted.map_err(|failure| failure.followed_by(&split))?;
     }
+
     printer.err(NODE_TYPES_NOTE);
     Ok(())
 }

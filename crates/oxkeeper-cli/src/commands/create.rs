@@ -58,9 +58,11 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         return Err(Failure::new(format!("{said}\nAcl is not valid : null")));
     }
     check_path(&path, mode.is_sequential())?;
+
     if arguments.has("p") {
         create_parents(shell, &path).await?;
     }
+
     let chroot = shell.client().chroot().to_string();
     // ZooKeeper takes "/" for the chroot node even with -s, which creates a sibling of it.
     let is_chroot =
@@ -70,6 +72,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     } else {
         format!("{chroot}{path}")
     };
+
     let client = shell.client();
     let answer = match ttl {
         Some(ttl) => client
@@ -82,6 +85,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
             .map(|(path, _)| path),
         None => client.call(call::create(&full, data, &acl, mode)).await,
     };
+
     match answer {
         Ok(created) => {
             shell.has_ephemerals |= mode.is_ephemeral();
@@ -126,6 +130,7 @@ async fn create_parents(shell: &Shell, path: &str) -> Outcome {
             _ => break,
         }
     }
+
     for parent in missing.into_iter().rev() {
         match shell
             .client()
@@ -153,6 +158,7 @@ pub(crate) fn mode(arguments: &Arguments) -> Result<(CreateMode, Option<i64>), F
             "-c cannot be combined with -s or -e. Containers cannot be ephemeral or sequential.",
         );
     }
+
     let Some(ttl) = arguments.value("t") else {
         let mode = match (ephemeral, sequential, container) {
             (true, true, _) => CreateMode::EphemeralSequential,
@@ -163,6 +169,7 @@ pub(crate) fn mode(arguments: &Arguments) -> Result<(CreateMode, Option<i64>), F
         };
         return Ok((mode, None));
     };
+
     let Ok(ttl) = ttl.parse::<i64>() else {
         return refused("-t argument must be a long value");
     };
@@ -177,6 +184,7 @@ pub(crate) fn mode(arguments: &Arguments) -> Result<(CreateMode, Option<i64>), F
             "ttl must be positive and cannot be larger than: {TTL_MS_MAX}"
         ));
     }
+
     Ok((
         if sequential {
             CreateMode::PersistentSequentialWithTtl

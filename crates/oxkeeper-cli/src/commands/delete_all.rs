@@ -37,6 +37,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         Some(Err(_)) => return Err(Failure::new("-b argument must be an int value")),
     };
     let path = shell.path(arguments.get(0).expect("it has a path"));
+
     let mut nodes = Vec::new();
     let listing = shell.printer.progress("Listing");
     visit(shell.client(), &path, false, async |node: &str| {
@@ -46,12 +47,14 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     })
     .await?;
     drop(listing);
+
     if !shell.confirm(&format!(
         "This deletes {path} and {} descendant(s).",
         nodes.len() - 1
     )) {
         return Ok(());
     }
+
     // The deepest first.
     nodes.sort_by_cached_key(|node| {
         std::cmp::Reverse(node.bytes().filter(|byte| *byte == b'/').count())
@@ -69,6 +72,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
                 ))
             })
     };
+
     let mut deleting = VecDeque::new();
     for batch in batches(shell.client(), &nodes, batch, String::as_str) {
         if deleting.len() == BATCHES_MAX {

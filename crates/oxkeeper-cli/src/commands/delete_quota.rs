@@ -40,6 +40,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
             .out(&format!("Quota does not exist for {path}"));
         return Ok(());
     };
+
     let lift = [
         ("n", StatsTrack::set_count as SetLimit),
         ("b", StatsTrack::set_bytes),
@@ -65,6 +66,7 @@ async fn remove(root: &Client, full: &str) -> Outcome {
             _ => {}
         }
     }
+
     let mut node = quota::node(full);
     while node != QUOTA {
         match root.delete(&node, -1).await {

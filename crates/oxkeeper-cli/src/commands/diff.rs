@@ -42,6 +42,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         (&right.client, &right.path),
         &progress,
     );
+
     let colours = shell.printer.colours;
     let mut count = 0;
     while let Some(difference) = diff
@@ -58,6 +59,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
             Difference::Data { path, .. } => ("~", Colour::Yellow, below(&left.path, path), "data"),
             Difference::Acl(path) => ("~", Colour::Yellow, below(&left.path, path), "acl"),
         };
+
         let mut text = colours.paint(colour, &format!("{sign} {}", shell.printer.name(&path)));
         let mut fields = Fields::new()
             .with("difference", what)
@@ -77,11 +79,13 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
             }
             _ => {}
         }
+
         shell.printer.row(&text, || fields);
         if shell.printer.is_closed() {
             break;
         }
     }
+
     match count {
         0 => Ok(()),
         _ => Err(Failure::new(format!("differences: {count}"))),
@@ -97,6 +101,7 @@ pub(crate) fn lines(old: &[u8], new: &[u8], colours: Colours) -> Option<String> 
         .context_radius(2)
         .missing_newline_hint(false)
         .to_string();
+
     let paint = |line: &str| match line.as_bytes().first() {
         Some(b'-') => colours.paint(Colour::Red, line),
         Some(b'+') => colours.paint(Colour::Green, line),

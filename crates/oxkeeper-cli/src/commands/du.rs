@@ -32,6 +32,7 @@ pub(crate) const COMMAND: Command = Command {
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let path = place::or_here(shell, arguments.get(0))?;
     let depth: u32 = number("-d", arguments.value("d").unwrap_or("1"))?;
+
     let mut walk = Walk::new(shell.client(), &path, Reads::default());
     let mut sums = Sums::new(depth as usize);
     while let Some(node) = walk

@@ -31,6 +31,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         .get(&path)
         .await
         .map_err(|error| failed(&client, error))?;
+
     let dir = tempfile::Builder::new()
         .prefix("oxkeeper-edit-")
         .permissions(fs::Permissions::from_mode(0o700))
@@ -42,6 +43,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     };
     // Removed below, unless it holds text that could not be stored.
     let dir = dir.map_err(wrong)?.keep();
+
     // The extension lets an editor recognise the format.
     let name = if path == "/" {
         "root"
@@ -49,12 +51,14 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         paths::name(&path)
     };
     let file = dir.join(name);
+
     let outcome = edit(shell, &client, &path, &file, &old, stat.version).await;
     if outcome.is_err() && fs::read(&file).is_ok_and(|text| text != old) {
         return outcome.map_err(|failure| {
             failure.followed_by(&format!("your text is in {}", file.display()))
         });
     }
+
     if let Err(error) = fs::remove_dir_all(&dir) {
         shell.printer.err(&format!(
             "warning: cannot remove {}, which holds the node's data: {error}",
@@ -74,6 +78,7 @@ async fn edit(
 ) -> Outcome {
     let wrong = |error| Failure::new(format!("{}: {error}", file.display()));
     fs::write(file, old).map_err(wrong)?;
+
     let editor = ["VISUAL", "EDITOR"]
         .into_iter()
         .filter_map(|name| env::var(name).ok())
@@ -98,6 +103,7 @@ async fn edit(
             )));
         }
     }
+
     let mut new = fs::read(file).map_err(wrong)?;
     if !old.ends_with(b"\n")
         && new
@@ -111,12 +117,14 @@ async fn edit(
         shell.printer.err("nothing was changed");
         return Ok(());
     }
+
     let shown = lines(old, &new, shell.printer.colours)
         .unwrap_or_else(|| format!("{} bytes, previously {}", new.len(), old.len()));
     shell.printer.err(&shown);
     if !shell.confirm(&format!("This updates {path}.")) {
         return Ok(());
     }
+
     match client.set(path, &new, version).await {
         Ok(_) => Ok(()),
         Err(error) if error.is(ErrorCode::BadVersion) || error.is(ErrorCode::NoNode) => {

@@ -75,6 +75,7 @@ async fn export(shell: &mut Shell, arguments: Arguments) -> Outcome {
             .map_err(|error| failed(client, error))?;
         return files::write(shell, file, |out| out.write_all(&data));
     }
+
     let mut target = files::Target::open(shell, file)?;
     let wrong = |error| files::unwritable(file, error);
     let mut writer = json::Writer::begin(BufWriter::new(target.out()), &path).map_err(wrong)?;
@@ -84,6 +85,7 @@ async fn export(shell: &mut Shell, arguments: Arguments) -> Outcome {
     } else {
         shell.printer.progress("Exporting")
     };
+
     let mut walk = Walk::new(client, &path, WHOLE).reporting(&progress);
     let mut nodes = 0;
     let mut ephemerals = 0;
@@ -100,6 +102,7 @@ async fn export(shell: &mut Shell, arguments: Arguments) -> Outcome {
     }
     writer.finish().map_err(wrong)?;
     target.finish().map_err(wrong)?;
+
     let left_out = if ephemerals > 0 {
         format!(", without {ephemerals} ephemeral ones")
     } else {
@@ -123,6 +126,7 @@ async fn import(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let bytes = files::read(shell, file)?;
     let is_dry = arguments.has("n");
     let is_forced = arguments.has("f");
+
     if !arguments.has("R") {
         if !is_forced && json::is_export(&bytes) {
             return Err(Failure::new(format!(
@@ -133,8 +137,10 @@ async fn import(shell: &mut Shell, arguments: Arguments) -> Outcome {
         }
         return import_data(shell, &target, &bytes, is_dry).await;
     }
+
     let export = json::read(&bytes).map_err(|why| Failure::new(format!("{file}: {why}")))?;
     drop(bytes);
+
     let printer = &shell.printer;
     let mode = Mode {
         is_dry,
@@ -148,6 +154,7 @@ async fn import(shell: &mut Shell, arguments: Arguments) -> Outcome {
             .entries
             .iter()
             .any(|entry| entry.masked_id().is_some());
+
     if !is_dry && (shell.asks() || has_masked) {
         let checked = put(
             &target,
@@ -174,6 +181,7 @@ async fn import(shell: &mut Shell, arguments: Arguments) -> Outcome {
             return Ok(());
         }
     }
+
     let tally = put(
         &target,
         &export,
@@ -186,6 +194,7 @@ async fn import(shell: &mut Shell, arguments: Arguments) -> Outcome {
         },
     )
     .await?;
+
     let done = if is_dry { ", none of them made" } else { "" };
     printer.err(&format!(
         "nodes read: {}, changes: {}{done}",
@@ -205,6 +214,7 @@ async fn import_data(shell: &Shell, target: &Place, data: &[u8], is_dry: bool) -
         data.len(),
         old.len()
     );
+
     if is_dry {
         shell.printer.err(&change);
     } else if old.is_empty() || old == data || shell.confirm(&change) {

@@ -44,6 +44,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     };
     let mut greatest =
         greatest.map(|(by_bytes, count): (bool, u32)| (by_bytes, Greatest::new(count as usize)));
+
     let mut walk = Walk::new(shell.client(), &path, Reads::default());
     while let Some(node) = walk
         .next()
@@ -58,6 +59,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         {
             continue;
         }
+
         match &mut greatest {
             Some(_) if node.is_denied => {}
             Some((true, greatest)) => greatest.offer(node.stat.data_length.into(), &node),
@@ -70,6 +72,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
             break;
         }
     }
+
     if let Some((by_bytes, greatest)) = greatest {
         let measure = if by_bytes { "bytes" } else { "children" };
         for (count, path) in greatest.into_sorted() {
@@ -81,5 +84,6 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
             });
         }
     }
+
     report_denied(shell, &walk)
 }

@@ -49,6 +49,7 @@ async fn run(shell: &mut Shell, mut arguments: Arguments) -> Outcome {
         );
         arguments.turn_into_flag(1, "w");
     }
+
     let path = shell.path(arguments.get(0).expect("it has a path"));
     sync::before_read(shell, &arguments, &path).await?;
     let (data, stat) = shell
@@ -56,6 +57,7 @@ async fn run(shell: &mut Shell, mut arguments: Arguments) -> Outcome {
         .await?;
     let is_null = data.is_none();
     let data = data.unwrap_or_default();
+
     if let Some(file) = arguments.value("o") {
         files::write(shell, file, |out| out.write_all(&data))?;
         if arguments.has("s") {
@@ -63,6 +65,7 @@ async fn run(shell: &mut Shell, mut arguments: Arguments) -> Outcome {
         }
         return Ok(());
     }
+
     let data = if is_null { b"null".to_vec() } else { data };
     let text = if arguments.has("x") {
         print::hex_dump(&data, terminal::columns())

@@ -42,6 +42,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
              backslash"
         ))
     })?;
+
     let path = place::or_here(shell, arguments.get(1))?;
     let mut walk = Walk::new(
         shell.client(),
@@ -51,6 +52,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
             ..Reads::default()
         },
     );
+
     let mut is_found = false;
     while let Some(node) = walk
         .next()
@@ -83,6 +85,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
             break;
         }
     }
+
     super::common::report_denied(shell, &walk)?;
     if is_found {
         Ok(())

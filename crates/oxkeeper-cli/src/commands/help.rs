@@ -56,6 +56,7 @@ fn explain(command: &Command) -> String {
         "{}\n\nUsage: {} {}\n",
         command.about, command.name, command.usage
     );
+
     let options = command.takes.options();
     if !options.is_empty() {
         text += &format!("\n{}", option_list(options));

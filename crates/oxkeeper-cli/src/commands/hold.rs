@@ -53,6 +53,7 @@ async fn run(shell: &mut Shell, arguments: Arguments, leads: bool) -> Outcome {
     let words: Vec<&str> = (1..arguments.len())
         .filter_map(|at| arguments.get(at))
         .collect();
+
     // A separate session that waits through outages, which the shell's own reports at once.
     let client = shell.connect_beside(&shell.server, true).await?;
     // After a kill, the session outlives the shell by at least half its timeout. The program must
@@ -64,6 +65,7 @@ async fn run(shell: &mut Shell, arguments: Arguments, leads: bool) -> Outcome {
                 words[0]
             ))
         })?;
+
     let seat = if leads {
         let id = format!("{} {}", std::process::id(), words.join(" "));
         LeaderElection::latch(&client, &path, &id).lead().await
@@ -71,9 +73,11 @@ async fn run(shell: &mut Shell, arguments: Arguments, leads: bool) -> Outcome {
         Lock::new(&client, &path).acquire().await
     };
     let seat = seat.map_err(|error| failed(&client, error))?;
+
     shell.printer.flush();
     let outcome = run_held(&seat, &watchdog, &path, &words).await;
     watchdog.dismiss().await;
+
     // The node is deleted with the session in any case, even if no server responds.
     let leaving = async {
         let _ = seat.release().await;
@@ -84,6 +88,7 @@ async fn run(shell: &mut Shell, arguments: Arguments, leads: bool) -> Outcome {
             "warning: {path} may stay held until the session expires"
         ));
     }
+
     match outcome? {
         0 => Ok(()),
         exit_code => Err(Failure {
@@ -112,6 +117,7 @@ async fn run_held(
         },
         exit_code: 127,
     };
+
     let mut signals = Signals::catch()?;
     let mut process = Process::new(words[0]);
     process
@@ -119,6 +125,7 @@ async fn run_held(
         .env("OXKEEPER_FENCE", seat.fence().to_string())
         .env("OXKEEPER_PATH", path);
     let mut job = watchdog.spawn(process).map_err(cannot)?;
+
     // Only a program that exits by itself may leave daemons behind.
     let mut must_stop = false;
     let outcome = loop {
@@ -150,6 +157,7 @@ async fn run_held(
             Some(signal) => job.forward(signal),
         }
     };
+
     if must_stop {
         job.stop()
             .await

@@ -23,6 +23,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let full = server_path(shell.client(), &path)?;
     let limits = quota::limits(&full);
     shell.printer.err(&format!("absolute path is {limits}"));
+
     let root = shell.client().root();
     let missing = || Failure::new(format!("quota for {path} does not exist."));
     let limits = quota::read(&root, &limits).await?.ok_or_else(missing)?;

@@ -52,6 +52,7 @@ async fn run(shell: &mut Shell, mut arguments: Arguments) -> Outcome {
             .err("'ls path [watch]' has been deprecated. Please use 'ls [-w] path' instead.");
         arguments.turn_into_flag(1, "w");
     }
+
     let Some(path) = arguments
         .get(0)
         .or(shell.is_interactive.then_some("."))
@@ -60,6 +61,7 @@ async fn run(shell: &mut Shell, mut arguments: Arguments) -> Outcome {
         return Err(Failure::new(COMMAND.usage()));
     };
     sync::before_read(shell, &arguments, &path).await?;
+
     let watch = arguments.has("w");
     if arguments.has("R") {
         return visit(shell.client(), &path, watch, async |node: &str| {
@@ -70,6 +72,7 @@ async fn run(shell: &mut Shell, mut arguments: Arguments) -> Outcome {
         })
         .await;
     }
+
     let (mut names, stat) = shell
         .ask(&path, |path| call::get_children2(path, watch))
         .await?;

@@ -29,6 +29,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
             "The server ID must be a number, got {word:?}. The config command lists the servers."
         ))
     })?;
+
     // The server replaces the path of this sync with the result. One without the feature echoes it.
     let request = MoveLeader(ServerId(id)).path();
     let mut response = shell.client().call(call::sync(&request)).await;
@@ -37,6 +38,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         response = shell.client().call(call::sync(&request)).await;
     }
     let response = response.map_err(|error| Failure::of(error, ""))?;
+
     let unsupported = "this server runs ZooKeeper or an older Oxkeeper; stopping the leader \
                        starts an ordinary election";
     let Err(reason) = MoveLeader::parse_result(&response).unwrap_or(Err(unsupported)) else {

@@ -55,6 +55,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         }
     };
     let (config, stat) = answer.map_err(|error| Failure::of(error, ""))?;
+
     shell.printer.out(&format!(
         "Committed new configuration:\n{}",
         String::from_utf8_lossy(&config)
@@ -82,6 +83,7 @@ impl Change {
         let leaving = arguments.value("remove");
         let is_whole = file.or(members).is_some();
         let is_incremental = joining.or(leaving).is_some();
+
         let refused = |why: &str| Err(Failure::new(why));
         if !is_whole && !is_incremental {
             return Err(Failure::new(COMMAND.usage()));
@@ -107,6 +109,7 @@ impl Change {
                 "Can't use -file and -members together (conflicting non-incremental modes)",
             );
         }
+
         let members = match file {
             Some(file) => Some(
                 members_of(file)
@@ -132,6 +135,7 @@ fn members_of(file: &str) -> Result<String, String> {
     let entries = entries
         .iter()
         .map(|entry| (entry.key.as_str(), entry.value.as_str()));
+
     let members = Ensemble::from_entries(
         entries,
         MemberRules {

@@ -53,6 +53,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     if is_recursive && restores_acl {
         return Err(COMMAND.misused(Failure::new("-R and -a exclude each other")));
     }
+
     let query = Query::new("export_before")
         .with_path(shell, word)?
         .with("recursive", is_recursive)
@@ -64,6 +65,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let export = json::read(document.as_bytes());
     let export =
         export.map_err(|why| Failure::new(format!("the server's export is invalid: {why}")))?;
+
     let current = stat_of(&target, &target.path).await?;
     if current.is_none()
         && let Some(parent) = path::parent(&target.path)
@@ -73,6 +75,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
             "{parent} does not exist; recover it first, as `changes` shows for it"
         )));
     }
+
     let is_recreated = |stat: Stat| parse_hex(zxid.trim()).is_some_and(|zxid| stat.czxid.0 >= zxid);
     let refusal = match current {
         None if restores_acl => Some("does not exist; recover it without -a"),
@@ -87,6 +90,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     if let Some(why) = refusal {
         return Err(Failure::new(format!("{} {why}", target.path)));
     }
+
     let keeps_data = is_recursive || restores_acl;
     let keeps_acls = !restores_acl;
     let mode = Mode {
@@ -112,10 +116,12 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let mut tally = planned
         .await
         .map_err(|failure| failure.followed_by("nothing was changed"))?;
+
     let kept = match current.filter(|_| is_recursive).and(parse_hex(zxid.trim())) {
         Some(before) => differences(shell, &target, &export, Zxid(before)).await?,
         None => Vec::new(),
     };
+
     if !is_dry {
         if tally.overwritten > 0 {
             confirm_overwrite(
@@ -135,6 +141,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         )
         .await?;
     }
+
     printer.end_answer();
     printer.err(&format!(
         "nodes read: {}, changes: {}{}",
@@ -159,6 +166,7 @@ async fn differences(
         is_forced: true,
         ..Mode::default()
     };
+
     let mut values = 0;
     let mut acls = 0;
     let mut lines = Vec::new();
@@ -181,6 +189,7 @@ async fn differences(
         note,
     )
     .await?;
+
     if values + acls > lines.len() {
         lines.push(format!(
             "  and {} more. To restore all, run `oxkeeper changes -R --export-before {before} \
@@ -222,6 +231,7 @@ async fn confirm_overwrite(
             stat.mzxid
         )
     });
+
     if !shell.confirm_on_terminal(&format!(
         "This replaces the current {what} of {path}{written}."
     )) {

@@ -24,6 +24,7 @@ async fn run(shell: &mut Shell, arguments: Arguments, table: Table) -> Outcome {
             "redo {given}: expected the number of a line, as history shows it"
         )));
     };
+
     // The last line is this one.
     let earlier = shell.history.len().saturating_sub(1);
     let line = usize::try_from(number)
@@ -35,6 +36,7 @@ async fn run(shell: &mut Shell, arguments: Arguments, table: Table) -> Outcome {
     if words.first().is_some_and(|name| name == COMMAND.name) {
         return Err(Failure::new("No redoing redos"));
     }
+
     if let Some(last) = shell.history.last_mut() {
         *last = line;
     }

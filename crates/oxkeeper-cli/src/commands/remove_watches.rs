@@ -60,6 +60,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
             (*watcher_type, *kinds)
         });
     check_path(&path, false)?;
+
     let client = shell.client().clone();
     let mut there = client
         .watches_at(&path)
@@ -71,6 +72,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
             watcher_type,
         ))
         .await;
+
     let mut state = "SyncConnected";
     if there.is_empty() {
         return Err(Failure::new(keeper_error(ErrorCode::NoWatcher, &path)));
@@ -85,6 +87,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
             state = "Disconnected";
         }
     }
+
     for (event, kinds) in EVENTS {
         if there.iter().any(|kind| kinds.contains(kind)) {
             shell.printer.event(

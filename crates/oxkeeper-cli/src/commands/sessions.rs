@@ -105,6 +105,7 @@ async fn sessions(shell: &mut Shell, arguments: Arguments) -> Outcome {
         .with_options(&arguments, &["sort", "limit"])
         .send(shell)
         .await?;
+
     columns::print(&shell.printer, &result, COLUMNS);
     let shown = result.rows.len();
     if let Some(total) = result.summary.total.get().filter(|total| **total > shown) {

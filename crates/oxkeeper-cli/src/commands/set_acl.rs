@@ -41,6 +41,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     if acl.is_empty() {
         return Err(Failure::new("Acl is not valid : null"));
     }
+
     if arguments.has("R") {
         return below(shell, &path, &acl, version).await;
     }
@@ -67,6 +68,7 @@ async fn below(shell: &Shell, path: &str, acl: &[Acl], version: i32) -> Outcome 
         Ok(())
     })
     .await?;
+
     if refused > 0 {
         return Err(Failure::new(format!(
             "could not set the ACL of {refused} node(s) under {path}"

@@ -58,12 +58,14 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
              below it",
         ));
     }
+
     let root = shell.client().root();
     let failed = |error| Failure::of(error, &path);
     if root.exists(&full).await.map_err(failed)?.is_none() {
         return Err(Failure::new(format!("{path} does not exist.")));
     }
     check_relatives(&root, &full, &path).await?;
+
     let limits_node = quota::limits(&full);
     let stats_node = quota::stats(&full);
     let limits = match quota::read(&root, &limits_node).await? {
@@ -81,6 +83,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
             limits
         }
     };
+
     let used = quota::read(&root, &stats_node).await?.unwrap_or_default();
     warn(shell, &limits, &used);
     if (arguments.has("N") || arguments.has("B")) && !shell.options.is_zkcli {
@@ -135,6 +138,7 @@ impl Limit {
             .into_iter()
             .find_map(|(option, set, counts)| Some((arguments.value(option)?, set, counts)))
             .expect("one of them is required");
+
         // A number of nodes is an int for ZooKeeper.
         let value = text
             .parse::<i64>()
@@ -174,6 +178,7 @@ async fn check_relatives(root: &Client, full: &str, path: &str) -> Outcome {
         }
         ancestor = parent(above);
     }
+
     let own = quota::node(full);
     if root
         .exists(&own)
@@ -183,6 +188,7 @@ async fn check_relatives(root: &Client, full: &str, path: &str) -> Outcome {
     {
         return Ok(());
     }
+
     visit(root, &own, false, async |node: &str| {
         match node
             .strip_suffix(QUOTA_LIMITS_NODE)

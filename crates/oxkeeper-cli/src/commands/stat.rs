@@ -31,6 +31,7 @@ async fn run(shell: &mut Shell, mut arguments: Arguments) -> Outcome {
             .err("'stat path [watch]' has been deprecated. Please use 'stat [-w] path' instead.");
         arguments.turn_into_flag(1, "w");
     }
+
     let path = shell.path(arguments.get(0).expect("it has a path"));
     sync::before_read(shell, &arguments, &path).await?;
     let stat = shell

@@ -77,6 +77,7 @@ async fn status(shell: &mut Shell, _: Arguments) -> Outcome {
     let reports = query(shell, &[]).await?;
     show(shell, &reports, None);
     shell.printer.end_answer();
+
     for report in &reports {
         if let Ok(Answer {
             warning: Some(warning),
@@ -87,6 +88,7 @@ async fn status(shell: &mut Shell, _: Arguments) -> Outcome {
         }
     }
     warn_of_members(shell, &reports).await;
+
     let silent = reports
         .iter()
         .filter(|report| report.answer.is_err())
@@ -240,6 +242,7 @@ fn table(shell: &Shell, reports: &[Report], before: Option<&[Report]>) -> String
             ],
         });
     }
+
     let least_useful = if before.is_some() { VERSION } else { RATE };
     fit(
         shell.printer.colours,
@@ -256,6 +259,7 @@ fn fit(colours: Colours, mut rows: Vec<Vec<String>>, optional: usize, width_max:
     if full.lines().count() == rows.len() {
         return full;
     }
+
     rows[0] = COMPACT_HEAD.map(str::to_owned).to_vec();
     for row in rows.iter_mut().filter(|row| row.len() == HEAD.len()) {
         if let Some(mean) = row[LATENCY]
@@ -266,6 +270,7 @@ fn fit(colours: Colours, mut rows: Vec<Vec<String>>, optional: usize, width_max:
             row[LATENCY] = format!("{mean:.1}");
         }
     }
+
     let without = |dropped: &[usize]| {
         let kept = |row: &Vec<String>| {
             (0..row.len())
@@ -325,6 +330,7 @@ fn columns(colours: Colours, rows: &[Vec<String>], gap: &str, width_max: usize) 
         .map(|row| row[0].chars().count())
         .max()
         .unwrap_or(0);
+
     let mut lines = Vec::new();
     let mut from = 1;
     while from < rows[0].len() {
@@ -334,6 +340,7 @@ fn columns(colours: Colours, rows: &[Vec<String>], gap: &str, width_max: usize) 
             used += gap.len() + width(to);
             to += 1;
         }
+
         for (at, row) in rows.iter().enumerate() {
             let mut line = format!("{:first$}", row[0]);
             if is_full(&row) {
@@ -344,6 +351,7 @@ fn columns(colours: Colours, rows: &[Vec<String>], gap: &str, width_max: usize) 
             } else {
                 continue;
             }
+
             let colour = match row.get(MODE).map(String::as_str) {
                 _ if at == 0 => Some(Colour::Cyan),
                 _ if !is_full(&row) => Some(Colour::Red),
@@ -356,6 +364,7 @@ fn columns(colours: Colours, rows: &[Vec<String>], gap: &str, width_max: usize) 
         }
         from = to;
     }
+
     lines.join("\n")
 }
 

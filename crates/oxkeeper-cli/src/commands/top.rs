@@ -118,6 +118,7 @@ impl View {
         let options = ["sort", "by", "depth", "limit"];
         let query = |name| Query::new(name).with_options(arguments, &options);
         let misused = |why: String| Err(COMMAND.misused(Failure::new(why)));
+
         let allowed: &[&str] = match arguments.get(0) {
             None | Some("servers") => &[],
             Some("clients") => &["sort", "by", "limit"],
@@ -133,6 +134,7 @@ impl View {
                 arguments.get(0).unwrap_or("servers")
             ));
         }
+
         let needed = [
             arguments.value("-sort").unwrap_or("requests"),
             arguments.value("-by").unwrap_or("session"),
@@ -142,6 +144,7 @@ impl View {
             .filter(|(_, value)| !needed.contains(value))
             .map(|(heading, _)| *heading)
             .collect();
+
         match (arguments.get(0), arguments.get(1)) {
             (Some("paths"), None) => Ok(View::Paths(query("top_paths"), optional)),
             (Some("paths"), Some(path)) => Ok(View::Paths(
@@ -231,6 +234,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         .map(|text| number("-n", text))
         .transpose()?;
     let view = View::of(shell, &arguments)?;
+
     let screen = if shell.printer.output() == Output::Simple {
         Screen::open(&shell.printer)
     } else {
@@ -240,6 +244,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         let is_single = !matches!(view, View::Servers(_)) && !arguments.has("s");
         return repeat(shell, view, seconds, count.or(is_single.then_some(1)), None).await;
     };
+
     // The terminal must be restored before the shell exits.
     let mut signals = Signals::catch()?;
     let mut last = String::new();
@@ -251,11 +256,13 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         last = text;
         screen.show(&format!("{last}\n\n{hint}"));
     };
+
     let outcome = tokio::select! {
         outcome = repeat(shell, view, seconds, count, Some(&mut show)) => outcome,
         () = screen.is_left() => Ok(()),
         signal = signals.next() => Err(Failure::signalled(signal, "")),
     };
+
     drop(screen);
     // The last table stays in the scrollback.
     if !last.is_empty() {
@@ -277,6 +284,7 @@ async fn repeat(
         if count > 0 {
             sleep(Duration::from_secs_f64(seconds)).await;
         }
+
         let text;
         (text, outcome) = view.refresh(shell, screen.is_some()).await?;
         if let Some(show) = &mut screen {

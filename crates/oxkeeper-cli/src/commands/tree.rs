@@ -38,6 +38,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         ..Reads::default()
     };
     let mut walk = Walk::new(shell.client(), &path, reads);
+
     // For each level, whether its node has later siblings, so that its vertical line continues.
     let mut lines: Vec<bool> = Vec::new();
     while let Some(node) = walk
@@ -61,6 +62,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
             text += paths::name(&node.path);
             lines.push(!node.is_last);
         }
+
         if node.is_denied {
             text += "  (no READ permission)";
         } else if arguments.has("s") {
@@ -69,6 +71,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
                 node.stat.data_length, node.stat.num_children
             );
         }
+
         shell.printer.row(&text, || node_fields(&node));
         if shell.printer.is_closed() {
             break;

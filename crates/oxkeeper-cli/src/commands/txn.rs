@@ -40,6 +40,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         transaction = add(shell, transaction, line)
             .map_err(|failure| Failure::new(format!("command {} ('{line}'): {failure}", at + 1)))?;
     }
+
     let results = match transaction.commit().await {
         Ok(results) => results,
         Err(error) => {
@@ -55,6 +56,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
             });
         }
     };
+
     for (line, result) in lines.iter().zip(results) {
         let text = format!("done: {line}");
         let fields = Fields::new().with("command", *line);
@@ -87,6 +89,7 @@ fn add(shell: &Shell, transaction: Transaction, line: &str) -> Result<Transactio
             .map_or(Ok(-1), |text| number("version", text))?;
         return Ok(transaction.check(&path(&arguments)?, version));
     }
+
     let command = [create::COMMAND, set::COMMAND, delete::COMMAND]
         .into_iter()
         .find(|command| command.name == name);
@@ -96,6 +99,7 @@ fn add(shell: &Shell, transaction: Transaction, line: &str) -> Result<Transactio
     if arguments.len() < command.words.0 || arguments.len() > command.words.1 {
         return Err(Failure::new(command.usage()));
     }
+
     Ok(match command.name {
         "create" if arguments.has("p") => {
             return Err(Failure::new(

@@ -54,6 +54,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         .value("n")
         .map(|text| number("-n", text))
         .transpose()?;
+
     let _quiet = Quiet::new(&shell.printer);
     let client = shell.client();
     let watch = if arguments.has("R") {
@@ -62,6 +63,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         client.watch(&path).children()
     };
     let mut changes = watch.await.map_err(|error| failed(client, error))?;
+
     // A script may start making changes once it sees this line.
     shell.printer.err(&format!("watching {path}"));
     let mut count = 0;

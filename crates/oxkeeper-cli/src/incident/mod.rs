@@ -93,6 +93,7 @@ impl Query {
         let result = timeout(SESSIONLESS_TIMEOUT, self.exchange(&client)).await;
         let is_refused = client.current_state() == SessionState::AuthFailed;
         client.abandon();
+
         match result {
             Ok(Ok(result)) => checked(result),
             Ok(Err(failure)) if is_refused => Err(failure),
@@ -105,6 +106,7 @@ impl Query {
             .extend_pairs(&self.parameters)
             .finish();
         let request = IncidentQuery::path(self.name, &parameters);
+
         // The result replaces the path of this sync. A server without the feature echoes it.
         let body = [&(request.len() as u32).to_be_bytes(), request.as_bytes()].concat();
         let send = || client.call(call::raw(OpCode::Sync, "", body.clone()));
@@ -114,6 +116,7 @@ impl Query {
         {
             response = send().await;
         }
+
         let response = response.map_err(|error| Failure::of(error, "/"))?;
         let unsupported = "this server runs ZooKeeper or an older Oxkeeper, or has \
                            incidentCommands=false; connect to another member";

@@ -80,6 +80,7 @@ impl Helper {
         let Some(names) = self.names.below(&full) else {
             return Vec::new();
         };
+
         let range = beginning_with(&names, prefix);
         if let [name] = range {
             // A node with children continues the path; any other ends the word.
@@ -94,6 +95,7 @@ impl Helper {
                 replacement,
             }];
         }
+
         offered(dir, range)
     }
 }
@@ -135,6 +137,7 @@ fn offered(dir: &str, names: &[String]) -> Vec<Pair> {
         () if words.iter().any(|word| word.contains('"')) => format!("'{word}"),
         () => format!("\"{word}"),
     };
+
     let mut pairs: Vec<Pair> = names
         .iter()
         .take(OFFERED_MAX)
@@ -226,6 +229,7 @@ impl Completer for Helper {
             Some(Some(command)) if takes_path(command, &typed) => self.paths(&typed),
             _ => Vec::new(),
         };
+
         *self.last_shown.borrow_mut() = last_shown(&candidates, columns()).to_owned();
         Ok((typed.start, candidates))
     }
@@ -248,6 +252,7 @@ impl Helper {
         if pos < line.len() || line.is_empty() {
             return None;
         }
+
         // After a command's name, hint at its usage; later, at the last history line with this
         // prefix.
         if let Some(command) = line.strip_suffix(' ').and_then(|name| COMMANDS.find(name)) {

@@ -41,11 +41,13 @@ pub(crate) fn read_lines(shell: &mut Shell) -> Result<(), String> {
     let mut editor: Editor<Helper, FileHistory> =
         Editor::with_config(config).map_err(|error| error.to_string())?;
     shell.is_interactive = true;
+
     let mut history = history_file();
     if let Some(file) = &history {
         // The file is missing on the first run.
         let _ = editor.load_history(file);
     }
+
     let colours = Colours::of_output();
     editor.set_helper(Some(Helper::new(
         Names::new(shell.client().clone(), shell.runtime().clone()),
@@ -57,10 +59,12 @@ pub(crate) fn read_lines(shell: &mut Shell) -> Result<(), String> {
             .printer
             .tell_above(Box::new(move |text| drop(above.print(text))));
     }
+
     shell
         .printer
         .out("Tab completes, 'help' lists the commands, Ctrl-D exits.");
     shell.printer.flush();
+
     while !shell.is_leaving {
         let helper = editor.helper_mut().expect("it was set above");
         let prompt = shell.prompt();

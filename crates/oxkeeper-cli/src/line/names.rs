@@ -79,9 +79,11 @@ impl Names {
         if known.is_some() {
             return known;
         }
+
         let (mut names, stat) = self.client.children(&path).await.ok()?;
         names.sort_unstable();
         let names = Arc::new(names);
+
         let mut all = self.lock();
         all.retain(|known| known.path != path);
         all.truncate(KEPT - 1);

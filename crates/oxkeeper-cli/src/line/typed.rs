@@ -22,6 +22,7 @@ pub(crate) fn typed(line: &str) -> Typed {
         }
         rest = after.trim_start_matches(is_blank);
     }
+
     let (before, word) = line.split_at(line.len() - rest.len());
     let word = match word.strip_prefix("$'") {
         Some(rest) => words::unescape(rest),

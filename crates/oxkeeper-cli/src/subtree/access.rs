@@ -76,6 +76,7 @@ impl Access {
                 is_anonymous,
             });
         }
+
         let secret = format!("{ONE_TIME_USER}:{}", uuid::Uuid::new_v4());
         let connect = async {
             let client = place
@@ -91,6 +92,7 @@ impl Access {
                 "cannot open the authenticated session that protected nodes need: {error}"
             ))
         })?;
+
         let grant = if is_anonymous {
             session_grant()
         } else {

@@ -83,6 +83,7 @@ impl<'a> Changes<'a> {
             .find(entries)
             .await
             .map_err(|error| self.target.failed(error))?;
+
         let mut steps = Vec::new();
         for (entry, found) in entries.iter().zip(found) {
             let mut plan = |change, version| {
@@ -103,6 +104,7 @@ impl<'a> Changes<'a> {
                 self.counters.note_created(&entry.path);
                 continue;
             };
+
             if !self.mode.keeps_data && data != entry.data {
                 plan(
                     Change::Data {
@@ -116,6 +118,7 @@ impl<'a> Changes<'a> {
                 plan(Change::Acl, stat.aversion);
             }
         }
+
         self.prepare(&steps).await?;
         if !self.mode.is_dry {
             self.apply(&steps)
@@ -138,6 +141,7 @@ impl<'a> Changes<'a> {
                 .unwrap_or(&self.target.client)
                 .clone();
         }
+
         for Step { path, entry, .. } in steps
             .iter()
             .filter(|step| !matches!(step.change, Change::Data { .. }))
@@ -197,6 +201,7 @@ impl<'a> Changes<'a> {
                 Change::Sequence { .. } => unreachable!("counters are advanced after all steps"),
             }
         }
+
         let mut outcome = Ok(());
         for (path, request) in creates {
             let result = request.await.map(drop);
@@ -243,6 +248,7 @@ impl<'a> Changes<'a> {
             if before >= counter {
                 continue;
             }
+
             let mut result = if self.mode.is_forced {
                 Ok(())
             } else {
@@ -285,6 +291,7 @@ impl<'a> Changes<'a> {
                 }
             }
         }
+
         if let Some((path, error)) = first_error {
             let advice = format!(
                 "{unset} node(s) may lack their final ACL, starting at {path}: check them with \
@@ -292,6 +299,7 @@ impl<'a> Changes<'a> {
             );
             return Err(self.target.failed(error).followed_by(&advice));
         }
+
         if self.access.is_some_and(|access| access.one_time.is_some()) {
             // The session owns nothing, and expires if this fails.
             let _ = self.client.close().await;
@@ -309,6 +317,7 @@ impl<'a> Changes<'a> {
         if !self.mode.overwrites {
             return Ok(vec![None; entries.len()]);
         }
+
         let paths: Vec<String> = entries
             .iter()
             .map(|entry| place(&self.target.path, &entry.path))
@@ -317,6 +326,7 @@ impl<'a> Changes<'a> {
             .iter()
             .map(|path| (self.client.get(path), self.client.get_acl(path)))
             .collect();
+
         let mut found = Vec::new();
         for (path, (data, acl)) in paths.iter().zip(asked) {
             let data = answered(data, || self.client.get(path)).await;

@@ -54,6 +54,7 @@ pub(crate) async fn copy(
     };
     let mut walk = Walk::new(&from.client, &from.path, reads).reporting(progress);
     let mut ephemerals = 0;
+
     let next = async || {
         while let Some(node) = walk.next().await.map_err(|error| from.failed(error))? {
             let counter = Some(sequence::counter(&node.stat));
@@ -72,6 +73,7 @@ pub(crate) async fn copy(
         }
         Ok(None)
     };
+
     let tally = write(to, mode, next, report).await?;
     Ok(Tally {
         ephemerals,
@@ -104,6 +106,7 @@ pub(crate) async fn write(
                 bytes += entry.data.len();
                 page.push(entry);
             }
+
             let made = if page.is_empty() {
                 changes.advance_counters().await?
             } else {
@@ -117,6 +120,7 @@ pub(crate) async fn write(
             }
         }
     };
+
     let written = tokio::select! {
         written = pages => written,
         signal = signals.next() => Err(Failure::signalled(signal, "interrupted before all nodes were written")),

@@ -86,6 +86,7 @@ impl Diff {
         if let Some(waiting) = self.waiting.take() {
             return Ok(Some(waiting));
         }
+
         loop {
             self.left.read().await?;
             self.right.read().await?;
@@ -95,6 +96,7 @@ impl Diff {
                 (None, Some(_)) => Ordering::Greater,
                 (Some(left), Some(right)) => in_walk(left, right),
             };
+
             let left = if order.is_le() {
                 self.left.take()
             } else {
@@ -105,6 +107,7 @@ impl Diff {
             } else {
                 None
             };
+
             match (left, right) {
                 (Some((path, left)), Some((_, right))) => {
                     let acl =

@@ -60,12 +60,14 @@ async fn is_same_ensemble(writer: &Client, reader: &Client) -> Result<bool, Clie
             Err(error) => Err(error),
         }
     };
+
     for _ in 0..2 {
         // This changes nothing, but takes a zxid even if it is refused.
         match writer.transaction().check("/", -1).commit().await {
             Ok(_) | Err(ClientError::Refused { .. }) => {}
             Err(error) => return Err(error),
         }
+
         let before = latest(writer).await?;
         let seen = latest(reader).await?;
         let after = latest(writer).await?;

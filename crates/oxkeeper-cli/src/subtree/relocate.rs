@@ -38,6 +38,7 @@ pub(crate) async fn plan(
         .sync("/")
         .await
         .map_err(|error| from.failed(error))?;
+
     let mut walk = Walk::new(&from.client, &from.path, WHOLE).reporting(progress);
     let mut atomic = (from.servers == to.servers).then(Atomic::default);
     let mut bytes = 0;
@@ -65,6 +66,7 @@ impl Atomic {
         verify(from, &self.originals, |before, now| before == now)
             .await
             .map_err(untouched)?;
+
         let creates = self
             .entries
             .iter()
@@ -115,6 +117,7 @@ pub(crate) async fn copy_source(
         originals.push(original);
         Ok(Some((entry, Some(counter))))
     };
+
     write(to, Mode::default(), next, |_, _| {}).await?;
     verify(from, &originals, |before, now| before == now).await?;
     originals.reverse();
@@ -136,6 +139,7 @@ pub(crate) async fn delete_source(
             (before.mzxid, before.aversion) == (now.mzxid, now.aversion)
         })
         .await?;
+
         batch
             .iter()
             .fold(from.client.transaction(), delete)
@@ -151,6 +155,7 @@ async fn next_movable(from: &Place, walk: &mut Walk) -> Result<Option<(Original,
     let Some(node) = walk.next().await.map_err(|error| from.failed(error))? else {
         return Ok(None);
     };
+
     let original = Original {
         path: node.path.clone(),
         stat: node.stat,

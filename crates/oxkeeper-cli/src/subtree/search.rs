@@ -27,6 +27,7 @@ impl NamePattern {
         if text.contains(['*', '?']) {
             pattern = format!("^{pattern}$");
         }
+
         let regex = RegexBuilder::new(&pattern)
             .case_insensitive(ignore_case)
             .build();

@@ -27,6 +27,7 @@ pub(crate) fn check_cost(path: &str, from: u32, to: u32) -> Outcome {
     if steps <= STEPS_MAX {
         return Ok(());
     }
+
     Err(Failure::new(format!(
         "{path}: the sequence counter is {from} instead of {to}. Advancing it writes about {} MB \
          of transaction log; `import -R -f` does that",
@@ -49,6 +50,7 @@ pub(crate) async fn advance(target: &Place, client: &Client, path: &str, wanted:
             .failed(error)
             .followed_by(&format!("the sequence counter of {path} is below {wanted}"))
     };
+
     // Read again each time: other clients may be using the node, and a lost connection leaves the
     // last batch in doubt.
     while let Some(now) = read(client, path)

@@ -38,6 +38,7 @@ impl Sums {
                 bytes: 0,
             });
         }
+
         let last = self
             .open
             .last_mut()
@@ -106,6 +107,7 @@ mod tests {
             }));
         }
         told.extend(sums.finish());
+
         let usage = |path: &str, nodes, bytes| Usage {
             path: path.into(),
             nodes,

@@ -178,6 +178,7 @@ impl Walk {
                 asked.push((at, path.clone(), *depth, self.client.children(path)));
             }
         }
+
         for (at, parent, depth, request) in asked {
             let mut names = match answered(request, || self.client.children(&parent)).await {
                 Ok((names, _)) => names,
@@ -186,6 +187,7 @@ impl Walk {
                     Vec::new()
                 }
             };
+
             names.sort_unstable_by(|a, b| b.cmp(a));
             if self.reads.users_only && self.client.chroot().is_empty() && &*parent == "/" {
                 names.retain(|name| name != paths::name(paths::SYSTEM));
@@ -207,6 +209,7 @@ impl Walk {
         let mut front: Vec<Item> = self.queue.drain(..window).collect();
         let wanted = self.wanted(&mut front);
         let asked: Vec<Requests> = wanted.iter().map(|wanted| self.ask(&wanted.path)).collect();
+
         let mut filled = Vec::new();
         let mut front = front.into_iter().enumerate().peekable();
         let mut largest = 1;
@@ -217,6 +220,7 @@ impl Walk {
             let Some(node) = self.node(wanted, asked).await? else {
                 continue;
             };
+
             largest = largest.max(node.data.len());
             let depth = node.depth;
             let children = node.stat.num_children as usize;
@@ -232,6 +236,7 @@ impl Walk {
             filled.extend(closed);
         }
         filled.extend(front.map(|(_, item)| item));
+
         if self.reads.data {
             self.page = (BYTES_MAX / largest).clamp(1, DATA_PAGE);
         }
@@ -257,6 +262,7 @@ impl Walk {
         } else {
             self.page.min(READY_MAX - ready).max(1)
         };
+
         let mut wanted = Vec::new();
         for (at, item) in front.iter_mut().enumerate() {
             let Item::Names {
@@ -312,6 +318,7 @@ impl Walk {
             data,
             acl,
         };
+
         match fill(&self.client, &mut node, asked).await {
             Ok(()) => {}
             Err(error) if error.is(ErrorCode::NoNode) => {

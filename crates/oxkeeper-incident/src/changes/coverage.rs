@@ -35,6 +35,7 @@ pub(super) fn check(
         .iter()
         .find(|snapshot| files.first_after(snapshot).is_some());
     let Some(oldest) = oldest else { return Ok(()) };
+
     let mut earlier = None::<Deletes>;
     let mut undone = None;
     let mut writes = 0;
@@ -82,6 +83,7 @@ pub(super) fn check(
             }
         },
     )?;
+
     let Some(Deletes {
         first: (zxid, time),
         count,
@@ -112,5 +114,6 @@ pub(super) fn check(
              {before}` lists them with their values"
         ));
     }
+
     Ok(())
 }

@@ -71,10 +71,12 @@ impl Files {
                 dirs.snapshots.display()
             ));
         }
+
         let logs = list_logs(&*disk, &dirs.logs).map_err(|error| error.fact())?;
         progress
             .total_bytes
             .store(logs.iter().map(|log| log.length).sum(), Relaxed);
+
         let check = goes_on.clone();
         let disk = scrub::read_only_view(
             disk,
@@ -86,6 +88,7 @@ impl Files {
                 }
             }),
         );
+
         Ok(Files {
             disk,
             dirs,
@@ -119,6 +122,7 @@ impl Files {
             Zxid(start.0.saturating_add(1)),
         )?;
         let mut reader = reader.with_snapshots(&self.snapshots);
+
         while self.committed.is_none_or(|committed| *last < committed)
             && let Some(record) = reader.read_next()?
         {
@@ -131,6 +135,7 @@ impl Files {
             {
                 break;
             }
+
             *last = record.zxid;
             if !visit(&record) {
                 break;

@@ -129,6 +129,7 @@ pub fn changes(files: &Files, request: &Request, access: &dyn Access) -> Result<
     let mut changes = Changes::default();
     let base = first_snapshot(files, request.since, &mut changes);
     let (mut selection, scanned) = select::select(files, request, base)?;
+
     scanned
         .problems
         .into_iter()
@@ -142,6 +143,7 @@ pub fn changes(files: &Files, request: &Request, access: &dyn Access) -> Result<
             scanned.last
         ));
     }
+
     changes.is_empty = selection.total == 0;
     if selection.total > request.limit as u64 {
         changes.notes.push(format!(
@@ -149,6 +151,7 @@ pub fn changes(files: &Files, request: &Request, access: &dyn Access) -> Result<
             request.limit, selection.total
         ));
     }
+
     let mut hidden = 0;
     for run in selection
         .changes
@@ -164,6 +167,7 @@ pub fn changes(files: &Files, request: &Request, access: &dyn Access) -> Result<
             )),
         }
     }
+
     files.check_cancelled()?;
     if hidden > 0 {
         changes.lacks(format!(
@@ -188,12 +192,14 @@ fn first_snapshot(files: &Files, since: Option<Since>, changes: &mut Changes) ->
     let oldest = usable.next();
     let snapshots = &files.snapshots[oldest.map_or(files.snapshots.len() - 1, |(at, _)| at)..];
     changes.from = oldest.map(|(_, first)| first);
+
     let is_before = |(zxid, time): (Zxid, i64)| match since {
         Some(Since::Time(since)) => time < since,
         Some(Since::Zxid(since)) => zxid <= since,
         None => false,
     };
     changes.is_whole = is_start_of_history(snapshots[0].zxid);
+
     let reach = match changes.from {
         Some((zxid, time)) => format!("the logs reach back to {} ({zxid})", time_text(time)),
         None => format!(
@@ -212,6 +218,7 @@ fn first_snapshot(files: &Files, since: Option<Since>, changes: &mut Changes) ->
         }
         _ => changes.notes.push(reach),
     }
+
     let earlier = snapshots
         .partition_point(|file| since.is_some() && files.first_after(file).is_some_and(is_before));
     // One more, so that a recursive delete that was in progress is seen from its start.
@@ -235,6 +242,7 @@ fn describe(
         .iter()
         .map(|change| ((change.zxid, change.path.as_str()), change))
         .collect();
+
     let mut nodes = Nodes::new(|path| tracked.contains(path), VALUE_BYTES_MAX, usize::MAX);
     let mut hidden = 0;
     let last = run[run.len() - 1].zxid;
@@ -244,6 +252,7 @@ fn describe(
             "the changes up to {fuzzy_end} are missing: {FUZZY}"
         ));
     }
+
     replay(files, start, last, top, |entry| {
         let mut changed = HashSet::new();
         for_each_change(&entry.txn, &mut |operation, path, txn| {
@@ -256,6 +265,7 @@ fn describe(
             else {
                 return;
             };
+
             let old = old.filter(|_| operation != Operation::Create);
             let new = nodes.nodes.get(path);
             let is_readable = |node: Option<&Node>| {
@@ -272,6 +282,7 @@ fn describe(
             if !(is_listed && is_readable(old.as_ref().or(new)) || passes_all()) {
                 return hidden += 1;
             }
+
             let mut row = row(
                 &entry.header,
                 operation,
@@ -288,6 +299,7 @@ fn describe(
                 changes.undo_siblings =
                     siblings.map(|since| recover_command("-R ", parent(path), since));
             }
+
             // A multi may change a selected node more often than the limit allows.
             if changes.rows.len() == request.limit {
                 changes.rows.pop_front();
@@ -322,6 +334,7 @@ fn row(
         _ if change.subtree_since.is_some() => "-R ",
         _ => "",
     };
+
     let undo = (is_persistent && !is_within(&change.path, path::SYSTEM)).then(|| {
         recover_command(
             option,
@@ -426,6 +439,7 @@ fn replay(
         }
         record.zxid < last && corrupt.is_none()
     });
+
     files.check_cancelled()?;
     read.map_err(problem_text)?;
     corrupt
@@ -477,6 +491,7 @@ pub fn export(
     if fuzzy_end >= before {
         return Err(format!("the state before {before} is unknown: {FUZZY}"));
     }
+
     replay(files, start, before, top, |entry| {
         if entry.header.zxid < before {
             for_each_change(&entry.txn, &mut |_, path, txn| {
@@ -484,6 +499,7 @@ pub fn export(
             });
         }
     })?;
+
     if nodes.is_too_large() {
         return Err(format!(
             "{top} held more than {} MiB; recover smaller subtrees, or run `oxkeeper changes \
@@ -504,12 +520,14 @@ pub fn export(
         }
         Some(_) => {}
     }
+
     let mut document = Vec::new();
     let mut hidden = 0;
     let mut writer = Writer::begin(&mut document, top).map_err(|error| error.to_string())?;
     if bytes_max < usize::MAX {
         writer = writer.without_text();
     }
+
     for (path, node) in &nodes.nodes {
         let kind = match node.owner {
             Owner::Session(_) => continue,
@@ -517,6 +535,7 @@ pub fn export(
             Owner::Container => Kind::Container,
             Owner::Ttl { ttl_ms } => Kind::Ttl { ttl_ms },
         };
+
         let is_readable = |path| {
             nodes
                 .nodes
@@ -527,6 +546,7 @@ pub fn export(
             hidden += 1;
             continue;
         }
+
         let data = node
             .data
             .as_ref()
@@ -553,6 +573,7 @@ pub fn export(
             .map_err(|error| error.to_string())?;
     }
     writer.finish().map_err(|error| error.to_string())?;
+
     let mut export = Export {
         document,
         ..Export::default()

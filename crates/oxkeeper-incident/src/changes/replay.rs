@@ -119,6 +119,7 @@ impl<F: Fn(&str) -> bool> Nodes<F> {
         let mut end = snapshot.zxid;
         (self.nodes, self.bytes) = Default::default();
         let mut acls = BTreeMap::from([(-1, Arc::<[Acl]>::from(acl::open_acl()))]);
+
         let trailers = read_items(&*files.disk, snapshot, &mut |item| match item {
             Item::AclList { id, acl } => drop(acls.insert(id, acl.into())),
             Item::Node {
@@ -150,6 +151,7 @@ impl<F: Fn(&str) -> bool> Nodes<F> {
             }
             Item::Session { .. } => {}
         })?;
+
         Ok(trailers
             .digest
             .map(|digest| digest.zxid)
@@ -171,6 +173,7 @@ impl<F: Fn(&str) -> bool> Nodes<F> {
         if self.is_too_large() {
             return None;
         }
+
         let size = |node: &Node| {
             let acl = node
                 .acl
@@ -181,6 +184,7 @@ impl<F: Fn(&str) -> bool> Nodes<F> {
                 + acl.sum::<usize>()
                 + node.data.as_ref().map_or(0, |data| data.start.len())
         };
+
         self.bytes += node.as_ref().map_or(0, size);
         let old = match (node, self.nodes.get_mut(path)) {
             (Some(node), Some(old)) => Some(std::mem::replace(old, node)),
@@ -215,6 +219,7 @@ impl<F: Fn(&str) -> bool> Nodes<F> {
         if !(self.tracks)(path) {
             return None;
         }
+
         let new = |data: Option<&[u8]>, acl: &[Acl], owner| {
             Some(Node {
                 data: Some(self.data(data)),
@@ -246,6 +251,7 @@ impl<F: Fn(&str) -> bool> Nodes<F> {
             }),
             _ => None,
         };
+
         Some(self.put(path, node))
     }
 }

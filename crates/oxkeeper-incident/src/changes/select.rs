@@ -97,6 +97,7 @@ pub(super) fn scan(
     let mut count = 0;
     let mut has_begun = false;
     let mut problems = Vec::new();
+
     loop {
         let mut last = base;
         let mut undecodable = None;
@@ -113,6 +114,7 @@ pub(super) fn scan(
                 Some(Since::Time(time)) => time_of(record) >= time,
                 Some(Since::Zxid(zxid)) => record.zxid >= zxid,
             };
+
             match finder
                 .find(&record.body)
                 .map(|_| TxnEntry::read(&record.body))
@@ -129,6 +131,7 @@ pub(super) fn scan(
             }
             undecodable.is_none()
         });
+
         files.check_cancelled()?;
         files.progress.transactions.store(count, Relaxed);
         let next = files
@@ -136,6 +139,7 @@ pub(super) fn scan(
             .iter()
             .map(|snapshot| snapshot.zxid)
             .find(|zxid| *zxid > last);
+
         let is_short = files
             .committed
             .is_some_and(|committed| last < committed && committed.counter() > 0);
@@ -147,6 +151,7 @@ pub(super) fn scan(
         let until = next.map_or(String::new(), |next| format!(" and up to {next}"));
         problems
             .extend(cause.map(|why| format!("changes after {last}{until} may be missing: {why}")));
+
         match next {
             Some(next) => base = next,
             None => return Ok(Scanned { last, problems }),
@@ -169,6 +174,7 @@ impl Selector<'_> {
             header.session
         };
         let header = &TxnHeader { session, ..*header };
+
         let (subtree_since, siblings_since) = match operation {
             Operation::Delete => self.on_delete(header, path),
             // A session that creates nodes there is not emptying their parent.
@@ -183,6 +189,7 @@ impl Selector<'_> {
             }
             _ => (None, None),
         };
+
         if let Some(base) = base.filter(|_| *is_recursive || path == top) {
             let Selection { changes, total, .. } = &mut self.selection;
             *total += 1;
@@ -218,6 +225,7 @@ impl Selector<'_> {
             run.0
         };
         *run = (run_start, header.time);
+
         let continues =
             |deletion: &Deletion| deletion.session == header.session && deletion.first >= run_start;
         let subtree_since = self
@@ -234,6 +242,7 @@ impl Selector<'_> {
             deletion.first = deletion.first.min(first);
             return (subtree_since, Some(deletion.first));
         }
+
         if self.deletions.len() >= DELETIONS_MAX {
             // The oldest entry of the current deletion stands in for the others.
             let oldest = self

@@ -178,6 +178,7 @@ fn old_values_come_from_the_snapshot_or_the_log_and_failed_writes_do_not_count()
     history.set("/a", "2");
     history.add(Txn::Multi(vec![delete("/a"), Txn::Error { code: -101 }]));
     history.add(delete("/a"));
+
     let all = history.scan(&request("/a", true), &FullAccess);
     assert_eq!(
         summary(&all),
@@ -215,6 +216,7 @@ fn a_recursive_delete_is_undone_from_its_start() {
     ["/it's/a/x", "/it's/a", "/it's/b", "/it's"]
         .iter()
         .for_each(|path| history.add(delete(path)));
+
     let result = history.scan(
         &Request {
             limit: 1,
@@ -223,6 +225,7 @@ fn a_recursive_delete_is_undone_from_its_start() {
         &FullAccess,
     );
     assert_eq!(result["rows"][0]["undo"], r#"recover -R "/it's" 0x12"#);
+
     let export = |bytes_max| {
         export(
             &history.files(|| true),
@@ -254,6 +257,7 @@ fn the_limit_of_an_export_covers_escapes_and_acls() {
         version: 1,
     });
     history.set("/a", "");
+
     let export = |before| {
         export(
             &history.files(|| true),
@@ -284,6 +288,7 @@ fn the_acls_of_the_time_decide_what_is_shown() {
     history.set("/a", "public again");
     history.add(set_acl(acl::open_acl()));
     history.set("/a", "last");
+
     let result = history.scan(&request("/a", true), &Anonymous);
     assert_eq!(
         summary(&result),
@@ -300,6 +305,7 @@ fn the_acls_of_the_time_decide_what_is_shown() {
                 .contains("4 change(s) are hidden"),
         "{result}"
     );
+
     let export = export(
         &history.files(|| true),
         &request("/a", true),
@@ -324,6 +330,7 @@ fn missing_logs_are_reported_and_never_yield_a_wrong_old_value() {
         history.snapshot();
         history.set("/a", value);
     }
+
     // After the scan has listed the files and opened the first log.
     let progress = Arc::<Progress>::default();
     let purged = history.dirs.log_path(Zxid(3));
@@ -337,6 +344,7 @@ fn missing_logs_are_reported_and_never_yield_a_wrong_old_value() {
         Arc::new(purge),
     )
     .unwrap();
+
     let result = changes(&files, &request("/a", false), &FullAccess)
         .unwrap()
         .into_json(&Clients::default());
@@ -359,6 +367,7 @@ fn missing_logs_are_reported_and_never_yield_a_wrong_old_value() {
             .contains("changes after 0x2 and up to 0x3 may be missing"),
         "{result}"
     );
+
     std::fs::remove_file(history.dirs.log_path(Zxid(1))).unwrap();
     let result = history.scan(
         &Request {
@@ -386,6 +395,7 @@ fn a_scan_can_be_cancelled_and_stops_at_the_committed_transaction() {
     history.create("/a", &"\u{e9}".repeat(VALUE_BYTES_MAX));
     history.set("/a", "uncommitted");
     assert!(changes(&history.files(|| false), &request("/a", false), &FullAccess).is_err());
+
     let files = Files::open(
         Arc::new(RealDisk),
         history.dirs.clone(),
@@ -440,10 +450,12 @@ fn an_undo_says_what_it_leaves_out() {
         .iter()
         .for_each(|path| history.add(delete(path)));
     history.create("/a", "again");
+
     assert_eq!(
         history.scan(&request("/a", false), &FullAccess)["rows"][1]["undo"],
         "recover -R /a 0x6"
     );
+
     let (paths, export) = exported(&history, 6).unwrap();
     assert_eq!(paths, ["", "/2", "/3"]);
     let [earlier, writes] = &export.notes[..] else {
@@ -483,6 +495,7 @@ fn a_fuzzy_snapshot_is_no_base_for_the_time_in_which_it_was_written() {
             &FullAccess,
         )
     };
+
     assert_eq!(exported(&history, 4).unwrap().0, ["", "/1", "/2"]);
     assert_eq!(
         summary(&deletes()),
@@ -513,6 +526,7 @@ fn only_the_first_change_of_a_node_in_a_multi_has_an_undo() {
         version: 1,
     };
     history.add(Txn::Multi(vec![set, delete("/a")]));
+
     let rows = history.scan(&request("/a", false), &FullAccess)["rows"].take();
     assert_eq!(
         (&rows[1]["undo"], &rows[2]["undo"]),
@@ -541,6 +555,7 @@ fn the_sessions_of_a_deletion_in_the_console_count_as_one() {
         history.cxid = CONSOLE_XIDS.start + 1;
         history.add(delete(path));
     }
+
     assert_eq!(
         history.scan(&request("/a", false), &FullAccess)["rows"][1]["undo"],
         "recover -R /a 0x4"

@@ -84,6 +84,7 @@ impl Access for Reader<'_> {
                 },
             )
         };
+
         acl.iter().map(mask).collect()
     }
 }
@@ -102,6 +103,7 @@ impl Service {
         if let Some(id) = parameters.text("scan") {
             return self.poll_scan(caller, &id, parameters, notes);
         }
+
         let path = parameters.path(None)?;
         let is_recursive = parameters.flag("recursive")?;
         let since = parameters.since()?;
@@ -112,6 +114,7 @@ impl Service {
             since,
             limit,
         };
+
         // A thread at the lowest priority must not hold the tree's lock.
         let exists = self.state().tree.contains(&request.path);
         let scanned = request.clone();
@@ -132,6 +135,7 @@ impl Service {
         if let Some(id) = parameters.text("scan") {
             return self.poll_scan(caller, &id, parameters, notes);
         }
+
         let path = parameters.path(None)?;
         let is_recursive = parameters.flag("recursive")?;
         let before = parameters.zxid("zxid")?;
@@ -141,6 +145,7 @@ impl Service {
             since: None,
             limit: LIMIT_DEFAULT,
         };
+
         // Each export leaves half of the memory to the next.
         let room =
             (self.reporter.core.memory.buffers_max() / EXPORT_COPIES) >> lock(&self.scans.0).len();
@@ -155,6 +160,7 @@ impl Service {
             let document = String::from_utf8(export.document).expect("JSON is UTF-8");
             Ok((ExportSummary::encode_result(document), notes))
         };
+
         self.start_scan(caller, parameters, notes, read, |_, response| response)
     }
 
@@ -168,6 +174,7 @@ impl Service {
             texts: std::mem::take(&mut found.notes),
             is_partial: found.is_partial,
         };
+
         if found.is_empty {
             let path = &request.path;
             let below = if request.is_recursive {
@@ -191,6 +198,7 @@ impl Service {
                 "no change of {path}{below} was found {period}{absent}"
             ));
         }
+
         let sessions = found.sessions();
         let mut clients = Clients::default();
         if !sessions.is_empty() {
@@ -202,6 +210,7 @@ impl Service {
             );
             clients.extend(records.into_values().flatten());
         }
+
         (found.into_json(&clients), notes)
     }
 
@@ -222,6 +231,7 @@ impl Service {
                  member",
             ));
         }
+
         let now = self.server().clock.micros();
         let id = format!("{:016x}", random::from_system());
         let (progress, result, finished) = Default::default();
@@ -232,6 +242,7 @@ impl Service {
             result,
             finished,
         });
+
         self.drop_abandoned_scans();
         let mut scans = lock(&self.scans.0);
         if scans.len() >= SCANS_MAX {
@@ -242,6 +253,7 @@ impl Service {
         }
         scans.insert(id.clone(), scan.clone());
         drop(scans);
+
         let service = self.this.upgrade().expect("it is in use");
         let committed = self.state().tree.last_processed();
         let run = move || {
@@ -254,6 +266,7 @@ impl Service {
         let started = self.reporter.core.supervisor.spawn("scan", run);
         started
             .map_err(|error| unavailable(format!("cannot start a thread for the scan: {error}")))?;
+
         self.poll_scan(caller, &id, parameters, notes)
     }
 
@@ -291,6 +304,7 @@ impl Service {
             && start.elapsed() < LOG_WAIT
             && supervisor.sleep(Duration::from_millis(2))
         {}
+
         let progress = scan.progress.clone();
         let scan = scan.clone();
         let clock = self.server().clock;
@@ -315,6 +329,7 @@ impl Service {
     ) -> Result {
         let is_cancelled = parameters.flag("cancel")?;
         parameters.finish()?;
+
         let now = self.server().clock.micros();
         let scan = lock(&self.scans.0)
             .get(id)
@@ -323,6 +338,7 @@ impl Service {
         let unknown = "this server does not know the scan: it was cancelled, or the connection \
                        has moved; run the command again";
         let scan = scan.ok_or_else(|| Error(ErrorKind::NotFound, unknown.into()))?;
+
         scan.deadline.store(
             if is_cancelled {
                 0
@@ -334,6 +350,7 @@ impl Service {
         if is_cancelled {
             return Ok(encode_empty(()));
         }
+
         let mut result = lock(&scan.result);
         if result.is_none() {
             result = scan
@@ -352,6 +369,7 @@ impl Service {
                 progress: progress.into(),
             }));
         };
+
         lock(&self.scans.0).remove(id);
         let (fields, own) = result?;
         notes.texts.extend(own.texts);

@@ -22,6 +22,7 @@ impl Service {
             start_time(parameters.since()?).map_err(|why| Error(ErrorKind::Invalid, why))?;
         let limit = parameters.number("limit", 100, 1..=100_000)?;
         parameters.finish()?;
+
         let journals = self.query_all(&Query::Events, (notes, "events"), |_| None);
         Ok(report(&journals, since, limit, notes))
     }
@@ -45,6 +46,7 @@ pub fn stored_events(
              incidentCommands=false"
         ));
     }
+
     let mut notes = Notes::default();
     notes.add(format!(
         "only server {server} recorded these events; one of its elections may have been a rejoin"
@@ -76,6 +78,7 @@ fn report(journals: &Journals, since: Option<i64>, limit: usize, notes: &mut Not
             ));
         }
     }
+
     let mut rows = merge(journals);
     rows.retain(|(_, event)| since.is_none_or(|since| event.end_ms() >= since));
     if rows.len() > limit {

@@ -97,6 +97,7 @@ fn client_address(
             is_tls,
         ));
     };
+
     // Another host's loopback address would lead to this server instead.
     let host = if listed.is_any() || listed.is_loopback() && !shares_host {
         peer_host
@@ -128,6 +129,7 @@ fn send(address: &Place, tls: Option<Arc<Context>>, word: &str) -> io::Result<St
         )
         .await
     };
+
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
@@ -140,6 +142,7 @@ async fn exchange(
 ) -> io::Result<String> {
     stream.write_all(word.as_bytes()).await?;
     stream.flush().await?;
+
     let mut response = Vec::new();
     let end = stream
         .take(RESPONSE_BYTES_MAX)

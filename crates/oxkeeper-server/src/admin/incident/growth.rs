@@ -83,6 +83,7 @@ impl Sizes {
         if let Some((size, _)) = self.subtrees.get(path) {
             return Some((*size, false));
         }
+
         let mut ancestors = path.rmatch_indices('/').map(|(at, _)| &path[..at.max(1)]);
         let (_, is_examined) = ancestors.find_map(|ancestor| self.subtrees.get(ancestor))?;
         // An unlisted subtree counts as new once that makes at most half of its growth uncertain.
@@ -106,6 +107,7 @@ impl Service {
         );
         let mut subtrees = BTreeMap::new();
         let mut visits = 0;
+
         while subtrees.len() < SUBTREES_MAX
             && let Some((_, path, size)) = pending.pop()
         {
@@ -127,6 +129,7 @@ impl Service {
             }
             subtrees.insert(path, (size, is_examined));
         }
+
         Sizes {
             taken: Instant::now(),
             subtrees,
@@ -167,6 +170,7 @@ impl Service {
             .subtrees
             .keys()
             .filter(|path| is_within(path, top) && depth_below(top, path) <= depth_max);
+
         let mut subtrees = BTreeMap::new();
         self.for_each(now.subtrees.keys().chain(known), |tree, path| {
             let current = tree.node(path).map(Size::of).unwrap_or_default();
@@ -178,6 +182,7 @@ impl Service {
                 subtrees.insert(path.clone(), (change, is_estimate));
             }
         });
+
         Some(Growth {
             seconds: before.taken.elapsed().as_secs(),
             subtrees,

@@ -37,6 +37,7 @@ fn parse_target(text: &str) -> Result<Target> {
             "the target is longer than {TARGET_BYTES_MAX} bytes"
         )));
     }
+
     let bare = text
         .strip_prefix("ip:")
         .unwrap_or(text)
@@ -53,6 +54,7 @@ fn parse_target(text: &str) -> Result<Target> {
             peer.ip()
         )));
     }
+
     match (parse_hex(text).filter(|id| *id != 0), text.split_once(':')) {
         (Some(session), _) => Ok(Target::Session(session)),
         (_, Some(("digest", user))) if user.contains(':') => {
@@ -82,12 +84,14 @@ fn parse_action(parameters: &mut Parameters) -> Result<(u32, i64)> {
     {
         return Err(invalid("give exactly one of rate, block and remove"));
     }
+
     let text = match (parameters.text("for"), removes) {
         (None, true) => return Ok((0, 0)),
         (Some(text), false) => text,
         (None, false) => return Err(invalid("state how long the limit lasts, such as for 10m")),
         (Some(_), true) => return Err(invalid("remove takes no duration")),
     };
+
     match parse_duration(&text)
         .map_err(|why| invalid(format!("for {text:?}: {why}")))?
         .as_millis()
@@ -242,6 +246,7 @@ impl Service {
         let change = target
             .zip(parse_action(&mut parameters).ok())
             .map(|(target, action)| describe(&target, action));
+
         let session = caller.session;
         let auth = caller.ids.clone();
         let operation = AdminOperation::Limit { change };
@@ -261,6 +266,7 @@ impl Service {
         let action = parse_action(parameters)?;
         let is_forced = parameters.flag("force")?;
         parameters.finish()?;
+
         let (rate, remaining_ms) = action;
         let entries = self.limit_entries();
         let known = entries.iter().find(|entry| entry.target == target);
@@ -294,6 +300,7 @@ impl Service {
         tracing::warn!("limit: {}", text.escape_debug());
         self.journal().note(Kind::Limit, text);
         shorten(&mut by, 128);
+
         let version = (time, self.own_id());
         let entry = Entry {
             target: target.clone(),
@@ -303,6 +310,7 @@ impl Service {
             remaining_ms,
             retained_ms: 0,
         };
+
         let mut notes = Notes::default();
         let connections = self.exchange_limits(Some(entry), &mut notes);
         if notes.is_partial {
@@ -317,6 +325,7 @@ impl Service {
                 target.kind()
             ));
         }
+
         Ok(notes.attach(self.limit_rows(&connections, |entry| entry.target == target)))
     }
 }

@@ -96,6 +96,7 @@ impl Service {
         let Some(peers) = self.peers.as_ref().filter(|_| member.0 != self.own_id()) else {
             return Response::Json(self.local_response(query));
         };
+
         let response = queries::query(peers, member, json!(query).to_string().as_bytes());
         match response.map(|json| serde_json::from_slice(&json)) {
             Ok(Ok(Value::Null) | Err(_)) => Response::Unsupported(None),
@@ -123,6 +124,7 @@ impl Service {
             .peers
             .iter()
             .flat_map(|peers| Vec::from_iter(peers.directory.get().members.keys().copied()));
+
         let mut responses = BTreeMap::new();
         let (sender, received) = channel();
         for member in members.filter(|member| member.0 != self.own_id()) {
@@ -138,6 +140,7 @@ impl Service {
             );
         }
         drop(sender);
+
         meanwhile();
         while let Ok((member, response)) =
             received.recv_timeout(deadline.saturating_duration_since(Instant::now()))
@@ -158,6 +161,7 @@ impl Service {
         let mut own = Value::Null;
         let mut responses = self.query_others(query, || own = self.local_response(query));
         responses.insert(ServerId(self.own_id()), Response::Json(own));
+
         let mut decoded = BTreeMap::new();
         for (ServerId(id), response) in responses {
             let older = format!(
@@ -187,11 +191,13 @@ impl Service {
                     "server {id} is unreachable on its election port ({error})"
                 )),
             };
+
             match value {
                 Ok(value) => drop(decoded.insert(id, value)),
                 Err(why) => notes.lack(format!("{why}: its {missing} are missing")),
             }
         }
+
         decoded
     }
 }

@@ -137,12 +137,14 @@ impl Service {
     /// Runs a command. It blocks for a few seconds at most.
     pub(crate) fn run(&self, caller: &Caller, name: &str, query: &str) -> Result {
         self.check(caller, name, query)?;
+
         let mut parameters = Parameters::new(query);
         match name {
             "kill_session" => return self.kill_session(caller, parameters),
             "limit" => return self.limit(caller, query),
             _ => {}
         }
+
         let mut notes = Notes::default();
         if !self.has_leader() && !works_without_quorum(name) {
             notes.lack(format!(
@@ -150,6 +152,7 @@ impl Service {
                 self.own_id()
             ));
         }
+
         let command = match name {
             "top_clients" => Service::top_clients,
             "top_paths" => Service::top_paths,
@@ -221,6 +224,7 @@ impl Service {
                 return Err(Error(ErrorKind::Unavailable, why.into()));
             }
         }
+
         let state = server.handover.read();
         // The open ACL of an emptied or degraded member proves nothing.
         let oldest = if is_current { Zxid::ZERO } else { Zxid(1) };
@@ -239,6 +243,7 @@ impl Service {
                 Err(Error(ErrorKind::Forbidden, why.into()))
             };
         };
+
         if has_all_permissions(&server.options, root.acl(), &caller.ids) {
             return Ok(());
         }
@@ -300,6 +305,7 @@ impl Service {
         if reads_everything(&self.server().options, &caller.ids) {
             return path.len();
         }
+
         let mut parent = tree.node("/");
         let mut length = 0;
         for name in path.split('/').skip(1) {
@@ -312,6 +318,7 @@ impl Service {
             }
             length += 1 + name.len();
         }
+
         length.max(1).min(path.len())
     }
 }

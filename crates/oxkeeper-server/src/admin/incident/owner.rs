@@ -61,6 +61,7 @@ fn recognise(name: &str) -> (Recipe, Option<u64>) {
     else {
         return (Recipe::Plain, None);
     };
+
     // `block-` is not a lock.
     let ends_with = |mark: &str| {
         prefix
@@ -75,6 +76,7 @@ fn recognise(name: &str) -> (Recipe, Option<u64>) {
         .iter()
         .find(|(mark, _)| ends_with(mark))
         .map(|(_, recipe)| *recipe);
+
     (
         marked
             .or(session.map(|_| Recipe::Exclusive))
@@ -119,6 +121,7 @@ fn judge_lock(contenders: Vec<Contender>) -> Rows {
         .find(|node| node.is_queued())
         .map(|node| (node.sequence, node.stat.ephemeral_owner));
     let is_mixed = is_mixed(contenders.iter());
+
     let mut is_open = true;
     let judge = |node: Contender| {
         let state = match node.recipe {
@@ -135,6 +138,7 @@ fn judge_lock(contenders: Vec<Contender>) -> Rows {
         is_open &= node.recipe != Recipe::Exclusive;
         (state, node)
     };
+
     contenders.into_iter().map(judge).collect()
 }
 
@@ -148,6 +152,7 @@ fn judge_semaphore(leases: Vec<Contender>, mut queue: Vec<Contender>) -> Rows {
                 && lease.stat.czxid > mutex.stat.czxid
         })
     };
+
     let (pending, held): (Vec<_>, Vec<_>) = leases.into_iter().partition(is_pending);
     queue.splice(..pending.len().min(1), pending);
     let with = |state| move |node| (state, node);
@@ -168,6 +173,7 @@ fn semaphore(tree: &Tree, top: &str) -> Option<(String, String)> {
     if tree.contains(kazoo) && tree.contains(&queue) && has_leases {
         return Some((kazoo.to_owned(), queue));
     }
+
     let parent = path::parent(top).filter(|_| matches!(path::name(top), "leases" | "locks"));
     [Some(top), parent].into_iter().flatten().find_map(|root| {
         let leases = path::join(root, "leases");
@@ -195,6 +201,7 @@ impl Service {
                 shorten(&mut text, DATA_BYTES_MAX);
                 text
             });
+
         Contender {
             path,
             recipe,
@@ -234,6 +241,7 @@ impl Service {
                 .ok_or_else(missing)?
                 .children())
         };
+
         let mut first = BTreeMap::new();
         let mut total = 0;
         let mut has_ephemeral = false;
@@ -250,6 +258,7 @@ impl Service {
                 }
             }
         })?;
+
         if has_ephemeral && total > limit {
             notes.add(format!(
                 "showing the first {limit} of {total} contenders in {parent}"
@@ -271,6 +280,7 @@ impl Service {
                 semaphore(tree, top),
             )
         };
+
         // One node does not show its place in a queue.
         if let Some(own) = own {
             return Ok(vec![("owner", own)]);
@@ -279,6 +289,7 @@ impl Service {
         let Some((leases, queue)) = parts.filter(|(_, queue)| !is_lock(queue)) else {
             return Ok(judge_lock(children));
         };
+
         let mut children = Some(children);
         let mut part = |path: &str| {
             let listed = children
@@ -302,6 +313,7 @@ impl Service {
         let top = parameters.path(None)?;
         let limit = parameters.number("limit", 100, 1..=10_000)?;
         parameters.finish()?;
+
         let rows = self.judge(caller, &top, limit, notes)?;
         if rows.is_empty() {
             notes.add(format!(
@@ -309,6 +321,7 @@ impl Service {
             ));
             return Ok(encode_empty(()));
         }
+
         if rows
             .iter()
             .any(|(_, node)| node.recipe == Recipe::Unknown && node.path != top)
@@ -331,6 +344,7 @@ impl Service {
                  deleted",
             );
         }
+
         let sessions = self.gather(Some(owners().filter(|owner| *owner != 0).collect()), notes);
         let rows = rows.into_iter().map(|(state, node)| {
             let owner = node.stat.ephemeral_owner;

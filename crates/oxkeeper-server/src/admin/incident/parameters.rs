@@ -63,6 +63,7 @@ impl Parameters {
         let Some(text) = self.text(name) else {
             return Ok(default);
         };
+
         let expected = || {
             invalid(
                 name,

@@ -34,6 +34,7 @@ impl Service {
             );
             Vec::new()
         });
+
         let last_run = stored
             .iter()
             .rfind(|event| matches!(event.kind, Kind::Start | Kind::Crash | Kind::Stop));
@@ -51,9 +52,11 @@ impl Service {
         self.journal().record(start);
         // At once, so that a server that crashes right after each start shows it.
         self.store_journal();
+
         if self.server().role() == Mode::Standalone {
             self.record_first_baseline();
         }
+
         let weak: Weak<dyn QueryService> = self.this.clone();
         let service = self.clone();
         self.reporter.core.incidents.service.get_or_init(|| weak);
@@ -72,6 +75,7 @@ impl Service {
             if !self.reporter.core.supervisor.sleep(INTERVAL) {
                 return;
             }
+
             let pause = before.elapsed().saturating_sub(INTERVAL);
             if pause >= PAUSE_MIN {
                 let text = "the process was paused, as by swapping, a hypervisor, CPU throttling \
@@ -86,6 +90,7 @@ impl Service {
                     text,
                 ));
             }
+
             match self.journal().expired.swap(0, Relaxed) {
                 0 => {}
                 count => expiries.get_or_insert((Instant::now(), 0)).1 += count,
@@ -100,6 +105,7 @@ impl Service {
                     format!("{count} sessions expired"),
                 ));
             }
+
             self.record_due_baseline();
             self.drop_abandoned_scans();
             self.update_limits(Vec::new());
@@ -123,6 +129,7 @@ impl Service {
         let dirs = &self.storage.files.dirs;
         let events = journal.take_unwritten_events();
         let clients = journal.unwritten_clients();
+
         let mut results = Vec::new();
         if !events.is_empty() {
             let file = RecordFile::events(self.disk.clone(), dirs);
@@ -133,6 +140,7 @@ impl Service {
             results.push((file.append(&clients), file));
             journal.on_clients_written(clients.len());
         }
+
         for (result, file) in results {
             if let (false, Err(error)) =
                 (std::mem::replace(&mut *is_failing, result.is_err()), result)

@@ -113,6 +113,7 @@ impl Service {
             if session == 0 || wanted.is_some_and(|wanted| !wanted.contains(&session)) {
                 continue;
             }
+
             let identity = lock(&link.client)
                 .as_ref()
                 .and_then(|client| client.identity.clone());
@@ -139,6 +140,7 @@ impl Service {
                     .collect(),
             });
         }
+
         let absent = wanted
             .map(|wanted| wanted - &open.iter().map(|connection| connection.session).collect());
         Connections {
@@ -159,6 +161,7 @@ impl Service {
         let mut sessions =
             BTreeMap::from_iter(wanted.iter().flatten().map(|id| (*id, Session::default())));
         let is_listing = wanted.is_none();
+
         for (server, Connections { open, records }) in self.query_all(
             &Query::Connections { sessions: wanted },
             (notes, "connections"),
@@ -180,6 +183,7 @@ impl Service {
                     session.connection = Some((server, connection));
                 }
             }
+
             for record in records {
                 let is_newer = |known: &&mut Session| {
                     known
@@ -192,6 +196,7 @@ impl Service {
                 }
             }
         }
+
         let global = Vec::from_iter(self.state().tree.sessions().iter());
         for (SessionId(id), timeout) in global {
             let session = if is_listing {
@@ -203,6 +208,7 @@ impl Service {
                 .into_iter()
                 .for_each(|session| session.global_timeout_ms = Some(timeout.0));
         }
+
         self.for_each(&mut sessions, |tree, (id, session)| {
             session.ephemerals = tree.ephemerals_count_of(SessionId(*id)) as u64
         });
@@ -227,6 +233,7 @@ impl Service {
         let offset = parameters.number("offset", 0, 0..=u32::MAX as usize)?;
         let limit = parameters.number("limit", 100, 1..=100_000)?;
         parameters.finish()?;
+
         let host = text.parse::<IpAddr>().ok();
         let matches = |(id, session): &(i64, Session)| {
             if host.is_some() {
@@ -242,6 +249,7 @@ impl Service {
                 .flatten()
                 .any(|field| field.to_lowercase().contains(&text))
         };
+
         let mut sessions = Vec::from_iter(self.gather(None, notes).into_iter().filter(matches));
         sessions.sort_by_key(|(_, session)| {
             Reverse(match sort {
@@ -252,6 +260,7 @@ impl Service {
                 _ => None,
             })
         });
+
         // Sessions may have ended since the previous page.
         let offset = offset.min(sessions.len().saturating_sub(1) / limit * limit);
         let rows = sessions
@@ -284,6 +293,7 @@ impl Service {
                     .to_owned()
             }
         };
+
         let caveats = notes.texts.iter().map(|note| format!(". Note: {note}"));
         Err(Error(
             ErrorKind::NotFound,
@@ -306,6 +316,7 @@ impl Service {
             });
             Vec::from_iter(shown).into()
         };
+
         let ephemerals = self
             .state()
             .tree
@@ -331,6 +342,7 @@ impl Service {
     ) -> Result {
         let id = parameters.session()?;
         parameters.finish()?;
+
         let session = self.open_session(id, notes)?;
         if session.connection.is_none() && !notes.is_partial {
             notes.add(
@@ -353,6 +365,7 @@ impl Service {
                 list(&state.tree)?,
             )
         };
+
         while cursor.remaining() > 0 {
             let state = self.state();
             let replaced = || {
@@ -403,10 +416,12 @@ impl Service {
                 format!("{id} is your own session; use `close` to end it"),
             ));
         }
+
         let mut notes = Notes::default();
         let session = self.open_session(id, &mut notes)?;
         self.check_may_delete_ephemerals(caller, id)?;
         let description = self.describe(caller, id, &session);
+
         let is_gone = match session
             .connection
             .as_ref()
@@ -431,6 +446,7 @@ impl Service {
                 !self.state().tree.sessions().contains(id) && self.has_leader()
             }),
         };
+
         let verb = if is_gone { "ended" } else { "tried to end" };
         let victim = session.address().unwrap_or("an unknown address");
         let text = format!(
@@ -439,6 +455,7 @@ impl Service {
         );
         tracing::warn!("kill-session: {}", text.escape_debug());
         self.journal().note(Kind::KillSession, text);
+
         if !is_gone {
             let why = "the leader or the session's server did not confirm it in time; check with \
                        `session`, and try again";
@@ -447,6 +464,7 @@ impl Service {
                 format!("session {id} may still be open: {why}"),
             ));
         }
+
         // A silent member takes nothing away from the result.
         Ok(Notes {
             is_partial: false,
@@ -464,6 +482,7 @@ impl Service {
             view.write_path(ephemeral, &mut node);
             parents.insert(node[..node.rfind('/').unwrap_or(0).max(1)].to_owned());
         })?;
+
         let mut denied = None;
         self.for_each(parents, |tree, parent| {
             if tree
@@ -473,6 +492,7 @@ impl Service {
                 denied = Some(parent[..self.visible_length(caller, tree, &parent, 0)].to_owned());
             }
         });
+
         let refusal = |path| {
             format!(
                 "session {id} has an ephemeral node below {path} that you lack DELETE permission \
@@ -505,6 +525,7 @@ impl Service {
                 attempts += 1;
                 self.reporter.core.enqueue(Event::KillSession(id));
             }
+
             let is_running = self.reporter.core.supervisor.sleep(KILL_POLL);
             match is_gone() {
                 false if is_running && start.elapsed() < timeout => {}

@@ -71,6 +71,7 @@ impl Service {
             ServerId(self.own_id()),
             Response::Json(encode(self.local_status())),
         );
+
         let row = |(member, response): (ServerId, Response)| {
             let row = match response {
                 Response::Json(status) if status.is_object() => status,
@@ -101,6 +102,7 @@ fn from_srvr(response: Response) -> StatusRow {
         }
         Response::Json(_) | Response::Unsupported(None) => String::new(),
     };
+
     let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name));
     match field("Mode: ") {
         Some("read-only") => problem("has no quorum, and serves only reads"),

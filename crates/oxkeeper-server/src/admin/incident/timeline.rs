@@ -68,6 +68,7 @@ pub(super) fn merge(journals: &Journals) -> Vec<(i64, Event)> {
         };
         rows.extend(lost.map(|lost| (server, ongoing(lost))));
     }
+
     let mut previous = None;
     for outages in epochs.values_mut() {
         outages.sort_by_key(|outage| outage.joined.end_ms());
@@ -104,6 +105,7 @@ pub(super) fn merge(journals: &Journals) -> Vec<(i64, Event)> {
                 .map(|outage| (outage.server, rejoin(outage, journals))),
         );
     }
+
     transfers.sort_by_key(|(_, transfer)| transfer.time_ms);
     transfers.dedup_by(|(_, a), (_, b)| a.leader == b.leader && overlap(a, b));
     let abandoned = |(server, event): (i64, &Event)| {
@@ -142,6 +144,7 @@ fn election(
             .iter()
             .filter_map(|outage| Some((outage.server, outage.lost?)))
     };
+
     // Another member may have been without a leader for longer, while the rest still served.
     let leader = first.leader.unwrap_or_default();
     let own = outages
@@ -152,6 +155,7 @@ fn election(
         duration_ms: Some((first.end_ms() - own.time_ms).max(0)),
         ..own.clone()
     };
+
     let is_cause =
         |(_, transfer): &(i64, &Event)| transfer.leader == first.leader && overlap(transfer, &row);
     let paused = transfers
@@ -160,6 +164,7 @@ fn election(
         .filter_map(|(_, transfer)| transfer.duration_ms)
         .max();
     transfers.retain(|transfer| !is_cause(transfer));
+
     let loss =
         losses().max_by_key(|(server, lost)| (lost.is_rollover, *server == leader, lost.time_ms));
     let cause = match (paused, loss) {
@@ -182,6 +187,7 @@ fn election(
         }
         (None, None) => STARTED.to_owned(),
     };
+
     row.text = format!("{}. Cause: {cause}", row.text);
     (leader, row)
 }
@@ -191,6 +197,7 @@ fn election(
 fn cover_outage(row: &mut Event, (previous, elected): (&Event, &Event), journals: &Journals) {
     let leader = previous.leader.unwrap_or_default();
     let end = row.end_ms();
+
     // How each member's last time in that epoch ended.
     let last_sign = |server: i64| {
         let events = journals.get(&server)?;
@@ -238,6 +245,7 @@ fn cover_outage(row: &mut Event, (previous, elected): (&Event, &Event), journals
         }
         return;
     };
+
     let is_quorum_loss = own.is_some()
         && lost.kind == Kind::LeaderLost
         && !lost.is_rollover
@@ -247,6 +255,7 @@ fn cover_outage(row: &mut Event, (previous, elected): (&Event, &Event), journals
         row.time_ms = lost.time_ms.min(row.time_ms);
         row.duration_ms = Some(end - row.time_ms);
     }
+
     let causes = Vec::from_iter(
         journals
             .keys()
@@ -278,6 +287,7 @@ fn follower_loss(lost: &Event, journals: &Journals) -> Option<Event> {
     {
         return None;
     }
+
     let cause =
         explain(member, lost, journals).map(|what| format!(". Cause: server {member} {what}"));
     Some(Event {
@@ -318,6 +328,7 @@ fn explain(server: i64, moment: &Event, journals: &Journals) -> Option<String> {
             .filter(|event| event.kind == kind && overlap(event, moment))
             .max_by_key(|event| event.duration_ms)
     };
+
     if let Some(stall) = during(Kind::ProcessStall) {
         return Some(format!("was paused{}", seconds(stall)));
     }
@@ -327,6 +338,7 @@ fn explain(server: i64, moment: &Event, journals: &Journals) -> Option<String> {
     if during(Kind::Stop).is_some() {
         return Some("was stopped".into());
     }
+
     // A process that was dead at that moment recorded nothing more until its next start.
     let next = events
         .iter()
@@ -444,6 +456,7 @@ mod tests {
             (3, follower),
         ]))
         .remove(1);
+
         let text = "Election. Cause: leader 1 lost its quorum; server 2 crashed or was killed, \
                     server 3 crashed or was killed";
         assert_eq!(
@@ -476,6 +489,7 @@ mod tests {
     fn an_outage_spans_the_restarts_of_its_survivor() {
         let ([lost, _], crash) = (change(100, (1, 2), 2), at(173, Kind::Crash, None));
         let restart = [at(150, Kind::Stop, None), at(173, Kind::Start, None)];
+
         for restart in [&restart, std::slice::from_ref(&crash)] {
             let survivor = [std::slice::from_ref(&lost), restart].concat();
             let dead = std::slice::from_ref(&crash);
@@ -512,6 +526,7 @@ mod tests {
             at(500, Kind::Start, None),
             joined,
         ];
+
         let journals = Journals::from([(1, journal.clone()), (3, journal)]);
         let (_, row) = merge(&journals)
             .into_iter()

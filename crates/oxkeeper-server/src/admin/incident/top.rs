@@ -126,6 +126,7 @@ impl Service {
             .metrics
             .traffic
             .recent(self.server().clock.micros());
+
         let mut cells = BTreeMap::<_, Rates>::new();
         for sample in &samples {
             let client = &sample.client;
@@ -137,6 +138,7 @@ impl Service {
             };
             let bytes = rate * sample.bytes as f64;
             let millis = rate * sample.micros / 1000.0;
+
             let path = str::from_utf8(&sample.path)
                 .ok()
                 .filter(|path| oxkeeper_types::path::validate(path, true).is_ok());
@@ -146,6 +148,7 @@ impl Service {
                     .filter(|parent| !parent.is_empty())
                     .unwrap_or(path)
             });
+
             let rates = Rates {
                 reads,
                 writes,
@@ -158,6 +161,7 @@ impl Service {
                 .or_default()
                 .add(rates);
         }
+
         let cells = cells
             .into_iter()
             .map(|((session, address, identity, path), rates)| Cell {
@@ -184,6 +188,7 @@ impl Service {
     ) -> BTreeMap<i64, Traffic> {
         let mut members: BTreeMap<i64, Traffic> =
             self.query_all(&Query::Traffic { growth }, (notes, "requests"), |_| None);
+
         let since_ms = millis_ago(window_seconds(&members) as u64);
         let cells = members.values_mut().flat_map(|traffic| &mut traffic.cells);
         self.for_each(cells, |tree, cell| {
@@ -203,6 +208,7 @@ impl Service {
         let sort = parameters.choice("sort", &["requests", "bytes", "time"])?;
         let limit = parameters.number("limit", 20, 1..=10_000)?;
         parameters.finish()?;
+
         let members = self.traffic(caller, None, notes);
         let clients = rank_clients(&members, by, sort);
         let rows = clients
@@ -259,12 +265,14 @@ impl Service {
         let sort = parameters.choice("sort", &["requests", "bytes", "time", "growth"])?;
         let limit = parameters.number("limit", 20, 1..=10_000)?;
         parameters.finish()?;
+
         let members = self.traffic(caller, Some((top.clone(), depth)), notes);
         // All members have the same tree, but one that has restarted remembers less.
         let growth = members
             .values()
             .filter_map(|traffic| traffic.growth.as_ref())
             .max_by_key(|growth| growth.seconds);
+
         let mut groups = BTreeMap::<&str, Subtree>::new();
         for cell in members.values().flat_map(|traffic| &traffic.cells) {
             for path in subtrees(&cell.path, &top, depth) {
@@ -273,6 +281,7 @@ impl Service {
                 group.cells.push(cell);
             }
         }
+
         let grown = growth
             .iter()
             .flat_map(|growth| &growth.subtrees)
@@ -287,6 +296,7 @@ impl Service {
                 group.is_estimate = *is_estimate;
             }
         });
+
         let mut rows = Vec::new();
         self.for_each(
             rank_subtrees(groups, &top, sort).into_iter().take(limit),
@@ -321,6 +331,7 @@ impl Service {
                 });
             },
         );
+
         if rows.is_empty() && !self.state().tree.contains(&top) {
             notes.add(format!("{top} does not exist"));
         }
@@ -417,6 +428,7 @@ fn rank_subtrees<'a>(
             omitted.insert(*path);
         }
     }
+
     let mut ranked = Vec::from_iter(
         groups
             .into_iter()
