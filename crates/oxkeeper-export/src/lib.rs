@@ -11,3 +11,4 @@ pub mod json;
 pub mod recover;
 mod results;
 pub mod time;
+mod timestamp;
