@@ -77,7 +77,7 @@ pub(crate) struct Arguments {
 }
 
 impl Arguments {
-    pub(crate) fn read(takes: Takes, given: &[String]) -> Result<Arguments, Failure> {
+    pub(crate) fn read(takes: Takes, given: &[String]) -> Result<Arguments, SyntaxError> {
         if let Takes::Words = takes {
             return Ok(Arguments {
                 words: given.to_vec(),
@@ -96,16 +96,19 @@ impl Arguments {
             !matches!(takes, Takes::Options(_)),
             given,
         );
-        let parsed = parsed.map_err(|error| refused(error.exception, error.message))?;
+        let parsed = parsed.map_err(|error| SyntaxError {
+            exception: error.exception,
+            reason: error.message,
+        })?;
         if matches!(takes, Takes::OneRequired(_)) && parsed.options.is_empty() {
             let each: Vec<String> = known
                 .iter()
                 .map(|option| format!("-{} {}", option.name, option.about))
                 .collect();
-            return Err(refused(
-                "MissingOption",
-                format!("Missing required option: [{}]", each.join(", ")),
-            ));
+            return Err(SyntaxError {
+                exception: "MissingOption",
+                reason: format!("Missing required option: [{}]", each.join(", ")),
+            });
         }
 
         let options = parsed
@@ -155,11 +158,19 @@ impl Arguments {
     }
 }
 
-/// The message starts with the exception's name, which scripts look for.
-fn refused(exception: &str, text: String) -> Failure {
-    Failure::new(format!(
-        "org.apache.commons.cli.{exception}Exception: {text}"
-    ))
+/// Invalid options. The message starts with the name of ZooKeeper's exception, which scripts look
+/// for.
+#[derive(Debug, thiserror::Error)]
+#[error("org.apache.commons.cli.{exception}Exception: {reason}")]
+pub(crate) struct SyntaxError {
+    exception: &'static str,
+    pub reason: String,
+}
+
+impl From<SyntaxError> for Failure {
+    fn from(error: SyntaxError) -> Failure {
+        Failure::new(error.to_string())
+    }
 }
 
 #[cfg(test)]
@@ -179,7 +190,7 @@ mod tests {
         let words: Vec<String> = line.split(' ').map(str::to_string).collect();
         Arguments::read(Takes::Options(OPTIONS), &words)
             .map(|read| (read.words, read.options))
-            .map_err(|f| f.message)
+            .map_err(|error| error.to_string())
     }
 
     #[test]

@@ -75,18 +75,12 @@ impl Command {
     }
 
     /// Adds the usage to the reason why it was not run.
-    pub(crate) fn misused(&self, failure: Failure) -> Failure {
-        // ZooKeeper prefixes its reasons with a class name.
-        let why = failure
-            .message
-            .rsplit_once("Exception: ")
-            .map_or(failure.message.as_str(), |(_, why)| why);
+    pub(crate) fn misused(&self, reason: &str) -> Failure {
         let name = self.name;
         let usage = self.usage;
-        Failure {
-            message: format!("{name}: {why}; expected '{name} {usage}', see 'help {name}'"),
-            ..failure
-        }
+        Failure::new(format!(
+            "{name}: {reason}; expected '{name} {usage}', see 'help {name}'"
+        ))
     }
 
     /// The usage, as ZooKeeper prints it.

@@ -1,6 +1,6 @@
 //! Runs one command line: finds the command, parses its arguments and reports the outcome.
 
-use crate::arguments::Arguments;
+use crate::arguments::{Arguments, SyntaxError};
 use crate::command::{Needs, Origin, Table};
 use crate::failure::{EXIT_NOT_FOUND, Failure, Outcome};
 use crate::options::is_start_option;
@@ -89,17 +89,16 @@ pub(crate) async fn run(shell: &mut Shell, table: Table, words: &[String]) -> Ou
 
     // Scripts parse ZooKeeper's texts for its commands; other cases print what was expected.
     let is_plain = shell.is_interactive || command.origin == Origin::Ours;
-    let wrong = |failure: Failure| match misplaced_option(shell, name, rest) {
+    let wrong = |error: SyntaxError| match misplaced_option(shell, name, rest) {
         Some(misplaced) => misplaced,
-        None if is_plain || shell.is_native_command() => command.misused(failure),
-        None => failure,
+        None if is_plain || shell.is_native_command() => command.misused(&error.reason),
+        None => error.into(),
     };
     let mut arguments = Arguments::read(command.takes, rest).map_err(wrong)?;
     let (words_min, words_max) = command.words;
     if arguments.len() < words_min {
-        let missing = Failure::new("missing argument");
         return Err(if is_plain {
-            command.misused(missing)
+            command.misused("missing argument")
         } else {
             Failure::new(command.usage())
         });

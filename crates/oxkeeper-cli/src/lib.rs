@@ -124,7 +124,7 @@ fn start(words: Vec<String>, is_zkcli: bool) -> ExitCode {
             job::watch(grace);
             return ExitCode::SUCCESS;
         }
-        Err(wrong) => return report(Failure::usage(wrong)).into(),
+        Err(failure) => return report(failure).into(),
     };
 
     if let Some(text) = requested_help(&options) {

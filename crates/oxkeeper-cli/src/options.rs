@@ -1,5 +1,6 @@
 //! The shell's command line: start options, and optionally one command with its arguments.
 
+use crate::failure::Failure;
 use crate::output::Output;
 use crate::{job, terminal};
 use oxkeeper_client::tls::properties::PemFiles;
@@ -98,9 +99,8 @@ impl Default for StartOptions {
 }
 
 impl StartOptions {
-    /// Everything from the first word without a hyphen on is the command. `Err` is a line for the
-    /// user.
-    pub(crate) fn read(words: Vec<String>) -> Result<Start, String> {
+    /// Everything from the first word without a hyphen on is the command.
+    pub(crate) fn read(words: Vec<String>) -> Result<Start, Failure> {
         let mut options = StartOptions::default();
         let mut words = words.into_iter();
         while let Some(word) = words.next() {
@@ -110,7 +110,9 @@ impl StartOptions {
             };
             let mut value = |expected: &str| {
                 attached.take().or_else(|| words.next()).ok_or_else(|| {
-                    format!("Error: no argument found for option {word}; expected {expected}")
+                    Failure::usage(format!(
+                        "Error: no argument found for option {word}; expected {expected}"
+                    ))
                 })
             };
 
@@ -137,7 +139,10 @@ impl StartOptions {
                     options.tls.certificate = Some(value("a PEM file with a certificate")?.into())
                 }
                 "--tls-key" => options.tls.key = Some(value("a PEM file with a key")?.into()),
-                "--output" => options.output = Output::read(&value("simple, json or table")?)?,
+                "--output" => {
+                    let output = Output::read(&value("simple, json or table")?);
+                    options.output = output.map_err(|failure| Failure::usage(failure.message))?;
+                }
                 "--quiet" => options.quiet = true,
                 "-r" | "--read-only" => options.read_only = true,
                 "-waitforconnection" | "--waitforconnection" => options.wait_for_connection = true,
@@ -146,7 +151,7 @@ impl StartOptions {
                 }
                 "-h" | "-help" | "--help" => return Ok(Start::Help),
                 _ if word.starts_with("--") => {
-                    return Err(format!("unknown option {name}; see --help"));
+                    return Err(Failure::usage(format!("unknown option {name}; see --help")));
                 }
                 _ => match word.strip_prefix("-D") {
                     Some(property) => {
@@ -168,7 +173,7 @@ impl StartOptions {
             }
 
             if attached.is_some() {
-                return Err(format!("option {name} takes no value"));
+                return Err(Failure::usage(format!("option {name} takes no value")));
             }
         }
 
@@ -188,13 +193,13 @@ pub(crate) fn is_start_option(word: &str) -> bool {
             .any(|listed| listed.strip_prefix("--") == Some(name))
 }
 
-fn milliseconds(text: &str) -> Result<Duration, String> {
+fn milliseconds(text: &str) -> Result<Duration, Failure> {
     match text.parse::<u32>() {
         Ok(ms) if ms > 0 && ms <= i32::MAX as u32 => Ok(Duration::from_millis(ms.into())),
-        _ => Err(format!(
+        _ => Err(Failure::usage(format!(
             "-timeout {text}: expected milliseconds between 1 and {}, such as 30000",
             i32::MAX
-        )),
+        ))),
     }
 }
 
@@ -216,7 +221,7 @@ pub(crate) fn help<'a>(commands: impl Iterator<Item = &'a str>) -> String {
 mod tests {
     use super::*;
 
-    fn read(words: &[&str]) -> Result<Start, String> {
+    fn read(words: &[&str]) -> Result<Start, Failure> {
         StartOptions::read(words.iter().map(|word| word.to_string()).collect())
     }
 
@@ -250,7 +255,7 @@ mod tests {
             ),
             (vec!["--nonsense"], "unknown option --nonsense; see --help"),
         ] {
-            let error = read(&words).expect_err("it is wrong");
+            let error = read(&words).unwrap_err().message;
             assert!(error.starts_with(said), "{error}");
         }
     }

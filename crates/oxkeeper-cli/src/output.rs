@@ -2,6 +2,7 @@
 //!
 //! Commands supply both a text and named [`Fields`]. Text without fields becomes the field `text`.
 
+use crate::failure::Failure;
 use crate::terminal;
 use comfy_table::{ContentArrangement, Table, presets};
 use oxkeeper_client::{Stat, WatchEvent};
@@ -25,14 +26,14 @@ pub(crate) enum Output {
 }
 
 impl Output {
-    pub(crate) fn read(text: &str) -> Result<Output, String> {
+    pub(crate) fn read(text: &str) -> Result<Output, Failure> {
         match text {
             "simple" => Ok(Output::Simple),
             "json" => Ok(Output::Json),
             "table" => Ok(Output::Table),
-            _ => Err(format!(
+            _ => Err(Failure::new(format!(
                 "output '{text}' is unknown; expected simple, json or table"
-            )),
+            ))),
         }
     }
 }

@@ -16,7 +16,7 @@ pub(crate) struct Report {
     pub server: String,
     pub at: Instant,
     /// Or why there is none.
-    pub answer: Result<Answer, String>,
+    pub answer: Result<Answer, Failure>,
 }
 
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -85,7 +85,9 @@ pub(crate) async fn ask_all(
 
     let mut reports = Vec::new();
     for (server, asked) in asked {
-        let answer = asked.await.unwrap_or_else(|error| Err(error.to_string()));
+        let answer = asked
+            .await
+            .unwrap_or_else(|error| Err(Failure::new(error.to_string())));
         reports.push(Report {
             server,
             at: Instant::now(),
@@ -95,22 +97,12 @@ pub(crate) async fn ask_all(
     Ok(reports)
 }
 
-async fn ask(transport: &dyn Transport, host: &str, port: u16) -> Result<Answer, String> {
+async fn ask(transport: &dyn Transport, host: &str, port: u16) -> Result<Answer, Failure> {
     let query = |word| four_letter::query(transport, host, port, word, QUERY_TIMEOUT);
-    let said = query("srvr").await.map_err(|error| error.to_string())?;
-    let mut answer = srvr(&said).ok_or_else(|| match said.lines().next() {
-        None => "closed without a response; the port may require TLS".to_owned(),
-        Some(line) => {
-            let advice = said
-                .lines()
-                .filter_map(|line| line.strip_prefix("Advice: "));
-            [line]
-                .into_iter()
-                .chain(advice)
-                .collect::<Vec<_>>()
-                .join("; ")
-        }
-    })?;
+    let said = query("srvr")
+        .await
+        .map_err(|error| Failure::new(error.to_string()))?;
+    let mut answer = srvr(&said).ok_or_else(|| not_serving(&said))?;
 
     // Many servers disallow this word, and it adds little.
     answer.watches = query("mntr").await.ok().and_then(|text| {
@@ -121,6 +113,18 @@ async fn ask(transport: &dyn Transport, host: &str, port: u16) -> Result<Answer,
         values.get("zk_watch_count")?.parse().ok()
     });
     Ok(answer)
+}
+
+/// The first line of a `srvr` response that has no statistics, and any advice in it.
+fn not_serving(response: &str) -> Failure {
+    let Some(reason) = response.lines().next() else {
+        return Failure::new("closed without a response; the port may require TLS");
+    };
+
+    let advice = response
+        .lines()
+        .filter_map(|line| line.strip_prefix("Advice: "));
+    advice.fold(Failure::new(reason), Failure::followed_by)
 }
 
 /// `None` for any other text: the word is not allowed, or the server is not serving.

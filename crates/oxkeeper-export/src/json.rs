@@ -6,8 +6,13 @@
 //! no plain node. A final `sequences` object maps paths to the sequence counters that the nodes do
 //! not imply.
 
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::legacy::read;
+
 use crate::counters::{Counters, counter};
 use crate::entry::{Entry, Kind};
+use crate::error::{ExportError, NodeError};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use oxkeeper_client::{Acl, Id, Perms, Stat};
 use oxkeeper_config::text;
@@ -15,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
-const FORMAT: &str = "oxkeeper-subtree-1";
+pub(crate) const FORMAT: &str = "oxkeeper-subtree-1";
 
 const PERMS: [(char, Perms); 5] = [
     ('c', Perms::CREATE),
@@ -144,79 +149,78 @@ pub fn is_export(input: &[u8]) -> bool {
     })
 }
 
-/// Reads a whole document before anything is done with it: half a file changes nothing.
-///
-/// Errors: one line with the place in the file.
-pub fn read(input: &[u8]) -> Result<Export, String> {
-    let (input, _) = text::decode(input).map_err(|error| error.to_string())?;
-    let document: Document = serde_json::from_str(&input)
-        .map_err(|error| format!("not a valid subtree export: {error}"))?;
-    if document.format != FORMAT {
-        return Err(format!(
-            "unsupported format '{}', expected '{FORMAT}'",
-            document.format
-        ));
-    }
-
-    let mut entries = Vec::with_capacity(document.nodes.len());
-    for (at, record) in document.nodes.into_iter().enumerate() {
-        let path = record.path.clone();
-        entries.push(entry(record).map_err(|why| format!("node {} ('{path}'): {why}", at + 1))?);
-    }
-
-    // An edited file may list its nodes in any order.
-    entries.sort_by(|a, b| a.path.split('/').cmp(b.path.split('/')));
-    for at in 1..entries.len() {
-        let rest = entries[at].path.strip_prefix(entries[at - 1].path.as_str());
-        if rest == Some("") {
-            return Err(format!("node '{}' is listed twice", entries[at].path));
+impl Export {
+    /// Validates the whole document, so that a truncated file changes nothing. Not API.
+    #[doc(hidden)]
+    pub fn decode(input: &[u8]) -> Result<Export, ExportError> {
+        let (input, _) = text::decode(input).map_err(ExportError::Encoding)?;
+        let document: Document = serde_json::from_str(&input).map_err(ExportError::Json)?;
+        if document.format != FORMAT {
+            return Err(ExportError::UnsupportedFormat(document.format));
         }
-        entries[at - 1].has_children = rest.is_some_and(|rest| rest.starts_with('/'));
-    }
 
-    if let Some((path, counter)) = document
-        .sequences
-        .iter()
-        .find(|(_, counter)| i32::try_from(**counter).is_err())
-    {
-        return Err(format!(
-            "the sequence counter of '{path}' is {counter}, but must be at most {}",
-            i32::MAX
-        ));
-    }
+        let mut entries = Vec::with_capacity(document.nodes.len());
+        for (at, record) in document.nodes.into_iter().enumerate() {
+            let path = record.path.clone();
+            entries.push(entry(record).map_err(|error| ExportError::Node {
+                number: at + 1,
+                path,
+                error,
+            })?);
+        }
 
-    Ok(Export {
-        entries,
-        sequences: document.sequences,
-    })
+        // An edited file may list its nodes in any order.
+        entries.sort_by(|a, b| a.path.split('/').cmp(b.path.split('/')));
+        for at in 1..entries.len() {
+            let rest = entries[at].path.strip_prefix(entries[at - 1].path.as_str());
+            if rest == Some("") {
+                return Err(ExportError::DuplicateNode(entries[at].path.clone()));
+            }
+            entries[at - 1].has_children = rest.is_some_and(|rest| rest.starts_with('/'));
+        }
+
+        if let Some((path, counter)) = document
+            .sequences
+            .iter()
+            .find(|(_, counter)| i32::try_from(**counter).is_err())
+        {
+            return Err(ExportError::CounterTooLarge {
+                path: path.clone(),
+                counter: *counter,
+            });
+        }
+
+        Ok(Export {
+            entries,
+            sequences: document.sequences,
+        })
+    }
 }
 
-fn entry(record: Record) -> Result<Entry, String> {
+fn entry(record: Record) -> Result<Entry, NodeError> {
     if !record.path.is_empty() {
-        oxkeeper_types::path::validate(&record.path, false).map_err(|error| error.to_string())?;
+        oxkeeper_types::path::validate(&record.path, false).map_err(NodeError::Path)?;
     }
 
     let data = match (record.text, record.base64) {
         (Some(text), None) => text.into_bytes(),
-        (None, Some(text)) => BASE64_STANDARD
-            .decode(text)
-            .map_err(|error| format!("invalid base64: {error}"))?,
-        _ => return Err("expected either 'text' or 'base64'".into()),
+        (None, Some(text)) => BASE64_STANDARD.decode(text).map_err(NodeError::Base64)?,
+        _ => return Err(NodeError::Data),
     };
     let kind = match (record.container, record.ttl_ms) {
         (false, None) => Kind::Persistent,
         (true, None) => Kind::Container,
         (false, Some(ttl_ms)) if ttl_ms > 0 => Kind::Ttl { ttl_ms },
-        _ => return Err("expected either 'container' or a 'ttl_ms' above 0".into()),
+        _ => return Err(NodeError::Kind),
     };
 
     let acl = record
         .acl
         .iter()
         .map(|text| acl(text))
-        .collect::<Result<Vec<Acl>, String>>()?;
+        .collect::<Result<Vec<Acl>, NodeError>>()?;
     if acl.is_empty() {
-        return Err("its 'acl' has no entry".into());
+        return Err(NodeError::EmptyAcl);
     }
 
     Ok(Entry {
@@ -238,21 +242,17 @@ pub fn acl_text(acl: &Acl) -> String {
     format!("{}:{}:{perms}", acl.id.scheme, acl.id.id)
 }
 
-fn acl(text: &str) -> Result<Acl, String> {
-    let wrong = || {
-        format!(
-            "invalid ACL entry '{text}': expected scheme:id:permissions, such as world:anyone:cdrwa"
-        )
-    };
-    let (scheme, rest) = text.split_once(':').ok_or_else(wrong)?;
-    let (id, letters) = rest.rsplit_once(':').ok_or_else(wrong)?;
+fn acl(text: &str) -> Result<Acl, NodeError> {
+    let invalid = || NodeError::AclEntry(text.to_owned());
+    let (scheme, rest) = text.split_once(':').ok_or_else(invalid)?;
+    let (id, letters) = rest.rsplit_once(':').ok_or_else(invalid)?;
 
     let mut perms = 0;
     for letter in letters.chars() {
         perms |= PERMS
             .iter()
             .find(|(c, _)| *c == letter)
-            .ok_or_else(wrong)?
+            .ok_or_else(invalid)?
             .1
             .0;
     }
@@ -304,7 +304,7 @@ mod tests {
         ];
 
         let text = written(&entries);
-        assert_eq!(read(text.as_bytes()).unwrap().entries, entries);
+        assert_eq!(Export::decode(text.as_bytes()).unwrap().entries, entries);
         assert!(
             text.contains("{\"path\":\"/a b-\",\"text\":\"x\",\"acl\":[\"world:anyone:cdrwa\"]}\n"),
             "{text}"
@@ -314,7 +314,7 @@ mod tests {
     #[test]
     fn a_wrong_file_is_refused_with_the_place() {
         let good = written(&[]);
-        for (text, due) in [
+        for (text, expected) in [
             (&good[..good.len() - 3], "EOF"),
             (
                 &good.replace("]}", r#"],"sequences":{"":2147483648}}"#),
@@ -345,8 +345,8 @@ mod tests {
                 "unknown field `txt`",
             ),
         ] {
-            let error = read(text.as_bytes()).unwrap_err();
-            assert!(error.contains(due), "{error}");
+            let error = Export::decode(text.as_bytes()).unwrap_err().to_string();
+            assert!(error.contains(expected), "{error}");
         }
     }
 }

@@ -5,9 +5,11 @@
 
 pub mod counters;
 pub mod entry;
+mod error;
 #[doc(hidden)]
 pub mod internal;
 pub mod json;
+mod legacy;
 pub mod recover;
 mod results;
 pub mod time;

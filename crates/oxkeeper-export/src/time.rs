@@ -1,9 +1,12 @@
 //! The ways to write a time for `--at` and `--since`: whatever Oxkeeper, ZooKeeper and `date`
 //! print.
 
-pub use crate::timestamp::parse;
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::legacy::parse;
 
-use crate::timestamp::{EXPECTED, civil, offset};
+use crate::error::SinceError;
+use crate::timestamp::{civil, offset, parse_timestamp};
 use jiff::civil::{DateTime, Time};
 use jiff::tz::TimeZone;
 use jiff::{Span, SpanRelativeTo, Timestamp, Zoned};
@@ -21,16 +24,22 @@ pub enum Since {
 impl Since {
     /// A zxid, a time, or a duration that ends now. A time without a zone is this machine's local
     /// time.
-    pub fn parse(text: &str) -> Result<Since, String> {
-        Since::parse_in(text, None)
+    ///
+    /// Not API.
+    #[doc(hidden)]
+    pub fn from_text(text: &str) -> Result<Since, SinceError> {
+        Since::from_text_in(text, None)
     }
 
-    /// Like [`Since::parse`], for a user whose time zone has this UTC offset, such as `+01:00`.
-    pub fn parse_in(text: &str, zone: Option<&str>) -> Result<Since, String> {
+    /// Like [`Since::from_text`], for a user whose time zone has this UTC offset, such as `+01:00`.
+    ///
+    /// Not API.
+    #[doc(hidden)]
+    pub fn from_text_in(text: &str, zone: Option<&str>) -> Result<Since, SinceError> {
         let fixed = |zone| {
             offset(zone)
                 .map(TimeZone::fixed)
-                .ok_or("zone: expected a UTC offset such as +01:00")
+                .ok_or(SinceError::InvalidOffset)
         };
         let zone = zone
             .map(fixed)
@@ -39,7 +48,7 @@ impl Since {
         Since::parse_at(text, &Timestamp::now().to_zoned(zone))
     }
 
-    fn parse_at(text: &str, now: &Zoned) -> Result<Since, String> {
+    fn parse_at(text: &str, now: &Zoned) -> Result<Since, SinceError> {
         let text = text.trim();
         if let Some(zxid) = parse_hex(text) {
             return Ok(Since::Zxid(Zxid(zxid)));
@@ -50,28 +59,14 @@ impl Since {
         let is_duration = span.ends_with(char::is_alphabetic) && parse_duration(span).is_ok();
         let time = match informal(text, now) {
             Some(time) => time,
-            None => parse(
-                &if is_duration {
-                    format!("{span} ago")
-                } else {
-                    text.to_owned()
-                },
-                now,
-            )
-            .map_err(|why| {
-                if why == EXPECTED {
-                    format!("{why}, and so do 2h, today, 14:25 and '14:25 UTC'")
-                } else {
-                    why
-                }
-            })?,
+            None if is_duration => parse_timestamp(&format!("{span} ago"), now)?,
+            None => parse_timestamp(text, now)?,
         };
 
         if time > now.timestamp() {
-            return Err(format!(
-                "that is in the future; the time now is {:.0}",
-                now.timestamp()
-            ));
+            return Err(SinceError::Future {
+                now: now.timestamp(),
+            });
         }
         Ok(Since::Time(time.as_millisecond()))
     }
@@ -141,7 +136,7 @@ pub fn parse_hex(text: &str) -> Option<i64> {
     u64::from_str_radix(digits, 16).ok().map(u64::cast_signed)
 }
 
-/// In UTC, as [`parse`] reads it.
+/// In UTC, as `--at` and `--since` read it.
 pub fn time_text(millis: i64) -> String {
     Timestamp::from_millisecond(millis).map_or_else(
         |_| format!("{millis} ms after 1970"),
@@ -175,9 +170,12 @@ mod tests {
 
     #[test]
     fn since_takes_zxids_durations_and_past_times() {
-        assert_eq!(Since::parse(" 0x1f "), Ok(Since::Zxid(Zxid(31))));
-        assert_eq!(Since::parse("1970-01-01T00:00:01Z"), Ok(Since::Time(1000)));
-        assert!(matches!(Since::parse("2h"), Ok(Since::Time(_))));
+        assert_eq!(Since::from_text(" 0x1f ").ok(), Some(Since::Zxid(Zxid(31))));
+        assert_eq!(
+            Since::from_text("1970-01-01T00:00:01Z").ok(),
+            Some(Since::Time(1000))
+        );
+        assert!(matches!(Since::from_text("2h"), Ok(Since::Time(_))));
         for text in [
             "",
             "5",
@@ -189,7 +187,7 @@ mod tests {
             "today 03:00 UTC now",
             "--1h",
         ] {
-            assert!(Since::parse(text).is_err(), "{text}");
+            assert!(Since::from_text(text).is_err(), "{text}");
         }
     }
 
@@ -215,8 +213,8 @@ mod tests {
         ] {
             let expected = expected.parse::<Timestamp>().unwrap().as_millisecond();
             assert_eq!(
-                Since::parse_at(text, &now),
-                Ok(Since::Time(expected)),
+                Since::parse_at(text, &now).ok(),
+                Some(Since::Time(expected)),
                 "{text}"
             );
         }

@@ -1,13 +1,10 @@
 //! Parses an unambiguous point in time, as Oxkeeper, ZooKeeper, `date` and browsers print it.
 
+use crate::error::TimeError;
 use crate::time::parse_duration;
 use jiff::civil::DateTime;
 use jiff::tz::{Offset, TimeZone};
 use jiff::{Timestamp, Zoned};
-
-pub(crate) const EXPECTED: &str = "expected a zxid such as 0x100000a2f, or a time such as \
-                                   2026-03-01T09:30:00Z, '2026-03-01 10:30 +0100' or '5m ago'. \
-                                   Timestamps from the logs, txnlog and date work too";
 
 /// Without the zone, which may be any word.
 const LAYOUTS: [&str; 10] = [
@@ -38,13 +35,15 @@ const ZONES: [(&[&str], i8); 10] = [
 ];
 
 /// `now` also supplies this machine's time zone.
-pub fn parse(text: &str, now: &Zoned) -> Result<Timestamp, String> {
+pub fn parse_timestamp(text: &str, now: &Zoned) -> Result<Timestamp, TimeError> {
     let words = Vec::from_iter(text.split_whitespace());
     if let [span @ .., "ago"] = &words[..] {
+        let duration = parse_duration(&span.join(" "))
+            .map_err(|expected| TimeError::InvalidDuration { expected })?;
         return now
             .timestamp()
-            .checked_sub(parse_duration(&span.join(" "))?)
-            .map_err(|error| error.to_string());
+            .checked_sub(duration)
+            .map_err(TimeError::OutOfRange);
     }
 
     // Safari writes "at" between date and time.
@@ -58,25 +57,20 @@ pub fn parse(text: &str, now: &Zoned) -> Result<Timestamp, String> {
     // person types.
     if let Some(time) = civil(&text) {
         let is_from_log = DateTime::strptime("%Y-%m-%d %H:%M:%S,%3f", &text).is_ok();
-        return match (
-            is_from_log,
-            now.time_zone().to_ambiguous_timestamp(time).unambiguous(),
-        ) {
-            (true, Ok(time)) => Ok(time),
-            (true, Err(_)) => {
-                Err("the clocks changed at this local time; write it with its UTC offset".into())
-            }
-            (false, _) => Err(format!(
-                "the time has no zone; write it with its UTC offset, such as '{text} UTC'"
-            )),
-        };
+        if !is_from_log {
+            return Err(TimeError::MissingZone { text });
+        }
+
+        let candidates = now.time_zone().to_ambiguous_timestamp(time);
+        return candidates.unambiguous().map_err(|_| TimeError::ClockChange);
     }
 
+    // The zone is the word without which the rest is a date and a time.
     let without = |at: usize| civil(&[&words[..at], &words[at + 1..]].concat().join(" "));
     let (time, zone) = (0..words.len())
         .rev()
         .find_map(|at| Some((without(at)?, words[at])))
-        .ok_or(EXPECTED)?;
+        .ok_or(TimeError::UnknownFormat)?;
     let stated = || offset(zone)?.to_timestamp(time).ok();
     let named = || {
         TimeZone::get(zone)
@@ -90,12 +84,7 @@ pub fn parse(text: &str, now: &Zoned) -> Result<Timestamp, String> {
     local(time, zone, now.time_zone())
         .or_else(stated)
         .or_else(named)
-        .ok_or_else(|| {
-            format!(
-                "the time zone {zone} is unknown or ambiguous; use a UTC offset such as +0100, or \
-                 set TZ"
-            )
-        })
+        .ok_or_else(|| TimeError::UnknownZone { zone: zone.into() })
 }
 
 pub(crate) fn civil(text: &str) -> Option<DateTime> {
@@ -158,11 +147,12 @@ mod tests {
 
     fn in_chicago(text: &str) -> Result<String, String> {
         let now: Timestamp = "2026-03-01T21:35:07Z".parse().unwrap();
-        parse(
+        parse_timestamp(
             text,
             &now.to_zoned(TimeZone::posix("CST6CDT,M3.2.0,M11.1.0").unwrap()),
         )
         .map(|time| time.to_string())
+        .map_err(|error| error.to_string())
     }
 
     #[test]

@@ -4,6 +4,10 @@
 #![forbid(unsafe_code)]
 
 pub mod changes;
+mod error;
+#[doc(hidden)]
+pub mod internal;
+mod legacy;
 pub mod records;
 
 pub use oxkeeper_export::time;

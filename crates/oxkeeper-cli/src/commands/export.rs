@@ -138,7 +138,8 @@ async fn import(shell: &mut Shell, arguments: Arguments) -> Outcome {
         return import_data(shell, &target, &bytes, is_dry).await;
     }
 
-    let export = json::read(&bytes).map_err(|why| Failure::new(format!("{file}: {why}")))?;
+    let export =
+        json::Export::decode(&bytes).map_err(|why| Failure::new(format!("{file}: {why}")))?;
     drop(bytes);
 
     let printer = &shell.printer;

@@ -2,7 +2,7 @@
 
 use crate::arguments::Arguments;
 use crate::command::{Command, Needs};
-use crate::failure::{Failure, Outcome};
+use crate::failure::Outcome;
 use crate::output::Output;
 use crate::shell::Shell;
 
@@ -18,7 +18,7 @@ pub(crate) const COMMAND: Command = Command {
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
-    let output = Output::read(arguments.get(0).expect("it has a form")).map_err(Failure::new)?;
+    let output = Output::read(arguments.get(0).expect("it has a form"))?;
     shell.printer.set_output(output);
     Ok(())
 }

@@ -111,10 +111,7 @@ impl Change {
         }
 
         let members = match file {
-            Some(file) => Some(
-                members_of(file)
-                    .map_err(|why| Failure::new(format!("Error processing {file}: {why}")))?,
-            ),
+            Some(file) => Some(members_of(file)?),
             None => members.map(str::to_lowercase),
         };
         Ok(Change {
@@ -127,11 +124,13 @@ impl Change {
 }
 
 /// The members that a dynamic configuration file names.
-fn members_of(file: &str) -> Result<String, String> {
-    let text = std::fs::read(file).map_err(|error| error.to_string())?;
-    let (text, _) = text::decode(&text).map_err(|error| error.to_string())?;
+fn members_of(file: &str) -> Result<String, Failure> {
+    let invalid = |reason: String| Failure::new(format!("Error processing {file}: {reason}"));
+
+    let text = std::fs::read(file).map_err(|error| invalid(error.to_string()))?;
+    let (text, _) = text::decode(&text).map_err(|error| invalid(error.to_string()))?;
     let entries = properties::parse(&text)
-        .map_err(|bad| format!("line {} has a malformed \\uXXXX", bad.line))?;
+        .map_err(|bad| invalid(format!("line {} has a malformed \\uXXXX", bad.line)))?;
     let entries = entries
         .iter()
         .map(|entry| (entry.key.as_str(), entry.value.as_str()));
@@ -142,11 +141,11 @@ fn members_of(file: &str) -> Result<String, String> {
             multi_address: true,
         },
     )
-    .map_err(|error| error.to_string())?;
+    .map_err(|error| invalid(error.to_string()))?;
     if members.members().is_empty() {
-        return Err(
+        return Err(invalid(
             "no servers are listed; expected lines such as server.1=zk1:2888:3888;2181".to_string(),
-        );
+        ));
     }
     Ok(members.to_string())
 }

@@ -51,7 +51,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let [is_recursive, restores_acl, is_dry, is_forced] =
         ["R", "a", "n", "f"].map(|option| arguments.has(option));
     if is_recursive && restores_acl {
-        return Err(COMMAND.misused(Failure::new("-R and -a exclude each other")));
+        return Err(COMMAND.misused("-R and -a exclude each other"));
     }
 
     let query = Query::new("export_before")
@@ -62,7 +62,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let target = place::local(shell, word)?;
     let printer = &shell.printer;
     let document = result.summary.export.get().map_or("", String::as_str);
-    let export = json::read(document.as_bytes());
+    let export = json::Export::decode(document.as_bytes());
     let export =
         export.map_err(|why| Failure::new(format!("the server's export is invalid: {why}")))?;
 

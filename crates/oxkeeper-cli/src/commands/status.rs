@@ -195,7 +195,7 @@ fn show(shell: &Shell, reports: &[Report], before: Option<&[Report]>) {
     for (at, report) in reports.iter().enumerate() {
         let fields = Fields::new().with("server", report.server.as_str());
         let fields = match &report.answer {
-            Err(why) => fields.with("error", why.as_str()),
+            Err(failure) => fields.with("error", failure.message.as_str()),
             Ok(answer) => fields
                 .with("id", answer.id)
                 .with("mode", answer.mode.as_str())
@@ -221,7 +221,7 @@ fn table(shell: &Shell, reports: &[Report], before: Option<&[Report]>) -> String
     for (at, report) in reports.iter().enumerate() {
         let server = report.server.clone();
         rows.push(match &report.answer {
-            Err(why) => vec![server, escaped(why)],
+            Err(failure) => vec![server, escaped(&failure.message)],
             Ok(answer) => vec![
                 server,
                 answer

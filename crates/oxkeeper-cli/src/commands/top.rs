@@ -117,7 +117,7 @@ impl View {
     fn of(shell: &Shell, arguments: &Arguments) -> Result<View, Failure> {
         let options = ["sort", "by", "depth", "limit"];
         let query = |name| Query::new(name).with_options(arguments, &options);
-        let misused = |why: String| Err(COMMAND.misused(Failure::new(why)));
+        let misused = |why: String| Err(COMMAND.misused(&why));
 
         let allowed: &[&str] = match arguments.get(0) {
             None | Some("servers") => &[],

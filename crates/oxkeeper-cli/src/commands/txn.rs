@@ -95,7 +95,7 @@ fn add(shell: &Shell, transaction: Transaction, line: &str) -> Result<Transactio
         .find(|command| command.name == name);
     let command = command.ok_or_else(|| Failure::new("expected create, set, delete or check"))?;
     let arguments =
-        Arguments::read(command.takes, rest).map_err(|failure| command.misused(failure))?;
+        Arguments::read(command.takes, rest).map_err(|error| command.misused(&error.reason))?;
     if arguments.len() < command.words.0 || arguments.len() > command.words.1 {
         return Err(Failure::new(command.usage()));
     }

@@ -68,14 +68,13 @@ impl Query {
         let Some(text) = arguments.value("-since") else {
             return Ok(self);
         };
-        Ok(
-            match Since::parse(text)
-                .map_err(|why| Failure::new(format!("--since {text}: {why}")))?
-            {
-                Since::Time(millis) => self.with("since", time_text(millis)),
-                Since::Zxid(zxid) => self.with("since", zxid),
-            },
-        )
+
+        let since = Since::from_text(text)
+            .map_err(|error| Failure::new(format!("--since {text}: {error}")))?;
+        Ok(match since {
+            Since::Time(millis) => self.with("since", time_text(millis)),
+            Since::Zxid(zxid) => self.with("since", zxid),
+        })
     }
 
     /// `T` is the [`QueryResult`] of this command.

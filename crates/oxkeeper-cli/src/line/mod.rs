@@ -25,21 +25,30 @@ const HISTORY_MAX: usize = 10_000;
 /// More candidates than this are shown only after a confirmation.
 const CANDIDATES_SHOWN: usize = 100;
 
+/// Why line editing is unavailable.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum EditorError {
+    #[error(transparent)]
+    Setup(ReadlineError),
+    #[error("the terminal cannot be read: {0}")]
+    Read(ReadlineError),
+}
+
 /// Reads and runs lines until the user leaves. An error means that the editor is unavailable.
-pub(crate) fn read_lines(shell: &mut Shell) -> Result<(), String> {
+pub(crate) fn read_lines(shell: &mut Shell) -> Result<(), EditorError> {
     let config = Config::builder()
         .completion_type(CompletionType::List)
         .completion_prompt_limit(CANDIDATES_SHOWN)
         .max_history_size(HISTORY_MAX)
         .and_then(|config| config.history_ignore_dups(true))
-        .map_err(|error| error.to_string())?
+        .map_err(EditorError::Setup)?
         .history_ignore_space(true)
         .auto_add_history(false)
         // `Colours` decides whether to use colours.
         .color_mode(ColorMode::Forced)
         .build();
     let mut editor: Editor<Helper, FileHistory> =
-        Editor::with_config(config).map_err(|error| error.to_string())?;
+        Editor::with_config(config).map_err(EditorError::Setup)?;
     shell.is_interactive = true;
 
     let mut history = history_file();
@@ -83,7 +92,7 @@ pub(crate) fn read_lines(shell: &mut Shell) -> Result<(), String> {
             }
             Err(ReadlineError::Interrupted) if editor.helper().is_some_and(Helper::has_text) => {}
             Err(ReadlineError::Interrupted | ReadlineError::Eof) => break,
-            Err(error) => return Err(format!("the terminal cannot be read: {error}")),
+            Err(error) => return Err(EditorError::Read(error)),
         }
     }
     Ok(())

@@ -59,11 +59,10 @@ pub(crate) enum Hit {
 }
 
 /// Compiles a regular expression.
-pub(crate) fn expression(text: &str, ignore_case: bool) -> Result<Regex, String> {
+pub(crate) fn expression(text: &str, ignore_case: bool) -> Result<Regex, regex_lite::Error> {
     RegexBuilder::new(text)
         .case_insensitive(ignore_case)
         .build()
-        .map_err(|error| error.to_string())
 }
 
 /// The matching lines, or for binary data whether there is a match.

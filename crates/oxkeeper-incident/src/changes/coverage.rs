@@ -5,6 +5,7 @@ use super::files::Files;
 use super::replay::Operation;
 use super::select::{DELETION_PAUSE_MS, scan};
 use super::{Export, is_start_of_history, recover_command};
+use crate::error::ScanError;
 use crate::time::time_text;
 use oxkeeper_proto::txn::Txn;
 use oxkeeper_types::Zxid;
@@ -29,7 +30,7 @@ pub(super) fn check(
     top: &str,
     before: Zxid,
     export: &mut Export,
-) -> Result<(), String> {
+) -> Result<(), ScanError> {
     let oldest = files
         .snapshots
         .iter()

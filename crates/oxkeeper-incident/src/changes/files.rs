@@ -1,9 +1,10 @@
 //! Reads the transactions that follow a snapshot, in a data directory or a backup archive. The
 //! files may change meanwhile.
 
+use crate::error::ScanError;
 use oxkeeper_storage::log::{LogReader, RawRecord};
 use oxkeeper_storage::names::{Dirs, LogFile, SnapshotFile, list_logs, list_snapshots};
-use oxkeeper_storage::{Disk, StorageError, scrub};
+use oxkeeper_storage::{Disk, scrub};
 use oxkeeper_types::Zxid;
 use std::io;
 use std::sync::Arc;
@@ -31,53 +32,36 @@ pub struct Files {
     /// The last committed transaction, if it is known.
     pub(super) committed: Option<Zxid>,
     pub(super) progress: Arc<Progress>,
-    goes_on: Arc<dyn Fn() -> bool + Send + Sync>,
-}
-
-/// Why a read did not reach its end.
-pub(super) enum Break {
-    Gap,
-    Unreadable(String),
-}
-
-impl From<StorageError> for Break {
-    fn from(error: StorageError) -> Break {
-        match &error {
-            StorageError::Gap { .. } => Break::Gap,
-            StorageError::Io { path, source, .. } if source.kind() == io::ErrorKind::NotFound => {
-                Break::Unreadable(format!("{} was purged during the read", path.display()))
-            }
-            _ => Break::Unreadable(error.fact()),
-        }
-    }
+    should_continue: Arc<dyn Fn() -> bool + Send + Sync>,
 }
 
 impl Files {
-    /// `goes_on` is called before each read, and cancels the scan by returning false.
-    pub fn open(
+    /// `should_continue` is called before each read, and cancels the scan by returning false.
+    ///
+    /// Not API.
+    #[doc(hidden)]
+    pub fn list(
         disk: Arc<dyn Disk>,
         dirs: Dirs,
         committed: Option<Zxid>,
         progress: Arc<Progress>,
-        goes_on: Arc<dyn Fn() -> bool + Send + Sync>,
-    ) -> Result<Files, String> {
-        let mut snapshots =
-            list_snapshots(&*disk, &dirs.snapshots).map_err(|error| error.fact())?;
+        should_continue: Arc<dyn Fn() -> bool + Send + Sync>,
+    ) -> Result<Files, ScanError> {
+        let mut snapshots = list_snapshots(&*disk, &dirs.snapshots)
+            .map_err(|error| ScanError::Storage(error.into()))?;
         snapshots.retain(|snapshot| committed.is_none_or(|committed| snapshot.zxid <= committed));
         snapshots.reverse();
         if snapshots.is_empty() {
-            return Err(format!(
-                "{} has no snapshot, so the state before its logs is unknown",
-                dirs.snapshots.display()
-            ));
+            return Err(ScanError::NoSnapshot(dirs.snapshots));
         }
 
-        let logs = list_logs(&*disk, &dirs.logs).map_err(|error| error.fact())?;
+        let logs =
+            list_logs(&*disk, &dirs.logs).map_err(|error| ScanError::Storage(error.into()))?;
         progress
             .total_bytes
             .store(logs.iter().map(|log| log.length).sum(), Relaxed);
 
-        let check = goes_on.clone();
+        let check = should_continue.clone();
         let disk = scrub::read_only_view(
             disk,
             Arc::new(move |_| {
@@ -96,15 +80,15 @@ impl Files {
             logs,
             committed,
             progress,
-            goes_on,
+            should_continue,
         })
     }
 
-    pub(super) fn check_cancelled(&self) -> Result<(), String> {
-        if (self.goes_on)() {
+    pub(super) fn check_cancelled(&self) -> Result<(), ScanError> {
+        if (self.should_continue)() {
             Ok(())
         } else {
-            Err("the scan was cancelled".into())
+            Err(ScanError::Cancelled)
         }
     }
 
@@ -114,7 +98,7 @@ impl Files {
         &self,
         last: &mut Zxid,
         mut visit: impl FnMut(&RawRecord) -> bool,
-    ) -> Result<(), Break> {
+    ) -> Result<(), ScanError> {
         let start = *last;
         let reader = LogReader::open(
             self.disk.clone(),
@@ -127,7 +111,7 @@ impl Files {
             && let Some(record) = reader.read_next()?
         {
             if *last == start && !self.directly_follows(start, record.zxid) {
-                return Err(Break::Gap);
+                return Err(ScanError::Gap);
             }
             if self
                 .committed

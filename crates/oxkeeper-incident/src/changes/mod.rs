@@ -11,14 +11,18 @@ mod select;
 #[cfg(test)]
 mod tests;
 
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::legacy::{changes, export};
 pub use files::{Files, Progress};
 pub use oxkeeper_export::recover::recover_command;
 pub use replay::is_within;
 
+use crate::error::FUZZY;
+use crate::error::ScanError;
 use crate::records::Clients;
 use crate::time::{Since, time_text};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use files::Break;
 use oxkeeper_export::entry::{Entry, Kind, below};
 use oxkeeper_export::internal::{
     ChangeRow, ChangesSummary, Field, NodeValue, Remarks, encode_result,
@@ -40,9 +44,6 @@ pub const CONSOLE_XIDS: std::ops::Range<i32> = 0x4f58_0000..0x4f59_0000;
 
 /// A row shows this much of a value.
 const VALUE_BYTES_MAX: usize = 1024;
-
-const FUZZY: &str = "ZooKeeper was still writing the oldest usable snapshot then; try another \
-                     member or a backup archive";
 
 #[derive(Clone, Debug)]
 pub struct Request {
@@ -125,7 +126,12 @@ impl Changes {
     }
 }
 
-pub fn changes(files: &Files, request: &Request, access: &dyn Access) -> Result<Changes, String> {
+/// The newest changes that match the request, as far as `access` may see them.
+pub fn find_changes(
+    files: &Files,
+    request: &Request,
+    access: &dyn Access,
+) -> Result<Changes, ScanError> {
     let mut changes = Changes::default();
     let base = first_snapshot(files, request.since, &mut changes);
     let (mut selection, scanned) = select::select(files, request, base)?;
@@ -160,8 +166,8 @@ pub fn changes(files: &Files, request: &Request, access: &dyn Access) -> Result<
     {
         match describe(files, request, run, access, &mut changes) {
             Ok(count) => hidden += count,
-            Err(why) => changes.lacks(format!(
-                "the changes from {} to {} are missing: {why}",
+            Err(error) => changes.lacks(format!(
+                "the changes from {} to {} are missing: {error}",
                 run[0].zxid,
                 run[run.len() - 1].zxid
             )),
@@ -232,7 +238,7 @@ fn describe(
     run: &[Selected],
     access: &dyn Access,
     changes: &mut Changes,
-) -> Result<usize, String> {
+) -> Result<usize, ScanError> {
     let top = request.path.as_str();
     let tracked: HashSet<&str> = run
         .iter()
@@ -395,20 +401,15 @@ fn load_before(
     nodes: &mut Nodes<impl Fn(&str) -> bool>,
     base: Zxid,
     zxid: Zxid,
-) -> Result<(Zxid, Zxid), String> {
-    let mut loaded = Err(format!(
-        "no snapshot precedes {zxid}; a backup archive may reach further back"
-    ));
+) -> Result<(Zxid, Zxid), ScanError> {
+    let mut loaded = Err(ScanError::NoSnapshotBefore(zxid));
     for snapshot in files
         .snapshots
         .iter()
         .rev()
         .filter(|snapshot| (base..zxid).contains(&snapshot.zxid))
     {
-        loaded = nodes
-            .load(files, snapshot)
-            .map(|end| (snapshot.zxid, end))
-            .map_err(problem_text);
+        loaded = nodes.load(files, snapshot).map(|end| (snapshot.zxid, end));
         files.check_cancelled()?;
         if loaded.as_ref().is_ok_and(|(_, end)| *end < zxid) {
             break;
@@ -425,7 +426,7 @@ fn replay(
     last: Zxid,
     top: &str,
     mut visit: impl FnMut(&TxnEntry),
-) -> Result<(), String> {
+) -> Result<(), ScanError> {
     let finder = memchr::memmem::Finder::new(top);
     let mut corrupt = None;
     let read = files.read_after(&mut start, |record| {
@@ -433,7 +434,10 @@ fn replay(
             match TxnEntry::read(&record.body) {
                 Ok(entry) => visit(&entry),
                 Err(error) => {
-                    corrupt = Some(format!("transaction {} is corrupt: {error}", record.zxid))
+                    corrupt = Some(ScanError::Corrupt {
+                        zxid: record.zxid,
+                        error,
+                    })
                 }
             }
         }
@@ -441,16 +445,11 @@ fn replay(
     });
 
     files.check_cancelled()?;
-    read.map_err(problem_text)?;
-    corrupt
-        .or_else(|| (start != last).then(|| format!("the logs have no transaction {last}")))
-        .map_or(Ok(()), Err)
-}
-
-fn problem_text(problem: Break) -> String {
-    match problem {
-        Break::Gap => "the logs after the preceding snapshot were purged or have a gap".into(),
-        Break::Unreadable(why) => why,
+    read?;
+    match corrupt {
+        Some(error) => Err(error),
+        None if start != last => Err(ScanError::MissingTransaction(last)),
+        None => Ok(()),
     }
 }
 
@@ -474,13 +473,13 @@ impl Export {
 ///
 /// With a `bytes_max`, the document is at most a third larger than that, even once it is escaped as
 /// a JSON string.
-pub fn export(
+pub fn export_before(
     files: &Files,
     request: &Request,
     before: Zxid,
     access: &dyn Access,
     bytes_max: usize,
-) -> Result<Export, String> {
+) -> Result<Export, ScanError> {
     let top = request.path.as_str();
     let is_system = |path: &str| top == "/" && is_within(path, path::SYSTEM);
     let tracks = |path: &str| {
@@ -489,7 +488,7 @@ pub fn export(
     let mut nodes = Nodes::new(tracks, usize::MAX, bytes_max);
     let (start, fuzzy_end) = load_before(files, &mut nodes, Zxid::ZERO, before)?;
     if fuzzy_end >= before {
-        return Err(format!("the state before {before} is unknown: {FUZZY}"));
+        return Err(ScanError::FuzzySnapshot { before });
     }
 
     replay(files, start, before, top, |entry| {
@@ -501,29 +500,27 @@ pub fn export(
     })?;
 
     if nodes.is_too_large() {
-        return Err(format!(
-            "{top} held more than {} MiB; recover smaller subtrees, or run `oxkeeper changes \
-             --export-before` on the server's files",
-            bytes_max >> 20
-        ));
+        return Err(ScanError::TooLarge {
+            path: top.into(),
+            mebibytes: bytes_max >> 20,
+        });
     }
     match nodes.nodes.get(top).map(|node| node.owner) {
         None => {
-            return Err(format!(
-                "{top} did not exist before {before}; `changes` shows the zxid to use"
-            ));
+            return Err(ScanError::NoNode {
+                path: top.into(),
+                before,
+            });
         }
         Some(Owner::Session(_)) => {
-            return Err(format!(
-                "{top} was an ephemeral node, which only its client can create"
-            ));
+            return Err(ScanError::Ephemeral { path: top.into() });
         }
         Some(_) => {}
     }
 
     let mut document = Vec::new();
     let mut hidden = 0;
-    let mut writer = Writer::begin(&mut document, top).map_err(|error| error.to_string())?;
+    let mut writer = Writer::begin(&mut document, top).map_err(ScanError::Write)?;
     if bytes_max < usize::MAX {
         writer = writer.without_text();
     }
@@ -547,10 +544,10 @@ pub fn export(
             continue;
         }
 
-        let data = node
-            .data
-            .as_ref()
-            .ok_or_else(|| format!("the snapshot before {before} holds a later value of {path}"))?;
+        let data = node.data.as_ref().ok_or_else(|| ScanError::FuzzyValue {
+            path: path.clone(),
+            before,
+        })?;
         let path = below(top, path).to_owned();
         let data = data.start.to_vec();
         let acl = access.visible_acl(&node.acl);
@@ -570,9 +567,9 @@ pub fn export(
                 },
                 &stat,
             )
-            .map_err(|error| error.to_string())?;
+            .map_err(ScanError::Write)?;
     }
-    writer.finish().map_err(|error| error.to_string())?;
+    writer.finish().map_err(ScanError::Write)?;
 
     let mut export = Export {
         document,

@@ -1,6 +1,7 @@
 //! Rebuilds some nodes, with their data and ACLs, from a snapshot and the transactions after it.
 
-use super::files::{Break, Files};
+use super::files::Files;
+use crate::error::ScanError;
 use oxkeeper_proto::txn::Txn;
 use oxkeeper_storage::names::SnapshotFile;
 use oxkeeper_storage::snapshot::{Item, read_items};
@@ -115,7 +116,11 @@ impl<F: Fn(&str) -> bool> Nodes<F> {
 
     /// Returns the last transaction that may have affected the snapshot. ZooKeeper writes its
     /// snapshots while the tree changes, so the nodes are exact only once that has been applied.
-    pub(crate) fn load(&mut self, files: &Files, snapshot: &SnapshotFile) -> Result<Zxid, Break> {
+    pub(crate) fn load(
+        &mut self,
+        files: &Files,
+        snapshot: &SnapshotFile,
+    ) -> Result<Zxid, ScanError> {
         let mut end = snapshot.zxid;
         (self.nodes, self.bytes) = Default::default();
         let mut acls = BTreeMap::from([(-1, Arc::<[Acl]>::from(acl::open_acl()))]);

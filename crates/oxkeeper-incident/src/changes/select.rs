@@ -1,8 +1,9 @@
 //! The first pass over the logs: finds the newest changes that match, and how each can be undone.
 
-use super::files::{Break, Files, time_of};
+use super::files::{Files, time_of};
 use super::replay::{Operation, for_each_change, is_within, parent};
 use super::{CONSOLE_XIDS, Request};
+use crate::error::ScanError;
 use crate::time::Since;
 use memchr::memmem::Finder;
 use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
@@ -66,7 +67,7 @@ pub(super) fn select(
     files: &Files,
     request: &Request,
     base: Zxid,
-) -> Result<(Selection, Scanned), String> {
+) -> Result<(Selection, Scanned), ScanError> {
     let (selection, deletions, runs) = Default::default();
     let mut selector = Selector {
         request,
@@ -92,7 +93,7 @@ pub(super) fn scan(
     top: &str,
     (mut base, since): (Zxid, Option<Since>),
     mut visit: impl FnMut(Stretch, bool, &TxnHeader, Operation, &str, &Txn),
-) -> Result<Scanned, String> {
+) -> Result<Scanned, ScanError> {
     let finder = Finder::new(top);
     let mut count = 0;
     let mut has_begun = false;
@@ -125,7 +126,10 @@ pub(super) fn scan(
                     }
                 }),
                 Some(Err(error)) => {
-                    undecodable = Some(format!("transaction {} is corrupt: {error}", record.zxid))
+                    undecodable = Some(ScanError::Corrupt {
+                        zxid: record.zxid,
+                        error,
+                    })
                 }
                 None => {}
             }
@@ -143,14 +147,15 @@ pub(super) fn scan(
         let is_short = files
             .committed
             .is_some_and(|committed| last < committed && committed.counter() > 0);
-        let cause = match undecodable.map_or(read, |why| Err(Break::Unreadable(why))) {
-            Err(Break::Unreadable(why)) => Some(why),
+        let cause = match undecodable.map_or(read, Err) {
             Ok(()) if next.is_none() && !is_short => None,
-            Ok(()) | Err(Break::Gap) => Some("the logs have a gap there".to_owned()),
+            Ok(()) | Err(ScanError::Gap) => Some("the logs have a gap there".to_owned()),
+            Err(error) => Some(error.to_string()),
         };
         let until = next.map_or(String::new(), |next| format!(" and up to {next}"));
-        problems
-            .extend(cause.map(|why| format!("changes after {last}{until} may be missing: {why}")));
+        problems.extend(
+            cause.map(|cause| format!("changes after {last}{until} may be missing: {cause}")),
+        );
 
         match next {
             Some(next) => base = next,

@@ -102,19 +102,19 @@ impl Fixture {
         });
     }
 
-    fn files(&self, goes_on: impl Fn() -> bool + Send + Sync + 'static) -> Files {
-        Files::open(
+    fn files(&self, should_continue: impl Fn() -> bool + Send + Sync + 'static) -> Files {
+        Files::list(
             Arc::new(RealDisk),
             self.dirs.clone(),
             None,
             Arc::default(),
-            Arc::new(goes_on),
+            Arc::new(should_continue),
         )
         .unwrap()
     }
 
     fn scan(&self, request: &Request, access: &dyn Access) -> Value {
-        changes(&self.files(|| true), request, access)
+        find_changes(&self.files(|| true), request, access)
             .unwrap()
             .into_json(&Clients::default())
     }
@@ -227,7 +227,7 @@ fn a_recursive_delete_is_undone_from_its_start() {
     assert_eq!(result["rows"][0]["undo"], r#"recover -R "/it's" 0x12"#);
 
     let export = |bytes_max| {
-        export(
+        export_before(
             &history.files(|| true),
             &request("/it's", true),
             Zxid(0x12),
@@ -235,7 +235,7 @@ fn a_recursive_delete_is_undone_from_its_start() {
             bytes_max,
         )
     };
-    let entries = oxkeeper_export::json::read(&export(1 << 20).unwrap().document)
+    let entries = oxkeeper_export::json::Export::decode(&export(1 << 20).unwrap().document)
         .unwrap()
         .entries;
     assert_eq!(
@@ -243,7 +243,13 @@ fn a_recursive_delete_is_undone_from_its_start() {
         ["", "/a", "/a/x", "/b"]
     );
     assert_eq!(entries[3].data, b"new");
-    assert!(export(200).err().unwrap().contains("held more than"));
+    assert!(
+        export(200)
+            .err()
+            .unwrap()
+            .to_string()
+            .contains("held more than")
+    );
 }
 
 #[test]
@@ -259,7 +265,7 @@ fn the_limit_of_an_export_covers_escapes_and_acls() {
     history.set("/a", "");
 
     let export = |before| {
-        export(
+        export_before(
             &history.files(|| true),
             &request("/a", true),
             Zxid(before),
@@ -269,7 +275,13 @@ fn the_limit_of_an_export_covers_escapes_and_acls() {
     };
     let document = String::from_utf8(export(2).unwrap().document).unwrap();
     assert!(json!(document).to_string().len() < 13_400);
-    assert!(export(3).err().unwrap().contains("held more than"));
+    assert!(
+        export(3)
+            .err()
+            .unwrap()
+            .to_string()
+            .contains("held more than")
+    );
 }
 
 #[test]
@@ -306,7 +318,7 @@ fn the_acls_of_the_time_decide_what_is_shown() {
         "{result}"
     );
 
-    let export = export(
+    let export = export_before(
         &history.files(|| true),
         &request("/a", true),
         Zxid(5),
@@ -336,7 +348,7 @@ fn missing_logs_are_reported_and_never_yield_a_wrong_old_value() {
     let purged = history.dirs.log_path(Zxid(3));
     let reads = std::sync::atomic::AtomicUsize::new(0);
     let purge = move || reads.fetch_add(1, Relaxed) != 3 || std::fs::remove_file(&purged).is_ok();
-    let files = Files::open(
+    let files = Files::list(
         Arc::new(RealDisk),
         history.dirs.clone(),
         None,
@@ -345,7 +357,7 @@ fn missing_logs_are_reported_and_never_yield_a_wrong_old_value() {
     )
     .unwrap();
 
-    let result = changes(&files, &request("/a", false), &FullAccess)
+    let result = find_changes(&files, &request("/a", false), &FullAccess)
         .unwrap()
         .into_json(&Clients::default());
     assert_eq!(
@@ -394,16 +406,16 @@ fn a_scan_can_be_cancelled_and_stops_at_the_committed_transaction() {
     let mut history = Fixture::new();
     history.create("/a", &"\u{e9}".repeat(VALUE_BYTES_MAX));
     history.set("/a", "uncommitted");
-    assert!(changes(&history.files(|| false), &request("/a", false), &FullAccess).is_err());
+    assert!(find_changes(&history.files(|| false), &request("/a", false), &FullAccess).is_err());
 
-    let files = Files::open(
+    let files = Files::list(
         Arc::new(RealDisk),
         history.dirs.clone(),
         Some(Zxid(1)),
         Arc::default(),
         Arc::new(|| true),
     );
-    let result = changes(&files.unwrap(), &request("/a", false), &FullAccess)
+    let result = find_changes(&files.unwrap(), &request("/a", false), &FullAccess)
         .unwrap()
         .into_json(&Clients::default());
     let value = json!({ "text": "\u{e9}".repeat(VALUE_BYTES_MAX / 2), "bytes": 2 * VALUE_BYTES_MAX, "truncated": true });
@@ -416,15 +428,15 @@ fn a_scan_can_be_cancelled_and_stops_at_the_committed_transaction() {
     );
 }
 
-fn exported(history: &Fixture, before: i64) -> Result<(Vec<String>, Export), String> {
-    let export = export(
+fn exported(history: &Fixture, before: i64) -> Result<(Vec<String>, Export), ScanError> {
+    let export = export_before(
         &history.files(|| true),
         &request("/a", true),
         Zxid(before),
         &FullAccess,
         1 << 20,
     )?;
-    let entries = oxkeeper_export::json::read(&export.document)
+    let entries = oxkeeper_export::json::Export::decode(&export.document)
         .unwrap()
         .entries;
     Ok((
@@ -507,6 +519,7 @@ fn a_fuzzy_snapshot_is_no_base_for_the_time_in_which_it_was_written() {
         exported(&history, 4)
             .err()
             .unwrap()
+            .to_string()
             .contains("still writing")
     );
     assert_eq!(

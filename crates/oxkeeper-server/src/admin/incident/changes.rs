@@ -12,8 +12,9 @@ use crate::util::lock::lock;
 use crate::util::random;
 use oxkeeper_export::internal::{ExportSummary, PendingScan, ScanProgress, encode_empty};
 use oxkeeper_incident::changes::{
-    self, Access, Changes, Files, LIMIT_DEFAULT, LIMIT_MAX, Progress, Request,
+    Access, Changes, Files, LIMIT_DEFAULT, LIMIT_MAX, Progress, Request,
 };
+use oxkeeper_incident::internal::{export_before, find_changes};
 use oxkeeper_incident::records::{ClientRecord, Clients};
 use oxkeeper_incident::time::{Since, time_text};
 use oxkeeper_machine::sync::atomic::AtomicU64;
@@ -89,8 +90,8 @@ impl Access for Reader<'_> {
     }
 }
 
-fn unavailable(text: impl Into<String>) -> Error {
-    Error(ErrorKind::Unavailable, text.into())
+fn unavailable(reason: impl ToString) -> Error {
+    Error(ErrorKind::Unavailable, reason.to_string())
 }
 
 impl Service {
@@ -119,7 +120,7 @@ impl Service {
         let exists = self.state().tree.contains(&request.path);
         let scanned = request.clone();
         let read = move |files: &Files, reader: &Reader| {
-            changes::changes(files, &scanned, reader).map_err(unavailable)
+            find_changes(files, &scanned, reader).map_err(unavailable)
         };
         let respond =
             move |service: &Service, found| service.describe_changes(found, &request, exists);
@@ -151,8 +152,8 @@ impl Service {
             (self.reporter.core.memory.buffers_max() / EXPORT_COPIES) >> lock(&self.scans.0).len();
         let bytes_max = room.clamp(1 << 20, EXPORT_BYTES_MAX as u64) as usize;
         let read = move |files: &Files, reader: &Reader| {
-            let export = changes::export(files, &request, before, reader, bytes_max);
-            let export = export.map_err(|why| Error(ErrorKind::NotFound, why))?;
+            let export = export_before(files, &request, before, reader, bytes_max);
+            let export = export.map_err(|error| Error(ErrorKind::NotFound, error.to_string()))?;
             let notes = Notes {
                 texts: export.notes,
                 is_partial: export.is_partial,
@@ -308,14 +309,14 @@ impl Service {
         let progress = scan.progress.clone();
         let scan = scan.clone();
         let clock = self.server().clock;
-        let goes_on =
+        let should_continue =
             move || clock.micros() < scan.deadline.load(Relaxed) && !supervisor.is_halted();
-        Files::open(
+        Files::list(
             self.disk.clone(),
             self.storage.files.dirs.clone(),
             Some(committed),
             progress,
-            Arc::new(goes_on),
+            Arc::new(should_continue),
         )
         .map_err(unavailable)
     }

@@ -18,8 +18,7 @@ impl Service {
         parameters: &mut Parameters,
         notes: &mut Notes,
     ) -> Result {
-        let since =
-            start_time(parameters.since()?).map_err(|why| Error(ErrorKind::Invalid, why))?;
+        let since = start_time(parameters.since()?)?;
         let limit = parameters.number("limit", 100, 1..=100_000)?;
         parameters.finish()?;
 
@@ -35,7 +34,7 @@ pub fn stored_events(
     since: Option<Since>,
     limit: usize,
 ) -> std::result::Result<Value, String> {
-    let since = start_time(since)?;
+    let since = start_time(since).map_err(|Error(_, text)| text)?;
     let path = file.path().display();
     let events: Vec<Event> = file
         .read(|_| true)
@@ -60,9 +59,12 @@ pub fn stored_events(
     Ok(notes.attach(fields))
 }
 
-fn start_time(since: Option<Since>) -> std::result::Result<Option<i64>, String> {
+fn start_time(since: Option<Since>) -> Result<Option<i64>> {
     match since {
-        Some(Since::Zxid(_)) => Err("since: events need a time, such as 2h, not a zxid".into()),
+        Some(Since::Zxid(_)) => Err(Error(
+            ErrorKind::Invalid,
+            "since: events need a time, such as 2h, not a zxid".into(),
+        )),
         Some(Since::Time(time)) => Ok(Some(time)),
         None => Ok(None),
     }

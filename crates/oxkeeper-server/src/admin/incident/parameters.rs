@@ -93,7 +93,8 @@ impl Parameters {
     pub(crate) fn since(&mut self) -> Result<Option<Since>> {
         let zone = self.text("zone");
         let parse = |text: String| {
-            Since::parse_in(&text, zone.as_deref()).map_err(|why| invalid("since", &text, why))
+            Since::from_text_in(&text, zone.as_deref())
+                .map_err(|error| invalid("since", &text, error))
         };
         self.text("since").map(parse).transpose()
     }

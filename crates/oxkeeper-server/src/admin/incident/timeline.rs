@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Allows for the difference between the members' clocks, and for the time that a stall takes to be
 /// noticed.
 const SLACK_MS: i64 = 1000;
-const STARTED: &str = "the servers started";
 
 /// Each member's events, in the order in which it recorded them.
 pub(super) type Journals = BTreeMap<i64, Vec<Event>>;
@@ -96,7 +95,11 @@ pub(super) fn merge(journals: &Journals) -> Vec<(i64, Event)> {
             .replace(first)
             .filter(|_| row.kind != Kind::Transfer)
         {
-            cover_outage(&mut row, (previous, first), journals);
+            let start = cover_outage(&mut row, (previous, first), journals);
+            let all_restarted = voters.iter().all(|outage| outage.lost.is_none());
+            if start.is_none() && all_restarted {
+                row.text += "; it is unknown how long there was no leader before that";
+            }
         }
         rows.push((leader, row));
         rows.extend(
@@ -185,7 +188,7 @@ fn election(
                 |what| format!("leader {previous} {what}"),
             )
         }
-        (None, None) => STARTED.to_owned(),
+        (None, None) => "the servers started".to_owned(),
     };
 
     row.text = format!("{}. Cause: {cause}", row.text);
@@ -193,58 +196,32 @@ fn election(
 }
 
 /// Extends an election back to when the `previous` leader stopped serving, whatever restarts came
-/// in between.
-fn cover_outage(row: &mut Event, (previous, elected): (&Event, &Event), journals: &Journals) {
+/// in between. Returns that time, or `None` if no journal shows it.
+fn cover_outage(
+    row: &mut Event,
+    (previous, elected): (&Event, &Event),
+    journals: &Journals,
+) -> Option<i64> {
     let leader = previous.leader.unwrap_or_default();
     let end = row.end_ms();
+    let departure_of = |server| departure(journals.get(&server)?, previous.epoch, end);
 
-    // How each member's last time in that epoch ended.
-    let last_sign = |server: i64| {
-        let events = journals.get(&server)?;
-        let joined = events
-            .iter()
-            .rposition(|event| event.kind == Kind::Election && event.epoch == previous.epoch)?;
-        let is_end =
-            |event: &&Event| matches!(event.kind, Kind::LeaderLost | Kind::Stop | Kind::Crash);
-        events[joined..]
-            .iter()
-            .find(is_end)
-            .filter(|event| event.kind != Kind::Crash && event.time_ms < end)
-    };
-    // A follower's loss shows the end of the epoch unless the follower was paused, or the leader
-    // outlived it.
-    let ends_epoch = |(server, lost): &(i64, &Event)| {
-        let during = |server, is_wanted: &dyn Fn(&Event) -> bool| {
-            journals.get(&server).is_some_and(|events| {
-                events
-                    .iter()
-                    .any(|event| is_wanted(event) && overlap(event, lost))
-            })
-        };
-        lost.kind == Kind::LeaderLost
-            && !during(*server, &|event| event.kind == Kind::ProcessStall)
-            && !during(leader, &|event| event.member == Some(*server))
-    };
-    // Otherwise members whose journals are missing may have served in between.
+    // Unless the new leader confirms that its epoch is the next one, members whose journals are
+    // missing may have served in between.
     let is_next = |event: &Event| {
         event.kind == Kind::Election && event.epoch == previous.epoch.map(|epoch| epoch + 1)
     };
     let is_certain = is_next(elected)
         && elected
             .leader
-            .and_then(|id| journals.get(&id))
-            .is_some_and(|events| events.iter().any(is_next));
-    let own = last_sign(leader).filter(|end| is_certain || end.kind != Kind::Stop);
-    let others = journals
-        .keys()
-        .filter_map(|server| Some((*server, last_sign(*server)?)))
-        .filter(ends_epoch);
-    let Some(lost) = own.or(others.map(|(_, lost)| lost).max_by_key(|lost| lost.time_ms)) else {
-        if row.text.ends_with(STARTED) {
-            row.text += "; it is unknown how long there was no leader before that";
-        }
-        return;
-    };
+            .is_some_and(|id| has_event(journals, id, is_next));
+
+    // The old leader's own record is the best evidence, and then the last follower to lose it.
+    let own = departure_of(leader).filter(|event| is_certain || event.kind != Kind::Stop);
+    let others = journals.keys().filter_map(|&server| {
+        departure_of(server).filter(|lost| ends_epoch(server, lost, leader, journals))
+    });
+    let lost = own.or(others.max_by_key(|lost| lost.time_ms))?;
 
     let is_quorum_loss = own.is_some()
         && lost.kind == Kind::LeaderLost
@@ -271,6 +248,39 @@ fn cover_outage(row: &mut Event, (previous, elected): (&Event, &Event), journals
     if spans_restart && !is_certain {
         row.text += "; other members may have served for part of this time";
     }
+
+    Some(lost.time_ms)
+}
+
+/// How a member's last period in `epoch` ended, if that was before `end_ms`. A crash does not
+/// count, because it is recorded only at the next start.
+fn departure(events: &[Event], epoch: Option<i64>, end_ms: i64) -> Option<&Event> {
+    let joined = events
+        .iter()
+        .rposition(|event| event.kind == Kind::Election && event.epoch == epoch)?;
+
+    events[joined..]
+        .iter()
+        .find(|event| matches!(event.kind, Kind::LeaderLost | Kind::Stop | Kind::Crash))
+        .filter(|event| event.kind != Kind::Crash && event.time_ms < end_ms)
+}
+
+/// Whether a follower's departure shows that its leader had stopped serving.
+fn ends_epoch(follower: i64, lost: &Event, leader: i64, journals: &Journals) -> bool {
+    let was_paused = has_event(journals, follower, |event| {
+        event.kind == Kind::ProcessStall && overlap(event, lost)
+    });
+    let leader_outlived_it = has_event(journals, leader, |event| {
+        event.member == Some(follower) && overlap(event, lost)
+    });
+
+    lost.kind == Kind::LeaderLost && !was_paused && !leader_outlived_it
+}
+
+fn has_event(journals: &Journals, server: i64, matches: impl Fn(&Event) -> bool) -> bool {
+    journals
+        .get(&server)
+        .is_some_and(|events| events.iter().any(matches))
 }
 
 /// `None` if the follower had only moved on to the next leader, which has a row of its own.
@@ -281,10 +291,7 @@ fn follower_loss(lost: &Event, journals: &Journals) -> Option<Event> {
             && event.epoch > lost.epoch
             && event.end_ms() <= lost.time_ms.saturating_add(SLACK_MS)
     };
-    if journals
-        .get(&member)
-        .is_some_and(|events| events.iter().any(has_moved_on))
-    {
+    if has_event(journals, member, has_moved_on) {
         return None;
     }
 

@@ -1,0 +1,4 @@
+//! Shared with the other Oxkeeper crates, which pin this one's version. Not API.
+
+pub use crate::changes::{export_before, find_changes};
+pub use crate::error::ScanError;
