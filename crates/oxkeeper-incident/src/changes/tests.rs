@@ -1,12 +1,13 @@
 //! Scans of handmade data directories.
 
 use super::*;
+use crate::internal::{export_before, find_changes};
 use oxkeeper_proto::txn::Txn;
 use oxkeeper_storage::log::format::{header, write_record};
 use oxkeeper_storage::snapshot::{SnapshotOptions, write_snapshot};
 use oxkeeper_storage::{Dirs, RealDisk};
 use oxkeeper_tree::{Tree, TreeOptions};
-use oxkeeper_types::{Id, OpCode, acl};
+use oxkeeper_types::{Id, OpCode, SessionId, acl};
 use serde_json::json;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
