@@ -13,7 +13,7 @@ pub(crate) struct CommandOption {
     /// For usage and help.
     pub about: &'static str,
     /// ZooKeeper lacks this option, so the compatible usage omits it.
-    pub is_ours: bool,
+    pub is_extension: bool,
 }
 
 impl CommandOption {
@@ -22,7 +22,7 @@ impl CommandOption {
             name,
             has_value: false,
             about,
-            is_ours: false,
+            is_extension: false,
         }
     }
 
@@ -31,14 +31,14 @@ impl CommandOption {
             name,
             has_value: true,
             about,
-            is_ours: false,
+            is_extension: false,
         }
     }
 
     /// Marks an option that Oxkeeper adds to a ZooKeeper command.
-    pub(crate) const fn ours(self) -> CommandOption {
+    pub(crate) const fn extension(self) -> CommandOption {
         CommandOption {
-            is_ours: true,
+            is_extension: true,
             ..self
         }
     }

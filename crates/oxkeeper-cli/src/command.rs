@@ -17,8 +17,8 @@ type Run = for<'a> fn(&'a mut Shell, Arguments, Table) -> Running<'a>;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Origin {
     /// ZooKeeper's commands, which the usage lists and scripts rely on.
-    Reference,
-    Ours,
+    ZooKeeper,
+    Extension,
 }
 
 /// A command's precondition.
@@ -58,7 +58,7 @@ impl Command {
             takes: Takes::Words,
             words: (0, 0),
             lists_options: false,
-            origin: Origin::Reference,
+            origin: Origin::ZooKeeper,
             needs: Needs::Session,
             about: "",
             examples: &[],
@@ -69,7 +69,7 @@ impl Command {
     /// The same defaults, for a command that only Oxkeeper has.
     pub(crate) const fn extension(name: &'static str, run: Run) -> Command {
         Command {
-            origin: Origin::Ours,
+            origin: Origin::Extension,
             ..Command::zkcli(name, run)
         }
     }
@@ -93,7 +93,7 @@ impl Command {
                 .options()
                 .iter()
                 .copied()
-                .filter(|option| !option.is_ours)
+                .filter(|option| !option.is_extension)
                 .collect();
             usage += &option_list(&options);
         }
@@ -161,7 +161,7 @@ impl Table {
     pub(crate) fn usage(self) -> String {
         let mut lines: Vec<String> = self
             .iter()
-            .filter(|command| command.origin == Origin::Reference)
+            .filter(|command| command.origin == Origin::ZooKeeper)
             .map(|command| format!("\t{} {}", command.name, command.usage))
             .collect();
         lines.sort();

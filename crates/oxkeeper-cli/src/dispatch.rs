@@ -1,7 +1,7 @@
 //! Runs one command line: finds the command, parses its arguments and reports the outcome.
 
 use crate::arguments::{Arguments, SyntaxError};
-use crate::command::{Needs, Origin, Table};
+use crate::command::{Command, Needs, Origin, Table};
 use crate::failure::{EXIT_NOT_FOUND, Failure, Outcome};
 use crate::options::is_start_option;
 use crate::shell::Shell;
@@ -20,9 +20,9 @@ pub(crate) async fn execute(shell: &mut Shell, table: Table, line: &str) {
 
 /// Runs a command that is already split into words, and prints any failure.
 pub(crate) async fn execute_words(shell: &mut Shell, table: Table, words: &[String]) {
-    shell.printer.begin_answer();
+    shell.printer.begin_result();
     let outcome = run(shell, table, words).await;
-    shell.printer.end_answer();
+    shell.printer.end_result();
 
     let outcome = outcome.and(shell.printer.check_output());
     shell.exit_code = match outcome {
@@ -53,19 +53,7 @@ pub(crate) async fn run(shell: &mut Shell, table: Table, words: &[String]) -> Ou
     // ZooKeeper has no `help`, and prints its usage as for any unknown command.
     let wants_usage = shell.options.is_zkcli && words == ["help"];
     let Some(command) = table.find(name).filter(|_| !wants_usage) else {
-        let advice = table.advice(name);
-        let zkcli = format!("Command not found: Command not found {name}");
-        let is_typo = !shell.options.is_zkcli && table.nearest(name).is_some();
-        let message = match (shell.is_interactive && !wants_usage, is_typo) {
-            (true, _) => format!("unknown command '{name}'; {advice}"),
-            // Scripts may look for ZooKeeper's line.
-            (false, true) => format!("{zkcli}\n{advice}"),
-            (false, false) => format!("{}\n{zkcli}", table.usage()),
-        };
-        return Err(Failure {
-            message,
-            exit_code: EXIT_NOT_FOUND,
-        });
+        return Err(unknown_command(shell, table, name, wants_usage));
     };
 
     let state = shell.client().current_state();
@@ -78,7 +66,7 @@ pub(crate) async fn run(shell: &mut Shell, table: Table, words: &[String]) -> Ou
             return Err(Failure::of(shell.client().ended().await, path));
         }
         // ZooKeeper's commands succeed here, but a skipped export or lock must not.
-        if command.origin == Origin::Ours {
+        if command.origin == Origin::Extension {
             return Err(Failure::new(
                 "Not connected: the session has ended; run 'connect' to start a new one",
             ));
@@ -87,14 +75,42 @@ pub(crate) async fn run(shell: &mut Shell, table: Table, words: &[String]) -> Ou
         return Ok(());
     }
 
+    let arguments = parse_arguments(shell, command, rest)?;
+    (command.run)(shell, arguments, table).await
+}
+
+fn unknown_command(shell: &Shell, table: Table, name: &str, wants_usage: bool) -> Failure {
+    let advice = table.advice(name);
+    let zkcli = format!("Command not found: Command not found {name}");
+    let is_typo = !shell.options.is_zkcli && table.nearest(name).is_some();
+    let message = match (shell.is_interactive && !wants_usage, is_typo) {
+        (true, _) => format!("unknown command '{name}'; {advice}"),
+        // Scripts may look for ZooKeeper's line.
+        (false, true) => format!("{zkcli}\n{advice}"),
+        (false, false) => format!("{}\n{zkcli}", table.usage()),
+    };
+
+    Failure {
+        message,
+        exit_code: EXIT_NOT_FOUND,
+    }
+}
+
+fn parse_arguments(
+    shell: &Shell,
+    command: &Command,
+    rest: &[String],
+) -> Result<Arguments, Failure> {
+    let name = command.name;
     // Scripts parse ZooKeeper's texts for its commands; other cases print what was expected.
-    let is_plain = shell.is_interactive || command.origin == Origin::Ours;
-    let wrong = |error: SyntaxError| match misplaced_option(shell, name, rest) {
+    let is_plain = shell.is_interactive || command.origin == Origin::Extension;
+    let to_failure = |error: SyntaxError| match misplaced_option(shell, name, rest) {
         Some(misplaced) => misplaced,
         None if is_plain || shell.is_native_command() => command.misused(&error.reason),
         None => error.into(),
     };
-    let mut arguments = Arguments::read(command.takes, rest).map_err(wrong)?;
+    let mut arguments = Arguments::read(command.takes, rest).map_err(to_failure)?;
+
     let (words_min, words_max) = command.words;
     if arguments.len() < words_min {
         return Err(if is_plain {
@@ -120,7 +136,7 @@ pub(crate) async fn run(shell: &mut Shell, table: Table, words: &[String]) -> Ou
         ));
     }
 
-    (command.run)(shell, arguments, table).await
+    Ok(arguments)
 }
 
 /// Explains a command line such as `oxkeeper cli ls / --server HOST`.

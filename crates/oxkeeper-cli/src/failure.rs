@@ -12,7 +12,7 @@ const EXIT_FAILURE: u8 = 1;
 /// For invalid start options.
 pub(crate) const EXIT_USAGE: u8 = 2;
 
-/// The answer was printed, but is incomplete.
+/// The result was printed, but is incomplete.
 pub(crate) const EXIT_PARTIAL: u8 = 3;
 
 /// For an unknown command.
@@ -125,7 +125,7 @@ fn of_code(number: i32, path: &str) -> String {
         return format!("the server returned the unknown error code {number} for {path}");
     };
 
-    let said = match code {
+    let prefix = match code {
         ErrorCode::NoNode => "Node does not exist: ",
         ErrorCode::NoChildrenForEphemerals => "Ephemerals cannot have children: ",
         ErrorCode::NodeExists => "Node already exists: ",
@@ -149,7 +149,7 @@ fn of_code(number: i32, path: &str) -> String {
         }
         _ => return keeper_error(code, path),
     };
-    format!("{said}{path}")
+    format!("{prefix}{path}")
 }
 
 /// The start of ZooKeeper's exception message; `path` may be empty.
@@ -206,7 +206,7 @@ mod tests {
 
     #[test]
     fn error_codes_match_zookeepers_texts() {
-        let said = |code: ErrorCode, path: &str| {
+        let message = |code: ErrorCode, path: &str| {
             let error = ClientError::Server {
                 code: code.number(),
                 op: OpCode::SetData,
@@ -230,14 +230,14 @@ mod tests {
                  (yet)",
             ),
         ] {
-            assert_eq!(said(code, "/a"), text);
+            assert_eq!(message(code, "/a"), text);
         }
         assert!(
-            said(ErrorCode::NewConfigNoQuorum, "")
+            message(ErrorCode::NewConfigNoQuorum, "")
                 .starts_with("No quorum of new config is connected and up-to-date")
         );
         assert_eq!(
-            said(ErrorCode::ReconfigDisabled, ""),
+            message(ErrorCode::ReconfigDisabled, ""),
             "KeeperErrorCode = Reconfig is disabled"
         );
     }

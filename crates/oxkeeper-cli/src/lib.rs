@@ -19,11 +19,11 @@ pub mod internal;
 mod job;
 mod legacy;
 mod line;
+mod locate;
 mod misspelling;
 mod options;
 mod output;
 mod path;
-mod place;
 mod print;
 mod printer;
 mod progress;
@@ -129,9 +129,9 @@ fn start(words: Vec<String>, is_zkcli: bool) -> ExitCode {
 
     if let Some(text) = requested_help(&options) {
         let printer = Printer::new(options.output, true);
-        printer.begin_answer();
+        printer.begin_result();
         let printed = text.map(|text| printer.out(&text));
-        printer.end_answer();
+        printer.end_result();
         return ExitCode::from(
             printed
                 .and(printer.check_output())

@@ -244,7 +244,7 @@ mod tests {
 
     #[test]
     fn invalid_options_name_the_expected_value() {
-        for (words, said) in [
+        for (words, expected) in [
             (
                 vec!["-server"],
                 "Error: no argument found for option -server; expected HOST:PORT",
@@ -256,7 +256,7 @@ mod tests {
             (vec!["--nonsense"], "unknown option --nonsense; see --help"),
         ] {
             let error = read(&words).unwrap_err().message;
-            assert!(error.starts_with(said), "{error}");
+            assert!(error.starts_with(expected), "{error}");
         }
     }
 }

@@ -125,24 +125,24 @@ impl Serialize for Fields {
 
 /// A command's buffered output.
 #[derive(Default)]
-pub(crate) struct Answer {
+pub(crate) struct OutputBuffer {
     pub output: Output,
     fields: Fields,
     lines: Vec<String>,
     rows: Vec<Fields>,
 }
 
-impl Answer {
-    pub(crate) fn new(output: Output) -> Answer {
-        Answer {
+impl OutputBuffer {
+    pub(crate) fn new(output: Output) -> OutputBuffer {
+        OutputBuffer {
             output,
-            ..Answer::default()
+            ..OutputBuffer::default()
         }
     }
 
     /// Discards earlier output at the start of a command.
     pub(crate) fn begin(&mut self) {
-        *self = Answer::new(self.output);
+        *self = OutputBuffer::new(self.output);
     }
 
     pub(crate) fn line(&mut self, text: &str) {
@@ -248,31 +248,31 @@ mod tests {
 
     #[test]
     fn json_has_one_object_per_result_or_row() {
-        let mut answer = Answer::new(Output::Json);
-        answer.line("Connecting");
-        answer.begin();
+        let mut buffer = OutputBuffer::new(Output::Json);
+        buffer.line("Connecting");
+        buffer.begin();
         assert_eq!(
-            answer.row(Fields::new().with("path", "/a")),
+            buffer.row(Fields::new().with("path", "/a")),
             Some(r#"{"path":"/a"}"#.into())
         );
-        answer.fields(Fields::new().with("version", 1));
-        answer.line("one");
-        answer.line("two");
+        buffer.fields(Fields::new().with("version", 1));
+        buffer.line("one");
+        buffer.line("two");
         assert_eq!(
-            answer.end(),
+            buffer.end(),
             Some(r#"{"version":1,"text":"one\ntwo"}"#.into())
         );
-        assert_eq!(answer.end(), None);
+        assert_eq!(buffer.end(), None);
     }
 
     #[test]
     fn rows_form_a_table_with_a_header() {
-        let mut answer = Answer::new(Output::Table);
+        let mut buffer = OutputBuffer::new(Output::Table);
         assert_eq!(
-            answer.row(Fields::new().with("path", "/a").with("bytes", 3)),
+            buffer.row(Fields::new().with("path", "/a").with("bytes", 3)),
             None
         );
-        let text = answer.end().unwrap();
+        let text = buffer.end().unwrap();
         assert!(
             text.contains("path") && text.contains("/a") && text.contains('3'),
             "{text}"

@@ -20,7 +20,7 @@ mod tests {
 
     #[test]
     fn resolves_relative_paths() {
-        for (directory, word, due) in [
+        for (directory, word, expected) in [
             ("/", "a", "/a"),
             ("/a", "b c", "/a/b c"),
             ("/a", "/b/", "/b"),
@@ -29,7 +29,7 @@ mod tests {
             ("/a", ".", "/a"),
             ("/", ".", "/"),
         ] {
-            assert_eq!(resolve(directory, word), due, "{directory} {word}");
+            assert_eq!(resolve(directory, word), expected, "{directory} {word}");
         }
     }
 }

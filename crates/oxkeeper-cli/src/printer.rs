@@ -4,7 +4,7 @@
 //! command. So the output keeps the connection's order.
 
 use crate::failure::{Failure, Outcome};
-use crate::output::{Answer, Fields, Output};
+use crate::output::{Fields, Output, OutputBuffer};
 use crate::print;
 use crate::progress::Progress;
 use crate::terminal::{self, Colour, Colours};
@@ -33,10 +33,10 @@ struct Inner {
     holds_events: bool,
     /// No state of this session has been printed yet, so its initial disconnected state is skipped.
     is_new: bool,
-    /// The task of [`Printer::tell_events`], while there is nothing for it to do.
+    /// The task of [`Printer::print_events`], while there is nothing for it to do.
     idle: Option<Waker>,
     /// Buffered output, for formats other than the simple one.
-    answer: Answer,
+    buffer: OutputBuffer,
     is_quiet: bool,
     /// The output's reader has gone.
     is_closed: bool,
@@ -64,7 +64,7 @@ impl Printer {
             holds_events: false,
             is_new: true,
             idle: None,
-            answer: Answer::new(output),
+            buffer: OutputBuffer::new(output),
             is_quiet,
             is_closed: false,
             write_error: None,
@@ -88,16 +88,16 @@ impl Printer {
     pub(crate) fn out(&self, text: &str) {
         let mut inner = self.lock();
         inner.print_pending();
-        match inner.answer.output {
+        match inner.buffer.output {
             Output::Simple => inner.line(text),
-            _ => inner.answer.line(text),
+            _ => inner.buffer.line(text),
         }
     }
 
     /// Prints a greeting, only in the simple format and without `--quiet`.
     pub(crate) fn greet(&self, text: &str) {
         let mut inner = self.lock();
-        if inner.answer.output == Output::Simple && !inner.is_quiet {
+        if inner.buffer.output == Output::Simple && !inner.is_quiet {
             inner.line(text);
         }
     }
@@ -106,10 +106,10 @@ impl Printer {
     pub(crate) fn fields(&self, text: &str, fields: impl FnOnce() -> Fields) {
         let mut inner = self.lock();
         inner.print_pending();
-        match inner.answer.output {
+        match inner.buffer.output {
             Output::Simple if inner.is_screen => inner.line(&terminal::escaped(text)),
             Output::Simple => inner.line(text),
-            _ => inner.answer.fields(fields()),
+            _ => inner.buffer.fields(fields()),
         }
     }
 
@@ -117,10 +117,10 @@ impl Printer {
     pub(crate) fn row(&self, text: &str, fields: impl FnOnce() -> Fields) {
         let mut inner = self.lock();
         inner.print_pending();
-        match inner.answer.output {
+        match inner.buffer.output {
             Output::Simple => inner.line(text),
             _ => {
-                if let Some(text) = inner.answer.row(fields()) {
+                if let Some(text) = inner.buffer.row(fields()) {
                     inner.line(&text);
                 }
             }
@@ -141,23 +141,23 @@ impl Printer {
         self.fields(&print::stat(stat), || Fields::stat(stat));
     }
 
-    pub(crate) fn begin_answer(&self) {
-        self.lock().answer.begin();
+    pub(crate) fn begin_result(&self) {
+        self.lock().buffer.begin();
     }
 
-    pub(crate) fn end_answer(&self) {
+    pub(crate) fn end_result(&self) {
         let mut inner = self.lock();
-        if let Some(text) = inner.answer.end() {
+        if let Some(text) = inner.buffer.end() {
             inner.line(&text);
         }
     }
 
     pub(crate) fn output(&self) -> Output {
-        self.lock().answer.output
+        self.lock().buffer.output
     }
 
     pub(crate) fn set_output(&self, output: Output) {
-        self.lock().answer.output = output;
+        self.lock().buffer.output = output;
     }
 
     /// Whether the output's reader has gone (`| head`), so that long commands can stop.
@@ -170,8 +170,8 @@ impl Printer {
         self.lock().is_terminal = true;
     }
 
-    /// Events go this way, above the line that is being typed.
-    pub(crate) fn tell_above(&self, above: Above) {
+    /// Prints events above the line that is being typed.
+    pub(crate) fn print_events_above(&self, above: Above) {
         self.lock().above = Some(above);
     }
 
@@ -256,7 +256,7 @@ impl Printer {
         let mut inner = self.lock();
         inner.print_pending();
         if inner.prints_events {
-            match inner.answer.output {
+            match inner.buffer.output {
                 Output::Simple => inner.line(text),
                 _ => inner.line(&fields().json()),
             }
@@ -282,7 +282,7 @@ impl Printer {
     }
 
     /// Prints events as they arrive. Never returns.
-    pub(crate) async fn tell_events(self) {
+    pub(crate) async fn print_events(self) {
         poll_fn(|cx| self.lock().poll(cx)).await
     }
 }
@@ -294,7 +294,7 @@ impl Inner {
                 Poll::Pending => break,
                 Poll::Ready(None) => self.events = None,
                 Poll::Ready(Some(event)) => {
-                    self.tell(&event);
+                    self.print_event(&event);
                     self.flush();
                 }
             }
@@ -308,21 +308,21 @@ impl Inner {
             return;
         }
         while let Some(event) = self.events.as_mut().and_then(EventStream::try_next) {
-            self.tell(&event);
+            self.print_event(&event);
         }
     }
 
-    fn tell(&mut self, event: &Event) {
-        let is_no_news = std::mem::take(&mut self.is_new)
+    fn print_event(&mut self, event: &Event) {
+        let is_initial_state = std::mem::take(&mut self.is_new)
             && matches!(
                 event,
                 Event::State(SessionState::Disconnected | SessionState::Handshake)
             );
-        if !self.prints_events || is_no_news {
+        if !self.prints_events || is_initial_state {
             return;
         }
 
-        if self.answer.output != Output::Simple {
+        if self.buffer.output != Output::Simple {
             if let Event::Watch(event) = event {
                 self.line(&Fields::event(event).json());
             }

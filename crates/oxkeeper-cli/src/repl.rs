@@ -34,9 +34,9 @@ fn read_lines(shell: &mut Shell) {
             runtime.block_on(async { timeout(PROMPT_TIMEOUT, shell.client().connected()).await });
         match line::read_lines(shell) {
             Ok(()) => return,
-            Err(why) => shell
+            Err(reason) => shell
                 .printer
-                .err(&format!("line editing is unavailable: {why}")),
+                .err(&format!("line editing is unavailable: {reason}")),
         }
     }
 

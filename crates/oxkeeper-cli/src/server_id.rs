@@ -14,7 +14,7 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 /// Opens a short session on `server`, and returns its ID and those of all members. `None` if that
 /// fails, or if the client may not read the membership.
 pub(crate) async fn query(shell: &Shell, server: &str) -> Option<(Option<i64>, Vec<i64>)> {
-    let client = shell.connect_beside(server, false).await.ok()?;
+    let client = shell.connect_additional(server, false).await.ok()?;
     let membership = client.config().timeout(TIMEOUT).await;
     let session = client.session();
     // A session that cannot be closed expires.

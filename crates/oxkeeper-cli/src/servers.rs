@@ -15,12 +15,12 @@ pub(crate) struct Report {
     /// `host:port`.
     pub server: String,
     pub at: Instant,
-    /// Or why there is none.
-    pub answer: Result<Answer, Failure>,
+    /// An error if the server is unreachable or not serving.
+    pub stats: Result<ServerStats, Failure>,
 }
 
 #[derive(Clone, PartialEq, Debug, Default)]
-pub(crate) struct Answer {
+pub(crate) struct ServerStats {
     pub mode: String,
     /// The ZooKeeper release that the server behaves as.
     pub version: String,
@@ -36,7 +36,7 @@ pub(crate) struct Answer {
     pub received: i64,
     pub connections: i64,
     pub znodes: i64,
-    /// Known where the server answers `mntr`.
+    /// Known if the server allows `mntr`.
     pub watches: Option<i64>,
     pub warning: Option<String>,
 }
@@ -44,8 +44,8 @@ pub(crate) struct Answer {
 impl Report {
     /// Between this report and a later one.
     pub(crate) fn requests_per_second(&self, later: &Report) -> Option<f64> {
-        let before = self.answer.as_ref().ok()?;
-        let after = later.answer.as_ref().ok()?;
+        let before = self.stats.as_ref().ok()?;
+        let after = later.stats.as_ref().ok()?;
         let seconds = later.at.duration_since(self.at).as_secs_f64();
         // A lower count means that it has restarted.
         (after.received >= before.received && seconds > 0.0)
@@ -54,7 +54,7 @@ impl Report {
 }
 
 /// Queries all servers of a connect string concurrently.
-pub(crate) async fn ask_all(
+pub(crate) async fn query_all(
     servers: &str,
     transport: Arc<dyn Transport>,
 ) -> Result<Vec<Report>, Failure> {
@@ -67,7 +67,7 @@ pub(crate) async fn ask_all(
         )));
     };
 
-    let asked: Vec<_> = hosts
+    let tasks: Vec<_> = hosts
         .into_iter()
         .map(|(host, port)| {
             let server = if host.contains(':') {
@@ -78,41 +78,45 @@ pub(crate) async fn ask_all(
             let transport = transport.clone();
             (
                 server,
-                tokio::spawn(async move { ask(&*transport, &host, port).await }),
+                tokio::spawn(async move { query_server(&*transport, &host, port).await }),
             )
         })
         .collect();
 
     let mut reports = Vec::new();
-    for (server, asked) in asked {
-        let answer = asked
+    for (server, task) in tasks {
+        let stats = task
             .await
             .unwrap_or_else(|error| Err(Failure::new(error.to_string())));
         reports.push(Report {
             server,
             at: Instant::now(),
-            answer,
+            stats,
         });
     }
     Ok(reports)
 }
 
-async fn ask(transport: &dyn Transport, host: &str, port: u16) -> Result<Answer, Failure> {
+async fn query_server(
+    transport: &dyn Transport,
+    host: &str,
+    port: u16,
+) -> Result<ServerStats, Failure> {
     let query = |word| four_letter::query(transport, host, port, word, QUERY_TIMEOUT);
-    let said = query("srvr")
+    let response = query("srvr")
         .await
         .map_err(|error| Failure::new(error.to_string()))?;
-    let mut answer = srvr(&said).ok_or_else(|| not_serving(&said))?;
+    let mut stats = srvr(&response).ok_or_else(|| not_serving(&response))?;
 
     // Many servers disallow this word, and it adds little.
-    answer.watches = query("mntr").await.ok().and_then(|text| {
+    stats.watches = query("mntr").await.ok().and_then(|text| {
         let values: BTreeMap<&str, &str> = text
             .lines()
             .filter_map(|line| line.split_once('\t'))
             .collect();
         values.get("zk_watch_count")?.parse().ok()
     });
-    Ok(answer)
+    Ok(stats)
 }
 
 /// The first line of a `srvr` response that has no statistics, and any advice in it.
@@ -128,8 +132,8 @@ fn not_serving(response: &str) -> Failure {
 }
 
 /// `None` for any other text: the word is not allowed, or the server is not serving.
-fn srvr(text: &str) -> Option<Answer> {
-    let mut answer = Answer::default();
+fn srvr(text: &str) -> Option<ServerStats> {
+    let mut stats = ServerStats::default();
     for line in text.lines() {
         let Some((name, value)) = line.split_once(": ") else {
             continue;
@@ -137,21 +141,21 @@ fn srvr(text: &str) -> Option<Answer> {
         let number = || value.trim().parse().unwrap_or(0);
         match name {
             "Zookeeper version" => {
-                answer.version = value.split([',', '-']).next().unwrap_or(value).to_owned();
-                answer.product = oxkeeper_types::release::product(value);
+                stats.version = value.split([',', '-']).next().unwrap_or(value).to_owned();
+                stats.product = oxkeeper_types::release::product(value);
             }
-            "Latency min/avg/max" => answer.latency = value.to_owned(),
-            "Received" => answer.received = number(),
-            "Connections" => answer.connections = number(),
-            "Zxid" => answer.zxid = i64::from_str_radix(value.trim_start_matches("0x"), 16).ok()?,
-            "Mode" => answer.mode = value.to_owned(),
-            "Node count" => answer.znodes = number(),
-            "Warning" => answer.warning = Some(value.to_owned()),
+            "Latency min/avg/max" => stats.latency = value.to_owned(),
+            "Received" => stats.received = number(),
+            "Connections" => stats.connections = number(),
+            "Zxid" => stats.zxid = i64::from_str_radix(value.trim_start_matches("0x"), 16).ok()?,
+            "Mode" => stats.mode = value.to_owned(),
+            "Node count" => stats.znodes = number(),
+            "Warning" => stats.warning = Some(value.to_owned()),
             _ => {}
         }
     }
 
-    (!answer.mode.is_empty()).then_some(answer)
+    (!stats.mode.is_empty()).then_some(stats)
 }
 
 #[cfg(test)]
@@ -169,7 +173,7 @@ mod tests {
                     Zxid: 0x10000000a\n\
                     Mode: follower\n\
                     Node count: 7\n";
-        let due = Answer {
+        let expected = ServerStats {
             members: Vec::new(),
             mode: "follower".into(),
             version: "3.9.5".into(),
@@ -183,7 +187,7 @@ mod tests {
             watches: None,
             warning: None,
         };
-        assert_eq!(srvr(text), Some(due));
+        assert_eq!(srvr(text), Some(expected));
         assert_eq!(
             srvr("This ZooKeeper instance is not currently serving requests\n"),
             None

@@ -50,9 +50,9 @@ impl Properties {
             gathered.digests = read_digest_credentials(file).map_err(Failure::usage)?;
         }
 
-        let wrong = |error: TlsError| Failure::usage(error.to_string());
+        let to_failure = |error: TlsError| Failure::usage(error.to_string());
         gathered.tls = Tls::from_properties(&|key| gathered.values.get(key).cloned(), &options.tls)
-            .map_err(wrong)?;
+            .map_err(to_failure)?;
         if gathered.tls.is_none() && !gathered.values.contains_key(tls::SECURE) {
             gathered.check_plaintext()?;
         }
@@ -106,14 +106,17 @@ impl Properties {
     }
 
     fn take_file(&mut self, file: &Path) -> Result<(), Failure> {
-        let wrong = |why: String| {
-            Failure::usage(format!("-client-configuration {}: {why}", file.display()))
+        let to_failure = |reason: String| {
+            Failure::usage(format!(
+                "-client-configuration {}: {reason}",
+                file.display()
+            ))
         };
         let text = read_text(file)
-            .map_err(|error| wrong(error.to_string()))?
-            .ok_or_else(|| wrong("no such file".into()))?;
+            .map_err(|error| to_failure(error.to_string()))?
+            .ok_or_else(|| to_failure("no such file".into()))?;
         let entries = properties::parse(&text)
-            .map_err(|bad| wrong(format!("line {} has a malformed \\uXXXX", bad.line)))?;
+            .map_err(|bad| to_failure(format!("line {} has a malformed \\uXXXX", bad.line)))?;
         if entries.is_empty() {
             terminal::report(&format!(
                 "warning: {} contains no properties",
@@ -164,9 +167,9 @@ impl Properties {
             builder = builder.srv_refresh(Duration::from_secs(seconds));
         }
 
-        let mut left_out = Vec::new();
+        let mut warnings = Vec::new();
         if let Some(tls) = &self.tls {
-            left_out.extend_from_slice(tls.warnings());
+            warnings.extend_from_slice(tls.warnings());
             builder = builder.transport(tls.clone());
         }
         if let Some(login) = &self.login {
@@ -175,9 +178,9 @@ impl Properties {
         builder = self.digests.iter().fold(builder, |builder, text| {
             builder.auth("digest", text.as_bytes())
         });
-        left_out.extend(self.login_warning.clone());
+        warnings.extend(self.login_warning.clone());
 
-        Ok((builder, left_out))
+        Ok((builder, warnings))
     }
 
     /// Applies to the user's own session. The sessions that hold locks depend on their watches.
@@ -230,7 +233,7 @@ mod tests {
                 .into()
         );
         assert_eq!(
-            properties.builder().map(|(_, left_out)| left_out),
+            properties.builder().map(|(_, warnings)| warnings),
             Ok(vec![])
         );
     }
@@ -252,10 +255,15 @@ mod tests {
             refusal("-Dzookeeper.hostProvider.dnsSrvRefreshIntervalSeconds=-1")
                 .contains("expected a whole number")
         );
-        let said = |flags| of(flags).builder().expect("it works").1.len();
-        assert_eq!(said("-Djava.security.auth.login.config=jaas.conf"), 1);
+        let warning_count = |flags| of(flags).builder().expect("it works").1.len();
         assert_eq!(
-            said("-Djava.security.auth.login.config=jaas.conf -Dzookeeper.sasl.client=false"),
+            warning_count("-Djava.security.auth.login.config=jaas.conf"),
+            1
+        );
+        assert_eq!(
+            warning_count(
+                "-Djava.security.auth.login.config=jaas.conf -Dzookeeper.sasl.client=false"
+            ),
             0
         );
     }

@@ -58,7 +58,7 @@ impl Shell {
         }
         printer.greet(&format!("Connecting to {}", options.server));
         printer.flush();
-        runtime.spawn(printer.clone().tell_events());
+        runtime.spawn(printer.clone().print_events());
 
         let client = open(&options, &properties, &hosts, &printer).await?;
         Ok(Shell {
@@ -78,7 +78,7 @@ impl Shell {
         })
     }
 
-    /// What stands before the cursor.
+    /// The prompt, in ZooKeeper's format.
     pub(crate) fn prompt(&self) -> String {
         let state = print::prompt_state(self.client.current_state());
         // Scripts know the short form, which is all there is at the root.
@@ -126,11 +126,11 @@ impl Shell {
 
     /// Resolves a path against the current directory, unless that is the root.
     pub(crate) fn path<'a>(&self, word: &'a str) -> Cow<'a, str> {
-        match word {
-            _ if word.starts_with('/') || self.directory == "/" && !self.is_interactive => {
-                word.into()
-            }
-            _ => resolve(&self.directory, word).into(),
+        let is_script_at_root = self.directory == "/" && !self.is_interactive;
+        if word.starts_with('/') || is_script_at_root {
+            word.into()
+        } else {
+            resolve(&self.directory, word).into()
         }
     }
 
@@ -159,15 +159,15 @@ impl Shell {
             }))
     }
 
-    /// Opens an additional session with the same credentials. If `is_patient`, its requests wait
-    /// for a server; otherwise they fail when none is reachable.
-    pub(crate) async fn connect_beside(
+    /// Opens an additional session with the same credentials. If `waits_for_server`, its requests
+    /// wait for a server; otherwise they fail when none is reachable.
+    pub(crate) async fn connect_additional(
         &self,
         server: &str,
-        is_patient: bool,
+        waits_for_server: bool,
     ) -> Result<Client, Failure> {
         let builder = self.builder()?;
-        let client = match is_patient {
+        let client = match waits_for_server {
             true => {
                 builder
                     .connect_timeout(self.options.timeout)
@@ -192,13 +192,13 @@ impl Shell {
 
     /// Whether to ask before an irreversible action. Never in a script, or for a command given as
     /// arguments.
-    pub(crate) fn asks(&self) -> bool {
+    pub(crate) fn prompts_user(&self) -> bool {
         self.is_interactive
     }
 
     /// True without asking if the shell is not interactive.
     pub(crate) fn confirm(&self, what: &str) -> bool {
-        if !self.asks() {
+        if !self.prompts_user() {
             return true;
         }
         self.printer.flush();
@@ -207,7 +207,7 @@ impl Shell {
 
     /// Like [`Shell::confirm`], but also asks for a command that was given as arguments.
     pub(crate) fn confirm_on_terminal(&self, what: &str) -> bool {
-        if self.asks() || !terminal::can_ask() {
+        if self.prompts_user() || !terminal::can_prompt() {
             return self.confirm(what);
         }
         self.printer.flush();
@@ -216,7 +216,7 @@ impl Shell {
 
     /// Sends a request for a user's path. The path is validated, and messages show it as it was
     /// typed.
-    pub(crate) async fn ask<T>(
+    pub(crate) async fn request<T>(
         &self,
         path: &str,
         call: impl FnOnce(&str) -> Call<T>,
@@ -271,8 +271,8 @@ async fn open(
     hosts: &ConnectString,
     printer: &Printer,
 ) -> Result<Client, Failure> {
-    let (builder, left_out) = properties.builder()?;
-    left_out.iter().for_each(|text| printer.err(text));
+    let (builder, warnings) = properties.builder()?;
+    warnings.iter().for_each(|text| printer.err(text));
     let mut builder = builder
         .session_timeout(options.timeout)
         .impatient()

@@ -9,26 +9,26 @@ pub(crate) fn is_interactive() -> bool {
     stdin().is_terminal() && stdout().is_terminal()
 }
 
-/// Whether a question on standard error can be answered, even if the output goes elsewhere.
-pub(crate) fn can_ask() -> bool {
+/// Whether the user can reply to a prompt on standard error, even if the output goes elsewhere.
+pub(crate) fn can_prompt() -> bool {
     stdin().is_terminal() && stderr().is_terminal()
 }
 
 /// Whether the user says yes. Ctrl-C and Ctrl-D are no.
 pub(crate) fn confirm(question: &str) -> bool {
-    let answer = rustyline::DefaultEditor::new().and_then(|mut editor| editor.readline(question));
-    answer.is_ok_and(|answer| is_yes(&answer))
+    let reply = rustyline::DefaultEditor::new().and_then(|mut editor| editor.readline(question));
+    reply.is_ok_and(|reply| is_yes(&reply))
 }
 
 pub(crate) fn confirm_on_stderr(question: &str) -> bool {
-    let answer = write!(stderr(), "{}", escaped(question))
+    let reply = write!(stderr(), "{}", escaped(question))
         .ok()
         .and_then(|()| stdin().lines().next()?.ok());
-    answer.is_some_and(|answer| is_yes(&answer))
+    reply.is_some_and(|reply| is_yes(&reply))
 }
 
-fn is_yes(answer: &str) -> bool {
-    ["y", "yes"].contains(&answer.trim().to_lowercase().as_str())
+fn is_yes(reply: &str) -> bool {
+    ["y", "yes"].contains(&reply.trim().to_lowercase().as_str())
 }
 
 /// Prompts without echo. `None` if standard input is not a terminal.

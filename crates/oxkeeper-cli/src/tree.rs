@@ -17,7 +17,7 @@ pub(crate) async fn visit(
     watch: bool,
     mut found: impl AsyncFnMut(&str) -> Outcome,
 ) -> Outcome {
-    let ask = |path: &str| -> Result<Request<Vec<String>>, Failure> {
+    let list = |path: &str| -> Result<Request<Vec<String>>, Failure> {
         Ok(client.call(call::get_children(&server_path(client, path)?, watch)))
     };
 
@@ -30,10 +30,10 @@ pub(crate) async fn visit(
 
     // A stack: the last entry is listed next.
     let mut open = vec![(path.to_string(), None)];
-    while let Some((node, asked)) = open.pop() {
-        let names = match asked {
+    while let Some((node, pending)) = open.pop() {
+        let names = match pending {
             Some(request) => request,
-            None => ask(&node)?,
+            None => list(&node)?,
         };
         let mut names = match names.await {
             Err(error) if error.is(ErrorCode::NoNode) => continue,
@@ -49,8 +49,8 @@ pub(crate) async fn visit(
         let mut below = Vec::with_capacity(names.len());
         for (at, name) in names.iter().enumerate() {
             let path = join(&node, name);
-            let asked = if at < ahead { Some(ask(&path)?) } else { None };
-            below.push((path, asked));
+            let pending = if at < ahead { Some(list(&path)?) } else { None };
+            below.push((path, pending));
         }
         open.extend(below.into_iter().rev());
     }

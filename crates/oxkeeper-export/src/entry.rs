@@ -13,11 +13,11 @@ pub struct Entry {
     pub data: Vec<u8>,
     pub acl: Vec<Acl>,
     pub kind: Kind,
-    /// Others may follow that stand below it.
+    /// Entries for its descendants may follow.
     pub has_children: bool,
 }
 
-/// What keeps a node alive that no session owns.
+/// The type of a node that is not ephemeral.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
     Persistent,
@@ -60,7 +60,7 @@ pub fn kind(stat: &Stat) -> Option<Kind> {
     }
 }
 
-/// The rest of a path behind the one of a node above it.
+/// The part of `path` after its ancestor `root`.
 pub fn below<'a>(root: &str, path: &'a str) -> &'a str {
     match root {
         "/" if path == "/" => "",
@@ -69,7 +69,7 @@ pub fn below<'a>(root: &str, path: &'a str) -> &'a str {
     }
 }
 
-/// The other way: where an entry stands below a root.
+/// The inverse of [`below`]: the full path of an entry under `root`.
 pub fn place(root: &str, below: &str) -> String {
     match (root, below) {
         (_, "") => root.to_owned(),

@@ -87,13 +87,11 @@ impl RecordFile {
 
     pub fn append<T: Serialize>(&self, records: &[T]) -> io::Result<()> {
         let mut file = self.open()?;
-        let mut length = 0;
-        match file.length()? {
-            full if full >= self.bytes_max => {
-                self.disk.rename(&self.path, &self.predecessor())?;
-                file = self.open()?;
-            }
-            current => length = current,
+        let mut length = file.length()?;
+        if length >= self.bytes_max {
+            self.disk.rename(&self.path, &self.predecessor())?;
+            file = self.open()?;
+            length = 0;
         }
 
         let mut lines = Vec::new();

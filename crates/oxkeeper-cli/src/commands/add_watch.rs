@@ -40,6 +40,6 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
 
     let path = shell.path(arguments.get(0).expect("it has a path"));
     shell
-        .ask(&path, |path| call::add_watch(path, recursive))
+        .request(&path, |path| call::add_watch(path, recursive))
         .await
 }

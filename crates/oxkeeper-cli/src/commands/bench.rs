@@ -48,8 +48,7 @@ struct Load {
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let within = |name: &'static str, default: &str, max: u32| -> Result<u32, Failure> {
         let given: u32 = number(name, arguments.value(&name[1..]).unwrap_or(default))?;
-        let is_right = (1..=max).contains(&given);
-        if is_right {
+        if (1..=max).contains(&given) {
             Ok(given)
         } else {
             Err(Failure::new(format!("{name} {given}: expected 1 to {max}")))
@@ -60,7 +59,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let bytes = within("-b", "100", 1_000_000)?;
 
     // Its nodes are ephemeral, so they are deleted even if this program crashes.
-    let client = shell.connect_beside(&shell.server, true).await?;
+    let client = shell.connect_additional(&shell.server, true).await?;
     let load = Load {
         dir: format!("/oxkeeper-bench-{}", uuid::Uuid::new_v4()),
         data: vec![b'x'; bytes as usize],
@@ -108,13 +107,13 @@ async fn measure(shell: &Shell, load: &Load) -> Result<(), ClientError> {
         })
         .await?;
     let nodes = created.latencies.len();
-    created.tell(shell, "create");
+    created.print(shell, "create");
     load.run(REQUESTS_MAX, |at| client.set(&path(at % nodes), data, -1))
         .await?
-        .tell(shell, "set");
+        .print(shell, "set");
     load.run(REQUESTS_MAX, |at| client.get(&path(at % nodes)))
         .await?
-        .tell(shell, "get");
+        .print(shell, "get");
 
     let unbound = Load {
         client: client.clone(),
@@ -126,7 +125,7 @@ async fn measure(shell: &Shell, load: &Load) -> Result<(), ClientError> {
     unbound
         .run(nodes, |at| client.delete(&path(at), -1))
         .await?
-        .tell(shell, "delete");
+        .print(shell, "delete");
     Ok(())
 }
 
@@ -141,7 +140,7 @@ impl Load {
     async fn run<T>(
         &self,
         count_max: usize,
-        mut ask: impl FnMut(usize) -> Request<T>,
+        mut send: impl FnMut(usize) -> Request<T>,
     ) -> Result<Measured, ClientError> {
         let begin = Instant::now();
         let mut count = 0;
@@ -153,7 +152,7 @@ impl Load {
                 && count < count_max
                 && (count == 0 || begin.elapsed() < self.time)
             {
-                open.push_back((Instant::now(), ask(count)));
+                open.push_back((Instant::now(), send(count)));
                 count += 1;
             }
             // Responses arrive in request order.
@@ -172,7 +171,7 @@ impl Load {
 }
 
 impl Measured {
-    fn tell(mut self, shell: &Shell, operation: &str) {
+    fn print(mut self, shell: &Shell, operation: &str) {
         self.latencies.sort_unstable();
         let count = self.latencies.len();
         let at =

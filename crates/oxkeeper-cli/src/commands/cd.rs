@@ -3,8 +3,8 @@
 use crate::arguments::Arguments;
 use crate::command::{Command, Needs};
 use crate::failure::{Failure, Outcome};
+use crate::locate;
 use crate::output::Fields;
-use crate::place;
 use crate::shell::Shell;
 use oxkeeper_client::call;
 
@@ -32,9 +32,9 @@ pub(crate) const PWD: Command = Command {
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
-    let path = place::or_here(shell, Some(arguments.get(0).unwrap_or("/")))?;
+    let path = locate::or_here(shell, Some(arguments.get(0).unwrap_or("/")))?;
     if shell
-        .ask(&path, |path| call::exists(path, false))
+        .request(&path, |path| call::exists(path, false))
         .await?
         .is_none()
     {

@@ -56,7 +56,7 @@ pub(crate) fn report_denied(shell: &Shell, walk: &Walk) -> Outcome {
 }
 
 /// A change that a dry run would make.
-pub(crate) fn tell_change(printer: &Printer, path: &str, change: &Change) {
+pub(crate) fn print_change(printer: &Printer, path: &str, change: &Change) {
     let name = printer.name(path);
     let (text, what) = match change {
         Change::Create { bytes } => (format!("create {name}  ({bytes} bytes)"), "create"),

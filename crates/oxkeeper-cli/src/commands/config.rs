@@ -27,11 +27,11 @@ pub(crate) const COMMAND: Command = Command {
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     // The chroot does not apply to this node.
-    let answer = shell
+    let response = shell
         .client()
         .call(call::get_data(CONFIG, arguments.has("w")))
         .await;
-    let (data, stat) = answer.map_err(|error| Failure::of(error, CONFIG))?;
+    let (data, stat) = response.map_err(|error| Failure::of(error, CONFIG))?;
 
     let text = data.map_or_else(
         || "null".to_string(),

@@ -2,13 +2,13 @@
 
 use crate::arguments::{Arguments, CommandOption, Takes};
 use crate::command::Command;
-use crate::commands::common::{NODE_TYPES_NOTE, tell_change};
+use crate::commands::common::{NODE_TYPES_NOTE, print_change};
 use crate::failure::{Failure, Outcome};
-use crate::place;
+use crate::locate;
 use crate::shell::Shell;
 use crate::subtree::change::Mode;
 use crate::subtree::copy::copy;
-use crate::subtree::location::Place;
+use crate::subtree::location::Location;
 use crate::subtree::relocate;
 
 pub(crate) const COMMAND: Command = Command {
@@ -50,10 +50,10 @@ pub(crate) const MV: Command = Command {
     ..COMMAND
 };
 
-async fn places(shell: &Shell, arguments: &Arguments) -> Result<(Place, Place), Failure> {
+async fn locations(shell: &Shell, arguments: &Arguments) -> Result<(Location, Location), Failure> {
     let [from, to] = [0, 1].map(|at| arguments.get(at).expect("it has two paths"));
-    let from = place::of(shell, from).await?;
-    let to = place::of(shell, to).await?;
+    let from = locate::of(shell, from).await?;
+    let to = locate::of(shell, to).await?;
     if from.contains(&to).await? {
         return Err(Failure::new(format!(
             "{} is within {}: choose a destination outside the source",
@@ -64,7 +64,7 @@ async fn places(shell: &Shell, arguments: &Arguments) -> Result<(Place, Place), 
 }
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
-    let (from, to) = places(shell, &arguments).await?;
+    let (from, to) = locations(shell, &arguments).await?;
     let printer = &shell.printer;
     let is_recursive = arguments.has("r");
     let mode = Mode {
@@ -79,7 +79,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         )));
     }
 
-    if mode.overwrites && !mode.is_dry && shell.asks() {
+    if mode.overwrites && !mode.is_dry && shell.prompts_user() {
         let dry = Mode {
             is_dry: true,
             ..mode
@@ -110,7 +110,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         &printer.progress("Copying"),
         |path, change| {
             if mode.is_dry {
-                tell_change(printer, path, change);
+                print_change(printer, path, change);
             }
         },
     )
@@ -128,7 +128,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
 }
 
 async fn mv(shell: &mut Shell, arguments: Arguments) -> Outcome {
-    let (from, to) = places(shell, &arguments).await?;
+    let (from, to) = locations(shell, &arguments).await?;
     if [
         "/",
         "/zookeeper/",

@@ -17,7 +17,7 @@ pub(crate) const COMMAND: Command = Command {
         CommandOption::flag("s", "sequential"),
         CommandOption::flag("c", "container"),
         CommandOption::value("t", "ttl"),
-        CommandOption::flag("p", "create missing parents: persistent, empty, open ACL").ours(),
+        CommandOption::flag("p", "create missing parents: persistent, empty, open ACL").extension(),
     ]),
     words: (1, 3),
     about: "Create a node",
@@ -54,8 +54,8 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         .map_or_else(open_acl, |text| acl::parse(text, &shell.printer));
     if acl.is_empty() {
         // No entry was valid, which has been reported.
-        let said = keeper_error(ErrorCode::InvalidAcl, "");
-        return Err(Failure::new(format!("{said}\nAcl is not valid : null")));
+        let message = keeper_error(ErrorCode::InvalidAcl, "");
+        return Err(Failure::new(format!("{message}\nAcl is not valid : null")));
     }
     check_path(&path, mode.is_sequential())?;
 
@@ -74,7 +74,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     };
 
     let client = shell.client();
-    let answer = match ttl {
+    let response = match ttl {
         Some(ttl) => client
             .call(call::create_ttl(&full, data, &acl, mode, ttl))
             .await
@@ -86,7 +86,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         None => client.call(call::create(&full, data, &acl, mode)).await,
     };
 
-    match answer {
+    match response {
         Ok(created) => {
             shell.has_ephemerals |= mode.is_ephemeral();
             let created = created.strip_prefix(&chroot).unwrap_or(&created);
@@ -152,7 +152,7 @@ pub(crate) fn mode(arguments: &Arguments) -> Result<(CreateMode, Option<i64>), F
     let ephemeral = arguments.has("e");
     let sequential = arguments.has("s");
     let container = arguments.has("c");
-    let refused = |why: &str| Err(Failure::new(why));
+    let refused = |reason: &str| Err(Failure::new(reason));
     if container && (ephemeral || sequential) {
         return refused(
             "-c cannot be combined with -s or -e. Containers cannot be ephemeral or sequential.",

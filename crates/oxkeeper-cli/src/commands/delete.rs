@@ -31,5 +31,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
 
     let version = version(arguments.value("v").or(arguments.get(1)))?;
     let path = shell.path(arguments.get(0).expect("it has a path"));
-    shell.ask(&path, |path| call::delete(path, version)).await
+    shell
+        .request(&path, |path| call::delete(path, version))
+        .await
 }

@@ -3,8 +3,8 @@
 use crate::arguments::{Arguments, CommandOption, Takes};
 use crate::command::Command;
 use crate::failure::{Failure, Outcome, failed};
+use crate::locate;
 use crate::output::Fields;
-use crate::place;
 use crate::shell::Shell;
 use crate::subtree::diff::{Diff, Difference};
 use crate::subtree::entry::place as below;
@@ -34,8 +34,8 @@ pub(crate) const COMMAND: Command = Command {
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let [left, right] = [0, 1].map(|at| arguments.get(at).expect("it has two paths"));
-    let left = place::of(shell, left).await?;
-    let right = place::of(shell, right).await?;
+    let left = locate::of(shell, left).await?;
+    let right = locate::of(shell, right).await?;
     let progress = shell.printer.progress("Comparing");
     let mut diff = Diff::new(
         (&left.client, &left.path),

@@ -4,8 +4,8 @@ use crate::arguments::{Arguments, CommandOption, Takes};
 use crate::command::Command;
 use crate::commands::common::{number, report_denied};
 use crate::failure::{Outcome, failed};
+use crate::locate;
 use crate::output::Fields;
-use crate::place;
 use crate::shell::Shell;
 use crate::subtree::usage::{Sums, Usage};
 use crate::subtree::walk::{Reads, Walk};
@@ -30,7 +30,7 @@ pub(crate) const COMMAND: Command = Command {
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
-    let path = place::or_here(shell, arguments.get(0))?;
+    let path = locate::or_here(shell, arguments.get(0))?;
     let depth: u32 = number("-d", arguments.value("d").unwrap_or("1"))?;
 
     let mut walk = Walk::new(shell.client(), &path, Reads::default());
@@ -40,13 +40,17 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         .await
         .map_err(|error| failed(shell.client(), error))?
     {
-        sums.add(&node).iter().for_each(|usage| tell(shell, usage));
+        sums.add(&node)
+            .iter()
+            .for_each(|usage| print_usage(shell, usage));
     }
-    sums.finish().iter().for_each(|usage| tell(shell, usage));
+    sums.finish()
+        .iter()
+        .for_each(|usage| print_usage(shell, usage));
     report_denied(shell, &walk)
 }
 
-fn tell(shell: &Shell, usage: &Usage) {
+fn print_usage(shell: &Shell, usage: &Usage) {
     let Usage { path, nodes, bytes } = usage;
     shell.printer.row(
         &format!("{bytes:>12}  {nodes:>9}  {}", shell.printer.name(path)),

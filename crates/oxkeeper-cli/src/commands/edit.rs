@@ -4,7 +4,7 @@ use crate::arguments::Arguments;
 use crate::command::Command;
 use crate::commands::diff::lines;
 use crate::failure::{Failure, Outcome, failed};
-use crate::place;
+use crate::locate;
 use crate::shell::Shell;
 use oxkeeper_client::{Client, ErrorCode};
 use oxkeeper_types::path as paths;
@@ -25,7 +25,7 @@ pub(crate) const COMMAND: Command = Command {
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
-    let path = place::or_here(shell, arguments.get(0))?;
+    let path = locate::or_here(shell, arguments.get(0))?;
     let client = shell.client().clone();
     let (old, stat) = client
         .get(&path)
@@ -36,13 +36,13 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         .prefix("oxkeeper-edit-")
         .permissions(fs::Permissions::from_mode(0o700))
         .tempdir();
-    let wrong = |error| {
+    let to_failure = |error| {
         Failure::new(format!(
             "cannot create a directory: {error}; set TMPDIR to a writable directory"
         ))
     };
     // Removed below, unless it holds text that could not be stored.
-    let dir = dir.map_err(wrong)?.keep();
+    let dir = dir.map_err(to_failure)?.keep();
 
     // The extension lets an editor recognise the format.
     let name = if path == "/" {
@@ -76,8 +76,8 @@ async fn edit(
     old: &[u8],
     version: i32,
 ) -> Outcome {
-    let wrong = |error| Failure::new(format!("{}: {error}", file.display()));
-    fs::write(file, old).map_err(wrong)?;
+    let to_failure = |error| Failure::new(format!("{}: {error}", file.display()));
+    fs::write(file, old).map_err(to_failure)?;
 
     let editor = ["VISUAL", "EDITOR"]
         .into_iter()
@@ -104,7 +104,7 @@ async fn edit(
         }
     }
 
-    let mut new = fs::read(file).map_err(wrong)?;
+    let mut new = fs::read(file).map_err(to_failure)?;
     if !old.ends_with(b"\n")
         && new
             .strip_suffix(b"\n")

@@ -2,17 +2,17 @@
 
 use crate::arguments::{Arguments, CommandOption, Takes};
 use crate::command::Command;
-use crate::commands::common::{NODE_TYPES_NOTE, tell_change};
+use crate::commands::common::{NODE_TYPES_NOTE, print_change};
 use crate::failure::{Failure, Outcome, failed};
 use crate::files;
-use crate::place;
+use crate::locate;
 use crate::progress::Progress;
 use crate::shell::Shell;
 use crate::subtree::change::{Change, Mode};
 use crate::subtree::copy::{Tally, WHOLE, write};
 use crate::subtree::entry::Entry;
 use crate::subtree::json;
-use crate::subtree::location::Place;
+use crate::subtree::location::Location;
 use crate::subtree::walk::Walk;
 use std::io::BufWriter;
 
@@ -65,7 +65,7 @@ pub(crate) const IMPORT: Command = Command {
 };
 
 async fn export(shell: &mut Shell, arguments: Arguments) -> Outcome {
-    let path = place::or_here(shell, arguments.get(0))?;
+    let path = locate::or_here(shell, arguments.get(0))?;
     let file = arguments.get(1).expect("it has a file");
     let client = shell.client();
     if !arguments.has("R") {
@@ -77,8 +77,9 @@ async fn export(shell: &mut Shell, arguments: Arguments) -> Outcome {
     }
 
     let mut target = files::Target::open(shell, file)?;
-    let wrong = |error| files::unwritable(file, error);
-    let mut writer = json::Writer::begin(BufWriter::new(target.out()), &path).map_err(wrong)?;
+    let to_failure = |error| files::unwritable(file, error);
+    let mut writer =
+        json::Writer::begin(BufWriter::new(target.out()), &path).map_err(to_failure)?;
     // A bar would be drawn into the JSON, or into the output of the program that reads it.
     let progress = if file == "-" {
         Progress::hidden()
@@ -96,12 +97,12 @@ async fn export(shell: &mut Shell, arguments: Arguments) -> Outcome {
             ephemerals += 1;
             continue;
         };
-        writer.write_with_stat(&entry, &stat).map_err(wrong)?;
+        writer.write_with_stat(&entry, &stat).map_err(to_failure)?;
         nodes += 1;
         masked += u64::from(entry.masked_id().is_some());
     }
-    writer.finish().map_err(wrong)?;
-    target.finish().map_err(wrong)?;
+    writer.finish().map_err(to_failure)?;
+    target.finish().map_err(to_failure)?;
 
     let left_out = if ephemerals > 0 {
         format!(", without {ephemerals} ephemeral ones")
@@ -121,7 +122,7 @@ async fn export(shell: &mut Shell, arguments: Arguments) -> Outcome {
 }
 
 async fn import(shell: &mut Shell, arguments: Arguments) -> Outcome {
-    let target = place::local(shell, arguments.get(0).expect("it has a path"))?;
+    let target = locate::local(shell, arguments.get(0).expect("it has a path"))?;
     let file = arguments.get(1).expect("it has a file");
     let bytes = files::read(shell, file)?;
     let is_dry = arguments.has("n");
@@ -139,7 +140,7 @@ async fn import(shell: &mut Shell, arguments: Arguments) -> Outcome {
     }
 
     let export =
-        json::Export::decode(&bytes).map_err(|why| Failure::new(format!("{file}: {why}")))?;
+        json::Export::decode(&bytes).map_err(|reason| Failure::new(format!("{file}: {reason}")))?;
     drop(bytes);
 
     let printer = &shell.printer;
@@ -156,7 +157,7 @@ async fn import(shell: &mut Shell, arguments: Arguments) -> Outcome {
             .iter()
             .any(|entry| entry.masked_id().is_some());
 
-    if !is_dry && (shell.asks() || has_masked) {
+    if !is_dry && (shell.prompts_user() || has_masked) {
         let checked = put(
             &target,
             &export,
@@ -190,7 +191,7 @@ async fn import(shell: &mut Shell, arguments: Arguments) -> Outcome {
         printer.progress("Importing"),
         |path, change| {
             if is_dry {
-                tell_change(printer, path, change);
+                print_change(printer, path, change);
             }
         },
     )
@@ -204,8 +205,8 @@ async fn import(shell: &mut Shell, arguments: Arguments) -> Outcome {
     Ok(())
 }
 
-async fn import_data(shell: &Shell, target: &Place, data: &[u8], is_dry: bool) -> Outcome {
-    let Place { client, path, .. } = target;
+async fn import_data(shell: &Shell, target: &Location, data: &[u8], is_dry: bool) -> Outcome {
+    let Location { client, path, .. } = target;
     let (old, stat) = client
         .get(path)
         .await
@@ -228,7 +229,7 @@ async fn import_data(shell: &Shell, target: &Place, data: &[u8], is_dry: bool) -
 }
 
 pub(super) async fn put(
-    target: &Place,
+    target: &Location,
     json::Export { entries, sequences }: &json::Export,
     mode: Mode,
     progress: Progress,

@@ -4,8 +4,8 @@ use crate::arguments::{Arguments, CommandOption, Takes};
 use crate::command::Command;
 use crate::commands::common::{node_fields, number, report_denied};
 use crate::failure::{Outcome, failed};
+use crate::locate;
 use crate::output::Fields;
-use crate::place;
 use crate::shell::Shell;
 use crate::subtree::search::{Greatest, NamePattern};
 use crate::subtree::walk::{Reads, Walk};
@@ -33,7 +33,7 @@ pub(crate) const COMMAND: Command = Command {
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
-    let path = place::or_here(shell, arguments.get(0))?;
+    let path = locate::or_here(shell, arguments.get(0))?;
     let pattern = arguments
         .get(1)
         .map(|text| NamePattern::new(text, arguments.has("i")));
@@ -52,11 +52,11 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         .map_err(|error| failed(shell.client(), error))?
     {
         let is_ephemeral = || crate::subtree::entry::kind(&node.stat).is_none();
-        if pattern
+        let name_matches = pattern
             .as_ref()
-            .is_some_and(|pattern| !pattern.matches(&node.path))
-            || arguments.has("e") && !is_ephemeral()
-        {
+            .is_none_or(|pattern| pattern.matches(&node.path));
+        let kind_matches = !arguments.has("e") || is_ephemeral();
+        if !name_matches || !kind_matches {
             continue;
         }
 

@@ -20,7 +20,7 @@ pub(crate) const COMMAND: Command = Command {
         CommandOption::flag("w", "Watch for changes on the znode"),
         CommandOption::flag("b", "Output data in base64 format"),
         CommandOption::flag("x", "Output data in hexdump format"),
-        CommandOption::value("o", "write the bytes to a file, - for standard output").ours(),
+        CommandOption::value("o", "write the bytes to a file, - for standard output").extension(),
         sync::LINEARIZABLE,
     ]),
     words: (1, 2),
@@ -53,7 +53,7 @@ async fn run(shell: &mut Shell, mut arguments: Arguments) -> Outcome {
     let path = shell.path(arguments.get(0).expect("it has a path"));
     sync::before_read(shell, &arguments, &path).await?;
     let (data, stat) = shell
-        .ask(&path, |path| call::get_data(path, arguments.has("w")))
+        .request(&path, |path| call::get_data(path, arguments.has("w")))
         .await?;
     let is_null = data.is_none();
     let data = data.unwrap_or_default();

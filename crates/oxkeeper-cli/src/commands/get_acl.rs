@@ -25,7 +25,7 @@ pub(crate) const COMMAND: Command = Command {
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let path = shell.path(arguments.get(0).expect("it has a path"));
-    let (acl, stat) = shell.ask(&path, call::get_acl).await?;
+    let (acl, stat) = shell.request(&path, call::get_acl).await?;
     let entries: Vec<String> = acl.iter().map(acl_text).collect();
     shell.printer.fields(&print::acl(&acl), || {
         Fields::new().with("path", &*path).with("acl", entries)

@@ -20,7 +20,7 @@ pub(crate) const COMMAND: Command = Command {
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let path = shell.path(arguments.get(0).expect("it has a path"));
-    let number = shell.ask(&path, call::get_all_children_number).await?;
+    let number = shell.request(&path, call::get_all_children_number).await?;
     shell.printer.fields(&number.to_string(), || {
         Fields::new().with("path", &*path).with("count", number)
     });

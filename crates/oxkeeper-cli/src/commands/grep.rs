@@ -3,8 +3,8 @@
 use crate::arguments::{Arguments, CommandOption, Takes};
 use crate::command::Command;
 use crate::failure::{Failure, Outcome, failed};
+use crate::locate;
 use crate::output::Fields;
-use crate::place;
 use crate::shell::Shell;
 use crate::subtree::search::{Hit, expression, hits};
 use crate::subtree::walk::{Reads, Walk};
@@ -43,7 +43,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         ))
     })?;
 
-    let path = place::or_here(shell, arguments.get(1))?;
+    let path = locate::or_here(shell, arguments.get(1))?;
     let mut walk = Walk::new(
         shell.client(),
         &path,

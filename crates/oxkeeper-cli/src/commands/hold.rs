@@ -4,7 +4,7 @@ use crate::arguments::Arguments;
 use crate::command::Command;
 use crate::failure::{Failure, Outcome, failed};
 use crate::job::Watchdog;
-use crate::place;
+use crate::locate;
 use crate::shell::Shell;
 use crate::signals::Signals;
 use oxkeeper_recipes::{LeaderElection, Lock, Seat};
@@ -49,13 +49,13 @@ pub(crate) const ELECT: Command = Command {
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments, leads: bool) -> Outcome {
-    let path = place::or_here(shell, arguments.get(0))?;
+    let path = locate::or_here(shell, arguments.get(0))?;
     let words: Vec<&str> = (1..arguments.len())
         .filter_map(|at| arguments.get(at))
         .collect();
 
     // A separate session that waits through outages, which the shell's own reports at once.
-    let client = shell.connect_beside(&shell.server, true).await?;
+    let client = shell.connect_additional(&shell.server, true).await?;
     // After a kill, the session outlives the shell by at least half its timeout. The program must
     // be gone by then.
     let watchdog =

@@ -40,7 +40,7 @@ async fn run(shell: &mut Shell, mut arguments: Arguments) -> Outcome {
             .options()
             .iter()
             .copied()
-            .filter(|option| !option.is_ours)
+            .filter(|option| !option.is_extension)
             .collect();
         shell
             .printer
@@ -74,7 +74,7 @@ async fn run(shell: &mut Shell, mut arguments: Arguments) -> Outcome {
     }
 
     let (mut names, stat) = shell
-        .ask(&path, |path| call::get_children2(path, watch))
+        .request(&path, |path| call::get_children2(path, watch))
         .await?;
     names.sort_unstable();
     let shown: Vec<_> = names.iter().map(|name| shell.printer.name(name)).collect();

@@ -16,7 +16,7 @@ pub(crate) const COMMAND: Command = Command {
 /// The name in Unix shells, and in ZooKeeper from 3.10.
 pub(crate) const EXIT: Command = Command {
     name: "exit",
-    origin: Origin::Ours,
+    origin: Origin::Extension,
     about: "Same as quit",
     examples: &[],
     ..COMMAND

@@ -42,7 +42,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let change = Change::read(&arguments)?;
     let client = shell.client();
     // ZooKeeper's messages name no path here.
-    let answer = match &change.members {
+    let response = match &change.members {
         Some(members) => client.reconfig_to(members, change.version).await,
         None => {
             client
@@ -54,7 +54,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
                 .await
         }
     };
-    let (config, stat) = answer.map_err(|error| Failure::of(error, ""))?;
+    let (config, stat) = response.map_err(|error| Failure::of(error, ""))?;
 
     shell.printer.out(&format!(
         "Committed new configuration:\n{}",
@@ -84,7 +84,7 @@ impl Change {
         let is_whole = file.or(members).is_some();
         let is_incremental = joining.or(leaving).is_some();
 
-        let refused = |why: &str| Err(Failure::new(why));
+        let refused = |reason: &str| Err(Failure::new(reason));
         if !is_whole && !is_incremental {
             return Err(Failure::new(COMMAND.usage()));
         }

@@ -1,16 +1,16 @@
 //! `recover`: restores a value, an ACL or a deleted subtree from the server's logs.
 
-use super::common::tell_change;
+use super::common::print_change;
 use super::export::put;
 use crate::arguments::{Arguments, CommandOption, Takes};
 use crate::command::Command;
 use crate::failure::{Failure, Outcome};
 use crate::incident::{self, Query};
-use crate::place;
+use crate::locate;
 use crate::shell::Shell;
 use crate::subtree::change::{Change, Mode};
 use crate::subtree::json;
-use crate::subtree::location::Place;
+use crate::subtree::location::Location;
 use oxkeeper_export::internal::{ExportSummary, QueryResult};
 use oxkeeper_export::recover::recover_command;
 use oxkeeper_export::time::{parse_hex, time_text};
@@ -48,8 +48,10 @@ pub(crate) const COMMAND: Command = Command {
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let word = arguments.get(0).expect("it has a path");
     let zxid = arguments.get(1).expect("it has a zxid");
-    let [is_recursive, restores_acl, is_dry, is_forced] =
-        ["R", "a", "n", "f"].map(|option| arguments.has(option));
+    let is_recursive = arguments.has("R");
+    let restores_acl = arguments.has("a");
+    let is_dry = arguments.has("n");
+    let is_forced = arguments.has("f");
     if is_recursive && restores_acl {
         return Err(COMMAND.misused("-R and -a exclude each other"));
     }
@@ -59,21 +61,16 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         .with("recursive", is_recursive)
         .with("zxid", zxid);
     let result: QueryResult<(), ExportSummary> = query.scan(shell).await?;
-    let target = place::local(shell, word)?;
+    let target = locate::local(shell, word)?;
     let printer = &shell.printer;
     let document = result.summary.export.get().map_or("", String::as_str);
     let export = json::Export::decode(document.as_bytes());
-    let export =
-        export.map_err(|why| Failure::new(format!("the server's export is invalid: {why}")))?;
+    let export = export
+        .map_err(|reason| Failure::new(format!("the server's export is invalid: {reason}")))?;
 
     let current = stat_of(&target, &target.path).await?;
-    if current.is_none()
-        && let Some(parent) = path::parent(&target.path)
-        && stat_of(&target, parent).await?.is_none()
-    {
-        return Err(Failure::new(format!(
-            "{parent} does not exist; recover it first, as `changes` shows for it"
-        )));
+    if current.is_none() {
+        check_parent_exists(&target).await?;
     }
 
     let is_recreated = |stat: Stat| parse_hex(zxid.trim()).is_some_and(|zxid| stat.czxid.0 >= zxid);
@@ -87,8 +84,8 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         }
         _ => None,
     };
-    if let Some(why) = refusal {
-        return Err(Failure::new(format!("{} {why}", target.path)));
+    if let Some(reason) = refusal {
+        return Err(Failure::new(format!("{} {reason}", target.path)));
     }
 
     let keeps_data = is_recursive || restores_acl;
@@ -101,7 +98,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         is_forced,
         is_restore: true,
     };
-    let report = |path: &str, change: &_| tell_change(printer, path, change);
+    let report = |path: &str, change: &_| print_change(printer, path, change);
     let planned = put(
         &target,
         &export,
@@ -142,7 +139,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         .await?;
     }
 
-    printer.end_answer();
+    printer.end_result();
     printer.err(&format!(
         "nodes read: {}, changes: {}{}",
         tally.nodes,
@@ -156,7 +153,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
 /// A note on the existing nodes that `recover -R` leaves as they are, although they have changed.
 async fn differences(
     shell: &Shell,
-    target: &Place,
+    target: &Location,
     export: &json::Export,
     before: Zxid,
 ) -> Result<Vec<String>, Failure> {
@@ -207,7 +204,19 @@ async fn differences(
     Ok(lines)
 }
 
-async fn stat_of(target: &Place, path: &str) -> Result<Option<Stat>, Failure> {
+async fn check_parent_exists(target: &Location) -> Outcome {
+    if let Some(parent) = path::parent(&target.path)
+        && stat_of(target, parent).await?.is_none()
+    {
+        return Err(Failure::new(format!(
+            "{parent} does not exist; recover it first, as `changes` shows for it"
+        )));
+    }
+
+    Ok(())
+}
+
+async fn stat_of(target: &Location, path: &str) -> Result<Option<Stat>, Failure> {
     target
         .client
         .exists(path)
@@ -215,10 +224,10 @@ async fn stat_of(target: &Place, path: &str) -> Result<Option<Stat>, Failure> {
         .map_err(|error| target.failed(error))
 }
 
-/// Fails if the node is no longer as `seen` once the operator has answered.
+/// Fails if the node is no longer as `seen` once the operator has confirmed.
 async fn confirm_overwrite(
     shell: &Shell,
-    target: &Place,
+    target: &Location,
     seen: Option<Stat>,
     what: &str,
 ) -> Outcome {

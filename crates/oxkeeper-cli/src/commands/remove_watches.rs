@@ -62,11 +62,11 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     check_path(&path, false)?;
 
     let client = shell.client().clone();
-    let mut there = client
+    let mut registered = client
         .watches_at(&path)
         .map_err(|error| Failure::of(error, &path))?;
-    there.retain(|kind| kinds.contains(kind));
-    let answer = client
+    registered.retain(|kind| kinds.contains(kind));
+    let response = client
         .call(call::remove_watches(
             &server_path(&client, &path)?,
             watcher_type,
@@ -74,10 +74,10 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         .await;
 
     let mut state = "SyncConnected";
-    if there.is_empty() {
+    if registered.is_empty() {
         return Err(Failure::new(keeper_error(ErrorCode::NoWatcher, &path)));
     }
-    if let Err(error) = answer {
+    if let Err(error) = response {
         if !arguments.has("l") {
             return Err(Failure::of(error, &path));
         }
@@ -89,7 +89,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     }
 
     for (event, kinds) in EVENTS {
-        if there.iter().any(|kind| kinds.contains(kind)) {
+        if registered.iter().any(|kind| kinds.contains(kind)) {
             shell.printer.event(
                 &print::watched_event(state, event, &path, print::NO_ZXID),
                 || Fields::new().with("event", *event).with("path", &*path),

@@ -185,7 +185,7 @@ async fn owner(shell: &mut Shell, arguments: Arguments) -> Outcome {
 
 async fn kill(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let id = arguments.get(0).expect("it has an ID");
-    if !arguments.has("y") && terminal::can_ask() {
+    if !arguments.has("y") && terminal::can_prompt() {
         let result = query_session(shell, "session", id).await?;
         shell.printer.err(&describe(&result.row));
         // The operator decides whether a partial description is enough.

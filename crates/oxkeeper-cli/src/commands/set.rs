@@ -41,7 +41,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let version = version(arguments.value("v"))?;
     let path = shell.path(arguments.get(0).expect("it has a path"));
     let stat = shell
-        .ask(&path, |path| call::set_data(path, Some(&data), version))
+        .request(&path, |path| call::set_data(path, Some(&data), version))
         .await?;
     if arguments.has("s") {
         shell.printer.stat(&stat);

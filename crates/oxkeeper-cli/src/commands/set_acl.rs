@@ -46,7 +46,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         return below(shell, &path, &acl, version).await;
     }
     let stat = shell
-        .ask(&path, |path| call::set_acl(path, &acl, version))
+        .request(&path, |path| call::set_acl(path, &acl, version))
         .await?;
     if arguments.has("s") {
         shell.printer.stat(&stat);
@@ -59,7 +59,7 @@ async fn below(shell: &Shell, path: &str, acl: &[Acl], version: i32) -> Outcome 
     let mut refused = 0;
     visit(shell.client(), path, false, async |node: &str| {
         if let Err(failure) = shell
-            .ask(node, |path| call::set_acl(path, acl, version))
+            .request(node, |path| call::set_acl(path, acl, version))
             .await
         {
             shell.printer.err(&failure.message);

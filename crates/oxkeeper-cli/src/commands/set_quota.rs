@@ -214,7 +214,7 @@ async fn create(root: &Client, node: &str, data: &[u8]) -> Outcome {
         .filter(|(_, c)| *c == '/')
         .map(|(at, _)| &node[..at]);
     for above in slashes {
-        made(
+        created_or_exists(
             root.call(call::create(
                 above,
                 None,
@@ -225,7 +225,7 @@ async fn create(root: &Client, node: &str, data: &[u8]) -> Outcome {
             above,
         )?;
     }
-    made(
+    created_or_exists(
         root.call(call::create(
             node,
             Some(data),
@@ -237,8 +237,8 @@ async fn create(root: &Client, node: &str, data: &[u8]) -> Outcome {
     )
 }
 
-fn made(answer: Result<String, ClientError>, node: &str) -> Outcome {
-    match answer {
+fn created_or_exists(response: Result<String, ClientError>, node: &str) -> Outcome {
+    match response {
         Err(error) if !error.is(ErrorCode::NodeExists) => Err(Failure::of(error, node)),
         _ => Ok(()),
     }

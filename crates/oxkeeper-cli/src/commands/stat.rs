@@ -35,7 +35,7 @@ async fn run(shell: &mut Shell, mut arguments: Arguments) -> Outcome {
     let path = shell.path(arguments.get(0).expect("it has a path"));
     sync::before_read(shell, &arguments, &path).await?;
     let stat = shell
-        .ask(&path, |path| call::exists(path, arguments.has("w")))
+        .request(&path, |path| call::exists(path, arguments.has("w")))
         .await?;
     let stat = stat.ok_or_else(|| Failure::new(format!("Node does not exist: {path}")))?;
     shell.printer.stat(&stat);

@@ -7,7 +7,7 @@ use crate::incident::Query;
 use crate::incident::cell::text;
 use crate::output::{Fields, Output};
 use crate::server_id;
-use crate::servers::{Answer, Report, ask_all};
+use crate::servers::{Report, ServerStats, query_all};
 use crate::shell::Shell;
 use crate::terminal::{Colour, Colours, escaped};
 use oxkeeper_export::internal::{QueryResult, StatusRow};
@@ -55,13 +55,13 @@ const VERSION: usize = 10;
 
 /// Queries all servers. Finding an ID takes a session, so those in `before` are reused.
 async fn query(shell: &Shell, before: &[Report]) -> Result<Vec<Report>, Failure> {
-    let mut reports = ask_all(&shell.server, shell.transport()).await?;
+    let mut reports = query_all(&shell.server, shell.transport()).await?;
     for (at, report) in reports.iter_mut().enumerate() {
-        if let Ok(answer) = &mut report.answer
-            && matches!(answer.mode.as_str(), "leader" | "follower" | "observer")
+        if let Ok(stats) = &mut report.stats
+            && matches!(stats.mode.as_str(), "leader" | "follower" | "observer")
         {
-            (answer.id, answer.members) = match before.get(at).map(|report| &report.answer) {
-                Some(Ok(earlier)) if earlier.mode == answer.mode => {
+            (stats.id, stats.members) = match before.get(at).map(|report| &report.stats) {
+                Some(Ok(earlier)) if earlier.mode == stats.mode => {
                     (earlier.id, earlier.members.clone())
                 }
                 _ => server_id::query(shell, &report.server)
@@ -76,27 +76,27 @@ async fn query(shell: &Shell, before: &[Report]) -> Result<Vec<Report>, Failure>
 async fn status(shell: &mut Shell, _: Arguments) -> Outcome {
     let reports = query(shell, &[]).await?;
     show(shell, &reports, None);
-    shell.printer.end_answer();
+    shell.printer.end_result();
 
     for report in &reports {
-        if let Ok(Answer {
+        if let Ok(ServerStats {
             warning: Some(warning),
             ..
-        }) = &report.answer
+        }) = &report.stats
         {
             warn(shell, &format!("{}: {warning}", report.server));
         }
     }
     warn_of_members(shell, &reports).await;
 
-    let silent = reports
+    let not_serving = reports
         .iter()
-        .filter(|report| report.answer.is_err())
+        .filter(|report| report.stats.is_err())
         .count();
-    match silent {
+    match not_serving {
         0 => Ok(()),
         _ => Err(Failure::new(format!(
-            "{silent} of {} servers are not serving",
+            "{not_serving} of {} servers are not serving",
             reports.len()
         ))),
     }
@@ -107,9 +107,9 @@ async fn warn_of_members(shell: &Shell, reports: &[Report]) {
     let serving = Vec::from_iter(
         reports
             .iter()
-            .filter_map(|report| report.answer.as_ref().ok()),
+            .filter_map(|report| report.stats.as_ref().ok()),
     );
-    let silent = reports.len() - serving.len();
+    let not_serving = reports.len() - serving.len();
     let members = BTreeSet::from_iter(
         serving
             .iter()
@@ -121,13 +121,13 @@ async fn warn_of_members(shell: &Shell, reports: &[Report]) {
     let has_standalone = serving.iter().any(|server| server.mode == "standalone");
     let has_member = serving.iter().any(|server| server.mode != "standalone");
     let shows_all_members = unseen.is_empty() && !members.is_empty();
-    if (shows_all_members || has_standalone) && silent == 0 {
+    if (shows_all_members || has_standalone) && not_serving == 0 {
         return;
     }
 
     match Query::new("status").send_without_session(shell).await {
         Ok(status) => warn_of_problems(shell, status, &shown_ids),
-        Err(failure) if unseen.len() > silent => warn(
+        Err(failure) if unseen.len() > not_serving => warn(
             shell,
             &format!(
                 "the state of servers {unseen:?} is unknown, so add them to the connect string. \
@@ -194,23 +194,23 @@ fn show(shell: &Shell, reports: &[Report], before: Option<&[Report]>) {
     }
     for (at, report) in reports.iter().enumerate() {
         let fields = Fields::new().with("server", report.server.as_str());
-        let fields = match &report.answer {
+        let fields = match &report.stats {
             Err(failure) => fields.with("error", failure.message.as_str()),
-            Ok(answer) => fields
-                .with("id", answer.id)
-                .with("mode", answer.mode.as_str())
-                .with("zxid", format!("0x{:x}", answer.zxid))
-                .with("lag", behind(answer, reports))
-                .with("latency_ms", answer.latency.as_str())
+            Ok(stats) => fields
+                .with("id", stats.id)
+                .with("mode", stats.mode.as_str())
+                .with("zxid", format!("0x{:x}", stats.zxid))
+                .with("lag", lag(stats, reports))
+                .with("latency_ms", stats.latency.as_str())
                 .with(
                     "requests_per_second",
                     requests_per_second(report, at, before),
                 )
-                .with("connections", answer.connections)
-                .with("znodes", answer.znodes)
-                .with("watches", answer.watches)
-                .with("version", answer.version.as_str())
-                .with("product", answer.product.as_str()),
+                .with("connections", stats.connections)
+                .with("znodes", stats.znodes)
+                .with("watches", stats.watches)
+                .with("version", stats.version.as_str())
+                .with("product", stats.product.as_str()),
         };
         shell.printer.row("", || fields);
     }
@@ -220,25 +220,23 @@ fn table(shell: &Shell, reports: &[Report], before: Option<&[Report]>) -> String
     let mut rows = vec![HEAD.map(str::to_owned).to_vec()];
     for (at, report) in reports.iter().enumerate() {
         let server = report.server.clone();
-        rows.push(match &report.answer {
+        rows.push(match &report.stats {
             Err(failure) => vec![server, escaped(&failure.message)],
-            Ok(answer) => vec![
+            Ok(stats) => vec![
                 server,
-                answer
-                    .id
-                    .map_or_else(|| "-".to_owned(), |id| id.to_string()),
-                answer.mode.clone(),
-                format!("0x{:x}", answer.zxid),
-                behind(answer, reports).to_string(),
-                answer.latency.clone(),
+                stats.id.map_or_else(|| "-".to_owned(), |id| id.to_string()),
+                stats.mode.clone(),
+                format!("0x{:x}", stats.zxid),
+                lag(stats, reports).to_string(),
+                stats.latency.clone(),
                 requests_per_second(report, at, before)
                     .map_or_else(|| "-".to_owned(), |rate| format!("{rate:.0}")),
-                answer.connections.to_string(),
-                answer.znodes.to_string(),
-                answer
+                stats.connections.to_string(),
+                stats.znodes.to_string(),
+                stats
                     .watches
                     .map_or_else(|| "-".to_owned(), |count| count.to_string()),
-                escaped(&answer.product),
+                escaped(&stats.product),
             ],
         });
     }
@@ -300,13 +298,13 @@ fn requests_per_second(report: &Report, at: usize, before: Option<&[Report]>) ->
 
 /// How many transactions a server lags. In an older epoch, it lacks at least those of the newest
 /// epoch.
-fn behind(answer: &Answer, reports: &[Report]) -> i64 {
+fn lag(stats: &ServerStats, reports: &[Report]) -> i64 {
     let zxids = reports
         .iter()
-        .filter_map(|report| report.answer.as_ref().ok())
-        .map(|answer| answer.zxid);
-    let zxid = answer.zxid;
-    let newest = zxids.max().unwrap_or(answer.zxid);
+        .filter_map(|report| report.stats.as_ref().ok())
+        .map(|stats| stats.zxid);
+    let zxid = stats.zxid;
+    let newest = zxids.max().unwrap_or(stats.zxid);
     if zxid >> 32 == newest >> 32 {
         newest - zxid
     } else {

@@ -25,12 +25,12 @@ pub(super) const LINEARIZABLE: CommandOption = CommandOption::flag(
     "-linearizable",
     "confirm with a quorum that the result is current",
 )
-.ours();
+.extension();
 
 /// Syncs before a read of `path`, if the command has [`LINEARIZABLE`].
 pub(super) async fn before_read(shell: &Shell, arguments: &Arguments, path: &str) -> Outcome {
     if arguments.has(LINEARIZABLE.name) {
-        shell.ask(path, call::sync).await?;
+        shell.request(path, call::sync).await?;
     }
     Ok(())
 }

@@ -117,7 +117,7 @@ impl View {
     fn of(shell: &Shell, arguments: &Arguments) -> Result<View, Failure> {
         let options = ["sort", "by", "depth", "limit"];
         let query = |name| Query::new(name).with_options(arguments, &options);
-        let misused = |why: String| Err(COMMAND.misused(&why));
+        let misused = |reason: String| Err(COMMAND.misused(&reason));
 
         let allowed: &[&str] = match arguments.get(0) {
             None | Some("servers") => &[],
@@ -158,7 +158,7 @@ impl View {
     }
 
     /// Returns the text if `is_screen`, and otherwise prints it. The outcome is a failure if the
-    /// answer is partial.
+    /// result is partial.
     async fn refresh(
         &mut self,
         shell: &Shell,
@@ -290,7 +290,7 @@ async fn repeat(
         if let Some(show) = &mut screen {
             show(text);
         }
-        shell.printer.end_answer();
+        shell.printer.end_result();
         shell.printer.flush();
         count += 1;
     }

@@ -4,7 +4,7 @@ use crate::arguments::{Arguments, CommandOption, Takes};
 use crate::command::Command;
 use crate::commands::common::{node_fields, number, report_denied};
 use crate::failure::{Outcome, failed};
-use crate::place;
+use crate::locate;
 use crate::shell::Shell;
 use crate::subtree::walk::{Reads, Walk};
 use oxkeeper_types::path as paths;
@@ -28,7 +28,7 @@ pub(crate) const COMMAND: Command = Command {
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
-    let path = place::or_here(shell, arguments.get(0))?;
+    let path = locate::or_here(shell, arguments.get(0))?;
     let depth_max = arguments
         .value("d")
         .map(|text| number("-d", text))
@@ -53,7 +53,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
             lines.truncate(node.depth - 1);
             lines
                 .iter()
-                .for_each(|goes_on| text += if *goes_on { "│   " } else { "    " });
+                .for_each(|continues| text += if *continues { "│   " } else { "    " });
             text += if node.is_last {
                 "└── "
             } else {

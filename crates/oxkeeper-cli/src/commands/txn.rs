@@ -6,8 +6,8 @@ use crate::command::Command;
 use crate::commands::common::{number, version};
 use crate::commands::{create, delete, set};
 use crate::failure::{Failure, Outcome, failed};
+use crate::locate;
 use crate::output::Fields;
-use crate::place;
 use crate::shell::Shell;
 use crate::words;
 use oxkeeper_client::{ClientError, MultiResult, NodeOptions, Transaction};
@@ -81,7 +81,7 @@ fn add(shell: &Shell, transaction: Transaction, line: &str) -> Result<Transactio
     let (name, rest) = words
         .split_first()
         .ok_or_else(|| Failure::new("it is empty"))?;
-    let path = |arguments: &Arguments| place::or_here(shell, arguments.get(0));
+    let path = |arguments: &Arguments| locate::or_here(shell, arguments.get(0));
     if name == "check" {
         let arguments = Arguments::read(Takes::Words, rest)?;
         let version = arguments

@@ -4,8 +4,8 @@ use crate::arguments::{Arguments, CommandOption, Takes};
 use crate::command::Command;
 use crate::commands::common::number;
 use crate::failure::{Failure, Outcome, failed};
+use crate::locate;
 use crate::output::Fields;
-use crate::place;
 use crate::printer::Printer;
 use crate::shell::Shell;
 use oxkeeper_client::Watched;
@@ -49,7 +49,7 @@ impl Drop for Quiet {
 }
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
-    let path = place::or_here(shell, arguments.get(0))?;
+    let path = locate::or_here(shell, arguments.get(0))?;
     let count_max: Option<u64> = arguments
         .value("n")
         .map(|text| number("-n", text))

@@ -114,7 +114,7 @@ pub(crate) fn print<R, S>(printer: &Printer, result: &QueryResult<R, S>, columns
             }
         }
     }
-    printer.end_answer();
+    printer.end_result();
 }
 
 #[cfg(test)]

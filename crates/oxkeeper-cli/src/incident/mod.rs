@@ -1,4 +1,4 @@
-//! Sends incident queries to the server, which answers for the whole ensemble, and prints their
+//! Sends incident queries to the server, which responds for the whole ensemble, and prints their
 //! results.
 
 pub(crate) mod cell;
@@ -7,7 +7,7 @@ pub(crate) mod columns;
 
 use crate::arguments::Arguments;
 use crate::failure::{EXIT_PARTIAL, Failure, Outcome};
-use crate::place;
+use crate::locate;
 use crate::printer::Printer;
 use crate::shell::{Shell, parse};
 use crate::signals::Signals;
@@ -55,7 +55,7 @@ impl Query {
 
     pub(crate) fn with_path(self, shell: &Shell, word: &str) -> Result<Query, Failure> {
         match shell.client().chroot() {
-            "" => Ok(self.with("path", place::or_here(shell, Some(word))?)),
+            "" => Ok(self.with("path", locate::or_here(shell, Some(word))?)),
             // The results, and the commands in them, have full paths.
             chroot => Err(Failure::new(format!(
                 "this command needs full paths; connect without the chroot {chroot}"
@@ -110,9 +110,8 @@ impl Query {
         let body = [&(request.len() as u32).to_be_bytes(), request.as_bytes()].concat();
         let send = || client.call(call::raw(OpCode::Sync, "", body.clone()));
         let mut response = send().await;
-        if matches!(response, Err(ClientError::ConnectionLost { .. }))
-            && !matches!(self.name, "kill_session" | "limit")
-        {
+        let is_read_only = !matches!(self.name, "kill_session" | "limit");
+        if is_read_only && matches!(response, Err(ClientError::ConnectionLost { .. })) {
             response = send().await;
         }
 
@@ -200,7 +199,7 @@ pub(crate) fn notes(remarks: &Remarks) -> impl Iterator<Item = String> {
 pub(crate) fn check_complete(remarks: &Remarks) -> Outcome {
     match remarks.partial.is_true() {
         true => Err(Failure {
-            message: "this answer is partial; see the notes above".into(),
+            message: "this result is partial; see the notes above".into(),
             exit_code: EXIT_PARTIAL,
         }),
         false => Ok(()),
@@ -209,7 +208,7 @@ pub(crate) fn check_complete(remarks: &Remarks) -> Outcome {
 
 /// Prints the notes below the rows.
 pub(crate) fn finish(printer: &Printer, remarks: &Remarks) -> Outcome {
-    printer.end_answer();
+    printer.end_result();
     notes(remarks).for_each(|note| printer.err(&note));
     check_complete(remarks)
 }

@@ -126,16 +126,22 @@ fn offered(dir: &str, names: &[String]) -> Vec<Pair> {
         .chain(names.last())
         .map(|name| format!("{dir}{name}"))
         .collect();
-    // One word that holds every character of them decides.
     let needs_quote = words.iter().any(|word| quoted(word) != *word);
-    let escapes = words.iter().any(|word| quoted(word).starts_with("$'"))
-        || words.iter().any(|word| word.contains('"'))
-            && words.iter().any(|word| word.contains('\''));
-    let opened = |word: &str| match () {
-        () if !needs_quote => word.to_owned(),
-        () if escapes => format!("$'{}", word.replace('\\', "\\\\").replace('\'', "\\'")),
-        () if words.iter().any(|word| word.contains('"')) => format!("'{word}"),
-        () => format!("\"{word}"),
+    let has_double_quote = words.iter().any(|word| word.contains('"'));
+    let has_single_quote = words.iter().any(|word| word.contains('\''));
+    let needs_escapes = words.iter().any(|word| quoted(word).starts_with("$'"))
+        || (has_double_quote && has_single_quote);
+
+    let opened = |word: &str| {
+        if !needs_quote {
+            word.to_owned()
+        } else if needs_escapes {
+            format!("$'{}", word.replace('\\', "\\\\").replace('\'', "\\'"))
+        } else if has_double_quote {
+            format!("'{word}")
+        } else {
+            format!("\"{word}")
+        }
     };
 
     let mut pairs: Vec<Pair> = names
@@ -166,16 +172,15 @@ fn takes_path(command: &Command, typed: &Typed) -> bool {
         .skip(1)
         .filter(|word| !word.starts_with('-'))
         .count();
-    let mut depth = 0;
+
+    // Skips `-x`, and everything from `[-x` to its closing bracket.
+    let mut in_brackets = false;
     let mut words = command.usage.split(' ').filter(|word| {
-        let is_option = depth > 0 || word.starts_with("[-") || word.starts_with('-');
-        depth = if is_option && !word.ends_with(']') && (depth > 0 || word.starts_with("[-")) {
-            1
-        } else {
-            0
-        };
-        !is_option
+        let is_bracketed = in_brackets || word.starts_with("[-");
+        in_brackets = is_bracketed && !word.ends_with(']');
+        !is_bracketed && !word.starts_with('-')
     });
+
     let name = words.nth(at).unwrap_or("").trim_matches(['[', ']']);
     typed.word.starts_with('/') || ["path", "from", "to", "other", "prefix"].contains(&name)
 }
@@ -240,7 +245,7 @@ impl Hinter for Helper {
 
     fn hint(&self, line: &str, pos: usize, ctx: &Context<'_>) -> Option<String> {
         self.has_text.set(!line.trim().is_empty());
-        let hint = self.hint_behind(line, pos, ctx);
+        let hint = self.hint_at_end(line, pos, ctx);
         let shown = self.prompt_width + width(line) + hint.as_deref().map_or(0, width);
         self.more_rows.set(shown / columns());
         hint
@@ -248,7 +253,7 @@ impl Hinter for Helper {
 }
 
 impl Helper {
-    fn hint_behind(&self, line: &str, pos: usize, ctx: &Context<'_>) -> Option<String> {
+    fn hint_at_end(&self, line: &str, pos: usize, ctx: &Context<'_>) -> Option<String> {
         if pos < line.len() || line.is_empty() {
             return None;
         }

@@ -66,7 +66,7 @@ pub(crate) fn read_lines(shell: &mut Shell) -> Result<(), EditorError> {
         // Events come above the line that is being typed.
         shell
             .printer
-            .tell_above(Box::new(move |text| drop(above.print(text))));
+            .print_events_above(Box::new(move |text| drop(above.print(text))));
     }
 
     shell

@@ -53,9 +53,9 @@ impl Names {
         let names = self.clone();
         let path = path.to_owned();
         // The request continues after the wait times out.
-        let asked = self.runtime.spawn(async move { names.ask(path).await });
+        let task = self.runtime.spawn(async move { names.fetch(path).await });
         self.runtime
-            .block_on(async { timeout(QUERY_TIMEOUT, asked).await })
+            .block_on(async { timeout(QUERY_TIMEOUT, task).await })
             .ok()?
             .ok()?
     }
@@ -68,7 +68,7 @@ impl Names {
         matches!(stat, Ok(Ok(Some(stat))) if stat.num_children > 0)
     }
 
-    async fn ask(&self, path: String) -> Option<Arc<Vec<String>>> {
+    async fn fetch(&self, path: String) -> Option<Arc<Vec<String>>> {
         let _turn = self.turn.lock().await;
         let stat = self.client.exists(&path).await.ok()??;
         let known = self

@@ -52,12 +52,12 @@ mod tests {
             ("set \"/a b\"", vec!["set", "/a b"], 10, ""),
             ("get $'/it\\'s \"a", vec!["get"], 4, "/it's \"a"),
         ] {
-            let due = Typed {
+            let expected = Typed {
                 words: words.into_iter().map(str::to_owned).collect(),
                 start,
                 word: word.into(),
             };
-            assert_eq!(typed(line), due, "{line:?}");
+            assert_eq!(typed(line), expected, "{line:?}");
         }
     }
 }

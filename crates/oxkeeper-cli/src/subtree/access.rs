@@ -6,7 +6,7 @@
 //! hash would stay in the transaction log, where the node's administrators can read it.
 
 use super::entry::Entry;
-use super::location::Place;
+use super::location::Location;
 use crate::failure::{Failure, Outcome};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use oxkeeper_client::{Acl, Client, Id, Perms};
@@ -61,12 +61,12 @@ pub(crate) struct Access {
 }
 
 impl Access {
-    pub(crate) async fn open(place: &Place) -> Result<Access, Failure> {
-        let ids = place
+    pub(crate) async fn open(target: &Location) -> Result<Access, Failure> {
+        let ids = target
             .client
             .who_am_i()
             .await
-            .map_err(|error| place.failed(error))?;
+            .map_err(|error| target.failed(error))?;
         let is_anonymous = ids.iter().all(|id| id.scheme == "ip");
         let has_digest = ids.iter().any(|id| id.scheme == "digest");
         if !is_anonymous && !has_digest {
@@ -79,11 +79,11 @@ impl Access {
 
         let secret = format!("{ONE_TIME_USER}:{}", uuid::Uuid::new_v4());
         let connect = async {
-            let client = place
+            let client = target
                 .builder
                 .clone()
                 .auth("digest", secret.as_bytes())
-                .connect(&place.servers)
+                .connect(&target.servers)
                 .await?;
             client.sync("/").await.map(|()| client)
         };

@@ -2,9 +2,9 @@
 
 use super::access::{self, Access};
 use super::entry::{Entry, place};
-use super::location::Place;
+use super::location::Location;
 use super::sequence::{self, Counters, Wanted};
-use super::walk::answered;
+use super::walk::await_or_retry;
 use crate::failure::{Failure, Outcome};
 use oxkeeper_client::{Acl, Client, ClientError, ErrorCode, Stat};
 
@@ -47,7 +47,7 @@ pub(crate) struct Mode {
 }
 
 pub(crate) struct Changes<'a> {
-    target: &'a Place,
+    target: &'a Location,
     mode: Mode,
     /// The target's session, or a one-time session.
     client: Client,
@@ -61,7 +61,7 @@ pub(crate) struct Changes<'a> {
 type Found = Option<(Vec<u8>, Stat, Vec<Acl>)>;
 
 impl<'a> Changes<'a> {
-    pub(crate) fn new(target: &'a Place, mode: Mode) -> Changes<'a> {
+    pub(crate) fn new(target: &'a Location, mode: Mode) -> Changes<'a> {
         Changes {
             target,
             mode,
@@ -279,7 +279,7 @@ impl<'a> Changes<'a> {
                 .map(|(path, acl)| self.setter(acl).set_acl(path, acl, -1))
                 .collect();
             for ((path, acl), request) in page.iter().zip(requests) {
-                match answered(request, || self.setter(acl).set_acl(path, acl, -1)).await {
+                match await_or_retry(request, || self.setter(acl).set_acl(path, acl, -1)).await {
                     Err(error) if !error.is(ErrorCode::NoNode) => {
                         let has_server = matches!(error, ClientError::Server { .. });
                         first_error.get_or_insert((path, error));
@@ -322,15 +322,15 @@ impl<'a> Changes<'a> {
             .iter()
             .map(|entry| place(&self.target.path, &entry.path))
             .collect();
-        let asked: Vec<_> = paths
+        let requests: Vec<_> = paths
             .iter()
             .map(|path| (self.client.get(path), self.client.get_acl(path)))
             .collect();
 
         let mut found = Vec::new();
-        for (path, (data, acl)) in paths.iter().zip(asked) {
-            let data = answered(data, || self.client.get(path)).await;
-            let acl = answered(acl, || self.client.get_acl(path)).await;
+        for (path, (data, acl)) in paths.iter().zip(requests) {
+            let data = await_or_retry(data, || self.client.get(path)).await;
+            let acl = await_or_retry(acl, || self.client.get_acl(path)).await;
             found.push(match (data, acl) {
                 (Ok((data, stat)), Ok((acl, _))) => Some((data, stat, acl)),
                 (Err(error), _) | (_, Err(error)) if error.is(ErrorCode::NoNode) => None,

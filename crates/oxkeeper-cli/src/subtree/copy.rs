@@ -1,8 +1,8 @@
-//! Copying a subtree to another place, of the same ensemble or of another.
+//! Copies a subtree, within an ensemble or to another.
 
 use super::change::{Change, Changes, Mode, PAGE, PAGE_BYTES};
 use super::entry::Entry;
-use super::location::Place;
+use super::location::Location;
 use super::sequence;
 use super::walk::{Reads, Walk};
 use crate::failure::Failure;
@@ -41,8 +41,8 @@ impl Tally {
 /// Copies a subtree, or only its root. `report` receives each change. After an error, what was
 /// copied stays.
 pub(crate) async fn copy(
-    from: &Place,
-    to: &Place,
+    from: &Location,
+    to: &Location,
     is_recursive: bool,
     mode: Mode,
     progress: &Progress,
@@ -84,7 +84,7 @@ pub(crate) async fn copy(
 /// Writes the entries that `next` yields, parents first, each with its sequence counter if that is
 /// known. Nodes get their final ACLs even after an error or a signal.
 pub(crate) async fn write(
-    to: &Place,
+    to: &Location,
     mode: Mode,
     mut next: impl AsyncFnMut() -> Result<Option<(Entry, Option<u32>)>, Failure>,
     mut report: impl FnMut(&str, &Change),
@@ -123,7 +123,9 @@ pub(crate) async fn write(
 
     let written = tokio::select! {
         written = pages => written,
-        signal = signals.next() => Err(Failure::signalled(signal, "interrupted before all nodes were written")),
+        signal = signals.next() => {
+            Err(Failure::signalled(signal, "interrupted before all nodes were written"))
+        },
     };
     match (written, changes.finish().await) {
         (Err(failure), Err(cleanup)) => Err(failure.followed_by(&cleanup.message)),

@@ -53,7 +53,7 @@ impl Side {
     }
 
     /// The next node's path, relative to the root.
-    fn place(&self) -> Option<&str> {
+    fn next_path(&self) -> Option<&str> {
         self.next.as_ref().map(|node| below(&self.root, &node.path))
     }
 
@@ -90,7 +90,7 @@ impl Diff {
         loop {
             self.left.read().await?;
             self.right.read().await?;
-            let order = match (self.left.place(), self.right.place()) {
+            let order = match (self.left.next_path(), self.right.next_path()) {
                 (None, None) => return Ok(None),
                 (Some(_), None) => Ordering::Less,
                 (None, Some(_)) => Ordering::Greater,

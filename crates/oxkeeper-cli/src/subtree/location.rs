@@ -1,9 +1,9 @@
-//! [`Place`]: a path in an ensemble, and whether two of them overlap.
+//! [`Location`]: a path in an ensemble, and whether two of them overlap.
 
 use crate::failure::{Failure, failed};
 use oxkeeper_client::{Builder, Client, ClientError, Zxid};
 
-pub(crate) struct Place {
+pub(crate) struct Location {
     pub client: Client,
     pub path: String,
     /// The connect string of `client`.
@@ -12,7 +12,7 @@ pub(crate) struct Place {
     pub builder: Builder,
 }
 
-impl Place {
+impl Location {
     pub(crate) fn failed(&self, error: ClientError) -> Failure {
         failed(&self.client, error)
     }
@@ -36,7 +36,7 @@ impl Place {
     }
 
     /// Whether `other` is this node or a descendant, whatever addresses the two connect to.
-    pub(crate) async fn contains(&self, other: &Place) -> Result<bool, Failure> {
+    pub(crate) async fn contains(&self, other: &Location) -> Result<bool, Failure> {
         if !other.prefix().starts_with(&self.prefix()) {
             return Ok(false);
         }

@@ -5,9 +5,9 @@ use super::change::{Changes, Mode};
 use super::copy::{WHOLE, write};
 use super::delete::{OPERATION_BYTES, TRANSACTION_BYTES_MAX, batches};
 use super::entry::{Entry, place};
-use super::location::Place;
+use super::location::Location;
 use super::sequence;
-use super::walk::{Walk, answered};
+use super::walk::{Walk, await_or_retry};
 use crate::failure::{Failure, Outcome};
 use crate::progress::Progress;
 use oxkeeper_client::{ClientError, ErrorCode, Stat, Transaction};
@@ -30,8 +30,8 @@ pub(crate) struct Atomic {
 
 /// Checks that every node can be moved. Returns them if one transaction can do it.
 pub(crate) async fn plan(
-    from: &Place,
-    to: &Place,
+    from: &Location,
+    to: &Location,
     progress: &Progress,
 ) -> Result<Option<Atomic>, Failure> {
     from.client
@@ -61,7 +61,7 @@ pub(crate) async fn plan(
 }
 
 impl Atomic {
-    pub(crate) async fn commit(self, from: &Place, to: &Place) -> Outcome {
+    pub(crate) async fn commit(self, from: &Location, to: &Location) -> Outcome {
         let untouched = |failure: Failure| failure.followed_by("nothing was moved");
         verify(from, &self.originals, |before, now| before == now)
             .await
@@ -90,7 +90,7 @@ impl Atomic {
         }
     }
 
-    async fn advance_counters(&self, to: &Place) -> Outcome {
+    async fn advance_counters(&self, to: &Location) -> Outcome {
         let mut changes = Changes::new(to, Mode::default());
         for (entry, original) in self.entries.iter().zip(&self.originals) {
             changes
@@ -103,8 +103,8 @@ impl Atomic {
 
 /// The first half of a move in several transactions. Returns the nodes to delete, children first.
 pub(crate) async fn copy_source(
-    from: &Place,
-    to: &Place,
+    from: &Location,
+    to: &Location,
     progress: &Progress,
 ) -> Result<Vec<Original>, Failure> {
     let mut walk = Walk::new(&from.client, &from.path, WHOLE).reporting(progress);
@@ -126,7 +126,7 @@ pub(crate) async fn copy_source(
 
 /// The second half. Stops at the first node that has changed since it was copied.
 pub(crate) async fn delete_source(
-    from: &Place,
+    from: &Location,
     originals: &[Original],
     progress: &Progress,
 ) -> Outcome {
@@ -151,7 +151,10 @@ pub(crate) async fn delete_source(
     Ok(())
 }
 
-async fn next_movable(from: &Place, walk: &mut Walk) -> Result<Option<(Original, Entry)>, Failure> {
+async fn next_movable(
+    from: &Location,
+    walk: &mut Walk,
+) -> Result<Option<(Original, Entry)>, Failure> {
     let Some(node) = walk.next().await.map_err(|error| from.failed(error))? else {
         return Ok(None);
     };
@@ -173,7 +176,7 @@ async fn next_movable(from: &Place, walk: &mut Walk) -> Result<Option<(Original,
 /// A versioned delete detects new data and new children, but neither a new ACL nor a node that was
 /// deleted and created again.
 async fn verify(
-    from: &Place,
+    from: &Location,
     originals: &[Original],
     is_unchanged: fn(&Stat, &Stat) -> bool,
 ) -> Outcome {
@@ -187,7 +190,7 @@ async fn verify(
             .map(|original| from.client.exists(&original.path))
             .collect();
         for (Original { path, stat }, request) in page.iter().zip(requests) {
-            let now = answered(request, || from.client.exists(path))
+            let now = await_or_retry(request, || from.client.exists(path))
                 .await
                 .map_err(|error| from.failed(error))?;
             if !now.is_some_and(|now| is_unchanged(stat, &now)) {
@@ -202,7 +205,7 @@ fn delete(transaction: Transaction, original: &Original) -> Transaction {
     transaction.delete(&original.path, original.stat.version)
 }
 
-fn refusal(from: &Place, error: ClientError) -> Failure {
+fn refusal(from: &Location, error: ClientError) -> Failure {
     if error.is(ErrorCode::BadVersion) || error.is(ErrorCode::NotEmpty) {
         conflict(&from.path)
     } else {

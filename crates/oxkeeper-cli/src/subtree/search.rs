@@ -31,7 +31,7 @@ impl NamePattern {
         let regex = RegexBuilder::new(&pattern)
             .case_insensitive(ignore_case)
             .build();
-        let regex = regex.expect("an escaped pattern is one");
+        let regex = regex.expect("an escaped pattern is valid");
         NamePattern {
             regex,
             of_path: text.contains('/'),
@@ -131,7 +131,7 @@ mod tests {
 
     #[test]
     fn a_pattern_is_a_part_of_the_name_or_the_whole_with_wildcards() {
-        for (pattern, path, due) in [
+        for (pattern, path, expected) in [
             ("conf", "/app/config", true),
             ("app", "/app/config", false),
             ("conf*", "/app/config", true),
@@ -144,7 +144,7 @@ mod tests {
         ] {
             assert_eq!(
                 NamePattern::new(pattern, false).matches(path),
-                due,
+                expected,
                 "{pattern} {path}"
             );
         }

@@ -6,7 +6,7 @@
 //! until the counter is right. That works on ZooKeeper too.
 
 use super::delete::{OPERATION_BYTES, TRANSACTION_BYTES_MAX};
-use super::location::Place;
+use super::location::Location;
 use crate::failure::{Failure, Outcome};
 use oxkeeper_client::{Client, ClientError, CreateMode, ErrorCode, retry};
 use oxkeeper_export::counters::STEPS_MAX;
@@ -41,7 +41,12 @@ fn step_bytes(parent: &str) -> usize {
 
 /// Raises a counter to at least `wanted`. `client` is connected to `target` and may create and
 /// delete children of `path`.
-pub(crate) async fn advance(target: &Place, client: &Client, path: &str, wanted: u32) -> Outcome {
+pub(crate) async fn advance(
+    target: &Location,
+    client: &Client,
+    path: &str,
+    wanted: u32,
+) -> Outcome {
     let placeholder = paths::join(path, PLACEHOLDER);
     let mut batch =
         (TRANSACTION_BYTES_MAX / step_bytes(&format!("{}{path}", client.chroot()))).max(1);

@@ -81,7 +81,7 @@ mod tests {
     #[test]
     fn reports_each_complete_subtree_and_then_the_total() {
         let mut sums = Sums::new(1);
-        let mut told = Vec::new();
+        let mut reported = Vec::new();
         for (path, depth, bytes) in [
             ("/a", 0, 1),
             ("/a/b", 1, 2),
@@ -96,7 +96,7 @@ mod tests {
             let path = path.to_owned();
             let acl = Vec::new();
             let data = Vec::new();
-            told.extend(sums.add(&Node {
+            reported.extend(sums.add(&Node {
                 path,
                 depth,
                 is_last: false,
@@ -106,13 +106,13 @@ mod tests {
                 acl,
             }));
         }
-        told.extend(sums.finish());
+        reported.extend(sums.finish());
 
         let usage = |path: &str, nodes, bytes| Usage {
             path: path.into(),
             nodes,
             bytes,
         };
-        assert_eq!(told, [usage("/a/b", 2, 6), usage("/a", 5, 31)]);
+        assert_eq!(reported, [usage("/a/b", 2, 6), usage("/a", 5, 31)]);
     }
 }

@@ -1,4 +1,5 @@
-//! [`Walk`]: visits every node of a subtree, parents first and siblings by name, with pipelined requests.
+//! [`Walk`]: visits every node of a subtree, parents first and siblings by name, with pipelined
+//! requests.
 //!
 //! Memory is bounded, except for one list of child names per level, because the protocol cannot
 //! page them.
@@ -160,9 +161,9 @@ impl Walk {
         }
     }
 
-    /// Asks for the children of the next nodes that have any.
+    /// Requests the children of the next nodes that have any.
     async fn list(&mut self) -> Result<(), ClientError> {
-        let mut asked = Vec::new();
+        let mut requests = Vec::new();
         let mut names_wanted = 0;
         for (at, item) in self.queue.iter().enumerate().take(READY_MAX) {
             if let Item::Closed {
@@ -172,15 +173,15 @@ impl Walk {
             } = item
             {
                 names_wanted += children;
-                if !asked.is_empty() && (names_wanted > NAMES_MAX || asked.len() == PAGE) {
+                if !requests.is_empty() && (names_wanted > NAMES_MAX || requests.len() == PAGE) {
                     break;
                 }
-                asked.push((at, path.clone(), *depth, self.client.children(path)));
+                requests.push((at, path.clone(), *depth, self.client.children(path)));
             }
         }
 
-        for (at, parent, depth, request) in asked {
-            let mut names = match answered(request, || self.client.children(&parent)).await {
+        for (at, parent, depth, request) in requests {
+            let mut names = match await_or_retry(request, || self.client.children(&parent)).await {
                 Ok((names, _)) => names,
                 Err(error) => {
                     self.refused(&parent, error)?;
@@ -208,16 +209,19 @@ impl Walk {
         let window = self.queue.len().min(READY_MAX);
         let mut front: Vec<Item> = self.queue.drain(..window).collect();
         let wanted = self.wanted(&mut front);
-        let asked: Vec<Requests> = wanted.iter().map(|wanted| self.ask(&wanted.path)).collect();
+        let requests: Vec<Requests> = wanted
+            .iter()
+            .map(|wanted| self.request(&wanted.path))
+            .collect();
 
         let mut filled = Vec::new();
         let mut front = front.into_iter().enumerate().peekable();
         let mut largest = 1;
-        for (wanted, asked) in wanted.into_iter().zip(asked) {
+        for (wanted, requests) in wanted.into_iter().zip(requests) {
             while let Some((_, item)) = front.next_if(|(at, _)| *at < wanted.at) {
                 filled.push(item);
             }
-            let Some(node) = self.node(wanted, asked).await? else {
+            let Some(node) = self.node(wanted, requests).await? else {
                 continue;
             };
 
@@ -287,7 +291,7 @@ impl Walk {
         wanted
     }
 
-    fn ask(&self, path: &str) -> Requests {
+    fn request(&self, path: &str) -> Requests {
         Requests {
             stat: (!self.reads.data).then(|| self.client.exists(path)),
             data: self.reads.data.then(|| self.client.get(path)),
@@ -299,7 +303,7 @@ impl Walk {
     async fn node(
         &mut self,
         wanted: Planned,
-        asked: Requests,
+        requests: Requests,
     ) -> Result<Option<Node>, ClientError> {
         let Planned {
             path,
@@ -319,7 +323,7 @@ impl Walk {
             acl,
         };
 
-        match fill(&self.client, &mut node, asked).await {
+        match fill(&self.client, &mut node, requests).await {
             Ok(()) => {}
             Err(error) if error.is(ErrorCode::NoNode) => {
                 return if depth == 0 {
@@ -351,18 +355,18 @@ impl Walk {
 }
 
 /// Stores the responses in `node`.
-async fn fill(client: &Client, node: &mut Node, asked: Requests) -> Result<(), ClientError> {
+async fn fill(client: &Client, node: &mut Node, requests: Requests) -> Result<(), ClientError> {
     let path = &node.path;
-    if let Some(request) = asked.data {
-        (node.data, node.stat) = answered(request, || client.get(path)).await?;
+    if let Some(request) = requests.data {
+        (node.data, node.stat) = await_or_retry(request, || client.get(path)).await?;
     }
-    if let Some(request) = asked.stat {
-        node.stat = answered(request, || client.exists(path))
+    if let Some(request) = requests.stat {
+        node.stat = await_or_retry(request, || client.exists(path))
             .await?
             .ok_or_else(|| missing(path.clone()))?;
     }
-    if let Some(request) = asked.acl {
-        node.acl = answered(request, || client.get_acl(path)).await?.0;
+    if let Some(request) = requests.acl {
+        node.acl = await_or_retry(request, || client.get_acl(path)).await?.0;
     }
     Ok(())
 }
@@ -378,12 +382,12 @@ pub(crate) fn missing(path: String) -> ClientError {
 }
 
 /// Awaits a read, and retries it after a connection loss.
-pub(crate) async fn answered<T>(
+pub(crate) async fn await_or_retry<T>(
     request: Request<T>,
     again: impl FnMut() -> Request<T>,
 ) -> Result<T, ClientError> {
     match request.await {
         Err(ClientError::ConnectionLost { .. }) => retry(again).await,
-        answer => answer,
+        response => response,
     }
 }

@@ -21,7 +21,7 @@ struct Deletes {
     /// Not counting those from the restored point on.
     count: u64,
     /// The logs just before them are missing.
-    is_cut: bool,
+    may_predate_logs: bool,
 }
 
 /// Adds notes to the export of `top` before the transaction `before`.
@@ -48,13 +48,13 @@ pub(super) fn check(
         |stretch, _, header, operation, path, txn| match operation {
             Operation::Create if path == top && header.zxid < before => earlier = None,
             Operation::Delete if header.zxid <= before => {
-                let is_cut = !is_start_of_history(stretch.base)
+                let may_predate_logs = !is_start_of_history(stretch.base)
                     && header.time.saturating_sub(stretch.start_ms) <= DELETION_PAUSE_MS;
                 let new = Deletes {
                     first: (header.zxid, header.time),
                     last_ms: header.time,
                     count: 0,
-                    is_cut,
+                    may_predate_logs,
                 };
                 let deletes = earlier
                     .filter(|old| header.time.saturating_sub(old.last_ms) <= ATTEMPT_PAUSE_MS)
@@ -88,7 +88,7 @@ pub(super) fn check(
     let Some(Deletes {
         first: (zxid, time),
         count,
-        is_cut,
+        may_predate_logs,
         ..
     }) = undone
     else {
@@ -102,7 +102,7 @@ pub(super) fn check(
              mistake, also run: {command}"
         ));
     }
-    if is_cut {
+    if may_predate_logs {
         export.lacks(
             "the deletion may have begun before the oldest log; try another member or a backup \
              archive"

@@ -1,11 +1,12 @@
 //! Exports a node or subtree as it was before a transaction, for `recover`.
 
-use super::replay::{Nodes, ancestors, for_each_change};
+use super::replay::{Node, Nodes, ancestors, for_each_change};
 use super::{Access, Files, Request, coverage, is_within, load_before, replay};
 use crate::error::ScanError;
 use oxkeeper_export::entry::{Entry, Kind, below};
 use oxkeeper_export::json::Writer;
 use oxkeeper_types::{Owner, Perms, Stat, Zxid, path};
+use std::collections::BTreeMap;
 
 /// A node or subtree in the format of the shell's `export -R`.
 #[derive(Default)]
@@ -72,6 +73,21 @@ pub fn export_before(
         Some(_) => {}
     }
 
+    let mut export = write_document(&nodes.nodes, top, before, access, bytes_max)?;
+    if request.is_recursive {
+        coverage::check(files, top, before, &mut export)?;
+    }
+    Ok(export)
+}
+
+/// Encodes the nodes that `access` may read, and notes how many it may not.
+fn write_document(
+    nodes: &BTreeMap<String, Node>,
+    top: &str,
+    before: Zxid,
+    access: &dyn Access,
+    bytes_max: usize,
+) -> Result<Export, ScanError> {
     let mut document = Vec::new();
     let mut hidden = 0;
     let mut writer = Writer::begin(&mut document, top).map_err(ScanError::Write)?;
@@ -79,7 +95,7 @@ pub fn export_before(
         writer = writer.without_text();
     }
 
-    for (path, node) in &nodes.nodes {
+    for (path, node) in nodes {
         let kind = match node.owner {
             Owner::Session(_) => continue,
             Owner::None => Kind::Persistent,
@@ -89,7 +105,6 @@ pub fn export_before(
 
         let is_readable = |path| {
             nodes
-                .nodes
                 .get(path)
                 .is_some_and(|node| access.allows(&node.acl, Perms::READ))
         };
@@ -133,9 +148,6 @@ pub fn export_before(
         export.lacks(format!(
             "{hidden} node(s) are left out, because the ACLs of that time do not grant you READ"
         ));
-    }
-    if request.is_recursive {
-        coverage::check(files, top, before, &mut export)?;
     }
     Ok(export)
 }

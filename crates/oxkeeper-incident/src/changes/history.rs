@@ -29,9 +29,8 @@ pub fn find_changes(
         .problems
         .into_iter()
         .for_each(|problem| changes.lacks(problem));
-    if let Some(Since::Zxid(since)) = request
-        .since
-        .filter(|since| matches!(since, Since::Zxid(zxid) if *zxid > scanned.last))
+    if let Some(Since::Zxid(since)) = request.since
+        && since > scanned.last
     {
         changes.notes.push(format!(
             "{since} is later than the last transaction, {}",
@@ -112,7 +111,7 @@ fn first_snapshot(files: &Files, since: Option<Since>, changes: &mut Changes) ->
     let earlier = snapshots
         .partition_point(|file| since.is_some() && files.first_after(file).is_some_and(is_before));
     // One more, so that a recursive delete that was in progress is seen from its start.
-    snapshots[earlier.saturating_sub(2)..][0].zxid
+    snapshots[earlier.saturating_sub(2)].zxid
 }
 
 /// Adds the rows for changes between which the logs have no gap. Returns how many are hidden.
@@ -169,8 +168,10 @@ fn describe(
                 )
             };
             let is_listed = ancestors(path, top).all(|above| is_readable(nodes.nodes.get(above)));
-            if !(is_listed && is_readable(old.as_ref().or(new)) || passes_all()) {
-                return hidden += 1;
+            let is_visible = is_listed && is_readable(old.as_ref().or(new));
+            if !is_visible && !passes_all() {
+                hidden += 1;
+                return;
             }
 
             let mut row = row(

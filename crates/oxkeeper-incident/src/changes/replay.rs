@@ -122,7 +122,8 @@ impl<F: Fn(&str) -> bool> Nodes<F> {
         snapshot: &SnapshotFile,
     ) -> Result<Zxid, ScanError> {
         let mut end = snapshot.zxid;
-        (self.nodes, self.bytes) = Default::default();
+        self.nodes.clear();
+        self.bytes = 0;
         let mut acls = BTreeMap::from([(-1, Arc::<[Acl]>::from(acl::open_acl()))]);
 
         let trailers = read_items(&*files.disk, snapshot, &mut |item| match item {

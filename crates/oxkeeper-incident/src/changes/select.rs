@@ -68,12 +68,11 @@ pub(super) fn select(
     request: &Request,
     base: Zxid,
 ) -> Result<(Selection, Scanned), ScanError> {
-    let (selection, deletions, runs) = Default::default();
     let mut selector = Selector {
         request,
-        selection,
-        deletions,
-        runs,
+        selection: Selection::default(),
+        deletions: HashMap::new(),
+        runs: HashMap::new(),
     };
     let scanned = scan(
         files,
@@ -199,12 +198,12 @@ impl Selector<'_> {
             let Selection { changes, total, .. } = &mut self.selection;
             *total += 1;
             // The dropped entry's buffer is reused.
-            let mut text = if changes.len() >= *limit {
+            let dropped = if changes.len() >= *limit {
                 changes.pop_front()
             } else {
                 None
-            }
-            .map_or(String::new(), |old| old.path);
+            };
+            let mut text = dropped.map_or(String::new(), |old| old.path);
             text.replace_range(.., path);
             changes.push_back(Selected {
                 zxid: header.zxid,

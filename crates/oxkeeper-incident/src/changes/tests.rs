@@ -419,7 +419,11 @@ fn a_scan_can_be_cancelled_and_stops_at_the_committed_transaction() {
     let result = find_changes(&files.unwrap(), &request("/a", false), &FullAccess)
         .unwrap()
         .into_json(&Clients::default());
-    let value = json!({ "text": "\u{e9}".repeat(VALUE_BYTES_MAX / 2), "bytes": 2 * VALUE_BYTES_MAX, "truncated": true });
+    let value = json!({
+        "text": "\u{e9}".repeat(VALUE_BYTES_MAX / 2),
+        "bytes": 2 * VALUE_BYTES_MAX,
+        "truncated": true,
+    });
     assert_eq!(
         (
             result["rows"].as_array().unwrap().len(),

@@ -235,13 +235,13 @@ impl Service {
 
         let now = self.server().clock.micros();
         let id = format!("{:016x}", random::from_system());
-        let (progress, result, finished) = Default::default();
+
         let scan = Arc::new(Scan {
             ids: caller.ids.clone(),
-            progress,
+            progress: Arc::default(),
             deadline: (now + ABANDONED_MICROS).into(),
-            result,
-            finished,
+            result: Mutex::default(),
+            finished: Condvar::default(),
         });
 
         self.drop_abandoned_scans();
@@ -340,17 +340,11 @@ impl Service {
                        has moved; run the command again";
         let scan = scan.ok_or_else(|| Error(ErrorKind::NotFound, unknown.into()))?;
 
-        scan.deadline.store(
-            if is_cancelled {
-                0
-            } else {
-                now + ABANDONED_MICROS
-            },
-            Relaxed,
-        );
         if is_cancelled {
+            scan.deadline.store(0, Relaxed);
             return Ok(encode_empty(()));
         }
+        scan.deadline.store(now + ABANDONED_MICROS, Relaxed);
 
         let mut result = lock(&scan.result);
         if result.is_none() {

@@ -162,10 +162,11 @@ impl Service {
 
     /// Since the oldest baseline. `None` before the server has served.
     pub(super) fn growth(&self, top: &str, depth_max: usize) -> Option<Growth> {
-        let (before, now) = (
-            lock(&self.growth).0.front()?.clone(),
-            self.sizes(top, depth_max),
-        );
+        let baselines = lock(&self.growth);
+        let before = baselines.0.front()?.clone();
+        let now = self.sizes(top, depth_max);
+        drop(baselines);
+
         let known = before
             .subtrees
             .keys()

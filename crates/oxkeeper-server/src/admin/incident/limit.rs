@@ -93,7 +93,7 @@ fn parse_action(parameters: &mut Parameters) -> Result<(u32, i64)> {
     };
 
     match parse_duration(&text)
-        .map_err(|why| invalid(format!("for {text:?}: {why}")))?
+        .map_err(|reason| invalid(format!("for {text:?}: {reason}")))?
         .as_millis()
     {
         millis if millis > DURATION_MAX.0 as u128 => {
@@ -275,23 +275,29 @@ impl Service {
             caller.session.unwrap_or(SessionId::NONE),
             &caller.ids,
         );
-        if remaining_ms == 0 && known.is_none_or(|entry| entry.remaining_ms == 0) {
+
+        let is_removal = remaining_ms == 0;
+        let is_limited = known.is_some_and(|entry| entry.remaining_ms != 0);
+        if is_removal && !is_limited {
             return Err(Error(
                 ErrorKind::NotFound,
                 format!("{target} has no limit; `limit` lists them"),
             ));
-        } else if remaining_ms > 0 && !is_forced && own.iter().any(target.matcher()) {
+        }
+        if !is_removal && !is_forced && own.iter().any(target.matcher()) {
             let kind = target.kind();
             return Err(invalid(format!(
                 "{target} is your own {kind}, so you would limit yourself; choose a narrower \
                  target, or add force"
             )));
-        } else if known.is_none() && entries.len() >= LIMITS_MAX {
+        }
+        if known.is_none() && entries.len() >= LIMITS_MAX {
             return Err(invalid(format!(
                 "there are already {LIMITS_MAX} limits, including removed ones that had time left"
             )));
         }
 
+        // The new version must be the highest, even if the clock of the last author was ahead.
         let time = Clock::wall()
             .0
             .max(known.map_or(0, |entry| entry.version.0.saturating_add(1)));
@@ -319,7 +325,7 @@ impl Service {
                  members enforce no limits",
             );
         }
-        if remaining_ms > 0 && connections.get(&target).is_none_or(|count| *count == 0) {
+        if !is_removal && connections.get(&target).is_none_or(|count| *count == 0) {
             notes.add(format!(
                 "no open connection has the {} {target}; check it with `sessions`",
                 target.kind()

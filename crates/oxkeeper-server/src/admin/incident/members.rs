@@ -1,4 +1,4 @@
-//! What members ask each other, and how a query reaches all of them.
+//! The queries between members, and how a query reaches all of them.
 
 use super::{Notes, Service};
 use crate::admin::four_letter;
@@ -173,20 +173,16 @@ impl Service {
                 Response::Unsupported(Some(Err(error))) => Err(format!(
                     "{older}, and its client port is unreachable ({error})"
                 )),
-                Response::Unsupported(Some(Ok(text))) => {
-                    let value = fallback(&text);
-                    value
-                        .inspect(|_| {
-                            notes.lack(format!("{older}; it reports no identities or watches"))
-                        })
-                        .ok_or_else(|| {
-                            format!(
-                                "{older}, and is not serving or does not allow {} \
-                                 (4lw.commands.whitelist)",
-                                query.four_letter_word().unwrap_or_default()
-                            )
-                        })
-                }
+                Response::Unsupported(Some(Ok(text))) => match fallback(&text) {
+                    Some(value) => {
+                        notes.lack(format!("{older}; it reports no identities or watches"));
+                        Ok(value)
+                    }
+                    None => Err(format!(
+                        "{older}, and is not serving or does not allow {} (4lw.commands.whitelist)",
+                        query.four_letter_word().unwrap_or_default()
+                    )),
+                },
                 Response::Unreachable(error) => Err(format!(
                     "server {id} is unreachable on its election port ({error})"
                 )),
@@ -194,7 +190,7 @@ impl Service {
 
             match value {
                 Ok(value) => drop(decoded.insert(id, value)),
-                Err(why) => notes.lack(format!("{why}: its {missing} are missing")),
+                Err(reason) => notes.lack(format!("{reason}: its {missing} are missing")),
             }
         }
 

@@ -59,7 +59,7 @@ pub(crate) struct Error(pub ErrorKind, pub String);
 
 type Result<T = Value> = std::result::Result<T, Error>;
 
-/// What a response says besides its rows.
+/// The notes that a command collects for its result.
 #[derive(Default)]
 struct Notes {
     texts: Vec<String>,
@@ -71,7 +71,7 @@ impl Notes {
         self.texts.push(text.into());
     }
 
-    /// Adds the reason why the answer is incomplete.
+    /// Adds the reason why the result is incomplete.
     fn lack(&mut self, text: impl Into<String>) {
         self.add(text);
         self.is_partial = true;
@@ -110,23 +110,19 @@ impl Service {
         peers: Option<Arc<PeerShared>>,
         audit: Option<Arc<AuditQueue>>,
     ) -> Arc<Service> {
-        let (console, growth, scans, storing, probe_tls) = Default::default();
-        Arc::new_cyclic(|this| {
-            let this = this.clone();
-            Service {
-                reporter,
-                info,
-                storage,
-                peers,
-                audit,
-                disk,
-                console,
-                growth,
-                scans,
-                storing,
-                probe_tls,
-                this,
-            }
+        Arc::new_cyclic(|this| Service {
+            reporter,
+            info,
+            storage,
+            peers,
+            audit,
+            disk,
+            console: OnceLock::new(),
+            growth: Mutex::default(),
+            scans: changes::Scans::default(),
+            storing: Mutex::default(),
+            probe_tls: four_letter_client::ProbeTls::default(),
+            this: this.clone(),
         })
     }
 
@@ -219,9 +215,9 @@ impl Service {
                     "only `events` and `status` work without a session".into(),
                 ));
             } else if !is_current {
-                let why = "this server cannot check the ACL of / until it has synchronised with a \
-                           leader; query another member";
-                return Err(Error(ErrorKind::Unavailable, why.into()));
+                let reason = "this server cannot check the ACL of / until it has synchronised \
+                              with a leader; query another member";
+                return Err(Error(ErrorKind::Unavailable, reason.into()));
             }
         }
 
@@ -233,14 +229,14 @@ impl Service {
             .node("/")
             .filter(|_| state.tree.last_processed() >= oldest)
         else {
-            let why = "this server has no data to check the ACL of / against, so it admits only \
-                       the super user; query another member, or run `oxkeeper events ZOO_CFG` on \
-                       its host";
+            let reason = "this server has no data to check the ACL of / against, so it admits \
+                          only the super user; query another member, or run `oxkeeper events \
+                          ZOO_CFG` on its host";
             let is_super = reads_everything(&server.options, &caller.ids);
             return if is_super && works_without_quorum(name) {
                 Ok(())
             } else {
-                Err(Error(ErrorKind::Forbidden, why.into()))
+                Err(Error(ErrorKind::Forbidden, reason.into()))
             };
         };
 

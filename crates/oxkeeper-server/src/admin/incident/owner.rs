@@ -114,7 +114,7 @@ fn is_mixed<'a>(contenders: impl Iterator<Item = &'a Contender>) -> bool {
 }
 
 /// `contenders` are in the order of their sequence numbers.
-fn judge_lock(contenders: Vec<Contender>) -> Rows {
+fn lock_states(contenders: Vec<Contender>) -> Rows {
     let has_queue = contenders.iter().any(Contender::is_queued);
     let first = contenders
         .iter()
@@ -122,29 +122,29 @@ fn judge_lock(contenders: Vec<Contender>) -> Rows {
         .map(|node| (node.sequence, node.stat.ephemeral_owner));
     let is_mixed = is_mixed(contenders.iter());
 
-    let mut is_open = true;
-    let judge = |node: Contender| {
+    let mut admits_readers = true;
+    let classify = |node: Contender| {
         let state = match node.recipe {
             _ if is_mixed => "owner",
             // Curator gives a writer's read lock the writer's own number.
             _ if node.is_queued() && first == Some((node.sequence, node.stat.ephemeral_owner)) => {
                 "holder"
             }
-            Recipe::Shared if is_open => "holder",
+            Recipe::Shared if admits_readers => "holder",
             Recipe::Shared | Recipe::Exclusive => "waiting",
             Recipe::Plain | Recipe::Lease if !has_queue => "holder",
             Recipe::Plain | Recipe::Lease | Recipe::Unknown => "owner",
         };
-        is_open &= node.recipe != Recipe::Exclusive;
+        admits_readers &= node.recipe != Recipe::Exclusive;
         (state, node)
     };
 
-    contenders.into_iter().map(judge).collect()
+    contenders.into_iter().map(classify).collect()
 }
 
 /// A client takes the semaphore's internal mutex, and releases it once it has a lease. With Curator
 /// it creates its lease node first and then waits, so the newest lease may not be held yet.
-fn judge_semaphore(leases: Vec<Contender>, mut queue: Vec<Contender>) -> Rows {
+fn semaphore_states(leases: Vec<Contender>, mut queue: Vec<Contender>) -> Rows {
     let is_pending = |lease: &Contender| {
         queue.first().is_some_and(|mutex| {
             lease.recipe == Recipe::Lease
@@ -267,7 +267,13 @@ impl Service {
         Ok(first.into_values().filter(|_| has_ephemeral).collect())
     }
 
-    fn judge(&self, caller: &Caller, top: &str, limit: usize, notes: &mut Notes) -> Result<Rows> {
+    fn classify(
+        &self,
+        caller: &Caller,
+        top: &str,
+        limit: usize,
+        notes: &mut Notes,
+    ) -> Result<Rows> {
         let children = self.contenders(caller, top, limit, notes)?;
         let (own, parts) = {
             let tree = &self.state().tree;
@@ -287,7 +293,7 @@ impl Service {
         }
         let is_lock = |queue: &str| queue != top && children.iter().any(Contender::is_queued);
         let Some((leases, queue)) = parts.filter(|(_, queue)| !is_lock(queue)) else {
-            return Ok(judge_lock(children));
+            return Ok(lock_states(children));
         };
 
         let mut children = Some(children);
@@ -301,7 +307,7 @@ impl Service {
                 listed => listed,
             }
         };
-        Ok(judge_semaphore(part(&leases)?, part(&queue)?))
+        Ok(semaphore_states(part(&leases)?, part(&queue)?))
     }
 
     pub(super) fn owner(
@@ -314,7 +320,7 @@ impl Service {
         let limit = parameters.number("limit", 100, 1..=10_000)?;
         parameters.finish()?;
 
-        let rows = self.judge(caller, &top, limit, notes)?;
+        let rows = self.classify(caller, &top, limit, notes)?;
         if rows.is_empty() {
             notes.add(format!(
                 "no session holds {top}: it is not ephemeral, and has no ephemeral children"
@@ -419,7 +425,7 @@ mod tests {
 
     #[test]
     fn readers_hold_a_lock_until_the_first_writer() {
-        let judged = |list| states(&judge_lock(nodes(list)));
+        let classified = |list| states(&lock_states(nodes(list)));
         let read = "__READ__";
         let write = "__WRIT__";
         let shared = [
@@ -428,13 +434,16 @@ mod tests {
             (write, 2, 3, 3),
             (read, 3, 4, 4),
         ];
-        assert_eq!(judged(&shared), "holder 1, holder 2, waiting 3, waiting 4");
+        assert_eq!(
+            classified(&shared),
+            "holder 1, holder 2, waiting 3, waiting 4"
+        );
         let downgrading = [(write, 0, 1, 1), (read, 0, 1, 3), (read, 1, 2, 2)];
-        assert_eq!(judged(&downgrading), "holder 1, holder 1, waiting 2");
+        assert_eq!(classified(&downgrading), "holder 1, holder 1, waiting 2");
         let mixed = [("member-", 0, 1, 1), ("lock-", 1, 2, 2), ("lock-", 2, 2, 3)];
-        assert_eq!(judged(&mixed), "owner 1, holder 2, waiting 2");
+        assert_eq!(classified(&mixed), "owner 1, holder 2, waiting 2");
         let libraries = [("/lock-", 0, 1, 1), ("/9e0f__lock__", 1, 2, 2)];
-        assert_eq!(judged(&libraries), "owner 1, owner 2");
+        assert_eq!(classified(&libraries), "owner 1, owner 2");
     }
 
     #[test]
@@ -447,12 +456,12 @@ mod tests {
             ])
         };
         assert_eq!(
-            states(&judge_semaphore(leases(), Vec::new())),
+            states(&semaphore_states(leases(), Vec::new())),
             "holder 1, holder 2, holder 2"
         );
         let queue = nodes(&[("lock-", 2, 2, 7), ("lock-", 3, 3, 9)]);
         assert_eq!(
-            states(&judge_semaphore(leases(), queue)),
+            states(&semaphore_states(leases(), queue)),
             "holder 1, holder 2, waiting 2, waiting 3"
         );
     }

@@ -142,9 +142,8 @@ impl Service {
         }
 
         for (result, file) in results {
-            if let (false, Err(error)) =
-                (std::mem::replace(&mut *is_failing, result.is_err()), result)
-            {
+            let was_failing = std::mem::replace(&mut *is_failing, result.is_err());
+            if !was_failing && let Err(error) = result {
                 tracing::warn!(
                     "cannot write {}: {error}; `events` and `changes` will lack details",
                     file.path().display()

@@ -204,9 +204,9 @@ impl Service {
             } else {
                 sessions.get_mut(&id)
             };
-            session
-                .into_iter()
-                .for_each(|session| session.global_timeout_ms = Some(timeout.0));
+            if let Some(session) = session {
+                session.global_timeout_ms = Some(timeout.0);
+            }
         }
 
         self.for_each(&mut sessions, |tree, (id, session)| {
@@ -280,7 +280,7 @@ impl Service {
             .gather(Some(BTreeSet::from([id.0])), notes)
             .remove(&id.0)
             .unwrap_or_default();
-        let why = match (session.address(), session.identity()) {
+        let reason = match (session.address(), session.identity()) {
             _ if session.is_open() => return Ok(session),
             (Some(address), None) => {
                 format!("has closed or expired; it was connected from {address}")
@@ -297,7 +297,7 @@ impl Service {
         let caveats = notes.texts.iter().map(|note| format!(". Note: {note}"));
         Err(Error(
             ErrorKind::NotFound,
-            format!("session {id} {why}{}", caveats.collect::<String>()),
+            format!("session {id} {reason}{}", caveats.collect::<String>()),
         ))
     }
 
@@ -309,10 +309,9 @@ impl Service {
         let visible = |paths: Vec<String>| {
             let mut shown = BTreeSet::new();
             self.for_each(paths, |tree, path| {
-                shown.extend(
-                    (self.visible_length(caller, tree, &path, since_ms) == path.len())
-                        .then_some(path),
-                )
+                if self.visible_length(caller, tree, &path, since_ms) == path.len() {
+                    shown.insert(path);
+                }
             });
             Vec::from_iter(shown).into()
         };
@@ -433,11 +432,11 @@ impl Service {
                     &Query::KillLocalSession { session: id.0 },
                 );
                 if let Response::Unsupported(_) = response {
-                    let why = format!(
+                    let reason = format!(
                         "session {id} is local to server {server}, which cannot end it; stop its \
                          client instead"
                     );
-                    return Err(Error(ErrorKind::Invalid, why));
+                    return Err(Error(ErrorKind::Invalid, reason));
                 }
                 matches!(response, Response::Json(Value::Bool(true)))
             }
@@ -457,15 +456,15 @@ impl Service {
         self.journal().note(Kind::KillSession, text);
 
         if !is_gone {
-            let why = "the leader or the session's server did not confirm it in time; check with \
-                       `session`, and try again";
+            let reason = "the leader or the session's server did not confirm it in time; check \
+                          with `session`, and try again";
             return Err(Error(
                 ErrorKind::Unavailable,
-                format!("session {id} may still be open: {why}"),
+                format!("session {id} may still be open: {reason}"),
             ));
         }
 
-        // A silent member takes nothing away from the result.
+        // The session has ended, so the result is complete even if a member did not respond.
         Ok(Notes {
             is_partial: false,
             ..notes
@@ -527,9 +526,11 @@ impl Service {
             }
 
             let is_running = self.reporter.core.supervisor.sleep(KILL_POLL);
-            match is_gone() {
-                false if is_running && start.elapsed() < timeout => {}
-                is_gone => return is_gone,
+            if is_gone() {
+                return true;
+            }
+            if !is_running || start.elapsed() >= timeout {
+                return false;
             }
         }
     }

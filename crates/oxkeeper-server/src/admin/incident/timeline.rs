@@ -30,6 +30,8 @@ pub(super) fn merge(journals: &Journals) -> Vec<(i64, Event)> {
     let mut memberships = BTreeSet::new();
     let mut epochs = BTreeMap::<_, Vec<Outage>>::new();
     let mut transfers = Vec::<(i64, &Event)>::new();
+
+    // Set aside the events that several members record. All others are rows already.
     for (&server, events) in journals {
         let mut lost = None::<&Event>;
         let mut is_stopping = false;
@@ -68,6 +70,7 @@ pub(super) fn merge(journals: &Journals) -> Vec<(i64, Event)> {
         rows.extend(lost.map(|lost| (server, ongoing(lost))));
     }
 
+    // Each epoch yields at most one election, and a rejoin for each member that came later.
     let mut previous = None;
     for outages in epochs.values_mut() {
         outages.sort_by_key(|outage| outage.joined.end_ms());
@@ -109,6 +112,7 @@ pub(super) fn merge(journals: &Journals) -> Vec<(i64, Event)> {
         );
     }
 
+    // The remaining transfers led to no election.
     transfers.sort_by_key(|(_, transfer)| transfer.time_ms);
     transfers.dedup_by(|(_, a), (_, b)| a.leader == b.leader && overlap(a, b));
     let abandoned = |(server, event): (i64, &Event)| {
@@ -494,7 +498,8 @@ mod tests {
 
     #[test]
     fn an_outage_spans_the_restarts_of_its_survivor() {
-        let ([lost, _], crash) = (change(100, (1, 2), 2), at(173, Kind::Crash, None));
+        let [lost, _] = change(100, (1, 2), 2);
+        let crash = at(173, Kind::Crash, None);
         let restart = [at(150, Kind::Stop, None), at(173, Kind::Start, None)];
 
         for restart in [&restart, std::slice::from_ref(&crash)] {
@@ -548,7 +553,8 @@ mod tests {
 
     #[test]
     fn a_power_cut_has_no_known_start() {
-        let ([lost, _], crash) = (change(100, (1, 2), 2), at(173, Kind::Crash, None));
+        let [lost, _] = change(100, (1, 2), 2);
+        let crash = at(173, Kind::Crash, None);
         let both = after_outage(std::slice::from_ref(&crash), std::slice::from_ref(&crash));
         assert!(
             both.text

@@ -49,8 +49,10 @@ struct Rates {
 
 impl Rates {
     fn add(&mut self, other: Rates) {
-        (self.reads, self.writes) = (self.reads + other.reads, self.writes + other.writes);
-        (self.bytes, self.millis) = (self.bytes + other.bytes, self.millis + other.millis);
+        self.reads += other.reads;
+        self.writes += other.writes;
+        self.bytes += other.bytes;
+        self.millis += other.millis;
         self.is_estimate |= other.is_estimate;
     }
 
@@ -89,12 +91,10 @@ fn subtrees<'a>(path: &'a str, top: &str, depth: usize) -> impl Iterator<Item = 
         .map(|(at, _)| at)
         .filter(move |at| *at > start)
         .chain([path.len()]);
-    ends.take(if !path.is_empty() && is_within(path, top) {
-        depth
-    } else {
-        0
-    })
-    .map(|end| &path[..end])
+    let is_included = !path.is_empty() && is_within(path, top);
+
+    ends.take(if is_included { depth } else { 0 })
+        .map(|end| &path[..end])
 }
 
 fn heaviest<K: Ord>(weights: impl Iterator<Item = (K, f64)>) -> Vec<(K, f64)> {
@@ -417,14 +417,12 @@ fn rank_subtrees<'a>(
         else {
             continue;
         };
+
+        let mut measures = child.measures().into_iter().zip(parent.measures());
+        let is_negligible = measures.all(|(part, all)| part <= all * NEGLIGIBLE_SHARE);
         if (parent.rates, parent.growth) == (child.rates, child.growth) {
             omitted.insert(*above);
-        } else if child
-            .measures()
-            .into_iter()
-            .zip(parent.measures())
-            .all(|(part, all)| part <= all * NEGLIGIBLE_SHARE)
-        {
+        } else if is_negligible {
             omitted.insert(*path);
         }
     }

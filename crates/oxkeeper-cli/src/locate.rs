@@ -3,7 +3,7 @@
 use crate::failure::{Failure, check_path};
 use crate::path::resolve;
 use crate::shell::Shell;
-use crate::subtree::location::Place;
+use crate::subtree::location::Location;
 
 /// The connect string and the path of `HOST:PORT[,HOST:PORT..]/PATH`; `None` for a path of this
 /// ensemble.
@@ -19,14 +19,14 @@ fn elsewhere(word: &str) -> Option<(&str, &str)> {
 }
 
 /// Resolves a word to a path in this ensemble, or connects to the other ensemble that it names.
-pub(crate) async fn of(shell: &Shell, word: &str) -> Result<Place, Failure> {
+pub(crate) async fn of(shell: &Shell, word: &str) -> Result<Location, Failure> {
     let Some((servers, path)) = elsewhere(word) else {
         return local(shell, word);
     };
 
     check_path(path, false)?;
-    let client = shell.connect_beside(servers, false).await?;
-    Ok(Place {
+    let client = shell.connect_additional(servers, false).await?;
+    Ok(Location {
         client,
         path: path.to_owned(),
         servers: servers.to_owned(),
@@ -35,9 +35,9 @@ pub(crate) async fn of(shell: &Shell, word: &str) -> Result<Place, Failure> {
 }
 
 /// A path in the shell's own session.
-pub(crate) fn local(shell: &Shell, word: &str) -> Result<Place, Failure> {
+pub(crate) fn local(shell: &Shell, word: &str) -> Result<Location, Failure> {
     let path = or_here(shell, Some(word))?;
-    Ok(Place {
+    Ok(Location {
         client: shell.client().clone(),
         path,
         servers: shell.server.clone(),
