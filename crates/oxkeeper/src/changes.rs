@@ -2,9 +2,9 @@
 
 use crate::server;
 use indicatif::{HumanCount, ProgressBar, ProgressFinish, ProgressStyle};
-use oxkeeper_incident::changes::{
-    self, Files, FullAccess, LIMIT_DEFAULT, LIMIT_MAX, Progress, Request,
-};
+use oxkeeper_cli::internal::{Remarks, encode_empty};
+use oxkeeper_incident::changes::{Files, FullAccess, LIMIT_DEFAULT, LIMIT_MAX, Progress, Request};
+use oxkeeper_incident::internal::{export_before, find_changes};
 use oxkeeper_incident::records::{Clients, RecordFile};
 use oxkeeper_incident::time::{Since, parse_hex};
 use oxkeeper_storage::{Dirs, RealDisk};
@@ -32,7 +32,7 @@ pub(crate) struct ChangesArguments {
     #[arg(short = 'R')]
     recursive: bool,
     /// A duration such as 2h, a time or a zxid
-    #[arg(long, value_name = "TIME", value_parser = Since::parse, allow_hyphen_values = true)]
+    #[arg(long, value_name = "TIME", value_parser = Since::from_text, allow_hyphen_values = true)]
     since: Option<Since>,
     /// Show only this many of the newest changes
     #[arg(long, value_name = "COUNT", default_value_t = LIMIT_DEFAULT as u64)]
@@ -90,16 +90,18 @@ impl ChangesArguments {
             limit: self.limit as usize,
         };
         if let Some(before) = self.export_before {
-            let export = changes::export(&files, &request, before, &FullAccess, usize::MAX)?;
+            let export = export_before(&files, &request, before, &FullAccess, usize::MAX)
+                .map_err(|error| error.to_string())?;
             drop(files);
             let written = std::io::stdout()
                 .write_all(&export.document)
                 .and_then(|()| std::io::stdout().flush());
             written.map_err(|error| format!("cannot write the export: {error}"))?;
-            let result = serde_json::json!({ "notes": export.notes, "partial": export.is_partial });
+            let result = Remarks::new(export.notes, export.is_partial).attach(encode_empty(()));
             return Ok(oxkeeper_cli::print_changes(&result, false));
         }
-        let mut found = changes::changes(&files, &request, &FullAccess)?;
+        let mut found =
+            find_changes(&files, &request, &FullAccess).map_err(|error| error.to_string())?;
         let mut clients = Clients::default();
         drop(files);
         let records = RecordFile::clients(Arc::new(RealDisk), &dirs);
@@ -144,5 +146,6 @@ fn open_with_progress(dirs: Dirs) -> Result<Files, String> {
         bar.set_message(HumanCount(shown.transactions.load(Relaxed)).to_string());
         true
     };
-    Files::open(Arc::new(RealDisk), dirs, None, progress, Arc::new(update))
+    Files::list(Arc::new(RealDisk), dirs, None, progress, Arc::new(update))
+        .map_err(|error| error.to_string())
 }

@@ -21,7 +21,7 @@ pub(crate) struct EventsArguments {
     #[arg(value_name = "ZOO_CFG")]
     source: String,
     /// A duration such as 2h, or a time such as 14:25
-    #[arg(long, value_name = "TIME", value_parser = Since::parse, allow_hyphen_values = true)]
+    #[arg(long, value_name = "TIME", value_parser = Since::from_text, allow_hyphen_values = true)]
     since: Option<Since>,
     /// Show only this many of the newest events
     #[arg(long, value_name = "COUNT", default_value = "100")]

@@ -22,7 +22,8 @@ impl FromStr for Point {
 
     fn from_str(text: &str) -> std::result::Result<Point, String> {
         let time = || {
-            oxkeeper_incident::time::parse(text, &Zoned::now())
+            oxkeeper_export::internal::parse_timestamp(text, &Zoned::now())
+                .map_err(|error| error.to_string())
                 .map(|time| Point::Time(Time(time.as_millisecond())))
         };
         parse_zxid(text.trim()).map_or_else(time, |zxid| Ok(Point::Zxid(zxid)))

@@ -4,12 +4,12 @@
 //! query adds the rest if the ACL of `/` allows it.
 
 use crate::members::{ClientAddress, client_address, client_tls, is_voting, probe};
+use oxkeeper_cli::internal::{StatusRow, member_rows};
 use oxkeeper_config::{EnsembleConfig, ServerConfig};
 use oxkeeper_server::settings::ServerSettings;
 use oxkeeper_types::ensemble::Member;
 use oxkeeper_types::{ServerId, Zxid};
 use oxkeeper_zab::quorum::Quorums;
-use serde_json::Value;
 use std::collections::BTreeMap;
 use std::{fmt, io};
 
@@ -140,25 +140,23 @@ fn from_srvr(response: &str) -> io::Result<Voter> {
     }
 }
 
-fn query_status(address: &ClientAddress) -> Option<Vec<Value>> {
+fn query_status(address: &ClientAddress) -> Option<Vec<StatusRow>> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .ok()?;
-    runtime.block_on(oxkeeper_cli::member_rows(
-        address.builder(),
-        &address.connect_string(),
-    ))
+    runtime.block_on(member_rows(address.builder(), &address.connect_string()))
 }
 
-fn from_row(row: &Value) -> Option<(ServerId, Voter)> {
-    let id = ServerId(row["server"].as_i64()?);
-    let zxid = row["zxid"].as_str()?;
-    let detail = row["history"]
-        .as_str()
-        .map_or_else(|| format!("zxid {zxid}"), str::to_owned);
+fn from_row(row: &StatusRow) -> Option<(ServerId, Voter)> {
+    let id = ServerId(*row.server.get()?);
+    let zxid = row.zxid.get()?;
+    let detail = row
+        .history
+        .get()
+        .map_or_else(|| format!("zxid {zxid}"), String::clone);
 
-    Some((id, in_mode(row["mode"].as_str()?, zxid, detail)))
+    Some((id, in_mode(row.mode.get()?, zxid, detail)))
 }
 
 fn in_mode(mode: &str, zxid: &str, detail: String) -> Voter {
