@@ -17,8 +17,8 @@ type Run = for<'a> fn(&'a mut Shell, Arguments, Table) -> Running<'a>;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Origin {
     /// ZooKeeper's commands, which the usage lists and scripts rely on.
-    Reference,
-    Ours,
+    ZooKeeper,
+    Extension,
 }
 
 /// A command's precondition.
@@ -58,7 +58,7 @@ impl Command {
             takes: Takes::Words,
             words: (0, 0),
             lists_options: false,
-            origin: Origin::Reference,
+            origin: Origin::ZooKeeper,
             needs: Needs::Session,
             about: "",
             examples: &[],
@@ -69,24 +69,18 @@ impl Command {
     /// The same defaults, for a command that only Oxkeeper has.
     pub(crate) const fn extension(name: &'static str, run: Run) -> Command {
         Command {
-            origin: Origin::Ours,
+            origin: Origin::Extension,
             ..Command::zkcli(name, run)
         }
     }
 
     /// Adds the usage to the reason why it was not run.
-    pub(crate) fn misused(&self, failure: Failure) -> Failure {
-        // ZooKeeper prefixes its reasons with a class name.
-        let why = failure
-            .message
-            .rsplit_once("Exception: ")
-            .map_or(failure.message.as_str(), |(_, why)| why);
+    pub(crate) fn misused(&self, reason: &str) -> Failure {
         let name = self.name;
         let usage = self.usage;
-        Failure {
-            message: format!("{name}: {why}; expected '{name} {usage}', see 'help {name}'"),
-            ..failure
-        }
+        Failure::new(format!(
+            "{name}: {reason}; expected '{name} {usage}', see 'help {name}'"
+        ))
     }
 
     /// The usage, as ZooKeeper prints it.
@@ -99,7 +93,7 @@ impl Command {
                 .options()
                 .iter()
                 .copied()
-                .filter(|option| !option.is_ours)
+                .filter(|option| !option.is_extension)
                 .collect();
             usage += &option_list(&options);
         }
@@ -129,6 +123,7 @@ pub(crate) fn option_list(options: &[CommandOption]) -> String {
             .all(|(_, about)| width + 3 + about.len() <= TABLE_COLUMNS),
         "it would be wrapped there"
     );
+
     rows.iter()
         .map(|(name, about)| format!("{name:width$}   {about}\n"))
         .collect()
@@ -166,7 +161,7 @@ impl Table {
     pub(crate) fn usage(self) -> String {
         let mut lines: Vec<String> = self
             .iter()
-            .filter(|command| command.origin == Origin::Reference)
+            .filter(|command| command.origin == Origin::ZooKeeper)
             .map(|command| format!("\t{} {}", command.name, command.usage))
             .collect();
         lines.sort();

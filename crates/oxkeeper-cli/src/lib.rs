@@ -14,14 +14,16 @@ mod dispatch;
 mod failure;
 mod files;
 mod incident;
+#[doc(hidden)]
+pub mod internal;
 mod job;
 mod legacy;
 mod line;
+mod locate;
 mod misspelling;
 mod options;
 mod output;
 mod path;
-mod place;
 mod print;
 mod printer;
 mod progress;
@@ -44,9 +46,6 @@ mod words;
 pub use legacy::export;
 #[doc(hidden)]
 pub use signals::ignores_hangup;
-
-#[doc(hidden)]
-pub use incident::member_rows;
 
 use failure::{Failure, Outcome};
 use options::{Start, StartOptions};
@@ -86,8 +85,8 @@ pub fn print_events(result: &serde_json::Value, is_json: bool) -> ExitCode {
     print_result(commands::events::print, result, is_json)
 }
 
-fn print_result(
-    print: fn(&Printer, &serde_json::Value) -> Outcome,
+fn print_result<T: From<serde_json::Value>>(
+    print: fn(&Printer, &T) -> Outcome,
     result: &serde_json::Value,
     is_json: bool,
 ) -> ExitCode {
@@ -99,7 +98,7 @@ fn print_result(
         },
         false,
     );
-    let outcome = print(&printer, result);
+    let outcome = print(&printer, &result.clone().into());
     ExitCode::from(
         printer
             .check_output()
@@ -125,23 +124,26 @@ fn start(words: Vec<String>, is_zkcli: bool) -> ExitCode {
             job::watch(grace);
             return ExitCode::SUCCESS;
         }
-        Err(wrong) => return report(Failure::usage(wrong)).into(),
+        Err(failure) => return report(failure).into(),
     };
+
     if let Some(text) = requested_help(&options) {
         let printer = Printer::new(options.output, true);
-        printer.begin_answer();
+        printer.begin_result();
         let printed = text.map(|text| printer.out(&text));
-        printer.end_answer();
+        printer.end_result();
         return ExitCode::from(
             printed
                 .and(printer.check_output())
                 .map_or_else(report, |()| 0),
         );
     }
+
     let properties = match settings::Properties::gather(&options) {
         Ok(properties) => properties,
         Err(failure) => return report(failure).into(),
     };
+
     // The session runs on its own thread, so that events and pings continue while this one waits at
     // a prompt.
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -157,6 +159,7 @@ fn start(words: Vec<String>, is_zkcli: bool) -> ExitCode {
             .into();
         }
     };
+
     let code = runtime
         .block_on(Shell::start(options, properties, runtime.handle().clone()))
         .map_or_else(report, repl::run);

@@ -2,6 +2,7 @@
 //!
 //! Commands supply both a text and named [`Fields`]. Text without fields becomes the field `text`.
 
+use crate::failure::Failure;
 use crate::terminal;
 use comfy_table::{ContentArrangement, Table, presets};
 use oxkeeper_client::{Stat, WatchEvent};
@@ -25,14 +26,14 @@ pub(crate) enum Output {
 }
 
 impl Output {
-    pub(crate) fn read(text: &str) -> Result<Output, String> {
+    pub(crate) fn read(text: &str) -> Result<Output, Failure> {
         match text {
             "simple" => Ok(Output::Simple),
             "json" => Ok(Output::Json),
             "table" => Ok(Output::Table),
-            _ => Err(format!(
+            _ => Err(Failure::new(format!(
                 "output '{text}' is unknown; expected simple, json or table"
-            )),
+            ))),
         }
     }
 }
@@ -98,6 +99,7 @@ impl Fields {
         if !json.contains(char::is_control) {
             return json;
         }
+
         // serde_json leaves DEL and the C1 controls, which terminals obey, unescaped.
         json.chars()
             .map(|c| {
@@ -123,24 +125,24 @@ impl Serialize for Fields {
 
 /// A command's buffered output.
 #[derive(Default)]
-pub(crate) struct Answer {
+pub(crate) struct OutputBuffer {
     pub output: Output,
     fields: Fields,
     lines: Vec<String>,
     rows: Vec<Fields>,
 }
 
-impl Answer {
-    pub(crate) fn new(output: Output) -> Answer {
-        Answer {
+impl OutputBuffer {
+    pub(crate) fn new(output: Output) -> OutputBuffer {
+        OutputBuffer {
             output,
-            ..Answer::default()
+            ..OutputBuffer::default()
         }
     }
 
     /// Discards earlier output at the start of a command.
     pub(crate) fn begin(&mut self) {
-        *self = Answer::new(self.output);
+        *self = OutputBuffer::new(self.output);
     }
 
     pub(crate) fn line(&mut self, text: &str) {
@@ -166,6 +168,7 @@ impl Answer {
             let text = std::mem::take(&mut self.lines).join("\n");
             self.fields.0.push(("text".into(), text.into()));
         }
+
         let fields = std::mem::take(&mut self.fields);
         let mut parts = Vec::new();
         if !self.rows.is_empty() {
@@ -208,6 +211,7 @@ fn rows(rows: &[Fields]) -> String {
     if terminal::columns().is_some_and(|columns| columns < count * COLUMN_WIDTH_MIN) {
         return rows.iter().map(pairs).collect::<Vec<_>>().join("\n");
     }
+
     let mut table = empty_table();
     if let Some(first) = rows.first() {
         table.set_header(first.0.iter().map(|(name, _)| name));
@@ -244,31 +248,31 @@ mod tests {
 
     #[test]
     fn json_has_one_object_per_result_or_row() {
-        let mut answer = Answer::new(Output::Json);
-        answer.line("Connecting");
-        answer.begin();
+        let mut buffer = OutputBuffer::new(Output::Json);
+        buffer.line("Connecting");
+        buffer.begin();
         assert_eq!(
-            answer.row(Fields::new().with("path", "/a")),
+            buffer.row(Fields::new().with("path", "/a")),
             Some(r#"{"path":"/a"}"#.into())
         );
-        answer.fields(Fields::new().with("version", 1));
-        answer.line("one");
-        answer.line("two");
+        buffer.fields(Fields::new().with("version", 1));
+        buffer.line("one");
+        buffer.line("two");
         assert_eq!(
-            answer.end(),
+            buffer.end(),
             Some(r#"{"version":1,"text":"one\ntwo"}"#.into())
         );
-        assert_eq!(answer.end(), None);
+        assert_eq!(buffer.end(), None);
     }
 
     #[test]
     fn rows_form_a_table_with_a_header() {
-        let mut answer = Answer::new(Output::Table);
+        let mut buffer = OutputBuffer::new(Output::Table);
         assert_eq!(
-            answer.row(Fields::new().with("path", "/a").with("bytes", 3)),
+            buffer.row(Fields::new().with("path", "/a").with("bytes", 3)),
             None
         );
-        let text = answer.end().unwrap();
+        let text = buffer.end().unwrap();
         assert!(
             text.contains("path") && text.contains("/a") && text.contains('3'),
             "{text}"

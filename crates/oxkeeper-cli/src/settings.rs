@@ -49,13 +49,15 @@ impl Properties {
         if let Some(file) = &options.auth_file {
             gathered.digests = read_digest_credentials(file).map_err(Failure::usage)?;
         }
-        let wrong = |error: TlsError| Failure::usage(error.to_string());
+
+        let to_failure = |error: TlsError| Failure::usage(error.to_string());
         gathered.tls = Tls::from_properties(&|key| gathered.values.get(key).cloned(), &options.tls)
-            .map_err(wrong)?;
+            .map_err(to_failure)?;
         if gathered.tls.is_none() && !gathered.values.contains_key(tls::SECURE) {
             gathered.check_plaintext()?;
         }
         crate::misspelling::check(&gathered.values, gathered.tls.is_some())?;
+
         // SAFETY: the shell has not started a thread yet.
         unsafe { oxkeeper_client::login::export_krb5_config(&gathered.values) };
         gathered.with_login(options.login.as_deref())
@@ -67,6 +69,7 @@ impl Properties {
             self.login = Some(login.map_err(|error| Failure::usage(error.to_string()))?);
             return Ok(self);
         }
+
         let checked =
             |login: Option<Login>| login.as_ref().map_or(Ok(()), Login::check).map(|()| login);
         match Login::from_properties(&self.values).and_then(checked) {
@@ -93,6 +96,7 @@ impl Properties {
                 )));
             }
         }
+
         if let Some(key) = self.values.keys().find(|key| key.starts_with(tls::PREFIX)) {
             terminal::report(&format!(
                 "warning: connecting without TLS: {key:?} has no effect unless {secure}=true"
@@ -102,20 +106,24 @@ impl Properties {
     }
 
     fn take_file(&mut self, file: &Path) -> Result<(), Failure> {
-        let wrong = |why: String| {
-            Failure::usage(format!("-client-configuration {}: {why}", file.display()))
+        let to_failure = |reason: String| {
+            Failure::usage(format!(
+                "-client-configuration {}: {reason}",
+                file.display()
+            ))
         };
         let text = read_text(file)
-            .map_err(|error| wrong(error.to_string()))?
-            .ok_or_else(|| wrong("no such file".into()))?;
+            .map_err(|error| to_failure(error.to_string()))?
+            .ok_or_else(|| to_failure("no such file".into()))?;
         let entries = properties::parse(&text)
-            .map_err(|bad| wrong(format!("line {} has a malformed \\uXXXX", bad.line)))?;
+            .map_err(|bad| to_failure(format!("line {} has a malformed \\uXXXX", bad.line)))?;
         if entries.is_empty() {
             terminal::report(&format!(
                 "warning: {} contains no properties",
                 file.display()
             ));
         }
+
         for entry in entries {
             let previous = self.values.insert(entry.key.clone(), entry.value.clone());
             if entry.key == tls::SECURE
@@ -158,9 +166,10 @@ impl Properties {
         if let Some(seconds) = self.number(SRV_REFRESH)? {
             builder = builder.srv_refresh(Duration::from_secs(seconds));
         }
-        let mut left_out = Vec::new();
+
+        let mut warnings = Vec::new();
         if let Some(tls) = &self.tls {
-            left_out.extend_from_slice(tls.warnings());
+            warnings.extend_from_slice(tls.warnings());
             builder = builder.transport(tls.clone());
         }
         if let Some(login) = &self.login {
@@ -169,8 +178,9 @@ impl Properties {
         builder = self.digests.iter().fold(builder, |builder, text| {
             builder.auth("digest", text.as_bytes())
         });
-        left_out.extend(self.login_warning.clone());
-        Ok((builder, left_out))
+        warnings.extend(self.login_warning.clone());
+
+        Ok((builder, warnings))
     }
 
     /// Applies to the user's own session. The sessions that hold locks depend on their watches.
@@ -223,7 +233,7 @@ mod tests {
                 .into()
         );
         assert_eq!(
-            properties.builder().map(|(_, left_out)| left_out),
+            properties.builder().map(|(_, warnings)| warnings),
             Ok(vec![])
         );
     }
@@ -245,10 +255,15 @@ mod tests {
             refusal("-Dzookeeper.hostProvider.dnsSrvRefreshIntervalSeconds=-1")
                 .contains("expected a whole number")
         );
-        let said = |flags| of(flags).builder().expect("it works").1.len();
-        assert_eq!(said("-Djava.security.auth.login.config=jaas.conf"), 1);
+        let warning_count = |flags| of(flags).builder().expect("it works").1.len();
         assert_eq!(
-            said("-Djava.security.auth.login.config=jaas.conf -Dzookeeper.sasl.client=false"),
+            warning_count("-Djava.security.auth.login.config=jaas.conf"),
+            1
+        );
+        assert_eq!(
+            warning_count(
+                "-Djava.security.auth.login.config=jaas.conf -Dzookeeper.sasl.client=false"
+            ),
             0
         );
     }

@@ -1,43 +1,17 @@
 //! The ways to write a time for `--at` and `--since`: whatever Oxkeeper, ZooKeeper and `date`
 //! print.
 
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::legacy::parse;
+
+use crate::error::SinceError;
+use crate::timestamp::{civil, offset, parse_timestamp};
 use jiff::civil::{DateTime, Time};
-use jiff::tz::{Offset, TimeZone};
+use jiff::tz::TimeZone;
 use jiff::{Span, SpanRelativeTo, Timestamp, Zoned};
 use oxkeeper_types::Zxid;
 use std::time::Duration;
-
-const EXPECTED: &str = "expected a zxid such as 0x100000a2f, or a time such as \
-                        2026-03-01T09:30:00Z, '2026-03-01 10:30 +0100' or '5m ago'. Timestamps \
-                        from the logs, txnlog and date work too";
-
-/// Without the zone, which may be any word.
-const LAYOUTS: [&str; 10] = [
-    "%m/%d/%y, %I:%M:%S %p",   // txnlog
-    "%a %b %d %H:%M:%S %Y",    // date, stat and snapshot
-    "%a %b %d %I:%M:%S %p %Y", // date in English locales
-    "%a %d %b %H:%M:%S %Y",
-    "%a %d %b %Y %H:%M:%S",
-    "%a %d %b %Y %I:%M:%S %p",
-    "%a, %d %b %Y %H:%M:%S",  // date -R
-    "%b %d, %Y, %H:%M:%S",    // the console
-    "%b %d, %Y, %I:%M:%S %p", // browsers in English locales
-    "%d %b %Y, %H:%M:%S",
-];
-
-/// Abbreviations with one meaning, and their offsets in hours. CST, IST, BST and PST have several.
-const ZONES: [(&[&str], i8); 10] = [
-    (&["PDT", "MST"], -7),
-    (&["MDT"], -6),
-    (&["EST"], -5),
-    (&["EDT"], -4),
-    (&["UTC", "GMT", "Z", "WET"], 0),
-    (&["CET", "WEST"], 1),
-    (&["CEST", "EET"], 2),
-    (&["EEST"], 3),
-    (&["JST", "KST"], 9),
-    (&["AEST"], 10),
-];
 
 /// The start of a period.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -50,16 +24,22 @@ pub enum Since {
 impl Since {
     /// A zxid, a time, or a duration that ends now. A time without a zone is this machine's local
     /// time.
-    pub fn parse(text: &str) -> Result<Since, String> {
-        Since::parse_in(text, None)
+    ///
+    /// Not API.
+    #[doc(hidden)]
+    pub fn from_text(text: &str) -> Result<Since, SinceError> {
+        Since::from_text_in(text, None)
     }
 
-    /// Like [`Since::parse`], for a user whose time zone has this UTC offset, such as `+01:00`.
-    pub fn parse_in(text: &str, zone: Option<&str>) -> Result<Since, String> {
+    /// Like [`Since::from_text`], for a user whose time zone has this UTC offset, such as `+01:00`.
+    ///
+    /// Not API.
+    #[doc(hidden)]
+    pub fn from_text_in(text: &str, zone: Option<&str>) -> Result<Since, SinceError> {
         let fixed = |zone| {
             offset(zone)
                 .map(TimeZone::fixed)
-                .ok_or("zone: expected a UTC offset such as +01:00")
+                .ok_or(SinceError::InvalidOffset)
         };
         let zone = zone
             .map(fixed)
@@ -68,37 +48,25 @@ impl Since {
         Since::parse_at(text, &Timestamp::now().to_zoned(zone))
     }
 
-    fn parse_at(text: &str, now: &Zoned) -> Result<Since, String> {
+    fn parse_at(text: &str, now: &Zoned) -> Result<Since, SinceError> {
         let text = text.trim();
         if let Some(zxid) = parse_hex(text) {
             return Ok(Since::Zxid(Zxid(zxid)));
         }
+
         // A bare number would be ambiguous, and a time of day also reads as a duration.
         let span = text.strip_prefix('-').unwrap_or(text);
         let is_duration = span.ends_with(char::is_alphabetic) && parse_duration(span).is_ok();
         let time = match informal(text, now) {
             Some(time) => time,
-            None => parse(
-                &if is_duration {
-                    format!("{span} ago")
-                } else {
-                    text.to_owned()
-                },
-                now,
-            )
-            .map_err(|why| {
-                if why == EXPECTED {
-                    format!("{why}, and so do 2h, today, 14:25 and '14:25 UTC'")
-                } else {
-                    why
-                }
-            })?,
+            None if is_duration => parse_timestamp(&format!("{span} ago"), now)?,
+            None => parse_timestamp(text, now)?,
         };
+
         if time > now.timestamp() {
-            return Err(format!(
-                "that is in the future; the time now is {:.0}",
-                now.timestamp()
-            ));
+            return Err(SinceError::Future {
+                now: now.timestamp(),
+            });
         }
         Ok(Since::Time(time.as_millisecond()))
     }
@@ -113,6 +81,7 @@ fn informal(text: &str, now: &Zoned) -> Option<Timestamp> {
     if let Some(time) = civil(text) {
         return earliest(time, now.time_zone());
     }
+
     let words = Vec::from_iter(text.split_whitespace());
     let days_ago = ["today", "yesterday"].iter().position(|day| {
         words
@@ -123,6 +92,7 @@ fn informal(text: &str, now: &Zoned) -> Option<Timestamp> {
         .iter()
         .copied()
         .peekable();
+
     let mut time = None;
     let mut zone = None;
     if let Some(word) = words.next_if(|word| word.starts_with(|c: char| c.is_ascii_digit())) {
@@ -131,6 +101,7 @@ fn informal(text: &str, now: &Zoned) -> Option<Timestamp> {
         time = Some(format!("{padding}{digits}").parse::<Time>().ok()?);
         zone = Some(suffix).filter(|suffix| !suffix.is_empty());
     }
+
     let zone = match (zone.or_else(|| words.next()), words.next()) {
         (_, Some(_)) => return None,
         (Some(zone), _)
@@ -146,6 +117,7 @@ fn informal(text: &str, now: &Zoned) -> Option<Timestamp> {
         }
         _ => now.time_zone().clone(),
     };
+
     let now = now.with_time_zone(zone);
     let days_ago = days_ago.or(time.map(|time| usize::from(time > now.time())))?;
     let day = if days_ago == 0 {
@@ -164,7 +136,7 @@ pub fn parse_hex(text: &str) -> Option<i64> {
     u64::from_str_radix(digits, 16).ok().map(u64::cast_signed)
 }
 
-/// In UTC, as [`parse`] reads it.
+/// In UTC, as `--at` and `--since` read it.
 pub fn time_text(millis: i64) -> String {
     Timestamp::from_millisecond(millis).map_or_else(
         |_| format!("{millis} ms after 1970"),
@@ -183,199 +155,9 @@ pub fn parse_duration(text: &str) -> Result<Duration, &'static str> {
     duration.ok_or("expected a positive duration such as 500ms, 30s, 15m, 12h or 7d")
 }
 
-/// `now` also supplies this machine's time zone.
-pub fn parse(text: &str, now: &Zoned) -> Result<Timestamp, String> {
-    let words = Vec::from_iter(text.split_whitespace());
-    if let [span @ .., "ago"] = &words[..] {
-        return now
-            .timestamp()
-            .checked_sub(parse_duration(&span.join(" "))?)
-            .map_err(|error| error.to_string());
-    }
-    // Safari writes "at" between date and time.
-    let text = words.join(" ").replace(" at ", ", ");
-    let words = Vec::from_iter(text.split(' '));
-    if let Ok(time) = text.parse().or_else(|_| Timestamp::strptime("@%s", &text)) {
-        return Ok(time);
-    }
-    // The server and audit logs print local time without a zone. The comma tells them from what a
-    // person types.
-    if let Some(time) = civil(&text) {
-        let is_from_log = DateTime::strptime("%Y-%m-%d %H:%M:%S,%3f", &text).is_ok();
-        return match (
-            is_from_log,
-            now.time_zone().to_ambiguous_timestamp(time).unambiguous(),
-        ) {
-            (true, Ok(time)) => Ok(time),
-            (true, Err(_)) => {
-                Err("the clocks changed at this local time; write it with its UTC offset".into())
-            }
-            (false, _) => Err(format!(
-                "the time has no zone; write it with its UTC offset, such as '{text} UTC'"
-            )),
-        };
-    }
-    let without = |at: usize| civil(&[&words[..at], &words[at + 1..]].concat().join(" "));
-    let (time, zone) = (0..words.len())
-        .rev()
-        .find_map(|at| Some((without(at)?, words[at])))
-        .ok_or(EXPECTED)?;
-    let stated = || offset(zone)?.to_timestamp(time).ok();
-    let named = || {
-        TimeZone::get(zone)
-            .ok()
-            .filter(|_| zone.contains('/'))?
-            .to_ambiguous_timestamp(time)
-            .unambiguous()
-            .ok()
-    };
-    local(time, zone, now.time_zone())
-        .or_else(stated)
-        .or_else(named)
-        .ok_or_else(|| {
-            format!(
-                "the time zone {zone} is unknown or ambiguous; use a UTC offset such as +0100, or \
-                 set TZ"
-            )
-        })
-}
-
-fn civil(text: &str) -> Option<DateTime> {
-    // The ISO parser would drop an offset.
-    let iso = text
-        .parse()
-        .ok()
-        .filter(|_| text.parse::<Timestamp>().is_err());
-    iso.or_else(|| {
-        LAYOUTS
-            .iter()
-            .find_map(|layout| DateTime::strptime(layout, text).ok())
-    })
-}
-
-/// The moment at which this machine's zone showed `time` and `abbreviation`.
-fn local(time: DateTime, abbreviation: &str, zone: &TimeZone) -> Option<Timestamp> {
-    let candidates = zone.to_ambiguous_timestamp(time);
-    let mut candidates = [candidates.earlier(), candidates.later()]
-        .into_iter()
-        .flatten();
-    candidates.find(|at| {
-        zone.to_datetime(*at) == time && zone.to_offset_info(*at).abbreviation() == abbreviation
-    })
-}
-
-fn offset(zone: &str) -> Option<Offset> {
-    let zone = zone.to_ascii_uppercase();
-    if let Some((_, hours)) = ZONES
-        .iter()
-        .find(|(names, _)| names.contains(&zone.as_str()))
-    {
-        return Some(jiff::tz::offset(*hours));
-    }
-    // Java prints GMT+02:00 for a zone without an abbreviation.
-    let numeric = zone
-        .strip_prefix("GMT")
-        .or(zone.strip_prefix("UTC"))
-        .unwrap_or(&zone);
-    let (sign, digits) = numeric
-        .split_at_checked(1)
-        .filter(|(sign, _)| ["+", "-"].contains(sign))?;
-    // Browsers print GMT+1 and GMT+5:30.
-    let padding = if digits.find(':').unwrap_or(digits.len()) == 1 {
-        "0"
-    } else {
-        ""
-    };
-    let midnight: Timestamp = format!("1970-01-01T00:00:00{sign}{padding}{digits}")
-        .parse()
-        .ok()?;
-    Offset::from_seconds(-midnight.as_second() as i32).ok()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn in_chicago(text: &str) -> Result<String, String> {
-        let now: Timestamp = "2026-03-01T21:35:07Z".parse().unwrap();
-        parse(
-            text,
-            &now.to_zoned(TimeZone::posix("CST6CDT,M3.2.0,M11.1.0").unwrap()),
-        )
-        .map(|time| time.to_string())
-    }
-
-    #[test]
-    fn every_format_gives_the_same_moment() {
-        for text in [
-            "2026-03-01T21:30:07Z",
-            " 2026-03-01 21:30:07 UTC\r\n",
-            "2026-03-01 21:30:07 utc",
-            "2026-03-01 21:30:07 +0000",
-            "2026-03-01T21:30:07+0000",
-            "2026-03-01 22:30:07 +01:00",
-            "2026-03-01T22:30:07,000000000+01:00",
-            "2026-03-01 15:30:07,000",
-            "2026-03-01 21:30:07,000 UTC",
-            "3/1/26, 9:30:07 PM UTC",
-            "3/1/26, 10:30:07\u{202f}PM CET",
-            "3/2/26, 3:00:07 AM GMT+05:30",
-            "Sun Mar  1 21:30:07 UTC 2026",
-            "Sun Mar 01 15:30:07 CST 2026",
-            "Sun Mar  1 06:30:07 PM -03 2026",
-            "Sun  1 Mar 21:30:07 GMT 2026",
-            "Sun 01 Mar 2026 09:30:07 PM UTC",
-            "Sun, 01 Mar 2026 21:30:07 +0000",
-            "2026-03-01 22:30:07 Europe/Berlin",
-            "Mar 1, 2026, 22:30:07 GMT+1",
-            "Mar 2, 2026, 3:00:07\u{202f}AM GMT+5:30",
-            "Mar 1, 2026 at 1:30:07 PM GMT-8",
-            "1 Mar 2026, 21:30:07 GMT",
-            "@1772400607",
-            "5m ago",
-            "4 minutes 60 seconds ago",
-        ] {
-            assert_eq!(
-                in_chicago(text).as_deref(),
-                Ok("2026-03-01T21:30:07Z"),
-                "{text}"
-            );
-        }
-    }
-
-    #[test]
-    fn an_abbreviation_selects_one_of_two_equal_local_times() {
-        assert_eq!(
-            in_chicago("11/1/26, 1:30:00 AM CDT").unwrap(),
-            "2026-11-01T06:30:00Z"
-        );
-        assert_eq!(
-            in_chicago("11/1/26, 1:30:00 AM CST").unwrap(),
-            "2026-11-01T07:30:00Z"
-        );
-    }
-
-    #[test]
-    fn a_time_that_could_mean_several_moments_is_refused() {
-        for (text, reason) in [
-            ("2026-03-01 21:30", "has no zone"),
-            ("2026-03-01T21:30:07.123", "has no zone"),
-            ("2026-03-01", "has no zone"),
-            ("Sun Mar 1 21:30:07 2026", "has no zone"),
-            ("2026-11-01 01:30:00,000", "the clocks changed"),
-            ("2026-03-01 21:30 IST", "IST is unknown or ambiguous"),
-            ("2026-03-01 21:30+01:00 UTC", "expected a zxid"),
-            ("Mon Mar 1 21:30:07 UTC 2026", "expected a zxid"),
-            ("5 ago", "expected a positive duration"),
-            ("", "expected a zxid"),
-        ] {
-            let result = in_chicago(text);
-            assert!(
-                result.as_ref().is_err_and(|error| error.contains(reason)),
-                "{text}: {result:?}"
-            );
-        }
-    }
 
     #[test]
     fn durations_are_positive_and_have_a_unit() {
@@ -388,9 +170,12 @@ mod tests {
 
     #[test]
     fn since_takes_zxids_durations_and_past_times() {
-        assert_eq!(Since::parse(" 0x1f "), Ok(Since::Zxid(Zxid(31))));
-        assert_eq!(Since::parse("1970-01-01T00:00:01Z"), Ok(Since::Time(1000)));
-        assert!(matches!(Since::parse("2h"), Ok(Since::Time(_))));
+        assert_eq!(Since::from_text(" 0x1f ").ok(), Some(Since::Zxid(Zxid(31))));
+        assert_eq!(
+            Since::from_text("1970-01-01T00:00:01Z").ok(),
+            Some(Since::Time(1000))
+        );
+        assert!(matches!(Since::from_text("2h"), Ok(Since::Time(_))));
         for text in [
             "",
             "5",
@@ -402,7 +187,7 @@ mod tests {
             "today 03:00 UTC now",
             "--1h",
         ] {
-            assert!(Since::parse(text).is_err(), "{text}");
+            assert!(Since::from_text(text).is_err(), "{text}");
         }
     }
 
@@ -428,8 +213,8 @@ mod tests {
         ] {
             let expected = expected.parse::<Timestamp>().unwrap().as_millisecond();
             assert_eq!(
-                Since::parse_at(text, &now),
-                Ok(Since::Time(expected)),
+                Since::parse_at(text, &now).ok(),
+                Some(Since::Time(expected)),
                 "{text}"
             );
         }

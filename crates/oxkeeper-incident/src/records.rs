@@ -87,14 +87,13 @@ impl RecordFile {
 
     pub fn append<T: Serialize>(&self, records: &[T]) -> io::Result<()> {
         let mut file = self.open()?;
-        let mut length = 0;
-        match file.length()? {
-            full if full >= self.bytes_max => {
-                self.disk.rename(&self.path, &self.predecessor())?;
-                file = self.open()?;
-            }
-            current => length = current,
+        let mut length = file.length()?;
+        if length >= self.bytes_max {
+            self.disk.rename(&self.path, &self.predecessor())?;
+            file = self.open()?;
+            length = 0;
         }
+
         let mut lines = Vec::new();
         let mut last = [b'\n'];
         // A crash may have left half a line.
@@ -125,6 +124,7 @@ impl RecordFile {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
             read => read,
         };
+
         // In this order, a rotation in between repeats records instead of hiding them.
         let newer = content(&self.path)?;
         let older = content(&self.predecessor())?;
@@ -162,6 +162,7 @@ mod tests {
         assert_eq!(file.read::<u32>(|_| true).unwrap(), [0; 0]);
         (100..110).for_each(|number| file.append(&[number]).unwrap());
         assert_eq!(file.read::<u32>(|_| true).unwrap(), [106, 107, 108, 109]);
+
         std::fs::File::options()
             .append(true)
             .open(file.path())
@@ -189,6 +190,7 @@ mod tests {
             record(5, "anonymous"),
             record(5, "authenticated"),
         ]);
+
         let at = |zxid| {
             clients
                 .at(1, Zxid(zxid))

@@ -48,8 +48,7 @@ struct Load {
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let within = |name: &'static str, default: &str, max: u32| -> Result<u32, Failure> {
         let given: u32 = number(name, arguments.value(&name[1..]).unwrap_or(default))?;
-        let is_right = (1..=max).contains(&given);
-        if is_right {
+        if (1..=max).contains(&given) {
             Ok(given)
         } else {
             Err(Failure::new(format!("{name} {given}: expected 1 to {max}")))
@@ -58,8 +57,9 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let seconds = within("-t", "4", 600)?;
     let window = within("-c", "64", 10_000)?;
     let bytes = within("-b", "100", 1_000_000)?;
+
     // Its nodes are ephemeral, so they are deleted even if this program crashes.
-    let client = shell.connect_beside(&shell.server, true).await?;
+    let client = shell.connect_additional(&shell.server, true).await?;
     let load = Load {
         dir: format!("/oxkeeper-bench-{}", uuid::Uuid::new_v4()),
         data: vec![b'x'; bytes as usize],
@@ -67,6 +67,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         time: Duration::from_secs(seconds.into()) / 4,
         client: client.clone(),
     };
+
     let measured = measure(shell, &load).await;
     if let Err(error) = client.delete_all(&load.dir).await
         && measured.is_ok()
@@ -90,6 +91,7 @@ async fn measure(shell: &Shell, load: &Load) -> Result<(), ClientError> {
         }
         created => created?,
     };
+
     let path = |at: usize| format!("{dir}/{at}");
     let head = format!(
         "{:<8}{:>10}{:>12}{:>10}{:>10}{:>10}",
@@ -98,19 +100,21 @@ async fn measure(shell: &Shell, load: &Load) -> Result<(), ClientError> {
     if shell.printer.output() == crate::output::Output::Simple {
         shell.printer.out(&head);
     }
+
     let created = load
         .run(NODES_MAX, |at| {
             client.create(&path(at), data, CreateMode::Ephemeral)
         })
         .await?;
     let nodes = created.latencies.len();
-    created.tell(shell, "create");
+    created.print(shell, "create");
     load.run(REQUESTS_MAX, |at| client.set(&path(at % nodes), data, -1))
         .await?
-        .tell(shell, "set");
+        .print(shell, "set");
     load.run(REQUESTS_MAX, |at| client.get(&path(at % nodes)))
         .await?
-        .tell(shell, "get");
+        .print(shell, "get");
+
     let unbound = Load {
         client: client.clone(),
         dir: dir.clone(),
@@ -121,7 +125,7 @@ async fn measure(shell: &Shell, load: &Load) -> Result<(), ClientError> {
     unbound
         .run(nodes, |at| client.delete(&path(at), -1))
         .await?
-        .tell(shell, "delete");
+        .print(shell, "delete");
     Ok(())
 }
 
@@ -136,18 +140,19 @@ impl Load {
     async fn run<T>(
         &self,
         count_max: usize,
-        mut ask: impl FnMut(usize) -> Request<T>,
+        mut send: impl FnMut(usize) -> Request<T>,
     ) -> Result<Measured, ClientError> {
         let begin = Instant::now();
         let mut count = 0;
         let mut open = VecDeque::new();
         let mut latencies = Vec::new();
+
         loop {
             while open.len() < self.window
                 && count < count_max
                 && (count == 0 || begin.elapsed() < self.time)
             {
-                open.push_back((Instant::now(), ask(count)));
+                open.push_back((Instant::now(), send(count)));
                 count += 1;
             }
             // Responses arrive in request order.
@@ -157,6 +162,7 @@ impl Load {
             request.await?;
             latencies.push(sent.elapsed().as_micros() as u32);
         }
+
         Ok(Measured {
             took: begin.elapsed(),
             latencies,
@@ -165,7 +171,7 @@ impl Load {
 }
 
 impl Measured {
-    fn tell(mut self, shell: &Shell, operation: &str) {
+    fn print(mut self, shell: &Shell, operation: &str) {
         self.latencies.sort_unstable();
         let count = self.latencies.len();
         let at =
@@ -174,6 +180,7 @@ impl Measured {
         let p50 = at(0.5);
         let p99 = at(0.99);
         let max = at(1.0);
+
         shell.printer.row(
             &format!("{operation:<8}{count:>10}{rate:>12}{p50:>10.2}{p99:>10.2}{max:>10.2}"),
             || {

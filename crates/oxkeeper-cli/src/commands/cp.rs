@@ -2,13 +2,13 @@
 
 use crate::arguments::{Arguments, CommandOption, Takes};
 use crate::command::Command;
-use crate::commands::common::{NODE_TYPES_NOTE, tell_change};
+use crate::commands::common::{NODE_TYPES_NOTE, print_change};
 use crate::failure::{Failure, Outcome};
-use crate::place;
+use crate::locate;
 use crate::shell::Shell;
 use crate::subtree::change::Mode;
 use crate::subtree::copy::copy;
-use crate::subtree::location::Place;
+use crate::subtree::location::Location;
 use crate::subtree::relocate;
 
 pub(crate) const COMMAND: Command = Command {
@@ -50,10 +50,10 @@ pub(crate) const MV: Command = Command {
     ..COMMAND
 };
 
-async fn places(shell: &Shell, arguments: &Arguments) -> Result<(Place, Place), Failure> {
+async fn locations(shell: &Shell, arguments: &Arguments) -> Result<(Location, Location), Failure> {
     let [from, to] = [0, 1].map(|at| arguments.get(at).expect("it has two paths"));
-    let from = place::of(shell, from).await?;
-    let to = place::of(shell, to).await?;
+    let from = locate::of(shell, from).await?;
+    let to = locate::of(shell, to).await?;
     if from.contains(&to).await? {
         return Err(Failure::new(format!(
             "{} is within {}: choose a destination outside the source",
@@ -64,7 +64,7 @@ async fn places(shell: &Shell, arguments: &Arguments) -> Result<(Place, Place), 
 }
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
-    let (from, to) = places(shell, &arguments).await?;
+    let (from, to) = locations(shell, &arguments).await?;
     let printer = &shell.printer;
     let is_recursive = arguments.has("r");
     let mode = Mode {
@@ -78,7 +78,8 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
             to.path
         )));
     }
-    if mode.overwrites && !mode.is_dry && shell.asks() {
+
+    if mode.overwrites && !mode.is_dry && shell.prompts_user() {
         let dry = Mode {
             is_dry: true,
             ..mode
@@ -100,6 +101,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
             return Ok(());
         }
     }
+
     let tally = copy(
         &from,
         &to,
@@ -108,11 +110,12 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         &printer.progress("Copying"),
         |path, change| {
             if mode.is_dry {
-                tell_change(printer, path, change);
+                print_change(printer, path, change);
             }
         },
     )
     .await?;
+
     if tally.ephemerals > 0 {
         printer.err(&format!("skipped {} ephemeral node(s)", tally.ephemerals));
     }
@@ -125,7 +128,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
 }
 
 async fn mv(shell: &mut Shell, arguments: Arguments) -> Outcome {
-    let (from, to) = places(shell, &arguments).await?;
+    let (from, to) = locations(shell, &arguments).await?;
     if [
         "/",
         "/zookeeper/",
@@ -145,6 +148,7 @@ async fn mv(shell: &mut Shell, arguments: Arguments) -> Outcome {
             to.path
         )));
     }
+
     let printer = &shell.printer;
     let atomic = relocate::plan(&from, &to, &printer.progress("Checking")).await?;
     if let Some(atomic) = atomic {
@@ -156,12 +160,14 @@ async fn mv(shell: &mut Shell, arguments: Arguments) -> Outcome {
         )) {
             return Ok(());
         }
+
         let intact = format!(
             "the source is intact, and {} may hold an incomplete copy",
             to.path
         );
         let copied = relocate::copy_source(&from, &to, &printer.progress("Copying")).await;
         let originals = copied.map_err(|failure| failure.followed_by(&intact))?;
+
         let split = format!(
             "keep {}, which holds the full copy, and diff it with what remains of the source",
             to.path
@@ -170,6 +176,7 @@ async fn mv(shell: &mut Shell, arguments: Arguments) -> Outcome {
             relocate::delete_source(&from, &originals, &printer.progress("Deleting")).await;
         deleted.map_err(|failure| failure.followed_by(&split))?;
     }
+
     printer.err(NODE_TYPES_NOTE);
     Ok(())
 }

@@ -17,7 +17,7 @@ pub(crate) const COMMAND: Command = Command {
         CommandOption::flag("s", "sequential"),
         CommandOption::flag("c", "container"),
         CommandOption::value("t", "ttl"),
-        CommandOption::flag("p", "create missing parents: persistent, empty, open ACL").ours(),
+        CommandOption::flag("p", "create missing parents: persistent, empty, open ACL").extension(),
     ]),
     words: (1, 3),
     about: "Create a node",
@@ -54,13 +54,15 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         .map_or_else(open_acl, |text| acl::parse(text, &shell.printer));
     if acl.is_empty() {
         // No entry was valid, which has been reported.
-        let said = keeper_error(ErrorCode::InvalidAcl, "");
-        return Err(Failure::new(format!("{said}\nAcl is not valid : null")));
+        let message = keeper_error(ErrorCode::InvalidAcl, "");
+        return Err(Failure::new(format!("{message}\nAcl is not valid : null")));
     }
     check_path(&path, mode.is_sequential())?;
+
     if arguments.has("p") {
         create_parents(shell, &path).await?;
     }
+
     let chroot = shell.client().chroot().to_string();
     // ZooKeeper takes "/" for the chroot node even with -s, which creates a sibling of it.
     let is_chroot =
@@ -70,8 +72,9 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     } else {
         format!("{chroot}{path}")
     };
+
     let client = shell.client();
-    let answer = match ttl {
+    let response = match ttl {
         Some(ttl) => client
             .call(call::create_ttl(&full, data, &acl, mode, ttl))
             .await
@@ -82,7 +85,8 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
             .map(|(path, _)| path),
         None => client.call(call::create(&full, data, &acl, mode)).await,
     };
-    match answer {
+
+    match response {
         Ok(created) => {
             shell.has_ephemerals |= mode.is_ephemeral();
             let created = created.strip_prefix(&chroot).unwrap_or(&created);
@@ -126,6 +130,7 @@ async fn create_parents(shell: &Shell, path: &str) -> Outcome {
             _ => break,
         }
     }
+
     for parent in missing.into_iter().rev() {
         match shell
             .client()
@@ -147,12 +152,13 @@ pub(crate) fn mode(arguments: &Arguments) -> Result<(CreateMode, Option<i64>), F
     let ephemeral = arguments.has("e");
     let sequential = arguments.has("s");
     let container = arguments.has("c");
-    let refused = |why: &str| Err(Failure::new(why));
+    let refused = |reason: &str| Err(Failure::new(reason));
     if container && (ephemeral || sequential) {
         return refused(
             "-c cannot be combined with -s or -e. Containers cannot be ephemeral or sequential.",
         );
     }
+
     let Some(ttl) = arguments.value("t") else {
         let mode = match (ephemeral, sequential, container) {
             (true, true, _) => CreateMode::EphemeralSequential,
@@ -163,6 +169,7 @@ pub(crate) fn mode(arguments: &Arguments) -> Result<(CreateMode, Option<i64>), F
         };
         return Ok((mode, None));
     };
+
     let Ok(ttl) = ttl.parse::<i64>() else {
         return refused("-t argument must be a long value");
     };
@@ -177,6 +184,7 @@ pub(crate) fn mode(arguments: &Arguments) -> Result<(CreateMode, Option<i64>), F
             "ttl must be positive and cannot be larger than: {TTL_MS_MAX}"
         ));
     }
+
     Ok((
         if sequential {
             CreateMode::PersistentSequentialWithTtl

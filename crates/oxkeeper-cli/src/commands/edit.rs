@@ -4,7 +4,7 @@ use crate::arguments::Arguments;
 use crate::command::Command;
 use crate::commands::diff::lines;
 use crate::failure::{Failure, Outcome, failed};
-use crate::place;
+use crate::locate;
 use crate::shell::Shell;
 use oxkeeper_client::{Client, ErrorCode};
 use oxkeeper_types::path as paths;
@@ -25,23 +25,25 @@ pub(crate) const COMMAND: Command = Command {
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
-    let path = place::or_here(shell, arguments.get(0))?;
+    let path = locate::or_here(shell, arguments.get(0))?;
     let client = shell.client().clone();
     let (old, stat) = client
         .get(&path)
         .await
         .map_err(|error| failed(&client, error))?;
+
     let dir = tempfile::Builder::new()
         .prefix("oxkeeper-edit-")
         .permissions(fs::Permissions::from_mode(0o700))
         .tempdir();
-    let wrong = |error| {
+    let to_failure = |error| {
         Failure::new(format!(
             "cannot create a directory: {error}; set TMPDIR to a writable directory"
         ))
     };
     // Removed below, unless it holds text that could not be stored.
-    let dir = dir.map_err(wrong)?.keep();
+    let dir = dir.map_err(to_failure)?.keep();
+
     // The extension lets an editor recognise the format.
     let name = if path == "/" {
         "root"
@@ -49,12 +51,14 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         paths::name(&path)
     };
     let file = dir.join(name);
+
     let outcome = edit(shell, &client, &path, &file, &old, stat.version).await;
     if outcome.is_err() && fs::read(&file).is_ok_and(|text| text != old) {
         return outcome.map_err(|failure| {
             failure.followed_by(&format!("your text is in {}", file.display()))
         });
     }
+
     if let Err(error) = fs::remove_dir_all(&dir) {
         shell.printer.err(&format!(
             "warning: cannot remove {}, which holds the node's data: {error}",
@@ -72,8 +76,9 @@ async fn edit(
     old: &[u8],
     version: i32,
 ) -> Outcome {
-    let wrong = |error| Failure::new(format!("{}: {error}", file.display()));
-    fs::write(file, old).map_err(wrong)?;
+    let to_failure = |error| Failure::new(format!("{}: {error}", file.display()));
+    fs::write(file, old).map_err(to_failure)?;
+
     let editor = ["VISUAL", "EDITOR"]
         .into_iter()
         .filter_map(|name| env::var(name).ok())
@@ -98,7 +103,8 @@ async fn edit(
             )));
         }
     }
-    let mut new = fs::read(file).map_err(wrong)?;
+
+    let mut new = fs::read(file).map_err(to_failure)?;
     if !old.ends_with(b"\n")
         && new
             .strip_suffix(b"\n")
@@ -111,12 +117,14 @@ async fn edit(
         shell.printer.err("nothing was changed");
         return Ok(());
     }
+
     let shown = lines(old, &new, shell.printer.colours)
         .unwrap_or_else(|| format!("{} bytes, previously {}", new.len(), old.len()));
     shell.printer.err(&shown);
     if !shell.confirm(&format!("This updates {path}.")) {
         return Ok(());
     }
+
     match client.set(path, &new, version).await {
         Ok(_) => Ok(()),
         Err(error) if error.is(ErrorCode::BadVersion) || error.is(ErrorCode::NoNode) => {

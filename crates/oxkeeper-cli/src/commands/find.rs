@@ -4,8 +4,8 @@ use crate::arguments::{Arguments, CommandOption, Takes};
 use crate::command::Command;
 use crate::commands::common::{node_fields, number, report_denied};
 use crate::failure::{Outcome, failed};
+use crate::locate;
 use crate::output::Fields;
-use crate::place;
 use crate::shell::Shell;
 use crate::subtree::search::{Greatest, NamePattern};
 use crate::subtree::walk::{Reads, Walk};
@@ -33,7 +33,7 @@ pub(crate) const COMMAND: Command = Command {
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
-    let path = place::or_here(shell, arguments.get(0))?;
+    let path = locate::or_here(shell, arguments.get(0))?;
     let pattern = arguments
         .get(1)
         .map(|text| NamePattern::new(text, arguments.has("i")));
@@ -44,6 +44,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     };
     let mut greatest =
         greatest.map(|(by_bytes, count): (bool, u32)| (by_bytes, Greatest::new(count as usize)));
+
     let mut walk = Walk::new(shell.client(), &path, Reads::default());
     while let Some(node) = walk
         .next()
@@ -51,13 +52,14 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         .map_err(|error| failed(shell.client(), error))?
     {
         let is_ephemeral = || crate::subtree::entry::kind(&node.stat).is_none();
-        if pattern
+        let name_matches = pattern
             .as_ref()
-            .is_some_and(|pattern| !pattern.matches(&node.path))
-            || arguments.has("e") && !is_ephemeral()
-        {
+            .is_none_or(|pattern| pattern.matches(&node.path));
+        let kind_matches = !arguments.has("e") || is_ephemeral();
+        if !name_matches || !kind_matches {
             continue;
         }
+
         match &mut greatest {
             Some(_) if node.is_denied => {}
             Some((true, greatest)) => greatest.offer(node.stat.data_length.into(), &node),
@@ -70,6 +72,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
             break;
         }
     }
+
     if let Some((by_bytes, greatest)) = greatest {
         let measure = if by_bytes { "bytes" } else { "children" };
         for (count, path) in greatest.into_sorted() {
@@ -81,5 +84,6 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
             });
         }
     }
+
     report_denied(shell, &walk)
 }

@@ -42,7 +42,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     let change = Change::read(&arguments)?;
     let client = shell.client();
     // ZooKeeper's messages name no path here.
-    let answer = match &change.members {
+    let response = match &change.members {
         Some(members) => client.reconfig_to(members, change.version).await,
         None => {
             client
@@ -54,7 +54,8 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
                 .await
         }
     };
-    let (config, stat) = answer.map_err(|error| Failure::of(error, ""))?;
+    let (config, stat) = response.map_err(|error| Failure::of(error, ""))?;
+
     shell.printer.out(&format!(
         "Committed new configuration:\n{}",
         String::from_utf8_lossy(&config)
@@ -82,7 +83,8 @@ impl Change {
         let leaving = arguments.value("remove");
         let is_whole = file.or(members).is_some();
         let is_incremental = joining.or(leaving).is_some();
-        let refused = |why: &str| Err(Failure::new(why));
+
+        let refused = |reason: &str| Err(Failure::new(reason));
         if !is_whole && !is_incremental {
             return Err(Failure::new(COMMAND.usage()));
         }
@@ -107,11 +109,9 @@ impl Change {
                 "Can't use -file and -members together (conflicting non-incremental modes)",
             );
         }
+
         let members = match file {
-            Some(file) => Some(
-                members_of(file)
-                    .map_err(|why| Failure::new(format!("Error processing {file}: {why}")))?,
-            ),
+            Some(file) => Some(members_of(file)?),
             None => members.map(str::to_lowercase),
         };
         Ok(Change {
@@ -124,25 +124,28 @@ impl Change {
 }
 
 /// The members that a dynamic configuration file names.
-fn members_of(file: &str) -> Result<String, String> {
-    let text = std::fs::read(file).map_err(|error| error.to_string())?;
-    let (text, _) = text::decode(&text).map_err(|error| error.to_string())?;
+fn members_of(file: &str) -> Result<String, Failure> {
+    let invalid = |reason: String| Failure::new(format!("Error processing {file}: {reason}"));
+
+    let text = std::fs::read(file).map_err(|error| invalid(error.to_string()))?;
+    let (text, _) = text::decode(&text).map_err(|error| invalid(error.to_string()))?;
     let entries = properties::parse(&text)
-        .map_err(|bad| format!("line {} has a malformed \\uXXXX", bad.line))?;
+        .map_err(|bad| invalid(format!("line {} has a malformed \\uXXXX", bad.line)))?;
     let entries = entries
         .iter()
         .map(|entry| (entry.key.as_str(), entry.value.as_str()));
+
     let members = Ensemble::from_entries(
         entries,
         MemberRules {
             multi_address: true,
         },
     )
-    .map_err(|error| error.to_string())?;
+    .map_err(|error| invalid(error.to_string()))?;
     if members.members().is_empty() {
-        return Err(
+        return Err(invalid(
             "no servers are listed; expected lines such as server.1=zk1:2888:3888;2181".to_string(),
-        );
+        ));
     }
     Ok(members.to_string())
 }

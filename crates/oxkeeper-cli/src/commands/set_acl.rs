@@ -41,11 +41,12 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     if acl.is_empty() {
         return Err(Failure::new("Acl is not valid : null"));
     }
+
     if arguments.has("R") {
         return below(shell, &path, &acl, version).await;
     }
     let stat = shell
-        .ask(&path, |path| call::set_acl(path, &acl, version))
+        .request(&path, |path| call::set_acl(path, &acl, version))
         .await?;
     if arguments.has("s") {
         shell.printer.stat(&stat);
@@ -58,7 +59,7 @@ async fn below(shell: &Shell, path: &str, acl: &[Acl], version: i32) -> Outcome 
     let mut refused = 0;
     visit(shell.client(), path, false, async |node: &str| {
         if let Err(failure) = shell
-            .ask(node, |path| call::set_acl(path, acl, version))
+            .request(node, |path| call::set_acl(path, acl, version))
             .await
         {
             shell.printer.err(&failure.message);
@@ -67,6 +68,7 @@ async fn below(shell: &Shell, path: &str, acl: &[Acl], version: i32) -> Outcome 
         Ok(())
     })
     .await?;
+
     if refused > 0 {
         return Err(Failure::new(format!(
             "could not set the ACL of {refused} node(s) under {path}"

@@ -3,16 +3,16 @@
 use crate::arguments::{Arguments, CommandOption, Takes};
 use crate::command::Command;
 use crate::failure::{Failure, Outcome};
-use crate::incident::{Query, rows};
+use crate::incident::Query;
 use crate::quota::{self, SetLimit};
 use crate::shell::Shell;
 use crate::shell::server_path;
 use crate::tree::visit;
 use oxkeeper_client::{Client, ClientError, CreateMode, ErrorCode, call};
+use oxkeeper_export::internal::{QueryResult, StatusRow, encode};
 use oxkeeper_tree::StatsTrack;
 use oxkeeper_types::acl::open_acl;
 use oxkeeper_types::path::{QUOTA, QUOTA_LIMITS_NODE, parent};
-use serde_json::Value;
 
 pub(crate) const COMMAND: Command = Command {
     usage: "-n|-b|-N|-B val path",
@@ -58,12 +58,14 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
              below it",
         ));
     }
+
     let root = shell.client().root();
     let failed = |error| Failure::of(error, &path);
     if root.exists(&full).await.map_err(failed)?.is_none() {
         return Err(Failure::new(format!("{path} does not exist.")));
     }
     check_relatives(&root, &full, &path).await?;
+
     let limits_node = quota::limits(&full);
     let stats_node = quota::stats(&full);
     let limits = match quota::read(&root, &limits_node).await? {
@@ -81,6 +83,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
             limits
         }
     };
+
     let used = quota::read(&root, &stats_node).await?.unwrap_or_default();
     warn(shell, &limits, &used);
     if (arguments.has("N") || arguments.has("B")) && !shell.options.is_zkcli {
@@ -91,16 +94,18 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
 
 /// Whichever member leads decides, so all need the setting.
 async fn warn_unless_enforced(shell: &Shell) {
-    let status = Query::new("status").send(shell).await.unwrap_or_default();
-    let with = |value: Value| {
-        rows(&status)
-            .iter()
-            .filter(move |row| row["enforce_quota"] == value)
-    };
-    let lacking = Vec::from_iter(with(false.into()).map(|row| row["server"].to_string()));
+    let status: QueryResult<StatusRow> = Query::new("status").send(shell).await.unwrap_or_default();
+    let members = &status.rows;
+    let lacking: Vec<String> = members
+        .iter()
+        .filter(|row| row.enforce_quota.get() == Some(&false))
+        .map(|row| encode(&row.server).to_string())
+        .collect();
+    let is_unknown = members.is_empty() || members.iter().any(|row| row.enforce_quota.is_null());
+
     let advice = "hard limits apply only with enforceQuota=true on all servers";
     if !lacking.is_empty() {
-        let servers = if rows(&status).len() > 1 {
+        let servers = if members.len() > 1 {
             format!(" on server {}", lacking.join(", "))
         } else {
             String::new()
@@ -108,9 +113,7 @@ async fn warn_unless_enforced(shell: &Shell) {
         shell
             .printer
             .err(&format!("warning: enforceQuota is off{servers}; {advice}"));
-    } else if (rows(&status).is_empty() || with(Value::Null).count() > 0)
-        && (shell.is_interactive || shell.is_native_command())
-    {
+    } else if is_unknown && (shell.is_interactive || shell.is_native_command()) {
         shell
             .printer
             .err(&format!("note: {advice}, which could not be checked"));
@@ -135,6 +138,7 @@ impl Limit {
             .into_iter()
             .find_map(|(option, set, counts)| Some((arguments.value(option)?, set, counts)))
             .expect("one of them is required");
+
         // A number of nodes is an int for ZooKeeper.
         let value = text
             .parse::<i64>()
@@ -174,6 +178,7 @@ async fn check_relatives(root: &Client, full: &str, path: &str) -> Outcome {
         }
         ancestor = parent(above);
     }
+
     let own = quota::node(full);
     if root
         .exists(&own)
@@ -183,6 +188,7 @@ async fn check_relatives(root: &Client, full: &str, path: &str) -> Outcome {
     {
         return Ok(());
     }
+
     visit(root, &own, false, async |node: &str| {
         match node
             .strip_suffix(QUOTA_LIMITS_NODE)
@@ -208,7 +214,7 @@ async fn create(root: &Client, node: &str, data: &[u8]) -> Outcome {
         .filter(|(_, c)| *c == '/')
         .map(|(at, _)| &node[..at]);
     for above in slashes {
-        made(
+        created_or_exists(
             root.call(call::create(
                 above,
                 None,
@@ -219,7 +225,7 @@ async fn create(root: &Client, node: &str, data: &[u8]) -> Outcome {
             above,
         )?;
     }
-    made(
+    created_or_exists(
         root.call(call::create(
             node,
             Some(data),
@@ -231,8 +237,8 @@ async fn create(root: &Client, node: &str, data: &[u8]) -> Outcome {
     )
 }
 
-fn made(answer: Result<String, ClientError>, node: &str) -> Outcome {
-    match answer {
+fn created_or_exists(response: Result<String, ClientError>, node: &str) -> Outcome {
+    match response {
         Err(error) if !error.is(ErrorCode::NodeExists) => Err(Failure::of(error, node)),
         _ => Ok(()),
     }

@@ -3,13 +3,14 @@
 use crate::arguments::Arguments;
 use crate::command::{Command, Needs};
 use crate::failure::{Failure, Outcome};
-use crate::incident::columns::text;
-use crate::incident::{Query, rows};
+use crate::incident::Query;
+use crate::incident::cell::text;
 use crate::output::{Fields, Output};
 use crate::server_id;
-use crate::servers::{Answer, Report, ask_all};
+use crate::servers::{Report, ServerStats, query_all};
 use crate::shell::Shell;
 use crate::terminal::{Colour, Colours, escaped};
+use oxkeeper_export::internal::{QueryResult, StatusRow};
 use std::collections::BTreeSet;
 
 pub(crate) const STATUS: Command = Command {
@@ -54,13 +55,13 @@ const VERSION: usize = 10;
 
 /// Queries all servers. Finding an ID takes a session, so those in `before` are reused.
 async fn query(shell: &Shell, before: &[Report]) -> Result<Vec<Report>, Failure> {
-    let mut reports = ask_all(&shell.server, shell.transport()).await?;
+    let mut reports = query_all(&shell.server, shell.transport()).await?;
     for (at, report) in reports.iter_mut().enumerate() {
-        if let Ok(answer) = &mut report.answer
-            && matches!(answer.mode.as_str(), "leader" | "follower" | "observer")
+        if let Ok(stats) = &mut report.stats
+            && matches!(stats.mode.as_str(), "leader" | "follower" | "observer")
         {
-            (answer.id, answer.members) = match before.get(at).map(|report| &report.answer) {
-                Some(Ok(earlier)) if earlier.mode == answer.mode => {
+            (stats.id, stats.members) = match before.get(at).map(|report| &report.stats) {
+                Some(Ok(earlier)) if earlier.mode == stats.mode => {
                     (earlier.id, earlier.members.clone())
                 }
                 _ => server_id::query(shell, &report.server)
@@ -75,27 +76,27 @@ async fn query(shell: &Shell, before: &[Report]) -> Result<Vec<Report>, Failure>
 async fn status(shell: &mut Shell, _: Arguments) -> Outcome {
     let reports = query(shell, &[]).await?;
     show(shell, &reports, None);
-    shell.printer.end_answer();
+    shell.printer.end_result();
+
     for report in &reports {
-        if let Ok(Answer {
+        if let Ok(ServerStats {
             warning: Some(warning),
             ..
-        }) = &report.answer
+        }) = &report.stats
         {
-            shell
-                .printer
-                .err(&escaped(&format!("warning: {}: {warning}", report.server)));
+            warn(shell, &format!("{}: {warning}", report.server));
         }
     }
     warn_of_members(shell, &reports).await;
-    let silent = reports
+
+    let not_serving = reports
         .iter()
-        .filter(|report| report.answer.is_err())
+        .filter(|report| report.stats.is_err())
         .count();
-    match silent {
+    match not_serving {
         0 => Ok(()),
         _ => Err(Failure::new(format!(
-            "{silent} of {} servers are not serving",
+            "{not_serving} of {} servers are not serving",
             reports.len()
         ))),
     }
@@ -103,64 +104,67 @@ async fn status(shell: &mut Shell, _: Arguments) -> Outcome {
 
 /// Covers the members that the table does not show as serving.
 async fn warn_of_members(shell: &Shell, reports: &[Report]) {
-    let answers = || {
+    let serving = Vec::from_iter(
         reports
             .iter()
-            .filter_map(|report| report.answer.as_ref().ok())
-    };
-    let members = BTreeSet::from_iter(answers().flat_map(|answer| &answer.members));
-    let unseen = Vec::from_iter(
-        members
-            .iter()
-            .filter(|id| answers().all(|answer| answer.id != Some(***id))),
+            .filter_map(|report| report.stats.as_ref().ok()),
     );
-    let is_covered = unseen.is_empty() && !members.is_empty()
-        || answers().any(|answer| answer.mode == "standalone");
-    if is_covered && answers().count() == reports.len() {
+    let not_serving = reports.len() - serving.len();
+    let members = BTreeSet::from_iter(
+        serving
+            .iter()
+            .flat_map(|server| server.members.iter().copied()),
+    );
+    let shown_ids = Vec::from_iter(serving.iter().map(|server| server.id));
+    let unseen = Vec::from_iter(members.iter().filter(|id| !shown_ids.contains(&Some(**id))));
+
+    let has_standalone = serving.iter().any(|server| server.mode == "standalone");
+    let has_member = serving.iter().any(|server| server.mode != "standalone");
+    let shows_all_members = unseen.is_empty() && !members.is_empty();
+    if (shows_all_members || has_standalone) && not_serving == 0 {
         return;
     }
+
     match Query::new("status").send_without_session(shell).await {
-        Ok(result) => {
-            for row in rows(&result).iter().filter(|row| !row["problem"].is_null()) {
-                let zxid = row["zxid"]
-                    .as_str()
-                    .map_or(String::new(), |zxid| format!("; its last zxid is {zxid}"));
-                let warning = format!(
-                    "warning: server {} {}{zxid}",
-                    text(&row["server"]),
-                    text(&row["problem"])
-                );
-                shell.printer.err(&escaped(&warning));
-            }
-            for row in rows(&result)
-                .iter()
-                .filter(|row| answers().all(|answer| answer.id != row["server"].as_i64()))
-            {
-                if let Some(warning) = row["warning"].as_str() {
-                    shell.printer.err(&escaped(&format!(
-                        "warning: server {}: {warning}",
-                        text(&row["server"])
-                    )));
-                }
-            }
-        }
-        Err(failure) if unseen.len() > reports.len() - answers().count() => {
-            shell.printer.err(&escaped(&format!(
-                "warning: the state of servers {unseen:?} is unknown, so add them to the connect \
-                 string. Querying them failed: {}",
-                failure.message
-            )))
-        }
-        Err(failure)
-            if members.is_empty() && answers().any(|answer| answer.mode != "standalone") =>
-        {
-            let why = escaped(&failure.message);
-            shell.printer.err(&format!(
-                "warning: the state of any other members is unknown. Querying them failed: {why}"
-            ));
-        }
+        Ok(status) => warn_of_problems(shell, status, &shown_ids),
+        Err(failure) if unseen.len() > not_serving => warn(
+            shell,
+            &format!(
+                "the state of servers {unseen:?} is unknown, so add them to the connect string. \
+                 Querying them failed: {failure}"
+            ),
+        ),
+        Err(failure) if members.is_empty() && has_member => warn(
+            shell,
+            &format!("the state of any other members is unknown. Querying them failed: {failure}"),
+        ),
         Err(_) => {}
     }
+}
+
+fn warn_of_problems(shell: &Shell, status: QueryResult<StatusRow>, shown_ids: &[Option<i64>]) {
+    for row in status.rows.iter().filter(|row| !row.problem.is_null()) {
+        let server = text(&row.server);
+        let problem = text(&row.problem);
+        let zxid = row
+            .zxid
+            .get()
+            .map_or(String::new(), |zxid| format!("; its last zxid is {zxid}"));
+        warn(shell, &format!("server {server} {problem}{zxid}"));
+    }
+
+    // The warnings of the servers in the table have been printed already.
+    for row in &status.rows {
+        if let Some(warning) = row.warning.get()
+            && !shown_ids.contains(&row.server.get().copied())
+        {
+            warn(shell, &format!("server {}: {warning}", text(&row.server)));
+        }
+    }
+}
+
+fn warn(shell: &Shell, warning: &str) {
+    shell.printer.err(&escaped(&format!("warning: {warning}")));
 }
 
 /// What `top` showed last, for the request rates.
@@ -190,23 +194,23 @@ fn show(shell: &Shell, reports: &[Report], before: Option<&[Report]>) {
     }
     for (at, report) in reports.iter().enumerate() {
         let fields = Fields::new().with("server", report.server.as_str());
-        let fields = match &report.answer {
-            Err(why) => fields.with("error", why.as_str()),
-            Ok(answer) => fields
-                .with("id", answer.id)
-                .with("mode", answer.mode.as_str())
-                .with("zxid", format!("0x{:x}", answer.zxid))
-                .with("lag", behind(answer, reports))
-                .with("latency_ms", answer.latency.as_str())
+        let fields = match &report.stats {
+            Err(failure) => fields.with("error", failure.message.as_str()),
+            Ok(stats) => fields
+                .with("id", stats.id)
+                .with("mode", stats.mode.as_str())
+                .with("zxid", format!("0x{:x}", stats.zxid))
+                .with("lag", lag(stats, reports))
+                .with("latency_ms", stats.latency.as_str())
                 .with(
                     "requests_per_second",
                     requests_per_second(report, at, before),
                 )
-                .with("connections", answer.connections)
-                .with("znodes", answer.znodes)
-                .with("watches", answer.watches)
-                .with("version", answer.version.as_str())
-                .with("product", answer.product.as_str()),
+                .with("connections", stats.connections)
+                .with("znodes", stats.znodes)
+                .with("watches", stats.watches)
+                .with("version", stats.version.as_str())
+                .with("product", stats.product.as_str()),
         };
         shell.printer.row("", || fields);
     }
@@ -216,28 +220,27 @@ fn table(shell: &Shell, reports: &[Report], before: Option<&[Report]>) -> String
     let mut rows = vec![HEAD.map(str::to_owned).to_vec()];
     for (at, report) in reports.iter().enumerate() {
         let server = report.server.clone();
-        rows.push(match &report.answer {
-            Err(why) => vec![server, escaped(why)],
-            Ok(answer) => vec![
+        rows.push(match &report.stats {
+            Err(failure) => vec![server, escaped(&failure.message)],
+            Ok(stats) => vec![
                 server,
-                answer
-                    .id
-                    .map_or_else(|| "-".to_owned(), |id| id.to_string()),
-                answer.mode.clone(),
-                format!("0x{:x}", answer.zxid),
-                behind(answer, reports).to_string(),
-                answer.latency.clone(),
+                stats.id.map_or_else(|| "-".to_owned(), |id| id.to_string()),
+                stats.mode.clone(),
+                format!("0x{:x}", stats.zxid),
+                lag(stats, reports).to_string(),
+                stats.latency.clone(),
                 requests_per_second(report, at, before)
                     .map_or_else(|| "-".to_owned(), |rate| format!("{rate:.0}")),
-                answer.connections.to_string(),
-                answer.znodes.to_string(),
-                answer
+                stats.connections.to_string(),
+                stats.znodes.to_string(),
+                stats
                     .watches
                     .map_or_else(|| "-".to_owned(), |count| count.to_string()),
-                escaped(&answer.product),
+                escaped(&stats.product),
             ],
         });
     }
+
     let least_useful = if before.is_some() { VERSION } else { RATE };
     fit(
         shell.printer.colours,
@@ -254,6 +257,7 @@ fn fit(colours: Colours, mut rows: Vec<Vec<String>>, optional: usize, width_max:
     if full.lines().count() == rows.len() {
         return full;
     }
+
     rows[0] = COMPACT_HEAD.map(str::to_owned).to_vec();
     for row in rows.iter_mut().filter(|row| row.len() == HEAD.len()) {
         if let Some(mean) = row[LATENCY]
@@ -264,6 +268,7 @@ fn fit(colours: Colours, mut rows: Vec<Vec<String>>, optional: usize, width_max:
             row[LATENCY] = format!("{mean:.1}");
         }
     }
+
     let without = |dropped: &[usize]| {
         let kept = |row: &Vec<String>| {
             (0..row.len())
@@ -293,13 +298,13 @@ fn requests_per_second(report: &Report, at: usize, before: Option<&[Report]>) ->
 
 /// How many transactions a server lags. In an older epoch, it lacks at least those of the newest
 /// epoch.
-fn behind(answer: &Answer, reports: &[Report]) -> i64 {
+fn lag(stats: &ServerStats, reports: &[Report]) -> i64 {
     let zxids = reports
         .iter()
-        .filter_map(|report| report.answer.as_ref().ok())
-        .map(|answer| answer.zxid);
-    let zxid = answer.zxid;
-    let newest = zxids.max().unwrap_or(answer.zxid);
+        .filter_map(|report| report.stats.as_ref().ok())
+        .map(|stats| stats.zxid);
+    let zxid = stats.zxid;
+    let newest = zxids.max().unwrap_or(stats.zxid);
     if zxid >> 32 == newest >> 32 {
         newest - zxid
     } else {
@@ -323,6 +328,7 @@ fn columns(colours: Colours, rows: &[Vec<String>], gap: &str, width_max: usize) 
         .map(|row| row[0].chars().count())
         .max()
         .unwrap_or(0);
+
     let mut lines = Vec::new();
     let mut from = 1;
     while from < rows[0].len() {
@@ -332,6 +338,7 @@ fn columns(colours: Colours, rows: &[Vec<String>], gap: &str, width_max: usize) 
             used += gap.len() + width(to);
             to += 1;
         }
+
         for (at, row) in rows.iter().enumerate() {
             let mut line = format!("{:first$}", row[0]);
             if is_full(&row) {
@@ -342,6 +349,7 @@ fn columns(colours: Colours, rows: &[Vec<String>], gap: &str, width_max: usize) 
             } else {
                 continue;
             }
+
             let colour = match row.get(MODE).map(String::as_str) {
                 _ if at == 0 => Some(Colour::Cyan),
                 _ if !is_full(&row) => Some(Colour::Red),
@@ -354,6 +362,7 @@ fn columns(colours: Colours, rows: &[Vec<String>], gap: &str, width_max: usize) 
         }
         from = to;
     }
+
     lines.join("\n")
 }
 

@@ -4,7 +4,7 @@ use crate::arguments::{Arguments, CommandOption, Takes};
 use crate::command::Command;
 use crate::commands::common::{node_fields, number, report_denied};
 use crate::failure::{Outcome, failed};
-use crate::place;
+use crate::locate;
 use crate::shell::Shell;
 use crate::subtree::walk::{Reads, Walk};
 use oxkeeper_types::path as paths;
@@ -28,7 +28,7 @@ pub(crate) const COMMAND: Command = Command {
 };
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
-    let path = place::or_here(shell, arguments.get(0))?;
+    let path = locate::or_here(shell, arguments.get(0))?;
     let depth_max = arguments
         .value("d")
         .map(|text| number("-d", text))
@@ -38,6 +38,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         ..Reads::default()
     };
     let mut walk = Walk::new(shell.client(), &path, reads);
+
     // For each level, whether its node has later siblings, so that its vertical line continues.
     let mut lines: Vec<bool> = Vec::new();
     while let Some(node) = walk
@@ -52,7 +53,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
             lines.truncate(node.depth - 1);
             lines
                 .iter()
-                .for_each(|goes_on| text += if *goes_on { "│   " } else { "    " });
+                .for_each(|continues| text += if *continues { "│   " } else { "    " });
             text += if node.is_last {
                 "└── "
             } else {
@@ -61,6 +62,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
             text += paths::name(&node.path);
             lines.push(!node.is_last);
         }
+
         if node.is_denied {
             text += "  (no READ permission)";
         } else if arguments.has("s") {
@@ -69,6 +71,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
                 node.stat.data_length, node.stat.num_children
             );
         }
+
         shell.printer.row(&text, || node_fields(&node));
         if shell.printer.is_closed() {
             break;

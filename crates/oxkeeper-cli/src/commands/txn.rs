@@ -6,8 +6,8 @@ use crate::command::Command;
 use crate::commands::common::{number, version};
 use crate::commands::{create, delete, set};
 use crate::failure::{Failure, Outcome, failed};
+use crate::locate;
 use crate::output::Fields;
-use crate::place;
 use crate::shell::Shell;
 use crate::words;
 use oxkeeper_client::{ClientError, MultiResult, NodeOptions, Transaction};
@@ -40,6 +40,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         transaction = add(shell, transaction, line)
             .map_err(|failure| Failure::new(format!("command {} ('{line}'): {failure}", at + 1)))?;
     }
+
     let results = match transaction.commit().await {
         Ok(results) => results,
         Err(error) => {
@@ -55,6 +56,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
             });
         }
     };
+
     for (line, result) in lines.iter().zip(results) {
         let text = format!("done: {line}");
         let fields = Fields::new().with("command", *line);
@@ -79,7 +81,7 @@ fn add(shell: &Shell, transaction: Transaction, line: &str) -> Result<Transactio
     let (name, rest) = words
         .split_first()
         .ok_or_else(|| Failure::new("it is empty"))?;
-    let path = |arguments: &Arguments| place::or_here(shell, arguments.get(0));
+    let path = |arguments: &Arguments| locate::or_here(shell, arguments.get(0));
     if name == "check" {
         let arguments = Arguments::read(Takes::Words, rest)?;
         let version = arguments
@@ -87,15 +89,17 @@ fn add(shell: &Shell, transaction: Transaction, line: &str) -> Result<Transactio
             .map_or(Ok(-1), |text| number("version", text))?;
         return Ok(transaction.check(&path(&arguments)?, version));
     }
+
     let command = [create::COMMAND, set::COMMAND, delete::COMMAND]
         .into_iter()
         .find(|command| command.name == name);
     let command = command.ok_or_else(|| Failure::new("expected create, set, delete or check"))?;
     let arguments =
-        Arguments::read(command.takes, rest).map_err(|failure| command.misused(failure))?;
+        Arguments::read(command.takes, rest).map_err(|error| command.misused(&error.reason))?;
     if arguments.len() < command.words.0 || arguments.len() > command.words.1 {
         return Err(Failure::new(command.usage()));
     }
+
     Ok(match command.name {
         "create" if arguments.has("p") => {
             return Err(Failure::new(

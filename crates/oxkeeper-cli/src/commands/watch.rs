@@ -4,8 +4,8 @@ use crate::arguments::{Arguments, CommandOption, Takes};
 use crate::command::Command;
 use crate::commands::common::number;
 use crate::failure::{Failure, Outcome, failed};
+use crate::locate;
 use crate::output::Fields;
-use crate::place;
 use crate::printer::Printer;
 use crate::shell::Shell;
 use oxkeeper_client::Watched;
@@ -49,11 +49,12 @@ impl Drop for Quiet {
 }
 
 async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
-    let path = place::or_here(shell, arguments.get(0))?;
+    let path = locate::or_here(shell, arguments.get(0))?;
     let count_max: Option<u64> = arguments
         .value("n")
         .map(|text| number("-n", text))
         .transpose()?;
+
     let _quiet = Quiet::new(&shell.printer);
     let client = shell.client();
     let watch = if arguments.has("R") {
@@ -62,6 +63,7 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
         client.watch(&path).children()
     };
     let mut changes = watch.await.map_err(|error| failed(client, error))?;
+
     // A script may start making changes once it sees this line.
     shell.printer.err(&format!("watching {path}"));
     let mut count = 0;

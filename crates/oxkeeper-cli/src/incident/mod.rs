@@ -1,16 +1,20 @@
-//! Sends incident queries to the server, which answers for the whole ensemble, and prints their
+//! Sends incident queries to the server, which responds for the whole ensemble, and prints their
 //! results.
 
+pub(crate) mod cell;
 pub(crate) mod changes;
 pub(crate) mod columns;
 
 use crate::arguments::Arguments;
 use crate::failure::{EXIT_PARTIAL, Failure, Outcome};
-use crate::place;
+use crate::locate;
 use crate::printer::Printer;
 use crate::shell::{Shell, parse};
 use crate::signals::Signals;
 use oxkeeper_client::{Builder, Client, ClientError, OpCode, SessionState, call};
+use oxkeeper_export::internal::{
+    Field, PendingScan, QueryResult, Rejection, Remarks, ScanProgress, StatusRow, decode,
+};
 use oxkeeper_export::time::{Since, time_text};
 use oxkeeper_proto::extension::command::IncidentQuery;
 use serde_json::Value;
@@ -51,7 +55,7 @@ impl Query {
 
     pub(crate) fn with_path(self, shell: &Shell, word: &str) -> Result<Query, Failure> {
         match shell.client().chroot() {
-            "" => Ok(self.with("path", place::or_here(shell, Some(word))?)),
+            "" => Ok(self.with("path", locate::or_here(shell, Some(word))?)),
             // The results, and the commands in them, have full paths.
             chroot => Err(Failure::new(format!(
                 "this command needs full paths; connect without the chroot {chroot}"
@@ -64,27 +68,31 @@ impl Query {
         let Some(text) = arguments.value("-since") else {
             return Ok(self);
         };
-        Ok(
-            match Since::parse(text)
-                .map_err(|why| Failure::new(format!("--since {text}: {why}")))?
-            {
-                Since::Time(millis) => self.with("since", time_text(millis)),
-                Since::Zxid(zxid) => self.with("since", zxid),
-            },
-        )
+
+        let since = Since::from_text(text)
+            .map_err(|error| Failure::new(format!("--since {text}: {error}")))?;
+        Ok(match since {
+            Since::Time(millis) => self.with("since", time_text(millis)),
+            Since::Zxid(zxid) => self.with("since", zxid),
+        })
     }
 
-    pub(crate) async fn send(&self, shell: &Shell) -> Result<Value, Failure> {
+    /// `T` is the [`QueryResult`] of this command.
+    pub(crate) async fn send<T: From<Value>>(&self, shell: &Shell) -> Result<T, Failure> {
         checked(self.exchange(shell.client()).await?)
     }
 
     /// For `events` and `status`, which must not wait for a quorum. Older servers need the shell's
     /// session.
-    pub(crate) async fn send_without_session(&self, shell: &Shell) -> Result<Value, Failure> {
+    pub(crate) async fn send_without_session<T: From<Value>>(
+        &self,
+        shell: &Shell,
+    ) -> Result<T, Failure> {
         let client = shell.connect_without_session()?;
         let result = timeout(SESSIONLESS_TIMEOUT, self.exchange(&client)).await;
         let is_refused = client.current_state() == SessionState::AuthFailed;
         client.abandon();
+
         match result {
             Ok(Ok(result)) => checked(result),
             Ok(Err(failure)) if is_refused => Err(failure),
@@ -97,15 +105,16 @@ impl Query {
             .extend_pairs(&self.parameters)
             .finish();
         let request = IncidentQuery::path(self.name, &parameters);
+
         // The result replaces the path of this sync. A server without the feature echoes it.
         let body = [&(request.len() as u32).to_be_bytes(), request.as_bytes()].concat();
         let send = || client.call(call::raw(OpCode::Sync, "", body.clone()));
         let mut response = send().await;
-        if matches!(response, Err(ClientError::ConnectionLost { .. }))
-            && !matches!(self.name, "kill_session" | "limit")
-        {
+        let is_read_only = !matches!(self.name, "kill_session" | "limit");
+        if is_read_only && matches!(response, Err(ClientError::ConnectionLost { .. })) {
             response = send().await;
         }
+
         let response = response.map_err(|error| Failure::of(error, "/"))?;
         let unsupported = "this server runs ZooKeeper or an older Oxkeeper, or has \
                            incidentCommands=false; connect to another member";
@@ -114,7 +123,7 @@ impl Query {
     }
 
     /// Sends a query that starts a scan of the logs, and waits for its result.
-    pub(crate) async fn scan(&self, shell: &Shell) -> Result<Value, Failure> {
+    pub(crate) async fn scan<T: From<Value>>(&self, shell: &Shell) -> Result<T, Failure> {
         // A follower may lag. If this fails for lack of a leader, the result says so.
         let _ = shell.client().sync("/").await;
         let mut signals = Signals::catch()?;
@@ -124,27 +133,37 @@ impl Query {
             let poll = scan
                 .as_ref()
                 .map(|id| Query::new(self.name).with("scan", id));
-            let result = tokio::select! {
+            let result: Value = tokio::select! {
                 result = poll.as_ref().unwrap_or(self).send(shell) => result?,
                 signal = signals.next() => {
                     if let Some(poll) = poll {
-                        let _ = timeout(CANCEL_TIMEOUT, poll.with("cancel", true).send(shell)).await;
+                        let cancel = poll.with("cancel", true);
+                        let _ = timeout(CANCEL_TIMEOUT, cancel.send::<Value>(shell)).await;
                     }
                     return Err(Failure::signalled(signal, "cancelled"));
                 }
             };
-            let Some(id) = result["scan"].as_str() else {
-                return Ok(result);
+
+            let pending: PendingScan = decode(&result);
+            let Some(id) = pending.scan.get() else {
+                return Ok(result.into());
             };
-            let count = |name: &str| result["progress"][name].as_u64().unwrap_or(0);
-            progress.show_scan(count("transactions"), count("bytes"), count("total_bytes"));
+
+            let unknown = ScanProgress::default();
+            let read = pending.progress.get().unwrap_or(&unknown);
+            let count = |field: &Field<u64>| field.get().copied().unwrap_or(0);
+            progress.show_scan(
+                count(&read.transactions),
+                count(&read.bytes),
+                count(&read.total_bytes),
+            );
             scan = Some(id.to_owned());
         }
     }
 }
 
 /// The rows of `status` for all members, if `server` reports them. It needs no quorum.
-pub async fn member_rows(builder: Builder, server: &str) -> Option<Vec<Value>> {
+pub async fn member_rows(builder: Builder, server: &str) -> Option<Vec<StatusRow>> {
     let (session, password) = IncidentQuery::SESSIONLESS;
     let client = builder
         .resume(session, password)
@@ -154,34 +173,33 @@ pub async fn member_rows(builder: Builder, server: &str) -> Option<Vec<Value>> {
     let result = timeout(SESSIONLESS_TIMEOUT, Query::new("status").exchange(&client)).await;
     client.abandon();
 
-    result.ok()?.ok()?["rows"].as_array().cloned()
+    let status: QueryResult<StatusRow> = checked(result.ok()?.ok()?).ok()?;
+    Some(status.rows)
 }
 
-fn checked(result: Value) -> Result<Value, Failure> {
-    if result["error"].is_null() {
-        Ok(result)
+fn checked<T: From<Value>>(result: Value) -> Result<T, Failure> {
+    let Rejection { error } = decode(&result);
+    if error.is_null() {
+        Ok(result.into())
     } else {
-        Err(Failure::new(columns::text(&result["error"])))
+        Err(Failure::new(cell::text(&error)))
     }
 }
 
-pub(crate) fn rows(result: &Value) -> &[Value] {
-    result["rows"].as_array().map_or(&[], Vec::as_slice)
-}
-
 /// One line each.
-pub(crate) fn notes(result: &Value) -> impl Iterator<Item = String> {
-    result["notes"]
-        .as_array()
+pub(crate) fn notes(remarks: &Remarks) -> impl Iterator<Item = String> {
+    remarks
+        .notes
+        .get()
         .into_iter()
         .flatten()
-        .map(|note| format!("note: {}", columns::text(note)))
+        .map(|note| format!("note: {}", cell::text(note)))
 }
 
-pub(crate) fn check_complete(result: &Value) -> Outcome {
-    match result["partial"] == true {
+pub(crate) fn check_complete(remarks: &Remarks) -> Outcome {
+    match remarks.partial.is_true() {
         true => Err(Failure {
-            message: "this answer is partial; see the notes above".into(),
+            message: "this result is partial; see the notes above".into(),
             exit_code: EXIT_PARTIAL,
         }),
         false => Ok(()),
@@ -189,8 +207,8 @@ pub(crate) fn check_complete(result: &Value) -> Outcome {
 }
 
 /// Prints the notes below the rows.
-pub(crate) fn finish(printer: &Printer, result: &Value) -> Outcome {
-    printer.end_answer();
-    notes(result).for_each(|note| printer.err(&note));
-    check_complete(result)
+pub(crate) fn finish(printer: &Printer, remarks: &Remarks) -> Outcome {
+    printer.end_result();
+    notes(remarks).for_each(|note| printer.err(&note));
+    check_complete(remarks)
 }

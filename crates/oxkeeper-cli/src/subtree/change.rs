@@ -2,9 +2,9 @@
 
 use super::access::{self, Access};
 use super::entry::{Entry, place};
-use super::location::Place;
+use super::location::Location;
 use super::sequence::{self, Counters, Wanted};
-use super::walk::answered;
+use super::walk::await_or_retry;
 use crate::failure::{Failure, Outcome};
 use oxkeeper_client::{Acl, Client, ClientError, ErrorCode, Stat};
 
@@ -47,7 +47,7 @@ pub(crate) struct Mode {
 }
 
 pub(crate) struct Changes<'a> {
-    target: &'a Place,
+    target: &'a Location,
     mode: Mode,
     /// The target's session, or a one-time session.
     client: Client,
@@ -61,7 +61,7 @@ pub(crate) struct Changes<'a> {
 type Found = Option<(Vec<u8>, Stat, Vec<Acl>)>;
 
 impl<'a> Changes<'a> {
-    pub(crate) fn new(target: &'a Place, mode: Mode) -> Changes<'a> {
+    pub(crate) fn new(target: &'a Location, mode: Mode) -> Changes<'a> {
         Changes {
             target,
             mode,
@@ -83,6 +83,7 @@ impl<'a> Changes<'a> {
             .find(entries)
             .await
             .map_err(|error| self.target.failed(error))?;
+
         let mut steps = Vec::new();
         for (entry, found) in entries.iter().zip(found) {
             let mut plan = |change, version| {
@@ -103,6 +104,7 @@ impl<'a> Changes<'a> {
                 self.counters.note_created(&entry.path);
                 continue;
             };
+
             if !self.mode.keeps_data && data != entry.data {
                 plan(
                     Change::Data {
@@ -116,6 +118,7 @@ impl<'a> Changes<'a> {
                 plan(Change::Acl, stat.aversion);
             }
         }
+
         self.prepare(&steps).await?;
         if !self.mode.is_dry {
             self.apply(&steps)
@@ -138,6 +141,7 @@ impl<'a> Changes<'a> {
                 .unwrap_or(&self.target.client)
                 .clone();
         }
+
         for Step { path, entry, .. } in steps
             .iter()
             .filter(|step| !matches!(step.change, Change::Data { .. }))
@@ -197,6 +201,7 @@ impl<'a> Changes<'a> {
                 Change::Sequence { .. } => unreachable!("counters are advanced after all steps"),
             }
         }
+
         let mut outcome = Ok(());
         for (path, request) in creates {
             let result = request.await.map(drop);
@@ -243,6 +248,7 @@ impl<'a> Changes<'a> {
             if before >= counter {
                 continue;
             }
+
             let mut result = if self.mode.is_forced {
                 Ok(())
             } else {
@@ -273,7 +279,7 @@ impl<'a> Changes<'a> {
                 .map(|(path, acl)| self.setter(acl).set_acl(path, acl, -1))
                 .collect();
             for ((path, acl), request) in page.iter().zip(requests) {
-                match answered(request, || self.setter(acl).set_acl(path, acl, -1)).await {
+                match await_or_retry(request, || self.setter(acl).set_acl(path, acl, -1)).await {
                     Err(error) if !error.is(ErrorCode::NoNode) => {
                         let has_server = matches!(error, ClientError::Server { .. });
                         first_error.get_or_insert((path, error));
@@ -285,6 +291,7 @@ impl<'a> Changes<'a> {
                 }
             }
         }
+
         if let Some((path, error)) = first_error {
             let advice = format!(
                 "{unset} node(s) may lack their final ACL, starting at {path}: check them with \
@@ -292,6 +299,7 @@ impl<'a> Changes<'a> {
             );
             return Err(self.target.failed(error).followed_by(&advice));
         }
+
         if self.access.is_some_and(|access| access.one_time.is_some()) {
             // The session owns nothing, and expires if this fails.
             let _ = self.client.close().await;
@@ -309,18 +317,20 @@ impl<'a> Changes<'a> {
         if !self.mode.overwrites {
             return Ok(vec![None; entries.len()]);
         }
+
         let paths: Vec<String> = entries
             .iter()
             .map(|entry| place(&self.target.path, &entry.path))
             .collect();
-        let asked: Vec<_> = paths
+        let requests: Vec<_> = paths
             .iter()
             .map(|path| (self.client.get(path), self.client.get_acl(path)))
             .collect();
+
         let mut found = Vec::new();
-        for (path, (data, acl)) in paths.iter().zip(asked) {
-            let data = answered(data, || self.client.get(path)).await;
-            let acl = answered(acl, || self.client.get_acl(path)).await;
+        for (path, (data, acl)) in paths.iter().zip(requests) {
+            let data = await_or_retry(data, || self.client.get(path)).await;
+            let acl = await_or_retry(acl, || self.client.get_acl(path)).await;
             found.push(match (data, acl) {
                 (Ok((data, stat)), Ok((acl, _))) => Some((data, stat, acl)),
                 (Err(error), _) | (_, Err(error)) if error.is(ErrorCode::NoNode) => None,

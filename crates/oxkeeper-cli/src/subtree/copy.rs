@@ -1,8 +1,8 @@
-//! Copying a subtree to another place, of the same ensemble or of another.
+//! Copies a subtree, within an ensemble or to another.
 
 use super::change::{Change, Changes, Mode, PAGE, PAGE_BYTES};
 use super::entry::Entry;
-use super::location::Place;
+use super::location::Location;
 use super::sequence;
 use super::walk::{Reads, Walk};
 use crate::failure::Failure;
@@ -41,8 +41,8 @@ impl Tally {
 /// Copies a subtree, or only its root. `report` receives each change. After an error, what was
 /// copied stays.
 pub(crate) async fn copy(
-    from: &Place,
-    to: &Place,
+    from: &Location,
+    to: &Location,
     is_recursive: bool,
     mode: Mode,
     progress: &Progress,
@@ -54,6 +54,7 @@ pub(crate) async fn copy(
     };
     let mut walk = Walk::new(&from.client, &from.path, reads).reporting(progress);
     let mut ephemerals = 0;
+
     let next = async || {
         while let Some(node) = walk.next().await.map_err(|error| from.failed(error))? {
             let counter = Some(sequence::counter(&node.stat));
@@ -72,6 +73,7 @@ pub(crate) async fn copy(
         }
         Ok(None)
     };
+
     let tally = write(to, mode, next, report).await?;
     Ok(Tally {
         ephemerals,
@@ -82,7 +84,7 @@ pub(crate) async fn copy(
 /// Writes the entries that `next` yields, parents first, each with its sequence counter if that is
 /// known. Nodes get their final ACLs even after an error or a signal.
 pub(crate) async fn write(
-    to: &Place,
+    to: &Location,
     mode: Mode,
     mut next: impl AsyncFnMut() -> Result<Option<(Entry, Option<u32>)>, Failure>,
     mut report: impl FnMut(&str, &Change),
@@ -104,6 +106,7 @@ pub(crate) async fn write(
                 bytes += entry.data.len();
                 page.push(entry);
             }
+
             let made = if page.is_empty() {
                 changes.advance_counters().await?
             } else {
@@ -117,9 +120,12 @@ pub(crate) async fn write(
             }
         }
     };
+
     let written = tokio::select! {
         written = pages => written,
-        signal = signals.next() => Err(Failure::signalled(signal, "interrupted before all nodes were written")),
+        signal = signals.next() => {
+            Err(Failure::signalled(signal, "interrupted before all nodes were written"))
+        },
     };
     match (written, changes.finish().await) {
         (Err(failure), Err(cleanup)) => Err(failure.followed_by(&cleanup.message)),

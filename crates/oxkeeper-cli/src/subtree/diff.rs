@@ -53,7 +53,7 @@ impl Side {
     }
 
     /// The next node's path, relative to the root.
-    fn place(&self) -> Option<&str> {
+    fn next_path(&self) -> Option<&str> {
         self.next.as_ref().map(|node| below(&self.root, &node.path))
     }
 
@@ -86,15 +86,17 @@ impl Diff {
         if let Some(waiting) = self.waiting.take() {
             return Ok(Some(waiting));
         }
+
         loop {
             self.left.read().await?;
             self.right.read().await?;
-            let order = match (self.left.place(), self.right.place()) {
+            let order = match (self.left.next_path(), self.right.next_path()) {
                 (None, None) => return Ok(None),
                 (Some(_), None) => Ordering::Less,
                 (None, Some(_)) => Ordering::Greater,
                 (Some(left), Some(right)) => in_walk(left, right),
             };
+
             let left = if order.is_le() {
                 self.left.take()
             } else {
@@ -105,6 +107,7 @@ impl Diff {
             } else {
                 None
             };
+
             match (left, right) {
                 (Some((path, left)), Some((_, right))) => {
                     let acl =

@@ -27,10 +27,11 @@ impl NamePattern {
         if text.contains(['*', '?']) {
             pattern = format!("^{pattern}$");
         }
+
         let regex = RegexBuilder::new(&pattern)
             .case_insensitive(ignore_case)
             .build();
-        let regex = regex.expect("an escaped pattern is one");
+        let regex = regex.expect("an escaped pattern is valid");
         NamePattern {
             regex,
             of_path: text.contains('/'),
@@ -58,11 +59,10 @@ pub(crate) enum Hit {
 }
 
 /// Compiles a regular expression.
-pub(crate) fn expression(text: &str, ignore_case: bool) -> Result<Regex, String> {
+pub(crate) fn expression(text: &str, ignore_case: bool) -> Result<Regex, regex_lite::Error> {
     RegexBuilder::new(text)
         .case_insensitive(ignore_case)
         .build()
-        .map_err(|error| error.to_string())
 }
 
 /// The matching lines, or for binary data whether there is a match.
@@ -131,7 +131,7 @@ mod tests {
 
     #[test]
     fn a_pattern_is_a_part_of_the_name_or_the_whole_with_wildcards() {
-        for (pattern, path, due) in [
+        for (pattern, path, expected) in [
             ("conf", "/app/config", true),
             ("app", "/app/config", false),
             ("conf*", "/app/config", true),
@@ -144,7 +144,7 @@ mod tests {
         ] {
             assert_eq!(
                 NamePattern::new(pattern, false).matches(path),
-                due,
+                expected,
                 "{pattern} {path}"
             );
         }

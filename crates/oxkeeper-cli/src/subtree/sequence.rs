@@ -6,7 +6,7 @@
 //! until the counter is right. That works on ZooKeeper too.
 
 use super::delete::{OPERATION_BYTES, TRANSACTION_BYTES_MAX};
-use super::location::Place;
+use super::location::Location;
 use crate::failure::{Failure, Outcome};
 use oxkeeper_client::{Client, ClientError, CreateMode, ErrorCode, retry};
 use oxkeeper_export::counters::STEPS_MAX;
@@ -27,6 +27,7 @@ pub(crate) fn check_cost(path: &str, from: u32, to: u32) -> Outcome {
     if steps <= STEPS_MAX {
         return Ok(());
     }
+
     Err(Failure::new(format!(
         "{path}: the sequence counter is {from} instead of {to}. Advancing it writes about {} MB \
          of transaction log; `import -R -f` does that",
@@ -40,7 +41,12 @@ fn step_bytes(parent: &str) -> usize {
 
 /// Raises a counter to at least `wanted`. `client` is connected to `target` and may create and
 /// delete children of `path`.
-pub(crate) async fn advance(target: &Place, client: &Client, path: &str, wanted: u32) -> Outcome {
+pub(crate) async fn advance(
+    target: &Location,
+    client: &Client,
+    path: &str,
+    wanted: u32,
+) -> Outcome {
     let placeholder = paths::join(path, PLACEHOLDER);
     let mut batch =
         (TRANSACTION_BYTES_MAX / step_bytes(&format!("{}{path}", client.chroot()))).max(1);
@@ -49,6 +55,7 @@ pub(crate) async fn advance(target: &Place, client: &Client, path: &str, wanted:
             .failed(error)
             .followed_by(&format!("the sequence counter of {path} is below {wanted}"))
     };
+
     // Read again each time: other clients may be using the node, and a lost connection leaves the
     // last batch in doubt.
     while let Some(now) = read(client, path)

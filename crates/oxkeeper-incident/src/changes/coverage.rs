@@ -5,6 +5,7 @@ use super::files::Files;
 use super::replay::Operation;
 use super::select::{DELETION_PAUSE_MS, scan};
 use super::{Export, is_start_of_history, recover_command};
+use crate::error::ScanError;
 use crate::time::time_text;
 use oxkeeper_proto::txn::Txn;
 use oxkeeper_types::Zxid;
@@ -20,7 +21,7 @@ struct Deletes {
     /// Not counting those from the restored point on.
     count: u64,
     /// The logs just before them are missing.
-    is_cut: bool,
+    may_predate_logs: bool,
 }
 
 /// Adds notes to the export of `top` before the transaction `before`.
@@ -29,12 +30,13 @@ pub(super) fn check(
     top: &str,
     before: Zxid,
     export: &mut Export,
-) -> Result<(), String> {
+) -> Result<(), ScanError> {
     let oldest = files
         .snapshots
         .iter()
         .find(|snapshot| files.first_after(snapshot).is_some());
     let Some(oldest) = oldest else { return Ok(()) };
+
     let mut earlier = None::<Deletes>;
     let mut undone = None;
     let mut writes = 0;
@@ -46,13 +48,13 @@ pub(super) fn check(
         |stretch, _, header, operation, path, txn| match operation {
             Operation::Create if path == top && header.zxid < before => earlier = None,
             Operation::Delete if header.zxid <= before => {
-                let is_cut = !is_start_of_history(stretch.base)
+                let may_predate_logs = !is_start_of_history(stretch.base)
                     && header.time.saturating_sub(stretch.start_ms) <= DELETION_PAUSE_MS;
                 let new = Deletes {
                     first: (header.zxid, header.time),
                     last_ms: header.time,
                     count: 0,
-                    is_cut,
+                    may_predate_logs,
                 };
                 let deletes = earlier
                     .filter(|old| header.time.saturating_sub(old.last_ms) <= ATTEMPT_PAUSE_MS)
@@ -82,10 +84,11 @@ pub(super) fn check(
             }
         },
     )?;
+
     let Some(Deletes {
         first: (zxid, time),
         count,
-        is_cut,
+        may_predate_logs,
         ..
     }) = undone
     else {
@@ -99,7 +102,7 @@ pub(super) fn check(
              mistake, also run: {command}"
         ));
     }
-    if is_cut {
+    if may_predate_logs {
         export.lacks(
             "the deletion may have begun before the oldest log; try another member or a backup \
              archive"
@@ -112,5 +115,6 @@ pub(super) fn check(
              {before}` lists them with their values"
         ));
     }
+
     Ok(())
 }

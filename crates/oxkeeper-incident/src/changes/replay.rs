@@ -1,6 +1,7 @@
 //! Rebuilds some nodes, with their data and ACLs, from a snapshot and the transactions after it.
 
-use super::files::{Break, Files};
+use super::files::Files;
+use crate::error::ScanError;
 use oxkeeper_proto::txn::Txn;
 use oxkeeper_storage::names::SnapshotFile;
 use oxkeeper_storage::snapshot::{Item, read_items};
@@ -115,10 +116,16 @@ impl<F: Fn(&str) -> bool> Nodes<F> {
 
     /// Returns the last transaction that may have affected the snapshot. ZooKeeper writes its
     /// snapshots while the tree changes, so the nodes are exact only once that has been applied.
-    pub(crate) fn load(&mut self, files: &Files, snapshot: &SnapshotFile) -> Result<Zxid, Break> {
+    pub(crate) fn load(
+        &mut self,
+        files: &Files,
+        snapshot: &SnapshotFile,
+    ) -> Result<Zxid, ScanError> {
         let mut end = snapshot.zxid;
-        (self.nodes, self.bytes) = Default::default();
+        self.nodes.clear();
+        self.bytes = 0;
         let mut acls = BTreeMap::from([(-1, Arc::<[Acl]>::from(acl::open_acl()))]);
+
         let trailers = read_items(&*files.disk, snapshot, &mut |item| match item {
             Item::AclList { id, acl } => drop(acls.insert(id, acl.into())),
             Item::Node {
@@ -150,6 +157,7 @@ impl<F: Fn(&str) -> bool> Nodes<F> {
             }
             Item::Session { .. } => {}
         })?;
+
         Ok(trailers
             .digest
             .map(|digest| digest.zxid)
@@ -171,6 +179,7 @@ impl<F: Fn(&str) -> bool> Nodes<F> {
         if self.is_too_large() {
             return None;
         }
+
         let size = |node: &Node| {
             let acl = node
                 .acl
@@ -181,6 +190,7 @@ impl<F: Fn(&str) -> bool> Nodes<F> {
                 + acl.sum::<usize>()
                 + node.data.as_ref().map_or(0, |data| data.start.len())
         };
+
         self.bytes += node.as_ref().map_or(0, size);
         let old = match (node, self.nodes.get_mut(path)) {
             (Some(node), Some(old)) => Some(std::mem::replace(old, node)),
@@ -215,6 +225,7 @@ impl<F: Fn(&str) -> bool> Nodes<F> {
         if !(self.tracks)(path) {
             return None;
         }
+
         let new = |data: Option<&[u8]>, acl: &[Acl], owner| {
             Some(Node {
                 data: Some(self.data(data)),
@@ -246,6 +257,7 @@ impl<F: Fn(&str) -> bool> Nodes<F> {
             }),
             _ => None,
         };
+
         Some(self.put(path, node))
     }
 }

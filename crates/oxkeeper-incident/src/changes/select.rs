@@ -1,8 +1,9 @@
 //! The first pass over the logs: finds the newest changes that match, and how each can be undone.
 
-use super::files::{Break, Files, time_of};
+use super::files::{Files, time_of};
 use super::replay::{Operation, for_each_change, is_within, parent};
 use super::{CONSOLE_XIDS, Request};
+use crate::error::ScanError;
 use crate::time::Since;
 use memchr::memmem::Finder;
 use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
@@ -66,13 +67,12 @@ pub(super) fn select(
     files: &Files,
     request: &Request,
     base: Zxid,
-) -> Result<(Selection, Scanned), String> {
-    let (selection, deletions, runs) = Default::default();
+) -> Result<(Selection, Scanned), ScanError> {
     let mut selector = Selector {
         request,
-        selection,
-        deletions,
-        runs,
+        selection: Selection::default(),
+        deletions: HashMap::new(),
+        runs: HashMap::new(),
     };
     let scanned = scan(
         files,
@@ -92,11 +92,12 @@ pub(super) fn scan(
     top: &str,
     (mut base, since): (Zxid, Option<Since>),
     mut visit: impl FnMut(Stretch, bool, &TxnHeader, Operation, &str, &Txn),
-) -> Result<Scanned, String> {
+) -> Result<Scanned, ScanError> {
     let finder = Finder::new(top);
     let mut count = 0;
     let mut has_begun = false;
     let mut problems = Vec::new();
+
     loop {
         let mut last = base;
         let mut undecodable = None;
@@ -113,6 +114,7 @@ pub(super) fn scan(
                 Some(Since::Time(time)) => time_of(record) >= time,
                 Some(Since::Zxid(zxid)) => record.zxid >= zxid,
             };
+
             match finder
                 .find(&record.body)
                 .map(|_| TxnEntry::read(&record.body))
@@ -123,12 +125,16 @@ pub(super) fn scan(
                     }
                 }),
                 Some(Err(error)) => {
-                    undecodable = Some(format!("transaction {} is corrupt: {error}", record.zxid))
+                    undecodable = Some(ScanError::Corrupt {
+                        zxid: record.zxid,
+                        error,
+                    })
                 }
                 None => {}
             }
             undecodable.is_none()
         });
+
         files.check_cancelled()?;
         files.progress.transactions.store(count, Relaxed);
         let next = files
@@ -136,17 +142,20 @@ pub(super) fn scan(
             .iter()
             .map(|snapshot| snapshot.zxid)
             .find(|zxid| *zxid > last);
+
         let is_short = files
             .committed
             .is_some_and(|committed| last < committed && committed.counter() > 0);
-        let cause = match undecodable.map_or(read, |why| Err(Break::Unreadable(why))) {
-            Err(Break::Unreadable(why)) => Some(why),
+        let cause = match undecodable.map_or(read, Err) {
             Ok(()) if next.is_none() && !is_short => None,
-            Ok(()) | Err(Break::Gap) => Some("the logs have a gap there".to_owned()),
+            Ok(()) | Err(ScanError::Gap) => Some("the logs have a gap there".to_owned()),
+            Err(error) => Some(error.to_string()),
         };
         let until = next.map_or(String::new(), |next| format!(" and up to {next}"));
-        problems
-            .extend(cause.map(|why| format!("changes after {last}{until} may be missing: {why}")));
+        problems.extend(
+            cause.map(|cause| format!("changes after {last}{until} may be missing: {cause}")),
+        );
+
         match next {
             Some(next) => base = next,
             None => return Ok(Scanned { last, problems }),
@@ -169,6 +178,7 @@ impl Selector<'_> {
             header.session
         };
         let header = &TxnHeader { session, ..*header };
+
         let (subtree_since, siblings_since) = match operation {
             Operation::Delete => self.on_delete(header, path),
             // A session that creates nodes there is not emptying their parent.
@@ -183,16 +193,17 @@ impl Selector<'_> {
             }
             _ => (None, None),
         };
+
         if let Some(base) = base.filter(|_| *is_recursive || path == top) {
             let Selection { changes, total, .. } = &mut self.selection;
             *total += 1;
             // The dropped entry's buffer is reused.
-            let mut text = if changes.len() >= *limit {
+            let dropped = if changes.len() >= *limit {
                 changes.pop_front()
             } else {
                 None
-            }
-            .map_or(String::new(), |old| old.path);
+            };
+            let mut text = dropped.map_or(String::new(), |old| old.path);
             text.replace_range(.., path);
             changes.push_back(Selected {
                 zxid: header.zxid,
@@ -218,6 +229,7 @@ impl Selector<'_> {
             run.0
         };
         *run = (run_start, header.time);
+
         let continues =
             |deletion: &Deletion| deletion.session == header.session && deletion.first >= run_start;
         let subtree_since = self
@@ -234,6 +246,7 @@ impl Selector<'_> {
             deletion.first = deletion.first.min(first);
             return (subtree_since, Some(deletion.first));
         }
+
         if self.deletions.len() >= DELETIONS_MAX {
             // The oldest entry of the current deletion stands in for the others.
             let oldest = self

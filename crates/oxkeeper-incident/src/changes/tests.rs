@@ -1,12 +1,14 @@
 //! Scans of handmade data directories.
 
 use super::*;
+use crate::internal::{export_before, find_changes};
 use oxkeeper_proto::txn::Txn;
 use oxkeeper_storage::log::format::{header, write_record};
 use oxkeeper_storage::snapshot::{SnapshotOptions, write_snapshot};
 use oxkeeper_storage::{Dirs, RealDisk};
 use oxkeeper_tree::{Tree, TreeOptions};
-use oxkeeper_types::{Id, OpCode, acl};
+use oxkeeper_types::{Id, OpCode, SessionId, acl};
+use serde_json::json;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -101,19 +103,19 @@ impl Fixture {
         });
     }
 
-    fn files(&self, goes_on: impl Fn() -> bool + Send + Sync + 'static) -> Files {
-        Files::open(
+    fn files(&self, should_continue: impl Fn() -> bool + Send + Sync + 'static) -> Files {
+        Files::list(
             Arc::new(RealDisk),
             self.dirs.clone(),
             None,
             Arc::default(),
-            Arc::new(goes_on),
+            Arc::new(should_continue),
         )
         .unwrap()
     }
 
     fn scan(&self, request: &Request, access: &dyn Access) -> Value {
-        changes(&self.files(|| true), request, access)
+        find_changes(&self.files(|| true), request, access)
             .unwrap()
             .into_json(&Clients::default())
     }
@@ -177,6 +179,7 @@ fn old_values_come_from_the_snapshot_or_the_log_and_failed_writes_do_not_count()
     history.set("/a", "2");
     history.add(Txn::Multi(vec![delete("/a"), Txn::Error { code: -101 }]));
     history.add(delete("/a"));
+
     let all = history.scan(&request("/a", true), &FullAccess);
     assert_eq!(
         summary(&all),
@@ -214,6 +217,7 @@ fn a_recursive_delete_is_undone_from_its_start() {
     ["/it's/a/x", "/it's/a", "/it's/b", "/it's"]
         .iter()
         .for_each(|path| history.add(delete(path)));
+
     let result = history.scan(
         &Request {
             limit: 1,
@@ -222,8 +226,9 @@ fn a_recursive_delete_is_undone_from_its_start() {
         &FullAccess,
     );
     assert_eq!(result["rows"][0]["undo"], r#"recover -R "/it's" 0x12"#);
+
     let export = |bytes_max| {
-        export(
+        export_before(
             &history.files(|| true),
             &request("/it's", true),
             Zxid(0x12),
@@ -231,7 +236,7 @@ fn a_recursive_delete_is_undone_from_its_start() {
             bytes_max,
         )
     };
-    let entries = oxkeeper_export::json::read(&export(1 << 20).unwrap().document)
+    let entries = oxkeeper_export::json::Export::decode(&export(1 << 20).unwrap().document)
         .unwrap()
         .entries;
     assert_eq!(
@@ -239,7 +244,13 @@ fn a_recursive_delete_is_undone_from_its_start() {
         ["", "/a", "/a/x", "/b"]
     );
     assert_eq!(entries[3].data, b"new");
-    assert!(export(200).err().unwrap().contains("held more than"));
+    assert!(
+        export(200)
+            .err()
+            .unwrap()
+            .to_string()
+            .contains("held more than")
+    );
 }
 
 #[test]
@@ -253,8 +264,9 @@ fn the_limit_of_an_export_covers_escapes_and_acls() {
         version: 1,
     });
     history.set("/a", "");
+
     let export = |before| {
-        export(
+        export_before(
             &history.files(|| true),
             &request("/a", true),
             Zxid(before),
@@ -264,7 +276,13 @@ fn the_limit_of_an_export_covers_escapes_and_acls() {
     };
     let document = String::from_utf8(export(2).unwrap().document).unwrap();
     assert!(json!(document).to_string().len() < 13_400);
-    assert!(export(3).err().unwrap().contains("held more than"));
+    assert!(
+        export(3)
+            .err()
+            .unwrap()
+            .to_string()
+            .contains("held more than")
+    );
 }
 
 #[test]
@@ -283,6 +301,7 @@ fn the_acls_of_the_time_decide_what_is_shown() {
     history.set("/a", "public again");
     history.add(set_acl(acl::open_acl()));
     history.set("/a", "last");
+
     let result = history.scan(&request("/a", true), &Anonymous);
     assert_eq!(
         summary(&result),
@@ -299,7 +318,8 @@ fn the_acls_of_the_time_decide_what_is_shown() {
                 .contains("4 change(s) are hidden"),
         "{result}"
     );
-    let export = export(
+
+    let export = export_before(
         &history.files(|| true),
         &request("/a", true),
         Zxid(5),
@@ -323,12 +343,13 @@ fn missing_logs_are_reported_and_never_yield_a_wrong_old_value() {
         history.snapshot();
         history.set("/a", value);
     }
+
     // After the scan has listed the files and opened the first log.
     let progress = Arc::<Progress>::default();
     let purged = history.dirs.log_path(Zxid(3));
     let reads = std::sync::atomic::AtomicUsize::new(0);
     let purge = move || reads.fetch_add(1, Relaxed) != 3 || std::fs::remove_file(&purged).is_ok();
-    let files = Files::open(
+    let files = Files::list(
         Arc::new(RealDisk),
         history.dirs.clone(),
         None,
@@ -336,7 +357,8 @@ fn missing_logs_are_reported_and_never_yield_a_wrong_old_value() {
         Arc::new(purge),
     )
     .unwrap();
-    let result = changes(&files, &request("/a", false), &FullAccess)
+
+    let result = find_changes(&files, &request("/a", false), &FullAccess)
         .unwrap()
         .into_json(&Clients::default());
     assert_eq!(
@@ -358,6 +380,7 @@ fn missing_logs_are_reported_and_never_yield_a_wrong_old_value() {
             .contains("changes after 0x2 and up to 0x3 may be missing"),
         "{result}"
     );
+
     std::fs::remove_file(history.dirs.log_path(Zxid(1))).unwrap();
     let result = history.scan(
         &Request {
@@ -384,18 +407,23 @@ fn a_scan_can_be_cancelled_and_stops_at_the_committed_transaction() {
     let mut history = Fixture::new();
     history.create("/a", &"\u{e9}".repeat(VALUE_BYTES_MAX));
     history.set("/a", "uncommitted");
-    assert!(changes(&history.files(|| false), &request("/a", false), &FullAccess).is_err());
-    let files = Files::open(
+    assert!(find_changes(&history.files(|| false), &request("/a", false), &FullAccess).is_err());
+
+    let files = Files::list(
         Arc::new(RealDisk),
         history.dirs.clone(),
         Some(Zxid(1)),
         Arc::default(),
         Arc::new(|| true),
     );
-    let result = changes(&files.unwrap(), &request("/a", false), &FullAccess)
+    let result = find_changes(&files.unwrap(), &request("/a", false), &FullAccess)
         .unwrap()
         .into_json(&Clients::default());
-    let value = json!({ "text": "\u{e9}".repeat(VALUE_BYTES_MAX / 2), "bytes": 2 * VALUE_BYTES_MAX, "truncated": true });
+    let value = json!({
+        "text": "\u{e9}".repeat(VALUE_BYTES_MAX / 2),
+        "bytes": 2 * VALUE_BYTES_MAX,
+        "truncated": true,
+    });
     assert_eq!(
         (
             result["rows"].as_array().unwrap().len(),
@@ -405,15 +433,15 @@ fn a_scan_can_be_cancelled_and_stops_at_the_committed_transaction() {
     );
 }
 
-fn exported(history: &Fixture, before: i64) -> Result<(Vec<String>, Export), String> {
-    let export = export(
+fn exported(history: &Fixture, before: i64) -> Result<(Vec<String>, Export), ScanError> {
+    let export = export_before(
         &history.files(|| true),
         &request("/a", true),
         Zxid(before),
         &FullAccess,
         1 << 20,
     )?;
-    let entries = oxkeeper_export::json::read(&export.document)
+    let entries = oxkeeper_export::json::Export::decode(&export.document)
         .unwrap()
         .entries;
     Ok((
@@ -439,10 +467,12 @@ fn an_undo_says_what_it_leaves_out() {
         .iter()
         .for_each(|path| history.add(delete(path)));
     history.create("/a", "again");
+
     assert_eq!(
         history.scan(&request("/a", false), &FullAccess)["rows"][1]["undo"],
         "recover -R /a 0x6"
     );
+
     let (paths, export) = exported(&history, 6).unwrap();
     assert_eq!(paths, ["", "/2", "/3"]);
     let [earlier, writes] = &export.notes[..] else {
@@ -482,6 +512,7 @@ fn a_fuzzy_snapshot_is_no_base_for_the_time_in_which_it_was_written() {
             &FullAccess,
         )
     };
+
     assert_eq!(exported(&history, 4).unwrap().0, ["", "/1", "/2"]);
     assert_eq!(
         summary(&deletes()),
@@ -493,6 +524,7 @@ fn a_fuzzy_snapshot_is_no_base_for_the_time_in_which_it_was_written() {
         exported(&history, 4)
             .err()
             .unwrap()
+            .to_string()
             .contains("still writing")
     );
     assert_eq!(
@@ -512,6 +544,7 @@ fn only_the_first_change_of_a_node_in_a_multi_has_an_undo() {
         version: 1,
     };
     history.add(Txn::Multi(vec![set, delete("/a")]));
+
     let rows = history.scan(&request("/a", false), &FullAccess)["rows"].take();
     assert_eq!(
         (&rows[1]["undo"], &rows[2]["undo"]),
@@ -540,6 +573,7 @@ fn the_sessions_of_a_deletion_in_the_console_count_as_one() {
         history.cxid = CONSOLE_XIDS.start + 1;
         history.add(delete(path));
     }
+
     assert_eq!(
         history.scan(&request("/a", false), &FullAccess)["rows"][1]["undo"],
         "recover -R /a 0x4"

@@ -10,9 +10,11 @@ use super::{Error, ErrorKind, Notes, Result, Service};
 use crate::shared::incidents::Caller;
 use crate::util::lock::lock;
 use crate::util::random;
+use oxkeeper_export::internal::{ExportSummary, PendingScan, ScanProgress, encode_empty};
 use oxkeeper_incident::changes::{
-    self, Access, Changes, Files, LIMIT_DEFAULT, LIMIT_MAX, Progress, Request,
+    Access, Changes, Files, LIMIT_DEFAULT, LIMIT_MAX, Progress, Request,
 };
+use oxkeeper_incident::internal::{export_before, find_changes};
 use oxkeeper_incident::records::{ClientRecord, Clients};
 use oxkeeper_incident::time::{Since, time_text};
 use oxkeeper_machine::sync::atomic::AtomicU64;
@@ -22,7 +24,7 @@ use oxkeeper_machine::sync::{Arc, Condvar, Mutex, PoisonError};
 use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_replica::{Options, auth};
 use oxkeeper_types::{Acl, Id, Perms, Zxid};
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::collections::BTreeMap;
 
 const SCANS_MAX: usize = 4;
@@ -83,12 +85,13 @@ impl Access for Reader<'_> {
                 },
             )
         };
+
         acl.iter().map(mask).collect()
     }
 }
 
-fn unavailable(text: impl Into<String>) -> Error {
-    Error(ErrorKind::Unavailable, text.into())
+fn unavailable(reason: impl ToString) -> Error {
+    Error(ErrorKind::Unavailable, reason.to_string())
 }
 
 impl Service {
@@ -101,6 +104,7 @@ impl Service {
         if let Some(id) = parameters.text("scan") {
             return self.poll_scan(caller, &id, parameters, notes);
         }
+
         let path = parameters.path(None)?;
         let is_recursive = parameters.flag("recursive")?;
         let since = parameters.since()?;
@@ -111,11 +115,12 @@ impl Service {
             since,
             limit,
         };
+
         // A thread at the lowest priority must not hold the tree's lock.
         let exists = self.state().tree.contains(&request.path);
         let scanned = request.clone();
         let read = move |files: &Files, reader: &Reader| {
-            changes::changes(files, &scanned, reader).map_err(unavailable)
+            find_changes(files, &scanned, reader).map_err(unavailable)
         };
         let respond =
             move |service: &Service, found| service.describe_changes(found, &request, exists);
@@ -131,6 +136,7 @@ impl Service {
         if let Some(id) = parameters.text("scan") {
             return self.poll_scan(caller, &id, parameters, notes);
         }
+
         let path = parameters.path(None)?;
         let is_recursive = parameters.flag("recursive")?;
         let before = parameters.zxid("zxid")?;
@@ -140,24 +146,22 @@ impl Service {
             since: None,
             limit: LIMIT_DEFAULT,
         };
+
         // Each export leaves half of the memory to the next.
         let room =
             (self.reporter.core.memory.buffers_max() / EXPORT_COPIES) >> lock(&self.scans.0).len();
         let bytes_max = room.clamp(1 << 20, EXPORT_BYTES_MAX as u64) as usize;
         let read = move |files: &Files, reader: &Reader| {
-            let export = changes::export(files, &request, before, reader, bytes_max);
-            let export = export.map_err(|why| Error(ErrorKind::NotFound, why))?;
+            let export = export_before(files, &request, before, reader, bytes_max);
+            let export = export.map_err(|error| Error(ErrorKind::NotFound, error.to_string()))?;
             let notes = Notes {
                 texts: export.notes,
                 is_partial: export.is_partial,
             };
-            // The macro would copy the document.
-            let mut fields = json!({ "rows": [] });
-            fields["export"] = String::from_utf8(export.document)
-                .expect("JSON is UTF-8")
-                .into();
-            Ok((fields, notes))
+            let document = String::from_utf8(export.document).expect("JSON is UTF-8");
+            Ok((ExportSummary::encode_result(document), notes))
         };
+
         self.start_scan(caller, parameters, notes, read, |_, response| response)
     }
 
@@ -171,6 +175,7 @@ impl Service {
             texts: std::mem::take(&mut found.notes),
             is_partial: found.is_partial,
         };
+
         if found.is_empty {
             let path = &request.path;
             let below = if request.is_recursive {
@@ -194,6 +199,7 @@ impl Service {
                 "no change of {path}{below} was found {period}{absent}"
             ));
         }
+
         let sessions = found.sessions();
         let mut clients = Clients::default();
         if !sessions.is_empty() {
@@ -205,6 +211,7 @@ impl Service {
             );
             clients.extend(records.into_values().flatten());
         }
+
         (found.into_json(&clients), notes)
     }
 
@@ -225,16 +232,18 @@ impl Service {
                  member",
             ));
         }
+
         let now = self.server().clock.micros();
         let id = format!("{:016x}", random::from_system());
-        let (progress, result, finished) = Default::default();
+
         let scan = Arc::new(Scan {
             ids: caller.ids.clone(),
-            progress,
+            progress: Arc::default(),
             deadline: (now + ABANDONED_MICROS).into(),
-            result,
-            finished,
+            result: Mutex::default(),
+            finished: Condvar::default(),
         });
+
         self.drop_abandoned_scans();
         let mut scans = lock(&self.scans.0);
         if scans.len() >= SCANS_MAX {
@@ -245,6 +254,7 @@ impl Service {
         }
         scans.insert(id.clone(), scan.clone());
         drop(scans);
+
         let service = self.this.upgrade().expect("it is in use");
         let committed = self.state().tree.last_processed();
         let run = move || {
@@ -257,6 +267,7 @@ impl Service {
         let started = self.reporter.core.supervisor.spawn("scan", run);
         started
             .map_err(|error| unavailable(format!("cannot start a thread for the scan: {error}")))?;
+
         self.poll_scan(caller, &id, parameters, notes)
     }
 
@@ -294,17 +305,18 @@ impl Service {
             && start.elapsed() < LOG_WAIT
             && supervisor.sleep(Duration::from_millis(2))
         {}
+
         let progress = scan.progress.clone();
         let scan = scan.clone();
         let clock = self.server().clock;
-        let goes_on =
+        let should_continue =
             move || clock.micros() < scan.deadline.load(Relaxed) && !supervisor.is_halted();
-        Files::open(
+        Files::list(
             self.disk.clone(),
             self.storage.files.dirs.clone(),
             Some(committed),
             progress,
-            Arc::new(goes_on),
+            Arc::new(should_continue),
         )
         .map_err(unavailable)
     }
@@ -318,6 +330,7 @@ impl Service {
     ) -> Result {
         let is_cancelled = parameters.flag("cancel")?;
         parameters.finish()?;
+
         let now = self.server().clock.micros();
         let scan = lock(&self.scans.0)
             .get(id)
@@ -326,17 +339,13 @@ impl Service {
         let unknown = "this server does not know the scan: it was cancelled, or the connection \
                        has moved; run the command again";
         let scan = scan.ok_or_else(|| Error(ErrorKind::NotFound, unknown.into()))?;
-        scan.deadline.store(
-            if is_cancelled {
-                0
-            } else {
-                now + ABANDONED_MICROS
-            },
-            Relaxed,
-        );
+
         if is_cancelled {
-            return Ok(json!({ "rows": [] }));
+            scan.deadline.store(0, Relaxed);
+            return Ok(encode_empty(()));
         }
+        scan.deadline.store(now + ABANDONED_MICROS, Relaxed);
+
         let mut result = lock(&scan.result);
         if result.is_none() {
             result = scan
@@ -345,17 +354,17 @@ impl Service {
                 .unwrap_or_else(PoisonError::into_inner);
         }
         let Some(result) = result.take() else {
-            let Progress {
-                transactions,
-                bytes,
-                total_bytes,
-            } = &*scan.progress;
-            let [transactions, bytes, total_bytes] =
-                [transactions, bytes, total_bytes].map(|value| value.load(Relaxed));
-            let progress =
-                json!({ "transactions": transactions, "bytes": bytes, "total_bytes": total_bytes });
-            return Ok(json!({ "rows": [], "scan": id, "progress": progress }));
+            let progress = ScanProgress {
+                transactions: scan.progress.transactions.load(Relaxed).into(),
+                bytes: scan.progress.bytes.load(Relaxed).into(),
+                total_bytes: scan.progress.total_bytes.load(Relaxed).into(),
+            };
+            return Ok(encode_empty(PendingScan {
+                scan: id.into(),
+                progress: progress.into(),
+            }));
         };
+
         lock(&self.scans.0).remove(id);
         let (fields, own) = result?;
         notes.texts.extend(own.texts);

@@ -6,9 +6,10 @@ use super::timeline::{Journals, merge};
 use super::{Error, ErrorKind, Notes, Result, Service};
 use crate::observability::journal::Event;
 use crate::shared::incidents::Caller;
+use oxkeeper_export::internal::{EventRow, encode, encode_result};
 use oxkeeper_incident::records::RecordFile;
 use oxkeeper_incident::time::{Since, time_text};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 impl Service {
     pub(super) fn events(
@@ -17,10 +18,10 @@ impl Service {
         parameters: &mut Parameters,
         notes: &mut Notes,
     ) -> Result {
-        let since =
-            start_time(parameters.since()?).map_err(|why| Error(ErrorKind::Invalid, why))?;
+        let since = start_time(parameters.since()?)?;
         let limit = parameters.number("limit", 100, 1..=100_000)?;
         parameters.finish()?;
+
         let journals = self.query_all(&Query::Events, (notes, "events"), |_| None);
         Ok(report(&journals, since, limit, notes))
     }
@@ -33,7 +34,7 @@ pub fn stored_events(
     since: Option<Since>,
     limit: usize,
 ) -> std::result::Result<Value, String> {
-    let since = start_time(since)?;
+    let since = start_time(since).map_err(|Error(_, text)| text)?;
     let path = file.path().display();
     let events: Vec<Event> = file
         .read(|_| true)
@@ -44,6 +45,7 @@ pub fn stored_events(
              incidentCommands=false"
         ));
     }
+
     let mut notes = Notes::default();
     notes.add(format!(
         "only server {server} recorded these events; one of its elections may have been a rejoin"
@@ -57,9 +59,12 @@ pub fn stored_events(
     Ok(notes.attach(fields))
 }
 
-fn start_time(since: Option<Since>) -> std::result::Result<Option<i64>, String> {
+fn start_time(since: Option<Since>) -> Result<Option<i64>> {
     match since {
-        Some(Since::Zxid(_)) => Err("since: events need a time, such as 2h, not a zxid".into()),
+        Some(Since::Zxid(_)) => Err(Error(
+            ErrorKind::Invalid,
+            "since: events need a time, such as 2h, not a zxid".into(),
+        )),
         Some(Since::Time(time)) => Ok(Some(time)),
         None => Ok(None),
     }
@@ -75,6 +80,7 @@ fn report(journals: &Journals, since: Option<i64>, limit: usize, notes: &mut Not
             ));
         }
     }
+
     let mut rows = merge(journals);
     rows.retain(|(_, event)| since.is_none_or(|since| event.end_ms() >= since));
     if rows.len() > limit {
@@ -85,15 +91,14 @@ fn report(journals: &Journals, since: Option<i64>, limit: usize, notes: &mut Not
     } else if let Some(since) = since.filter(|_| rows.is_empty()) {
         notes.add(format!("no event was recorded since {}", time_text(since)));
     }
-    let row = |(server, event): &(i64, Event)| {
-        let Event {
-            time_ms,
-            kind,
-            duration_ms,
-            text,
-            ..
-        } = event;
-        json!({ "time_ms": time_ms, "server": server, "kind": kind, "duration_ms": duration_ms, "text": text })
-    };
-    json!({ "rows": rows[rows.len().saturating_sub(limit)..].iter().map(row).collect::<Value>() })
+
+    let newest = &rows[rows.len().saturating_sub(limit)..];
+    let rows = newest.iter().map(|(server, event)| EventRow {
+        time_ms: event.time_ms.into(),
+        server: (*server).into(),
+        kind: encode(event.kind).as_str().into(),
+        duration_ms: event.duration_ms.into(),
+        text: event.text.as_str().into(),
+    });
+    encode_result(rows, ())
 }

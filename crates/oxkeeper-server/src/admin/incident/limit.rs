@@ -11,11 +11,12 @@ use crate::shared::limits::{DURATION_MAX, Entry, LIMITS_MAX, Target};
 use crate::util::clock::Clock;
 use crate::util::lock::lock;
 use ipnet::IpNet;
+use oxkeeper_export::internal::{LimitRow, encode_result};
 use oxkeeper_incident::time::{parse_duration, parse_hex};
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
 use oxkeeper_types::SessionId;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
@@ -36,6 +37,7 @@ fn parse_target(text: &str) -> Result<Target> {
             "the target is longer than {TARGET_BYTES_MAX} bytes"
         )));
     }
+
     let bare = text
         .strip_prefix("ip:")
         .unwrap_or(text)
@@ -52,6 +54,7 @@ fn parse_target(text: &str) -> Result<Target> {
             peer.ip()
         )));
     }
+
     match (parse_hex(text).filter(|id| *id != 0), text.split_once(':')) {
         (Some(session), _) => Ok(Target::Session(session)),
         (_, Some(("digest", user))) if user.contains(':') => {
@@ -81,14 +84,16 @@ fn parse_action(parameters: &mut Parameters) -> Result<(u32, i64)> {
     {
         return Err(invalid("give exactly one of rate, block and remove"));
     }
+
     let text = match (parameters.text("for"), removes) {
         (None, true) => return Ok((0, 0)),
         (Some(text), false) => text,
         (None, false) => return Err(invalid("state how long the limit lasts, such as for 10m")),
         (Some(_), true) => return Err(invalid("remove takes no duration")),
     };
+
     match parse_duration(&text)
-        .map_err(|why| invalid(format!("for {text:?}: {why}")))?
+        .map_err(|reason| invalid(format!("for {text:?}: {reason}")))?
         .as_millis()
     {
         millis if millis > DURATION_MAX.0 as u128 => {
@@ -198,28 +203,21 @@ impl Service {
         connections: &BTreeMap<Target, usize>,
         is_shown: impl Fn(&Entry) -> bool,
     ) -> Value {
-        let row = |Entry {
-                       target,
-                       rate,
-                       by,
-                       remaining_ms,
-                       ..
-                   }: Entry| {
-            json!({
-                "kind": target.kind(),
-                "target": target.to_string(),
-                "blocked": rate == 0,
-                "rate": (rate > 0).then_some(rate),
-                "remaining_ms": remaining_ms,
-                "connections": connections.get(&target).unwrap_or(&0),
-                "by": by,
-            })
+        let row = |entry: Entry| LimitRow {
+            kind: entry.target.kind().into(),
+            target: entry.target.to_string().into(),
+            blocked: (entry.rate == 0).into(),
+            rate: (entry.rate > 0).then_some(entry.rate).into(),
+            remaining_ms: entry.remaining_ms.into(),
+            connections: connections.get(&entry.target).copied().unwrap_or(0).into(),
+            by: entry.by.into(),
         };
+
         let entries = self
             .limit_entries()
             .into_iter()
             .filter(|entry| entry.remaining_ms > 0 && is_shown(entry));
-        json!({ "rows": entries.map(row).collect::<Value>() })
+        encode_result(entries.map(row), ())
     }
 
     pub(super) fn limits(
@@ -248,6 +246,7 @@ impl Service {
         let change = target
             .zip(parse_action(&mut parameters).ok())
             .map(|(target, action)| describe(&target, action));
+
         let session = caller.session;
         let auth = caller.ids.clone();
         let operation = AdminOperation::Limit { change };
@@ -267,6 +266,7 @@ impl Service {
         let action = parse_action(parameters)?;
         let is_forced = parameters.flag("force")?;
         parameters.finish()?;
+
         let (rate, remaining_ms) = action;
         let entries = self.limit_entries();
         let known = entries.iter().find(|entry| entry.target == target);
@@ -275,23 +275,29 @@ impl Service {
             caller.session.unwrap_or(SessionId::NONE),
             &caller.ids,
         );
-        if remaining_ms == 0 && known.is_none_or(|entry| entry.remaining_ms == 0) {
+
+        let is_removal = remaining_ms == 0;
+        let is_limited = known.is_some_and(|entry| entry.remaining_ms != 0);
+        if is_removal && !is_limited {
             return Err(Error(
                 ErrorKind::NotFound,
                 format!("{target} has no limit; `limit` lists them"),
             ));
-        } else if remaining_ms > 0 && !is_forced && own.iter().any(target.matcher()) {
+        }
+        if !is_removal && !is_forced && own.iter().any(target.matcher()) {
             let kind = target.kind();
             return Err(invalid(format!(
                 "{target} is your own {kind}, so you would limit yourself; choose a narrower \
                  target, or add force"
             )));
-        } else if known.is_none() && entries.len() >= LIMITS_MAX {
+        }
+        if known.is_none() && entries.len() >= LIMITS_MAX {
             return Err(invalid(format!(
                 "there are already {LIMITS_MAX} limits, including removed ones that had time left"
             )));
         }
 
+        // The new version must be the highest, even if the clock of the last author was ahead.
         let time = Clock::wall()
             .0
             .max(known.map_or(0, |entry| entry.version.0.saturating_add(1)));
@@ -300,6 +306,7 @@ impl Service {
         tracing::warn!("limit: {}", text.escape_debug());
         self.journal().note(Kind::Limit, text);
         shorten(&mut by, 128);
+
         let version = (time, self.own_id());
         let entry = Entry {
             target: target.clone(),
@@ -309,6 +316,7 @@ impl Service {
             remaining_ms,
             retained_ms: 0,
         };
+
         let mut notes = Notes::default();
         let connections = self.exchange_limits(Some(entry), &mut notes);
         if notes.is_partial {
@@ -317,12 +325,13 @@ impl Service {
                  members enforce no limits",
             );
         }
-        if remaining_ms > 0 && connections.get(&target).is_none_or(|count| *count == 0) {
+        if !is_removal && connections.get(&target).is_none_or(|count| *count == 0) {
             notes.add(format!(
                 "no open connection has the {} {target}; check it with `sessions`",
                 target.kind()
             ));
         }
+
         Ok(notes.attach(self.limit_rows(&connections, |entry| entry.target == target)))
     }
 }

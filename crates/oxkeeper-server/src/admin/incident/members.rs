@@ -1,4 +1,4 @@
-//! What members ask each other, and how a query reaches all of them.
+//! The queries between members, and how a query reaches all of them.
 
 use super::{Notes, Service};
 use crate::admin::four_letter;
@@ -75,7 +75,7 @@ impl Service {
             Query::Dirs => word(FourLetterWord::Dirs),
             Query::Console => self.console_url().unwrap_or_default().into(),
             Query::Events => json!(self.journal().events()),
-            Query::Status => self.local_status(),
+            Query::Status => json!(self.local_status()),
             Query::Traffic { growth } => json!(self.local_traffic(growth.as_ref())),
             Query::Connections { sessions } => json!(self.local_connections(sessions.as_ref())),
             Query::Clients { sessions } => json!(self.local_clients(sessions)),
@@ -96,6 +96,7 @@ impl Service {
         let Some(peers) = self.peers.as_ref().filter(|_| member.0 != self.own_id()) else {
             return Response::Json(self.local_response(query));
         };
+
         let response = queries::query(peers, member, json!(query).to_string().as_bytes());
         match response.map(|json| serde_json::from_slice(&json)) {
             Ok(Ok(Value::Null) | Err(_)) => Response::Unsupported(None),
@@ -123,6 +124,7 @@ impl Service {
             .peers
             .iter()
             .flat_map(|peers| Vec::from_iter(peers.directory.get().members.keys().copied()));
+
         let mut responses = BTreeMap::new();
         let (sender, received) = channel();
         for member in members.filter(|member| member.0 != self.own_id()) {
@@ -138,6 +140,7 @@ impl Service {
             );
         }
         drop(sender);
+
         meanwhile();
         while let Ok((member, response)) =
             received.recv_timeout(deadline.saturating_duration_since(Instant::now()))
@@ -158,6 +161,7 @@ impl Service {
         let mut own = Value::Null;
         let mut responses = self.query_others(query, || own = self.local_response(query));
         responses.insert(ServerId(self.own_id()), Response::Json(own));
+
         let mut decoded = BTreeMap::new();
         for (ServerId(id), response) in responses {
             let older = format!(
@@ -169,29 +173,27 @@ impl Service {
                 Response::Unsupported(Some(Err(error))) => Err(format!(
                     "{older}, and its client port is unreachable ({error})"
                 )),
-                Response::Unsupported(Some(Ok(text))) => {
-                    let value = fallback(&text);
-                    value
-                        .inspect(|_| {
-                            notes.lack(format!("{older}; it reports no identities or watches"))
-                        })
-                        .ok_or_else(|| {
-                            format!(
-                                "{older}, and is not serving or does not allow {} \
-                                 (4lw.commands.whitelist)",
-                                query.four_letter_word().unwrap_or_default()
-                            )
-                        })
-                }
+                Response::Unsupported(Some(Ok(text))) => match fallback(&text) {
+                    Some(value) => {
+                        notes.lack(format!("{older}; it reports no identities or watches"));
+                        Ok(value)
+                    }
+                    None => Err(format!(
+                        "{older}, and is not serving or does not allow {} (4lw.commands.whitelist)",
+                        query.four_letter_word().unwrap_or_default()
+                    )),
+                },
                 Response::Unreachable(error) => Err(format!(
                     "server {id} is unreachable on its election port ({error})"
                 )),
             };
+
             match value {
                 Ok(value) => drop(decoded.insert(id, value)),
-                Err(why) => notes.lack(format!("{why}: its {missing} are missing")),
+                Err(reason) => notes.lack(format!("{reason}: its {missing} are missing")),
             }
         }
+
         decoded
     }
 }

@@ -32,6 +32,7 @@ use crate::shared::incidents::{
     Caller, QueryService, has_all_permissions, identity_text, reads_everything,
 };
 use crate::shared::server_state::ServerState;
+use oxkeeper_export::internal::{Rejection, Remarks, encode};
 use oxkeeper_machine::sync::{Arc, Mutex, RwLockReadGuard, Weak};
 use oxkeeper_replica::output::Mode;
 use oxkeeper_replica::{State, auth};
@@ -39,7 +40,7 @@ use oxkeeper_storage::Disk;
 use oxkeeper_tree::{Node, Tree};
 use oxkeeper_types::{Perms, SessionId, Zxid};
 use parameters::Parameters;
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::sync::OnceLock;
 
 /// The items that a command visits per acquisition of the read lock.
@@ -58,7 +59,7 @@ pub(crate) struct Error(pub ErrorKind, pub String);
 
 type Result<T = Value> = std::result::Result<T, Error>;
 
-/// What a response says besides its rows.
+/// The notes that a command collects for its result.
 #[derive(Default)]
 struct Notes {
     texts: Vec<String>,
@@ -70,17 +71,15 @@ impl Notes {
         self.texts.push(text.into());
     }
 
-    /// Adds the reason why the answer is incomplete.
+    /// Adds the reason why the result is incomplete.
     fn lack(&mut self, text: impl Into<String>) {
         self.add(text);
         self.is_partial = true;
     }
 
     /// `fields` must be an object.
-    fn attach(self, mut fields: Value) -> Value {
-        fields["notes"] = self.texts.into();
-        fields["partial"] = self.is_partial.into();
-        fields
+    fn attach(self, fields: Value) -> Value {
+        Remarks::new(self.texts, self.is_partial).attach(fields)
     }
 }
 
@@ -111,23 +110,19 @@ impl Service {
         peers: Option<Arc<PeerShared>>,
         audit: Option<Arc<AuditQueue>>,
     ) -> Arc<Service> {
-        let (console, growth, scans, storing, probe_tls) = Default::default();
-        Arc::new_cyclic(|this| {
-            let this = this.clone();
-            Service {
-                reporter,
-                info,
-                storage,
-                peers,
-                audit,
-                disk,
-                console,
-                growth,
-                scans,
-                storing,
-                probe_tls,
-                this,
-            }
+        Arc::new_cyclic(|this| Service {
+            reporter,
+            info,
+            storage,
+            peers,
+            audit,
+            disk,
+            console: OnceLock::new(),
+            growth: Mutex::default(),
+            scans: changes::Scans::default(),
+            storing: Mutex::default(),
+            probe_tls: four_letter_client::ProbeTls::default(),
+            this: this.clone(),
         })
     }
 
@@ -138,12 +133,14 @@ impl Service {
     /// Runs a command. It blocks for a few seconds at most.
     pub(crate) fn run(&self, caller: &Caller, name: &str, query: &str) -> Result {
         self.check(caller, name, query)?;
+
         let mut parameters = Parameters::new(query);
         match name {
             "kill_session" => return self.kill_session(caller, parameters),
             "limit" => return self.limit(caller, query),
             _ => {}
         }
+
         let mut notes = Notes::default();
         if !self.has_leader() && !works_without_quorum(name) {
             notes.lack(format!(
@@ -151,6 +148,7 @@ impl Service {
                 self.own_id()
             ));
         }
+
         let command = match name {
             "top_clients" => Service::top_clients,
             "top_paths" => Service::top_paths,
@@ -217,11 +215,12 @@ impl Service {
                     "only `events` and `status` work without a session".into(),
                 ));
             } else if !is_current {
-                let why = "this server cannot check the ACL of / until it has synchronised with a \
-                           leader; query another member";
-                return Err(Error(ErrorKind::Unavailable, why.into()));
+                let reason = "this server cannot check the ACL of / until it has synchronised \
+                              with a leader; query another member";
+                return Err(Error(ErrorKind::Unavailable, reason.into()));
             }
         }
+
         let state = server.handover.read();
         // The open ACL of an emptied or degraded member proves nothing.
         let oldest = if is_current { Zxid::ZERO } else { Zxid(1) };
@@ -230,16 +229,17 @@ impl Service {
             .node("/")
             .filter(|_| state.tree.last_processed() >= oldest)
         else {
-            let why = "this server has no data to check the ACL of / against, so it admits only \
-                       the super user; query another member, or run `oxkeeper events ZOO_CFG` on \
-                       its host";
+            let reason = "this server has no data to check the ACL of / against, so it admits \
+                          only the super user; query another member, or run `oxkeeper events \
+                          ZOO_CFG` on its host";
             let is_super = reads_everything(&server.options, &caller.ids);
             return if is_super && works_without_quorum(name) {
                 Ok(())
             } else {
-                Err(Error(ErrorKind::Forbidden, why.into()))
+                Err(Error(ErrorKind::Forbidden, reason.into()))
             };
         };
+
         if has_all_permissions(&server.options, root.acl(), &caller.ids) {
             return Ok(());
         }
@@ -301,6 +301,7 @@ impl Service {
         if reads_everything(&self.server().options, &caller.ids) {
             return path.len();
         }
+
         let mut parent = tree.node("/");
         let mut length = 0;
         for name in path.split('/').skip(1) {
@@ -313,6 +314,7 @@ impl Service {
             }
             length += 1 + name.len();
         }
+
         length.max(1).min(path.len())
     }
 }
@@ -329,7 +331,7 @@ pub(crate) fn works_without_quorum(name: &str) -> bool {
 
 fn to_bytes(result: Result) -> Vec<u8> {
     result
-        .unwrap_or_else(|Error(_, text)| json!({ "error": text }))
+        .unwrap_or_else(|Error(_, text)| encode(Rejection { error: text.into() }))
         .to_string()
         .into_bytes()
 }

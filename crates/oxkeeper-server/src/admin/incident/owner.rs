@@ -8,10 +8,10 @@ use super::parameters::Parameters;
 use super::{Error, ErrorKind, Notes, Result, Service};
 use crate::observability::journal::shorten;
 use crate::shared::incidents::Caller;
+use oxkeeper_export::internal::{OwnerRow, encode_empty, encode_result};
 use oxkeeper_replica::auth;
 use oxkeeper_tree::{Tree, ViewNode};
 use oxkeeper_types::{Perms, Stat, path};
-use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
 const DATA_BYTES_MAX: usize = 200;
@@ -61,6 +61,7 @@ fn recognise(name: &str) -> (Recipe, Option<u64>) {
     else {
         return (Recipe::Plain, None);
     };
+
     // `block-` is not a lock.
     let ends_with = |mark: &str| {
         prefix
@@ -75,6 +76,7 @@ fn recognise(name: &str) -> (Recipe, Option<u64>) {
         .iter()
         .find(|(mark, _)| ends_with(mark))
         .map(|(_, recipe)| *recipe);
+
     (
         marked
             .or(session.map(|_| Recipe::Exclusive))
@@ -112,35 +114,37 @@ fn is_mixed<'a>(contenders: impl Iterator<Item = &'a Contender>) -> bool {
 }
 
 /// `contenders` are in the order of their sequence numbers.
-fn judge_lock(contenders: Vec<Contender>) -> Rows {
+fn lock_states(contenders: Vec<Contender>) -> Rows {
     let has_queue = contenders.iter().any(Contender::is_queued);
     let first = contenders
         .iter()
         .find(|node| node.is_queued())
         .map(|node| (node.sequence, node.stat.ephemeral_owner));
     let is_mixed = is_mixed(contenders.iter());
-    let mut is_open = true;
-    let judge = |node: Contender| {
+
+    let mut admits_readers = true;
+    let classify = |node: Contender| {
         let state = match node.recipe {
             _ if is_mixed => "owner",
             // Curator gives a writer's read lock the writer's own number.
             _ if node.is_queued() && first == Some((node.sequence, node.stat.ephemeral_owner)) => {
                 "holder"
             }
-            Recipe::Shared if is_open => "holder",
+            Recipe::Shared if admits_readers => "holder",
             Recipe::Shared | Recipe::Exclusive => "waiting",
             Recipe::Plain | Recipe::Lease if !has_queue => "holder",
             Recipe::Plain | Recipe::Lease | Recipe::Unknown => "owner",
         };
-        is_open &= node.recipe != Recipe::Exclusive;
+        admits_readers &= node.recipe != Recipe::Exclusive;
         (state, node)
     };
-    contenders.into_iter().map(judge).collect()
+
+    contenders.into_iter().map(classify).collect()
 }
 
 /// A client takes the semaphore's internal mutex, and releases it once it has a lease. With Curator
 /// it creates its lease node first and then waits, so the newest lease may not be held yet.
-fn judge_semaphore(leases: Vec<Contender>, mut queue: Vec<Contender>) -> Rows {
+fn semaphore_states(leases: Vec<Contender>, mut queue: Vec<Contender>) -> Rows {
     let is_pending = |lease: &Contender| {
         queue.first().is_some_and(|mutex| {
             lease.recipe == Recipe::Lease
@@ -148,6 +152,7 @@ fn judge_semaphore(leases: Vec<Contender>, mut queue: Vec<Contender>) -> Rows {
                 && lease.stat.czxid > mutex.stat.czxid
         })
     };
+
     let (pending, held): (Vec<_>, Vec<_>) = leases.into_iter().partition(is_pending);
     queue.splice(..pending.len().min(1), pending);
     let with = |state| move |node| (state, node);
@@ -168,6 +173,7 @@ fn semaphore(tree: &Tree, top: &str) -> Option<(String, String)> {
     if tree.contains(kazoo) && tree.contains(&queue) && has_leases {
         return Some((kazoo.to_owned(), queue));
     }
+
     let parent = path::parent(top).filter(|_| matches!(path::name(top), "leases" | "locks"));
     [Some(top), parent].into_iter().flatten().find_map(|root| {
         let leases = path::join(root, "leases");
@@ -195,6 +201,7 @@ impl Service {
                 shorten(&mut text, DATA_BYTES_MAX);
                 text
             });
+
         Contender {
             path,
             recipe,
@@ -234,6 +241,7 @@ impl Service {
                 .ok_or_else(missing)?
                 .children())
         };
+
         let mut first = BTreeMap::new();
         let mut total = 0;
         let mut has_ephemeral = false;
@@ -250,6 +258,7 @@ impl Service {
                 }
             }
         })?;
+
         if has_ephemeral && total > limit {
             notes.add(format!(
                 "showing the first {limit} of {total} contenders in {parent}"
@@ -258,7 +267,13 @@ impl Service {
         Ok(first.into_values().filter(|_| has_ephemeral).collect())
     }
 
-    fn judge(&self, caller: &Caller, top: &str, limit: usize, notes: &mut Notes) -> Result<Rows> {
+    fn classify(
+        &self,
+        caller: &Caller,
+        top: &str,
+        limit: usize,
+        notes: &mut Notes,
+    ) -> Result<Rows> {
         let children = self.contenders(caller, top, limit, notes)?;
         let (own, parts) = {
             let tree = &self.state().tree;
@@ -271,14 +286,16 @@ impl Service {
                 semaphore(tree, top),
             )
         };
+
         // One node does not show its place in a queue.
         if let Some(own) = own {
             return Ok(vec![("owner", own)]);
         }
         let is_lock = |queue: &str| queue != top && children.iter().any(Contender::is_queued);
         let Some((leases, queue)) = parts.filter(|(_, queue)| !is_lock(queue)) else {
-            return Ok(judge_lock(children));
+            return Ok(lock_states(children));
         };
+
         let mut children = Some(children);
         let mut part = |path: &str| {
             let listed = children
@@ -290,7 +307,7 @@ impl Service {
                 listed => listed,
             }
         };
-        Ok(judge_semaphore(part(&leases)?, part(&queue)?))
+        Ok(semaphore_states(part(&leases)?, part(&queue)?))
     }
 
     pub(super) fn owner(
@@ -302,13 +319,15 @@ impl Service {
         let top = parameters.path(None)?;
         let limit = parameters.number("limit", 100, 1..=10_000)?;
         parameters.finish()?;
-        let rows = self.judge(caller, &top, limit, notes)?;
+
+        let rows = self.classify(caller, &top, limit, notes)?;
         if rows.is_empty() {
             notes.add(format!(
                 "no session holds {top}: it is not ephemeral, and has no ephemeral children"
             ));
-            return Ok(json!({ "rows": [] }));
+            return Ok(encode_empty(()));
         }
+
         if rows
             .iter()
             .any(|(_, node)| node.recipe == Recipe::Unknown && node.path != top)
@@ -331,27 +350,26 @@ impl Service {
                  deleted",
             );
         }
+
         let sessions = self.gather(Some(owners().filter(|owner| *owner != 0).collect()), notes);
-        let rows = rows.iter().map(
-            |(
-                state,
-                Contender {
-                    path, stat, data, ..
-                },
-            )| {
-                let session = sessions
-                    .get(&stat.ephemeral_owner)
-                    .map(|session| session.to_json(stat.ephemeral_owner));
-                let session = session.unwrap_or_default();
-                let mut row =
-                    json!({ "state": state, "path": path, "created_ms": stat.ctime, "data": data });
-                ["session", "server", "address", "identity"]
-                    .into_iter()
-                    .for_each(|key| row[key] = session[key].clone());
-                row
-            },
-        );
-        Ok(json!({ "rows": rows.collect::<Value>() }))
+        let rows = rows.into_iter().map(|(state, node)| {
+            let owner = node.stat.ephemeral_owner;
+            let client = sessions
+                .get(&owner)
+                .map(|session| session.to_row(owner))
+                .unwrap_or_default();
+            OwnerRow {
+                state: state.into(),
+                path: node.path.into(),
+                created_ms: node.stat.ctime.into(),
+                data: node.data.into(),
+                session: client.session,
+                server: client.server,
+                address: client.address,
+                identity: client.identity,
+            }
+        });
+        Ok(encode_result(rows, ()))
     }
 }
 
@@ -407,7 +425,7 @@ mod tests {
 
     #[test]
     fn readers_hold_a_lock_until_the_first_writer() {
-        let judged = |list| states(&judge_lock(nodes(list)));
+        let classified = |list| states(&lock_states(nodes(list)));
         let read = "__READ__";
         let write = "__WRIT__";
         let shared = [
@@ -416,13 +434,16 @@ mod tests {
             (write, 2, 3, 3),
             (read, 3, 4, 4),
         ];
-        assert_eq!(judged(&shared), "holder 1, holder 2, waiting 3, waiting 4");
+        assert_eq!(
+            classified(&shared),
+            "holder 1, holder 2, waiting 3, waiting 4"
+        );
         let downgrading = [(write, 0, 1, 1), (read, 0, 1, 3), (read, 1, 2, 2)];
-        assert_eq!(judged(&downgrading), "holder 1, holder 1, waiting 2");
+        assert_eq!(classified(&downgrading), "holder 1, holder 1, waiting 2");
         let mixed = [("member-", 0, 1, 1), ("lock-", 1, 2, 2), ("lock-", 2, 2, 3)];
-        assert_eq!(judged(&mixed), "owner 1, holder 2, waiting 2");
+        assert_eq!(classified(&mixed), "owner 1, holder 2, waiting 2");
         let libraries = [("/lock-", 0, 1, 1), ("/9e0f__lock__", 1, 2, 2)];
-        assert_eq!(judged(&libraries), "owner 1, owner 2");
+        assert_eq!(classified(&libraries), "owner 1, owner 2");
     }
 
     #[test]
@@ -435,12 +456,12 @@ mod tests {
             ])
         };
         assert_eq!(
-            states(&judge_semaphore(leases(), Vec::new())),
+            states(&semaphore_states(leases(), Vec::new())),
             "holder 1, holder 2, holder 2"
         );
         let queue = nodes(&[("lock-", 2, 2, 7), ("lock-", 3, 3, 9)]);
         assert_eq!(
-            states(&judge_semaphore(leases(), queue)),
+            states(&semaphore_states(leases(), queue)),
             "holder 1, holder 2, waiting 2, waiting 3"
         );
     }

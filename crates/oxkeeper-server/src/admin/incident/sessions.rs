@@ -9,6 +9,7 @@ use crate::observability::journal::Kind;
 use crate::shared::incidents::{Caller, address_text};
 use crate::util::clock::Clock;
 use crate::util::lock::lock;
+use oxkeeper_export::internal::{SessionRow, SessionsSummary, encode_result};
 use oxkeeper_incident::records::ClientRecord;
 use oxkeeper_incident::time::parse_hex;
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
@@ -17,7 +18,7 @@ use oxkeeper_replica::Event;
 use oxkeeper_tree::{ListCursor, Tree, View, ViewNode};
 use oxkeeper_types::{Perms, ServerId, SessionId};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -81,20 +82,24 @@ impl Session {
         self.connection.as_ref().map(|(_, open)| open)
     }
 
-    pub(crate) fn to_json(&self, id: i64) -> Value {
+    pub(crate) fn to_row(&self, id: i64) -> SessionRow {
         let open = self.open();
-        json!({
-            "session": SessionId(id).to_string(),
-            "server": self.connection.as_ref().map(|(server, _)| server),
-            "address": self.address(),
-            "identity": self.identity(),
-            "connected_ms": open.and_then(|open| open.connected_ms),
-            "timeout_ms": open.map(|open| open.timeout_ms).or(self.global_timeout_ms),
-            "ephemerals": self.ephemerals,
-            "watches": open.and_then(|open| open.watches),
-            "received": open.and_then(|open| open.received),
-            "sent": open.and_then(|open| open.sent),
-        })
+        SessionRow {
+            session: SessionId(id).to_string().into(),
+            server: self.connection.as_ref().map(|(server, _)| *server).into(),
+            address: self.address().into(),
+            identity: self.identity().into(),
+            connected_ms: open.and_then(|open| open.connected_ms).into(),
+            timeout_ms: open
+                .map(|open| open.timeout_ms)
+                .or(self.global_timeout_ms)
+                .into(),
+            ephemerals: self.ephemerals.into(),
+            watches: open.and_then(|open| open.watches).into(),
+            received: open.and_then(|open| open.received).into(),
+            sent: open.and_then(|open| open.sent).into(),
+            ..SessionRow::default()
+        }
     }
 }
 
@@ -108,6 +113,7 @@ impl Service {
             if session == 0 || wanted.is_some_and(|wanted| !wanted.contains(&session)) {
                 continue;
             }
+
             let identity = lock(&link.client)
                 .as_ref()
                 .and_then(|client| client.identity.clone());
@@ -134,6 +140,7 @@ impl Service {
                     .collect(),
             });
         }
+
         let absent = wanted
             .map(|wanted| wanted - &open.iter().map(|connection| connection.session).collect());
         Connections {
@@ -154,6 +161,7 @@ impl Service {
         let mut sessions =
             BTreeMap::from_iter(wanted.iter().flatten().map(|id| (*id, Session::default())));
         let is_listing = wanted.is_none();
+
         for (server, Connections { open, records }) in self.query_all(
             &Query::Connections { sessions: wanted },
             (notes, "connections"),
@@ -175,6 +183,7 @@ impl Service {
                     session.connection = Some((server, connection));
                 }
             }
+
             for record in records {
                 let is_newer = |known: &&mut Session| {
                     known
@@ -187,6 +196,7 @@ impl Service {
                 }
             }
         }
+
         let global = Vec::from_iter(self.state().tree.sessions().iter());
         for (SessionId(id), timeout) in global {
             let session = if is_listing {
@@ -194,10 +204,11 @@ impl Service {
             } else {
                 sessions.get_mut(&id)
             };
-            session
-                .into_iter()
-                .for_each(|session| session.global_timeout_ms = Some(timeout.0));
+            if let Some(session) = session {
+                session.global_timeout_ms = Some(timeout.0);
+            }
         }
+
         self.for_each(&mut sessions, |tree, (id, session)| {
             session.ephemerals = tree.ephemerals_count_of(SessionId(*id)) as u64
         });
@@ -222,6 +233,7 @@ impl Service {
         let offset = parameters.number("offset", 0, 0..=u32::MAX as usize)?;
         let limit = parameters.number("limit", 100, 1..=100_000)?;
         parameters.finish()?;
+
         let host = text.parse::<IpAddr>().ok();
         let matches = |(id, session): &(i64, Session)| {
             if host.is_some() {
@@ -237,6 +249,7 @@ impl Service {
                 .flatten()
                 .any(|field| field.to_lowercase().contains(&text))
         };
+
         let mut sessions = Vec::from_iter(self.gather(None, notes).into_iter().filter(matches));
         sessions.sort_by_key(|(_, session)| {
             Reverse(match sort {
@@ -247,15 +260,19 @@ impl Service {
                 _ => None,
             })
         });
+
         // Sessions may have ended since the previous page.
         let offset = offset.min(sessions.len().saturating_sub(1) / limit * limit);
-        let rows: Value = sessions
+        let rows = sessions
             .iter()
             .skip(offset)
             .take(limit)
-            .map(|(id, session)| session.to_json(*id))
-            .collect();
-        Ok(json!({ "rows": rows, "total": sessions.len(), "offset": offset }))
+            .map(|(id, session)| session.to_row(*id));
+        let summary = SessionsSummary {
+            total: sessions.len().into(),
+            offset: offset.into(),
+        };
+        Ok(encode_result(rows, summary))
     }
 
     fn open_session(&self, id: SessionId, notes: &mut Notes) -> Result<Session> {
@@ -263,7 +280,7 @@ impl Service {
             .gather(Some(BTreeSet::from([id.0])), notes)
             .remove(&id.0)
             .unwrap_or_default();
-        let why = match (session.address(), session.identity()) {
+        let reason = match (session.address(), session.identity()) {
             _ if session.is_open() => return Ok(session),
             (Some(address), None) => {
                 format!("has closed or expired; it was connected from {address}")
@@ -276,10 +293,11 @@ impl Service {
                     .to_owned()
             }
         };
+
         let caveats = notes.texts.iter().map(|note| format!(". Note: {note}"));
         Err(Error(
             ErrorKind::NotFound,
-            format!("session {id} {why}{}", caveats.collect::<String>()),
+            format!("session {id} {reason}{}", caveats.collect::<String>()),
         ))
     }
 
@@ -291,28 +309,28 @@ impl Service {
         let visible = |paths: Vec<String>| {
             let mut shown = BTreeSet::new();
             self.for_each(paths, |tree, path| {
-                shown.extend(
-                    (self.visible_length(caller, tree, &path, since_ms) == path.len())
-                        .then_some(path),
-                )
+                if self.visible_length(caller, tree, &path, since_ms) == path.len() {
+                    shown.insert(path);
+                }
             });
-            json!(shown)
+            Vec::from_iter(shown).into()
         };
+
         let ephemerals = self
             .state()
             .tree
             .ephemerals_of(id)
             .take(PATHS_MAX)
             .collect();
-        let mut row = session.to_json(id.0);
-        row["ephemeral_paths"] = visible(ephemerals);
-        row["watched_paths"] = visible(
+        let mut row = session.to_row(id.0);
+        row.ephemeral_paths = visible(ephemerals);
+        row.watched_paths = visible(
             session
                 .open()
                 .map(|open| open.watched_paths.clone())
                 .unwrap_or_default(),
         );
-        json!({ "rows": [row] })
+        encode_result([row], ())
     }
 
     pub(super) fn session(
@@ -323,6 +341,7 @@ impl Service {
     ) -> Result {
         let id = parameters.session()?;
         parameters.finish()?;
+
         let session = self.open_session(id, notes)?;
         if session.connection.is_none() && !notes.is_partial {
             notes.add(
@@ -345,6 +364,7 @@ impl Service {
                 list(&state.tree)?,
             )
         };
+
         while cursor.remaining() > 0 {
             let state = self.state();
             let replaced = || {
@@ -395,10 +415,12 @@ impl Service {
                 format!("{id} is your own session; use `close` to end it"),
             ));
         }
+
         let mut notes = Notes::default();
         let session = self.open_session(id, &mut notes)?;
         self.check_may_delete_ephemerals(caller, id)?;
         let description = self.describe(caller, id, &session);
+
         let is_gone = match session
             .connection
             .as_ref()
@@ -410,11 +432,11 @@ impl Service {
                     &Query::KillLocalSession { session: id.0 },
                 );
                 if let Response::Unsupported(_) = response {
-                    let why = format!(
+                    let reason = format!(
                         "session {id} is local to server {server}, which cannot end it; stop its \
                          client instead"
                     );
-                    return Err(Error(ErrorKind::Invalid, why));
+                    return Err(Error(ErrorKind::Invalid, reason));
                 }
                 matches!(response, Response::Json(Value::Bool(true)))
             }
@@ -423,6 +445,7 @@ impl Service {
                 !self.state().tree.sessions().contains(id) && self.has_leader()
             }),
         };
+
         let verb = if is_gone { "ended" } else { "tried to end" };
         let victim = session.address().unwrap_or("an unknown address");
         let text = format!(
@@ -431,15 +454,17 @@ impl Service {
         );
         tracing::warn!("kill-session: {}", text.escape_debug());
         self.journal().note(Kind::KillSession, text);
+
         if !is_gone {
-            let why = "the leader or the session's server did not confirm it in time; check with \
-                       `session`, and try again";
+            let reason = "the leader or the session's server did not confirm it in time; check \
+                          with `session`, and try again";
             return Err(Error(
                 ErrorKind::Unavailable,
-                format!("session {id} may still be open: {why}"),
+                format!("session {id} may still be open: {reason}"),
             ));
         }
-        // A silent member takes nothing away from the result.
+
+        // The session has ended, so the result is complete even if a member did not respond.
         Ok(Notes {
             is_partial: false,
             ..notes
@@ -456,6 +481,7 @@ impl Service {
             view.write_path(ephemeral, &mut node);
             parents.insert(node[..node.rfind('/').unwrap_or(0).max(1)].to_owned());
         })?;
+
         let mut denied = None;
         self.for_each(parents, |tree, parent| {
             if tree
@@ -465,6 +491,7 @@ impl Service {
                 denied = Some(parent[..self.visible_length(caller, tree, &parent, 0)].to_owned());
             }
         });
+
         let refusal = |path| {
             format!(
                 "session {id} has an ephemeral node below {path} that you lack DELETE permission \
@@ -497,10 +524,13 @@ impl Service {
                 attempts += 1;
                 self.reporter.core.enqueue(Event::KillSession(id));
             }
+
             let is_running = self.reporter.core.supervisor.sleep(KILL_POLL);
-            match is_gone() {
-                false if is_running && start.elapsed() < timeout => {}
-                is_gone => return is_gone,
+            if is_gone() {
+                return true;
+            }
+            if !is_running || start.elapsed() >= timeout {
+                return false;
             }
         }
     }
