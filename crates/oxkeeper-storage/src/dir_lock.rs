@@ -38,6 +38,7 @@ impl DirLock {
             Err(error) if error.kind() == io::ErrorKind::ResourceBusy => return Err(failed(error)),
             other => other.ok(),
         };
+
         let file = match File::create(&path)
             .or_else(|error| File::open(&path).map_err(|_| error))
             .and_then(lock)
@@ -49,6 +50,7 @@ impl DirLock {
             }
             other => Some(other.map_err(failed)?),
         };
+
         Ok(DirLock {
             handles: directory.into_iter().chain(file).collect(),
         })
@@ -60,6 +62,7 @@ impl DirLock {
         if !dirs.snapshots.parent().is_some_and(DirLock::is_taken) {
             refuse_other_writer(dirs)?;
         }
+
         let mut handles = Vec::new();
         let mut previous = None;
         for versioned in [&dirs.snapshots, &dirs.logs] {
@@ -73,6 +76,7 @@ impl DirLock {
             } else if !dir.is_dir() {
                 continue;
             }
+
             // Links and bind mounts give one directory several names.
             let meta = dir
                 .metadata()
@@ -82,6 +86,7 @@ impl DirLock {
                 handles.extend(DirLock::take(dir)?.handles);
             }
         }
+
         Ok(DirLock { handles })
     }
 
@@ -104,6 +109,7 @@ fn refuse_other_writer(dirs: &Dirs) -> StorageResult<()> {
     let oldest_snapshot = list_snapshots(&RealDisk, &dirs.snapshots)
         .ok()
         .and_then(|mut snapshots| snapshots.pop());
+
     match (newest_log, oldest_snapshot) {
         // A network file system may refuse every lease, so a file that nothing writes serves as the
         // control.
@@ -131,6 +137,7 @@ fn is_open_for_writing(path: &Path) -> bool {
     let Ok(file) = File::open(path) else {
         return false;
     };
+
     // SAFETY: both commands take an integer, and `file` keeps the descriptor open. Closing it ends
     // the lease; until then, a writer that breaks the lease raises SIGURG, which is ignored,
     // instead of SIGIO, which would end the process.
@@ -155,6 +162,7 @@ fn lock(file: File) -> io::Result<File> {
             Err(TryLockError::WouldBlock) => std::thread::sleep(PAUSE),
         }
     }
+
     Err(io::Error::new(
         io::ErrorKind::ResourceBusy,
         "another server uses this data directory",

@@ -22,6 +22,7 @@ pub(crate) fn replace_file(
 ) -> StorageResult<()> {
     let path = dir.join(name);
     let tmp = dir.join(tmp_name(name));
+
     let file = disk
         .create(&tmp)
         .map_err(|e| StorageError::io("create", &tmp, e))?;
@@ -30,6 +31,7 @@ pub(crate) fn replace_file(
     file.sync_data()
         .map_err(|e| StorageError::io("sync", &tmp, e))?;
     drop(file);
+
     disk.rename(&tmp, &path)
         .map_err(|e| StorageError::io("rename to", &path, e))?;
     disk.sync_dir(dir)
@@ -44,6 +46,7 @@ pub fn read_epoch(disk: &dyn Disk, dir: &Path, name: &str) -> StorageResult<Opti
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(e) => return Err(StorageError::io("read", &path, e)),
     };
+
     let text = String::from_utf8_lossy(&bytes);
     match text.lines().next().unwrap_or("").trim().parse() {
         Ok(number) => Ok(Some(Epoch(number))),

@@ -171,6 +171,7 @@ impl FaultDisk {
         if loss == Loss::Nothing {
             return;
         }
+
         let pending = std::mem::take(&mut state.pending_names);
         for system in 0..=state.mounts.len() {
             let changes: Vec<&NameChange> = pending
@@ -185,6 +186,7 @@ impl FaultDisk {
                 .iter()
                 .for_each(|change| change.apply(&mut state.durable_names));
         }
+
         for inode in state.inodes.values_mut() {
             let content = match loss {
                 Loss::Random(_) => inode.after_power_loss(&mut random),
@@ -197,6 +199,7 @@ impl FaultDisk {
                 ..Inode::default()
             };
         }
+
         state.names = state.durable_names.clone();
         let named: BTreeSet<u64> = state.names.values().copied().collect();
         state.inodes.retain(|id, _| named.contains(id));
@@ -220,6 +223,7 @@ impl FaultDisk {
             "{} has unsynced bytes",
             path.display()
         );
+
         change(&mut inode.bytes);
         inode.durable = inode.bytes.clone();
     }
@@ -285,6 +289,7 @@ impl FaultDisk {
             durable: inode.bytes.clone(),
             ..Inode::default()
         };
+
         let copied = State {
             inodes: state
                 .inodes
@@ -298,6 +303,7 @@ impl FaultDisk {
             mounts: state.mounts.clone(),
             ..State::default()
         };
+
         FaultDisk {
             state: Arc::new(Mutex::new(copied)),
         }
@@ -360,6 +366,7 @@ impl State {
         let Some(capacity) = self.capacity else {
             return Ok(());
         };
+
         let others: usize = self
             .inodes
             .iter()
@@ -461,6 +468,7 @@ impl Inode {
                 }
             }
         }
+
         content
     }
 }
@@ -493,6 +501,7 @@ impl Change {
                 if content.len() < offset + bytes.len() {
                     content.resize(offset + bytes.len(), 0);
                 }
+
                 let mut at = 0;
                 while at < bytes.len() {
                     let end = (at + SECTOR_BYTES - (offset + at) % SECTOR_BYTES).min(bytes.len());
@@ -525,6 +534,7 @@ impl Disk for FaultDisk {
         let mut state = self.lock();
         state.count_call()?;
         state.check_dir(path)?;
+
         let id = match state.names.get(path.as_os_str()) {
             Some(id) => {
                 let id = *id;
@@ -541,6 +551,7 @@ impl Disk for FaultDisk {
                 id
             }
         };
+
         Ok(Box::new(FaultFile {
             disk: self.clone(),
             id,
@@ -566,6 +577,7 @@ impl Disk for FaultDisk {
         if file_system_of(&state.mounts, from) != file_system_of(&state.mounts, to) {
             return Err(io::ErrorKind::CrossesDevices.into());
         }
+
         state.change_name(NameChange::Set(to.to_path_buf(), id));
         Ok(())
     }
@@ -581,6 +593,7 @@ impl Disk for FaultDisk {
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
         let state = self.lock();
         state.check_running()?;
+
         let inside = state
             .names
             .range(dir.as_os_str().to_owned()..)
@@ -620,6 +633,7 @@ impl Disk for FaultDisk {
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         let mut state = self.lock();
         state.count_call()?;
+
         // A file system has one journal, so syncing this directory also makes all earlier changes
         // durable.
         let State {
@@ -633,6 +647,7 @@ impl Disk for FaultDisk {
             .rposition(|change| change.dir() == dir)
             .map_or(0, |last| last + 1);
         let system = file_system_of(mounts, dir);
+
         let synced = pending_names.extract_if(..through, |change| {
             file_system_of(mounts, change.dir()) == system
         });
@@ -655,11 +670,13 @@ impl DiskFile for FaultFile {
             unreadable_at,
             ..
         } = state.inode(self.id)?;
+
         let start = (offset as usize).min(bytes.len());
         let n = into.len().min(bytes.len() - start);
         if unreadable_at.is_some_and(|at| (start..start + n).contains(&at)) {
             return Err(io::Error::from_raw_os_error(EIO));
         }
+
         into[..n].copy_from_slice(&bytes[start..start + n]);
         Ok(n)
     }
@@ -667,6 +684,7 @@ impl DiskFile for FaultFile {
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let mut state = self.disk.lock();
         state.check_running()?;
+
         let counted = state.count_call();
         let length = state
             .inode(self.id)?
@@ -674,6 +692,7 @@ impl DiskFile for FaultFile {
             .len()
             .max(offset as usize + bytes.len());
         let result = counted.and_then(|()| state.check_room(self.id, length));
+
         let done = if result.is_ok() {
             bytes.len()
         } else {
@@ -693,6 +712,7 @@ impl DiskFile for FaultFile {
         }) += 1;
         writes.bytes += bytes.len() as u64;
         drop(state);
+
         self.write_at(offset, bytes)?;
         self.sync_data()
     }
@@ -703,6 +723,7 @@ impl DiskFile for FaultFile {
         let counted = state.count_call();
         let stopped = state.stopped;
         let inode = state.inode(self.id)?;
+
         match &counted {
             Ok(()) => inode.sync(),
             Err(_) if stopped => return counted,
@@ -719,6 +740,7 @@ impl DiskFile for FaultFile {
         let mut state = self.disk.lock();
         state.count_call()?;
         state.check_room(self.id, length as usize)?;
+
         let inode = state.inode(self.id)?;
         set_length(&mut inode.bytes, length as usize);
         inode.pending.push(Change::Length(length as usize));

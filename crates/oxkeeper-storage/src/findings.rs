@@ -27,6 +27,7 @@ impl RecoveryReport {
         let mut all = Vec::new();
         self.files(&mut |weight, text| all.push(Finding { weight, text }));
         self.state(&mut |weight, text| all.push(Finding { weight, text }));
+
         for path in self.removed.iter().chain(&self.initialize_markers) {
             all.push(Finding {
                 weight: Weight::Usual,
@@ -43,6 +44,7 @@ impl RecoveryReport {
                 text,
             });
         }
+
         all
     }
 
@@ -54,6 +56,7 @@ impl RecoveryReport {
             );
             add(Weight::Alarming, text);
         }
+
         for (path, why) in &self.rejected {
             add(
                 Weight::Notable,
@@ -63,6 +66,7 @@ impl RecoveryReport {
                 ),
             );
         }
+
         if let Some(cut) = &self.log.cut {
             let text = format!(
                 "{}: truncated at offset {}, after zxid {}: discarded {} bytes of a record torn \
@@ -75,6 +79,7 @@ impl RecoveryReport {
             );
             add(Weight::Notable, text);
         }
+
         if let Some(Repeated {
             path,
             offset,
@@ -90,6 +95,7 @@ impl RecoveryReport {
             );
             add(Weight::Notable, text);
         }
+
         if let Some(Repeated {
             path,
             offset,
@@ -104,6 +110,7 @@ impl RecoveryReport {
             );
             add(Weight::Notable, text);
         }
+
         if let Some(gap) = &self.log.gap {
             let text = format!(
                 "{}: the log begins at zxid {}, the snapshot ends at {}: transactions between \
@@ -124,11 +131,13 @@ impl RecoveryReport {
             );
             add(Weight::Alarming, text);
         }
+
         if self.snapshot_digest_missed {
             let text = "the snapshot's digest belongs to a transaction that is not in the log; it \
                         was not checked";
             add(Weight::Notable, text.to_owned());
         }
+
         if self.acls_missing > 0 {
             let text = format!(
                 "{} nodes refer to an ACL missing from the snapshot; only super users can access \
@@ -137,6 +146,7 @@ impl RecoveryReport {
             );
             add(Weight::Notable, text);
         }
+
         if let Some((path, bytes)) = &self.too_long {
             let text = format!(
                 "node {path} of the snapshot has {bytes} bytes, more than jute.maxbuffer and its \
@@ -146,6 +156,7 @@ impl RecoveryReport {
             );
             add(Weight::Notable, text);
         }
+
         for session in &self.stale_sessions {
             let text = format!(
                 "removed the ephemeral nodes of session {session}, which is not in the session \
@@ -153,6 +164,7 @@ impl RecoveryReport {
             );
             add(Weight::Usual, text);
         }
+
         for (name, epoch) in &self.epochs_derived {
             add(
                 Weight::Usual,

@@ -20,6 +20,7 @@ pub fn freeze(disk: Arc<dyn Disk>, dirs: &Dirs) -> StorageResult<OverlayDisk> {
     // listed here.
     let marker = dirs.snapshots.join(LAST_SYNCED);
     let last_synced = read_all(&*disk, &marker);
+
     let listings = [&dirs.snapshots, &dirs.logs]
         .into_iter()
         .filter_map(|dir| Some((dir.clone(), disk.list(dir).ok()?)));
@@ -28,16 +29,19 @@ pub fn freeze(disk: Arc<dyn Disk>, dirs: &Dirs) -> StorageResult<OverlayDisk> {
         ..ReadOnlyDisk::new(disk, Arc::new(|_| Ok(())))
     };
     let view = OverlayDisk::new(Arc::new(below));
+
     if let Ok(bytes) = last_synced {
         view.create(&marker)
             .and_then(|file| file.write_at(0, &bytes))
             .map_err(|e| StorageError::io("read", &marker, e))?;
     }
+
     if let Some(log) = list_logs(&view, &dirs.logs).unwrap_or_default().last() {
         view.open(&log.path)
             .and_then(|file| pin_padding(&*file))
             .map_err(|e| StorageError::io("read", &log.path, e))?;
     }
+
     Ok(view)
 }
 
@@ -48,6 +52,7 @@ fn pin_padding(file: &dyn DiskFile) -> io::Result<()> {
     let length = file.length()?;
     let mut end = length;
     let mut buffer = ZEROS.to_vec();
+
     while end > 0 {
         end = end.saturating_sub(buffer.len() as u64);
         let count = file.read_at(end, &mut buffer)?;
@@ -59,6 +64,7 @@ fn pin_padding(file: &dyn DiskFile) -> io::Result<()> {
             break;
         }
     }
+
     file.set_length(end)?;
     file.set_length(length)
 }
@@ -79,6 +85,7 @@ mod tests {
         log.set_length(200_000).unwrap();
         log.write_at(70_000, b"old").unwrap();
         marker.write_at(0, b"1").unwrap();
+
         let state = |disk: &dyn Disk| {
             (
                 disk.list(&dirs.logs).unwrap(),

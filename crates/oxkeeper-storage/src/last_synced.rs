@@ -49,6 +49,7 @@ impl LastSynced {
             last.0,
             logs.join(",")
         );
+
         format!(
             "{fields}adler32={:08x}\n",
             simd_adler32::adler32(&fields.as_bytes())
@@ -83,6 +84,7 @@ impl LastSynced {
                 .find_map(|line| line.strip_prefix(key)?.strip_prefix('='))
         };
         let zxid = |hex: &str| i64::from_str_radix(hex, 16).map(Zxid).ok();
+
         let last = zxid(value("lastZxid")?)?;
         let logs = value("logs")?
             .split(',')
@@ -91,6 +93,7 @@ impl LastSynced {
             .collect::<Option<_>>()?;
         let accepted = value("acceptedEpoch")?.parse().ok()?;
         let current = value("currentEpoch")?.parse().ok()?;
+
         let found = LastSynced {
             accepted: Epoch(accepted),
             current: Epoch(current),
@@ -119,6 +122,7 @@ impl LastSynced {
         };
         let accepted = read(ACCEPTED_EPOCH)?;
         let current = read(CURRENT_EPOCH)?;
+
         let mut repaired = Vec::new();
         let is_lost = match accepted {
             Some(accepted) => accepted < self.accepted,
@@ -131,6 +135,7 @@ impl LastSynced {
             // Another program has written to this directory since.
             return Ok(repaired);
         }
+
         let is_lost = match current {
             Some(current) if current < self.current => true,
             // `currentEpoch` cannot exceed `acceptedEpoch`, whichever program wrote it.
@@ -141,6 +146,7 @@ impl LastSynced {
             write_epoch(disk, dir, CURRENT_EPOCH, self.current)?;
             repaired.push((CURRENT_EPOCH, self.current));
         }
+
         Ok(repaired)
     }
 
@@ -151,6 +157,7 @@ impl LastSynced {
         if read_epoch(disk, &dirs.snapshots, ACCEPTED_EPOCH)? != Some(self.accepted) {
             return Ok(false);
         }
+
         match read_epoch(disk, &dirs.snapshots, CURRENT_EPOCH)? {
             Some(got) if got > self.current => Err(StorageError::OtherEpoch {
                 path: dirs.snapshots.join(CURRENT_EPOCH),
@@ -193,6 +200,7 @@ fn required_logs(disk: &dyn Disk, dirs: &Dirs, noted: Vec<Zxid>) -> StorageResul
     );
     logs.sort_unstable();
     logs.dedup();
+
     let oldest = list_snapshots(disk, &dirs.snapshots)?
         .into_iter()
         .map(|snapshot| snapshot.zxid)
@@ -207,6 +215,7 @@ pub fn remove(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<()> {
     if !disk.exists(&path) {
         return Ok(());
     }
+
     // Without the evidence, a degraded member's files would pass the next check.
     degraded::on_replacement(disk, dirs, None)?;
     remove_durably(disk, &dirs.snapshots, &path)
@@ -256,10 +265,12 @@ impl LogWriter {
         let Some(noted) = &mut self.noted else {
             return Ok(());
         };
+
         if !self.is_evidence {
             noted.last = last;
             noted.logs = required_logs(&*self.disk, &self.dirs, std::mem::take(&mut noted.logs))?;
         }
+
         self.has_deferred_note = false;
         let promised = noted.accepted;
         change(noted);
@@ -268,6 +279,7 @@ impl LogWriter {
         {
             return Ok(());
         }
+
         noted.write(&*self.disk, &self.dirs)
     }
 
@@ -278,6 +290,7 @@ impl LogWriter {
         let Some(noted) = self.noted.as_mut().filter(|_| !self.is_evidence) else {
             return Ok(());
         };
+
         // The first log is never deferred, because a `dataLogDir` that was emptied would look
         // intact.
         let Some(&oldest) = noted.logs.first() else {

@@ -184,16 +184,19 @@ impl SnapshotFile {
         let zxid = hex
             .and_then(|hex| i64::from_str_radix(hex, 16).ok())
             .map_or(Zxid::NONE, Zxid);
+
         let compression = match name.rsplit_once('.') {
             Some((_, extension)) => Compression::from_option(extension),
             None => Compression::None,
         };
+
         let file = disk
             .open_read(path)
             .map_err(|e| StorageError::io("open", path, e))?;
         let length = file
             .length()
             .map_err(|e| StorageError::io("stat", path, e))?;
+
         Ok(SnapshotFile {
             zxid,
             compression,
@@ -218,6 +221,7 @@ pub fn list_logs(disk: &dyn Disk, dir: &Path) -> StorageResult<Vec<LogFile>> {
             })
         })
         .collect();
+
     logs.sort_by_key(|l| l.first);
     Ok(logs)
 }
@@ -239,6 +243,7 @@ pub fn list_snapshots(disk: &dyn Disk, dir: &Path) -> StorageResult<Vec<Snapshot
             })
         })
         .collect();
+
     snapshots.sort_by_key(|s| (std::cmp::Reverse(s.zxid), s.compression));
     Ok(snapshots)
 }

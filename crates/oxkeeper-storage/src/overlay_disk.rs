@@ -55,6 +55,7 @@ impl OverlayDisk {
         if let Some(file) = self.state().files.get(path) {
             return file.clone().ok_or_else(|| io::ErrorKind::NotFound.into());
         }
+
         let below = self.below.open_read(path)?;
         let length = below.length()?;
         let layer = Layer {
@@ -63,6 +64,7 @@ impl OverlayDisk {
             length,
             written: Vec::new(),
         };
+
         let file = LayeredFile(Arc::new(Mutex::new(layer)));
         self.state()
             .files
@@ -117,6 +119,7 @@ impl Disk for OverlayDisk {
             }
             listed => listed?,
         };
+
         let mut lengths: BTreeMap<String, u64> =
             below.into_iter().map(|e| (e.name, e.length)).collect();
         for (path, file) in state
@@ -132,6 +135,7 @@ impl Disk for OverlayDisk {
                 None => lengths.remove(name),
             };
         }
+
         Ok(lengths
             .into_iter()
             .map(|(name, length)| DirEntry { name, length })
@@ -204,10 +208,12 @@ impl DiskFile for LayeredFile {
         let wanted = layer.length.saturating_sub(offset).min(into.len() as u64) as usize;
         let into = &mut into[..wanted];
         into.fill(0);
+
         let from_below = layer.below_length.saturating_sub(offset).min(wanted as u64) as usize;
         if let Some(below) = layer.below.as_ref().filter(|_| from_below > 0) {
             below.read_at(offset, &mut into[..from_below])?;
         }
+
         for (start, bytes) in &layer.written {
             let from = offset.max(*start);
             let to = (offset + wanted as u64).min(start + bytes.len() as u64);
@@ -216,6 +222,7 @@ impl DiskFile for LayeredFile {
                 into[(from - offset) as usize..(to - offset) as usize].copy_from_slice(source);
             }
         }
+
         Ok(wanted)
     }
 
@@ -274,6 +281,7 @@ mod tests {
                 .write_at(0, text.as_bytes())
                 .unwrap();
         }
+
         let names = |disk: &dyn Disk| {
             let entries = disk.list(dir).unwrap();
             entries
@@ -283,6 +291,7 @@ mod tests {
                 .join(", ")
         };
         let before = names(&below);
+
         // Apply every kind of change.
         let disk = OverlayDisk::new(Arc::new(below.clone()));
         let file = disk.open(&dir.join("cut")).unwrap();
@@ -296,6 +305,7 @@ mod tests {
             .write_at(1, b"!")
             .unwrap();
         disk.create_dir_all(&dir.join("sub/below")).unwrap();
+
         // Only the overlay shows them.
         assert_eq!(read_all(&disk, &dir.join("cut")).unwrap(), b"0123\0\0ac");
         assert_eq!(read_all(&disk, &dir.join("here")).unwrap(), b"as it was");

@@ -113,6 +113,7 @@ impl Persister {
         if !self.keeps_log {
             return self.persist_without_log(batch);
         }
+
         self.guarded(|log| {
             let mut done = Vec::new();
             let mut pending = None;
@@ -145,6 +146,7 @@ impl Persister {
             }
             Ok(())
         })?;
+
         self.unlogged = unlogged;
         Ok(done)
     }
@@ -188,6 +190,7 @@ impl Persister {
                 first: first.clone(),
             });
         }
+
         work(&mut self.log).inspect_err(|e| self.poisoned = Some(e.to_string()))
     }
 }
@@ -252,6 +255,7 @@ fn execute(
             done.push(Persisted::Healed);
         }
     }
+
     Ok(())
 }
 
@@ -290,6 +294,7 @@ mod tests {
             Zxid::ZERO,
         );
         let mut persister = Persister::without_log(log);
+
         let append = |zxid| Persist::Append {
             zxid: Zxid(zxid),
             txn: Bytes::from_static(b"any"),
@@ -302,6 +307,7 @@ mod tests {
                 Persist::CurrentEpoch(Epoch(3)),
             ])
             .unwrap();
+
         let logged = |zxid| Persisted::Log {
             through: Zxid(zxid),
         };
@@ -318,6 +324,7 @@ mod tests {
                 .collect::<Vec<_>>()
         };
         assert_eq!(names(), ["currentEpoch"]);
+
         // The transactions to truncate are not in the files.
         let cannot = [Persisted::CannotTruncate { last: Zxid(2) }];
         assert_eq!(
@@ -326,6 +333,7 @@ mod tests {
                 .unwrap(),
             cannot
         );
+
         // After a leader's snapshot, the files hold the whole history again.
         persister.restart_after(Zxid(7)).unwrap();
         assert_eq!(persister.last(), Zxid(7));

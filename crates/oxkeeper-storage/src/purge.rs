@@ -55,6 +55,7 @@ pub(crate) fn surplus_beyond(disk: &dyn Disk, dirs: &Dirs, keep: usize) -> Stora
     let Some(oldest) = kept.last().map(|s| s.zxid) else {
         return Ok(Surplus::default());
     };
+
     let logs = list_logs(disk, &dirs.logs)?;
     let logs_kept = logs_from(&logs, oldest);
     let old_snapshots: Vec<_> = snapshots
@@ -75,6 +76,7 @@ pub(crate) fn surplus_beyond(disk: &dyn Disk, dirs: &Dirs, keep: usize) -> Stora
     if found.snapshots.is_empty() && found.logs.is_empty() {
         return Ok(found);
     }
+
     let mut first_error = None;
     let some_good = kept.iter().any(|snapshot| match verify(disk, snapshot) {
         Ok(_) => true,
@@ -101,6 +103,7 @@ pub fn purge(disk: &dyn Disk, dirs: &Dirs, keep: usize) -> StorageResult<Purged>
         removed: Vec::new(),
         kept_from,
     };
+
     for path in snapshots.into_iter().chain(logs) {
         disk.remove(&path)
             .map_err(|e| StorageError::io("remove", &path, e))?;

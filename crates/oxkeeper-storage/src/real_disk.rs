@@ -85,6 +85,7 @@ impl Disk for RealDisk {
                 entries.push(DirEntry { name, length });
             }
         }
+
         entries.sort();
         Ok(entries)
     }
@@ -223,6 +224,7 @@ impl DiskFile for RealFile {
                 other => return other,
             }
         }
+
         self.write_at(offset, bytes)?;
         self.sync_data()
     }
@@ -294,10 +296,12 @@ mod tests {
         let a = dir.join("sub/a");
         let b = dir.join("sub/b");
         RealDisk.create_dir_all(&dir.join("sub")).unwrap();
+
         let file = RealDisk.create(&a).unwrap();
         file.write_at(3, b"xyz").unwrap();
         file.allocate(1 << 20).unwrap();
         file.sync_data().unwrap();
+
         let mut bytes = [1; 8];
         assert_eq!(
             RealDisk
@@ -311,8 +315,10 @@ mod tests {
             (&bytes, file.length().unwrap()),
             (b"\0\0\0xyz\0\0", 1 << 20)
         );
+
         file.set_length(5).unwrap();
         assert_eq!(file.read_at(3, &mut bytes).unwrap(), 2);
+
         RealDisk.rename(&a, &b).unwrap();
         RealDisk.sync_dir(&dir.join("sub")).unwrap();
         assert_eq!(
@@ -330,6 +336,7 @@ mod tests {
             RealDisk.open(&a).err().unwrap().kind(),
             io::ErrorKind::NotFound
         );
+
         assert_eq!(
             RealDisk.create(&b).unwrap().length().unwrap(),
             0,
@@ -383,6 +390,7 @@ mod tests {
         let path = temp.path().join("log.1");
         let file = RealDisk.create_direct(&path).unwrap();
         file.allocate(1 << 20).unwrap();
+
         let memory = vec![7; 4 * BLOCK];
         let start = memory.as_ptr().align_offset(BLOCK);
         let mut wanted = vec![0; 6 * BLOCK];
@@ -398,6 +406,7 @@ mod tests {
                 .unwrap();
         }
         wanted[3 * BLOCK..3 * BLOCK + 21].copy_from_slice(b"not durable by itself");
+
         let mut found = vec![1; wanted.len()];
         RealDisk
             .open_read(&path)

@@ -36,6 +36,7 @@ pub fn scrub(disk: Arc<dyn Disk>, dirs: &Dirs, pace: Pace) -> StorageResult<Vec<
     };
     let disk = &*paced.disk;
     let pace = &paced.pace;
+
     let mut found = Vec::new();
     let mut base = None;
     for snapshot in list_snapshots(disk, &dirs.snapshots)? {
@@ -49,6 +50,7 @@ pub fn scrub(disk: Arc<dyn Disk>, dirs: &Dirs, pace: Pace) -> StorageResult<Vec<
             is_needed: base.is_none(),
         }));
     }
+
     let logs = list_logs(disk, &dirs.logs)?;
     let needed = logs_from(&logs, Zxid(base.map_or(0, |base| base.0 + 1)))
         .first()
@@ -62,6 +64,7 @@ pub fn scrub(disk: Arc<dyn Disk>, dirs: &Dirs, pace: Pace) -> StorageResult<Vec<
             is_needed,
         }));
     }
+
     Ok(found)
 }
 
@@ -83,6 +86,7 @@ fn read_to_end(disk: &dyn Disk, log: &LogFile) -> StorageResult<()> {
     let Opened::Log(mut reader) = LogFileReader::open(disk, &log.path)? else {
         return Ok(());
     };
+
     let mut last = log.first;
     loop {
         match reader.read_next()? {

@@ -92,6 +92,7 @@ pub fn probe(disk: &dyn Disk, dir: &Path, bytes: u64) -> Option<Lack> {
             return is_out_of_space(&error).then(|| Lack::of_failed_create(disk, dir, &error));
         }
     };
+
     // If this fails, the next start removes it.
     let _ = disk.remove(&path);
     let error = file
@@ -99,6 +100,7 @@ pub fn probe(disk: &dyn Disk, dir: &Path, bytes: u64) -> Option<Lack> {
         .err()
         .filter(is_out_of_space);
     let _ = file.set_length(0);
+
     error.map(|error| {
         if error.kind() == io::ErrorKind::QuotaExceeded {
             Lack::Quota
@@ -162,6 +164,7 @@ pub fn purgeable_bytes(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<u64> {
     let Some(newest) = newest_snapshot(disk, dirs) else {
         return Ok(0);
     };
+
     let snapshots = list_snapshots(disk, &dirs.snapshots)?;
     let logs = list_logs(disk, &dirs.logs)?;
     let old_logs = logs[..logs.len() - logs_from(&logs, newest.zxid).len()]
@@ -191,6 +194,7 @@ pub fn purge_while(
     if !is_short() || is_degraded(disk, dirs) {
         return Ok(());
     }
+
     let Surplus {
         snapshots, logs, ..
     } = surplus_beyond(disk, dirs, 1)?;
@@ -201,18 +205,21 @@ pub fn purge_while(
         let oldest = oldest.ok_or_else(|| {
             StorageError::io("list", &dirs.snapshots, io::ErrorKind::NotFound.into())
         })?;
+
         let present = list_logs(disk, &dirs.logs)?;
         let needed = logs_from(&present, oldest.zxid);
         while let Some(path) = logs.next_if(|path| needed.iter().all(|log| log.path != **path)) {
             on_remove(path);
             remove_durably(disk, &dirs.logs, path)?;
         }
+
         let Some(path) = snapshots.next().filter(|_| is_short()) else {
             break;
         };
         on_remove(path);
         remove_durably(disk, &dirs.snapshots, path)?;
     }
+
     Ok(())
 }
 
@@ -231,6 +238,7 @@ mod tests {
         let disk = FaultDisk::new();
         let dirs = Dirs::new(Path::new("/data"), None);
         disk.create_dir_all(&dirs.snapshots).unwrap();
+
         let mut tree = Tree::new(TreeOptions::default());
         for zxid in [0, 4, 8] {
             tree.set_last_processed(Zxid(zxid));
@@ -242,12 +250,14 @@ mod tests {
             )
             .unwrap();
         }
+
         for zxid in [1, 3, 5, 7, 9] {
             disk.create(&dirs.log_path(Zxid(zxid)))
                 .unwrap()
                 .set_length(100)
                 .unwrap();
         }
+
         (disk, dirs)
     }
 

@@ -65,6 +65,7 @@ fn commit(disk: &dyn Disk, changes: &Receiver<(PathBuf, Change)>) -> StorageResu
         };
         result.map_err(|error| StorageError::io(action, &path, error))?;
     }
+
     Ok(())
 }
 

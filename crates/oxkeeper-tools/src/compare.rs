@@ -54,6 +54,7 @@ fn comparer(words: &[String], console: &mut Console<'_>) -> Outcome {
             return Err(Stopped::new(2, ""));
         }
     };
+
     let value = |option| given.value(option).expect("it is required");
     let number = |option| -> Result<i64, Stopped> {
         let text = value(option);
@@ -65,9 +66,11 @@ fn comparer(words: &[String], console: &mut Console<'_>) -> Outcome {
     let bytes = number('b')?;
     let nodes = number('n')?;
     writeln!(console.out, "Successfully parsed options!")?;
+
     let left = load(value('l'), console)?;
     let right = load(value('r'), console)?;
     write!(console.out, "{}\n{}\n", left.overview(), right.overview())?;
+
     let is_interactive = given.has('i');
     let comparison = Comparison {
         left,
@@ -77,6 +80,7 @@ fn comparer(words: &[String], console: &mut Console<'_>) -> Outcome {
         is_detailed: given.has('d') || is_interactive,
         debug: given.has('d'),
     };
+
     if is_interactive {
         comparison.run_interactive(console)?;
     } else {
@@ -84,6 +88,7 @@ fn comparer(words: &[String], console: &mut Console<'_>) -> Outcome {
         (0..comparison.depths())
             .try_for_each(|depth| comparison.write_depth(depth, console.out))?;
     }
+
     writeln!(console.out, "All layers compared.")?;
     Ok(())
 }
@@ -139,6 +144,7 @@ impl Sums {
                     if let Some(parent) = open.last_mut() {
                         *parent = (parent.0 + bytes, parent.1 + nodes + 1);
                     }
+
                     let label = if depth == 0 {
                         String::new()
                     } else {
@@ -153,6 +159,7 @@ impl Sums {
                 }
             }
         }
+
         by_depth
             .iter_mut()
             .for_each(|sums| sums.sort_by(|a, b| order(&a.label, &b.label)));
@@ -249,6 +256,7 @@ impl Comparison {
         while depth <= last {
             write!(console.out, "Current depth is {depth}\n{PROMPT}")?;
             console.out.flush()?;
+
             let mut line = String::new();
             if console
                 .input
@@ -260,6 +268,7 @@ impl Comparison {
                     "the input ended before all depths were shown",
                 ));
             }
+
             let input = line.trim_end_matches(['\n', '\r']);
             self.write_limits(console.out)?;
             if input.is_empty() {
@@ -284,6 +293,7 @@ impl Comparison {
                      an absolute path which starts with '/'."
                 )?;
             }
+
             writeln!(console.out)?;
         }
         Ok(())
@@ -321,6 +331,7 @@ impl Comparison {
                     order
                 }
             };
+
             let one = if order.is_le() { left.next() } else { None };
             let other = if order.is_ge() { right.next() } else { None };
             match (one, other) {
@@ -345,6 +356,7 @@ impl Comparison {
                 "{found} Descendant size: {bytes}. Descendant count: {nodes}"
             );
         }
+
         if self.is_detailed {
             writeln!(out, "Filtered {side} node {label} of size {bytes}")
         } else {
@@ -362,6 +374,7 @@ impl Comparison {
                 "Node {label} found in both trees. Delta: {bytes} bytes, {nodes} descendants"
             );
         }
+
         if self.is_detailed {
             let left = left.bytes;
             let right = right.bytes;

@@ -65,6 +65,7 @@ pub fn finish(tool: impl FnOnce(&mut Console<'_>) -> Outcome, console: &mut Cons
     let Err(Stopped { text, code }) = outcome else {
         return 0;
     };
+
     // Flush the output before the error message. A failure to write either cannot be reported.
     let _ = console.out.flush();
     if !text.is_empty() {

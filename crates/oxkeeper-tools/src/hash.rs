@@ -72,6 +72,7 @@ fn hash(
     if names.is_empty() {
         return Err(cannot(USAGE));
     }
+
     let sources = names
         .iter()
         .map(|name| Source::open(name, log_dir, read_config, query))
@@ -82,6 +83,7 @@ fn hash(
             cannot("the sources have no zxid in common; retry after 128 more writes")
         })?,
     };
+
     let mut hashes = Vec::new();
     for (name, source) in names.iter().zip(&sources) {
         let hash = source
@@ -96,6 +98,7 @@ fn hash(
         writeln!(console.out, "{:x}: {}{suffix}", at.0, hash as i64)?;
         hashes.push(hash);
     }
+
     if hashes.iter().all(|hash| *hash == hashes[0]) {
         Ok(())
     } else {
@@ -120,6 +123,7 @@ fn common(sources: &[Source]) -> Option<Zxid> {
     let Some((first, others)) = servers.split_first() else {
         return Some(last);
     };
+
     let has_hash = |all: &Vec<(Zxid, u64)>, at: Zxid| all.iter().any(|(zxid, _)| *zxid == at);
     let known = first.iter().rev().map(|(zxid, _)| *zxid);
     known
@@ -142,6 +146,7 @@ impl Source {
             let response = query(host, port).map_err(|error| cannot(error.to_string()))?;
             return parse(&response).map(Source::Server).map_err(named);
         }
+
         Source::of_files(name, log_dir, read_config).map_err(named)
     }
 
@@ -154,6 +159,7 @@ impl Source {
         place.recover.tree.digest_enabled = true;
         place.recover.epochs = false;
         place.recover.in_service = true;
+
         let disk = Arc::new(OverlayDisk::new(Arc::new(RealDisk)));
         let last = recover(disk, &place.dirs, &place.recover)
             .map_err(|error| cannot(error.to_string()))?
@@ -188,6 +194,7 @@ fn hash_of_files(place: &Place, at: Zxid) -> Result<u64, String> {
     let truncated = truncate_history(&*disk, &place.dirs, at).map_err(|error| error.to_string())?;
     let recovered =
         recover(disk, &place.dirs, &place.recover).map_err(|error| error.to_string())?;
+
     if truncated.is_none() || recovered.last != at {
         return Err(format!(
             "cannot rebuild the state at zxid {at}: there is no earlier snapshot, or no such \
@@ -199,6 +206,7 @@ fn hash_of_files(place: &Place, at: Zxid) -> Result<u64, String> {
             "the snapshot is fuzzy and includes changes after zxid {at}: choose a later zxid"
         ));
     }
+
     Ok(recovered.tree.digest())
 }
 
@@ -211,6 +219,7 @@ fn parse(text: &str) -> Result<Vec<(Zxid, u64)>, Stopped> {
             hash.trim().parse::<i64>().ok()? as u64,
         ))
     };
+
     let all = text.lines().map(|response| {
         line(response).ok_or_else(|| cannot(format!("unexpected response: {}", text.trim())))
     });
@@ -220,6 +229,7 @@ fn parse(text: &str) -> Result<Vec<(Zxid, u64)>, Stopped> {
             "no hash yet: a server records one for every 128th zxid after it starts",
         ));
     }
+
     Ok(all)
 }
 
@@ -238,6 +248,7 @@ mod tests {
             };
             Source::Files(Box::new(place), Zxid(last))
         };
+
         assert_eq!(
             common(&[server(&[128, 256, 384]), server(&[256, 384, 512])]),
             Some(Zxid(384))

@@ -33,6 +33,7 @@ impl Place {
         if path.is_file() {
             return read_config(path).map_err(|why| cannot(format!("{word}: {why}")));
         }
+
         let data_dir = if path.ends_with(VERSION_DIR) {
             parent(path)
         } else {
@@ -48,6 +49,7 @@ impl Place {
                 logs: logs.unwrap_or(word).into(),
             },
         };
+
         for dir in [&dirs.snapshots, &dirs.logs] {
             check_access(dir).map_err(cannot)?;
             if !dir.is_dir() {
@@ -57,6 +59,7 @@ impl Place {
                 )));
             }
         }
+
         // Only an ensemble member has epoch files.
         let epochs = [CURRENT_EPOCH, ACCEPTED_EPOCH]
             .iter()
@@ -65,6 +68,7 @@ impl Place {
         let heals = [LAST_SYNCED, DEGRADED_MARKER]
             .iter()
             .any(|name| dirs.snapshots.join(name).exists());
+
         Ok(Place {
             dirs,
             recover: RecoverOptions {

@@ -34,6 +34,7 @@ fn purge(words: &[String], console: &mut Console<'_>) -> Outcome {
         [logs, snapshots, option, count] => (logs, snapshots, option, count),
         _ => return usage("", console),
     };
+
     for dir in [logs, snapshots] {
         check_access(&Path::new(dir).join(VERSION_DIR)).map_err(|why| Stopped::new(1, why))?;
         if dir.is_empty() || !Path::new(dir).exists() {
@@ -54,6 +55,7 @@ fn purge(words: &[String], console: &mut Console<'_>) -> Outcome {
             ));
         }
     }
+
     let keep = match count.parse::<i32>() {
         Err(_) => return usage(&format!("'{count}' can not be parsed to integer."), console),
         Ok(count) => usize::try_from(count).unwrap_or(0),
@@ -67,6 +69,7 @@ fn purge(words: &[String], console: &mut Console<'_>) -> Outcome {
     if option != "-n" {
         return usage("", console);
     }
+
     remove_surplus(
         &Dirs::new(Path::new(snapshots), Some(Path::new(logs))),
         keep,
@@ -92,8 +95,10 @@ fn remove_surplus(dirs: &Dirs, keep: usize, console: &mut Console<'_>) -> Outcom
         )?;
         return Ok(());
     }
+
     refuse_mixed_dirs(&RealDisk, dirs).map_err(Stopped::uncaught)?;
     let surplus = surplus(&RealDisk, dirs, keep).map_err(Stopped::uncaught)?;
+
     let dates = Dates::here();
     // The output may go to the full disk too, which must not stop the work.
     let report =
@@ -108,6 +113,7 @@ fn remove_surplus(dirs: &Dirs, keep: usize, console: &mut Console<'_>) -> Outcom
             writeln!(console.err, "Failed to remove {shown}: {error}")?;
         }
     }
+
     crate::full_disk::free(dirs, report).map_err(Stopped::uncaught)
 }
 

@@ -18,6 +18,7 @@ fn rejoin(Place { dirs, recover }: &Place, console: &mut Console<'_>) -> Outcome
             "this configuration has no server lines, so there is no ensemble to copy data from",
         ));
     }
+
     let failed = |error: StorageError| Stopped::new(1, error.to_string());
     let _lock = DirLock::for_dirs(dirs, false).map_err(failed)?;
     match move_all(&RealDisk, dirs).map_err(failed)? {
@@ -28,6 +29,7 @@ fn rejoin(Place { dirs, recover }: &Place, console: &mut Console<'_>) -> Outcome
             dirs.snapshots.display()
         )?,
     }
+
     Ok(writeln!(
         console.out,
         "start the server: it copies the leader's data"

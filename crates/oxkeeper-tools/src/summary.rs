@@ -33,11 +33,13 @@ fn summary(words: &[String], console: &mut Console<'_>) -> Outcome {
         return Err(usage());
     };
     let depth_max: i32 = depth.parse().map_err(|_| usage())?;
+
     let snapshot = Snapshot::load(Path::new(file), console)?;
     let node = snapshot
         .tree
         .node(start)
         .ok_or_else(|| Stopped::uncaught(format!("{file} has no node {start}")))?;
+
     for Sum {
         depth,
         path,
@@ -54,6 +56,7 @@ fn summary(words: &[String], console: &mut Console<'_>) -> Outcome {
             )?;
         }
     }
+
     writeln!(console.out)?;
     Ok(())
 }
@@ -98,5 +101,6 @@ fn sums(start: Node<'_>) -> Vec<Sum> {
             }
         }
     }
+
     sums
 }

@@ -27,6 +27,7 @@ pub fn relation(me: &MemberStatus, peer: &MemberStatus) -> Relation {
     if is_foreign(me, peer) || is_foreign(peer, me) {
         return Relation::Foreign;
     }
+
     match (precedes(me, peer), precedes(peer, me)) {
         (true, false) => Relation::Descendant,
         (false, true) => Relation::Ancestor,
@@ -62,9 +63,11 @@ fn is_foreign(a: &MemberStatus, b: &MemberStatus) -> bool {
     if a.is_empty || b.is_empty || precedes(a, b) || precedes(b, a) {
         return false;
     }
+
     if holds(b, identity) {
         return lacks_commits(b, a);
     }
+
     // A history that began empty has given its identity to every member, unless that ran ZooKeeper
     // or lost the file.
     let began_empty = identity.origin.zxid <= Zxid::ZERO;
@@ -83,6 +86,7 @@ fn lacks_commits(b: &MemberStatus, a: &MemberStatus) -> bool {
     let Some(fork) = b.terms.get(in_b + 1) else {
         return false;
     };
+
     has_writes_from(b, in_b + 1) && (has_writes_from(a, in_a + 1) || a.committed > fork.after)
 }
 
@@ -120,6 +124,7 @@ pub fn distrust(member: &MemberStatus, witness: &MemberStatus) -> Option<Distrus
     {
         return None;
     }
+
     if let Some(run) = member
         .terms
         .last()
@@ -136,9 +141,11 @@ pub fn distrust(member: &MemberStatus, witness: &MemberStatus) -> Option<Distrus
             && witness.terms.iter().all(|term| term.token != run.token);
         return conflicts.then_some(Distrust::Standalone);
     }
+
     if member.is_trusted {
         return None;
     }
+
     let previous = witness
         .remembered
         .filter(|directory| *directory != member.directory);
@@ -146,6 +153,7 @@ pub fn distrust(member: &MemberStatus, witness: &MemberStatus) -> Option<Distrus
         // A member that every quorum needs has acknowledged nothing that the others lack.
         return previous.and(member.can_abstain.then_some(Distrust::Emptied));
     }
+
     // Even if its previous directory is not known, it must not win an election with other nodes.
     let has_other_nodes = is_ahead(member, witness) && member.oldest_node != witness.oldest_node;
     let is_suspect = previous.is_some_and(|directory| directory != 0) || has_other_nodes;
@@ -224,6 +232,7 @@ pub fn should_resume(
             DataState::Resumed => voting.insert(*id),
         };
     }
+
     while !is_quorum(&voting) {
         let Some((_, id)) = candidates.pop_last() else {
             return false;

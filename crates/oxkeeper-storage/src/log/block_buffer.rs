@@ -59,12 +59,14 @@ impl BlockBuffer {
             self.offset,
             self.end()
         );
+
         let whole = (end / BLOCK_BYTES * BLOCK_BYTES - self.offset) as usize;
         let tail = (end % BLOCK_BYTES) as usize;
         self.memory
             .copy_within(self.start + whole..self.start + whole + tail, self.start);
         self.memory.truncate(self.start + tail);
         self.offset += whole as u64;
+
         if self.memory.capacity() > kept_bytes_max {
             self.move_to(Vec::with_capacity(kept_bytes_max));
         }
@@ -127,6 +129,7 @@ mod tests {
             assert_eq!(buffer.content().len(), file.len() % BLOCK);
             assert!(buffer.offset().is_multiple_of(BLOCK_BYTES));
         }
+
         buffer.clear();
         assert_eq!((buffer.offset(), buffer.end()), (0, 0));
     }

@@ -32,10 +32,12 @@ impl DuplicateFinder {
             self.cursor = Some((index, reader));
             return Ok(found.body == record.body);
         }
+
         for (index, file) in files.iter().enumerate() {
             let Opened::Log(mut reader) = LogFileReader::open(disk, &file.path)? else {
                 continue;
             };
+
             let end = if index + 1 == files.len() {
                 record.offset
             } else {
@@ -55,6 +57,7 @@ impl DuplicateFinder {
                 last = found.zxid;
             }
         }
+
         Ok(false)
     }
 }

@@ -44,6 +44,7 @@ pub fn write_record(out: &mut Vec<u8>, body: &[u8]) {
         "transaction of {} bytes: shorter than its header",
         body.len()
     );
+
     out.reserve(record_bytes(body.len()));
     out.extend_from_slice(&u64::from(adler32(body)).to_be_bytes());
     out.extend_from_slice(&length.to_be_bytes());
@@ -80,6 +81,7 @@ pub fn padded_size(end: u64, allocated: u64, step: u64) -> u64 {
     if step == 0 || end + PADDING_MARGIN < allocated {
         return allocated;
     }
+
     let missing = end + PADDING_MARGIN - allocated;
     allocated + (missing / step + 1) * step
 }

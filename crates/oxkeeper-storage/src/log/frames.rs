@@ -92,6 +92,7 @@ impl Frames {
         };
         let checksum = i64::from_be_bytes(head[..8].try_into().expect("8 bytes"));
         let length = i32::from_be_bytes(head[8..].try_into().expect("4 bytes"));
+
         // ZooKeeper rejects any record longer than its buffer. We accept it if the file really
         // contains it.
         let bytes = usize::try_from(length).map_err(|_| FrameError::Length(length))?;
@@ -101,6 +102,7 @@ impl Frames {
         if bytes == 0 || bytes as u64 > self.left {
             return Ok(None);
         }
+
         let mut body = vec![0; bytes];
         let n = read_full(&mut self.source, &mut body)?;
         self.left = self.left.saturating_sub(n as u64);

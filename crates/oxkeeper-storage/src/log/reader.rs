@@ -127,6 +127,7 @@ impl LogFileReader {
         let length = file
             .length()
             .map_err(|e| StorageError::io("stat", path, e))?;
+
         let mut header = [0; HEADER_BYTES];
         let n = file
             .read_at(0, &mut header)
@@ -143,6 +144,7 @@ impl LogFileReader {
                 length,
             }));
         }
+
         let written = header
             .iter()
             .rposition(|b| *b != 0)
@@ -150,6 +152,7 @@ impl LogFileReader {
         if header[..written] == format::header()[..written] {
             return Ok(Opened::NoHeader);
         }
+
         let expected = format!("{:02x?} (ZKLG)", format::MAGIC);
         let got = format!("{:02x?}", &header[..4]);
         Err(StorageError::damaged(
@@ -183,6 +186,7 @@ impl LogFileReader {
             Next::Record(record) => return Ok(Next::Record(record)),
             Next::Stop(stop) => stop,
         };
+
         self.discard_read_ahead();
         Ok(Next::Stop(stop))
     }
@@ -201,6 +205,7 @@ impl LogFileReader {
                 )
             }));
         }
+
         let head: [u8; RECORD_HEAD_BYTES] = self.ahead()[..RECORD_HEAD_BYTES]
             .try_into()
             .expect("the buffer holds a header");
@@ -224,6 +229,7 @@ impl LogFileReader {
                 },
             }));
         }
+
         let total = record_bytes(length as usize);
         if offset + total as u64 > self.length {
             self.length = self
@@ -231,6 +237,7 @@ impl LogFileReader {
                 .length()
                 .map_err(|e| StorageError::io("stat", &self.path, e))?;
         }
+
         let fits = offset + total as u64 <= self.length;
         if fits && total as u64 > WINDOW_BYTES {
             let stop = validate_in_file(&*self.file, offset, &head, total);
@@ -246,9 +253,11 @@ impl LogFileReader {
                 format!("{left} bytes"),
             )));
         }
+
         if let Some(stop) = validate(offset, &self.ahead()[..total]) {
             return Ok(Next::Stop(stop));
         }
+
         let body = self
             .chunk
             .slice(self.at + RECORD_HEAD_BYTES..self.at + total - 1);
@@ -276,6 +285,7 @@ impl LogFileReader {
         if kept >= wanted {
             return Ok(kept);
         }
+
         // The buffer is zeroed first, so allocate no more than the file can fill.
         let rest = self.length.saturating_sub(self.offset) as usize;
         let mut chunk = vec![0; wanted.max(CHUNK_BYTES.min(rest))];
@@ -285,6 +295,7 @@ impl LogFileReader {
             .read_at(self.offset + kept as u64, &mut chunk[kept..])
             .map_err(|e| StorageError::io("read", &self.path, e))?;
         chunk.truncate(kept + n);
+
         self.chunk = Bytes::from(chunk);
         self.at = 0;
         Ok(kept + n)
@@ -295,6 +306,7 @@ impl LogFileReader {
         let Some(next) = self.look_beyond(u64::MAX)?.next_record else {
             return Ok(false);
         };
+
         self.offset = next;
         self.discard_read_ahead();
         Ok(true)
@@ -358,12 +370,14 @@ fn validate_in_file(
     let Some((expected, got)) = mismatch(head, total - record_bytes(0), actual, end_byte) else {
         return Ok(None);
     };
+
     let mut is_torn = end_byte == 0;
     let first = offset + 4;
     for piece in window.pieces(first - first % SECTOR_BYTES..end) {
         let start = piece.start.max(first);
         is_torn = is_torn || has_zero_sector(start, window.get(start..piece.end)?);
     }
+
     Ok(Some(corrupt(offset, is_torn, expected, got)))
 }
 
@@ -376,6 +390,7 @@ fn mismatch(head: &[u8], body_bytes: usize, actual: u32, end: u8) -> Option<(Str
             format!("0x{end:02x}"),
         ));
     }
+
     (i64::from(actual) != checksum).then(|| {
         (
             format!("checksum 0x{checksum:x}"),
@@ -482,6 +497,7 @@ impl LogReader {
             if self.current.is_none() && !self.open_next()? {
                 return Ok(None);
             }
+
             let Some((_, reader)) = &mut self.current else {
                 unreachable!("opened above")
             };
@@ -508,6 +524,7 @@ impl LogReader {
                             advice: GAP_ADVICE,
                         });
                     }
+
                     self.last = Some(record.zxid);
                     if record.zxid >= self.from {
                         return Ok(Some(record));
@@ -535,15 +552,18 @@ impl LogReader {
                 // A record in the live file may be half written; a later call will see all of it.
                 return Ok(false);
             }
+
             // The writer may have appended to this file between the stop and the roll.
             if let Next::Record(record) = reader.read_next()? {
                 reader.step_back(&record);
                 return Ok(true);
             }
         }
+
         if let Stop::Bad { .. } = stop {
             return Err(stop.into_error(reader.path(), self.last.unwrap_or(file.first)));
         }
+
         self.current = None;
         Ok(true)
     }
@@ -560,6 +580,7 @@ impl LogReader {
                 .cloned()
                 .collect();
         }
+
         while let Some(file) = self.files.pop() {
             match LogFileReader::open(&*self.disk, &file.path)? {
                 Opened::Log(reader) => {
@@ -592,6 +613,7 @@ pub fn last_logged_zxid(disk: &dyn Disk, dir: &Path) -> StorageResult<Option<Zxi
         let Opened::Log(mut reader) = LogFileReader::open(disk, &file.path)? else {
             continue;
         };
+
         let mut last = None;
         while let Next::Record(record) = reader.read_next()? {
             last = Some(record.zxid);
@@ -600,5 +622,6 @@ pub fn last_logged_zxid(disk: &dyn Disk, dir: &Path) -> StorageResult<Option<Zxi
             return Ok(last);
         }
     }
+
     Ok(None)
 }

@@ -110,10 +110,12 @@ pub fn replay_log(
     // durable.
     disk.sync_dir(dir)
         .map_err(|e| StorageError::io("sync directory", dir, e))?;
+
     let mut report = LogReport::default();
     let from = Zxid(after.0.saturating_add(1));
     let all = remove_without_records(disk, dir, list_logs(disk, dir)?, range, &mut report)?;
     let files = logs_from(&all, from);
+
     let mut last = after;
     let mut saw_after = after == Zxid::ZERO;
     let mut duplicates = DuplicateFinder::default();
@@ -122,11 +124,13 @@ pub fn replay_log(
             continue;
         };
         report.files.push(file.path.clone());
+
         let stop = loop {
             let record = match reader.read_next()? {
                 Next::Record(record) => record,
                 Next::Stop(stop) => break stop,
             };
+
             if is_repeated(after, &record, &report) {
                 count_skipped(&mut report.repeated, &file.path, &record);
                 continue;
@@ -136,11 +140,13 @@ pub fn replay_log(
                 count_skipped(&mut report.copies, &file.path, &record);
                 continue;
             }
+
             check_order(&file.path, &record, &mut report)?;
             if record.zxid <= after {
                 saw_after |= record.zxid == after;
                 continue;
             }
+
             let proven = report.transactions > 0 || !refuse_gap || saw_after;
             let is_sure = is_next_number(last, record.zxid)
                 || (proven && !hides_hole(last, record.zxid, snapshots));
@@ -162,10 +168,12 @@ pub fn replay_log(
                     found: record.zxid,
                 });
             }
+
             last = record.zxid;
             report.transactions += 1;
             visit(&file.path, record)?;
         };
+
         let last_good = report.last_logged.unwrap_or(file.first);
         let is_last = index + 1 == files.len();
         check_end(
@@ -180,6 +188,7 @@ pub fn replay_log(
             make_durable(disk, file)?;
         }
     }
+
     Ok(report)
 }
 
@@ -218,6 +227,7 @@ fn remove_without_records(
             }
             opened => opened?,
         };
+
         let has_records = match opened {
             Opened::NoHeader => false,
             Opened::Log(mut reader) => match reader.read_next()? {
@@ -238,6 +248,7 @@ fn remove_without_records(
                 Next::Stop(_) => true,
             },
         };
+
         if has_records {
             kept.push(file);
         } else {
@@ -245,6 +256,7 @@ fn remove_without_records(
             report.removed.push(file.path);
         }
     }
+
     kept.reverse();
     Ok(kept)
 }
@@ -287,6 +299,7 @@ fn check_order(path: &Path, record: &RawRecord, report: &mut LogReport) -> Stora
             LOG_ADVICE,
         ));
     }
+
     report.last_logged = Some(record.zxid);
     Ok(())
 }
@@ -332,6 +345,7 @@ fn check_end(
         Stop::Clean { .. } => "zeros, but bytes after them".to_string(),
         Stop::Torn { expected, got, .. } => format!("expected {expected}, got {got}"),
     };
+
     // A valid record more than a batch away was written after this offset was synced, which rules
     // out a torn write.
     let beyond = reader.look_beyond(u64::MAX)?;
@@ -346,12 +360,14 @@ fn check_end(
             LOG_ADVICE,
         ));
     }
+
     if last_good < synced {
         let expected = format!("the transactions through {synced}, which were synced");
         return Err(StorageError::damaged(
             path, offset, last_good, expected, reason, LOG_ADVICE,
         ));
     }
+
     if let Some(record) = beyond
         .last_record
         .filter(|record| *record > offset + TORN_BYTES_MAX)
@@ -366,6 +382,7 @@ fn check_end(
             LOG_ADVICE,
         ));
     }
+
     cut(disk, path, offset)?;
     let bytes = beyond.written_end - offset;
     report.cut = Some(Cut {

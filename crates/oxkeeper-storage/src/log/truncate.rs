@@ -40,11 +40,13 @@ pub fn truncate_history(
         Err(error) if is_loss(&error) => return Ok(None),
         Err(error) => return Err(error),
     }
+
     let mut done = Truncated::default();
     for snapshot in snapshots.iter().take_while(|s| s.zxid > zxid) {
         remove_durably(disk, &dirs.snapshots, &snapshot.path)?;
         done.removed.push(snapshot.path.clone());
     }
+
     let log = truncate_log(disk, &dirs.logs, zxid)?;
     done.removed.extend(log.removed);
     Ok(Some(Truncated {
@@ -74,6 +76,7 @@ fn leads_to(
     let Some(mut last) = base else {
         return Ok(false);
     };
+
     let all = list_logs(disk, &dirs.logs)?;
     for file in logs_from(&all, Zxid(last.0.saturating_add(1))) {
         let Opened::Log(mut reader) = LogFileReader::open(disk, &file.path)? else {
@@ -96,6 +99,7 @@ fn leads_to(
             }
         }
     }
+
     Ok(last == zxid)
 }
 
@@ -108,6 +112,7 @@ pub fn truncate_log(disk: &dyn Disk, dir: &Path, zxid: Zxid) -> StorageResult<Tr
         remove_durably(disk, dir, &log.path)?;
         done.removed.push(log.path.clone());
     }
+
     // Continue into older files: a file may hold nothing to keep despite its name, and with
     // duplicate transactions the previous file may need truncating too.
     let mut truncated_from = None;
@@ -123,6 +128,7 @@ pub fn truncate_log(disk: &dyn Disk, dir: &Path, zxid: Zxid) -> StorageResult<Tr
         {
             break;
         }
+
         match end {
             Some(end) => {
                 cut(disk, &log.path, end.offset)?;
@@ -135,6 +141,7 @@ pub fn truncate_log(disk: &dyn Disk, dir: &Path, zxid: Zxid) -> StorageResult<Tr
             }
         }
     }
+
     Ok(done)
 }
 
@@ -153,6 +160,7 @@ fn end_of(disk: &dyn Disk, log: &LogFile, zxid: Zxid) -> StorageResult<Option<En
     let Opened::Log(mut reader) = LogFileReader::open(disk, &log.path)? else {
         return Ok(None);
     };
+
     let mut last = None;
     let (offset, has_more) = loop {
         match reader.read_next()? {
@@ -164,6 +172,7 @@ fn end_of(disk: &dyn Disk, log: &LogFile, zxid: Zxid) -> StorageResult<Option<En
             Next::Stop(stop) => break (stop.offset(), false),
         }
     };
+
     Ok(last.map(|last| End {
         offset,
         last,
@@ -178,6 +187,7 @@ pub fn cut(disk: &dyn Disk, path: &Path, length: u64) -> StorageResult<()> {
         "{}: truncated to {length} bytes, less than a header",
         path.display()
     );
+
     let file = disk
         .open(path)
         .map_err(|e| StorageError::io("open", path, e))?;
@@ -235,6 +245,7 @@ pub fn remove_durably(disk: &dyn Disk, dir: &Path, path: &Path) -> StorageResult
         }
         _ => {}
     }
+
     disk.sync_dir(dir)
         .map_err(|e| StorageError::io("sync directory", dir, e))
 }

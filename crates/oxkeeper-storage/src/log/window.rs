@@ -40,6 +40,7 @@ impl<'a> Window<'a> {
             self.start = range.start;
             self.bytes = Some(bytes);
         }
+
         let bytes = self.bytes.as_deref().unwrap_or_default();
         Ok(&bytes[(range.start - self.start) as usize..(range.end - self.start) as usize])
     }
@@ -74,6 +75,7 @@ impl<'a> Window<'a> {
             None
         };
         let is_whole = self.is_record(written.start..next_record.unwrap_or(written.end))?;
+
         Ok(Beyond {
             written_end: written.end,
             next_record,
@@ -107,6 +109,7 @@ impl<'a> Window<'a> {
                 else {
                     continue;
                 };
+
                 let is_valid = if record_end <= end {
                     record_at(rest).is_some()
                 } else {
@@ -117,6 +120,7 @@ impl<'a> Window<'a> {
                 }
             }
         }
+
         Ok(None)
     }
 
@@ -127,6 +131,7 @@ impl<'a> Window<'a> {
         {
             return Ok(false);
         }
+
         let checksum = u64::from(self.body_checksum(range.clone())?);
         Ok(self.get(range.start..range.start + 8)? == checksum.to_be_bytes())
     }
@@ -158,8 +163,10 @@ mod tests {
         }
         let written_end = log.len() as u64;
         log.resize(log.len() + 50, 0);
+
         disk.create_dir_all(Path::new("/logs")).unwrap();
         let file = disk.create(Path::new("/logs/log.1")).unwrap();
+
         for at in 0..log.len() {
             let mut corrupt = log.clone();
             corrupt[at] ^= 0x40;
@@ -169,6 +176,7 @@ mod tests {
                     .look_beyond(0..log.len() as u64)
                     .unwrap()
             };
+
             let expected = look(WINDOW_BYTES);
             if at < starts[1] as usize {
                 let next_record = Some(starts[1]);

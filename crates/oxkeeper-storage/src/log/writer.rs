@@ -143,6 +143,7 @@ impl LogWriter {
             unsynced <= UNSYNCED_BYTES_MAX,
             "{unsynced} unsynced bytes exceed what recovery assumes"
         );
+
         LogWriter {
             disk,
             dirs,
@@ -173,6 +174,7 @@ impl LogWriter {
             self.current.is_none(),
             "the open log file would bypass the new disk"
         );
+
         self.disk = disk;
         let LogOptions {
             file_bytes_max,
@@ -211,6 +213,7 @@ impl LogWriter {
                 got: zxid,
             });
         }
+
         let bytes = body.len();
         let max = self.options.record_bytes_max;
         if bytes > max {
@@ -225,6 +228,7 @@ impl LogWriter {
                 max,
             });
         }
+
         assert_eq!(
             format::body_zxid(body),
             zxid,
@@ -234,10 +238,12 @@ impl LogWriter {
             self.start_file(zxid)?;
             self.anchor = Some(Anchor::of_first_transaction(zxid, body));
         }
+
         self.buffer.append(format::record_bytes(body.len()), |out| {
             format::write_record(out, body)
         });
         self.last = zxid;
+
         if self.buffer.content().len() >= self.options.unsynced_bytes_max {
             self.sync()?;
         }
@@ -292,6 +298,7 @@ impl LogWriter {
         let Some(current) = self.current.take() else {
             return Ok(());
         };
+
         self.buffer.clear();
         if current.allocated > current.written {
             // Frees the zeros that were written ahead. Readers skip them, so this need not be
@@ -317,11 +324,13 @@ impl LogWriter {
             0,
             "bytes of another file are not written yet"
         );
+
         let path = self.dirs.log_path(first);
         let file = self
             .disk
             .create_direct(&path)
             .map_err(|e| StorageError::io("create", &path, e))?;
+
         self.new_file = Some(first);
         self.buffer
             .append(HEADER_BYTES, |out| out.extend_from_slice(&format::header()));
@@ -351,6 +360,7 @@ impl LogWriter {
         if end == current.written {
             return Ok(());
         }
+
         current.preallocate(end, self.options.preallocate_bytes)?;
         let block_end = end.next_multiple_of(BLOCK_BYTES);
         let in_blocks = block_end <= current.allocated;
@@ -365,6 +375,7 @@ impl LogWriter {
             };
             buffer.pad_to(ahead.min(last_block));
         }
+
         let skipped = if in_blocks {
             0
         } else {
@@ -372,6 +383,7 @@ impl LogWriter {
         };
         let from = buffer.offset() + skipped as u64;
         let bytes = &buffer.content()[skipped..];
+
         let Current {
             path,
             file,
@@ -386,10 +398,12 @@ impl LogWriter {
             file.write_at(from, bytes)
         };
         done.map_err(|e| StorageError::io("write", path, e))?;
+
         current.zeroed = current.zeroed.max(from + bytes.len() as u64);
         current.allocated = current.allocated.max(current.zeroed);
         self.bytes_appended += end - current.written;
         current.written = end;
+
         // Release the memory of an unusually large batch.
         buffer.written_to(end, 2 * UNSYNCED_BYTES_MAX);
         Ok(())
@@ -421,6 +435,7 @@ impl Current {
         if wanted <= self.allocated {
             return Ok(());
         }
+
         match self.file.allocate(wanted) {
             Ok(()) => {
                 self.allocated = wanted;

@@ -92,11 +92,13 @@ pub fn last_kept(
             .ok()
             .map(|recovered| recovered.last));
     }
+
     let mut position = failure_position(refusal, dirs);
     for _ in 0..ATTEMPTS_MAX {
         let Some((path, offset)) = position else {
             return Ok(None);
         };
+
         let logs = list_logs(&*overlay, &dirs.logs)?;
         for later in logs.iter().rev().take_while(|log| log.path != path) {
             remove_durably(&*overlay, &dirs.logs, &later.path)?;
@@ -106,11 +108,13 @@ pub fn last_kept(
         } else {
             cut(&*overlay, &path, offset)?;
         }
+
         match recover(overlay.clone(), dirs, options) {
             Ok(recovered) => return Ok(Some(recovered.last)),
             Err(next) => position = failure_position(&next, dirs),
         }
     }
+
     Ok(None)
 }
 
@@ -174,6 +178,7 @@ pub fn accept_loss_after(
         }
         Err(refusal) => refusal,
     };
+
     match last_kept(disk.clone(), dirs, options, &refusal)? {
         None => return Err(refusal),
         Some(kept) if kept != last => {
@@ -185,10 +190,12 @@ pub fn accept_loss_after(
         }
         Some(_) => {}
     }
+
     // Do a dry run first, so that no file changes if recovery would still fail.
     let trial = Arc::new(OverlayDisk::new(disk.clone()));
     move_after(&*trial, dirs, last)?;
     recover(trial, dirs, options)?;
+
     let moved = move_after(&*disk, dirs, last)?;
     accept_files(disk, dirs, options)?;
     Ok(moved)
@@ -208,6 +215,7 @@ fn move_after(disk: &dyn Disk, dirs: &Dirs, last: Zxid) -> StorageResult<Vec<Mov
     {
         aside.take(&snapshot.path)?;
     }
+
     let mut is_end = true;
     for log in list_logs(disk, &dirs.logs)?.iter().rev() {
         let end = if log.first > last {
@@ -227,6 +235,7 @@ fn move_after(disk: &dyn Disk, dirs: &Dirs, last: Zxid) -> StorageResult<Vec<Mov
             }
         }
     }
+
     // Drop `currentEpoch` with its transactions: a server that claims an epoch whose history it has
     // lost could win an election against one with more data. Recovery derives it again from the
     // last zxid.
@@ -242,6 +251,7 @@ fn move_after(disk: &dyn Disk, dirs: &Dirs, last: Zxid) -> StorageResult<Vec<Mov
             aside.take(&tmp)?;
         }
     }
+
     Ok(aside.moved)
 }
 
@@ -258,6 +268,7 @@ fn end_of(
         Ok(Opened::NoHeader) | Err(StorageError::Damaged(_)) => return Ok(None),
         Err(error) => return Err(error),
     };
+
     let mut keeps_some = false;
     loop {
         match reader.read_next()? {
@@ -301,12 +312,14 @@ impl Aside<'_> {
             })
             .find(|aside| !self.disk.exists(&aside.join(name)))
             .expect("some number is free");
+
         if !self.disk.is_dir(&aside) {
             self.disk
                 .create_dir_all(&aside)
                 .map_err(|e| StorageError::io("create directory", &aside, e))?;
             self.sync(dir)?;
         }
+
         Ok(aside.join(name))
     }
 
@@ -317,6 +330,7 @@ impl Aside<'_> {
             .map_err(|e| StorageError::io("move aside", path, e))?;
         self.sync(to.parent().expect("the path has a parent"))?;
         self.sync(path.parent().unwrap_or(Path::new("")))?;
+
         self.moved.push(Moved {
             from: path.to_path_buf(),
             to,
@@ -330,6 +344,7 @@ impl Aside<'_> {
         let to = self.destination(path)?;
         replaced::copy(self.disk, path, &to)?;
         self.sync(to.parent().expect("the path has a parent"))?;
+
         cut(self.disk, path, offset)?;
         self.moved.push(Moved {
             from: path.to_path_buf(),

@@ -32,6 +32,7 @@ impl Anchor {
                 return Ok(Some(anchor));
             }
         }
+
         Ok(list_snapshots(disk, &dirs.snapshots)?
             .first()
             .map(|file| Anchor {
@@ -47,6 +48,7 @@ impl Anchor {
                 Opened::Log(mut reader) => reader.read_next().map(Some),
                 Opened::NoHeader => Ok(None),
             });
+
         match first {
             Ok(Some(Next::Record(record))) => {
                 Ok(Some(Anchor::of_first_transaction(zxid, &record.body)))
@@ -67,6 +69,7 @@ impl Anchor {
         if self.checksum.is_some() && disk.exists(&dirs.log_path(self.zxid)) {
             return Ok(Anchor::of_log(disk, dirs, self.zxid)?.is_none_or(|found| found == self));
         }
+
         let snapshots = list_snapshots(disk, &dirs.snapshots)?;
         let is_replaced = snapshots
             .first()

@@ -127,6 +127,7 @@ fn handle_loss(
     } else {
         None
     };
+
     let lacks_snapshot = matches!(
         refusal,
         StorageError::LogsWithoutSnapshot { .. } | StorageError::NoReadableSnapshot { .. }
@@ -136,6 +137,7 @@ fn handle_loss(
         None if rolled_back.is_some() || lacks_snapshot => Kind::Recheck,
         None => Kind::Lost,
     };
+
     resume_or_degrade(
         disk,
         dirs,
@@ -162,6 +164,7 @@ fn resume_or_degrade(
     {
         return Ok((accept_files(disk, dirs, options)?, DataState::Resumed));
     }
+
     marker.store(&*disk, dirs)?;
     let state = marker
         .rolled_back_to
@@ -189,6 +192,7 @@ fn rolled_back_to(
         Err(error) if is_loss(&error) => return Ok(None),
         other => other?,
     };
+
     // Another member's backup splits the same transactions into other files, which only looks like
     // a hole.
     let digests_match = options.tree.digest_enabled && report.digest_mismatch.is_none();
@@ -210,8 +214,10 @@ fn degraded(
         ..RecoveryReport::default()
     };
     remove_leftovers(disk, dirs, &mut report)?;
+
     let mut tree = Tree::new(options.tree);
     tree.set_last_processed(Zxid::NONE);
+
     // The member claims no current epoch until a leader's is on disk.
     let epochs = Some(Epochs {
         accepted: promised(disk, dirs)?,
@@ -221,6 +227,7 @@ fn degraded(
         txns: Vec::new(),
         after: Zxid::NONE,
     };
+
     Ok(Recovered {
         tree,
         last: Zxid::NONE,
@@ -289,6 +296,7 @@ pub(crate) fn accept_files(
             ..options.clone()
         },
     )?;
+
     if let Some(Epochs { accepted, current }) = &mut recovered.epochs {
         // Claiming an epoch whose history is gone could win an election against a member with more
         // data.
@@ -298,6 +306,7 @@ pub(crate) fn accept_files(
         write_epoch(&*disk, &dirs.snapshots, CURRENT_EPOCH, *current)?;
         write_epoch(&*disk, &dirs.snapshots, ACCEPTED_EPOCH, *accepted)?;
     }
+
     identity::accept(&*disk, dirs, recovered.epochs)?;
     remove_if_present(&*disk, &dirs.snapshots, LAST_SYNCED)?;
     heal(&*disk, dirs)?;
@@ -351,6 +360,7 @@ pub(crate) fn is_bad_medium(error: &io::Error) -> bool {
     const EBADMSG: i32 = 74;
     const EILSEQ: i32 = 84;
     const EUCLEAN: i32 = 117;
+
     match error.raw_os_error() {
         Some(code) => [EIO, ENODATA, EBADMSG, EILSEQ, EUCLEAN].contains(&code),
         None => error.kind() == io::ErrorKind::InvalidData,
@@ -365,6 +375,7 @@ pub(crate) fn promised(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<Epoch> {
         Err(error) if is_loss(&error) => Ok(None),
         other => other.map(|epoch| epoch.filter(|epoch| epoch.0 >= 0)),
     };
+
     let logs = list_logs(disk, &dirs.logs)?
         .into_iter()
         .map(|log| log.first.epoch());
@@ -372,6 +383,7 @@ pub(crate) fn promised(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<Epoch> {
         .into_iter()
         .map(|s| s.zxid.epoch());
     let named = logs.chain(snapshots).max().unwrap_or(Epoch(0));
+
     let noted = LastSynced::load(disk, dirs)?.map(|noted| noted.accepted);
     let files = [read(ACCEPTED_EPOCH)?.max(noted), read(CURRENT_EPOCH)?];
     let plausible = files

@@ -58,6 +58,7 @@ impl Hole {
             }
             _ => return None,
         };
+
         (after < before).then_some(Hole {
             after,
             before,
@@ -71,6 +72,7 @@ impl Hole {
         if !self.fits(txns) {
             return Ok(false);
         }
+
         let noted = LastSynced::load(disk, dirs)?.map_or(Vec::new(), |noted| noted.logs);
         let damaged = match &self.damaged {
             Some(log) => {
@@ -80,6 +82,7 @@ impl Hole {
         };
         let parts = Parts::of(&damaged);
         let of_damaged = self.damaged.as_ref().map(|log| log.first);
+
         // A file is named after its first transaction. Recreate the files that `.lastSynced` lists.
         let mut files: Vec<(Zxid, Vec<u8>)> = Vec::new();
         if let (Some(first), Some(_)) = (of_damaged, parts.last) {
@@ -93,6 +96,7 @@ impl Hole {
             let (_, file) = files.last_mut().expect("a file was just added");
             format::write_record(file, txn);
         }
+
         let Some((last, file)) = files.last_mut() else {
             return Ok(false);
         };
@@ -100,11 +104,13 @@ impl Hole {
             return Ok(false);
         }
         file.extend_from_slice(parts.rest);
+
         // Only the header may be corrupt. If the content would not change, the next recovery would
         // fail in the same way.
         if txns.is_empty() && damaged.starts_with(file) {
             return Ok(false);
         }
+
         // Oldest first, so that a crash leaves a smaller gap.
         for (first, content) in files {
             replace_file(disk, &dirs.logs, &log_name(first), &content)?;
@@ -143,6 +149,7 @@ pub fn txns_between(
         .map(|snapshot| snapshot.zxid)
         .collect();
     let logs = list_logs(disk, &dirs.logs)?;
+
     // Zxids show no gap between epochs, so nothing that is missing or unreadable within the range
     // may be skipped.
     let expected = LastSynced::load(disk, dirs)?.map_or(Vec::new(), |noted| noted.logs);
@@ -151,6 +158,7 @@ pub fn txns_between(
     }) {
         return Ok(false);
     }
+
     let mut last = None;
     for log in logs_from(&logs, after) {
         let mut reader = match LogFileReader::open(disk, &log.path) {
@@ -158,6 +166,7 @@ pub fn txns_between(
             _ if last.is_none() => continue,
             unreadable => return unreadable.map(|_| false),
         };
+
         loop {
             let record = match reader.read_next()? {
                 Next::Record(record) => record,
@@ -175,11 +184,13 @@ pub fn txns_between(
                 }
                 Next::Stop(_) => break,
             };
+
             let zxid = record.zxid;
             if zxid < after || last.is_some_and(|last| zxid <= last || repeats_zxid(last, &record))
             {
                 continue;
             }
+
             let follows = match last {
                 None => zxid == after || is_next_number(after, zxid),
                 Some(last) => comes_next(last, zxid) && !hides_hole(last, zxid, &snapshots),
@@ -187,12 +198,14 @@ pub fn txns_between(
             if !follows || zxid >= before {
                 return Ok(follows && zxid == before);
             }
+
             if zxid > after && !take(record.body) {
                 return Ok(false);
             }
             last = Some(zxid);
         }
     }
+
     Ok(false)
 }
 
@@ -224,6 +237,7 @@ impl Parts<'_> {
         let Some(records) = bytes[..written].get(HEADER_BYTES..) else {
             return Parts::default();
         };
+
         let mut at = 0;
         let mut last = None;
         while let Some((zxid, length)) =
@@ -232,11 +246,13 @@ impl Parts<'_> {
             at += length;
             last = Some(zxid);
         }
+
         let is_next = |at: &usize| {
             record_at(&records[*at..]).is_some_and(|(zxid, _)| last.is_none_or(|l| l < zxid))
         };
         let next = (at..records.len()).find(is_next);
         let rest = next.map_or(&[][..], |next| &records[next..]);
+
         Parts {
             whole: &records[..at],
             last,

@@ -74,6 +74,7 @@ impl HistoryRecord {
         {
             replace_file(disk, &dirs.logs, PAIRING_FILE, pairing.as_bytes())?;
         }
+
         replace_file(disk, &dirs.snapshots, HISTORY_FILE, self.text().as_bytes())
     }
 
@@ -87,6 +88,7 @@ impl HistoryRecord {
         let Some(record) = HistoryRecord::load(disk, &dirs.snapshots)? else {
             return Ok(None);
         };
+
         let holds = record.anchor.map_or(Ok(true), |anchor| {
             anchor.holds(disk, dirs, record.snapshot_ahead)
         })?;
@@ -146,6 +148,7 @@ impl HistoryRecord {
                 term.epoch.0, term.token, term.after.0, term.kind as u8
             )
         };
+
         let mut text = identity.map_or_else(
             String::new,
             |Identity {
@@ -159,6 +162,7 @@ impl HistoryRecord {
                 )
             },
         );
+
         text.extend(
             self.unverified_after
                 .map(|after| format!("unverified={:x}\n", after.0)),
@@ -178,6 +182,7 @@ impl HistoryRecord {
                 .filter(|_| self.is_chosen)
                 .map(|time| format!("chosenAt={:x}\n", time.0)),
         );
+
         text += &format!(
             "directory={directory:x}\n\
              epoch={:x}\n\
@@ -198,6 +203,7 @@ impl HistoryRecord {
             ),
             join(self.terms.iter().map(term).collect()),
         );
+
         format!(
             "{text}adler32={:08x}\n",
             simd_adler32::adler32(&text.as_bytes())
@@ -209,6 +215,7 @@ impl HistoryRecord {
         u32::from_str_radix(checksum.trim(), 16)
             .ok()
             .filter(|sum| *sum == simd_adler32::adler32(&text.as_bytes()))?;
+
         let list = |key| Some(value(text, key)?.split(',').filter(|item| !item.is_empty()));
         let number = |key| numbers(value(text, key)?).map(|[number]| number);
         let flag = |key| value(text, key)?.parse::<bool>().ok();
@@ -235,10 +242,12 @@ impl HistoryRecord {
             })
         };
         let peer = |item| numbers(item).map(|[id, directory]| (ServerId(id), directory as u64));
+
         let log = value(text, "log")
             .and_then(numbers)
             .map(|[zxid, checksum]| (zxid, Some(checksum as u32)));
         let anchor = log.or(number("snapshot").map(|zxid| (zxid, None)));
+
         Some(HistoryRecord {
             directory: number("directory")? as u64,
             server: number("server").map(ServerId),
@@ -325,6 +334,7 @@ pub fn write_restored(
         is_trusted: true,
         ..HistoryRecord::default()
     };
+
     replace_file(disk, dir, HISTORY_FILE, record.text().as_bytes())
 }
 
@@ -433,6 +443,7 @@ pub fn note_unlisted_logs(
     let Some(term) = record.terms.last() else {
         return Ok(());
     };
+
     let synced = LastSynced::load(disk, dirs)?;
     let is_unlisted = |first: Zxid| match (&synced, record.anchor) {
         (Some(synced), _) => first > synced.last && !synced.logs.contains(&first),
@@ -440,6 +451,7 @@ pub fn note_unlisted_logs(
         (None, Some(anchor)) => term.kind != TermKind::Standalone && first > anchor.zxid,
         (None, None) => term.kind != TermKind::Standalone && first > term.after,
     };
+
     let unlisted = list_logs(disk, &dirs.logs)?
         .into_iter()
         .find(|log| is_unlisted(log.first));
@@ -466,6 +478,7 @@ pub(crate) fn accept(disk: &dyn Disk, dirs: &Dirs, epochs: Option<Epochs>) -> St
             ..Default::default()
         }
     };
+
     let anchor = Anchor::of_files(disk, dirs)?;
     let has_log_dir = !dirs.are_one();
     let peers = BTreeMap::new();
@@ -485,6 +498,7 @@ pub(crate) fn choose(disk: &dyn Disk, dirs: &Dirs, chosen_at: Option<Millis>) ->
     let stored = HistoryRecord::load_matching(disk, dirs)?.unwrap_or_default();
     let stored =
         stored.in_epoch(read_epoch(disk, &dirs.snapshots, CURRENT_EPOCH)?.unwrap_or_default());
+
     HistoryRecord {
         is_chosen: true,
         chosen_at,

@@ -72,6 +72,7 @@ impl Marker {
             .map(|last| format!("{ZXID_KEY}{:x}", last.0))
             .unwrap_or_default();
         let text = format!("{}\nkind={name}{zxid}", self.why);
+
         replace_file(
             disk,
             &dirs.snapshots,
@@ -96,6 +97,7 @@ impl Marker {
                 rolled_back_to: i64::from_str_radix(zxid, 16).ok().map(Zxid),
             };
         }
+
         let text = String::from_utf8_lossy(bytes);
         let earlier_releases = [
             (
@@ -153,6 +155,7 @@ mod tests {
         let disk = FaultDisk::new();
         let dirs = Dirs::new("/data".as_ref(), None);
         disk.create_dir_all(&dirs.snapshots).unwrap();
+
         for ((kind, _), rolled_back_to) in
             NAMES
                 .into_iter()
@@ -171,6 +174,7 @@ mod tests {
                 Kind::Lost
             );
         }
+
         assert_eq!(Marker::parse(b"why\nkind=unknown\n\xff").kind, Kind::Lost);
     }
 }

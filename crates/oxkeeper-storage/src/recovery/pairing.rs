@@ -39,6 +39,7 @@ impl Mismatch {
         } else {
             read_text(disk, &dirs.logs.join(PAIRING_FILE))?
         };
+
         Ok(match (has_snapshots, has_logs(disk, dirs)?, pairing) {
             (true, false, None) if expects_log_dir(disk, dirs, record.as_ref())? => {
                 Some(Mismatch::NoLogs)

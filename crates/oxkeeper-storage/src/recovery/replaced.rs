@@ -53,6 +53,7 @@ impl Replaced {
                 logs: dirs.logs.join(&name),
             }
         };
+
         // An empty one is left over from an attempt that failed.
         let is_unused =
             |dir: &Path| !disk.exists(dir) || disk.list(dir).is_ok_and(|files| files.is_empty());
@@ -60,11 +61,13 @@ impl Replaced {
             .map(named)
             .find(|to| is_unused(&to.snapshots) && is_unused(&to.logs))
             .expect("one is unused");
+
         for (dir, parent) in [(&to.snapshots, &dirs.snapshots), (&to.logs, &dirs.logs)] {
             disk.create_dir_all(dir)
                 .map_err(|e| StorageError::io("create directory", dir, e))?;
             sync_dir(disk, parent)?;
         }
+
         Ok(Replaced(to))
     }
 
@@ -116,6 +119,7 @@ impl Replaced {
             }
             return Err(error);
         }
+
         Ok(self)
     }
 }
@@ -142,12 +146,14 @@ pub fn move_all(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<Option<Replaced>>
             .chain(state)
             .filter(|path| disk.exists(path)),
     );
+
     if !has_files {
         return paths
             .iter()
             .try_for_each(|path| remove(disk, path))
             .map(|()| None);
     }
+
     let replaced = Replaced::create(disk, dirs, newest)?;
     replaced.take(disk, dirs, &paths)?;
     Ok(Some(replaced))
@@ -173,6 +179,7 @@ pub fn keep_after(
                 .for_each(|body| format::write_record(&mut log, body));
             let [first, last] =
                 [&tail[0], &tail[tail.len() - 1]].map(|body| format::body_zxid(body));
+
             let fill =
                 |to: &Replaced| write(&**disk, &to.0.logs.join(log_name(first)), &mut &log[..]);
             Replaced::create(&**disk, dirs, last)?
@@ -189,6 +196,7 @@ fn short_tail(disk: &Arc<dyn Disk>, dirs: &Dirs, shared: Zxid) -> Option<Vec<byt
     if shared == Zxid::NONE || snapshots.iter().any(|snapshot| snapshot.zxid > shared) {
         return None;
     }
+
     let mut reader = LogReader::open(disk.clone(), &dirs.logs, Zxid(shared.0 + 1)).ok()?;
     let mut tail = Vec::new();
     let mut bytes = 0;
@@ -199,6 +207,7 @@ fn short_tail(disk: &Arc<dyn Disk>, dirs: &Dirs, shared: Zxid) -> Option<Vec<byt
         }
         tail.push(record.body);
     }
+
     Some(tail)
 }
 
@@ -207,6 +216,7 @@ fn keep_all(disk: &dyn Disk, dirs: &Dirs, new_last: Zxid) -> StorageResult<Optio
     if files.is_empty() {
         return Ok(None);
     }
+
     // A truncation shortens this file in place, which a link would share.
     let logs = list_logs(disk, &dirs.logs)?;
     let truncated = logs_from(&logs, new_last)
@@ -214,6 +224,7 @@ fn keep_all(disk: &dyn Disk, dirs: &Dirs, new_last: Zxid) -> StorageResult<Optio
         .filter(|log| log.first <= new_last)
         .map(|log| &log.path);
     let state = [CURRENT_EPOCH, ACCEPTED_EPOCH, HISTORY_FILE].map(|name| dirs.snapshots.join(name));
+
     let fill = |replaced: &Replaced| {
         for path in files.iter().chain(&state).filter(|path| disk.exists(path)) {
             let to = replaced.destination(dirs, path);
@@ -223,6 +234,7 @@ fn keep_all(disk: &dyn Disk, dirs: &Dirs, new_last: Zxid) -> StorageResult<Optio
         }
         Ok(())
     };
+
     Replaced::create(disk, dirs, newest)?
         .filled(disk, fill)
         .map(Some)
@@ -241,6 +253,7 @@ fn data_files(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<(Vec<PathBuf>, Zxid
     } else {
         Vec::new()
     };
+
     let logs = logs.into_iter().rev().map(|log| (log.path, log.first));
     let (paths, zxids): (Vec<_>, Vec<_>) = logs
         .chain(snapshots.into_iter().map(|file| (file.path, file.zxid)))
@@ -257,6 +270,7 @@ pub(crate) fn copy(disk: &dyn Disk, from: &Path, to: &Path) -> StorageResult<()>
     let length = source
         .length()
         .map_err(|e| StorageError::io("stat", from, e))?;
+
     match write(disk, to, &mut FileSource::new(source).take(length)) {
         Err(StorageError::Io { source, .. }) if super::degraded::is_bad_medium(&source) => {
             salvage(disk, from, to, length)
@@ -270,6 +284,7 @@ fn salvage(disk: &dyn Disk, from: &Path, to: &Path, length: u64) -> StorageResul
     let source = disk
         .open_read(from)
         .map_err(|e| StorageError::io("open", from, e))?;
+
     let write_readable = || {
         let target = disk.create(to)?;
         let mut sector = [0; SECTOR_BYTES];

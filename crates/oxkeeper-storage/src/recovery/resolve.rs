@@ -138,6 +138,7 @@ fn keep(
 pub fn quoted_path(config: &Path) -> String {
     let path = std::path::absolute(config).unwrap_or_else(|_| config.to_path_buf());
     let path = path.to_string_lossy();
+
     let is_plain = path
         .chars()
         .all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c));
@@ -204,6 +205,7 @@ impl Request {
                 other.decision
             ));
         }
+
         let decision = match self.decision {
             Decision::Keep(last) => format!("keep={:x}", last.0),
             Decision::Discard => "discard=true".into(),
@@ -230,6 +232,7 @@ impl Request {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return None,
             Err(error) => error.to_string(),
         };
+
         Some(Err(format!("the request in {}: {problem}", path.display())))
     }
 
@@ -284,6 +287,7 @@ impl Request {
         let Some((applied, message)) = own else {
             return Ok(None);
         };
+
         remove_if_present(disk, &dirs.snapshots, OUTCOME_FILE)?;
         Ok(Some(if applied == "true" {
             Ok(message.into())

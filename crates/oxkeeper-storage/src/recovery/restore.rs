@@ -57,6 +57,7 @@ impl Upload {
     pub fn create(disk: Arc<dyn Disk>, dirs: &Dirs) -> StorageResult<Upload> {
         // ZooKeeper's procedure has the operator move the old files away first.
         create_dirs(&*disk, dirs)?;
+
         let path = dirs.snapshots.join(PARTIAL);
         let file = disk.create(&path).map_err(failed("create", &path))?;
         Ok(Upload {
@@ -123,6 +124,7 @@ impl Upload {
                 },
             )?;
         }
+
         if highest_epoch(disk, dirs)? < epoch {
             write_epoch(disk, dir, ACCEPTED_EPOCH, epoch)
         } else {
@@ -167,6 +169,7 @@ impl Pending {
         if !disk.exists(&path) {
             return Ok(None);
         }
+
         // The digest goes into the new identity, which must not depend on this server's settings.
         let tree = load(
             disk,
@@ -176,10 +179,12 @@ impl Pending {
                 ..options
             }),
         )?;
+
         let (length, checksum) = checksum(disk, &path).map_err(failed("read", &path))?;
         let zxid = tree.last_processed();
         let epoch = highest_epoch(disk, dirs)?.max(zxid.epoch());
         let parent = read_id(disk, &dirs.snapshots)?;
+
         Ok(Some(Pending {
             tree,
             fingerprint: [zxid.0, length as i64, checksum.into()],
@@ -215,6 +220,7 @@ pub fn highest_epoch(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<Epoch> {
     if !list_snapshots(disk, &dirs.snapshots)?.is_empty() {
         return Ok(promised);
     }
+
     // Without data files, `promised` takes a high epoch for corruption.
     let accepted = read_epoch(disk, &dirs.snapshots, ACCEPTED_EPOCH)
         .ok()
@@ -242,12 +248,14 @@ pub fn stage(
     };
     let zxid = Zxid::new(epoch, 0);
     detach(tree, zxid);
+
     let staging = Dirs {
         snapshots: dirs.snapshots.join(STAGING),
         logs: dirs.logs.clone(),
     };
     create_dirs(&*disk, &staging)?;
     crate::recovery::startup::remove_leftovers(&*disk, &staging, &mut Default::default())?;
+
     let origin = Position {
         zxid,
         digest: tree.digest(),
@@ -258,6 +266,7 @@ pub fn stage(
         HistoryId::restored(parent, state),
         origin,
     )?;
+
     let image = tree.freeze();
     let mut cursor = tree.image_cursor(image);
     let written = snapshot::write_snapshot(
@@ -274,6 +283,7 @@ pub fn stage(
     );
     tree.thaw(image);
     let file = written?;
+
     snapshot::verify(&*disk, &file)
         .map(drop)
         .inspect_err(|_| drop(remove_durably(&*disk, &staging.snapshots, &file.path)))
@@ -288,6 +298,7 @@ fn detach(tree: &mut Tree, zxid: Zxid) {
     let sessions: BTreeSet<_> = owners
         .chain(tree.sessions().iter().map(|(id, _)| id))
         .collect();
+
     for session in sessions {
         let header = TxnHeader {
             session,
@@ -301,6 +312,7 @@ fn detach(tree: &mut Tree, zxid: Zxid) {
             digest: None,
         });
     }
+
     if tree.contains(oxkeeper_types::path::CONFIG) {
         tree.write_config("", Zxid::ZERO, Millis(0));
     }
@@ -354,8 +366,10 @@ pub fn install(
     let Some(staged) = staged else {
         return Ok(None);
     };
+
     let replaced = replaced::move_all(disk, dirs)?;
     remove_if_present(disk, &dirs.snapshots, PENDING)?;
+
     // Copied, not moved: a repeat after a crash needs it again.
     if let Some(identity) = HistoryRecord::load(disk, &staging)?.and_then(|record| record.identity)
     {
@@ -367,6 +381,7 @@ pub fn install(
     {
         write_epoch(disk, &dirs.snapshots, name, staged.zxid.epoch())?;
     }
+
     rename(
         disk,
         &staged.path,
@@ -385,11 +400,13 @@ fn unnamed(disk: &dyn Disk, path: &Path) -> StorageResult<SnapshotFile> {
         .open_read(path)
         .and_then(|file| file.read_at(0, &mut magic).and(file.length()));
     let length = length.map_err(failed("read", path))?;
+
     let compression = match magic {
         SNAPPY_MAGIC => Compression::Snappy,
         _ if magic.starts_with(&GZIP_MAGIC) => Compression::Gzip,
         _ => Compression::None,
     };
+
     Ok(SnapshotFile {
         zxid: Zxid::ZERO,
         compression,
@@ -412,6 +429,7 @@ fn load(disk: &dyn Disk, path: &Path, loader: ImageLoader) -> StorageResult<Tree
             "none that is valid",
         ));
     };
+
     Ok(snapshot::reader::load_with(disk, &SnapshotFile { zxid, ..file }, loader)?.tree)
 }
 
@@ -436,6 +454,7 @@ fn create_dirs(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<()> {
 fn create_dir(disk: &dyn Disk, dir: &Path) -> StorageResult<()> {
     disk.create_dir_all(dir)
         .map_err(failed("create directory", dir))?;
+
     let parent = dir
         .parent()
         .filter(|parent| !parent.as_os_str().is_empty())

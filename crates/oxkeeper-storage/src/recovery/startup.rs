@@ -165,6 +165,7 @@ pub fn recover(
     if !options.in_service {
         remove_leftovers(&*disk, dirs, &mut report)?;
     }
+
     let markers = find_markers(&*disk, dirs);
     if !markers.is_empty()
         && list_snapshots(&*disk, &dirs.snapshots)?.is_empty()
@@ -173,12 +174,14 @@ pub fn recover(
         // The operator has asked for an empty database.
         last_synced::remove(&*disk, dirs)?;
     }
+
     let noted = if options.heals {
         load_last_synced(&*disk, dirs, &mut report)?
     } else {
         None
     };
     let synced = noted.as_ref().map_or(Zxid::NONE, |noted| noted.last);
+
     let mut tail = Tail {
         max: options.recent_max,
         ..Tail::default()
@@ -209,6 +212,7 @@ pub fn recover(
             &mut report,
         )?,
     };
+
     report.stale_sessions = tree.remove_stale_ephemerals();
     let last = tree.last_processed();
     if last < synced {
@@ -218,11 +222,13 @@ pub fn recover(
             synced,
         });
     }
+
     let epochs = if options.epochs {
         Some(recover_epochs(&*disk, dirs, last, options, &mut report)?)
     } else {
         None
     };
+
     // Remove the markers last, so that they survive a crash during recovery. ZooKeeper removes them
     // first.
     for marker in markers {
@@ -231,6 +237,7 @@ pub fn recover(
         sync_dir(&*disk, marker.parent().unwrap_or(Path::new("")))?;
         report.initialize_markers.push(marker);
     }
+
     Ok(Recovered {
         tree,
         last,
@@ -249,6 +256,7 @@ fn load_last_synced(
     let Some(noted) = LastSynced::load(disk, dirs)? else {
         return Ok(None);
     };
+
     report.epochs_derived = noted.repair_epochs(disk, dirs)?;
     Ok(if noted.counts(disk, dirs)? {
         Some(noted)
@@ -272,6 +280,7 @@ pub fn prepare_dirs(disk: &dyn Disk, dirs: &Dirs, options: &RecoverOptions) -> S
         if !options.directory_autocreate {
             return Err(StorageError::MissingDir { path: dir.clone() });
         }
+
         disk.create_dir_all(dir)
             .map_err(|e| StorageError::io("create directory", dir, e))?;
         for parent in dir
@@ -283,6 +292,7 @@ pub fn prepare_dirs(disk: &dyn Disk, dirs: &Dirs, options: &RecoverOptions) -> S
             sync_dir(disk, parent)?;
         }
     }
+
     refuse_mixed_dirs(disk, dirs)
 }
 
@@ -347,6 +357,7 @@ pub(crate) fn remove_leftovers(
             report.removed.push(path);
         }
     }
+
     // This also makes the unsynced renames of a killed process durable.
     sync_dir(disk, &dirs.snapshots)
 }
@@ -382,6 +393,7 @@ fn choose_snapshot(
             report.rejected.push((file.path, why));
             continue;
         }
+
         tried += 1;
         match snapshot::load(disk, &file, options.tree) {
             Ok(loaded) => {
@@ -392,6 +404,7 @@ fn choose_snapshot(
                 handle
                     .sync_data()
                     .map_err(|e| StorageError::io("sync", &file.path, e))?;
+
                 report.acls_missing = loaded.acls_missing;
                 report.too_long = Some(loaded.longest.clone())
                     .filter(|(_, bytes)| *bytes > options.record_bytes_max);
@@ -401,6 +414,7 @@ fn choose_snapshot(
             Err(error) => report.rejected.push((file.path, error.to_string())),
         }
     }
+
     match report.rejected.first() {
         // Unreadable snapshots must not be mistaken for an empty database (BG020).
         Some((_, newest)) => Err(StorageError::NoReadableSnapshot {
@@ -611,6 +625,7 @@ impl Replayer {
                 max,
             });
         }
+
         let entry = TxnEntry::read(&record.body).map_err(|e| StorageError::Replay {
             path: path.to_path_buf(),
             offset: record.offset,
@@ -619,11 +634,13 @@ impl Replayer {
             advice: "A newer release may have written it. Start that release, or run `oxkeeper \
                      resolve --discard ZOO_CFG` so that this server resyncs from its ensemble",
         })?;
+
         let mismatches = self.tree.digest_mismatches();
         self.continuity
             .before_txn(&self.tree, path, record, &entry.txn);
         let outcome = self.tree.replay(&entry);
         self.continuity.after_txn(path, outcome.digest);
+
         self.first.get_or_insert(record.zxid);
         self.digest_matched |= outcome.digest == DigestCheck::Match;
         self.refused += u64::from(outcome.refused);
@@ -656,6 +673,7 @@ fn without_snapshot(
                 log,
             });
         }
+
         report.snapshot_wanted = true;
         let loaded = LoadedSnapshot {
             tree,
@@ -663,6 +681,7 @@ fn without_snapshot(
             acls_missing: 0,
             longest: Default::default(),
         };
+
         noted
             .iter()
             .try_for_each(|noted| noted.check_logs(&**disk, dirs, Zxid::ZERO))?;
@@ -672,6 +691,7 @@ fn without_snapshot(
         };
         return replay(&**disk, dirs, loaded, range, options, tail, report);
     }
+
     let epoch_file = [CURRENT_EPOCH, ACCEPTED_EPOCH]
         .map(|name| dirs.snapshots.join(name))
         .into_iter()
@@ -685,6 +705,7 @@ fn without_snapshot(
             logs,
         });
     }
+
     let mut tree = tree;
     if marked || options.database_autocreate {
         write_frozen(disk.clone(), dirs, &mut tree, &options.snapshot)?;

@@ -241,6 +241,7 @@ impl SnappyReader {
                 "expected a snappy stream of version 1, got {header:02x?}"
             )));
         }
+
         let packed = Vec::new();
         let block = Vec::new();
         Ok(SnappyReader {
@@ -256,6 +257,7 @@ impl SnappyReader {
     fn next_block(&mut self) -> io::Result<()> {
         self.at = 0;
         self.block.clear();
+
         let mut head = [0; 4];
         loop {
             match read_full(&mut self.source, &mut head)? {
@@ -274,10 +276,12 @@ impl SnappyReader {
             // Streams may be concatenated, each with its own header.
             self.source.read_exact(&mut [0; SNAPPY_HEADER_BYTES - 4])?;
         }
+
         let length = i32::from_be_bytes(head);
         if length <= 0 || length as usize > SNAPPY_BLOCK_BYTES_MAX {
             return Err(invalid(format!("a snappy block of {length} bytes")));
         }
+
         self.packed.clear();
         let got = (&mut self.source)
             .take(length as u64)
@@ -288,6 +292,7 @@ impl SnappyReader {
                 format!("{got} of {length} bytes of a block"),
             ));
         }
+
         let unpacked =
             snap::raw::decompress_len(&self.packed).map_err(|e| invalid(e.to_string()))?;
         if unpacked > SNAPPY_BLOCK_BYTES_MAX {
@@ -308,6 +313,7 @@ impl Read for SnappyReader {
         if self.at == self.block.len() {
             self.next_block()?;
         }
+
         let n = into.len().min(self.block.len() - self.at);
         into[..n].copy_from_slice(&self.block[self.at..self.at + n]);
         self.at += n;

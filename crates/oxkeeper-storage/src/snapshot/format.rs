@@ -77,6 +77,7 @@ pub fn header() -> [u8; HEADER_BYTES] {
 pub fn write_tail(mut checksum: Checksum, trailers: &Trailers) -> Vec<u8> {
     let mut out = Vec::with_capacity(TAIL_BYTES_MAX);
     seal(&mut out, &mut checksum, 0);
+
     if let Some(digest) = trailers.digest {
         let start = out.len();
         out.extend_from_slice(&digest.zxid.0.to_be_bytes());
@@ -84,11 +85,13 @@ pub fn write_tail(mut checksum: Checksum, trailers: &Trailers) -> Vec<u8> {
         out.extend_from_slice(&digest.digest.to_be_bytes());
         seal(&mut out, &mut checksum, start);
     }
+
     if let Some(zxid) = trailers.last_processed {
         let start = out.len();
         out.extend_from_slice(&zxid.0.to_be_bytes());
         seal(&mut out, &mut checksum, start);
     }
+
     out
 }
 
@@ -119,6 +122,7 @@ pub fn read_tail(mut checksum: Checksum, tail: &[u8]) -> Result<Trailers, BadTai
             });
         }
     };
+
     let mut at = check_seal(&mut checksum, tail, 0, 0)?;
     let mut trailers = Trailers::default();
     if with_digest {
@@ -129,10 +133,12 @@ pub fn read_tail(mut checksum: Checksum, tail: &[u8]) -> Result<Trailers, BadTai
         });
         at = check_seal(&mut checksum, tail, at, at + DIGEST_BYTES)?;
     }
+
     if with_zxid {
         trailers.last_processed = Some(Zxid(long(tail, at)));
         check_seal(&mut checksum, tail, at, at + ZXID_BYTES)?;
     }
+
     Ok(trailers)
 }
 
@@ -154,6 +160,7 @@ fn check_seal(
             got: format!("0x{actual:x}"),
         });
     }
+
     checksum.update(&tail[at..at + SEAL_BYTES]);
     Ok(at + SEAL_BYTES)
 }

@@ -139,6 +139,7 @@ impl Body for ItemScanner<'_> {
             }
             return Ok(taken);
         }
+
         let mut carry = std::mem::take(&mut self.carry);
         let before = carry.len();
         carry.extend_from_slice(bytes);
@@ -146,6 +147,7 @@ impl Body for ItemScanner<'_> {
         if self.is_done() {
             return Ok(taken - before);
         }
+
         carry.drain(..taken);
         self.carry = carry;
         Ok(bytes.len())

@@ -75,6 +75,7 @@ pub(crate) fn load_with(
     let mut loaded = loader
         .finish()
         .map_err(|e| damaged(file, HEADER_BYTES as u64 + e.at, "a tree", &e.to_string()))?;
+
     loaded.tree.set_last_processed(file.zxid);
     Ok(LoadedSnapshot {
         tree: loaded.tree,
@@ -140,6 +141,7 @@ fn read_body(
         .map_err(|e| StorageError::io("open", &file.path, e))?;
     let mut offset = 0;
     let mut source = unpack(handle, file.compression).map_err(|e| read_error(file, 0, e))?;
+
     let mut checksum = Checksum::default();
     let mut header = [0; HEADER_BYTES];
     let n = read_full(&mut *source, &mut header).map_err(|e| read_error(file, 0, e))?;
@@ -155,6 +157,7 @@ fn read_body(
             &format!("{:02x?}", &header[..n]),
         ));
     }
+
     checksum.update(&header);
     offset += HEADER_BYTES as u64;
 
@@ -171,6 +174,7 @@ fn read_body(
                 "the end of the file",
             ));
         }
+
         let bytes = &chunk[..n];
         let taken = body.feed(bytes).map_err(|(at, what)| {
             damaged(
@@ -182,6 +186,7 @@ fn read_body(
         })?;
         checksum.update(&bytes[..taken]);
         offset += taken as u64;
+
         if let Some(error) = failure {
             let error = read_error(file, offset, error);
             return if body.is_done() {
@@ -190,6 +195,7 @@ fn read_body(
                 Err(error)
             };
         }
+
         if body.is_done() {
             let tail = match read_to_tail_end(&mut *source, &bytes[taken..]) {
                 Ok(tail) => tail,
@@ -198,6 +204,7 @@ fn read_body(
             return Ok(format::read_tail(checksum, &tail)
                 .map_err(|bad| damaged(file, offset + bad.at as u64, &bad.expected, &bad.got)));
         }
+
         let buffered = body.buffered_bytes();
         let record = offset - buffered as u64;
         if buffered > record_bytes_max {
@@ -206,6 +213,7 @@ fn read_body(
             );
             return Err(damaged(file, record, &expected, "a longer one"));
         }
+
         if buffered > UNVERIFIED_BYTES_MAX && !is_verified {
             is_verified = last_seal_matches(disk, file).map_err(|e| read_error(file, record, e))?;
             if !is_verified {
@@ -233,6 +241,7 @@ fn last_seal_matches(disk: &dyn Disk, file: &SnapshotFile) -> io::Result<bool> {
         checksum.update(&held[..sealed]);
         held.drain(..sealed);
     }
+
     Ok(format::read_tail(checksum, &held).is_ok())
 }
 
@@ -253,12 +262,14 @@ pub fn looks_valid(disk: &dyn Disk, file: &SnapshotFile) -> StorageResult<bool> 
     let length = handle
         .length()
         .map_err(|e| StorageError::io("stat", &file.path, e))?;
+
     let (offset, expected): (u64, &[u8]) = match file.compression {
         Compression::None if length < 10 => return Ok(false),
         Compression::None => (length - LAST_BYTES.len() as u64, &LAST_BYTES),
         Compression::Gzip => (0, &GZIP_MAGIC),
         Compression::Snappy => (0, &SNAPPY_MAGIC),
     };
+
     let mut bytes = vec![0; expected.len()];
     let n = handle
         .read_at(offset, &mut bytes)

@@ -85,6 +85,7 @@ impl SnapshotWriter {
             zxid >= Zxid::ZERO,
             "a snapshot at {zxid} would have no name"
         );
+
         let dir = dirs.snapshots.clone();
         // A second transfer of the same snapshot may start before the first writer is dropped and
         // removes its file.
@@ -97,6 +98,7 @@ impl SnapshotWriter {
         let file = disk
             .create(&tmp)
             .map_err(|e| StorageError::io("create", &tmp, e))?;
+
         let packer = Some(Packer::new(FileSink::new(file), compression));
         let checksum = Checksum::default();
         let mut writer = SnapshotWriter {
@@ -110,6 +112,7 @@ impl SnapshotWriter {
             sealed: None,
             renamed: false,
         };
+
         writer.write(&format::header())?;
         Ok(writer)
     }
@@ -167,6 +170,7 @@ impl SnapshotWriter {
     /// Seals the snapshot and renames it. It is durable when this returns.
     pub fn finish(mut self, trailers: &Trailers) -> StorageResult<SnapshotFile> {
         let length = self.seal(trailers)?.length;
+
         let path = self.dir.join(snapshot_name(self.zxid, self.compression));
         self.disk
             .rename(&self.tmp, &path)
@@ -175,6 +179,7 @@ impl SnapshotWriter {
         self.disk
             .sync_dir(&self.dir)
             .map_err(|e| StorageError::io("sync directory", &self.dir, e))?;
+
         Ok(SnapshotFile {
             zxid: self.zxid,
             compression: self.compression,
@@ -197,7 +202,9 @@ impl SnapshotWriter {
         if !is_degraded(&*disk, dirs) {
             truncate_log(&*disk, &dirs.logs, zxid)?;
         }
+
         let file = self.finish(trailers)?;
+
         for newer in list_snapshots(&*disk, &dirs.snapshots)?
             .iter()
             .take_while(|s| s.zxid > zxid)
@@ -242,6 +249,7 @@ pub fn write_snapshot(
             break;
         }
     }
+
     writer.finish(&options.trailers(zxid, digest))
 }
 
@@ -256,6 +264,7 @@ pub fn write_frozen(
     let zxid = tree.image_zxid(image);
     let digest = tree.image_digest(image);
     let mut cursor = tree.image_cursor(image);
+
     let written = write_snapshot(disk, dirs, zxid, options, digest, &mut |out, wanted| {
         tree.image_next(&mut cursor, out, wanted)
     });

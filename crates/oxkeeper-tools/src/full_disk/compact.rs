@@ -40,12 +40,14 @@ pub(super) fn compact(dirs: &Dirs, report: Report<'_>) -> Outcome {
     let Some(newest_log) = logs.last() else {
         return Ok(());
     };
+
     // The lock refuses a ZooKeeper that it can see. Removing the newest log takes proof that there
     // is none.
     let is_closed = is_known_closed(&newest_log.path);
     let (mut tree, base) = load(dirs)?;
     let record =
         HistoryRecord::load_matching(&RealDisk, dirs)?.filter(|record| record.anchor.is_some());
+
     // Recovery could not read these, and has reached their zxids through the logs.
     for file in list_snapshots(&RealDisk, &dirs.snapshots)?
         .iter()
@@ -53,6 +55,7 @@ pub(super) fn compact(dirs: &Dirs, report: Report<'_>) -> Outcome {
     {
         remove(&dirs.snapshots, &file.path, report)?;
     }
+
     let mut staged = None;
     if tree.last_processed() > base.zxid {
         let freed = base.length + logs.iter().map(|log| used_bytes(&log.path)).sum::<u64>();
@@ -66,6 +69,7 @@ pub(super) fn compact(dirs: &Dirs, report: Report<'_>) -> Outcome {
         }
         staged = write(dirs, &mut tree, &base, is_closed, report)?;
     }
+
     purge_while(&RealDisk, dirs, &|| true, &mut |path| {
         report(&removing(path))
     })?;
@@ -73,6 +77,7 @@ pub(super) fn compact(dirs: &Dirs, report: Report<'_>) -> Outcome {
     for log in logs.iter().filter(|log| is_closed && log.path.exists()) {
         remove(&dirs.logs, &log.path, report)?;
     }
+
     staged.map_or(Ok(()), |link| move_in(dirs, &link, report))?;
     record.map_or(Ok(()), |record| rebind(dirs, record))
 }
@@ -102,11 +107,13 @@ fn load(dirs: &Dirs) -> Result<(Tree, SnapshotFile), Box<dyn Error>> {
     };
     // The configuration is unknown, and without this, TTL nodes would count as stale ephemerals.
     options.tree.owner_rules.extended_types = true;
+
     let Recovered { tree, report, .. } = recover(
         Arc::new(OverlayDisk::new(Arc::new(RealDisk))),
         dirs,
         &options,
     )?;
+
     let is_sound = !is_degraded(&RealDisk, dirs)
         && list_snapshots(&RealDisk, &dirs.snapshots)?
             .iter()
@@ -137,6 +144,7 @@ fn write(
         digest: trailers.digest.is_some(),
         last_processed: trailers.last_processed.is_some(),
     };
+
     match write_frozen(Arc::new(RealDisk), dirs, tree, &options) {
         Err(StorageError::Io { source, .. }) if is_out_of_space(&source) => {}
         written => {
@@ -146,6 +154,7 @@ fn write(
             return Ok(None);
         }
     }
+
     let scratch = create_scratch(dirs)?;
     let stage = || -> Result<_, Box<dyn Error>> {
         let scratch_dirs = Dirs {
@@ -164,6 +173,7 @@ fn write(
         };
         Ok((file, path, is_linked))
     };
+
     let (file, path, is_linked) =
         { stage }().inspect_err(|_| drop(fs::remove_dir_all(&scratch)))?;
     report(&format!(
@@ -179,6 +189,7 @@ fn write(
         )
         .into());
     }
+
     let link = SnapshotFile { path, ..file };
     RealDisk
         .sync_dir(&dirs.snapshots)
@@ -192,6 +203,7 @@ fn can_make_room(dirs: &Dirs) -> bool {
     let Ok(logs) = list_logs(&RealDisk, &dirs.logs) else {
         return false;
     };
+
     let kept = if dirs.are_one() {
         logs.last()
             .map_or(0, |log| used_bytes(&log.path).min(LOG_KEPT_BYTES))
@@ -209,6 +221,7 @@ fn make_room_and_link(dirs: &Dirs, source: &Path, link: &Path, report: Report<'_
     for file in list_snapshots(&RealDisk, &dirs.snapshots)?.iter().rev() {
         remove(&dirs.snapshots, &file.path, report)?;
     }
+
     let logs = list_logs(&RealDisk, &dirs.logs)?;
     for (at, log) in logs.iter().enumerate() {
         if symlink(source, link).is_ok() {
@@ -221,6 +234,7 @@ fn make_room_and_link(dirs: &Dirs, source: &Path, link: &Path, report: Report<'_
                 .and_then(|()| file.sync_all())?;
         }
     }
+
     Ok(symlink(source, link).map_err(|e| StorageError::io("create", link, e))?)
 }
 
@@ -235,12 +249,14 @@ fn create_scratch(dirs: &Dirs) -> Result<PathBuf, Box<dyn Error>> {
     if is_in_memory(&parent) && !is_in_memory(&dirs.snapshots) {
         return Err(format!("{} is kept in memory. {advice}", parent.display()).into());
     }
+
     let dir = parent.join(format!("{SCRATCH_PREFIX}{}", std::process::id()));
     let created = DirBuilder::new()
         .mode(0o700)
         .create(&dir)
         .and_then(|()| RealDisk.sync_dir(&parent));
     created.map_err(|error| format!("cannot create {}: {error}. {advice}", dir.display()))?;
+
     copy_owner(&dirs.snapshots.metadata()?, &dir);
     Ok(dir)
 }
@@ -258,6 +274,7 @@ fn move_in(dirs: &Dirs, link: &SnapshotFile, report: Report<'_>) -> Outcome {
         fs::rename(&tmp, &link.path)?;
         RealDisk.sync_dir(&dirs.snapshots)
     };
+
     if let Err(error) = copy() {
         let _ = fs::remove_file(&tmp);
         let source = source.display();
@@ -268,6 +285,7 @@ fn move_in(dirs: &Dirs, link: &SnapshotFile, report: Report<'_>) -> Outcome {
         )
         .into());
     }
+
     report(&format!("Moved it to {}", link.path.display()));
     fs::remove_file(&source)?;
     Ok(source.parent().map_or(Ok(()), fs::remove_dir)?)
@@ -283,6 +301,7 @@ pub(super) fn finish_interrupted(dirs: &Dirs, report: Report<'_>) -> Outcome {
     let is_staged = |file: &SnapshotFile| {
         fs::read_link(&file.path).is_ok_and(|to| to.parent().is_some_and(is_scratch))
     };
+
     let Some(link) = list_snapshots(&RealDisk, &dirs.snapshots)?
         .into_iter()
         .next()
@@ -293,11 +312,13 @@ pub(super) fn finish_interrupted(dirs: &Dirs, report: Report<'_>) -> Outcome {
     let Ok(_lock) = oxkeeper_storage::DirLock::for_dirs(dirs, false) else {
         return Ok(());
     };
+
     report(&format!(
         "Found the snapshot of an interrupted run at {}",
         fs::read_link(&link.path)?.display()
     ));
     compact(dirs, report)?;
+
     // A server may have run since, and then a newer snapshot has replaced this one.
     if is_staged(&link) {
         move_in(dirs, &link, report)

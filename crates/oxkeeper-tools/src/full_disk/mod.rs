@@ -36,9 +36,11 @@ pub fn free(dirs: &Dirs, report: Report<'_>) -> Result<(), Box<dyn Error>> {
         is_served: dirs.snapshots.parent().is_some_and(DirLock::is_taken),
     };
     compact::finish_interrupted(dirs, report)?;
+
     let Some((dir, _, lack)) = volumes.short_of(FULL_MARGINS) else {
         return Ok(());
     };
+
     report(&format!(
         "The disk of {} is full{}: keeping fewer snapshots and logs",
         dir.display(),
@@ -49,9 +51,11 @@ pub fn free(dirs: &Dirs, report: Report<'_>) -> Result<(), Box<dyn Error>> {
     } else {
         volumes.free_stopped(report)
     };
+
     let Some((dir, space, lack)) = volumes.short_of(FULL_MARGINS) else {
         return outcome;
     };
+
     // A server sizes its thresholds by its quota, which may be far below the size that this
     // assumes.
     if lack == Lack::Quota
@@ -64,6 +68,7 @@ pub fn free(dirs: &Dirs, report: Report<'_>) -> Result<(), Box<dyn Error>> {
     {
         return outcome;
     }
+
     let detail = if lack == Lack::Blocks {
         format!(": {} KiB are free", space.free >> 10)
     } else {
@@ -80,6 +85,7 @@ pub fn free(dirs: &Dirs, report: Report<'_>) -> Result<(), Box<dyn Error>> {
             bytes >> 10
         );
     }
+
     Err((text
         + "\n\
            Move or remove other files, or grow the volume. Never delete snapshots or logs by hand.")
@@ -135,6 +141,7 @@ impl Volumes<'_> {
             if self.short_of(FULL_MARGINS).is_none() || pinned == 0 {
                 return Ok(());
             }
+
             if !unfinished_snapshots(&RealDisk, self.dirs).is_empty() {
                 last_active = Instant::now();
             }
@@ -154,6 +161,7 @@ impl Volumes<'_> {
         if let Err(error) = self.purge(report) {
             report(&error.to_string());
         }
+
         let _lock = DirLock::for_dirs(self.dirs, false)?;
         for file in unfinished_snapshots(&RealDisk, self.dirs) {
             remove(
@@ -162,6 +170,7 @@ impl Volumes<'_> {
                 report,
             )?;
         }
+
         if self.short_of(FREED_MARGINS).is_some() {
             compact(self.dirs, report)
         } else {
@@ -192,6 +201,7 @@ fn kept_copies(dirs: &Dirs) -> Vec<(PathBuf, u64)> {
             .to_string_lossy()
             .starts_with(replaced::PREFIX)
     });
+
     let mut kept: Vec<_> = kept
         .map(|entry| (entry.path(), used_bytes(&entry.path())))
         .collect();
@@ -206,6 +216,7 @@ fn used_bytes(path: &Path) -> u64 {
     let Ok(metadata) = path.symlink_metadata() else {
         return 0;
     };
+
     let children = metadata
         .is_dir()
         .then(|| fs::read_dir(path))

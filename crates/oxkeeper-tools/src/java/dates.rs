@@ -49,6 +49,7 @@ impl Dates {
         if !name.starts_with(['+', '-']) {
             return name.to_owned();
         }
+
         let minutes = info.offset().seconds() / 60;
         let sign = if minutes < 0 { '-' } else { '+' };
         format!(
@@ -128,6 +129,7 @@ mod tests {
                 "Wed Dec 31 23:59:59 UTC 1969"
             ]
         );
+
         let summer = 1_750_000_000_000;
         if let Ok(berlin) = TimeZone::get("Europe/Berlin") {
             assert_eq!(

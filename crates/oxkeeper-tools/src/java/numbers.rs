@@ -17,6 +17,7 @@ pub fn decode_long(text: &str) -> Option<i64> {
     if digits.starts_with(['+', '-']) {
         return None;
     }
+
     let value = i128::from_str_radix(digits, radix).ok()?;
     i64::try_from(if negative { -value } else { value }).ok()
 }
@@ -48,6 +49,7 @@ mod tests {
             "9223372036854775808",
         ]
         .map(decode_long);
+
         let none = None;
         let expected = [
             Some(5),

@@ -67,6 +67,7 @@ pub fn parse(known: &[Known], words: &[String]) -> Result<Given, String> {
     });
     let parsed = commons_cli::parse(&specs.collect::<Vec<_>>(), false, words)
         .map_err(|error| error.message)?;
+
     let options = parsed
         .options
         .into_iter()
@@ -76,6 +77,7 @@ pub fn parse(known: &[Known], words: &[String]) -> Result<Given, String> {
         options,
         words: parsed.words,
     };
+
     let missing = known
         .iter()
         .filter(|option| option.required && !given.has(option.short));

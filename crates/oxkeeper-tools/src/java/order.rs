@@ -46,6 +46,7 @@ pub fn iteration(hashes: &[u32], slots: usize) -> Vec<usize> {
             slots *= 2;
         }
     }
+
     let mut order: Vec<usize> = (0..hashes.len()).collect();
     order.sort_by_key(|at| slot(hashes[*at], slots));
     order

@@ -13,6 +13,7 @@ pub(crate) fn write(tree: &Tree, now_ms: u128, out: &mut dyn Write) -> io::Resul
         out,
         "[1,0,{{\"progname\":\"SnapshotFormatter.java\",\"progver\":\"0.01\",\"timestamp\":{now_ms}}}"
     )?;
+
     let mut inode = INODE_FIRST;
     for step in walk(tree.node("/").expect("every tree has a root")) {
         match step {
@@ -31,6 +32,7 @@ pub(crate) fn write(tree: &Tree, now_ms: u128, out: &mut dyn Write) -> io::Resul
             Step::Leave(..) => {}
         }
     }
+
     write!(out, "]")
 }
 

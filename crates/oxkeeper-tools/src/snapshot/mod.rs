@@ -41,6 +41,7 @@ fn formatter(words: &[String], console: &mut Console<'_>) -> Outcome {
         return Err(Stopped::new(2, USAGE));
     };
     check_file(name)?;
+
     let has = |flag: &str| words[..flags].iter().any(|word| word == flag);
     if has("-d") && has("-json") {
         return Err(Stopped::new(
@@ -48,6 +49,7 @@ fn formatter(words: &[String], console: &mut Console<'_>) -> Outcome {
             "Cannot specify both data dump (-d) and json mode (-json) in same call",
         ));
     }
+
     let snapshot = Snapshot::load(Path::new(name), console)?;
     if has("-json") {
         let now = std::time::SystemTime::now()
@@ -55,6 +57,7 @@ fn formatter(words: &[String], console: &mut Console<'_>) -> Outcome {
             .unwrap_or_default();
         return Ok(json::write(&snapshot.tree, now.as_millis(), console.out)?);
     }
+
     let of_nodes = write_nodes(&snapshot.tree, has("-d"), console.out)?;
     write_sessions(&snapshot.tree, console.out)?;
     writeln!(
@@ -89,6 +92,7 @@ fn check_file(name: &str) -> Outcome {
 /// Prints every node, and returns the latest zxid that changed any of them.
 fn write_nodes(tree: &Tree, with_data: bool, out: &mut dyn Write) -> io::Result<Zxid> {
     writeln!(out, "ZNode Details (count={}):", tree.node_count())?;
+
     let dates = Dates::here();
     let mut latest = Zxid(i64::MIN);
     for step in walk(tree.node("/").expect("every tree has a root")) {
@@ -98,6 +102,7 @@ fn write_nodes(tree: &Tree, with_data: bool, out: &mut dyn Write) -> io::Result<
         let stat = node.stat_persisted();
         latest = latest.max(stat.mzxid).max(stat.pzxid);
     }
+
     writeln!(out, "----")?;
     Ok(latest)
 }
@@ -133,6 +138,7 @@ fn write_node(
         stat.version, stat.aversion
     )?;
     writeln!(out, "  ephemeralOwner = {}", wide_hex(stat.ephemeral_owner))?;
+
     let data = node.data().unwrap_or_default();
     if with_data {
         writeln!(out, "  data = {}", STANDARD.encode(data))

@@ -29,6 +29,7 @@ impl Snapshot {
         };
         let (tree, trailers) =
             load_unsealed(&RealDisk, &file, options).map_err(Stopped::uncaught)?;
+
         if let Err(damage) = trailers {
             // Warn on standard error, so that standard output still matches ZooKeeper's.
             let _ = writeln!(
@@ -37,6 +38,7 @@ impl Snapshot {
                 damage.fact()
             );
         }
+
         Ok(Snapshot {
             tree,
             zxid: file.zxid,
@@ -71,6 +73,7 @@ pub fn walk<'a>(start: Node<'a>) -> impl Iterator<Item = Step<'a>> {
             next = path.last_mut().and_then(|(_, rest)| rest.next());
             return Some(Step::Enter(node, path.len() - 1));
         }
+
         let (node, _) = path.pop()?;
         next = path.last_mut().and_then(|(_, rest)| rest.next());
         Some(Step::Leave(node, path.len()))

@@ -30,6 +30,7 @@ pub(crate) fn chop(
         Ok(file) => FileSink::new(file),
         Err(error) => return Ok(Err(format!("{}: {error}", target.display()))),
     };
+
     let chopped = match copy(frames, &mut sink, Zxid(zxid), console) {
         Ok(chopped) => Ok(chopped),
         Err(ChopError::Console(error)) => return Err(error),
@@ -69,17 +70,20 @@ fn copy(
         writeln!(console.err, "Invalid magic number in txn log file")?;
         return Ok(false);
     }
+
     let dbid = header.dbid;
     let version = header.version;
     writeln!(
         console.out,
         "ZooKeeper Transactional Log File with dbid {dbid} txnlog format version {version}"
     )?;
+
     let write = |sink: &mut FileSink, bytes: &[u8]| {
         sink.write_all(bytes)
             .map_err(|e| ChopError::Log(e.to_string()))
     };
     write(sink, &header.bytes)?;
+
     let mut count = 0;
     let mut previous = None;
     while let Some(Frame { checksum, body }) = frames.next_frame()? {
@@ -89,6 +93,7 @@ fn copy(
                 "CRC doesn't match {checksum} vs {actual}"
             )));
         }
+
         let found = TxnEntry::read(&body)
             .map_err(|error| ChopError::Log(error.to_string()))?
             .header
@@ -97,6 +102,7 @@ fn copy(
             writeln!(console.out, "Last transaction was partial.")?;
             return Err(ChopError::Log("Last transaction was partial.".to_owned()));
         }
+
         if let Some(previous) = previous {
             report_gap(previous, found, console.out)?;
         }
@@ -112,6 +118,7 @@ fn copy(
             )?;
             return Ok(true);
         }
+
         write(sink, &checksum.to_be_bytes())?;
         write(sink, &(body.len() as i32).to_be_bytes())?;
         write(sink, &body)?;
@@ -119,10 +126,12 @@ fn copy(
         previous = Some(found);
         count += 1;
     }
+
     writeln!(console.out, "EOF reached after {count} txns.")?;
     if previous != Some(zxid) {
         return Ok(false);
     }
+
     writeln!(
         console.out,
         "Chopping at {:x} new log has {count} records",
@@ -135,6 +144,7 @@ fn report_gap(previous: Zxid, found: Zxid, out: &mut dyn Write) -> io::Result<()
     if previous.0.wrapping_add(1) == found.0 {
         return Ok(());
     }
+
     let kind = match (previous.epoch() == found.epoch(), found.counter() == 1) {
         (true, _) => "intra",
         (false, false) => "inter",

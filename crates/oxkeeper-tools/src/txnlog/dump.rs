@@ -36,14 +36,17 @@ pub(crate) fn dump(path: &Path, mode: &Mode, console: &mut Console<'_>) -> Outco
     let outcome = Frames::open(&RealDisk, path)
         .map_err(Stopped::uncaught)
         .and_then(|frames| dump_records(path, frames, mode, repaired.as_mut(), console));
+
     // Finish the copy even if reading failed, so that it holds every record up to there.
     let Some(repaired) = repaired else {
         return outcome;
     };
+
     let name = repaired.path.clone();
     let fixed = repaired.fixed;
     let written = repaired.finish().map_err(Stopped::uncaught);
     outcome.and(written)?;
+
     writeln!(
         console.out,
         "Recovery file {} has been written with {fixed} fixed CRC error(s)",
@@ -66,6 +69,7 @@ fn dump_records(
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         return Err(Stopped::new(2, format!("Invalid magic number for {name}")));
     }
+
     let dbid = header.dbid;
     let version = header.version;
     writeln!(
@@ -75,6 +79,7 @@ fn dump_records(
     if let Some(repaired) = &mut repaired {
         repaired.write(&header.bytes)?;
     }
+
     let dates = Dates::here();
     let mut answers = Answers::default();
     let mut count = 0;
@@ -88,6 +93,7 @@ fn dump_records(
             let line = line(body, &dates).map_err(|error| unreadable(path, count, &error))?;
             Ok(write!(console.out, "{prefix}{line}")?)
         };
+
         if checksum != actual {
             match &mut repaired {
                 Some(repaired) if mode.yes => {
@@ -105,6 +111,7 @@ fn dump_records(
                 None => show("CRC ERROR - ", &body, console)?,
             }
         }
+
         if !mode.recover || mode.verbose {
             show("", &body, console)?;
         }
@@ -115,11 +122,13 @@ fn dump_records(
         {
             return Err(Stopped::new(1, "Last transaction was partial."));
         }
+
         if let Some(repaired) = &mut repaired {
             repaired.write_record(kept, &body)?;
         }
         count += 1;
     }
+
     writeln!(console.out, "EOF reached after {count} txns.")?;
     Ok(())
 }
@@ -142,6 +151,7 @@ impl Answers {
             if let Some(word) = self.0.pop_front() {
                 return Ok(word);
             }
+
             let mut line = String::new();
             if input.read_line(&mut line).map_err(Stopped::uncaught)? == 0 {
                 return Err(Stopped::uncaught(
@@ -195,6 +205,7 @@ impl RepairedLog {
                 ),
             ));
         }
+
         let file = RealDisk
             .create(&path)
             .map_err(|e| Stopped::uncaught(StorageError::io("create", &path, e)))?;
@@ -222,6 +233,7 @@ impl RepairedLog {
         } else if self.written + MARGIN_BYTES >= self.length {
             self.length += PREALLOCATED_BYTES;
         }
+
         self.write(&checksum.to_be_bytes())?;
         self.write(&(body.len() as i32).to_be_bytes())?;
         self.write(body)?;
@@ -235,6 +247,7 @@ impl RepairedLog {
         self.sink
             .finish()
             .map_err(|e| StorageError::io("write", &path, e))?;
+
         if written > 0 && length > written {
             let file = RealDisk
                 .open(&path)

@@ -18,11 +18,13 @@ pub(crate) fn line(body: &Bytes, dates: &Dates) -> Result<String, DecodeError> {
     let zxid = r.long()?;
     let time = r.long()?;
     let number = r.int()?;
+
     let fields = if number == OpCode::Multi.number() {
         multi(&body[HEADER_BYTES..])?
     } else {
         fields(body)?
     };
+
     let when = dates.short_with_zone(time);
     let name = op_name(number);
     let mut line =
@@ -137,6 +139,7 @@ mod tests {
             digest: None,
         }
         .write(&mut body);
+
         let line = line(&body.into(), &Dates::utc()).unwrap();
         assert!(
             line.ends_with("session 0x7 cxid 0xffffffffffffffff zxid 0x9 error -118\n"),

@@ -66,6 +66,7 @@ fn toolkit(words: &[String], console: &mut Console<'_>) -> Outcome {
     let Some(name) = given.words.first() else {
         return help(console, 1);
     };
+
     let path = Path::new(name);
     if let Err(error) = std::fs::File::open(path) {
         let cause = if error.kind() == std::io::ErrorKind::PermissionDenied {
@@ -78,6 +79,7 @@ fn toolkit(words: &[String], console: &mut Console<'_>) -> Outcome {
             format!("File doesn't exist or not readable: {name}{cause}"),
         ));
     }
+
     match given.value('z').filter(|_| given.has('c')) {
         Some(zxid) => chop_copy(path, zxid, console),
         None => dump::dump(path, &mode(&given), console),
@@ -107,12 +109,14 @@ fn chop_copy(path: &Path, zxid: &str, console: &mut Console<'_>) -> Outcome {
             "cannot truncate a log at zxid {zxid}"
         )));
     }
+
     let name = path
         .file_name()
         .unwrap_or_default()
         .to_string_lossy()
         .into_owned();
     let target = path.with_file_name(format!("{name}.chopped{number}"));
+
     let why = match chop::chop(&RealDisk, path, &target, number, console)? {
         Ok(true) => return Ok(()),
         Ok(false) => format!("Failed to chop {name}"),
@@ -127,6 +131,7 @@ fn chopper(words: &[String], console: &mut Console<'_>) -> Outcome {
         write!(console.out, "{CHOPPER_HELP}")?;
         return Err(Stopped::new(2, ""));
     };
+
     let chopped = match decode_long(zxid) {
         Some(number) => chop::chop(
             &RealDisk,
@@ -137,6 +142,7 @@ fn chopper(words: &[String], console: &mut Console<'_>) -> Outcome {
         )?,
         None => Err(format!("For input string: \"{zxid}\"")),
     };
+
     if let Err(why) = &chopped {
         writeln!(console.out, "Got exception: {why}")?;
     }

@@ -62,6 +62,7 @@ pub(crate) fn check_all(dirs: &Dirs) -> StorageResult<Vec<FileReport>> {
             .chain(logs.iter().map(|file| file.length))
             .sum(),
     );
+
     let mut found = Vec::new();
     let mut done = 0;
     let snapshots = snapshots
@@ -75,6 +76,7 @@ pub(crate) fn check_all(dirs: &Dirs) -> StorageResult<Vec<FileReport>> {
         done += length;
         bar.set_position(done);
     }
+
     for name in [ACCEPTED_EPOCH, CURRENT_EPOCH] {
         let path = dirs.snapshots.join(name);
         match read_epoch(disk, &dirs.snapshots, name) {
@@ -90,6 +92,7 @@ pub(crate) fn check_all(dirs: &Dirs) -> StorageResult<Vec<FileReport>> {
             Err(error) => return Err(error),
         }
     }
+
     let entries = disk
         .list(&dirs.snapshots)
         .map_err(|e| StorageError::io("list", &dirs.snapshots, e))?;
@@ -101,6 +104,7 @@ pub(crate) fn check_all(dirs: &Dirs) -> StorageResult<Vec<FileReport>> {
             what,
         ));
     }
+
     Ok(found)
 }
 
@@ -112,6 +116,7 @@ fn check_snapshot(disk: &dyn Disk, file: &SnapshotFile) -> StorageResult<FileRep
         );
         return Ok(FileReport::new(&file.path, State::Torn, what));
     }
+
     match verify(disk, file) {
         Ok(_) => {
             let what = format!("the state at zxid {}, {} bytes", file.zxid, file.length);
@@ -143,6 +148,7 @@ fn check_log(disk: &dyn Disk, file: &LogFile) -> StorageResult<FileReport> {
         }
         Err(error) => return Err(error),
     };
+
     let mut count = 0u64;
     let mut span = None;
     let stop = loop {
@@ -154,6 +160,7 @@ fn check_log(disk: &dyn Disk, file: &LogFile) -> StorageResult<FileReport> {
             Next::Stop(stop) => break stop,
         }
     };
+
     let held = match span {
         Some((first, last)) => format!("{count} transactions, {first} to {last}"),
         None => "no transactions".to_owned(),

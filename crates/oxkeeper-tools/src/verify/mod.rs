@@ -72,6 +72,7 @@ fn parse(words: &[String]) -> Result<Args<'_>, Stopped> {
             word => args.place = Some(word),
         }
     }
+
     Ok(args)
 }
 
@@ -89,12 +90,14 @@ fn check(words: &[String], read_config: ReadConfig<'_>, console: &mut Console<'_
     if words.iter().any(|word| word == "--help" || word == "-h") {
         return Ok(writeln!(console.out, "{USAGE}")?);
     }
+
     let args = parse(words)?;
     let place = args.place.ok_or_else(|| cannot(USAGE))?;
     let config = Some(Path::new(place))
         .filter(|path| path.is_file())
         .map_or(ZOO_CFG.to_owned(), quoted_path);
     let place = Place::find(place, args.log_dir, read_config)?;
+
     if let Some(last) = args.accepted {
         accept_loss(&place, last, console)?;
         let has_data =
@@ -106,12 +109,14 @@ fn check(words: &[String], read_config: ReadConfig<'_>, console: &mut Console<'_
             )?);
         }
     }
+
     if is_empty(&place).map_err(|error| cannot(error.to_string()))? {
         let dir = place.dirs.snapshots.display();
         return Err(cannot(format!(
             "{dir} holds no snapshot and no transaction log: there is no data. Check the path"
         )));
     }
+
     let mut report = inspect(&place)?;
     report.start.name_config(&config, &place.recover);
     if args.json {
@@ -120,6 +125,7 @@ fn check(words: &[String], read_config: ReadConfig<'_>, console: &mut Console<'_
     } else {
         report.write(console.out)?;
     }
+
     match report.verdict {
         Verdict::Fine => Ok(()),
         verdict => Err(Stopped::new(verdict as u8, "")),
@@ -168,11 +174,13 @@ fn inspect(place: &Place) -> Result<Report, Stopped> {
 
 fn inspect_once(place: &Place, served: bool) -> Result<Report, StorageError> {
     let files = files::check_all(&place.dirs)?;
+
     let mut options = place.recover.clone();
     // Temporary files may be in use by the running server.
     options.in_service = served;
     let (_bar, disk) = progress::track(progress::RECOVERY);
     let disk = Arc::new(freeze(disk, &place.dirs)?);
+
     let mut start = match recover_member(
         Arc::new(OverlayDisk::new(disk.clone())),
         &place.dirs,
@@ -190,6 +198,7 @@ fn inspect_once(place: &Place, served: bool) -> Result<Report, StorageError> {
             Start::refused(&refusal, kept)
         }
     };
+
     if logs(&RealDisk, &place.dirs)?.is_empty() {
         let text = format!(
             "warning: {} holds no transaction log, so any writes after the newest snapshot are \
@@ -204,6 +213,7 @@ fn inspect_once(place: &Place, served: bool) -> Result<Report, StorageError> {
     if options.epochs {
         start.pending_decision = pending_warning(&RealDisk, &place.dirs, ZOO_CFG)?;
     }
+
     let is_notable = start.pending_decision.is_some()
         || start
             .findings
@@ -217,6 +227,7 @@ fn inspect_once(place: &Place, served: bool) -> Result<Report, StorageError> {
         (None, true) => Verdict::Repairable,
         (None, false) => Verdict::Fine,
     };
+
     Ok(Report {
         verdict,
         served,

@@ -14,6 +14,7 @@ pub(crate) fn track(template: &str) -> (ProgressBar, Arc<dyn Disk>) {
     let bar = ProgressBar::no_length()
         .with_style(style)
         .with_finish(ProgressFinish::AndClear);
+
     let advanced = bar.clone();
     let on_read = move |bytes: usize| {
         advanced.inc(bytes as u64);

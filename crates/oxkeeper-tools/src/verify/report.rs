@@ -109,6 +109,7 @@ impl Serialize for Start {
             map.serialize_entry("nodes", &nodes)?;
             map.serialize_entry("sessions", &sessions)?;
         }
+
         let notable = |notable: bool| {
             let chosen = self
                 .findings
@@ -120,6 +121,7 @@ impl Serialize for Start {
         };
         map.serialize_entry("repairs", &notable(true))?;
         map.serialize_entry("notes", &notable(false))?;
+
         if self.is_degraded {
             map.serialize_entry("healed_by_others", &true)?;
         }
@@ -138,6 +140,7 @@ impl Serialize for Start {
         if let Some(pending) = &self.pending_decision {
             map.serialize_entry("pending_decision", pending)?;
         }
+
         map.end()
     }
 }
@@ -152,6 +155,7 @@ impl Report {
             };
             writeln!(out, "{word:<8}{}: {what}", path.display())?;
         }
+
         if self.served {
             writeln!(
                 out,
@@ -164,6 +168,7 @@ impl Report {
                 "\nThe server would serve {nodes} nodes and {sessions} sessions at zxid {last}."
             )?;
         }
+
         if !self.start.findings.is_empty() {
             writeln!(out, "Findings:")?;
         }
@@ -171,6 +176,7 @@ impl Report {
             .findings
             .iter()
             .try_for_each(|finding| writeln!(out, "  {}", finding.text))?;
+
         if let Some(refusal) = &self.start.refusal {
             writeln!(out, "\nThe server would refuse to start: {refusal}.")?;
         }
@@ -188,6 +194,7 @@ impl Report {
         if let Some(pending) = &self.start.pending_decision {
             writeln!(out, "\nWarning: {pending}.")?;
         }
+
         let verdict = match self.verdict {
             Verdict::Fine => "fine",
             Verdict::Repairable => "repairable: the server can start; see the findings above",
