@@ -252,7 +252,7 @@ impl FaultDisk {
     /// Whether the file's content and name would survive a power loss.
     pub fn is_synced(&self, path: &Path) -> bool {
         let state = self.lock();
-        let is_pending = |change: &NameChange| matches!(change, NameChange::Set(p, _) | NameChange::Remove(p) if p == path);
+        let is_pending = |change: &NameChange| change.path() == path;
         let inode = state
             .names
             .get(path.as_os_str())
@@ -418,9 +418,13 @@ impl NameChange {
         }
     }
 
-    fn dir(&self) -> &Path {
+    fn path(&self) -> &Path {
         let (NameChange::Set(path, _) | NameChange::Remove(path)) = self;
-        path.parent().unwrap_or(Path::new(""))
+        path
+    }
+
+    fn dir(&self) -> &Path {
+        self.path().parent().unwrap_or(Path::new(""))
     }
 }
 
@@ -705,11 +709,11 @@ impl DiskFile for FaultFile {
     fn write_durable_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let mut state = self.disk.lock();
         let writes = &mut state.durable_writes;
-        *(if is_whole_blocks(offset, bytes) {
-            &mut writes.of_blocks
+        if is_whole_blocks(offset, bytes) {
+            writes.of_blocks += 1;
         } else {
-            &mut writes.others
-        }) += 1;
+            writes.others += 1;
+        }
         writes.bytes += bytes.len() as u64;
         drop(state);
 

@@ -49,19 +49,19 @@ impl RecoveryReport {
     }
 
     fn files(&self, add: &mut dyn FnMut(Weight, String)) {
-        if let Some(why) = &self.wound {
+        if let Some(reason) = &self.wound {
             let text = format!(
-                "this server has lost data that it had synced: {why}. It will not vote or serve \
+                "this server has lost data that it had synced: {reason}. It will not vote or serve \
                  clients until its peers have repaired it"
             );
             add(Weight::Alarming, text);
         }
 
-        for (path, why) in &self.rejected {
+        for (path, reason) in &self.rejected {
             add(
                 Weight::Notable,
                 format!(
-                    "{} is unusable, falling back to an older snapshot: {why}",
+                    "{} is unusable, falling back to an older snapshot: {reason}",
                     path.display()
                 ),
             );

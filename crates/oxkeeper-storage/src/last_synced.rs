@@ -100,6 +100,8 @@ impl LastSynced {
             last,
             logs,
         };
+
+        // Encoding it again verifies the checksum.
         (found.text() == text).then_some(found)
     }
 
@@ -124,11 +126,11 @@ impl LastSynced {
         let current = read(CURRENT_EPOCH)?;
 
         let mut repaired = Vec::new();
-        let is_lost = match accepted {
+        let accepted_is_lost = match accepted {
             Some(accepted) => accepted < self.accepted,
             None => current.is_none_or(|current| current <= self.current),
         };
-        if is_lost {
+        if accepted_is_lost {
             write_epoch(disk, dir, ACCEPTED_EPOCH, self.accepted)?;
             repaired.push((ACCEPTED_EPOCH, self.accepted));
         } else if accepted != Some(self.accepted) {
@@ -136,13 +138,13 @@ impl LastSynced {
             return Ok(repaired);
         }
 
-        let is_lost = match current {
+        let current_is_lost = match current {
             Some(current) if current < self.current => true,
             // `currentEpoch` cannot exceed `acceptedEpoch`, whichever program wrote it.
             Some(current) => current > self.accepted && self.current == self.accepted,
             None => self.current == self.accepted,
         };
-        if is_lost {
+        if current_is_lost {
             write_epoch(disk, dir, CURRENT_EPOCH, self.current)?;
             repaired.push((CURRENT_EPOCH, self.current));
         }
@@ -191,8 +193,8 @@ fn first_needed(logs: &[Zxid], after: Zxid) -> usize {
 
 /// The recorded log files plus those on disk, except any that the oldest snapshot no longer needs.
 /// Those may have been purged; any other missing file is lost, and must stay on the list.
-fn required_logs(disk: &dyn Disk, dirs: &Dirs, noted: Vec<Zxid>) -> StorageResult<Vec<Zxid>> {
-    let mut logs = noted;
+fn required_logs(disk: &dyn Disk, dirs: &Dirs, recorded: Vec<Zxid>) -> StorageResult<Vec<Zxid>> {
+    let mut logs = recorded;
     logs.extend(
         list_logs(disk, &dirs.logs)?
             .into_iter()
@@ -225,19 +227,19 @@ pub fn remove(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<()> {
 impl LogWriter {
     /// Starts maintaining `.lastSynced`, and writes the current state to it.
     pub fn keep_last_synced(&mut self, accepted: Epoch, current: Epoch) -> StorageResult<()> {
-        self.noted = Some(LastSynced {
+        self.synced = Some(LastSynced {
             accepted,
             current,
             last: Zxid::ZERO,
             logs: Vec::new(),
         });
-        self.note(|_| {})
+        self.record_synced(|_| {})
     }
 
     /// Like [`LogWriter::keep_last_synced`], for a member whose log has a
     /// [gap](crate::recovery::gap). Only accepted epochs are recorded until the gap is filled.
     pub fn keep_evidence(&mut self) {
-        self.noted = LastSynced::read(&*self.disk, &self.dirs);
+        self.synced = LastSynced::read(&*self.disk, &self.dirs);
         self.is_evidence = true;
     }
 
@@ -251,7 +253,7 @@ impl LogWriter {
             logs: Vec::new(),
         };
         let found = LastSynced::load(&*self.disk, &self.dirs)?;
-        self.noted = Some(LastSynced {
+        self.synced = Some(LastSynced {
             accepted,
             ..found.unwrap_or(blank)
         });
@@ -260,65 +262,71 @@ impl LogWriter {
     }
 
     /// Records the current state, modified by `change`. All appended transactions must be durable.
-    pub(crate) fn note(&mut self, change: impl FnOnce(&mut LastSynced)) -> StorageResult<()> {
+    pub(crate) fn record_synced(
+        &mut self,
+        change: impl FnOnce(&mut LastSynced),
+    ) -> StorageResult<()> {
         let last = self.last().max(Zxid::ZERO);
-        let Some(noted) = &mut self.noted else {
+        let Some(synced) = &mut self.synced else {
             return Ok(());
         };
 
         if !self.is_evidence {
-            noted.last = last;
-            noted.logs = required_logs(&*self.disk, &self.dirs, std::mem::take(&mut noted.logs))?;
+            synced.last = last;
+            synced.logs = required_logs(&*self.disk, &self.dirs, std::mem::take(&mut synced.logs))?;
         }
 
-        self.has_deferred_note = false;
-        let promised = noted.accepted;
-        change(noted);
+        self.has_deferred_update = false;
+        let promised = synced.accepted;
+        change(synced);
+
+        // The evidence of a loss is rewritten only for a new promise. If the file is missing or
+        // corrupt it stays so, because a new one would claim that nothing was lost.
         if self.is_evidence
-            && (noted.accepted == promised || LastSynced::load(&*self.disk, &self.dirs)?.is_none())
+            && (synced.accepted == promised || LastSynced::load(&*self.disk, &self.dirs)?.is_none())
         {
             return Ok(());
         }
 
-        noted.write(&*self.disk, &self.dirs)
+        synced.write(&*self.disk, &self.dirs)
     }
 
     /// Records that the log has grown, into `new_file` if there is one. Writes wait for this, so it
     /// avoids listing the files.
-    pub(crate) fn note_progress(&mut self, new_file: Option<Zxid>) -> StorageResult<()> {
+    pub(crate) fn record_progress(&mut self, new_file: Option<Zxid>) -> StorageResult<()> {
         let last = self.last();
-        let Some(noted) = self.noted.as_mut().filter(|_| !self.is_evidence) else {
+        let Some(synced) = self.synced.as_mut().filter(|_| !self.is_evidence) else {
             return Ok(());
         };
 
         // The first log is never deferred, because a `dataLogDir` that was emptied would look
         // intact.
-        let Some(&oldest) = noted.logs.first() else {
-            return self.note(|_| {});
+        let Some(&oldest) = synced.logs.first() else {
+            return self.record_synced(|_| {});
         };
 
-        noted.last = last;
-        noted.logs.extend(new_file);
+        synced.last = last;
+        synced.logs.extend(new_file);
 
         let was_purged = new_file.is_some() && !self.disk.exists(&self.dirs.log_path(oldest));
         if was_purged {
-            noted.logs = required_logs(&*self.disk, &self.dirs, std::mem::take(&mut noted.logs))?;
+            synced.logs = required_logs(&*self.disk, &self.dirs, std::mem::take(&mut synced.logs))?;
         }
 
-        if self.defers_notes {
-            self.has_deferred_note = true;
+        if self.defers_updates {
+            self.has_deferred_update = true;
             return Ok(());
         }
-        noted.write(&*self.disk, &self.dirs)
+        synced.write(&*self.disk, &self.dirs)
     }
 
     /// Call this before the history is truncated to `last`, or replaced by a snapshot at `last`.
-    pub(crate) fn note_replacement(&mut self, last: Zxid) -> StorageResult<()> {
+    pub(crate) fn record_replacement(&mut self, last: Zxid) -> StorageResult<()> {
         self.is_evidence = false;
         degraded::on_replacement(&*self.disk, &self.dirs, Some(last))?;
-        self.note(|noted| {
-            noted.last = noted.last.min(last);
-            noted.logs.clear();
+        self.record_synced(|synced| {
+            synced.last = synced.last.min(last);
+            synced.logs.clear();
         })
     }
 }

@@ -90,14 +90,14 @@ impl Persister {
     /// From now on, appends and rolls leave their updates of `.lastSynced` to
     /// [`Persister::take_last_synced`].
     pub fn defer_last_synced(&mut self) {
-        self.log.defers_notes = true;
+        self.log.defers_updates = true;
     }
 
     /// The deferred update, if there is one. The caller may write it during further appends and
     /// rolls. It must finish before any other operation, whose newer content it would overwrite.
     pub fn take_last_synced(&mut self) -> Option<LastSynced> {
-        if std::mem::take(&mut self.log.has_deferred_note) {
-            self.log.noted.clone()
+        if std::mem::take(&mut self.log.has_deferred_update) {
+            self.log.synced.clone()
         } else {
             None
         }
@@ -166,7 +166,7 @@ impl Persister {
     ) -> StorageResult<SnapshotFile> {
         self.unlogged = None;
         self.guarded(|log| {
-            log.note_replacement(zxid)?;
+            log.record_replacement(zxid)?;
             log.restart_after(zxid)?;
             let dirs = log.dirs.clone();
             snapshot.install(trailers, &dirs)
@@ -177,7 +177,7 @@ impl Persister {
     pub fn close(&mut self) -> StorageResult<()> {
         self.guarded(|log| {
             log.roll()?;
-            log.note(|_| {})
+            log.record_synced(|_| {})
         })
     }
 
@@ -210,7 +210,7 @@ fn execute(
         Persist::TruncateLog { zxid } => {
             flush_appends(log, pending, done)?;
             log.roll()?;
-            log.note_replacement(*zxid)?;
+            log.record_replacement(*zxid)?;
             done.push(match truncate_history(&**log.disk(), &log.dirs, *zxid)? {
                 Some(_) => {
                     log.restart_after((*zxid).min(log.last()))?;
@@ -227,31 +227,31 @@ fn execute(
         // durable first.
         Persist::AcceptedEpoch(epoch) => {
             flush_appends(log, pending, done)?;
-            log.note(|noted| noted.accepted = *epoch)?;
+            log.record_synced(|synced| synced.accepted = *epoch)?;
             write_epoch(&**log.disk(), &log.dirs.snapshots, ACCEPTED_EPOCH, *epoch)?;
             done.push(Persisted::AcceptedEpoch(*epoch));
         }
         Persist::CurrentEpoch(epoch) => {
             flush_appends(log, pending, done)?;
             rollback::remove_marker(&**log.disk(), &log.dirs)?;
-            log.note(|noted| noted.current = *epoch)?;
+            log.record_synced(|synced| synced.current = *epoch)?;
             write_epoch(&**log.disk(), &log.dirs.snapshots, CURRENT_EPOCH, *epoch)?;
             done.push(Persisted::CurrentEpoch(*epoch));
         }
         Persist::Healed => {
             flush_appends(log, pending, done)?;
-            log.note(|_| {})?;
-            if let Some(noted) = &log.noted {
+            log.record_synced(|_| {})?;
+            if let Some(synced) = &log.synced {
                 // A member that rejoins within the same epoch has not rewritten this file, which
                 // may be lost or stale.
                 write_epoch(
                     &**log.disk(),
                     &log.dirs.snapshots,
                     ACCEPTED_EPOCH,
-                    noted.accepted,
+                    synced.accepted,
                 )?;
             }
-            degraded::heal(&**log.disk(), &log.dirs)?;
+            degraded::remove_marker(&**log.disk(), &log.dirs)?;
             done.push(Persisted::Healed);
         }
     }

@@ -78,18 +78,15 @@ pub(crate) fn surplus_beyond(disk: &dyn Disk, dirs: &Dirs, keep: usize) -> Stora
     }
 
     let mut first_error = None;
-    let some_good = kept.iter().any(|snapshot| match verify(disk, snapshot) {
-        Ok(_) => true,
-        Err(error) => {
-            first_error.get_or_insert(error);
-            false
+    for snapshot in kept {
+        match verify(disk, snapshot) {
+            Ok(_) => return Ok(found),
+            Err(error) => {
+                first_error.get_or_insert(error);
+            }
         }
-    });
-    if some_good {
-        Ok(found)
-    } else {
-        Err(first_error.expect("a snapshot was verified"))
     }
+    Err(first_error.expect("a snapshot was verified"))
 }
 
 /// Removes the [`surplus`] files, snapshots first.

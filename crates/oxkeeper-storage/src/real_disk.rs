@@ -175,12 +175,11 @@ struct RealFile {
 }
 
 fn boxed(file: io::Result<File>) -> io::Result<Box<dyn DiskFile>> {
-    let (direct_refused, unsynced) = Default::default();
     Ok(Box::new(RealFile {
         file: file?,
         direct: None,
-        direct_refused,
-        unsynced,
+        direct_refused: AtomicBool::new(false),
+        unsynced: AtomicBool::new(false),
     }))
 }
 

@@ -95,8 +95,7 @@ fn read_to_end(disk: &dyn Disk, log: &LogFile) -> StorageResult<()> {
             // An old crash may have left a torn tail, which is harmless if nothing follows it.
             Next::Stop(stop) => {
                 let beyond = reader.look_beyond(u64::MAX)?;
-                let is_corrupt = beyond.last_record.is_some() || beyond.is_whole;
-                return if is_corrupt {
+                return if beyond.has_record() {
                     Err(stop.into_error(&log.path, last))
                 } else {
                     Ok(())

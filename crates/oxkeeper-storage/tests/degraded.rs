@@ -130,11 +130,11 @@ fn starts_degraded(server: &Server, what: &str) -> bool {
             );
             false
         }
-        Some(why) => {
+        Some(reason) => {
             assert_eq!(
                 (recovered.last, epochs.accepted),
                 (Zxid::NONE, Epoch(4)),
-                "{what}: {why}"
+                "{what}: {reason}"
             );
             assert!(
                 server
@@ -216,7 +216,7 @@ fn log_lost_while_running_is_detected_at_the_next_start() {
     assert!(
         wound
             .as_ref()
-            .is_some_and(|why| why.contains("log.200000004")),
+            .is_some_and(|reason| reason.contains("log.200000004")),
         "{wound:?}"
     );
 }
@@ -332,13 +332,13 @@ fn member_stays_degraded_until_fully_synchronised() {
         Persist::Healed,
     ]);
     assert_eq!(done.unwrap().last(), Some(&Persisted::Healed));
-    let healed = start(&server).unwrap();
+    let repaired = start(&server).unwrap();
     assert_eq!(
-        (healed.last, healed.report.wound.as_deref()),
+        (repaired.last, repaired.report.wound.as_deref()),
         (Zxid(z(3, 4)), None)
     );
     assert_eq!(
-        healed.epochs,
+        repaired.epochs,
         Some(Epochs {
             accepted: Epoch(5),
             current: Epoch(5)
@@ -573,8 +573,8 @@ fn without_peers_the_operator_must_accept_the_loss() {
     );
     let disk: Arc<dyn Disk> = Arc::new(server.disk.clone());
     accept_loss_after(disk, &server.dirs, &server.options, Zxid(z(2, 6))).unwrap();
-    for heals in [false, true] {
-        server.options.heals = heals;
+    for peers_can_repair in [false, true] {
+        server.options.heals = peers_can_repair;
         let state = start(&server).unwrap();
         assert_eq!(
             (state.last, state.report.wound.as_deref()),

@@ -216,18 +216,8 @@ impl LogFileReader {
         if length < format::BODY_BYTES_MIN as i32 {
             let expected = format!("a length of at least {}", format::BODY_BYTES_MIN);
             let got = length.to_string();
-            return Ok(Next::Stop(match has_unwritten_sector(offset, &head) {
-                true => Stop::Torn {
-                    offset,
-                    expected,
-                    got,
-                },
-                false => Stop::Bad {
-                    offset,
-                    expected,
-                    got,
-                },
-            }));
+            let is_torn = has_unwritten_sector(offset, &head);
+            return Ok(Next::Stop(corrupt(offset, is_torn, expected, got)));
         }
 
         let total = record_bytes(length as usize);
@@ -332,6 +322,13 @@ pub struct Beyond {
     /// The bytes from the stop to the next record or the end have a valid checksum. The record was
     /// therefore written completely, and its length field is corrupt.
     pub is_whole: bool,
+}
+
+impl Beyond {
+    /// Whether a completely written record lies at or after the stop.
+    pub(crate) fn has_record(&self) -> bool {
+        self.last_record.is_some() || self.is_whole
+    }
 }
 
 /// The zxid and the length in bytes of the valid record that starts here.

@@ -147,10 +147,13 @@ pub fn replay_log(
                 continue;
             }
 
-            let proven = report.transactions > 0 || !refuse_gap || saw_after;
-            let is_sure = is_next_number(last, record.zxid)
-                || (proven && !hides_hole(last, record.zxid, snapshots));
-            if !comes_next(last, record.zxid) || !is_sure {
+            // Consecutive zxids prove continuity. A new epoch does not, because the previous one
+            // may have gone on: after a snapshot at ⟨1, 5⟩, a log that starts at ⟨2, 1⟩ may lack
+            // ⟨1, 6⟩.
+            let may_change_epoch = report.transactions > 0 || !refuse_gap || saw_after;
+            let hides_nothing = is_next_number(last, record.zxid)
+                || (may_change_epoch && !hides_hole(last, record.zxid, snapshots));
+            if !comes_next(last, record.zxid) || !hides_nothing {
                 let path = file.path.clone();
                 let offset = record.offset;
                 if report.transactions > 0 || refuse_gap {
@@ -328,16 +331,10 @@ fn check_end(
         // epoch boundary. A server that maintains `.lastSynced` truncates torn tails, so below
         // `synced` any further records mean corruption.
         _ if !is_last => {
-            let is_known = last_good < synced;
-            let beyond = if is_known {
-                reader.look_beyond(u64::MAX)?
-            } else {
-                return Ok(());
-            };
-            return match beyond.last_record.is_some() || beyond.is_whole {
-                true => Err(stop.into_error(path, last_good)),
-                false => Ok(()),
-            };
+            if last_good < synced && reader.look_beyond(u64::MAX)?.has_record() {
+                return Err(stop.into_error(path, last_good));
+            }
+            return Ok(());
         }
         Stop::Clean { .. } if reader.look_beyond(CLEAN_WINDOW_BYTES)?.written_end == offset => {
             return Ok(());
@@ -346,8 +343,8 @@ fn check_end(
         Stop::Torn { expected, got, .. } => format!("expected {expected}, got {got}"),
     };
 
-    // A valid record more than a batch away was written after this offset was synced, which rules
-    // out a torn write.
+    // Truncating is safe only for a write that was never synced, and so never acknowledged. Each
+    // of the next three checks rules out such a torn write.
     let beyond = reader.look_beyond(u64::MAX)?;
     if beyond.is_whole {
         let got = format!("{reason}; its checksum matches a different length");
@@ -368,6 +365,7 @@ fn check_end(
         ));
     }
 
+    // A valid record more than a batch away was written after this offset was synced.
     if let Some(record) = beyond
         .last_record
         .filter(|record| *record > offset + TORN_BYTES_MAX)

@@ -104,16 +104,16 @@ pub struct LogWriter {
     bytes_appended: u64,
     observer: Option<Box<dyn SyncObserver>>,
     /// The content of `.lastSynced`, on an ensemble member; see [`crate::last_synced`].
-    pub(crate) noted: Option<LastSynced>,
-    /// `noted` records what a damaged log should hold, and is preserved until the log is repaired
+    pub(crate) synced: Option<LastSynced>,
+    /// `synced` records what a damaged log should hold, and is preserved until the log is repaired
     /// or replaced.
     pub(crate) is_evidence: bool,
     /// The value of [`LogWriter::bytes_appended`] at the last periodic update of `.lastSynced`.
-    noted_at: u64,
+    recorded_at: u64,
     /// See [`crate::Persister::defer_last_synced`].
-    pub(crate) defers_notes: bool,
-    /// `noted` has changed since it was last written or taken.
-    pub(crate) has_deferred_note: bool,
+    pub(crate) defers_updates: bool,
+    /// `synced` has changed since it was last written or taken.
+    pub(crate) has_deferred_update: bool,
     /// The last file that was started, until [`crate::Persister::take_anchor`].
     pub(crate) anchor: Option<Anchor>,
 }
@@ -155,11 +155,11 @@ impl LogWriter {
             new_file: None,
             bytes_appended: 0,
             observer: None,
-            noted: None,
+            synced: None,
             is_evidence: false,
-            noted_at: 0,
-            defers_notes: false,
-            has_deferred_note: false,
+            recorded_at: 0,
+            defers_updates: false,
+            has_deferred_update: false,
             anchor: None,
         }
     }
@@ -265,9 +265,9 @@ impl LogWriter {
                 .map_err(|e| StorageError::io("sync directory", dir, e))?;
         }
 
-        if new_file.is_some() || self.bytes_appended - self.noted_at >= BYTES_BETWEEN {
-            self.noted_at = self.bytes_appended;
-            self.note_progress(new_file)?;
+        if new_file.is_some() || self.bytes_appended - self.recorded_at >= BYTES_BETWEEN {
+            self.recorded_at = self.bytes_appended;
+            self.record_progress(new_file)?;
         }
 
         let max = self

@@ -13,7 +13,7 @@ use crate::log::truncate::{cut, remove_durably};
 use crate::names::{CURRENT_EPOCH, Dirs, list_logs, list_snapshots, tmp_name};
 use crate::overlay_disk::OverlayDisk;
 use crate::recovery::degraded::{self, accept_files};
-use crate::recovery::startup::{RecoverOptions, recover};
+use crate::recovery::startup::{Epochs, RecoverOptions, Recovered, recover};
 use crate::recovery::{identity, replaced};
 use oxkeeper_types::Zxid;
 use std::fmt;
@@ -63,10 +63,7 @@ pub fn last_recoverable(
     dirs: &Dirs,
     options: &RecoverOptions,
 ) -> StorageResult<Zxid> {
-    let options = &RecoverOptions {
-        heals: false,
-        ..options.clone()
-    };
+    let options = &options.without_peers();
     match recover(Arc::new(OverlayDisk::new(disk.clone())), dirs, options) {
         Ok(recovered) => Ok(recovered.last),
         Err(refusal) => last_kept(disk, dirs, options, &refusal)?.ok_or(refusal),
@@ -82,10 +79,7 @@ pub fn last_kept(
     options: &RecoverOptions,
     refusal: &StorageError,
 ) -> StorageResult<Option<Zxid>> {
-    let options = &RecoverOptions {
-        heals: false,
-        ..options.clone()
-    };
+    let options = &options.without_peers();
     let overlay = Arc::new(OverlayDisk::new(disk));
     if identity::is_pairing_error(refusal) {
         return Ok(recover(overlay, dirs, options)
@@ -93,6 +87,7 @@ pub fn last_kept(
             .map(|recovered| recovered.last));
     }
 
+    // End the log where recovery failed, and try again. That can reveal an earlier defect.
     let mut position = failure_position(refusal, dirs);
     for _ in 0..ATTEMPTS_MAX {
         let Some((path, offset)) = position else {
@@ -136,69 +131,85 @@ pub fn accept_loss_after(
     options: &RecoverOptions,
     last: Zxid,
 ) -> StorageResult<Vec<Moved>> {
-    let dry_run = |options| {
-        recover(Arc::new(OverlayDisk::new(disk.clone())), dirs, options)
-            .map(|found| (found.last, found.epochs))
-    };
-    let as_member = options;
-    let options = &RecoverOptions {
-        heals: false,
-        ..options.clone()
-    };
-    let refusal = match dry_run(options) {
-        Ok((kept, epochs)) => {
-            let is_unpaired = identity::check_pairing(&*disk, dirs, options).is_err();
-            // Its peers would take its vote away as soon as it starts.
-            let is_empty_member = options.epochs && !identity::has_data(&*disk, dirs)?;
-            let has_loss = match degraded::reason(&*disk, dirs) {
-                Some(refusal) if kept != last => {
-                    return Err(StorageError::OtherLoss {
-                        accepted: last,
-                        last: kept,
-                        refusal,
-                    });
-                }
-                Some(_) => true,
-                // A member that has not started since its files were restored has no marker yet.
-                None => {
-                    kept == last
-                        && (is_unpaired
-                            || is_empty_member
-                            || (as_member.heals && dry_run(as_member).is_err()))
-                }
-            };
-            if has_loss {
-                accept_files(disk, dirs, options)?;
-            } else if kept == last && options.epochs && !identity::is_trusted(&*disk, dirs)? {
-                // Copied files are intact, but peers that remember another directory ignore their
-                // vote.
-                identity::accept(&*disk, dirs, epochs)?;
-            }
+    let without_peers = &options.without_peers();
+    let refusal = match dry_run(&disk, dirs, without_peers) {
+        Ok(found) => {
+            accept_readable_files(disk, dirs, options, found, last)?;
             return Ok(Vec::new());
         }
         Err(refusal) => refusal,
     };
 
-    match last_kept(disk.clone(), dirs, options, &refusal)? {
-        None => return Err(refusal),
-        Some(kept) if kept != last => {
-            return Err(StorageError::OtherLoss {
-                accepted: last,
-                last: kept,
-                refusal: refusal.to_string(),
-            });
-        }
-        Some(_) => {}
+    let Some(kept) = last_kept(disk.clone(), dirs, without_peers, &refusal)? else {
+        return Err(refusal);
+    };
+    if kept != last {
+        return Err(StorageError::OtherLoss {
+            accepted: last,
+            last: kept,
+            refusal: refusal.to_string(),
+        });
     }
 
     // Do a dry run first, so that no file changes if recovery would still fail.
     let trial = Arc::new(OverlayDisk::new(disk.clone()));
     move_after(&*trial, dirs, last)?;
-    recover(trial, dirs, options)?;
+    recover(trial, dirs, without_peers)?;
 
     let moved = move_after(&*disk, dirs, last)?;
-    accept_files(disk, dirs, options)?;
+    accept_files(disk, dirs, without_peers)?;
     Ok(moved)
+}
+
+/// What recovery would find. It omits the tree, so that there are never two in memory.
+struct DryRun {
+    last: Zxid,
+    epochs: Option<Epochs>,
+}
+
+fn dry_run(disk: &Arc<dyn Disk>, dirs: &Dirs, options: &RecoverOptions) -> StorageResult<DryRun> {
+    let Recovered { last, epochs, .. } =
+        recover(Arc::new(OverlayDisk::new(disk.clone())), dirs, options)?;
+    Ok(DryRun { last, epochs })
+}
+
+/// Handles files that are consistent in themselves, such as an older backup. Nothing has to move,
+/// but the evidence that there was more would still keep the server from starting or voting.
+fn accept_readable_files(
+    disk: Arc<dyn Disk>,
+    dirs: &Dirs,
+    options: &RecoverOptions,
+    found: DryRun,
+    accepted: Zxid,
+) -> StorageResult<()> {
+    let without_peers = &options.without_peers();
+    let is_unpaired = identity::check_pairing(&*disk, dirs, without_peers).is_err();
+    // Its peers would take its vote away as soon as it starts.
+    let is_empty_member = options.epochs && !identity::has_data(&*disk, dirs)?;
+    let degraded_reason = degraded::reason(&*disk, dirs);
+
+    if found.last != accepted {
+        return match degraded_reason {
+            Some(refusal) => Err(StorageError::OtherLoss {
+                accepted,
+                last: found.last,
+                refusal,
+            }),
+            // The option may be left over from an earlier start.
+            None => Ok(()),
+        };
+    }
+
+    // A member that has not started since its files were restored has no marker yet.
+    let would_degrade = || options.heals && dry_run(&disk, dirs, options).is_err();
+    let has_loss = degraded_reason.is_some() || is_unpaired || is_empty_member || would_degrade();
+    if has_loss {
+        accept_files(disk, dirs, without_peers)?;
+    } else if options.epochs && !identity::is_trusted(&*disk, dirs)? {
+        // Copied files are intact, but peers that remember another directory ignore their vote.
+        identity::accept(&*disk, dirs, found.epochs)?;
+    }
+    Ok(())
 }
 
 /// Moves everything after `last` into a subdirectory, newest first. A crash therefore leaves a
@@ -218,20 +229,19 @@ fn move_after(disk: &dyn Disk, dirs: &Dirs, last: Zxid) -> StorageResult<Vec<Mov
 
     let mut is_end = true;
     for log in list_logs(disk, &dirs.logs)?.iter().rev() {
-        let end = if log.first > last {
-            None
+        let kept = if log.first > last {
+            Kept::Nothing
         } else {
-            end_of(disk, &log.path, last, is_end)?
+            kept_part(disk, &log.path, last, is_end)?
         };
-        match end {
-            None if is_end => aside.take(&log.path)?,
+        match kept {
+            Kept::Nothing if is_end => aside.take(&log.path)?,
             // An unreadable older file that recovery does not need.
-            None => {}
-            Some(end) => {
+            Kept::Nothing => {}
+            Kept::Everything => is_end = false,
+            Kept::Prefix { bytes } => {
                 is_end = false;
-                if let Some(offset) = end {
-                    aside.copy_and_truncate(&log.path, offset)?;
-                }
+                aside.copy_and_truncate(&log.path, bytes)?;
             }
         }
     }
@@ -255,35 +265,44 @@ fn move_after(disk: &dyn Disk, dirs: &Dirs, last: Zxid) -> StorageResult<Vec<Mov
     Ok(aside.moved)
 }
 
-/// Returns `None` if nothing in the file is kept, `Some(None)` if all of it is, and otherwise the
-/// offset to truncate at. Corruption counts only in the newest file that is kept (`is_end`).
-fn end_of(
-    disk: &dyn Disk,
-    path: &Path,
-    last: Zxid,
-    is_end: bool,
-) -> StorageResult<Option<Option<u64>>> {
+/// The part of a log file that stays in place.
+enum Kept {
+    Nothing,
+    Prefix { bytes: u64 },
+    Everything,
+}
+
+/// The part of a log file up to `last`. Corruption counts only in the newest file that is kept
+/// (`is_end`).
+fn kept_part(disk: &dyn Disk, path: &Path, last: Zxid, is_end: bool) -> StorageResult<Kept> {
     let mut reader = match LogFileReader::open(disk, path) {
         Ok(Opened::Log(reader)) => reader,
-        Ok(Opened::NoHeader) | Err(StorageError::Damaged(_)) => return Ok(None),
+        Ok(Opened::NoHeader) | Err(StorageError::Damaged(_)) => return Ok(Kept::Nothing),
         Err(error) => return Err(error),
     };
 
     let mut keeps_some = false;
-    loop {
+    let kept = loop {
         match reader.read_next()? {
             Next::Record(record) if record.zxid > last => {
-                return Ok(keeps_some.then_some(Some(record.offset)));
+                break Kept::Prefix {
+                    bytes: record.offset,
+                };
             }
             Next::Record(_) => keeps_some = true,
             Next::Stop(stop) => {
                 let offset = stop.offset();
                 let is_clean = matches!(stop, Stop::Clean { .. })
                     && reader.look_beyond(u64::MAX)?.written_end == offset;
-                return Ok(keeps_some.then_some((is_end && !is_clean).then_some(offset)));
+                if is_end && !is_clean {
+                    break Kept::Prefix { bytes: offset };
+                }
+                break Kept::Everything;
             }
         }
-    }
+    };
+
+    Ok(if keeps_some { kept } else { Kept::Nothing })
 }
 
 /// Moves files aside and records the moves.
@@ -299,16 +318,9 @@ impl Aside<'_> {
         let dir = path.parent().unwrap_or(Path::new(""));
         let name = path.file_name().unwrap_or_default();
         let aside = (1..)
-            .map(|n| {
-                dir.join(format!(
-                    "lost-after-{:x}{}",
-                    self.last.0,
-                    if n == 1 {
-                        String::new()
-                    } else {
-                        format!("-{n}")
-                    }
-                ))
+            .map(|n| match n {
+                1 => dir.join(format!("lost-after-{:x}", self.last.0)),
+                _ => dir.join(format!("lost-after-{:x}-{n}", self.last.0)),
             })
             .find(|aside| !self.disk.exists(&aside.join(name)))
             .expect("some number is free");

@@ -66,7 +66,8 @@ impl Anchor {
         dirs: &Dirs,
         snapshot_ahead: Option<Zxid>,
     ) -> StorageResult<bool> {
-        if self.checksum.is_some() && disk.exists(&dirs.log_path(self.zxid)) {
+        let is_log = self.checksum.is_some();
+        if is_log && disk.exists(&dirs.log_path(self.zxid)) {
             return Ok(Anchor::of_log(disk, dirs, self.zxid)?.is_none_or(|found| found == self));
         }
 
@@ -74,7 +75,7 @@ impl Anchor {
         let is_replaced = snapshots
             .first()
             .is_some_and(|file| file.zxid > self.zxid && Some(file.zxid) <= snapshot_ahead);
-        Ok(is_replaced
-            || (self.checksum.is_none() && snapshots.iter().any(|file| file.zxid == self.zxid)))
+        let is_present = !is_log && snapshots.iter().any(|file| file.zxid == self.zxid);
+        Ok(is_replaced || is_present)
     }
 }

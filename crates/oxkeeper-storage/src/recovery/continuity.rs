@@ -5,6 +5,11 @@
 //! ZooKeeper writes some wrong digests, and its members can differ in ways that no client sees. A
 //! gap therefore needs a second piece of evidence, from `.history` or from the transactions'
 //! version counters.
+//!
+//! Suppose that epoch 1 ended at ⟨1, 9⟩, but the log goes from ⟨1, 5⟩ to ⟨2, 1⟩, and the digests
+//! differ from there on. The gap is proven if `.history` records that the leader of epoch 2 started
+//! after ⟨1, 9⟩. It is also proven if the digest matched at ⟨1, 5⟩, and a later transaction sets a
+//! node's version from 3 to 5.
 
 use crate::disk::Disk;
 use crate::error::{StorageError, StorageResult};
@@ -80,8 +85,10 @@ impl Continuity {
         }
         self.last = record.zxid;
 
-        if !self.boundaries.is_empty() && !self.lacks_a_write && !tree.is_awaiting_snapshot_digest()
-        {
+        // Until replay has caught up with a fuzzy snapshot, a missing node may have been deleted
+        // later.
+        let needs_evidence = !self.boundaries.is_empty() && !self.lacks_a_write;
+        if needs_evidence && !tree.is_awaiting_snapshot_digest() {
             self.lacks_a_write = depends_on_missing_write(tree, txn);
         }
     }
@@ -123,7 +130,8 @@ impl Continuity {
     /// Fails if transactions are proven to be missing, and the last digest shows that their effect
     /// is missing too.
     pub(super) fn refuse_gap(&self, disk: &dyn Disk, dirs: &Dirs) -> StorageResult<()> {
-        if self.is_verified || self.mismatch.is_none() || self.boundaries.is_empty() {
+        let ends_in_mismatch = !self.is_verified && self.mismatch.is_some();
+        if !ends_in_mismatch || self.boundaries.is_empty() {
             return Ok(());
         }
 

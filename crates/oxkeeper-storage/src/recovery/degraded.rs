@@ -4,6 +4,10 @@
 //! until a leader's snapshot replaces its files, a peer fills the gap ([`crate::recovery::gap`]) or
 //! the ensemble resumes from a restore ([`crate::recovery::rollback`]). Starting degraded writes
 //! only the marker file `wounded`.
+//!
+//! The member must not vote, because an election assumes that every voter still has what it
+//! acknowledged. Suppose that A and B commit a write while C lags, and that B then loses the end of
+//! its log. B and C could elect a leader without that write, which would make A truncate it.
 
 use crate::disk::Disk;
 use crate::epoch_file::{read_epoch, write_epoch};
@@ -51,68 +55,109 @@ pub fn recover_and_classify(
     dirs: &Dirs,
     options: &RecoverOptions,
 ) -> StorageResult<(Recovered, DataState)> {
+    // Peers can replace lost logs. Any other mismatch of the directories needs the operator.
     let lacks_logs =
         options.heals && Mismatch::find(&*disk, dirs, options)? == Some(Mismatch::NoLogs);
     if !lacks_logs {
         identity::check_pairing(&*disk, dirs, options)?;
     }
     prepare_dirs(&*disk, dirs, options)?;
-    let mark = Marker::load(&*disk, dirs);
-    if let Some(Marker {
-        kind,
-        why,
-        rolled_back_to,
-    }) = mark.clone()
+
+    let marker = Marker::load(&*disk, dirs);
+    let marked_as = marker.as_ref().map(|marker| marker.kind);
+    if let Some(marker) = marker
+        && !can_recheck(&*disk, dirs, options, marker.kind)?
     {
-        let evidence_is_corrupt = disk.exists(&dirs.snapshots.join(LAST_SYNCED))
-            && LastSynced::load(&*disk, dirs)?.is_none();
-        // Without `heals`, recovery does not look at the evidence.
-        if kind == Kind::Lost || evidence_is_corrupt || (!options.heals && kind != Kind::Gap) {
-            if !options.heals {
-                return Err(StorageError::Wounded {
-                    path: dirs.snapshots.join(DEGRADED_MARKER),
-                    why,
-                });
-            }
-            let state = rolled_back_to
-                .filter(|_| kind == Kind::Lost)
-                .map_or(DataState::NotRolledBack, DataState::RolledBack);
-            return Ok((degraded(&*disk, dirs, options, why, None)?, state));
-        }
+        return stay_degraded(&*disk, dirs, options, marker);
     }
+
     // A degraded start pairs the empty directory with this one, so afterwards only the marker shows
     // what is missing.
-    let lacked_logs = mark.as_ref().is_some_and(|mark| mark.kind == Kind::NoLogs);
+    let lacked_logs = marked_as == Some(Kind::NoLogs);
     if lacks_logs || (lacked_logs && !identity::has_logs(&*disk, dirs)?) {
         let rolled_back_to = rolled_back_to(&disk, dirs, options, None)?;
         let marker = Marker {
             kind: Kind::NoLogs,
-            why: Mismatch::NoLogs.describe(dirs),
+            reason: Mismatch::NoLogs.describe(dirs),
             rolled_back_to,
         };
         return resume_or_degrade(disk, dirs, options, marker, None);
     }
+
+    // Staged, because the repairs of a recovery that fails could destroy the evidence of a loss.
     let recovered = match staged_disk::on_success(&disk, |disk| recover(disk, dirs, options)) {
         Err(refusal) if options.heals && is_loss(&refusal) => {
             return handle_loss(disk, dirs, options, &refusal);
         }
         other => other?,
     };
-    if mark.is_some() {
-        heal(&*disk, dirs)?;
+    if marked_as.is_some() {
+        remove_marker(&*disk, dirs)?;
     }
-    let has_no_log = recovered.last != Zxid::NONE && recovered.report.log.last_logged.is_none();
-    let resumed = has_no_log || rollback::is_approved(&*disk, dirs, recovered.last)?;
-    Ok((
-        recovered,
-        if resumed {
-            DataState::Resumed
-        } else {
-            DataState::NotRolledBack
-        },
-    ))
+
+    let state = state_of_intact(&*disk, dirs, &recovered)?;
+    Ok((recovered, state))
 }
 
+/// Whether a successful recovery would prove that the loss which a marker records is repaired.
+/// Files that have lost data can look valid, so that usually takes the evidence in `.lastSynced`.
+fn can_recheck(
+    disk: &dyn Disk,
+    dirs: &Dirs,
+    options: &RecoverOptions,
+    kind: Kind,
+) -> StorageResult<bool> {
+    let evidence_is_corrupt =
+        disk.exists(&dirs.snapshots.join(LAST_SYNCED)) && LastSynced::load(disk, dirs)?.is_none();
+    if evidence_is_corrupt {
+        return Ok(false);
+    }
+
+    Ok(match kind {
+        Kind::Lost => false,
+        Kind::Gap => true,
+        // Recovery looks at the evidence only if peers can repair this server.
+        Kind::Recheck | Kind::NoLogs => options.heals,
+    })
+}
+
+/// Starts degraded without reading the data, or fails if no peers can repair this server.
+fn stay_degraded(
+    disk: &dyn Disk,
+    dirs: &Dirs,
+    options: &RecoverOptions,
+    marker: Marker,
+) -> StorageResult<(Recovered, DataState)> {
+    if !options.heals {
+        return Err(StorageError::Wounded {
+            path: dirs.snapshots.join(DEGRADED_MARKER),
+            why: marker.reason,
+        });
+    }
+
+    let state = match (marker.kind, marker.rolled_back_to) {
+        (Kind::Lost, Some(last)) => DataState::RolledBack(last),
+        _ => DataState::NotRolledBack,
+    };
+    Ok((degraded(disk, dirs, options, marker.reason, None)?, state))
+}
+
+/// A member with intact files normally shows that the ensemble was not restored from a backup. It
+/// does not if it has already resumed from that restore, or has no log that could hold more.
+fn state_of_intact(
+    disk: &dyn Disk,
+    dirs: &Dirs,
+    recovered: &Recovered,
+) -> StorageResult<DataState> {
+    let has_no_log = recovered.last != Zxid::NONE && recovered.report.log.last_logged.is_none();
+    if has_no_log || rollback::is_approved(disk, dirs, recovered.last)? {
+        Ok(DataState::Resumed)
+    } else {
+        Ok(DataState::NotRolledBack)
+    }
+}
+
+/// Decides what can repair the loss that made recovery fail, which the marker then records.
 fn handle_loss(
     disk: Arc<dyn Disk>,
     dirs: &Dirs,
@@ -121,6 +166,9 @@ fn handle_loss(
 ) -> StorageResult<(Recovered, DataState)> {
     // Only `.lastSynced` can confirm that a hole was filled.
     let hole = LastSynced::load(&*disk, dirs)?.and_then(|_| Hole::of(refusal, &*disk, dirs));
+
+    // A backup that was copied over the files also lacks logs that `.lastSynced` lists. Any other
+    // hole is a defect in the files themselves.
     let may_be_consistent = hole.is_none() || matches!(refusal, StorageError::LostLog { .. });
     let rolled_back = if may_be_consistent {
         rolled_back_to(&disk, dirs, options, hole.as_ref())?
@@ -134,6 +182,7 @@ fn handle_loss(
     );
     let kind = match hole {
         Some(_) => Kind::Gap,
+        // The operator may still put the right files back.
         None if rolled_back.is_some() || lacks_snapshot => Kind::Recheck,
         None => Kind::Lost,
     };
@@ -144,7 +193,7 @@ fn handle_loss(
         options,
         Marker {
             kind,
-            why: refusal.fact(),
+            reason: refusal.fact(),
             rolled_back_to: rolled_back,
         },
         hole,
@@ -169,7 +218,7 @@ fn resume_or_degrade(
     let state = marker
         .rolled_back_to
         .map_or(DataState::NotRolledBack, DataState::RolledBack);
-    Ok((degraded(&*disk, dirs, options, marker.why, hole)?, state))
+    Ok((degraded(&*disk, dirs, options, marker.reason, hole)?, state))
 }
 
 /// The last zxid of files that are consistent in themselves, so that ZooKeeper would serve them.
@@ -180,9 +229,8 @@ fn rolled_back_to(
     hole: Option<&Hole>,
 ) -> StorageResult<Option<Zxid>> {
     let without_peers = RecoverOptions {
-        heals: false,
         recent_max: 0,
-        ..options.clone()
+        ..options.without_peers()
     };
     let Recovered { last, report, .. } = match recover(
         Arc::new(OverlayDisk::new(disk.clone())),
@@ -201,15 +249,16 @@ fn rolled_back_to(
     Ok((is_contiguous && report.log.gap.is_none() && last != Zxid::NONE).then_some(last))
 }
 
+/// The state in which a degraded member starts: an empty tree and no zxid, but its old promise.
 fn degraded(
     disk: &dyn Disk,
     dirs: &Dirs,
     options: &RecoverOptions,
-    why: String,
+    reason: String,
     hole: Option<Hole>,
 ) -> StorageResult<Recovered> {
     let mut report = RecoveryReport {
-        wound: Some(why),
+        wound: Some(reason),
         hole,
         ..RecoveryReport::default()
     };
@@ -239,7 +288,7 @@ fn degraded(
 
 /// Why this server is degraded, or `None` if it is not.
 pub fn reason(disk: &dyn Disk, dirs: &Dirs) -> Option<String> {
-    Marker::load(disk, dirs).map(|mark| mark.why)
+    Marker::load(disk, dirs).map(|mark| mark.reason)
 }
 
 /// Whether the member is degraded by a gap that a peer can still fill.
@@ -288,14 +337,7 @@ pub(crate) fn accept_files(
 ) -> StorageResult<Recovered> {
     prepare_dirs(&*disk, dirs, options)?;
     let promised = promised(&*disk, dirs)?;
-    let mut recovered = recover(
-        disk.clone(),
-        dirs,
-        &RecoverOptions {
-            heals: false,
-            ..options.clone()
-        },
-    )?;
+    let mut recovered = recover(disk.clone(), dirs, &options.without_peers())?;
 
     if let Some(Epochs { accepted, current }) = &mut recovered.epochs {
         // Claiming an epoch whose history is gone could win an election against a member with more
@@ -307,16 +349,17 @@ pub(crate) fn accept_files(
         write_epoch(&*disk, &dirs.snapshots, ACCEPTED_EPOCH, *accepted)?;
     }
 
+    // The marker goes last, so that a crash cannot leave a member that votes with the old epochs.
     identity::accept(&*disk, dirs, recovered.epochs)?;
     remove_if_present(&*disk, &dirs.snapshots, LAST_SYNCED)?;
-    heal(&*disk, dirs)?;
+    remove_marker(&*disk, dirs)?;
     Ok(recovered)
 }
 
 /// Keeps a running member degraded across restarts, until a leader has repaired it or the operator
 /// accepts its files.
-pub fn mark(disk: &dyn Disk, dirs: &Dirs, why: &str) -> StorageResult<()> {
-    Marker::lost(why.to_owned()).store(disk, dirs)
+pub fn mark(disk: &dyn Disk, dirs: &Dirs, reason: &str) -> StorageResult<()> {
+    Marker::lost(reason.to_owned()).store(disk, dirs)
 }
 
 pub fn is_degraded(disk: &dyn Disk, dirs: &Dirs) -> bool {
@@ -324,7 +367,7 @@ pub fn is_degraded(disk: &dyn Disk, dirs: &Dirs) -> bool {
 }
 
 /// Removes the marker, once the files durably hold a complete history.
-pub(crate) fn heal(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<()> {
+pub(crate) fn remove_marker(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<()> {
     remove_durably(disk, &dirs.snapshots, &dirs.snapshots.join(DEGRADED_MARKER))
 }
 
@@ -382,13 +425,13 @@ pub(crate) fn promised(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<Epoch> {
     let snapshots = list_snapshots(disk, &dirs.snapshots)?
         .into_iter()
         .map(|s| s.zxid.epoch());
-    let named = logs.chain(snapshots).max().unwrap_or(Epoch(0));
+    let in_file_names = logs.chain(snapshots).max().unwrap_or(Epoch(0));
 
-    let noted = LastSynced::load(disk, dirs)?.map(|noted| noted.accepted);
-    let files = [read(ACCEPTED_EPOCH)?.max(noted), read(CURRENT_EPOCH)?];
+    let synced = LastSynced::load(disk, dirs)?.map(|synced| synced.accepted);
+    let files = [read(ACCEPTED_EPOCH)?.max(synced), read(CURRENT_EPOCH)?];
     let plausible = files
         .into_iter()
         .flatten()
-        .find(|epoch| epoch.0 <= named.0 + EPOCH_LEAP_MAX);
-    Ok(plausible.map_or(named, |epoch| epoch.max(named)))
+        .find(|epoch| epoch.0 <= in_file_names.0 + EPOCH_LEAP_MAX);
+    Ok(plausible.map_or(in_file_names, |epoch| epoch.max(in_file_names)))
 }

@@ -16,6 +16,7 @@ use crate::names::{Dirs, LogFile, list_logs, list_snapshots, log_name, logs_from
 use bytes::Bytes;
 use oxkeeper_proto::txn::TxnEntry;
 use oxkeeper_types::Zxid;
+use std::path::Path;
 
 /// The most bytes to refill. A leader's snapshot is better for larger gaps.
 pub const HOLE_BYTES_MAX: usize = 256 << 20;
@@ -33,47 +34,63 @@ pub struct Hole {
 impl Hole {
     /// The gap that made recovery fail, or `None` if the cause is something else.
     pub(crate) fn of(refusal: &StorageError, disk: &dyn Disk, dirs: &Dirs) -> Option<Hole> {
-        let (after, before, damaged) = match refusal {
-            StorageError::Gap { last, got, .. } => (*last, *got, None),
-            StorageError::LostLog { path } => {
-                let logs = list_logs(disk, &dirs.logs).ok()?;
-                let first = parse_log_name(path.file_name()?.to_str()?)?;
-                let next = logs.partition_point(|log| log.first < first);
-                (
-                    last_before(disk, &logs[..next], first)?,
-                    logs.get(next)?.first,
-                    None,
-                )
-            }
-            StorageError::Damaged(damage) => {
-                let logs = list_logs(disk, &dirs.logs).ok()?;
-                let index = logs.iter().position(|log| log.path == damage.path)?;
-                let bytes = read_all(disk, &damage.path).ok()?;
-                let parts = Parts::of(&bytes);
-                let after = parts
-                    .last
-                    .or_else(|| last_before(disk, &logs[..index], logs[index].first))?;
-                let before = parts.next.or_else(|| Some(logs.get(index + 1)?.first))?;
-                (after, before, Some(logs[index].clone()))
-            }
+        let hole = match refusal {
+            StorageError::Gap { last, got, .. } => Hole {
+                after: *last,
+                before: *got,
+                damaged: None,
+            },
+            StorageError::LostLog { path } => Hole::of_missing_file(disk, dirs, path)?,
+            StorageError::Damaged(damage) => Hole::of_corrupt_file(disk, dirs, &damage.path)?,
             _ => return None,
         };
 
-        (after < before).then_some(Hole {
+        (hole.after < hole.before).then_some(hole)
+    }
+
+    /// The gap between the files on either side of `path`.
+    fn of_missing_file(disk: &dyn Disk, dirs: &Dirs, path: &Path) -> Option<Hole> {
+        let logs = list_logs(disk, &dirs.logs).ok()?;
+        let first = parse_log_name(path.file_name()?.to_str()?)?;
+        let next = logs.partition_point(|log| log.first < first);
+
+        Some(Hole {
+            after: last_before(disk, &logs[..next], first)?,
+            before: logs.get(next)?.first,
+            damaged: None,
+        })
+    }
+
+    /// The gap between the valid records on either side of the first corruption in `path`. They may
+    /// be in the neighbouring files.
+    fn of_corrupt_file(disk: &dyn Disk, dirs: &Dirs, path: &Path) -> Option<Hole> {
+        let logs = list_logs(disk, &dirs.logs).ok()?;
+        let index = logs.iter().position(|log| log.path == path)?;
+        let bytes = read_all(disk, path).ok()?;
+        let parts = Parts::of(&bytes);
+
+        let after = parts
+            .last
+            .or_else(|| last_before(disk, &logs[..index], logs[index].first))?;
+        let before = parts.next.or_else(|| Some(logs.get(index + 1)?.first))?;
+        Some(Hole {
             after,
             before,
-            damaged,
+            damaged: Some(logs[index].clone()),
         })
     }
 
     /// Writes the missing transactions back into the log. Returns false and changes nothing if they
     /// do not fit the gap.
+    ///
+    /// If `log.1` holds 1 to 9 and the records 4 and 5 are corrupt, then `txns` must be 4 and 5.
+    /// The file is replaced with its own 1 to 3, those two, and its own 6 to 9.
     pub fn fill(&self, disk: &dyn Disk, dirs: &Dirs, txns: &[Bytes]) -> StorageResult<bool> {
         if !self.fits(txns) {
             return Ok(false);
         }
 
-        let noted = LastSynced::load(disk, dirs)?.map_or(Vec::new(), |noted| noted.logs);
+        let expected = LastSynced::load(disk, dirs)?.map_or(Vec::new(), |synced| synced.logs);
         let damaged = match &self.damaged {
             Some(log) => {
                 read_all(disk, &log.path).map_err(|e| StorageError::io("read", &log.path, e))?
@@ -81,16 +98,18 @@ impl Hole {
             None => Vec::new(),
         };
         let parts = Parts::of(&damaged);
-        let of_damaged = self.damaged.as_ref().map(|log| log.first);
+        let damaged_first = self.damaged.as_ref().map(|log| log.first);
 
         // A file is named after its first transaction. Recreate the files that `.lastSynced` lists.
         let mut files: Vec<(Zxid, Vec<u8>)> = Vec::new();
-        if let (Some(first), Some(_)) = (of_damaged, parts.last) {
+        if let (Some(first), Some(_)) = (damaged_first, parts.last) {
             files.push((first, [&format::header(), parts.whole].concat()));
         }
         for txn in txns {
             let zxid = format::body_zxid(txn);
-            if files.is_empty() || noted.contains(&zxid) || of_damaged == Some(zxid) {
+            let starts_file =
+                files.is_empty() || expected.contains(&zxid) || damaged_first == Some(zxid);
+            if starts_file {
                 files.push((zxid, format::header().to_vec()));
             }
             let (_, file) = files.last_mut().expect("a file was just added");
@@ -100,7 +119,8 @@ impl Hole {
         let Some((last, file)) = files.last_mut() else {
             return Ok(false);
         };
-        if of_damaged.is_some_and(|first| first != *last && !parts.rest.is_empty()) {
+        // The records after the corruption must stay in the file that they came from.
+        if damaged_first.is_some_and(|first| first != *last && !parts.rest.is_empty()) {
             return Ok(false);
         }
         file.extend_from_slice(parts.rest);
@@ -152,13 +172,15 @@ pub fn txns_between(
 
     // Zxids show no gap between epochs, so nothing that is missing or unreadable within the range
     // may be skipped.
-    let expected = LastSynced::load(disk, dirs)?.map_or(Vec::new(), |noted| noted.logs);
-    if expected.iter().any(|first| {
+    let expected = LastSynced::load(disk, dirs)?.map_or(Vec::new(), |synced| synced.logs);
+    let lacks_a_file = expected.iter().any(|first| {
         after < *first && *first < before && logs.iter().all(|log| log.first != *first)
-    }) {
+    });
+    if lacks_a_file {
         return Ok(false);
     }
 
+    // The previous transaction, once the range has begun.
     let mut last = None;
     for log in logs_from(&logs, after) {
         let mut reader = match LogFileReader::open(disk, &log.path) {
@@ -174,10 +196,7 @@ pub fn txns_between(
                 Next::Stop(_) if last.is_none() && reader.skip_to_next_record()? => continue,
                 Next::Stop(stop) if last.is_some() => {
                     let beyond = reader.look_beyond(u64::MAX)?;
-                    if matches!(stop, Stop::Bad { .. })
-                        || beyond.last_record.is_some()
-                        || beyond.is_whole
-                    {
+                    if matches!(stop, Stop::Bad { .. }) || beyond.has_record() {
                         return Ok(false);
                     }
                     break;
@@ -186,8 +205,8 @@ pub fn txns_between(
             };
 
             let zxid = record.zxid;
-            if zxid < after || last.is_some_and(|last| zxid <= last || repeats_zxid(last, &record))
-            {
+            let is_duplicate = last.is_some_and(|last| zxid <= last || repeats_zxid(last, &record));
+            if zxid < after || is_duplicate {
                 continue;
             }
 
@@ -222,9 +241,11 @@ fn last_before(disk: &dyn Disk, logs: &[LogFile], first: Zxid) -> Option<Zxid> {
 struct Parts<'a> {
     /// The records before the first corruption, without the file header.
     whole: &'a [u8],
+    /// The last transaction in `whole`.
     last: Option<Zxid>,
     /// From the next valid record to the last non-zero byte.
     rest: &'a [u8],
+    /// The first transaction in `rest`.
     next: Option<Zxid>,
 }
 

@@ -120,6 +120,73 @@ impl HistoryRecord {
         }
     }
 
+    /// Drops the claims that data which ends at `last` does not support.
+    fn limit_to(&mut self, last: Zxid, digests_match: bool) {
+        // Files from before a restore were put back.
+        self.identity
+            .take_if(|identity| identity.id.generation > 0 && last < identity.origin.zxid);
+        self.committed = self.committed.min(last);
+
+        // A term claims that this data is what its leader had, which a wrong digest puts in doubt.
+        self.terms
+            .retain(|term| term.after <= last && digests_match);
+    }
+
+    /// Records that the writes after `position` are a standalone server's.
+    ///
+    /// It continues the zxids of its last epoch. A member that leaves at ⟨3, 7⟩ and runs alone
+    /// writes its own ⟨3, 8⟩ while its ensemble writes another, and the term tells the two apart.
+    fn begin_standalone_run(&mut self, position: Position, random: &mut dyn FnMut() -> u64) {
+        let last = position.zxid;
+
+        // It has no peers to agree with, so it confirms its identity itself.
+        let identity = self.identity.unwrap_or(Identity {
+            id: HistoryId::new(random()),
+            origin: position,
+            confirmed: true,
+        });
+        self.identity = Some(Identity {
+            confirmed: true,
+            ..identity
+        });
+        self.peers.clear();
+
+        // A member derives missing epoch files from the last zxid.
+        self.epoch = self.epoch.max(last.epoch());
+
+        if self.standalone_run().is_none() {
+            let term = Term {
+                epoch: last.epoch(),
+                token: random(),
+                after: last,
+                kind: TermKind::Standalone,
+            };
+            HistoryRecord::push_term(&mut self.terms, term);
+        }
+    }
+
+    /// A standalone run that wrote nothing has not forked the history, so a member forgets it.
+    fn forget_idle_standalone_run(&mut self, last: Zxid) {
+        let wrote_nothing = self.standalone_run().is_some_and(|term| term.after == last);
+        if !wrote_nothing {
+            return;
+        }
+
+        self.terms.pop();
+        let is_unused_directory = last == Zxid::ZERO && self.epoch.0 == 0;
+        if is_unused_directory {
+            self.identity = None;
+        }
+    }
+
+    /// The last term, if it is a standalone server's.
+    fn standalone_run(&self) -> Option<&Term> {
+        self.terms
+            .last()
+            .filter(|term| term.kind == TermKind::Standalone)
+    }
+
+    /// The content of `.dataDir`.
     pub(super) fn pairing(&self) -> String {
         let cluster = self
             .identity
@@ -134,55 +201,15 @@ impl HistoryRecord {
     fn text(&self) -> String {
         let HistoryRecord {
             directory,
-            identity,
             epoch,
             committed,
             is_trusted,
             has_log_dir,
             ..
         } = self;
+
+        let mut text = self.optional_lines();
         let join = |items: Vec<String>| items.join(",");
-        let term = |term: &Term| {
-            format!(
-                "{:x}:{:x}:{:x}:{}",
-                term.epoch.0, term.token, term.after.0, term.kind as u8
-            )
-        };
-
-        let mut text = identity.map_or_else(
-            String::new,
-            |Identity {
-                 id,
-                 origin,
-                 confirmed,
-             }| {
-                format!(
-                    "history={id}\norigin={:x}:{:x}\nconfirmed={confirmed}\n",
-                    origin.zxid.0, origin.digest
-                )
-            },
-        );
-
-        text.extend(
-            self.unverified_after
-                .map(|after| format!("unverified={:x}\n", after.0)),
-        );
-        text.extend(self.server.map(|server| format!("server={:x}\n", server.0)));
-        text.extend(self.anchor.map(|Anchor { zxid, checksum }| match checksum {
-            Some(checksum) => format!("log={:x}:{checksum:x}\n", zxid.0),
-            None => format!("snapshot={:x}\n", zxid.0),
-        }));
-        text.extend(
-            self.snapshot_ahead
-                .map(|zxid| format!("ahead={:x}\n", zxid.0)),
-        );
-        text.extend(self.is_chosen.then_some("chosen=true\n"));
-        text.extend(
-            self.chosen_at
-                .filter(|_| self.is_chosen)
-                .map(|time| format!("chosenAt={:x}\n", time.0)),
-        );
-
         text += &format!(
             "directory={directory:x}\n\
              epoch={:x}\n\
@@ -201,13 +228,52 @@ impl HistoryRecord {
                     .map(|(id, directory)| format!("{:x}:{directory:x}", id.0))
                     .collect()
             ),
-            join(self.terms.iter().map(term).collect()),
+            join(self.terms.iter().map(format_term).collect()),
         );
 
         format!(
             "{text}adler32={:08x}\n",
             simd_adler32::adler32(&text.as_bytes())
         )
+    }
+
+    fn optional_lines(&self) -> String {
+        let mut text = String::new();
+        if let Some(Identity {
+            id,
+            origin,
+            confirmed,
+        }) = self.identity
+        {
+            text += &format!(
+                "history={id}\norigin={:x}:{:x}\nconfirmed={confirmed}\n",
+                origin.zxid.0, origin.digest
+            );
+        }
+        if let Some(after) = self.unverified_after {
+            text += &format!("unverified={:x}\n", after.0);
+        }
+        if let Some(server) = self.server {
+            text += &format!("server={:x}\n", server.0);
+        }
+
+        if let Some(Anchor { zxid, checksum }) = self.anchor {
+            text += &match checksum {
+                Some(checksum) => format!("log={:x}:{checksum:x}\n", zxid.0),
+                None => format!("snapshot={:x}\n", zxid.0),
+            };
+        }
+        if let Some(zxid) = self.snapshot_ahead {
+            text += &format!("ahead={:x}\n", zxid.0);
+        }
+
+        if self.is_chosen {
+            text += "chosen=true\n";
+            if let Some(time) = self.chosen_at {
+                text += &format!("chosenAt={:x}\n", time.0);
+            }
+        }
+        text
     }
 
     fn parse(text: &str) -> Option<HistoryRecord> {
@@ -219,44 +285,13 @@ impl HistoryRecord {
         let list = |key| Some(value(text, key)?.split(',').filter(|item| !item.is_empty()));
         let number = |key| numbers(value(text, key)?).map(|[number]| number);
         let flag = |key| value(text, key)?.parse::<bool>().ok();
-        let identity = || {
-            let [zxid, digest] = numbers(value(text, "origin")?)?;
-            let origin = Position {
-                zxid: Zxid(zxid),
-                digest: digest as u64,
-            };
-            Some(Identity {
-                id: value(text, "history")?.parse().ok()?,
-                origin,
-                confirmed: flag("confirmed")?,
-            })
-        };
-        let term = |item| {
-            let [epoch, token, after, kind] = numbers(item)?;
-            let kind = TermKind::from_number(kind)?;
-            Some(Term {
-                epoch: Epoch(epoch),
-                token: token as u64,
-                after: Zxid(after),
-                kind,
-            })
-        };
-        let peer = |item| numbers(item).map(|[id, directory]| (ServerId(id), directory as u64));
-
-        let log = value(text, "log")
-            .and_then(numbers)
-            .map(|[zxid, checksum]| (zxid, Some(checksum as u32)));
-        let anchor = log.or(number("snapshot").map(|zxid| (zxid, None)));
 
         Some(HistoryRecord {
             directory: number("directory")? as u64,
             server: number("server").map(ServerId),
-            anchor: anchor.map(|(zxid, checksum)| Anchor {
-                zxid: Zxid(zxid),
-                checksum,
-            }),
+            anchor: parse_anchor(text),
             snapshot_ahead: number("ahead").map(Zxid),
-            identity: identity(),
+            identity: parse_identity(text),
             epoch: Epoch(number("epoch")?),
             committed: Zxid(number("committed")?),
             unverified_after: number("unverified").map(Zxid),
@@ -267,15 +302,65 @@ impl HistoryRecord {
             voters: list("voters")?
                 .map(|item| numbers(item).map(|[id]| ServerId(id)))
                 .collect::<Option<_>>()?,
-            peers: list("peers")?.map(peer).collect::<Option<_>>()?,
+            peers: list("peers")?.map(parse_peer).collect::<Option<_>>()?,
             terms: list("terms")?
                 .take(TERMS_MAX)
-                .map(term)
+                .map(parse_term)
                 .collect::<Option<_>>()?,
         })
     }
 }
 
+fn parse_identity(text: &str) -> Option<Identity> {
+    let [zxid, digest] = numbers(value(text, "origin")?)?;
+    Some(Identity {
+        id: value(text, "history")?.parse().ok()?,
+        origin: Position {
+            zxid: Zxid(zxid),
+            digest: digest as u64,
+        },
+        confirmed: value(text, "confirmed")?.parse().ok()?,
+    })
+}
+
+fn parse_anchor(text: &str) -> Option<Anchor> {
+    if let Some([zxid, checksum]) = value(text, "log").and_then(numbers) {
+        return Some(Anchor {
+            zxid: Zxid(zxid),
+            checksum: Some(checksum as u32),
+        });
+    }
+
+    let [zxid] = numbers(value(text, "snapshot")?)?;
+    Some(Anchor {
+        zxid: Zxid(zxid),
+        checksum: None,
+    })
+}
+
+fn parse_peer(item: &str) -> Option<(ServerId, u64)> {
+    let [id, directory] = numbers(item)?;
+    Some((ServerId(id), directory as u64))
+}
+
+fn parse_term(item: &str) -> Option<Term> {
+    let [epoch, token, after, kind] = numbers(item)?;
+    Some(Term {
+        epoch: Epoch(epoch),
+        token: token as u64,
+        after: Zxid(after),
+        kind: TermKind::from_number(kind)?,
+    })
+}
+
+fn format_term(term: &Term) -> String {
+    format!(
+        "{:x}:{:x}:{:x}:{}",
+        term.epoch.0, term.token, term.after.0, term.kind as u8
+    )
+}
+
+/// The value of the first line of the form `key=value`.
 pub(super) fn value<'a>(text: &'a str, key: &str) -> Option<&'a str> {
     text.lines()
         .find_map(|line| line.strip_prefix(key)?.strip_prefix('='))
@@ -365,6 +450,7 @@ pub fn reconcile(
         report,
         ..
     } = recovered;
+
     // Hidden files survive `rm version-2/*`.
     let was_emptied = |record: &HistoryRecord| {
         report.created && (record.identity.is_some() || record.epoch.0 > 0)
@@ -375,6 +461,7 @@ pub fn reconcile(
     if let Some(epochs) = epochs {
         record = record.in_epoch(epochs.current);
     }
+
     if record.directory == 0 {
         record.directory = random();
     }
@@ -383,51 +470,16 @@ pub fn reconcile(
     if *last == Zxid::NONE {
         return record;
     }
-    // Files from before a restore were put back.
-    record
-        .identity
-        .take_if(|identity| identity.id.generation > 0 && *last < identity.origin.zxid);
-    record.committed = record.committed.min(*last);
-    record
-        .terms
-        .retain(|term| term.after <= *last && report.digest_mismatch.is_none());
-    let standalone = record
-        .terms
-        .last()
-        .filter(|term| term.kind == TermKind::Standalone)
-        .copied();
+
+    record.limit_to(*last, report.digest_mismatch.is_none());
     if epochs.is_none() {
-        let origin = Position {
+        let position = Position {
             zxid: *last,
             digest: tree.digest(),
         };
-        let identity = record.identity.unwrap_or(Identity {
-            id: HistoryId::new(random()),
-            origin,
-            confirmed: true,
-        });
-        record.identity = Some(Identity {
-            confirmed: true,
-            ..identity
-        });
-        record.peers.clear();
-        // A member derives missing epoch files from the last zxid.
-        record.epoch = record.epoch.max(last.epoch());
-        if standalone.is_none() {
-            let term = Term {
-                epoch: last.epoch(),
-                token: random(),
-                after: *last,
-                kind: TermKind::Standalone,
-            };
-            HistoryRecord::push_term(&mut record.terms, term);
-        }
-    } else if standalone.is_some_and(|term| term.after == *last) {
-        // The standalone run wrote nothing.
-        record.terms.pop();
-        record
-            .identity
-            .take_if(|_| *last == Zxid::ZERO && record.epoch.0 == 0);
+        record.begin_standalone_run(position, random);
+    } else {
+        record.forget_idle_standalone_run(*last);
     }
     record
 }

@@ -36,16 +36,16 @@ const END: &[u8] = b"\n\xff";
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Marker {
     pub kind: Kind,
-    pub why: String,
+    pub reason: String,
     /// The last zxid of rolled-back files. It outlasts them if a repair is interrupted.
     pub rolled_back_to: Option<Zxid>,
 }
 
 impl Marker {
-    pub(crate) fn lost(why: String) -> Marker {
+    pub(crate) fn lost(reason: String) -> Marker {
         Marker {
             kind: Kind::Lost,
-            why,
+            reason,
             rolled_back_to: None,
         }
     }
@@ -56,8 +56,8 @@ impl Marker {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             // The marker counts even if it is unreadable.
             Err(error) => {
-                let why = format!("the marker file {DEGRADED_MARKER} cannot be read: {error}");
-                Some(Marker::lost(why))
+                let reason = format!("the marker file {DEGRADED_MARKER} cannot be read: {error}");
+                Some(Marker::lost(reason))
             }
         }
     }
@@ -71,7 +71,7 @@ impl Marker {
             .rolled_back_to
             .map(|last| format!("{ZXID_KEY}{:x}", last.0))
             .unwrap_or_default();
-        let text = format!("{}\nkind={name}{zxid}", self.why);
+        let text = format!("{}\nkind={name}{zxid}", self.reason);
 
         replace_file(
             disk,
@@ -85,7 +85,7 @@ impl Marker {
         let typed = bytes
             .strip_suffix(END)
             .and_then(|text| str::from_utf8(text).ok()?.rsplit_once("\nkind="));
-        if let Some((why, line)) = typed {
+        if let Some((reason, line)) = typed {
             let (name, zxid) = line.split_once(ZXID_KEY).unwrap_or((line, ""));
             let kind = NAMES
                 .iter()
@@ -93,11 +93,12 @@ impl Marker {
                 .map_or(Kind::Lost, |(kind, _)| *kind);
             return Marker {
                 kind,
-                why: why.into(),
+                reason: reason.into(),
                 rolled_back_to: i64::from_str_radix(zxid, 16).ok().map(Zxid),
             };
         }
 
+        // Earlier releases stored no kind, and ended the reason with a fixed sentence instead.
         let text = String::from_utf8_lossy(bytes);
         let earlier_releases = [
             (
@@ -112,10 +113,10 @@ impl Marker {
         let found = earlier_releases
             .into_iter()
             .find_map(|(kind, suffix)| Some((kind, text.strip_suffix(suffix)?)));
-        let (kind, why) = found.unwrap_or((Kind::Lost, &text));
+        let (kind, reason) = found.unwrap_or((Kind::Lost, &text));
         Marker {
             kind,
-            why: why.into(),
+            reason: reason.into(),
             rolled_back_to: None,
         }
     }
@@ -129,13 +130,13 @@ mod tests {
     #[test]
     fn markers_of_earlier_releases_keep_their_meaning() {
         for (text, kind) in [
-            ("why", Kind::Lost),
+            ("reason", Kind::Lost),
             (
-                "why\nOther members may have the transactions that are missing.",
+                "reason\nOther members may have the transactions that are missing.",
                 Kind::Gap,
             ),
             (
-                "why\nThe files are checked again at every start.",
+                "reason\nThe files are checked again at every start.",
                 Kind::Recheck,
             ),
         ] {
@@ -143,7 +144,7 @@ mod tests {
                 Marker::parse(text.as_bytes()),
                 Marker {
                     kind,
-                    why: "why".into(),
+                    reason: "reason".into(),
                     rolled_back_to: None
                 }
             );
@@ -163,7 +164,7 @@ mod tests {
         {
             let marker = Marker {
                 kind,
-                why: "why".into(),
+                reason: "reason".into(),
                 rolled_back_to,
             };
             marker.store(&disk, &dirs).unwrap();
@@ -175,6 +176,9 @@ mod tests {
             );
         }
 
-        assert_eq!(Marker::parse(b"why\nkind=unknown\n\xff").kind, Kind::Lost);
+        assert_eq!(
+            Marker::parse(b"reason\nkind=unknown\n\xff").kind,
+            Kind::Lost
+        );
     }
 }

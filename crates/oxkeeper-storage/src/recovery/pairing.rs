@@ -14,10 +14,14 @@ use std::io;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mismatch {
+    /// `dataDir` has snapshots, and the `dataLogDir` that it was used with is empty.
     NoLogs,
+    /// `dataLogDir` has logs, and the `dataDir` that it was used with is empty.
+    ///
     /// Peers must not repair this: a start would overwrite `.dataDir`, the only evidence of whose
     /// logs these are.
     NoSnapshots,
+    /// Both have data, but from different ensembles.
     Foreign,
 }
 
@@ -112,27 +116,34 @@ pub fn is_pairing_error(error: &StorageError) -> bool {
     )
 }
 
-/// Before the first start of this release, only `.lastSynced` shows that there were logs; or, after
-/// ZooKeeper, a member that has had a leader but would start with an empty tree. ZooKeeper creates
-/// the log directory at every start.
+/// Whether the snapshots were written by a server that kept its logs in a separate directory.
 fn expects_log_dir(
     disk: &dyn Disk,
     dirs: &Dirs,
     record: Option<&HistoryRecord>,
 ) -> StorageResult<bool> {
-    match record {
-        Some(record) => Ok(record.has_log_dir),
-        None if dirs.are_one() => Ok(false),
-        None => Ok(
-            LastSynced::load(disk, dirs)?.is_some_and(|synced| !synced.logs.is_empty())
-                || (!disk.is_dir(&dirs.logs)
-                    && matches!(
-                        read_epoch(disk, &dirs.snapshots, CURRENT_EPOCH),
-                        Ok(Some(Epoch(1..)))
-                    )
-                    && !has_data(disk, dirs)?),
-        ),
+    if let Some(record) = record {
+        return Ok(record.has_log_dir);
     }
+    if dirs.are_one() {
+        return Ok(false);
+    }
+
+    // Releases without `.history` list their logs in `.lastSynced`.
+    if LastSynced::load(disk, dirs)?.is_some_and(|synced| !synced.logs.is_empty()) {
+        return Ok(true);
+    }
+
+    // ZooKeeper writes neither file, but it creates the log directory at every start. Without that
+    // directory, a member that has had a leader must not start with an empty tree.
+    if disk.is_dir(&dirs.logs) {
+        return Ok(false);
+    }
+    let has_had_leader = matches!(
+        read_epoch(disk, &dirs.snapshots, CURRENT_EPOCH),
+        Ok(Some(Epoch(1..)))
+    );
+    Ok(has_had_leader && !has_data(disk, dirs)?)
 }
 
 /// Directories of one cluster may be mixed, because a restore by copying files does that.

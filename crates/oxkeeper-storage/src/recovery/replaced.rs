@@ -92,10 +92,9 @@ impl Replaced {
             let to = self.destination(dirs, path);
             disk.rename(path, &to)
                 .map_err(|e| StorageError::io("move aside", path, e))?;
-            [&to, path]
-                .into_iter()
-                .filter_map(|path| path.parent())
-                .try_for_each(|dir| sync_dir(disk, dir))?;
+            for dir in [&to, path].into_iter().filter_map(|path| path.parent()) {
+                sync_dir(disk, dir)?;
+            }
         }
         Ok(())
     }
@@ -112,10 +111,9 @@ impl Replaced {
             fill(&self).and_then(|()| dirs.iter().try_for_each(|dir| sync_dir(disk, dir)))
         {
             for dir in dirs {
-                disk.list(dir)
-                    .into_iter()
-                    .flatten()
-                    .for_each(|file| drop(disk.remove(&dir.join(file.name))));
+                for file in disk.list(dir).unwrap_or_default() {
+                    let _ = disk.remove(&dir.join(file.name));
+                }
             }
             return Err(error);
         }
@@ -148,10 +146,10 @@ pub fn move_all(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<Option<Replaced>>
     );
 
     if !has_files {
-        return paths
-            .iter()
-            .try_for_each(|path| remove(disk, path))
-            .map(|()| None);
+        for path in &paths {
+            remove(disk, path)?;
+        }
+        return Ok(None);
     }
 
     let replaced = Replaced::create(disk, dirs, newest)?;
@@ -175,10 +173,11 @@ pub fn keep_after(
         Some(tail) if tail.is_empty() => Ok(None),
         Some(tail) => {
             let mut log = format::header().to_vec();
-            tail.iter()
-                .for_each(|body| format::write_record(&mut log, body));
-            let [first, last] =
-                [&tail[0], &tail[tail.len() - 1]].map(|body| format::body_zxid(body));
+            for body in &tail {
+                format::write_record(&mut log, body);
+            }
+            let first = format::body_zxid(&tail[0]);
+            let last = format::body_zxid(&tail[tail.len() - 1]);
 
             let fill =
                 |to: &Replaced| write(&**disk, &to.0.logs.join(log_name(first)), &mut &log[..]);
@@ -279,6 +278,7 @@ pub(crate) fn copy(disk: &dyn Disk, from: &Path, to: &Path) -> StorageResult<()>
     }
 }
 
+/// Copies a file sector by sector, and skips those that cannot be read.
 fn salvage(disk: &dyn Disk, from: &Path, to: &Path, length: u64) -> StorageResult<()> {
     const SECTOR_BYTES: usize = 512;
     let source = disk

@@ -113,7 +113,9 @@ impl Upload {
     ) -> StorageResult<()> {
         let disk = &*self.disk;
         let dir = &dirs.snapshots;
-        if let Some(id) = history.filter(|_| !disk.exists(&dir.join(HISTORY_FILE))) {
+        if let Some(id) = history
+            && !disk.exists(&dir.join(HISTORY_FILE))
+        {
             write_restored(
                 disk,
                 dir,
@@ -267,6 +269,7 @@ pub fn stage(
         origin,
     )?;
 
+    // The snapshot commits the restore, so it is written after the identity that it needs.
     let image = tree.freeze();
     let mut cursor = tree.image_cursor(image);
     let written = snapshot::write_snapshot(
@@ -375,13 +378,13 @@ pub fn install(
     {
         write_restored(disk, &dirs.snapshots, identity.id, identity.origin)?;
     }
-    for name in [ACCEPTED_EPOCH, CURRENT_EPOCH]
-        .into_iter()
-        .filter(|_| needs_epochs)
-    {
-        write_epoch(disk, &dirs.snapshots, name, staged.zxid.epoch())?;
+    if needs_epochs {
+        for name in [ACCEPTED_EPOCH, CURRENT_EPOCH] {
+            write_epoch(disk, &dirs.snapshots, name, staged.zxid.epoch())?;
+        }
     }
 
+    // Last, because every start repeats the steps above for as long as the snapshot is staged.
     rename(
         disk,
         &staged.path,

@@ -1,9 +1,8 @@
 //! Rebuilds a server's state from its newest valid snapshot, the log after it and the epoch files.
 //!
 //! Recovery must never lose data silently. It reports what it repairs, such as a torn tail or an
-//! unfinished file, and fails on anything that it cannot repair without loss. The rules are
-//! DK005-DK010 (directories), DK051 (snapshots), DK061 (ephemeral nodes), DK078-DK080 (epochs) and
-//! DK092-DK097 (missing files).
+//! unfinished file, and fails on anything that it cannot repair without loss. Otherwise it follows
+//! ZooKeeper's rules for directories, snapshots, ephemeral nodes, epochs and missing files.
 //!
 //! It must not run while another server uses the directories. [`crate::persist`] continues from
 //! [`Recovered::last`].
@@ -24,7 +23,9 @@ use crate::names::{
 use crate::recovery::continuity::Continuity;
 use crate::recovery::gap::Hole;
 use crate::recovery::replaced::Replaced;
-use crate::snapshot::{self, LoadedSnapshot, SnapshotOptions, looks_valid, write_frozen};
+use crate::snapshot::{
+    self, LoadedSnapshot, SnapshotDigest, SnapshotOptions, looks_valid, write_frozen,
+};
 use bytes::Bytes;
 use oxkeeper_proto::txn::{DIGEST_VERSION, TxnEntry};
 use oxkeeper_tree::{DigestCheck, Tree, TreeOptions};
@@ -78,6 +79,17 @@ impl Default for RecoverOptions {
             heals: false,
             recent_max: 0,
             record_bytes_max: RECORD_BYTES_MAX,
+        }
+    }
+}
+
+impl RecoverOptions {
+    /// The options that judge the files by themselves, as ZooKeeper would. Recovery then ignores
+    /// `.lastSynced`, so it accepts a consistent history that is shorter than it once was.
+    pub(super) fn without_peers(&self) -> RecoverOptions {
+        RecoverOptions {
+            heals: false,
+            ..self.clone()
         }
     }
 }
@@ -166,32 +178,31 @@ pub fn recover(
         remove_leftovers(&*disk, dirs, &mut report)?;
     }
 
-    let markers = find_markers(&*disk, dirs);
-    if !markers.is_empty()
+    let markers = find_initialize_markers(&*disk, dirs);
+    let wants_empty_database = !markers.is_empty()
         && list_snapshots(&*disk, &dirs.snapshots)?.is_empty()
-        && list_logs(&*disk, &dirs.logs)?.is_empty()
-    {
-        // The operator has asked for an empty database.
+        && list_logs(&*disk, &dirs.logs)?.is_empty();
+    if wants_empty_database {
+        // The operator has given up the old data, so its absence must not count as a loss.
         last_synced::remove(&*disk, dirs)?;
     }
 
-    let noted = if options.heals {
+    let last_synced = if options.heals {
         load_last_synced(&*disk, dirs, &mut report)?
     } else {
         None
     };
-    let synced = noted.as_ref().map_or(Zxid::NONE, |noted| noted.last);
+    let synced = last_synced
+        .as_ref()
+        .map_or(Zxid::NONE, |last_synced| last_synced.last);
 
-    let mut tail = Tail {
-        max: options.recent_max,
-        ..Tail::default()
-    };
+    let mut tail = Tail::new(options.recent_max);
     let mut tree = match choose_snapshot(&*disk, dirs, options, &mut report)? {
         Some(loaded) => {
             let after = loaded.tree.last_processed();
-            noted
-                .iter()
-                .try_for_each(|noted| noted.check_logs(&*disk, dirs, after))?;
+            if let Some(last_synced) = &last_synced {
+                last_synced.check_logs(&*disk, dirs, after)?;
+            }
             replay(
                 &*disk,
                 dirs,
@@ -207,7 +218,7 @@ pub fn recover(
             dirs,
             options,
             !markers.is_empty(),
-            noted.as_ref(),
+            last_synced.as_ref(),
             &mut tail,
             &mut report,
         )?,
@@ -215,6 +226,7 @@ pub fn recover(
 
     report.stale_sessions = tree.remove_stale_ephemerals();
     let last = tree.last_processed();
+    // A log that has lost its end is valid in itself. Only `.lastSynced` shows that it had more.
     if last < synced {
         return Err(StorageError::LostEnd {
             logs: dirs.logs.clone(),
@@ -253,13 +265,13 @@ fn load_last_synced(
     dirs: &Dirs,
     report: &mut RecoveryReport,
 ) -> StorageResult<Option<LastSynced>> {
-    let Some(noted) = LastSynced::load(disk, dirs)? else {
+    let Some(last_synced) = LastSynced::load(disk, dirs)? else {
         return Ok(None);
     };
 
-    report.epochs_derived = noted.repair_epochs(disk, dirs)?;
-    Ok(if noted.counts(disk, dirs)? {
-        Some(noted)
+    report.epochs_derived = last_synced.repair_epochs(disk, dirs)?;
+    Ok(if last_synced.counts(disk, dirs)? {
+        Some(last_synced)
     } else {
         None
     })
@@ -363,7 +375,7 @@ pub(crate) fn remove_leftovers(
 }
 
 /// ZooKeeper documents the marker in dataDir but reads it from dataLogDir, so both count (TL064).
-fn find_markers(disk: &dyn Disk, dirs: &Dirs) -> Vec<PathBuf> {
+fn find_initialize_markers(disk: &dyn Disk, dirs: &Dirs) -> Vec<PathBuf> {
     let mut markers: Vec<PathBuf> = [&dirs.snapshots, &dirs.logs]
         .into_iter()
         .filter_map(|dir| Some(dir.parent()?.join(INITIALIZE)))
@@ -386,11 +398,11 @@ fn choose_snapshot(
             break;
         }
         if !looks_valid(disk, &file)? {
-            let why = format!(
+            let reason = format!(
                 "it is incomplete ({} bytes): its writer was interrupted",
                 file.length
             );
-            report.rejected.push((file.path, why));
+            report.rejected.push((file.path, reason));
             continue;
         }
 
@@ -445,17 +457,20 @@ fn replay(
 ) -> StorageResult<Tree> {
     let mut tree = loaded.tree;
     if let Some(digest) = loaded.trailers.digest {
-        if digest.zxid == after && after > Zxid::ZERO {
-            let comparable = digest.version == DIGEST_VERSION && tree.options().digest_enabled;
-            if comparable && !tree.matches_digest(digest.digest) {
-                report.digest_mismatch = Some(after);
-            }
-        } else {
-            tree.await_snapshot_digest(digest.zxid, digest.version, digest.digest, after);
-        }
+        check_snapshot_digest(&mut tree, digest, after, report);
     }
-    // After falling back to an older snapshot, the log must cover everything since.
-    let refuse_gap = !report.rejected.is_empty();
+
+    let snapshots: Vec<Zxid> = list_snapshots(disk, &dirs.snapshots)?
+        .iter()
+        .map(|snapshot| snapshot.zxid)
+        .collect();
+    let range = Range {
+        after,
+        // After falling back to an older snapshot, the log must cover everything since.
+        refuse_gap: !report.rejected.is_empty(),
+        synced: if synced > after { synced } else { Zxid::NONE },
+        snapshots: &snapshots,
+    };
     let mut replayer = Replayer {
         tree,
         record_bytes_max: options.record_bytes_max,
@@ -466,17 +481,7 @@ fn replay(
         continuity: Continuity::new(after, report.digest_mismatch.is_some(), options.epochs),
     };
     tail.after = after;
-    let snapshots: Vec<Zxid> = list_snapshots(disk, &dirs.snapshots)?
-        .iter()
-        .map(|snapshot| snapshot.zxid)
-        .collect();
-    let synced_after_snapshot = if synced > after { synced } else { Zxid::NONE };
-    let range = Range {
-        after,
-        refuse_gap,
-        synced: synced_after_snapshot,
-        snapshots: &snapshots,
-    };
+
     let started = std::time::Instant::now();
     report.log = replay_log(disk, &dirs.logs, range, &mut |path, record| {
         replayer.replay(path, &record)?;
@@ -484,65 +489,63 @@ fn replay(
         Ok(())
     })?;
     report.replay_time = started.elapsed();
-    if let Some(Gap { path, after, found }) = &report.log.gap {
-        // With `.lastSynced`, every transaction is logged, so any gap is a loss, even beyond the
-        // recorded zxid (simulator seed 95816).
-        if synced != Zxid::NONE
-            || (!comes_next(*after, *found) && replayer.continues_another_tree())
-        {
-            let path = path.clone();
-            let last = *after;
-            let got = *found;
-            return Err(StorageError::Gap {
-                path,
-                offset: 0,
-                last,
-                got,
-                advice: GAP_ADVICE,
-            });
-        }
-        tail.forget_before(*found);
+
+    if let Some(gap) = &report.log.gap {
+        replayer.check_gap_after_snapshot(gap, synced)?;
+        tail.forget_before(gap.found);
     }
-    // Zxids show no gap between epochs. But if the log does not reach back to the snapshot and no
-    // digest in it fits, it continues some other snapshot.
-    if let (Some(got), Some(path)) = (replayer.first, report.log.files.first())
-        && options.epochs
-        && *path == dirs.log_path(got)
-        && !is_next_number(after, got)
-        // An older release's blank snapshot has another digest, and only a standalone run can
-        // precede the first leader.
-        && ((after, got) != (Zxid::ZERO, Zxid::new(Epoch(1), 1)) || replayer.continuity.lacks_a_write())
-        && replayer.continues_another_tree()
-    {
-        return Err(StorageError::Gap {
-            path: path.clone(),
-            offset: 0,
-            last: after,
-            got,
-            advice: GAP_ADVICE,
-        });
+    if options.epochs {
+        replayer.check_log_continues_snapshot(dirs, after, &report.log)?;
     }
     replayer.continuity.refuse_gap(disk, dirs)?;
-    if options.epochs
-        && report.log.transactions == 0
-        && report.log.last_logged.is_some_and(|last| last < after)
-    {
-        // An interrupted installation of a leader's snapshot leaves such logs, and they may belong
-        // to another history. Once more transactions follow, the break would be undetectable and
-        // learners would get them as committed (BG013, simulator seed 2808). Move them aside
-        // instead of deleting them, since they may be the only copy.
-        let older = history_before(disk, dirs, after)?;
-        Replaced::create(disk, dirs, report.log.last_logged.unwrap_or(after))?
-            .take(disk, dirs, &older)?;
-        report.log.removed.extend(older);
+
+    let log_ends_before_snapshot =
+        report.log.transactions == 0 && report.log.last_logged.is_some_and(|last| last < after);
+    if options.epochs && log_ends_before_snapshot {
+        move_older_history_aside(disk, dirs, after, &mut report.log)?;
     }
-    report.refused = replayer.refused;
-    report.digest_mismatch = report.digest_mismatch.or(replayer.digest_mismatch);
-    report.snapshot_digest_missed = replayer.tree.is_awaiting_snapshot_digest();
-    replayer
-        .tree
-        .set_recovery_mismatch(replayer.continuity.lasting_mismatch());
-    Ok(replayer.tree)
+
+    Ok(replayer.finish(report))
+}
+
+/// Compares the tree with the digest of its snapshot, whose name has the zxid `after`. The digest
+/// of a fuzzy snapshot belongs to a later transaction, so the tree compares it when replay gets
+/// there.
+fn check_snapshot_digest(
+    tree: &mut Tree,
+    digest: SnapshotDigest,
+    after: Zxid,
+    report: &mut RecoveryReport,
+) {
+    let is_point_in_time = digest.zxid == after && after > Zxid::ZERO;
+    if !is_point_in_time {
+        tree.await_snapshot_digest(digest.zxid, digest.version, digest.digest, after);
+        return;
+    }
+
+    let is_comparable = digest.version == DIGEST_VERSION && tree.options().digest_enabled;
+    if is_comparable && !tree.matches_digest(digest.digest) {
+        report.digest_mismatch = Some(after);
+    }
+}
+
+/// Moves aside a log that ends before the snapshot at `after`, and the older snapshots.
+///
+/// An interrupted installation of a leader's snapshot leaves such a log, and it may belong to
+/// another history. Suppose that it ends with ⟨1, 7⟩, which was never committed, and that the
+/// snapshot is at ⟨2, 0⟩. Once ⟨2, 1⟩ is appended the zxids look contiguous, and a learner could
+/// get ⟨1, 7⟩ as committed (BG013). The files are not deleted, because they may be the only copy.
+fn move_older_history_aside(
+    disk: &dyn Disk,
+    dirs: &Dirs,
+    after: Zxid,
+    log: &mut LogReport,
+) -> StorageResult<()> {
+    let older = history_before(disk, dirs, after)?;
+    let replaced = Replaced::create(disk, dirs, log.last_logged.unwrap_or(after))?;
+    replaced.take(disk, dirs, &older)?;
+    log.removed.extend(older);
+    Ok(())
 }
 
 /// Keeps the most recently replayed transactions.
@@ -555,6 +558,13 @@ struct Tail {
 }
 
 impl Tail {
+    fn new(max: usize) -> Tail {
+        Tail {
+            max,
+            ..Tail::default()
+        }
+    }
+
     fn push(&mut self, record: RawRecord) {
         self.bytes += record.body.len();
         self.records.push_back(record);
@@ -592,17 +602,91 @@ impl Tail {
     }
 }
 
+/// Applies transactions to the tree, and collects the evidence that some are missing.
 struct Replayer {
     tree: Tree,
     record_bytes_max: usize,
+    /// Transactions that a fuzzy snapshot already contained.
     refused: u64,
+    /// The first transaction that was replayed.
     first: Option<Zxid>,
+    /// At least one transaction's digest has matched the tree's.
     digest_matched: bool,
+    /// The first transaction whose digest has not.
     digest_mismatch: Option<Zxid>,
     continuity: Continuity,
 }
 
 impl Replayer {
+    /// Fails if a gap between the snapshot and the first replayed transaction is a proven loss.
+    /// Otherwise the server starts as ZooKeeper would, and reports the gap.
+    fn check_gap_after_snapshot(&mut self, gap: &Gap, synced: Zxid) -> StorageResult<()> {
+        // A server that maintains `.lastSynced` logs every transaction, so any gap is a loss, even
+        // beyond the recorded zxid.
+        let logs_everything = synced != Zxid::NONE;
+        let skips_zxids = !comes_next(gap.after, gap.found);
+        if logs_everything || (skips_zxids && self.continues_another_tree()) {
+            return Err(StorageError::Gap {
+                path: gap.path.clone(),
+                offset: 0,
+                last: gap.after,
+                got: gap.found,
+                advice: GAP_ADVICE,
+            });
+        }
+        Ok(())
+    }
+
+    /// Fails if the log continues a snapshot other than the one at `after`.
+    ///
+    /// Zxids show no gap between epochs. A snapshot at ⟨1, 5⟩ and a log from ⟨2, 1⟩ on look
+    /// complete, even if epoch 1 went on to ⟨1, 9⟩. But no digest in that log then matches the
+    /// tree.
+    fn check_log_continues_snapshot(
+        &mut self,
+        dirs: &Dirs,
+        after: Zxid,
+        log: &LogReport,
+    ) -> StorageResult<()> {
+        let (Some(first), Some(path)) = (self.first, log.files.first()) else {
+            return Ok(());
+        };
+
+        // A file is named after its first transaction, so under another name it began earlier.
+        let reaches_snapshot = *path != dirs.log_path(first) || is_next_number(after, first);
+        if reaches_snapshot {
+            return Ok(());
+        }
+
+        // An older release's blank snapshot has another digest, so a mismatch proves nothing here.
+        // Only a standalone run can precede the first leader.
+        let is_first_write_ever = after == Zxid::ZERO && first == Zxid::new(Epoch(1), 1);
+        if is_first_write_ever && !self.continuity.lacks_a_write() {
+            return Ok(());
+        }
+
+        if self.continues_another_tree() {
+            return Err(StorageError::Gap {
+                path: path.clone(),
+                offset: 0,
+                last: after,
+                got: first,
+                advice: GAP_ADVICE,
+            });
+        }
+        Ok(())
+    }
+
+    fn finish(mut self, report: &mut RecoveryReport) -> Tree {
+        report.refused = self.refused;
+        report.digest_mismatch = report.digest_mismatch.or(self.digest_mismatch);
+        report.snapshot_digest_missed = self.tree.is_awaiting_snapshot_digest();
+
+        self.tree
+            .set_recovery_mismatch(self.continuity.lasting_mismatch());
+        self.tree
+    }
+
     /// Whether no digest in the log matches, for a reason other than the charset of the JVM that
     /// wrote it.
     fn continues_another_tree(&mut self) -> bool {
@@ -614,13 +698,10 @@ impl Replayer {
         let bytes = record.body.len();
         let max = self.record_bytes_max;
         if bytes > max {
-            let path = path.to_path_buf();
-            let offset = record.offset;
-            let zxid = record.zxid;
             return Err(StorageError::RecordTooLong {
-                path,
-                offset,
-                zxid,
+                path: path.to_path_buf(),
+                offset: record.offset,
+                zxid: record.zxid,
                 bytes,
                 max,
             });
@@ -659,8 +740,8 @@ fn without_snapshot(
     disk: &Arc<dyn Disk>,
     dirs: &Dirs,
     options: &RecoverOptions,
-    marked: bool,
-    noted: Option<&LastSynced>,
+    has_initialize_marker: bool,
+    last_synced: Option<&LastSynced>,
     tail: &mut Tail,
     report: &mut RecoveryReport,
 ) -> StorageResult<Tree> {
@@ -682,32 +763,31 @@ fn without_snapshot(
             longest: Default::default(),
         };
 
-        noted
-            .iter()
-            .try_for_each(|noted| noted.check_logs(&**disk, dirs, Zxid::ZERO))?;
+        if let Some(last_synced) = last_synced {
+            last_synced.check_logs(&**disk, dirs, Zxid::ZERO)?;
+        }
         let range = ReplayRange {
             after: Zxid::ZERO,
-            synced: noted.map_or(Zxid::NONE, |noted| noted.last),
+            synced: last_synced.map_or(Zxid::NONE, |last_synced| last_synced.last),
         };
         return replay(&**disk, dirs, loaded, range, options, tail, report);
     }
 
+    // A member writes its epoch files after its first snapshot, so they show that it had one.
     let epoch_file = [CURRENT_EPOCH, ACCEPTED_EPOCH]
         .map(|name| dirs.snapshots.join(name))
         .into_iter()
         .find(|p| disk.exists(p));
-    if let Some(path) = epoch_file.filter(|_| options.heals && !marked) {
-        let snapshots = dirs.snapshots.clone();
-        let logs = dirs.logs.clone();
+    if let Some(path) = epoch_file.filter(|_| options.heals && !has_initialize_marker) {
         return Err(StorageError::LostHistory {
             path,
-            snapshots,
-            logs,
+            snapshots: dirs.snapshots.clone(),
+            logs: dirs.logs.clone(),
         });
     }
 
     let mut tree = tree;
-    if marked || options.database_autocreate {
+    if has_initialize_marker || options.database_autocreate {
         write_frozen(disk.clone(), dirs, &mut tree, &options.snapshot)?;
         report.created = true;
     } else {
@@ -725,99 +805,163 @@ fn recover_epochs(
     options: &RecoverOptions,
     report: &mut RecoveryReport,
 ) -> StorageResult<Epochs> {
-    let dir = &dirs.snapshots;
     // With db.autocreate=false an empty member has no zxid. Its epoch is still 0: leaders refuse a
     // negative one.
     let last = last.max(Zxid::ZERO);
-    for name in [ACCEPTED_EPOCH, CURRENT_EPOCH] {
-        if matches!(read_epoch(disk, dir, name), Ok(Some(Epoch(-1)))) {
-            write_epoch(disk, dir, name, Epoch(0))?;
-        }
-    }
-    let found = [CURRENT_EPOCH, ACCEPTED_EPOCH].map(|name| read_epoch(disk, dir, name));
-    match found {
-        // The lost value could be anything between the last transaction's epoch and the accepted
-        // one.
-        [Ok(None), Ok(Some(promised))] if options.heals && promised > last.epoch() => {
-            return Err(StorageError::LostEpoch {
-                path: dir.join(CURRENT_EPOCH),
-            });
-        }
-        [Ok(Some(_)), Ok(None)] if options.heals => {
-            return Err(StorageError::LostEpoch {
-                path: dir.join(ACCEPTED_EPOCH),
-            });
-        }
-        // Write `acceptedEpoch` first, so that a crash between the two writes does not look like a
-        // loss.
-        [Ok(None), Ok(None)] => {
-            write_epoch(disk, dir, ACCEPTED_EPOCH, last.epoch())?;
-            report.epochs_derived.push((ACCEPTED_EPOCH, last.epoch()));
-        }
-        _ => {}
-    }
-    let mut derive = |name: &'static str, epoch: Epoch| -> StorageResult<Epoch> {
-        write_epoch(disk, dir, name, epoch)?;
-        report.epochs_derived.push((name, epoch));
-        Ok(epoch)
+    let dir = &dirs.snapshots;
+    let mut files = EpochFiles {
+        disk,
+        dir,
+        last,
+        peers_can_repair: options.heals,
+        report,
     };
-    let mut current = match read_epoch(disk, dir, CURRENT_EPOCH)? {
+
+    files.reset_negative()?;
+    files.check_missing()?;
+
+    let mut current = match files.read(CURRENT_EPOCH)? {
         Some(epoch) => epoch,
-        None => derive(CURRENT_EPOCH, last.epoch())?,
+        None => files.derive(CURRENT_EPOCH, last.epoch())?,
     };
-    let promised = read_epoch(disk, dir, ACCEPTED_EPOCH)?;
+    let promised = files.read(ACCEPTED_EPOCH)?;
     if last.epoch() > current {
-        // A crash between syncing and renaming the temporary file leaves the valid epoch there
-        // (BG016).
-        match read_epoch(disk, dir, &tmp_name(CURRENT_EPOCH))
-            .ok()
-            .flatten()
-            .filter(|tmp| *tmp >= last.epoch())
-        {
-            Some(tmp) => current = derive(CURRENT_EPOCH, tmp)?,
-            // A crash during synchronisation. The leader's history is written before
-            // `currentEpoch`, so that NEWLEADER is never acknowledged without it, and the epoch was
-            // already accepted. Until the rest arrives, this server loses elections to any that has
-            // it.
-            None if promised.is_some_and(|promised| promised >= last.epoch()) => {}
-            None => {
-                return Err(StorageError::CurrentEpochBehind {
-                    path: dir.join(CURRENT_EPOCH),
-                    current,
-                    last,
-                });
-            }
-        }
+        current = files.resolve_stale_current(current, promised)?;
     }
     let accepted = match promised {
         Some(epoch) => epoch,
         // ZooKeeper uses the last zxid's epoch even if `currentEpoch` is later, and then refuses to
         // start.
-        None => derive(ACCEPTED_EPOCH, last.epoch().max(current))?,
+        None => files.derive(ACCEPTED_EPOCH, last.epoch().max(current))?,
     };
-    if accepted < current {
-        return Err(StorageError::AcceptedEpochBehind {
-            path: dir.join(ACCEPTED_EPOCH),
-            accepted,
-            current,
-        });
+
+    files.check_accepted(accepted, current)?;
+    files.remove_temporary()?;
+    Ok(Epochs { accepted, current })
+}
+
+struct EpochFiles<'a> {
+    disk: &'a dyn Disk,
+    dir: &'a Path,
+    /// The last recovered transaction.
+    last: Zxid,
+    peers_can_repair: bool,
+    report: &'a mut RecoveryReport,
+}
+
+impl EpochFiles<'_> {
+    /// Replaces -1, the epoch of [`Zxid::NONE`], with 0.
+    fn reset_negative(&self) -> StorageResult<()> {
+        for name in [ACCEPTED_EPOCH, CURRENT_EPOCH] {
+            if matches!(self.read(name), Ok(Some(Epoch(-1)))) {
+                write_epoch(self.disk, self.dir, name, Epoch(0))?;
+            }
+        }
+        Ok(())
     }
-    if options.heals && accepted.0 > current.max(last.epoch()).0 + EPOCH_LEAP_MAX {
-        // Elections cannot plausibly reach this epoch, and every leader would reject the server.
-        return Err(StorageError::BadEpochFile {
-            path: dir.join(ACCEPTED_EPOCH),
-            got: accepted.0.to_string(),
-        });
-    }
-    for name in [CURRENT_EPOCH, ACCEPTED_EPOCH].map(tmp_name) {
-        let path = dir.join(name);
-        if disk.exists(&path) {
-            disk.remove(&path)
-                .map_err(|e| StorageError::io("remove", &path, e))?;
-            report.removed.push(path);
+
+    /// Fails if one file is missing, its value would be a guess, and peers can supply it instead.
+    /// If both are missing, the server is new to an ensemble, and this creates the first.
+    fn check_missing(&mut self) -> StorageResult<()> {
+        let current = self.read(CURRENT_EPOCH);
+        let accepted = self.read(ACCEPTED_EPOCH);
+
+        match (current, accepted) {
+            // The lost value could be anything between the last transaction's epoch and the
+            // accepted one.
+            (Ok(None), Ok(Some(promised)))
+                if self.peers_can_repair && promised > self.last.epoch() =>
+            {
+                Err(StorageError::LostEpoch {
+                    path: self.dir.join(CURRENT_EPOCH),
+                })
+            }
+            // The server may have promised any later epoch.
+            (Ok(Some(_)), Ok(None)) if self.peers_can_repair => Err(StorageError::LostEpoch {
+                path: self.dir.join(ACCEPTED_EPOCH),
+            }),
+            // Write `acceptedEpoch` first, so that a crash between the two writes does not look
+            // like a loss.
+            (Ok(None), Ok(None)) => self.derive(ACCEPTED_EPOCH, self.last.epoch()).map(drop),
+            _ => Ok(()),
         }
     }
-    Ok(Epochs { accepted, current })
+
+    /// The current epoch of a server whose last transaction is from an epoch after `current`. Two
+    /// kinds of crash explain that. Otherwise a write of the file was lost.
+    fn resolve_stale_current(
+        &mut self,
+        current: Epoch,
+        promised: Option<Epoch>,
+    ) -> StorageResult<Epoch> {
+        let last = self.last;
+
+        // A crash between syncing and renaming the temporary file leaves the valid epoch there
+        // (BG016).
+        if let Ok(Some(epoch)) = self.read(&tmp_name(CURRENT_EPOCH))
+            && epoch >= last.epoch()
+        {
+            return self.derive(CURRENT_EPOCH, epoch);
+        }
+
+        // A crash during synchronisation. The leader's history is written before `currentEpoch`, so
+        // that NEWLEADER is never acknowledged without it, and the epoch was already accepted.
+        // Until the rest arrives, this server loses elections to any that has it.
+        if promised.is_some_and(|promised| promised >= last.epoch()) {
+            return Ok(current);
+        }
+
+        Err(StorageError::CurrentEpochBehind {
+            path: self.dir.join(CURRENT_EPOCH),
+            current,
+            last,
+        })
+    }
+
+    fn check_accepted(&self, accepted: Epoch, current: Epoch) -> StorageResult<()> {
+        // A server accepts an epoch before it synchronises with that epoch's leader.
+        if accepted < current {
+            return Err(StorageError::AcceptedEpochBehind {
+                path: self.dir.join(ACCEPTED_EPOCH),
+                accepted,
+                current,
+            });
+        }
+
+        // Elections cannot plausibly reach this epoch, and every leader would reject the server.
+        if self.peers_can_repair && accepted.0 > current.max(self.last.epoch()).0 + EPOCH_LEAP_MAX {
+            return Err(StorageError::BadEpochFile {
+                path: self.dir.join(ACCEPTED_EPOCH),
+                got: accepted.0.to_string(),
+            });
+        }
+        Ok(())
+    }
+
+    /// Must come last, because until then a temporary file may hold the only valid epoch.
+    fn remove_temporary(&mut self) -> StorageResult<()> {
+        for name in [CURRENT_EPOCH, ACCEPTED_EPOCH].map(tmp_name) {
+            let path = self.dir.join(name);
+            if self.disk.exists(&path) {
+                self.disk
+                    .remove(&path)
+                    .map_err(|e| StorageError::io("remove", &path, e))?;
+                self.report.removed.push(path);
+            }
+        }
+        Ok(())
+    }
+
+    fn read(&self, name: &str) -> StorageResult<Option<Epoch>> {
+        read_epoch(self.disk, self.dir, name)
+    }
+
+    /// Writes and reports a value that was derived from the other files.
+    fn derive(&mut self, name: &'static str, epoch: Epoch) -> StorageResult<Epoch> {
+        write_epoch(self.disk, self.dir, name, epoch)?;
+        self.report.epochs_derived.push((name, epoch));
+        Ok(epoch)
+    }
 }
 
 #[cfg(test)]
@@ -826,10 +970,7 @@ mod tests {
 
     #[test]
     fn the_recent_transactions_are_bounded_by_bytes() {
-        let mut tail = Tail {
-            max: 500,
-            ..Tail::default()
-        };
+        let mut tail = Tail::new(500);
         let body = Bytes::from(vec![0; 1 << 20]);
         (1..=100).for_each(|zxid| {
             tail.push(RawRecord {

@@ -1,7 +1,8 @@
 //! Snapshot compression: none, gzip, and snappy-java's stream format (DK050, DK052, DK053).
 //!
 //! ```text
-//! snappy   82 "SNAPPY" 00  int version=1  int compatible=1, then blocks: int length, a raw snappy block
+//! snappy   82 "SNAPPY" 00  int version=1  int compatible=1, then blocks
+//! block    int length, a raw snappy block
 //! ```
 
 use crate::disk::DiskFile;
