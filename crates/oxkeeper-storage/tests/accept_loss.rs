@@ -79,6 +79,7 @@ fn accepting_loss_needs_the_exact_zxid_and_keeps_copies() {
     server.damage("log.1", 16 + 3 * RECORD + 60);
     let before = server.all_files();
     assert_eq!(server.kept(), Some(3));
+
     // Any other zxid changes nothing, and the error names the right one.
     for wrong in [0, 2, 4, 9] {
         let error = server.accept(wrong).unwrap_err();
@@ -88,6 +89,7 @@ fn accepting_loss_needs_the_exact_zxid_and_keeps_copies() {
         );
     }
     assert!(server.all_files() == before, "a wrong zxid changed files");
+
     let moved = server.accept(3).unwrap();
     // Recovery now ends at the last good transaction, and the originals are preserved.
     assert_eq!(
@@ -103,6 +105,7 @@ fn accepting_loss_needs_the_exact_zxid_and_keeps_copies() {
         );
     }
     has_nodes(&server.recover().unwrap(), 1..=3);
+
     // Repeating the command does nothing.
     assert_eq!(server.accept(3).unwrap(), []);
 }
@@ -151,6 +154,7 @@ fn current_epoch_is_discarded_with_its_transactions() {
     server.put_epochs(1, 1);
     server.damage("log.1", 16 + 3 * RECORD + 60);
     assert_eq!(server.kept(), Some(3));
+
     let moved = server.accept(3).unwrap();
     assert_eq!(
         names(&moved),

@@ -70,6 +70,7 @@ impl World {
                 .map_or(Zxid::ZERO, |last| self.history[last].0);
             return (vec![Persist::TruncateLog { zxid }], Some(keep));
         }
+
         let mut batch = Vec::new();
         for _ in 0..1 + self.random.below(6) {
             match self.random.below(14) {
@@ -102,6 +103,7 @@ impl World {
                 }
             }
         }
+
         (batch, None)
     }
 
@@ -178,6 +180,7 @@ impl World {
                 .disk
                 .fail_call(1 + self.random.below(40) as u64, Fault::Stop),
         }
+
         for _ in 0..12 {
             let (batch, keep) = self.batch();
             match persister.persist(&batch) {
@@ -197,6 +200,7 @@ impl World {
                 }
             }
         }
+
         self.disk.crash(loss(&mut self.random));
         self.disk.heal();
         self.kills += 1;
@@ -217,6 +221,7 @@ impl World {
         if let Err(e) = report {
             panic!("seed {seed}, kill {}: recovery refused: {e}", self.kills);
         }
+
         let n = found.len();
         let at_least = self.acknowledged;
         assert!(
@@ -229,6 +234,7 @@ impl World {
             "seed {seed}, kill {}: invented",
             self.kills
         );
+
         // Unacknowledged transactions that survived are now part of the history, so a second crash
         // must not lose them.
         self.history = found;
@@ -248,6 +254,7 @@ impl World {
             *durable = stored;
             *requested = stored;
         }
+
         if self.random.below(3) == 0 {
             self.disk.crash(Loss::Everything);
         }
@@ -423,6 +430,7 @@ fn transact(tree: &mut Tree, random: &mut Random) -> Persist {
             }
         }
     };
+
     let header = TxnHeader {
         session: SessionId(7),
         cxid: 0,
@@ -439,6 +447,7 @@ fn transact(tree: &mut Tree, random: &mut Random) -> Persist {
         version: DIGEST_VERSION,
         tree_digest: tree.digest(),
     });
+
     let mut bytes = Vec::new();
     entry.write(&mut bytes);
     Persist::Append {

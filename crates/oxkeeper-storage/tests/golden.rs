@@ -99,6 +99,7 @@ fn check_nodes(kind: &str, state: &Recovered) {
             s.pzxid.0
         ));
     });
+
     actual.sort();
     lines.sort();
     assert_eq!(actual, lines, "{kind}");
@@ -152,6 +153,7 @@ fn log_records_match_zookeeper_byte_for_byte() {
             ..Default::default()
         };
         let mut writer = LogWriter::new(Arc::new(disk.clone()), ours.clone(), options, Zxid::ZERO);
+
         for log in list_logs(&disk, &dirs.logs).unwrap() {
             let Opened::Log(mut reader) = LogFileReader::open(&disk, &log.path).unwrap() else {
                 panic!("no header")
@@ -164,6 +166,7 @@ fn log_records_match_zookeeper_byte_for_byte() {
                 assert_eq!(again, record.body, "{entry:?}");
                 writer.append(record.zxid, &record.body).unwrap();
             }
+
             let end = reader.offset() as usize;
             writer.sync().unwrap();
             let theirs = disk.bytes_of(&log.path).unwrap();
@@ -176,6 +179,7 @@ fn log_records_match_zookeeper_byte_for_byte() {
             writer.roll().unwrap();
         }
     }
+
     let all = [
         OpCode::Create,
         OpCode::Create2,
@@ -211,6 +215,7 @@ fn rewritten_snapshot_has_the_same_records() {
             disk.create_dir_all(&ours.snapshots).unwrap();
             let written =
                 write_frozen(Arc::new(disk.clone()), &ours, &mut snapshot.tree, &options).unwrap();
+
             assert_eq!(written.path.file_name(), file.path.file_name());
             let [theirs, mine] = [&file, &written].map(|file| records(&disk, file));
             let differing: Vec<&String> = theirs.symmetric_difference(&mine).collect();

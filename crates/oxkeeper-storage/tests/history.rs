@@ -38,6 +38,7 @@ impl Server {
         disk.create_dir_all(&dirs.logs).unwrap();
         let mut tree = Tree::new(Default::default());
         tree.set_last_processed(Zxid(zxid));
+
         let options = LogOptions {
             preallocate_bytes: 4096,
             ..Default::default()
@@ -144,6 +145,7 @@ fn crossed(snapshots: &[i64]) -> Server {
 fn standalone_zxid_overflows_into_the_epoch() {
     for snapshots in [&[][..], &[END], &[END + 1], &[END - 3, END + 7]] {
         let server = crossed(snapshots);
+
         let state = server.recover().unwrap();
         assert_eq!(
             (state.last, state.tree.digest()),
@@ -267,6 +269,7 @@ fn error_records_that_reuse_a_zxid_are_skipped_and_reported() {
     ] {
         let mut server = with_errors(start, zxids);
         let last = zxids.last().unwrap().0;
+
         let state = server.recover().unwrap();
         assert_eq!(
             (state.last, state.tree.digest()),
@@ -280,6 +283,7 @@ fn error_records_that_reuse_a_zxid_are_skipped_and_reported() {
             .map(|repeated| (repeated.zxid.0, repeated.count));
         // A record at the snapshot's own zxid precedes the replayed range and is not counted.
         assert_eq!(found, (repeated.1 > 0).then_some(repeated), "{zxids:x?}");
+
         let real: Vec<i64> = zxids
             .iter()
             .map(|(zxid, _)| *zxid)
@@ -291,12 +295,14 @@ fn error_records_that_reuse_a_zxid_are_skipped_and_reported() {
             (&real, &real),
             "what learners are sent"
         );
+
         server.create(last + 1);
         assert_eq!(
             server.recover().unwrap().last,
             Zxid(last + 1),
             "the log can be extended"
         );
+
         assert!(
             truncate_history(&server.disk, &server.dirs, Zxid(real[0]))
                 .unwrap()
@@ -319,6 +325,7 @@ fn other_records_that_reuse_a_zxid_are_corruption() {
     server
         .disk
         .damage(&log, |bytes| format::write_record(bytes, &body));
+
     assert!(
         server
             .recover()
@@ -341,6 +348,7 @@ impl Server {
             assert_eq!(record.zxid.0, *zxid);
             format::write_record(&mut records, &record.body);
         }
+
         if in_own_file {
             let file = self
                 .disk
@@ -369,6 +377,7 @@ fn duplicate_transactions_are_skipped_and_reported() {
         let mut server = Server::at(0);
         (1..=5).for_each(|zxid| server.create(zxid));
         server.log_again(again, in_own_file);
+
         let state = server.recover().unwrap();
         assert_eq!(
             (state.last, state.tree.digest()),
@@ -382,9 +391,11 @@ fn duplicate_transactions_are_skipped_and_reported() {
             .map(|copies| (copies.zxid.0, copies.count));
         assert_eq!(found, Some((again[0], again.len() as u64)));
         assert_eq!(server.read_from(1), [1, 2, 3, 4, 5]);
+
         server.create(6);
         assert_eq!(server.recover().unwrap().last, Zxid(6));
         assert_eq!(server.read_from(2), [2, 3, 4, 5, 6]);
+
         assert!(
             truncate_history(&server.disk, &server.dirs, Zxid(4))
                 .unwrap()

@@ -39,6 +39,7 @@ fn without_autocreate_an_empty_database_is_not_trusted_unless_marked() {
         if let Some(marker) = marker {
             server.put(Path::new(marker), b"");
         }
+
         let state = server.recover().unwrap();
         let expected = if marker.is_some() {
             Zxid::ZERO
@@ -84,6 +85,7 @@ fn the_marker_outlives_a_crash_before_the_first_snapshot() {
     server.put(Path::new("/data/initialize"), b"");
     server.disk.create_dir_all(&server.dirs.logs).unwrap();
     server.disk.sync_dir(Path::new("/data")).unwrap();
+
     for call in 1.. {
         server.disk.fail_call(call, Fault::Stop);
         let done = server.recover().is_ok();
@@ -97,6 +99,7 @@ fn the_marker_outlives_a_crash_before_the_first_snapshot() {
             "stopped at call {call}"
         );
     }
+
     assert_eq!(server.recover().unwrap().last, Zxid::ZERO);
 }
 
@@ -148,6 +151,7 @@ fn logs_without_a_snapshot_are_refused_unless_trusted() {
         .disk
         .remove(&server.dirs.snapshot_path(Zxid(0), Compression::None))
         .unwrap();
+
     let error = server.recover().unwrap_err();
     assert!(
         matches!(error, StorageError::LogsWithoutSnapshot { .. }),
@@ -157,6 +161,7 @@ fn logs_without_a_snapshot_are_refused_unless_trusted() {
         error.to_string().contains("snapshot.trust.empty"),
         "{error}"
     );
+
     server.options.trust_empty_snapshot = true;
     let state = server.recover().unwrap();
     assert!(state.report.snapshot_wanted);
@@ -201,6 +206,7 @@ fn snapshot_fallback_fails_without_the_logs_in_between() {
         |bytes| bytes[200] ^= 1,
     );
     server.disk.remove(&server.dirs.log_path(Zxid(9))).unwrap();
+
     let error = server.recover().unwrap_err();
     assert!(
         matches!(
@@ -233,12 +239,14 @@ fn logs_that_end_before_the_snapshot_are_moved_aside() {
     (7..=9).for_each(|zxid| drop(apply(&mut tree, zxid)));
     // A leader's snapshot has been written, but the old logs are not yet removed.
     server.snapshot(&mut tree, Compression::None);
+
     let state = server.recover().unwrap();
     assert_eq!(
         (state.last, server.logs(), state.report.log.removed.len()),
         (Zxid(9), vec![], 4)
     );
     assert_eq!(server.snapshots(), [9]);
+
     let of_new_epoch = Zxid::new(Epoch(1), 1);
     let txn = apply(&mut tree, of_new_epoch.0).into();
     let mut persister = server.persister(state.last);
@@ -248,6 +256,7 @@ fn logs_that_end_before_the_snapshot_are_moved_aside() {
             txn,
         }])
         .unwrap();
+
     let mut reader =
         LogReader::open(Arc::new(server.disk.clone()), &server.dirs.logs, Zxid(5)).unwrap();
     assert_eq!(
@@ -278,6 +287,7 @@ fn snapshot_between_epochs_reveals_a_gap() {
             }])
             .unwrap();
         assert_eq!(server.recover().unwrap().last, new_epoch);
+
         let read = |from| {
             let reader =
                 LogReader::open(Arc::new(server.disk.clone()), &server.dirs.logs, from).unwrap();
@@ -287,6 +297,7 @@ fn snapshot_between_epochs_reveals_a_gap() {
                 .last()
                 .expect("the log is not empty")
         };
+
         // A reader for learners does not cross the gap.
         let error = read(Zxid(5)).unwrap_err();
         assert!(
@@ -300,6 +311,7 @@ fn snapshot_between_epochs_reveals_a_gap() {
                 "an earlier gap does not matter"
             );
         }
+
         // Nor does recovery fall back to a snapshot before it.
         server.disk.damage(&snapshot, |bytes| bytes[200] ^= 1);
         let error = server.recover().unwrap_err();
@@ -358,6 +370,7 @@ fn blank_snapshot_suffices_for_a_complete_log() {
                 txn,
             }])
             .unwrap();
+
         server.options.epochs = true;
         match server.recover() {
             Ok(state) => assert!(is_complete && state.tree.contains(&format!("/n{first}"))),
@@ -387,6 +400,7 @@ fn ephemerals_of_unknown_sessions_are_removed_and_reported() {
         zxid: Zxid(4),
         time: 0,
     };
+
     let mut bytes = Vec::new();
     TxnEntry {
         header,
@@ -401,6 +415,7 @@ fn ephemerals_of_unknown_sessions_are_removed_and_reported() {
             txn: bytes.into(),
         }])
         .unwrap();
+
     let state = server.recover().unwrap();
     assert_eq!(
         (state.last, state.report.stale_sessions.as_slice()),
@@ -413,6 +428,7 @@ fn ephemerals_of_unknown_sessions_are_removed_and_reported() {
 fn missing_epochs_come_from_the_last_transaction() {
     let mut server = Server::with_history([0x3_0000_0001, 0x3_0000_0002], &[]);
     server.options.epochs = true;
+
     let state = server.recover().unwrap();
     assert_eq!(
         state.epochs,
@@ -425,6 +441,7 @@ fn missing_epochs_come_from_the_last_transaction() {
         state.report.epochs_derived,
         [(ACCEPTED_EPOCH, Epoch(3)), (CURRENT_EPOCH, Epoch(3))]
     );
+
     let again = server.recover().unwrap();
     assert_eq!(
         (again.epochs, again.report.epochs_derived),
@@ -500,6 +517,7 @@ fn stale_current_epoch_uses_the_temporary_file_or_fails() {
         ),
         "{error}"
     );
+
     server.put_epochs(4, 2);
     let tmp = server.dirs.snapshots.join("currentEpoch.tmp");
     server.put(&tmp, b"3");
@@ -547,6 +565,7 @@ fn non_numeric_epoch_file_is_rejected() {
 fn purge_keeps_snapshots_and_every_log_they_need() {
     let server = Server::with_history(1..=30, &[5, 10, 15, 20, 25]);
     assert_eq!(server.snapshots(), [25, 20, 15, 10, 5, 0]);
+
     let purged = purge(&server.disk, &server.dirs, 3).unwrap();
     assert_eq!(purged.kept_from, Some(Zxid(15)));
     assert_eq!(server.snapshots(), [25, 20, 15]);
@@ -556,6 +575,7 @@ fn purge_keeps_snapshots_and_every_log_they_need() {
         "log.b starts before snapshot.f and may reach beyond it"
     );
     assert_eq!(purged.removed.len(), 5);
+
     // The oldest remaining snapshot can still be replayed to the end.
     server
         .disk
@@ -577,6 +597,7 @@ fn purge_counts_complete_snapshots_and_needs_a_readable_one() {
     );
     purge(&server.disk, &server.dirs, 3).unwrap();
     assert_eq!(server.snapshots(), [25, 20, 15, 10]);
+
     for zxid in [20, 15, 10] {
         server.disk.damage(
             &server.dirs.snapshot_path(Zxid(zxid), Compression::None),
@@ -588,6 +609,7 @@ fn purge_counts_complete_snapshots_and_needs_a_readable_one() {
         apply(&mut tree, zxid);
     }
     server.snapshot(&mut tree, Compression::None);
+
     let before = (server.snapshots(), server.logs());
     assert!(matches!(
         purge(&server.disk, &server.dirs, 3),
@@ -632,10 +654,12 @@ fn installed_snapshot_never_mixes_with_the_old_history() {
         for stop_at in 1.. {
             let server = Server::with_history(1..=20, &snapshots);
             let mut persister = server.persister(Zxid(20));
+
             server.disk.fail_call(stop_at, Fault::Stop);
             let done = server.install(&mut persister, &mut tree);
             server.disk.crash(Loss::Random(stop_at));
             server.disk.heal();
+
             let state = server
                 .recover()
                 .unwrap_or_else(|e| panic!("{snapshots:?}, {zxid}, stopped at {stop_at}: {e}"));
@@ -651,6 +675,7 @@ fn installed_snapshot_never_mixes_with_the_old_history() {
                 assert!(done.is_err(), "installed and lost");
                 has_nodes(&state, 1..=state.last.0);
             }
+
             if done.is_ok() {
                 calls = stop_at;
                 break;
@@ -711,6 +736,7 @@ fn cannot_truncate_below_an_installed_snapshot() {
             }])
             .unwrap();
     }
+
     for zxid in [3, 5, 9] {
         let done = persister
             .persist(&[Persist::TruncateLog { zxid: Zxid(zxid) }])
@@ -722,6 +748,7 @@ fn cannot_truncate_below_an_installed_snapshot() {
         );
         has_nodes(&server.recover().unwrap(), 1..=12);
     }
+
     // The rejected truncations have no effect.
     let txn = apply(&mut tree, 13);
     persister
@@ -731,6 +758,7 @@ fn cannot_truncate_below_an_installed_snapshot() {
         }])
         .unwrap();
     has_nodes(&server.recover().unwrap(), 1..=13);
+
     for (zxid, left) in [(11, 11), (10, 10)] {
         let done = persister
             .persist(&[Persist::TruncateLog { zxid: Zxid(zxid) }])
@@ -756,6 +784,7 @@ fn lost_leader_snapshot_has_no_fallback() {
         .disk
         .remove(&server.dirs.snapshot_path(Zxid(10), Compression::None))
         .unwrap();
+
     let error = server.recover().unwrap_err();
     assert!(
         matches!(error, StorageError::LogsWithoutSnapshot { .. }),
@@ -775,6 +804,7 @@ fn snapshot_between_epochs_prevents_truncation() {
             .unwrap();
         matches!(done[..], [Persisted::Truncated { .. }])
     };
+
     // A complete snapshot from a leader whose history reached old + 7.
     let Recovered { mut tree, .. } = Server::with_history([old + 7], &[]).recover().unwrap();
     let theirs = server.snapshot(&mut tree, Compression::None);
@@ -782,6 +812,7 @@ fn snapshot_between_epochs_prevents_truncation() {
         !truncates_to(old + 5),
         "old + 4 to old + 7 may be missing here"
     );
+
     server.disk.remove(&theirs).unwrap();
     assert!(
         truncates_to(old + 5),
@@ -801,12 +832,14 @@ fn the_end_of_the_log_is_kept_for_learners() {
             .map(|(zxid, _)| zxid.0)
             .collect::<Vec<_>>()
     };
+
     let none = recent(&server);
     assert_eq!(
         (zxids(&none), none.after),
         (vec![], Zxid(12)),
         "none were requested"
     );
+
     server.options.recent_max = 4;
     let four = recent(&server);
     assert_eq!((zxids(&four), four.after), (vec![9, 10, 11, 12], Zxid(8)));
@@ -814,6 +847,7 @@ fn the_end_of_the_log_is_kept_for_learners() {
         TxnEntry::read(&four.txns[0].1).unwrap().header.zxid,
         Zxid(9)
     );
+
     server.options.recent_max = 100;
     let all = recent(&server);
     assert_eq!(
@@ -842,6 +876,7 @@ fn recent_transactions_start_after_a_gap() {
         }])
         .unwrap();
     persister.close().unwrap();
+
     // Digests would prove that writes are missing, and recovery would fail.
     server.options.tree.digest_enabled = false;
     let recovered = server.recover().unwrap();
@@ -871,6 +906,7 @@ fn oversized_snapshot_node_is_loaded_and_reported() {
 fn oversized_record_fails_recovery_until_the_limit_is_raised() {
     let mut server = Server::with_history(1..=3, &[]);
     server.options.record_bytes_max = 40;
+
     let error = server.recover().unwrap_err();
     let StorageError::RecordTooLong {
         zxid, bytes, max, ..
@@ -885,6 +921,7 @@ fn oversized_record_fails_recovery_until_the_limit_is_raised() {
             && text.contains("nothing is lost"),
         "{text}"
     );
+
     // The failure changed nothing, so a large enough limit recovers everything.
     server.options.record_bytes_max = *bytes;
     has_nodes(&server.recover().unwrap(), 1..=3);

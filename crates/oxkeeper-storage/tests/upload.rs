@@ -49,6 +49,7 @@ fn a_crash_leaves_the_old_tree_or_the_restored_one() {
         dirs: original.dirs.clone(),
         options: original.options.clone(),
     };
+
     let undisturbed = copy();
     let before = undisturbed.disk.calls();
     upload(&undisturbed, &snapshot)
@@ -56,6 +57,7 @@ fn a_crash_leaves_the_old_tree_or_the_restored_one() {
         .unwrap();
     let identity = |server: &Server| read_id(&server.disk.copy(), &server.dirs.snapshots).unwrap();
     assert!(identity(&undisturbed).is_some());
+
     let mut interrupted = 0;
     for call in 0..=undisturbed.disk.calls() - before {
         for loss in [Loss::Nothing, Loss::Everything, Loss::Random(call)] {
@@ -64,6 +66,7 @@ fn a_crash_leaves_the_old_tree_or_the_restored_one() {
             let acknowledged = upload(&server, &snapshot).is_ok();
             interrupted += usize::from(acknowledged && finish(&server).is_err());
             server.disk.crash(loss);
+
             finish(&server).unwrap();
             let state = server
                 .recover()
@@ -80,6 +83,7 @@ fn a_crash_leaves_the_old_tree_or_the_restored_one() {
             );
         }
     }
+
     assert!(
         interrupted > 30,
         "only {interrupted} crashes hit the installation"

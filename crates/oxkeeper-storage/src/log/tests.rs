@@ -156,10 +156,12 @@ fn without_preallocation_the_file_ends_with_the_last_record() {
         },
         0,
     );
+
     for zxid in 1..=3 {
         writer.append(Zxid(zxid), &body(zxid)).unwrap();
         writer.sync().unwrap();
     }
+
     let expected = 16 + (1..=3).map(record_length).sum::<usize>();
     assert_eq!(
         fixture.disk.bytes_of(&fixture.path(1)).unwrap().len(),
@@ -178,10 +180,12 @@ fn file_over_the_size_limit_is_rolled_after_the_sync() {
         },
         0,
     );
+
     for zxid in 1..=6 {
         writer.append(Zxid(zxid), &body(zxid)).unwrap();
         writer.sync().unwrap();
     }
+
     let files = crate::names::list_logs(&fixture.disk, &fixture.dirs.logs).unwrap();
     assert!(files.len() > 1, "{files:?}");
     assert!(
@@ -285,9 +289,11 @@ fn oversized_batch_is_synced_in_parts() {
     );
     let before = fixture.disk.calls();
     let large = |zxid: i64| [&body(zxid)[..32], &vec![7; UNSYNCED_BYTES_MAX / 3]].concat();
+
     for zxid in 1..=4 {
         writer.append(Zxid(zxid), &large(zxid)).unwrap();
     }
+
     assert!(
         fixture.disk.calls() > before + 1,
         "three bodies exceed the unsynced limit"
@@ -326,12 +332,14 @@ fn reader_follows_appends_and_rolls() {
     let mut writer = fixture.writer(SMALL, 0);
     let mut reader =
         LogReader::open(Arc::new(fixture.disk.clone()), &fixture.dirs.logs, Zxid(1)).unwrap();
+
     writer.append(Zxid(1), &body(1)).unwrap();
     writer.sync().unwrap();
     let mut reader2 =
         LogReader::open(Arc::new(fixture.disk.clone()), &fixture.dirs.logs, Zxid(1)).unwrap();
     assert_eq!(reader2.read_next().unwrap().unwrap().zxid, Zxid(1));
     assert_eq!(reader2.read_next().unwrap(), None);
+
     for zxid in 2..=9 {
         writer.append(Zxid(zxid), &body(zxid)).unwrap();
         if zxid % 3 == 0 {
@@ -345,6 +353,7 @@ fn reader_follows_appends_and_rolls() {
         [1, 4, 7],
         "a file is created only on append"
     );
+
     for zxid in 2..=9 {
         assert_eq!(reader2.read_next().unwrap().unwrap().zxid, Zxid(zxid));
     }
@@ -369,6 +378,7 @@ fn torn_tail_is_truncated_and_reported() {
                     bytes.resize(start + 4000, 0);
                 }
             });
+
             let (zxids, report) = fixture.replay(0);
             let report =
                 report.unwrap_or_else(|e| panic!("{kept} bytes kept, padded {padded}: {e}"));
@@ -416,6 +426,7 @@ fn unwritten_sector_inside_a_record_is_a_torn_tail() {
         writer.append(Zxid(1), &body(1)).unwrap();
         writer.append(Zxid(2), &large).unwrap();
         writer.sync().unwrap();
+
         fixture.damage(1, |bytes| bytes[sector * 512..(sector + 1) * 512].fill(0));
         let (read, report) = fixture.replay(0);
         let report = report.unwrap_or_else(|e| panic!("sector {sector}: {e}"));
@@ -478,6 +489,7 @@ fn zeros_far_before_valid_records_are_corruption() {
         writer.append(Zxid(zxid), &large(zxid)).unwrap();
     }
     writer.sync().unwrap();
+
     fixture.damage(1, |bytes| bytes[16 + 100..16 + 100 + 512 * 2].fill(0));
     let report = replay_log(
         &fixture.disk,
@@ -563,6 +575,7 @@ fn gap_after_snapshot_is_reported_and_gap_in_log_fails() {
         (zxids, gap.after, gap.found),
         (vec![5, 6], Zxid(3), Zxid(5))
     );
+
     let refused = replay_log(
         &fixture.disk,
         &fixture.dirs.logs,
@@ -577,6 +590,7 @@ fn gap_after_snapshot_is_reported_and_gap_in_log_fails() {
             ..
         })
     ));
+
     let inside = Fixture::with_files(&[&[1, 2, 4]]);
     assert!(matches!(
         inside.replay(0).1,
@@ -586,6 +600,7 @@ fn gap_after_snapshot_is_reported_and_gap_in_log_fails() {
             ..
         })
     ));
+
     let covered = Fixture::with_files(&[&[1, 2], &[6, 7]]);
     assert_eq!(
         covered.replay(5).0,
@@ -668,8 +683,10 @@ fn batches_are_written_as_whole_blocks_where_space_is_reserved() {
             writer.sync().unwrap();
         }
     }
+
     let writes = fixture.disk.durable_writes();
     assert_eq!((writes.of_blocks, writes.others), (71, 0));
+
     drop(writer);
     let mut writer = fixture.writer(
         LogOptions {
@@ -702,12 +719,14 @@ fn zeros_are_written_ahead_of_small_batches_only() {
             },
             0,
         );
+
         let mut bytes = HEADER_BYTES;
         for zxid in 1..=records {
             writer.append(Zxid(zxid), &body(zxid)).unwrap();
             bytes += record_length(zxid);
         }
         writer.sync().unwrap();
+
         let expected = expected.max((bytes as u64).next_multiple_of(BLOCK_BYTES));
         assert_eq!(
             fixture.disk.durable_writes().bytes,
@@ -750,6 +769,7 @@ fn a_record_that_could_not_be_read_back_is_not_written() {
     long.push(0);
     let bytes = long.len();
     let max = body(1).len();
+
     let error = writer.append(Zxid(2), &long).unwrap_err();
     assert!(
         matches!(error, StorageError::RecordTooLongToWrite { zxid: Zxid(2), bytes: b, max: m, .. } if (b, m) == (bytes, max)),
@@ -785,6 +805,7 @@ fn record_larger_than_the_window_is_validated() {
     long.resize(5 << 20, 7);
     writer.append(Zxid(1), &long).unwrap();
     writer.sync().unwrap();
+
     let next = || {
         let Opened::Log(mut reader) = LogFileReader::open(&fixture.disk, &fixture.path(1)).unwrap()
         else {
@@ -792,7 +813,9 @@ fn record_larger_than_the_window_is_validated() {
         };
         reader.read_next().unwrap()
     };
+
     assert!(matches!(next(), Next::Record(record) if record.body == long));
+
     let sector = (4 << 20) + 512;
     fixture.damage(1, |bytes| bytes[sector + 1..sector + 513].fill(0));
     assert!(matches!(next(), Next::Stop(Stop::Bad { .. })));

@@ -55,6 +55,7 @@ fn tree() -> Tree {
         ephemeral,
         parent_cversion: -1,
     };
+
     apply(0x77, Txn::CreateSession { timeout_ms: 30000 });
     apply(0x78, Txn::CreateSession { timeout_ms: 4000 });
     let digest_acl = vec![
@@ -86,6 +87,7 @@ fn tree() -> Tree {
             );
         }
     }
+
     tree
 }
 
@@ -104,12 +106,14 @@ fn every_compression_and_trailer_combination_round_trips() {
                 digest,
                 last_processed,
             };
+
             let file = write(&disk, &dirs, &options);
             assert_eq!(
                 list_snapshots(&disk, &dirs.snapshots).unwrap(),
                 std::slice::from_ref(&file)
             );
             assert!(looks_valid(&disk, &file).unwrap());
+
             let loaded = load(&disk, &file, TreeOptions::default()).unwrap();
             let original = tree();
             assert_eq!(loaded.tree.digest(), original.digest());
@@ -129,6 +133,7 @@ fn uncompressed_layout_matches_zookeeper() {
     let (disk, dirs) = fixture();
     let file = write(&disk, &dirs, &SnapshotOptions::default());
     let bytes = disk.bytes_of(&file.path).unwrap();
+
     assert_eq!(
         &bytes[..16],
         b"ZKSN\0\0\0\x02\xff\xff\xff\xff\xff\xff\xff\xff"
@@ -159,6 +164,7 @@ fn items_and_tree_agree() {
             ..Default::default()
         },
     );
+
     let tree = tree();
     let mut sessions = 0;
     let mut lists = 0;
@@ -178,6 +184,7 @@ fn items_and_tree_agree() {
         }
     })
     .unwrap();
+
     assert_eq!(
         (sessions, lists, nodes),
         (2, 2, tree.node_count() - 1),
@@ -217,6 +224,7 @@ fn truncated_snapshot_is_rejected() {
             },
         );
         let whole = disk.bytes_of(&file.path).unwrap();
+
         for kept in (0..whole.len())
             .step_by(whole.len() / 60)
             .chain(whole.len().saturating_sub(30)..whole.len())
@@ -232,6 +240,7 @@ fn truncated_snapshot_is_rejected() {
                 Compression::Gzip => assert_eq!(looks, kept >= 2, "{kept}"),
                 Compression::Snappy => assert!(looks || kept < 16, "{kept}"),
             }
+
             match load(&disk, &file, TreeOptions::default()) {
                 Err(StorageError::Damaged(_)) => {}
                 // Trailers are optional, so an uncompressed file that ends right after an earlier
@@ -287,6 +296,7 @@ fn compressed_streams_of_any_size_round_trip() {
             let content: Vec<u8> = (0..size)
                 .map(|i| if i % 3 == 0 { random.draw() as u8 } else { 7 })
                 .collect();
+
             let mut packer = Packer::new(FileSink::new(disk.create(path).unwrap()), compression);
             let mut rest = &content[..];
             while !rest.is_empty() {
@@ -296,6 +306,7 @@ fn compressed_streams_of_any_size_round_trip() {
             }
             let length = packer.finish().unwrap();
             assert_eq!(length, disk.bytes_of(path).unwrap().len() as u64);
+
             let mut read = Vec::new();
             unpack(disk.open_read(path).unwrap(), compression)
                 .unwrap()
@@ -340,12 +351,14 @@ fn concurrent_writers_at_one_zxid_use_separate_files() {
     let image = tree.freeze();
     let mut body = Vec::new();
     tree.image_next(&mut tree.image_cursor(image), &mut body, usize::MAX);
+
     // One transfer is abandoned while the next is in progress.
     let mut first = begin();
     let mut second = begin();
     first.write(&body[..10]).unwrap();
     second.write(&body).unwrap();
     drop(first);
+
     // The second one is unaffected.
     let file = second.finish(&Trailers::default()).unwrap();
     assert!(load(&disk, &file, TreeOptions::default()).is_ok());
@@ -375,6 +388,7 @@ fn long_record_needs_an_intact_file_and_respects_the_limit() {
         },
         &mut Vec::new(),
     );
+
     for compression in ALL {
         let (disk, dirs) = fixture();
         let options = SnapshotOptions {
@@ -382,6 +396,7 @@ fn long_record_needs_an_intact_file_and_respects_the_limit() {
             ..Default::default()
         };
         let file = write_frozen(Arc::new(disk.clone()), &dirs, &mut tree, &options).unwrap();
+
         assert_eq!(
             load(&disk, &file, TreeOptions::default())
                 .unwrap()
@@ -396,6 +411,7 @@ fn long_record_needs_an_intact_file_and_respects_the_limit() {
                 .to_string()
                 .contains("jute.maxbuffer")
         );
+
         if compression == Compression::None {
             let length = (5_i32 << 20).to_be_bytes();
             disk.damage(&file.path, |bytes| {

@@ -87,6 +87,7 @@ fn both_sides_see_the_same_relation() {
     let mut knows_it = ours.clone();
     knows_it.remembered = Some(0);
     let child = OURS.map(|id| id.descendant([1]));
+
     for (me, peer, expected, mirrored) in [
         (
             &ours,
@@ -173,11 +174,13 @@ fn an_empty_member_is_distrusted_only_if_it_had_another_directory() {
         witness.remembered = remembered;
         assert_eq!(distrust(&empty, &witness), expected, "{remembered:?}");
     }
+
     assert_eq!(
         distrust(&member(None, zxid(9, 1)), &witness),
         Some(Distrust::Unknown)
     );
     assert_eq!(distrust(&member(None, zxid(1, 9)), &witness), None);
+
     empty.is_trusted = true;
     assert_eq!(distrust(&empty, &witness), None);
 }
@@ -223,6 +226,7 @@ fn exact_copy_is_suspect_only_if_it_replaced_a_directory() {
 fn a_later_epoch_without_a_status_needs_an_explanation() {
     let mut witness = member(OURS, zxid(1, 9));
     witness.current_epoch = Epoch(1);
+
     for (epoch, remembered, is_serving, expected) in [
         (1, 5, false, false),
         (2, 5, false, true),
@@ -257,6 +261,7 @@ fn a_tail_is_expendable_only_after_a_failover_of_running_processes() {
     let first = term(1, Zxid::ZERO, TermKind::Restart);
     let fork = zxid(1, 5);
     let standalone = term(1, fork, TermKind::Standalone);
+
     for (own, last, next, expected) in [
         (
             &[first][..],
@@ -331,6 +336,7 @@ fn audited(others: &[Option<u64>]) -> Audit {
             .as_ref()
             .is_some_and(|status| status.position.digest == 0)
     });
+
     let digests = Digests {
         me: ServerId(1),
         own: &[at(1)],
@@ -403,6 +409,7 @@ fn tree(transactions: &[(Zxid, &str, i64)]) -> Tree {
                 parent_cversion: -1,
             },
         };
+
         tree.replay(&TxnEntry {
             header: TxnHeader {
                 session: SessionId(1),
@@ -422,6 +429,7 @@ fn a_snapshot_proves_only_what_its_nodes_show() {
     let a = (zxid(1, 1), "/a", 10);
     let b = (zxid(1, 2), "/b", 20);
     let later = (zxid(2, 1), "/z", 90);
+
     for (new, expected) in [
         (&[a, b, later][..], None),
         (

@@ -64,10 +64,12 @@ fn an_interrupted_repair_still_counts_as_a_rollback() {
         let server = restored();
         let mut leader_tree = start(&member()).unwrap().tree;
         let mut persister = persister(&server, &start(&server).unwrap());
+
         server.disk.fail_call(call, Fault::Stop);
         let finished = server.install(&mut persister, &mut leader_tree).is_ok();
         server.disk.crash(Loss::Random(call));
         server.disk.heal();
+
         assert_eq!(
             state(&server),
             DataState::RolledBack(Zxid(z(2, 6))),
@@ -106,10 +108,12 @@ fn approved_restore_keeps_the_accepted_epoch_across_crashes() {
         let server = restored();
         state(&server);
         approve(&server.disk, &server.dirs, Zxid(z(2, 6))).unwrap();
+
         server.disk.fail_call(call, Fault::Stop);
         let finished = start(&server).is_ok();
         server.disk.crash(Loss::Random(call));
         server.disk.heal();
+
         assert_eq!(state(&server), DataState::Resumed, "call {call}");
         assert_eq!(
             start(&server).unwrap().epochs,
@@ -129,6 +133,7 @@ fn an_approval_does_not_cover_a_later_loss() {
     let server = restored();
     approve(&server.disk, &server.dirs, Zxid(z(2, 6))).unwrap();
     let backup = contents(&server);
+
     let mut recovered = start(&server).unwrap();
     let write = Persist::Append {
         zxid: Zxid(z(5, 1)),
@@ -141,6 +146,7 @@ fn an_approval_does_not_cover_a_later_loss() {
     ];
     persister(&server, &recovered).persist(&requests).unwrap();
     assert_eq!(state(&server), DataState::NotRolledBack);
+
     remove(&server, "");
     for (bytes, path) in backup
         .into_iter()
@@ -182,6 +188,7 @@ fn a_blank_snapshot_under_a_later_log_does_not_serve() {
         if !trust_empty {
             server.snapshot(&mut Tree::new(Default::default()), Default::default());
         }
+
         assert_eq!(state(&server), DataState::NotRolledBack);
         assert!(
             start(&server)

@@ -47,6 +47,7 @@ impl Server {
         let server = Server::new();
         let Recovered { mut tree, last, .. } = server.recover().unwrap();
         let mut persister = server.persister(last);
+
         for zxid in zxids {
             let txn = apply(&mut tree, zxid);
             persister
@@ -60,6 +61,7 @@ impl Server {
                 persister.persist(&[Persist::RollLog]).unwrap();
             }
         }
+
         persister.close().unwrap();
         server
     }
@@ -98,6 +100,7 @@ impl Server {
         let mut body = Vec::new();
         tree.image_next(&mut tree.image_cursor(image), &mut body, usize::MAX);
         tree.thaw(image);
+
         let mut writer = SnapshotWriter::create(
             Arc::new(self.disk.clone()),
             &self.dirs,
@@ -177,11 +180,13 @@ pub(crate) fn apply(tree: &mut Tree, zxid: i64) -> Vec<u8> {
         },
         digest: None,
     };
+
     assert!(!tree.apply(&entry, &mut Vec::new()).is_refused());
     entry.digest = Some(TxnDigest {
         version: DIGEST_VERSION,
         tree_digest: tree.digest(),
     });
+
     let mut bytes = Vec::new();
     entry.write(&mut bytes);
     bytes
