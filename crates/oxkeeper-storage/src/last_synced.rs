@@ -4,8 +4,7 @@
 //! A log that has lost its tail looks like one that never had it, and epoch files have no checksum.
 //! So a member records both epochs and its last zxid whenever it writes an epoch or starts a log
 //! file, after every [`BYTES_BETWEEN`] of log, and at a clean shutdown. The file proves nothing
-//! about later writes, so the log need not wait for an update
-//! ([`crate::Persister::defer_last_synced`]).
+//! about later writes, so the log need not wait for an update.
 //!
 //! ZooKeeper ignores the file, so it may be stale. It is disregarded if `acceptedEpoch` shows that
 //! ZooKeeper has since run in a later epoch.

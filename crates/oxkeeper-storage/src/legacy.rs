@@ -8,9 +8,12 @@ use crate::fault_disk::FaultDisk;
 use crate::last_synced::LastSynced;
 use crate::log::LogReader;
 use crate::names::SnapshotFile;
+use crate::recovery::resolve::{Decision, Outcome, Request};
+use crate::recovery::startup::RecoverOptions;
 use crate::{Dirs, Disk, StorageResult};
-use oxkeeper_types::Epoch;
+use oxkeeper_types::{Epoch, Millis};
 use std::path::Path;
+use std::sync::Arc;
 
 #[doc(hidden)]
 #[deprecated(note = "use `recovery::gap`")]
@@ -94,5 +97,40 @@ impl LogReader {
     #[deprecated(note = "use `with_snapshots`")]
     pub fn beside(self, snapshots: &[SnapshotFile]) -> LogReader {
         self.with_snapshots(snapshots)
+    }
+}
+
+impl Decision {
+    #[doc(hidden)]
+    #[deprecated(note = "run `oxkeeper resolve`")]
+    pub fn check(
+        self,
+        disk: Arc<dyn Disk>,
+        dirs: &Dirs,
+        options: &RecoverOptions,
+    ) -> Result<(), String> {
+        self.validate(disk, dirs, options)
+            .map_err(|error| error.to_string())
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "run `oxkeeper resolve`")]
+    pub fn apply(self, disk: Arc<dyn Disk>, dirs: &Dirs, options: &RecoverOptions) -> Outcome {
+        self.apply_at(None, disk, dirs, options)
+            .map_err(|error| error.to_string())
+    }
+}
+
+impl Request {
+    #[doc(hidden)]
+    #[deprecated(note = "run `oxkeeper resolve`")]
+    pub fn submit(&self, disk: &dyn Disk, dirs: &Dirs) -> Result<(), String> {
+        self.store(disk, dirs).map_err(|error| error.to_string())
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "run `oxkeeper resolve`")]
+    pub fn find(disk: &dyn Disk, dirs: &Dirs, now: Millis) -> Option<Result<Request, String>> {
+        Some(Request::load(disk, dirs, now)?.map_err(|error| error.to_string()))
     }
 }

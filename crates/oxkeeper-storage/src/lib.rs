@@ -16,6 +16,8 @@ pub mod error;
 pub mod fault_disk;
 pub mod findings;
 pub mod frozen_view;
+#[doc(hidden)]
+pub mod internal;
 pub mod last_synced;
 mod legacy;
 pub mod log;
@@ -31,8 +33,6 @@ pub mod snapshot;
 pub mod space;
 mod staged_disk;
 
-#[doc(hidden)]
-pub use access::check_access;
 pub use dir_lock::DirLock;
 pub use disk::{Disk, DiskFile};
 pub use error::{StorageError, StorageResult};

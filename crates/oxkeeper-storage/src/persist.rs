@@ -88,13 +88,16 @@ impl Persister {
     }
 
     /// From now on, appends and rolls leave their updates of `.lastSynced` to
-    /// [`Persister::take_last_synced`].
+    /// [`Persister::take_last_synced`]. Not API.
+    #[doc(hidden)]
     pub fn defer_last_synced(&mut self) {
         self.log.defers_updates = true;
     }
 
     /// The deferred update, if there is one. The caller may write it during further appends and
     /// rolls. It must finish before any other operation, whose newer content it would overwrite.
+    /// Not API.
+    #[doc(hidden)]
     pub fn take_last_synced(&mut self) -> Option<LastSynced> {
         if std::mem::take(&mut self.log.has_deferred_update) {
             self.log.synced.clone()

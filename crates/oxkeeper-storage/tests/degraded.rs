@@ -45,6 +45,7 @@ fn persister(server: &Server, recovered: &Recovered) -> Persister {
         options,
         last,
     );
+
     let epochs = recovered.epochs.expect("a member has epochs");
     match recovered.report.wound {
         Some(_) => log.preserve_last_synced(epochs.accepted).unwrap(),
@@ -66,6 +67,7 @@ fn member_on(mut server: Server) -> Server {
     server.options.heals = true;
     let mut recovered = start(&server).unwrap();
     let mut persister = persister(&server, &recovered);
+
     for (epoch, counters) in [(1, 3), (2, 6), (3, 3)] {
         persister
             .persist(&[
@@ -88,6 +90,7 @@ fn member_on(mut server: Server) -> Server {
         }
         persister.persist(&[Persist::RollLog]).unwrap();
     }
+
     persister
         .persist(&[Persist::AcceptedEpoch(Epoch(4))])
         .unwrap();
@@ -116,6 +119,7 @@ fn copy(server: &Server) -> Server {
 fn starts_degraded(server: &Server, what: &str) -> bool {
     let recovered = start(server).unwrap_or_else(|error| panic!("{what}: {error}"));
     let epochs = recovered.epochs.unwrap();
+
     match &recovered.report.wound {
         None => {
             assert_eq!(recovered.last, Zxid(z(3, 3)), "{what}");
@@ -180,6 +184,7 @@ fn any_flipped_bit_is_harmless_or_detected() {
                 .disk
                 .damage(&path, |bytes| bytes[at / 8] ^= 1 << (at % 8));
             let what = format!("bit {at} of {}", path.display());
+
             // A corrupted, higher `acceptedEpoch` only makes the server stricter.
             let accepted = server
                 .disk
@@ -198,6 +203,7 @@ fn any_flipped_bit_is_harmless_or_detected() {
             }
         }
     }
+
     assert!(degraded > 100, "{degraded} bits mattered");
 }
 
@@ -223,7 +229,7 @@ fn log_lost_while_running_is_detected_at_the_next_start() {
 
 #[test]
 fn gap_beyond_last_synced_is_detected() {
-    // Simulator seed 95816: the end of a lost log was in neither the snapshot nor `.lastSynced`.
+    // The end of a lost log is in neither the snapshot nor `.lastSynced`.
     let mut server = Server::new();
     server.options.epochs = true;
     server.options.heals = true;
@@ -235,8 +241,9 @@ fn gap_beyond_last_synced_is_detected() {
             Persist::CurrentEpoch(Epoch(1)),
         ])
         .unwrap();
+
     let last_synced_path = server.dirs.snapshots.join(LAST_SYNCED);
-    let mut noted = Vec::new();
+    let mut synced = Vec::new();
     for counter in 1..=6 {
         let txn = apply(&mut recovered.tree, z(1, counter)).into();
         persister
@@ -248,18 +255,20 @@ fn gap_beyond_last_synced_is_detected() {
         match counter {
             3 => {
                 server.snapshot(&mut recovered.tree, Default::default());
-                noted = server.disk.bytes_of(&last_synced_path).unwrap();
+                synced = server.disk.bytes_of(&last_synced_path).unwrap();
             }
             5 => drop(persister.persist(&[Persist::RollLog]).unwrap()),
             _ => {}
         }
     }
+
     drop(persister);
-    server.put(&last_synced_path, &noted);
+    server.put(&last_synced_path, &synced);
     assert!(
         start(&copy(&server)).unwrap().report.wound.is_none(),
         "nothing is lost"
     );
+
     server
         .disk
         .remove(&server.dirs.log_path(Zxid(z(1, 1))))
@@ -317,10 +326,12 @@ fn member_stays_degraded_until_fully_synchronised() {
     let mut leader_tree = start(&member()).unwrap().tree;
     let degraded = start(&server).unwrap();
     assert!(degraded.report.wound.is_some() && degraded.report.hole.is_some());
+
     let mut persister = persister(&server, &degraded);
     server.install(&mut persister, &mut leader_tree).unwrap();
     // After a crash here the files are readable, but may still lack acknowledged writes.
     assert!(start(&copy(&server)).unwrap().report.wound.is_some());
+
     let txn = apply(&mut leader_tree, z(3, 4)).into();
     let done = persister.persist(&[
         Persist::Append {
@@ -378,6 +389,7 @@ fn fill(server: &Server, donor: &Server) -> Recovered {
         Persister::new(log)
             .persist(&[Persist::AcceptedEpoch(Epoch(5))])
             .unwrap();
+
         let donated = between(donor, hole.after, hole.before).expect("the donor is intact");
         assert!(
             hole.fill(&server.disk, &server.dirs, &donated).unwrap(),
@@ -402,6 +414,7 @@ fn gap_is_refilled_from_another_member() {
             .iter()
             .rposition(|byte| *byte != 0)
             .map_or(0, |last| last + 1);
+
         // Corrupt single bytes, then the first two transactions, then remove the whole file.
         for offsets in (0..written)
             .step_by(3)
@@ -415,6 +428,7 @@ fn gap_is_refilled_from_another_member() {
                     .disk
                     .damage(&path, |bytes| offsets.iter().for_each(|at| bytes[*at] ^= 4)),
             }
+
             let had_hole = start(&copy(&server)).unwrap().report.hole.is_some();
             let recovered = fill(&server, &intact);
             let what = format!("{}, bytes {offsets:?}", path.display());
@@ -422,6 +436,7 @@ fn gap_is_refilled_from_another_member() {
                 others += 1;
                 continue;
             }
+
             filled += usize::from(had_hole);
             assert_eq!(
                 (recovered.last, recovered.tree.node_count()),
@@ -442,6 +457,7 @@ fn gap_is_refilled_from_another_member() {
             );
         }
     }
+
     assert!(
         filled > 100 && others > 10,
         "{filled} gaps were filled, {others} tails were lost"
@@ -500,6 +516,7 @@ fn transactions_that_do_not_fit_the_gap_are_rejected() {
         (hole.after, hole.before, right.len()),
         (Zxid(z(2, 3)), Zxid(z(2, 5)), 1)
     );
+
     let before = server
         .disk
         .bytes_of(&server.dirs.log_path(Zxid(z(2, 4))))
@@ -523,6 +540,7 @@ fn transactions_that_do_not_fit_the_gap_are_rejected() {
             .unwrap(),
         before
     );
+
     // A member that lacks one side of the gap, or has the same gap, cannot supply it.
     assert_eq!(
         (
@@ -541,6 +559,7 @@ fn truncation_of_a_corrupt_log_is_refused_without_changes() {
     let log = server.dirs.log_path(Zxid(z(2, 4)));
     server.disk.damage(&log, |bytes| bytes[60] ^= 1);
     let before = server.disk.bytes_of(&log);
+
     let done = persister
         .persist(&[Persist::TruncateLog {
             zxid: Zxid(z(2, 6)),
@@ -565,12 +584,14 @@ fn without_peers_the_operator_must_accept_the_loss() {
         .disk
         .damage(&server.dirs.log_path(Zxid(z(3, 1))), |bytes| bytes[40] ^= 1);
     assert!(start(&server).unwrap().report.wound.is_some());
+
     server.options.heals = false;
     let refusal = start(&server).unwrap_err();
     assert!(
         matches!(&refusal, StorageError::Damaged(damage) if damage.path.ends_with("log.300000001")),
         "{refusal}"
     );
+
     let disk: Arc<dyn Disk> = Arc::new(server.disk.clone());
     accept_loss_after(disk, &server.dirs, &server.options, Zxid(z(2, 6))).unwrap();
     for peers_can_repair in [false, true] {
@@ -591,17 +612,19 @@ fn without_peers_the_operator_must_accept_the_loss() {
 fn corrupt_last_synced_is_ignored() {
     let server = member();
     let read = |disk: &FaultDisk| LastSynced::read(disk, &server.dirs);
-    let noted = read(&server.disk).unwrap();
+    let synced = read(&server.disk).unwrap();
     assert_eq!(
-        (noted.accepted, noted.current, noted.last),
+        (synced.accepted, synced.current, synced.last),
         (Epoch(4), Epoch(3), Zxid(z(3, 3)))
     );
+
     let path = server.dirs.snapshots.join(LAST_SYNCED);
     for at in 0..server.disk.bytes_of(&path).unwrap().len() {
         let disk = server.disk.copy();
         disk.damage(&path, |bytes| bytes[at] ^= 1);
         assert_eq!(read(&disk), None, "byte {at}");
     }
+
     assert_eq!(LastSynced::read(&FaultDisk::new(), &server.dirs), None);
     assert!(
         server
@@ -623,6 +646,7 @@ fn scrub_finds_corruption_and_whether_recovery_needs_the_file() {
         .unwrap()
     };
     assert_eq!(run_scrub(&server), []);
+
     let found = |name: &str, at: usize| {
         let server = copy(&server);
         server
@@ -635,12 +659,14 @@ fn scrub_finds_corruption_and_whether_recovery_needs_the_file() {
         );
         found.first().map(|file| file.is_needed)
     };
+
     assert_eq!(found("snapshot.200000003", 60), Some(true));
     assert_eq!(found("snapshot.0", 60), Some(false));
     assert_eq!(found("log.200000004", 60), Some(true));
     assert_eq!(found("log.200000004", 24), Some(true), "a length");
     assert_eq!(found("log.100000001", 60), Some(false));
     assert_eq!(found("log.300000001", 60), None, "the live log is skipped");
+
     // The pace callback can cancel the scrub.
     let cancel: Pace = Arc::new(|_| Err(std::io::Error::other("over")));
     assert!(scrub(Arc::new(server.disk.clone()), &server.dirs, cancel).is_err());
@@ -659,6 +685,7 @@ fn a_member_without_its_log_volume_is_degraded_until_that_returns() {
         .disk
         .remove(&server.dirs.snapshots.join(LAST_SYNCED))
         .unwrap();
+
     let snapshots = server.snapshots();
     let unmounted = Dirs::new(Path::new("/data"), Some(Path::new("/empty")));
     for _ in 0..2 {
@@ -678,6 +705,7 @@ fn a_member_without_its_log_volume_is_degraded_until_that_returns() {
         );
         record.store(&server.disk, &unmounted).unwrap();
     }
+
     let recovered = start(&server).unwrap();
     assert_eq!(
         (recovered.last, recovered.report.wound),
@@ -693,8 +721,10 @@ fn keeping_a_history_ends_the_degraded_state_and_needs_its_last_zxid() {
         .remove(&server.dirs.log_path(Zxid(z(3, 1))))
         .unwrap();
     assert!(start(&server).unwrap().report.wound.is_some());
+
     let keep = |last| {
-        Decision::Keep(Zxid(last)).apply(
+        Decision::Keep(Zxid(last)).apply_at(
+            None,
             Arc::new(server.disk.clone()),
             &server.dirs,
             &server.options,
@@ -703,8 +733,10 @@ fn keeping_a_history_ends_the_degraded_state_and_needs_its_last_zxid() {
     assert!(
         keep(z(3, 3))
             .unwrap_err()
+            .to_string()
             .contains("ends at zxid 0x200000006")
     );
+
     keep(z(2, 6)).unwrap();
     assert_eq!(start(&server).unwrap().last, Zxid(z(2, 6)));
     assert!(
@@ -720,17 +752,20 @@ fn a_resolve_request_expires_and_is_taken_once() {
     let Server { disk, dirs, .. } = member();
     let [request, other] =
         [100_000, 100_001].map(|time| Request::new(Decision::Keep(Zxid(26)), Millis(time), true));
-    request.submit(&disk, &dirs).unwrap();
-    assert!(other.submit(&disk, &dirs).is_err());
+    request.store(&disk, &dirs).unwrap();
+    assert!(other.store(&disk, &dirs).is_err());
     assert_eq!(
-        Request::find(&disk, &dirs, Millis(101_000)),
-        Some(Ok(request))
+        Request::load(&disk, &dirs, Millis(101_000))
+            .unwrap()
+            .unwrap(),
+        request
     );
     assert!(
         [0, 200_000]
             .iter()
-            .all(|now| Request::find(&disk, &dirs, Millis(*now)).unwrap().is_err())
+            .all(|now| Request::load(&disk, &dirs, Millis(*now)).unwrap().is_err())
     );
+
     assert!(Request::take(&disk, &dirs).unwrap() && !Request::take(&disk, &dirs).unwrap());
     request.report(&disk, &dirs, &Err("no".into())).unwrap();
     assert_eq!(other.take_outcome(&disk, &dirs).unwrap(), None);

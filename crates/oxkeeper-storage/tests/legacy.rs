@@ -7,10 +7,11 @@ mod decision;
 use crate::server::Server;
 use oxkeeper_storage::last_synced::LastSynced;
 use oxkeeper_storage::log::LogReader;
+use oxkeeper_storage::recovery::resolve::{Decision, Request};
 use oxkeeper_storage::{
     Compression, hole, names, recovery, restore, scrub, set_aside, upload, wound,
 };
-use oxkeeper_types::{Epoch, Zxid};
+use oxkeeper_types::{Epoch, Millis, Zxid};
 use std::sync::Arc;
 
 #[test]
@@ -81,4 +82,27 @@ fn released_item_names_work() {
     assert!(
         matches!(&found[..], [scrub::Rotten { path, what: _, is_needed: true }] if *path == snapshot)
     );
+}
+
+#[test]
+fn released_resolve_methods_return_messages() {
+    let Server {
+        disk,
+        dirs,
+        options,
+    } = Server::with_history(1..=3, &[]);
+    let decision = Decision::Keep(Zxid(2));
+
+    let message: String = decision
+        .check(Arc::new(disk.clone()), &dirs, &options)
+        .unwrap_err();
+    assert!(message.starts_with("this server's history ends at zxid"));
+    assert_eq!(
+        decision.apply(Arc::new(disk.clone()), &dirs, &options),
+        Err(message)
+    );
+
+    let request = Request::new(decision, Millis(0), true);
+    assert_eq!(request.submit(&disk, &dirs), Ok(()));
+    assert_eq!(Request::find(&disk, &dirs, Millis(0)), Some(Ok(request)));
 }

@@ -50,7 +50,9 @@ pub struct HistoryRecord {
     /// The operator has decided that this history wins. It lasts until the member serves, or the
     /// decision lapses.
     pub is_chosen: bool,
-    /// With `is_chosen`: the wall clock at that decision, unless an older release stored it.
+    /// With `is_chosen`: the wall clock at that decision, unless an older release stored it. Not
+    /// API.
+    #[doc(hidden)]
     pub chosen_at: Option<Millis>,
     pub has_log_dir: bool,
     /// Only release 0.1.1 uses this: the voters of the last leader that it served with.

@@ -15,7 +15,7 @@
 //! | [`restore`] | Replaces the history with a tree from a backup |
 //! | [`replaced`] | Keeps what a leader, a restore or the operator replaces |
 //! | [`accept_loss`] | Gives up the unreadable end of a history on the operator's command |
-//! | [`resolve`] | Keeps or discards a history on the operator's command, also on a running server |
+//! | [`resolve`] | Keeps or discards a history on the operator's command, also while running |
 
 pub mod accept_loss;
 pub mod anchor;

@@ -5,15 +5,15 @@ use super::identity::{
 };
 use crate::disk::Disk;
 use crate::epoch_file::read_epoch;
-use crate::error::{StorageError, StorageResult};
+use crate::error::{PairingError, StorageError, StorageResult};
 use crate::last_synced::LastSynced;
 use crate::names::{CURRENT_EPOCH, Dirs, list_snapshots};
 use crate::recovery::startup::RecoverOptions;
 use oxkeeper_types::Epoch;
 use std::io;
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Mismatch {
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Mismatch {
     /// `dataDir` has snapshots, and the `dataLogDir` that it was used with is empty.
     NoLogs,
     /// `dataLogDir` has logs, and the `dataDir` that it was used with is empty.
@@ -91,29 +91,22 @@ pub fn check_pairing(disk: &dyn Disk, dirs: &Dirs, options: &RecoverOptions) -> 
     let Some(mismatch) = Mismatch::find(disk, dirs, options)? else {
         return Ok(());
     };
-    let mut problem = mismatch.describe(dirs);
-    if options.epochs && mismatch != Mismatch::Foreign {
-        problem += ". If the volume is lost, `oxkeeper resolve --discard ZOO_CFG` copies the \
-                    ensemble's data";
-    }
+
+    let error = PairingError {
+        mismatch,
+        dirs: dirs.clone(),
+        can_resync: options.epochs && mismatch != Mismatch::Foreign,
+    };
     Err(StorageError::io(
-        PAIRING_ACTION,
+        "start from",
         &dirs.snapshots,
-        io::Error::other(problem),
+        io::Error::other(error),
     ))
 }
 
-pub(crate) const PAIRING_ACTION: &str = "start from";
-
 /// Whether [`check_pairing`] returned this error.
 pub fn is_pairing_error(error: &StorageError) -> bool {
-    matches!(
-        error,
-        StorageError::Io {
-            action: PAIRING_ACTION,
-            ..
-        }
-    )
+    matches!(error, StorageError::Io { source, .. } if PairingError::inside(source).is_some())
 }
 
 /// Whether the snapshots were written by a server that kept its logs in a separate directory.

@@ -93,7 +93,8 @@ impl Upload {
     }
 
     /// Like [`Upload::validate`]. If the tree needs more than `memory_max`, it checks only the
-    /// records and the checksums.
+    /// records and the checksums. Not API.
+    #[doc(hidden)]
     pub fn validate_within(&self, options: TreeOptions, memory_max: u64) -> StorageResult<Zxid> {
         load(
             &*self.disk,

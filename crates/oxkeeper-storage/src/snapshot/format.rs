@@ -4,8 +4,8 @@
 //! header   int "ZKSN"  int 2  long dbid=-1
 //! body     sessions, ACL lists, nodes, "/"
 //! seal     long adler32(everything so far)  string "/"
-//! digest   long zxid  int version  long digest, then a seal   if digest.enabled when written
-//! zxid     long last processed zxid, then a seal              if serializeLastProcessedZxid.enabled
+//! digest   long zxid  int version  long digest, then a seal  if digest.enabled when written
+//! zxid     long last processed zxid, then a seal             if serializeLastProcessedZxid.enabled
 //! ```
 //!
 //! The checksum is cumulative and includes earlier seals. The file does not say which trailers it

@@ -4,7 +4,7 @@
 //! the two. It checks lengths, but not whether the nodes form a tree.
 
 use super::format::Trailers;
-use super::reader::{self, Body};
+use super::reader::{self, Body, BodyError};
 use crate::disk::Disk;
 use crate::error::StorageResult;
 use crate::names::SnapshotFile;
@@ -71,7 +71,7 @@ impl<'v> ItemScanner<'v> {
         }
     }
 
-    fn scan(&mut self, bytes: &[u8]) -> Result<usize, (u64, String)> {
+    fn scan(&mut self, bytes: &[u8]) -> Result<usize, BodyError> {
         let mut taken = 0;
         while !self.is_done() {
             let mut r = Reader::unbounded(&bytes[taken..]);
@@ -81,7 +81,12 @@ impl<'v> ItemScanner<'v> {
                     self.at += r.position() as u64;
                 }
                 Err(DecodeError::Truncated { .. }) => break,
-                Err(error) => return Err((self.at, error.to_string())),
+                Err(error) => {
+                    return Err(BodyError {
+                        at: self.at,
+                        cause: error.into(),
+                    });
+                }
             }
         }
         Ok(taken)
@@ -130,7 +135,7 @@ impl<'v> ItemScanner<'v> {
 }
 
 impl Body for ItemScanner<'_> {
-    fn feed(&mut self, bytes: &[u8]) -> Result<usize, (u64, String)> {
+    fn feed(&mut self, bytes: &[u8]) -> Result<usize, BodyError> {
         if self.carry.is_empty() {
             let taken = self.scan(bytes)?;
             if !self.is_done() {

@@ -32,11 +32,17 @@ pub struct LoadedSnapshot {
     pub longest: (String, usize),
 }
 
+/// A record of the body that cannot be decoded or loaded.
+pub(super) struct BodyError {
+    /// The offset in the body.
+    pub at: u64,
+    pub cause: Box<dyn std::error::Error>,
+}
+
 /// A consumer of a snapshot's body.
 pub(super) trait Body {
-    /// Returns how many of `bytes` belong to the body, or the body offset and description of an
-    /// error.
-    fn feed(&mut self, bytes: &[u8]) -> Result<usize, (u64, String)>;
+    /// Returns how many of `bytes` belong to the body.
+    fn feed(&mut self, bytes: &[u8]) -> Result<usize, BodyError>;
     fn is_done(&self) -> bool;
 
     /// How much of an incomplete record is held in memory.
@@ -44,8 +50,11 @@ pub(super) trait Body {
 }
 
 impl Body for ImageLoader {
-    fn feed(&mut self, bytes: &[u8]) -> Result<usize, (u64, String)> {
-        ImageLoader::feed(self, bytes).map_err(|e| (e.at, e.to_string()))
+    fn feed(&mut self, bytes: &[u8]) -> Result<usize, BodyError> {
+        ImageLoader::feed(self, bytes).map_err(|error| BodyError {
+            at: error.at,
+            cause: error.into(),
+        })
     }
 
     fn is_done(&self) -> bool {
@@ -176,12 +185,12 @@ fn read_body(
         }
 
         let bytes = &chunk[..n];
-        let taken = body.feed(bytes).map_err(|(at, what)| {
+        let taken = body.feed(bytes).map_err(|BodyError { at, cause }| {
             damaged(
                 file,
                 HEADER_BYTES as u64 + at,
                 "a body that can be loaded",
-                &what,
+                &cause.to_string(),
             )
         })?;
         checksum.update(&bytes[..taken]);

@@ -145,7 +145,8 @@ impl SnapshotWriter {
     }
 
     /// Completes and syncs the file under its temporary name, so that it can be read. Only the
-    /// first call's trailers count.
+    /// first call's trailers count. Not API.
+    #[doc(hidden)]
     pub fn seal(&mut self, trailers: &Trailers) -> StorageResult<SnapshotFile> {
         let length = match self.sealed {
             Some(length) => length,

@@ -1,6 +1,11 @@
 //! Storage errors. Each message names the file, the cause and the operator's next step.
 
+mod message;
+
+use crate::names::Dirs;
+use crate::recovery::pairing::Mismatch;
 use oxkeeper_types::{Epoch, Zxid};
+use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -8,28 +13,21 @@ pub type StorageResult<T> = Result<T, StorageError>;
 
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
-    #[error("cannot {action} {path}: {source}. {advice}", path = path.display(), advice = io_advice(action, source))]
+    /// A file operation failed, or the two data directories do not belong together.
     Io {
         action: &'static str,
         path: PathBuf,
         source: io::Error,
     },
-    #[error("{0}")]
+    /// A log or snapshot is corrupt.
     Damaged(Box<Damage>),
     /// Logged zxids must increase (DK023).
-    #[error(
-        "{path}: transaction {got} does not come after {last}, the last one in the log. This is a \
-         bug in the server; the log is intact up to {last}, restart to recover from it", path = path.display())]
     ZxidOrder {
         path: PathBuf,
         last: Zxid,
         got: Zxid,
     },
     /// The record could not be read back if it were written (DK031).
-    #[error(
-        "{path}: transaction {zxid} was not written: it has {bytes} bytes, and jute.maxbuffer \
-         with jute.maxbuffer.extrasize allows {max}. The log is intact; set the same \
-         jute.maxbuffer on all servers, then restart", path = path.display())]
     RecordTooLongToWrite {
         path: PathBuf,
         zxid: Zxid,
@@ -37,10 +35,6 @@ pub enum StorageError {
         max: usize,
     },
     /// ZooKeeper also refuses to start with such a log.
-    #[error(
-        "{path}: transaction {zxid} at offset {offset} has {bytes} bytes, and jute.maxbuffer with \
-         jute.maxbuffer.extrasize allows {max}. The record is intact and nothing is lost: start \
-         with a jute.maxbuffer of at least {bytes}", path = path.display())]
     RecordTooLong {
         path: PathBuf,
         offset: u64,
@@ -50,42 +44,25 @@ pub enum StorageError {
     },
     /// After a failed write or sync the state of the disk is unknown, so nothing more may be
     /// acknowledged.
-    #[error(
-        "the transaction log accepts no more writes after this failure: {first}. Restart the \
-         server to recover"
-    )]
     Poisoned { first: String },
     /// ZooKeeper exits with status 3 in this case (DK009).
-    #[error(
-        "the directory {path} does not exist and datadir.autocreate is false. Create it, or set \
-         datadir.autocreate=true if an empty database is wanted", path = path.display())]
     MissingDir { path: PathBuf },
-    #[error(
-        "{dir} holds {found}, which is a {kind} file, but is configured for {expected}. Check \
-         that dataDir and dataLogDir are not swapped, then move the file", dir = dir.display())]
+    /// `dataDir` holds a log, or a separate `dataLogDir` holds a snapshot.
     MixedDirs {
         dir: PathBuf,
         found: String,
         kind: &'static str,
         expected: &'static str,
     },
-    #[error(
-        "no snapshot found in {snapshots}, but there are transactions in {log}. The snapshots may \
-         have been deleted or dataDir changed. Restore the snapshots; only when upgrading from a \
-         release before 3.5.3, or when the logs start at the very first transaction, set \
-         snapshot.trust.empty=true",
-        snapshots = snapshots.display(), log = log.display())]
+    /// There are transactions but no snapshot, and `snapshot.trust.empty` is false.
     LogsWithoutSnapshot { snapshots: PathBuf, log: PathBuf },
-    #[error(
-        "none of the {tried} snapshots in {dir} can be read; the newest fails with: {newest}. \
-         {RESTORE_ADVICE}", dir = dir.display())]
+    /// There are snapshots, but none can be loaded.
     NoReadableSnapshot {
         dir: PathBuf,
         tried: usize,
         newest: String,
     },
-    #[error(
-        "{path}: transactions are missing: {got} at offset {offset} follows {last}. {advice}", path = path.display())]
+    /// Transactions are missing between `last` and `got`.
     Gap {
         path: PathBuf,
         offset: u64,
@@ -93,80 +70,52 @@ pub enum StorageError {
         got: Zxid,
         advice: &'static str,
     },
-    #[error(
-        "the current epoch {} in {path} is older than the epoch of the last transaction {last}. A \
-         write of the epoch file was lost. If no other server has seen a later epoch, write \
-         {epoch} into the file",
-        current.0, path = path.display(), epoch = last.epoch().0)]
+    /// `currentEpoch` is below the epoch of the last transaction.
     CurrentEpochBehind {
         path: PathBuf,
         current: Epoch,
         last: Zxid,
     },
-    #[error(
-        "the accepted epoch {} in {path} is less than the current epoch {}. One of the two files \
-         was changed or restored alone; restore both from the same backup", accepted.0, current.0, path = path.display())]
+    /// `acceptedEpoch` is below `currentEpoch`.
     AcceptedEpochBehind {
         path: PathBuf,
         accepted: Epoch,
         current: Epoch,
     },
-    #[error(
-        "{path} should hold an epoch as a decimal number but holds {got:?}. Restore the file, or \
-         remove it: the epoch is then taken from the last transaction", path = path.display())]
+    /// An epoch file holds no number, or an implausible one.
     BadEpochFile { path: PathBuf, got: String },
     /// Returned only if peers can repair this server. A server that understates its epoch could
     /// help to elect a leader that lacks committed transactions.
-    #[error(
-        "{path} is missing, and its epoch cannot be derived from the other files. {RESTORE_ADVICE}", path = path.display())]
     LostEpoch { path: PathBuf },
     /// The epoch files show that this server had data.
-    #[error(
-        "there is neither a snapshot in {snapshots} nor a log in {logs}, but {path} shows that \
-         this server had data. Check the volumes. {RESTORE_ADVICE}", path = path.display(), snapshots = snapshots.display(),
-         logs = logs.display())]
     LostHistory {
         path: PathBuf,
         snapshots: PathBuf,
         logs: PathBuf,
     },
     /// An epoch file contradicts [`crate::last_synced`].
-    #[error(
-        "{path} holds epoch {got}, but was last written with {noted}. Write {noted} into it, \
-         unless ZooKeeper has used this directory since", path = path.display(), got = got.0, noted = noted.0)]
     OtherEpoch {
         path: PathBuf,
         noted: Epoch,
         got: Epoch,
     },
-    #[error(
-        "the log in {logs} ends at {last}, but had been synced up to {synced}: its end is lost. \
-         {RESTORE_ADVICE}",
-        logs = logs.display())]
+    /// The log ends before the zxid in [`crate::last_synced`].
     LostEnd {
         logs: PathBuf,
         last: Zxid,
         synced: Zxid,
     },
-    #[error(
-        "{path} is missing, and no snapshot covers its transactions. {RESTORE_ADVICE}", path = path.display())]
+    /// A log file that [`crate::last_synced`] lists is missing.
     LostLog { path: PathBuf },
     /// The server is marked as degraded, and has no peers that could repair it.
-    #[error(
-        "{path}: this server lost data and its ensemble has not repaired it: {why}. It may lack \
-         acknowledged writes. {RESTORE_ADVICE}. To start without those writes, remove {path}", path = path.display())]
     Wounded { path: PathBuf, why: String },
-    #[error(
-        "cannot accept data loss after {accepted}: the last recoverable transaction is {last}. \
-         Nothing was changed. Cause of the loss: {refusal}"
-    )]
+    /// The operator has named a zxid other than the last recoverable one.
     OtherLoss {
         accepted: Zxid,
         last: Zxid,
         refusal: String,
     },
-    #[error("cannot replay transaction {zxid} of {path} at offset {offset}: {what}. {advice}",
-        path = path.display())]
+    /// A record has a valid checksum, but cannot be decoded.
     Replay {
         path: PathBuf,
         offset: u64,
@@ -178,10 +127,6 @@ pub enum StorageError {
 
 /// Corruption in a file.
 #[derive(Debug, thiserror::Error)]
-#[error(
-    "{path} is damaged at offset {offset}: expected {expected}, got {got}; last good transaction \
-     {last_good}. {advice}",
-    path = path.display())]
 pub struct Damage {
     pub path: PathBuf,
     /// The offset in the file, or in the decompressed stream of a compressed snapshot.
@@ -191,6 +136,22 @@ pub struct Damage {
     pub expected: String,
     pub got: String,
     pub advice: &'static str,
+}
+
+/// `dataDir` and `dataLogDir` do not belong together. [`StorageError`] is released and cannot gain
+/// a variant, so this is the payload of the [`io::Error`] in [`StorageError::Io`].
+#[derive(Debug, thiserror::Error)]
+pub(crate) struct PairingError {
+    pub mismatch: Mismatch,
+    pub dirs: Dirs,
+    /// If the volume is lost, the server can copy its ensemble's data.
+    pub can_resync: bool,
+}
+
+impl PairingError {
+    pub(crate) fn inside(error: &io::Error) -> Option<&PairingError> {
+        error.get_ref()?.downcast_ref()
+    }
 }
 
 const RESTORE_ADVICE: &str = "If the rest of the ensemble is healthy, run `oxkeeper resolve \
@@ -239,6 +200,16 @@ impl StorageError {
             got,
             advice,
         }))
+    }
+
+    /// The message, with `config` as the configuration file in the commands that it advises.
+    /// `config` is quoted for a shell. Not API.
+    #[doc(hidden)]
+    pub fn with_config<'a>(&'a self, config: &'a str) -> impl fmt::Display {
+        message::Message {
+            error: self,
+            config,
+        }
     }
 
     /// The message without advice for the operator, for failures that are repaired automatically.
@@ -381,36 +352,4 @@ fn is_out_of_descriptors(error: &io::Error) -> bool {
     const ENFILE: i32 = 23;
     const EMFILE: i32 = 24;
     matches!(error.raw_os_error(), Some(ENFILE | EMFILE))
-}
-
-fn io_advice(action: &str, error: &io::Error) -> &'static str {
-    match error.kind() {
-        _ if action == crate::recovery::pairing::PAIRING_ACTION => "Nothing was changed",
-        _ if is_out_of_descriptors(error) => {
-            "Raise the open file limit (ulimit -n, or LimitNOFILE under systemd)"
-        }
-        io::ErrorKind::ResourceBusy if action == "lock" => {
-            "Stop that server, or give each server its own dataDir and dataLogDir"
-        }
-        io::ErrorKind::FileTooLarge => {
-            "Raise the file size limit (ulimit -f), or lower preAllocSize, which is in KiB"
-        }
-        io::ErrorKind::NotADirectory | io::ErrorKind::AlreadyExists => {
-            "Part of the path is a file, not a directory"
-        }
-        io::ErrorKind::IsADirectory => "Expected a file at this path",
-        io::ErrorKind::OutOfMemory => "Raise the memory limit",
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
-            "The disk is full: run `oxkeeper cleanup`, remove other files or grow the volume"
-        }
-        io::ErrorKind::PermissionDenied => {
-            "Check the owner and permissions of the path and its directory"
-        }
-        io::ErrorKind::NotFound => "Check the path, and that no other process removes files there",
-        io::ErrorKind::ReadOnlyFilesystem => {
-            "Check the mount options (ReadWritePaths under systemd), and the kernel log for disk \
-             errors"
-        }
-        _ => "Check the disk and the kernel log",
-    }
 }

@@ -7,6 +7,8 @@
 //! succeeds. For an awaited request the server then writes `.resolved`, which the command removes:
 //! the lines `time=` and `applied=true` or `false`, and a message.
 
+pub(crate) mod report;
+
 use crate::disk::{Disk, read_all};
 use crate::epoch_file::replace_file;
 use crate::error::{StorageError, StorageResult};
@@ -14,11 +16,11 @@ use crate::frozen_view::freeze;
 use crate::log::truncate::remove_if_present;
 use crate::names::Dirs;
 use crate::recovery::accept_loss::{accept_loss_after, last_recoverable};
-use crate::recovery::identity::{self, HistoryRecord, read_text, value};
+use crate::recovery::identity::{self, read_text, value};
 use crate::recovery::replaced::move_all;
 use crate::recovery::startup::{RecoverOptions, prepare_dirs};
-use oxkeeper_types::history::text::pending_decision;
 use oxkeeper_types::{Millis, Zxid};
+use report::{InvalidRequest, ResolveError};
 use std::path::Path;
 use std::sync::Arc;
 use std::{fmt, io};
@@ -31,7 +33,7 @@ const OUTCOME_FILE: &str = ".resolved";
 /// Long enough for a restart, and too short for a leftover request to surprise the operator.
 const LIFETIME_MS: u64 = 60_000;
 
-/// What was done, or why not.
+/// What was done, or why not, as the text that `.resolved` carries between the two processes.
 pub type Outcome = Result<String, String>;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -53,66 +55,61 @@ impl fmt::Display for Decision {
 }
 
 impl Decision {
-    /// Whether the decision fits the files. Changes nothing, and is safe while the server runs.
-    pub fn check(
+    /// Whether the decision fits the files. Changes nothing, and is safe while the server runs. Not
+    /// API.
+    #[doc(hidden)]
+    pub fn validate(
         self,
         disk: Arc<dyn Disk>,
         dirs: &Dirs,
         options: &RecoverOptions,
-    ) -> Result<(), String> {
-        match self {
-            Decision::Discard if options.epochs => Ok(()),
-            Decision::Discard => {
-                Err("this server is standalone, so there is no ensemble to copy data from".into())
-            }
-            Decision::Keep(named) => {
-                let options = RecoverOptions {
-                    in_service: true,
-                    ..options.clone()
-                };
-                match freeze(disk, dirs)
-                    .and_then(|view| last_recoverable(Arc::new(view), dirs, &options))
-                {
-                    Ok(last) if last == named => Ok(()),
-                    Ok(Zxid::NONE) => {
-                        Err("this server has no data to keep, and db.autocreate is false".into())
-                    }
-                    Ok(last) => Err(format!(
-                        "this server's history ends at zxid {last}, not {named}. Nothing was \
-                         changed"
-                    )),
-                    Err(error) => Err(error.to_string()),
-                }
-            }
+    ) -> Result<(), ResolveError> {
+        let named = match self {
+            Decision::Discard if options.epochs => return Ok(()),
+            Decision::Discard => return Err(ResolveError::Standalone),
+            Decision::Keep(named) => named,
+        };
+
+        let options = RecoverOptions {
+            in_service: true,
+            ..options.clone()
+        };
+        let view = freeze(disk, dirs)?;
+        match last_recoverable(Arc::new(view), dirs, &options)? {
+            last if last == named => Ok(()),
+            Zxid::NONE => Err(ResolveError::NoData),
+            last => Err(ResolveError::WrongZxid { last, named }),
         }
     }
 
-    /// Like [`Decision::apply_at`] without a time.
-    pub fn apply(self, disk: Arc<dyn Disk>, dirs: &Dirs, options: &RecoverOptions) -> Outcome {
-        self.apply_at(None, disk, dirs, options)
-    }
-
+    /// Applies the decision, and describes what was done.
+    ///
     /// The caller holds the directory lock, and no server uses the files. [`Decision::Keep`] lapses
-    /// if another member has a write from after the wall-clock `time`.
+    /// if another member has a write from after the wall-clock `time`. Not API.
+    #[doc(hidden)]
     pub fn apply_at(
         self,
         time: Option<Millis>,
         disk: Arc<dyn Disk>,
         dirs: &Dirs,
         options: &RecoverOptions,
-    ) -> Outcome {
-        self.check(disk.clone(), dirs, options)?;
-        let done = match self {
-            Decision::Keep(last) => keep(disk, dirs, options, last, time),
-            Decision::Discard => move_all(&*disk, dirs).map(|replaced| match replaced {
-                Some(replaced) => {
-                    format!("moved this server's data to {replaced}; it will copy the leader's")
-                }
-                None => format!("{} holds no data to move", dirs.snapshots.display()),
-            }),
-        };
-        done.map_err(|error| error.to_string())
+    ) -> Result<String, ResolveError> {
+        self.validate(disk.clone(), dirs, options)?;
+
+        Ok(match self {
+            Decision::Keep(last) => keep(disk, dirs, options, last, time)?,
+            Decision::Discard => discard(&*disk, dirs)?,
+        })
     }
+}
+
+fn discard(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<String> {
+    Ok(match move_all(disk, dirs)? {
+        Some(replaced) => {
+            format!("moved this server's data to {replaced}; it will copy the leader's")
+        }
+        None => format!("{} holds no data to move", dirs.snapshots.display()),
+    })
 }
 
 fn keep(
@@ -163,19 +160,6 @@ pub fn keep_advice(last: Zxid, config: &str, options: &RecoverOptions) -> String
     )
 }
 
-/// A warning if these files were kept, and the other members have yet to adopt them. `config` is
-/// quoted for a shell.
-#[doc(hidden)]
-pub fn pending_warning(
-    disk: &dyn Disk,
-    dirs: &Dirs,
-    config: &str,
-) -> StorageResult<Option<String>> {
-    let chosen = HistoryRecord::load(disk, &dirs.snapshots)?.filter(|record| record.is_chosen);
-
-    Ok(chosen.map(|record| pending_decision(record.chosen_at, config)))
-}
-
 /// A decision on its way to a running server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
@@ -197,13 +181,11 @@ impl Request {
         }
     }
 
-    /// Fails if another request is pending.
-    pub fn submit(&self, disk: &dyn Disk, dirs: &Dirs) -> Result<(), String> {
-        if let Some(Ok(other)) = Request::find(disk, dirs, self.time) {
-            return Err(format!(
-                "`resolve {}` is still pending; try again in a minute",
-                other.decision
-            ));
+    /// Fails if another request is pending. Not API.
+    #[doc(hidden)]
+    pub fn store(&self, disk: &dyn Disk, dirs: &Dirs) -> Result<(), ResolveError> {
+        if let Some(Ok(other)) = Request::load(disk, dirs, self.time) {
+            return Err(ResolveError::Pending(other.decision));
         }
 
         let decision = match self.decision {
@@ -214,26 +196,29 @@ impl Request {
             "{decision}\ntime={}\nawaited={}\n",
             self.time.0, self.is_awaited
         );
-        replace_file(disk, &dirs.snapshots, REQUEST_FILE, text.as_bytes())
-            .map_err(|error| error.to_string())
+        replace_file(disk, &dirs.snapshots, REQUEST_FILE, text.as_bytes())?;
+        Ok(())
     }
 
-    /// The pending request, or why it must be removed and ignored.
-    pub fn find(disk: &dyn Disk, dirs: &Dirs, now: Millis) -> Option<Result<Request, String>> {
+    /// The pending request, or why it must be removed and ignored. Not API.
+    #[doc(hidden)]
+    pub fn load(
+        disk: &dyn Disk,
+        dirs: &Dirs,
+        now: Millis,
+    ) -> Option<Result<Request, InvalidRequest>> {
         let path = dirs.snapshots.join(REQUEST_FILE);
-        let problem = match read_all(disk, &path)
-            .map(|bytes| Request::parse(&String::from_utf8_lossy(&bytes)))
-        {
-            Ok(Some(request)) if request.time.0.abs_diff(now.0) <= LIFETIME_MS => {
-                return Some(Ok(request));
-            }
-            Ok(Some(request)) => format!("`resolve {}` has expired", request.decision),
-            Ok(None) => "it is malformed".into(),
+        let bytes = match read_all(disk, &path) {
+            Ok(bytes) => bytes,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return None,
-            Err(error) => error.to_string(),
+            Err(source) => return Some(Err(InvalidRequest::Unreadable { path, source })),
         };
 
-        Some(Err(format!("the request in {}: {problem}", path.display())))
+        Some(match Request::parse(&String::from_utf8_lossy(&bytes)) {
+            Some(request) if request.time.0.abs_diff(now.0) <= LIFETIME_MS => Ok(request),
+            Some(Request { decision, .. }) => Err(InvalidRequest::Expired { path, decision }),
+            None => Err(InvalidRequest::Malformed { path }),
+        })
     }
 
     fn parse(text: &str) -> Option<Request> {
