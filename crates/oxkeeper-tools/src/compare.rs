@@ -5,7 +5,7 @@
 //! (`-i`).
 
 use crate::console::{self, Console, Outcome, Stopped};
-use crate::java::options::{Known, parse};
+use crate::java::options::{Given, Known};
 use crate::snapshot::walk::{Snapshot, Step, walk};
 use oxkeeper_tree::Tree;
 use std::cmp::Ordering;
@@ -46,10 +46,10 @@ pub fn run(words: Vec<String>) -> ExitCode {
 }
 
 fn comparer(words: &[String], console: &mut Console<'_>) -> Outcome {
-    let given = match parse(OPTIONS, words) {
+    let given = match Given::parse(OPTIONS, words) {
         Ok(given) => given,
-        Err(text) => {
-            writeln!(console.err, "{text}")?;
+        Err(error) => {
+            writeln!(console.err, "{error}")?;
             write!(console.out, "{HELP}")?;
             return Err(Stopped::new(2, ""));
         }
@@ -133,6 +133,7 @@ struct Sums {
 impl Sums {
     fn of(tree: &Tree) -> Sums {
         let mut by_depth: Vec<Vec<Sum>> = Vec::new();
+        // For each node on the current path: its bytes and descendants so far.
         let mut open: Vec<(i64, i64)> = Vec::new();
         for step in walk(tree.node("/").expect("every tree has a root")) {
             match step {
@@ -141,8 +142,9 @@ impl Sums {
                 }
                 Step::Leave(node, depth) => {
                     let (bytes, nodes) = open.pop().expect("it was entered");
-                    if let Some(parent) = open.last_mut() {
-                        *parent = (parent.0 + bytes, parent.1 + nodes + 1);
+                    if let Some((parent_bytes, parent_nodes)) = open.last_mut() {
+                        *parent_bytes += bytes;
+                        *parent_nodes += nodes + 1;
                     }
 
                     let label = if depth == 0 {
@@ -324,8 +326,11 @@ impl Comparison {
                 (Some(a), Some(b)) => {
                     let order = order(&a.label, &b.label);
                     if self.debug {
-                        let which =
-                            ["left is less", "same", "right is less"][(order as i8 + 1) as usize];
+                        let which = match order {
+                            Ordering::Less => "left is less",
+                            Ordering::Equal => "same",
+                            Ordering::Greater => "right is less",
+                        };
                         writeln!(out, "Comparing {} to {}\n{which}", a.label, b.label)?;
                     }
                     order

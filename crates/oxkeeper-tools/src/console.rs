@@ -29,8 +29,8 @@ impl Stopped {
 
     /// Exits with 1, like a Java program after an uncaught exception, but prints one line instead
     /// of a stack trace.
-    pub fn uncaught(why: impl std::fmt::Display) -> Stopped {
-        Stopped::new(1, why.to_string())
+    pub fn uncaught(reason: impl std::fmt::Display) -> Stopped {
+        Stopped::new(1, reason.to_string())
     }
 }
 

@@ -7,10 +7,10 @@
 //! any zxid that they cover.
 
 use crate::console::{self, Console, Outcome, Stopped};
-use crate::place::{Place, ReadConfig, cannot};
+use crate::place::{ReadConfig, ServerFiles, cannot};
 use crate::verify::zxid;
 use oxkeeper_storage::log::truncate::truncate_history;
-use oxkeeper_storage::{OverlayDisk, RealDisk, recover};
+use oxkeeper_storage::{OverlayDisk, RealDisk, StorageError, recover};
 use oxkeeper_types::Zxid;
 use std::io;
 use std::process::ExitCode;
@@ -40,7 +40,24 @@ enum Source {
     /// Oldest first.
     Server(Vec<(Zxid, u64)>),
     /// A data directory and its last zxid.
-    Files(Box<Place>, Zxid),
+    Files(Box<ServerFiles>, Zxid),
+}
+
+/// Why a source has no hash for a zxid.
+#[derive(Debug, thiserror::Error)]
+enum HashError {
+    #[error(
+        "no hash for zxid {0}: a server records every 128th zxid and keeps the last 1024 hashes"
+    )]
+    NotRecorded(Zxid),
+    #[error(
+        "cannot rebuild the state at zxid {0}: there is no earlier snapshot, or no such transaction"
+    )]
+    CannotRebuild(Zxid),
+    #[error("the snapshot is fuzzy and includes changes after zxid {0}: choose a later zxid")]
+    FuzzySnapshot(Zxid),
+    #[error(transparent)]
+    Storage(#[from] StorageError),
 }
 
 fn hash(
@@ -88,7 +105,7 @@ fn hash(
     for (name, source) in names.iter().zip(&sources) {
         let hash = source
             .at(at)
-            .map_err(|why| cannot(format!("{name}: {why}")))?;
+            .map_err(|error| cannot(format!("{name}: {error}")))?;
         // The format of the four-letter word, followed by the source's name if there are several.
         let suffix = if names.len() > 1 {
             format!("  {name}")
@@ -138,7 +155,7 @@ impl Source {
         read_config: ReadConfig<'_>,
         query: Ask<'_>,
     ) -> Result<Source, Stopped> {
-        let named = |why: Stopped| cannot(format!("{name}: {}", why.text));
+        let named = |error: Stopped| cannot(format!("{name}: {}", error.text));
         if !std::path::Path::new(name).exists()
             && let Some((host, port)) = name.rsplit_once(':')
             && let Ok(port) = port.parse()
@@ -155,16 +172,16 @@ impl Source {
         log_dir: Option<&str>,
         read_config: ReadConfig<'_>,
     ) -> Result<Source, Stopped> {
-        let mut place = Place::find(name, log_dir, read_config)?;
-        place.recover.tree.digest_enabled = true;
-        place.recover.epochs = false;
-        place.recover.in_service = true;
+        let mut files = ServerFiles::find(name, log_dir, read_config)?;
+        files.recover.tree.digest_enabled = true;
+        files.recover.epochs = false;
+        files.recover.in_service = true;
 
         let disk = Arc::new(OverlayDisk::new(Arc::new(RealDisk)));
-        let last = recover(disk, &place.dirs, &place.recover)
+        let last = recover(disk, &files.dirs, &files.recover)
             .map_err(|error| cannot(error.to_string()))?
             .last;
-        Ok(Source::Files(Box::new(place), last))
+        Ok(Source::Files(Box::new(files), last))
     }
 
     fn last(&self) -> Option<Zxid> {
@@ -174,37 +191,28 @@ impl Source {
         }
     }
 
-    fn at(&self, at: Zxid) -> Result<u64, String> {
+    fn at(&self, at: Zxid) -> Result<u64, HashError> {
         match self {
             Source::Server(all) => match all.iter().find(|(zxid, _)| *zxid == at) {
                 Some((_, hash)) => Ok(*hash),
-                None => Err(format!(
-                    "no hash for zxid {at}: a server records every 128th zxid and keeps the last \
-                     1024 hashes"
-                )),
+                None => Err(HashError::NotRecorded(at)),
             },
-            Source::Files(place, _) => hash_of_files(place, at),
+            Source::Files(files, _) => hash_of_files(files, at),
         }
     }
 }
 
 /// Truncates the history on an overlay disk, and runs the server's recovery on the rest.
-fn hash_of_files(place: &Place, at: Zxid) -> Result<u64, String> {
+fn hash_of_files(files: &ServerFiles, at: Zxid) -> Result<u64, HashError> {
     let disk = Arc::new(OverlayDisk::new(Arc::new(RealDisk)));
-    let truncated = truncate_history(&*disk, &place.dirs, at).map_err(|error| error.to_string())?;
-    let recovered =
-        recover(disk, &place.dirs, &place.recover).map_err(|error| error.to_string())?;
+    let truncated = truncate_history(&*disk, &files.dirs, at)?;
+    let recovered = recover(disk, &files.dirs, &files.recover)?;
 
     if truncated.is_none() || recovered.last != at {
-        return Err(format!(
-            "cannot rebuild the state at zxid {at}: there is no earlier snapshot, or no such \
-             transaction"
-        ));
+        return Err(HashError::CannotRebuild(at));
     }
     if recovered.tree.is_awaiting_snapshot_digest() {
-        return Err(format!(
-            "the snapshot is fuzzy and includes changes after zxid {at}: choose a later zxid"
-        ));
+        return Err(HashError::FuzzySnapshot(at));
     }
 
     Ok(recovered.tree.digest())
@@ -242,11 +250,11 @@ mod tests {
         let server =
             |zxids: &[i64]| Source::Server(zxids.iter().map(|zxid| (Zxid(*zxid), 0)).collect());
         let files = |last| {
-            let place = Place {
+            let files = ServerFiles {
                 dirs: oxkeeper_storage::Dirs::new("/d".as_ref(), None),
                 recover: Default::default(),
             };
-            Source::Files(Box::new(place), Zxid(last))
+            Source::Files(Box::new(files), Zxid(last))
         };
 
         assert_eq!(

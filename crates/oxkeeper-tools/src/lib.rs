@@ -11,6 +11,7 @@ pub mod console;
 pub mod full_disk;
 pub mod hash;
 pub mod java;
+mod legacy;
 pub mod place;
 pub mod purge;
 pub mod rejoin;

@@ -2,36 +2,40 @@
 //! file.
 
 use crate::console::Stopped;
+use oxkeeper_storage::internal::check_access;
 use oxkeeper_storage::names::{
     ACCEPTED_EPOCH, CURRENT_EPOCH, DEGRADED_MARKER, LAST_SYNCED, VERSION_DIR,
 };
 use oxkeeper_storage::recovery::replaced;
-use oxkeeper_storage::{DirLock, Dirs, RecoverOptions, check_access};
+use oxkeeper_storage::{DirLock, Dirs, RecoverOptions};
 use std::path::{Path, PathBuf};
+
+#[allow(deprecated)]
+pub use crate::legacy::Place;
 
 /// A server's directories and recovery options.
 #[derive(Clone, Debug)]
-pub struct Place {
+pub struct ServerFiles {
     pub dirs: Dirs,
     pub recover: RecoverOptions,
 }
 
 /// Reads a configuration file. The caller supplies it, so that this crate does not depend on the
 /// server's settings.
-pub type ReadConfig<'a> = &'a dyn Fn(&Path) -> Result<Place, String>;
+pub type ReadConfig<'a> = &'a dyn Fn(&Path) -> Result<ServerFiles, String>;
 
-impl Place {
+impl ServerFiles {
     /// `word` is a dataDir, a `replaced-*` directory or a configuration file. `log_dir` is where
     /// the first two have their logs.
     pub fn find(
         word: &str,
         log_dir: Option<&str>,
         read_config: ReadConfig<'_>,
-    ) -> Result<Place, Stopped> {
+    ) -> Result<ServerFiles, Stopped> {
         let path = Path::new(word);
-        check_access(path).map_err(cannot)?;
+        check_access(path).map_err(|error| cannot(error.to_string()))?;
         if path.is_file() {
-            return read_config(path).map_err(|why| cannot(format!("{word}: {why}")));
+            return read_config(path).map_err(|reason| cannot(format!("{word}: {reason}")));
         }
 
         let data_dir = if path.ends_with(VERSION_DIR) {
@@ -42,16 +46,17 @@ impl Place {
         let is_copy = path
             .file_name()
             .is_some_and(|name| name.to_string_lossy().starts_with(replaced::PREFIX));
-        let dirs = match log_dir {
-            _ if !is_copy => Dirs::new(&data_dir, log_dir.map(Path::new)),
-            logs => Dirs {
+        let dirs = if is_copy {
+            Dirs {
                 snapshots: path.into(),
-                logs: logs.unwrap_or(word).into(),
-            },
+                logs: log_dir.unwrap_or(word).into(),
+            }
+        } else {
+            Dirs::new(&data_dir, log_dir.map(Path::new))
         };
 
         for dir in [&dirs.snapshots, &dirs.logs] {
-            check_access(dir).map_err(cannot)?;
+            check_access(dir).map_err(|error| cannot(error.to_string()))?;
             if !dir.is_dir() {
                 let dir = dir.display();
                 return Err(cannot(format!(
@@ -65,15 +70,15 @@ impl Place {
             .iter()
             .any(|name| dirs.snapshots.join(name).exists());
         // A server writes these only if its peers can repair it.
-        let heals = [LAST_SYNCED, DEGRADED_MARKER]
+        let peers_can_repair = [LAST_SYNCED, DEGRADED_MARKER]
             .iter()
             .any(|name| dirs.snapshots.join(name).exists());
 
-        Ok(Place {
+        Ok(ServerFiles {
             dirs,
             recover: RecoverOptions {
-                epochs: epochs || heals,
-                heals,
+                epochs: epochs || peers_can_repair,
+                heals: peers_can_repair,
                 ..RecoverOptions::default()
             },
         })
@@ -98,6 +103,6 @@ fn parent(path: &Path) -> PathBuf {
 }
 
 /// Exits with status 3: the check could not be run.
-pub fn cannot(why: impl Into<String>) -> Stopped {
-    Stopped::new(3, why)
+pub fn cannot(reason: impl Into<String>) -> Stopped {
+    Stopped::new(3, reason)
 }

@@ -8,10 +8,11 @@
 
 use crate::console::{self, Console, Outcome, Stopped};
 use crate::java::dates::Dates;
+use oxkeeper_storage::internal::check_access;
 use oxkeeper_storage::names::VERSION_DIR;
 use oxkeeper_storage::purge::{KEEP_MIN, surplus};
 use oxkeeper_storage::recovery::startup::refuse_mixed_dirs;
-use oxkeeper_storage::{Dirs, Disk, RealDisk, check_access};
+use oxkeeper_storage::{Dirs, Disk, RealDisk};
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -36,7 +37,7 @@ fn purge(words: &[String], console: &mut Console<'_>) -> Outcome {
     };
 
     for dir in [logs, snapshots] {
-        check_access(&Path::new(dir).join(VERSION_DIR)).map_err(|why| Stopped::new(1, why))?;
+        check_access(&Path::new(dir).join(VERSION_DIR)).map_err(Stopped::uncaught)?;
         if dir.is_empty() || !Path::new(dir).exists() {
             let path = if dir.is_empty() {
                 std::env::current_dir()
@@ -77,9 +78,9 @@ fn purge(words: &[String], console: &mut Console<'_>) -> Outcome {
     )
 }
 
-fn usage(why: &str, console: &mut Console<'_>) -> Outcome {
+fn usage(reason: &str, console: &mut Console<'_>) -> Outcome {
     write!(console.out, "{USAGE}")?;
-    Err(Stopped::new(1, why))
+    Err(Stopped::new(1, reason))
 }
 
 fn remove_surplus(dirs: &Dirs, keep: usize, console: &mut Console<'_>) -> Outcome {
@@ -163,7 +164,7 @@ mod tests {
                 "{words:?}"
             );
         }
-        for (words, why) in [
+        for (words, reason) in [
             (
                 ["/nowhere", "-n", "3"],
                 "Path '/nowhere' does not exist. \n",
@@ -176,7 +177,7 @@ mod tests {
         ] {
             assert_eq!(
                 run(&words),
-                (1, USAGE.to_owned(), why.to_owned()),
+                (1, USAGE.to_owned(), reason.to_owned()),
                 "{words:?}"
             );
         }

@@ -2,16 +2,16 @@
 //! ensemble's.
 
 use crate::console::{self, Console, Outcome, Stopped};
-use crate::place::Place;
+use crate::place::ServerFiles;
 use oxkeeper_storage::recovery::replaced::move_all;
 use oxkeeper_storage::{DirLock, RealDisk, StorageError};
 use std::process::ExitCode;
 
-pub fn run(place: Result<Place, String>) -> ExitCode {
-    console::run(|console| rejoin(&place.map_err(|why| Stopped::new(2, why))?, console))
+pub fn run(files: Result<ServerFiles, String>) -> ExitCode {
+    console::run(|console| rejoin(&files.map_err(|reason| Stopped::new(2, reason))?, console))
 }
 
-fn rejoin(Place { dirs, recover }: &Place, console: &mut Console<'_>) -> Outcome {
+fn rejoin(ServerFiles { dirs, recover }: &ServerFiles, console: &mut Console<'_>) -> Outcome {
     if !recover.epochs {
         return Err(Stopped::new(
             2,

@@ -5,6 +5,7 @@
 //! If even the link does not fit, as on XFS, the old snapshots go first, so that no server starts
 //! until it exists.
 
+use super::error::FreeError;
 use super::{Outcome, Report, remove, removing, used_bytes};
 use oxkeeper_storage::names::{
     CURRENT_EPOCH, LAST_SYNCED, SnapshotFile, list_logs, list_snapshots, snapshot_tmp_name,
@@ -61,10 +62,10 @@ pub(super) fn compact(dirs: &Dirs, report: Report<'_>) -> Outcome {
         let freed = base.length + logs.iter().map(|log| used_bytes(&log.path)).sum::<u64>();
         let volumes =
             [&dirs.logs, &dirs.snapshots].map(|dir| RealDisk.space(dir).map(|space| space.volume));
-        if volumes[0] == volumes[1]
+        let frees_nothing = volumes[0] == volumes[1]
             && base.compression == Compression::None
-            && snapshot_bytes(&tree) >= freed
-        {
+            && snapshot_bytes(&tree) >= freed;
+        if frees_nothing {
             return Ok(());
         }
         staged = write(dirs, &mut tree, &base, is_closed, report)?;
@@ -78,8 +79,13 @@ pub(super) fn compact(dirs: &Dirs, report: Report<'_>) -> Outcome {
         remove(&dirs.logs, &log.path, report)?;
     }
 
-    staged.map_or(Ok(()), |link| move_in(dirs, &link, report))?;
-    record.map_or(Ok(()), |record| rebind(dirs, record))
+    if let Some(link) = staged {
+        move_in(dirs, &link, report)?;
+    }
+    if let Some(record) = record {
+        rebind(dirs, record)?;
+    }
+    Ok(())
 }
 
 /// Binds the history record to the remaining files. Otherwise the member would count as a copy on a
@@ -124,9 +130,7 @@ fn load(dirs: &Dirs) -> Result<(Tree, SnapshotFile), Box<dyn Error>> {
         && report.stale_sessions.is_empty();
     match report.snapshot.filter(|_| is_sound) {
         Some(base) => Ok((tree, base)),
-        None => Err(
-            "the snapshots and logs are not consistent. Run `oxkeeper verify` for details".into(),
-        ),
+        None => Err(FreeError::Inconsistent.into()),
     }
 }
 
@@ -146,22 +150,34 @@ fn write(
     };
 
     match write_frozen(Arc::new(RealDisk), dirs, tree, &options) {
-        Err(StorageError::Io { source, .. }) if is_out_of_space(&source) => {}
+        Err(StorageError::Io { source, .. }) if is_out_of_space(&source) => {
+            write_to_scratch(dirs, tree, base, &options, are_logs_closed, report).map(Some)
+        }
         written => {
             let path = written?.path;
             copy_access(&base.path, &path)?;
             report(&format!("Wrote {}", path.display()));
-            return Ok(None);
+            Ok(None)
         }
     }
+}
 
+/// Writes the snapshot to another disk, and returns the link to it in the data directory.
+fn write_to_scratch(
+    dirs: &Dirs,
+    tree: &mut Tree,
+    base: &SnapshotFile,
+    options: &SnapshotOptions,
+    are_logs_closed: bool,
+    report: Report<'_>,
+) -> Result<SnapshotFile, Box<dyn Error>> {
     let scratch = create_scratch(dirs)?;
-    let stage = || -> Result<_, Box<dyn Error>> {
+    let mut stage = || -> Result<_, Box<dyn Error>> {
         let scratch_dirs = Dirs {
             snapshots: scratch.clone(),
             logs: scratch.clone(),
         };
-        let file = write_frozen(Arc::new(RealDisk), &scratch_dirs, tree, &options)?;
+        let file = write_frozen(Arc::new(RealDisk), &scratch_dirs, tree, options)?;
         copy_access(&base.path, &file.path)?;
         let path = dirs.snapshot_path(file.zxid, file.compression);
         let is_linked = match symlink(&file.path, &path) {
@@ -174,19 +190,18 @@ fn write(
         Ok((file, path, is_linked))
     };
 
-    let (file, path, is_linked) =
-        { stage }().inspect_err(|_| drop(fs::remove_dir_all(&scratch)))?;
+    let (file, path, is_linked) = stage().inspect_err(|_| drop(fs::remove_dir_all(&scratch)))?;
     report(&format!(
         "Wrote {}. Keep it until it has been moved to {}",
         file.path.display(),
         path.display()
     ));
     if !is_linked && let Err(error) = make_room_and_link(dirs, &file.path, &path, report) {
-        let source = file.path.display();
-        let path = path.display();
-        return Err(format!(
-            "{error}. The data is now only in {source}. Free space, and copy it to {path}"
-        )
+        return Err(FreeError::Link {
+            from: file.path,
+            to: path,
+            source: error,
+        }
         .into());
     }
 
@@ -194,7 +209,7 @@ fn write(
     RealDisk
         .sync_dir(&dirs.snapshots)
         .map_err(|e| StorageError::io("sync directory", &dirs.snapshots, e))?;
-    Ok(Some(link))
+    Ok(link)
 }
 
 /// Whether removing the old files frees enough to be worth the risk, and leaves a log that stops a
@@ -245,9 +260,8 @@ fn create_scratch(dirs: &Dirs) -> Result<PathBuf, Box<dyn Error>> {
         .filter(|dir| !dir.is_empty())
         .unwrap_or_else(|| "/var/tmp".into());
     let parent = std::path::absolute(parent)?;
-    let advice = "The new snapshot needs scratch space: set TMPDIR to a directory on another disk";
     if is_in_memory(&parent) && !is_in_memory(&dirs.snapshots) {
-        return Err(format!("{} is kept in memory. {advice}", parent.display()).into());
+        return Err(FreeError::ScratchInMemory { dir: parent }.into());
     }
 
     let dir = parent.join(format!("{SCRATCH_PREFIX}{}", std::process::id()));
@@ -255,7 +269,10 @@ fn create_scratch(dirs: &Dirs) -> Result<PathBuf, Box<dyn Error>> {
         .mode(0o700)
         .create(&dir)
         .and_then(|()| RealDisk.sync_dir(&parent));
-    created.map_err(|error| format!("cannot create {}: {error}. {advice}", dir.display()))?;
+    created.map_err(|source| FreeError::CreateScratch {
+        dir: dir.clone(),
+        source,
+    })?;
 
     copy_owner(&dirs.snapshots.metadata()?, &dir);
     Ok(dir)
@@ -277,12 +294,11 @@ fn move_in(dirs: &Dirs, link: &SnapshotFile, report: Report<'_>) -> Outcome {
 
     if let Err(error) = copy() {
         let _ = fs::remove_file(&tmp);
-        let source = source.display();
-        let link = link.path.display();
-        return Err(format!(
-            "cannot move {source} to {link}: {error}. Keep it, free space and run this command \
-             again"
-        )
+        return Err(FreeError::Move {
+            from: source,
+            to: link.path.clone(),
+            source: error,
+        }
         .into());
     }
 

@@ -2,8 +2,10 @@
 //! with a new one.
 
 mod compact;
+mod error;
 
 use compact::compact;
+use error::FreeError;
 use oxkeeper_storage::log::truncate::remove_durably;
 use oxkeeper_storage::recovery::replaced;
 use oxkeeper_storage::space::{
@@ -58,15 +60,11 @@ pub fn free(dirs: &Dirs, report: Report<'_>) -> Result<(), Box<dyn Error>> {
 
     // A server sizes its thresholds by its quota, which may be far below the size that this
     // assumes.
-    if lack == Lack::Quota
-        && probe(
-            &RealDisk,
-            dir,
-            RealDisk.used_bytes(dir).unwrap_or(0) / 4 + (1 << 20),
-        )
-        .is_none()
-    {
-        return outcome;
+    if lack == Lack::Quota {
+        let needed = RealDisk.used_bytes(dir).unwrap_or(0) / 4 + (1 << 20);
+        if probe(&RealDisk, dir, needed).is_none() {
+            return outcome;
+        }
     }
 
     let detail = if lack == Lack::Blocks {
@@ -107,17 +105,16 @@ impl Volumes<'_> {
             .find_map(|(dir, snapshot)| {
                 let space = RealDisk.space(dir)?;
                 let used = RealDisk.used_bytes(dir).unwrap_or(0) + snapshot;
-                let needed = |space: Space| {
-                    margins * space.margin()
-                        + if self.is_served {
-                            0
-                        } else {
-                            space.reserve() + snapshot
-                        }
-                };
-                let lack = match needed(space.for_data(used)) {
-                    bytes if space.free < bytes => Lack::Blocks,
-                    bytes => probe(&RealDisk, dir, bytes)?,
+                let thresholds = space.for_data(used);
+                let mut needed = margins * thresholds.margin();
+                if !self.is_served {
+                    needed += thresholds.reserve() + snapshot;
+                }
+
+                let lack = if space.free < needed {
+                    Lack::Blocks
+                } else {
+                    probe(&RealDisk, dir, needed)?
                 };
                 Some((dir.as_path(), space, lack))
             })
@@ -146,10 +143,7 @@ impl Volumes<'_> {
                 last_active = Instant::now();
             }
             if last_active.elapsed() > SNAPSHOT_START_WAIT || start.elapsed() > SNAPSHOT_WAIT_MAX {
-                let advice = "Stop the server and run this command again";
-                return Err(
-                    format!("{} KiB of logs need a new snapshot. {advice}", pinned >> 10).into(),
-                );
+                return Err(FreeError::PinnedLogs { bytes: pinned }.into());
             }
             std::thread::sleep(Duration::from_millis(100));
         }
@@ -217,12 +211,13 @@ fn used_bytes(path: &Path) -> u64 {
         return 0;
     };
 
-    let children = metadata
-        .is_dir()
-        .then(|| fs::read_dir(path))
-        .into_iter()
-        .flatten()
-        .flatten()
-        .flatten();
-    metadata.blocks() * 512 + children.map(|entry| used_bytes(&entry.path())).sum::<u64>()
+    let mut bytes = metadata.blocks() * 512;
+    if metadata.is_dir()
+        && let Ok(entries) = fs::read_dir(path)
+    {
+        for entry in entries.flatten() {
+            bytes += used_bytes(&entry.path());
+        }
+    }
+    bytes
 }

@@ -2,6 +2,9 @@
 
 use oxkeeper_config::commons_cli::{self, Spec};
 
+#[allow(deprecated)]
+pub use crate::legacy::parse;
+
 /// An option that a tool knows.
 pub struct Known {
     pub short: char,
@@ -51,42 +54,51 @@ impl Given {
             .1
             .as_deref()
     }
+
+    /// Parses a tool's arguments.
+    pub(crate) fn parse(known: &[Known], words: &[String]) -> Result<Given, UsageError> {
+        let names: Vec<String> = known
+            .iter()
+            .map(|option| option.short.to_string())
+            .collect();
+        let specs = known.iter().zip(&names);
+        let specs = specs.map(|(option, name)| Spec {
+            name,
+            long: Some(option.long),
+            has_value: option.takes_value,
+        });
+        let parsed = commons_cli::parse(&specs.collect::<Vec<_>>(), false, words)
+            .map_err(UsageError::Syntax)?;
+
+        let options = parsed
+            .options
+            .into_iter()
+            .map(|(at, value)| (known[at].short, value))
+            .collect();
+        let given = Given {
+            options,
+            words: parsed.words,
+        };
+
+        let missing = known
+            .iter()
+            .filter(|option| option.required && !given.has(option.short));
+        let missing: Vec<String> = missing.map(|option| option.short.to_string()).collect();
+        if !missing.is_empty() {
+            return Err(UsageError::Missing(missing));
+        }
+        Ok(given)
+    }
 }
 
-/// Parses a tool's arguments. The error is the message to print.
-pub fn parse(known: &[Known], words: &[String]) -> Result<Given, String> {
-    let names: Vec<String> = known
-        .iter()
-        .map(|option| option.short.to_string())
-        .collect();
-    let specs = known.iter().zip(&names);
-    let specs = specs.map(|(option, name)| Spec {
-        name,
-        long: Some(option.long),
-        has_value: option.takes_value,
-    });
-    let parsed = commons_cli::parse(&specs.collect::<Vec<_>>(), false, words)
-        .map_err(|error| error.message)?;
-
-    let options = parsed
-        .options
-        .into_iter()
-        .map(|(at, value)| (known[at].short, value))
-        .collect();
-    let given = Given {
-        options,
-        words: parsed.words,
-    };
-
-    let missing = known
-        .iter()
-        .filter(|option| option.required && !given.has(option.short));
-    let missing: Vec<String> = missing.map(|option| option.short.to_string()).collect();
-    match missing.as_slice() {
-        [] => Ok(given),
-        [one] => Err(format!("Missing required option: {one}")),
-        more => Err(format!("Missing required options: {}", more.join(", "))),
-    }
+/// An invalid command line. The messages match those of Commons CLI.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum UsageError {
+    #[error("{}", .0.message)]
+    Syntax(commons_cli::ParseError),
+    /// The short names of the required options that were not given.
+    #[error("Missing required option{}: {}", if .0.len() == 1 { "" } else { "s" }, .0.join(", "))]
+    Missing(Vec<String>),
 }
 
 #[cfg(test)]
@@ -102,9 +114,9 @@ mod tests {
 
     fn parsed(line: &str) -> String {
         let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
-        match parse(KNOWN, &words) {
+        match Given::parse(KNOWN, &words) {
             Ok(given) => format!("{:?} {:?}", given.options, given.words).replace("None", "-"),
-            Err(text) => text,
+            Err(error) => error.to_string(),
         }
     }
 

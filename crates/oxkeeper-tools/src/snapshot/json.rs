@@ -11,7 +11,8 @@ const INODE_FIRST: u64 = 1001;
 pub(crate) fn write(tree: &Tree, now_ms: u128, out: &mut dyn Write) -> io::Result<()> {
     write!(
         out,
-        "[1,0,{{\"progname\":\"SnapshotFormatter.java\",\"progver\":\"0.01\",\"timestamp\":{now_ms}}}"
+        "[1,0,{{\"progname\":\"SnapshotFormatter.java\",\"progver\":\"0.01\",\
+         \"timestamp\":{now_ms}}}"
     )?;
 
     let mut inode = INODE_FIRST;
@@ -24,7 +25,8 @@ pub(crate) fn write(tree: &Tree, now_ms: u128, out: &mut dyn Write) -> io::Resul
                 let size = node.data().map_or(0, <[u8]>::len);
                 write!(
                     out,
-                    ",{open}{{\"name\":\"{name}\",\"asize\":{size},\"dsize\":{size},\"dev\":0,\"ino\":{inode}}}"
+                    ",{open}{{\"name\":\"{name}\",\"asize\":{size},\"dsize\":{size},\
+                     \"dev\":0,\"ino\":{inode}}}"
                 )?;
                 inode += 1;
             }

@@ -12,6 +12,7 @@ use crate::java::numbers::wide_hex;
 use crate::java::order::{hash_of_long, iteration};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use oxkeeper_storage::internal::check_access;
 use oxkeeper_tree::{Node, Tree};
 use oxkeeper_types::Zxid;
 use std::io::{self, Write};
@@ -70,9 +71,9 @@ fn formatter(words: &[String], console: &mut Console<'_>) -> Outcome {
 
 fn check_file(name: &str) -> Outcome {
     let absolute = std::path::absolute(name).unwrap_or_else(|_| name.into());
-    oxkeeper_storage::check_access(&absolute).map_err(|why| Stopped::new(2, why))?;
+    check_access(&absolute).map_err(|error| Stopped::new(2, error.to_string()))?;
 
-    let why = match std::fs::metadata(name) {
+    let reason = match std::fs::metadata(name) {
         Err(_) => format!("File '{}' does not exist.", absolute.display()),
         Ok(_) if std::fs::File::open(name).is_err() => {
             format!(
@@ -86,7 +87,7 @@ fn check_file(name: &str) -> Outcome {
         ),
         Ok(_) => return Ok(()),
     };
-    Err(Stopped::new(2, why))
+    Err(Stopped::new(2, reason))
 }
 
 /// Prints every node, and returns the latest zxid that changed any of them.

@@ -1,14 +1,15 @@
 //! Copies a log up to a zxid, like ZooKeeper's `LogChopper`.
 
 use crate::console::Console;
+use oxkeeper_proto::jute::DecodeError;
 use oxkeeper_proto::txn::TxnEntry;
-use oxkeeper_storage::Disk;
 use oxkeeper_storage::log::format::{self, MAGIC, RECORD_END};
 use oxkeeper_storage::log::frames::{Frame, FrameError, Frames};
 use oxkeeper_storage::snapshot::compression::FileSink;
+use oxkeeper_storage::{Disk, StorageError};
 use oxkeeper_types::Zxid;
 use std::io::{self, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Returns whether `target` now ends exactly at `zxid`, or why the copy failed. The outer error is
 /// a console error.
@@ -21,42 +22,53 @@ pub(crate) fn chop(
     target: &Path,
     zxid: i64,
     console: &mut Console<'_>,
-) -> io::Result<Result<bool, String>> {
+) -> io::Result<Result<bool, ChopError>> {
+    let target_error = |source| ChopError::Target {
+        path: target.to_path_buf(),
+        source,
+    };
     let frames = match Frames::open(disk, log) {
         Ok(frames) => frames,
-        Err(error) => return Ok(Err(error.to_string())),
+        Err(error) => return Ok(Err(ChopError::Open(error))),
     };
     let mut sink = match disk.create(target) {
         Ok(file) => FileSink::new(file),
-        Err(error) => return Ok(Err(format!("{}: {error}", target.display()))),
+        Err(error) => return Ok(Err(target_error(error))),
     };
 
     let chopped = match copy(frames, &mut sink, Zxid(zxid), console) {
         Ok(chopped) => Ok(chopped),
         Err(ChopError::Console(error)) => return Err(error),
-        Err(ChopError::Log(why)) => Err(why),
+        Err(error) => Err(error),
     };
     Ok(match sink.finish() {
         Ok(_) => chopped,
-        Err(error) => Err(format!("{}: {error}", target.display())),
+        Err(error) => Err(target_error(error)),
     })
 }
 
-enum ChopError {
-    Console(io::Error),
-    Log(String),
-}
-
-impl From<io::Error> for ChopError {
-    fn from(error: io::Error) -> ChopError {
-        ChopError::Console(error)
-    }
-}
-
-impl From<FrameError> for ChopError {
-    fn from(error: FrameError) -> ChopError {
-        ChopError::Log(error.to_string())
-    }
+/// Why a log could not be copied.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ChopError {
+    #[error("For input string: \"{0}\"")]
+    InvalidZxid(String),
+    #[error(transparent)]
+    Open(StorageError),
+    #[error("{}: {source}", path.display())]
+    Target { path: PathBuf, source: io::Error },
+    #[error(transparent)]
+    Write(io::Error),
+    #[error(transparent)]
+    Frame(#[from] FrameError),
+    #[error(transparent)]
+    Decode(#[from] DecodeError),
+    #[error("CRC doesn't match {checksum} vs {actual}")]
+    Checksum { checksum: i64, actual: i64 },
+    #[error("Last transaction was partial.")]
+    Partial,
+    /// [`chop`] returns this as its outer error.
+    #[error(transparent)]
+    Console(#[from] io::Error),
 }
 
 fn copy(
@@ -78,10 +90,7 @@ fn copy(
         "ZooKeeper Transactional Log File with dbid {dbid} txnlog format version {version}"
     )?;
 
-    let write = |sink: &mut FileSink, bytes: &[u8]| {
-        sink.write_all(bytes)
-            .map_err(|e| ChopError::Log(e.to_string()))
-    };
+    let write = |sink: &mut FileSink, bytes: &[u8]| sink.write_all(bytes).map_err(ChopError::Write);
     write(sink, &header.bytes)?;
 
     let mut count = 0;
@@ -89,18 +98,13 @@ fn copy(
     while let Some(Frame { checksum, body }) = frames.next_frame()? {
         let actual = i64::from(format::adler32(&body));
         if checksum != actual {
-            return Err(ChopError::Log(format!(
-                "CRC doesn't match {checksum} vs {actual}"
-            )));
+            return Err(ChopError::Checksum { checksum, actual });
         }
 
-        let found = TxnEntry::read(&body)
-            .map_err(|error| ChopError::Log(error.to_string()))?
-            .header
-            .zxid;
+        let found = TxnEntry::read(&body)?.header.zxid;
         if frames.end_byte()? != RECORD_END {
             writeln!(console.out, "Last transaction was partial.")?;
-            return Err(ChopError::Log("Last transaction was partial.".to_owned()));
+            return Err(ChopError::Partial);
         }
 
         if let Some(previous) = previous {

@@ -81,7 +81,7 @@ fn dump_records(
     }
 
     let dates = Dates::here();
-    let mut answers = Answers::default();
+    let mut responses = Responses::default();
     let mut count = 0;
     while let Some(Frame { checksum, body }) = frames
         .next_frame()
@@ -103,7 +103,7 @@ fn dump_records(
                 }
                 Some(repaired) => {
                     show("CRC ERROR - ", &body, console)?;
-                    if answers.confirm_fix(console)? {
+                    if responses.confirm_fix(console)? {
                         kept = actual;
                         repaired.fixed += 1;
                     }
@@ -143,9 +143,9 @@ fn unreadable(path: &Path, count: u64, error: &dyn std::fmt::Display) -> Stopped
 
 /// Buffered words of the user's input.
 #[derive(Default)]
-struct Answers(VecDeque<String>);
+struct Responses(VecDeque<String>);
 
-impl Answers {
+impl Responses {
     fn next(&mut self, input: &mut dyn BufRead) -> Result<String, Stopped> {
         loop {
             if let Some(word) = self.0.pop_front() {
@@ -155,7 +155,7 @@ impl Answers {
             let mut line = String::new();
             if input.read_line(&mut line).map_err(Stopped::uncaught)? == 0 {
                 return Err(Stopped::uncaught(
-                    "the input ended without an answer: use --yes to fix all records without \
+                    "the input ended without a response: use --yes to fix all records without \
                      prompting",
                 ));
             }

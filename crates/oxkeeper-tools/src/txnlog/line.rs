@@ -41,7 +41,7 @@ fn op_name(number: i32) -> String {
         .map_or_else(|| format!("unknown {number}"), |op| op.name().to_owned())
 }
 
-fn data(bytes: &Option<Bytes>) -> String {
+fn data_text(bytes: &Option<Bytes>) -> String {
     text(bytes.as_deref().unwrap_or_default()).into_owned()
 }
 
@@ -49,7 +49,7 @@ fn fields(body: &Bytes) -> Result<String, DecodeError> {
     Ok(match TxnEntry::read(body)?.txn {
         Txn::Create {
             path,
-            data: of,
+            data,
             acl,
             ephemeral,
             parent_cversion,
@@ -57,37 +57,41 @@ fn fields(body: &Bytes) -> Result<String, DecodeError> {
         } => {
             format!(
                 "{path},{},{},{ephemeral},{parent_cversion}",
-                data(&of),
+                data_text(&data),
                 acl_list(&acl)
             )
         }
         Txn::CreateContainer {
             path,
-            data: of,
+            data,
             acl,
             parent_cversion,
         } => {
-            format!("{path},{},{},{parent_cversion}", data(&of), acl_list(&acl))
+            format!(
+                "{path},{},{},{parent_cversion}",
+                data_text(&data),
+                acl_list(&acl)
+            )
         }
         Txn::CreateTtl {
             path,
-            data: of,
+            data,
             acl,
             parent_cversion,
             ttl_ms,
         } => {
             format!(
                 "{path},{},{},{parent_cversion},{ttl_ms}",
-                data(&of),
+                data_text(&data),
                 acl_list(&acl)
             )
         }
         Txn::SetData {
             path,
-            data: of,
+            data,
             version,
             ..
-        } => format!("{path},{},{version}", data(&of)),
+        } => format!("{path},{},{version}", data_text(&data)),
         Txn::Delete { path, .. } => string(&path) + "\n",
         Txn::SetAcl { path, acl, version } => {
             format!("{},{},{version}\n", string(&path), acl_vector(&acl))

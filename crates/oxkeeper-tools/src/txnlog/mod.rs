@@ -10,7 +10,7 @@ mod line;
 
 use crate::console::{self, Console, Outcome, Stopped};
 use crate::java::numbers::decode_long;
-use crate::java::options::{Given, Known, parse};
+use crate::java::options::{Given, Known};
 use oxkeeper_storage::RealDisk;
 use std::path::Path;
 use std::process::ExitCode;
@@ -53,10 +53,10 @@ pub fn run_chopper(words: Vec<String>) -> ExitCode {
 }
 
 fn toolkit(words: &[String], console: &mut Console<'_>) -> Outcome {
-    let given = match parse(OPTIONS, words) {
+    let given = match Given::parse(OPTIONS, words) {
         Ok(given) => given,
-        Err(text) => {
-            writeln!(console.err, "{text}\n")?;
+        Err(error) => {
+            writeln!(console.err, "{error}\n")?;
             return help(console, 1);
         }
     };
@@ -117,12 +117,12 @@ fn chop_copy(path: &Path, zxid: &str, console: &mut Console<'_>) -> Outcome {
         .into_owned();
     let target = path.with_file_name(format!("{name}.chopped{number}"));
 
-    let why = match chop::chop(&RealDisk, path, &target, number, console)? {
+    let reason = match chop::chop(&RealDisk, path, &target, number, console)? {
         Ok(true) => return Ok(()),
         Ok(false) => format!("Failed to chop {name}"),
-        Err(why) => why,
+        Err(error) => error.to_string(),
     };
-    writeln!(console.out, "Got exception: {why}")?;
+    writeln!(console.out, "Got exception: {reason}")?;
     Ok(())
 }
 
@@ -140,13 +140,13 @@ fn chopper(words: &[String], console: &mut Console<'_>) -> Outcome {
             number,
             console,
         )?,
-        None => Err(format!("For input string: \"{zxid}\"")),
+        None => Err(chop::ChopError::InvalidZxid(zxid.clone())),
     };
 
-    if let Err(why) = &chopped {
-        writeln!(console.out, "Got exception: {why}")?;
+    if let Err(reason) = &chopped {
+        writeln!(console.out, "Got exception: {reason}")?;
     }
-    if chopped == Ok(true) {
+    if matches!(chopped, Ok(true)) {
         Ok(())
     } else {
         Err(Stopped::new(2, ""))

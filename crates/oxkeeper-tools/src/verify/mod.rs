@@ -9,14 +9,15 @@ mod report;
 
 use crate::console::{self, Console, Outcome, Stopped};
 use crate::java::numbers::decode_long;
-use crate::place::{Place, ReadConfig, cannot};
+use crate::place::{ReadConfig, ServerFiles, cannot};
 use oxkeeper_storage::findings::{Finding, Weight};
 use oxkeeper_storage::frozen_view::freeze;
+use oxkeeper_storage::internal::pending_warning;
 use oxkeeper_storage::names::{LogFile, list_logs, list_snapshots};
 use oxkeeper_storage::recovery::accept_loss::{accept_loss_after, last_kept, last_recoverable};
 use oxkeeper_storage::recovery::degraded::is_degraded;
 use oxkeeper_storage::recovery::identity::has_data;
-use oxkeeper_storage::recovery::resolve::{ZOO_CFG, pending_warning, quoted_path};
+use oxkeeper_storage::recovery::resolve::{ZOO_CFG, quoted_path};
 use oxkeeper_storage::{DirLock, Dirs, Disk, OverlayDisk, RealDisk, StorageError, recover_member};
 use oxkeeper_types::Zxid;
 use report::{Report, Start, Verdict};
@@ -50,7 +51,7 @@ struct Args<'w> {
     json: bool,
     log_dir: Option<&'w str>,
     accepted: Option<Zxid>,
-    place: Option<&'w str>,
+    source: Option<&'w str>,
 }
 
 fn parse(words: &[String]) -> Result<Args<'_>, Stopped> {
@@ -66,10 +67,10 @@ fn parse(words: &[String]) -> Result<Args<'_>, Stopped> {
             "--json" => args.json = true,
             "--log-dir" => args.log_dir = Some(value()?),
             "--accept-data-loss-after" => args.accepted = Some(zxid(value()?)?),
-            word if word.starts_with('-') || args.place.is_some() => {
+            word if word.starts_with('-') || args.source.is_some() => {
                 return Err(cannot(format!("unexpected argument {word}\n{USAGE}")));
             }
-            word => args.place = Some(word),
+            word => args.source = Some(word),
         }
     }
 
@@ -92,17 +93,18 @@ fn check(words: &[String], read_config: ReadConfig<'_>, console: &mut Console<'_
     }
 
     let args = parse(words)?;
-    let place = args.place.ok_or_else(|| cannot(USAGE))?;
-    let config = Some(Path::new(place))
+    let source = args.source.ok_or_else(|| cannot(USAGE))?;
+    let config = Some(Path::new(source))
         .filter(|path| path.is_file())
         .map_or(ZOO_CFG.to_owned(), quoted_path);
-    let place = Place::find(place, args.log_dir, read_config)?;
+    let server = ServerFiles::find(source, args.log_dir, read_config)?;
 
     if let Some(last) = args.accepted {
-        accept_loss(&place, last, console)?;
+        accept_loss(&server, last, console)?;
         let has_data =
-            has_data(&RealDisk, &place.dirs).map_err(|error| cannot(error.to_string()))?;
-        if place.recover.epochs && last == Zxid::ZERO && !has_data && !args.json {
+            has_data(&RealDisk, &server.dirs).map_err(|error| cannot(error.to_string()))?;
+        let is_empty_member = server.recover.epochs && last == Zxid::ZERO && !has_data;
+        if is_empty_member && !args.json {
             return Ok(writeln!(
                 console.out,
                 "this member has no data, and will vote when it starts"
@@ -110,15 +112,14 @@ fn check(words: &[String], read_config: ReadConfig<'_>, console: &mut Console<'_
         }
     }
 
-    if is_empty(&place).map_err(|error| cannot(error.to_string()))? {
-        let dir = place.dirs.snapshots.display();
+    if is_empty(&server).map_err(|error| cannot(error.to_string()))? {
+        let dir = server.dirs.snapshots.display();
         return Err(cannot(format!(
             "{dir} holds no snapshot and no transaction log: there is no data. Check the path"
         )));
     }
 
-    let mut report = inspect(&place)?;
-    report.start.name_config(&config, &place.recover);
+    let report = inspect(&server, &config)?;
     if args.json {
         let text = serde_json::to_string_pretty(&report).expect("all keys are strings");
         writeln!(console.out, "{text}")?;
@@ -133,7 +134,7 @@ fn check(words: &[String], read_config: ReadConfig<'_>, console: &mut Console<'_
 }
 
 /// A degraded member gets a report even without data, because the report names the way to recover.
-fn is_empty(Place { dirs, .. }: &Place) -> Result<bool, StorageError> {
+fn is_empty(ServerFiles { dirs, .. }: &ServerFiles) -> Result<bool, StorageError> {
     Ok(list_snapshots(&RealDisk, &dirs.snapshots)?.is_empty()
         && logs(&RealDisk, dirs)?.is_empty()
         && !is_degraded(&RealDisk, dirs))
@@ -149,9 +150,10 @@ fn logs(disk: &dyn Disk, dirs: &Dirs) -> Result<Vec<LogFile>, StorageError> {
 }
 
 /// Locks the directories, so that no server uses them while files are moved.
-fn accept_loss(place: &Place, last: Zxid, console: &mut Console<'_>) -> Outcome {
-    let _lock = DirLock::for_dirs(&place.dirs, false).map_err(|error| cannot(error.to_string()))?;
-    let moved = accept_loss_after(Arc::new(RealDisk), &place.dirs, &place.recover, last);
+fn accept_loss(server: &ServerFiles, last: Zxid, console: &mut Console<'_>) -> Outcome {
+    let _lock =
+        DirLock::for_dirs(&server.dirs, false).map_err(|error| cannot(error.to_string()))?;
+    let moved = accept_loss_after(Arc::new(RealDisk), &server.dirs, &server.recover, last);
     for moved in moved.map_err(|error| Stopped::new(Verdict::Lost as u8, error.to_string()))? {
         writeln!(console.err, "{moved}")?;
     }
@@ -159,10 +161,11 @@ fn accept_loss(place: &Place, last: Zxid, console: &mut Console<'_>) -> Outcome 
 }
 
 /// Checks the files, and retries if a running server may have disturbed the result.
-fn inspect(place: &Place) -> Result<Report, Stopped> {
+/// `config` is the configuration file for advised commands, quoted for a shell.
+fn inspect(server: &ServerFiles, config: &str) -> Result<Report, Stopped> {
     for attempt in 1.. {
-        let served = place.is_served();
-        let report = inspect_once(place, served);
+        let served = server.is_served();
+        let report = inspect_once(server, config, served);
         let is_settled = matches!(&report, Ok(report) if report.verdict == Verdict::Fine);
         if !served || is_settled || attempt == ATTEMPTS {
             return report.map_err(|error| cannot(error.to_string()));
@@ -172,38 +175,39 @@ fn inspect(place: &Place) -> Result<Report, Stopped> {
     unreachable!("the last attempt returns")
 }
 
-fn inspect_once(place: &Place, served: bool) -> Result<Report, StorageError> {
-    let files = files::check_all(&place.dirs)?;
+fn inspect_once(server: &ServerFiles, config: &str, served: bool) -> Result<Report, StorageError> {
+    let files = files::check_all(&server.dirs)?;
 
-    let mut options = place.recover.clone();
+    let mut options = server.recover.clone();
     // Temporary files may be in use by the running server.
     options.in_service = served;
     let (_bar, disk) = progress::track(progress::RECOVERY);
-    let disk = Arc::new(freeze(disk, &place.dirs)?);
+    let disk = Arc::new(freeze(disk, &server.dirs)?);
 
     let mut start = match recover_member(
         Arc::new(OverlayDisk::new(disk.clone())),
-        &place.dirs,
+        &server.dirs,
         &options,
     ) {
         Ok(recovered) if recovered.report.wound.is_some() => {
-            match last_recoverable(disk, &place.dirs, &options) {
+            match last_recoverable(disk, &server.dirs, &options) {
                 Err(error @ StorageError::Io { .. }) => return Err(error),
                 kept => Start::degraded(&recovered, kept.ok()),
             }
         }
         Ok(recovered) => Start::done(&recovered),
         Err(refusal) => {
-            let kept = last_kept(disk, &place.dirs, &options, &refusal)?;
-            Start::refused(&refusal, kept)
+            let kept = last_kept(disk, &server.dirs, &options, &refusal)?;
+            Start::refused(&refusal, kept, config)
         }
     };
+    start.advise(config, &server.recover);
 
-    if logs(&RealDisk, &place.dirs)?.is_empty() {
+    if logs(&RealDisk, &server.dirs)?.is_empty() {
         let text = format!(
             "warning: {} holds no transaction log, so any writes after the newest snapshot are \
              missing. If the server has a dataLogDir, pass it with --log-dir",
-            place.dirs.logs.display()
+            server.dirs.logs.display()
         );
         start.findings.push(Finding {
             weight: Weight::Notable,
@@ -211,7 +215,7 @@ fn inspect_once(place: &Place, served: bool) -> Result<Report, StorageError> {
         });
     }
     if options.epochs {
-        start.pending_decision = pending_warning(&RealDisk, &place.dirs, ZOO_CFG)?;
+        start.pending_decision = pending_warning(&RealDisk, &server.dirs, config)?;
     }
 
     let is_notable = start.pending_decision.is_some()
@@ -219,13 +223,12 @@ fn inspect_once(place: &Place, served: bool) -> Result<Report, StorageError> {
             .findings
             .iter()
             .any(|finding| finding.weight > Weight::Usual);
-    let verdict = match (
-        &start.refusal,
-        is_notable || files.iter().any(|file| file.is_damaged()),
-    ) {
-        (Some(_), _) => Verdict::Lost,
-        (None, true) => Verdict::Repairable,
-        (None, false) => Verdict::Fine,
+    let verdict = if start.refusal.is_some() {
+        Verdict::Lost
+    } else if is_notable || files.iter().any(|file| file.is_damaged()) {
+        Verdict::Repairable
+    } else {
+        Verdict::Fine
     };
 
     Ok(Report {

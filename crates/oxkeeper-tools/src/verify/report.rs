@@ -2,7 +2,7 @@
 
 use super::files::{FileReport, State};
 use oxkeeper_storage::findings::{Finding, Weight};
-use oxkeeper_storage::recovery::resolve::{ZOO_CFG, keep_advice};
+use oxkeeper_storage::recovery::resolve::keep_advice;
 use oxkeeper_storage::recovery::startup::Recovered;
 use oxkeeper_storage::{RecoverOptions, StorageError};
 use oxkeeper_types::Zxid;
@@ -71,7 +71,7 @@ impl Start {
         }
     }
 
-    pub(crate) fn refused(refusal: &StorageError, kept: Option<Zxid>) -> Start {
+    pub(crate) fn refused(refusal: &StorageError, kept: Option<Zxid>, config: &str) -> Start {
         let is_misconfigured = matches!(
             refusal,
             StorageError::RecordTooLong { .. }
@@ -80,23 +80,15 @@ impl Start {
         );
 
         Start {
-            refusal: Some(refusal.to_string()),
+            refusal: Some(refusal.with_config(config).to_string()),
             kept,
             is_misconfigured,
             ..Start::default()
         }
     }
 
-    /// Completes the advised commands. `config` is quoted for a shell.
-    pub(crate) fn name_config(&mut self, config: &str, options: &RecoverOptions) {
-        self.refusal = self
-            .refusal
-            .take()
-            .map(|refusal| refusal.replace(ZOO_CFG, config));
-        self.pending_decision = self
-            .pending_decision
-            .take()
-            .map(|pending| pending.replace(ZOO_CFG, config));
+    /// Adds the command that accepts the loss, if there is one. `config` is quoted for a shell.
+    pub(crate) fn advise(&mut self, config: &str, options: &RecoverOptions) {
         self.advice = self.kept.map(|kept| keep_advice(kept, config, options));
     }
 }
