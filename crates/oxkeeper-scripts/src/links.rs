@@ -2,7 +2,7 @@
 //! scripts.
 
 use crate::{fail, say};
-use oxkeeper_storage::check_access;
+use oxkeeper_storage::internal::check_access;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -39,7 +39,7 @@ pub fn install(dir: &Path, names: &[&str], replace: bool) -> ExitCode {
 }
 
 fn target(dir: &Path) -> Result<PathBuf, String> {
-    check_access(dir)?;
+    check_access(dir).map_err(|error| error.to_string())?;
     if !dir.is_dir() {
         return Err(format!(
             "{}: expected a directory, such as /usr/local/bin; create it first",

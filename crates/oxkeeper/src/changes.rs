@@ -8,7 +8,7 @@ use oxkeeper_incident::changes::{
 use oxkeeper_incident::records::{Clients, RecordFile};
 use oxkeeper_incident::time::{Since, parse_hex};
 use oxkeeper_storage::{Dirs, RealDisk};
-use oxkeeper_tools::place::Place;
+use oxkeeper_tools::place::ServerFiles;
 use oxkeeper_types::{Zxid, path};
 use std::io::Write;
 use std::path::Path;
@@ -77,7 +77,7 @@ impl ChangesArguments {
                 logs: (&self.source).into(),
             },
             false => {
-                Place::find(&self.source, self.log_dir.as_deref(), &server::place_in)
+                ServerFiles::find(&self.source, self.log_dir.as_deref(), &server::place_in)
                     .map_err(|stopped| stopped.text)?
                     .dirs
             }

@@ -6,7 +6,7 @@ use oxkeeper_incident::records::RecordFile;
 use oxkeeper_incident::time::Since;
 use oxkeeper_server::admin::stored_events;
 use oxkeeper_storage::RealDisk;
-use oxkeeper_tools::place::Place;
+use oxkeeper_tools::place::ServerFiles;
 use std::num::NonZeroUsize;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -40,8 +40,8 @@ impl EventsArguments {
     }
 
     fn print(&self) -> Result<ExitCode, String> {
-        let place =
-            Place::find(&self.source, None, &server::place_in).map_err(|stopped| stopped.text)?;
+        let place = ServerFiles::find(&self.source, None, &server::place_in)
+            .map_err(|stopped| stopped.text)?;
         // The ID only labels the rows. A standalone server has none, and reports 0.
         let id = read_text(&place.data_dir().join("myid"))
             .ok()

@@ -17,7 +17,7 @@ use oxkeeper_server::storage::recovery::resolve::{ZOO_CFG, keep_advice, quoted_p
 use oxkeeper_server::util::clock::Clock;
 use oxkeeper_server::util::{command_target, random};
 use oxkeeper_server::{Failure, FailureKind, Server};
-use oxkeeper_tools::place::Place;
+use oxkeeper_tools::place::ServerFiles;
 use oxkeeper_types::Zxid;
 use sd_notify::NotifyState;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
@@ -289,8 +289,8 @@ fn with_advice(error: &StartError, files: &FileOptions, config: Option<&Path>) -
     };
     let config = config.map(quoted_path);
     let text = refusal
-        .to_string()
-        .replace(ZOO_CFG, config.as_deref().unwrap_or(ZOO_CFG));
+        .with_config(config.as_deref().unwrap_or(ZOO_CFG))
+        .to_string();
     match (
         last_kept(Arc::new(RealDisk), &files.dirs, &files.recover, refusal),
         config,
@@ -305,10 +305,10 @@ fn with_advice(error: &StartError, files: &FileOptions, config: Option<&Path>) -
 }
 
 /// The data directories of this configuration, for offline tools.
-pub(crate) fn place_in(config: &Path) -> Result<Place, String> {
+pub(crate) fn place_in(config: &Path) -> Result<ServerFiles, String> {
     let config = configuration_in(&config.to_string_lossy(), &[])?;
     let FileOptions { dirs, recover, .. } = settings::files(&config, 0);
-    Ok(Place { dirs, recover })
+    Ok(ServerFiles { dirs, recover })
 }
 
 /// The configuration that a server would load from this file and these `-D` properties.

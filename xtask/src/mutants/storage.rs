@@ -113,7 +113,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         like: "seeds 2676, 2808, 7541",
         edits: &[
             (
-                "storage/src/recovery/startup.rs",
+                "storage/src/recovery/startup/replay.rs",
                 "report.log.last_logged.is_some_and(|last| last < after)",
                 "false",
             ),
@@ -130,7 +130,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         what: "a start refuses the history of an epoch that was promised and is not current yet",
         like: "seeds 86, 1025",
         edits: &[(
-            "storage/src/recovery/startup.rs",
+            "storage/src/recovery/startup/epochs.rs",
             "promised.is_some_and(|promised| promised >= last.epoch())",
             "false",
         )],

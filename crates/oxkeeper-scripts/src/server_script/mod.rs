@@ -124,8 +124,10 @@ fn with_config(
         if let Some((what, dir)) =
             missing.or_else(|| is_missing("dataLogDir").map(|dir| ("txnlog", dir)))
         {
-            if let Err(error) = oxkeeper_storage::check_access(&Path::new(dir).join("version-2")) {
-                return fail(&error);
+            if let Err(error) =
+                oxkeeper_storage::internal::check_access(&Path::new(dir).join("version-2"))
+            {
+                return fail(&error.to_string());
             }
             say(&format!(
                 "ZooKeeper {what} directory is missing at {dir} fix the path or run initialize\n"

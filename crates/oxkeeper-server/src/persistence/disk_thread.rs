@@ -21,6 +21,7 @@ use crate::observability::metrics::{Metrics, bump};
 use crate::shared::core_queue::{CoreEvent, CoreQueue};
 use crate::shared::history::{ReceivedSnapshot, StorageContext};
 use crate::util::clock::millis_between;
+use crate::util::command_target::command_target;
 use crate::util::lock::lock;
 use crate::util::supervisor::FailureKind;
 use oxkeeper_machine::sync::Arc;
@@ -187,6 +188,7 @@ impl DiskThread {
     }
 
     fn write_failed(&self, error: &StorageError) -> Halted {
+        let error = error.with_config(command_target());
         let message = format!(
             "the transaction log cannot be written, so the server stops. No acknowledged write is \
              lost. Cause: {error}"
@@ -340,12 +342,14 @@ impl DiskThread {
         match truncated.and_then(|event| self.bind_history().map(|()| event)) {
             Ok(event) => self.core.put_one(event),
             Err(error) if self.server.files.recover.heals && is_loss(&error) => {
+                let error = error.with_config(command_target());
                 let message = format!(
                     "the truncated log is unreadable; restarting to be repaired by peers: {error}"
                 );
                 return Err(self.fail(FailureKind::RestartRequired, message));
             }
             Err(error) => {
+                let error = error.with_config(command_target());
                 let message =
                     format!("Not able to truncate the log {zxid}: {error}. The server stops");
                 return Err(self.fail(FailureKind::Truncation, message));

@@ -2,7 +2,7 @@
 
 use super::history_file::record_of;
 use crate::shared::options::FileOptions;
-use crate::util::command_target::{command_target, with_command_target};
+use crate::util::command_target::command_target;
 use crate::util::random;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::time::{Duration, Instant};
@@ -207,7 +207,7 @@ fn log_manual_recovery(disk: &Arc<dyn Disk>, files: &FileOptions, state: DataSta
             keep_advice(last, command_target(), &files.recover)
         ),
         Err(refusal) => {
-            let refusal = with_command_target(&refusal.to_string());
+            let refusal = refusal.with_config(command_target());
             tracing::warn!("this server cannot recover without a leader: {refusal}")
         }
     }

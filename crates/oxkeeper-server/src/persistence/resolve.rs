@@ -5,12 +5,14 @@ use crate::shared::core_queue::{CoreEvent, CoreQueue};
 use crate::shared::options::FileOptions;
 use crate::shared::server_state::ServerState;
 use crate::util::clock::Clock;
+use crate::util::command_target::command_target;
 use crate::util::lock::lock;
 use crate::util::supervisor::FailureKind;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::sync::mpsc::channel;
 use oxkeeper_machine::time::Duration;
 use oxkeeper_replica::output::Mode;
+use oxkeeper_storage::internal::InvalidRequest;
 use oxkeeper_storage::recovery::resolve::{Decision, Outcome, Request};
 use oxkeeper_storage::{Dirs, Disk};
 use oxkeeper_types::ensemble::{Ensemble, MemberRules};
@@ -102,6 +104,7 @@ pub(crate) fn finish(disk: &Arc<dyn Disk>, FileOptions { dirs, recover, .. }: &F
             request
                 .decision
                 .apply_at(Some(request.time), disk.clone(), dirs, recover)
+                .map_err(|error| error.with_config(command_target()))
         });
     }
 }
@@ -111,12 +114,12 @@ fn pending(disk: &dyn Disk, dirs: &Dirs) -> Option<Request> {
     if oxkeeper_machine::is_simulated() {
         return None;
     }
-    let ignore = |problem: &String| {
+    let ignore = |problem: &InvalidRequest| {
         if Request::take(disk, dirs).unwrap_or(false) {
             tracing::warn!("removed and ignored {problem}");
         }
     };
-    Request::find(disk, dirs, Clock::wall())?
+    Request::load(disk, dirs, Clock::wall())?
         .inspect_err(ignore)
         .ok()
 }

@@ -17,8 +17,3 @@ pub fn set(config: &Path) {
 pub(crate) fn command_target() -> &'static str {
     TARGET.get().map_or(ZOO_CFG, String::as_str)
 }
-
-/// Puts [`command_target`] into the commands that a storage error advises.
-pub(crate) fn with_command_target(message: &str) -> String {
-    message.replace(ZOO_CFG, command_target())
-}

@@ -5,7 +5,6 @@
 //! handler.
 #![warn(missing_docs)]
 
-use super::command_target::with_command_target;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use oxkeeper_machine::thread::{self, Group, Member};
@@ -121,7 +120,6 @@ impl Supervisor {
         // Other errors after a halt are its consequence, such as a write that no longer waits for
         // disk space.
         if !self.0.is_halted.swap(true, SeqCst) || kind == FailureKind::Panic {
-            let message = with_command_target(&message);
             // The binary flushes errors at once, so this line survives an exit in the handler.
             tracing::error!("{message}");
             let failure = Failure { kind, message };

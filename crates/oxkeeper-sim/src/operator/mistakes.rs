@@ -395,7 +395,7 @@ impl World {
                         .expect("it has data");
                     if resolves {
                         Decision::Keep(last)
-                            .apply(Arc::new(disk), &dirs, &options)
+                            .apply_at(None, Arc::new(disk), &dirs, &options)
                             .expect("it is the last zxid");
                     } else {
                         accept_loss_after(Arc::new(disk), &dirs, &options, last)

@@ -5,7 +5,8 @@ use super::report::Section;
 use oxkeeper_server::shared::options::FileOptions;
 use oxkeeper_server::storage::findings::{Finding, Weight};
 use oxkeeper_server::storage::frozen_view::freeze;
-use oxkeeper_server::storage::recovery::resolve::{ZOO_CFG, pending_warning, quoted_path};
+use oxkeeper_server::storage::internal::pending_warning;
+use oxkeeper_server::storage::recovery::resolve::quoted_path;
 use oxkeeper_server::storage::{RealDisk, RecoverOptions, StorageError, recover_member};
 use oxkeeper_types::Zxid;
 use std::path::Path;
@@ -48,7 +49,7 @@ pub(crate) fn check(files: &FileOptions, config: &Path, out: &mut Section) -> Op
     } = match outcome {
         Ok(outcome) => outcome,
         Err(error) => {
-            let error = error.to_string().replace(ZOO_CFG, &quoted_path(config));
+            let error = error.with_config(&quoted_path(config)).to_string();
             out.fail(format!("{error} (`oxkeeper verify` reports on each file)"));
             return None;
         }

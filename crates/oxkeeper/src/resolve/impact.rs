@@ -4,9 +4,12 @@ use super::survey::{State, Survey};
 use oxkeeper_server::storage::recovery::resolve::Decision;
 use oxkeeper_types::Zxid;
 
-const SAFER_STEP: &str = "Start this server, and their leader repairs it. If it stays out, run \
-                          `oxkeeper resolve --discard ZOO_CFG`. To roll the ensemble back \
-                          instead, stop the other servers first";
+fn safer_step(zoo_cfg: &str) -> String {
+    format!(
+        "Start this server, and their leader repairs it. If it stays out, run `oxkeeper resolve \
+         --discard {zoo_cfg}`. To roll the ensemble back instead, stop the other servers first"
+    )
+}
 
 pub(crate) enum Impact {
     Harmless,
@@ -15,13 +18,13 @@ pub(crate) enum Impact {
     Loss(String),
     Refused {
         cause: String,
-        advice: &'static str,
+        advice: String,
     },
 }
 
-pub(crate) fn assess(decision: Decision, survey: &Survey) -> Impact {
+pub(crate) fn assess(decision: Decision, survey: &Survey, zoo_cfg: &str) -> Impact {
     match decision {
-        Decision::Keep(last) => of_keeping(last, survey),
+        Decision::Keep(last) => of_keeping(last, survey, zoo_cfg),
         _ if survey
             .voters
             .values()
@@ -44,6 +47,7 @@ fn of_keeping(
         quorums,
         voters,
     }: &Survey,
+    zoo_cfg: &str,
 ) -> Impact {
     let is_in = |id, state| voters.get(&id).is_some_and(|voter| voter.state == state);
     let others = || voters.iter().filter(|(id, _)| *id != me);
@@ -54,7 +58,7 @@ fn of_keeping(
         let cause = "this server is serving with a quorum, so its history has already won".into();
         return Impact::Refused {
             cause,
-            advice: "Use --discard on members that differ",
+            advice: "Use --discard on members that differ".into(),
         };
     }
 
@@ -62,7 +66,7 @@ fn of_keeping(
         let cause = format!("the other servers are serving, and would lose {loss}");
         return Impact::Refused {
             cause,
-            advice: SAFER_STEP,
+            advice: safer_step(zoo_cfg),
         };
     }
 
@@ -70,7 +74,7 @@ fn of_keeping(
         let cause = format!("the other servers may be serving, and would lose {loss}");
         return Impact::Refused {
             cause,
-            advice: SAFER_STEP,
+            advice: safer_step(zoo_cfg),
         };
     }
 

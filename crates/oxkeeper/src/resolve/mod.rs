@@ -6,12 +6,10 @@ mod survey;
 
 use clap::{ArgGroup, Args};
 use impact::Impact;
-use oxkeeper_server::storage::recovery::resolve::{
-    Decision, Outcome, Request, ZOO_CFG, quoted_path,
-};
+use oxkeeper_server::storage::recovery::resolve::{Decision, Outcome, Request, quoted_path};
 use oxkeeper_server::storage::{DirLock, RealDisk};
 use oxkeeper_server::util::clock::Clock;
-use oxkeeper_tools::place::Place;
+use oxkeeper_tools::place::ServerFiles;
 use oxkeeper_types::{Millis, Zxid};
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
@@ -63,7 +61,7 @@ pub(crate) fn run(arguments: &ResolveArguments) -> ExitCode {
             ExitCode::SUCCESS
         }
         Err(why) => {
-            eprintln!("{}", why.replace(ZOO_CFG, &quoted_path(&arguments.zoo_cfg)));
+            eprintln!("{why}");
             ExitCode::FAILURE
         }
     }
@@ -74,8 +72,10 @@ fn resolve(arguments: &ResolveArguments) -> Outcome {
     let place = crate::server::place_in(&arguments.zoo_cfg)?;
     let config = crate::server::configuration_in(&arguments.zoo_cfg.to_string_lossy(), &[])?;
 
+    let zoo_cfg = quoted_path(&arguments.zoo_cfg);
     decision
-        .check(Arc::new(RealDisk), &place.dirs, &place.recover)
+        .validate(Arc::new(RealDisk), &place.dirs, &place.recover)
+        .map_err(|error| error.with_config(&zoo_cfg))
         .map_err(|why| match decision {
             // Under load the zxid never matches, so the server's own refusal would never be seen.
             Decision::Keep(_) if place.is_served() => {
@@ -91,7 +91,7 @@ fn resolve(arguments: &ResolveArguments) -> Outcome {
     if let Some(ensemble) = &config.ensemble {
         let survey = survey::query(&config, ensemble);
         eprint!("{survey}");
-        approve(impact::assess(decision, &survey), arguments)?;
+        approve(impact::assess(decision, &survey, &zoo_cfg), arguments)?;
     }
 
     // The server may run as another user, and must be able to read the decision.
@@ -104,7 +104,7 @@ fn resolve(arguments: &ResolveArguments) -> Outcome {
     } else if place.is_served() {
         request(decision, &place)
     } else {
-        apply(decision, time, &place)
+        apply(decision, time, &place, &zoo_cfg)
     }
 }
 
@@ -140,20 +140,27 @@ fn is_confirmed() -> bool {
         && matches!(response.trim().to_lowercase().as_str(), "y" | "yes")
 }
 
-fn apply(decision: Decision, time: Millis, Place { dirs, recover }: &Place) -> Outcome {
+fn apply(
+    decision: Decision,
+    time: Millis,
+    ServerFiles { dirs, recover }: &ServerFiles,
+    zoo_cfg: &str,
+) -> Outcome {
     let _lock = DirLock::for_dirs(dirs, false).map_err(|error| error.to_string())?;
     // An earlier request must not override this decision at the next start.
     Request::take(&RealDisk, dirs).map_err(|error| error.to_string())?;
-    Ok(
-        decision.apply_at(Some(time), Arc::new(RealDisk), dirs, recover)?
-            + "\nstart the server to continue",
-    )
+    Ok(decision
+        .apply_at(Some(time), Arc::new(RealDisk), dirs, recover)
+        .map_err(|error| error.with_config(zoo_cfg))?
+        + "\nstart the server to continue")
 }
 
-fn request(decision: Decision, place: &Place) -> Outcome {
+fn request(decision: Decision, place: &ServerFiles) -> Outcome {
     let dirs = &place.dirs;
     let request = Request::new(decision, Clock::wall(), true);
-    request.submit(&RealDisk, dirs)?;
+    request
+        .store(&RealDisk, dirs)
+        .map_err(|error| error.to_string())?;
     if let Some(outcome) = wait(&request, place, |waited| waited < TIMEOUT) {
         return outcome;
     }
@@ -175,7 +182,7 @@ fn request(decision: Decision, place: &Place) -> Outcome {
 
 fn wait(
     request: &Request,
-    place: &Place,
+    place: &ServerFiles,
     is_worthwhile: impl Fn(Duration) -> bool,
 ) -> Option<Outcome> {
     let start = Instant::now();

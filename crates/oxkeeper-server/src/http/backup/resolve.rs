@@ -94,11 +94,13 @@ async fn run(app: &Arc<App>, decision: Decision, caller: Caller) -> Result<(), F
     let submit = move || {
         let admit = || resolve::admit(decision, &reporter.serving, &reporter.core);
         admit()?;
-        decision.check(
-            storage.disk.clone(),
-            &storage.files.dirs,
-            &storage.files.recover,
-        )?;
+        decision
+            .validate(
+                storage.disk.clone(),
+                &storage.files.dirs,
+                &storage.files.recover,
+            )
+            .map_err(|error| error.to_string())?;
         if matches!(decision, Decision::Keep(_))
             && let Some(peer) = incidents.serving_peer()
         {
@@ -112,7 +114,8 @@ async fn run(app: &Arc<App>, decision: Decision, caller: Caller) -> Result<(), F
         // The check can take long enough for an election.
         admit()?;
         StoredRequest::new(decision, Clock::wall(), false)
-            .submit(&*storage.disk, &storage.files.dirs)
+            .store(&*storage.disk, &storage.files.dirs)
+            .map_err(|error| error.to_string())
     };
     blocking(submit)
         .await
