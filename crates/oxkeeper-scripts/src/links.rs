@@ -2,7 +2,7 @@
 //! scripts.
 
 use crate::{fail, print_out};
-use oxkeeper_storage::check_access;
+use oxkeeper_storage::internal::check_access;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

@@ -88,16 +88,19 @@ impl Persister {
     }
 
     /// From now on, appends and rolls leave their updates of `.lastSynced` to
-    /// [`Persister::take_last_synced`].
+    /// [`Persister::take_last_synced`]. Not API.
+    #[doc(hidden)]
     pub fn defer_last_synced(&mut self) {
-        self.log.defers_notes = true;
+        self.log.defers_updates = true;
     }
 
     /// The deferred update, if there is one. The caller may write it during further appends and
     /// rolls. It must finish before any other operation, whose newer content it would overwrite.
+    /// Not API.
+    #[doc(hidden)]
     pub fn take_last_synced(&mut self) -> Option<LastSynced> {
-        if std::mem::take(&mut self.log.has_deferred_note) {
-            self.log.noted.clone()
+        if std::mem::take(&mut self.log.has_deferred_update) {
+            self.log.synced.clone()
         } else {
             None
         }
@@ -113,6 +116,7 @@ impl Persister {
         if !self.keeps_log {
             return self.persist_without_log(batch);
         }
+
         self.guarded(|log| {
             let mut done = Vec::new();
             let mut pending = None;
@@ -145,6 +149,7 @@ impl Persister {
             }
             Ok(())
         })?;
+
         self.unlogged = unlogged;
         Ok(done)
     }
@@ -164,7 +169,7 @@ impl Persister {
     ) -> StorageResult<SnapshotFile> {
         self.unlogged = None;
         self.guarded(|log| {
-            log.note_replacement(zxid)?;
+            log.record_replacement(zxid)?;
             log.restart_after(zxid)?;
             let dirs = log.dirs.clone();
             snapshot.install(trailers, &dirs)
@@ -175,7 +180,7 @@ impl Persister {
     pub fn close(&mut self) -> StorageResult<()> {
         self.guarded(|log| {
             log.roll()?;
-            log.note(|_| {})
+            log.record_synced(|_| {})
         })
     }
 
@@ -188,6 +193,7 @@ impl Persister {
                 first: first.clone(),
             });
         }
+
         work(&mut self.log).inspect_err(|e| self.poisoned = Some(e.to_string()))
     }
 }
@@ -207,7 +213,7 @@ fn execute(
         Persist::TruncateLog { zxid } => {
             flush_appends(log, pending, done)?;
             log.roll()?;
-            log.note_replacement(*zxid)?;
+            log.record_replacement(*zxid)?;
             done.push(match truncate_history(&**log.disk(), &log.dirs, *zxid)? {
                 Some(_) => {
                     log.restart_after((*zxid).min(log.last()))?;
@@ -224,34 +230,35 @@ fn execute(
         // durable first.
         Persist::AcceptedEpoch(epoch) => {
             flush_appends(log, pending, done)?;
-            log.note(|noted| noted.accepted = *epoch)?;
+            log.record_synced(|synced| synced.accepted = *epoch)?;
             write_epoch(&**log.disk(), &log.dirs.snapshots, ACCEPTED_EPOCH, *epoch)?;
             done.push(Persisted::AcceptedEpoch(*epoch));
         }
         Persist::CurrentEpoch(epoch) => {
             flush_appends(log, pending, done)?;
             rollback::remove_marker(&**log.disk(), &log.dirs)?;
-            log.note(|noted| noted.current = *epoch)?;
+            log.record_synced(|synced| synced.current = *epoch)?;
             write_epoch(&**log.disk(), &log.dirs.snapshots, CURRENT_EPOCH, *epoch)?;
             done.push(Persisted::CurrentEpoch(*epoch));
         }
         Persist::Healed => {
             flush_appends(log, pending, done)?;
-            log.note(|_| {})?;
-            if let Some(noted) = &log.noted {
+            log.record_synced(|_| {})?;
+            if let Some(synced) = &log.synced {
                 // A member that rejoins within the same epoch has not rewritten this file, which
                 // may be lost or stale.
                 write_epoch(
                     &**log.disk(),
                     &log.dirs.snapshots,
                     ACCEPTED_EPOCH,
-                    noted.accepted,
+                    synced.accepted,
                 )?;
             }
-            degraded::heal(&**log.disk(), &log.dirs)?;
+            degraded::remove_marker(&**log.disk(), &log.dirs)?;
             done.push(Persisted::Healed);
         }
     }
+
     Ok(())
 }
 
@@ -290,6 +297,7 @@ mod tests {
             Zxid::ZERO,
         );
         let mut persister = Persister::without_log(log);
+
         let append = |zxid| Persist::Append {
             zxid: Zxid(zxid),
             txn: Bytes::from_static(b"any"),
@@ -302,6 +310,7 @@ mod tests {
                 Persist::CurrentEpoch(Epoch(3)),
             ])
             .unwrap();
+
         let logged = |zxid| Persisted::Log {
             through: Zxid(zxid),
         };
@@ -318,6 +327,7 @@ mod tests {
                 .collect::<Vec<_>>()
         };
         assert_eq!(names(), ["currentEpoch"]);
+
         // The transactions to truncate are not in the files.
         let cannot = [Persisted::CannotTruncate { last: Zxid(2) }];
         assert_eq!(
@@ -326,6 +336,7 @@ mod tests {
                 .unwrap(),
             cannot
         );
+
         // After a leader's snapshot, the files hold the whole history again.
         persister.restart_after(Zxid(7)).unwrap();
         assert_eq!(persister.last(), Zxid(7));

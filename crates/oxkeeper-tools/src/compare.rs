@@ -5,7 +5,7 @@
 //! (`-i`).
 
 use crate::console::{self, Console, Outcome, Stopped};
-use crate::java::options::{Known, parse};
+use crate::java::options::{Given, Known};
 use crate::snapshot::walk::{Snapshot, Step, walk};
 use oxkeeper_tree::Tree;
 use std::cmp::Ordering;
@@ -46,14 +46,15 @@ pub fn run(words: Vec<String>) -> ExitCode {
 }
 
 fn comparer(words: &[String], console: &mut Console<'_>) -> Outcome {
-    let given = match parse(OPTIONS, words) {
+    let given = match Given::parse(OPTIONS, words) {
         Ok(given) => given,
-        Err(text) => {
-            writeln!(console.err, "{text}")?;
+        Err(error) => {
+            writeln!(console.err, "{error}")?;
             write!(console.out, "{HELP}")?;
             return Err(Stopped::new(2, ""));
         }
     };
+
     let value = |option| given.value(option).expect("it is required");
     let number = |option| -> Result<i64, Stopped> {
         let text = value(option);
@@ -65,9 +66,11 @@ fn comparer(words: &[String], console: &mut Console<'_>) -> Outcome {
     let bytes = number('b')?;
     let nodes = number('n')?;
     writeln!(console.out, "Successfully parsed options!")?;
+
     let left = load(value('l'), console)?;
     let right = load(value('r'), console)?;
     write!(console.out, "{}\n{}\n", left.overview(), right.overview())?;
+
     let is_interactive = given.has('i');
     let comparison = Comparison {
         left,
@@ -77,6 +80,7 @@ fn comparer(words: &[String], console: &mut Console<'_>) -> Outcome {
         is_detailed: given.has('d') || is_interactive,
         debug: given.has('d'),
     };
+
     if is_interactive {
         comparison.run_interactive(console)?;
     } else {
@@ -84,6 +88,7 @@ fn comparer(words: &[String], console: &mut Console<'_>) -> Outcome {
         (0..comparison.depths())
             .try_for_each(|depth| comparison.write_depth(depth, console.out))?;
     }
+
     writeln!(console.out, "All layers compared.")?;
     Ok(())
 }
@@ -128,6 +133,7 @@ struct Sums {
 impl Sums {
     fn of(tree: &Tree) -> Sums {
         let mut by_depth: Vec<Vec<Sum>> = Vec::new();
+        // For each node on the current path: its bytes and descendants so far.
         let mut open: Vec<(i64, i64)> = Vec::new();
         for step in walk(tree.node("/").expect("every tree has a root")) {
             match step {
@@ -136,9 +142,11 @@ impl Sums {
                 }
                 Step::Leave(node, depth) => {
                     let (bytes, nodes) = open.pop().expect("it was entered");
-                    if let Some(parent) = open.last_mut() {
-                        *parent = (parent.0 + bytes, parent.1 + nodes + 1);
+                    if let Some((parent_bytes, parent_nodes)) = open.last_mut() {
+                        *parent_bytes += bytes;
+                        *parent_nodes += nodes + 1;
                     }
+
                     let label = if depth == 0 {
                         String::new()
                     } else {
@@ -153,6 +161,7 @@ impl Sums {
                 }
             }
         }
+
         by_depth
             .iter_mut()
             .for_each(|sums| sums.sort_by(|a, b| order(&a.label, &b.label)));
@@ -249,6 +258,7 @@ impl Comparison {
         while depth <= last {
             write!(console.out, "Current depth is {depth}\n{PROMPT}")?;
             console.out.flush()?;
+
             let mut line = String::new();
             if console
                 .input
@@ -260,6 +270,7 @@ impl Comparison {
                     "the input ended before all depths were shown",
                 ));
             }
+
             let input = line.trim_end_matches(['\n', '\r']);
             self.write_limits(console.out)?;
             if input.is_empty() {
@@ -284,6 +295,7 @@ impl Comparison {
                      an absolute path which starts with '/'."
                 )?;
             }
+
             writeln!(console.out)?;
         }
         Ok(())
@@ -314,13 +326,17 @@ impl Comparison {
                 (Some(a), Some(b)) => {
                     let order = order(&a.label, &b.label);
                     if self.debug {
-                        let which =
-                            ["left is less", "same", "right is less"][(order as i8 + 1) as usize];
+                        let which = match order {
+                            Ordering::Less => "left is less",
+                            Ordering::Equal => "same",
+                            Ordering::Greater => "right is less",
+                        };
                         writeln!(out, "Comparing {} to {}\n{which}", a.label, b.label)?;
                     }
                     order
                 }
             };
+
             let one = if order.is_le() { left.next() } else { None };
             let other = if order.is_ge() { right.next() } else { None };
             match (one, other) {
@@ -345,6 +361,7 @@ impl Comparison {
                 "{found} Descendant size: {bytes}. Descendant count: {nodes}"
             );
         }
+
         if self.is_detailed {
             writeln!(out, "Filtered {side} node {label} of size {bytes}")
         } else {
@@ -362,6 +379,7 @@ impl Comparison {
                 "Node {label} found in both trees. Delta: {bytes} bytes, {nodes} descendants"
             );
         }
+
         if self.is_detailed {
             let left = left.bytes;
             let right = right.bytes;

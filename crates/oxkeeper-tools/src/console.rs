@@ -29,8 +29,8 @@ impl Stopped {
 
     /// Exits with 1, like a Java program after an uncaught exception, but prints one line instead
     /// of a stack trace.
-    pub fn uncaught(why: impl std::fmt::Display) -> Stopped {
-        Stopped::new(1, why.to_string())
+    pub fn uncaught(reason: impl std::fmt::Display) -> Stopped {
+        Stopped::new(1, reason.to_string())
     }
 }
 
@@ -65,6 +65,7 @@ pub fn finish(tool: impl FnOnce(&mut Console<'_>) -> Outcome, console: &mut Cons
     let Err(Stopped { text, code }) = outcome else {
         return 0;
     };
+
     // Flush the output before the error message. A failure to write either cannot be reported.
     let _ = console.out.flush();
     if !text.is_empty() {

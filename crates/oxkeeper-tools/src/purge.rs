@@ -8,10 +8,11 @@
 
 use crate::console::{self, Console, Outcome, Stopped};
 use crate::java::dates::Dates;
+use oxkeeper_storage::internal::check_access;
 use oxkeeper_storage::names::VERSION_DIR;
 use oxkeeper_storage::purge::{KEEP_MIN, surplus};
 use oxkeeper_storage::recovery::startup::refuse_mixed_dirs;
-use oxkeeper_storage::{Dirs, Disk, RealDisk, check_access};
+use oxkeeper_storage::{Dirs, Disk, RealDisk};
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -34,8 +35,9 @@ fn purge(words: &[String], console: &mut Console<'_>) -> Outcome {
         [logs, snapshots, option, count] => (logs, snapshots, option, count),
         _ => return usage("", console),
     };
+
     for dir in [logs, snapshots] {
-        check_access(&Path::new(dir).join(VERSION_DIR)).map_err(|why| Stopped::new(1, why))?;
+        check_access(&Path::new(dir).join(VERSION_DIR)).map_err(Stopped::uncaught)?;
         if dir.is_empty() || !Path::new(dir).exists() {
             let path = if dir.is_empty() {
                 std::env::current_dir()
@@ -54,6 +56,7 @@ fn purge(words: &[String], console: &mut Console<'_>) -> Outcome {
             ));
         }
     }
+
     let keep = match count.parse::<i32>() {
         Err(_) => return usage(&format!("'{count}' can not be parsed to integer."), console),
         Ok(count) => usize::try_from(count).unwrap_or(0),
@@ -67,6 +70,7 @@ fn purge(words: &[String], console: &mut Console<'_>) -> Outcome {
     if option != "-n" {
         return usage("", console);
     }
+
     remove_surplus(
         &Dirs::new(Path::new(snapshots), Some(Path::new(logs))),
         keep,
@@ -74,9 +78,9 @@ fn purge(words: &[String], console: &mut Console<'_>) -> Outcome {
     )
 }
 
-fn usage(why: &str, console: &mut Console<'_>) -> Outcome {
+fn usage(reason: &str, console: &mut Console<'_>) -> Outcome {
     write!(console.out, "{USAGE}")?;
-    Err(Stopped::new(1, why))
+    Err(Stopped::new(1, reason))
 }
 
 fn remove_surplus(dirs: &Dirs, keep: usize, console: &mut Console<'_>) -> Outcome {
@@ -92,8 +96,10 @@ fn remove_surplus(dirs: &Dirs, keep: usize, console: &mut Console<'_>) -> Outcom
         )?;
         return Ok(());
     }
+
     refuse_mixed_dirs(&RealDisk, dirs).map_err(Stopped::uncaught)?;
     let surplus = surplus(&RealDisk, dirs, keep).map_err(Stopped::uncaught)?;
+
     let dates = Dates::here();
     // The output may go to the full disk too, which must not stop the work.
     let report =
@@ -108,6 +114,7 @@ fn remove_surplus(dirs: &Dirs, keep: usize, console: &mut Console<'_>) -> Outcom
             writeln!(console.err, "Failed to remove {shown}: {error}")?;
         }
     }
+
     crate::full_disk::free(dirs, report).map_err(Stopped::uncaught)
 }
 
@@ -157,7 +164,7 @@ mod tests {
                 "{words:?}"
             );
         }
-        for (words, why) in [
+        for (words, reason) in [
             (
                 ["/nowhere", "-n", "3"],
                 "Path '/nowhere' does not exist. \n",
@@ -170,7 +177,7 @@ mod tests {
         ] {
             assert_eq!(
                 run(&words),
-                (1, USAGE.to_owned(), why.to_owned()),
+                (1, USAGE.to_owned(), reason.to_owned()),
                 "{words:?}"
             );
         }

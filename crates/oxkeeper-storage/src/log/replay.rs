@@ -110,10 +110,12 @@ pub fn replay_log(
     // durable.
     disk.sync_dir(dir)
         .map_err(|e| StorageError::io("sync directory", dir, e))?;
+
     let mut report = LogReport::default();
     let from = Zxid(after.0.saturating_add(1));
     let all = remove_without_records(disk, dir, list_logs(disk, dir)?, range, &mut report)?;
     let files = logs_from(&all, from);
+
     let mut last = after;
     let mut saw_after = after == Zxid::ZERO;
     let mut duplicates = DuplicateFinder::default();
@@ -122,11 +124,13 @@ pub fn replay_log(
             continue;
         };
         report.files.push(file.path.clone());
+
         let stop = loop {
             let record = match reader.read_next()? {
                 Next::Record(record) => record,
                 Next::Stop(stop) => break stop,
             };
+
             if is_repeated(after, &record, &report) {
                 count_skipped(&mut report.repeated, &file.path, &record);
                 continue;
@@ -136,15 +140,20 @@ pub fn replay_log(
                 count_skipped(&mut report.copies, &file.path, &record);
                 continue;
             }
+
             check_order(&file.path, &record, &mut report)?;
             if record.zxid <= after {
                 saw_after |= record.zxid == after;
                 continue;
             }
-            let proven = report.transactions > 0 || !refuse_gap || saw_after;
-            let is_sure = is_next_number(last, record.zxid)
-                || (proven && !hides_hole(last, record.zxid, snapshots));
-            if !comes_next(last, record.zxid) || !is_sure {
+
+            // Consecutive zxids prove continuity. A new epoch does not, because the previous one
+            // may have gone on: after a snapshot at ⟨1, 5⟩, a log that starts at ⟨2, 1⟩ may lack
+            // ⟨1, 6⟩.
+            let may_change_epoch = report.transactions > 0 || !refuse_gap || saw_after;
+            let hides_nothing = is_next_number(last, record.zxid)
+                || (may_change_epoch && !hides_hole(last, record.zxid, snapshots));
+            if !comes_next(last, record.zxid) || !hides_nothing {
                 let path = file.path.clone();
                 let offset = record.offset;
                 if report.transactions > 0 || refuse_gap {
@@ -162,10 +171,12 @@ pub fn replay_log(
                     found: record.zxid,
                 });
             }
+
             last = record.zxid;
             report.transactions += 1;
             visit(&file.path, record)?;
         };
+
         let last_good = report.last_logged.unwrap_or(file.first);
         let is_last = index + 1 == files.len();
         check_end(
@@ -180,6 +191,7 @@ pub fn replay_log(
             make_durable(disk, file)?;
         }
     }
+
     Ok(report)
 }
 
@@ -218,6 +230,7 @@ fn remove_without_records(
             }
             opened => opened?,
         };
+
         let has_records = match opened {
             Opened::NoHeader => false,
             Opened::Log(mut reader) => match reader.read_next()? {
@@ -238,6 +251,7 @@ fn remove_without_records(
                 Next::Stop(_) => true,
             },
         };
+
         if has_records {
             kept.push(file);
         } else {
@@ -245,6 +259,7 @@ fn remove_without_records(
             report.removed.push(file.path);
         }
     }
+
     kept.reverse();
     Ok(kept)
 }
@@ -287,6 +302,7 @@ fn check_order(path: &Path, record: &RawRecord, report: &mut LogReport) -> Stora
             LOG_ADVICE,
         ));
     }
+
     report.last_logged = Some(record.zxid);
     Ok(())
 }
@@ -315,16 +331,10 @@ fn check_end(
         // epoch boundary. A server that maintains `.lastSynced` truncates torn tails, so below
         // `synced` any further records mean corruption.
         _ if !is_last => {
-            let is_known = last_good < synced;
-            let beyond = if is_known {
-                reader.look_beyond(u64::MAX)?
-            } else {
-                return Ok(());
-            };
-            return match beyond.last_record.is_some() || beyond.is_whole {
-                true => Err(stop.into_error(path, last_good)),
-                false => Ok(()),
-            };
+            if last_good < synced && reader.look_beyond(u64::MAX)?.has_record() {
+                return Err(stop.into_error(path, last_good));
+            }
+            return Ok(());
         }
         Stop::Clean { .. } if reader.look_beyond(CLEAN_WINDOW_BYTES)?.written_end == offset => {
             return Ok(());
@@ -332,8 +342,9 @@ fn check_end(
         Stop::Clean { .. } => "zeros, but bytes after them".to_string(),
         Stop::Torn { expected, got, .. } => format!("expected {expected}, got {got}"),
     };
-    // A valid record more than a batch away was written after this offset was synced, which rules
-    // out a torn write.
+
+    // Truncating is safe only for a write that was never synced, and so never acknowledged. Each
+    // of the next three checks rules out such a torn write.
     let beyond = reader.look_beyond(u64::MAX)?;
     if beyond.is_whole {
         let got = format!("{reason}; its checksum matches a different length");
@@ -346,12 +357,15 @@ fn check_end(
             LOG_ADVICE,
         ));
     }
+
     if last_good < synced {
         let expected = format!("the transactions through {synced}, which were synced");
         return Err(StorageError::damaged(
             path, offset, last_good, expected, reason, LOG_ADVICE,
         ));
     }
+
+    // A valid record more than a batch away was written after this offset was synced.
     if let Some(record) = beyond
         .last_record
         .filter(|record| *record > offset + TORN_BYTES_MAX)
@@ -366,6 +380,7 @@ fn check_end(
             LOG_ADVICE,
         ));
     }
+
     cut(disk, path, offset)?;
     let bytes = beyond.written_end - offset;
     report.cut = Some(Cut {

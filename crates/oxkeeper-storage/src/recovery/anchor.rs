@@ -32,6 +32,7 @@ impl Anchor {
                 return Ok(Some(anchor));
             }
         }
+
         Ok(list_snapshots(disk, &dirs.snapshots)?
             .first()
             .map(|file| Anchor {
@@ -47,6 +48,7 @@ impl Anchor {
                 Opened::Log(mut reader) => reader.read_next().map(Some),
                 Opened::NoHeader => Ok(None),
             });
+
         match first {
             Ok(Some(Next::Record(record))) => {
                 Ok(Some(Anchor::of_first_transaction(zxid, &record.body)))
@@ -64,14 +66,16 @@ impl Anchor {
         dirs: &Dirs,
         snapshot_ahead: Option<Zxid>,
     ) -> StorageResult<bool> {
-        if self.checksum.is_some() && disk.exists(&dirs.log_path(self.zxid)) {
+        let is_log = self.checksum.is_some();
+        if is_log && disk.exists(&dirs.log_path(self.zxid)) {
             return Ok(Anchor::of_log(disk, dirs, self.zxid)?.is_none_or(|found| found == self));
         }
+
         let snapshots = list_snapshots(disk, &dirs.snapshots)?;
         let is_replaced = snapshots
             .first()
             .is_some_and(|file| file.zxid > self.zxid && Some(file.zxid) <= snapshot_ahead);
-        Ok(is_replaced
-            || (self.checksum.is_none() && snapshots.iter().any(|file| file.zxid == self.zxid)))
+        let is_present = !is_log && snapshots.iter().any(|file| file.zxid == self.zxid);
+        Ok(is_replaced || is_present)
     }
 }

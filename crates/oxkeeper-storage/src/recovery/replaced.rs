@@ -53,6 +53,7 @@ impl Replaced {
                 logs: dirs.logs.join(&name),
             }
         };
+
         // An empty one is left over from an attempt that failed.
         let is_unused =
             |dir: &Path| !disk.exists(dir) || disk.list(dir).is_ok_and(|files| files.is_empty());
@@ -60,11 +61,13 @@ impl Replaced {
             .map(named)
             .find(|to| is_unused(&to.snapshots) && is_unused(&to.logs))
             .expect("one is unused");
+
         for (dir, parent) in [(&to.snapshots, &dirs.snapshots), (&to.logs, &dirs.logs)] {
             disk.create_dir_all(dir)
                 .map_err(|e| StorageError::io("create directory", dir, e))?;
             sync_dir(disk, parent)?;
         }
+
         Ok(Replaced(to))
     }
 
@@ -89,10 +92,9 @@ impl Replaced {
             let to = self.destination(dirs, path);
             disk.rename(path, &to)
                 .map_err(|e| StorageError::io("move aside", path, e))?;
-            [&to, path]
-                .into_iter()
-                .filter_map(|path| path.parent())
-                .try_for_each(|dir| sync_dir(disk, dir))?;
+            for dir in [&to, path].into_iter().filter_map(|path| path.parent()) {
+                sync_dir(disk, dir)?;
+            }
         }
         Ok(())
     }
@@ -109,13 +111,13 @@ impl Replaced {
             fill(&self).and_then(|()| dirs.iter().try_for_each(|dir| sync_dir(disk, dir)))
         {
             for dir in dirs {
-                disk.list(dir)
-                    .into_iter()
-                    .flatten()
-                    .for_each(|file| drop(disk.remove(&dir.join(file.name))));
+                for file in disk.list(dir).unwrap_or_default() {
+                    let _ = disk.remove(&dir.join(file.name));
+                }
             }
             return Err(error);
         }
+
         Ok(self)
     }
 }
@@ -142,12 +144,14 @@ pub fn move_all(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<Option<Replaced>>
             .chain(state)
             .filter(|path| disk.exists(path)),
     );
+
     if !has_files {
-        return paths
-            .iter()
-            .try_for_each(|path| remove(disk, path))
-            .map(|()| None);
+        for path in &paths {
+            remove(disk, path)?;
+        }
+        return Ok(None);
     }
+
     let replaced = Replaced::create(disk, dirs, newest)?;
     replaced.take(disk, dirs, &paths)?;
     Ok(Some(replaced))
@@ -169,10 +173,12 @@ pub fn keep_after(
         Some(tail) if tail.is_empty() => Ok(None),
         Some(tail) => {
             let mut log = format::header().to_vec();
-            tail.iter()
-                .for_each(|body| format::write_record(&mut log, body));
-            let [first, last] =
-                [&tail[0], &tail[tail.len() - 1]].map(|body| format::body_zxid(body));
+            for body in &tail {
+                format::write_record(&mut log, body);
+            }
+            let first = format::body_zxid(&tail[0]);
+            let last = format::body_zxid(&tail[tail.len() - 1]);
+
             let fill =
                 |to: &Replaced| write(&**disk, &to.0.logs.join(log_name(first)), &mut &log[..]);
             Replaced::create(&**disk, dirs, last)?
@@ -189,6 +195,7 @@ fn short_tail(disk: &Arc<dyn Disk>, dirs: &Dirs, shared: Zxid) -> Option<Vec<byt
     if shared == Zxid::NONE || snapshots.iter().any(|snapshot| snapshot.zxid > shared) {
         return None;
     }
+
     let mut reader = LogReader::open(disk.clone(), &dirs.logs, Zxid(shared.0 + 1)).ok()?;
     let mut tail = Vec::new();
     let mut bytes = 0;
@@ -199,6 +206,7 @@ fn short_tail(disk: &Arc<dyn Disk>, dirs: &Dirs, shared: Zxid) -> Option<Vec<byt
         }
         tail.push(record.body);
     }
+
     Some(tail)
 }
 
@@ -207,6 +215,7 @@ fn keep_all(disk: &dyn Disk, dirs: &Dirs, new_last: Zxid) -> StorageResult<Optio
     if files.is_empty() {
         return Ok(None);
     }
+
     // A truncation shortens this file in place, which a link would share.
     let logs = list_logs(disk, &dirs.logs)?;
     let truncated = logs_from(&logs, new_last)
@@ -214,6 +223,7 @@ fn keep_all(disk: &dyn Disk, dirs: &Dirs, new_last: Zxid) -> StorageResult<Optio
         .filter(|log| log.first <= new_last)
         .map(|log| &log.path);
     let state = [CURRENT_EPOCH, ACCEPTED_EPOCH, HISTORY_FILE].map(|name| dirs.snapshots.join(name));
+
     let fill = |replaced: &Replaced| {
         for path in files.iter().chain(&state).filter(|path| disk.exists(path)) {
             let to = replaced.destination(dirs, path);
@@ -223,6 +233,7 @@ fn keep_all(disk: &dyn Disk, dirs: &Dirs, new_last: Zxid) -> StorageResult<Optio
         }
         Ok(())
     };
+
     Replaced::create(disk, dirs, newest)?
         .filled(disk, fill)
         .map(Some)
@@ -241,6 +252,7 @@ fn data_files(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<(Vec<PathBuf>, Zxid
     } else {
         Vec::new()
     };
+
     let logs = logs.into_iter().rev().map(|log| (log.path, log.first));
     let (paths, zxids): (Vec<_>, Vec<_>) = logs
         .chain(snapshots.into_iter().map(|file| (file.path, file.zxid)))
@@ -257,6 +269,7 @@ pub(crate) fn copy(disk: &dyn Disk, from: &Path, to: &Path) -> StorageResult<()>
     let length = source
         .length()
         .map_err(|e| StorageError::io("stat", from, e))?;
+
     match write(disk, to, &mut FileSource::new(source).take(length)) {
         Err(StorageError::Io { source, .. }) if super::degraded::is_bad_medium(&source) => {
             salvage(disk, from, to, length)
@@ -265,11 +278,13 @@ pub(crate) fn copy(disk: &dyn Disk, from: &Path, to: &Path) -> StorageResult<()>
     }
 }
 
+/// Copies a file sector by sector, and skips those that cannot be read.
 fn salvage(disk: &dyn Disk, from: &Path, to: &Path, length: u64) -> StorageResult<()> {
     const SECTOR_BYTES: usize = 512;
     let source = disk
         .open_read(from)
         .map_err(|e| StorageError::io("open", from, e))?;
+
     let write_readable = || {
         let target = disk.create(to)?;
         let mut sector = [0; SECTOR_BYTES];

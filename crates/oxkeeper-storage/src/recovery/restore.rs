@@ -57,6 +57,7 @@ impl Upload {
     pub fn create(disk: Arc<dyn Disk>, dirs: &Dirs) -> StorageResult<Upload> {
         // ZooKeeper's procedure has the operator move the old files away first.
         create_dirs(&*disk, dirs)?;
+
         let path = dirs.snapshots.join(PARTIAL);
         let file = disk.create(&path).map_err(failed("create", &path))?;
         Ok(Upload {
@@ -92,7 +93,8 @@ impl Upload {
     }
 
     /// Like [`Upload::validate`]. If the tree needs more than `memory_max`, it checks only the
-    /// records and the checksums.
+    /// records and the checksums. Not API.
+    #[doc(hidden)]
     pub fn validate_within(&self, options: TreeOptions, memory_max: u64) -> StorageResult<Zxid> {
         load(
             &*self.disk,
@@ -112,7 +114,9 @@ impl Upload {
     ) -> StorageResult<()> {
         let disk = &*self.disk;
         let dir = &dirs.snapshots;
-        if let Some(id) = history.filter(|_| !disk.exists(&dir.join(HISTORY_FILE))) {
+        if let Some(id) = history
+            && !disk.exists(&dir.join(HISTORY_FILE))
+        {
             write_restored(
                 disk,
                 dir,
@@ -123,6 +127,7 @@ impl Upload {
                 },
             )?;
         }
+
         if highest_epoch(disk, dirs)? < epoch {
             write_epoch(disk, dir, ACCEPTED_EPOCH, epoch)
         } else {
@@ -167,6 +172,7 @@ impl Pending {
         if !disk.exists(&path) {
             return Ok(None);
         }
+
         // The digest goes into the new identity, which must not depend on this server's settings.
         let tree = load(
             disk,
@@ -176,10 +182,12 @@ impl Pending {
                 ..options
             }),
         )?;
+
         let (length, checksum) = checksum(disk, &path).map_err(failed("read", &path))?;
         let zxid = tree.last_processed();
         let epoch = highest_epoch(disk, dirs)?.max(zxid.epoch());
         let parent = read_id(disk, &dirs.snapshots)?;
+
         Ok(Some(Pending {
             tree,
             fingerprint: [zxid.0, length as i64, checksum.into()],
@@ -215,6 +223,7 @@ pub fn highest_epoch(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<Epoch> {
     if !list_snapshots(disk, &dirs.snapshots)?.is_empty() {
         return Ok(promised);
     }
+
     // Without data files, `promised` takes a high epoch for corruption.
     let accepted = read_epoch(disk, &dirs.snapshots, ACCEPTED_EPOCH)
         .ok()
@@ -242,12 +251,14 @@ pub fn stage(
     };
     let zxid = Zxid::new(epoch, 0);
     detach(tree, zxid);
+
     let staging = Dirs {
         snapshots: dirs.snapshots.join(STAGING),
         logs: dirs.logs.clone(),
     };
     create_dirs(&*disk, &staging)?;
     crate::recovery::startup::remove_leftovers(&*disk, &staging, &mut Default::default())?;
+
     let origin = Position {
         zxid,
         digest: tree.digest(),
@@ -258,6 +269,8 @@ pub fn stage(
         HistoryId::restored(parent, state),
         origin,
     )?;
+
+    // The snapshot commits the restore, so it is written after the identity that it needs.
     let image = tree.freeze();
     let mut cursor = tree.image_cursor(image);
     let written = snapshot::write_snapshot(
@@ -274,6 +287,7 @@ pub fn stage(
     );
     tree.thaw(image);
     let file = written?;
+
     snapshot::verify(&*disk, &file)
         .map(drop)
         .inspect_err(|_| drop(remove_durably(&*disk, &staging.snapshots, &file.path)))
@@ -288,6 +302,7 @@ fn detach(tree: &mut Tree, zxid: Zxid) {
     let sessions: BTreeSet<_> = owners
         .chain(tree.sessions().iter().map(|(id, _)| id))
         .collect();
+
     for session in sessions {
         let header = TxnHeader {
             session,
@@ -301,6 +316,7 @@ fn detach(tree: &mut Tree, zxid: Zxid) {
             digest: None,
         });
     }
+
     if tree.contains(oxkeeper_types::path::CONFIG) {
         tree.write_config("", Zxid::ZERO, Millis(0));
     }
@@ -354,19 +370,22 @@ pub fn install(
     let Some(staged) = staged else {
         return Ok(None);
     };
+
     let replaced = replaced::move_all(disk, dirs)?;
     remove_if_present(disk, &dirs.snapshots, PENDING)?;
+
     // Copied, not moved: a repeat after a crash needs it again.
     if let Some(identity) = HistoryRecord::load(disk, &staging)?.and_then(|record| record.identity)
     {
         write_restored(disk, &dirs.snapshots, identity.id, identity.origin)?;
     }
-    for name in [ACCEPTED_EPOCH, CURRENT_EPOCH]
-        .into_iter()
-        .filter(|_| needs_epochs)
-    {
-        write_epoch(disk, &dirs.snapshots, name, staged.zxid.epoch())?;
+    if needs_epochs {
+        for name in [ACCEPTED_EPOCH, CURRENT_EPOCH] {
+            write_epoch(disk, &dirs.snapshots, name, staged.zxid.epoch())?;
+        }
     }
+
+    // Last, because every start repeats the steps above for as long as the snapshot is staged.
     rename(
         disk,
         &staged.path,
@@ -385,11 +404,13 @@ fn unnamed(disk: &dyn Disk, path: &Path) -> StorageResult<SnapshotFile> {
         .open_read(path)
         .and_then(|file| file.read_at(0, &mut magic).and(file.length()));
     let length = length.map_err(failed("read", path))?;
+
     let compression = match magic {
         SNAPPY_MAGIC => Compression::Snappy,
         _ if magic.starts_with(&GZIP_MAGIC) => Compression::Gzip,
         _ => Compression::None,
     };
+
     Ok(SnapshotFile {
         zxid: Zxid::ZERO,
         compression,
@@ -412,6 +433,7 @@ fn load(disk: &dyn Disk, path: &Path, loader: ImageLoader) -> StorageResult<Tree
             "none that is valid",
         ));
     };
+
     Ok(snapshot::reader::load_with(disk, &SnapshotFile { zxid, ..file }, loader)?.tree)
 }
 
@@ -436,6 +458,7 @@ fn create_dirs(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<()> {
 fn create_dir(disk: &dyn Disk, dir: &Path) -> StorageResult<()> {
     disk.create_dir_all(dir)
         .map_err(failed("create directory", dir))?;
+
     let parent = dir
         .parent()
         .filter(|parent| !parent.as_os_str().is_empty())

@@ -32,11 +32,17 @@ pub struct LoadedSnapshot {
     pub longest: (String, usize),
 }
 
+/// A record of the body that cannot be decoded or loaded.
+pub(super) struct BodyError {
+    /// The offset in the body.
+    pub at: u64,
+    pub cause: Box<dyn std::error::Error>,
+}
+
 /// A consumer of a snapshot's body.
 pub(super) trait Body {
-    /// Returns how many of `bytes` belong to the body, or the body offset and description of an
-    /// error.
-    fn feed(&mut self, bytes: &[u8]) -> Result<usize, (u64, String)>;
+    /// Returns how many of `bytes` belong to the body.
+    fn feed(&mut self, bytes: &[u8]) -> Result<usize, BodyError>;
     fn is_done(&self) -> bool;
 
     /// How much of an incomplete record is held in memory.
@@ -44,8 +50,11 @@ pub(super) trait Body {
 }
 
 impl Body for ImageLoader {
-    fn feed(&mut self, bytes: &[u8]) -> Result<usize, (u64, String)> {
-        ImageLoader::feed(self, bytes).map_err(|e| (e.at, e.to_string()))
+    fn feed(&mut self, bytes: &[u8]) -> Result<usize, BodyError> {
+        ImageLoader::feed(self, bytes).map_err(|error| BodyError {
+            at: error.at,
+            cause: error.into(),
+        })
     }
 
     fn is_done(&self) -> bool {
@@ -75,6 +84,7 @@ pub(crate) fn load_with(
     let mut loaded = loader
         .finish()
         .map_err(|e| damaged(file, HEADER_BYTES as u64 + e.at, "a tree", &e.to_string()))?;
+
     loaded.tree.set_last_processed(file.zxid);
     Ok(LoadedSnapshot {
         tree: loaded.tree,
@@ -140,6 +150,7 @@ fn read_body(
         .map_err(|e| StorageError::io("open", &file.path, e))?;
     let mut offset = 0;
     let mut source = unpack(handle, file.compression).map_err(|e| read_error(file, 0, e))?;
+
     let mut checksum = Checksum::default();
     let mut header = [0; HEADER_BYTES];
     let n = read_full(&mut *source, &mut header).map_err(|e| read_error(file, 0, e))?;
@@ -155,6 +166,7 @@ fn read_body(
             &format!("{:02x?}", &header[..n]),
         ));
     }
+
     checksum.update(&header);
     offset += HEADER_BYTES as u64;
 
@@ -171,17 +183,19 @@ fn read_body(
                 "the end of the file",
             ));
         }
+
         let bytes = &chunk[..n];
-        let taken = body.feed(bytes).map_err(|(at, what)| {
+        let taken = body.feed(bytes).map_err(|BodyError { at, cause }| {
             damaged(
                 file,
                 HEADER_BYTES as u64 + at,
                 "a body that can be loaded",
-                &what,
+                &cause.to_string(),
             )
         })?;
         checksum.update(&bytes[..taken]);
         offset += taken as u64;
+
         if let Some(error) = failure {
             let error = read_error(file, offset, error);
             return if body.is_done() {
@@ -190,6 +204,7 @@ fn read_body(
                 Err(error)
             };
         }
+
         if body.is_done() {
             let tail = match read_to_tail_end(&mut *source, &bytes[taken..]) {
                 Ok(tail) => tail,
@@ -198,6 +213,7 @@ fn read_body(
             return Ok(format::read_tail(checksum, &tail)
                 .map_err(|bad| damaged(file, offset + bad.at as u64, &bad.expected, &bad.got)));
         }
+
         let buffered = body.buffered_bytes();
         let record = offset - buffered as u64;
         if buffered > record_bytes_max {
@@ -206,6 +222,7 @@ fn read_body(
             );
             return Err(damaged(file, record, &expected, "a longer one"));
         }
+
         if buffered > UNVERIFIED_BYTES_MAX && !is_verified {
             is_verified = last_seal_matches(disk, file).map_err(|e| read_error(file, record, e))?;
             if !is_verified {
@@ -233,6 +250,7 @@ fn last_seal_matches(disk: &dyn Disk, file: &SnapshotFile) -> io::Result<bool> {
         checksum.update(&held[..sealed]);
         held.drain(..sealed);
     }
+
     Ok(format::read_tail(checksum, &held).is_ok())
 }
 
@@ -253,12 +271,14 @@ pub fn looks_valid(disk: &dyn Disk, file: &SnapshotFile) -> StorageResult<bool> 
     let length = handle
         .length()
         .map_err(|e| StorageError::io("stat", &file.path, e))?;
+
     let (offset, expected): (u64, &[u8]) = match file.compression {
         Compression::None if length < 10 => return Ok(false),
         Compression::None => (length - LAST_BYTES.len() as u64, &LAST_BYTES),
         Compression::Gzip => (0, &GZIP_MAGIC),
         Compression::Snappy => (0, &SNAPPY_MAGIC),
     };
+
     let mut bytes = vec![0; expected.len()];
     let n = handle
         .read_at(offset, &mut bytes)

@@ -2,8 +2,10 @@
 //! with a new one.
 
 mod compact;
+mod error;
 
 use compact::compact;
+use error::FreeError;
 use oxkeeper_storage::log::truncate::remove_durably;
 use oxkeeper_storage::recovery::replaced;
 use oxkeeper_storage::space::{
@@ -36,9 +38,11 @@ pub fn free(dirs: &Dirs, report: Report<'_>) -> Result<(), Box<dyn Error>> {
         is_served: dirs.snapshots.parent().is_some_and(DirLock::is_taken),
     };
     compact::finish_interrupted(dirs, report)?;
+
     let Some((dir, _, lack)) = volumes.short_of(FULL_MARGINS) else {
         return Ok(());
     };
+
     report(&format!(
         "The disk of {} is full{}: keeping fewer snapshots and logs",
         dir.display(),
@@ -49,21 +53,20 @@ pub fn free(dirs: &Dirs, report: Report<'_>) -> Result<(), Box<dyn Error>> {
     } else {
         volumes.free_stopped(report)
     };
+
     let Some((dir, space, lack)) = volumes.short_of(FULL_MARGINS) else {
         return outcome;
     };
+
     // A server sizes its thresholds by its quota, which may be far below the size that this
     // assumes.
-    if lack == Lack::Quota
-        && probe(
-            &RealDisk,
-            dir,
-            RealDisk.used_bytes(dir).unwrap_or(0) / 4 + (1 << 20),
-        )
-        .is_none()
-    {
-        return outcome;
+    if lack == Lack::Quota {
+        let needed = RealDisk.used_bytes(dir).unwrap_or(0) / 4 + (1 << 20);
+        if probe(&RealDisk, dir, needed).is_none() {
+            return outcome;
+        }
     }
+
     let detail = if lack == Lack::Blocks {
         format!(": {} KiB are free", space.free >> 10)
     } else {
@@ -80,6 +83,7 @@ pub fn free(dirs: &Dirs, report: Report<'_>) -> Result<(), Box<dyn Error>> {
             bytes >> 10
         );
     }
+
     Err((text
         + "\n\
            Move or remove other files, or grow the volume. Never delete snapshots or logs by hand.")
@@ -101,17 +105,16 @@ impl Volumes<'_> {
             .find_map(|(dir, snapshot)| {
                 let space = RealDisk.space(dir)?;
                 let used = RealDisk.used_bytes(dir).unwrap_or(0) + snapshot;
-                let needed = |space: Space| {
-                    margins * space.margin()
-                        + if self.is_served {
-                            0
-                        } else {
-                            space.reserve() + snapshot
-                        }
-                };
-                let lack = match needed(space.for_data(used)) {
-                    bytes if space.free < bytes => Lack::Blocks,
-                    bytes => probe(&RealDisk, dir, bytes)?,
+                let thresholds = space.for_data(used);
+                let mut needed = margins * thresholds.margin();
+                if !self.is_served {
+                    needed += thresholds.reserve() + snapshot;
+                }
+
+                let lack = if space.free < needed {
+                    Lack::Blocks
+                } else {
+                    probe(&RealDisk, dir, needed)?
                 };
                 Some((dir.as_path(), space, lack))
             })
@@ -135,14 +138,12 @@ impl Volumes<'_> {
             if self.short_of(FULL_MARGINS).is_none() || pinned == 0 {
                 return Ok(());
             }
+
             if !unfinished_snapshots(&RealDisk, self.dirs).is_empty() {
                 last_active = Instant::now();
             }
             if last_active.elapsed() > SNAPSHOT_START_WAIT || start.elapsed() > SNAPSHOT_WAIT_MAX {
-                let advice = "Stop the server and run this command again";
-                return Err(
-                    format!("{} KiB of logs need a new snapshot. {advice}", pinned >> 10).into(),
-                );
+                return Err(FreeError::PinnedLogs { bytes: pinned }.into());
             }
             std::thread::sleep(Duration::from_millis(100));
         }
@@ -154,6 +155,7 @@ impl Volumes<'_> {
         if let Err(error) = self.purge(report) {
             report(&error.to_string());
         }
+
         let _lock = DirLock::for_dirs(self.dirs, false)?;
         for file in unfinished_snapshots(&RealDisk, self.dirs) {
             remove(
@@ -162,6 +164,7 @@ impl Volumes<'_> {
                 report,
             )?;
         }
+
         if self.short_of(FREED_MARGINS).is_some() {
             compact(self.dirs, report)
         } else {
@@ -192,6 +195,7 @@ fn kept_copies(dirs: &Dirs) -> Vec<(PathBuf, u64)> {
             .to_string_lossy()
             .starts_with(replaced::PREFIX)
     });
+
     let mut kept: Vec<_> = kept
         .map(|entry| (entry.path(), used_bytes(&entry.path())))
         .collect();
@@ -206,12 +210,14 @@ fn used_bytes(path: &Path) -> u64 {
     let Ok(metadata) = path.symlink_metadata() else {
         return 0;
     };
-    let children = metadata
-        .is_dir()
-        .then(|| fs::read_dir(path))
-        .into_iter()
-        .flatten()
-        .flatten()
-        .flatten();
-    metadata.blocks() * 512 + children.map(|entry| used_bytes(&entry.path())).sum::<u64>()
+
+    let mut bytes = metadata.blocks() * 512;
+    if metadata.is_dir()
+        && let Ok(entries) = fs::read_dir(path)
+    {
+        for entry in entries.flatten() {
+            bytes += used_bytes(&entry.path());
+        }
+    }
+    bytes
 }

@@ -12,6 +12,7 @@ use crate::java::numbers::wide_hex;
 use crate::java::order::{hash_of_long, iteration};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use oxkeeper_storage::internal::check_access;
 use oxkeeper_tree::{Node, Tree};
 use oxkeeper_types::Zxid;
 use std::io::{self, Write};
@@ -41,6 +42,7 @@ fn formatter(words: &[String], console: &mut Console<'_>) -> Outcome {
         return Err(Stopped::new(2, USAGE));
     };
     check_file(name)?;
+
     let has = |flag: &str| words[..flags].iter().any(|word| word == flag);
     if has("-d") && has("-json") {
         return Err(Stopped::new(
@@ -48,6 +50,7 @@ fn formatter(words: &[String], console: &mut Console<'_>) -> Outcome {
             "Cannot specify both data dump (-d) and json mode (-json) in same call",
         ));
     }
+
     let snapshot = Snapshot::load(Path::new(name), console)?;
     if has("-json") {
         let now = std::time::SystemTime::now()
@@ -55,6 +58,7 @@ fn formatter(words: &[String], console: &mut Console<'_>) -> Outcome {
             .unwrap_or_default();
         return Ok(json::write(&snapshot.tree, now.as_millis(), console.out)?);
     }
+
     let of_nodes = write_nodes(&snapshot.tree, has("-d"), console.out)?;
     write_sessions(&snapshot.tree, console.out)?;
     writeln!(
@@ -67,9 +71,9 @@ fn formatter(words: &[String], console: &mut Console<'_>) -> Outcome {
 
 fn check_file(name: &str) -> Outcome {
     let absolute = std::path::absolute(name).unwrap_or_else(|_| name.into());
-    oxkeeper_storage::check_access(&absolute).map_err(|why| Stopped::new(2, why))?;
+    check_access(&absolute).map_err(|error| Stopped::new(2, error.to_string()))?;
 
-    let why = match std::fs::metadata(name) {
+    let reason = match std::fs::metadata(name) {
         Err(_) => format!("File '{}' does not exist.", absolute.display()),
         Ok(_) if std::fs::File::open(name).is_err() => {
             format!(
@@ -83,12 +87,13 @@ fn check_file(name: &str) -> Outcome {
         ),
         Ok(_) => return Ok(()),
     };
-    Err(Stopped::new(2, why))
+    Err(Stopped::new(2, reason))
 }
 
 /// Prints every node, and returns the latest zxid that changed any of them.
 fn write_nodes(tree: &Tree, with_data: bool, out: &mut dyn Write) -> io::Result<Zxid> {
     writeln!(out, "ZNode Details (count={}):", tree.node_count())?;
+
     let dates = Dates::here();
     let mut latest = Zxid(i64::MIN);
     for step in walk(tree.node("/").expect("every tree has a root")) {
@@ -98,6 +103,7 @@ fn write_nodes(tree: &Tree, with_data: bool, out: &mut dyn Write) -> io::Result<
         let stat = node.stat_persisted();
         latest = latest.max(stat.mzxid).max(stat.pzxid);
     }
+
     writeln!(out, "----")?;
     Ok(latest)
 }
@@ -133,6 +139,7 @@ fn write_node(
         stat.version, stat.aversion
     )?;
     writeln!(out, "  ephemeralOwner = {}", wide_hex(stat.ephemeral_owner))?;
+
     let data = node.data().unwrap_or_default();
     if with_data {
         writeln!(out, "  data = {}", STANDARD.encode(data))

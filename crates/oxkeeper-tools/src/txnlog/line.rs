@@ -18,11 +18,13 @@ pub(crate) fn line(body: &Bytes, dates: &Dates) -> Result<String, DecodeError> {
     let zxid = r.long()?;
     let time = r.long()?;
     let number = r.int()?;
+
     let fields = if number == OpCode::Multi.number() {
         multi(&body[HEADER_BYTES..])?
     } else {
         fields(body)?
     };
+
     let when = dates.short_with_zone(time);
     let name = op_name(number);
     let mut line =
@@ -39,7 +41,7 @@ fn op_name(number: i32) -> String {
         .map_or_else(|| format!("unknown {number}"), |op| op.name().to_owned())
 }
 
-fn data(bytes: &Option<Bytes>) -> String {
+fn data_text(bytes: &Option<Bytes>) -> String {
     text(bytes.as_deref().unwrap_or_default()).into_owned()
 }
 
@@ -47,7 +49,7 @@ fn fields(body: &Bytes) -> Result<String, DecodeError> {
     Ok(match TxnEntry::read(body)?.txn {
         Txn::Create {
             path,
-            data: of,
+            data,
             acl,
             ephemeral,
             parent_cversion,
@@ -55,37 +57,41 @@ fn fields(body: &Bytes) -> Result<String, DecodeError> {
         } => {
             format!(
                 "{path},{},{},{ephemeral},{parent_cversion}",
-                data(&of),
+                data_text(&data),
                 acl_list(&acl)
             )
         }
         Txn::CreateContainer {
             path,
-            data: of,
+            data,
             acl,
             parent_cversion,
         } => {
-            format!("{path},{},{},{parent_cversion}", data(&of), acl_list(&acl))
+            format!(
+                "{path},{},{},{parent_cversion}",
+                data_text(&data),
+                acl_list(&acl)
+            )
         }
         Txn::CreateTtl {
             path,
-            data: of,
+            data,
             acl,
             parent_cversion,
             ttl_ms,
         } => {
             format!(
                 "{path},{},{},{parent_cversion},{ttl_ms}",
-                data(&of),
+                data_text(&data),
                 acl_list(&acl)
             )
         }
         Txn::SetData {
             path,
-            data: of,
+            data,
             version,
             ..
-        } => format!("{path},{},{version}", data(&of)),
+        } => format!("{path},{},{version}", data_text(&data)),
         Txn::Delete { path, .. } => string(&path) + "\n",
         Txn::SetAcl { path, acl, version } => {
             format!("{},{},{version}\n", string(&path), acl_vector(&acl))
@@ -137,6 +143,7 @@ mod tests {
             digest: None,
         }
         .write(&mut body);
+
         let line = line(&body.into(), &Dates::utc()).unwrap();
         assert!(
             line.ends_with("session 0x7 cxid 0xffffffffffffffff zxid 0x9 error -118\n"),

@@ -10,7 +10,7 @@ mod line;
 
 use crate::console::{self, Console, Outcome, Stopped};
 use crate::java::numbers::decode_long;
-use crate::java::options::{Given, Known, parse};
+use crate::java::options::{Given, Known};
 use oxkeeper_storage::RealDisk;
 use std::path::Path;
 use std::process::ExitCode;
@@ -53,10 +53,10 @@ pub fn run_chopper(words: Vec<String>) -> ExitCode {
 }
 
 fn toolkit(words: &[String], console: &mut Console<'_>) -> Outcome {
-    let given = match parse(OPTIONS, words) {
+    let given = match Given::parse(OPTIONS, words) {
         Ok(given) => given,
-        Err(text) => {
-            writeln!(console.err, "{text}\n")?;
+        Err(error) => {
+            writeln!(console.err, "{error}\n")?;
             return help(console, 1);
         }
     };
@@ -66,6 +66,7 @@ fn toolkit(words: &[String], console: &mut Console<'_>) -> Outcome {
     let Some(name) = given.words.first() else {
         return help(console, 1);
     };
+
     let path = Path::new(name);
     if let Err(error) = std::fs::File::open(path) {
         let cause = if error.kind() == std::io::ErrorKind::PermissionDenied {
@@ -78,6 +79,7 @@ fn toolkit(words: &[String], console: &mut Console<'_>) -> Outcome {
             format!("File doesn't exist or not readable: {name}{cause}"),
         ));
     }
+
     match given.value('z').filter(|_| given.has('c')) {
         Some(zxid) => chop_copy(path, zxid, console),
         None => dump::dump(path, &mode(&given), console),
@@ -107,18 +109,20 @@ fn chop_copy(path: &Path, zxid: &str, console: &mut Console<'_>) -> Outcome {
             "cannot truncate a log at zxid {zxid}"
         )));
     }
+
     let name = path
         .file_name()
         .unwrap_or_default()
         .to_string_lossy()
         .into_owned();
     let target = path.with_file_name(format!("{name}.chopped{number}"));
-    let why = match chop::chop(&RealDisk, path, &target, number, console)? {
+
+    let reason = match chop::chop(&RealDisk, path, &target, number, console)? {
         Ok(true) => return Ok(()),
         Ok(false) => format!("Failed to chop {name}"),
-        Err(why) => why,
+        Err(error) => error.to_string(),
     };
-    writeln!(console.out, "Got exception: {why}")?;
+    writeln!(console.out, "Got exception: {reason}")?;
     Ok(())
 }
 
@@ -127,6 +131,7 @@ fn chopper(words: &[String], console: &mut Console<'_>) -> Outcome {
         write!(console.out, "{CHOPPER_HELP}")?;
         return Err(Stopped::new(2, ""));
     };
+
     let chopped = match decode_long(zxid) {
         Some(number) => chop::chop(
             &RealDisk,
@@ -135,12 +140,13 @@ fn chopper(words: &[String], console: &mut Console<'_>) -> Outcome {
             number,
             console,
         )?,
-        None => Err(format!("For input string: \"{zxid}\"")),
+        None => Err(chop::ChopError::InvalidZxid(zxid.clone())),
     };
-    if let Err(why) = &chopped {
-        writeln!(console.out, "Got exception: {why}")?;
+
+    if let Err(reason) = &chopped {
+        writeln!(console.out, "Got exception: {reason}")?;
     }
-    if chopped == Ok(true) {
+    if matches!(chopped, Ok(true)) {
         Ok(())
     } else {
         Err(Stopped::new(2, ""))

@@ -2,7 +2,7 @@
 
 use super::files::{FileReport, State};
 use oxkeeper_storage::findings::{Finding, Weight};
-use oxkeeper_storage::recovery::resolve::{ZOO_CFG, keep_advice};
+use oxkeeper_storage::recovery::resolve::keep_advice;
 use oxkeeper_storage::recovery::startup::Recovered;
 use oxkeeper_storage::{RecoverOptions, StorageError};
 use oxkeeper_types::Zxid;
@@ -71,7 +71,7 @@ impl Start {
         }
     }
 
-    pub(crate) fn refused(refusal: &StorageError, kept: Option<Zxid>) -> Start {
+    pub(crate) fn refused(refusal: &StorageError, kept: Option<Zxid>, config: &str) -> Start {
         let is_misconfigured = matches!(
             refusal,
             StorageError::RecordTooLong { .. }
@@ -80,23 +80,15 @@ impl Start {
         );
 
         Start {
-            refusal: Some(refusal.to_string()),
+            refusal: Some(refusal.with_config(config).to_string()),
             kept,
             is_misconfigured,
             ..Start::default()
         }
     }
 
-    /// Completes the advised commands. `config` is quoted for a shell.
-    pub(crate) fn name_config(&mut self, config: &str, options: &RecoverOptions) {
-        self.refusal = self
-            .refusal
-            .take()
-            .map(|refusal| refusal.replace(ZOO_CFG, config));
-        self.pending_decision = self
-            .pending_decision
-            .take()
-            .map(|pending| pending.replace(ZOO_CFG, config));
+    /// Adds the command that accepts the loss, if there is one. `config` is quoted for a shell.
+    pub(crate) fn advise(&mut self, config: &str, options: &RecoverOptions) {
         self.advice = self.kept.map(|kept| keep_advice(kept, config, options));
     }
 }
@@ -109,6 +101,7 @@ impl Serialize for Start {
             map.serialize_entry("nodes", &nodes)?;
             map.serialize_entry("sessions", &sessions)?;
         }
+
         let notable = |notable: bool| {
             let chosen = self
                 .findings
@@ -120,6 +113,7 @@ impl Serialize for Start {
         };
         map.serialize_entry("repairs", &notable(true))?;
         map.serialize_entry("notes", &notable(false))?;
+
         if self.is_degraded {
             map.serialize_entry("healed_by_others", &true)?;
         }
@@ -138,6 +132,7 @@ impl Serialize for Start {
         if let Some(pending) = &self.pending_decision {
             map.serialize_entry("pending_decision", pending)?;
         }
+
         map.end()
     }
 }
@@ -152,6 +147,7 @@ impl Report {
             };
             writeln!(out, "{word:<8}{}: {what}", path.display())?;
         }
+
         if self.served {
             writeln!(
                 out,
@@ -164,6 +160,7 @@ impl Report {
                 "\nThe server would serve {nodes} nodes and {sessions} sessions at zxid {last}."
             )?;
         }
+
         if !self.start.findings.is_empty() {
             writeln!(out, "Findings:")?;
         }
@@ -171,6 +168,7 @@ impl Report {
             .findings
             .iter()
             .try_for_each(|finding| writeln!(out, "  {}", finding.text))?;
+
         if let Some(refusal) = &self.start.refusal {
             writeln!(out, "\nThe server would refuse to start: {refusal}.")?;
         }
@@ -188,6 +186,7 @@ impl Report {
         if let Some(pending) = &self.start.pending_decision {
             writeln!(out, "\nWarning: {pending}.")?;
         }
+
         let verdict = match self.verdict {
             Verdict::Fine => "fine",
             Verdict::Repairable => "repairable: the server can start; see the findings above",
