@@ -42,7 +42,7 @@ use oxkeeper_tree::{ImageId, Tree};
 use oxkeeper_types::persist::TxnBytes;
 use oxkeeper_types::{ErrorCode, Id, Millis, OpCode, SessionId, Xid, Zxid};
 use oxkeeper_zab::{
-    Durable, Event, Features, Input, LinkEnd, LinkId, Output, RoleChange, Zab, ZabOptions,
+    Durable, Event, Features, LinkEnd, LinkId, Output, RoleChange, Zab, ZabOptions,
 };
 use sessions::WaitingHandshake;
 use std::collections::{BTreeMap, VecDeque};
@@ -178,7 +178,7 @@ impl Ensemble {
         self.admission
             .iter_mut()
             .for_each(|admission| admission.on_tick(cx.now.monotonic));
-        self.drive(cx, service, Input::Tick);
+        self.drive(cx, service, Event::Tick);
         self.on_lease_tick(cx, service);
         if let Err(reason) =
             self.failover
@@ -351,7 +351,7 @@ impl Ensemble {
     fn next_zxid(&mut self, cx: &mut Step, service: &mut Service) -> Option<Zxid> {
         let zxid = self.zab().next_zxid();
         if zxid.is_none() {
-            self.drive(cx, service, Input::Tick);
+            self.drive(cx, service, Event::Tick);
         }
         zxid
     }
@@ -441,7 +441,7 @@ impl Ensemble {
 
     fn broadcast(&mut self, cx: &mut Step, service: &mut Service, zxid: Zxid, txn: TxnBytes) {
         let bytes = txn.len();
-        self.drive(cx, service, Input::Propose { zxid, txn });
+        self.drive(cx, service, Event::Propose { zxid, txn });
         service.on_logged(bytes, cx.tree, cx.out);
     }
 
@@ -450,7 +450,7 @@ impl Ensemble {
     /// that write's.
     fn confirm_leadership(&mut self, cx: &mut Step, service: &mut Service) -> Option<u64> {
         self.next_zxid(cx, service)?;
-        self.drive(cx, service, Input::ConfirmLeadership);
+        self.drive(cx, service, Event::ConfirmLeadership);
         Some(self.zab().confirm_number())
     }
 
@@ -531,11 +531,11 @@ impl Ensemble {
 
     // Packets
 
-    pub(crate) fn on_peer(&mut self, cx: &mut Step, service: &mut Service, mut input: Input) {
+    pub(crate) fn on_peer(&mut self, cx: &mut Step, service: &mut Service, mut input: Event) {
         if !self.is_admitted(cx, service, &mut input) {
             return;
         }
-        let Input::Packet { link, mut packet } = input else {
+        let Event::Packet { link, mut packet } = input else {
             return self.drive(cx, service, input);
         };
         disarm_imitation(&self.consensus, link, &mut packet);
@@ -572,7 +572,7 @@ impl Ensemble {
                     );
                     self.long_lease.request_renewal(cx, clients, link);
                 }
-                self.drive(cx, service, Input::Packet { link, packet });
+                self.drive(cx, service, Event::Packet { link, packet });
             }
             Packet::Revalidate(Revalidate::Answer { session, valid }) if from_leader => {
                 clients.on_revalidated(cx, session, valid, &mut service.flight);
@@ -598,7 +598,7 @@ impl Ensemble {
                 );
                 self.reject(cx, service, link, why);
             }
-            packet => self.drive(cx, service, Input::Packet { link, packet }),
+            packet => self.drive(cx, service, Event::Packet { link, packet }),
         }
     }
 
@@ -730,7 +730,7 @@ impl Ensemble {
             link,
             why: LinkEnd::Misbehaved(why),
         });
-        self.drive(cx, service, Input::LinkClosed { link });
+        self.drive(cx, service, Event::LinkClosed { link });
     }
 
     // Work that needs the write lock
@@ -783,7 +783,7 @@ impl Ensemble {
             if !service.clients.truncate(last) {
                 self.disconnect(cx, service, DisconnectReason::Snapshot);
             }
-            self.drive(cx, service, Input::StateReplaced { last });
+            self.drive(cx, service, Event::StateReplaced { last });
         }
         if std::mem::take(&mut self.is_config_due) {
             let config = self.zab().ensemble();
@@ -817,14 +817,14 @@ impl Ensemble {
             self.drive(
                 &mut Step::new(tree, now, effects),
                 service,
-                Input::ImageFrozen { link, zxid },
+                Event::ImageFrozen { link, zxid },
             );
         }
     }
 
     pub(crate) fn on_image_sent(&mut self, cx: &mut Step, service: &mut Service, image: ImageId) {
         if let Some(link) = self.images.remove(&image) {
-            self.drive(cx, service, Input::ImageSent { link });
+            self.drive(cx, service, Event::ImageSent { link });
         }
     }
 }

@@ -7,7 +7,7 @@
 use crate::clients::{Accepted, Admission, Clients, OwnWrite, Upstream};
 use crate::ensemble::Ensemble;
 use crate::ensemble::transfer::{TransferError, TransferGoal, TransferResult, command};
-use crate::interface::input::{Event, Input, Now, Submitted};
+use crate::interface::input::{Event, Now, Submitted};
 use crate::interface::options::{Options, Setup};
 use crate::interface::output::{CloseReason, Effects, Outputs, Signals};
 use crate::interface::step::Step;
@@ -169,7 +169,7 @@ impl Replica {
         }
     }
 
-    /// The monotonic time at which the next [`Input::Tick`] is due.
+    /// The monotonic time at which the next [`Event::Tick`] is due.
     pub fn next_deadline(&self) -> Millis {
         let Service {
             clients,
@@ -266,8 +266,8 @@ impl Replica {
             (Event::Input(input), _) => {
                 // Here, because a hold may replay or drop these inputs.
                 match input {
-                    Input::Connect { conn, .. } => service.clients.reads.open(conn),
-                    Input::Disconnected { conn } => service.clients.reads.close(conn),
+                    Event::Connect { conn, .. } => service.clients.reads.open(conn),
+                    Event::Disconnected { conn } => service.clients.reads.close(conn),
                     _ => {}
                 }
                 self.on_input(cx, input);
@@ -324,7 +324,7 @@ impl Replica {
         }
     }
 
-    fn on_input(&mut self, cx: &mut Step, input: Input) {
+    fn on_input(&mut self, cx: &mut Step, input: Event) {
         let service = &mut self.service;
         let admitted = match &mut self.ensemble {
             Some(ensemble) => ensemble.admit(cx.now, service, input),
@@ -332,33 +332,33 @@ impl Replica {
         };
         let Some(input) = admitted else { return };
         match (input, &mut self.ensemble) {
-            (Input::Tick, _) => self.on_tick(cx),
-            (Input::Connect { conn, request }, _) => self.on_connect(cx, conn, &request),
-            (Input::Submit(request), _) if request.op == OpCode::Sync => {
+            (Event::Tick, _) => self.on_tick(cx),
+            (Event::Connect { conn, request }, _) => self.on_connect(cx, conn, &request),
+            (Event::Submit(request), _) if request.op == OpCode::Sync => {
                 self.on_sync_request(cx, request)
             }
-            (Input::Submit(request), _) => self.on_request(cx, request),
-            (Input::Touched(sessions), _) => sessions
+            (Event::Submit(request), _) => self.on_request(cx, request),
+            (Event::Touched(sessions), _) => sessions
                 .into_iter()
                 .for_each(|id| service.clients.touch(id, cx.now)),
-            (Input::Disconnected { conn }, _) => {
+            (Event::Disconnected { conn }, _) => {
                 // Programs written for earlier releases never drain these.
                 cx.signals.leases.connections.remove(&conn);
                 cx.signals.denials.remove(&conn);
                 service.clients.on_disconnected(conn);
             }
-            (Input::SnapshotDone { zxid }, _) => service.snapshots.on_done(zxid),
-            (Input::SnapshotWanted, _) => service.snapshots.request(cx.out),
-            (Input::Persisted(Persisted::Log { through }), None) => service.flight.release(through),
+            (Event::SnapshotDone { zxid }, _) => service.snapshots.on_done(zxid),
+            (Event::SnapshotWanted, _) => service.snapshots.request(cx.out),
+            (Event::Persisted(Persisted::Log { through }), None) => service.flight.release(through),
             (_, None) => {}
-            (Input::Persisted(done), Some(ensemble)) => {
-                ensemble.drive(cx, service, oxkeeper_zab::Input::Persisted(done))
+            (Event::Persisted(done), Some(ensemble)) => {
+                ensemble.drive(cx, service, oxkeeper_zab::Event::Persisted(done))
             }
-            (Input::Peer(input), Some(ensemble)) => ensemble.on_peer(cx, service, input),
-            (Input::StateReplaced { tree }, Some(ensemble)) => {
+            (Event::Peer(input), Some(ensemble)) => ensemble.on_peer(cx, service, input),
+            (Event::StateReplaced { tree }, Some(ensemble)) => {
                 ensemble.on_state_replaced(service, tree)
             }
-            (Input::ImageSent { image }, Some(ensemble)) => {
+            (Event::ImageSent { image }, Some(ensemble)) => {
                 service.snapshots.release(image);
                 ensemble.on_image_sent(cx, service, image);
             }

@@ -23,10 +23,10 @@ use oxkeeper_proto::client::{CreateRequest, PathWatchRequest, SetDataRequest};
 use oxkeeper_proto::extension::message::is_transfer_packet;
 use oxkeeper_proto::quorum::{Forwarded, Packet, Revalidate};
 use oxkeeper_proto::txn::TxnEntry;
-use oxkeeper_replica::{Input, Mode};
+use oxkeeper_replica::{Event, Mode};
 use oxkeeper_types::acl::open_acl;
 use oxkeeper_types::{ConnId, Millis, SessionId, Xid, Zxid};
-use oxkeeper_zab::Input as ZabInput;
+use oxkeeper_zab::Event as ZabEvent;
 use std::sync::Arc;
 
 const CREATE: i32 = 1;
@@ -231,7 +231,7 @@ fn learner_sync_is_ordered_among_commits() {
             let link = c.link(leader, from);
             c.input(
                 leader,
-                Input::Peer(ZabInput::Packet {
+                Event::Peer(ZabEvent::Packet {
                     link,
                     packet: Packet::Ack { zxid: zxids[2] },
                 }),
@@ -277,7 +277,7 @@ fn learner_sync_waits_for_confirmation_when_idle() {
     let link = c.link(leader, other);
     c.input(
         leader,
-        Input::Peer(ZabInput::Packet {
+        Event::Peer(ZabEvent::Packet {
             link,
             packet: Packet::Ping {
                 zxid: Zxid::ZERO,
@@ -349,7 +349,7 @@ fn every_forwarded_request_gets_a_transaction() {
         };
         c.input(
             leader,
-            Input::Peer(ZabInput::Packet {
+            Event::Peer(ZabEvent::Packet {
                 link,
                 packet: Packet::Request {
                     request,
@@ -487,7 +487,7 @@ fn only_idle_sessions_expire_in_an_ensemble() {
         c.run_until("a second", |c| c.now.monotonic >= next);
         assert_eq!(exists(&mut c, there, lively, "/lively", false), 0);
         let session = c.servers[&there].conns[&lively].session;
-        c.input(there, oxkeeper_replica::Input::Touched(vec![session]));
+        c.input(there, Event::Touched(vec![session]));
     }
     assert_eq!(exists(&mut c, there, lively, "/silent", false), NO_NODE);
     assert_eq!(c.got(here, silent), [Got::Closed]);
@@ -521,7 +521,7 @@ fn forwarded_sync_renews_its_session() {
         request,
         auth: Arc::new([]),
     };
-    c.input(leader, Input::Peer(ZabInput::Packet { link, packet }));
+    c.input(leader, Event::Peer(ZabEvent::Packet { link, packet }));
     assert!(deadline(&c) > before, "it still ends at {before:?}");
 }
 

@@ -198,7 +198,7 @@ fn only_idle_sessions_expire() {
     for _ in 0..6 {
         s.advance(2000);
         let session = s.session(heard);
-        s.input(oxkeeper_replica::Input::Touched(vec![session]));
+        s.input(oxkeeper_replica::Event::Touched(vec![session]));
     }
     assert_eq!(s.got(silent).last(), Some(&Got::Closed));
     assert_eq!(s.got(heard), []);

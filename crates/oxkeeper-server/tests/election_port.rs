@@ -183,9 +183,9 @@ fn newest_message_is_queued_and_resent_on_reconnect() {
     }
 }
 
-fn debug(event: &oxkeeper_server::shared::core_queue::CoreEvent) -> String {
+fn debug(event: &oxkeeper_server::internal::CoreMessage) -> String {
     match event {
-        oxkeeper_server::shared::core_queue::CoreEvent::Input(input) => format!("{input:?}"),
+        oxkeeper_server::internal::CoreMessage::Replica(input) => format!("{input:?}"),
         _ => String::new(),
     }
 }

@@ -2,7 +2,7 @@
 
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_replica::output::PeerOutput;
-use oxkeeper_replica::{Control, Input};
+use oxkeeper_replica::{Control, Event};
 use oxkeeper_types::ErrorCode;
 use oxkeeper_types::persist::Persist;
 
@@ -153,21 +153,21 @@ pub fn peer_text(output: &PeerOutput) -> String {
     }
 }
 
-pub fn input_text(input: &Input) -> String {
-    use oxkeeper_zab::Input as Zab;
+pub fn input_text(input: &Event) -> String {
+    use oxkeeper_zab::Event as Zab;
     match input {
-        Input::Peer(Zab::Packet { link, packet }) => {
+        Event::Peer(Zab::Packet { link, packet }) => {
             format!("link {} {}", link.0, packet_text(packet))
         }
-        Input::Peer(Zab::HistoryRead { link, after, txns }) => {
+        Event::Peer(Zab::HistoryRead { link, after, txns }) => {
             format!(
                 "history for link {} behind {after}: {:?}",
                 link.0,
                 txns.as_ref().map(Vec::len)
             )
         }
-        Input::Peer(other) => format!("{other:?}"),
-        Input::Submit(request) => {
+        Event::Peer(other) => format!("{other:?}"),
+        Event::Submit(request) => {
             format!(
                 "{} session {} xid {}",
                 request.op.name(),
@@ -175,10 +175,10 @@ pub fn input_text(input: &Input) -> String {
                 request.xid.0
             )
         }
-        Input::Connect { conn, request } => {
+        Event::Connect { conn, request } => {
             format!("connect {} session {}", conn.0, request.session)
         }
-        Input::StateReplaced { tree } => {
+        Event::StateReplaced { tree } => {
             format!("state replaced, now at {}", tree.last_processed())
         }
         other => format!("{other:?}"),

@@ -57,7 +57,7 @@ impl Health {
 #[cfg(test)]
 mod tests {
     use crate::testing::{Bench, ensemble, new_leader, proposal, up_to_date, z};
-    use crate::{Durable, Event, Input, LinkId, Output, Outputs, ZabOptions};
+    use crate::{Durable, Event, LinkId, Output, Outputs, ZabOptions};
     use oxkeeper_proto::election::{Notification, PeerState};
     use oxkeeper_proto::quorum::{LEARNER_PROTOCOL, Packet};
     use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
@@ -79,7 +79,7 @@ mod tests {
         let mut f = Bench::new(1, durable());
         f.find_leader(3);
         assert_eq!(
-            f.step(Input::LeaderConnected { link: LinkId(9) }),
+            f.step(Event::LeaderConnected { link: LinkId(9) }),
             ["9 FOLLOWERINFO 1"]
         );
         f.packet(
@@ -96,7 +96,7 @@ mod tests {
         );
         f.packet(9, Packet::Snap { zxid: z(1, 5) });
         assert_eq!(
-            f.step(Input::SnapshotReceived { link: LinkId(9) }),
+            f.step(Event::SnapshotReceived { link: LinkId(9) }),
             ["install 1.5"]
         );
         f.disk();
@@ -135,7 +135,7 @@ mod tests {
         f.closed(9);
         assert!(f.zab.report().is_wounded);
         f.find_leader(3);
-        f.step(Input::LeaderConnected { link: LinkId(10) });
+        f.step(Event::LeaderConnected { link: LinkId(10) });
         f.packet(
             10,
             Packet::LeaderInfo {
@@ -174,14 +174,14 @@ mod tests {
                 };
                 zab.handle(
                     Millis(1),
-                    Input::Notification {
+                    Event::Notification {
                         from: ServerId(from),
                         notification,
                     },
                     &mut out,
                 );
             }
-            zab.handle(Millis(60_000), Input::Tick, &mut out);
+            zab.handle(Millis(60_000), Event::Tick, &mut out);
         }
         assert_eq!(zab.report().leader, None);
         let sent: Vec<&Notification> = out

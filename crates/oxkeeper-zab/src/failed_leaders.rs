@@ -80,12 +80,12 @@ mod tests {
 
     use super::*;
     use crate::testing::{Bench, durable, z};
-    use crate::{Input, Output};
+    use crate::{Event, Output};
 
     fn connected(me: i64, peers: &[i64]) -> Bench {
         let mut bench = Bench::new(me, durable(1));
         for peer in peers {
-            bench.step(Input::ElectionLink {
+            bench.step(Event::ElectionLink {
                 peer: ServerId(*peer),
                 up: true,
             });
@@ -95,7 +95,7 @@ mod tests {
 
     fn fail_to_follow_3(bench: &mut Bench) {
         bench.elect(3);
-        bench.step(Input::LeaderUnreachable {
+        bench.step(Event::LeaderUnreachable {
             leader: ServerId(3),
         });
     }
@@ -112,7 +112,7 @@ mod tests {
                 version: 2,
                 config: None,
             };
-            bench.step(Input::Notification {
+            bench.step(Event::Notification {
                 from: ServerId(from),
                 notification,
             });
@@ -150,7 +150,7 @@ mod tests {
             bench.elect(3);
             bench.now += 20_000;
             bench
-                .outputs(Input::Tick)
+                .outputs(Event::Tick)
                 .into_iter()
                 .find_map(|output| match output {
                     Output::Notify { notification, .. } => {

@@ -81,7 +81,7 @@ pub enum Output {
     Members(Box<Members>),
     /// An event to log for the operator.
     Tell(Notice),
-    /// See `Input::ConfirmLeadership`.
+    /// See `Event::ConfirmLeadership`.
     LeadershipConfirmed {
         number: u64,
     },

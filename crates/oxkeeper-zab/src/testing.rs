@@ -13,9 +13,7 @@ use oxkeeper_types::ensemble::{Ensemble, Member, MemberRules};
 use oxkeeper_types::persist::{Persist, Persisted};
 use oxkeeper_types::{Epoch, Millis, OpCode, ServerId, SessionId, Zxid, path};
 
-use crate::{
-    Durable, Event, Features, Input, LinkId, Output, Outputs, RoleChange, Zab, ZabOptions,
-};
+use crate::{Durable, Event, Features, LinkId, Output, Outputs, RoleChange, Zab, ZabOptions};
 
 pub(crate) const fn z(epoch: i64, counter: i64) -> Zxid {
     Zxid((epoch << 32) | counter)
@@ -155,25 +153,25 @@ impl Bench {
     }
 
     pub(crate) fn packet(&mut self, link: u64, packet: Packet) -> Vec<String> {
-        self.step(Input::Packet {
+        self.step(Event::Packet {
             link: LinkId(link),
             packet,
         })
     }
 
     pub(crate) fn closed(&mut self, link: u64) -> Vec<String> {
-        self.step(Input::LinkClosed { link: LinkId(link) })
+        self.step(Event::LinkClosed { link: LinkId(link) })
     }
 
     pub(crate) fn pass(&mut self, ms: i64) -> Vec<String> {
         self.now += ms;
-        self.step(Input::Tick)
+        self.step(Event::Tick)
     }
 
     /// The voters that it probes after `ms`.
     pub(crate) fn probes(&mut self, ms: i64) -> Vec<i64> {
         self.now += ms;
-        let out = self.outputs(Input::Tick);
+        let out = self.outputs(Event::Tick);
         let asked = out.iter().filter_map(|output| {
             if let Output::Ask { to, .. } = output {
                 Some(to.0)
@@ -195,7 +193,7 @@ impl Bench {
             version: 2,
             config: None,
         };
-        let out = self.outputs(Input::Notification {
+        let out = self.outputs(Event::Notification {
             from: ServerId(voter),
             notification,
         });
@@ -216,18 +214,18 @@ impl Bench {
             .expect("something was asked of the disk")
         {
             Persist::Append { zxid, .. } => {
-                self.step(Input::Persisted(Persisted::Log { through: zxid }))
+                self.step(Event::Persisted(Persisted::Log { through: zxid }))
             }
             Persist::TruncateLog { zxid } | Persist::InstallSnapshot { zxid } => {
-                self.step(Input::StateReplaced { last: zxid })
+                self.step(Event::StateReplaced { last: zxid })
             }
             Persist::AcceptedEpoch(epoch) => {
-                self.step(Input::Persisted(Persisted::AcceptedEpoch(epoch)))
+                self.step(Event::Persisted(Persisted::AcceptedEpoch(epoch)))
             }
             Persist::CurrentEpoch(epoch) => {
-                self.step(Input::Persisted(Persisted::CurrentEpoch(epoch)))
+                self.step(Event::Persisted(Persisted::CurrentEpoch(epoch)))
             }
-            Persist::Healed => self.step(Input::Persisted(Persisted::Healed)),
+            Persist::Healed => self.step(Event::Persisted(Persisted::Healed)),
             Persist::RollLog => Vec::new(),
         }
     }
@@ -277,14 +275,14 @@ impl Bench {
                 version: 2,
                 config: None,
             };
-            lines.extend(self.step(Input::Notification {
+            lines.extend(self.step(Event::Notification {
                 from: voter,
                 notification,
             }));
         }
         self.now += 200;
         if self.zab.report().leader.is_none() {
-            lines.extend(self.step(Input::Tick));
+            lines.extend(self.step(Event::Tick));
         }
         assert_eq!(
             self.zab.report().leader,
@@ -298,7 +296,7 @@ impl Bench {
 
     /// A learner connects and introduces itself.
     pub(crate) fn join(&mut self, link: u64, server: i64, accepted: i64) -> Vec<String> {
-        let mut lines = self.step(Input::LearnerConnected { link: LinkId(link) });
+        let mut lines = self.step(Event::LearnerConnected { link: LinkId(link) });
         lines.extend(self.packet(link, hello(server, accepted)));
         lines
     }
@@ -350,7 +348,7 @@ impl Bench {
 
     pub(crate) fn propose(&mut self) -> Vec<String> {
         let zxid = self.zab.next_zxid().expect("an established leader");
-        self.step(Input::Propose { zxid, txn: txn() })
+        self.step(Event::Propose { zxid, txn: txn() })
     }
 
     /// Server 1 with a log through ⟨1,n⟩ leads epoch 2; server 2 is synced on link 2.
@@ -405,7 +403,7 @@ impl Bench {
         } else {
             bench.elect(3);
         }
-        bench.step(Input::LeaderConnected { link: LinkId(9) });
+        bench.step(Event::LeaderConnected { link: LinkId(9) });
         bench.packet(
             9,
             Packet::LeaderInfo {
@@ -433,7 +431,7 @@ impl Bench {
                 version: 2,
                 config: None,
             };
-            self.step(Input::Notification {
+            self.step(Event::Notification {
                 from: ServerId(voter),
                 notification,
             });

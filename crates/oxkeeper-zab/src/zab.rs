@@ -28,7 +28,7 @@ use crate::disk::RoleGeneration;
 use crate::election::Elected;
 use crate::failed_leaders::FailedLeaders;
 use crate::follower::Follower;
-use crate::input::{Event, Input, LinkId, Participation};
+use crate::input::{Event, LinkId, Participation};
 use crate::invariant;
 use crate::leader::Leader;
 use crate::looking::{Early, Looking, introduced_as};
@@ -142,21 +142,21 @@ impl Zab {
         self.invariants();
     }
 
-    fn on_input(&mut self, now: Millis, input: Input, out: &mut Vec<Output>) {
+    fn on_input(&mut self, now: Millis, input: Event, out: &mut Vec<Output>) {
         match input {
-            Input::Tick => self.on_tick(now, out),
-            Input::Notification { from, notification } => {
+            Event::Tick => self.on_tick(now, out),
+            Event::Notification { from, notification } => {
                 self.on_notification(now, from, notification, out)
             }
-            Input::ElectionLink { peer, up } => self.on_election_link(now, peer, up, out),
-            Input::LeaderConnected { link } => match &mut self.role {
+            Event::ElectionLink { peer, up } => self.on_election_link(now, peer, up, out),
+            Event::LeaderConnected { link } => match &mut self.role {
                 Role::Following(follower) => follower.on_connected(&self.core, now, link, out),
                 _ => out.push(Output::CloseLink {
                     link,
                     why: LinkEnd::RoleOver,
                 }),
             },
-            Input::LeaderUnreachable { leader } => {
+            Event::LeaderUnreachable { leader } => {
                 if let Role::Following(follower) = &self.role
                     && follower.link().is_none()
                     && follower.source() == leader
@@ -164,23 +164,23 @@ impl Zab {
                     self.end_role(now, LinkEnd::RoleOver, out);
                 }
             }
-            Input::LearnerConnected { link } => self.on_learner_connected(now, link, out),
-            Input::Packet { link, packet } => self.on_packet(now, link, packet, out),
-            Input::SnapshotReceived { link } => self.on_snapshot_received(now, link, out),
-            Input::LinkClosed { link } => self.on_link_closed(now, link, out),
-            Input::Persisted(Persisted::Truncated { zxid }) => {
+            Event::LearnerConnected { link } => self.on_learner_connected(now, link, out),
+            Event::Packet { link, packet } => self.on_packet(now, link, packet, out),
+            Event::SnapshotReceived { link } => self.on_snapshot_received(now, link, out),
+            Event::LinkClosed { link } => self.on_link_closed(now, link, out),
+            Event::Persisted(Persisted::Truncated { zxid }) => {
                 self.on_state_replaced(now, zxid, out)
             }
-            Input::Persisted(Persisted::CannotTruncate { last }) => {
+            Event::Persisted(Persisted::CannotTruncate { last }) => {
                 self.on_cannot_truncate(now, last, out)
             }
-            Input::Persisted(persisted) => {
+            Event::Persisted(persisted) => {
                 let was_silent = self.core.disk.is_silent();
                 self.on_persisted(now, persisted, out);
                 self.on_disk_completion(now, was_silent, out);
             }
-            Input::StateReplaced { last } => self.on_state_replaced(now, last, out),
-            Input::HistoryRead { link, txns, .. } => match (&mut self.role, &mut self.master) {
+            Event::StateReplaced { last } => self.on_state_replaced(now, last, out),
+            Event::HistoryRead { link, txns, .. } => match (&mut self.role, &mut self.master) {
                 (Role::Leading(leader), _) => {
                     leader.on_history_read(&self.core, now, link, txns.as_deref(), out)
                 }
@@ -189,25 +189,25 @@ impl Zab {
                 }
                 _ => {}
             },
-            Input::ImageFrozen { link, zxid } => match (&mut self.role, &mut self.master) {
+            Event::ImageFrozen { link, zxid } => match (&mut self.role, &mut self.master) {
                 (Role::Leading(leader), _) => {
                     leader.on_image_frozen(&self.core, now, link, zxid, out)
                 }
                 (_, Some(master)) => master.on_image_frozen(&self.core, now, link, zxid, out),
                 _ => {}
             },
-            Input::ImageSent { link } => match (&mut self.role, &mut self.master) {
+            Event::ImageSent { link } => match (&mut self.role, &mut self.master) {
                 (Role::Leading(leader), _) => leader.on_image_sent(now, link),
                 (_, Some(master)) => master.on_image_sent(now, link),
                 _ => {}
             },
-            Input::Propose { zxid, txn } => {
+            Event::Propose { zxid, txn } => {
                 let Role::Leading(leader) = &mut self.role else {
                     panic!("{zxid} was proposed by a server that does not lead")
                 };
                 leader.propose(&mut self.core, now, zxid, txn, out);
             }
-            Input::ConfirmLeadership => {
+            Event::ConfirmLeadership => {
                 let Role::Leading(leader) = &mut self.role else {
                     panic!("a server that does not lead cannot confirm its leadership")
                 };
@@ -235,7 +235,7 @@ impl Zab {
         }
     }
 
-    /// When the next [`Input::Tick`] is due.
+    /// When the next [`Event::Tick`] is due.
     pub fn next_deadline(&self) -> Millis {
         let role = self.role_deadline();
         let others = [

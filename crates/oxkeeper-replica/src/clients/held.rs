@@ -1,6 +1,6 @@
 //! Inputs that wait while this server keeps its connections open through a change of leader.
 
-use crate::interface::input::Input;
+use crate::interface::input::Event;
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::{ConnId, Id};
 use std::collections::{BTreeSet, VecDeque};
@@ -12,7 +12,7 @@ const LEARNER_BYTES_MAX: usize = 8 << 20;
 #[derive(Debug, Default)]
 pub(crate) struct Held {
     /// Oldest first.
-    inputs: VecDeque<Input>,
+    inputs: VecDeque<Event>,
     /// The size of the learners' packets in `inputs`.
     learner_bytes: usize,
     /// Closed connections. Their handshakes are not replayed, which could take a session from its
@@ -37,15 +37,15 @@ impl Held {
         self.learner_bytes > LEARNER_BYTES_MAX
     }
 
-    pub(super) fn push(&mut self, input: Input) {
-        if let Input::Peer(oxkeeper_zab::Input::Packet { packet, .. }) = &input {
+    pub(super) fn push(&mut self, input: Event) {
+        if let Event::Peer(oxkeeper_zab::Event::Packet { packet, .. }) = &input {
             self.learner_bytes += held_size(packet);
         }
         self.inputs.push_back(input);
     }
 
     /// Puts clients' inputs ahead of everything else.
-    pub(super) fn push_front(&mut self, inputs: Vec<Input>) {
+    pub(super) fn push_front(&mut self, inputs: Vec<Event>) {
         inputs
             .into_iter()
             .rev()
@@ -57,20 +57,20 @@ impl Held {
         self.closed.insert(conn)
     }
 
-    pub(super) fn take(&mut self) -> VecDeque<Input> {
+    pub(super) fn take(&mut self) -> VecDeque<Event> {
         let Held {
             mut inputs, closed, ..
         } = std::mem::take(self);
         inputs
-            .retain(|input| !matches!(input, Input::Connect { conn, .. } if closed.contains(conn)));
+            .retain(|input| !matches!(input, Event::Connect { conn, .. } if closed.contains(conn)));
         inputs
     }
 
-    pub(super) fn take_learner_packets(&mut self) -> VecDeque<Input> {
+    pub(super) fn take_learner_packets(&mut self) -> VecDeque<Event> {
         let (packets, own) = self
             .inputs
             .drain(..)
-            .partition(|input| matches!(input, Input::Peer(_)));
+            .partition(|input| matches!(input, Event::Peer(_)));
         self.inputs = own;
         self.learner_bytes = 0;
         packets
@@ -80,10 +80,10 @@ impl Held {
 /// Includes the queue entry, so that empty requests count too.
 fn held_size(packet: &Packet) -> usize {
     let Packet::Request { request, auth } = packet else {
-        return size_of::<Input>();
+        return size_of::<Event>();
     };
     let ids = auth
         .iter()
         .map(|id| size_of::<Id>() + id.scheme.len() + id.id.len());
-    size_of::<Input>() + request.body.len() + ids.sum::<usize>()
+    size_of::<Event>() + request.body.len() + ids.sum::<usize>()
 }

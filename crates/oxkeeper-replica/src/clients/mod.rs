@@ -32,7 +32,7 @@ pub(crate) use suspension::Deferred;
 
 use crate::auth::SessionPasswords;
 use crate::auth::password::SessionIds;
-use crate::interface::input::{Input, Now, Submitted};
+use crate::interface::input::{Event, Now, Submitted};
 use crate::interface::lease_io::ServerLease;
 use crate::interface::options::Options;
 use crate::interface::output::{CloseReason, Control, Mode, Outputs};
@@ -285,8 +285,8 @@ impl Clients {
         );
         for input in self.held.take() {
             match input {
-                Input::Connect { conn, .. } => conns.push(conn),
-                Input::Peer(_) => self.held.push(input),
+                Event::Connect { conn, .. } => conns.push(conn),
+                Event::Peer(_) => self.held.push(input),
                 _ => {}
             }
         }
@@ -317,21 +317,21 @@ impl Clients {
 
     /// Returns the input unless it is a client's and has to wait. Nothing overtakes inputs that are
     /// still to be replayed.
-    pub(crate) fn admit(&mut self, now: Now, input: Input) -> Option<Input> {
+    pub(crate) fn admit(&mut self, now: Now, input: Event) -> Option<Event> {
         // A request keeps its session alive even while it is held.
-        if let Input::Submit(request) = &input {
+        if let Event::Submit(request) = &input {
             self.touch(request.session, now);
         }
         let is_client = matches!(
             input,
-            Input::Submit(_) | Input::Connect { .. } | Input::Disconnected { .. }
+            Event::Submit(_) | Event::Connect { .. } | Event::Disconnected { .. }
         );
         if is_client && (self.is_holding() || !self.held.is_empty()) {
             match &input {
-                Input::Connect { conn, request } => {
+                Event::Connect { conn, request } => {
                     self.limit_wait(*conn, Millis(request.timeout_ms.into()), now)
                 }
-                Input::Disconnected { conn } => {
+                Event::Disconnected { conn } => {
                     self.held.cancel_handshake(*conn);
                     self.cancel_wait(*conn);
                 }
@@ -343,12 +343,12 @@ impl Clients {
         Some(input)
     }
 
-    pub(crate) fn hold(&mut self, input: Input) {
+    pub(crate) fn hold(&mut self, input: Event) {
         self.held.push(input);
     }
 
     /// The inputs to replay, oldest first. Empty while the hold lasts.
-    pub(crate) fn take_released(&mut self) -> VecDeque<Input> {
+    pub(crate) fn take_released(&mut self) -> VecDeque<Event> {
         if self.is_holding() {
             VecDeque::new()
         } else {
@@ -356,7 +356,7 @@ impl Clients {
         }
     }
 
-    pub(crate) fn take_held_learner_packets(&mut self) -> VecDeque<Input> {
+    pub(crate) fn take_held_learner_packets(&mut self) -> VecDeque<Event> {
         self.held.take_learner_packets()
     }
 

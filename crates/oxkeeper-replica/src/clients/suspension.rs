@@ -7,7 +7,7 @@
 
 use super::forwarded::{Forwarded, Handshake};
 use super::{Clients, OwnWrite, Upstream};
-use crate::interface::input::{Input, Now};
+use crate::interface::input::{Event, Now};
 use crate::interface::output::{CloseReason, Mode, Outputs};
 use crate::interface::step::Step;
 use crate::pipeline::flight::{Origin, Proposed, is_move_record};
@@ -84,7 +84,7 @@ impl Clients {
             self.local
                 .take_unsent()
                 .into_iter()
-                .map(Input::Submit)
+                .map(Event::Submit)
                 .collect(),
         );
         let deadline = |(conn, timeout): (ConnId, Millis)| {
@@ -271,13 +271,13 @@ impl Clients {
                 password: self.passwords.issue(session).to_vec(),
                 read_only,
             };
-            inputs.push(Input::Connect { conn, request });
+            inputs.push(Event::Connect { conn, request });
         }
         inputs.extend(
             self.sessions
                 .take_unanswered()
                 .into_iter()
-                .map(Input::Submit),
+                .map(Event::Submit),
         );
         self.held.push_front(inputs);
         self.sessions.rewind_local(cx.tree, cx.now.monotonic);

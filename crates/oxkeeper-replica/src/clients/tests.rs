@@ -173,9 +173,9 @@ impl Follower {
 
     fn released(&mut self) -> Vec<String> {
         let describe = |input| match input {
-            Input::Submit(request) => format!("submit {}", request.xid.0),
-            Input::Connect { conn, .. } => format!("connect {}", conn.0),
-            Input::Disconnected { conn } => format!("disconnected {}", conn.0),
+            Event::Submit(request) => format!("submit {}", request.xid.0),
+            Event::Connect { conn, .. } => format!("connect {}", conn.0),
+            Event::Disconnected { conn } => format!("disconnected {}", conn.0),
             other => panic!("{other:?}"),
         };
         self.clients
@@ -185,7 +185,7 @@ impl Follower {
             .collect()
     }
 
-    fn is_held(&mut self, input: Input) -> bool {
+    fn is_held(&mut self, input: Event) -> bool {
         self.clients.admit(self.now, input).is_none()
     }
 }
@@ -263,11 +263,11 @@ fn election_closes_connections_and_forgets_forwarded_requests() {
 fn pause_releases_inputs_in_order() {
     let mut follower = Follower::new();
     follower.clients.set_paused(true);
-    assert!(follower.is_held(Input::Submit(write(1, 1))) && !follower.is_held(Input::Tick));
+    assert!(follower.is_held(Event::Submit(write(1, 1))) && !follower.is_held(Event::Tick));
     assert!(follower.clients.take_released().is_empty());
     follower.clients.set_paused(false);
     assert!(
-        follower.is_held(Input::Disconnected { conn: ConnId(1) }),
+        follower.is_held(Event::Disconnected { conn: ConnId(1) }),
         "it must not overtake the held write"
     );
     assert_eq!(follower.released(), ["submit 1", "disconnected 1"]);
@@ -278,7 +278,7 @@ fn suspension_defers_responses_and_replays_the_rest_in_order() {
     let mut follower = Follower::new();
     (1..=3).for_each(|xid| drop(follower.submit(1, xid)));
     assert_eq!(follower.suspend(), ["serve Looking"]);
-    assert!(follower.is_held(Input::Submit(write(1, 4))));
+    assert!(follower.is_held(Event::Submit(write(1, 4))));
     assert!(follower.commit(1).is_empty() && follower.enter(FOLLOWING).is_empty());
     assert_eq!(follower.resume(), ["respond 1", "serve Follower"]);
     assert_eq!(follower.released(), ["submit 2", "submit 3", "submit 4"]);
@@ -373,7 +373,7 @@ fn handshake_in_flight_is_replayed_or_closed() {
     assert_eq!(follower.released(), ["connect 2"]);
     follower.connect(2);
     follower.suspend();
-    assert!(follower.is_held(Input::Connect {
+    assert!(follower.is_held(Event::Connect {
         conn: ConnId(3),
         request: resume()
     }));
@@ -390,13 +390,13 @@ fn abandoned_or_overdue_handshake_is_not_replayed() {
     let mut follower = Follower::new();
     follower.connect(2);
     follower.suspend();
-    assert!(follower.is_held(Input::Connect {
+    assert!(follower.is_held(Event::Connect {
         conn: ConnId(3),
         request: resume()
     }));
-    assert!(follower.is_held(Input::Disconnected { conn: ConnId(3) }));
+    assert!(follower.is_held(Event::Disconnected { conn: ConnId(3) }));
     follower.now.monotonic = Millis(2250);
-    assert!(follower.is_held(Input::Connect {
+    assert!(follower.is_held(Event::Connect {
         conn: ConnId(4),
         request: resume()
     }));
@@ -413,7 +413,7 @@ fn waiting_connection_that_closes_in_a_suspension_is_not_established() {
     follower.connect(2);
     assert_eq!(follower.revalidated(true), ["respond 2"]);
     follower.suspend();
-    assert!(follower.is_held(Input::Disconnected { conn: ConnId(2) }));
+    assert!(follower.is_held(Event::Disconnected { conn: ConnId(2) }));
     follower.enter(FOLLOWING);
     assert!(!follower.resume().contains(&"establish 2".into()));
     assert_eq!(follower.released(), ["disconnected 2"]);

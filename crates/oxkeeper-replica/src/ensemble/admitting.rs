@@ -6,7 +6,7 @@ use crate::interface::admission_io::{Action, AdmissionEvent};
 use crate::interface::output::PeerOutput;
 use crate::interface::step::Step;
 use crate::service::Service;
-use oxkeeper_zab::{Input, LinkEnd};
+use oxkeeper_zab::{Event, LinkEnd};
 
 impl Ensemble {
     pub(crate) fn on_admission_event(
@@ -35,7 +35,7 @@ impl Ensemble {
         &mut self,
         cx: &mut Step,
         service: &mut Service,
-        input: &mut Input,
+        input: &mut Event,
     ) -> bool {
         let Some(admission) = &mut self.admission else {
             return true;
@@ -55,7 +55,7 @@ impl Ensemble {
                 link,
                 why: LinkEnd::RoleOver,
             });
-            self.drive(cx, service, Input::LinkClosed { link });
+            self.drive(cx, service, Event::LinkClosed { link });
         }
         result.is_ok()
     }

@@ -4,7 +4,7 @@ use super::Ensemble;
 use crate::ensemble::extension::SendMessage;
 use crate::ensemble::failover::hold_max;
 use crate::ensemble::transfer::{Action, TransferGoal, TransferResult};
-use crate::interface::input::{self, Now, Submitted};
+use crate::interface::input::{Event, Now, Submitted};
 use crate::interface::leadership::DisconnectReason;
 use crate::interface::output::Outputs;
 use crate::interface::step::Step;
@@ -12,7 +12,7 @@ use crate::service::Service;
 use crate::state::State;
 use crate::watch::WatchTable;
 use oxkeeper_proto::extension::message::Message;
-use oxkeeper_zab::{Event, Input, LinkId};
+use oxkeeper_zab::{Event as ZabEvent, LinkId};
 
 impl Ensemble {
     /// Returns false if the peer is in no position to send the message.
@@ -95,19 +95,14 @@ impl Ensemble {
             service.resume(cx, state, watches);
             // Other servers may still hold their connections, which a snapshot would close.
             let until = cx.now.monotonic + hold_max(&service.options);
-            self.drive(cx, service, Event::KeepHistory { until });
+            self.drive(cx, service, ZabEvent::KeepHistory { until });
             self.transfer.wake(cx.now, &service.clients);
         }
     }
 
     /// Returns the input unless it has to wait for a change of leader.
     #[inline]
-    pub(crate) fn admit(
-        &mut self,
-        now: Now,
-        service: &mut Service,
-        input: input::Input,
-    ) -> Option<input::Input> {
+    pub(crate) fn admit(&mut self, now: Now, service: &mut Service, input: Event) -> Option<Event> {
         if !self.transfer.is_active(&service.clients) {
             return Some(input);
         }
@@ -121,8 +116,8 @@ impl Ensemble {
 
     /// Only a synchronised learner's packets are held, and they are dropped if it has left before
     /// the replay.
-    pub(crate) fn is_from_non_learner(&self, input: &input::Input) -> bool {
-        let &input::Input::Peer(Input::Packet { link, .. }) = input else {
+    pub(crate) fn is_from_non_learner(&self, input: &Event) -> bool {
+        let &Event::Peer(ZabEvent::Packet { link, .. }) = input else {
             return false;
         };
         self.zab().learner_of(link).is_none() && !self.zab().serves_observer(link)
@@ -146,17 +141,17 @@ impl Ensemble {
             Action::Switch { leader, is_drained } => {
                 self.failover.set_drained(is_drained);
                 self.long_lease.on_transfer(&self.consensus);
-                self.drive(cx, service, Event::SwitchLeader { leader });
+                self.drive(cx, service, ZabEvent::SwitchLeader { leader });
             }
-            Action::AbandonSwitch => self.drive(cx, service, Event::AbandonSwitch),
+            Action::AbandonSwitch => self.drive(cx, service, ZabEvent::AbandonSwitch),
             Action::Retire => {
-                self.drive(cx, service, Event::Retire);
+                self.drive(cx, service, ZabEvent::Retire);
                 self.disconnect(cx, service, DisconnectReason::NotServing);
             }
             Action::RelayHeld => {
                 for input in service.clients.take_held_learner_packets() {
                     if !self.is_from_non_learner(&input)
-                        && let input::Input::Peer(input) = input
+                        && let Event::Peer(input) = input
                     {
                         self.on_peer(cx, service, input);
                     }

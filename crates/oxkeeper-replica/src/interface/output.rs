@@ -132,12 +132,12 @@ pub enum PeerOutput {
         why: LinkEnd,
     },
     /// Stream the frozen image (sessions, ACLs, nodes, "/", then the signature) at this position
-    /// among the link's packets, then send `Input::ImageSent`.
+    /// among the link's packets, then send `Event::ImageSent`.
     SendImage {
         link: LinkId,
         image: ImageId,
     },
-    /// As [`oxkeeper_zab::Output::ReadHistory`]. The response is `Input::Peer(HistoryRead)`.
+    /// As [`oxkeeper_zab::Output::ReadHistory`]. The response is `Event::Peer(HistoryRead)`.
     ReadHistory {
         link: LinkId,
         after: Zxid,
@@ -188,7 +188,7 @@ pub enum Control {
     /// The serving mode has changed. Connections that must end get their own `Close`. A leader
     /// reports its role even with `leaderServes=no`.
     Serve { mode: Mode },
-    /// Write a snapshot from this frozen image, then send `Input::SnapshotDone`.
+    /// Write a snapshot from this frozen image, then send `Event::SnapshotDone`.
     Snapshot { image: ImageId, zxid: Zxid },
 }
 

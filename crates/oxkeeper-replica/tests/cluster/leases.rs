@@ -1,8 +1,8 @@
 //! The I/O layer's part of session leases: it enforces them, and carries the lease connections.
 
-use super::{Cluster, Event};
+use super::{Cluster, Queued};
 use oxkeeper_replica::lease_io::{LeaseEffects, LeaseEvent, Permit, ServerLease, UNLIMITED};
-use oxkeeper_replica::{Effects, Input, Mode};
+use oxkeeper_replica::{Effects, Event, Mode};
 use oxkeeper_types::ConnId;
 
 impl Cluster {
@@ -32,19 +32,16 @@ impl Cluster {
         let is_lost = self.partitioned.contains(&(from, to))
             || [self.frozen, self.isolated].contains(&Some(to));
         if !is_lost {
-            self.events.push_back((to, Event::Lease(event)));
+            self.events.push_back((to, Queued::Lease(event)));
         }
     }
 
     pub(crate) fn lease_event(&mut self, id: i64, event: LeaseEvent) {
         let mut out = Effects::default();
         let server = self.servers.get_mut(&id).expect("it runs");
-        server.replica.handle(
-            &server.state,
-            self.now,
-            oxkeeper_replica::Event::Lease(event),
-            &mut out,
-        );
+        server
+            .replica
+            .handle(&server.state, self.now, Event::Lease(event), &mut out);
         self.carry_out(id, out);
     }
 
@@ -76,7 +73,7 @@ impl Cluster {
             own_end,
         );
 
-        self.input(id, Input::Touched(vec![session]));
+        self.input(id, Event::Touched(vec![session]));
         if permit == Permit::AfterReport {
             self.lease_event(id, LeaseEvent::Wanted(session));
         }

@@ -15,14 +15,14 @@ use oxkeeper_replica::pipeline::route::{Route, route};
 use oxkeeper_replica::state::Caller;
 use oxkeeper_replica::transfer::is_transfer_packet;
 use oxkeeper_replica::{
-    Control, Effects, Input, Mode, Now, Options, PeerOutput, Replica, Setup, Signals, State,
+    Control, Effects, Event, Mode, Now, Options, PeerOutput, Replica, Setup, Signals, State,
     Submitted, WatchTable,
 };
 use oxkeeper_tree::{ImageId, ImageLoader, ImageProgress, Tree, TreeOptions};
 use oxkeeper_types::ensemble::{Ensemble, Member, MemberRules};
 use oxkeeper_types::persist::{Persist, Persisted};
 use oxkeeper_types::{ConnId, Epoch, Id, Millis, ServerId, SessionId, Xid, Zxid};
-use oxkeeper_zab::{Durable, Input as ZabInput, LEASES, LinkId, ZabOptions};
+use oxkeeper_zab::{Durable, Event as ZabEvent, LEASES, LinkId, ZabOptions};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -65,8 +65,8 @@ pub(crate) struct Server {
 }
 
 /// A queued event.
-enum Event {
-    Input(Input),
+enum Queued {
+    Event(Event),
     Image(LinkId, Vec<u8>),
     Lease(LeaseEvent),
 }
@@ -82,7 +82,7 @@ pub(crate) struct Cluster {
     pub observer_masters: bool,
     /// The membership in the configuration of the next server that starts.
     pub ensemble: Ensemble,
-    events: VecDeque<(i64, Event)>,
+    events: VecDeque<(i64, Queued)>,
     /// Both ends: link of one server to (other server, its link).
     links: BTreeMap<LinkId, (i64, LinkId)>,
     owners: BTreeMap<LinkId, i64>,
@@ -115,9 +115,9 @@ pub(crate) struct Cluster {
     pub refused: Vec<(i64, i64)>,
     /// A server that receives its packets only through [`Cluster::deliver_backlog`].
     pub lagging: Option<i64>,
-    backlog: VecDeque<Input>,
+    backlog: VecDeque<Event>,
     /// While `Some`, it collects the disks' completions.
-    stalled: Option<Vec<(i64, Event)>>,
+    stalled: Option<Vec<(i64, Queued)>>,
 }
 
 pub(crate) fn ensemble(voters: i64, observers: i64) -> Ensemble {
@@ -225,20 +225,18 @@ impl Cluster {
             announced: None,
         };
         let mut out = Effects::default();
-        server.replica.handle(
-            &server.state,
-            self.now,
-            oxkeeper_replica::Event::Start,
-            &mut out,
-        );
+        server
+            .replica
+            .handle(&server.state, self.now, Event::Start, &mut out);
         self.servers.insert(id, server);
         for other in self.up_servers().into_iter().filter(|other| *other != id) {
             for (at, peer) in [(id, other), (other, id)] {
-                let link = ZabInput::ElectionLink {
+                let link = ZabEvent::ElectionLink {
                     peer: ServerId(peer),
                     up: true,
                 };
-                self.events.push_back((at, Event::Input(Input::Peer(link))));
+                self.events
+                    .push_back((at, Queued::Event(Event::Peer(link))));
             }
         }
         self.carry_out(id, out);
@@ -256,12 +254,12 @@ impl Cluster {
     pub(crate) fn kill(&mut self, id: i64) {
         self.servers.get_mut(&id).expect("it runs").up = false;
         for other in self.up_servers() {
-            let link = ZabInput::ElectionLink {
+            let link = ZabEvent::ElectionLink {
                 peer: ServerId(id),
                 up: false,
             };
             self.events
-                .push_back((other, Event::Input(Input::Peer(link))));
+                .push_back((other, Queued::Event(Event::Peer(link))));
         }
         let broken: Vec<LinkId> = self
             .owners
@@ -276,8 +274,10 @@ impl Cluster {
     pub(crate) fn cut(&mut self, at: i64, peer: i64) {
         let link = self.link(at, peer);
         self.break_link(link);
-        self.events
-            .push_back((at, Event::Input(Input::Peer(ZabInput::LinkClosed { link }))));
+        self.events.push_back((
+            at,
+            Queued::Event(Event::Peer(ZabEvent::LinkClosed { link })),
+        ));
     }
 
     /// Silently separates two groups of servers.
@@ -328,8 +328,8 @@ impl Cluster {
                 return;
             }
             self.links.remove(&there);
-            let closed = Input::Peer(ZabInput::LinkClosed { link: there });
-            self.events.push_back((other, Event::Input(closed)));
+            let closed = Event::Peer(ZabEvent::LinkClosed { link: there });
+            self.events.push_back((other, Queued::Event(closed)));
         }
     }
 
@@ -366,23 +366,23 @@ impl Cluster {
                 self.now.wall = self.now.wall + Millis(10);
                 for id in self.up_servers() {
                     if self.servers[&id].replica.next_deadline() <= self.now.monotonic {
-                        self.input(id, Input::Tick);
+                        self.input(id, Event::Tick);
                     }
                 }
             }
         }
     }
 
-    fn deliver(&mut self, id: i64, event: Event) {
+    fn deliver(&mut self, id: i64, event: Queued) {
         if !self.servers.get(&id).is_some_and(|s| s.up) {
             return;
         }
-        if let (Event::Input(Input::Persisted(_)), Some(stalled)) = (&event, &mut self.stalled) {
+        if let (Queued::Event(Event::Persisted(_)), Some(stalled)) = (&event, &mut self.stalled) {
             return stalled.push((id, event));
         }
         match event {
-            Event::Input(input) => {
-                if let Input::Peer(ZabInput::Packet {
+            Queued::Event(input) => {
+                if let Event::Peer(ZabEvent::Packet {
                     packet: Packet::Snap { zxid },
                     ..
                 }) = &input
@@ -391,21 +391,21 @@ impl Cluster {
                 }
                 self.input(id, input);
             }
-            Event::Lease(event) => self.lease_event(id, event),
-            Event::Image(link, bytes) => {
+            Queued::Lease(event) => self.lease_event(id, event),
+            Queued::Image(link, bytes) => {
                 let server = self.servers.get_mut(&id).expect("up");
                 let zxid = server
                     .announced
                     .take()
                     .expect("an image follows its packet");
                 server.received = Some(deserialize(server.state.tree.options(), &bytes, zxid));
-                self.input(id, Input::Peer(ZabInput::SnapshotReceived { link }));
+                self.input(id, Event::Peer(ZabEvent::SnapshotReceived { link }));
             }
         }
     }
 
-    pub(crate) fn input(&mut self, id: i64, input: Input) {
-        if self.frozen == Some(id) || (self.isolated == Some(id) && matches!(input, Input::Peer(_)))
+    pub(crate) fn input(&mut self, id: i64, input: Event) {
+        if self.frozen == Some(id) || (self.isolated == Some(id) && matches!(input, Event::Peer(_)))
         {
             return;
         }
@@ -486,7 +486,7 @@ impl Cluster {
                         .expect("a received snapshot, or a checkpoint");
                     assert_eq!(tree.last_processed(), zxid);
                     self.events
-                        .push_back((id, Event::Input(Input::StateReplaced { tree })));
+                        .push_back((id, Queued::Event(Event::StateReplaced { tree })));
                     continue;
                 }
                 Persist::AcceptedEpoch(epoch) => Persisted::AcceptedEpoch(epoch),
@@ -496,16 +496,16 @@ impl Cluster {
             if let Some(through) = through.take() {
                 self.events.push_back((
                     id,
-                    Event::Input(Input::Persisted(Persisted::Log { through })),
+                    Queued::Event(Event::Persisted(Persisted::Log { through })),
                 ));
             }
             self.events
-                .push_back((id, Event::Input(Input::Persisted(done))));
+                .push_back((id, Queued::Event(Event::Persisted(done))));
         }
         if let Some(through) = through {
             self.events.push_back((
                 id,
-                Event::Input(Input::Persisted(Persisted::Log { through })),
+                Queued::Event(Event::Persisted(Persisted::Log { through })),
             ));
         }
         for control in out.controls {
@@ -535,12 +535,12 @@ impl Cluster {
                 c.got.push(Got::Closed);
                 server.watches.borrow_mut().close(conn);
                 self.events
-                    .push_back((id, Event::Input(Input::Disconnected { conn })));
+                    .push_back((id, Queued::Event(Event::Disconnected { conn })));
             }
             Control::Serve { mode } => server.mode = mode,
             Control::Snapshot { zxid, .. } => {
                 self.events
-                    .push_back((id, Event::Input(Input::SnapshotDone { zxid: Some(zxid) })));
+                    .push_back((id, Queued::Event(Event::SnapshotDone { zxid: Some(zxid) })));
             }
         }
     }
@@ -560,11 +560,11 @@ impl Cluster {
                 // The I/O layer is still retrying.
             }
             PeerOutput::Notify { to, notification } | PeerOutput::Ask { to, notification } => {
-                let input = Input::Peer(ZabInput::Notification {
+                let input = Event::Peer(ZabEvent::Notification {
                     from: me,
                     notification,
                 });
-                self.events.push_back((to.0, Event::Input(input)));
+                self.events.push_back((to.0, Queued::Event(input)));
             }
             PeerOutput::DialLeader { leader }
                 if self.servers.get(&leader.0).is_some_and(|s| s.up) =>
@@ -576,15 +576,15 @@ impl Cluster {
                 self.links.insert(there, (id, here));
                 self.owners.insert(here, id);
                 self.owners.insert(there, leader.0);
-                let connected = Input::Peer(ZabInput::LearnerConnected { link: there });
-                self.events.push_back((leader.0, Event::Input(connected)));
-                let connected = Input::Peer(ZabInput::LeaderConnected { link: here });
-                self.events.push_back((id, Event::Input(connected)));
+                let connected = Event::Peer(ZabEvent::LearnerConnected { link: there });
+                self.events.push_back((leader.0, Queued::Event(connected)));
+                let connected = Event::Peer(ZabEvent::LeaderConnected { link: here });
+                self.events.push_back((id, Queued::Event(connected)));
             }
             PeerOutput::DialLeader { leader } => {
                 self.events.push_back((
                     id,
-                    Event::Input(Input::Peer(ZabInput::LeaderUnreachable { leader })),
+                    Queued::Event(Event::Peer(ZabEvent::LeaderUnreachable { leader })),
                 ));
             }
             PeerOutput::Send { link, mut packet } => {
@@ -627,13 +627,13 @@ impl Cluster {
                     if matches!(packet, Packet::Commit { .. } | Packet::Inform { .. }) {
                         self.told.push(*other);
                     }
-                    let input = Input::Peer(ZabInput::Packet {
+                    let input = Event::Peer(ZabEvent::Packet {
                         link: *there,
                         packet,
                     });
                     match self.lagging == Some(*other) {
                         true => self.backlog.push_back(input),
-                        false => self.events.push_back((*other, Event::Input(input))),
+                        false => self.events.push_back((*other, Queued::Event(input))),
                     }
                 }
             }
@@ -644,18 +644,20 @@ impl Cluster {
             PeerOutput::SendImage { link, image } => {
                 let bytes = serialize(&self.servers[&id].state.tree, image);
                 if let Some((other, there)) = self.links.get(&link) {
-                    self.events.push_back((*other, Event::Image(*there, bytes)));
+                    self.events
+                        .push_back((*other, Queued::Image(*there, bytes)));
                 }
                 self.events
-                    .push_back((id, Event::Input(Input::ImageSent { image })));
+                    .push_back((id, Queued::Event(Event::ImageSent { image })));
             }
             PeerOutput::ReadHistory { link, after } => {
-                let read = ZabInput::HistoryRead {
+                let read = ZabEvent::HistoryRead {
                     link,
                     after,
                     txns: None,
                 };
-                self.events.push_back((id, Event::Input(Input::Peer(read))));
+                self.events
+                    .push_back((id, Queued::Event(Event::Peer(read))));
             }
             PeerOutput::Role { .. } | PeerOutput::Tell(_) => {}
         }
@@ -694,7 +696,7 @@ impl Cluster {
             password: password.to_vec(),
             read_only: Some(read_only),
         };
-        self.input(id, Input::Connect { conn, request });
+        self.input(id, Event::Connect { conn, request });
         conn
     }
 
@@ -735,7 +737,7 @@ impl Cluster {
                     body: Bytes::from(bytes),
                     auth: auth(),
                 };
-                self.input(id, Input::Submit(request));
+                self.input(id, Event::Submit(request));
             }
             Route::Read(op) => {
                 let ids = auth();

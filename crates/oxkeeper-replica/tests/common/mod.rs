@@ -12,7 +12,7 @@ use oxkeeper_replica::namespaces::Namespaces;
 use oxkeeper_replica::pipeline::route::{Route, route};
 use oxkeeper_replica::state::Caller;
 use oxkeeper_replica::{
-    Control, Effects, Input, Now, Options, Replica, Setup, State, Submitted, WatchTable,
+    Control, Effects, Event, Now, Options, Replica, Setup, State, Submitted, WatchTable,
 };
 use oxkeeper_tree::{Tree, TreeOptions};
 use oxkeeper_types::persist::{Persist, Persisted};
@@ -93,7 +93,7 @@ impl Server {
         }
     }
 
-    pub(crate) fn input(&mut self, input: impl Into<oxkeeper_replica::Event>) {
+    pub(crate) fn input(&mut self, input: impl Into<Event>) {
         let mut out = Effects::default();
         self.replica.handle(&self.state, self.now, input, &mut out);
         self.carry_out(out);
@@ -122,7 +122,7 @@ impl Server {
             self.replica.handle(
                 &self.state,
                 self.now,
-                Input::Persisted(Persisted::Log { through }),
+                Event::Persisted(Persisted::Log { through }),
                 &mut out,
             );
             assert!(out.io.is_empty());
@@ -159,7 +159,7 @@ impl Server {
                 Control::Close { conn, .. } => self.close(conn),
                 Control::Serve { .. } => unreachable!("a standalone server always serves"),
                 Control::Snapshot { zxid, .. } => {
-                    self.input(Input::SnapshotDone { zxid: Some(zxid) })
+                    self.input(Event::SnapshotDone { zxid: Some(zxid) })
                 }
             }
         }
@@ -176,7 +176,7 @@ impl Server {
             self.replica.handle(
                 &self.state,
                 self.now,
-                Input::Disconnected { conn },
+                Event::Disconnected { conn },
                 &mut out,
             );
             assert!(out.io.is_empty());
@@ -209,7 +209,7 @@ impl Server {
             password: password.to_vec(),
             read_only: Some(false),
         };
-        self.input(Input::Connect { conn, request });
+        self.input(Event::Connect { conn, request });
         conn
     }
 
@@ -250,7 +250,7 @@ impl Server {
                 let session = c.session;
                 let auth = c.auth.clone();
                 let body = Bytes::from(bytes);
-                self.input(Input::Submit(Submitted {
+                self.input(Event::Submit(Submitted {
                     conn,
                     session,
                     xid: Xid(xid),
@@ -310,7 +310,7 @@ impl Server {
     pub(crate) fn advance(&mut self, ms: i64) {
         self.now.monotonic = self.now.monotonic + Millis(ms);
         self.now.wall = self.now.wall + Millis(ms);
-        self.input(Input::Tick);
+        self.input(Event::Tick);
     }
 }
 

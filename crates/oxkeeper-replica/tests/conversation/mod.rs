@@ -13,7 +13,7 @@ use oxkeeper_proto::quorum::{
 };
 use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
 use oxkeeper_replica::{
-    Control, Effects, Input, Now, Options, PeerOutput, Replica, Setup, State, Submitted, WatchTable,
+    Control, Effects, Event, Now, Options, PeerOutput, Replica, Setup, State, Submitted, WatchTable,
 };
 use oxkeeper_tree::{Tree, TreeOptions};
 use oxkeeper_types::ensemble::{Ensemble, Member, MemberRules};
@@ -21,7 +21,7 @@ use oxkeeper_types::persist::{Persist, Persisted};
 use oxkeeper_types::{
     ConnId, Epoch, Id, Millis, OpCode, ServerId, SessionId, Xid, Zxid, acl::open_acl,
 };
-use oxkeeper_zab::{Durable, Input as ZabInput, LinkId, ZabOptions};
+use oxkeeper_zab::{Durable, Event as ZabEvent, LinkId, ZabOptions};
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -201,7 +201,7 @@ impl World {
         let mut out = Effects::default();
         world
             .replica
-            .handle(&world.state, now, oxkeeper_replica::Event::Start, &mut out);
+            .handle(&world.state, now, Event::Start, &mut out);
         world.carry_out(out);
         world
     }
@@ -212,7 +212,7 @@ impl World {
 
     // The I/O layer
 
-    fn input(&mut self, input: Input) {
+    fn input(&mut self, input: Event) {
         let mut out = Effects::default();
         self.replica.handle(&self.state, self.now, input, &mut out);
         self.carry_out(out);
@@ -228,8 +228,8 @@ impl World {
         }
     }
 
-    fn peer(&mut self, input: ZabInput) {
-        self.input(Input::Peer(input));
+    fn peer(&mut self, input: ZabEvent) {
+        self.input(Event::Peer(input));
     }
 
     /// Delivers a packet as a link's reader would: only on an open link, and recording a SNAP's
@@ -243,7 +243,7 @@ impl World {
         {
             self.announced = Some((link, zxid));
         }
-        self.peer(ZabInput::Packet { link, packet });
+        self.peer(ZabEvent::Packet { link, packet });
     }
 
     fn carry_out(&mut self, Effects { io: out, .. }: Effects) {
@@ -271,7 +271,7 @@ impl World {
                     self.clients.retain(|(c, _)| *c != conn);
                 }
                 Control::Snapshot { zxid, .. } => {
-                    self.input(Input::SnapshotDone { zxid: Some(zxid) })
+                    self.input(Event::SnapshotDone { zxid: Some(zxid) })
                 }
                 Control::Serve { .. } => {}
             }
@@ -306,30 +306,30 @@ impl World {
             };
             match request {
                 Persist::Append { zxid, .. } => {
-                    self.input(Input::Persisted(Persisted::Log { through: zxid }))
+                    self.input(Event::Persisted(Persisted::Log { through: zxid }))
                 }
                 Persist::AcceptedEpoch(epoch) => {
-                    self.input(Input::Persisted(Persisted::AcceptedEpoch(epoch)))
+                    self.input(Event::Persisted(Persisted::AcceptedEpoch(epoch)))
                 }
                 Persist::CurrentEpoch(epoch) => {
-                    self.input(Input::Persisted(Persisted::CurrentEpoch(epoch)))
+                    self.input(Event::Persisted(Persisted::CurrentEpoch(epoch)))
                 }
-                Persist::Healed => self.input(Input::Persisted(Persisted::Healed)),
+                Persist::Healed => self.input(Event::Persisted(Persisted::Healed)),
                 Persist::RollLog => {}
                 Persist::InstallSnapshot { .. } => {
                     let tree = tree_of_leader.expect("taken when it was asked for");
-                    self.input(Input::StateReplaced { tree });
+                    self.input(Event::StateReplaced { tree });
                 }
                 // Only the tree is modelled, so a truncation fails or removes too much.
                 Persist::TruncateLog { zxid } if zxid.counter() % 2 == 0 => {
                     // The whole log was applied when the previous role ended.
                     let last = self.state.tree.last_processed();
-                    self.input(Input::Persisted(Persisted::CannotTruncate { last }));
+                    self.input(Event::Persisted(Persisted::CannotTruncate { last }));
                 }
                 Persist::TruncateLog { zxid } => {
                     let mut tree = tree(self.replica.options());
                     tree.set_last_processed(zxid);
-                    self.input(Input::StateReplaced {
+                    self.input(Event::StateReplaced {
                         tree: Box::new(tree),
                     });
                 }
@@ -340,7 +340,7 @@ impl World {
     fn pass(&mut self, ms: i64) {
         self.now.monotonic = self.now.monotonic + Millis(ms);
         self.now.wall = self.now.wall + Millis(ms);
-        self.input(Input::Tick);
+        self.input(Event::Tick);
     }
 
     // The peers
@@ -382,7 +382,7 @@ impl World {
             }),
         };
         let from = script.server();
-        self.peer(ZabInput::Notification { from, notification });
+        self.peer(ZabEvent::Notification { from, notification });
     }
 
     /// The others agree: on us, or on server 3.
@@ -412,7 +412,7 @@ impl World {
                 version,
                 config: None,
             };
-            self.peer(ZabInput::Notification { from, notification });
+            self.peer(ZabEvent::Notification { from, notification });
         }
         self.pass(200);
     }
@@ -422,11 +422,11 @@ impl World {
             return;
         };
         if script.below(8) == 0 {
-            return self.peer(ZabInput::LeaderUnreachable { leader });
+            return self.peer(ZabEvent::LeaderUnreachable { leader });
         }
         let link = self.open();
         self.to_leader = Some(link);
-        self.peer(ZabInput::LeaderConnected { link });
+        self.peer(ZabEvent::LeaderConnected { link });
     }
 
     fn open(&mut self) -> LinkId {
@@ -494,13 +494,13 @@ impl World {
             let mut tree = tree(self.replica.options());
             tree.set_last_processed(zxid);
             self.received = Some((link, Box::new(tree)));
-            self.peer(ZabInput::SnapshotReceived { link });
+            self.peer(ZabEvent::SnapshotReceived { link });
         }
     }
 
     fn learner_connects(&mut self, script: &mut Script) {
         let link = self.open();
-        self.peer(ZabInput::LearnerConnected { link });
+        self.peer(ZabEvent::LearnerConnected { link });
         let info = LearnerInfo {
             server: (script.below(16) != 0).then(|| script.server()),
             protocol_version: script.number(i64::from(LEARNER_PROTOCOL)) as i32,
@@ -784,7 +784,7 @@ impl World {
                     password: vec![0; 16],
                     read_only: Some(false),
                 };
-                self.input(Input::Connect { conn, request });
+                self.input(Event::Connect { conn, request });
             }
             (_, Some((conn, session))) => {
                 self.xid += 1;
@@ -798,7 +798,7 @@ impl World {
                     body,
                     auth: auth(),
                 };
-                self.input(Input::Submit(request));
+                self.input(Event::Submit(request));
             }
         }
     }
@@ -810,17 +810,17 @@ impl World {
             2 => {
                 if let Some(link) = self.some_link(script) {
                     self.forget(link);
-                    self.peer(ZabInput::LinkClosed { link });
+                    self.peer(ZabEvent::LinkClosed { link });
                 }
             }
             3 => {
                 if let Some(image) = self.frozen.pop() {
-                    self.input(Input::ImageSent { image });
+                    self.input(Event::ImageSent { image });
                 }
             }
             4 => {
                 if let Some((link, after)) = self.history_wanted.pop() {
-                    self.peer(ZabInput::HistoryRead {
+                    self.peer(ZabEvent::HistoryRead {
                         link,
                         after,
                         txns: None,
@@ -829,7 +829,7 @@ impl World {
             }
             _ => {
                 let peer = ServerId(i64::from(2 + script.below(2)));
-                self.peer(ZabInput::ElectionLink {
+                self.peer(ZabEvent::ElectionLink {
                     peer,
                     up: script.below(2) == 0,
                 });

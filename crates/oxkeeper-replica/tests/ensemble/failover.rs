@@ -360,7 +360,7 @@ fn membership_that_changes_without_a_transaction_closes_connections() {
     };
     c.input(
         2,
-        Input::Peer(ZabInput::Notification { from, notification }),
+        Event::Peer(ZabEvent::Notification { from, notification }),
     );
     assert_eq!(close_reason(&mut c, 1, conn), DisconnectReason::Uncertain);
     c.run_until("the new leader", |c| c.mode(1) == Mode::Follower);

@@ -68,7 +68,7 @@ fn ping_until_closed(
             c.now.monotonic - start < Millis(60_000),
             "the connection stays open"
         );
-        c.input(id, Input::Touched(vec![session]));
+        c.input(id, Event::Touched(vec![session]));
         wait(c, 10);
     }
     (c.now.monotonic - start).0
@@ -118,7 +118,7 @@ fn follower_of_a_deposed_leader_stops_when_the_leaders_lease_ends() {
     let (conn, session, _) = c.session(1);
     c.partition(&[1, 5], &[2, 3, 4]);
     for _ in 0..8 {
-        c.input(1, Input::Touched(vec![session]));
+        c.input(1, Event::Touched(vec![session]));
         wait(&mut c, TICK / 2);
     }
     // Alone, it would serve for another `syncLimit`.
@@ -190,7 +190,7 @@ fn observer_that_lags_by_more_than_a_lease_keeps_its_clients() {
         let (conn, session, _) = c.session(4);
         c.lagging = Some(4);
         for _ in 0..40 {
-            c.input(4, Input::Touched(vec![session]));
+            c.input(4, Event::Touched(vec![session]));
             wait(&mut c, interval);
             c.deliver_backlog();
         }
@@ -241,7 +241,7 @@ fn dead_session_expires_although_its_follower_keeps_reconnecting() {
     let mut c = previous_release(3, 0, 5 * TICK);
     let ((_, dead, _), (conn, live, _)) = (c.session(1), c.session(1));
     for elapsed in 1..=12 {
-        c.input(1, Input::Touched(vec![live]));
+        c.input(1, Event::Touched(vec![live]));
         // The report of this activity is lost with the link.
         c.partition(&[1], &[3]);
         wait(&mut c, TICK / 10);
@@ -275,7 +275,7 @@ fn no_voter_leaves_early_for_an_election_with_zookeeper() {
     };
     c.input(
         1,
-        Input::Peer(ZabInput::Notification {
+        Event::Peer(ZabEvent::Notification {
             from,
             notification: vote.clone(),
         }),
@@ -283,7 +283,7 @@ fn no_voter_leaves_early_for_an_election_with_zookeeper() {
     assert_eq!(c.mode(1), Mode::Follower);
     c.input(
         1,
-        Input::Peer(ZabInput::Notification {
+        Event::Peer(ZabEvent::Notification {
             from,
             notification: Notification {
                 zxid: Zxid::NONE,
@@ -331,7 +331,7 @@ fn followers_leave_together_although_the_probes_of_one_were_lost() {
     };
     c.input(
         1,
-        Input::Peer(ZabInput::Notification {
+        Event::Peer(ZabEvent::Notification {
             from,
             notification: probe,
         }),

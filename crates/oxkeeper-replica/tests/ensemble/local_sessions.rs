@@ -71,7 +71,7 @@ fn opening_closing_and_expiring_take_no_transaction() {
             c.now.monotonic - opened >= Millis(10_000)
         });
         assert_eq!(c.got(id, silent.0), []);
-        c.input(id, Input::Touched(vec![active.1]));
+        c.input(id, Event::Touched(vec![active.1]));
         c.run_until("expiry", |c| c.got(id, silent.0) == [Got::Closed]);
         let alive = [closed, silent, active]
             .map(|(_, session, password)| resumes(c, id, session, password));
@@ -260,7 +260,7 @@ fn a_local_session_that_times_out_during_a_transfer_expires_after_it_unless_its_
         transfer::transfer_until(&mut c, LEADER, operator, 1, transfer::PAUSE);
         c.frozen = Some(frozen);
         c.run_until("the timeout", |c| c.now.monotonic >= deadline + Millis(800));
-        c.input(id, Input::Tick);
+        c.input(id, Event::Tick);
         assert_eq!(c.got(id, silent.0), []);
 
         c.send(id, writing.0, 1, CREATE, |w| node("/a", 0).write(w));

@@ -221,7 +221,7 @@ fn malformed_or_misplaced_messages_close_only_the_link() {
             let closed = c.links_closed;
             c.input(
                 at,
-                Input::Peer(ZabInput::Packet {
+                Event::Peer(ZabEvent::Packet {
                     link: c.link(at, peer),
                     packet,
                 }),
@@ -442,7 +442,7 @@ fn a_paused_leader_refuses_the_request_of_a_peer_that_has_not_joined() {
     transfer_until(&mut c, leader, operator, target, PAUSE);
     let link = LinkId(9999);
     let closed = c.links_closed;
-    c.input(leader, Input::Peer(ZabInput::LearnerConnected { link }));
+    c.input(leader, Event::Peer(ZabEvent::LearnerConnected { link }));
     let request = Forwarded {
         session: SessionId(1),
         xid: Xid(1),
@@ -451,7 +451,7 @@ fn a_paused_leader_refuses_the_request_of_a_peer_that_has_not_joined() {
     };
     c.input(
         leader,
-        Input::Peer(ZabInput::Packet {
+        Event::Peer(ZabEvent::Packet {
             link,
             packet: Packet::Request {
                 request,

@@ -4,7 +4,8 @@
 use crate::client::port::{ClientPort, Command};
 use crate::observability::metrics::{Metrics, SummaryView};
 use crate::shared::connection::handle::ConnectionHandle;
-use crate::shared::core_queue::{CoreEvent, CoreQueue};
+use crate::shared::core_message::CoreMessage;
+use crate::shared::core_queue::CoreQueue;
 use crate::shared::server_state::ServerState;
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
@@ -136,7 +137,7 @@ impl Reporter {
     /// Queries the core. `None` if it has stopped or does not respond in time.
     pub(crate) fn core(&self) -> Option<CoreReport> {
         let (to, from) = channel();
-        self.core.put_one(CoreEvent::Report(to));
+        self.core.enqueue(CoreMessage::Report(to));
         from.recv_timeout(CORE_TIMEOUT).ok()
     }
 

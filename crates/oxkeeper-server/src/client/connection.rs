@@ -23,7 +23,6 @@ use crate::observability::metrics::bump;
 use crate::shared::connection::handle::{ConnectionHandle, Notice};
 use crate::shared::connection::order::InCore;
 use crate::shared::connection::sender::Sender;
-use crate::shared::core_queue::CoreEvent;
 use crate::shared::memory::{CONNECTION_BYTES, TLS_CONNECTION_BYTES};
 use crate::shared::server_state::NotServing;
 use crate::shared::state::Drained;
@@ -31,7 +30,7 @@ use crate::util::lock::lock;
 use oxkeeper_machine::net::{Protection, Registry, TcpStream};
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
-use oxkeeper_replica::{CloseReason, Input};
+use oxkeeper_replica::{CloseReason, Event};
 use oxkeeper_types::address::socket_text;
 use oxkeeper_types::limits::OUTBOX_BYTES_HIGH;
 use oxkeeper_types::{ConnId, Millis, SessionId};
@@ -716,9 +715,9 @@ impl Connection {
         }
         if self.known_to_core {
             scratch.submitted.push(
-                CoreEvent::Input(Input::Disconnected {
+                Event::Disconnected {
                     conn: self.link.conn,
-                })
+                }
                 .into(),
             );
         }

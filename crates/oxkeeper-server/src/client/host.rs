@@ -2,7 +2,8 @@
 
 use super::io_thread::IoThread;
 use super::port::ClientPort;
-use crate::shared::core_queue::{CoreQueue, QueuedEvent};
+use crate::shared::core_message::CoreMessage;
+use crate::shared::core_queue::CoreQueue;
 use crate::shared::hosting::{Guest, LoadMeter, Visit};
 use crate::util::lock::lock;
 use oxkeeper_machine::net::{Event, Registry};
@@ -75,7 +76,7 @@ impl Host {
 
     /// Admits guests, runs those that have work, and sends half of them back if this thread is
     /// saturated.
-    pub(crate) fn run(&mut self, registry: &Registry, events: &mut Vec<QueuedEvent>) {
+    pub(crate) fn run(&mut self, registry: &Registry, events: &mut Vec<CoreMessage>) {
         let now = Instant::now();
         for visit in self.core.hosting.take_arrivals() {
             let entry = self.guests.vacant_entry();
@@ -136,7 +137,7 @@ impl Guest for Mutex<IoThread> {
         registry.deregister_poll(lock(self).poll())
     }
 
-    fn run(&self, _: bool, events: &mut Vec<QueuedEvent>) -> Option<Duration> {
+    fn run(&self, _: bool, events: &mut Vec<CoreMessage>) -> Option<Duration> {
         Some(lock(self).run_as_guest(events))
     }
 }

@@ -9,13 +9,13 @@ use super::large_read::LargeReads;
 use super::port::{ClientPort, Inbox};
 use crate::observability::metrics::bump;
 use crate::observability::traffic::Sampler;
-use crate::shared::core_queue::{CoreEvent, QueuedEvent};
+use crate::shared::core_message::CoreMessage;
 use crate::shared::hosting::LoadMeter;
 use crate::util::lock::lock;
 use oxkeeper_machine::net::{Event, Poll, Protection, TcpStream};
 use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_machine::time::Duration;
-use oxkeeper_replica::Input;
+use oxkeeper_replica::Event;
 use oxkeeper_types::address::{listener_text, socket_text};
 use oxkeeper_types::arena::Arena;
 use oxkeeper_types::limits::TOUCH_DELAY_MS_MAX;
@@ -68,7 +68,7 @@ pub(crate) struct Buffers {
     pub read: Vec<u8>,
     pub write: Vec<u8>,
     /// Events for the core, submitted once per wake-up.
-    pub submitted: Vec<QueuedEvent>,
+    pub submitted: Vec<CoreMessage>,
     /// The request bytes in `submitted`.
     pub submitted_bytes: usize,
     /// Sessions that were active since the last report to the core.
@@ -207,9 +207,7 @@ impl IoThread {
         let slots: Vec<usize> = thread.connections.iter().map(|(slot, _)| slot).collect();
         slots.into_iter().for_each(|slot| thread.close(slot));
         port.core
-            .put_one(CoreEvent::Input(Input::Touched(std::mem::take(
-                &mut thread.scratch.touched,
-            ))));
+            .enqueue(Event::Touched(std::mem::take(&mut thread.scratch.touched)));
     }
 
     pub(super) fn poll(&self) -> &Poll {
@@ -225,7 +223,7 @@ impl IoThread {
     }
 
     /// One iteration on the host's thread. Returns the time until the next is due.
-    pub(super) fn run_as_guest(&mut self, events: &mut Vec<QueuedEvent>) -> Duration {
+    pub(super) fn run_as_guest(&mut self, events: &mut Vec<CoreMessage>) -> Duration {
         self.iterate(Duration::ZERO, None);
         events.append(&mut self.scratch.submitted);
         self.scratch.submitted_bytes = 0;
@@ -585,9 +583,7 @@ impl IoThread {
         }
         self.last_touch = now;
         let touched = std::mem::take(&mut self.scratch.touched);
-        self.scratch
-            .submitted
-            .push(CoreEvent::Input(Input::Touched(touched)).into());
+        self.scratch.submitted.push(Event::Touched(touched).into());
         for (_, connection) in &mut self.connections {
             if std::mem::take(&mut connection.touched) {
                 connection.activity.reported_at = now;

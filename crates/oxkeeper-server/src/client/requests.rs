@@ -10,7 +10,7 @@ use super::protocol::{Action, Message, ProtocolError, Request, write_status};
 use super::restriction::is_watch_denied;
 use crate::observability::metrics::bump;
 use crate::shared::connection::order::{Class, InCore};
-use crate::shared::core_queue::CoreEvent;
+use crate::shared::core_message::CoreMessage;
 use crate::shared::memory::Window;
 use crate::shared::write_pause::IN_FLIGHT_BYTES_MAX;
 use crate::util::clock::to_millis;
@@ -25,7 +25,7 @@ use oxkeeper_replica::lease_io::Permit;
 use oxkeeper_replica::namespaces::Namespaces;
 use oxkeeper_replica::output::Mode;
 use oxkeeper_replica::read::{ReadDone, ReadRequest};
-use oxkeeper_replica::{Input, State, Submitted};
+use oxkeeper_replica::{Event, State, Submitted};
 use oxkeeper_types::{ErrorCode, Millis, OpCode, SessionId, Xid, Zxid};
 
 /// The work of any request, apart from its bytes; see [`oxkeeper_replica::read`].
@@ -248,7 +248,7 @@ impl Connection {
         );
         scratch
             .submitted
-            .push(CoreEvent::Opened(self.link.clone(), request).into());
+            .push(CoreMessage::Opened(self.link.clone(), request).into());
         Ok(())
     }
 
@@ -596,9 +596,7 @@ impl Connection {
         port.serving.history.backlog.grow(body.len());
 
         let submitted = self.copy_for_core(scratch, xid, op, body);
-        scratch
-            .submitted
-            .push(CoreEvent::Input(Input::Submit(submitted)).into());
+        scratch.submitted.push(Event::Submit(submitted).into());
         Ok(true)
     }
 

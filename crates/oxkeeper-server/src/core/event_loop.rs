@@ -16,7 +16,8 @@ use crate::peer::outputs::Peers;
 use crate::persistence::disk_thread::DiskQueue;
 use crate::persistence::snapshot_thread::SnapshotJobs;
 use crate::shared::connection::handle::Notice;
-use crate::shared::core_queue::{Core, CoreEvent, CoreQueue, QueuedEvent};
+use crate::shared::core_message::{CoreMessage, RoundHandler};
+use crate::shared::core_queue::CoreQueue;
 use crate::shared::history::ReceivedSnapshot;
 use crate::shared::server_state::ServerState;
 use crate::util::clock::millis_between;
@@ -26,7 +27,7 @@ use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
 use oxkeeper_replica::output::Mode;
 use oxkeeper_replica::report::DigestMismatch;
-use oxkeeper_replica::{Control, Effects, Event, Input, Now, Replica, State};
+use oxkeeper_replica::{Control, Effects, Event, Now, Replica, State};
 use oxkeeper_types::persist::Persist;
 use oxkeeper_types::{ConnId, Millis, Zxid};
 use std::collections::VecDeque;
@@ -140,7 +141,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
     }
 
     /// The prepared writes of all events go to the disk as one batch.
-    fn step_all(&mut self, events: &mut Vec<QueuedEvent>) -> bool {
+    fn step_all(&mut self, events: &mut Vec<CoreMessage>) -> bool {
         let serving = self.share.serving.clone();
         let state = serving.handover.read();
         let began = serving.clock.moment();
@@ -151,30 +152,30 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         let mut is_last = false;
         for event in events.drain(..) {
             let event = match event {
-                QueuedEvent::Core(event) => event,
-                QueuedEvent::Replica(event) => {
+                CoreMessage::Core(event) => event,
+                CoreMessage::Replica(event) => {
                     self.replica.handle(&state, now, event, &mut self.effects);
                     continue;
                 }
             };
             match event {
-                CoreEvent::Opened(link, request) => {
+                CoreMessage::Opened(link, request) => {
                     let conn = link.conn;
                     self.links.insert(conn, link);
-                    self.step(&state, now, Input::Connect { conn, request });
+                    self.step(&state, now, Event::Connect { conn, request });
                 }
-                CoreEvent::Input(input) => {
+                CoreMessage::Replica(input) => {
                     match &input {
-                        Input::Disconnected { conn } => drop(self.links.remove(conn)),
-                        Input::Tick => self.open_mailboxes(&state, now),
-                        Input::Submit(request) => submitted_bytes += request.body.len(),
+                        Event::Disconnected { conn } => drop(self.links.remove(conn)),
+                        Event::Tick => self.open_mailboxes(&state, now),
+                        Event::Submit(request) => submitted_bytes += request.body.len(),
                         _ => {}
                     }
                     self.step(&state, now, input);
                 }
-                CoreEvent::SnapshotReceived { link, snapshot } => {
+                CoreMessage::SnapshotReceived { link, snapshot } => {
                     let before = self.effects.io.persist.len();
-                    let input = Input::Peer(oxkeeper_zab::Input::SnapshotReceived { link });
+                    let input = Event::Peer(oxkeeper_zab::Event::SnapshotReceived { link });
                     self.step(&state, now, input);
                     // Zab ignores the snapshot of a closed link.
                     if self.effects.io.persist[before..]
@@ -184,7 +185,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
                         self.received.push_back(snapshot);
                     }
                 }
-                CoreEvent::Report(to) => {
+                CoreMessage::Report(to) => {
                     if let Some(peers) = &self.peers {
                         self.probe.publish(peers);
                         *lock(&self.share.metrics.quorum.local_sessions) =
@@ -197,14 +198,14 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
                     // The requester may have timed out.
                     drop(to.send(self.replica.report()));
                 }
-                CoreEvent::Stop => is_last = true,
+                CoreMessage::Stop => is_last = true,
             }
         }
         // The tick follows the inputs, so that a late wake-up does not expire sessions or peers
         // that were active meanwhile.
         if now.monotonic >= self.replica.next_deadline() {
             self.replica
-                .handle(&state, now, Input::Tick.into(), &mut self.effects);
+                .handle(&state, now, Event::Tick.into(), &mut self.effects);
         }
         drop(state);
         // A COMMIT is about to be sent. A client that sees it on a learner must also see it when it
@@ -306,9 +307,9 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
     }
 
     #[inline]
-    fn step(&mut self, state: &State, now: Now, input: Input) {
+    fn step(&mut self, state: &State, now: Now, input: Event) {
         self.probe.input(&input, &self.links);
-        let is_vote = matches!(input, Input::Peer(oxkeeper_zab::Input::Notification { .. }));
+        let is_vote = matches!(input, Event::Peer(oxkeeper_zab::Event::Notification { .. }));
         let before = self.effects.io.peers.len();
         let relay_ms = self.share.metrics.quorum.relay_summary(&input);
         let relay_ms =
@@ -590,11 +591,11 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
 }
 
 impl<R: CoreReplica + 'static> Core for EventLoop<R> {
-    fn round(&mut self, events: &mut Vec<CoreEvent>) -> bool {
+    fn round(&mut self, events: &mut Vec<CoreMessage>) -> bool {
         self.round_queued(&mut events.drain(..).map(Into::into).collect())
     }
 
-    fn round_queued(&mut self, events: &mut Vec<QueuedEvent>) -> bool {
+    fn round_queued(&mut self, events: &mut Vec<CoreMessage>) -> bool {
         let is_last = self.step_all(events);
         while self.replica.has_committed() && !self.share.queue.supervisor.is_halted() {
             self.apply();
@@ -612,7 +613,7 @@ impl<R: CoreReplica + 'static> Core for EventLoop<R> {
                 &mut self.dirty,
             );
             // The next slice follows whatever has arrived meanwhile.
-            self.share.queue.enqueue(CoreEvent::Input(Input::Tick));
+            self.share.queue.enqueue(Event::Tick);
         }
         for event in self.effects.signals.failover_events.drain(..) {
             self.share.metrics.quorum.failovers.record(event);
@@ -718,9 +719,9 @@ mod tests {
             password: vec![0; 16],
             read_only: None,
         };
-        let mut events = vec![CoreEvent::Opened(Arc::new(link), request).into()];
+        let mut events = vec![CoreMessage::Opened(Arc::new(link), request).into()];
         core.step_all(&mut events);
-        events.push(CoreEvent::Input(Input::Persisted(Persisted::Log { through: Zxid(1) })).into());
+        events.push(Event::Persisted(Persisted::Log { through: Zxid(1) }).into());
         core.step_all(&mut events);
         core.apply();
         let (deadline, sessions) = core.replica.report().expiry.remove(0);
@@ -728,7 +729,7 @@ mod tests {
         while core.share.serving.clock.monotonic() < deadline + Millis(2 * TOUCH_DELAY_MS_MAX) {
             oxkeeper_machine::thread::sleep(Duration::from_millis(10));
         }
-        events.push(CoreEvent::Input(Input::Touched(sessions)).into());
+        events.push(Event::Touched(sessions).into());
         core.step_all(&mut events);
         assert_eq!(core.replica.report().counters.sessions_expired, 0);
     }

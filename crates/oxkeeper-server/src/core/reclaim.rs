@@ -5,12 +5,12 @@
 //! memory too.
 
 use crate::observability::process::anonymous_bytes;
-use crate::shared::core_queue::{CoreEvent, CoreQueue};
+use crate::shared::core_queue::CoreQueue;
 use crate::shared::memory::MemoryLimit;
 use crate::shared::server_state::ServerState;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::time::Duration;
-use oxkeeper_replica::Input;
+use oxkeeper_replica::Event;
 use oxkeeper_tree::{Compaction, Memory};
 use oxkeeper_types::Millis;
 
@@ -159,7 +159,7 @@ impl Reclaimer {
         let tree = self.server.handover.read().tree.memory();
         let allowed = backstop(limit, tree.needed(), resident);
         if self.core.memory.set_backstop(allowed) {
-            self.core.enqueue(CoreEvent::Input(Input::Tick));
+            self.core.enqueue(Event::Tick);
         }
         if allowed.is_some_and(|allowed| allowed <= tree.needed()) {
             self.warn(limit, resident);

@@ -17,7 +17,8 @@ use super::election_auth::{Exchanges, Purpose};
 use super::election_link::{ElectionLink, Heard, Stage};
 use super::lost_txns;
 use super::shared::PeerShared;
-use crate::shared::core_queue::{QueuedEvent, to_core};
+use crate::shared::core_message::CoreMessage;
+use crate::shared::core_queue::to_core;
 use liveness::put_notification;
 use oxkeeper_machine::net::{Registry, TcpStream};
 use oxkeeper_machine::sync::Arc;
@@ -25,7 +26,7 @@ use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_proto::election::{Greeting, OBSERVER_WITHOUT_ID};
 use oxkeeper_types::ServerId;
 use oxkeeper_types::limits::{ELECTION_HANDSHAKES_MAX, ELECTION_STRANGERS_MAX};
-use oxkeeper_zab::Input;
+use oxkeeper_zab::Event;
 use slab::Slab;
 use std::collections::BTreeMap;
 use std::io;
@@ -75,7 +76,7 @@ pub struct Mesh {
     next_observer_id: i64,
     dials: u64,
     /// Events for the core, submitted once per wake-up.
-    out: Vec<QueuedEvent>,
+    out: Vec<CoreMessage>,
     /// Links with input left over from their last turn.
     again: Vec<usize>,
     exchanges: Exchanges,
@@ -304,7 +305,7 @@ impl Mesh {
         {
             self.forget(registry, other);
         }
-        self.out.push(to_core(Input::ElectionLink {
+        self.out.push(to_core(Event::ElectionLink {
             peer: server,
             up: true,
         }));
@@ -492,7 +493,7 @@ impl Mesh {
         if peer.was_connected {
             // A server that was never connected may still be starting. Reporting it as down could
             // elect a leader without followers, which would notice only after `initLimit`.
-            self.out.push(to_core(Input::ElectionLink {
+            self.out.push(to_core(Event::ElectionLink {
                 peer: server,
                 up: false,
             }));
@@ -686,7 +687,7 @@ impl Mesh {
                     tracing::info!("{text}");
                 }
                 let waits = peer.queued.is_some() || is_timed_out;
-                self.out.push(to_core(Input::ElectionLink {
+                self.out.push(to_core(Event::ElectionLink {
                     peer: server,
                     up: false,
                 }));

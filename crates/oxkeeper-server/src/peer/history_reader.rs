@@ -11,7 +11,7 @@ use oxkeeper_storage::log::LogReader;
 use oxkeeper_storage::names::list_snapshots;
 use oxkeeper_types::persist::TxnBytes;
 use oxkeeper_types::{Epoch, Zxid};
-use oxkeeper_zab::{Input, LinkId};
+use oxkeeper_zab::{Event, LinkId};
 
 /// Reads on a new thread, and sends the result to the core.
 pub fn begin(shared: &Arc<PeerShared>, link: LinkId, after: Zxid) {
@@ -47,7 +47,7 @@ fn report(
     }
     shared
         .core
-        .enqueue(to_core(Input::HistoryRead { link, after, txns }));
+        .enqueue(to_core(Event::HistoryRead { link, after, txns }));
 }
 
 /// The durable transactions after `after`. `None` means that a snapshot must be sent: they exceed

@@ -13,7 +13,8 @@ use super::handshake::Handshake;
 use super::link::{PeerLink, Side};
 use super::shared::PeerShared;
 use super::snapshot_receiver::SnapshotReceiver;
-use crate::shared::core_queue::{CoreEvent, Inlet, QueuedEvent, to_core};
+use crate::shared::core_message::CoreMessage;
+use crate::shared::core_queue::{Inlet, to_core};
 use crate::shared::hosting::{Guest, LoadMeter};
 use crate::util::lock::lock;
 use bytes::{Buf, Bytes, BytesMut};
@@ -27,7 +28,7 @@ use oxkeeper_proto::extension::flow_control::WritePause;
 use oxkeeper_proto::quorum::{Packet, PacketRead, PacketReader};
 use oxkeeper_replica::Event;
 use oxkeeper_replica::admission_io::AdmissionEvent;
-use oxkeeper_zab::Input;
+use oxkeeper_zab::Event;
 use std::io::{self, ErrorKind};
 
 /// Packets are slices of the receive buffer. It is renewed when less than the minimum is left, with
@@ -172,7 +173,7 @@ impl Guest for Intake {
     }
 
     /// The reader thread handles errors, back-pressure and snapshots.
-    fn run(&self, is_closed: bool, _: &mut Vec<QueuedEvent>) -> Option<Duration> {
+    fn run(&self, is_closed: bool, _: &mut Vec<CoreMessage>) -> Option<Duration> {
         let mut decoder = lock(&self.decoder);
         if is_closed || !decoder.is_steady() || self.is_disk_behind() {
             return None;
@@ -229,7 +230,7 @@ struct FrameDecoder {
     buffer: BytesMut,
     /// The minimum length of `buffer` for a complete packet.
     wanted: usize,
-    events: Vec<QueuedEvent>,
+    events: Vec<CoreMessage>,
     /// A raw snapshot stream is being received.
     snapshot: Option<SnapshotReceiver>,
     held: HeldTxns,
@@ -360,8 +361,7 @@ impl FrameDecoder {
                     {
                         link.leader_pause.set(pause);
                         shared.has_new_pause.store(true, Release);
-                        self.events
-                            .push(CoreEvent::Input(oxkeeper_replica::Input::Tick).into());
+                        self.events.push(Event::Tick.into());
                         continue;
                     }
                     if link.side != Side::Leader && !self.held.admit(&packet, &shared.core.memory) {
@@ -373,7 +373,7 @@ impl FrameDecoder {
                         _ => None,
                     };
                     self.events.pop_if(|previous| supersedes(&packet, previous));
-                    self.events.push(to_core(Input::Packet {
+                    self.events.push(to_core(Event::Packet {
                         link: link.id,
                         packet,
                     }));
@@ -417,7 +417,7 @@ impl FrameDecoder {
                     .push(Event::Admission(AdmissionEvent::EmptySnapshot { link: link.id }).into());
             }
             self.events.push(
-                CoreEvent::SnapshotReceived {
+                CoreMessage::SnapshotReceived {
                     link: link.id,
                     snapshot,
                 }
@@ -431,11 +431,11 @@ impl FrameDecoder {
 }
 
 /// ACKs of proposals are cumulative, so the core needs only the last of a consecutive run.
-fn supersedes(packet: &Packet, previous: &QueuedEvent) -> bool {
-    let QueuedEvent::Core(previous) = previous else {
+fn supersedes(packet: &Packet, previous: &CoreMessage) -> bool {
+    let CoreMessage::Core(previous) = previous else {
         return false;
     };
-    let CoreEvent::Input(oxkeeper_replica::Input::Peer(Input::Packet {
+    let CoreMessage::Replica(Event::Peer(Event::Packet {
         packet: previous, ..
     })) = previous
     else {
@@ -500,7 +500,7 @@ mod tests {
         let follows = |packet, next| {
             supersedes(
                 &ack(next),
-                &to_core(Input::Packet {
+                &to_core(Event::Packet {
                     link: LinkId(1),
                     packet,
                 }),

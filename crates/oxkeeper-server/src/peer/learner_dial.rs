@@ -13,7 +13,7 @@ use oxkeeper_machine::sync::mpsc::{Sender, channel};
 use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_peer::dial::connect;
 use oxkeeper_types::ServerId;
-use oxkeeper_zab::Input;
+use oxkeeper_zab::Event;
 use std::net::SocketAddr;
 
 /// As in ZooKeeper's `Learner.connectToLeader`.
@@ -70,7 +70,7 @@ pub(super) fn begin_at(
         tracing::error!("cannot start a thread to connect to the leader: {error}");
         unreachable
             .core
-            .enqueue(to_core(Input::LeaderUnreachable { leader }));
+            .enqueue(to_core(Event::LeaderUnreachable { leader }));
     }
 }
 
@@ -132,7 +132,7 @@ impl Dial {
                     self.leader.0,
                     list(&places)
                 );
-                self.shared.core.enqueue(to_core(Input::LeaderUnreachable {
+                self.shared.core.enqueue(to_core(Event::LeaderUnreachable {
                     leader: self.leader,
                 }));
             }
@@ -208,13 +208,13 @@ impl Dial {
                 link_threads::start(shared, link, socket, address, side, || {
                     shared
                         .core
-                        .enqueue(to_core(Input::LeaderConnected { link }));
+                        .enqueue(to_core(Event::LeaderConnected { link }));
                 })
             });
         drop(wanted);
         if let Err(error) = started {
             tracing::warn!("cannot set up the connection with the leader at {address}: {error}");
-            shared.core.enqueue(to_core(Input::LeaderUnreachable {
+            shared.core.enqueue(to_core(Event::LeaderUnreachable {
                 leader: self.leader,
             }));
         }

@@ -13,7 +13,7 @@ use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::sync::atomic::Ordering::SeqCst;
 use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_types::limits::{EARLY_LEARNERS_MAX, LEARNER_HANDSHAKES_MAX};
-use oxkeeper_zab::Input;
+use oxkeeper_zab::Event;
 use std::net::SocketAddr;
 
 /// How long a learner is held while this server's election is undecided.
@@ -92,7 +92,7 @@ impl Learners {
             link_threads::start(&self.shared, link, socket, address, Side::Leader, || {
                 self.shared
                     .core
-                    .enqueue(to_core(Input::LearnerConnected { link }));
+                    .enqueue(to_core(Event::LearnerConnected { link }));
             })
         });
         if let Err(error) = started {

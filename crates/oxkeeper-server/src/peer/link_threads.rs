@@ -7,7 +7,7 @@ use super::intake::Intake;
 use super::link::{Item, PeerLink, Side};
 use super::message_tracker::MessageTracker;
 use super::shared::PeerShared;
-use crate::shared::core_queue::{CoreEvent, to_core};
+use crate::shared::core_queue::to_core;
 use crate::shared::image_reader::read_piece;
 use crate::util::lock::lock;
 use oxkeeper_machine::net::TcpStream;
@@ -15,9 +15,9 @@ use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::thread::sleep;
 use oxkeeper_machine::time::Duration;
 use oxkeeper_proto::quorum::SNAP_SIGNATURE;
-use oxkeeper_replica::Input as ReplicaInput;
+use oxkeeper_replica::Event as ReplicaEvent;
 use oxkeeper_tree::{ImageId, ImageProgress};
-use oxkeeper_zab::{Input, LinkId};
+use oxkeeper_zab::{Event, LinkId};
 use std::io::{self, ErrorKind, Write};
 use std::net::SocketAddr;
 
@@ -85,9 +85,7 @@ fn write_all(shared: &PeerShared, link: &PeerLink) {
             Item::Bytes(bytes) => write_paced(link, &bytes, None, PeerLink::bytes_taken),
             Item::Image { image, generation } => {
                 let written = write_image(shared, link, image, generation);
-                shared
-                    .core
-                    .put_one(CoreEvent::Input(ReplicaInput::ImageSent { image }));
+                shared.core.enqueue(ReplicaEvent::ImageSent { image });
                 written
             }
         };
@@ -111,9 +109,7 @@ fn write_all(shared: &PeerShared, link: &PeerLink) {
     }
     for item in link.unsent() {
         if let Item::Image { image, .. } = item {
-            shared
-                .core
-                .put_one(CoreEvent::Input(ReplicaInput::ImageSent { image }));
+            shared.core.enqueue(ReplicaEvent::ImageSent { image });
         }
     }
 }
@@ -213,6 +209,6 @@ fn finish(shared: &PeerShared, link: &PeerLink, why: &str) {
         tracing::info!("the connection with {} has ended: {why}", link.peer());
         shared
             .core
-            .enqueue(to_core(Input::LinkClosed { link: link.id }));
+            .enqueue(to_core(Event::LinkClosed { link: link.id }));
     }
 }

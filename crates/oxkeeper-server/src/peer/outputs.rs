@@ -8,7 +8,6 @@ use super::shared::{PeerShared, Stage};
 use super::{history_reader, learner_dial};
 use crate::observability::journal::{Event, Kind};
 use crate::observability::metrics::{SummaryView, bump};
-use crate::shared::core_queue::CoreEvent;
 use crate::util::clock::Clock;
 use crate::util::lock::lock;
 use crate::util::random::{self, Rng};
@@ -17,7 +16,7 @@ use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
 use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_proto::election::Notification;
-use oxkeeper_replica::Input;
+use oxkeeper_replica::Event;
 use oxkeeper_replica::output::PeerOutput;
 use oxkeeper_types::ensemble::{Ensemble, HostPort, MemberRules};
 use oxkeeper_types::history::MemberStatus;
@@ -193,10 +192,7 @@ impl Peers {
                         Some(open) => {
                             open.put_image(image, self.shared.server.history.generation())
                         }
-                        None => self
-                            .shared
-                            .core
-                            .put_one(CoreEvent::Input(Input::ImageSent { image })),
+                        None => self.shared.core.enqueue(Event::ImageSent { image }),
                     }
                 }
                 PeerOutput::ReadHistory { link, after } => {

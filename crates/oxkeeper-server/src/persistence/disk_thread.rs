@@ -18,7 +18,8 @@ use super::metadata_thread::{self, MetadataQueue};
 use super::replacement::Plan;
 use crate::observability::journal::{Event, Kind};
 use crate::observability::metrics::{Metrics, bump};
-use crate::shared::core_queue::{CoreEvent, CoreQueue};
+use crate::shared::core_message::CoreMessage;
+use crate::shared::core_queue::CoreQueue;
 use crate::shared::history::{ReceivedSnapshot, StorageContext};
 use crate::util::clock::millis_between;
 use crate::util::lock::lock;
@@ -27,7 +28,7 @@ use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::sync::atomic::Ordering::Release;
 use oxkeeper_machine::thread::Member;
 use oxkeeper_machine::time::{Duration, Instant};
-use oxkeeper_replica::Input;
+use oxkeeper_replica::Event;
 use oxkeeper_replica::admission_io::{AdmissionEvent, Store, When};
 use oxkeeper_storage::log::SyncObserver;
 use oxkeeper_storage::log::writer::slow_sync_text;
@@ -202,9 +203,7 @@ impl DiskThread {
         history_file::store(&self.server, stores, false)
             .map_err(|error| self.write_failed(&error))?;
         self.core
-            .enqueue(oxkeeper_replica::Event::Admission(AdmissionEvent::Stored(
-                identity,
-            )));
+            .enqueue(Event::Admission(AdmissionEvent::Stored(identity)));
         Ok(())
     }
 
@@ -293,9 +292,9 @@ impl DiskThread {
             );
             self.note_repair("repaired from the leader's snapshot; no longer degraded".into());
         }
-        let mut events: Vec<CoreEvent> = done
+        let mut events: Vec<CoreMessage> = done
             .into_iter()
-            .map(|d| CoreEvent::Input(Input::Persisted(d)))
+            .map(|d| CoreMessage::Replica(Event::Persisted(d)))
             .collect();
         if queued == 0 {
             self.core.put_and_work(&mut events);
@@ -338,7 +337,7 @@ impl DiskThread {
 
         let truncated = done.and_then(|done| self.recover_truncated(&done));
         match truncated.and_then(|event| self.bind_history().map(|()| event)) {
-            Ok(event) => self.core.put_one(event),
+            Ok(event) => self.core.enqueue(event),
             Err(error) if self.server.files.recover.heals && is_loss(&error) => {
                 let message = format!(
                     "the truncated log is unreadable; restarting to be repaired by peers: {error}"
@@ -360,7 +359,7 @@ impl DiskThread {
         tracing::info!(
             "there is no memory for two trees; dropping the old one before loading {source}"
         );
-        self.core.enqueue(oxkeeper_replica::Event::DropTree);
+        self.core.enqueue(Event::DropTree);
 
         while !self.server.handover.read().tree.is_outline() {
             // At a shutdown the core ends first.
@@ -394,11 +393,11 @@ impl DiskThread {
         Ok(loaded.tree)
     }
 
-    fn recover_truncated(&mut self, done: &[Persisted]) -> StorageResult<CoreEvent> {
+    fn recover_truncated(&mut self, done: &[Persisted]) -> StorageResult<CoreMessage> {
         match done[..] {
             [Persisted::Truncated { .. }] => {}
             [cannot @ Persisted::CannotTruncate { .. }] => {
-                return Ok(CoreEvent::Input(Input::Persisted(cannot)));
+                return Ok(CoreMessage::Replica(Event::Persisted(cannot)));
             }
             _ => unreachable!("unexpected result of a truncation: {done:?}"),
         }
@@ -412,7 +411,7 @@ impl DiskThread {
         let recovered = recover(self.server.disk.clone(), &self.server.files.dirs, &options)?;
         self.persister.restart_after(recovered.last)?;
         self.note_synced();
-        Ok(CoreEvent::Input(Input::StateReplaced {
+        Ok(CoreMessage::Replica(Event::StateReplaced {
             tree: Box::new(recovered.tree),
         }))
     }
@@ -455,9 +454,9 @@ impl DiskThread {
             Err(error) => return Err(self.write_failed(&error)),
         }
         self.note_synced();
-        self.core.put_one(CoreEvent::Input(Input::StateReplaced {
+        self.core.enqueue(Event::StateReplaced {
             tree: Box::new(tree),
-        }));
+        });
         Ok(())
     }
 }

@@ -1,7 +1,8 @@
 //! The server's side of `oxkeeper resolve`: notices a request, restarts, and applies it before
 //! recovery.
 
-use crate::shared::core_queue::{CoreEvent, CoreQueue};
+use crate::shared::core_message::CoreMessage;
+use crate::shared::core_queue::CoreQueue;
 use crate::shared::options::FileOptions;
 use crate::shared::server_state::ServerState;
 use crate::util::clock::Clock;
@@ -49,7 +50,7 @@ pub(crate) fn admit(
 /// Only a leader knows which voters are synchronised; a follower goes by its election connections.
 fn is_dispensable(server: &ServerState, core: &CoreQueue) -> Option<bool> {
     let (to, from) = channel();
-    core.put_one(CoreEvent::Report(to));
+    core.enqueue(CoreMessage::Report(to));
     let zab = from.recv_timeout(CORE_TIMEOUT).ok()?.zab?;
     let text =
         String::from_utf8_lossy(server.handover.read().tree.node(CONFIG)?.data()?).into_owned();

@@ -3,12 +3,12 @@
 //! requests a snapshot to supersede that file.
 
 use crate::observability::metrics::Metrics;
-use crate::shared::core_queue::{CoreEvent, CoreQueue};
+use crate::shared::core_queue::CoreQueue;
 use crate::util::supervisor::Supervisor;
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
 use oxkeeper_machine::sync::{Arc, Weak};
 use oxkeeper_machine::time::{Duration, Instant};
-use oxkeeper_replica::Input;
+use oxkeeper_replica::Event;
 use oxkeeper_storage::scrub::{CorruptFile, Pace, scrub};
 use oxkeeper_storage::{Dirs, Disk};
 use std::collections::BTreeSet;
@@ -49,7 +49,7 @@ pub(crate) fn run(
                 metrics.core.rotten_files.store(found.len() as u64, Relaxed);
                 log_corrupt(&found, &mut known);
                 if found.iter().any(|file| file.is_needed) {
-                    core.put_one(CoreEvent::Input(Input::SnapshotWanted));
+                    core.enqueue(Event::SnapshotWanted);
                 }
             }
             Err(error) => {

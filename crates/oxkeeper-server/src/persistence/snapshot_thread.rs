@@ -6,7 +6,7 @@
 //! disk. It does not pause while saved nodes pile up.
 
 use crate::observability::metrics::{CoreMetrics, Metrics, bump};
-use crate::shared::core_queue::{CoreEvent, CoreQueue};
+use crate::shared::core_queue::CoreQueue;
 use crate::shared::history::StorageContext;
 use crate::shared::image_reader::read_piece;
 use crate::shared::server_state::ServerState;
@@ -14,7 +14,7 @@ use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::sync::atomic::Ordering::SeqCst;
 use oxkeeper_machine::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
 use oxkeeper_machine::time::{Duration, Instant};
-use oxkeeper_replica::Input;
+use oxkeeper_replica::Event;
 use oxkeeper_storage::StorageError;
 use oxkeeper_storage::purge::purge;
 use oxkeeper_storage::snapshot::SnapshotWriter;
@@ -68,7 +68,7 @@ pub fn run(
         match jobs.recv_timeout(timer.wait(started.elapsed())) {
             Ok(job) => {
                 let zxid = write(&server, serving, &core, &metrics.core, &job);
-                core.put_one(CoreEvent::Input(Input::SnapshotDone { zxid }));
+                core.enqueue(Event::SnapshotDone { zxid });
                 // After the event, because the core drops snapshot requests while it considers one
                 // to be in progress.
                 server

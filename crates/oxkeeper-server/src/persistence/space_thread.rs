@@ -4,7 +4,7 @@
 
 use crate::persistence::reserve::{Measurement, Reserves};
 use crate::persistence::resolve;
-use crate::shared::core_queue::{CoreEvent, CoreQueue};
+use crate::shared::core_queue::CoreQueue;
 use crate::shared::history::StorageContext;
 use crate::shared::server_state::ServerState;
 use crate::util::lock::lock;
@@ -12,7 +12,7 @@ use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::sync::atomic::Ordering::SeqCst;
 use oxkeeper_machine::thread::Member;
 use oxkeeper_machine::time::{Duration, Instant};
-use oxkeeper_replica::Input;
+use oxkeeper_replica::Event;
 use oxkeeper_storage::names::SnapshotFile;
 use oxkeeper_storage::space::{
     Lack, Space, newest_snapshot, pinned_log_bytes, purge_while, purgeable_bytes, snapshot_bytes,
@@ -143,7 +143,7 @@ impl Monitor {
                 self.paused_until = Instant::now() + BACKOFF;
             }
             if self.publish() {
-                self.core.put_one(CoreEvent::Input(Input::Tick));
+                self.core.enqueue(Event::Tick);
             }
             resolve::poll(
                 &*self.storage.disk,
@@ -399,7 +399,7 @@ impl Monitor {
             .is_none_or(|(at, before)| has_succeeded(before) || at.elapsed() >= BACKOFF)
         {
             self.requested = Some((Instant::now(), finished));
-            self.core.put_one(CoreEvent::Input(Input::SnapshotWanted));
+            self.core.enqueue(Event::SnapshotWanted);
         }
     }
 }

@@ -135,11 +135,12 @@ mod tests {
     use crate::persistence::disk_thread::{DiskQueue, DiskThread};
     use crate::persistence::recovery::{self, Loaded};
     use crate::persistence::snapshot_thread::clean_up;
-    use crate::shared::core_queue::{Core, CoreEvent, CoreQueue};
+    use crate::shared::core_message::{CoreMessage, RoundHandler};
+    use crate::shared::core_queue::CoreQueue;
     use crate::util::clock::Clock;
     use oxkeeper_config::{Inputs, MainSource, ServerConfig};
     use oxkeeper_machine::time::Duration;
-    use oxkeeper_replica::Input;
+    use oxkeeper_replica::Event;
     use oxkeeper_storage::disk::DirEntry;
     use oxkeeper_storage::fault_disk::FaultDisk;
     use oxkeeper_storage::names::{is_tmp_name, list_logs, list_snapshots};
@@ -152,11 +153,13 @@ mod tests {
     use std::sync::mpsc::{Sender, channel};
 
     /// A core that forwards its events to the test.
-    struct ForwardingCore(Sender<CoreEvent>);
+    struct ForwardingCore(Sender<CoreMessage>);
 
-    impl Core for ForwardingCore {
-        fn round(&mut self, events: &mut Vec<CoreEvent>) -> bool {
-            let is_last = events.iter().any(|event| matches!(event, CoreEvent::Stop));
+    impl RoundHandler for ForwardingCore {
+        fn round(&mut self, events: &mut Vec<CoreMessage>) -> bool {
+            let is_last = events
+                .iter()
+                .any(|event| matches!(event, CoreMessage::Stop));
             events
                 .drain(..)
                 .for_each(|event| self.0.send(event).unwrap());
@@ -345,11 +348,11 @@ mod tests {
             server_id: 1,
         }
         .run();
-        core.put_one(CoreEvent::Stop);
+        core.enqueue(CoreMessage::Stop);
         let (sender, events) = channel();
         core.run(Box::new(ForwardingCore(sender)), Clock::default());
         let replaced = events.iter().find_map(|event| match event {
-            CoreEvent::Input(Input::StateReplaced { tree }) => Some(tree.last_processed()),
+            CoreMessage::Replica(Event::StateReplaced { tree }) => Some(tree.last_processed()),
             _ => None,
         });
         assert_eq!(replaced, Some(Zxid(5)));

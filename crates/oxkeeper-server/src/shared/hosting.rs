@@ -5,7 +5,7 @@
 //! the quorum connections. These *guests* return to their own threads when the host saturates its
 //! core.
 
-use crate::shared::core_queue::QueuedEvent;
+use crate::shared::core_message::CoreMessage;
 use crate::util::lock::lock;
 use oxkeeper_machine::net::{Registry, Waker};
 use oxkeeper_machine::sync::atomic::{AtomicU32, Ordering::Relaxed};
@@ -26,7 +26,7 @@ pub(crate) trait Guest: Send + Sync {
     /// Does a bounded amount of work. The host submits `events`, and then helps the core. Returns
     /// the time after which to run again without an event, or `None` if the guest needs its own
     /// thread.
-    fn run(&self, is_closed: bool, events: &mut Vec<QueuedEvent>) -> Option<Duration>;
+    fn run(&self, is_closed: bool, events: &mut Vec<CoreMessage>) -> Option<Duration>;
 }
 
 /// Dropping it returns the guest to its thread.

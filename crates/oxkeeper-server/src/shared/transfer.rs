@@ -1,12 +1,12 @@
 //! Lets other threads request a leader transfer from the core and wait for its result.
 
-use crate::shared::core_queue::{CoreEvent, CoreQueue};
+use crate::shared::core_queue::CoreQueue;
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::atomic::AtomicBool;
 use oxkeeper_machine::sync::mpsc::{Sender, channel};
 use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_machine::time::Duration;
-use oxkeeper_replica::Input;
+use oxkeeper_replica::Event;
 use oxkeeper_replica::transfer::{TransferError, TransferGoal, TransferResult};
 use oxkeeper_types::ServerId;
 
@@ -47,7 +47,7 @@ impl Leadership {
         let (sender, result) = channel();
         lock(&self.0.transfer.requests).push((goal, sender));
         // The core opens the mailbox only for a queued tick, so other rounds take no extra lock.
-        self.0.put_one(CoreEvent::Input(Input::Tick));
+        self.0.enqueue(Event::Tick);
         result
             .recv_timeout(limit)
             .unwrap_or(Err(TransferError::Interrupted))

@@ -2,14 +2,15 @@
 //! scripted peers.
 
 use oxkeeper_proto::election::{Greeting, Notification, PeerState};
-use oxkeeper_replica::{Input as ReplicaInput, State};
+use oxkeeper_replica::{Event as ReplicaEvent, State};
+use oxkeeper_server::internal::{CoreMessage, RoundHandler};
 use oxkeeper_server::peer::PeerOptions;
 use oxkeeper_server::peer::directory::Directory;
 use oxkeeper_server::peer::listeners::Listeners;
 use oxkeeper_server::peer::outputs::Peers;
 use oxkeeper_server::peer::poll_thread::{PollThread, WAKER};
 use oxkeeper_server::peer::shared::PeerShared;
-use oxkeeper_server::shared::core_queue::{Core, CoreEvent, CoreQueue};
+use oxkeeper_server::shared::core_queue::CoreQueue;
 use oxkeeper_server::shared::history::{DataFiles, StorageContext};
 use oxkeeper_server::shared::options::{Batching, FileOptions};
 use oxkeeper_server::shared::state::SharedState;
@@ -19,7 +20,7 @@ use oxkeeper_storage::{Dirs, Disk};
 use oxkeeper_tree::{Tree, TreeOptions};
 use oxkeeper_types::ensemble::MemberAddress;
 use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
-use oxkeeper_zab::Input;
+use oxkeeper_zab::Event;
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::net::{TcpListener, TcpStream};
@@ -37,15 +38,17 @@ pub(crate) struct Member {
     pub shared: Arc<PeerShared>,
     pub core: Arc<CoreQueue>,
     pub peers: Peers,
-    pub events: Receiver<CoreEvent>,
+    pub events: Receiver<CoreMessage>,
     threads: Vec<JoinHandle<()>>,
 }
 
-struct Forwarder(Sender<CoreEvent>);
+struct Forwarder(Sender<CoreMessage>);
 
-impl Core for Forwarder {
-    fn round(&mut self, events: &mut Vec<CoreEvent>) -> bool {
-        let is_last = events.iter().any(|event| matches!(event, CoreEvent::Stop));
+impl RoundHandler for Forwarder {
+    fn round(&mut self, events: &mut Vec<CoreMessage>) -> bool {
+        let is_last = events
+            .iter()
+            .any(|event| matches!(event, CoreMessage::Stop));
         // The test may have dropped the receiver.
         events.drain(..).for_each(|event| drop(self.0.send(event)));
         is_last
@@ -151,7 +154,7 @@ impl Member {
     pub(crate) fn wait<T>(
         &mut self,
         what: &str,
-        mut choose: impl FnMut(CoreEvent) -> Option<T>,
+        mut choose: impl FnMut(CoreMessage) -> Option<T>,
     ) -> T {
         let end = Instant::now() + TIMEOUT;
         loop {
@@ -169,17 +172,17 @@ impl Member {
     pub(crate) fn wait_peer<T>(
         &mut self,
         what: &str,
-        mut choose: impl FnMut(Input) -> Option<T>,
+        mut choose: impl FnMut(Event) -> Option<T>,
     ) -> T {
         self.wait(what, |event| match event {
-            CoreEvent::Input(ReplicaInput::Peer(input)) => choose(input),
+            CoreMessage::Replica(ReplicaEvent::Peer(input)) => choose(input),
             _ => None,
         })
     }
 
     pub(crate) fn wait_link(&mut self, peer: i64, up: bool) {
         self.wait_peer(&format!("server {peer} up: {up}"), |input| match input {
-            Input::ElectionLink { peer: of, up: now } if of == ServerId(peer) && now == up => {
+            Event::ElectionLink { peer: of, up: now } if of == ServerId(peer) && now == up => {
                 Some(())
             }
             _ => None,
@@ -188,7 +191,7 @@ impl Member {
 
     pub(crate) fn wait_vote(&mut self) -> (i64, Notification) {
         self.wait_peer("a notification", |input| match input {
-            Input::Notification { from, notification } => Some((from.0, notification)),
+            Event::Notification { from, notification } => Some((from.0, notification)),
             _ => None,
         })
     }
@@ -197,7 +200,7 @@ impl Member {
 impl Drop for Member {
     fn drop(&mut self) {
         self.shared.stop();
-        self.core.put_one(CoreEvent::Stop);
+        self.core.enqueue(CoreMessage::Stop);
         for thread in self.threads.drain(..) {
             thread.join().unwrap();
         }

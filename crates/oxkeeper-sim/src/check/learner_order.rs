@@ -10,7 +10,7 @@
 use super::Checks;
 use oxkeeper_proto::quorum::{Forwarded, Packet};
 use oxkeeper_proto::txn::{Txn, TxnEntry};
-use oxkeeper_replica::Input;
+use oxkeeper_replica::Event;
 use oxkeeper_replica::transfer::is_transfer_packet;
 use oxkeeper_types::persist::Persist;
 use oxkeeper_types::{OpCode, SessionId, Xid, Zxid};
@@ -35,8 +35,8 @@ pub struct LearnerRequest {
 }
 
 impl LearnerRequest {
-    pub fn of(input: &Input) -> Option<LearnerRequest> {
-        let Input::Peer(oxkeeper_zab::Input::Packet {
+    pub fn of(input: &Event) -> Option<LearnerRequest> {
+        let Event::Peer(oxkeeper_zab::Event::Packet {
             link,
             packet: packet @ Packet::Request { request, .. },
         }) = input

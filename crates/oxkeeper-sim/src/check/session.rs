@@ -17,11 +17,11 @@ use crate::model::is_refused;
 use bytes::Bytes;
 use oxkeeper_proto::quorum::{Packet, Revalidate, SessionTouch};
 use oxkeeper_proto::txn::{Txn, TxnEntry};
-use oxkeeper_replica::Input;
+use oxkeeper_replica::Event;
 use oxkeeper_replica::transfer::is_transfer_packet;
 use oxkeeper_types::limits::TOUCH_DELAY_MS_MAX;
 use oxkeeper_types::{ConnId, ErrorCode, Millis, SessionId, Zxid};
-use oxkeeper_zab::Input as ZabInput;
+use oxkeeper_zab::Event as ZabEvent;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What one input means for session tracking.
@@ -40,14 +40,14 @@ pub enum SessionActivity {
 }
 
 impl SessionActivity {
-    pub fn of(input: &Input) -> Option<SessionActivity> {
-        let Input::Peer(ZabInput::Packet { packet, .. }) = input else {
+    pub fn of(input: &Event) -> Option<SessionActivity> {
+        let Event::Peer(ZabEvent::Packet { packet, .. }) = input else {
             return match input {
-                Input::Touched(sessions) => Some(SessionActivity::OfClients(sessions.clone())),
-                Input::Submit(request) => Some(SessionActivity::OfClients(vec![request.session])),
-                Input::Disconnected { conn } => Some(SessionActivity::Disconnected(*conn)),
-                Input::Tick => Some(SessionActivity::Looks),
-                Input::Connect { conn, request } => {
+                Event::Touched(sessions) => Some(SessionActivity::OfClients(sessions.clone())),
+                Event::Submit(request) => Some(SessionActivity::OfClients(vec![request.session])),
+                Event::Disconnected { conn } => Some(SessionActivity::Disconnected(*conn)),
+                Event::Tick => Some(SessionActivity::Looks),
+                Event::Connect { conn, request } => {
                     Some(SessionActivity::Handshake(request.session, Some(*conn)))
                 }
                 _ => None,

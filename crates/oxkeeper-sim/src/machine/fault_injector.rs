@@ -6,17 +6,17 @@ use crate::mutants::Mutant;
 use crate::random::Random;
 use oxkeeper_proto::quorum::{AckEpoch, Packet};
 use oxkeeper_replica::output::{Mode, PeerOutput};
-use oxkeeper_replica::{CloseReason, Control, Input, Outputs};
+use oxkeeper_replica::{CloseReason, Control, Event, Outputs};
 use oxkeeper_types::persist::Persisted;
 use oxkeeper_types::{Millis, Zxid};
-use oxkeeper_zab::{Input as ZabInput, LinkEnd, LinkId, ZabReport};
+use oxkeeper_zab::{Event as ZabEvent, LinkEnd, LinkId, ZabReport};
 use std::collections::VecDeque;
 
 pub(crate) struct FaultInjector {
     planted: Option<Mutant>,
     random: Random,
     /// Forged inputs that the replica has yet to receive.
-    forged: VecDeque<Input>,
+    forged: VecDeque<Event>,
     looking: bool,
     /// SYNCs for learners that wait for an apply.
     held: Vec<PeerOutput>,
@@ -41,9 +41,9 @@ impl FaultInjector {
     /// Alters an input, or drops it by returning `None`.
     pub(crate) fn filter_input(
         &mut self,
-        mut input: Input,
+        mut input: Event,
         zab: impl Fn() -> Option<ZabReport>,
-    ) -> Option<Input> {
+    ) -> Option<Event> {
         if self
             .planted
             .is_some_and(|bug| !self.timing.filter(bug, &mut input, &zab))
@@ -51,12 +51,12 @@ impl FaultInjector {
             return None;
         }
         match (self.planted, &mut input) {
-            (Some(Mutant::AckBeforeSync), Input::Persisted(done)) if !is_truncation(done) => {
+            (Some(Mutant::AckBeforeSync), Event::Persisted(done)) if !is_truncation(done) => {
                 return None;
             }
             (
                 Some(Mutant::HistoryWithHole),
-                Input::Peer(ZabInput::HistoryRead {
+                Event::Peer(ZabEvent::HistoryRead {
                     txns: Some(txns), ..
                 }),
             ) if txns.len() > 2 => {
@@ -64,7 +64,7 @@ impl FaultInjector {
             }
             (
                 Some(Mutant::EarlyAckForgotten),
-                Input::Peer(ZabInput::Packet {
+                Event::Peer(ZabEvent::Packet {
                     link,
                     packet: Packet::Ack { zxid },
                 }),
@@ -80,7 +80,7 @@ impl FaultInjector {
             }
             (
                 Some(Mutant::PingAnsweredEarly),
-                Input::Peer(ZabInput::Packet {
+                Event::Peer(ZabEvent::Packet {
                     link,
                     packet: Packet::Ping { touched: None, .. },
                 }),
@@ -92,7 +92,7 @@ impl FaultInjector {
         Some(input)
     }
 
-    pub(crate) fn next_forged_input(&mut self) -> Option<Input> {
+    pub(crate) fn next_forged_input(&mut self) -> Option<Event> {
         self.forged.pop_front()
     }
 
@@ -116,13 +116,13 @@ impl FaultInjector {
         self.forged.extend(
             bug.tamper_with_batch(&mut batch)
                 .into_iter()
-                .map(Input::Persisted),
+                .map(Event::Persisted),
         );
         if bug == Mutant::AckBeforeSync || bug == Mutant::DiffAckedBeforeSync && self.looking {
             self.forged.extend(
                 Mutant::forged_confirmations(&batch)
                     .into_iter()
-                    .map(Input::Persisted),
+                    .map(Event::Persisted),
             );
         }
         out.persist.append(&mut batch);
@@ -255,7 +255,7 @@ impl FaultInjector {
             }
             (Mutant::SyncAtApply, output) if is_sync(&output) => self.held.push(output),
             (Mutant::DiffForSnapshot, PeerOutput::SendImage { image, .. }) => {
-                self.forged.push_back(Input::ImageSent { image })
+                self.forged.push_back(Event::ImageSent { image })
             }
             (_, PeerOutput::Send { link, packet }) => {
                 let proposed = match &packet {

@@ -6,9 +6,9 @@ use oxkeeper_proto::extension::lease::{Grant, LeaseMessage, Report};
 use oxkeeper_proto::extension::message::Message;
 use oxkeeper_replica::lease_io::{LeaseEvent, ServerLease};
 use oxkeeper_replica::output::Mode;
-use oxkeeper_replica::{CloseReason, Control, Effects, Event, Input, State};
+use oxkeeper_replica::{CloseReason, Control, Effects, Event, State};
 use oxkeeper_types::{Millis, ServerId};
-use oxkeeper_zab::Input as ZabInput;
+use oxkeeper_zab::Event as ZabEvent;
 use std::collections::BTreeMap;
 
 /// For how long after its election a leader with `election-delays-expiry` renews all sessions.
@@ -30,7 +30,7 @@ impl LeaseMutants {
     }
 
     pub(crate) fn alter_event(&mut self, event: &mut Event) {
-        let Event::Input(Input::Peer(ZabInput::Packet { packet, .. })) = event else {
+        let Event::Peer(ZabEvent::Packet { packet, .. }) = event else {
             return;
         };
 
@@ -51,13 +51,11 @@ impl LeaseMutants {
 
     /// An event that precedes `next`.
     pub(crate) fn forge(&self, state: &State, now: Millis, next: &Event) -> Option<Event> {
-        let elected_at = self
-            .leading_since
-            .filter(|_| matches!(next, Event::Input(Input::Tick)))?;
+        let elected_at = self.leading_since.filter(|_| matches!(next, Event::Tick))?;
 
         match self.mutant {
             Mutant::ElectionDelaysExpiry if now < elected_at + ELECTION_DELAY => Some(
-                Input::Touched(
+                Event::Touched(
                     state
                         .tree
                         .sessions()

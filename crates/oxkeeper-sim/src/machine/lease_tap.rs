@@ -7,9 +7,9 @@ use oxkeeper_proto::extension::lease::LeaseMessage;
 use oxkeeper_proto::extension::message::{Message, is_transfer_packet};
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_replica::lease_io::LeaseEvent;
-use oxkeeper_replica::{Event, FailoverEvent, Input};
+use oxkeeper_replica::{Event, FailoverEvent};
 use oxkeeper_types::{Millis, ServerId};
-use oxkeeper_zab::{Input as ZabInput, LinkId};
+use oxkeeper_zab::{Event as ZabEvent, LinkId};
 use std::collections::BTreeMap;
 
 #[derive(Clone, Copy)]
@@ -45,9 +45,7 @@ impl LeaseTap {
 
     pub(crate) fn on_event(&mut self, now: Millis, event: &Event) {
         match event {
-            Event::Input(Input::Peer(ZabInput::Packet { link, packet })) => {
-                self.on_packet(now, *link, packet)
-            }
+            Event::Peer(ZabEvent::Packet { link, packet }) => self.on_packet(now, *link, packet),
             Event::Lease(LeaseEvent::Request { messages, .. }) => {
                 messages
                     .iter()

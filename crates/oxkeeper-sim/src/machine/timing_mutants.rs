@@ -6,9 +6,9 @@ use oxkeeper_proto::election::PeerState;
 use oxkeeper_proto::quorum::{Packet, SessionTouch};
 use oxkeeper_replica::output::PeerOutput;
 use oxkeeper_replica::transfer::is_transfer_packet;
-use oxkeeper_replica::{Control, Input, Outputs};
+use oxkeeper_replica::{Control, Event, Outputs};
 use oxkeeper_types::{ConnId, Millis, ServerId, SessionId, Xid};
-use oxkeeper_zab::{Input as ZabInput, RoleChange, ZabReport};
+use oxkeeper_zab::{Event as ZabEvent, RoleChange, ZabReport};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The type of the failover message that lists pairs of session and timeout.
@@ -37,30 +37,30 @@ impl TimingMutants {
     pub(crate) fn filter(
         &mut self,
         bug: Mutant,
-        input: &mut Input,
+        input: &mut Event,
         zab: &dyn Fn() -> Option<ZabReport>,
     ) -> bool {
         match (bug, input) {
             (
                 Mutant::LateProbeDropped,
-                Input::Peer(ZabInput::Notification { notification, .. }),
+                Event::Peer(ZabEvent::Notification { notification, .. }),
             ) if self.is_serving => {
                 return zab().is_none_or(|zab| notification.peer_epoch <= zab.current_epoch);
             }
-            (Mutant::RefusalIgnored, Input::Peer(ZabInput::Notification { notification, .. }))
+            (Mutant::RefusalIgnored, Event::Peer(ZabEvent::Notification { notification, .. }))
                 if !self.is_serving =>
             {
                 let follows = notification.state == PeerState::Following
                     && Some(notification.leader) == self.leader;
                 return !follows || with(|kernel| kernel.now) > self.lost_at + HOLD_US_MAX;
             }
-            (Mutant::SlowReaderUnheard, Input::Touched(_)) => {
+            (Mutant::SlowReaderUnheard, Event::Touched(_)) => {
                 return !with(|kernel| kernel.has_blocked_client());
             }
-            (Mutant::ClaimRenews, Input::Peer(ZabInput::Packet { packet, .. })) => {
+            (Mutant::ClaimRenews, Event::Peer(ZabEvent::Packet { packet, .. })) => {
                 self.renew_claims(packet)
             }
-            (Mutant::ReadOvertakesWrite, Input::Connect { conn, request, .. })
+            (Mutant::ReadOvertakesWrite, Event::Connect { conn, request, .. })
                 if request.session != SessionId::NONE =>
             {
                 self.resuming

@@ -20,13 +20,11 @@ use oxkeeper_replica::read::pipelined::Response;
 use oxkeeper_replica::report::{Report, WriteStats};
 use oxkeeper_replica::session::ExpiryBuckets;
 use oxkeeper_replica::transfer::TransferEvent;
-use oxkeeper_replica::{
-    Control, Effects, Event, Input, Now, Outputs, Replica, Setup, State, WatchTable,
-};
+use oxkeeper_replica::{Control, Effects, Event, Now, Outputs, Replica, Setup, State, WatchTable};
 use oxkeeper_server::core::replica::CoreReplica;
 use oxkeeper_types::persist::{Persist, Persisted};
 use oxkeeper_types::{ConnId, Epoch, Millis, SessionId, Zxid};
-use oxkeeper_zab::{Input as ZabInput, LinkId, Members, ZabReport};
+use oxkeeper_zab::{Event as ZabEvent, LinkId, Members, ZabReport};
 
 /// What the checkers observe of a server.
 pub enum Observation {
@@ -155,7 +153,7 @@ impl Watched {
         observe(self.machine, seen);
     }
 
-    fn announce(&mut self, input: &Input) {
+    fn announce(&mut self, input: &Event) {
         self.observe(Observation::Step(if self.readable {
             points::input_text(input)
         } else {
@@ -163,22 +161,22 @@ impl Watched {
         }));
         if let Some(activity) = SessionActivity::of(input) {
             let link = match input {
-                Input::Peer(ZabInput::Packet { link, .. }) => Some(*link),
+                Event::Peer(ZabEvent::Packet { link, .. }) => Some(*link),
                 _ => None,
             };
             self.observe(Observation::Heard(activity, link));
         }
         match input {
-            Input::StateReplaced { tree } => {
+            Event::StateReplaced { tree } => {
                 self.observe(Observation::Replaced(tree.last_processed()))
             }
-            Input::Peer(ZabInput::LinkClosed { link }) => {
+            Event::Peer(ZabEvent::LinkClosed { link }) => {
                 self.observe(Observation::LinkClosed(*link))
             }
-            Input::Peer(ZabInput::LeaderConnected { link }) if self.old_learners => {
+            Event::Peer(ZabEvent::LeaderConnected { link }) if self.old_learners => {
                 self.old_learner = Some((*link, OldLearner::default()));
             }
-            Input::Peer(ZabInput::Packet {
+            Event::Peer(ZabEvent::Packet {
                 packet: Packet::LeaderInfo { epoch, .. },
                 ..
             }) => {
@@ -189,8 +187,8 @@ impl Watched {
     }
 
     /// Steps the replica with one input, and observes the result.
-    fn take(&mut self, state: &State, now: Now, input: Input, effects: &mut Effects) {
-        if let (Some((of, old)), Input::Peer(ZabInput::Packet { link, packet })) =
+    fn take(&mut self, state: &State, now: Now, input: Event, effects: &mut Effects) {
+        if let (Some((of, old)), Event::Peer(ZabEvent::Packet { link, packet })) =
             (&mut self.old_learner, &input)
             && of == link
             && !old.hears(packet)
@@ -231,7 +229,7 @@ impl Watched {
         self.observe_ack(acked);
         if let Some(link) = up_to_date {
             let packet = Packet::UpToDate { zxid: Zxid::NONE };
-            self.announce(&Input::Peer(ZabInput::Packet {
+            self.announce(&Event::Peer(ZabEvent::Packet {
                 link,
                 packet: packet.clone(),
             }));
@@ -239,7 +237,7 @@ impl Watched {
             self.replica.handle(
                 state,
                 now,
-                Input::Peer(ZabInput::Packet { link, packet }),
+                Event::Peer(ZabEvent::Packet { link, packet }),
                 effects,
             );
             self.pass_old_learner(&mut effects.io, from[1]);
@@ -293,8 +291,8 @@ impl Watched {
         }
     }
 
-    fn step(&mut self, state: &State, now: Now, input: Input, effects: &mut Effects) {
-        if let Input::Persisted(done) = &input {
+    fn step(&mut self, state: &State, now: Now, input: Event, effects: &mut Effects) {
+        if let Event::Persisted(done) = &input {
             self.observe(Observation::Durable(*done));
         }
         let acked = ack_of(&input);
@@ -403,15 +401,15 @@ impl Watched {
 }
 
 /// The session of a request or handshake.
-fn session_of(input: &Input) -> Option<SessionId> {
+fn session_of(input: &Event) -> Option<SessionId> {
     match input {
-        Input::Submit(request) => Some(request.session),
-        Input::Connect { request, .. } => Some(request.session),
-        Input::Peer(ZabInput::Packet {
+        Event::Submit(request) => Some(request.session),
+        Event::Connect { request, .. } => Some(request.session),
+        Event::Peer(ZabEvent::Packet {
             packet: Packet::Request { request, .. },
             ..
         }) => Some(request.session),
-        Input::Peer(ZabInput::Packet {
+        Event::Peer(ZabEvent::Packet {
             packet: Packet::Revalidate(Revalidate::Ask { session, .. }),
             ..
         }) => Some(*session),
@@ -419,9 +417,9 @@ fn session_of(input: &Input) -> Option<SessionId> {
     }
 }
 
-fn ack_of(input: &Input) -> Option<(LinkId, Zxid)> {
+fn ack_of(input: &Event) -> Option<(LinkId, Zxid)> {
     match input {
-        Input::Peer(ZabInput::Packet {
+        Event::Peer(ZabEvent::Packet {
             link,
             packet: Packet::Ack { zxid },
         }) => Some((*link, *zxid)),
@@ -447,7 +445,7 @@ impl CoreReplica for Watched {
             read_mutants::alter_read(mutant, read);
         }
 
-        let is_tick = matches!(event, Event::Input(Input::Tick));
+        let is_tick = matches!(event, Event::Tick);
         if !is_tick && !matches!(event, Event::DiskRoom(_)) {
             self.deadlines.on_other_input();
         }

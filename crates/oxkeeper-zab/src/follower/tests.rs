@@ -5,7 +5,7 @@ mod members;
 use super::super::testing::{
     Bench, commit, durable, ensemble, error_txn, new_leader, proposal, txn, up_to_date, z,
 };
-use crate::{Input, LinkId, Standing, ZabOptions};
+use crate::{Event, LinkId, Standing, ZabOptions};
 use oxkeeper_proto::election::{Notification, PeerState};
 use oxkeeper_proto::quorum::{LEARNER_PROTOCOL, Packet};
 use oxkeeper_types::persist::Persisted;
@@ -21,7 +21,7 @@ fn leader_info(epoch: i64) -> Packet {
 /// Elects server 3 again and runs discovery. Returns the last outputs.
 fn meet_next_leader(f: &mut Bench, epoch: i64) -> Vec<String> {
     f.elect(3);
-    f.step(Input::LeaderConnected { link: LinkId(9) });
+    f.step(Event::LeaderConnected { link: LinkId(9) });
     f.packet(9, leader_info(epoch));
     f.disk()
 }
@@ -41,7 +41,7 @@ fn accepted_epoch_is_durable_before_ackepoch() {
     let mut f = Bench::new(1, durable(3));
     assert_eq!(f.elect(3), ["following 3 false", "dial 3"]);
     assert_eq!(
-        f.step(Input::LeaderConnected { link: LinkId(9) }),
+        f.step(Event::LeaderConnected { link: LinkId(9) }),
         ["9 FOLLOWERINFO 1"]
     );
     assert_eq!(f.packet(9, leader_info(2)), ["accepted 2"]);
@@ -56,7 +56,7 @@ fn epoch_is_promised_only_once() {
     f.elect(3);
     // When the same epoch is proposed again
     assert_eq!(
-        f.step(Input::LeaderConnected { link: LinkId(10) }),
+        f.step(Event::LeaderConnected { link: LinkId(10) }),
         ["10 FOLLOWERINFO 2"]
     );
     // Then it responds with -1 at once
@@ -67,11 +67,11 @@ fn epoch_is_promised_only_once() {
 fn next_role_waits_for_pending_epoch_write() {
     let mut f = Bench::new(1, durable(3));
     f.elect(3);
-    f.step(Input::LeaderConnected { link: LinkId(9) });
+    f.step(Event::LeaderConnected { link: LinkId(9) });
     f.packet(9, leader_info(2));
     f.closed(9);
     f.elect(3);
-    f.step(Input::LeaderConnected { link: LinkId(10) });
+    f.step(Event::LeaderConnected { link: LinkId(10) });
     assert!(
         f.packet(10, leader_info(2)).is_empty(),
         "epoch 2 is not durable yet"
@@ -84,7 +84,7 @@ fn an_epoch_below_the_promise_ends_the_role() {
     let mut f = Bench::discovered(1, 3);
     f.closed(9);
     f.elect(3);
-    f.step(Input::LeaderConnected { link: LinkId(9) });
+    f.step(Event::LeaderConnected { link: LinkId(9) });
     assert_over(
         &f.packet(9, leader_info(1)),
         "at least 2 in LEADERINFO, got 1",
@@ -98,7 +98,7 @@ fn voter_pauses_after_repeated_failed_attempts() {
     f.closed(9);
     for _ in 0..2 {
         f.elect(3);
-        f.step(Input::LeaderConnected { link: LinkId(9) });
+        f.step(Event::LeaderConnected { link: LinkId(9) });
         f.packet(9, leader_info(1));
     }
     // It pauses before the next election.
@@ -112,7 +112,7 @@ fn epoch_near_maximum_is_refused() {
     for epoch in [0x7fff_ffff, 0x7fff_0000] {
         let mut f = Bench::new(1, durable(3));
         f.elect(3);
-        f.step(Input::LeaderConnected { link: LinkId(9) });
+        f.step(Event::LeaderConnected { link: LinkId(9) });
         assert_over(&f.packet(9, leader_info(epoch)), "close to the maximum");
         assert_eq!(f.zab.report().accepted_epoch, Epoch(1));
     }
@@ -123,7 +123,7 @@ fn a_leader_that_cannot_be_reached_ends_the_role() {
     let mut f = Bench::new(1, durable(3));
     f.elect(3);
     assert_eq!(
-        f.step(Input::LeaderUnreachable {
+        f.step(Event::LeaderUnreachable {
             leader: oxkeeper_types::ServerId(3)
         }),
         ["looking"]
@@ -204,7 +204,7 @@ fn snapshot_holds_later_packets_until_installed() {
     // While the I/O layer reads, it is the one that watches the link.
     assert!(f.pass(1_000_000).is_empty());
     assert_eq!(
-        f.step(Input::SnapshotReceived { link: LinkId(9) }),
+        f.step(Event::SnapshotReceived { link: LinkId(9) }),
         ["install 1.8"]
     );
     assert_eq!(f.disk_once(), ["append 1.9", "proposed 1.9", "current 2"]);
@@ -234,7 +234,7 @@ fn second_sync_during_replacement_is_refused() {
             let mut f = Bench::discovered(1, 3);
             f.packet(9, announced.clone());
             if installing && matches!(announced, Packet::Snap { .. }) {
-                f.step(Input::SnapshotReceived { link: LinkId(9) });
+                f.step(Event::SnapshotReceived { link: LinkId(9) });
             }
             assert_over(
                 &f.packet(9, other.clone()),
@@ -242,7 +242,7 @@ fn second_sync_during_replacement_is_refused() {
             );
             // The late stream is ignored.
             assert!(
-                f.step(Input::SnapshotReceived { link: LinkId(9) })
+                f.step(Event::SnapshotReceived { link: LinkId(9) })
                     .is_empty()
             );
         }
@@ -280,7 +280,7 @@ fn truncation_to_missing_zxid_ends_role() {
     let mut f = Bench::discovered(1, 5);
     f.packet(9, Packet::Trunc { zxid: z(1, 3) });
     assert_over(
-        &f.step(Input::StateReplaced { last: z(1, 2) }),
+        &f.step(Event::StateReplaced { last: z(1, 2) }),
         "TRUNC to a transaction of our log",
     );
     assert_eq!(
@@ -326,7 +326,7 @@ fn a_snapshot_whose_leader_fails_leaves_the_epoch_alone() {
             f.packet(9, new_leader(2));
         }
         assert_eq!(
-            f.step(Input::SnapshotReceived { link: LinkId(9) }),
+            f.step(Event::SnapshotReceived { link: LinkId(9) }),
             ["install 1.8"]
         );
         assert_eq!(f.closed(9), ["looking"]);
@@ -351,7 +351,7 @@ fn impossible_truncation_requests_snapshot() {
             f.closed(9);
         }
         f.forget_disk();
-        let over = f.step(Input::Persisted(Persisted::CannotTruncate {
+        let over = f.step(Event::Persisted(Persisted::CannotTruncate {
             last: z(1, 5),
         }));
         if !link_breaks {
@@ -366,7 +366,7 @@ fn impossible_truncation_requests_snapshot() {
         assert_eq!(meet_next_leader(&mut f, 3), ["9 ACKEPOCH 1 -1 kept 1.5"]);
         f.packet(9, Packet::Snap { zxid: z(2, 1) });
         assert_eq!(
-            f.step(Input::SnapshotReceived { link: LinkId(9) }),
+            f.step(Event::SnapshotReceived { link: LinkId(9) }),
             ["install 2.1"]
         );
         f.closed(9);
@@ -388,7 +388,7 @@ fn learner_needing_snapshot_refuses_diff_and_trunc() {
         let mut f = Bench::discovered(1, 5);
         f.packet(9, Packet::Trunc { zxid: z(1, 2) });
         f.forget_disk();
-        f.step(Input::Persisted(Persisted::CannotTruncate {
+        f.step(Event::Persisted(Persisted::CannotTruncate {
             last: z(1, 5),
         }));
         meet_next_leader(&mut f, 3);
@@ -423,7 +423,7 @@ fn snapshot_may_precede_committed_epoch_start() {
         f.closed(9);
         meet_next_leader(&mut f, 3);
         f.packet(9, Packet::Snap { zxid: z(3, 0) });
-        f.step(Input::SnapshotReceived { link: LinkId(9) });
+        f.step(Event::SnapshotReceived { link: LinkId(9) });
         f.disk();
         f.packet(9, new_leader(3));
         f.disk();
@@ -436,7 +436,7 @@ fn snapshot_may_precede_committed_epoch_start() {
         let lines = f.packet(9, Packet::Snap { zxid: next });
         if keeps {
             assert_eq!(
-                f.step(Input::SnapshotReceived { link: LinkId(9) }),
+                f.step(Event::SnapshotReceived { link: LinkId(9) }),
                 ["install 2.5"]
             );
             f.disk();
@@ -505,7 +505,7 @@ fn with_newleader_config(reconfig_enabled: bool, config: &str) -> Bench {
     };
     let mut f = Bench::with(options, durable(3));
     f.elect(3);
-    f.step(Input::LeaderConnected { link: LinkId(9) });
+    f.step(Event::LeaderConnected { link: LinkId(9) });
     f.packet(9, leader_info(2));
     f.disk();
     f.packet(9, Packet::Diff { zxid: z(1, 3) });
@@ -589,7 +589,7 @@ fn new_role_does_not_ack_old_appends() {
     f.packet(9, proposal(2, 1));
     assert_eq!(f.closed(9), ["looking"]);
     f.elect(3);
-    f.step(Input::LeaderConnected { link: LinkId(10) });
+    f.step(Event::LeaderConnected { link: LinkId(10) });
     assert!(
         f.disk().is_empty(),
         "2.1 is in the log, and is not acknowledged"
@@ -643,7 +643,7 @@ fn notify(f: &mut Bench, from: i64, state: PeerState, leader: i64) -> Vec<String
         version: 2,
         config: None,
     };
-    f.step(Input::Notification {
+    f.step(Event::Notification {
         from: ServerId(from),
         notification,
     })
@@ -671,7 +671,7 @@ fn follower_leaves_leader_that_quorum_suspects() {
         config: None,
     };
     assert_eq!(
-        f.step(Input::Notification {
+        f.step(Event::Notification {
             from: ServerId(2),
             notification
         }),
@@ -683,7 +683,7 @@ fn follower_leaves_leader_that_quorum_suspects() {
 fn a_voters_probe_names_a_server_that_zookeeper_knows() {
     let mut f = Bench::following(1, 3);
     f.now += 2_500;
-    let Some(crate::Output::Ask { notification, .. }) = f.outputs(Input::Tick).pop() else {
+    let Some(crate::Output::Ask { notification, .. }) = f.outputs(Event::Tick).pop() else {
         panic!("no probe")
     };
     assert_eq!(
@@ -696,7 +696,7 @@ fn a_voters_probe_names_a_server_that_zookeeper_knows() {
 fn a_probe_is_repeated_on_a_new_election_connection() {
     let mut f = Bench::following(1, 3);
     let probes = |f: &mut Bench, peer| {
-        let outputs = f.outputs(Input::ElectionLink {
+        let outputs = f.outputs(Event::ElectionLink {
             peer: ServerId(peer),
             up: true,
         });
@@ -726,7 +726,7 @@ fn a_voter_in_an_election_probes_a_follower_whose_probe_precedes_its_state() {
             version: 2,
             config: None,
         };
-        let outputs = f.outputs(Input::Notification { from, notification });
+        let outputs = f.outputs(Event::Notification { from, notification });
         outputs
             .iter()
             .filter(|output| matches!(output, crate::Output::Ask { to, .. } if *to == from))
@@ -757,7 +757,7 @@ fn a_learner_leaves_a_candidate_that_has_joined_a_later_round() {
             version: 2,
             config: None,
         };
-        f.step(Input::Notification { from, notification })
+        f.step(Event::Notification { from, notification })
     };
     assert!(vote(3, round).is_empty(), "it is still counting");
     assert!(vote(2, round + 1).is_empty());

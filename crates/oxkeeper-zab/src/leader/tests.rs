@@ -6,7 +6,7 @@ mod members;
 mod synchronisation;
 
 use crate::testing::{Bench, durable, ensemble, hello, txn, z};
-use crate::{Durable, Input, LinkId, Standing, ZabOptions};
+use crate::{Durable, Event, LinkId, Standing, ZabOptions};
 use oxkeeper_proto::election::{Notification, PeerState};
 use oxkeeper_proto::quorum::{LearnerInfo, Packet};
 use oxkeeper_types::ensemble::{Ensemble, MemberRules};
@@ -107,7 +107,7 @@ fn snapshot_request_counts_if_leader_is_ahead() {
             // The promise is no acknowledgement of a history: that takes the snapshot and
             // NEWLEADER.
             assert!(l.disk().is_empty());
-            l.step(Input::ImageFrozen {
+            l.step(Event::ImageFrozen {
                 link: LinkId(2),
                 zxid: z(1, 3),
             });
@@ -244,7 +244,7 @@ fn notify(bench: &mut Bench, voter: i64, state: PeerState, leader: i64, round: i
         version: 2,
         config: None,
     };
-    bench.step(Input::Notification {
+    bench.step(Event::Notification {
         from: ServerId(voter),
         notification,
     })
@@ -358,7 +358,7 @@ fn invalid_learner_info_is_refused() {
     ];
     for (packet, why) in rows {
         let mut l = Bench::established(3);
-        l.step(Input::LearnerConnected { link: LinkId(3) });
+        l.step(Event::LearnerConnected { link: LinkId(3) });
         let lines = l.packet(3, packet);
         assert!(
             lines[0].starts_with("close 3: Misbehaved") && lines[0].contains(why),

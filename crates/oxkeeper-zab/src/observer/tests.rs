@@ -5,7 +5,7 @@ use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::{Epoch, ServerId, Zxid};
 
 use crate::testing::{Bench, commit, durable, ensemble, members, members_txn, proposal, txn, z};
-use crate::{Input, LinkId, ZabOptions};
+use crate::{Event, LinkId, ZabOptions};
 
 /// Server 1 follows on link 9 in epoch 2, with a log through ⟨1,3⟩.
 fn master_with(retained_bytes: usize, change: impl FnOnce(&mut ZabOptions)) -> Bench {
@@ -89,7 +89,7 @@ fn the_size_limit_decides_between_memory_and_the_log() {
     assert_eq!(m.ack_epoch(4, Some(1), z(1, 1)), ["read behind 1.1 for 4"]);
     let txns = Some(vec![(z(1, 2), txn()), (z(1, 3), txn())]);
     assert_eq!(
-        m.step(Input::HistoryRead {
+        m.step(Event::HistoryRead {
             link: LinkId(4),
             after: z(1, 1),
             txns
@@ -113,7 +113,7 @@ fn snapshots_wait_for_a_slot() {
     assert_eq!(m.ack_epoch(4, Some(0), Zxid::ZERO), ["freeze for 4"]);
     assert!(m.ack_epoch(5, Some(0), Zxid::ZERO).is_empty());
     assert_eq!(
-        m.step(Input::ImageFrozen {
+        m.step(Event::ImageFrozen {
             link: LinkId(4),
             zxid: z(1, 3)
         }),
@@ -190,7 +190,7 @@ fn refused_dial(o: &mut Bench, leader: i64, follower: i64) -> i64 {
             version: 2,
             config: None,
         };
-        lines.extend(o.step(Input::Notification {
+        lines.extend(o.step(Event::Notification {
             from: ServerId(from),
             notification,
         }));
@@ -202,7 +202,7 @@ fn refused_dial(o: &mut Bench, leader: i64, follower: i64) -> i64 {
         .parse()
         .unwrap();
     assert_eq!(
-        o.step(Input::LeaderUnreachable {
+        o.step(Event::LeaderUnreachable {
             leader: ServerId(dialled)
         }),
         ["looking"]
@@ -234,7 +234,7 @@ fn after_a_change_of_leader_an_observer_first_dials_the_followers_that_it_heard(
         o.zab.observer_master_bytes = Some(0);
         // The former leader, server 3, has vanished without closing its connection.
         for peer in 1..=3 {
-            o.step(Input::ElectionLink {
+            o.step(Event::ElectionLink {
                 peer: ServerId(peer),
                 up: true,
             });
@@ -267,16 +267,16 @@ fn a_burst_of_commits_contains_pings() {
         bench.ack(4, z(2, 0));
     }
     for zxid in (1..=10).map(|counter| z(2, counter)) {
-        leader.step(Input::Propose { zxid, txn: large() });
+        leader.step(Event::Propose { zxid, txn: large() });
         master.packet(9, Packet::Proposal { zxid, txn: large() });
     }
     leader.disk();
-    let acked = Input::Packet {
+    let acked = Event::Packet {
         link: LinkId(2),
         packet: Packet::Ack { zxid: z(2, 10) },
     };
     assert_eq!(pings(leader.outputs(acked)), 5);
-    let committed = |counter| Input::Packet {
+    let committed = |counter| Event::Packet {
         link: LinkId(9),
         packet: commit(2, counter),
     };

@@ -11,7 +11,7 @@
 use oxkeeper_types::Millis;
 
 use super::{Role, Zab};
-use crate::input::Input;
+use crate::input::Event;
 use crate::output::{LinkEnd, Output};
 use crate::quorum::Waiver;
 
@@ -72,7 +72,7 @@ impl Zab {
             Role::Looking(_) => self.core.election.update_wait(now),
             _ => {}
         }
-        self.on_input(now, Input::Tick, out);
+        self.on_input(now, Event::Tick, out);
     }
 
     pub(super) fn oracle_deadline(&self) -> Option<Millis> {

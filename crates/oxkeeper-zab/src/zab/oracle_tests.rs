@@ -4,7 +4,7 @@ use oxkeeper_proto::election::{Notification, PeerState};
 use oxkeeper_types::{Epoch, ServerId, Zxid};
 
 use crate::testing::{Bench, durable, ensemble, members, z};
-use crate::{Features, Input, ZabOptions};
+use crate::{Event, Features, ZabOptions};
 
 fn options(me: i64) -> ZabOptions {
     ZabOptions {
@@ -65,7 +65,7 @@ fn a_revoked_grant_stops_commits_and_syncs_at_once() {
     l.disk();
     l.propose();
     l.oracle(false);
-    assert!(l.disk().is_empty() && l.step(Input::ConfirmLeadership).is_empty());
+    assert!(l.disk().is_empty() && l.step(Event::ConfirmLeadership).is_empty());
     assert_eq!([l.pass(1000), l.pass(1000)].concat(), ["looking"]);
 }
 
@@ -88,7 +88,7 @@ fn a_returning_voter_and_an_observer_join_a_lone_leader() {
             config: None,
         };
         assert_eq!(
-            b.step(Input::Notification {
+            b.step(Event::Notification {
                 from: leader,
                 notification
             })[1],

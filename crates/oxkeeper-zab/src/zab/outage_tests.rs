@@ -4,13 +4,13 @@ use oxkeeper_proto::election::{Notification, PeerState};
 use oxkeeper_types::{Epoch, Millis, ServerId};
 
 use crate::testing::{Bench, durable, z};
-use crate::{Event, Input, LinkId, Output, Standing};
+use crate::{Event, LinkId, Output, Standing};
 
 /// The default `finalize_wait`, for which a voter may reconnect by itself.
 const GRACE: i64 = 200;
 
 fn set_link(bench: &mut Bench, peer: i64, up: bool) {
-    bench.step(Input::ElectionLink {
+    bench.step(Event::ElectionLink {
         peer: ServerId(peer),
         up,
     });
@@ -27,7 +27,7 @@ fn vote_for_3(bench: &mut Bench, voter: i64) {
         config: None,
     };
 
-    bench.step(Input::Notification {
+    bench.step(Event::Notification {
         from: ServerId(voter),
         notification,
     });
@@ -66,7 +66,7 @@ fn refuse_redial(bench: &mut Bench, peer: i64) {
         return;
     }
 
-    let outputs = bench.outputs(Input::Tick);
+    let outputs = bench.outputs(Event::Tick);
     if outputs
         .iter()
         .any(|output| matches!(output, Output::Ask { to, .. } if to.0 == peer))
@@ -116,7 +116,7 @@ fn a_death_in_discovery_restarts_the_election_even_if_the_link_stays_open() {
     assert!(is_looking(&candidate));
 
     let mut learner = decide(deciding(1, 3));
-    learner.step(Input::LeaderConnected { link: LinkId(9) });
+    learner.step(Event::LeaderConnected { link: LinkId(9) });
     disconnect(&mut learner, 3);
     assert!(is_looking(&learner));
 }

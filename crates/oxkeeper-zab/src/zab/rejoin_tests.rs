@@ -5,7 +5,7 @@ use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::{ServerId, Zxid};
 
 use crate::testing::{Bench, durable, ensemble, new_leader, z};
-use crate::{Input, LinkId, ZabOptions};
+use crate::{Event, LinkId, ZabOptions};
 
 /// Sends a snapshot to a learner that needs three times `initLimit` to store it. Returns whether
 /// the learner gets to serve.
@@ -16,11 +16,11 @@ fn slow_snapshot(b: &mut Bench, server: i64, heartbeat: impl Fn(&mut Bench)) -> 
     b.ack_epoch(link.0, Some(0), Zxid::ZERO);
     b.disk();
     let epoch = b.zab.report().epoch.unwrap().0;
-    b.step(Input::ImageFrozen {
+    b.step(Event::ImageFrozen {
         link,
         zxid: z(1, 3),
     });
-    b.step(Input::ImageSent { link });
+    b.step(Event::ImageSent { link });
     for _ in 0..60 {
         b.pass(1000);
         heartbeat(b);
@@ -73,7 +73,7 @@ fn a_slow_disk_gets_more_time_from_an_observer_master() {
 fn a_learner_does_not_time_out_while_it_stores_a_snapshot() {
     let mut f = Bench::discovered(1, 1);
     f.packet(9, Packet::Snap { zxid: z(1, 3) });
-    f.step(Input::SnapshotReceived { link: LinkId(9) });
+    f.step(Event::SnapshotReceived { link: LinkId(9) });
     f.packet(9, new_leader(2));
     assert!(f.pass(60_000).is_empty());
     assert_eq!(f.disk(), ["current 2", "9 ACK 2.0"]);

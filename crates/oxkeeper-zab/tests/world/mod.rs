@@ -13,7 +13,7 @@ use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::ensemble::{Ensemble, Member, MemberRules, Role};
 use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
 use oxkeeper_zab::quorum::Quorums;
-use oxkeeper_zab::{Input, LinkEnd, LinkId, Output, Outputs, RoleChange, ZabOptions, ZabReport};
+use oxkeeper_zab::{Event, LinkEnd, LinkId, Output, Outputs, RoleChange, ZabOptions, ZabReport};
 
 pub(crate) use check::Check;
 use node::{DiskRequest, Node};
@@ -46,7 +46,7 @@ pub(crate) enum Message {
 }
 
 #[derive(Clone, Debug)]
-enum Event {
+enum Scheduled {
     Tick(usize),
     Notify {
         to: usize,
@@ -99,7 +99,7 @@ pub(crate) struct World {
     pub now: i64,
     sequence: u64,
     events: BinaryHeap<Reverse<(i64, u64, usize)>>,
-    pending: BTreeMap<usize, Event>,
+    pending: BTreeMap<usize, Scheduled>,
     pub nodes: Vec<Node>,
     links: BTreeMap<LinkId, Link>,
     next_link: u64,
@@ -207,14 +207,14 @@ impl World {
             .unwrap_or(&self.ensemble)
     }
 
-    fn at(&mut self, time: i64, event: Event) {
+    fn at(&mut self, time: i64, event: Scheduled) {
         let key = self.sequence as usize;
         self.events.push(Reverse((time, self.sequence, key)));
         self.pending.insert(key, event);
         self.sequence += 1;
     }
 
-    fn later(&mut self, max: u64, event: Event) {
+    fn later(&mut self, max: u64, event: Scheduled) {
         let time = self.now + 1 + self.rng.below(max) as i64;
         self.at(time, event);
     }
@@ -236,7 +236,7 @@ impl World {
         let options = self.zab_options(at);
         let now = self.now;
         self.nodes[at].start(options, Millis(now));
-        self.step(at, oxkeeper_zab::Event::Start);
+        self.step(at, Event::Start);
         for peer in 0..self.nodes.len() {
             if peer != at && !self.is_cut(at, peer) && self.nodes[peer].zab.is_some() {
                 self.reconnect_election(at, peer);
@@ -248,7 +248,7 @@ impl World {
     fn reconnect_election(&mut self, a: usize, b: usize) {
         for (from, to) in [(a, b), (b, a)] {
             let peer = self.nodes[from].id;
-            self.later(3, Event::ElectionLink { to, peer, up: true });
+            self.later(3, Scheduled::ElectionLink { to, peer, up: true });
             if let Some(notification) = self.last_notified.get(&(from, to)).cloned() {
                 self.notify(from, to, notification);
             }
@@ -271,7 +271,7 @@ impl World {
             if to != at {
                 self.later(
                     3,
-                    Event::ElectionLink {
+                    Scheduled::ElectionLink {
                         to,
                         peer: self.nodes[at].id,
                         up: false,
@@ -320,7 +320,7 @@ impl World {
             if open[side] && Some(ends[side]) != silent {
                 self.later(
                     5,
-                    Event::Closed {
+                    Scheduled::Closed {
                         to: ends[side],
                         link: id,
                     },
@@ -353,7 +353,7 @@ impl World {
                 let peer = self.nodes[peer].id;
                 self.later(
                     3,
-                    Event::ElectionLink {
+                    Scheduled::ElectionLink {
                         to,
                         peer,
                         up: false,
@@ -400,7 +400,7 @@ impl World {
         self.nodes[at].line.push_back((zxid, payload));
         self.step(
             at,
-            Input::Propose {
+            Event::Propose {
                 zxid,
                 txn: node::encode(zxid, payload),
             },
@@ -439,7 +439,7 @@ impl World {
         self.nodes[at].line.push_back((zxid, payload));
         self.step(
             at,
-            Input::Propose {
+            Event::Propose {
                 zxid,
                 txn: node::encode(zxid, payload),
             },
@@ -460,7 +460,7 @@ impl World {
         let mut out = Outputs::default();
         let node = &mut self.nodes[at];
         let zab = node.zab.as_mut().expect("it is up");
-        zab.handle(Millis(self.now), Input::ConfirmLeadership, &mut out);
+        zab.handle(Millis(self.now), Event::ConfirmLeadership, &mut out);
         node.confirmations
             .push((zab.confirm_number(), epoch, highest));
         self.carry_out(at, out.ordered);
@@ -486,31 +486,33 @@ impl World {
         self.now = end;
     }
 
-    fn handle(&mut self, event: Event) {
+    fn handle(&mut self, event: Scheduled) {
         match event {
-            Event::Tick(at) => {
+            Scheduled::Tick(at) => {
                 let due = self.nodes[at].zab.as_ref().map(|zab| zab.next_deadline().0);
                 if due.is_some_and(|due| due <= self.now) {
-                    self.step(at, Input::Tick);
+                    self.step(at, Event::Tick);
                 }
             }
-            Event::Notify {
+            Scheduled::Notify {
                 to,
                 from,
                 notification,
-            } => self.step(to, Input::Notification { from, notification }),
-            Event::ElectionLink { to, peer, up } => self.step(to, Input::ElectionLink { peer, up }),
-            Event::Dialled {
+            } => self.step(to, Event::Notification { from, notification }),
+            Scheduled::ElectionLink { to, peer, up } => {
+                self.step(to, Event::ElectionLink { peer, up })
+            }
+            Scheduled::Dialled {
                 from,
                 leader,
                 incarnation,
             } => self.dialled(from, leader, incarnation),
-            Event::Message { to, link, message } => self.arrive(to, link, message),
-            Event::Closed { to, link } => {
+            Scheduled::Message { to, link, message } => self.arrive(to, link, message),
+            Scheduled::Closed { to, link } => {
                 self.nodes[to].forget_image(link);
-                self.step(to, Input::LinkClosed { link });
+                self.step(to, Event::LinkClosed { link });
             }
-            Event::Disk(at) => self.disk(at),
+            Scheduled::Disk(at) => self.disk(at),
         }
     }
 
@@ -525,7 +527,7 @@ impl World {
             .index(leader)
             .filter(|to| self.nodes[*to].zab.is_some() && !self.is_cut(from, *to));
         let Some(to) = target else {
-            self.step(from, Input::LeaderUnreachable { leader });
+            self.step(from, Event::LeaderUnreachable { leader });
             return;
         };
         let link = LinkId(self.next_link);
@@ -539,8 +541,8 @@ impl World {
                 busy: [0, 0],
             },
         );
-        self.step(to, Input::LearnerConnected { link });
-        self.step(from, Input::LeaderConnected { link });
+        self.step(to, Event::LearnerConnected { link });
+        self.step(from, Event::LeaderConnected { link });
     }
 
     fn arrive(&mut self, to: usize, id: LinkId, message: Message) {
@@ -565,7 +567,7 @@ impl World {
                     }
                     _ => None,
                 };
-                self.step(to, Input::Packet { link: id, packet });
+                self.step(to, Event::Packet { link: id, packet });
                 // The replica's answer, if the link is still its leader's.
                 let zab = self.nodes[to].zab.as_ref();
                 if let Some(packet) =
@@ -578,13 +580,13 @@ impl World {
                 let zxid = txns.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
                 self.step(
                     to,
-                    Input::Packet {
+                    Event::Packet {
                         link: id,
                         packet: Packet::Snap { zxid },
                     },
                 );
                 self.nodes[to].received = Some((id, txns));
-                self.step(to, Input::SnapshotReceived { link: id });
+                self.step(to, Event::SnapshotReceived { link: id });
             }
         }
     }
@@ -593,7 +595,7 @@ impl World {
         self.nodes[at].requests.push_back(request);
         if !self.nodes[at].disk_is_busy {
             self.nodes[at].disk_is_busy = true;
-            self.later(6, Event::Disk(at));
+            self.later(6, Scheduled::Disk(at));
         }
     }
 
@@ -611,13 +613,13 @@ impl World {
         }
         if !self.nodes[at].requests.is_empty() && !self.nodes[at].disk_is_busy {
             self.nodes[at].disk_is_busy = true;
-            self.later(6, Event::Disk(at));
+            self.later(6, Scheduled::Disk(at));
         }
     }
 
     // ---- servers
 
-    fn step(&mut self, at: usize, event: impl Into<oxkeeper_zab::Event>) {
+    fn step(&mut self, at: usize, event: impl Into<Event>) {
         let Some(zab) = self.nodes[at].zab.as_mut() else {
             return;
         };
@@ -648,7 +650,7 @@ impl World {
                     node.dials = Some((leader, incarnation));
                     self.later(
                         5,
-                        Event::Dialled {
+                        Scheduled::Dialled {
                             from: at,
                             leader,
                             incarnation,
@@ -677,7 +679,7 @@ impl World {
                 Output::FreezeImage { link } => {
                     let txns = self.nodes[at].applied.clone();
                     let zxid = txns.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
-                    answers.push((Input::ImageFrozen { link, zxid }, Some((link, txns))));
+                    answers.push((Event::ImageFrozen { link, zxid }, Some((link, txns))));
                 }
                 Output::ReadHistory { link, after } => {
                     *self.ways.entry("log").or_default() += 1;
@@ -686,7 +688,7 @@ impl World {
                     } else {
                         self.nodes[at].read_log(after)
                     };
-                    answers.push((Input::HistoryRead { link, after, txns }, None));
+                    answers.push((Event::HistoryRead { link, after, txns }, None));
                 }
                 Output::Role(change) => self.on_role(at, change),
                 Output::Tell(_) => {}
@@ -698,7 +700,7 @@ impl World {
             if let Some((link, txns)) = image {
                 self.send(at, link, Message::Image(txns));
                 self.step(at, input);
-                self.step(at, Input::ImageSent { link });
+                self.step(at, Event::ImageSent { link });
                 continue;
             }
             self.step(at, input);
@@ -707,7 +709,7 @@ impl World {
             let due = zab.next_deadline().0;
             if due < i64::MAX / 2 && self.nodes[at].next_tick != due.max(self.now) {
                 self.nodes[at].next_tick = due.max(self.now);
-                self.at(due.max(self.now), Event::Tick(at));
+                self.at(due.max(self.now), Scheduled::Tick(at));
             }
         }
     }
@@ -739,7 +741,7 @@ impl World {
         let from = self.nodes[from].id;
         self.at(
             time,
-            Event::Notify {
+            Scheduled::Notify {
                 to,
                 from,
                 notification,
@@ -772,7 +774,7 @@ impl World {
         let time = link.busy[side];
         self.at(
             time,
-            Event::Message {
+            Scheduled::Message {
                 to,
                 link: id,
                 message,
@@ -805,7 +807,7 @@ impl World {
         if link.open[1 - ours] && !self.is_cut(at, other) {
             self.at(
                 time,
-                Event::Closed {
+                Scheduled::Closed {
                     to: other,
                     link: id,
                 },

@@ -7,7 +7,7 @@ use oxkeeper_proto::txn::{Txn as Body, TxnEntry, TxnHeader, proposed_members};
 use oxkeeper_types::ensemble::{Ensemble, Member, MemberRules, Role};
 use oxkeeper_types::persist::{Persist, Persisted, TxnBytes};
 use oxkeeper_types::{Epoch, Millis, OpCode, ServerId, SessionId, Zxid, path};
-use oxkeeper_zab::{Durable, Input, LinkId, Members, Zab, ZabOptions};
+use oxkeeper_zab::{Durable, Event, LinkId, Members, Zab, ZabOptions};
 
 use super::Txn;
 
@@ -230,7 +230,7 @@ impl Node {
     }
 
     /// Completes up to `batch` disk requests.
-    pub(crate) fn work(&mut self, batch: usize) -> Vec<Input> {
+    pub(crate) fn work(&mut self, batch: usize) -> Vec<Event> {
         let mut answers = Vec::new();
         let mut logged = None;
         for _ in 0..batch {
@@ -241,7 +241,7 @@ impl Node {
                 answers.extend(
                     logged
                         .take()
-                        .map(|through| Input::Persisted(Persisted::Log { through })),
+                        .map(|through| Event::Persisted(Persisted::Log { through })),
                 );
             }
             match request {
@@ -271,7 +271,7 @@ impl Node {
                         .or(self.disk.snapshot.last())
                         .expect("not empty")
                         .0;
-                    answers.push(Input::Persisted(Persisted::CannotTruncate { last }));
+                    answers.push(Event::Persisted(Persisted::CannotTruncate { last }));
                 }
                 DiskRequest::Persist(Persist::TruncateLog { zxid }) => {
                     self.disk.log.retain(|(z, _)| *z <= zxid);
@@ -288,19 +288,19 @@ impl Node {
                         "a log is cut at a transaction that is in it"
                     );
                     self.recover_tree();
-                    answers.push(Input::StateReplaced { last: zxid });
+                    answers.push(Event::StateReplaced { last: zxid });
                 }
                 DiskRequest::Persist(Persist::AcceptedEpoch(epoch)) => {
                     self.disk.accepted = epoch;
-                    answers.push(Input::Persisted(Persisted::AcceptedEpoch(epoch)));
+                    answers.push(Event::Persisted(Persisted::AcceptedEpoch(epoch)));
                 }
                 DiskRequest::Persist(Persist::CurrentEpoch(epoch)) => {
                     self.disk.current = epoch;
-                    answers.push(Input::Persisted(Persisted::CurrentEpoch(epoch)));
+                    answers.push(Event::Persisted(Persisted::CurrentEpoch(epoch)));
                 }
                 DiskRequest::Persist(Persist::Healed) => {
                     self.disk.is_wounded = false;
-                    answers.push(Input::Persisted(Persisted::Healed));
+                    answers.push(Event::Persisted(Persisted::Healed));
                 }
                 DiskRequest::Persist(Persist::RollLog) => {}
                 DiskRequest::Persist(Persist::InstallSnapshot { .. }) => {
@@ -311,11 +311,11 @@ impl Node {
                     self.disk.snapshot = txns;
                     self.recover_tree();
                     let last = self.applied.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
-                    answers.push(Input::StateReplaced { last });
+                    answers.push(Event::StateReplaced { last });
                 }
             }
         }
-        answers.extend(logged.map(|through| Input::Persisted(Persisted::Log { through })));
+        answers.extend(logged.map(|through| Event::Persisted(Persisted::Log { through })));
         answers
     }
 

@@ -14,7 +14,7 @@ use oxkeeper_types::history::audit::{agrees, positions};
 use oxkeeper_types::history::text::describe;
 use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
 use oxkeeper_zab::Participation::{Abstainer, Candidate, Supporter};
-use oxkeeper_zab::{Event, Input, LinkId, Zab};
+use oxkeeper_zab::{Event, LinkId, Zab};
 
 pub(super) const KEEPS_A_COPY: &str =
     "This server will copy the leader's data and keep its own files in a replaced-* directory";
@@ -77,10 +77,10 @@ impl Admission {
         &mut self,
         cx: &mut Step,
         zab: &Zab,
-        input: &mut Input,
+        input: &mut Event,
     ) -> Result<(), Refusal> {
         match input {
-            Input::Packet {
+            Event::Packet {
                 link,
                 packet: Packet::FollowerInfo { info, .. } | Packet::ObserverInfo { info, .. },
             } => {
@@ -94,7 +94,7 @@ impl Admission {
                 self.check_learner(cx, zab, learner, status.as_ref())
                     .map_err(|why| refuse(cx, *link, why))
             }
-            Input::Packet {
+            Event::Packet {
                 link,
                 packet: Packet::LeaderInfo { epoch, .. },
             } if zab.leader_link() == Some(*link) => {
@@ -107,7 +107,7 @@ impl Admission {
             }
             // Creating a node needs a committed session, so only a leader that never had this
             // history requests this.
-            Input::Packet {
+            Event::Packet {
                 link,
                 packet: Packet::Trunc { zxid },
             } if zxid.counter() == 0 => {
@@ -118,10 +118,10 @@ impl Admission {
                     Ok(())
                 }
             }
-            Input::Notification { from, notification } => {
+            Event::Notification { from, notification } => {
                 self.check_notification(cx, zab, *from, notification)
             }
-            Input::ElectionLink { peer, .. } => {
+            Event::ElectionLink { peer, .. } => {
                 // The next connection under this ID may come from another process.
                 self.peers
                     .retain(|id, known| id != peer || known.expires.is_some());

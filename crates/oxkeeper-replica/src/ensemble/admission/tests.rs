@@ -15,7 +15,7 @@ use oxkeeper_types::history::{HistoryId, Identity, MemberStatus, Position, Term,
 use oxkeeper_types::persist::Persist;
 use oxkeeper_types::{Epoch, Millis, OpCode, ServerId, SessionId, Zxid};
 use oxkeeper_zab::Participation::{self, Abstainer, Candidate, Supporter};
-use oxkeeper_zab::{Durable, Input, Output, RoleChange, Zab, ZabOptions};
+use oxkeeper_zab::{Durable, Event, Output, RoleChange, Zab, ZabOptions};
 
 fn zxid(epoch: i64, counter: u32) -> Zxid {
     Zxid::new(Epoch(epoch), counter)
@@ -423,7 +423,7 @@ fn a_learner_that_missed_an_election_hears_of_the_new_leader() {
     };
     assert!(
         admission
-            .admit(cx, &zab, &mut Input::Notification { from, notification })
+            .admit(cx, &zab, &mut Event::Notification { from, notification })
             .is_ok()
     );
 }

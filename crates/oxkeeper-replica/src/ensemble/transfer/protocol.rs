@@ -6,7 +6,7 @@ use super::{TransferError, TransferEvent, TransferGoal, TransferResult, command}
 use crate::clients::Clients;
 use crate::consensus::Consensus;
 use crate::ensemble::extension::{SendMessage, send_sessions};
-use crate::interface::input::{Input, Now, Submitted};
+use crate::interface::input::{Event, Now, Submitted};
 use crate::interface::output::Outputs;
 use crate::interface::step::Step;
 use crate::pipeline::flight::Flight;
@@ -139,14 +139,14 @@ impl Transfer {
         now: Now,
         zab: &Zab,
         clients: &mut Clients,
-        input: Input,
-    ) -> Option<Input> {
+        input: Event,
+    ) -> Option<Event> {
         if self.holds(&input, zab, clients) {
             clients.hold(input);
             return None;
         }
         match (input, &mut self.waiter) {
-            (Input::Submit(request), Some(Waiter { requests, .. }))
+            (Event::Submit(request), Some(Waiter { requests, .. }))
                 if requests
                     .first()
                     .is_some_and(|command| command.conn == request.conn) =>
@@ -160,8 +160,8 @@ impl Transfer {
     }
 
     /// Whether this is a learner's packet that the leader or an observer master holds.
-    fn holds(&self, input: &Input, zab: &Zab, clients: &Clients) -> bool {
-        let Input::Peer(oxkeeper_zab::Input::Packet { link, packet }) = input else {
+    fn holds(&self, input: &Event, zab: &Zab, clients: &Clients) -> bool {
+        let Event::Peer(oxkeeper_zab::Event::Packet { link, packet }) = input else {
             return false;
         };
         let is_holding = match &self.phase {
@@ -238,7 +238,7 @@ impl Transfer {
         waiter
             .requests
             .into_iter()
-            .for_each(|request| clients.hold(Input::Submit(request)));
+            .for_each(|request| clients.hold(Event::Submit(request)));
     }
 
     // Ticks

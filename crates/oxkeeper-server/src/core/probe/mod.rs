@@ -14,7 +14,7 @@ use crate::util::clock::{Clock, Moment, millis_between};
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_replica::output::{Mode, PeerOutput};
-use oxkeeper_replica::{Control, Input, Outputs};
+use oxkeeper_replica::{Control, Event, Outputs};
 use oxkeeper_types::persist::{Persist, Persisted};
 use oxkeeper_types::{ConnId, Millis, OpCode, Xid, Zxid};
 use quorum::Quorum;
@@ -63,20 +63,20 @@ impl Probe {
         self.phase_end = at.micros;
     }
 
-    pub(crate) fn input(&mut self, input: &Input, connections: &Connections) {
+    pub(crate) fn input(&mut self, input: &Event, connections: &Connections) {
         let now = self.round.micros;
         match input {
-            Input::Submit(request) => {
+            Event::Submit(request) => {
                 let label =
                     RequestLabel::new(request.session, request.xid, request.op, &request.body);
                 self.requests
                     .taken(request.conn, (label, request.body.len()), now, connections);
             }
-            Input::Connect { conn, request } => {
+            Event::Connect { conn, request } => {
                 let label = RequestLabel::new(request.session, Xid(0), OpCode::CreateSession, &[]);
                 self.requests.taken(*conn, (label, 0), now, connections);
             }
-            Input::Persisted(Persisted::Log { through }) => {
+            Event::Persisted(Persisted::Log { through }) => {
                 let pipeline = &self.metrics.pipeline;
                 self.unlogged.release(*through, |batch| {
                     pipeline
@@ -87,7 +87,7 @@ impl Probe {
                     }
                 });
             }
-            Input::Peer(input) => self.quorum.input(input, now),
+            Event::Peer(input) => self.quorum.input(input, now),
             _ => {}
         }
     }

@@ -9,7 +9,7 @@ use crate::util::clock::millis_between;
 use oxkeeper_proto::quorum::{Packet, Revalidate};
 use oxkeeper_replica::output::PeerOutput;
 use oxkeeper_types::{Epoch, OpCode};
-use oxkeeper_zab::{Input, LinkEnd, LinkId, RoleChange};
+use oxkeeper_zab::{Event, LinkEnd, LinkId, RoleChange};
 use std::collections::BTreeMap;
 
 #[derive(Clone, Copy, PartialEq, Default)]
@@ -45,17 +45,17 @@ pub(super) struct Quorum {
 }
 
 impl Quorum {
-    pub(crate) fn input(&mut self, input: &Input, now: u64) {
+    pub(crate) fn input(&mut self, input: &Event, now: u64) {
         match input {
-            Input::LearnerConnected { link } => {
+            Event::LearnerConnected { link } => {
                 drop(self.learners.insert(*link, Learner::default()))
             }
-            Input::LinkClosed { link } => self.lose(*link, "its connection closed"),
-            Input::Packet {
+            Event::LinkClosed { link } => self.lose(*link, "its connection closed"),
+            Event::Packet {
                 packet: Packet::LeaderInfo { .. },
                 ..
             } => self.syncing_since = Some(now),
-            Input::Packet { link, packet } => {
+            Event::Packet { link, packet } => {
                 if let Some(learner) = self.learners.get_mut(link) {
                     learner.received(packet, now);
                 }

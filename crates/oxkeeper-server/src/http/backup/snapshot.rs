@@ -4,7 +4,6 @@ use super::{Transfer, admit};
 use crate::http::response::{Failure, success};
 use crate::http::routes::parameter;
 use crate::http::{App, Backend, blocking};
-use crate::shared::core_queue::CoreEvent;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::StatusCode;
@@ -12,7 +11,7 @@ use axum::response::{IntoResponse, Response};
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::sync::atomic::Ordering::{Relaxed, SeqCst};
 use oxkeeper_machine::thread;
-use oxkeeper_replica::Input;
+use oxkeeper_replica::Event;
 use oxkeeper_replica::output::Mode;
 use oxkeeper_storage::{DiskFile, StorageError};
 use oxkeeper_types::Zxid;
@@ -119,9 +118,7 @@ fn next_snapshot(
     };
     let before = storage.history.snapshots_finished.load(SeqCst);
     if has_leader() {
-        reporter
-            .core
-            .put_one(CoreEvent::Input(Input::SnapshotWanted));
+        reporter.core.enqueue(Event::SnapshotWanted);
         while has_leader() {
             if storage.history.snapshots_finished.load(SeqCst) != before {
                 return match Zxid(storage.history.last_snapshot.load(SeqCst)) {

@@ -5,7 +5,7 @@ use super::viewer::{Viewer, existing};
 use super::{Console, Query, Result, bad_request, forbidden, unavailable};
 use crate::http::response::Failure;
 use crate::shared::connection::handle::{ConnectionHandle, Notice};
-use crate::shared::core_queue::CoreEvent;
+use crate::shared::core_message::CoreMessage;
 use crate::util::clock::Clock;
 use axum::body::Body;
 use axum::http::{Method, StatusCode};
@@ -14,7 +14,7 @@ use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use oxkeeper_proto::client::{ConnectRequest, MultiResult, ReplyHeader, read_multi_results};
 use oxkeeper_proto::jute::{Reader, Writer};
-use oxkeeper_replica::{Input, Submitted};
+use oxkeeper_replica::{Event, Submitted};
 use oxkeeper_types::{ConnId, ErrorCode, OpCode, SessionId, Xid, Zxid, path};
 use serde_json::json;
 use std::time::Duration;
@@ -204,7 +204,7 @@ impl<'a> Session<'a> {
             password: vec![0; 16],
             read_only: None,
         };
-        session.send(CoreEvent::Opened(session.link.clone(), request));
+        session.send(CoreMessage::Opened(session.link.clone(), request));
         let deadline = Instant::now() + TIMEOUT;
         while Instant::now() < deadline {
             sleep(POLL).await;
@@ -257,7 +257,7 @@ impl<'a> Session<'a> {
         self.xid += 1;
         let xid = Xid(self.xid);
         let deadline = Instant::now() + TIMEOUT;
-        self.send(CoreEvent::Input(Input::Submit(Submitted {
+        self.send(CoreMessage::Replica(Event::Submit(Submitted {
             conn,
             session: self.id,
             xid,
@@ -291,18 +291,18 @@ impl<'a> Session<'a> {
         ErrorCode::from_number(error)
     }
 
-    fn send(&self, event: CoreEvent) {
+    fn send(&self, event: CoreMessage) {
         self.link
             .figures
             .arrival
             .note(self.viewer.server.clock.micros());
-        self.console.app.backend.reporter.core.put_one(event);
+        self.console.app.backend.reporter.core.enqueue(event);
     }
 }
 
 impl Drop for Session<'_> {
     fn drop(&mut self) {
-        self.send(CoreEvent::Input(Input::Disconnected {
+        self.send(CoreMessage::Replica(Event::Disconnected {
             conn: self.link.conn,
         }));
     }

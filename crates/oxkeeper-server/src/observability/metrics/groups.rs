@@ -7,7 +7,7 @@ use crate::util::clock::Clock;
 use oxkeeper_machine::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_proto::quorum::Packet;
-use oxkeeper_replica::Input;
+use oxkeeper_replica::Event;
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
@@ -91,8 +91,8 @@ pub struct QuorumMetrics {
 
 impl QuorumMetrics {
     /// Where an observer master records the time that it spends on `input`.
-    pub(crate) fn relay_summary(&self, input: &Input) -> Option<&Summary> {
-        let Input::Peer(oxkeeper_zab::Input::Packet { packet, .. }) = input else {
+    pub(crate) fn relay_summary(&self, input: &Event) -> Option<&Summary> {
+        let Event::Peer(oxkeeper_zab::Event::Packet { packet, .. }) = input else {
             return None;
         };
         match packet {

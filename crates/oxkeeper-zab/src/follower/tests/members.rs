@@ -126,7 +126,7 @@ fn newleader_discards_unknown_membership() {
     // 6 and 7 never started, so no quorum satisfies both memberships. Server 3 leads with only the
     // old one.
     f.find_leader(3);
-    f.step(crate::Input::LeaderConnected { link: LinkId(9) });
+    f.step(crate::Event::LeaderConnected { link: LinkId(9) });
     f.packet(9, super::leader_info(3));
     f.disk();
     f.packet(9, Packet::Trunc { zxid: z(1, 3) });

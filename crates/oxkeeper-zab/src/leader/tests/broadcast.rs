@@ -51,7 +51,7 @@ fn a_leader_alone_commits_what_is_on_its_disk() {
     l.disk();
     assert!(l.zab.report().is_established_leader());
     assert_eq!(l.propose(), ["append 2.1"]);
-    assert_eq!(l.step(Input::ConfirmLeadership), ["confirmed 1"]);
+    assert_eq!(l.step(Event::ConfirmLeadership), ["confirmed 1"]);
     assert_eq!(l.disk(), ["commit 2.1"]);
 }
 
@@ -159,7 +159,7 @@ fn hierarchical_quorums_count_weights_in_groups() {
         },
     };
     for id in 2..=5 {
-        l.step(Input::LearnerConnected { link: LinkId(id) });
+        l.step(Event::LearnerConnected { link: LinkId(id) });
         l.packet(id, voter(id as i64));
     }
     l.disk();

@@ -89,7 +89,7 @@ fn newer_connection_replaces_older() {
 fn only_later_pings_confirm_leadership() {
     let mut l = Bench::established(3);
     l.pass(1000);
-    assert_eq!(l.step(Input::ConfirmLeadership), ["2 PING 2.0"]);
+    assert_eq!(l.step(Event::ConfirmLeadership), ["2 PING 2.0"]);
     assert_eq!(l.zab.confirm_number(), 1);
     assert!(l.pong(2).is_empty(), "that answers the PING before");
     assert_eq!(l.pong(2), ["confirmed 1"]);
@@ -98,9 +98,9 @@ fn only_later_pings_confirm_leadership() {
 #[test]
 fn requests_during_a_round_share_the_next_one() {
     let mut l = Bench::established(3);
-    l.step(Input::ConfirmLeadership);
+    l.step(Event::ConfirmLeadership);
     for _ in 0..3 {
-        assert!(l.step(Input::ConfirmLeadership).is_empty());
+        assert!(l.step(Event::ConfirmLeadership).is_empty());
         assert_eq!(l.zab.confirm_number(), 2);
     }
     assert_eq!(l.pong(2), ["confirmed 1", "2 PING 2.0"]);
@@ -112,14 +112,14 @@ fn a_commit_of_a_later_proposal_confirms_before_it_is_applied() {
     let mut l = Bench::established(3);
     l.propose();
     l.disk();
-    l.step(Input::ConfirmLeadership);
+    l.step(Event::ConfirmLeadership);
     assert_eq!(
         l.ack(2, z(2, 1)),
         ["2 COMMIT 2.1", "commit 2.1"],
         "proposed before the request"
     );
     l.propose();
-    l.step(Input::ConfirmLeadership);
+    l.step(Event::ConfirmLeadership);
     l.propose();
     l.disk();
     // The first round is confirmed by 2.2, the second one by 2.3.
@@ -136,7 +136,7 @@ fn a_commit_of_a_later_proposal_confirms_before_it_is_applied() {
 #[test]
 fn a_follower_s_ack_confirms_though_our_own_disk_is_slow() {
     let mut l = Bench::established(3);
-    l.step(Input::ConfirmLeadership);
+    l.step(Event::ConfirmLeadership);
     l.propose();
     assert_eq!(
         l.ack(2, z(2, 1)),

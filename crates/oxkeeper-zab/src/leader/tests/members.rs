@@ -1,7 +1,7 @@
 //! A new membership, from its proposal to who leads by it.
 
 use crate::testing::{Bench, durable, ensemble, hello, members, members_txn, z};
-use crate::{Input, LinkId, ZabOptions};
+use crate::{Event, LinkId, ZabOptions};
 use oxkeeper_proto::election::{Notification, PeerState};
 use oxkeeper_proto::quorum::{LearnerInfo, Packet};
 use oxkeeper_types::ensemble::Ensemble;
@@ -15,7 +15,7 @@ fn leader() -> Bench {
     let mut l = Bench::established_with(options, 3);
     l.sync(3, 3, z(1, 3));
     l.sync(4, 4, z(1, 3));
-    l.step(Input::LearnerConnected { link: LinkId(5) });
+    l.step(Event::LearnerConnected { link: LinkId(5) });
     let Packet::FollowerInfo {
         accepted_epoch,
         info,
@@ -41,7 +41,7 @@ fn leader() -> Bench {
 
 fn propose(l: &mut Bench, list: &Ensemble) -> Vec<String> {
     assert_eq!(l.zab.next_zxid(), Some(list.version()));
-    l.step(Input::Propose {
+    l.step(Event::Propose {
         zxid: list.version(),
         txn: members_txn(list),
     })
@@ -203,7 +203,7 @@ fn an_observer_that_the_proposed_membership_promotes_counts_for_a_new_epoch() {
         version: 2,
         config: None,
     };
-    l.step(Input::Notification {
+    l.step(Event::Notification {
         from: ServerId(4),
         notification,
     });

@@ -75,7 +75,7 @@ fn an_acknowledgement_from_before_newleader_confirms_leadership_like_a_later_one
     let mut l = Bench::with(ZabOptions::new(ServerId(1), five), durable(3));
     l.elect(1);
     let join = |l: &mut Bench, id: u64| {
-        l.step(Input::LearnerConnected { link: LinkId(id) });
+        l.step(Event::LearnerConnected { link: LinkId(id) });
         l.packet(id, voter(id as i64));
     };
     join(&mut l, 2);
@@ -88,7 +88,7 @@ fn an_acknowledgement_from_before_newleader_confirms_leadership_like_a_later_one
     for id in [2, 3] {
         l.ack(id, z(2, 0));
     }
-    l.step(Input::ConfirmLeadership);
+    l.step(Event::ConfirmLeadership);
     l.propose();
     l.pong(2);
     join(&mut l, 4);
@@ -192,7 +192,7 @@ fn a_snapshot_is_followed_by_what_was_committed_since_it_was_frozen() {
         ["2 COMMIT 2.1", "commit 2.1"],
         "link 3 hears nothing yet"
     );
-    let lines = l.step(Input::ImageFrozen {
+    let lines = l.step(Event::ImageFrozen {
         link: LinkId(3),
         zxid: z(1, 3),
     });
@@ -213,7 +213,7 @@ fn init_limit_starts_after_snapshot_is_sent() {
     let mut l = Bench::established(3);
     l.join(3, 3, 1);
     l.ack_epoch(3, Some(1), Zxid::ZERO);
-    l.step(Input::ImageFrozen {
+    l.step(Event::ImageFrozen {
         link: LinkId(3),
         zxid: z(1, 3),
     });
@@ -226,7 +226,7 @@ fn init_limit_starts_after_snapshot_is_sent() {
         lines.contains(&"close 3: Silent".to_string())
     };
     assert!(!pass(&mut l, 60), "the snapshot is on its way");
-    l.step(Input::ImageSent { link: LinkId(3) });
+    l.step(Event::ImageSent { link: LinkId(3) });
     assert!(!pass(&mut l, 19));
     assert!(pass(&mut l, 2));
 }
@@ -247,7 +247,7 @@ fn diff_from_disk_has_only_commits() {
     assert_eq!(lines[2..], ["read behind 1.2 for 2"]);
     let mut txns = log(3, 6);
     txns.push((z(1, 7), txn()));
-    let lines = l.step(Input::HistoryRead {
+    let lines = l.step(Event::HistoryRead {
         link: LinkId(2),
         after: z(1, 2),
         txns: Some(txns),
@@ -280,7 +280,7 @@ fn a_log_that_is_not_available_leads_to_a_snapshot() {
     l.join(2, 2, 1);
     l.disk();
     l.ack_epoch(2, Some(1), z(1, 2));
-    let lines = l.step(Input::HistoryRead {
+    let lines = l.step(Event::HistoryRead {
         link: LinkId(2),
         after: z(1, 2),
         txns: None,
@@ -305,14 +305,14 @@ fn an_observer_that_waits_for_a_snapshot_slot_does_not_reread_the_log() {
     l.disk();
     l.ack_epoch(2, Some(1), z(1, 6));
     for (link, expected) in [(4, &["freeze for 4"][..]), (5, &[])] {
-        l.step(Input::LearnerConnected { link: LinkId(link) });
+        l.step(Event::LearnerConnected { link: LinkId(link) });
         l.packet(link, hello(link as i64, 1));
         assert_eq!(
             l.ack_epoch(link, Some(1), z(1, 2)),
             [format!("read behind 1.2 for {link}")]
         );
         assert_eq!(
-            l.step(Input::HistoryRead {
+            l.step(Event::HistoryRead {
                 link: LinkId(link),
                 after: z(1, 2),
                 txns: None
@@ -335,7 +335,7 @@ fn only_observers_wait_for_sync_slot() {
         3,
     );
     for link in [4, 5] {
-        l.step(Input::LearnerConnected { link: LinkId(link) });
+        l.step(Event::LearnerConnected { link: LinkId(link) });
         l.packet(link, hello(link as i64, 1));
     }
     assert_eq!(
@@ -354,7 +354,7 @@ fn only_observers_wait_for_sync_slot() {
         ["4 UPTODATE", "5 DIFF 1.3", "5 NEWLEADER 2"]
     );
     // A slot is also freed when its observer disconnects.
-    l.step(Input::LearnerConnected { link: LinkId(6) });
+    l.step(Event::LearnerConnected { link: LinkId(6) });
     l.packet(6, hello(6, 1));
     assert!(l.ack_epoch(6, Some(1), z(1, 3)).is_empty());
     assert_eq!(l.closed(5), ["6 DIFF 1.3", "6 NEWLEADER 2"]);
@@ -371,7 +371,7 @@ fn newleader_config(options: ZabOptions) -> String {
         last_zxid: Zxid::ZERO,
         kept: None,
     };
-    let input = Input::Packet {
+    let input = Event::Packet {
         link: LinkId(2),
         packet: Packet::AckEpoch(ack),
     };
