@@ -208,7 +208,7 @@ impl Ensemble {
     // Zab's outputs
 
     /// Passes an event to Zab and dispatches its outputs in order.
-    pub(crate) fn drive(&mut self, cx: &mut Step, service: &mut Service, event: impl Into<Event>) {
+    pub(crate) fn drive(&mut self, cx: &mut Step, service: &mut Service, event: Event) {
         self.consensus
             .zab_mut()
             .handle(cx.now.monotonic, event, &mut self.outputs);

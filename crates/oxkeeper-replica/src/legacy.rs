@@ -2,6 +2,8 @@
 
 #![allow(deprecated)]
 
+pub(crate) mod input;
+
 use crate::auth::SessionPasswords;
 use crate::ensemble::transfer::{FinishedCommand, TransferEvent, TransferGoal, TransferResult};
 use crate::pipeline::flight::Flight;

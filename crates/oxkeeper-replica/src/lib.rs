@@ -42,10 +42,12 @@ pub use interface::{admission_io, input, options, output};
 pub use observability::{audit, distribution, namespaces, report};
 pub use service::space;
 
-pub use interface::input::{Event, Input, Now, Submitted};
+pub use interface::input::{Event, Now, Submitted};
 pub use interface::leadership::{DisconnectReason, FailoverEvent};
 pub use interface::options::{Options, Setup};
 pub use interface::output::{CloseReason, Control, Effects, Mode, Outputs, PeerOutput, Signals};
+#[allow(deprecated)]
+pub use legacy::input::Input;
 pub use pipeline::flight::is_move_record;
 pub use replica::Replica;
 pub use state::State;

@@ -261,17 +261,43 @@ impl Replica {
     }
 
     fn on_event(&mut self, cx: &mut Step, event: Event) {
+        // Here, because a hold may replay or drop these events.
+        match event {
+            Event::Connect { conn, .. } => self.service.clients.reads.open(conn),
+            Event::Disconnected { conn } => self.service.clients.reads.close(conn),
+            _ => {}
+        }
+
+        self.route(cx, event);
+    }
+
+    /// Passes a new or replayed event to its component, unless it must wait for a change of leader.
+    fn route(&mut self, cx: &mut Step, event: Event) {
         let service = &mut self.service;
+        let admitted = match &mut self.ensemble {
+            Some(ensemble) => ensemble.admit(cx.now, service, event),
+            None => Some(event),
+        };
+        let Some(event) = admitted else { return };
+
         match (event, &mut self.ensemble) {
-            (Event::Input(input), _) => {
-                // Here, because a hold may replay or drop these inputs.
-                match input {
-                    Event::Connect { conn, .. } => service.clients.reads.open(conn),
-                    Event::Disconnected { conn } => service.clients.reads.close(conn),
-                    _ => {}
-                }
-                self.on_input(cx, input);
+            (Event::Tick, _) => self.on_tick(cx),
+            (Event::Connect { conn, request }, _) => self.on_connect(cx, conn, &request),
+            (Event::Submit(request), _) if request.op == OpCode::Sync => {
+                self.on_sync_request(cx, request)
             }
+            (Event::Submit(request), _) => self.on_request(cx, request),
+            (Event::Touched(sessions), _) => sessions
+                .into_iter()
+                .for_each(|id| service.clients.touch(id, cx.now)),
+            (Event::Disconnected { conn }, _) => {
+                // Programs written for earlier releases never drain these.
+                cx.signals.leases.connections.remove(&conn);
+                cx.signals.denials.remove(&conn);
+                service.clients.on_disconnected(conn);
+            }
+            (Event::SnapshotDone { zxid }, _) => service.snapshots.on_done(zxid),
+            (Event::SnapshotWanted, _) => service.snapshots.request(cx.out),
             (Event::Read(read), _) => service.clients.reads.push(*read),
             (Event::TransferLeadership(goal), _) => {
                 cx.signals.transfer_result = self.request_transfer(cx.now, goal, None, cx.out)
@@ -297,7 +323,24 @@ impl Replica {
             (Event::ImageWritten(mark), _) => service.snapshots.on_written(mark),
             (Event::DiskReserve(bytes), _) => service.space.set_disk_reserve(bytes),
             (Event::MemoryReserve(bytes), _) => service.space.set_memory_reserve(bytes),
+            #[allow(deprecated)]
+            (Event::Input(input), _) => self.on_event(cx, input.flatten()),
+
+            // A standalone server commits what is synced, and ignores the rest.
+            (Event::Persisted(Persisted::Log { through }), None) => service.flight.release(through),
             (_, None) => {}
+
+            (Event::Persisted(done), Some(ensemble)) => {
+                ensemble.drive(cx, service, ZabEvent::Persisted(done))
+            }
+            (Event::Peer(event), Some(ensemble)) => ensemble.on_peer(cx, service, event),
+            (Event::StateReplaced { tree }, Some(ensemble)) => {
+                ensemble.on_state_replaced(service, tree)
+            }
+            (Event::ImageSent { image }, Some(ensemble)) => {
+                service.snapshots.release(image);
+                ensemble.on_image_sent(cx, service, image);
+            }
             (Event::DropTree, Some(ensemble)) => ensemble.on_drop_tree(),
             (Event::Start, Some(ensemble)) => ensemble.drive(cx, service, ZabEvent::Start),
             (
@@ -324,59 +367,18 @@ impl Replica {
         }
     }
 
-    fn on_input(&mut self, cx: &mut Step, input: Event) {
-        let service = &mut self.service;
-        let admitted = match &mut self.ensemble {
-            Some(ensemble) => ensemble.admit(cx.now, service, input),
-            None => Some(input),
-        };
-        let Some(input) = admitted else { return };
-        match (input, &mut self.ensemble) {
-            (Event::Tick, _) => self.on_tick(cx),
-            (Event::Connect { conn, request }, _) => self.on_connect(cx, conn, &request),
-            (Event::Submit(request), _) if request.op == OpCode::Sync => {
-                self.on_sync_request(cx, request)
-            }
-            (Event::Submit(request), _) => self.on_request(cx, request),
-            (Event::Touched(sessions), _) => sessions
-                .into_iter()
-                .for_each(|id| service.clients.touch(id, cx.now)),
-            (Event::Disconnected { conn }, _) => {
-                // Programs written for earlier releases never drain these.
-                cx.signals.leases.connections.remove(&conn);
-                cx.signals.denials.remove(&conn);
-                service.clients.on_disconnected(conn);
-            }
-            (Event::SnapshotDone { zxid }, _) => service.snapshots.on_done(zxid),
-            (Event::SnapshotWanted, _) => service.snapshots.request(cx.out),
-            (Event::Persisted(Persisted::Log { through }), None) => service.flight.release(through),
-            (_, None) => {}
-            (Event::Persisted(done), Some(ensemble)) => {
-                ensemble.drive(cx, service, oxkeeper_zab::Event::Persisted(done))
-            }
-            (Event::Peer(input), Some(ensemble)) => ensemble.on_peer(cx, service, input),
-            (Event::StateReplaced { tree }, Some(ensemble)) => {
-                ensemble.on_state_replaced(service, tree)
-            }
-            (Event::ImageSent { image }, Some(ensemble)) => {
-                service.snapshots.release(image);
-                ensemble.on_image_sent(cx, service, image);
-            }
-        }
-    }
-
     fn on_tick(&mut self, cx: &mut Step) {
         self.service.snapshots.on_tick();
         if let Some(ensemble) = &mut self.ensemble {
             ensemble.on_tick(cx, &mut self.service);
         }
-        for input in self.service.clients.take_released() {
+        for event in self.service.clients.take_released() {
             if !self
                 .ensemble
                 .as_ref()
-                .is_some_and(|ensemble| ensemble.is_from_non_learner(&input))
+                .is_some_and(|ensemble| ensemble.is_from_non_learner(&event))
             {
-                self.on_input(cx, input);
+                self.route(cx, event);
             }
         }
         let reaps = self.service.clients.expires_global();

@@ -45,6 +45,8 @@ pub mod client;
 pub mod core;
 mod embed;
 pub mod http;
+#[doc(hidden)]
+pub mod internal;
 mod legacy;
 pub mod observability;
 pub mod peer;

@@ -5,6 +5,9 @@ use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::persist::{Persisted, TxnBytes};
 use oxkeeper_types::{Millis, ServerId, Zxid};
 
+#[allow(deprecated)]
+pub use crate::legacy::input::Input;
+
 /// A connection on the quorum port, at either end. The I/O layer assigns IDs that are unique within
 /// the process.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -14,71 +17,15 @@ pub struct LinkId(pub u64);
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Event {
+    // ---- lifecycle
     /// Starts the first election. Comes once, before any other event.
     Start,
-    /// An event of the protocol itself.
-    Input(Input),
-    /// The response to [`crate::Outputs::query_oracle`]: whether this server may proceed without
-    /// the other voter.
-    Oracle { is_granted: bool },
-    /// Leader transfer: ends the current role and starts discovery with `leader`, which may be this
-    /// server.
-    SwitchLeader { leader: ServerId },
-    /// Leader transfer: starts an election if the designated leader has not proposed an epoch,
-    /// instead of waiting for `initLimit`.
-    AbandonSwitch,
-    /// Until then, the window is limited only by its size, so that learners that are late for an
-    /// election still get a DIFF.
-    KeepHistory { until: Millis },
-    /// Ends the current role without starting an election, because the server is about to stop.
-    Retire,
-    /// The local history is wrong: ends the role and requests a snapshot from the next leader. With
-    /// `abstain`, the server is degraded until then, and the caller must have stored that first.
-    /// See [`crate::Outputs::repair_started`].
-    RequestSnapshot { abstain: bool },
-    /// A learner that is synchronising still followed this leader at least `after` LEADERINFO was
-    /// sent. See [`crate::Zab::led_at`].
-    StillFollows { link: LinkId, after: Millis },
-    /// How this server takes part in elections from now on. One in progress starts again, so that
-    /// it forgets its votes.
-    Participate(Participation),
-    /// Precedes LEADERINFO: this leader must send a snapshot. With `disown`, the learner reports an
-    /// empty history, so that it counts towards the leader's quorum whatever it holds.
-    ExpectSnapshot { disown: bool },
-    /// A learner still followed this leader at this time. See [`crate::Zab::led_at`].
-    Followed { server: ServerId, at: Millis },
-    /// The leader is alive, although its packets may be delayed. This postpones suspicion, but not
-    /// `syncLimit`.
-    LeaderResponded,
-    /// The leader, which may be this server, has lost its quorum: ends the role and starts an
-    /// election.
-    LeaderLost,
-}
-
-/// A voter's part in an election.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Participation {
-    #[default]
-    Candidate,
-    /// It votes for others, even if it is degraded, but cannot be elected.
-    Supporter,
-    /// It only searches for an existing leader.
-    Abstainer,
-}
-
-impl From<Input> for Event {
-    fn from(input: Input) -> Event {
-        Event::Input(input)
-    }
-}
-
-/// Timers, packets, disk completions and proposals.
-#[derive(Clone, Debug)]
-pub enum Input {
     /// Must arrive no later than `Zab::next_deadline`.
     Tick,
+    /// Ends the current role without starting an election, because the server is about to stop.
+    Retire,
 
-    // ---- election port
+    // ---- election
     /// A notification from another member; never this server's own.
     Notification {
         from: ServerId,
@@ -90,6 +37,14 @@ pub enum Input {
     ElectionLink {
         peer: ServerId,
         up: bool,
+    },
+    /// How this server takes part in elections from now on. One in progress starts again, so that
+    /// it forgets its votes.
+    Participate(Participation),
+    /// The response to [`crate::Outputs::query_oracle`]: whether this server may proceed without
+    /// the other voter.
+    Oracle {
+        is_granted: bool,
     },
 
     // ---- quorum port, as a learner
@@ -111,7 +66,7 @@ pub enum Input {
     // ---- quorum port, both
     /// Any packet except REQUEST, REVALIDATE and SYNC, which the replica handles. A PING arrives
     /// after the replica has processed its sessions. `Packet::Snap` arrives with its header;
-    /// [`Input::SnapshotReceived`] or the loss of the link ends its stream.
+    /// [`Event::SnapshotReceived`] or the loss of the link ends its stream.
     Packet {
         link: LinkId,
         packet: Packet,
@@ -145,12 +100,18 @@ pub enum Input {
         txns: Option<Vec<(Zxid, TxnBytes)>>,
     },
 
-    // ---- from the replica
+    // ---- broadcast
     /// Leading only: a prepared transaction. `zxid` must be `Zab::next_zxid`.
     Propose {
         zxid: Zxid,
         txn: TxnBytes,
     },
+    /// Leading only: confirms with a quorum that this server still led at some time after this
+    /// input. The response is an [`crate::Output::LeadershipConfirmed`] whose number is at least
+    /// `Zab::confirm_number` right after this input. Concurrent requests share rounds.
+    ConfirmLeadership,
+
+    // ---- synchronisation
     /// The response to [`crate::Output::FreezeImage`]: the tree was frozen at `zxid`, and SNAP and
     /// its stream are queued on the link.
     ImageFrozen {
@@ -161,8 +122,68 @@ pub enum Input {
     ImageSent {
         link: LinkId,
     },
-    /// Leading only: confirms with a quorum that this server still led at some time after this
-    /// input. The response is an [`crate::Output::LeadershipConfirmed`] whose number is at least
-    /// `Zab::confirm_number` right after this input. Concurrent requests share rounds.
-    ConfirmLeadership,
+    /// Until then, the window is limited only by its size, so that learners that are late for an
+    /// election still get a DIFF.
+    KeepHistory {
+        until: Millis,
+    },
+    /// The local history is wrong: ends the role and requests a snapshot from the next leader. With
+    /// `abstain`, the server is degraded until then, and the caller must have stored that first.
+    /// See [`crate::Outputs::repair_started`].
+    RequestSnapshot {
+        abstain: bool,
+    },
+    /// Precedes LEADERINFO: this leader must send a snapshot. With `disown`, the learner reports an
+    /// empty history, so that it counts towards the leader's quorum whatever it holds.
+    ExpectSnapshot {
+        disown: bool,
+    },
+
+    // ---- leader transfer
+    /// Ends the current role and starts discovery with `leader`, which may be this
+    /// server.
+    SwitchLeader {
+        leader: ServerId,
+    },
+    /// Starts an election if the designated leader has not proposed an epoch,
+    /// instead of waiting for `initLimit`.
+    AbandonSwitch,
+
+    // ---- leases
+    /// A learner that is synchronising still followed this leader at least `after` LEADERINFO was
+    /// sent. See [`crate::Zab::led_at`].
+    StillFollows {
+        link: LinkId,
+        after: Millis,
+    },
+    /// A learner still followed this leader at this time. See [`crate::Zab::led_at`]. Not API.
+    #[doc(hidden)]
+    Followed {
+        server: ServerId,
+        at: Millis,
+    },
+    /// The leader is alive, although its packets may be delayed. This postpones suspicion, but not
+    /// `syncLimit`. Not API.
+    #[doc(hidden)]
+    LeaderResponded,
+    /// The leader, which may be this server, has lost its quorum: ends the role and starts an
+    /// election. Not API.
+    #[doc(hidden)]
+    LeaderLost,
+
+    #[doc(hidden)]
+    #[deprecated(note = "use the variant that has the input's name")]
+    #[allow(deprecated)]
+    Input(Input),
+}
+
+/// A voter's part in an election.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Participation {
+    #[default]
+    Candidate,
+    /// It votes for others, even if it is degraded, but cannot be elected.
+    Supporter,
+    /// It only searches for an existing leader.
+    Abstainer,
 }

@@ -1,4 +1,8 @@
-//! Released methods, as adapters to their replacements.
+//! Released types and methods, as adapters to their replacements.
+
+#![allow(deprecated)]
+
+pub(crate) mod input;
 
 use std::collections::BTreeSet;
 
@@ -104,7 +108,6 @@ impl AckSet {
 }
 
 #[cfg(test)]
-#[allow(deprecated)]
 mod tests {
     use oxkeeper_types::Zxid;
 

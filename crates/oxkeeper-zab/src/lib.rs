@@ -92,8 +92,10 @@ mod sync_plan;
 mod testing;
 mod zab;
 
-pub use input::{Event, Input, LinkId, Participation};
+pub use input::{Event, LinkId, Participation};
 pub use leader::LEASES;
+#[allow(deprecated)]
+pub use legacy::input::Input;
 pub use options::{Durable, Features, ZabOptions};
 pub use output::{LinkEnd, Members, Notice, Output, Outputs, RoleChange};
 pub use report::{LearnerReport, Phase, Standing, ZabReport};

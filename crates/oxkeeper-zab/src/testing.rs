@@ -127,7 +127,7 @@ impl Bench {
     }
 
     /// The raw outputs of one event. The simulated disk does not see them.
-    pub(crate) fn outputs(&mut self, event: impl Into<Event>) -> Vec<Output> {
+    pub(crate) fn outputs(&mut self, event: Event) -> Vec<Output> {
         let mut out = Outputs::default();
         self.zab.handle(Millis(self.now), event, &mut out);
         self.queries_oracle = out.query_oracle;
@@ -143,7 +143,7 @@ impl Bench {
         out.iter().filter_map(describe).collect()
     }
 
-    pub(crate) fn step(&mut self, event: impl Into<Event>) -> Vec<String> {
+    pub(crate) fn step(&mut self, event: Event) -> Vec<String> {
         let out = self.outputs(event);
         self.take(out)
     }

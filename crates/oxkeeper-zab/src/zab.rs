@@ -116,34 +116,14 @@ impl Zab {
 
     /// Advances the state machine by one event.
     pub fn handle(&mut self, now: Millis, event: impl Into<Event>, out: &mut Outputs) {
-        let ordered = &mut out.ordered;
-        match event.into() {
-            Event::Start => {
-                ordered.push(Output::Role(RoleChange::Looking));
-                self.begin_election(now, ordered);
-            }
-            Event::Input(input) => self.on_input(now, input, ordered),
-            Event::Oracle { is_granted } => self.on_oracle_response(now, is_granted, ordered),
-            Event::SwitchLeader { leader } => self.on_switch_leader(now, leader, ordered),
-            Event::AbandonSwitch => self.on_abandon_switch(now, ordered),
-            Event::KeepHistory { until } => self.keeps_history_until = Some(until),
-            Event::StillFollows { link, after } => self.on_still_follows(now, link, after),
-            Event::Followed { server, at } => self.on_followed(now, server, at),
-            Event::LeaderResponded => self.on_leader_responded(now),
-            Event::LeaderLost => self.end_role(now, LinkEnd::Unheard, ordered),
-            Event::Participate(participation) => self.participate(now, participation, ordered),
-            Event::ExpectSnapshot { disown } => self.expect_snapshot(disown),
-            Event::Retire => self.on_retire(now, ordered),
-            Event::RequestSnapshot { abstain } => {
-                out.repair_started |= self.start_repair(now, abstain, ordered)
-            }
-        }
+        self.on_event(now, event.into(), out);
         out.query_oracle |= self.depends_on_oracle();
         self.invariants();
     }
 
-    fn on_input(&mut self, now: Millis, input: Event, out: &mut Vec<Output>) {
-        match input {
+    fn on_event(&mut self, now: Millis, event: Event, outputs: &mut Outputs) {
+        let out = &mut outputs.ordered;
+        match event {
             Event::Tick => self.on_tick(now, out),
             Event::Notification { from, notification } => {
                 self.on_notification(now, from, notification, out)
@@ -213,7 +193,42 @@ impl Zab {
                 };
                 leader.confirm_leadership(&mut self.core, out);
             }
+
+            // The replica's commands are no steps of the protocol, so they return without finishing
+            // one.
+            Event::Start => {
+                out.push(Output::Role(RoleChange::Looking));
+                return self.begin_election(now, out);
+            }
+            Event::Oracle { is_granted } => return self.on_oracle_response(now, is_granted, out),
+            Event::SwitchLeader { leader } => return self.on_switch_leader(now, leader, out),
+            Event::AbandonSwitch => return self.on_abandon_switch(now, out),
+            Event::KeepHistory { until } => {
+                self.keeps_history_until = Some(until);
+                return;
+            }
+            Event::StillFollows { link, after } => return self.on_still_follows(now, link, after),
+            Event::Followed { server, at } => return self.on_followed(now, server, at),
+            Event::LeaderResponded => return self.on_leader_responded(now),
+            Event::LeaderLost => return self.end_role(now, LinkEnd::Unheard, out),
+            Event::Participate(participation) => return self.participate(now, participation, out),
+            Event::ExpectSnapshot { disown } => return self.expect_snapshot(disown),
+            Event::Retire => return self.on_retire(now, out),
+            Event::RequestSnapshot { abstain } => {
+                outputs.repair_started |= self.start_repair(now, abstain, out);
+                return;
+            }
+
+            #[allow(deprecated)]
+            Event::Input(input) => return self.on_event(now, input.flatten(), outputs),
         }
+
+        self.finish_step(now, out);
+    }
+
+    /// The bookkeeping after each timer, packet, disk completion or proposal.
+    #[inline]
+    fn finish_step(&mut self, now: Millis, out: &mut Vec<Output>) {
         self.advance_master(now, out);
         if !self.depends_on_oracle() {
             self.forget_oracle();

@@ -103,7 +103,7 @@ impl Ensemble {
     /// Returns the input unless it has to wait for a change of leader.
     #[inline]
     pub(crate) fn admit(&mut self, now: Now, service: &mut Service, input: Event) -> Option<Event> {
-        if !self.transfer.is_active(&service.clients) {
+        if !self.transfer.is_active(&service.clients) || input.is_out_of_band() {
             return Some(input);
         }
         self.transfer.wake(now, &service.clients);

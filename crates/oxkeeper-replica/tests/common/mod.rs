@@ -93,7 +93,7 @@ impl Server {
         }
     }
 
-    pub(crate) fn input(&mut self, input: impl Into<Event>) {
+    pub(crate) fn input(&mut self, input: Event) {
         let mut out = Effects::default();
         self.replica.handle(&self.state, self.now, input, &mut out);
         self.carry_out(out);

@@ -248,7 +248,7 @@ impl Connection {
         );
         scratch
             .submitted
-            .push(CoreMessage::Opened(self.link.clone(), request).into());
+            .push(CoreMessage::Opened(self.link.clone(), request));
         Ok(())
     }
 

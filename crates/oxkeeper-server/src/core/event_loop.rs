@@ -137,7 +137,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
             self.probe.stepped(&self.effects.io, &self.links);
             self.dispatch();
         }
-        queue.run(Box::new(self), serving.clock);
+        queue.run_rounds(Box::new(self), serving.clock);
     }
 
     /// The prepared writes of all events go to the disk as one batch.
@@ -150,33 +150,26 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         self.begin_round(&state, now);
         let mut submitted_bytes = 0;
         let mut is_last = false;
-        for event in events.drain(..) {
-            let event = match event {
-                CoreMessage::Core(event) => event,
-                CoreMessage::Replica(event) => {
-                    self.replica.handle(&state, now, event, &mut self.effects);
-                    continue;
-                }
-            };
-            match event {
+        for message in events.drain(..) {
+            match message {
                 CoreMessage::Opened(link, request) => {
                     let conn = link.conn;
                     self.links.insert(conn, link);
                     self.step(&state, now, Event::Connect { conn, request });
                 }
-                CoreMessage::Replica(input) => {
-                    match &input {
+                CoreMessage::Replica(event) => {
+                    match &event {
                         Event::Disconnected { conn } => drop(self.links.remove(conn)),
                         Event::Tick => self.open_mailboxes(&state, now),
                         Event::Submit(request) => submitted_bytes += request.body.len(),
                         _ => {}
                     }
-                    self.step(&state, now, input);
+                    self.step(&state, now, event);
                 }
                 CoreMessage::SnapshotReceived { link, snapshot } => {
                     let before = self.effects.io.persist.len();
-                    let input = Event::Peer(oxkeeper_zab::Event::SnapshotReceived { link });
-                    self.step(&state, now, input);
+                    let event = Event::Peer(oxkeeper_zab::Event::SnapshotReceived { link });
+                    self.step(&state, now, event);
                     // Zab ignores the snapshot of a closed link.
                     if self.effects.io.persist[before..]
                         .iter()
@@ -205,7 +198,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         // that were active meanwhile.
         if now.monotonic >= self.replica.next_deadline() {
             self.replica
-                .handle(&state, now, Event::Tick.into(), &mut self.effects);
+                .handle(&state, now, Event::Tick, &mut self.effects);
         }
         drop(state);
         // A COMMIT is about to be sent. A client that sees it on a learner must also see it when it
@@ -307,16 +300,15 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
     }
 
     #[inline]
-    fn step(&mut self, state: &State, now: Now, input: Event) {
-        self.probe.input(&input, &self.links);
-        let is_vote = matches!(input, Event::Peer(oxkeeper_zab::Event::Notification { .. }));
+    fn step(&mut self, state: &State, now: Now, event: Event) {
+        self.probe.input(&event, &self.links);
+        let is_vote = matches!(event, Event::Peer(oxkeeper_zab::Event::Notification { .. }));
         let before = self.effects.io.peers.len();
-        let relay_ms = self.share.metrics.quorum.relay_summary(&input);
+        let relay_ms = self.share.metrics.quorum.relay_summary(&event);
         let relay_ms =
             relay_ms.filter(|_| self.peers.as_ref().is_some_and(Peers::is_observer_master));
         let timer = relay_ms.map(|summary| (summary, self.share.serving.clock.micros()));
-        self.replica
-            .handle(state, now, input.into(), &mut self.effects);
+        self.replica.handle(state, now, event, &mut self.effects);
         if let Some((summary, began)) = timer {
             summary.add(millis_between(began, self.share.serving.clock.micros()));
         }
@@ -590,12 +582,8 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
     }
 }
 
-impl<R: CoreReplica + 'static> Core for EventLoop<R> {
+impl<R: CoreReplica + 'static> RoundHandler for EventLoop<R> {
     fn round(&mut self, events: &mut Vec<CoreMessage>) -> bool {
-        self.round_queued(&mut events.drain(..).map(Into::into).collect())
-    }
-
-    fn round_queued(&mut self, events: &mut Vec<CoreMessage>) -> bool {
         let is_last = self.step_all(events);
         while self.replica.has_committed() && !self.share.queue.supervisor.is_halted() {
             self.apply();
@@ -719,7 +707,7 @@ mod tests {
             password: vec![0; 16],
             read_only: None,
         };
-        let mut events = vec![CoreMessage::Opened(Arc::new(link), request).into()];
+        let mut events = vec![CoreMessage::Opened(Arc::new(link), request)];
         core.step_all(&mut events);
         events.push(Event::Persisted(Persisted::Log { through: Zxid(1) }).into());
         core.step_all(&mut events);

@@ -1,9 +1,11 @@
 //! The released interface between the core and the replica.
 
+use super::core_events::flatten_all;
 use crate::core::event_loop::{CoreShare, EventLoop};
 use crate::core::replica::CoreReplica;
 use crate::peer::outputs::Peers;
 use crate::persistence::snapshot_thread::SnapshotJobs;
+use crate::shared::core_message::RoundHandler;
 use crate::shared::core_queue::{Core, CoreEvent, QueuedEvent};
 use oxkeeper_replica::report::{Report, WriteStats};
 use oxkeeper_replica::session::ExpiryBuckets;
@@ -178,7 +180,7 @@ impl<R: StateMachine> CoreReplica for Adapter<R> {
 
     fn handle(&mut self, state: &State, now: Now, event: Event, effects: &mut Effects) {
         let out = &mut effects.io;
-        match event {
+        match event.nest() {
             Event::Input(input) => self.0.step(state, now, input, out),
             Event::Start => self.0.start(state, now, out),
             Event::Oracle { is_granted } => {
@@ -249,11 +251,11 @@ impl<R: StateMachine + 'static> CoreLoop<R> {
 
 impl<R: StateMachine + 'static> Core for CoreLoop<R> {
     fn round(&mut self, events: &mut Vec<CoreEvent>) -> bool {
-        self.0.round(events)
+        self.0.round(&mut flatten_all(events))
     }
 
     fn round_queued(&mut self, events: &mut Vec<QueuedEvent>) -> bool {
-        self.0.round_queued(events)
+        self.0.round(&mut flatten_all(events))
     }
 
     fn next_deadline(&self) -> Millis {

@@ -3,7 +3,7 @@
 use crate::client::connection::{Connection, Turn};
 use crate::client::io_thread::Buffers;
 use crate::client::port::ClientPort;
-use crate::shared::core_queue::{CoreEvent, QueuedEvent};
+use crate::shared::core_queue::CoreEvent;
 use oxkeeper_machine::net::Registry;
 use oxkeeper_types::SessionId;
 use std::mem::take;
@@ -37,7 +37,10 @@ impl Scratch {
             touched,
             ..
         } = buffers;
-        let submitted = submitted.into_iter().map(QueuedEvent::narrow).collect();
+        let submitted = submitted
+            .into_iter()
+            .map(|message| message.nest().narrow())
+            .collect();
         *self = Scratch {
             read,
             write,

@@ -432,9 +432,6 @@ impl FrameDecoder {
 
 /// ACKs of proposals are cumulative, so the core needs only the last of a consecutive run.
 fn supersedes(packet: &Packet, previous: &CoreMessage) -> bool {
-    let CoreMessage::Core(previous) = previous else {
-        return false;
-    };
     let CoreMessage::Replica(Event::Peer(Event::Packet {
         packet: previous, ..
     })) = previous

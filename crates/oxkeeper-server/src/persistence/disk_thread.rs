@@ -297,9 +297,9 @@ impl DiskThread {
             .map(|d| CoreMessage::Replica(Event::Persisted(d)))
             .collect();
         if queued == 0 {
-            self.core.put_and_work(&mut events);
-        } else {
-            self.core.put(&mut events);
+            self.core.enqueue_and_work(&mut events);
+        } else if !events.is_empty() {
+            self.core.enqueue_all(events);
         }
         Ok(synced)
     }

@@ -1,8 +1,7 @@
 //! The core's input queue, and the loop that drains it on the thread that holds the combiner role.
 
 use crate::shared::combiner::{Combiner, Who};
-use crate::shared::connection::handle::ConnectionHandle;
-use crate::shared::history::ReceivedSnapshot;
+use crate::shared::core_message::{CoreMessage, RoundHandler};
 use crate::shared::hosting::Hosting;
 use crate::shared::incidents::Incidents;
 use crate::shared::memory::MemoryState;
@@ -13,104 +12,22 @@ use crate::shared::write_pause::SharedPause;
 use crate::util::clock::Clock;
 use crate::util::lock::lock;
 use crate::util::supervisor::Supervisor;
-use oxkeeper_machine::sync::mpsc::{Sender, channel};
+use oxkeeper_machine::sync::mpsc::channel;
 use oxkeeper_machine::sync::{Arc, Mutex, PoisonError, RwLock};
 use oxkeeper_machine::time::Duration;
-use oxkeeper_proto::quorum::Packet;
-use oxkeeper_replica::report::Report;
-use oxkeeper_replica::{Event, Input};
+use oxkeeper_replica::Event;
+use oxkeeper_types::ConnId;
 use oxkeeper_types::limits::CORE_EVENTS_MAX;
-use oxkeeper_types::{ConnId, Millis};
 use oxkeeper_zab::LinkId;
 
-/// Everything that can wake the core. Create it with `into`, from a [`CoreEvent`] or from any
-/// [`Event`].
-#[non_exhaustive]
-pub enum QueuedEvent {
-    Core(CoreEvent),
-    /// Never an [`Event::Input`], which becomes a [`CoreEvent::Input`].
-    #[non_exhaustive]
-    Replica(Event),
-}
-
-impl From<CoreEvent> for QueuedEvent {
-    fn from(event: CoreEvent) -> QueuedEvent {
-        QueuedEvent::Core(event)
-    }
-}
-
-impl From<Event> for QueuedEvent {
-    fn from(event: Event) -> QueuedEvent {
-        match event {
-            Event::Input(input) => CoreEvent::Input(input).into(),
-            event => QueuedEvent::Replica(event),
-        }
-    }
-}
-
-impl QueuedEvent {
-    /// For released interfaces: a tick takes the place of an event that is no [`CoreEvent`].
-    pub(crate) fn narrow(self) -> CoreEvent {
-        match self {
-            QueuedEvent::Core(event) => event,
-            QueuedEvent::Replica(_) => CoreEvent::Input(Input::Tick),
-        }
-    }
-}
-
-/// A released exhaustive enum: new kinds belong in [`Event`] or [`QueuedEvent`].
-pub enum CoreEvent {
-    /// A connect request, which registers the connection with the core.
-    Opened(
-        Arc<ConnectionHandle>,
-        oxkeeper_proto::client::ConnectRequest,
-    ),
-    Input(Input),
-    /// A leader's snapshot has been received completely.
-    SnapshotReceived {
-        link: LinkId,
-        snapshot: Box<ReceivedSnapshot>,
-    },
-    /// Requests the core's status.
-    Report(Sender<Report>),
-    /// Shutdown: the core processes the queued events and stops.
-    Stop,
-}
-
-impl CoreEvent {
-    /// Whether this is a leader's packet that commits a transaction.
-    fn commits(&self) -> bool {
-        let CoreEvent::Input(Input::Peer(oxkeeper_zab::Input::Packet { packet, .. })) = self else {
-            return false;
-        };
-        use Packet::{Commit, CommitAndActivate, Inform, InformAndActivate};
-        matches!(
-            packet,
-            Commit { .. } | CommitAndActivate { .. } | Inform { .. } | InformAndActivate { .. }
-        )
-    }
-}
+#[allow(deprecated)]
+pub use crate::legacy::core_events::{Core, CoreEvent, QueuedEvent};
 
 /// The leader's connection, which a read can drain without waiting for the link's reader thread.
 pub trait Inlet: Send + Sync {
     /// Queues the packets that have arrived. Returns true if the caller must then call
     /// [`CoreQueue::help`].
     fn take_arrived(&self) -> bool;
-}
-
-/// The core's work, independent of the thread that runs it.
-pub trait Core: Send {
-    /// Processes all `events` and applies what is committed. Returns true if the core has stopped.
-    fn round(&mut self, events: &mut Vec<CoreEvent>) -> bool;
-
-    /// What the queue calls. By default it runs [`Core::round`], with a tick in place of each event
-    /// that is no [`CoreEvent`].
-    fn round_queued(&mut self, events: &mut Vec<QueuedEvent>) -> bool {
-        self.round(&mut events.drain(..).map(QueuedEvent::narrow).collect())
-    }
-
-    /// The next timer, on the monotonic clock.
-    fn next_deadline(&self) -> Millis;
 }
 
 /// The longest that the core thread sleeps.
@@ -123,7 +40,7 @@ pub struct CoreQueue {
     pub rounds: ReadBarrier<(usize, ConnId)>,
     /// The connection to the leader, if there is one.
     inlet: RwLock<Option<(LinkId, Arc<dyn Inlet>)>>,
-    combiner: Combiner<QueuedEvent>,
+    combiner: Combiner<CoreMessage>,
     pub(crate) transfer: TransferMailbox,
     pub(crate) supervisor: Supervisor,
     pub(crate) hosting: Hosting,
@@ -137,9 +54,9 @@ pub struct CoreQueue {
 }
 
 struct Worker {
-    core: Box<dyn Core>,
+    core: Box<dyn RoundHandler>,
     /// A buffer reused by each round.
-    events: Vec<QueuedEvent>,
+    events: Vec<CoreMessage>,
 }
 
 impl CoreQueue {
@@ -153,20 +70,14 @@ impl CoreQueue {
         queue
     }
 
-    /// Queues `events` for the core thread or the current combiner.
-    pub fn put(&self, events: &mut Vec<CoreEvent>) {
-        if !events.is_empty() {
-            self.enqueue_all(events.drain(..));
-        }
-    }
-
-    /// Like [`CoreQueue::put_one`], for any event.
-    pub(crate) fn enqueue(&self, event: impl Into<QueuedEvent>) {
+    /// Queues `event` for the core thread or the current combiner. Not API.
+    #[doc(hidden)]
+    pub fn enqueue(&self, event: impl Into<CoreMessage>) {
         self.enqueue_all([event]);
     }
 
-    /// Like [`CoreQueue::put`], for any events.
-    pub(crate) fn enqueue_all(&self, events: impl IntoIterator<Item: Into<QueuedEvent>>) {
+    /// Queues `events` for the same round.
+    pub(crate) fn enqueue_all(&self, events: impl IntoIterator<Item: Into<CoreMessage>>) {
         let has_role = self
             .combiner
             .put_all(events.into_iter().map(Into::into), Who::CoreThread);
@@ -180,28 +91,15 @@ impl CoreQueue {
         // The first report may come from the event's own round, which sends its packets last.
         for _ in 0..2 {
             let (sender, report) = channel();
-            self.enqueue(CoreEvent::Report(sender));
+            self.enqueue(CoreMessage::Report(sender));
             drop(report.recv_timeout(SLEEP_MAX));
         }
     }
 
-    pub fn put_one(&self, event: CoreEvent) {
-        self.put(&mut vec![event]);
-    }
-
-    /// Like [`CoreQueue::put`], but runs one round itself if the core is idle. The caller must hold
-    /// no lock.
-    pub fn put_and_work(&self, events: &mut Vec<CoreEvent>) {
-        self.enqueue_and_work(events);
-    }
-
-    /// Like [`CoreQueue::put_and_work`], for any events.
-    pub(crate) fn enqueue_and_work(&self, events: &mut Vec<impl Into<QueuedEvent>>) {
-        if !events.is_empty()
-            && self
-                .combiner
-                .put_all(events.drain(..).map(Into::into), Who::Bringer)
-        {
+    /// Like [`CoreQueue::enqueue_all`], but runs one round itself if the core is idle. The caller
+    /// must hold no lock.
+    pub(crate) fn enqueue_and_work(&self, events: &mut Vec<CoreMessage>) {
+        if !events.is_empty() && self.combiner.put_all(events.drain(..), Who::Bringer) {
             self.work(1);
         }
     }
@@ -216,18 +114,11 @@ impl CoreQueue {
     /// Queues events from a peer, blocking while [`CORE_EVENTS_MAX`] are pending so that TCP
     /// applies back-pressure. The caller must call [`CoreQueue::help`] once it has released its
     /// locks.
-    pub fn leave_when_room(&self, events: &mut Vec<CoreEvent>) {
-        self.enqueue_when_room(&mut events.drain(..).map(Into::into).collect());
-    }
-
-    /// Like [`CoreQueue::leave_when_room`], for any events.
-    pub(crate) fn enqueue_when_room(&self, events: &mut Vec<QueuedEvent>) {
+    pub(crate) fn enqueue_when_room(&self, events: &mut Vec<CoreMessage>) {
         if events.is_empty() {
             return;
         }
-        let commits = events
-            .iter()
-            .any(|event| matches!(event, QueuedEvent::Core(event) if event.commits()));
+        let commits = events.iter().any(CoreMessage::commits);
         self.combiner.leave_when_room(events, CORE_EVENTS_MAX, || {
             if commits {
                 self.rounds.commit_arrived();
@@ -268,8 +159,9 @@ impl CoreQueue {
         }
     }
 
-    /// Runs the core thread until the core stops.
-    pub fn run(&self, core: Box<dyn Core>, clock: Clock) {
+    /// Runs the core thread until the core stops. Not API.
+    #[doc(hidden)]
+    pub fn run_rounds(&self, core: Box<dyn RoundHandler>, clock: Clock) {
         *lock(&self.worker) = Some(Worker {
             core,
             events: Vec::new(),
@@ -293,7 +185,7 @@ impl CoreQueue {
         };
         for round in 1.. {
             self.combiner.take(events, || self.rounds.begin());
-            if core.round_queued(events) {
+            if core.round(events) {
                 return self.combiner.end();
             }
             if !self
@@ -306,7 +198,7 @@ impl CoreQueue {
     }
 }
 
-/// Wraps a Zab input.
-pub(crate) fn to_core(input: oxkeeper_zab::Input) -> QueuedEvent {
-    CoreEvent::Input(Input::Peer(input)).into()
+/// Wraps an event for Zab.
+pub(crate) fn to_core(event: oxkeeper_zab::Event) -> CoreMessage {
+    Event::Peer(event).into()
 }

@@ -350,7 +350,7 @@ mod tests {
         .run();
         core.enqueue(CoreMessage::Stop);
         let (sender, events) = channel();
-        core.run(Box::new(ForwardingCore(sender)), Clock::default());
+        core.run_rounds(Box::new(ForwardingCore(sender)), Clock::default());
         let replaced = events.iter().find_map(|event| match event {
             CoreMessage::Replica(Event::StateReplaced { tree }) => Some(tree.last_processed()),
             _ => None,

@@ -3,6 +3,7 @@
 
 pub mod combiner;
 pub mod connection;
+pub(crate) mod core_message;
 pub mod core_queue;
 pub(crate) mod held_buffers;
 pub mod history;

@@ -137,8 +137,9 @@ impl Member {
         let thread = PollThread::new(shared.clone(), poll, listeners).unwrap();
         let (forwarded, events) = channel();
         let queue = core.clone();
-        let core_thread =
-            std::thread::spawn(move || queue.run(Box::new(Forwarder(forwarded)), Clock::default()));
+        let core_thread = std::thread::spawn(move || {
+            queue.run_rounds(Box::new(Forwarder(forwarded)), Clock::default())
+        });
         let threads = vec![std::thread::spawn(move || thread.run()), core_thread];
         let peers = Peers::new(shared.clone(), Default::default());
         Member {

@@ -260,8 +260,8 @@ impl Watched {
     }
 
     fn dispatch(&mut self, state: &State, now: Now, event: Event, effects: &mut Effects) {
-        if let Event::Input(input) = event {
-            return self.step(state, now, input, effects);
+        if !event.is_out_of_band() {
+            return self.step(state, now, event, effects);
         }
         match event {
             Event::DropTree => self.observe(Observation::Counted("dropped trees")),

@@ -619,7 +619,7 @@ impl World {
 
     // ---- servers
 
-    fn step(&mut self, at: usize, event: impl Into<Event>) {
+    fn step(&mut self, at: usize, event: Event) {
         let Some(zab) = self.nodes[at].zab.as_mut() else {
             return;
         };
