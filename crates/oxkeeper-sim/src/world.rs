@@ -43,6 +43,7 @@ pub enum Event {
     Fault(usize),
     Undo(Undo),
     Burst(Burst),
+    Failover(Step),
     /// An event of a simulated peer, with its process's incarnation.
     Foreign(usize, u64, PortEvent),
     /// Starts the next membership change once the previous one is in force.
@@ -73,16 +74,10 @@ pub enum Crash {
     Power(Loss),
 }
 
-/// [`Event`] is released and cannot grow.
-enum Due {
-    Event(Event),
-    Failover(Step),
-}
-
 struct Entry {
     at: u64,
     number: u64,
-    due: Due,
+    event: Event,
 }
 
 impl PartialEq for Entry {
@@ -207,7 +202,7 @@ impl World {
                 world.at(at, Event::Fault(n));
                 for (before, step) in failover::steps_before(&world.options, at, &world.faults[n].1)
                 {
-                    world.schedule_failover_step(at.saturating_sub(before), step);
+                    world.at(at.saturating_sub(before), Event::Failover(step));
                 }
             }
         }
@@ -215,19 +210,11 @@ impl World {
     }
 
     pub fn at(&mut self, at: u64, event: Event) {
-        self.schedule(at, Due::Event(event));
-    }
-
-    pub(crate) fn schedule_failover_step(&mut self, at: u64, step: Step) {
-        self.schedule(at, Due::Failover(step));
-    }
-
-    fn schedule(&mut self, at: u64, due: Due) {
         self.numbers += 1;
         self.queue.push(Reverse(Entry {
             at: at.max(self.now),
             number: self.numbers,
-            due,
+            event,
         }));
     }
 
@@ -246,7 +233,7 @@ impl World {
                 Some(Reverse(entry)) if entry.at <= until => {}
                 _ => break,
             }
-            let Reverse(Entry { at, due, .. }) = self.queue.pop().expect("looked at above");
+            let Reverse(Entry { at, event, .. }) = self.queue.pop().expect("looked at above");
             self.steps_here = if at == self.now {
                 self.steps_here + 1
             } else {
@@ -261,10 +248,7 @@ impl World {
             self.now = at;
             self.check.now = at;
             machine::with(|kernel| kernel.now = at);
-            match due {
-                Due::Event(event) => self.handle(event),
-                Due::Failover(step) => self.take_failover_step(step),
-            }
+            self.handle(event);
             self.process_orders();
             self.check_expiries();
             self.run_detector();
@@ -325,6 +309,7 @@ impl World {
             }
             Event::Fault(n) => self.inject(n),
             Event::Undo(undo) => self.undo(undo),
+            Event::Failover(step) => self.take_failover_step(step),
             Event::Burst(burst) => self.burst(burst),
             Event::Foreign(h, life, event) => self.on_foreign_event(h, life, event),
             Event::NextList { pause_us, seed } => self.next_list(pause_us, seed),

@@ -159,8 +159,7 @@ pub struct Checks {
     fixed_membership: Option<Ensemble>,
     counter_max: Option<u32>,
     pub counts: Counts,
-    /// Further counts, by their names in [`crate::coverage`]. [`Counts`] is released and cannot
-    /// grow.
+    /// Counts that only [`crate::coverage`] reads, by their names there.
     pub(crate) named_counts: BTreeMap<&'static str, u64>,
 }
 

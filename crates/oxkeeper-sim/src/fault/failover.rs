@@ -14,7 +14,7 @@ use crate::world::{Crash, Event, World};
 use oxkeeper_storage::fault_disk::Loss;
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Step {
+pub enum Step {
     /// Most clients submit a few requests.
     Load,
     /// A client leaves writes on a connection that it abandons without a FIN. They can reach the
@@ -200,6 +200,6 @@ impl World {
             3 => Step::Load,
             _ => return,
         };
-        self.schedule_failover_step(self.now + r.below(scale), step);
+        self.at(self.now + r.below(scale), Event::Failover(step));
     }
 }

@@ -106,7 +106,7 @@ pub struct Kernel {
     pub(super) sockets: Sockets,
     pub orders: Vec<Order>,
     pub seen: Vec<(usize, Observation)>,
-    /// [`Observation`] is released and cannot grow.
+    /// The checkers take these as soon as the thread yields, before anything in `seen`.
     pub(crate) seen_leases: Vec<(usize, LeaseObservation)>,
     /// Reused buffers: a run passes millions of orders.
     pub spare: Left,
