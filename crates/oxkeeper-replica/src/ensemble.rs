@@ -42,7 +42,7 @@ use oxkeeper_tree::{ImageId, Tree};
 use oxkeeper_types::persist::TxnBytes;
 use oxkeeper_types::{ErrorCode, Id, Millis, OpCode, SessionId, Xid, Zxid};
 use oxkeeper_zab::{
-    Durable, Event, Features, LinkEnd, LinkId, Output, RoleChange, Zab, ZabOptions,
+    Durable, Event, Features, LinkEnd, LinkId, Output, RoleChange, Zab, ZabSettings,
 };
 use sessions::WaitingHandshake;
 use std::collections::{BTreeMap, VecDeque};
@@ -79,7 +79,7 @@ pub(crate) struct Ensemble {
 
 impl Ensemble {
     pub(crate) fn new(
-        options: ZabOptions,
+        options: ZabSettings,
         features: Features,
         durable: Durable,
         admission: Option<AdmissionSetup>,
@@ -304,7 +304,7 @@ impl Ensemble {
             role,
             epoch_began: self.zab().epoch_began(),
         });
-        let parts = (&service.options, &mut service.clients, &service.flight);
+        let parts = (&service.settings, &mut service.clients, &service.flight);
         if let Err(reason) = self.failover.on_role(
             cx,
             &self.consensus,
@@ -340,7 +340,7 @@ impl Ensemble {
                 "a new leader has {} transactions in flight",
                 service.flight.len()
             );
-            service.reaper.restart(&service.options, cx.now.monotonic);
+            service.reaper.restart(&service.settings, cx.now.monotonic);
         }
     }
 

@@ -191,7 +191,7 @@ impl Replica {
     }
 
     pub fn options(&self) -> &Options {
-        &self.service.options
+        &self.service.settings
     }
 
     pub fn report(&self) -> Report {
@@ -394,7 +394,7 @@ impl Replica {
         if reaps {
             for path in self.service.reaper.due(
                 cx.tree,
-                &self.service.options,
+                &self.service.settings,
                 cx.now.monotonic,
                 cx.now.wall,
             ) {
@@ -446,7 +446,7 @@ impl Replica {
         if let Some(MoveLeader(target)) = MoveLeader::parse(&request.body) {
             let result = match command::authorise(
                 cx.tree,
-                &self.service.options,
+                &self.service.settings,
                 &self.service.clients,
                 &request,
             ) {

@@ -58,7 +58,7 @@ impl Service {
     ) -> TxnBytes {
         let members = (request.op == OpCode::Reconfig).then(|| {
             reconfigure::new_members(
-                &self.options,
+                &self.settings,
                 self.writes.prep(),
                 zab,
                 cx.tree,
@@ -76,7 +76,7 @@ impl Service {
         let is_local_session = self.clients.sessions().is_presumed_local(request.session);
         let prepared = self
             .writes
-            .prepare(cx, &self.options, request, zxid, is_local_session);
+            .prepare(cx, &self.settings, request, zxid, is_local_session);
         if request.op == OpCode::Multi && prepared.refused == Some(ErrorCode::MarshallingError) {
             cx.signals.unloggable_multi = Some((request.session, request.body.len()));
         }
@@ -112,11 +112,11 @@ impl Service {
         let out = &mut effects.io;
         let mut budget = APPLY_WORK_MAX;
 
-        for _ in 0..self.options.apply_batch_max {
+        for _ in 0..self.settings.apply_batch_max {
             if !self.clients.reads.is_empty() {
                 let step = &mut ReadStep {
                     state,
-                    options: &self.options,
+                    options: &self.settings,
                     watches,
                     out,
                     effects: &mut effects.signals.reads,
@@ -182,7 +182,7 @@ impl Service {
         let is_watched = |path: &str| !is_visible || watches.may_fire(path);
         let mut applied =
             self.writes
-                .apply(tree, &self.options, &proposed.prepared, is_watched, out);
+                .apply(tree, &self.settings, &proposed.prepared, is_watched, out);
         if self.clients.is_primary() {
             assert!(
                 !applied.is_refused(),
@@ -191,7 +191,7 @@ impl Service {
         }
         self.clients.on_applied(entry, &mut applied, now, out);
         if is_visible {
-            self.writes.trigger(watches, &self.options, out);
+            self.writes.trigger(watches, &self.settings, out);
             self.clients.respond(now, &mut proposed, &applied, out);
         } else if self.clients.is_suspended() {
             self.clients.defer(Deferred {
@@ -209,14 +209,14 @@ impl Service {
         for deferred in self.clients.take_deferred() {
             let step = &mut ReadStep {
                 state,
-                options: &self.options,
+                options: &self.settings,
                 watches,
                 out: cx.out,
                 effects: &mut cx.signals.reads,
             };
             self.clients.respond_before(step, &deferred);
             self.writes
-                .trigger_deferred(&deferred.changes, watches, &self.options, cx.out);
+                .trigger_deferred(&deferred.changes, watches, &self.settings, cx.out);
             self.clients.respond_deferred(cx.now, deferred, cx.out);
         }
         self.clients.resume(cx);

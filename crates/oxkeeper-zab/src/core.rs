@@ -1,4 +1,4 @@
-//! The state that outlives a role: options, election, epochs, history and pending disk requests.
+//! The state that outlives a role: settings, election, epochs, history and pending disk requests.
 //!
 //! Invariant: a disk request is output, recorded in [`Disk`] and reflected in the history within
 //! one call.
@@ -18,7 +18,7 @@ use crate::epochs::Epochs;
 use crate::history::History;
 use crate::input::{LinkId, Participation};
 use crate::misbehaved::Misbehaved;
-use crate::options::{Durable, ZabOptions};
+use crate::options::{Durable, ZabSettings};
 use crate::output::{LinkEnd, Output};
 use crate::quorum::Quorums;
 use crate::snapshot_limits::SnapshotLimits;
@@ -32,7 +32,7 @@ const PROBE_INTERVAL_MIN: Millis = Millis(1000);
 
 #[derive(Clone, Debug)]
 pub(crate) struct Core {
-    pub options: ZabOptions,
+    pub settings: ZabSettings,
     pub election: Election,
     pub epochs: Epochs,
     pub history: History,
@@ -70,18 +70,18 @@ pub(crate) struct Core {
 }
 
 impl Core {
-    pub(crate) fn new(options: ZabOptions, durable: Durable) -> Core {
+    pub(crate) fn new(settings: ZabSettings, durable: Durable) -> Core {
         Core {
-            election: Election::new(&options),
+            election: Election::with_settings(&settings),
             epochs: Epochs::found(durable.accepted_epoch, durable.current_epoch),
             history: History::found(
                 durable.last_logged,
                 durable.recent_after,
                 durable.recent,
-                options.commit_log_count,
+                settings.commit_log_count,
             ),
             health: Health::found(durable.is_wounded),
-            options,
+            settings,
             disk: Disk::default(),
             generation: RoleGeneration::default(),
             snapshot_limits: SnapshotLimits::default(),
@@ -100,7 +100,7 @@ impl Core {
     }
 
     pub(crate) fn me(&self) -> ServerId {
-        self.options.me
+        self.settings.me
     }
 
     pub(crate) fn quorums(&self) -> &Arc<Quorums> {
@@ -109,7 +109,7 @@ impl Core {
 
     /// How long a server may take for a step of discovery or synchronisation.
     pub(crate) fn init_time(&self) -> Millis {
-        Millis(self.options.tick.0 * i64::from(self.options.init_limit))
+        Millis(self.settings.tick.0 * i64::from(self.settings.init_limit))
     }
 
     /// How long `learner` may take to store a snapshot.
@@ -132,14 +132,14 @@ impl Core {
 
     /// How long a server in broadcast may be silent.
     pub(crate) fn sync_time(&self) -> Millis {
-        Millis(self.options.tick.0 * i64::from(self.options.sync_limit))
+        Millis(self.settings.tick.0 * i64::from(self.settings.sync_limit))
     }
 
     /// How long a leader may be silent before its learners probe the voters: a quarter of
     /// `syncLimit`, but at least two missed PINGs.
     pub(crate) fn suspicion_time(&self) -> Millis {
         Millis(self.sync_time().0 / 4)
-            .max(Millis(self.options.tick.0 * 5 / 4))
+            .max(Millis(self.settings.tick.0 * 5 / 4))
             .max(SUSPICION_MIN)
     }
 
@@ -151,9 +151,9 @@ impl Core {
     /// An observer's random pause before an election, below `observer.election.DelayMs` and
     /// different after each role (EL058, ZooKeeper's `Observer.waitForObserverElectionDelay`).
     pub(crate) fn observer_pause(&self) -> Millis {
-        let delay = self.options.observer_election_delay.0.max(0) as u64;
+        let delay = self.settings.observer_election_delay.0.max(0) as u64;
         Millis(
-            mixed(self.options.seed ^ self.generation.0)
+            mixed(self.settings.seed ^ self.generation.0)
                 .checked_rem(delay)
                 .unwrap_or(0) as i64,
         )
@@ -166,7 +166,7 @@ impl Core {
 
     /// A leader checks its learners twice per tick (QP094).
     pub(crate) fn half_tick(&self) -> Millis {
-        Millis((self.options.tick.0 / 2).max(1))
+        Millis((self.settings.tick.0 / 2).max(1))
     }
 
     /// The last zxid to report in ACKEPOCH. [`Zxid::NONE`], which makes any leader send SNAP, if
@@ -293,7 +293,7 @@ impl Core {
     /// files count: a remembered membership would stay part of every quorum after a rolling change
     /// (ZOOKEEPER-3814, ZOOKEEPER-3829, ZOOKEEPER-3830, ZOOKEEPER-3842).
     pub(crate) fn note_configuration(&mut self, ensemble: Ensemble) {
-        if !self.options.reconfig_enabled {
+        if !self.settings.reconfig_enabled {
             return;
         }
         let known = self
@@ -309,7 +309,8 @@ impl Core {
     /// Adopts the membership in NEWLEADER. It replaces a proposed one that the leader's history
     /// lacks, which can never commit. Unparsable text is ignored, as in ZooKeeper.
     pub(crate) fn accept_configuration(&mut self, text: &str) {
-        let Some(ensemble) = members_of_text(text).filter(|_| self.options.reconfig_enabled) else {
+        let Some(ensemble) = members_of_text(text).filter(|_| self.settings.reconfig_enabled)
+        else {
             return;
         };
         let active = self.election.ensemble().clone();

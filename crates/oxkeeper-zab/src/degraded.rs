@@ -57,7 +57,7 @@ impl Health {
 #[cfg(test)]
 mod tests {
     use crate::testing::{Bench, ensemble, new_leader, proposal, up_to_date, z};
-    use crate::{Durable, Event, LinkId, Output, Outputs, ZabOptions};
+    use crate::{Durable, Event, LinkId, Output, Outputs, ZabSettings};
     use oxkeeper_proto::election::{Notification, PeerState};
     use oxkeeper_proto::quorum::{LEARNER_PROTOCOL, Packet};
     use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
@@ -148,8 +148,8 @@ mod tests {
 
     #[test]
     fn degraded_server_neither_votes_nor_leads() {
-        let mut zab = crate::Zab::new(
-            ZabOptions::new(ServerId(1), ensemble()),
+        let mut zab = crate::Zab::with_settings(
+            ZabSettings::new(ServerId(1), ensemble()),
             durable(),
             Millis(0),
         );

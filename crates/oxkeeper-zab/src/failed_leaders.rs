@@ -69,7 +69,7 @@ impl FailedLeaders {
 
     /// Long enough for the other voters to fail in the same way, and then to hold an election.
     pub(crate) fn exclusion_time(&self, core: &Core) -> Millis {
-        self.last_attempt.min(core.init_time()) + Millis(5 * core.options.finalize_wait.0)
+        self.last_attempt.min(core.init_time()) + Millis(5 * core.settings.finalize_wait.0)
     }
 }
 

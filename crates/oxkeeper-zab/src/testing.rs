@@ -13,7 +13,7 @@ use oxkeeper_types::ensemble::{Ensemble, Member, MemberRules};
 use oxkeeper_types::persist::{Persist, Persisted};
 use oxkeeper_types::{Epoch, Millis, OpCode, ServerId, SessionId, Zxid, path};
 
-use crate::{Durable, Event, Features, LinkId, Output, Outputs, RoleChange, Zab, ZabOptions};
+use crate::{Durable, Event, Features, LinkId, Output, Outputs, RoleChange, Zab, ZabSettings};
 
 pub(crate) const fn z(epoch: i64, counter: i64) -> Zxid {
     Zxid((epoch << 32) | counter)
@@ -103,19 +103,19 @@ pub(crate) struct Bench {
 
 impl Bench {
     pub(crate) fn new(me: i64, durable: Durable) -> Bench {
-        Bench::with(ZabOptions::new(ServerId(me), ensemble()), durable)
+        Bench::with(ZabSettings::new(ServerId(me), ensemble()), durable)
     }
 
-    pub(crate) fn with(options: ZabOptions, durable: Durable) -> Bench {
-        Bench::with_features(options, Features::default(), durable)
+    pub(crate) fn with(settings: ZabSettings, durable: Durable) -> Bench {
+        Bench::with_features(settings, Features::default(), durable)
     }
 
     pub(crate) fn with_features(
-        options: ZabOptions,
+        settings: ZabSettings,
         features: Features,
         durable: Durable,
     ) -> Bench {
-        let zab = Zab::with_features(options, features, durable, Millis(0));
+        let zab = Zab::with_features(settings, features, durable, Millis(0));
         let mut bench = Bench {
             zab,
             now: 0,
@@ -353,19 +353,19 @@ impl Bench {
 
     /// Server 1 with a log through ⟨1,n⟩ leads epoch 2; server 2 is synced on link 2.
     pub(crate) fn established(n: i64) -> Bench {
-        Bench::established_with(ZabOptions::new(ServerId(1), ensemble()), n)
+        Bench::established_with(ZabSettings::new(ServerId(1), ensemble()), n)
     }
 
-    pub(crate) fn established_with(options: ZabOptions, n: i64) -> Bench {
-        Bench::established_with_features(options, Features::default(), n)
+    pub(crate) fn established_with(settings: ZabSettings, n: i64) -> Bench {
+        Bench::established_with_features(settings, Features::default(), n)
     }
 
     pub(crate) fn established_with_features(
-        options: ZabOptions,
+        settings: ZabSettings,
         features: Features,
         n: i64,
     ) -> Bench {
-        let mut bench = Bench::with_features(options, features, durable(n));
+        let mut bench = Bench::with_features(settings, features, durable(n));
         bench.elect(1);
         bench.join(2, 2, i64::from(n > 0));
         bench.disk();
@@ -392,12 +392,12 @@ impl Bench {
     /// Server 1, or the observer 4, with a log through ⟨1,n⟩ has sent ACKEPOCH of epoch 2 to server
     /// 3 on link 9.
     pub(crate) fn discovered(me: i64, n: i64) -> Bench {
-        Bench::discovered_with(ZabOptions::new(ServerId(me), ensemble()), n)
+        Bench::discovered_with(ZabSettings::new(ServerId(me), ensemble()), n)
     }
 
-    pub(crate) fn discovered_with(options: ZabOptions, n: i64) -> Bench {
-        let is_observer = options.me == ServerId(4);
-        let mut bench = Bench::with(options, durable(n));
+    pub(crate) fn discovered_with(settings: ZabSettings, n: i64) -> Bench {
+        let is_observer = settings.me == ServerId(4);
+        let mut bench = Bench::with(settings, durable(n));
         if is_observer {
             bench.find_leader(3);
         } else {
@@ -445,11 +445,11 @@ impl Bench {
 
     /// As `discovered`, then in broadcast after an empty DIFF.
     pub(crate) fn following(me: i64, n: i64) -> Bench {
-        Bench::following_with(ZabOptions::new(ServerId(me), ensemble()), n)
+        Bench::following_with(ZabSettings::new(ServerId(me), ensemble()), n)
     }
 
-    pub(crate) fn following_with(options: ZabOptions, n: i64) -> Bench {
-        let mut bench = Bench::discovered_with(options, n);
+    pub(crate) fn following_with(settings: ZabSettings, n: i64) -> Bench {
+        let mut bench = Bench::discovered_with(settings, n);
         bench.packet(9, Packet::Diff { zxid: z(1, n) });
         bench.packet(9, new_leader(2));
         bench.disk();

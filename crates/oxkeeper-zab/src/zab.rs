@@ -33,7 +33,7 @@ use crate::invariant;
 use crate::leader::Leader;
 use crate::looking::{Early, Looking, introduced_as};
 use crate::observer::{Master, Rotation};
-use crate::options::{Durable, Features, ZabOptions};
+use crate::options::{Durable, Features, ZabSettings};
 use crate::output::{LinkEnd, Members, Notice, Output, Outputs, RoleChange};
 use crate::report::{Standing, ZabReport};
 
@@ -77,19 +77,19 @@ enum Role {
 
 impl Zab {
     /// A server without optional [`Features`].
-    pub fn new(options: ZabOptions, durable: Durable, now: Millis) -> Zab {
-        Zab::with_features(options, Features::default(), durable, now)
+    pub fn new(settings: ZabSettings, durable: Durable, now: Millis) -> Zab {
+        Zab::with_features(settings, Features::default(), durable, now)
     }
 
     /// A server that is idle until [`Event::Start`].
     pub fn with_features(
-        options: ZabOptions,
+        settings: ZabSettings,
         features: Features,
         durable: Durable,
         now: Millis,
     ) -> Zab {
         let role = Role::Looking(Looking::new(now, now));
-        let mut core = Core::new(options, durable);
+        let mut core = Core::new(settings, durable);
         if features.oracle {
             core.election.quorums_mut().enable_oracle();
         }
@@ -496,7 +496,7 @@ impl Zab {
         let pause = match self.core.election.observes() {
             // A leader that cannot be followed, such as one below our accepted epoch, is found
             // again at once. Avoid a busy loop.
-            false if self.failed_attempts > FAILED_ATTEMPTS_MAX => self.core.options.finalize_wait,
+            false if self.failed_attempts > FAILED_ATTEMPTS_MAX => self.core.settings.finalize_wait,
             false => Millis(0),
             true => self.core.observer_pause(),
         };

@@ -16,7 +16,7 @@ use crate::pipeline::flight::Flight;
 use oxkeeper_proto::extension::capability::{FAILOVER, TRANSFER};
 use oxkeeper_proto::extension::message::{Message, SESSIONS_PER_MESSAGE};
 use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
-use oxkeeper_zab::{LinkId, RoleChange, Zab, ZabOptions};
+use oxkeeper_zab::{LinkId, RoleChange, Zab, ZabSettings};
 
 /// The longest hold, or one tick if that is longer. A connection with a short session timeout is
 /// closed earlier.
@@ -106,7 +106,7 @@ pub(crate) struct Failover {
 }
 
 impl Failover {
-    pub(crate) fn new(is_enabled: bool, options: &ZabOptions) -> Failover {
+    pub(crate) fn new(is_enabled: bool, options: &ZabSettings) -> Failover {
         let (position, logged_after, last_known, is_drained, awaits_barrier, heard_at, hold) =
             Default::default();
         let silence_max = Millis(options.tick.0 * i64::from(options.sync_limit));

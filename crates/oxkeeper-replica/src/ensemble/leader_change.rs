@@ -94,7 +94,7 @@ impl Ensemble {
         {
             service.resume(cx, state, watches);
             // Other servers may still hold their connections, which a snapshot would close.
-            let until = cx.now.monotonic + hold_max(&service.options);
+            let until = cx.now.monotonic + hold_max(&service.settings);
             self.drive(cx, service, ZabEvent::KeepHistory { until });
             self.transfer.wake(cx.now, &service.clients);
         }

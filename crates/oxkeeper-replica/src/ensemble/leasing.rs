@@ -37,7 +37,7 @@ impl Ensemble {
             .leader
             .filter(|_| is_joining && self.consensus.supports(link, SESSION_LEASES))
         {
-            let timing = Timing::new(service.options.tick);
+            let timing = Timing::new(service.settings.tick);
             self.lease_role = LeaseRole::Reporter(Reporter::new(
                 cx,
                 timing,
@@ -64,7 +64,7 @@ impl Ensemble {
             }
             _ if self.consensus.is_leading() => {
                 clients.sessions_mut().unconfirmed = None;
-                let mut grantor = Grantor::new(cx.now.monotonic, service.options.tick, clients);
+                let mut grantor = Grantor::new(cx.now.monotonic, service.settings.tick, clients);
                 grantor.on_timer(cx, &self.consensus, clients);
                 self.lease_role = LeaseRole::Grantor(grantor);
             }

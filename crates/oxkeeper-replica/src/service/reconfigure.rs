@@ -13,7 +13,7 @@ use oxkeeper_proto::jute::Reader;
 use oxkeeper_tree::Tree;
 use oxkeeper_types::ensemble::{Ensemble, Member, MemberRules};
 use oxkeeper_types::{ErrorCode, ServerId, Zxid, path};
-use oxkeeper_zab::{Zab, ZabOptions};
+use oxkeeper_zab::{Zab, ZabSettings};
 
 /// Limit for a request and for the resulting membership, which every election notification carries.
 const MEMBERSHIP_BYTES_MAX: usize = 128 << 10;
@@ -101,7 +101,7 @@ pub(crate) fn new_members(
 /// A membership without a version in the files is an operator's override, and wins. Memberships
 /// older than the tree's are then rejected too: a member that was down could bring one back, and
 /// its quorum need not intersect that of its successor.
-pub(crate) fn reconcile_with_tree(zab: ZabOptions, tree: &Tree) -> ZabOptions {
+pub(crate) fn reconcile_with_tree(zab: ZabSettings, tree: &Tree) -> ZabSettings {
     let text = tree
         .node(path::CONFIG)
         .and_then(|node| node.data().map(String::from_utf8_lossy));
@@ -119,7 +119,7 @@ pub(crate) fn reconcile_with_tree(zab: ZabOptions, tree: &Tree) -> ZabOptions {
     };
     let active = zab.ensemble.version();
     if active == Zxid::ZERO {
-        return ZabOptions {
+        return ZabSettings {
             outdated_before: list.version(),
             ..zab
         };
@@ -130,7 +130,7 @@ pub(crate) fn reconcile_with_tree(zab: ZabOptions, tree: &Tree) -> ZabOptions {
         .map_or(active, Ensemble::version)
         .max(active);
     if list.version() > newest {
-        ZabOptions {
+        ZabSettings {
             last_seen: Some(list),
             ..zab
         }
@@ -219,9 +219,9 @@ mod tests {
         let mut tree = Tree::new(TreeOptions::default());
         tree.write_config(&list("version=20").to_string(), Zxid(0x20), Millis(0));
         let known = |version: &str, reconfig_enabled: bool| {
-            let zab = ZabOptions {
+            let zab = ZabSettings {
                 reconfig_enabled,
-                ..ZabOptions::new(ServerId(1), list(version))
+                ..ZabSettings::new(ServerId(1), list(version))
             };
             let zab = reconcile_with_tree(zab, &tree);
             (

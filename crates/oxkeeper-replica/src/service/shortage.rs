@@ -60,7 +60,7 @@ impl Service {
 
         let prep = self.writes.prep_mut();
         prep.is_local_session = self.clients.sessions().is_presumed_local(request.session);
-        prep.dry_run(cx.tree, &self.options, request)
+        prep.dry_run(cx.tree, &self.settings, request)
             .is_ok()
             .then(|| self.space.error_for(cx.tree, request))
     }
@@ -111,11 +111,11 @@ impl Service {
 
     /// Ignores the writes in flight.
     fn ordinary_error(&self, tree: &Tree, request: &PrepRequest) -> Option<Failure> {
-        let mut prep = Prep::new(self.options.seed);
+        let mut prep = Prep::new(self.settings.seed);
         prep.is_local_session = self.clients.is_local(request.session);
         prep.session_ephemerals_max = self.writes.prep().session_ephemerals_max;
 
-        prep.dry_run(tree, &self.options, request).err()
+        prep.dry_run(tree, &self.settings, request).err()
     }
 }
 

@@ -22,7 +22,7 @@ use oxkeeper_tree::{ImageId, ImageLoader, ImageProgress, Tree, TreeOptions};
 use oxkeeper_types::ensemble::{Ensemble, Member, MemberRules};
 use oxkeeper_types::persist::{Persist, Persisted};
 use oxkeeper_types::{ConnId, Epoch, Id, Millis, ServerId, SessionId, Xid, Zxid};
-use oxkeeper_zab::{Durable, Event as ZabEvent, LEASES, LinkId, ZabOptions};
+use oxkeeper_zab::{Durable, Event as ZabEvent, LEASES, LinkId, ZabSettings};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -195,7 +195,7 @@ impl Cluster {
         };
         let last_logged = if is_wounded { Zxid::NONE } else { Zxid::ZERO };
         state.tree.set_last_processed(last_logged);
-        let mut zab = ZabOptions::new(ServerId(id), self.ensemble.clone());
+        let mut zab = ZabSettings::new(ServerId(id), self.ensemble.clone());
         zab.tick = options.tick;
         zab.reconfig_enabled = options.reconfig_enabled;
         zab.sync_limit = self.sync_limit;

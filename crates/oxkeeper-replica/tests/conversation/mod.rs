@@ -21,7 +21,7 @@ use oxkeeper_types::persist::{Persist, Persisted};
 use oxkeeper_types::{
     ConnId, Epoch, Id, Millis, OpCode, ServerId, SessionId, Xid, Zxid, acl::open_acl,
 };
-use oxkeeper_zab::{Durable, Event as ZabEvent, LinkId, ZabOptions};
+use oxkeeper_zab::{Durable, Event as ZabEvent, LinkId, ZabSettings};
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -159,7 +159,7 @@ impl World {
             session_timeout_min: Millis(2000),
             ..Options::default()
         };
-        let mut zab = ZabOptions::new(me, members());
+        let mut zab = ZabSettings::new(me, members());
         zab.tick = options.tick;
         zab.commit_log_count = usize::from(script.below(4));
         zab.reconfig_enabled = script.below(2) == 0;

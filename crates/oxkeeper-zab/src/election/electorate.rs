@@ -9,7 +9,7 @@ use oxkeeper_types::ensemble::{Ensemble, MemberRules, Role, Weight};
 use oxkeeper_types::{ServerId, Zxid};
 
 use super::vote::Vote;
-use crate::options::ZabOptions;
+use crate::options::ZabSettings;
 use crate::quorum::Quorums;
 
 /// The sender has validated its membership, so the local restrictions do not apply.
@@ -22,7 +22,7 @@ pub(super) struct Electorate {
     me: ServerId,
     active: Ensemble,
     last_seen: Option<Ensemble>,
-    /// As in [`crate::ZabOptions`].
+    /// As in [`crate::ZabSettings`].
     outdated_before: Zxid,
     /// The text of `active`, which goes out with every notification (EL030).
     text: String,
@@ -44,12 +44,12 @@ pub(super) enum News {
 }
 
 impl Electorate {
-    pub(super) fn new(options: &ZabOptions) -> Electorate {
+    pub(super) fn new(settings: &ZabSettings) -> Electorate {
         Electorate::of(
-            options.me,
-            options.ensemble.clone(),
-            options.last_seen(),
-            options.outdated_before,
+            settings.me,
+            settings.ensemble.clone(),
+            settings.last_seen(),
+            settings.outdated_before,
         )
     }
 

@@ -38,7 +38,7 @@ use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
 pub use vote::Vote;
 
 use crate::epochs::EPOCH_MAX;
-use crate::options::ZabOptions;
+use crate::options::ZabSettings;
 use crate::output::Output;
 use crate::quorum::{AckSet, Quorums};
 use electorate::{Electorate, News};
@@ -58,7 +58,7 @@ const ROUND_MAX: i64 = 1 << 62;
 #[derive(Clone, Debug)]
 pub struct Election {
     electorate: Electorate,
-    /// `finalize_wait`, `notification_min`, `notification_max` of the options.
+    /// `finalize_wait`, `notification_min`, `notification_max` of the settings.
     finalize_wait: Millis,
     notification_min: Millis,
     notification_max: Millis,
@@ -120,13 +120,13 @@ pub struct Elected {
 }
 
 impl Election {
-    pub fn new(options: &ZabOptions) -> Election {
+    pub fn new(settings: &ZabSettings) -> Election {
         Election {
-            electorate: Electorate::new(options),
-            finalize_wait: options.finalize_wait,
-            notification_min: options.notification_min,
-            notification_max: options.notification_max,
-            reconfig_enabled: options.reconfig_enabled,
+            electorate: Electorate::new(settings),
+            finalize_wait: settings.finalize_wait,
+            notification_min: settings.notification_min,
+            notification_max: settings.notification_max,
+            reconfig_enabled: settings.reconfig_enabled,
             links: Links::default(),
             outages: Outages::default(),
             excluded: BTreeSet::new(),

@@ -384,7 +384,7 @@ impl Follower {
     /// `QuorumPeer.processReconfig`).
     fn on_new_members(&mut self, core: &mut Core, now: Millis, leader: ServerId) {
         core.activate_configuration(core.committed);
-        if core.options.reconfig_enabled
+        if core.settings.reconfig_enabled
             && (leader != self.leader || core.election.observes() != self.observer)
         {
             let pause = if leader == core.me() {
@@ -402,7 +402,7 @@ impl Follower {
     /// Activates the membership from NEWLEADER. Returns true if that ends this role.
     fn accept_members(&mut self, core: &mut Core, now: Millis, epoch: Epoch) -> bool {
         core.activate_configuration(core.committed.max(Zxid::new(epoch, 0)));
-        if !core.options.reconfig_enabled {
+        if !core.settings.reconfig_enabled {
             return false;
         }
         let leads = core.quorums().is_voter(self.leader);

@@ -5,7 +5,7 @@ mod members;
 use super::super::testing::{
     Bench, commit, durable, ensemble, error_txn, new_leader, proposal, txn, up_to_date, z,
 };
-use crate::{Event, LinkId, Standing, ZabOptions};
+use crate::{Event, LinkId, Standing, ZabSettings};
 use oxkeeper_proto::election::{Notification, PeerState};
 use oxkeeper_proto::quorum::{LEARNER_PROTOCOL, Packet};
 use oxkeeper_types::persist::Persisted;
@@ -499,11 +499,11 @@ fn newleader_of_another_epoch_and_uptodate_before_our_ack_end_the_role() {
 
 /// A follower of `leader` 3 that got this configuration with NEWLEADER.
 fn with_newleader_config(reconfig_enabled: bool, config: &str) -> Bench {
-    let options = ZabOptions {
+    let settings = ZabSettings {
         reconfig_enabled,
-        ..ZabOptions::new(ServerId(1), ensemble())
+        ..ZabSettings::new(ServerId(1), ensemble())
     };
-    let mut f = Bench::with(options, durable(3));
+    let mut f = Bench::with(settings, durable(3));
     f.elect(3);
     f.step(Event::LeaderConnected { link: LinkId(9) });
     f.packet(9, leader_info(2));
@@ -618,11 +618,11 @@ fn silent_leader_times_out() {
 
 #[test]
 fn long_sync_limit_does_not_extend_the_wait_for_uptodate() {
-    let options = ZabOptions {
+    let settings = ZabSettings {
         sync_limit: 2000,
-        ..ZabOptions::new(ServerId(1), ensemble())
+        ..ZabSettings::new(ServerId(1), ensemble())
     };
-    let mut f = Bench::discovered_with(options, 3);
+    let mut f = Bench::discovered_with(settings, 3);
 
     f.packet(9, Packet::Diff { zxid: z(1, 3) });
     f.packet(9, new_leader(2));
@@ -945,11 +945,11 @@ fn observers_pause_randomly_before_election() {
     assert_eq!(round(&Bench::new(4, durable(3))), 1);
     let mut pauses = std::collections::BTreeSet::new();
     for seed in 0..50 {
-        let options = ZabOptions {
+        let settings = ZabSettings {
             seed,
-            ..ZabOptions::new(ServerId(4), ensemble())
+            ..ZabSettings::new(ServerId(4), ensemble())
         };
-        let mut o = Bench::following_with(options, 3);
+        let mut o = Bench::following_with(settings, 3);
         let before = round(&o);
         assert_eq!(o.closed(9), ["looking"]);
         let pause = if round(&o) > before {

@@ -51,9 +51,9 @@ pub(super) fn next_zxid(core: &Core, epoch: Epoch) -> Option<Zxid> {
     let last = core
         .history
         .last_logged()
-        .max(Zxid::new(epoch, core.options.counter_initial));
+        .max(Zxid::new(epoch, core.settings.counter_initial));
     last.next()
-        .filter(|next| next.counter() <= core.options.counter_max)
+        .filter(|next| next.counter() <= core.settings.counter_max)
 }
 
 impl Leader {
@@ -91,7 +91,7 @@ impl Leader {
         for link in links {
             self.send_up_to_date(link, now, out);
         }
-        if self.led_at + core.options.tick < now {
+        if self.led_at + core.settings.tick < now {
             // The synchronisation took long, so the lease needs newer evidence at once.
             self.next_check = now;
         }

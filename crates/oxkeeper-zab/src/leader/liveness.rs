@@ -266,7 +266,7 @@ impl Leader {
         let Phase::Discovery(discovery) = &self.phase else {
             return Verdict::Stay;
         };
-        let Some(max) = core.options.epoch_wait_max else {
+        let Some(max) = core.settings.epoch_wait_max else {
             return Verdict::Stay;
         };
         if discovery.epoch().is_none()

@@ -250,7 +250,7 @@ impl Leader {
             is_listed(core.election.ensemble()) || core.election.proposed().is_some_and(is_listed);
         // A removed server must be able to synchronise before a reconfiguration can add it again.
         let may_join =
-            core.options.reconfig_enabled && id.0 >= 0 && accepted <= core.epochs.plausible_max();
+            core.settings.reconfig_enabled && id.0 >= 0 && accepted <= core.epochs.plausible_max();
         let epoch_counts = is_member || may_join;
         if epoch_counts {
             let at_most = core.epochs.plausible_max();

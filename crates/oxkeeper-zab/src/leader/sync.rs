@@ -59,8 +59,8 @@ impl Leader {
             })
             .collect();
         for (link, last) in waiting {
-            let force_snapshot = core.options.force_snapshot_sync;
-            let log = core.options.sync_from_disk;
+            let force_snapshot = core.settings.force_snapshot_sync;
+            let log = core.settings.sync_from_disk;
             let means = Means {
                 force_snapshot,
                 log,
@@ -96,8 +96,12 @@ impl Leader {
         let State::Reading { last } = learner.state else {
             return;
         };
-        let plan =
-            sync_plan::choose_with_log(&core.history, last, txns, core.options.force_snapshot_sync);
+        let plan = sync_plan::choose_with_log(
+            &core.history,
+            last,
+            txns,
+            core.settings.force_snapshot_sync,
+        );
         // If the snapshot has to wait for a slot, the log is not read again.
         let last = if plan == SyncPlan::Snap {
             Zxid::NONE
@@ -256,9 +260,9 @@ impl Leader {
             _ => false,
         });
         let max = if wants_snapshot {
-            core.options.snapshot_syncs_max
+            core.settings.snapshot_syncs_max
         } else {
-            core.options.diff_syncs_max
+            core.settings.diff_syncs_max
         };
         (in_flight.count() as u64) < u64::from(max)
     }

@@ -6,14 +6,14 @@ mod members;
 mod synchronisation;
 
 use crate::testing::{Bench, durable, ensemble, hello, txn, z};
-use crate::{Durable, Event, LinkId, Standing, ZabOptions};
+use crate::{Durable, Event, LinkId, Standing, ZabSettings};
 use oxkeeper_proto::election::{Notification, PeerState};
 use oxkeeper_proto::quorum::{LearnerInfo, Packet};
 use oxkeeper_types::ensemble::{Ensemble, MemberRules};
 use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
 
-fn options() -> ZabOptions {
-    ZabOptions::new(ServerId(1), ensemble())
+fn settings() -> ZabSettings {
+    ZabSettings::new(ServerId(1), ensemble())
 }
 
 #[test]
@@ -220,9 +220,9 @@ fn looking_voter_ends_epoch_wait_if_configured() {
     // EL059: voter 3 would be enough.
     for (max, is_over) in [(None, false), (Some(Millis(500)), true)] {
         let mut l = Bench::with(
-            ZabOptions {
+            ZabSettings {
                 epoch_wait_max: max,
-                ..options()
+                ..settings()
             },
             durable(3),
         );

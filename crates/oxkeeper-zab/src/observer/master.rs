@@ -225,8 +225,8 @@ impl Master {
         };
         for (link, last) in self.observers.iter().filter_map(ready).collect::<Vec<_>>() {
             let means = Means {
-                force_snapshot: core.options.force_snapshot_sync,
-                log: core.options.sync_from_disk,
+                force_snapshot: core.settings.force_snapshot_sync,
+                log: core.settings.sync_from_disk,
                 across_epochs: false,
             };
             let state = self.synchronise(
@@ -460,9 +460,9 @@ impl Master {
             _ => false,
         };
         let max = if is_snapshot {
-            core.options.snapshot_syncs_max
+            core.settings.snapshot_syncs_max
         } else {
-            core.options.diff_syncs_max
+            core.settings.diff_syncs_max
         };
         self.observers.iter().filter(competes).count() < max as usize
     }

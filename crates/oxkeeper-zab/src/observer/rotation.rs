@@ -33,7 +33,7 @@ impl Rotation {
     pub(crate) fn next(&mut self, core: &Core, now: Millis, leader: ServerId) -> ServerId {
         self.attempt_began = now;
         let voters = core.election.ensemble().voters().map(|voter| voter.id);
-        let rank = |id: ServerId| (mixed(mixed(core.options.seed) ^ id.0 as u64), id);
+        let rank = |id: ServerId| (mixed(mixed(core.settings.seed) ^ id.0 as u64), id);
         let mut followers: Vec<(u64, ServerId)> =
             voters.filter(|id| *id != leader).map(rank).collect();
         if followers

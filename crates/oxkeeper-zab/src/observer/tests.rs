@@ -5,13 +5,13 @@ use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::{Epoch, ServerId, Zxid};
 
 use crate::testing::{Bench, commit, durable, ensemble, members, members_txn, proposal, txn, z};
-use crate::{Event, LinkId, ZabOptions};
+use crate::{Event, LinkId, ZabSettings};
 
 /// Server 1 follows on link 9 in epoch 2, with a log through ⟨1,3⟩.
-fn master_with(retained_bytes: usize, change: impl FnOnce(&mut ZabOptions)) -> Bench {
-    let mut options = ZabOptions::new(ServerId(1), ensemble());
-    change(&mut options);
-    let mut bench = Bench::following_with(options, 3);
+fn master_with(retained_bytes: usize, change: impl FnOnce(&mut ZabSettings)) -> Bench {
+    let mut settings = ZabSettings::new(ServerId(1), ensemble());
+    change(&mut settings);
+    let mut bench = Bench::following_with(settings, 3);
     bench.zab.observer_master_bytes = Some(retained_bytes);
     bench.pass(0);
     bench
@@ -78,13 +78,13 @@ fn followers_and_packets_out_of_order_are_refused() {
 
 #[test]
 fn the_size_limit_decides_between_memory_and_the_log() {
-    let mut m = master_with(1000, |options| options.commit_log_count = 1);
+    let mut m = master_with(1000, |settings| settings.commit_log_count = 1);
     m.packet(9, proposal(2, 1));
     m.packet(9, commit(2, 1));
     m.join(4, 4, 1);
     assert_eq!(m.ack_epoch(4, Some(1), z(1, 1))[0], "4 DIFF 2.1");
 
-    let mut m = master_with(1, |options| options.commit_log_count = 1);
+    let mut m = master_with(1, |settings| settings.commit_log_count = 1);
     m.join(4, 4, 1);
     assert_eq!(m.ack_epoch(4, Some(1), z(1, 1)), ["read behind 1.1 for 4"]);
     let txns = Some(vec![(z(1, 2), txn()), (z(1, 3), txn())]);
@@ -107,7 +107,7 @@ fn the_size_limit_decides_between_memory_and_the_log() {
 
 #[test]
 fn snapshots_wait_for_a_slot() {
-    let mut m = master_with(0, |options| options.snapshot_syncs_max = 1);
+    let mut m = master_with(0, |settings| settings.snapshot_syncs_max = 1);
     m.join(4, 4, 0);
     m.join(5, 5, 0);
     assert_eq!(m.ack_epoch(4, Some(0), Zxid::ZERO), ["freeze for 4"]);
@@ -134,7 +134,7 @@ fn pings_follow_the_leader_and_a_silent_observer_is_closed() {
 
 #[test]
 fn a_reconfiguration_is_relayed_with_its_leader() {
-    let mut m = master_with(0, |options| options.reconfig_enabled = true);
+    let mut m = master_with(0, |settings| settings.reconfig_enabled = true);
     m.sync(4, 4, z(1, 3));
     let zxid = z(2, 1);
     m.packet(
@@ -160,9 +160,9 @@ fn a_reconfiguration_is_relayed_with_its_leader() {
 /// The servers that observer 4 dials if all refuse. Server 3 leads.
 fn dials(seed: u64, count: usize) -> Vec<i64> {
     let mut o = Bench::with(
-        ZabOptions {
+        ZabSettings {
             seed,
-            ..ZabOptions::new(ServerId(4), ensemble())
+            ..ZabSettings::new(ServerId(4), ensemble())
         },
         durable(1),
     );
@@ -225,9 +225,9 @@ fn an_observer_rotates_through_the_followers_before_it_tries_the_leader() {
 fn after_a_change_of_leader_an_observer_first_dials_the_followers_that_it_heard() {
     for seed in 0..20 {
         let mut o = Bench::following_with(
-            ZabOptions {
+            ZabSettings {
                 seed,
-                ..ZabOptions::new(ServerId(4), ensemble())
+                ..ZabSettings::new(ServerId(4), ensemble())
             },
             1,
         );

@@ -4,12 +4,12 @@ use oxkeeper_proto::election::{Notification, PeerState};
 use oxkeeper_types::{Epoch, ServerId, Zxid};
 
 use crate::testing::{Bench, durable, ensemble, members, z};
-use crate::{Event, Features, ZabOptions};
+use crate::{Event, Features, ZabSettings};
 
-fn options(me: i64) -> ZabOptions {
-    ZabOptions {
+fn settings(me: i64) -> ZabSettings {
+    ZabSettings {
         reconfig_enabled: true,
-        ..ZabOptions::new(ServerId(me), members(&[1, 2], &[4], Zxid::ZERO))
+        ..ZabSettings::new(ServerId(me), members(&[1, 2], &[4], Zxid::ZERO))
     }
 }
 
@@ -20,7 +20,7 @@ const ORACLE: Features = Features {
 };
 
 fn elected_alone(me: i64) -> Bench {
-    let mut b = Bench::with_features(options(me), ORACLE, durable(3));
+    let mut b = Bench::with_features(settings(me), ORACLE, durable(3));
     assert!(
         b.oracle(true).is_empty() && b.pass(999).is_empty(),
         "the other voter gets time to respond"
@@ -44,7 +44,7 @@ fn an_authorised_voter_leads_alone_in_an_epoch_that_the_other_cannot_choose() {
 
 #[test]
 fn the_oracle_counts_only_while_the_follower_is_missing() {
-    let mut l = Bench::established_with_features(options(1), ORACLE, 3);
+    let mut l = Bench::established_with_features(settings(1), ORACLE, 3);
     l.propose();
     assert!(!l.queries_oracle && l.oracle(true).is_empty() && l.disk().is_empty());
     assert!(l.closed(2).is_empty() && l.queries_oracle);
@@ -72,7 +72,7 @@ fn a_revoked_grant_stops_commits_and_syncs_at_once() {
 #[test]
 fn a_returning_voter_and_an_observer_join_a_lone_leader() {
     for me in [1, 4] {
-        let mut b = Bench::with_features(options(me), ORACLE, durable(3));
+        let mut b = Bench::with_features(settings(me), ORACLE, durable(3));
         b.oracle(true);
         let state = PeerState::Leading;
         let leader = ServerId(2);
@@ -100,7 +100,7 @@ fn a_returning_voter_and_an_observer_join_a_lone_leader() {
 #[test]
 fn three_voters_ignore_the_oracle() {
     let mut l =
-        Bench::established_with_features(ZabOptions::new(ServerId(1), ensemble()), ORACLE, 3);
+        Bench::established_with_features(ZabSettings::new(ServerId(1), ensemble()), ORACLE, 3);
     assert_eq!(l.closed(2), ["looking"]);
     l.pass(5000);
     assert!(!l.queries_oracle && l.oracle(true).is_empty() && l.pass(5000).is_empty());

@@ -5,7 +5,7 @@ use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::{ServerId, Zxid};
 
 use crate::testing::{Bench, durable, ensemble, new_leader, z};
-use crate::{Event, LinkId, ZabOptions};
+use crate::{Event, LinkId, ZabSettings};
 
 /// Sends a snapshot to a learner that needs three times `initLimit` to store it. Returns whether
 /// the learner gets to serve.
@@ -81,11 +81,11 @@ fn a_learner_does_not_time_out_while_it_stores_a_snapshot() {
 
 #[test]
 fn a_removed_server_with_a_higher_epoch_gets_one_that_it_can_follow() {
-    let options = ZabOptions {
+    let settings = ZabSettings {
         reconfig_enabled: true,
-        ..ZabOptions::new(ServerId(1), ensemble())
+        ..ZabSettings::new(ServerId(1), ensemble())
     };
-    let mut l = Bench::established_with(options, 3);
+    let mut l = Bench::established_with(settings, 3);
     assert_eq!(
         l.join(6, 6, 5000),
         ["6 LEADERINFO 2"],

@@ -13,7 +13,7 @@ use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::ensemble::{Ensemble, Member, MemberRules, Role};
 use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
 use oxkeeper_zab::quorum::Quorums;
-use oxkeeper_zab::{Event, LinkEnd, LinkId, Output, Outputs, RoleChange, ZabOptions, ZabReport};
+use oxkeeper_zab::{Event, LinkEnd, LinkId, Output, Outputs, RoleChange, ZabReport, ZabSettings};
 
 pub(crate) use check::Check;
 use node::{DiskRequest, Node};
@@ -184,8 +184,8 @@ impl World {
         self.lists[&at].member(self.nodes[leader].id).is_some()
     }
 
-    fn zab_options(&self, at: usize) -> ZabOptions {
-        ZabOptions {
+    fn zab_settings(&self, at: usize) -> ZabSettings {
+        ZabSettings {
             tick: Millis(20),
             notification_min: Millis(10),
             notification_max: Millis(100),
@@ -194,7 +194,7 @@ impl World {
             observer_election_delay: Millis(5),
             reconfig_enabled: self.options.reconfigures,
             last_seen: self.nodes[at].last_seen(),
-            ..ZabOptions::new(self.nodes[at].id, self.list_of(at).clone())
+            ..ZabSettings::new(self.nodes[at].id, self.list_of(at).clone())
         }
     }
 
@@ -233,7 +233,7 @@ impl World {
         if self.nodes[at].zab.is_some() {
             return;
         }
-        let options = self.zab_options(at);
+        let options = self.zab_settings(at);
         let now = self.now;
         self.nodes[at].start(options, Millis(now));
         self.step(at, Event::Start);

@@ -7,7 +7,7 @@ use oxkeeper_proto::txn::{Txn as Body, TxnEntry, TxnHeader, proposed_members};
 use oxkeeper_types::ensemble::{Ensemble, Member, MemberRules, Role};
 use oxkeeper_types::persist::{Persist, Persisted, TxnBytes};
 use oxkeeper_types::{Epoch, Millis, OpCode, ServerId, SessionId, Zxid, path};
-use oxkeeper_zab::{Durable, Event, LinkId, Members, Zab, ZabOptions};
+use oxkeeper_zab::{Durable, Event, LinkId, Members, Zab, ZabSettings};
 
 use super::Txn;
 
@@ -166,7 +166,7 @@ impl Node {
         self.checked = 0;
     }
 
-    pub(crate) fn start(&mut self, options: ZabOptions, now: Millis) {
+    pub(crate) fn start(&mut self, settings: ZabSettings, now: Millis) {
         self.recover_tree();
         if self.disk.is_wounded {
             self.applied.clear();
@@ -178,11 +178,15 @@ impl Node {
                 recent: Vec::new(),
                 recent_after: Zxid::NONE,
             };
-            self.zab = Some(Zab::new(options, durable, now));
+            self.zab = Some(Zab::with_settings(settings, durable, now));
             return;
         }
         let last = self.applied.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
-        let keep = self.disk.log.len().saturating_sub(options.commit_log_count);
+        let keep = self
+            .disk
+            .log
+            .len()
+            .saturating_sub(settings.commit_log_count);
         let recent = &self.disk.log[keep..];
         let before = self.disk.snapshot.len() + keep;
         let durable = Durable {
@@ -198,7 +202,7 @@ impl Node {
                 .checked_sub(1)
                 .map_or(Zxid::ZERO, |at| self.applied[at].0),
         };
-        self.zab = Some(Zab::new(options, durable, now));
+        self.zab = Some(Zab::with_settings(settings, durable, now));
     }
 
     /// The first `survives` pending requests reach the disk without a completion.

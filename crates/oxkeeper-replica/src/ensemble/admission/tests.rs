@@ -15,7 +15,7 @@ use oxkeeper_types::history::{HistoryId, Identity, MemberStatus, Position, Term,
 use oxkeeper_types::persist::Persist;
 use oxkeeper_types::{Epoch, Millis, OpCode, ServerId, SessionId, Zxid};
 use oxkeeper_zab::Participation::{self, Abstainer, Candidate, Supporter};
-use oxkeeper_zab::{Durable, Event, Output, RoleChange, Zab, ZabOptions};
+use oxkeeper_zab::{Durable, Event, Output, RoleChange, Zab, ZabSettings};
 
 fn zxid(epoch: i64, counter: u32) -> Zxid {
     Zxid::new(Epoch(epoch), counter)
@@ -381,7 +381,7 @@ fn zab_at(last: Zxid) -> Zab {
         recent: Vec::new(),
         recent_after: last,
     };
-    Zab::new(ZabOptions::new(ServerId(2), members), durable, Millis(0))
+    Zab::with_settings(ZabSettings::new(ServerId(2), members), durable, Millis(0))
 }
 
 #[test]

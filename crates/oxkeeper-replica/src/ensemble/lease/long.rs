@@ -17,7 +17,7 @@ use oxkeeper_proto::extension::lease::Report;
 use oxkeeper_proto::extension::message::Message;
 use oxkeeper_types::limits::TOUCH_DELAY_MS_MAX;
 use oxkeeper_types::{Epoch, Millis, ServerId};
-use oxkeeper_zab::{LinkId, Standing, ZabOptions};
+use oxkeeper_zab::{LinkId, Standing, ZabSettings};
 use std::collections::{BTreeSet, VecDeque};
 
 #[derive(Debug)]
@@ -53,10 +53,10 @@ pub(crate) struct LongLease {
 }
 
 impl LongLease {
-    pub(crate) fn new(options: &ZabOptions) -> LongLease {
+    pub(crate) fn new(settings: &ZabSettings) -> LongLease {
         LongLease {
-            length: Millis(options.tick.0 * (i64::from(options.sync_limit) + 1)),
-            tick: options.tick,
+            length: Millis(settings.tick.0 * (i64::from(settings.sync_limit) + 1)),
+            tick: settings.tick,
             end: None,
             is_leading: false,
             is_in_use: false,

@@ -14,7 +14,7 @@ use oxkeeper_proto::extension::capability::TRANSFER;
 use oxkeeper_proto::extension::message::{Message, is_transfer_packet};
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::{Millis, ServerId, SessionId, Zxid};
-use oxkeeper_zab::{LinkId, Zab, ZabOptions};
+use oxkeeper_zab::{LinkId, Zab, ZabSettings};
 
 /// The longest that probing, draining or reaching the target takes.
 const PHASE_TIME_MAX: Millis = Millis(1000);
@@ -84,8 +84,8 @@ pub(crate) struct Transfer {
 }
 
 impl Transfer {
-    pub(crate) fn new(options: &ZabOptions) -> Transfer {
-        let sync_time = options.tick.0 * i64::from(options.sync_limit);
+    pub(crate) fn new(settings: &ZabSettings) -> Transfer {
+        let sync_time = settings.tick.0 * i64::from(settings.sync_limit);
         Transfer {
             phase_time: PHASE_TIME_MAX.min(Millis(sync_time / 2)),
             ..Transfer::default()

@@ -12,7 +12,7 @@ use oxkeeper_types::ensemble::{Ensemble, MemberRules};
 use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
 
 use super::{Elected, Election, Vote};
-use crate::options::ZabOptions;
+use crate::options::ZabSettings;
 use crate::output::Output;
 
 pub(super) fn ensemble(text: &str) -> Ensemble {
@@ -66,9 +66,9 @@ pub(super) struct One {
 
 impl One {
     /// Has begun to look.
-    pub(crate) fn new(options: ZabOptions, last: Zxid, epoch: i64) -> One {
+    pub(crate) fn new(settings: ZabSettings, last: Zxid, epoch: i64) -> One {
         let mut one = One {
-            election: Election::new(&options),
+            election: Election::with_settings(&settings),
             now: Millis(1000),
             sent: Vec::new(),
         };
@@ -78,7 +78,7 @@ impl One {
 
     /// Server `me` of `ensemble`, at zxid 0x1:5 in epoch 1.
     pub(crate) fn of(me: i64, ensemble: Ensemble) -> One {
-        One::new(ZabOptions::new(ServerId(me), ensemble), zxid(1, 5), 1)
+        One::new(ZabSettings::new(ServerId(me), ensemble), zxid(1, 5), 1)
     }
 
     pub(crate) fn look(&mut self, last: Zxid, epoch: i64) {

@@ -262,9 +262,9 @@ fn a_later_round_without_a_better_vote_does_not_end_a_wait() {
 
 #[test]
 fn notifications_are_resent_with_backoff() {
-    let mut options = ZabOptions::new(ServerId(1), members(3, 3, ""));
-    options.notification_max = Millis(1000);
-    let mut one = One::new(options, zxid(1, 5), 1);
+    let mut settings = ZabSettings::new(ServerId(1), members(3, 3, ""));
+    settings.notification_max = Millis(1000);
+    let mut one = One::new(settings, zxid(1, 5), 1);
     one.told();
     let mut at = vec![];
     for _ in 0..5 {
@@ -395,8 +395,8 @@ fn non_member_candidates_and_observing_states_are_ignored() {
 
 #[test]
 fn a_server_that_does_not_trust_its_database_neither_votes_nor_is_voted_for() {
-    let options = ZabOptions::new(ServerId(3), members(3, 3, ""));
-    let mut empty = One::new(options, Zxid::NONE, 0);
+    let settings = ZabSettings::new(ServerId(3), members(3, 3, ""));
+    let mut empty = One::new(settings, Zxid::NONE, 0);
     assert_eq!(empty.sent[0].1.zxid, Zxid::NONE);
     assert_eq!(empty.hear(1, note(Looking, 1, zxid(1, 5), 4, 1)), None);
     assert_eq!(empty.hear(2, note(Looking, 2, zxid(1, 5), 4, 1)), None);
@@ -432,7 +432,7 @@ fn a_voter_alone_elects_itself_at_the_first_tick() {
     );
     assert_eq!(one.tick_at(one.now).unwrap().state, Leading);
     let mut empty = One::new(
-        ZabOptions::new(ServerId(1), members(1, 1, "")),
+        ZabSettings::new(ServerId(1), members(1, 1, "")),
         Zxid::NONE,
         0,
     );
@@ -456,9 +456,9 @@ fn a_newer_configuration_is_taken_over_only_while_looking_and_only_if_allowed() 
     forbidden.hear(2, with(members(5, 5, ""), 9));
     assert_eq!(forbidden.election.ensemble(), &members(3, 3, ""));
 
-    let mut options = ZabOptions::new(ServerId(1), members(3, 3, ""));
-    options.reconfig_enabled = true;
-    let mut one = One::new(options, zxid(1, 5), 1);
+    let mut settings = ZabSettings::new(ServerId(1), members(3, 3, ""));
+    settings.reconfig_enabled = true;
+    let mut one = One::new(settings, zxid(1, 5), 1);
     one.told();
     one.hear(2, with(members(3, 3, ""), 8));
     assert_eq!(
@@ -495,12 +495,12 @@ fn a_newer_configuration_is_taken_over_only_while_looking_and_only_if_allowed() 
 
 #[test]
 fn unversioned_membership_rejects_outdated_versions() {
-    let options = ZabOptions {
+    let settings = ZabSettings {
         reconfig_enabled: true,
         outdated_before: Zxid(0x20),
-        ..ZabOptions::new(ServerId(1), members(3, 3, ""))
+        ..ZabSettings::new(ServerId(1), members(3, 3, ""))
     };
-    let mut one = One::new(options, zxid(1, 5), 1);
+    let mut one = One::new(settings, zxid(1, 5), 1);
     for (version, taken) in [("version=1f", false), ("version=20", true)] {
         let config = Some(members(2, 2, version).to_string());
         one.hear(
@@ -526,11 +526,11 @@ fn a_vote_counts_without_its_configuration_if_that_cannot_be_read() {
         (true, ""),
         (false, "server.1="),
     ] {
-        let options = ZabOptions {
+        let settings = ZabSettings {
             reconfig_enabled,
-            ..ZabOptions::new(ServerId(1), members(3, 3, ""))
+            ..ZabSettings::new(ServerId(1), members(3, 3, ""))
         };
-        let mut one = One::new(options, zxid(1, 5), 1);
+        let mut one = One::new(settings, zxid(1, 5), 1);
         let vote = || Notification {
             config: Some(text.into()),
             ..note(Looking, 3, zxid(1, 5), 1, 1)
@@ -547,9 +547,9 @@ fn a_vote_counts_without_its_configuration_if_that_cannot_be_read() {
 
 #[test]
 fn an_observer_that_a_newer_configuration_makes_a_voter_proposes_itself() {
-    let mut options = ZabOptions::new(ServerId(3), members(2, 3, ""));
-    options.reconfig_enabled = true;
-    let mut one = One::new(options, zxid(1, 5), 1);
+    let mut settings = ZabSettings::new(ServerId(3), members(2, 3, ""));
+    settings.reconfig_enabled = true;
+    let mut one = One::new(settings, zxid(1, 5), 1);
     assert_eq!(one.told(), (vec![1, 2], Some((Looking, i64::MIN, 1))));
     let config = Some(members(3, 3, "version=9").to_string());
     one.hear(
@@ -564,15 +564,15 @@ fn an_observer_that_a_newer_configuration_makes_a_voter_proposes_itself() {
 
 #[test]
 fn while_a_newer_configuration_is_pending_a_quorum_of_both_is_needed() {
-    let mut options = ZabOptions::new(ServerId(3), members(3, 3, ""));
-    options.last_seen = Some(members(5, 5, "version=1"));
+    let mut settings = ZabSettings::new(ServerId(3), members(3, 3, ""));
+    settings.last_seen = Some(members(5, 5, "version=1"));
     assert_eq!(
-        One::new(options.clone(), zxid(1, 5), 1).told().0,
+        One::new(settings.clone(), zxid(1, 5), 1).told().0,
         [1, 2],
         "without reconfiguration there is no pending one"
     );
-    options.reconfig_enabled = true;
-    let mut one = One::new(options, zxid(1, 5), 1);
+    settings.reconfig_enabled = true;
+    let mut one = One::new(settings, zxid(1, 5), 1);
     assert_eq!(one.told().0, [1, 2, 4, 5]);
     for peer in [4, 5] {
         one.link(peer, false);

@@ -303,7 +303,7 @@ impl World {
                 self.ensemble.voters().map(|m| m.id).collect(),
             ));
         }
-        Box::new(Election::new(&ZabOptions::new(
+        Box::new(Election::with_settings(&ZabSettings::new(
             ServerId(id),
             self.ensemble.clone(),
         )))

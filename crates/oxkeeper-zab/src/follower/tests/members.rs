@@ -3,16 +3,16 @@
 use crate::testing::{
     Bench, ensemble, members, members_txn, new_leader, proposal, txn, up_to_date, z,
 };
-use crate::{LinkId, Standing, ZabOptions};
+use crate::{LinkId, Standing, ZabSettings};
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::ensemble::Ensemble;
 use oxkeeper_types::{Epoch, ServerId};
 
 /// Server 1, or the observer 4, is in sync with server 3 in epoch 2.
 fn learner(me: i64) -> Bench {
-    let mut options = ZabOptions::new(ServerId(me), ensemble());
-    options.reconfig_enabled = true;
-    Bench::following_with(options, 3)
+    let mut settings = ZabSettings::new(ServerId(me), ensemble());
+    settings.reconfig_enabled = true;
+    Bench::following_with(settings, 3)
 }
 
 /// It is proposed and committed; `leader` leads by it.
@@ -143,9 +143,9 @@ fn newleader_discards_unknown_membership() {
 
 #[test]
 fn reconfig_during_sync_activates_at_uptodate() {
-    let mut options = ZabOptions::new(ServerId(1), ensemble());
-    options.reconfig_enabled = true;
-    let mut f = Bench::discovered_with(options, 3);
+    let mut settings = ZabSettings::new(ServerId(1), ensemble());
+    settings.reconfig_enabled = true;
+    let mut f = Bench::discovered_with(settings, 3);
     f.packet(9, Packet::Diff { zxid: z(1, 3) });
     f.packet(9, new_leader(2));
     f.disk();

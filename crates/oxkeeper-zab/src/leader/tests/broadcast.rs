@@ -47,7 +47,7 @@ fn cumulative_acks_commit_in_order() {
 #[test]
 fn a_leader_alone_commits_what_is_on_its_disk() {
     let one = Ensemble::from_entries([("server.1", "h:1:2")], MemberRules::default()).expect("one");
-    let mut l = Bench::with(ZabOptions::new(ServerId(1), one), durable(1));
+    let mut l = Bench::with(ZabSettings::new(ServerId(1), one), durable(1));
     l.disk();
     assert!(l.zab.report().is_established_leader());
     assert_eq!(l.propose(), ["append 2.1"]);
@@ -74,7 +74,7 @@ fn leader_that_the_quorum_needs_outlasts_a_hung_disk() {
 fn leader_steps_down_until_hung_disk_recovers() {
     let mut l = Bench::established(3);
     l.join(3, 3, 1);
-    let limit = i64::from(options().sync_limit) * options().tick.0;
+    let limit = i64::from(settings().sync_limit) * settings().tick.0;
     l.propose();
     for n in 1.. {
         let next = z(2, n + 1);
@@ -121,7 +121,7 @@ fn leader_steps_down_until_hung_disk_recovers() {
 #[test]
 fn slow_disk_is_not_hung() {
     let mut l = Bench::established(3);
-    let limit = i64::from(options().sync_limit) * options().tick.0;
+    let limit = i64::from(settings().sync_limit) * settings().tick.0;
     l.propose();
     for n in 1..20 {
         l.propose();
@@ -148,7 +148,7 @@ fn hierarchical_quorums_count_weights_in_groups() {
     ]);
     let entries = lines.iter().map(|(k, v)| (k.as_str(), v.as_str()));
     let groups = Ensemble::from_entries(entries, MemberRules::default()).expect("groups");
-    let mut l = Bench::with(ZabOptions::new(ServerId(1), groups), durable(1));
+    let mut l = Bench::with(ZabSettings::new(ServerId(1), groups), durable(1));
     l.elect(1);
     let voter = |id: i64| Packet::FollowerInfo {
         accepted_epoch: Epoch(1),
@@ -195,7 +195,7 @@ fn the_end_of_the_counter_rolls_the_epoch_and_loses_no_write() {
     let mut found = durable(0);
     found.accepted_epoch = Epoch(1);
     found.current_epoch = Epoch(1);
-    let mut l = Bench::with(options(), found);
+    let mut l = Bench::with(settings(), found);
     l.elect(1);
     l.join(2, 2, 1);
     l.disk();
@@ -227,9 +227,9 @@ fn an_epoch_may_begin_near_its_end() {
     found.accepted_epoch = Epoch(1);
     found.current_epoch = Epoch(1);
     let mut l = Bench::with(
-        ZabOptions {
+        ZabSettings {
             counter_initial: 0xffff_fffd,
-            ..options()
+            ..settings()
         },
         found,
     );

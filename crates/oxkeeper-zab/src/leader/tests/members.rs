@@ -1,7 +1,7 @@
 //! A new membership, from its proposal to who leads by it.
 
 use crate::testing::{Bench, durable, ensemble, hello, members, members_txn, z};
-use crate::{Event, LinkId, ZabOptions};
+use crate::{Event, LinkId, ZabSettings};
 use oxkeeper_proto::election::{Notification, PeerState};
 use oxkeeper_proto::quorum::{LearnerInfo, Packet};
 use oxkeeper_types::ensemble::Ensemble;
@@ -10,9 +10,9 @@ use oxkeeper_types::{Epoch, ServerId};
 /// Server 1 leads epoch 2; 2 and 3 vote, 4 observes, 5 is in no list and follows. Server N has link
 /// N.
 fn leader() -> Bench {
-    let mut options = ZabOptions::new(ServerId(1), ensemble());
-    options.reconfig_enabled = true;
-    let mut l = Bench::established_with(options, 3);
+    let mut settings = ZabSettings::new(ServerId(1), ensemble());
+    settings.reconfig_enabled = true;
+    let mut l = Bench::established_with(settings, 3);
     l.sync(3, 3, z(1, 3));
     l.sync(4, 4, z(1, 3));
     l.step(Event::LearnerConnected { link: LinkId(5) });
@@ -176,9 +176,9 @@ fn leader_with_new_address_is_replaced() {
 /// Data directories were erased, and the files with the list were kept.
 #[test]
 fn first_epoch_exceeds_membership_version() {
-    let mut options = ZabOptions::new(ServerId(1), members(&[1, 2, 3], &[4], z(7, 5)));
-    options.reconfig_enabled = true;
-    let mut l = Bench::established_with(options, 0);
+    let mut settings = ZabSettings::new(ServerId(1), members(&[1, 2, 3], &[4], z(7, 5)));
+    settings.reconfig_enabled = true;
+    let mut l = Bench::established_with(settings, 0);
     assert_eq!(l.zab.next_zxid(), Some(z(8, 1)));
     propose(&mut l, &members(&[1, 2], &[], z(8, 1)));
     l.disk();
@@ -187,10 +187,10 @@ fn first_epoch_exceeds_membership_version() {
 
 #[test]
 fn an_observer_that_the_proposed_membership_promotes_counts_for_a_new_epoch() {
-    let mut options = ZabOptions::new(ServerId(1), ensemble());
-    options.reconfig_enabled = true;
-    options.last_seen = Some(members(&[1, 4], &[], z(1, 3)));
-    let mut l = Bench::with(options, durable(3));
+    let mut settings = ZabSettings::new(ServerId(1), ensemble());
+    settings.reconfig_enabled = true;
+    settings.last_seen = Some(members(&[1, 4], &[], z(1, 3)));
+    let mut l = Bench::with(settings, durable(3));
     let state = PeerState::Looking;
     let leader = ServerId(1);
     let peer_epoch = Epoch(1);

@@ -72,7 +72,7 @@ fn an_acknowledgement_from_before_newleader_confirms_leadership_like_a_later_one
             config_version: Zxid::ZERO,
         },
     };
-    let mut l = Bench::with(ZabOptions::new(ServerId(1), five), durable(3));
+    let mut l = Bench::with(ZabSettings::new(ServerId(1), five), durable(3));
     l.elect(1);
     let join = |l: &mut Bench, id: u64| {
         l.step(Event::LearnerConnected { link: LinkId(id) });
@@ -294,9 +294,9 @@ fn an_observer_that_waits_for_a_snapshot_slot_does_not_reread_the_log() {
     found.recent.clear();
     found.recent_after = z(1, 6);
     let mut l = Bench::with(
-        ZabOptions {
+        ZabSettings {
             snapshot_syncs_max: 1,
-            ..options()
+            ..settings()
         },
         found,
     );
@@ -327,10 +327,10 @@ fn an_observer_that_waits_for_a_snapshot_slot_does_not_reread_the_log() {
 fn only_observers_wait_for_sync_slot() {
     // QP080, so many observers are brought up to date at a time.
     let mut l = Bench::established_with(
-        ZabOptions {
+        ZabSettings {
             snapshot_syncs_max: 1,
             diff_syncs_max: 1,
-            ..options()
+            ..settings()
         },
         3,
     );
@@ -361,8 +361,8 @@ fn only_observers_wait_for_sync_slot() {
 }
 
 /// The configuration in the NEWLEADER of a leader in epoch 1.
-fn newleader_config(options: ZabOptions) -> String {
-    let mut l = Bench::with(options, durable(0));
+fn newleader_config(settings: ZabSettings) -> String {
+    let mut l = Bench::with(settings, durable(0));
     l.elect(1);
     l.join(2, 2, 0);
     l.disk();
@@ -389,21 +389,21 @@ fn newleader_config(options: ZabOptions) -> String {
 #[test]
 fn the_first_configuration_is_named_after_the_first_epoch() {
     // QP044, the first list gets the epoch for a version (ZOOKEEPER-1783).
-    let options = ZabOptions {
+    let settings = ZabSettings {
         reconfig_enabled: true,
-        ..ZabOptions::new(ServerId(1), ensemble())
+        ..ZabSettings::new(ServerId(1), ensemble())
     };
-    assert!(newleader_config(options).ends_with("version=100000000"));
+    assert!(newleader_config(settings).ends_with("version=100000000"));
 }
 
 #[test]
 fn newleader_has_configured_membership_without_reconfig() {
     // ZOOKEEPER-3829, 3842: no version is made up, and a list that was proposed before the last
     // stop does not count.
-    let mut options = ZabOptions::new(ServerId(1), ensemble());
-    assert_eq!(newleader_config(options.clone()), ensemble().to_string());
+    let mut settings = ZabSettings::new(ServerId(1), ensemble());
+    assert_eq!(newleader_config(settings.clone()), ensemble().to_string());
     let mut proposed = ensemble();
     proposed.set_version(z(9, 0));
-    options.last_seen = Some(proposed);
-    assert_eq!(newleader_config(options), ensemble().to_string());
+    settings.last_seen = Some(proposed);
+    assert_eq!(newleader_config(settings), ensemble().to_string());
 }
