@@ -15,7 +15,7 @@ use crate::util::lock::lock;
 use oxkeeper_machine::net::{Event, Poll, Protection, TcpStream};
 use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_machine::time::Duration;
-use oxkeeper_replica::Event;
+use oxkeeper_replica::Event as ReplicaEvent;
 use oxkeeper_types::address::{listener_text, socket_text};
 use oxkeeper_types::arena::Arena;
 use oxkeeper_types::limits::TOUCH_DELAY_MS_MAX;
@@ -206,8 +206,9 @@ impl IoThread {
         let mut thread = lock(&thread);
         let slots: Vec<usize> = thread.connections.iter().map(|(slot, _)| slot).collect();
         slots.into_iter().for_each(|slot| thread.close(slot));
-        port.core
-            .enqueue(Event::Touched(std::mem::take(&mut thread.scratch.touched)));
+        port.core.enqueue(ReplicaEvent::Touched(std::mem::take(
+            &mut thread.scratch.touched,
+        )));
     }
 
     pub(super) fn poll(&self) -> &Poll {
@@ -583,7 +584,9 @@ impl IoThread {
         }
         self.last_touch = now;
         let touched = std::mem::take(&mut self.scratch.touched);
-        self.scratch.submitted.push(Event::Touched(touched).into());
+        self.scratch
+            .submitted
+            .push(ReplicaEvent::Touched(touched).into());
         for (_, connection) in &mut self.connections {
             if std::mem::take(&mut connection.touched) {
                 connection.activity.reported_at = now;

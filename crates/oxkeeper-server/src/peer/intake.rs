@@ -28,7 +28,7 @@ use oxkeeper_proto::extension::flow_control::WritePause;
 use oxkeeper_proto::quorum::{Packet, PacketRead, PacketReader};
 use oxkeeper_replica::Event;
 use oxkeeper_replica::admission_io::AdmissionEvent;
-use oxkeeper_zab::Event;
+use oxkeeper_zab::Event as ZabEvent;
 use std::io::{self, ErrorKind};
 
 /// Packets are slices of the receive buffer. It is renewed when less than the minimum is left, with
@@ -373,7 +373,7 @@ impl FrameDecoder {
                         _ => None,
                     };
                     self.events.pop_if(|previous| supersedes(&packet, previous));
-                    self.events.push(to_core(Event::Packet {
+                    self.events.push(to_core(ZabEvent::Packet {
                         link: link.id,
                         packet,
                     }));
@@ -416,13 +416,10 @@ impl FrameDecoder {
                 self.events
                     .push(Event::Admission(AdmissionEvent::EmptySnapshot { link: link.id }).into());
             }
-            self.events.push(
-                CoreMessage::SnapshotReceived {
-                    link: link.id,
-                    snapshot,
-                }
-                .into(),
-            );
+            self.events.push(CoreMessage::SnapshotReceived {
+                link: link.id,
+                snapshot,
+            });
         } else {
             self.snapshot = Some(snapshot);
         }
@@ -432,7 +429,7 @@ impl FrameDecoder {
 
 /// ACKs of proposals are cumulative, so the core needs only the last of a consecutive run.
 fn supersedes(packet: &Packet, previous: &CoreMessage) -> bool {
-    let CoreMessage::Replica(Event::Peer(Event::Packet {
+    let CoreMessage::Replica(Event::Peer(ZabEvent::Packet {
         packet: previous, ..
     })) = previous
     else {
@@ -497,7 +494,7 @@ mod tests {
         let follows = |packet, next| {
             supersedes(
                 &ack(next),
-                &to_core(Event::Packet {
+                &to_core(ZabEvent::Packet {
                     link: LinkId(1),
                     packet,
                 }),

@@ -16,7 +16,7 @@ use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
 use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_proto::election::Notification;
-use oxkeeper_replica::Event;
+use oxkeeper_replica::Event as ReplicaEvent;
 use oxkeeper_replica::output::PeerOutput;
 use oxkeeper_types::ensemble::{Ensemble, HostPort, MemberRules};
 use oxkeeper_types::history::MemberStatus;
@@ -192,7 +192,7 @@ impl Peers {
                         Some(open) => {
                             open.put_image(image, self.shared.server.history.generation())
                         }
-                        None => self.shared.core.enqueue(Event::ImageSent { image }),
+                        None => self.shared.core.enqueue(ReplicaEvent::ImageSent { image }),
                     }
                 }
                 PeerOutput::ReadHistory { link, after } => {

@@ -28,7 +28,7 @@ use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::sync::atomic::Ordering::Release;
 use oxkeeper_machine::thread::Member;
 use oxkeeper_machine::time::{Duration, Instant};
-use oxkeeper_replica::Event;
+use oxkeeper_replica::Event as ReplicaEvent;
 use oxkeeper_replica::admission_io::{AdmissionEvent, Store, When};
 use oxkeeper_storage::log::SyncObserver;
 use oxkeeper_storage::log::writer::slow_sync_text;
@@ -203,7 +203,7 @@ impl DiskThread {
         history_file::store(&self.server, stores, false)
             .map_err(|error| self.write_failed(&error))?;
         self.core
-            .enqueue(Event::Admission(AdmissionEvent::Stored(identity)));
+            .enqueue(ReplicaEvent::Admission(AdmissionEvent::Stored(identity)));
         Ok(())
     }
 
@@ -294,7 +294,7 @@ impl DiskThread {
         }
         let mut events: Vec<CoreMessage> = done
             .into_iter()
-            .map(|d| CoreMessage::Replica(Event::Persisted(d)))
+            .map(|d| CoreMessage::Replica(ReplicaEvent::Persisted(d)))
             .collect();
         if queued == 0 {
             self.core.enqueue_and_work(&mut events);
@@ -359,7 +359,7 @@ impl DiskThread {
         tracing::info!(
             "there is no memory for two trees; dropping the old one before loading {source}"
         );
-        self.core.enqueue(Event::DropTree);
+        self.core.enqueue(ReplicaEvent::DropTree);
 
         while !self.server.handover.read().tree.is_outline() {
             // At a shutdown the core ends first.
@@ -397,7 +397,7 @@ impl DiskThread {
         match done[..] {
             [Persisted::Truncated { .. }] => {}
             [cannot @ Persisted::CannotTruncate { .. }] => {
-                return Ok(CoreMessage::Replica(Event::Persisted(cannot)));
+                return Ok(CoreMessage::Replica(ReplicaEvent::Persisted(cannot)));
             }
             _ => unreachable!("unexpected result of a truncation: {done:?}"),
         }
@@ -411,7 +411,7 @@ impl DiskThread {
         let recovered = recover(self.server.disk.clone(), &self.server.files.dirs, &options)?;
         self.persister.restart_after(recovered.last)?;
         self.note_synced();
-        Ok(CoreMessage::Replica(Event::StateReplaced {
+        Ok(CoreMessage::Replica(ReplicaEvent::StateReplaced {
             tree: Box::new(recovered.tree),
         }))
     }
@@ -454,7 +454,7 @@ impl DiskThread {
             Err(error) => return Err(self.write_failed(&error)),
         }
         self.note_synced();
-        self.core.enqueue(Event::StateReplaced {
+        self.core.enqueue(ReplicaEvent::StateReplaced {
             tree: Box::new(tree),
         });
         Ok(())

@@ -54,17 +54,16 @@ impl LeaseMutants {
         let elected_at = self.leading_since.filter(|_| matches!(next, Event::Tick))?;
 
         match self.mutant {
-            Mutant::ElectionDelaysExpiry if now < elected_at + ELECTION_DELAY => Some(
-                Event::Touched(
+            Mutant::ElectionDelaysExpiry if now < elected_at + ELECTION_DELAY => {
+                Some(Event::Touched(
                     state
                         .tree
                         .sessions()
                         .iter()
                         .map(|(session, _)| session)
                         .collect(),
-                )
-                .into(),
-            ),
+                ))
+            }
             Mutant::ExpiryWithoutQuorum => {
                 let refresh = |report: &Report| {
                     LeaseMessage::Report(Report {

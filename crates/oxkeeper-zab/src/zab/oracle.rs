@@ -11,7 +11,6 @@
 use oxkeeper_types::Millis;
 
 use super::{Role, Zab};
-use crate::input::Event;
 use crate::output::{LinkEnd, Output};
 use crate::quorum::Waiver;
 
@@ -72,7 +71,8 @@ impl Zab {
             Role::Looking(_) => self.core.election.update_wait(now),
             _ => {}
         }
-        self.on_input(now, Event::Tick, out);
+        self.on_tick(now, out);
+        self.finish_step(now, out);
     }
 
     pub(super) fn oracle_deadline(&self) -> Option<Millis> {

@@ -9,7 +9,7 @@ use crate::util::clock::millis_between;
 use oxkeeper_proto::quorum::{Packet, Revalidate};
 use oxkeeper_replica::output::PeerOutput;
 use oxkeeper_types::{Epoch, OpCode};
-use oxkeeper_zab::{Event, LinkEnd, LinkId, RoleChange};
+use oxkeeper_zab::{Event as ZabEvent, LinkEnd, LinkId, RoleChange};
 use std::collections::BTreeMap;
 
 #[derive(Clone, Copy, PartialEq, Default)]
@@ -45,17 +45,17 @@ pub(super) struct Quorum {
 }
 
 impl Quorum {
-    pub(crate) fn input(&mut self, input: &Event, now: u64) {
+    pub(crate) fn input(&mut self, input: &ZabEvent, now: u64) {
         match input {
-            Event::LearnerConnected { link } => {
+            ZabEvent::LearnerConnected { link } => {
                 drop(self.learners.insert(*link, Learner::default()))
             }
-            Event::LinkClosed { link } => self.lose(*link, "its connection closed"),
-            Event::Packet {
+            ZabEvent::LinkClosed { link } => self.lose(*link, "its connection closed"),
+            ZabEvent::Packet {
                 packet: Packet::LeaderInfo { .. },
                 ..
             } => self.syncing_since = Some(now),
-            Event::Packet { link, packet } => {
+            ZabEvent::Packet { link, packet } => {
                 if let Some(learner) = self.learners.get_mut(link) {
                     learner.received(packet, now);
                 }

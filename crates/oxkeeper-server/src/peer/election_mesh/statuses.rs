@@ -10,7 +10,7 @@ use oxkeeper_proto::status;
 use oxkeeper_replica::Event;
 use oxkeeper_replica::admission_io::AdmissionEvent;
 use oxkeeper_types::ServerId;
-use oxkeeper_zab::Event;
+use oxkeeper_zab::Event as ZabEvent;
 
 /// The status is added at the last moment, because a notification may wait for a connection or be
 /// sent again.
@@ -36,7 +36,7 @@ impl Mesh {
             });
             self.out
                 .extend(status.map(|event| Event::Admission(event).into()));
-            self.out.push(to_core(Event::Notification {
+            self.out.push(to_core(ZabEvent::Notification {
                 from: peer,
                 notification,
             }));
