@@ -41,9 +41,7 @@ use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
 use oxkeeper_tree::{ImageId, Tree};
 use oxkeeper_types::persist::TxnBytes;
 use oxkeeper_types::{ErrorCode, Id, Millis, OpCode, SessionId, Xid, Zxid};
-use oxkeeper_zab::{
-    Durable, Event, Features, LinkEnd, LinkId, Output, RoleChange, Zab, ZabSettings,
-};
+use oxkeeper_zab::{Durable, Event, LinkEnd, LinkId, Output, RoleChange, Zab, ZabSettings};
 use sessions::WaitingHandshake;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -79,17 +77,16 @@ pub(crate) struct Ensemble {
 
 impl Ensemble {
     pub(crate) fn new(
-        options: ZabSettings,
-        features: Features,
+        settings: ZabSettings,
         durable: Durable,
         admission: Option<AdmissionSetup>,
         keep_connections: bool,
         now: Millis,
     ) -> Ensemble {
-        let transfer = Transfer::new(&options);
-        let failover = Failover::new(keep_connections, &options);
-        let long_lease = LongLease::new(&options);
-        let zab = Zab::with_features(options, features, durable, now);
+        let transfer = Transfer::new(&settings);
+        let failover = Failover::new(keep_connections, &settings);
+        let long_lease = LongLease::new(&settings);
+        let zab = Zab::with_settings(settings, durable, now);
         Ensemble {
             admission: admission.map(|setup| Box::new(Admission::new(setup, &zab))),
             transfer,
@@ -160,18 +157,18 @@ impl Ensemble {
     fn read_only_at(
         &self,
         Service {
-            options, clients, ..
+            settings, clients, ..
         }: &Service,
     ) -> Option<Millis> {
         let is_idle = clients.mode() == Mode::Looking && !clients.is_suspended();
-        let is_possible = options.read_only_enabled
+        let is_possible = settings.read_only_enabled
             && is_idle
             && !self.zab().is_degraded()
             && !self.zab().is_replacing();
         self.consensus
             .looking_since()
             .filter(|_| is_possible)
-            .map(|since| since + READ_ONLY_GRACE.max(options.tick))
+            .map(|since| since + READ_ONLY_GRACE.max(settings.tick))
     }
 
     pub(crate) fn on_tick(&mut self, cx: &mut Step, service: &mut Service) {
@@ -304,7 +301,7 @@ impl Ensemble {
             role,
             epoch_began: self.zab().epoch_began(),
         });
-        let parts = (&service.settings, &mut service.clients, &service.flight);
+        let parts = (&*service.settings, &mut service.clients, &service.flight);
         if let Err(reason) = self.failover.on_role(
             cx,
             &self.consensus,

@@ -3,6 +3,7 @@
 #![allow(deprecated)]
 
 pub(crate) mod input;
+pub(crate) mod setup;
 
 use crate::auth::SessionPasswords;
 use crate::ensemble::transfer::{FinishedCommand, TransferEvent, TransferGoal, TransferResult};
@@ -46,7 +47,7 @@ impl Replica {
     }
 
     #[doc(hidden)]
-    #[deprecated(note = "use `Replica::with_setup`")]
+    #[deprecated(note = "use `Replica::with_settings`")]
     pub fn new(
         options: Options,
         state: &State,
@@ -66,7 +67,7 @@ impl Replica {
     }
 
     #[doc(hidden)]
-    #[deprecated(note = "use `Replica::with_setup`")]
+    #[deprecated(note = "use `Replica::with_settings`")]
     pub fn of_ensemble(
         options: Options,
         zab: ZabOptions,
@@ -86,13 +87,13 @@ impl Replica {
     }
 
     #[doc(hidden)]
-    #[deprecated(note = "use `Setup::local_sessions`")]
+    #[deprecated(note = "use `ReplicaSettings::local_sessions`")]
     pub fn enable_local_sessions(&mut self, upgrading: bool) {
         self.service.clients.enable_local_sessions(upgrading);
     }
 
     #[doc(hidden)]
-    #[deprecated(note = "use `Setup::zab_features`")]
+    #[deprecated(note = "use `ReplicaSettings::zab`")]
     pub fn enable_observer_masters(&mut self, retained_bytes: usize) {
         if let Some(ensemble) = &mut self.ensemble {
             ensemble.zab_mut().enable_observer_masters(retained_bytes);
@@ -100,7 +101,7 @@ impl Replica {
     }
 
     #[doc(hidden)]
-    #[deprecated(note = "use `Setup::zab_features`")]
+    #[deprecated(note = "use `ReplicaSettings::zab`")]
     pub fn enable_oracle(&mut self) {
         if let Some(ensemble) = &mut self.ensemble {
             ensemble.zab_mut().enable_oracle();

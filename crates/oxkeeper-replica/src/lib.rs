@@ -44,10 +44,10 @@ pub use service::space;
 
 pub use interface::input::{Event, Now, Submitted};
 pub use interface::leadership::{DisconnectReason, FailoverEvent};
-pub use interface::options::{Options, Setup};
+pub use interface::options::{Options, Recovered, ReplicaSettings};
 pub use interface::output::{CloseReason, Control, Effects, Mode, Outputs, PeerOutput, Signals};
 #[allow(deprecated)]
-pub use legacy::input::Input;
+pub use legacy::{input::Input, setup::Setup};
 pub use pipeline::flight::is_move_record;
 pub use replica::Replica;
 pub use state::State;

@@ -8,7 +8,7 @@ use crate::clients::{Accepted, Admission, Clients, OwnWrite, Upstream};
 use crate::ensemble::Ensemble;
 use crate::ensemble::transfer::{TransferError, TransferGoal, TransferResult, command};
 use crate::interface::input::{Event, Now, Submitted};
-use crate::interface::options::{Options, Setup};
+use crate::interface::options::{Options, Recovered, ReplicaSettings};
 use crate::interface::output::{CloseReason, Effects, Outputs, Signals};
 use crate::interface::step::Step;
 use crate::observability::report::{Report, WriteStats};
@@ -44,56 +44,64 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// A replica on a recovered state, in which the whole log is applied.
-    pub fn with_setup(setup: Setup, state: &State, now: Now) -> Replica {
-        let options = setup.options;
+    /// A replica on a recovered state, in which the whole log is applied. It is an ensemble member
+    /// if both [`ReplicaSettings::zab`] and [`Recovered::durable`] are set.
+    pub fn with_settings(
+        settings: ReplicaSettings,
+        recovered: Recovered,
+        state: &State,
+        now: Now,
+    ) -> Replica {
         let tree = &state.tree;
         assert!(
-            options.apply_batch_max > 0,
+            settings.apply_batch_max > 0,
             "apply_batch_max must be positive"
         );
-        let ensemble = setup.ensemble.map(|(zab, durable)| {
+
+        let member = settings.zab.clone().zip(recovered.durable);
+        let ensemble = member.map(|(zab, durable)| {
             assert_eq!(
-                options.server, zab.me,
+                settings.server, zab.me,
                 "the replica and Zab must have the same server ID"
             );
             let zab = reconfigure::reconcile_with_tree(zab, tree);
             Ensemble::new(
                 zab,
-                setup.zab_features,
                 durable,
-                setup.admission,
-                setup.keep_connections,
+                recovered.admission,
+                settings.keep_connections,
                 now.monotonic,
             )
         });
+
         let mut clients = Clients::new(
-            &options,
-            setup.session_passwords,
+            &settings,
+            settings.session_passwords.clone(),
             ensemble.is_none(),
             tree,
             now,
         );
-        if setup.local_sessions {
-            clients.enable_local_sessions(setup.local_session_upgrading);
+        if settings.local_sessions {
+            clients.enable_local_sessions(settings.local_session_upgrading);
         }
-        if setup.keep_connections {
+        if settings.keep_connections {
             clients.keep_connections();
         }
+
         let service = Service {
             clients,
-            writes: Writes::new(options.seed, setup.session_ephemerals_max),
+            writes: Writes::new(settings.seed, settings.session_ephemerals_max),
             flight: Flight::new(tree.last_processed()),
             snapshots: Snapshots::new(
-                &options,
-                setup.proportional_snapshots,
-                setup.replayed,
-                setup.snapshot_wanted,
+                &settings,
+                settings.proportional_snapshots,
+                recovered.replayed,
+                recovered.snapshot_wanted,
             ),
             space: Space::new(),
             is_standalone: ensemble.is_none(),
-            reaper: Reaper::new(&options, now.monotonic),
-            options,
+            reaper: Reaper::new(&settings, now.monotonic),
+            settings,
         };
         Replica {
             service,
@@ -422,12 +430,12 @@ impl Replica {
         let upstream = self.upstream();
         let Service {
             clients,
-            options,
+            settings,
             flight,
             ..
         } = &mut self.service;
         match (
-            clients.on_connect(cx, options, (conn, request), (last, flight), upstream),
+            clients.on_connect(cx, settings, (conn, request), (last, flight), upstream),
             &mut self.ensemble,
         ) {
             (Some(Admission::CreateSession(write)), _) => self.propose_own(cx, write),

@@ -9,7 +9,7 @@ pub mod space;
 
 use crate::clients::{Clients, Deferred, ReadStep};
 use crate::interface::input::Now;
-use crate::interface::options::Options;
+use crate::interface::options::ReplicaSettings;
 use crate::interface::output::{Effects, Mode, Outputs};
 use crate::interface::step::Step;
 use crate::pipeline::flight::{Due, Flight, Origin, Proposed};
@@ -34,7 +34,7 @@ const DELIVERY_WORK: usize = 512;
 
 #[derive(Debug)]
 pub(crate) struct Service {
-    pub options: Options,
+    pub settings: ReplicaSettings,
     pub clients: Clients,
     pub writes: Writes,
     pub flight: Flight,
@@ -100,8 +100,8 @@ impl Service {
         self.snapshots.on_logged(bytes, tree, out);
     }
 
-    /// Applies up to [`Options::apply_batch_max`] committed transactions, and responds to the syncs
-    /// and reads between them.
+    /// Applies up to [`crate::Options::apply_batch_max`] committed transactions, and responds to
+    /// the syncs and reads between them.
     pub(crate) fn apply_batch(
         &mut self,
         state: &mut State,

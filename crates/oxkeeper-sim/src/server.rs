@@ -86,8 +86,8 @@ impl World {
         let options = self.options.clone();
         let readable = self.trace.is_readable();
         machine::boot(h, move || {
-            let build = |setup, state: &_, now| {
-                Watched::with_setup(setup, state, now, h, &options, readable)
+            let build = |settings, recovered, state: &_, now| {
+                Watched::new(settings, recovered, state, now, h, &options, readable)
             };
             let builder = Server::builder()
                 .disk(disk)
@@ -95,7 +95,8 @@ impl World {
                     FailureKind::RestartRequired => process::restart(),
                     _ => process::exit(failure.exit_code()),
                 });
-            *outcome.borrow_mut() = Some(builder.start_with(settings, None, &|| false, build));
+            *outcome.borrow_mut() =
+                Some(builder.start_with_replica(settings, None, &|| false, build));
         });
         self.process_orders();
     }

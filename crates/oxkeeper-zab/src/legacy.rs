@@ -3,6 +3,7 @@
 #![allow(deprecated)]
 
 pub(crate) mod input;
+pub(crate) mod options;
 
 use std::collections::BTreeSet;
 
@@ -50,13 +51,13 @@ impl Zab {
     }
 
     #[doc(hidden)]
-    #[deprecated(note = "use `Features::oracle`")]
+    #[deprecated(note = "use `ZabSettings::oracle`")]
     pub fn enable_oracle(&mut self) {
         self.core.election.quorums_mut().enable_oracle();
     }
 
     #[doc(hidden)]
-    #[deprecated(note = "use `Features::observer_master_bytes`")]
+    #[deprecated(note = "use `ZabSettings::observer_master_bytes`")]
     pub fn enable_observer_masters(&mut self, retained_bytes: usize) {
         self.observer_master_bytes = Some(retained_bytes);
     }

@@ -96,7 +96,9 @@ pub use input::{Event, LinkId, Participation};
 pub use leader::LEASES;
 #[allow(deprecated)]
 pub use legacy::input::Input;
-pub use options::{Durable, Features, ZabOptions};
+#[allow(deprecated)]
+pub use legacy::options::{Features, ZabOptions};
+pub use options::{Durable, ZabSettings};
 pub use output::{LinkEnd, Members, Notice, Output, Outputs, RoleChange};
 pub use report::{LearnerReport, Phase, Standing, ZabReport};
 pub use sync_plan::TRUNCATES_ACROSS_EPOCHS;

@@ -4,9 +4,14 @@ use oxkeeper_types::ensemble::Ensemble;
 use oxkeeper_types::persist::TxnBytes;
 use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
 
+#[allow(deprecated)]
+pub use crate::legacy::options::{Features, ZabOptions};
+
 /// Validated settings, with ZooKeeper's defaults.
 #[derive(Clone, Debug)]
-pub struct ZabOptions {
+#[non_exhaustive]
+pub struct ZabSettings {
+    // ---- membership
     pub me: ServerId,
     /// The active configuration: members, roles, weights and groups, version.
     pub ensemble: Ensemble,
@@ -16,48 +21,66 @@ pub struct ZabOptions {
     /// If the configured membership has no version: the newest version that this server has been
     /// part of. Older memberships in notifications are ignored.
     pub outdated_before: Zxid,
+    /// `reconfigEnabled`: the first membership gets a version, and newer ones are adopted from the
+    /// leader or, during an election, from notifications (EL052). Otherwise only the local files
+    /// count.
+    pub reconfig_enabled: bool,
+    /// `oraclePath`: one of two voters may form a quorum alone while the oracle authorises it.
+    pub oracle: bool,
+
+    // ---- timing
     /// `tickTime`
     pub tick: Millis,
     /// Ticks: `initLimit`, `syncLimit`.
     pub init_limit: u32,
     pub sync_limit: u32,
+    /// `zookeeper.leader.maxTimeToWaitForEpoch`; `None`: off.
+    pub epoch_wait_max: Option<Millis>,
+    /// Seeds the random pauses. It should differ between processes.
+    pub seed: u64,
+
+    // ---- election
     /// `zookeeper.fastleader.minNotificationInterval`, `maxNotificationInterval`
     pub notification_min: Millis,
     pub notification_max: Millis,
     /// How long a quorum of equal votes waits for a better one (ZooKeeper's `finalizeWait`). It
     /// ends early once every reachable voter has voted.
     pub finalize_wait: Millis,
-    /// `zookeeper.leader.maxTimeToWaitForEpoch`; `None`: off.
-    pub epoch_wait_max: Option<Millis>,
+
+    // ---- synchronisation
     /// `zookeeper.commitLogCount`: committed transactions kept in memory for DIFF.
     pub commit_log_count: usize,
-    /// `zookeeper.testingonly.initialZxid`: an epoch's counter starts after this. Nonzero only in
-    /// tests of the rollover.
-    pub counter_initial: u32,
-    /// An epoch's last counter, after which a new epoch starts, as in ZooKeeper. Lower only in
-    /// tests.
-    pub counter_max: u32,
+    /// Lowers the limit on the committed transactions that are kept in memory.
+    pub history_bytes_max: Option<usize>,
     /// `zookeeper.forceSnapshotSync`
     pub force_snapshot_sync: bool,
     /// `zookeeper.snapshotSizeFactor` < 0 switches synchronisation from the log on disk off.
     pub sync_from_disk: bool,
+
+    // ---- observers
     /// `zookeeper.leader.maxConcurrentSnapSyncs`, `maxConcurrentDiffSyncs` (observers only).
     pub snapshot_syncs_max: u32,
     pub diff_syncs_max: u32,
     /// `observer.election.DelayMs`: the bound of an observer's random pause before an election,
     /// which spreads their reconnections.
     pub observer_election_delay: Millis,
-    /// Seeds the random pauses. It should differ between processes.
-    pub seed: u64,
-    /// `reconfigEnabled`: the first membership gets a version, and newer ones are adopted from the
-    /// leader or, during an election, from notifications (EL052). Otherwise only the local files
-    /// count.
-    pub reconfig_enabled: bool,
+    /// `observerMasterPort`. As a follower, this server accepts observers and keeps this many bytes
+    /// of commits in memory for them. As an observer, it may name a follower in
+    /// [`crate::Output::DialLeader`], which is to be dialled on that port.
+    pub observer_master_bytes: Option<usize>,
+
+    // ---- zxids
+    /// `zookeeper.testingonly.initialZxid`: an epoch's counter starts after this. Nonzero only in
+    /// tests of the rollover.
+    pub counter_initial: u32,
+    /// An epoch's last counter, after which a new epoch starts, as in ZooKeeper. Lower only in
+    /// tests.
+    pub counter_max: u32,
 }
 
-impl ZabOptions {
-    pub fn new(me: ServerId, ensemble: Ensemble) -> ZabOptions {
-        ZabOptions {
+impl ZabSettings {
+    pub fn new(me: ServerId, ensemble: Ensemble) -> ZabSettings {
+        ZabSettings {
             me,
             ensemble,
             last_seen: None,
@@ -79,6 +102,9 @@ impl ZabOptions {
             observer_election_delay: Millis(200),
             seed: 0,
             reconfig_enabled: false,
+            oracle: false,
+            history_bytes_max: None,
+            observer_master_bytes: None,
         }
     }
 
@@ -86,20 +112,6 @@ impl ZabOptions {
     pub(crate) fn last_seen(&self) -> Option<Ensemble> {
         self.last_seen.clone().filter(|_| self.reconfig_enabled)
     }
-}
-
-/// Optional modes, fixed at construction. All are off by default.
-#[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
-pub struct Features {
-    /// `oraclePath`: one of two voters may form a quorum alone while the oracle authorises it.
-    pub oracle: bool,
-    /// `observerMasterPort`. As a follower, this server accepts observers and keeps this many bytes
-    /// of commits in memory for them. As an observer, it may name a follower in
-    /// [`crate::Output::DialLeader`], which is to be dialled on that port.
-    pub observer_master_bytes: Option<usize>,
-    /// Lowers the limit on the committed transactions that are kept in memory.
-    pub history_bytes_max: Option<usize>,
 }
 
 /// What recovery found on disk.

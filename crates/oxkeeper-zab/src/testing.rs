@@ -13,7 +13,7 @@ use oxkeeper_types::ensemble::{Ensemble, Member, MemberRules};
 use oxkeeper_types::persist::{Persist, Persisted};
 use oxkeeper_types::{Epoch, Millis, OpCode, ServerId, SessionId, Zxid, path};
 
-use crate::{Durable, Event, Features, LinkId, Output, Outputs, RoleChange, Zab, ZabSettings};
+use crate::{Durable, Event, LinkId, Output, Outputs, RoleChange, Zab, ZabSettings};
 
 pub(crate) const fn z(epoch: i64, counter: i64) -> Zxid {
     Zxid((epoch << 32) | counter)
@@ -107,15 +107,7 @@ impl Bench {
     }
 
     pub(crate) fn with(settings: ZabSettings, durable: Durable) -> Bench {
-        Bench::with_features(settings, Features::default(), durable)
-    }
-
-    pub(crate) fn with_features(
-        settings: ZabSettings,
-        features: Features,
-        durable: Durable,
-    ) -> Bench {
-        let zab = Zab::with_features(settings, features, durable, Millis(0));
+        let zab = Zab::with_settings(settings, durable, Millis(0));
         let mut bench = Bench {
             zab,
             now: 0,
@@ -357,15 +349,7 @@ impl Bench {
     }
 
     pub(crate) fn established_with(settings: ZabSettings, n: i64) -> Bench {
-        Bench::established_with_features(settings, Features::default(), n)
-    }
-
-    pub(crate) fn established_with_features(
-        settings: ZabSettings,
-        features: Features,
-        n: i64,
-    ) -> Bench {
-        let mut bench = Bench::with_features(settings, features, durable(n));
+        let mut bench = Bench::with(settings, durable(n));
         bench.elect(1);
         bench.join(2, 2, i64::from(n > 0));
         bench.disk();

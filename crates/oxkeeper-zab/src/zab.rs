@@ -33,7 +33,7 @@ use crate::invariant;
 use crate::leader::Leader;
 use crate::looking::{Early, Looking, introduced_as};
 use crate::observer::{Master, Rotation};
-use crate::options::{Durable, Features, ZabSettings};
+use crate::options::{Durable, ZabSettings};
 use crate::output::{LinkEnd, Members, Notice, Output, Outputs, RoleChange};
 use crate::report::{Standing, ZabReport};
 
@@ -49,7 +49,7 @@ const FAILED_ATTEMPTS_MAX: u32 = 2;
 pub struct Zab {
     pub(crate) core: Core,
     role: Role,
-    /// See [`Features::observer_master_bytes`].
+    /// See [`ZabSettings::observer_master_bytes`].
     pub(crate) observer_master_bytes: Option<usize>,
     rotation: Rotation,
     /// Invariant: `Some` only on a follower in the broadcast phase.
@@ -76,33 +76,24 @@ enum Role {
 }
 
 impl Zab {
-    /// A server without optional [`Features`].
-    pub fn new(settings: ZabSettings, durable: Durable, now: Millis) -> Zab {
-        Zab::with_features(settings, Features::default(), durable, now)
-    }
-
     /// A server that is idle until [`Event::Start`].
-    pub fn with_features(
-        settings: ZabSettings,
-        features: Features,
-        durable: Durable,
-        now: Millis,
-    ) -> Zab {
+    pub fn with_settings(settings: ZabSettings, durable: Durable, now: Millis) -> Zab {
         let role = Role::Looking(Looking::new(now, now));
         let mut core = Core::new(settings, durable);
-        if features.oracle {
+        if core.settings.oracle {
             core.election.quorums_mut().enable_oracle();
         }
-        features
-            .history_bytes_max
-            .into_iter()
-            .for_each(|bytes| core.history.limit(bytes));
+        if let Some(bytes) = core.settings.history_bytes_max {
+            core.history.limit(bytes);
+        }
+
+        let observer_master_bytes = core.settings.observer_master_bytes;
         let members_reported = core.member_versions();
         let failed_leaders = FailedLeaders::default();
         Zab {
             core,
             role,
-            observer_master_bytes: features.observer_master_bytes,
+            observer_master_bytes,
             rotation: Rotation::default(),
             master: None,
             election_time: None,
@@ -227,7 +218,7 @@ impl Zab {
     }
 
     /// The bookkeeping after each timer, packet, disk completion or proposal.
-    #[inline]
+    #[inline(always)]
     fn finish_step(&mut self, now: Millis, out: &mut Vec<Output>) {
         self.advance_master(now, out);
         if !self.depends_on_oracle() {

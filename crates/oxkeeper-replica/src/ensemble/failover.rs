@@ -106,10 +106,10 @@ pub(crate) struct Failover {
 }
 
 impl Failover {
-    pub(crate) fn new(is_enabled: bool, options: &ZabSettings) -> Failover {
+    pub(crate) fn new(is_enabled: bool, settings: &ZabSettings) -> Failover {
         let (position, logged_after, last_known, is_drained, awaits_barrier, heard_at, hold) =
             Default::default();
-        let silence_max = Millis(options.tick.0 * i64::from(options.sync_limit));
+        let silence_max = Millis(settings.tick.0 * i64::from(settings.sync_limit));
         Failover {
             is_enabled,
             position,

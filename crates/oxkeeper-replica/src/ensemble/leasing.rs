@@ -112,7 +112,7 @@ impl Ensemble {
 
     fn on_unconfirmed(&mut self, cx: &mut Step, service: &mut Service) {
         let Service {
-            options, clients, ..
+            settings, clients, ..
         } = service;
         let silence = cx.now.monotonic - clients.lease().base;
         if !clients.is_suspended() {
@@ -120,7 +120,7 @@ impl Ensemble {
         }
 
         // This server serves no client any more, and its role may be preventing an election.
-        if silence >= eviction_time(options.session_timeout_max).max(RESIGNATION_MIN) {
+        if silence >= eviction_time(settings.session_timeout_max).max(RESIGNATION_MIN) {
             return self.drive(cx, service, Event::LeaderLost);
         }
 
@@ -131,11 +131,11 @@ impl Ensemble {
             .sessions()
             .iter()
             .map(|(_, timeout)| timeout)
-            .fold(options.session_timeout_max, Millis::min);
+            .fold(settings.session_timeout_max, Millis::min);
         let limit = if self.failover.would_hold() {
             Millis(shortest.0 / 3)
         } else {
-            eviction_time(shortest) + Timing::new(options.tick).grace
+            eviction_time(shortest) + Timing::new(settings.tick).grace
         };
         self.consensus
             .zab_mut()

@@ -79,7 +79,7 @@ pub enum FailoverEvent {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum DisconnectReason {
-    /// [`crate::Setup::keep_connections`] is off.
+    /// [`crate::ReplicaSettings::keep_connections`] is off.
     Disabled,
     /// The old or the new leader does not log session moves.
     Unsupported,

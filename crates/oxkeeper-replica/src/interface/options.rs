@@ -6,23 +6,22 @@ use crate::interface::admission_io::AdmissionSetup;
 use oxkeeper_types::limits::RECORD_BYTES_MAX;
 use oxkeeper_types::node::OwnerRules;
 use oxkeeper_types::{Millis, ServerId};
-use oxkeeper_zab::{Durable, Features, ZabOptions};
+use oxkeeper_zab::{Durable, ZabSettings};
+use std::ops::{Deref, DerefMut};
 
-/// Everything that [`crate::Replica::with_setup`] needs besides the state. New settings belong
-/// here, because released programs build [`Options`] with struct literals.
-#[derive(Debug, Default)]
+#[allow(deprecated)]
+pub use crate::legacy::setup::Setup;
+
+/// All settings of a replica. New ones belong here.
+///
+/// It dereferences to [`Options`], so every setting is a direct field, such as `settings.tick`, and
+/// `&settings` can be passed to the functions that take `&Options`.
+#[derive(Clone, Debug, Default)]
 #[non_exhaustive]
-pub struct Setup {
-    pub options: Options,
+pub struct ReplicaSettings {
+    pub(crate) options: Options,
     /// `None` for a standalone server.
-    pub ensemble: Option<(ZabOptions, Durable)>,
-    pub zab_features: Features,
-    /// Without it, an ensemble member takes every peer to hold its own history, as ZooKeeper does.
-    pub admission: Option<AdmissionSetup>,
-    /// Transactions that recovery replayed from the log. They count towards the next snapshot.
-    pub replayed: u64,
-    /// Take a snapshot as soon as possible.
-    pub snapshot_wanted: bool,
+    pub zab: Option<ZabSettings>,
     /// A large tree gets a snapshot only once the log has grown in proportion to it, however many
     /// transactions that takes.
     pub proportional_snapshots: bool,
@@ -40,17 +39,47 @@ pub struct Setup {
     pub session_ephemerals_max: Option<usize>,
 }
 
-impl Setup {
+impl ReplicaSettings {
     /// A standalone server without optional features.
-    pub fn new(options: Options) -> Setup {
-        Setup {
+    pub fn new(options: Options) -> ReplicaSettings {
+        ReplicaSettings {
             options,
-            ..Setup::default()
+            ..ReplicaSettings::default()
         }
     }
 }
 
-/// A server's validated settings. The defaults are ZooKeeper's.
+impl Deref for ReplicaSettings {
+    type Target = Options;
+
+    fn deref(&self) -> &Options {
+        &self.options
+    }
+}
+
+impl DerefMut for ReplicaSettings {
+    fn deref_mut(&mut self) -> &mut Options {
+        &mut self.options
+    }
+}
+
+/// What recovery found on disk, besides the tree. The default suits a new standalone server.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Recovered {
+    /// `None` for a standalone server.
+    pub durable: Option<Durable>,
+    /// Without it, an ensemble member takes every peer to hold its own history, as ZooKeeper does.
+    pub admission: Option<AdmissionSetup>,
+    /// Transactions that recovery replayed from the log. They count towards the next snapshot.
+    pub replayed: u64,
+    /// Take a snapshot as soon as possible.
+    pub snapshot_wanted: bool,
+}
+
+/// The part of [`ReplicaSettings`] that the core shares with the threads that serve reads. The
+/// defaults are ZooKeeper's. It cannot grow, because released programs build it with struct
+/// literals.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// 1 on a standalone server.

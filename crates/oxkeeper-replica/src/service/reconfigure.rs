@@ -101,7 +101,7 @@ pub(crate) fn new_members(
 /// A membership without a version in the files is an operator's override, and wins. Memberships
 /// older than the tree's are then rejected too: a member that was down could bring one back, and
 /// its quorum need not intersect that of its successor.
-pub(crate) fn reconcile_with_tree(zab: ZabSettings, tree: &Tree) -> ZabSettings {
+pub(crate) fn reconcile_with_tree(mut zab: ZabSettings, tree: &Tree) -> ZabSettings {
     let text = tree
         .node(path::CONFIG)
         .and_then(|node| node.data().map(String::from_utf8_lossy));
@@ -119,10 +119,8 @@ pub(crate) fn reconcile_with_tree(zab: ZabSettings, tree: &Tree) -> ZabSettings 
     };
     let active = zab.ensemble.version();
     if active == Zxid::ZERO {
-        return ZabSettings {
-            outdated_before: list.version(),
-            ..zab
-        };
+        zab.outdated_before = list.version();
+        return zab;
     }
     let newest = zab
         .last_seen
@@ -130,13 +128,10 @@ pub(crate) fn reconcile_with_tree(zab: ZabSettings, tree: &Tree) -> ZabSettings 
         .map_or(active, Ensemble::version)
         .max(active);
     if list.version() > newest {
-        ZabSettings {
-            last_seen: Some(list),
-            ..zab
-        }
-    } else {
-        zab
+        zab.last_seen = Some(list);
     }
+
+    zab
 }
 
 /// Unless `standaloneEnabled=false`, a single voter would restart without peer ports, and no server
@@ -219,10 +214,8 @@ mod tests {
         let mut tree = Tree::new(TreeOptions::default());
         tree.write_config(&list("version=20").to_string(), Zxid(0x20), Millis(0));
         let known = |version: &str, reconfig_enabled: bool| {
-            let zab = ZabSettings {
-                reconfig_enabled,
-                ..ZabSettings::new(ServerId(1), list(version))
-            };
+            let mut zab = ZabSettings::new(ServerId(1), list(version));
+            zab.reconfig_enabled = reconfig_enabled;
             let zab = reconcile_with_tree(zab, &tree);
             (
                 zab.last_seen.map(|list| list.version()),

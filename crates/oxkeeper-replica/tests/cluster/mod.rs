@@ -15,8 +15,8 @@ use oxkeeper_replica::pipeline::route::{Route, route};
 use oxkeeper_replica::state::Caller;
 use oxkeeper_replica::transfer::is_transfer_packet;
 use oxkeeper_replica::{
-    Control, Effects, Event, Mode, Now, Options, PeerOutput, Replica, Setup, Signals, State,
-    Submitted, WatchTable,
+    Control, Effects, Event, Mode, Now, Options, PeerOutput, Recovered, Replica, ReplicaSettings,
+    Signals, State, Submitted, WatchTable,
 };
 use oxkeeper_tree::{ImageId, ImageLoader, ImageProgress, Tree, TreeOptions};
 use oxkeeper_types::ensemble::{Ensemble, Member, MemberRules};
@@ -199,6 +199,7 @@ impl Cluster {
         zab.tick = options.tick;
         zab.reconfig_enabled = options.reconfig_enabled;
         zab.sync_limit = self.sync_limit;
+        zab.observer_master_bytes = self.observer_masters.then_some(0);
         let durable = Durable {
             accepted_epoch: Epoch(0),
             current_epoch: Epoch(0),
@@ -207,14 +208,15 @@ impl Cluster {
             recent: Vec::new(),
             recent_after: last_logged,
         };
-        let mut setup = Setup::new(options);
-        setup.ensemble = Some((zab, durable));
-        setup.local_sessions = self.local_sessions.is_some();
-        setup.local_session_upgrading = self.local_sessions == Some(true);
-        setup.keep_connections = self.keep_connections;
-        setup.zab_features.observer_master_bytes = self.observer_masters.then_some(0);
+        let mut recovered = Recovered::default();
+        recovered.durable = Some(durable);
+        let mut settings = ReplicaSettings::new(options);
+        settings.zab = Some(zab);
+        settings.local_sessions = self.local_sessions.is_some();
+        settings.local_session_upgrading = self.local_sessions == Some(true);
+        settings.keep_connections = self.keep_connections;
         let mut server = Server {
-            replica: Replica::with_setup(setup, &state, self.now),
+            replica: Replica::with_settings(settings, recovered, &state, self.now),
             signals: Signals::default(),
             state,
             watches: RefCell::new(WatchTable::new()),

@@ -12,7 +12,8 @@ use oxkeeper_replica::namespaces::Namespaces;
 use oxkeeper_replica::pipeline::route::{Route, route};
 use oxkeeper_replica::state::Caller;
 use oxkeeper_replica::{
-    Control, Effects, Event, Now, Options, Replica, Setup, State, Submitted, WatchTable,
+    Control, Effects, Event, Now, Options, Recovered, Replica, ReplicaSettings, State, Submitted,
+    WatchTable,
 };
 use oxkeeper_tree::{Tree, TreeOptions};
 use oxkeeper_types::persist::{Persist, Persisted};
@@ -79,7 +80,12 @@ impl Server {
             wall: Millis(1_700_000_000_000),
         };
         Server {
-            replica: Replica::with_setup(Setup::new(options.clone()), &state, now),
+            replica: Replica::with_settings(
+                ReplicaSettings::new(options.clone()),
+                Recovered::default(),
+                &state,
+                now,
+            ),
             options,
             state,
             watches: RefCell::new(WatchTable::new()),
@@ -225,7 +231,12 @@ impl Server {
     /// A new server on the same state; the session of its first client.
     pub(crate) fn restart(&mut self) -> SessionId {
         self.conns.clear();
-        self.replica = Replica::with_setup(Setup::new(self.options.clone()), &self.state, self.now);
+        self.replica = Replica::with_settings(
+            ReplicaSettings::new(self.options.clone()),
+            Recovered::default(),
+            &self.state,
+            self.now,
+        );
         let conn = self.client();
         self.session(conn)
     }

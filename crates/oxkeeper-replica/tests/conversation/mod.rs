@@ -13,7 +13,8 @@ use oxkeeper_proto::quorum::{
 };
 use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
 use oxkeeper_replica::{
-    Control, Effects, Event, Now, Options, PeerOutput, Replica, Setup, State, Submitted, WatchTable,
+    Control, Effects, Event, Now, Options, PeerOutput, Recovered, Replica, ReplicaSettings, State,
+    Submitted, WatchTable,
 };
 use oxkeeper_tree::{Tree, TreeOptions};
 use oxkeeper_types::ensemble::{Ensemble, Member, MemberRules};
@@ -178,9 +179,11 @@ impl World {
         let state = State {
             tree: tree(&options),
         };
-        let mut setup = Setup::new(options);
-        setup.ensemble = Some((zab, durable));
-        let replica = Replica::with_setup(setup, &state, now);
+        let mut recovered = Recovered::default();
+        recovered.durable = Some(durable);
+        let mut settings = ReplicaSettings::new(options);
+        settings.zab = Some(zab);
+        let replica = Replica::with_settings(settings, recovered, &state, now);
         let mut world = World {
             replica,
             state,

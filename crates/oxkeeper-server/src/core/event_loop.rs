@@ -638,7 +638,7 @@ mod tests {
     use oxkeeper_machine::sync::mpsc::channel;
     use oxkeeper_machine::time::Duration;
     use oxkeeper_proto::client::ConnectRequest;
-    use oxkeeper_replica::{Options, Setup};
+    use oxkeeper_replica::{Options, Recovered, ReplicaSettings};
     use oxkeeper_tree::{Tree, TreeOptions};
     use oxkeeper_types::SessionId;
     use oxkeeper_types::limits::TOUCH_DELAY_MS_MAX;
@@ -651,7 +651,12 @@ mod tests {
         let state = State {
             tree: Tree::new(TreeOptions::default()),
         };
-        let replica = Replica::with_setup(Setup::new(options.clone()), &state, clock.now());
+        let replica = Replica::with_settings(
+            ReplicaSettings::new(options.clone()),
+            Recovered::default(),
+            &state,
+            clock.now(),
+        );
         let (history, queue): (Arc<DataFiles>, Arc<CoreQueue>) = Default::default();
         let metrics = Arc::new(Metrics::new(1));
         let handover = Arc::new(SharedState::new(state));

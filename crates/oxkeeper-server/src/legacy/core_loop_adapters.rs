@@ -9,6 +9,7 @@ use crate::shared::core_message::RoundHandler;
 use crate::shared::core_queue::{Core, CoreEvent, QueuedEvent};
 use oxkeeper_replica::report::{Report, WriteStats};
 use oxkeeper_replica::session::ExpiryBuckets;
+use oxkeeper_replica::space::Shortage;
 use oxkeeper_replica::transfer::{FinishedCommand, TransferError, TransferEvent, TransferGoal};
 use oxkeeper_replica::{Effects, Event, Input, Now, Outputs, Replica, State, WatchTable};
 use oxkeeper_types::{Millis, ServerId};
@@ -154,6 +155,61 @@ impl StateMachine for Replica {
 
     fn refuses_growth(&self) -> bool {
         self.refuses_growth()
+    }
+}
+
+/// A replica from a released program, which may match on [`Event::Input`].
+pub(super) struct NestedEvents<R>(pub R);
+
+impl<R: CoreReplica> CoreReplica for NestedEvents<R> {
+    fn handle(&mut self, state: &State, now: Now, event: Event, effects: &mut Effects) {
+        self.0.handle(state, now, event.nest(), effects);
+    }
+
+    fn apply(
+        &mut self,
+        state: &mut State,
+        watches: &mut WatchTable,
+        now: Now,
+        effects: &mut Effects,
+    ) {
+        self.0.apply(state, watches, now, effects);
+    }
+
+    fn has_committed(&self) -> bool {
+        self.0.has_committed()
+    }
+
+    fn next_deadline(&self) -> Millis {
+        self.0.next_deadline()
+    }
+
+    fn refuses_growth(&self) -> bool {
+        self.0.refuses_growth()
+    }
+
+    fn shortage(&self) -> Shortage {
+        self.0.shortage()
+    }
+
+    fn report(&self) -> Report {
+        self.0.report()
+    }
+
+    fn write_stats(&self) -> WriteStats {
+        self.0.write_stats()
+    }
+
+    fn local_sessions(&self) -> Option<ExpiryBuckets> {
+        self.0.local_sessions()
+    }
+
+    fn serves_reads(&self) -> bool {
+        self.0.serves_reads()
+    }
+
+    fn observe_transfer(&self, event: TransferEvent) {
+        self.0.observe_transfer(event);
     }
 }
 

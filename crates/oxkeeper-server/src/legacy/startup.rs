@@ -2,7 +2,7 @@
 //! effects on the process: they raise the open file limit, and exit or re-execute when the server
 //! fails.
 
-use super::core_loop_adapters::{Adapter, StateMachine};
+use super::core_loop_adapters::{Adapter, NestedEvents, StateMachine};
 use super::settings::{Extensions, Settings};
 use crate::core::replica::CoreReplica;
 use crate::http::HttpOptions;
@@ -14,10 +14,11 @@ use crate::shared::options::FileOptions;
 use crate::shared::server_state::ServerState;
 use crate::startup::{Host, Instance, Leadership, StartError, launch, lock_resources};
 use crate::util::supervisor::{Failure, FailureKind, Supervisor};
+use crate::{Server, ServerBuilder};
 use oxkeeper_machine::sync::{Arc, Weak};
 use oxkeeper_machine::time::Duration;
 use oxkeeper_machine::{descriptors, process};
-use oxkeeper_replica::{Now, Replica, Setup, State};
+use oxkeeper_replica::{Now, Recovered, Replica, ReplicaSettings, Setup, State};
 use oxkeeper_storage::{DirLock, Disk};
 use std::net::SocketAddr;
 
@@ -66,7 +67,7 @@ pub fn start(settings: Settings, disk: Arc<dyn Disk>) -> Result<Running, StartEr
         None,
         disk,
         &|| false,
-        Replica::with_setup,
+        Replica::with_settings,
     )
 }
 
@@ -95,7 +96,7 @@ pub fn start_extended(
         Some(http),
         disk,
         is_interrupted,
-        Replica::with_setup,
+        Replica::with_settings,
     )
 }
 
@@ -122,7 +123,12 @@ pub fn start_watched_extended<R: StateMachine + 'static>(
         None,
         disk,
         &|| false,
-        |setup, state, now| Adapter(watch(Replica::with_setup(setup, state, now), state)),
+        |settings, recovered, state, now| {
+            Adapter(watch(
+                Replica::with_settings(settings, recovered, state, now),
+                state,
+            ))
+        },
     )
 }
 
@@ -131,7 +137,7 @@ fn run<R: CoreReplica + 'static>(
     http: Option<HttpOptions>,
     disk: Arc<dyn Disk>,
     is_interrupted: &dyn Fn() -> bool,
-    build: impl FnOnce(Setup, &State, Now) -> R,
+    build: impl FnOnce(ReplicaSettings, Recovered, &State, Now) -> R,
 ) -> Result<Running, StartError> {
     if let Err(error) = descriptors::raise_limit() {
         tracing::warn!(
@@ -181,6 +187,23 @@ pub fn lock_directory(files: &FileOptions) -> Result<Option<DirLock>, StartError
         &files.dirs,
         files.recover.directory_autocreate,
     )?))
+}
+
+impl ServerBuilder {
+    #[doc(hidden)]
+    #[deprecated(note = "use ServerBuilder::start")]
+    pub fn start_with<R: CoreReplica + 'static>(
+        self,
+        settings: ServerSettings,
+        http: Option<HttpOptions>,
+        is_interrupted: &dyn Fn() -> bool,
+        build: impl FnOnce(Setup, &State, Now) -> R,
+    ) -> Result<Server, StartError> {
+        let build = |settings, recovered, state: &State, now| {
+            NestedEvents(build(Setup::join(settings, recovered), state, now))
+        };
+        self.start_with_replica(settings, http, is_interrupted, build)
+    }
 }
 
 impl MembersFile {

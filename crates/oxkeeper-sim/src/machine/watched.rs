@@ -20,7 +20,9 @@ use oxkeeper_replica::read::pipelined::Response;
 use oxkeeper_replica::report::{Report, WriteStats};
 use oxkeeper_replica::session::ExpiryBuckets;
 use oxkeeper_replica::transfer::TransferEvent;
-use oxkeeper_replica::{Control, Effects, Event, Now, Outputs, Replica, Setup, State, WatchTable};
+use oxkeeper_replica::{
+    Control, Effects, Event, Now, Outputs, Recovered, Replica, ReplicaSettings, State, WatchTable,
+};
 use oxkeeper_server::core::replica::CoreReplica;
 use oxkeeper_types::persist::{Persist, Persisted};
 use oxkeeper_types::{ConnId, Epoch, Millis, SessionId, Zxid};
@@ -107,8 +109,9 @@ fn observe(machine: usize, seen: Observation) {
 }
 
 impl Watched {
-    pub fn with_setup(
-        mut setup: Setup,
+    pub fn new(
+        mut settings: ReplicaSettings,
+        recovered: Recovered,
         state: &State,
         now: Now,
         machine: usize,
@@ -116,10 +119,10 @@ impl Watched {
         readable: bool,
     ) -> Watched {
         if let Some(upgrading) = options.local_sessions {
-            setup.local_sessions = true;
-            setup.local_session_upgrading = upgrading;
+            settings.local_sessions = true;
+            settings.local_session_upgrading = upgrading;
         }
-        let replica = Replica::with_setup(setup, state, now);
+        let replica = Replica::with_settings(settings, recovered, state, now);
         let zab = replica.zab_report();
         let epochs = zab.map(|zab| (zab.accepted_epoch, zab.current_epoch));
         let last = state.tree.last_processed();

@@ -120,7 +120,7 @@ pub struct Elected {
 }
 
 impl Election {
-    pub fn new(settings: &ZabSettings) -> Election {
+    pub fn with_settings(settings: &ZabSettings) -> Election {
         Election {
             electorate: Electorate::new(settings),
             finalize_wait: settings.finalize_wait,

@@ -67,7 +67,7 @@ impl Zab {
         }
     }
 
-    /// Changes the sizes that [`crate::Features`] gave at the start. It does not turn observer
+    /// Changes the sizes that [`crate::ZabSettings`] gave at the start. It does not turn observer
     /// masters on or off.
     pub fn limit_history(&mut self, bytes: usize, observer_master_bytes: Option<usize>) {
         self.core.history.limit(bytes);

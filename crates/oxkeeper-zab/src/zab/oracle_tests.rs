@@ -4,23 +4,18 @@ use oxkeeper_proto::election::{Notification, PeerState};
 use oxkeeper_types::{Epoch, ServerId, Zxid};
 
 use crate::testing::{Bench, durable, ensemble, members, z};
-use crate::{Event, Features, ZabSettings};
+use crate::{Event, ZabSettings};
 
 fn settings(me: i64) -> ZabSettings {
     ZabSettings {
         reconfig_enabled: true,
+        oracle: true,
         ..ZabSettings::new(ServerId(me), members(&[1, 2], &[4], Zxid::ZERO))
     }
 }
 
-const ORACLE: Features = Features {
-    oracle: true,
-    observer_master_bytes: None,
-    history_bytes_max: None,
-};
-
 fn elected_alone(me: i64) -> Bench {
-    let mut b = Bench::with_features(settings(me), ORACLE, durable(3));
+    let mut b = Bench::with(settings(me), durable(3));
     assert!(
         b.oracle(true).is_empty() && b.pass(999).is_empty(),
         "the other voter gets time to respond"
@@ -44,7 +39,7 @@ fn an_authorised_voter_leads_alone_in_an_epoch_that_the_other_cannot_choose() {
 
 #[test]
 fn the_oracle_counts_only_while_the_follower_is_missing() {
-    let mut l = Bench::established_with_features(settings(1), ORACLE, 3);
+    let mut l = Bench::established_with(settings(1), 3);
     l.propose();
     assert!(!l.queries_oracle && l.oracle(true).is_empty() && l.disk().is_empty());
     assert!(l.closed(2).is_empty() && l.queries_oracle);
@@ -72,7 +67,7 @@ fn a_revoked_grant_stops_commits_and_syncs_at_once() {
 #[test]
 fn a_returning_voter_and_an_observer_join_a_lone_leader() {
     for me in [1, 4] {
-        let mut b = Bench::with_features(settings(me), ORACLE, durable(3));
+        let mut b = Bench::with(settings(me), durable(3));
         b.oracle(true);
         let state = PeerState::Leading;
         let leader = ServerId(2);
@@ -99,8 +94,13 @@ fn a_returning_voter_and_an_observer_join_a_lone_leader() {
 
 #[test]
 fn three_voters_ignore_the_oracle() {
-    let mut l =
-        Bench::established_with_features(ZabSettings::new(ServerId(1), ensemble()), ORACLE, 3);
+    let mut l = Bench::established_with(
+        ZabSettings {
+            oracle: true,
+            ..ZabSettings::new(ServerId(1), ensemble())
+        },
+        3,
+    );
     assert_eq!(l.closed(2), ["looking"]);
     l.pass(5000);
     assert!(!l.queries_oracle && l.oracle(true).is_empty() && l.pass(5000).is_empty());

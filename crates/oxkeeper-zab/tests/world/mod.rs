@@ -185,17 +185,16 @@ impl World {
     }
 
     fn zab_settings(&self, at: usize) -> ZabSettings {
-        ZabSettings {
-            tick: Millis(20),
-            notification_min: Millis(10),
-            notification_max: Millis(100),
-            finalize_wait: Millis(15),
-            commit_log_count: self.options.commit_log_count,
-            observer_election_delay: Millis(5),
-            reconfig_enabled: self.options.reconfigures,
-            last_seen: self.nodes[at].last_seen(),
-            ..ZabSettings::new(self.nodes[at].id, self.list_of(at).clone())
-        }
+        let mut settings = ZabSettings::new(self.nodes[at].id, self.list_of(at).clone());
+        settings.tick = Millis(20);
+        settings.notification_min = Millis(10);
+        settings.notification_max = Millis(100);
+        settings.finalize_wait = Millis(15);
+        settings.commit_log_count = self.options.commit_log_count;
+        settings.observer_election_delay = Millis(5);
+        settings.reconfig_enabled = self.options.reconfigures;
+        settings.last_seen = self.nodes[at].last_seen();
+        settings
     }
 
     /// What the files of this server list.
