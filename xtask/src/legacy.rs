@@ -50,13 +50,18 @@ fn check_file(file: &str, text: &str) -> Vec<String> {
     let is_export = |line: &str| {
         line.ends_with("mod legacy;") || line.starts_with("pub use ") && line.contains("legacy::")
     };
+    // A variant cannot move to `legacy`, and neither can the match arm that converts it.
+    let is_nested_event = |line: &str| {
+        line == "Input(Input),"
+            || line.contains("Event::Input(input)") && line.contains("input.flatten()")
+    };
     let mut findings = Vec::new();
     for (at, line) in lines.iter().enumerate() {
         // The item that an attribute applies to.
         if lines[at..]
             .iter()
             .find(|line| !line.starts_with("#["))
-            .is_some_and(|item| is_export(item))
+            .is_some_and(|item| is_export(item) || is_nested_event(item))
         {
             continue;
         }

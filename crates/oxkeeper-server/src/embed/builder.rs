@@ -11,7 +11,7 @@ use oxkeeper_config::{Inputs, MainSource, ServerConfig, properties, read_text};
 use oxkeeper_machine::net::ReservedPort;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::time::Instant;
-use oxkeeper_replica::{Now, Replica, Setup, State};
+use oxkeeper_replica::{Now, Recovered, Replica, ReplicaSettings, State};
 use oxkeeper_storage::fault_disk::FaultDisk;
 use oxkeeper_storage::{DirLock, Disk, RealDisk};
 use std::cell::Cell;
@@ -181,17 +181,17 @@ impl ServerBuilder {
         http: HttpOptions,
         is_interrupted: &dyn Fn() -> bool,
     ) -> Result<Server, StartError> {
-        self.start_with(settings, Some(http), is_interrupted, Replica::with_setup)
+        self.start_with_replica(settings, Some(http), is_interrupted, Replica::with_settings)
     }
 
-    /// Like `start_prepared`, for the simulator, which observes the replica.
+    /// Like `start_prepared`, for the simulator, which observes the replica. Not API.
     #[doc(hidden)]
-    pub fn start_with<R: CoreReplica + 'static>(
+    pub fn start_with_replica<R: CoreReplica + 'static>(
         self,
         settings: ServerSettings,
         http: Option<HttpOptions>,
         is_interrupted: &dyn Fn() -> bool,
-        build: impl FnOnce(Setup, &State, Now) -> R,
+        build: impl FnOnce(ReplicaSettings, Recovered, &State, Now) -> R,
     ) -> Result<Server, StartError> {
         let instance = startup::launch(settings, http, &self.host(is_interrupted), build)?;
         let mut server = Server::new(self);
@@ -349,7 +349,7 @@ impl ServerBuilder {
             settings,
             Some(http),
             &self.host(&is_interrupted),
-            Replica::with_setup,
+            Replica::with_settings,
         ) {
             Err(_) if has_timed_out.get() => {
                 return Err(Error::Timeout {

@@ -7,7 +7,7 @@ use crate::client::sasl::ClientSasl;
 use crate::peer::auth::PeerAuth;
 use crate::shared::memory::{FixedShares, MemoryLimit};
 use oxkeeper_config::{Budgets, MetricsProvider, ServerConfig};
-use oxkeeper_replica::Setup;
+use oxkeeper_replica::ReplicaSettings;
 use std::io;
 
 #[derive(Clone, Debug, Default)]
@@ -47,13 +47,15 @@ impl Features {
         })
     }
 
-    pub(crate) fn configure_replica(&self, setup: &mut Setup) {
-        self.topology.configure_replica(setup);
-        self.optional.configure_replica(setup);
-        setup.session_ephemerals_max = self.budgets.session_ephemerals_max;
-        if let Some(limit) = self.memory {
-            setup.zab_features.history_bytes_max = Some(limit.history());
-            setup.zab_features.observer_master_bytes = self.observer_master_bytes(limit);
+    pub(crate) fn configure_replica(&self, settings: &mut ReplicaSettings) {
+        self.topology.configure_replica(settings);
+        self.optional.configure_replica(settings);
+        settings.session_ephemerals_max = self.budgets.session_ephemerals_max;
+        if let Some(limit) = self.memory
+            && let Some(zab) = &mut settings.zab
+        {
+            zab.history_bytes_max = Some(limit.history());
+            zab.observer_master_bytes = self.observer_master_bytes(limit);
         }
     }
 

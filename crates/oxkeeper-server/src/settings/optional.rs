@@ -6,7 +6,7 @@ use crate::peer::shared::PeerShared;
 use crate::util::lock::lock;
 use oxkeeper_config::ServerConfig;
 use oxkeeper_machine::sync::Arc;
-use oxkeeper_replica::Setup;
+use oxkeeper_replica::ReplicaSettings;
 use oxkeeper_replica::auth::SessionPasswords;
 use std::io;
 
@@ -38,12 +38,12 @@ impl OptionalFeatures {
         })
     }
 
-    pub(crate) fn configure_replica(&self, setup: &mut Setup) {
-        setup.keep_connections = self.keep_connections;
-        setup.proportional_snapshots = self.proportional_snapshots;
-        setup.session_passwords = self.session_passwords.clone();
-        setup.local_sessions = self.local_sessions;
-        setup.local_session_upgrading = self.session_upgrading;
+    pub(crate) fn configure_replica(&self, settings: &mut ReplicaSettings) {
+        settings.keep_connections = self.keep_connections;
+        settings.proportional_snapshots = self.proportional_snapshots;
+        settings.session_passwords = self.session_passwords.clone();
+        settings.local_sessions = self.local_sessions;
+        settings.local_session_upgrading = self.session_upgrading;
     }
 
     /// Must run before the ports accept connections.

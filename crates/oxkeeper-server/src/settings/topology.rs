@@ -2,7 +2,7 @@
 
 use crate::peer::shared::PeerShared;
 use oxkeeper_config::ServerConfig;
-use oxkeeper_replica::Setup;
+use oxkeeper_replica::ReplicaSettings;
 use std::path::PathBuf;
 
 #[derive(Clone, Debug, Default)]
@@ -28,9 +28,10 @@ impl Topology {
         self.observer_port.map(|_| self.retained_bytes)
     }
 
-    pub(crate) fn configure_replica(&self, setup: &mut Setup) {
-        setup.zab_features.observer_master_bytes = self.observer_master_bytes();
-        setup.zab_features.oracle = self.oracle_path.is_some();
+    pub(crate) fn configure_replica(&self, settings: &mut ReplicaSettings) {
+        let Some(zab) = &mut settings.zab else { return };
+        zab.observer_master_bytes = self.observer_master_bytes();
+        zab.oracle = self.oracle_path.is_some();
     }
 
     pub(crate) fn configure_peers(&self, peers: &mut PeerShared) {

@@ -7,7 +7,7 @@ use crate::client::port::ClientPort;
 use crate::http::{HttpServer, Workers};
 use crate::observability::audit_log::{AuditQueue, ServerEvent};
 use crate::peer::shared::PeerShared;
-use crate::shared::core_queue::CoreEvent;
+use crate::shared::core_message::CoreMessage;
 use crate::shared::server_state::ServerState;
 use crate::util::clock::Clock;
 use crate::util::supervisor::Failure;
@@ -117,7 +117,7 @@ impl Instance {
             peers.stop();
             supervisor.join(*thread);
         }
-        self.context.core.put_one(CoreEvent::Stop);
+        self.context.core.enqueue(CoreMessage::Stop);
         supervisor.join(self.core_thread);
         // After a panic the core still exists, and would keep the snapshot thread waiting.
         if supervisor.is_halted() {

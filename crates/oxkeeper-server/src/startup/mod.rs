@@ -29,7 +29,7 @@ use crate::util::supervisor::Supervisor;
 use components::{Context, server_info};
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_replica::output::Mode;
-use oxkeeper_replica::{Now, Setup, State};
+use oxkeeper_replica::{Now, Recovered, ReplicaSettings, State};
 use oxkeeper_storage::{DirLock, Disk};
 use ports::{ClientPorts, PeerPorts};
 
@@ -50,7 +50,7 @@ pub(crate) fn launch<R: CoreReplica + 'static>(
     settings: ServerSettings,
     http: Option<HttpOptions>,
     host: &Host<'_>,
-    build: impl FnOnce(Setup, &State, Now) -> R,
+    build: impl FnOnce(ReplicaSettings, Recovered, &State, Now) -> R,
 ) -> Result<Instance, StartError> {
     let mut created = None;
     let result = start_components(settings, http, host, build, &mut created);
@@ -64,7 +64,7 @@ fn start_components<R: CoreReplica + 'static>(
     settings: ServerSettings,
     http: Option<HttpOptions>,
     host: &Host<'_>,
-    build: impl FnOnce(Setup, &State, Now) -> R,
+    build: impl FnOnce(ReplicaSettings, Recovered, &State, Now) -> R,
     created: &mut Option<Context>,
 ) -> Result<Instance, StartError> {
     crate::persistence::resolve::finish(&host.disk, &settings.files);
@@ -106,16 +106,15 @@ fn start_components<R: CoreReplica + 'static>(
         history,
         admission,
     } = classified;
-    let mut setup = Setup::new(options.clone());
-    setup.ensemble = ensemble
-        .as_ref()
-        .map(|ensemble| ensemble.zab.clone())
-        .zip(durable);
-    setup.admission = Some(admission);
-    setup.replayed = replayed;
-    setup.snapshot_wanted = snapshot_wanted;
-    features.configure_replica(&mut setup);
-    let replica = build(setup, &state, clock.now());
+    let mut recovered = Recovered::default();
+    recovered.durable = durable;
+    recovered.admission = Some(admission);
+    recovered.replayed = replayed;
+    recovered.snapshot_wanted = snapshot_wanted;
+    let mut settings = ReplicaSettings::new(options.clone());
+    settings.zab = ensemble.as_ref().map(|of| of.zab.clone().into());
+    features.configure_replica(&mut settings);
+    let replica = build(settings, recovered, &state, clock.now());
     let ensemble = ensemble.as_ref();
     let role = if ensemble.is_some() {
         Mode::Looking
