@@ -46,11 +46,16 @@ fn check_file(file: &str, text: &str) -> Vec<String> {
     }
 
     let lines = logical_lines(text);
+    // A variant cannot move to `legacy`, and neither can the match arm that converts it.
+    let is_nested_event = |line: &str| {
+        line == "Input(Input),"
+            || line.contains("Event::Input(input)") && line.contains("input.flatten()")
+    };
     let mut findings = Vec::new();
     for (at, Line { number, code }) in lines.iter().enumerate() {
         // An attribute belongs to the item that follows it.
         let item = lines[at..].iter().find(|line| !line.code.starts_with("#["));
-        if item.is_some_and(|item| is_export(&item.code)) {
+        if item.is_some_and(|item| is_export(&item.code) || is_nested_event(&item.code)) {
             continue;
         }
 

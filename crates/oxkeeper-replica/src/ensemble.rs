@@ -41,9 +41,7 @@ use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
 use oxkeeper_tree::{ImageId, Tree};
 use oxkeeper_types::persist::TxnBytes;
 use oxkeeper_types::{ErrorCode, Id, Millis, OpCode, SessionId, Xid, Zxid};
-use oxkeeper_zab::{
-    Durable, Event, Features, Input, LinkEnd, LinkId, Output, RoleChange, Zab, ZabOptions,
-};
+use oxkeeper_zab::{Durable, Event, LinkEnd, LinkId, Output, RoleChange, Zab, ZabSettings};
 use sessions::WaitingHandshake;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -79,17 +77,16 @@ pub(crate) struct Ensemble {
 
 impl Ensemble {
     pub(crate) fn new(
-        options: ZabOptions,
-        features: Features,
+        settings: ZabSettings,
         durable: Durable,
         admission: Option<AdmissionSetup>,
         keep_connections: bool,
         now: Millis,
     ) -> Ensemble {
-        let transfer = Transfer::new(&options);
-        let failover = Failover::new(keep_connections, &options);
-        let long_lease = LongLease::new(&options);
-        let zab = Zab::with_features(options, features, durable, now);
+        let transfer = Transfer::new(&settings);
+        let failover = Failover::new(keep_connections, &settings);
+        let long_lease = LongLease::new(&settings);
+        let zab = Zab::with_settings(settings, durable, now);
         Ensemble {
             admission: admission.map(|setup| Box::new(Admission::new(setup, &zab))),
             transfer,
@@ -160,25 +157,25 @@ impl Ensemble {
     fn read_only_at(
         &self,
         Service {
-            options, clients, ..
+            settings, clients, ..
         }: &Service,
     ) -> Option<Millis> {
         let is_idle = clients.mode() == Mode::Looking && !clients.is_suspended();
-        let is_possible = options.read_only_enabled
+        let is_possible = settings.read_only_enabled
             && is_idle
             && !self.zab().is_degraded()
             && !self.zab().is_replacing();
         self.consensus
             .looking_since()
             .filter(|_| is_possible)
-            .map(|since| since + READ_ONLY_GRACE.max(options.tick))
+            .map(|since| since + READ_ONLY_GRACE.max(settings.tick))
     }
 
     pub(crate) fn on_tick(&mut self, cx: &mut Step, service: &mut Service) {
         self.admission
             .iter_mut()
             .for_each(|admission| admission.on_tick(cx.now.monotonic));
-        self.drive(cx, service, Input::Tick);
+        self.drive(cx, service, Event::Tick);
         self.on_lease_tick(cx, service);
         if let Err(reason) =
             self.failover
@@ -208,7 +205,7 @@ impl Ensemble {
     // Zab's outputs
 
     /// Passes an event to Zab and dispatches its outputs in order.
-    pub(crate) fn drive(&mut self, cx: &mut Step, service: &mut Service, event: impl Into<Event>) {
+    pub(crate) fn drive(&mut self, cx: &mut Step, service: &mut Service, event: Event) {
         self.consensus
             .zab_mut()
             .handle(cx.now.monotonic, event, &mut self.outputs);
@@ -304,7 +301,7 @@ impl Ensemble {
             role,
             epoch_began: self.zab().epoch_began(),
         });
-        let parts = (&service.options, &mut service.clients, &service.flight);
+        let parts = (&*service.settings, &mut service.clients, &service.flight);
         if let Err(reason) = self.failover.on_role(
             cx,
             &self.consensus,
@@ -340,7 +337,7 @@ impl Ensemble {
                 "a new leader has {} transactions in flight",
                 service.flight.len()
             );
-            service.reaper.restart(&service.options, cx.now.monotonic);
+            service.reaper.restart(&service.settings, cx.now.monotonic);
         }
     }
 
@@ -351,7 +348,7 @@ impl Ensemble {
     fn next_zxid(&mut self, cx: &mut Step, service: &mut Service) -> Option<Zxid> {
         let zxid = self.zab().next_zxid();
         if zxid.is_none() {
-            self.drive(cx, service, Input::Tick);
+            self.drive(cx, service, Event::Tick);
         }
         zxid
     }
@@ -441,7 +438,7 @@ impl Ensemble {
 
     fn broadcast(&mut self, cx: &mut Step, service: &mut Service, zxid: Zxid, txn: TxnBytes) {
         let bytes = txn.len();
-        self.drive(cx, service, Input::Propose { zxid, txn });
+        self.drive(cx, service, Event::Propose { zxid, txn });
         service.on_logged(bytes, cx.tree, cx.out);
     }
 
@@ -450,7 +447,7 @@ impl Ensemble {
     /// that write's.
     fn confirm_leadership(&mut self, cx: &mut Step, service: &mut Service) -> Option<u64> {
         self.next_zxid(cx, service)?;
-        self.drive(cx, service, Input::ConfirmLeadership);
+        self.drive(cx, service, Event::ConfirmLeadership);
         Some(self.zab().confirm_number())
     }
 
@@ -531,11 +528,11 @@ impl Ensemble {
 
     // Packets
 
-    pub(crate) fn on_peer(&mut self, cx: &mut Step, service: &mut Service, mut input: Input) {
+    pub(crate) fn on_peer(&mut self, cx: &mut Step, service: &mut Service, mut input: Event) {
         if !self.is_admitted(cx, service, &mut input) {
             return;
         }
-        let Input::Packet { link, mut packet } = input else {
+        let Event::Packet { link, mut packet } = input else {
             return self.drive(cx, service, input);
         };
         disarm_imitation(&self.consensus, link, &mut packet);
@@ -572,7 +569,7 @@ impl Ensemble {
                     );
                     self.long_lease.request_renewal(cx, clients, link);
                 }
-                self.drive(cx, service, Input::Packet { link, packet });
+                self.drive(cx, service, Event::Packet { link, packet });
             }
             Packet::Revalidate(Revalidate::Answer { session, valid }) if from_leader => {
                 clients.on_revalidated(cx, session, valid, &mut service.flight);
@@ -598,7 +595,7 @@ impl Ensemble {
                 );
                 self.reject(cx, service, link, why);
             }
-            packet => self.drive(cx, service, Input::Packet { link, packet }),
+            packet => self.drive(cx, service, Event::Packet { link, packet }),
         }
     }
 
@@ -730,7 +727,7 @@ impl Ensemble {
             link,
             why: LinkEnd::Misbehaved(why),
         });
-        self.drive(cx, service, Input::LinkClosed { link });
+        self.drive(cx, service, Event::LinkClosed { link });
     }
 
     // Work that needs the write lock
@@ -783,7 +780,7 @@ impl Ensemble {
             if !service.clients.truncate(last) {
                 self.disconnect(cx, service, DisconnectReason::Snapshot);
             }
-            self.drive(cx, service, Input::StateReplaced { last });
+            self.drive(cx, service, Event::StateReplaced { last });
         }
         if std::mem::take(&mut self.is_config_due) {
             let config = self.zab().ensemble();
@@ -817,14 +814,14 @@ impl Ensemble {
             self.drive(
                 &mut Step::new(tree, now, effects),
                 service,
-                Input::ImageFrozen { link, zxid },
+                Event::ImageFrozen { link, zxid },
             );
         }
     }
 
     pub(crate) fn on_image_sent(&mut self, cx: &mut Step, service: &mut Service, image: ImageId) {
         if let Some(link) = self.images.remove(&image) {
-            self.drive(cx, service, Input::ImageSent { link });
+            self.drive(cx, service, Event::ImageSent { link });
         }
     }
 }

@@ -2,6 +2,9 @@
 
 #![allow(deprecated)]
 
+pub(crate) mod input;
+pub(crate) mod setup;
+
 use crate::auth::SessionPasswords;
 use crate::ensemble::transfer::{FinishedCommand, TransferEvent, TransferGoal, TransferResult};
 use crate::pipeline::flight::Flight;
@@ -44,7 +47,7 @@ impl Replica {
     }
 
     #[doc(hidden)]
-    #[deprecated(note = "use `Replica::with_setup`")]
+    #[deprecated(note = "use `Replica::with_settings`")]
     pub fn new(
         options: Options,
         state: &State,
@@ -64,7 +67,7 @@ impl Replica {
     }
 
     #[doc(hidden)]
-    #[deprecated(note = "use `Replica::with_setup`")]
+    #[deprecated(note = "use `Replica::with_settings`")]
     pub fn of_ensemble(
         options: Options,
         zab: ZabOptions,
@@ -84,13 +87,13 @@ impl Replica {
     }
 
     #[doc(hidden)]
-    #[deprecated(note = "use `Setup::local_sessions`")]
+    #[deprecated(note = "use `ReplicaSettings::local_sessions`")]
     pub fn enable_local_sessions(&mut self, upgrading: bool) {
         self.service.clients.enable_local_sessions(upgrading);
     }
 
     #[doc(hidden)]
-    #[deprecated(note = "use `Setup::zab_features`")]
+    #[deprecated(note = "use `ReplicaSettings::zab`")]
     pub fn enable_observer_masters(&mut self, retained_bytes: usize) {
         if let Some(ensemble) = &mut self.ensemble {
             ensemble.zab_mut().enable_observer_masters(retained_bytes);
@@ -98,7 +101,7 @@ impl Replica {
     }
 
     #[doc(hidden)]
-    #[deprecated(note = "use `Setup::zab_features`")]
+    #[deprecated(note = "use `ReplicaSettings::zab`")]
     pub fn enable_oracle(&mut self) {
         if let Some(ensemble) = &mut self.ensemble {
             ensemble.zab_mut().enable_oracle();

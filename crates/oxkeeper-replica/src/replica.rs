@@ -7,8 +7,8 @@
 use crate::clients::{Accepted, Admission, Clients, OwnWrite, Upstream};
 use crate::ensemble::Ensemble;
 use crate::ensemble::transfer::{TransferError, TransferGoal, TransferResult, command};
-use crate::interface::input::{Event, Input, Now, Submitted};
-use crate::interface::options::{Options, Setup};
+use crate::interface::input::{Event, Now, Submitted};
+use crate::interface::options::{Options, Recovered, ReplicaSettings};
 use crate::interface::output::{CloseReason, Effects, Outputs, Signals};
 use crate::interface::step::Step;
 use crate::observability::report::{Report, WriteStats};
@@ -44,56 +44,64 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// A replica on a recovered state, in which the whole log is applied.
-    pub fn with_setup(setup: Setup, state: &State, now: Now) -> Replica {
-        let options = setup.options;
+    /// A replica on a recovered state, in which the whole log is applied. It is an ensemble member
+    /// if both [`ReplicaSettings::zab`] and [`Recovered::durable`] are set.
+    pub fn with_settings(
+        settings: ReplicaSettings,
+        recovered: Recovered,
+        state: &State,
+        now: Now,
+    ) -> Replica {
         let tree = &state.tree;
         assert!(
-            options.apply_batch_max > 0,
+            settings.apply_batch_max > 0,
             "apply_batch_max must be positive"
         );
-        let ensemble = setup.ensemble.map(|(zab, durable)| {
+
+        let member = settings.zab.clone().zip(recovered.durable);
+        let ensemble = member.map(|(zab, durable)| {
             assert_eq!(
-                options.server, zab.me,
+                settings.server, zab.me,
                 "the replica and Zab must have the same server ID"
             );
             let zab = reconfigure::reconcile_with_tree(zab, tree);
             Ensemble::new(
                 zab,
-                setup.zab_features,
                 durable,
-                setup.admission,
-                setup.keep_connections,
+                recovered.admission,
+                settings.keep_connections,
                 now.monotonic,
             )
         });
+
         let mut clients = Clients::new(
-            &options,
-            setup.session_passwords,
+            &settings,
+            settings.session_passwords.clone(),
             ensemble.is_none(),
             tree,
             now,
         );
-        if setup.local_sessions {
-            clients.enable_local_sessions(setup.local_session_upgrading);
+        if settings.local_sessions {
+            clients.enable_local_sessions(settings.local_session_upgrading);
         }
-        if setup.keep_connections {
+        if settings.keep_connections {
             clients.keep_connections();
         }
+
         let service = Service {
             clients,
-            writes: Writes::new(options.seed, setup.session_ephemerals_max),
+            writes: Writes::new(settings.seed, settings.session_ephemerals_max),
             flight: Flight::new(tree.last_processed()),
             snapshots: Snapshots::new(
-                &options,
-                setup.proportional_snapshots,
-                setup.replayed,
-                setup.snapshot_wanted,
+                &settings,
+                settings.proportional_snapshots,
+                recovered.replayed,
+                recovered.snapshot_wanted,
             ),
             space: Space::new(),
             is_standalone: ensemble.is_none(),
-            reaper: Reaper::new(&options, now.monotonic),
-            options,
+            reaper: Reaper::new(&settings, now.monotonic),
+            settings,
         };
         Replica {
             service,
@@ -169,7 +177,7 @@ impl Replica {
         }
     }
 
-    /// The monotonic time at which the next [`Input::Tick`] is due.
+    /// The monotonic time at which the next [`Event::Tick`] is due.
     pub fn next_deadline(&self) -> Millis {
         let Service {
             clients,
@@ -191,7 +199,7 @@ impl Replica {
     }
 
     pub fn options(&self) -> &Options {
-        &self.service.options
+        &self.service.settings
     }
 
     pub fn report(&self) -> Report {
@@ -261,17 +269,43 @@ impl Replica {
     }
 
     fn on_event(&mut self, cx: &mut Step, event: Event) {
+        // Here, because a hold may replay or drop these events.
+        match event {
+            Event::Connect { conn, .. } => self.service.clients.reads.open(conn),
+            Event::Disconnected { conn } => self.service.clients.reads.close(conn),
+            _ => {}
+        }
+
+        self.route(cx, event);
+    }
+
+    /// Passes a new or replayed event to its component, unless it must wait for a change of leader.
+    fn route(&mut self, cx: &mut Step, event: Event) {
         let service = &mut self.service;
+        let admitted = match &mut self.ensemble {
+            Some(ensemble) => ensemble.admit(cx.now, service, event),
+            None => Some(event),
+        };
+        let Some(event) = admitted else { return };
+
         match (event, &mut self.ensemble) {
-            (Event::Input(input), _) => {
-                // Here, because a hold may replay or drop these inputs.
-                match input {
-                    Input::Connect { conn, .. } => service.clients.reads.open(conn),
-                    Input::Disconnected { conn } => service.clients.reads.close(conn),
-                    _ => {}
-                }
-                self.on_input(cx, input);
+            (Event::Tick, _) => self.on_tick(cx),
+            (Event::Connect { conn, request }, _) => self.on_connect(cx, conn, &request),
+            (Event::Submit(request), _) if request.op == OpCode::Sync => {
+                self.on_sync_request(cx, request)
             }
+            (Event::Submit(request), _) => self.on_request(cx, request),
+            (Event::Touched(sessions), _) => sessions
+                .into_iter()
+                .for_each(|id| service.clients.touch(id, cx.now)),
+            (Event::Disconnected { conn }, _) => {
+                // Programs written for earlier releases never drain these.
+                cx.signals.leases.connections.remove(&conn);
+                cx.signals.denials.remove(&conn);
+                service.clients.on_disconnected(conn);
+            }
+            (Event::SnapshotDone { zxid }, _) => service.snapshots.on_done(zxid),
+            (Event::SnapshotWanted, _) => service.snapshots.request(cx.out),
             (Event::Read(read), _) => service.clients.reads.push(*read),
             (Event::TransferLeadership(goal), _) => {
                 cx.signals.transfer_result = self.request_transfer(cx.now, goal, None, cx.out)
@@ -297,7 +331,24 @@ impl Replica {
             (Event::ImageWritten(mark), _) => service.snapshots.on_written(mark),
             (Event::DiskReserve(bytes), _) => service.space.set_disk_reserve(bytes),
             (Event::MemoryReserve(bytes), _) => service.space.set_memory_reserve(bytes),
+            #[allow(deprecated)]
+            (Event::Input(input), _) => self.on_event(cx, input.flatten()),
+
+            // A standalone server commits what is synced, and ignores the rest.
+            (Event::Persisted(Persisted::Log { through }), None) => service.flight.release(through),
             (_, None) => {}
+
+            (Event::Persisted(done), Some(ensemble)) => {
+                ensemble.drive(cx, service, ZabEvent::Persisted(done))
+            }
+            (Event::Peer(event), Some(ensemble)) => ensemble.on_peer(cx, service, event),
+            (Event::StateReplaced { tree }, Some(ensemble)) => {
+                ensemble.on_state_replaced(service, tree)
+            }
+            (Event::ImageSent { image }, Some(ensemble)) => {
+                service.snapshots.release(image);
+                ensemble.on_image_sent(cx, service, image);
+            }
             (Event::DropTree, Some(ensemble)) => ensemble.on_drop_tree(),
             (Event::Start, Some(ensemble)) => ensemble.drive(cx, service, ZabEvent::Start),
             (
@@ -324,59 +375,18 @@ impl Replica {
         }
     }
 
-    fn on_input(&mut self, cx: &mut Step, input: Input) {
-        let service = &mut self.service;
-        let admitted = match &mut self.ensemble {
-            Some(ensemble) => ensemble.admit(cx.now, service, input),
-            None => Some(input),
-        };
-        let Some(input) = admitted else { return };
-        match (input, &mut self.ensemble) {
-            (Input::Tick, _) => self.on_tick(cx),
-            (Input::Connect { conn, request }, _) => self.on_connect(cx, conn, &request),
-            (Input::Submit(request), _) if request.op == OpCode::Sync => {
-                self.on_sync_request(cx, request)
-            }
-            (Input::Submit(request), _) => self.on_request(cx, request),
-            (Input::Touched(sessions), _) => sessions
-                .into_iter()
-                .for_each(|id| service.clients.touch(id, cx.now)),
-            (Input::Disconnected { conn }, _) => {
-                // Programs written for earlier releases never drain these.
-                cx.signals.leases.connections.remove(&conn);
-                cx.signals.denials.remove(&conn);
-                service.clients.on_disconnected(conn);
-            }
-            (Input::SnapshotDone { zxid }, _) => service.snapshots.on_done(zxid),
-            (Input::SnapshotWanted, _) => service.snapshots.request(cx.out),
-            (Input::Persisted(Persisted::Log { through }), None) => service.flight.release(through),
-            (_, None) => {}
-            (Input::Persisted(done), Some(ensemble)) => {
-                ensemble.drive(cx, service, oxkeeper_zab::Input::Persisted(done))
-            }
-            (Input::Peer(input), Some(ensemble)) => ensemble.on_peer(cx, service, input),
-            (Input::StateReplaced { tree }, Some(ensemble)) => {
-                ensemble.on_state_replaced(service, tree)
-            }
-            (Input::ImageSent { image }, Some(ensemble)) => {
-                service.snapshots.release(image);
-                ensemble.on_image_sent(cx, service, image);
-            }
-        }
-    }
-
     fn on_tick(&mut self, cx: &mut Step) {
         self.service.snapshots.on_tick();
         if let Some(ensemble) = &mut self.ensemble {
             ensemble.on_tick(cx, &mut self.service);
         }
-        for input in self.service.clients.take_released() {
+        for event in self.service.clients.take_released() {
             if !self
                 .ensemble
                 .as_ref()
-                .is_some_and(|ensemble| ensemble.is_from_non_learner(&input))
+                .is_some_and(|ensemble| ensemble.is_from_non_learner(&event))
             {
-                self.on_input(cx, input);
+                self.route(cx, event);
             }
         }
         let reaps = self.service.clients.expires_global();
@@ -392,7 +402,7 @@ impl Replica {
         if reaps {
             for path in self.service.reaper.due(
                 cx.tree,
-                &self.service.options,
+                &self.service.settings,
                 cx.now.monotonic,
                 cx.now.wall,
             ) {
@@ -420,12 +430,12 @@ impl Replica {
         let upstream = self.upstream();
         let Service {
             clients,
-            options,
+            settings,
             flight,
             ..
         } = &mut self.service;
         match (
-            clients.on_connect(cx, options, (conn, request), (last, flight), upstream),
+            clients.on_connect(cx, settings, (conn, request), (last, flight), upstream),
             &mut self.ensemble,
         ) {
             (Some(Admission::CreateSession(write)), _) => self.propose_own(cx, write),
@@ -444,7 +454,7 @@ impl Replica {
         if let Some(MoveLeader(target)) = MoveLeader::parse(&request.body) {
             let result = match command::authorise(
                 cx.tree,
-                &self.service.options,
+                &self.service.settings,
                 &self.service.clients,
                 &request,
             ) {

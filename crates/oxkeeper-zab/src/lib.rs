@@ -92,9 +92,13 @@ mod sync_plan;
 mod testing;
 mod zab;
 
-pub use input::{Event, Input, LinkId, Participation};
+pub use input::{Event, LinkId, Participation};
 pub use leader::LEASES;
-pub use options::{Durable, Features, ZabOptions};
+#[allow(deprecated)]
+pub use legacy::input::Input;
+#[allow(deprecated)]
+pub use legacy::options::{Features, ZabOptions};
+pub use options::{Durable, ZabSettings};
 pub use output::{LinkEnd, Members, Notice, Output, Outputs, RoleChange};
 pub use report::{LearnerReport, Phase, Standing, ZabReport};
 pub use sync_plan::TRUNCATES_ACROSS_EPOCHS;

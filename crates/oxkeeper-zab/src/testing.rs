@@ -13,9 +13,7 @@ use oxkeeper_types::ensemble::{Ensemble, Member, MemberRules};
 use oxkeeper_types::persist::{Persist, Persisted};
 use oxkeeper_types::{Epoch, Millis, OpCode, ServerId, SessionId, Zxid, path};
 
-use crate::{
-    Durable, Event, Features, Input, LinkId, Output, Outputs, RoleChange, Zab, ZabOptions,
-};
+use crate::{Durable, Event, LinkId, Output, Outputs, RoleChange, Zab, ZabSettings};
 
 pub(crate) const fn z(epoch: i64, counter: i64) -> Zxid {
     Zxid((epoch << 32) | counter)
@@ -105,19 +103,11 @@ pub(crate) struct Bench {
 
 impl Bench {
     pub(crate) fn new(me: i64, durable: Durable) -> Bench {
-        Bench::with(ZabOptions::new(ServerId(me), ensemble()), durable)
+        Bench::with(ZabSettings::new(ServerId(me), ensemble()), durable)
     }
 
-    pub(crate) fn with(options: ZabOptions, durable: Durable) -> Bench {
-        Bench::with_features(options, Features::default(), durable)
-    }
-
-    pub(crate) fn with_features(
-        options: ZabOptions,
-        features: Features,
-        durable: Durable,
-    ) -> Bench {
-        let zab = Zab::with_features(options, features, durable, Millis(0));
+    pub(crate) fn with(settings: ZabSettings, durable: Durable) -> Bench {
+        let zab = Zab::with_settings(settings, durable, Millis(0));
         let mut bench = Bench {
             zab,
             now: 0,
@@ -129,7 +119,7 @@ impl Bench {
     }
 
     /// The raw outputs of one event. The simulated disk does not see them.
-    pub(crate) fn outputs(&mut self, event: impl Into<Event>) -> Vec<Output> {
+    pub(crate) fn outputs(&mut self, event: Event) -> Vec<Output> {
         let mut out = Outputs::default();
         self.zab.handle(Millis(self.now), event, &mut out);
         self.queries_oracle = out.query_oracle;
@@ -145,7 +135,7 @@ impl Bench {
         out.iter().filter_map(describe).collect()
     }
 
-    pub(crate) fn step(&mut self, event: impl Into<Event>) -> Vec<String> {
+    pub(crate) fn step(&mut self, event: Event) -> Vec<String> {
         let out = self.outputs(event);
         self.take(out)
     }
@@ -155,25 +145,25 @@ impl Bench {
     }
 
     pub(crate) fn packet(&mut self, link: u64, packet: Packet) -> Vec<String> {
-        self.step(Input::Packet {
+        self.step(Event::Packet {
             link: LinkId(link),
             packet,
         })
     }
 
     pub(crate) fn closed(&mut self, link: u64) -> Vec<String> {
-        self.step(Input::LinkClosed { link: LinkId(link) })
+        self.step(Event::LinkClosed { link: LinkId(link) })
     }
 
     pub(crate) fn pass(&mut self, ms: i64) -> Vec<String> {
         self.now += ms;
-        self.step(Input::Tick)
+        self.step(Event::Tick)
     }
 
     /// The voters that it probes after `ms`.
     pub(crate) fn probes(&mut self, ms: i64) -> Vec<i64> {
         self.now += ms;
-        let out = self.outputs(Input::Tick);
+        let out = self.outputs(Event::Tick);
         let asked = out.iter().filter_map(|output| {
             if let Output::Ask { to, .. } = output {
                 Some(to.0)
@@ -195,7 +185,7 @@ impl Bench {
             version: 2,
             config: None,
         };
-        let out = self.outputs(Input::Notification {
+        let out = self.outputs(Event::Notification {
             from: ServerId(voter),
             notification,
         });
@@ -216,18 +206,18 @@ impl Bench {
             .expect("something was asked of the disk")
         {
             Persist::Append { zxid, .. } => {
-                self.step(Input::Persisted(Persisted::Log { through: zxid }))
+                self.step(Event::Persisted(Persisted::Log { through: zxid }))
             }
             Persist::TruncateLog { zxid } | Persist::InstallSnapshot { zxid } => {
-                self.step(Input::StateReplaced { last: zxid })
+                self.step(Event::StateReplaced { last: zxid })
             }
             Persist::AcceptedEpoch(epoch) => {
-                self.step(Input::Persisted(Persisted::AcceptedEpoch(epoch)))
+                self.step(Event::Persisted(Persisted::AcceptedEpoch(epoch)))
             }
             Persist::CurrentEpoch(epoch) => {
-                self.step(Input::Persisted(Persisted::CurrentEpoch(epoch)))
+                self.step(Event::Persisted(Persisted::CurrentEpoch(epoch)))
             }
-            Persist::Healed => self.step(Input::Persisted(Persisted::Healed)),
+            Persist::Healed => self.step(Event::Persisted(Persisted::Healed)),
             Persist::RollLog => Vec::new(),
         }
     }
@@ -277,14 +267,14 @@ impl Bench {
                 version: 2,
                 config: None,
             };
-            lines.extend(self.step(Input::Notification {
+            lines.extend(self.step(Event::Notification {
                 from: voter,
                 notification,
             }));
         }
         self.now += 200;
         if self.zab.report().leader.is_none() {
-            lines.extend(self.step(Input::Tick));
+            lines.extend(self.step(Event::Tick));
         }
         assert_eq!(
             self.zab.report().leader,
@@ -298,7 +288,7 @@ impl Bench {
 
     /// A learner connects and introduces itself.
     pub(crate) fn join(&mut self, link: u64, server: i64, accepted: i64) -> Vec<String> {
-        let mut lines = self.step(Input::LearnerConnected { link: LinkId(link) });
+        let mut lines = self.step(Event::LearnerConnected { link: LinkId(link) });
         lines.extend(self.packet(link, hello(server, accepted)));
         lines
     }
@@ -350,24 +340,16 @@ impl Bench {
 
     pub(crate) fn propose(&mut self) -> Vec<String> {
         let zxid = self.zab.next_zxid().expect("an established leader");
-        self.step(Input::Propose { zxid, txn: txn() })
+        self.step(Event::Propose { zxid, txn: txn() })
     }
 
     /// Server 1 with a log through ⟨1,n⟩ leads epoch 2; server 2 is synced on link 2.
     pub(crate) fn established(n: i64) -> Bench {
-        Bench::established_with(ZabOptions::new(ServerId(1), ensemble()), n)
+        Bench::established_with(ZabSettings::new(ServerId(1), ensemble()), n)
     }
 
-    pub(crate) fn established_with(options: ZabOptions, n: i64) -> Bench {
-        Bench::established_with_features(options, Features::default(), n)
-    }
-
-    pub(crate) fn established_with_features(
-        options: ZabOptions,
-        features: Features,
-        n: i64,
-    ) -> Bench {
-        let mut bench = Bench::with_features(options, features, durable(n));
+    pub(crate) fn established_with(settings: ZabSettings, n: i64) -> Bench {
+        let mut bench = Bench::with(settings, durable(n));
         bench.elect(1);
         bench.join(2, 2, i64::from(n > 0));
         bench.disk();
@@ -394,18 +376,18 @@ impl Bench {
     /// Server 1, or the observer 4, with a log through ⟨1,n⟩ has sent ACKEPOCH of epoch 2 to server
     /// 3 on link 9.
     pub(crate) fn discovered(me: i64, n: i64) -> Bench {
-        Bench::discovered_with(ZabOptions::new(ServerId(me), ensemble()), n)
+        Bench::discovered_with(ZabSettings::new(ServerId(me), ensemble()), n)
     }
 
-    pub(crate) fn discovered_with(options: ZabOptions, n: i64) -> Bench {
-        let is_observer = options.me == ServerId(4);
-        let mut bench = Bench::with(options, durable(n));
+    pub(crate) fn discovered_with(settings: ZabSettings, n: i64) -> Bench {
+        let is_observer = settings.me == ServerId(4);
+        let mut bench = Bench::with(settings, durable(n));
         if is_observer {
             bench.find_leader(3);
         } else {
             bench.elect(3);
         }
-        bench.step(Input::LeaderConnected { link: LinkId(9) });
+        bench.step(Event::LeaderConnected { link: LinkId(9) });
         bench.packet(
             9,
             Packet::LeaderInfo {
@@ -433,7 +415,7 @@ impl Bench {
                 version: 2,
                 config: None,
             };
-            self.step(Input::Notification {
+            self.step(Event::Notification {
                 from: ServerId(voter),
                 notification,
             });
@@ -447,11 +429,11 @@ impl Bench {
 
     /// As `discovered`, then in broadcast after an empty DIFF.
     pub(crate) fn following(me: i64, n: i64) -> Bench {
-        Bench::following_with(ZabOptions::new(ServerId(me), ensemble()), n)
+        Bench::following_with(ZabSettings::new(ServerId(me), ensemble()), n)
     }
 
-    pub(crate) fn following_with(options: ZabOptions, n: i64) -> Bench {
-        let mut bench = Bench::discovered_with(options, n);
+    pub(crate) fn following_with(settings: ZabSettings, n: i64) -> Bench {
+        let mut bench = Bench::discovered_with(settings, n);
         bench.packet(9, Packet::Diff { zxid: z(1, n) });
         bench.packet(9, new_leader(2));
         bench.disk();

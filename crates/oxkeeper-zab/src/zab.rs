@@ -28,12 +28,12 @@ use crate::disk::RoleGeneration;
 use crate::election::Elected;
 use crate::failed_leaders::FailedLeaders;
 use crate::follower::Follower;
-use crate::input::{Event, Input, LinkId, Participation};
+use crate::input::{Event, LinkId, Participation};
 use crate::invariant;
 use crate::leader::Leader;
 use crate::looking::{Early, Looking, introduced_as};
 use crate::observer::{Master, Rotation};
-use crate::options::{Durable, Features, ZabOptions};
+use crate::options::{Durable, ZabSettings};
 use crate::output::{LinkEnd, Members, Notice, Output, Outputs, RoleChange};
 use crate::report::{Standing, ZabReport};
 
@@ -49,7 +49,7 @@ const FAILED_ATTEMPTS_MAX: u32 = 2;
 pub struct Zab {
     pub(crate) core: Core,
     role: Role,
-    /// See [`Features::observer_master_bytes`].
+    /// See [`ZabSettings::observer_master_bytes`].
     pub(crate) observer_master_bytes: Option<usize>,
     rotation: Rotation,
     /// Invariant: `Some` only on a follower in the broadcast phase.
@@ -76,33 +76,24 @@ enum Role {
 }
 
 impl Zab {
-    /// A server without optional [`Features`].
-    pub fn new(options: ZabOptions, durable: Durable, now: Millis) -> Zab {
-        Zab::with_features(options, Features::default(), durable, now)
-    }
-
     /// A server that is idle until [`Event::Start`].
-    pub fn with_features(
-        options: ZabOptions,
-        features: Features,
-        durable: Durable,
-        now: Millis,
-    ) -> Zab {
+    pub fn with_settings(settings: ZabSettings, durable: Durable, now: Millis) -> Zab {
         let role = Role::Looking(Looking::new(now, now));
-        let mut core = Core::new(options, durable);
-        if features.oracle {
+        let mut core = Core::new(settings, durable);
+        if core.settings.oracle {
             core.election.quorums_mut().enable_oracle();
         }
-        features
-            .history_bytes_max
-            .into_iter()
-            .for_each(|bytes| core.history.limit(bytes));
+        if let Some(bytes) = core.settings.history_bytes_max {
+            core.history.limit(bytes);
+        }
+
+        let observer_master_bytes = core.settings.observer_master_bytes;
         let members_reported = core.member_versions();
         let failed_leaders = FailedLeaders::default();
         Zab {
             core,
             role,
-            observer_master_bytes: features.observer_master_bytes,
+            observer_master_bytes,
             rotation: Rotation::default(),
             master: None,
             election_time: None,
@@ -116,47 +107,27 @@ impl Zab {
 
     /// Advances the state machine by one event.
     pub fn handle(&mut self, now: Millis, event: impl Into<Event>, out: &mut Outputs) {
-        let ordered = &mut out.ordered;
-        match event.into() {
-            Event::Start => {
-                ordered.push(Output::Role(RoleChange::Looking));
-                self.begin_election(now, ordered);
-            }
-            Event::Input(input) => self.on_input(now, input, ordered),
-            Event::Oracle { is_granted } => self.on_oracle_response(now, is_granted, ordered),
-            Event::SwitchLeader { leader } => self.on_switch_leader(now, leader, ordered),
-            Event::AbandonSwitch => self.on_abandon_switch(now, ordered),
-            Event::KeepHistory { until } => self.keeps_history_until = Some(until),
-            Event::StillFollows { link, after } => self.on_still_follows(now, link, after),
-            Event::Followed { server, at } => self.on_followed(now, server, at),
-            Event::LeaderResponded => self.on_leader_responded(now),
-            Event::LeaderLost => self.end_role(now, LinkEnd::Unheard, ordered),
-            Event::Participate(participation) => self.participate(now, participation, ordered),
-            Event::ExpectSnapshot { disown } => self.expect_snapshot(disown),
-            Event::Retire => self.on_retire(now, ordered),
-            Event::RequestSnapshot { abstain } => {
-                out.repair_started |= self.start_repair(now, abstain, ordered)
-            }
-        }
+        self.on_event(now, event.into(), out);
         out.query_oracle |= self.depends_on_oracle();
         self.invariants();
     }
 
-    fn on_input(&mut self, now: Millis, input: Input, out: &mut Vec<Output>) {
-        match input {
-            Input::Tick => self.on_tick(now, out),
-            Input::Notification { from, notification } => {
+    fn on_event(&mut self, now: Millis, event: Event, outputs: &mut Outputs) {
+        let out = &mut outputs.ordered;
+        match event {
+            Event::Tick => self.on_tick(now, out),
+            Event::Notification { from, notification } => {
                 self.on_notification(now, from, notification, out)
             }
-            Input::ElectionLink { peer, up } => self.on_election_link(now, peer, up, out),
-            Input::LeaderConnected { link } => match &mut self.role {
+            Event::ElectionLink { peer, up } => self.on_election_link(now, peer, up, out),
+            Event::LeaderConnected { link } => match &mut self.role {
                 Role::Following(follower) => follower.on_connected(&self.core, now, link, out),
                 _ => out.push(Output::CloseLink {
                     link,
                     why: LinkEnd::RoleOver,
                 }),
             },
-            Input::LeaderUnreachable { leader } => {
+            Event::LeaderUnreachable { leader } => {
                 if let Role::Following(follower) = &self.role
                     && follower.link().is_none()
                     && follower.source() == leader
@@ -164,23 +135,23 @@ impl Zab {
                     self.end_role(now, LinkEnd::RoleOver, out);
                 }
             }
-            Input::LearnerConnected { link } => self.on_learner_connected(now, link, out),
-            Input::Packet { link, packet } => self.on_packet(now, link, packet, out),
-            Input::SnapshotReceived { link } => self.on_snapshot_received(now, link, out),
-            Input::LinkClosed { link } => self.on_link_closed(now, link, out),
-            Input::Persisted(Persisted::Truncated { zxid }) => {
+            Event::LearnerConnected { link } => self.on_learner_connected(now, link, out),
+            Event::Packet { link, packet } => self.on_packet(now, link, packet, out),
+            Event::SnapshotReceived { link } => self.on_snapshot_received(now, link, out),
+            Event::LinkClosed { link } => self.on_link_closed(now, link, out),
+            Event::Persisted(Persisted::Truncated { zxid }) => {
                 self.on_state_replaced(now, zxid, out)
             }
-            Input::Persisted(Persisted::CannotTruncate { last }) => {
+            Event::Persisted(Persisted::CannotTruncate { last }) => {
                 self.on_cannot_truncate(now, last, out)
             }
-            Input::Persisted(persisted) => {
+            Event::Persisted(persisted) => {
                 let was_silent = self.core.disk.is_silent();
                 self.on_persisted(now, persisted, out);
                 self.on_disk_completion(now, was_silent, out);
             }
-            Input::StateReplaced { last } => self.on_state_replaced(now, last, out),
-            Input::HistoryRead { link, txns, .. } => match (&mut self.role, &mut self.master) {
+            Event::StateReplaced { last } => self.on_state_replaced(now, last, out),
+            Event::HistoryRead { link, txns, .. } => match (&mut self.role, &mut self.master) {
                 (Role::Leading(leader), _) => {
                     leader.on_history_read(&self.core, now, link, txns.as_deref(), out)
                 }
@@ -189,31 +160,66 @@ impl Zab {
                 }
                 _ => {}
             },
-            Input::ImageFrozen { link, zxid } => match (&mut self.role, &mut self.master) {
+            Event::ImageFrozen { link, zxid } => match (&mut self.role, &mut self.master) {
                 (Role::Leading(leader), _) => {
                     leader.on_image_frozen(&self.core, now, link, zxid, out)
                 }
                 (_, Some(master)) => master.on_image_frozen(&self.core, now, link, zxid, out),
                 _ => {}
             },
-            Input::ImageSent { link } => match (&mut self.role, &mut self.master) {
+            Event::ImageSent { link } => match (&mut self.role, &mut self.master) {
                 (Role::Leading(leader), _) => leader.on_image_sent(now, link),
                 (_, Some(master)) => master.on_image_sent(now, link),
                 _ => {}
             },
-            Input::Propose { zxid, txn } => {
+            Event::Propose { zxid, txn } => {
                 let Role::Leading(leader) = &mut self.role else {
                     panic!("{zxid} was proposed by a server that does not lead")
                 };
                 leader.propose(&mut self.core, now, zxid, txn, out);
             }
-            Input::ConfirmLeadership => {
+            Event::ConfirmLeadership => {
                 let Role::Leading(leader) = &mut self.role else {
                     panic!("a server that does not lead cannot confirm its leadership")
                 };
                 leader.confirm_leadership(&mut self.core, out);
             }
+
+            // The replica's commands are no steps of the protocol, so they return without finishing
+            // one.
+            Event::Start => {
+                out.push(Output::Role(RoleChange::Looking));
+                return self.begin_election(now, out);
+            }
+            Event::Oracle { is_granted } => return self.on_oracle_response(now, is_granted, out),
+            Event::SwitchLeader { leader } => return self.on_switch_leader(now, leader, out),
+            Event::AbandonSwitch => return self.on_abandon_switch(now, out),
+            Event::KeepHistory { until } => {
+                self.keeps_history_until = Some(until);
+                return;
+            }
+            Event::StillFollows { link, after } => return self.on_still_follows(now, link, after),
+            Event::Followed { server, at } => return self.on_followed(now, server, at),
+            Event::LeaderResponded => return self.on_leader_responded(now),
+            Event::LeaderLost => return self.end_role(now, LinkEnd::Unheard, out),
+            Event::Participate(participation) => return self.participate(now, participation, out),
+            Event::ExpectSnapshot { disown } => return self.expect_snapshot(disown),
+            Event::Retire => return self.on_retire(now, out),
+            Event::RequestSnapshot { abstain } => {
+                outputs.repair_started |= self.start_repair(now, abstain, out);
+                return;
+            }
+
+            #[allow(deprecated)]
+            Event::Input(input) => return self.on_event(now, input.flatten(), outputs),
         }
+
+        self.finish_step(now, out);
+    }
+
+    /// The bookkeeping after each timer, packet, disk completion or proposal.
+    #[inline(always)]
+    fn finish_step(&mut self, now: Millis, out: &mut Vec<Output>) {
         self.advance_master(now, out);
         if !self.depends_on_oracle() {
             self.forget_oracle();
@@ -235,7 +241,7 @@ impl Zab {
         }
     }
 
-    /// When the next [`Input::Tick`] is due.
+    /// When the next [`Event::Tick`] is due.
     pub fn next_deadline(&self) -> Millis {
         let role = self.role_deadline();
         let others = [
@@ -481,7 +487,7 @@ impl Zab {
         let pause = match self.core.election.observes() {
             // A leader that cannot be followed, such as one below our accepted epoch, is found
             // again at once. Avoid a busy loop.
-            false if self.failed_attempts > FAILED_ATTEMPTS_MAX => self.core.options.finalize_wait,
+            false if self.failed_attempts > FAILED_ATTEMPTS_MAX => self.core.settings.finalize_wait,
             false => Millis(0),
             true => self.core.observer_pause(),
         };

@@ -12,7 +12,8 @@ use oxkeeper_replica::namespaces::Namespaces;
 use oxkeeper_replica::pipeline::route::{Route, route};
 use oxkeeper_replica::state::Caller;
 use oxkeeper_replica::{
-    Control, Effects, Input, Now, Options, Replica, Setup, State, Submitted, WatchTable,
+    Control, Effects, Event, Now, Options, Recovered, Replica, ReplicaSettings, State, Submitted,
+    WatchTable,
 };
 use oxkeeper_tree::{Tree, TreeOptions};
 use oxkeeper_types::persist::{Persist, Persisted};
@@ -79,7 +80,12 @@ impl Server {
             wall: Millis(1_700_000_000_000),
         };
         Server {
-            replica: Replica::with_setup(Setup::new(options.clone()), &state, now),
+            replica: Replica::with_settings(
+                ReplicaSettings::new(options.clone()),
+                Recovered::default(),
+                &state,
+                now,
+            ),
             options,
             state,
             watches: RefCell::new(WatchTable::new()),
@@ -93,7 +99,7 @@ impl Server {
         }
     }
 
-    pub(crate) fn input(&mut self, input: impl Into<oxkeeper_replica::Event>) {
+    pub(crate) fn input(&mut self, input: Event) {
         let mut out = Effects::default();
         self.replica.handle(&self.state, self.now, input, &mut out);
         self.carry_out(out);
@@ -122,7 +128,7 @@ impl Server {
             self.replica.handle(
                 &self.state,
                 self.now,
-                Input::Persisted(Persisted::Log { through }),
+                Event::Persisted(Persisted::Log { through }),
                 &mut out,
             );
             assert!(out.io.is_empty());
@@ -159,7 +165,7 @@ impl Server {
                 Control::Close { conn, .. } => self.close(conn),
                 Control::Serve { .. } => unreachable!("a standalone server always serves"),
                 Control::Snapshot { zxid, .. } => {
-                    self.input(Input::SnapshotDone { zxid: Some(zxid) })
+                    self.input(Event::SnapshotDone { zxid: Some(zxid) })
                 }
             }
         }
@@ -176,7 +182,7 @@ impl Server {
             self.replica.handle(
                 &self.state,
                 self.now,
-                Input::Disconnected { conn },
+                Event::Disconnected { conn },
                 &mut out,
             );
             assert!(out.io.is_empty());
@@ -209,7 +215,7 @@ impl Server {
             password: password.to_vec(),
             read_only: Some(false),
         };
-        self.input(Input::Connect { conn, request });
+        self.input(Event::Connect { conn, request });
         conn
     }
 
@@ -225,7 +231,12 @@ impl Server {
     /// A new server on the same state; the session of its first client.
     pub(crate) fn restart(&mut self) -> SessionId {
         self.conns.clear();
-        self.replica = Replica::with_setup(Setup::new(self.options.clone()), &self.state, self.now);
+        self.replica = Replica::with_settings(
+            ReplicaSettings::new(self.options.clone()),
+            Recovered::default(),
+            &self.state,
+            self.now,
+        );
         let conn = self.client();
         self.session(conn)
     }
@@ -250,7 +261,7 @@ impl Server {
                 let session = c.session;
                 let auth = c.auth.clone();
                 let body = Bytes::from(bytes);
-                self.input(Input::Submit(Submitted {
+                self.input(Event::Submit(Submitted {
                     conn,
                     session,
                     xid: Xid(xid),
@@ -310,7 +321,7 @@ impl Server {
     pub(crate) fn advance(&mut self, ms: i64) {
         self.now.monotonic = self.now.monotonic + Millis(ms);
         self.now.wall = self.now.wall + Millis(ms);
-        self.input(Input::Tick);
+        self.input(Event::Tick);
     }
 }
 

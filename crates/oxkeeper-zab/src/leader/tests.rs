@@ -6,14 +6,14 @@ mod members;
 mod synchronisation;
 
 use crate::testing::{Bench, durable, ensemble, hello, txn, z};
-use crate::{Durable, Input, LinkId, Standing, ZabOptions};
+use crate::{Durable, Event, LinkId, Standing, ZabSettings};
 use oxkeeper_proto::election::{Notification, PeerState};
 use oxkeeper_proto::quorum::{LearnerInfo, Packet};
 use oxkeeper_types::ensemble::{Ensemble, MemberRules};
 use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
 
-fn options() -> ZabOptions {
-    ZabOptions::new(ServerId(1), ensemble())
+fn settings() -> ZabSettings {
+    ZabSettings::new(ServerId(1), ensemble())
 }
 
 #[test]
@@ -107,7 +107,7 @@ fn snapshot_request_counts_if_leader_is_ahead() {
             // The promise is no acknowledgement of a history: that takes the snapshot and
             // NEWLEADER.
             assert!(l.disk().is_empty());
-            l.step(Input::ImageFrozen {
+            l.step(Event::ImageFrozen {
                 link: LinkId(2),
                 zxid: z(1, 3),
             });
@@ -220,9 +220,9 @@ fn looking_voter_ends_epoch_wait_if_configured() {
     // EL059: voter 3 would be enough.
     for (max, is_over) in [(None, false), (Some(Millis(500)), true)] {
         let mut l = Bench::with(
-            ZabOptions {
+            ZabSettings {
                 epoch_wait_max: max,
-                ..options()
+                ..settings()
             },
             durable(3),
         );
@@ -244,7 +244,7 @@ fn notify(bench: &mut Bench, voter: i64, state: PeerState, leader: i64, round: i
         version: 2,
         config: None,
     };
-    bench.step(Input::Notification {
+    bench.step(Event::Notification {
         from: ServerId(voter),
         notification,
     })
@@ -358,7 +358,7 @@ fn invalid_learner_info_is_refused() {
     ];
     for (packet, why) in rows {
         let mut l = Bench::established(3);
-        l.step(Input::LearnerConnected { link: LinkId(3) });
+        l.step(Event::LearnerConnected { link: LinkId(3) });
         let lines = l.packet(3, packet);
         assert!(
             lines[0].starts_with("close 3: Misbehaved") && lines[0].contains(why),

@@ -5,13 +5,13 @@ use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::{Epoch, ServerId, Zxid};
 
 use crate::testing::{Bench, commit, durable, ensemble, members, members_txn, proposal, txn, z};
-use crate::{Input, LinkId, ZabOptions};
+use crate::{Event, LinkId, ZabSettings};
 
 /// Server 1 follows on link 9 in epoch 2, with a log through ⟨1,3⟩.
-fn master_with(retained_bytes: usize, change: impl FnOnce(&mut ZabOptions)) -> Bench {
-    let mut options = ZabOptions::new(ServerId(1), ensemble());
-    change(&mut options);
-    let mut bench = Bench::following_with(options, 3);
+fn master_with(retained_bytes: usize, change: impl FnOnce(&mut ZabSettings)) -> Bench {
+    let mut settings = ZabSettings::new(ServerId(1), ensemble());
+    change(&mut settings);
+    let mut bench = Bench::following_with(settings, 3);
     bench.zab.observer_master_bytes = Some(retained_bytes);
     bench.pass(0);
     bench
@@ -78,18 +78,18 @@ fn followers_and_packets_out_of_order_are_refused() {
 
 #[test]
 fn the_size_limit_decides_between_memory_and_the_log() {
-    let mut m = master_with(1000, |options| options.commit_log_count = 1);
+    let mut m = master_with(1000, |settings| settings.commit_log_count = 1);
     m.packet(9, proposal(2, 1));
     m.packet(9, commit(2, 1));
     m.join(4, 4, 1);
     assert_eq!(m.ack_epoch(4, Some(1), z(1, 1))[0], "4 DIFF 2.1");
 
-    let mut m = master_with(1, |options| options.commit_log_count = 1);
+    let mut m = master_with(1, |settings| settings.commit_log_count = 1);
     m.join(4, 4, 1);
     assert_eq!(m.ack_epoch(4, Some(1), z(1, 1)), ["read behind 1.1 for 4"]);
     let txns = Some(vec![(z(1, 2), txn()), (z(1, 3), txn())]);
     assert_eq!(
-        m.step(Input::HistoryRead {
+        m.step(Event::HistoryRead {
             link: LinkId(4),
             after: z(1, 1),
             txns
@@ -107,13 +107,13 @@ fn the_size_limit_decides_between_memory_and_the_log() {
 
 #[test]
 fn snapshots_wait_for_a_slot() {
-    let mut m = master_with(0, |options| options.snapshot_syncs_max = 1);
+    let mut m = master_with(0, |settings| settings.snapshot_syncs_max = 1);
     m.join(4, 4, 0);
     m.join(5, 5, 0);
     assert_eq!(m.ack_epoch(4, Some(0), Zxid::ZERO), ["freeze for 4"]);
     assert!(m.ack_epoch(5, Some(0), Zxid::ZERO).is_empty());
     assert_eq!(
-        m.step(Input::ImageFrozen {
+        m.step(Event::ImageFrozen {
             link: LinkId(4),
             zxid: z(1, 3)
         }),
@@ -134,7 +134,7 @@ fn pings_follow_the_leader_and_a_silent_observer_is_closed() {
 
 #[test]
 fn a_reconfiguration_is_relayed_with_its_leader() {
-    let mut m = master_with(0, |options| options.reconfig_enabled = true);
+    let mut m = master_with(0, |settings| settings.reconfig_enabled = true);
     m.sync(4, 4, z(1, 3));
     let zxid = z(2, 1);
     m.packet(
@@ -160,9 +160,9 @@ fn a_reconfiguration_is_relayed_with_its_leader() {
 /// The servers that observer 4 dials if all refuse. Server 3 leads.
 fn dials(seed: u64, count: usize) -> Vec<i64> {
     let mut o = Bench::with(
-        ZabOptions {
+        ZabSettings {
             seed,
-            ..ZabOptions::new(ServerId(4), ensemble())
+            ..ZabSettings::new(ServerId(4), ensemble())
         },
         durable(1),
     );
@@ -190,7 +190,7 @@ fn refused_dial(o: &mut Bench, leader: i64, follower: i64) -> i64 {
             version: 2,
             config: None,
         };
-        lines.extend(o.step(Input::Notification {
+        lines.extend(o.step(Event::Notification {
             from: ServerId(from),
             notification,
         }));
@@ -202,7 +202,7 @@ fn refused_dial(o: &mut Bench, leader: i64, follower: i64) -> i64 {
         .parse()
         .unwrap();
     assert_eq!(
-        o.step(Input::LeaderUnreachable {
+        o.step(Event::LeaderUnreachable {
             leader: ServerId(dialled)
         }),
         ["looking"]
@@ -225,16 +225,16 @@ fn an_observer_rotates_through_the_followers_before_it_tries_the_leader() {
 fn after_a_change_of_leader_an_observer_first_dials_the_followers_that_it_heard() {
     for seed in 0..20 {
         let mut o = Bench::following_with(
-            ZabOptions {
+            ZabSettings {
                 seed,
-                ..ZabOptions::new(ServerId(4), ensemble())
+                ..ZabSettings::new(ServerId(4), ensemble())
             },
             1,
         );
         o.zab.observer_master_bytes = Some(0);
         // The former leader, server 3, has vanished without closing its connection.
         for peer in 1..=3 {
-            o.step(Input::ElectionLink {
+            o.step(Event::ElectionLink {
                 peer: ServerId(peer),
                 up: true,
             });
@@ -267,16 +267,16 @@ fn a_burst_of_commits_contains_pings() {
         bench.ack(4, z(2, 0));
     }
     for zxid in (1..=10).map(|counter| z(2, counter)) {
-        leader.step(Input::Propose { zxid, txn: large() });
+        leader.step(Event::Propose { zxid, txn: large() });
         master.packet(9, Packet::Proposal { zxid, txn: large() });
     }
     leader.disk();
-    let acked = Input::Packet {
+    let acked = Event::Packet {
         link: LinkId(2),
         packet: Packet::Ack { zxid: z(2, 10) },
     };
     assert_eq!(pings(leader.outputs(acked)), 5);
-    let committed = |counter| Input::Packet {
+    let committed = |counter| Event::Packet {
         link: LinkId(9),
         packet: commit(2, counter),
     };

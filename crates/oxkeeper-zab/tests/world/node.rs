@@ -7,7 +7,7 @@ use oxkeeper_proto::txn::{Txn as Body, TxnEntry, TxnHeader, proposed_members};
 use oxkeeper_types::ensemble::{Ensemble, Member, MemberRules, Role};
 use oxkeeper_types::persist::{Persist, Persisted, TxnBytes};
 use oxkeeper_types::{Epoch, Millis, OpCode, ServerId, SessionId, Zxid, path};
-use oxkeeper_zab::{Durable, Input, LinkId, Members, Zab, ZabOptions};
+use oxkeeper_zab::{Durable, Event, LinkId, Members, Zab, ZabSettings};
 
 use super::Txn;
 
@@ -166,7 +166,7 @@ impl Node {
         self.checked = 0;
     }
 
-    pub(crate) fn start(&mut self, options: ZabOptions, now: Millis) {
+    pub(crate) fn start(&mut self, settings: ZabSettings, now: Millis) {
         self.recover_tree();
         if self.disk.is_wounded {
             self.applied.clear();
@@ -178,11 +178,15 @@ impl Node {
                 recent: Vec::new(),
                 recent_after: Zxid::NONE,
             };
-            self.zab = Some(Zab::new(options, durable, now));
+            self.zab = Some(Zab::with_settings(settings, durable, now));
             return;
         }
         let last = self.applied.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
-        let keep = self.disk.log.len().saturating_sub(options.commit_log_count);
+        let keep = self
+            .disk
+            .log
+            .len()
+            .saturating_sub(settings.commit_log_count);
         let recent = &self.disk.log[keep..];
         let before = self.disk.snapshot.len() + keep;
         let durable = Durable {
@@ -198,7 +202,7 @@ impl Node {
                 .checked_sub(1)
                 .map_or(Zxid::ZERO, |at| self.applied[at].0),
         };
-        self.zab = Some(Zab::new(options, durable, now));
+        self.zab = Some(Zab::with_settings(settings, durable, now));
     }
 
     /// The first `survives` pending requests reach the disk without a completion.
@@ -230,7 +234,7 @@ impl Node {
     }
 
     /// Completes up to `batch` disk requests.
-    pub(crate) fn work(&mut self, batch: usize) -> Vec<Input> {
+    pub(crate) fn work(&mut self, batch: usize) -> Vec<Event> {
         let mut answers = Vec::new();
         let mut logged = None;
         for _ in 0..batch {
@@ -241,7 +245,7 @@ impl Node {
                 answers.extend(
                     logged
                         .take()
-                        .map(|through| Input::Persisted(Persisted::Log { through })),
+                        .map(|through| Event::Persisted(Persisted::Log { through })),
                 );
             }
             match request {
@@ -271,7 +275,7 @@ impl Node {
                         .or(self.disk.snapshot.last())
                         .expect("not empty")
                         .0;
-                    answers.push(Input::Persisted(Persisted::CannotTruncate { last }));
+                    answers.push(Event::Persisted(Persisted::CannotTruncate { last }));
                 }
                 DiskRequest::Persist(Persist::TruncateLog { zxid }) => {
                     self.disk.log.retain(|(z, _)| *z <= zxid);
@@ -288,19 +292,19 @@ impl Node {
                         "a log is cut at a transaction that is in it"
                     );
                     self.recover_tree();
-                    answers.push(Input::StateReplaced { last: zxid });
+                    answers.push(Event::StateReplaced { last: zxid });
                 }
                 DiskRequest::Persist(Persist::AcceptedEpoch(epoch)) => {
                     self.disk.accepted = epoch;
-                    answers.push(Input::Persisted(Persisted::AcceptedEpoch(epoch)));
+                    answers.push(Event::Persisted(Persisted::AcceptedEpoch(epoch)));
                 }
                 DiskRequest::Persist(Persist::CurrentEpoch(epoch)) => {
                     self.disk.current = epoch;
-                    answers.push(Input::Persisted(Persisted::CurrentEpoch(epoch)));
+                    answers.push(Event::Persisted(Persisted::CurrentEpoch(epoch)));
                 }
                 DiskRequest::Persist(Persist::Healed) => {
                     self.disk.is_wounded = false;
-                    answers.push(Input::Persisted(Persisted::Healed));
+                    answers.push(Event::Persisted(Persisted::Healed));
                 }
                 DiskRequest::Persist(Persist::RollLog) => {}
                 DiskRequest::Persist(Persist::InstallSnapshot { .. }) => {
@@ -311,11 +315,11 @@ impl Node {
                     self.disk.snapshot = txns;
                     self.recover_tree();
                     let last = self.applied.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
-                    answers.push(Input::StateReplaced { last });
+                    answers.push(Event::StateReplaced { last });
                 }
             }
         }
-        answers.extend(logged.map(|through| Input::Persisted(Persisted::Log { through })));
+        answers.extend(logged.map(|through| Event::Persisted(Persisted::Log { through })));
         answers
     }
 
