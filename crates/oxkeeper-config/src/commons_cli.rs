@@ -37,12 +37,14 @@ pub fn parse(specs: &[Spec], is_exclusive: bool, words: &[String]) -> Result<Par
         parsed: Parsed::default(),
         needs_value: false,
     };
+
     let mut words = words.iter();
     words
         .by_ref()
         .take_while(|word| *word != "--")
         .try_for_each(|word| parser.take(word))?;
     parser.parsed.words.extend(words.cloned());
+
     parser.check_value().map(|()| parser.parsed)
 }
 
@@ -66,11 +68,13 @@ impl Parser<'_> {
                     .unwrap_or(word),
             );
         }
+
         let Some(rest) = word.strip_prefix('-').filter(|rest| !rest.is_empty()) else {
             self.parsed.words.push(word.to_owned());
             return Ok(());
         };
         let unknown = || error("UnrecognizedOption", format!("Unrecognized option: {word}"));
+
         if let Some((name, value)) = rest.split_once('=') {
             let found = match self.find(name) {
                 // The shell's own long options are named with their second hyphen.
@@ -85,6 +89,7 @@ impl Parser<'_> {
             )?;
             return self.set_value(value);
         }
+
         if let Some(at) = self.find(rest) {
             return self.begin(at);
         }
@@ -93,6 +98,8 @@ impl Parser<'_> {
         {
             return self.begin(at);
         }
+
+        // What remains is a run of short options, the last of which may have a value attached.
         for (start, letter) in rest.char_indices() {
             let (name, value) = rest[start..].split_at(letter.len_utf8());
             self.begin(self.find(name).ok_or_else(unknown)?)?;
@@ -100,6 +107,7 @@ impl Parser<'_> {
                 return self.set_value(value);
             }
         }
+
         Ok(())
     }
 
@@ -127,6 +135,7 @@ impl Parser<'_> {
         if found.len() < 2 {
             return Ok(found.first().copied());
         }
+
         let names: Vec<_> = found.iter().filter_map(|at| self.specs[*at].long).collect();
         Err(error(
             "AmbiguousOption",
@@ -143,6 +152,7 @@ impl Parser<'_> {
         let Some(rest) = word.strip_prefix('-').filter(|rest| !rest.is_empty()) else {
             return false;
         };
+
         let name = rest.split_once('=').map_or(rest, |(name, _)| name);
         let first = &name[..name.chars().next().map_or(0, char::len_utf8)];
         let names = [name, name.trim_start_matches('-'), first];
@@ -165,6 +175,7 @@ impl Parser<'_> {
             );
             return Err(error("AlreadySelected", message));
         }
+
         self.parsed.options.push((at, None));
         self.needs_value = self.specs[at].has_value;
         Ok(())

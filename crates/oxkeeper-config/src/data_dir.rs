@@ -13,6 +13,7 @@ pub fn resolve_data_dir(configured: &str) -> Result<String, String> {
     if latin1 == configured {
         return Ok(latin1);
     }
+
     let has_id = |dir: &str| Path::new(dir).join("myid").exists();
     match (holds_data(configured)?, holds_data(&latin1)?) {
         (true, true) => Err(format!(
@@ -38,6 +39,7 @@ fn holds_data(dir: &str) -> Result<bool, String> {
                     .any(|prefix| name.to_string_lossy().starts_with(prefix)))
         })
     });
+
     match found {
         Err(error) if matches!(error.kind(), NotFound | NotADirectory | InvalidFilename) => {
             Ok(false)

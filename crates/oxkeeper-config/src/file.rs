@@ -18,12 +18,14 @@ pub fn read_text(path: &Path) -> io::Result<Option<String>> {
         }
         opened => opened?,
     };
+
     // Pipes and devices report no length, so the read itself is bounded.
     let mut bytes = Vec::new();
     if file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > FILE_BYTES_MAX {
         let text = format!("too large: a configuration file has at most {FILE_BYTES_MAX} bytes");
         return Err(io::Error::new(ErrorKind::FileTooLarge, text));
     }
+
     crate::text::decode(&bytes).map(|(text, _)| Some(text))
 }
 
@@ -35,6 +37,7 @@ pub fn read_digest_credentials(path: &Path) -> Result<Vec<String>, String> {
     let text = read_text(path)
         .map_err(|error| wrong(&error))?
         .ok_or_else(|| wrong(&"no such file"))?;
+
     match Vec::from_iter(
         text.split(['\r', '\n'])
             .filter(|line| !line.trim().is_empty()),
@@ -58,11 +61,13 @@ mod tests {
         let dir = scratch.path().to_owned();
         let path = dir.join("zoo.cfg");
         assert_eq!(read_text(&path).unwrap(), None);
+
         std::fs::write(&path, b"dataDir=/d\xe9").unwrap();
         assert_eq!(
             read_text(&path).unwrap().as_deref(),
             Some("dataDir=/d\u{e9}")
         );
+
         std::fs::write(&path, "dataDir=/d\u{e9}").unwrap();
         assert_eq!(
             read_text(&path).unwrap().as_deref(),

@@ -78,13 +78,14 @@ pub fn options(
     for name in script {
         all.extend(split_unquoted(name, &value(name))?);
     }
-    all.extend(from(
+    all.extend(options_from(
         "command line",
         command_line
             .iter()
             .map(|(key, value)| format!("-D{key}={value}")),
     ));
     all.extend(split_quoted("_JAVA_OPTIONS", &value("_JAVA_OPTIONS"))?);
+
     let all = expand(
         all,
         "@",
@@ -92,18 +93,20 @@ pub fn options(
         read_file,
     )?;
     let mut all = expand(all, "-XX:VMOptionsFile=", split_quoted, read_file)?;
+
     match login_config::implied_option(&all, variable, read_file) {
         Ok(option) => all.extend(option),
         // A client that does not log in only has fewer rights.
         Err(_) if script == CLIENT => {}
         Err(error) => return Err(error),
     }
+
     Ok(all)
 }
 
 type Options = Result<Vec<JvmOption>, ConfigError>;
 
-fn from(source: &str, words: impl IntoIterator<Item = String>) -> Vec<JvmOption> {
+fn options_from(source: &str, words: impl IntoIterator<Item = String>) -> Vec<JvmOption> {
     words
         .into_iter()
         .filter(|text| !text.is_empty())
@@ -137,6 +140,7 @@ fn expand(
             expanded.push(option);
             continue;
         };
+
         let unreadable = |reason| ConfigError::File {
             path: path.into(),
             reason,
@@ -151,6 +155,7 @@ fn expand(
             &text.ok_or_else(|| unreadable("there is no such file".into()))?,
         )?);
     }
+
     Ok(expanded)
 }
 
@@ -167,7 +172,11 @@ fn split_unquoted(source: &str, text: &str) -> Options {
             "an option starts with a literal quote; remove the quotes from the value",
         ));
     }
-    Ok(from(source, text.split_whitespace().map(str::to_owned)))
+
+    Ok(options_from(
+        source,
+        text.split_whitespace().map(str::to_owned),
+    ))
 }
 
 /// The JVM's own syntax: quotes group, and there are no escapes.
@@ -183,11 +192,13 @@ fn split_quoted(source: &str, text: &str) -> Options {
             _ => word.push(c),
         }
     }
+
     if quote.is_some() {
         return Err(syntax_error(source, "unmatched quote; close or remove it"));
     }
+
     words.push(word);
-    Ok(from(source, words))
+    Ok(options_from(source, words))
 }
 
 /// The launcher's syntax adds comments and, inside quotes, escapes. A line end closes an open
@@ -221,8 +232,9 @@ fn split_argfile(source: &str, text: &str) -> Vec<JvmOption> {
             _ => word.push(c),
         }
     }
+
     words.push(word);
-    from(source, words)
+    options_from(source, words)
 }
 
 #[cfg(test)]

@@ -27,9 +27,11 @@ pub(crate) fn file(source: &str, text: &str) -> Vec<Warning> {
                 text: format!("{}: {text}", entry.key),
             })
         };
+
         if let Some(earlier) = lines.insert(entry.key.clone(), entry.line) {
             warn(&format!("repeated key; this line overrides line {earlier}"));
         }
+
         let Some(row) = options::find(&entry.key).filter(|row| row.status == Status::Used) else {
             continue;
         };
@@ -46,6 +48,7 @@ pub(crate) fn file(source: &str, text: &str) -> Vec<Warning> {
             warn("the trailing backslash makes the next line part of the path");
         }
     }
+
     warnings
 }
 
@@ -53,11 +56,12 @@ pub(crate) fn file(source: &str, text: &str) -> Vec<Warning> {
 pub(crate) fn jvm_options(all: &[JvmOption]) -> Vec<Warning> {
     let check = |(index, option): (usize, &JvmOption)| {
         let (name, value) = option.property()?;
-        let is_cut = all
+        let is_truncated = all
             .get(index + 1)
             .is_some_and(|next| next.source == option.source && !next.text.starts_with('-'));
+
         let hint = match options::find_property(name) {
-            Some(_) if is_cut => {
+            Some(_) if is_truncated => {
                 "the value ends at the first space, and the rest is ignored".to_owned()
             }
             // The JAAS loader expands properties in its file's name.
@@ -74,6 +78,7 @@ pub(crate) fn jvm_options(all: &[JvmOption]) -> Vec<Warning> {
                 None => "has no effect; set it in zoo.cfg".to_owned(),
             },
         };
+
         let at = Some(At {
             source: option.source.clone(),
             line: None,
@@ -83,6 +88,7 @@ pub(crate) fn jvm_options(all: &[JvmOption]) -> Vec<Warning> {
             text: format!("-D{name}: {hint}"),
         })
     };
+
     all.iter().enumerate().filter_map(check).collect()
 }
 
@@ -119,6 +125,7 @@ pub(crate) fn with_spelling_hint(error: ConfigError, sources: &Sources) -> Confi
     let ConfigError::Missing { key, .. } = error else {
         return error;
     };
+
     match sources
         .entries
         .iter()

@@ -31,28 +31,7 @@ pub(crate) fn implied_option(
     variable: &Variable,
     read_file: &mut ReadFile,
 ) -> Result<Option<JvmOption>, ConfigError> {
-    let mut system: BTreeMap<_, String> = options
-        .iter()
-        .filter_map(JvmOption::property)
-        .map(|(key, value)| (key, value.into()))
-        .collect();
-    let (name, home) = account(read_file).unzip();
-    let dir = std::env::current_dir()
-        .ok()
-        .map(|dir| dir.display().to_string());
-    let home = home.or_else(|| variable("HOME"));
-    for (key, value) in [
-        ("java.home", java_home(variable)),
-        ("user.home", home),
-        ("user.name", name),
-        ("user.dir", dir),
-    ] {
-        system.extend(
-            value
-                .filter(|_| !system.contains_key(key))
-                .map(|value| (key, value)),
-        );
-    }
+    let system = system_properties(options, variable, read_file);
     let mut security = Security {
         system: &system,
         read_file,
@@ -62,6 +41,7 @@ pub(crate) fn implied_option(
     let Security {
         values, read_file, ..
     } = security;
+
     if let Some((class, at)) = values
         .get(PROVIDER)
         .filter(|(class, _)| !class.ends_with(".ConfigFile"))
@@ -75,6 +55,7 @@ pub(crate) fn implied_option(
             text,
         });
     }
+
     let named = system.get(PROPERTY).filter(|path| !path.is_empty());
     let urls =
         Vec::from_iter((1..).map_while(|number| values.get(&format!("login.config.url.{number}"))));
@@ -94,8 +75,10 @@ pub(crate) fn implied_option(
             text,
         });
     }
+
     match (named, &urls[..]) {
         (Some(_), []) => Ok(None),
+        // With two equals signs, Java ignores the URLs.
         (Some(path), _) if path.starts_with('=') => Ok(None),
         (None, [(url, at)]) => Ok(Some(option(&at.source, &expand(url, &system)))),
         (None, []) => {
@@ -121,6 +104,37 @@ pub(crate) fn implied_option(
     }
 }
 
+/// The `-D` options, and the defaults that a JVM would add to them.
+fn system_properties<'a>(
+    options: &'a [JvmOption],
+    variable: &Variable,
+    read_file: &mut ReadFile,
+) -> BTreeMap<&'a str, String> {
+    let mut system: BTreeMap<_, String> = options
+        .iter()
+        .filter_map(JvmOption::property)
+        .map(|(key, value)| (key, value.into()))
+        .collect();
+
+    let (name, home) = account(read_file).unzip();
+    let dir = std::env::current_dir()
+        .ok()
+        .map(|dir| dir.display().to_string());
+    let home = home.or_else(|| variable("HOME"));
+    for (key, value) in [
+        ("java.home", java_home(variable)),
+        ("user.home", home),
+        ("user.name", name),
+        ("user.dir", dir),
+    ] {
+        if let Some(value) = value {
+            system.entry(key).or_insert(value);
+        }
+    }
+
+    system
+}
+
 /// The installation that `zkServer.sh` would run.
 fn java_home(variable: &Variable) -> Option<String> {
     variable("JAVA_HOME")
@@ -138,6 +152,7 @@ fn account(read_file: &mut ReadFile) -> Option<(String, String)> {
     let uid = status
         .lines()
         .find_map(|line| line.strip_prefix("Uid:")?.split_whitespace().next())?;
+
     read_file(Path::new("/etc/passwd"))
         .ok()??
         .lines()
@@ -185,6 +200,7 @@ impl Security<'_, '_> {
                 .iter()
                 .try_for_each(|name| self.read(&Path::new(home).join(name), 0).map(drop))?;
         }
+
         let may_override = self
             .values
             .get("security.overridePropertiesFile")
@@ -196,10 +212,14 @@ impl Security<'_, '_> {
         else {
             return Ok(());
         };
+
         let name = expand(extra.strip_prefix('=').unwrap_or(extra), self.system);
-        if name.contains("${") || name.contains("://") && !name.starts_with("file:") {
+        let is_unresolved = name.contains("${");
+        let is_remote = name.contains("://") && !name.starts_with("file:");
+        if is_unresolved || is_remote {
             return Err(unreadable(name.into(), "it is not a local file"));
         }
+
         // With two equals signs, the file replaces the JDK's, provided that it exists.
         let replaced = extra
             .starts_with('=')
@@ -207,6 +227,7 @@ impl Security<'_, '_> {
         if !self.read(&local_path(&name), 0)? {
             self.values.extend(replaced.into_iter().flatten());
         }
+
         Ok(())
     }
 
@@ -215,9 +236,11 @@ impl Security<'_, '_> {
         if depth > INCLUDE_DEPTH_MAX {
             return Err(unreadable(path.into(), "its includes are circular"));
         }
+
         let text =
             (self.read_file)(path).map_err(|error| unreadable(path.into(), &error.to_string()))?;
         let Some(text) = text else { return Ok(false) };
+
         let at = |line| At {
             source: path.display().to_string(),
             line: Some(line),
@@ -229,6 +252,7 @@ impl Security<'_, '_> {
                 self.values.insert(entry.key, (entry.value, at(entry.line)));
                 continue;
             }
+
             let mut name = expand(&entry.value, self.system);
             // In an include, an undefined property is empty.
             while let Some(range) = name
@@ -237,6 +261,7 @@ impl Security<'_, '_> {
             {
                 name.replace_range(range, "");
             }
+
             let included = path
                 .canonicalize()
                 .unwrap_or_else(|_| path.into())
@@ -248,6 +273,7 @@ impl Security<'_, '_> {
                 ));
             }
         }
+
         Ok(true)
     }
 }

@@ -8,7 +8,8 @@ pub(crate) fn nearest(key: &str) -> Option<String> {
     if bare != key && options::find(bare).is_some() {
         return Some(bare.to_string());
     }
-    nearest_among(bare, options::all().flat_map(names_of))
+
+    nearest_among(bare, options::all().flat_map(suggested_name))
 }
 
 /// The name nearest to `key`, ignoring case, if it is a likely misspelling.
@@ -27,12 +28,13 @@ pub fn nearest_among<Name: AsRef<str> + Ord>(
             )
         })
         .min()?;
-    (distance <= near_enough(key.chars().count().min(name.as_ref().chars().count())))
-        .then_some(name)
+
+    let shorter = key.chars().count().min(name.as_ref().chars().count());
+    (distance <= distance_max(shorter)).then_some(name)
 }
 
 /// A family is suggested with N in place of its `*`.
-fn names_of(row: &OptionDef) -> Option<String> {
+fn suggested_name(row: &OptionDef) -> Option<String> {
     match row.name.strip_suffix('*') {
         Some(prefix) if row.place == Place::Members => Some(format!("{prefix}N")),
         Some(_) => None,
@@ -41,7 +43,7 @@ fn names_of(row: &OptionDef) -> Option<String> {
 }
 
 /// A third of a short word, three letters at most.
-fn near_enough(letters: usize) -> usize {
+fn distance_max(letters: usize) -> usize {
     (letters / 3).min(3)
 }
 

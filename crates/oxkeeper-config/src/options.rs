@@ -420,7 +420,7 @@ mod tests {
         for row in all() {
             assert!(
                 seen.insert(row.name.to_string()),
-                "{} stands twice",
+                "{} is listed twice",
                 row.name
             );
             for property in row.properties() {

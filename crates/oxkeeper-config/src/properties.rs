@@ -23,6 +23,8 @@ pub struct MalformedEscape {
 /// Parses `text`. Of two entries with the same key, the later one is kept, at its own position.
 pub fn parse(text: &str) -> Result<Vec<Entry>, MalformedEscape> {
     let mut entries = parse_all(text)?;
+
+    // `retain` keeps the first of each key, so run it from the end.
     let mut keys = std::collections::BTreeSet::new();
     entries.reverse();
     entries.retain(|entry| keys.insert(entry.key.clone()));
@@ -48,6 +50,7 @@ pub(crate) fn parse_all(text: &str) -> Result<Vec<Entry>, MalformedEscape> {
             line_last,
         });
     }
+
     Ok(entries)
 }
 
@@ -66,6 +69,7 @@ fn is_blank(c: char) -> bool {
 }
 
 /// Joins continued lines; drops blank lines and comments. A comment is never continued.
+/// Returns the numbers of the first and last line with each text.
 fn logical_lines(text: &str) -> Vec<(usize, usize, String)> {
     let mut lines = Vec::new();
     let mut open: Option<(usize, usize, String)> = None;
@@ -77,6 +81,7 @@ fn logical_lines(text: &str) -> Vec<(usize, usize, String)> {
         if open.is_none() && (natural.is_empty() || natural.starts_with(['#', '!'])) {
             continue;
         }
+
         let backslashes = natural.len() - natural.trim_end_matches('\\').len();
         let continued = backslashes % 2 == 1;
         let part = if continued {
@@ -91,6 +96,7 @@ fn logical_lines(text: &str) -> Vec<(usize, usize, String)> {
             lines.extend(open.take());
         }
     }
+
     lines.extend(open);
     lines.retain(|(_, _, line)| !line.is_empty());
     lines
@@ -118,6 +124,7 @@ fn split(line: &str) -> (&str, &str) {
             ends
         })
         .map_or(line.len(), |(at, _)| at);
+
     let rest = line[end..].trim_start_matches(is_blank);
     let rest = rest.strip_prefix(['=', ':']).unwrap_or(rest);
     (&line[..end], rest.trim_start_matches(is_blank))
@@ -133,6 +140,7 @@ fn unescape(text: &str) -> Option<String> {
             push(&mut units, c);
             continue;
         }
+
         match chars.next() {
             Some('u') => {
                 let mut unit = 0;
@@ -149,6 +157,7 @@ fn unescape(text: &str) -> Option<String> {
             None => {}
         }
     }
+
     Some(String::from_utf16_lossy(&units))
 }
 

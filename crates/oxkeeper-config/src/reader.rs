@@ -34,7 +34,7 @@ impl Reader {
 
     pub(crate) fn row(&mut self, name: &str) -> &'static OptionDef {
         let row = options::all().find(|row| row.name == name);
-        let row = row.unwrap_or_else(|| panic!("{name} is read but stands in no row of the table"));
+        let row = row.unwrap_or_else(|| panic!("{name} is read but is missing from the table"));
         self.keys_read.insert(row.name);
         row
     }
@@ -58,8 +58,9 @@ impl Reader {
             ..
         } = row.kind
         else {
-            panic!("{name} is no number with a default")
+            panic!("{name} is not a number with a default")
         };
+
         Ok(self.int_opt(name)?.unwrap_or(default))
     }
 
@@ -70,18 +71,17 @@ impl Reader {
             min, max, default, ..
         } = row.kind
         else {
-            panic!("{name} is no number")
+            panic!("{name} is not a number")
         };
         let Some(found) = self.sources.find(row) else {
             return Ok(None);
         };
+
         let number = number(row, &found);
-        if let Some(number) = number.filter(|number| {
-            found
-                .value
-                .parse()
-                .is_ok_and(|decimal: i64| decimal != *number)
-        }) {
+        if let Some(number) = number
+            && let Ok(decimal) = found.value.parse::<i64>()
+            && decimal != number
+        {
             self.warn(
                 &found,
                 format!(
@@ -90,6 +90,7 @@ impl Reader {
                 ),
             );
         }
+
         match number {
             Some(number) if (min..=max).contains(&number) => Ok(Some(number)),
             Some(number) if row.outside == Outside::Clamp => {
@@ -102,7 +103,7 @@ impl Reader {
                 self.warn(&found, text);
                 Ok(Some(nearest))
             }
-            _ => self.bad(row, &found).map(|()| default),
+            _ => self.report_invalid(row, &found).map(|()| default),
         }
     }
 
@@ -114,8 +115,9 @@ impl Reader {
             min, max, default, ..
         } = row.kind
         else {
-            panic!("{name} is no number")
+            panic!("{name} is not a number")
         };
+
         let bytes = |count: i64| count.unsigned_abs().saturating_mul(unit_bytes);
         let Some(found) = self.sources.find(row) else {
             return Ok(default.map(bytes));
@@ -128,7 +130,7 @@ impl Reader {
             Some(size) => Ok(Some(size)),
             None => {
                 let allowed = format!("{}, or a size such as 512m or 2Gi", row.allowed());
-                self.bad_expecting(row, &found, allowed)
+                self.report_expected(row, &found, allowed)
                     .map(|()| default.map(bytes))
             }
         }
@@ -137,14 +139,15 @@ impl Reader {
     pub(crate) fn float(&mut self, name: &str) -> Result<f64> {
         let row = self.row(name);
         let Kind::Float { min, max, default } = row.kind else {
-            panic!("{name} is no fraction")
+            panic!("{name} is not a fraction")
         };
         let Some(found) = self.sources.find(row) else {
             return Ok(default);
         };
+
         match found.value.parse::<f64>() {
             Ok(number) if (min..=max).contains(&number) => Ok(number),
-            _ => self.bad(row, &found).map(|()| default),
+            _ => self.report_invalid(row, &found).map(|()| default),
         }
     }
 
@@ -158,9 +161,10 @@ impl Reader {
         let Some(found) = self.sources.find(row) else {
             return Ok(default_ms);
         };
+
         match hours_ms(&found.value) {
             Some(ms) => Ok(ms),
-            None => self.bad(row, &found).map(|()| default_ms),
+            None => self.report_invalid(row, &found).map(|()| default_ms),
         }
     }
 
@@ -168,14 +172,15 @@ impl Reader {
     pub(crate) fn size(&mut self, name: &str) -> Result<u64> {
         let row = self.row(name);
         let Kind::Size { default_bytes } = row.kind else {
-            panic!("{name} is no size")
+            panic!("{name} is not a size")
         };
         let Some(found) = self.sources.find(row) else {
             return Ok(default_bytes);
         };
+
         match size(&found.value) {
             Some(bytes) => Ok(bytes),
-            None => self.bad(row, &found).map(|()| default_bytes),
+            None => self.report_invalid(row, &found).map(|()| default_bytes),
         }
     }
 
@@ -197,10 +202,12 @@ impl Reader {
             let first_word = value
                 .split(|c: char| !c.is_alphanumeric())
                 .find(|word| !word.is_empty());
-            if value != "true" && !matches!(first_word, None | Some("false" | "no" | "off" | "0")) {
-                return Err(wrong(row, found, row.allowed()));
+            let means_off = matches!(first_word, None | Some("false" | "no" | "off" | "0"));
+            if value != "true" && !means_off {
+                return Err(invalid_value(row, found, row.allowed()));
             }
         }
+
         self.flag_of(row, found)
     }
 
@@ -212,18 +219,23 @@ impl Reader {
         let default = match row.kind {
             Kind::Bool { default } => default,
             Kind::Word { sets, .. } => !sets,
-            _ => panic!("{} is no switch", row.name),
+            _ => panic!("{} is not a switch", row.name),
         };
         let Some(found) = found else {
             return Ok(default);
         };
+
         if let Kind::Word { word, sets } = row.kind {
             if found.value == word {
                 return Ok(sets);
             }
-            if !["yes", "no", "true", "false"].contains(&found.value.as_str())
-                || says(&found.value) != default
-            {
+
+            let intends_default = match found.value.as_str() {
+                "yes" | "true" => default,
+                "no" | "false" => !default,
+                _ => false,
+            };
+            if !intends_default {
                 let text = format!(
                     "{}={} has no effect: expected {}",
                     found.key,
@@ -234,10 +246,11 @@ impl Reader {
             }
             return Ok(default);
         }
+
         match found.value.to_ascii_lowercase().as_str() {
             "true" => Ok(true),
             "false" => Ok(false),
-            _ if row.place == Place::ZooCfg => self.bad(row, &found).map(|()| default),
+            _ if row.place == Place::ZooCfg => self.report_invalid(row, &found).map(|()| default),
             _ => {
                 let text = format!(
                     "{}={} is read as false: expected true or false",
@@ -253,17 +266,18 @@ impl Reader {
     pub(crate) fn choice(&mut self, name: &str) -> Result<&'static str> {
         let row = self.row(name);
         let Kind::Choice { allowed, default } = row.kind else {
-            panic!("{name} is no choice")
+            panic!("{name} is not a choice")
         };
         let Some(found) = self.sources.find(row) else {
             return Ok(default);
         };
+
         match allowed
             .iter()
             .find(|word| word.eq_ignore_ascii_case(&found.value))
         {
             Some(word) => Ok(word),
-            None => self.bad(row, &found).map(|()| default),
+            None => self.report_invalid(row, &found).map(|()| default),
         }
     }
 
@@ -275,8 +289,9 @@ impl Reader {
         }
         | Kind::Host { default }) = row.kind
         else {
-            panic!("{name} is no text with a default")
+            panic!("{name} is not a text with a default")
         };
+
         self.sources
             .find(row)
             .map_or_else(|| default.to_string(), |found| found.value)
@@ -306,14 +321,17 @@ impl Reader {
     pub(crate) fn listen(&mut self, host: &str, port: u16) -> Result<HostPort> {
         let row = self.row(host);
         let Kind::Host { default } = row.kind else {
-            panic!("{host} is no host")
+            panic!("{host} is not a host")
         };
         let Some(found) = self.sources.find(row) else {
             return Ok(HostPort::new(default, port).unwrap_or_else(|_| HostPort::any(port)));
         };
+
         match HostPort::new(&found.value, port) {
             Ok(listen) => Ok(listen),
-            Err(_) => self.bad(row, &found).map(|()| HostPort::any(port)),
+            Err(_) => self
+                .report_invalid(row, &found)
+                .map(|()| HostPort::any(port)),
         }
     }
 
@@ -328,8 +346,9 @@ impl Reader {
     pub(crate) fn list(&mut self, name: &str) -> Vec<String> {
         let row = self.row(name);
         let Kind::List { default } = row.kind else {
-            panic!("{name} is no list")
+            panic!("{name} is not a list")
         };
+
         let text = self
             .sources
             .find(row)
@@ -342,19 +361,20 @@ impl Reader {
     }
 
     /// An error or a warning about a value that its row does not allow.
-    fn bad(&mut self, row: &'static OptionDef, found: &Found) -> Result<()> {
-        self.bad_expecting(row, found, row.allowed())
+    fn report_invalid(&mut self, row: &'static OptionDef, found: &Found) -> Result<()> {
+        self.report_expected(row, found, row.allowed())
     }
 
-    fn bad_expecting(
+    fn report_expected(
         &mut self,
         row: &'static OptionDef,
         found: &Found,
         allowed: String,
     ) -> Result<()> {
         if row.outside == Outside::Refuse || row.place == Place::ZooCfg {
-            return Err(wrong(row, found, allowed));
+            return Err(invalid_value(row, found, allowed));
         }
+
         let shown = shown(row, found);
         let text = format!(
             "{}={shown}: expected {allowed}; the default is used: {}",
@@ -379,6 +399,7 @@ impl Reader {
                 None => warnings.push(unknown(&self.sources.found(entry), &entry.key)),
             }
         }
+
         for name in self.sources.properties.keys() {
             let Some(found) = self.sources.property(name) else {
                 continue;
@@ -392,6 +413,7 @@ impl Reader {
                 None => {}
             }
         }
+
         self.warnings.extend(warnings);
         if !classes.is_empty() {
             classes.sort();
@@ -424,7 +446,7 @@ const BUILT_IN_PROVIDERS: &[&str] = &[
     "X509AuthenticationProvider",
 ];
 
-pub(crate) fn wrong(row: &OptionDef, found: &Found, allowed: String) -> ConfigError {
+pub(crate) fn invalid_value(row: &OptionDef, found: &Found, allowed: String) -> ConfigError {
     let allowed = with_hint(allowed, found);
     ConfigError::Value {
         at: found.at.clone(),
@@ -475,14 +497,11 @@ fn unknown_property(name: &str, found: &Found) -> Warning {
         ),
         None => return unknown(found, bare),
     };
+
     Warning {
         at: Some(found.at.clone()),
         text,
     }
-}
-
-fn says(word: &str) -> bool {
-    matches!(word, "yes" | "true")
 }
 
 /// `java.lang.Integer.decode`: decimal, `0x` or `#` hexadecimal, a leading 0 octal.
@@ -503,6 +522,7 @@ pub(crate) fn decode(text: &str) -> Option<i64> {
     if digits.starts_with(['-', '+']) {
         return None;
     }
+
     let number = i128::from_str_radix(digits, radix).ok()?;
     i64::try_from(if negative { -number } else { number }).ok()
 }
@@ -521,6 +541,7 @@ fn hours_ms(text: &str) -> Option<i64> {
         "d" => 86_400_000,
         _ => return None,
     };
+
     number.trim().parse::<i64>().ok()?.checked_mul(unit_ms)
 }
 
@@ -537,6 +558,7 @@ fn size(text: &str) -> Option<u64> {
         "gb" => 1 << 30,
         _ => return None,
     };
+
     number
         .parse::<u64>()
         .ok()?

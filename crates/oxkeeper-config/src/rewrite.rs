@@ -62,7 +62,7 @@ pub fn static_file(
         let entries = properties::parse(&rest)?;
         let lines: Vec<usize> = entries
             .iter()
-            .filter(|entry| moves(&entry.key, erase_client_port))
+            .filter(|entry| is_replaced_by_dynamic_file(&entry.key, erase_client_port))
             .flat_map(|entry| entry.line..=entry.line_last)
             .collect();
         if lines.is_empty() {
@@ -71,6 +71,7 @@ pub fn static_file(
         rest = blank(&rest, &lines);
         dropped.extend(lines);
     }
+
     let kept = properties::natural_lines(text)
         .into_iter()
         .enumerate()
@@ -83,9 +84,11 @@ pub fn static_file(
         // A trailing backslash would join the next line to this one.
         result.push('\n');
     }
+
     result.push_str("dynamicConfigFile=");
     result.push_str(&escaped(dynamic_file));
     result.push('\n');
+
     Ok(if text.contains("\r\n") {
         result.replace('\n', "\r\n")
     } else {
@@ -111,6 +114,7 @@ impl StaticFile {
         } else {
             bytes
         };
+
         let bom = if bytes.starts_with(UTF8_BOM) {
             UTF8_BOM
         } else {
@@ -144,7 +148,7 @@ fn malformed(error: MalformedEscape) -> io::Error {
     )
 }
 
-fn moves(key: &str, erase_client_port: bool) -> bool {
+fn is_replaced_by_dynamic_file(key: &str, erase_client_port: bool) -> bool {
     key.starts_with("server.")
         || key.starts_with("group")
         || key.starts_with("weight")

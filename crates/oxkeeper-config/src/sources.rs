@@ -89,16 +89,18 @@ impl Sources {
                 (path.clone(), entries)
             }
             MainSource::Arguments(arguments) => {
-                ("command line".to_string(), of_arguments(arguments)?)
+                ("command line".to_string(), argument_entries(arguments)?)
             }
         };
-        let mut properties = BTreeMap::new();
+
         let variable = |name: &str| match name {
             "SERVER_JVMFLAGS" => Some(inputs.server_jvmflags.clone()),
             "JVMFLAGS" => Some(inputs.jvmflags.clone()),
             _ => variable(name),
         };
         let jvm_options = jvm::options(jvm::SERVER, &inputs.properties, &variable, read_file)?;
+
+        let mut properties = BTreeMap::new();
         for option in &jvm_options {
             if let Some((key, value)) = option.property() {
                 properties.insert(
@@ -113,6 +115,7 @@ impl Sources {
                 );
             }
         }
+
         Ok(Sources {
             main_name,
             entries,
@@ -172,6 +175,7 @@ impl Sources {
                 }
             }
         }
+
         for entry in self.entries.iter().filter(|e| row.covers(&e.key)) {
             family.insert(entry.key[prefix.len()..].to_string(), self.found(entry));
         }
@@ -189,7 +193,7 @@ pub(crate) fn entry(key: &str, value: &str) -> Entry {
 }
 
 /// ZooKeeper's `ServerConfig.parse(String[])`.
-fn of_arguments(arguments: &[String]) -> Result<Vec<Entry>, ConfigError> {
+fn argument_entries(arguments: &[String]) -> Result<Vec<Entry>, ConfigError> {
     if !(2..=4).contains(&arguments.len()) {
         let text = format!(
             "{} arguments; expected a configuration file, or: port dataDir [tickTime] \
@@ -198,6 +202,7 @@ fn of_arguments(arguments: &[String]) -> Result<Vec<Entry>, ConfigError> {
         );
         return Err(ConfigError::Arguments { text });
     }
+
     let keys = ["clientPort", "dataDir", "tickTime", "maxClientCnxns"];
     Ok(keys
         .into_iter()

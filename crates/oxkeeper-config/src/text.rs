@@ -68,6 +68,7 @@ fn utf16(bytes: &[u8], encoding: Encoding) -> io::Result<String> {
     let (pairs, []) = bytes.as_chunks::<2>() else {
         return Err(malformed());
     };
+
     let unit = if encoding == Encoding::Utf16Le {
         u16::from_le_bytes
     } else {
@@ -118,9 +119,11 @@ impl<R: BufRead> Lines<R> {
                 .map(detect)
                 .transpose()?;
         }
+
         if self.input.read_until(b'\n', &mut bytes)? == 0 {
             return Ok(None);
         }
+
         let encoding = self.encoding.map_or_else(|| detect(&bytes), Ok)?;
         self.encoding = Some(encoding);
         let line = if encoding == Encoding::Utf8 {
@@ -139,6 +142,7 @@ impl<R: BufRead> Lines<R> {
             }
             utf16(&bytes, encoding)?
         };
+
         let line = line.strip_suffix('\n').unwrap_or(&line);
         Ok(Some(line.strip_suffix('\r').unwrap_or(line).to_owned()))
     }

@@ -1,4 +1,5 @@
-//! Addresses of other servers. Names are resolved again for every dial (OP015).
+//! Addresses of other servers. Names are resolved again for every dial, because a member may
+//! come back with another IP address.
 
 use oxkeeper_types::ServerId;
 use oxkeeper_types::ensemble::HostPort;
@@ -41,6 +42,7 @@ impl Place {
         if let Ok(v4) = self.host.parse::<Ipv4Addr>() {
             return Some(SocketAddr::new(IpAddr::V4(v4), self.port));
         }
+
         let (host, scope) = match self.host.split_once('%') {
             Some((host, scope)) => (host, scope_number(scope)?),
             None => (self.host.as_str(), 0),
@@ -64,6 +66,7 @@ impl Place {
         if let Some(address) = self.literal() {
             return Ok(vec![address]);
         }
+
         let found: Vec<SocketAddr> = (self.host.as_str(), self.port).to_socket_addrs()?.collect();
         if found.is_empty() {
             Err(io::Error::new(io::ErrorKind::NotFound, "no address"))
@@ -79,6 +82,7 @@ fn scope_number(scope: &str) -> Option<u32> {
     if let Ok(number) = scope.parse() {
         return Some(number);
     }
+
     let is_name = scope
         .chars()
         .all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_' | ':' | '@'));
@@ -100,6 +104,7 @@ pub fn listen_address(place: &Place, all: bool) -> io::Result<SocketAddr> {
         };
         return Ok(SocketAddr::new(ip, place.port));
     }
+
     let found = place
         .look_up()
         .map_err(|e| io::Error::new(e.kind(), format!("{place}: cannot be resolved: {e}")))?;
@@ -165,6 +170,7 @@ mod tests {
             .trim()
             .parse()
             .unwrap();
+
         assert_eq!(
             (scope("0:0:0:0:0:0:0:1%lo"), scope("::1%3"), scope("::1")),
             (Some(lo), Some(3), Some(0))

@@ -5,7 +5,7 @@
 
 use crate::address::Place;
 use crate::handshake::Handshake;
-use oxkeeper_config::ServerConfig;
+use oxkeeper_config::{QuorumSasl, ServerConfig};
 use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::time::{Duration, Instant};
@@ -31,7 +31,7 @@ struct Sasl {
 impl PeerAuth {
     /// Reads the JAAS file and checks the keytabs, without contacting the KDC.
     pub fn new(config: &ServerConfig) -> io::Result<PeerAuth> {
-        let Some(of) = config
+        let Some(settings) = config
             .ensemble
             .as_ref()
             .map(|ensemble| &ensemble.sasl)
@@ -39,31 +39,10 @@ impl PeerAuth {
         else {
             return Ok(PeerAuth(None));
         };
-        let load = || -> io::Result<Sasl> {
-            let missing = || {
-                io::Error::other("no JAAS file is set; add -Djava.security.auth.login.config=FILE")
-            };
-            let jaas = Jaas::load(
-                config.security.jaas_file.as_ref().ok_or_else(missing)?,
-                &config.properties,
-            )?;
-            Ok(Sasl {
-                acceptor: Acceptor::from_section(
-                    jaas.require(&of.server_section)?,
-                    Service::Quorum,
-                )?,
-                initiator: Initiator::from_section(
-                    jaas.require(&of.learner_section)?,
-                    Service::Quorum,
-                )?,
-                learner_requires: of.learner_requires,
-                server_requires: of.server_requires,
-                service_principal: of.service_principal.clone(),
-                canonicalizes: config.canonicalizes_member_hosts,
-            })
-        };
-        let sasl = load()
+
+        let sasl = Sasl::load(config, settings)
             .map_err(|error| io::Error::other(format!("quorum.auth.enableSasl=true: {error}")))?;
+
         if !sasl.server_requires {
             tracing::warn!(
                 "unauthenticated servers can join until quorum.auth.serverRequireSasl=true is set"
@@ -77,6 +56,7 @@ impl PeerAuth {
                  use Kerberos or quorum TLS"
             );
         }
+
         Ok(PeerAuth(Some(Arc::new(sasl))))
     }
 
@@ -95,6 +75,7 @@ impl PeerAuth {
         let Some(sasl) = self.0.as_ref().filter(|sasl| sasl.learner_requires) else {
             return Ok(());
         };
+
         let principal =
             quorum::service_principal(&sasl.service_principal, &sasl.kerberos_host(host));
         quorum::initiate(stream, &sasl.initiator, &principal).map_err(failed)
@@ -113,11 +94,13 @@ impl PeerAuth {
         if !self.initiates() {
             return socket.write_all(greeting);
         }
+
         // As in ZooKeeper, the last address of a member names its principal.
         let last = members
             .iter()
             .find(|all| all.iter().any(|address| address.host == host))
             .and_then(|all| all.last());
+
         let mut handshake = Handshake::new(socket, deadline);
         // Sent together with the first token, so that a slow KDC does not make us look like a peer
         // without SASL.
@@ -135,6 +118,7 @@ impl PeerAuth {
         silence: Option<Duration>,
     ) -> io::Result<Option<String>> {
         let Some(sasl) = &self.0 else { return Ok(None) };
+
         let deadline = handshake.deadline;
         let silence = silence.filter(|_| !sasl.server_requires);
         handshake.deadline =
@@ -144,6 +128,7 @@ impl PeerAuth {
             first => first.map_err(failed)?,
         };
         handshake.deadline = deadline;
+
         if first != Some(quorum::MAGIC[0]) {
             if sasl.server_requires {
                 let reason = "the peer sent no credentials; a member needs \
@@ -152,6 +137,7 @@ impl PeerAuth {
             }
             return Ok(None);
         }
+
         let authorize = |identity: &str| match sasl.acceptor.mechanism() {
             Mechanism::DigestMd5 => Ok(()),
             _ => authorize(
@@ -170,33 +156,60 @@ impl PeerAuth {
 }
 
 impl Sasl {
+    fn load(config: &ServerConfig, settings: &QuorumSasl) -> io::Result<Sasl> {
+        let Some(file) = &config.security.jaas_file else {
+            return Err(io::Error::other(
+                "no JAAS file is set; add -Djava.security.auth.login.config=FILE",
+            ));
+        };
+        let jaas = Jaas::load(file, &config.properties)?;
+
+        Ok(Sasl {
+            acceptor: Acceptor::from_section(
+                jaas.require(&settings.server_section)?,
+                Service::Quorum,
+            )?,
+            initiator: Initiator::from_section(
+                jaas.require(&settings.learner_section)?,
+                Service::Quorum,
+            )?,
+            learner_requires: settings.learner_requires,
+            server_requires: settings.server_requires,
+            service_principal: settings.service_principal.clone(),
+            canonicalizes: config.canonicalizes_member_hosts,
+        })
+    }
+
     /// A member's host as it appears in principals.
     fn kerberos_host(&self, host: &str) -> String {
-        let canonical = || {
-            let addresses = Place {
-                host: host.into(),
-                port: 0,
-            }
-            .look_up()
-            .ok()?;
-            let ip = addresses
-                .iter()
-                .min_by_key(|address| address.is_ipv6())?
-                .ip();
-            let name = Place {
-                host: dns_lookup::lookup_addr(&ip).ok()?,
-                port: 0,
-            };
-            // Like Java, trust a reverse lookup only if the name resolves back to the address.
-            let is_confirmed = name.literal().is_none()
-                && name.look_up().ok()?.iter().any(|found| found.ip() == ip);
-            is_confirmed.then_some(name.host)
-        };
         self.canonicalizes
-            .then(canonical)
+            .then(|| canonical_name(host))
             .flatten()
             .unwrap_or_else(|| host.to_owned())
     }
+}
+
+/// The name that a reverse lookup gives for the address of `host`.
+fn canonical_name(host: &str) -> Option<String> {
+    let addresses = Place {
+        host: host.into(),
+        port: 0,
+    }
+    .look_up()
+    .ok()?;
+    let ip = addresses
+        .iter()
+        .min_by_key(|address| address.is_ipv6())?
+        .ip();
+
+    let name = Place {
+        host: dns_lookup::lookup_addr(&ip).ok()?,
+        port: 0,
+    };
+    // Like Java, trust a reverse lookup only if the name resolves back to the address.
+    let is_confirmed =
+        name.literal().is_none() && name.look_up().ok()?.iter().any(|found| found.ip() == ip);
+    is_confirmed.then_some(name.host)
 }
 
 /// Any principal of the realm can get a ticket for a server, so only `NAME/HOST@REALM` with a
@@ -213,6 +226,7 @@ fn authorize(principal: &str, mut members: impl Iterator<Item = String>) -> io::
     {
         return Ok(());
     }
+
     Err(io::Error::other(format!(
         "{principal:?} is not NAME/HOST@REALM with the host of a server.N line"
     )))

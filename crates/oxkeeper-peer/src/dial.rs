@@ -15,36 +15,41 @@ use std::net::SocketAddr;
 pub fn connect(
     tls: Option<&PeerTls>,
     place: &Place,
-    end: Instant,
+    deadline: Instant,
 ) -> io::Result<(TcpStream, SocketAddr)> {
     let handshake = |socket, address| {
         let socket = secure(tls, socket, &place.host, address)?;
         socket.finish_handshake(
-            end.saturating_duration_since(Instant::now())
+            deadline
+                .saturating_duration_since(Instant::now())
                 .max(Duration::from_millis(1)),
         )?;
         Ok(socket)
     };
-    let mut last = io::Error::new(io::ErrorKind::NotFound, "no address");
+
+    let mut last_error = io::Error::new(io::ErrorKind::NotFound, "no address");
     let addresses = place.look_up()?;
     for (tried, &address) in addresses.iter().enumerate() {
         // An address that drops packets must leave time for the others.
-        let left = end.saturating_duration_since(Instant::now()) / (addresses.len() - tried) as u32;
-        if left.is_zero() {
+        let timeout =
+            deadline.saturating_duration_since(Instant::now()) / (addresses.len() - tried) as u32;
+        if timeout.is_zero() {
             return Err(io::ErrorKind::TimedOut.into());
         }
-        match TcpStream::connect_timeout(&address, left) {
+
+        match TcpStream::connect_timeout(&address, timeout) {
             Ok(socket) if is_loop(socket.local_addr(), address) => {
-                last = io::ErrorKind::ConnectionRefused.into()
+                last_error = io::ErrorKind::ConnectionRefused.into()
             }
             Ok(socket) => match handshake(socket, address) {
                 Ok(socket) => return Ok((socket, address)),
-                Err(error) => last = error,
+                Err(error) => last_error = error,
             },
-            Err(error) => last = error,
+            Err(error) => last_error = error,
         }
     }
-    Err(last)
+
+    Err(last_error)
 }
 
 /// Wraps an outgoing socket in TLS, if configured, without performing the handshake.
@@ -57,6 +62,7 @@ pub fn secure(
     let Some(tls) = tls.filter(|tls| tls.dials) else {
         return Ok(socket);
     };
+
     // Strip the scope of a link-local address.
     let host = host.split('%').next().unwrap_or(host);
     socket.securing(&tls.context, host, address.ip())
@@ -75,6 +81,7 @@ impl QuorumDialer {
         let Some(ensemble) = &config.ensemble else {
             return Err(io::Error::other("a standalone server has no quorum port"));
         };
+
         let members = [&ensemble.members]
             .into_iter()
             .chain(&ensemble.last_seen)
@@ -91,6 +98,7 @@ impl QuorumDialer {
     pub fn connect(&self, place: &Place, timeout: Duration) -> io::Result<TcpStream> {
         let deadline = Instant::now() + timeout;
         let (socket, _) = connect(self.tls.as_ref(), place, deadline)?;
+
         let members: Vec<_> = self.members.iter().map(Vec::as_slice).collect();
         self.auth
             .initiate(&socket, &[], &place.host, &members, deadline)?;

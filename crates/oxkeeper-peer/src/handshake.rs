@@ -52,7 +52,7 @@ impl<'a> Handshake<'a> {
     }
 }
 
-fn name_timeout(error: io::Error) -> io::Error {
+fn would_block_to_timed_out(error: io::Error) -> io::Error {
     if error.kind() == ErrorKind::WouldBlock {
         ErrorKind::TimedOut.into()
     } else {
@@ -67,8 +67,9 @@ impl Read for Handshake<'_> {
             self.input.drain(..count);
             return Ok(count);
         }
+
         self.socket.set_read_timeout(Some(self.time_left()?))?;
-        self.socket.read(into).map_err(name_timeout)
+        self.socket.read(into).map_err(would_block_to_timed_out)
     }
 }
 
@@ -81,6 +82,6 @@ impl Write for Handshake<'_> {
         self.socket.set_write_timeout(Some(self.time_left()?))?;
         self.socket
             .write_all(&std::mem::take(&mut self.output))
-            .map_err(name_timeout)
+            .map_err(would_block_to_timed_out)
     }
 }

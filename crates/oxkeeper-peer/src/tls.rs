@@ -18,24 +18,26 @@ pub struct PeerTls {
 }
 
 /// For the election port and the quorum port; `None` without TLS.
-pub fn of_peers(config: &ServerConfig, of: &EnsembleConfig) -> io::Result<Option<PeerTls>> {
+pub fn of_peers(config: &ServerConfig, ensemble: &EnsembleConfig) -> io::Result<Option<PeerTls>> {
     let tls = &config.security.quorum_tls;
-    if !of.tls && !of.port_unification {
+    if !ensemble.tls && !ensemble.port_unification {
         return Ok(None);
     }
-    if !of.tls && tls.key_store.location.is_none() {
+    if !ensemble.tls && tls.key_store.location.is_none() {
         tracing::warn!(
             "portUnification=true has no effect without ssl.quorum.keyStore.location: quorum \
              traffic is not encrypted"
         );
         return Ok(None);
     }
-    let setting = if of.tls {
+
+    let setting = if ensemble.tls {
         "sslQuorum=true"
     } else {
         "portUnification=true"
     };
     check(setting, "ssl.quorum.", tls)?;
+
     let mut options = options("ssl.quorum.", tls);
     options.trust_store = options
         .trust_store
@@ -48,7 +50,8 @@ pub fn of_peers(config: &ServerConfig, of: &EnsembleConfig) -> io::Result<Option
     };
     options.server_names = tls.hostname_verification;
     options.client_names = tls.hostname_verification && tls.client_hostname_verification;
-    let reload = if of.reload_certificates {
+
+    let reload = if ensemble.reload_certificates {
         Reload::WhenChanged
     } else {
         Reload::Never
@@ -56,10 +59,11 @@ pub fn of_peers(config: &ServerConfig, of: &EnsembleConfig) -> io::Result<Option
     let loaded = Context::for_both(options, reload)
         .map(|context| context.with_name_lookup(tls.allow_reverse_dns_lookup));
     let context = finish(setting, with_revocation(config, tls, loaded))?;
+
     Ok(Some(PeerTls {
         context,
-        dials: of.tls,
-        plain_too: of.port_unification,
+        dials: ensemble.tls,
+        plain_too: ensemble.port_unification,
     }))
 }
 
@@ -74,6 +78,7 @@ pub fn with_revocation(
     } else {
         &config.quorum_crl_file
     };
+
     match file.as_deref() {
         file if tls.ocsp => context.with_ocsp(file),
         None if !tls.crl => Ok(context),
@@ -81,12 +86,12 @@ pub fn with_revocation(
     }
 }
 
-pub fn options(prefix: &'static str, of: &Tls) -> Options {
+pub fn options(prefix: &'static str, tls: &Tls) -> Options {
     Options {
-        key_store: store(&of.key_store),
-        trust_store: store(&of.trust_store),
-        cipher_suites: of.cipher_suites.clone(),
-        client_auth: match of.client_auth {
+        key_store: store(&tls.key_store),
+        trust_store: store(&tls.trust_store),
+        cipher_suites: tls.cipher_suites.clone(),
+        client_auth: match tls.client_auth {
             ClientAuth::None => oxkeeper_tls::ClientAuth::None,
             ClientAuth::Want => oxkeeper_tls::ClientAuth::Want,
             ClientAuth::Need => oxkeeper_tls::ClientAuth::Need,
@@ -95,16 +100,16 @@ pub fn options(prefix: &'static str, of: &Tls) -> Options {
     }
 }
 
-fn store(of: &Store) -> Option<StoreFile> {
+fn store(store: &Store) -> Option<StoreFile> {
     Some(StoreFile {
-        password: of
+        password: store
             .password
             .as_ref()
             .map(|password| password.reveal().into())
             .unwrap_or_default(),
-        password_path: of.password_path.clone(),
-        kind: of.kind.and_then(StoreKind::parse),
-        ..StoreFile::new(of.location.clone()?)
+        password_path: store.password_path.clone(),
+        kind: store.kind.and_then(StoreKind::parse),
+        ..StoreFile::new(store.location.clone()?)
     })
 }
 
@@ -118,12 +123,14 @@ pub fn finish(
         .warnings
         .iter()
         .for_each(|warning| tracing::warn!("{warning}"));
+
     let context = Arc::new(context);
     context
         .crl_problems()
         .iter()
         .for_each(|problem| tracing::error!("{problem}"));
     context.log_expiry_warnings()?;
+
     Ok(context)
 }
 
@@ -133,10 +140,11 @@ pub fn refused(text: String) -> io::Error {
 
 /// Refuses a custom context supplier: ignoring it could trust peers that the operator meant to
 /// reject.
-pub fn check(setting: &str, prefix: &str, of: &Tls) -> io::Result<()> {
-    if of.context_supplier.is_none() {
+pub fn check(setting: &str, prefix: &str, tls: &Tls) -> io::Result<()> {
+    if tls.context_supplier.is_none() {
         return Ok(());
     }
+
     Err(refused(format!(
         "{setting}: {prefix}context.supplier.class: Java classes cannot be loaded; configure a \
          key store and a trust store and remove this setting"

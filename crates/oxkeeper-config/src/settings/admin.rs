@@ -6,7 +6,7 @@ use oxkeeper_types::ensemble::HostPort;
 
 use super::{checked, positive};
 use crate::options::admin::{LEVELS, METRICS_DEFAULT, METRICS_NULL, METRICS_PROMETHEUS};
-use crate::reader::{Reader, wrong};
+use crate::reader::{Reader, invalid_value};
 use crate::report::ConfigError;
 
 /// ZooKeeper's audit loggers (through 3.9) whose output matches ours.
@@ -109,6 +109,7 @@ impl AdminServer {
     pub(crate) fn read(r: &mut Reader) -> Result<AdminServer, ConfigError> {
         let port = checked(r.int("admin.serverPort")?);
         let url = r.text("admin.commandURL");
+
         Ok(AdminServer {
             enabled: r.flag("admin.enableServer")?,
             address: r.listen("admin.serverAddress", port)?,
@@ -145,8 +146,9 @@ impl Metrics {
                 .find(row)
                 .unwrap_or_else(|| panic!("the default {class} is unknown"));
             let allowed = format!("one of {METRICS_DEFAULT}, {METRICS_NULL}, {METRICS_PROMETHEUS}");
-            return Err(wrong(row, &found, allowed));
+            return Err(invalid_value(row, &found, allowed));
         };
+
         // ZooKeeper ignores these settings with other providers, so an invalid one does not prevent
         // the start.
         let port = match r.int("metricsProvider.httpPort") {
@@ -156,10 +158,12 @@ impl Metrics {
             }
             port => port?,
         };
+
         // The server takes these from the file when it builds the HTTPS endpoint.
         r.row("metricsProvider.httpsPort");
         r.row("metricsProvider.ssl.*");
         let address = r.listen("metricsProvider.httpHost", u16::try_from(port).unwrap_or(0))?;
+
         Ok(Metrics {
             provider,
             prometheus_address: Some(address).filter(|_| port >= 0),
@@ -182,6 +186,7 @@ impl Audit {
                  zookeeper_audit.log is written instead"
             ));
         }
+
         // The name is that in ZooKeeper's `conf/logback.xml`; scripts and images set the directory.
         let file = r
             .path("log.dir")
@@ -216,17 +221,20 @@ impl ServerLog {
             bytes_max,
             files_kept,
         });
+
         let level = LogLevel::of(r.choice("log.level")?);
         let level = if r.is_set("log.level") {
             Some(level)
         } else {
             LogLevel::of_root_logger(r)
         };
+
         let mut console_threshold = LogLevel::of(r.choice("console.threshold")?);
         if file.is_some() && !r.is_set("console.threshold") && omits_console(r) {
             // `zkServer.sh start` reads the reason for a failed start from the console.
             console_threshold = LogLevel::Error;
         }
+
         Ok(ServerLog {
             level,
             console_threshold,
@@ -245,6 +253,7 @@ fn omits_console(r: &mut Reader) -> bool {
         .map(str::trim)
         .filter(|name| !name.is_empty())
         .collect();
+
     !appenders.is_empty()
         && !appenders
             .iter()
@@ -268,6 +277,7 @@ impl LogLevel {
             ));
             return None;
         }
+
         Some(LogLevel::of(&word))
     }
 

@@ -35,6 +35,7 @@ impl Budgets {
             );
             return Err(ConfigError::Conflict { at, text });
         }
+
         Ok(Budgets {
             memory_bytes,
             disk_margin_bytes: r.scaled_size("diskMarginInMb", MIB)?,

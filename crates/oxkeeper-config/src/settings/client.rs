@@ -128,6 +128,7 @@ impl ClientEdge {
             .map_or(request_bytes_max, checked)
             .max(JUTE_EXTRA_BYTES_MIN as u32);
         let read_only_mode = r.flag("readonlymode.enabled")?;
+
         Ok(ClientEdge {
             client_address: listener(r, "clientPort", "clientPortAddress")?,
             secure_client_address: listener(r, "secureClientPort", "secureClientPortAddress")?,
@@ -187,6 +188,7 @@ fn listener(r: &mut Reader, port: &str, address: &str) -> Result<Option<HostPort
             }),
         };
     };
+
     r.listen(address, checked(number)).map(Some)
 }
 
@@ -224,10 +226,12 @@ impl FourLetterWords {
                  commas"
             ));
         }
+
         words.insert("srvr".to_string());
         if read_only_mode {
             words.insert("isro".to_string());
         }
+
         FourLetterWords {
             all: words.remove("*"),
             words,
@@ -246,16 +250,18 @@ impl Sessions {
         };
         let timeout_min_ms = timeout("minSessionTimeout", 2)?;
         let timeout_max_ms = timeout("maxSessionTimeout", 20)?;
+
         if timeout_min_ms > timeout_max_ms {
             let text = format!(
                 "minSessionTimeout is {timeout_min_ms}, more than maxSessionTimeout, which is \
                  {timeout_max_ms}; unset, they are 2 and 20 times tickTime"
             );
             return Err(ConfigError::Conflict {
-                at: place(r, &["minSessionTimeout", "maxSessionTimeout"]),
+                at: location(r, &["minSessionTimeout", "maxSessionTimeout"]),
                 text,
             });
         }
+
         Ok(Sessions {
             tick_time_ms: checked(tick_time_ms),
             timeout_min_ms,
@@ -267,7 +273,7 @@ impl Sessions {
 }
 
 /// Where the first of the keys is set.
-pub(crate) fn place(r: &Reader, keys: &[&str]) -> At {
+pub(crate) fn location(r: &Reader, keys: &[&str]) -> At {
     keys.iter()
         .find_map(|key| r.sources.find(crate::options::find(key)?))
         .map_or_else(

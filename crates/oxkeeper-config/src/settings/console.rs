@@ -1,7 +1,7 @@
 //! The web console's settings.
 
 use crate::ConfigError;
-use crate::reader::{Reader, wrong};
+use crate::reader::{Reader, invalid_value};
 
 /// The `admin.console.*` settings.
 #[derive(Clone, Debug)]
@@ -36,6 +36,7 @@ impl Console {
                 "host names without scheme or port",
             )?,
         };
+
         Ok(enabled.then_some(console))
     }
 }
@@ -50,18 +51,20 @@ fn list(
     let Some(found) = r.sources.find(row) else {
         return Ok(Vec::new());
     };
+
     let items = found
         .value
         .split(',')
         .map(str::trim)
         .filter(|item| !item.is_empty());
     if !items.clone().all(is_valid) {
-        return Err(wrong(
+        return Err(invalid_value(
             row,
             &found,
             format!("{expected}, separated by commas"),
         ));
     }
+
     Ok(items.map(str::to_owned).collect())
 }
 

@@ -31,6 +31,7 @@ impl PathStats {
             delay: minutes(r.int("pathStats.delay")?),
             sample_rate: r.float("pathStats.sampleRate")?,
         };
+
         Ok(enabled.then_some(stats))
     }
 }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use oxkeeper_types::ServerId;
 use oxkeeper_types::ensemble::{Ensemble, EnsembleError, HostPort, Member, MemberRules, Role};
 
-use super::client::{ClientEdge, place};
+use super::client::{ClientEdge, location};
 use super::{checked, positive};
 use crate::properties::{self, Entry};
 use crate::reader::Reader;
@@ -115,9 +115,11 @@ impl Membership {
         };
         let standalone_enabled = r.flag("standaloneEnabled")?;
         let dynamic_config_file = r.path("dynamicConfigFile");
+        // These keys are parsed together below, so only mark them as read.
         for family in ["server.*", "group.*", "weight.*", "version"] {
             r.row(family);
         }
+
         let (entries, source) = match &dynamic_config_file {
             None => (r.sources.entries.clone(), r.sources.main_name.clone()),
             Some(path) => (
@@ -130,12 +132,13 @@ impl Membership {
             members.set_version(version);
         }
         let voters = check_voters(r, &members, standalone_enabled, &source)?;
+
         let my_id = read_my_id(r, data_dir, read_file)?;
         let at = At { source, line: None };
         if let Some(me) = my_id.and_then(|id| members.member_mut(id)) {
             let id = me.id;
             let secure = &mut client.secure_client_address;
-            share_address(
+            reconcile_address(
                 r,
                 &at,
                 id,
@@ -144,11 +147,12 @@ impl Membership {
                 &mut me.client,
             )?;
             me.client_from_static = me.client.is_none();
-            share_address(r, &at, id, "secure client", secure, &mut me.secure_client)?;
+            reconcile_address(r, &at, id, "secure client", secure, &mut me.secure_client)?;
             if me.client_from_static {
                 me.client = client.client_address.clone();
             }
         }
+
         Ok(Membership {
             role: role(r, &members, my_id)?,
             last_seen: match dynamic_config_file {
@@ -181,13 +185,15 @@ fn dynamic_entries(r: &mut Reader, path: &Path, read_file: &mut ReadFile) -> Res
             text,
         });
     }
+
     let advice = "create the file, or remove dynamicConfigFile and list the members in the \
                   configuration file";
     let text = read(path, read_file, advice)?
-        .ok_or_else(|| no_file(path, "there is no such file", advice))?;
+        .ok_or_else(|| unreadable(path, "there is no such file", advice))?;
     let entries = parse_entries(path, &text)?;
     r.warnings
         .extend(crate::lint::file(&path.display().to_string(), &text));
+
     for entry in &entries {
         let at = At {
             source: path.display().to_string(),
@@ -208,6 +214,7 @@ fn dynamic_entries(r: &mut Reader, path: &Path, read_file: &mut ReadFile) -> Res
             return Err(ConfigError::Conflict { at, text });
         }
     }
+
     Ok(entries)
 }
 
@@ -249,6 +256,7 @@ fn parse_members(entries: &[Entry], source: &str, rules: MemberRules) -> Result<
             .find(|entry| entry.key == key)
             .map(|entry| entry.line)
             .filter(|line| *line > 0);
+
         ConfigError::Ensemble {
             at: At {
                 source: source.to_string(),
@@ -278,6 +286,7 @@ fn check_voters(
             text: text.to_string(),
         })
     };
+
     match voters {
         0 if !standalone_enabled => {
             return conflict(
@@ -304,6 +313,7 @@ fn check_voters(
         )),
         _ => {}
     }
+
     Ok(voters)
 }
 
@@ -323,6 +333,7 @@ fn read_my_id(
     else {
         return Ok(None);
     };
+
     let line = text.lines().next().unwrap_or_default().trim();
     if text.lines().skip(1).any(|other| !other.trim().is_empty()) {
         r.warn_all(format!(
@@ -330,6 +341,7 @@ fn read_my_id(
             path.display()
         ));
     }
+
     match line.parse::<i64>() {
         Ok(id) => Ok(Some(ServerId(id))),
         Err(_) => Err(ConfigError::Value {
@@ -347,18 +359,19 @@ fn read_my_id(
 /// A client address that is set in both places must be the same (ZooKeeper's `setupClientPort`);
 /// the member's line wins. Names are not resolved here, so if either side is a name, only the ports
 /// are compared.
-fn share_address(
+fn reconcile_address(
     r: &mut Reader,
     at: &At,
     id: ServerId,
     what: &str,
-    of_static: &mut Option<HostPort>,
-    of_list: &mut Option<HostPort>,
+    configured: &mut Option<HostPort>,
+    in_membership: &mut Option<HostPort>,
 ) -> Result<()> {
-    let Some(listed) = of_list.clone() else {
+    let Some(listed) = in_membership.clone() else {
         return Ok(());
     };
-    if let Some(own) = of_static.as_ref() {
+
+    if let Some(own) = configured.as_ref() {
         let same_host = own.is_any() || own.host() == listed.host();
         let comparable = own.is_literal() && listed.is_literal();
         if own.port() != listed.port() || (!same_host && comparable) {
@@ -372,6 +385,7 @@ fn share_address(
                 text,
             });
         }
+
         if !same_host {
             let text = format!(
                 "server.{} has the {what} address {listed}; it is used instead of {own}",
@@ -383,13 +397,14 @@ fn share_address(
             });
         }
     }
-    *of_static = Some(listed);
+
+    *configured = Some(listed);
     Ok(())
 }
 
 /// The membership takes precedence over `peerType` (ZooKeeper's `setupPeerType`).
 fn role(r: &mut Reader, members: &Ensemble, my_id: Option<ServerId>) -> Result<Role> {
-    let by_list = my_id
+    let by_membership = my_id
         .and_then(|id| members.member(id))
         .map_or(Role::Participant, |me: &Member| me.role);
     let by_key = if r.choice("peerType")? == "observer" {
@@ -397,16 +412,22 @@ fn role(r: &mut Reader, members: &Ensemble, my_id: Option<ServerId>) -> Result<R
     } else {
         Role::Participant
     };
-    if let Some(found) = r.sources.entry("peerType").filter(|_| by_key != by_list) {
+
+    if let Some(found) = r
+        .sources
+        .entry("peerType")
+        .filter(|_| by_key != by_membership)
+    {
         r.warn(
             &found,
             format!(
-                "peerType={by_key}, but this server's server.N line says {by_list}; using the \
-                 server.N line"
+                "peerType={by_key}, but this server's server.N line says {by_membership}; using \
+                 the server.N line"
             ),
         );
     }
-    Ok(by_list)
+
+    Ok(by_membership)
 }
 
 /// `<zoo.cfg>.dynamic.next`, read only if there is a dynamic file. Without reconfiguration it is
@@ -419,11 +440,13 @@ fn last_seen(
     let MainSource::File { path, .. } = main else {
         return Ok(None);
     };
+
     let path = PathBuf::from(crate::rewrite::proposed_file_name(path));
     let advice = "it holds a pending membership change and must be readable";
     let Some(text) = read(&path, read_file, advice)? else {
         return Ok(None);
     };
+
     parse_members(
         &parse_entries(&path, &text)?,
         &path.display().to_string(),
@@ -433,10 +456,10 @@ fn last_seen(
 }
 
 fn read(path: &Path, read_file: &mut ReadFile, advice: &str) -> Result<Option<String>> {
-    read_file(path).map_err(|error: io::Error| no_file(path, &error.to_string(), advice))
+    read_file(path).map_err(|error: io::Error| unreadable(path, &error.to_string(), advice))
 }
 
-fn no_file(path: &Path, reason: &str, advice: &str) -> ConfigError {
+fn unreadable(path: &Path, reason: &str, advice: &str) -> ConfigError {
     ConfigError::File {
         path: path.display().to_string(),
         reason: reason.to_string(),
@@ -452,10 +475,11 @@ impl EnsembleConfig {
         data_dir: &Path,
         extended_types: bool,
     ) -> Result<Option<EnsembleConfig>> {
-        let settings = Settings::read(r)?;
+        let settings = PartialEnsemble::read(r)?;
         if !membership.distributed {
             return Ok(None);
         }
+
         let my_id = check_my_id(r, &membership, data_dir, extended_types)?;
         let ticks = |set: Option<i64>, key, advice| match set {
             Some(ticks) if ticks > 0 => Ok(checked::<u32>(ticks)),
@@ -480,6 +504,7 @@ impl EnsembleConfig {
             membership.members.member(my_id),
             settings.rest.observer_master_port,
         )?;
+
         Ok(Some(EnsembleConfig {
             my_id,
             role: membership.role,
@@ -503,6 +528,7 @@ fn check_observer_port(r: &mut Reader, me: Option<&Member>, port: Option<u16>) -
     let (Some(me), Some(port), Some(found)) = (me, port, r.sources.find(row)) else {
         return Ok(());
     };
+
     let own = me
         .addresses
         .iter()
@@ -517,6 +543,7 @@ fn check_observer_port(r: &mut Reader, me: Option<&Member>, port: Option<u16>) -
         );
         return Err(ConfigError::Conflict { at: found.at, text });
     }
+
     Ok(())
 }
 
@@ -530,6 +557,7 @@ pub(crate) fn oracle_path(
     else {
         return Ok(None);
     };
+
     if ensemble.members.hierarchy().is_some() {
         // Counting differently from ZooKeeper peers could form two quorums.
         let text = "oraclePath cannot be combined with groups and weights, which ZooKeeper then \
@@ -539,6 +567,7 @@ pub(crate) fn oracle_path(
             text: text.into(),
         });
     }
+
     if ensemble.members.voters().count() != 2 {
         r.warn(
             &found,
@@ -546,21 +575,25 @@ pub(crate) fn oracle_path(
         );
     }
     super::storage::warn_if_relative(r, row.name, &path);
+
     Ok(Some(path))
 }
 
 /// What is read before it is known whether there is an ensemble.
-struct Settings {
+struct PartialEnsemble {
     init_limit: Option<i64>,
     sync_limit: Option<i64>,
     connect_limit: Option<i64>,
+    /// Has placeholders for the membership and the three limits above.
     rest: EnsembleConfig,
 }
 
-impl Settings {
-    fn read(r: &mut Reader) -> Result<Settings> {
+impl PartialEnsemble {
+    fn read(r: &mut Reader) -> Result<PartialEnsemble> {
+        // There is only one algorithm, so the value is just validated.
         r.int("electionAlg")?;
-        Ok(Settings {
+
+        Ok(PartialEnsemble {
             init_limit: r.int_opt("initLimit")?,
             sync_limit: r.int_opt("syncLimit")?,
             connect_limit: r.int_opt("connectToLearnerMasterLimit")?,
@@ -612,6 +645,7 @@ fn counter_initial(r: &mut Reader) -> Result<u32> {
         );
         r.warn(&found, text);
     }
+
     Ok(checked(value))
 }
 
@@ -648,9 +682,10 @@ fn check_my_id(
             .collect();
         ids.join(", ")
     };
+
     let Some(id) = membership.my_id else {
         let advice = format!("create it with this server's ID, one of {}", ids());
-        return Err(no_file(&path, "there is no such file", &advice));
+        return Err(unreadable(&path, "there is no such file", &advice));
     };
     if membership.members.member(id).is_none() {
         let text = format!(
@@ -667,6 +702,7 @@ fn check_my_id(
         );
         return Err(ConfigError::Conflict { at, text });
     }
+
     if !(1..=255).contains(&id.0) {
         r.warnings.push(Warning {
             at: Some(at),
@@ -676,6 +712,7 @@ fn check_my_id(
             ),
         });
     }
+
     Ok(id)
 }
 
@@ -683,6 +720,7 @@ impl ElectionSettings {
     fn read(r: &mut Reader) -> Result<ElectionSettings> {
         let notification_ms_min = checked(r.int("fastleader.minNotificationInterval")?);
         let notification_ms_max: u64 = checked(r.int("fastleader.maxNotificationInterval")?);
+
         Ok(ElectionSettings {
             connect_timeout_ms: checked(r.int("cnxTimeout")?),
             read_timeout_ms: positive(r.int("quorumCnxnTimeoutMs")?),
@@ -704,6 +742,7 @@ impl QuorumSasl {
             server_section: r.text("quorum.auth.server.saslLoginContext"),
             service_principal: r.text("quorum.auth.kerberos.servicePrincipal"),
         };
+
         let rules = [
             (
                 sasl.server_requires && !sasl.enabled,
@@ -724,7 +763,7 @@ impl QuorumSasl {
         match rules.into_iter().find(|(broken, ..)| *broken) {
             None => Ok(sasl),
             Some((_, key, needs)) => Err(ConfigError::Conflict {
-                at: place(r, &[key]),
+                at: location(r, &[key]),
                 text: format!("{key}=true needs {needs}=true"),
             }),
         }

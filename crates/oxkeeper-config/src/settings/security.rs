@@ -5,7 +5,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use super::checked;
-use crate::reader::{Reader, wrong};
+use crate::reader::{Reader, invalid_value};
 use crate::report::ConfigError;
 
 /// Text that `Debug` masks, so that it never appears in logs.
@@ -112,6 +112,7 @@ impl Security {
                 .values()
                 .any(|name| name.contains(class))
         };
+
         match scheme {
             "ip" => true,
             "digest" => self.digest_enabled,
@@ -124,7 +125,7 @@ impl Security {
 
     /// A scheme without a provider cannot be enforced (ZooKeeper's `AuthenticationHelper`).
     fn check_enforced_schemes(&self, r: &Reader) -> Result<(), ConfigError> {
-        let asked = self
+        let enforced = self
             .enforced_schemes
             .iter()
             .flatten()
@@ -134,17 +135,18 @@ impl Security {
             .then_some(("sessionRequireClientSASLAuth", "sasl"));
         let Some((key, scheme)) = sasl
             .into_iter()
-            .chain(asked)
+            .chain(enforced)
             .find(|(_, scheme)| !self.knows_scheme(scheme))
         else {
             return Ok(());
         };
+
         let text = format!(
             "{key} requires the authentication scheme {scheme}, which is not available here; \
              authProvider.{scheme} names its class, or remove the scheme from {key}"
         );
         Err(ConfigError::Conflict {
-            at: super::client::place(r, &[key]),
+            at: super::client::location(r, &[key]),
             text,
         })
     }
@@ -155,8 +157,10 @@ impl Security {
         if serves_tls {
             check_tls_scheme(r, &tls_auth_scheme, &mut auth_providers)?;
         }
+
         let mut sasl_super_users: Vec<String> = r.text_opt("superUser").into_iter().collect();
         sasl_super_users.extend(family(r, "superUser.*").into_values());
+
         let enforced = r.security_flag("enforce.auth.enabled")?;
         let schemes = r.list("enforce.auth.schemes");
         if enforced && schemes.is_empty() {
@@ -164,10 +168,11 @@ impl Security {
                         schemes, as in digest,sasl"
                 .to_string();
             return Err(ConfigError::Conflict {
-                at: super::client::place(r, &["enforce.auth.enabled"]),
+                at: super::client::location(r, &["enforce.auth.enabled"]),
                 text,
             });
         }
+
         let security = Security {
             auth_providers,
             digest_enabled: r.flag("DigestAuthenticationProvider.enabled")?,
@@ -189,10 +194,12 @@ impl Security {
             client_tls: Tls::read(r, "ssl.")?,
             quorum_tls: Tls::read(r, "ssl.quorum.")?,
         };
+
         security.check_enforced_schemes(r)?;
         if security.digest_enabled {
             check_digest_algorithm(r)?;
         }
+
         Ok(security)
     }
 }
@@ -224,6 +231,7 @@ pub(crate) fn read_kerberos(r: &mut Reader, properties: &mut BTreeMap<String, St
             _ => {}
         }
     }
+
     if let Some(rules) = r.text_opt("security.auth_to_local") {
         properties.insert("zookeeper.security.auth_to_local".into(), rules);
     }
@@ -247,12 +255,13 @@ fn check_tls_scheme(
     if providers.contains_key(scheme) {
         return Ok(());
     }
+
     let text = format!(
         "ssl.authProvider is {scheme}, but authProvider.{scheme} is not set; set it, or leave \
          both unset for x509"
     );
     Err(ConfigError::Conflict {
-        at: super::client::place(r, &["ssl.authProvider", "secureClientPort"]),
+        at: super::client::location(r, &["ssl.authProvider", "secureClientPort"]),
         text,
     })
 }
@@ -263,9 +272,10 @@ fn check_digest_algorithm(r: &mut Reader) -> Result<(), ConfigError> {
     let Some(found) = r.sources.find(row) else {
         return Ok(());
     };
+
     match found.value.to_ascii_uppercase().replace('-', "").as_str() {
         "SHA" | "SHA1" | "SHA256" | "SHA512" | "SHA3256" | "MD5" => Ok(()),
-        _ => Err(wrong(
+        _ => Err(invalid_value(
             row,
             &found,
             "one of SHA1, SHA-256, SHA-512, SHA3-256, MD5".to_owned(),

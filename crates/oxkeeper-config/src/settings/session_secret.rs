@@ -1,7 +1,7 @@
 //! `sessionSecretFile` and `sessionSecretMode`.
 
 use crate::ConfigError;
-use crate::reader::{Reader, wrong};
+use crate::reader::{Reader, invalid_value};
 use std::path::PathBuf;
 
 const FILE: &str = "sessionSecretFile";
@@ -36,11 +36,12 @@ impl SessionSecret {
             "issue" => SessionSecretMode::Issue,
             _ => SessionSecretMode::Require,
         };
+
         match (file, r.sources.find(row)) {
-            (None, Some(found)) => Err(wrong(row, &found, format!("{FILE} to be set too"))),
+            (None, Some(found)) => Err(invalid_value(row, &found, format!("{FILE} to be set too"))),
             // Falling back to the default would skip a step of the rollout, and end sessions.
             (_, Some(found)) if !found.value.eq_ignore_ascii_case(name) => {
-                Err(wrong(row, &found, row.allowed()))
+                Err(invalid_value(row, &found, row.allowed()))
             }
             (file, _) => Ok(file.map(|file| SessionSecret { file, mode })),
         }

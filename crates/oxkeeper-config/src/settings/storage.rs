@@ -86,9 +86,10 @@ fn directory(r: &mut Reader, key: &str) -> Result<Option<PathBuf>, ConfigError> 
     else {
         return Ok(path);
     };
-    let dir = crate::resolve_data_dir(written).map_err(|why| ConfigError::Conflict {
+
+    let dir = crate::resolve_data_dir(written).map_err(|error| ConfigError::Conflict {
         at: found.at.clone(),
-        text: format!("{key}: {why}"),
+        text: format!("{key}: {error}"),
     })?;
     if dir != written {
         r.warn(
@@ -98,6 +99,7 @@ fn directory(r: &mut Reader, key: &str) -> Result<Option<PathBuf>, ConfigError> 
             ),
         );
     }
+
     Ok(Some(dir.into()))
 }
 
@@ -111,6 +113,7 @@ impl Storage {
         let data_log_dir = directory(r, "dataLogDir")?.unwrap_or_else(|| data_dir.clone());
         warn_if_relative(r, "dataDir", &data_dir);
         warn_if_relative(r, "dataLogDir", &data_log_dir);
+
         let flush_delay_ms = r.int("flushDelay")?;
         let force_sync = r.flag("forceSync")?;
         if !force_sync {
@@ -120,6 +123,7 @@ impl Storage {
                     .to_string(),
             );
         }
+
         Ok(Storage {
             data_dir,
             data_log_dir,
@@ -167,6 +171,7 @@ pub(crate) fn warn_if_relative(r: &mut Reader, key: &str, path: &Path) {
     let Some(found) = r.sources.entry(key) else {
         return;
     };
+
     if path.is_relative() && !path.to_string_lossy().starts_with("./") {
         let text = format!(
             "{key}={} is relative to the working directory; write ./{} if this is intended",

@@ -38,6 +38,7 @@ fn line() -> impl Strategy<Value = String> {
         "Default",
     ]);
     let value = prop_oneof![values.prop_map(str::to_string), "\\PC{0,12}"];
+
     (prop::sample::select(names), value).prop_map(|(name, value)| format!("{name}={value}"))
 }
 

@@ -14,6 +14,7 @@ fn unknown_keys_are_warned_of_with_the_nearest_name() {
             "zoo.cfg:5: unknown key server; did you mean server.N?",
         ]
     );
+
     let mut inputs = inputs(&base(""));
     inputs.server_jvmflags =
         "-Dzookeeper.clientPort=1 -Dzookeeper.jute.maxbuffer=2 -Dzookeeper.snapCont=3 \
@@ -66,6 +67,7 @@ fn some_value(row: &OptionDef) -> String {
 #[test]
 fn no_key_is_left_unimplemented() {
     assert!(options::all().all(|row| row.status != Status::NotYet));
+
     for row in options::all() {
         let key = row.name.replace('*', "x1");
         let port = if key == "secureClientPortAddress" {
@@ -78,6 +80,7 @@ fn no_key_is_left_unimplemented() {
             // Ensemble keys depend on others, and some JVM keys are not allowed in the file.
             Err(_) => continue,
         };
+
         let keys = warnings(&config)
             .iter()
             .find_map(|w| {
@@ -125,6 +128,7 @@ fn jvm_keys_are_accepted_silently_from_any_source() {
             );
         }
     }
+
     for property in [
         "learner.asyncSending",
         "learner.closeSocketAsync",
@@ -148,6 +152,7 @@ fn only_some_values_of_a_key_have_no_effect() {
             .any(|w| w.starts_with("ignored, because Java classes cannot be loaded"))
     };
     let class = |name: &str| format!("org.apache.zookeeper.server.auth.{name}");
+
     assert!(!named(&format!(
         "authProvider.1={}",
         class("DigestAuthenticationProvider")
@@ -176,15 +181,18 @@ fn only_some_values_of_a_key_have_no_effect() {
 
 #[test]
 fn a_custom_audit_logger_gets_a_warning() {
-    let told = |class: &str| {
+    let warns = |class: &str| {
         warnings(&load(&format!(
             "audit.enable=true\naudit.impl.class={class}"
         )))
     };
-    assert_eq!(told("org.apache.zookeeper.audit.Slf4jAuditLogger"), [""; 0]);
+    assert_eq!(
+        warns("org.apache.zookeeper.audit.Slf4jAuditLogger"),
+        [""; 0]
+    );
     let expected = "audit.impl.class=com.x.Auditor is a Java class and cannot be loaded: \
                     zookeeper_audit.log is written instead";
-    assert_eq!(told("com.x.Auditor"), [expected]);
+    assert_eq!(warns("com.x.Auditor"), [expected]);
     assert_eq!(warnings(&load("audit.impl.class=com.x.Auditor")), [""; 0]);
 }
 
@@ -201,7 +209,7 @@ fn every_key_marked_as_used_is_read() {
     }
     for name in &reader.keys_read {
         let status = options::all().find(|row| row.name == *name).unwrap().status;
-        // `Config` has a public field for this one.
+        // `RequestThrottle` has a public field for this one.
         assert!(
             status == Status::Used || *name == "request_throttler.shutdownTimeout",
             "{name} is {status:?} but is read"
@@ -217,7 +225,7 @@ fn an_observer_that_may_become_a_voter_is_warned_that_it_still_writes() {
                    server.2=b:1:2\n\
                    server.3=c:1:2\n\
                    syncEnabled=false";
-    let told = |more: &str| {
+    let warns = |more: &str| {
         let config = ServerConfig::load(
             &inputs(&base(&format!("{members}\n{more}"))),
             &|_| None,
@@ -228,5 +236,5 @@ fn an_observer_that_may_become_a_voter_is_warned_that_it_still_writes() {
             .iter()
             .any(|w| w.contains("syncEnabled=false is ignored"))
     };
-    assert!(told("reconfigEnabled=true") && !told(""));
+    assert!(warns("reconfigEnabled=true") && !warns(""));
 }

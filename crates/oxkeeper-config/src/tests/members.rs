@@ -8,6 +8,7 @@ use super::*;
 fn server_lines_make_an_ensemble() {
     let c = ensemble("clientPort=2185");
     let e = c.ensemble.as_ref().unwrap();
+
     assert_eq!(
         (e.my_id, e.role, e.init_limit_ticks, e.sync_limit_ticks),
         (ServerId(1), Role::Participant, 10, 5)
@@ -20,6 +21,7 @@ fn server_lines_make_an_ensemble() {
         ),
         (10, 3, 1)
     );
+
     // The address from the static file is known, but is no part of the text.
     let me = e.members.member(ServerId(1)).unwrap();
     assert_eq!(
@@ -34,6 +36,7 @@ fn server_lines_make_an_ensemble() {
          server.4=d:1:2:participant\n\
          version=0"
     );
+
     assert_eq!(
         (
             e.election.connect_timeout_ms,
@@ -58,18 +61,21 @@ fn the_rollover_test_hook_applies_with_a_warning() {
         let c = load_with(&format!("{members}{line}"), &[("/data/myid", "1")]).unwrap();
         (c.ensemble.as_ref().unwrap().counter_initial, warnings(&c))
     };
-    let (counter, said) = with("testingonly.initialZxid=4294967000");
-    assert_eq!((counter, said.len()), (4_294_967_000, 1), "{said:?}");
+
+    let (counter, warned) = with("testingonly.initialZxid=4294967000");
+    assert_eq!((counter, warned.len()), (4_294_967_000, 1), "{warned:?}");
     assert!(
-        said[0].starts_with("zoo.cfg:8: testingonly.initialZxid=4294967000 is for tests only:"),
-        "{said:?}"
+        warned[0].starts_with("zoo.cfg:8: testingonly.initialZxid=4294967000 is for tests only:"),
+        "{warned:?}"
     );
+
     let wrong = with("testingonly.initialZxid=4294967295");
     assert_eq!(
         (wrong.0, wrong.1.len()),
         (0, 1),
         "no transaction would be left"
     );
+
     for line in ["", "testingonly.initialZxid=0"] {
         assert_eq!(with(line), (0, Vec::new()));
     }
@@ -85,11 +91,13 @@ fn one_voter_is_standalone_unless_that_is_disabled() {
         "only one server.N line: running in standalone mode; standaloneEnabled=false makes it an \
          ensemble of one"
     );
+
     let c = load_with(one, MYID).unwrap();
     assert_eq!(
         (c.client.client_address.unwrap().port(), c.my_id),
         (2199, Some(ServerId(1)))
     );
+
     let c = load_with(&format!("{one}standaloneEnabled=false"), MYID).unwrap();
     assert_eq!(c.ensemble.as_ref().unwrap().members.voters().count(), 1);
     assert_eq!(
@@ -105,6 +113,7 @@ fn voters_are_counted() {
         ensemble_refused("standaloneEnabled=false", files),
         "zoo.cfg: standaloneEnabled=false needs at least one server.N line of a participant"
     );
+
     let lonely = "zoo.cfg: observers need an ensemble to observe: add the server.N lines of the \
                   participants";
     assert_eq!(ensemble_refused("server.1=a:1:2:observer", files), lonely);
@@ -112,12 +121,14 @@ fn voters_are_counted() {
         ensemble_refused("server.1=a:1:2\nserver.2=b:1:2:observer", files),
         lonely
     );
+
     let limits = "initLimit=1\nsyncLimit=1\nserver.1=a:1:2\nserver.2=b:1:2\n";
     let c = load_with(&base(limits), files).unwrap();
     assert_eq!(
         warnings(&c),
         ["an ensemble with fewer than three voters cannot tolerate a server failure"]
     );
+
     let c = load_with(
         &base(&format!("{limits}server.3=c:1:2\nserver.4=d:1:2")),
         files,
@@ -141,6 +152,7 @@ fn limits_and_myid_are_required_in_an_ensemble() {
         ensemble_refused(&format!("{servers}initLimit=1\nsyncLimit=0"), MYID),
         "zoo.cfg: syncLimit is not set; set it to the heartbeat timeout in ticks, such as 5"
     );
+
     let fine = format!("{servers}initLimit=1\nsyncLimit=1");
     assert_eq!(
         ensemble_refused(&fine, &[]),
@@ -212,6 +224,7 @@ fn errors_of_server_lines_name_the_line() {
         "zoo.cfg:2: server.2 is in no group: with group.N or weight.N lines, every voter stands \
          in exactly one group.N line"
     );
+
     load("multiAddress.enabled=true\nserver.1=a:1:2|b:1:2");
     with_property(
         "server.1=a:1:2|b:1:2",
@@ -228,6 +241,7 @@ fn the_memberships_client_address_wins_and_must_agree() {
                  server.2=b:1:2\n\
                  server.3=c:1:2\n\
                  dataDir=/data\n";
+
     let c = load_with(lines, MYID).unwrap();
     assert_eq!(
         c.client.client_address.unwrap().to_string(),
@@ -241,11 +255,13 @@ fn the_memberships_client_address_wins_and_must_agree() {
         .unwrap()
         .to_string();
     assert_eq!(me, "a:1:2:participant;127.0.0.1:2199");
+
     let c = load_with(&format!("{lines}clientPort=2199"), MYID).unwrap();
     assert_eq!(
         (c.client.client_address.unwrap().host(), c.warnings.len()),
         ("127.0.0.1", 0)
     );
+
     assert_eq!(
         ensemble_refused(&format!("{lines}clientPort=2198"), MYID),
         "zoo.cfg: server.1 has the client address 127.0.0.1:2199, but zoo.cfg says 0.0.0.0:2198; \
@@ -259,6 +275,7 @@ fn the_memberships_client_address_wins_and_must_agree() {
         "zoo.cfg: server.1 has the client address 127.0.0.1:2199, but zoo.cfg says 10.0.0.1:2199; \
          set it in one place only"
     );
+
     let c = load_with(
         &format!("{lines}clientPort=2199\nclientPortAddress=localhost"),
         MYID,
@@ -288,6 +305,7 @@ fn the_memberships_role_overrides_peer_type() {
              using the server.N line"
         ]
     );
+
     let c = load_with(
         &base(&format!("{THREE}peerType=Observer")),
         &[("/data/myid", "3")],
@@ -326,6 +344,7 @@ fn members_come_from_the_dynamic_file_and_the_version_from_its_name() {
         ("/c/zoo.cfg.dynamic.10000000a", DYNAMIC),
         ("/data/myid", "2"),
     ];
+
     let c = load_with(POINTER, &files).unwrap();
     let e = c.ensemble.unwrap();
     assert_eq!(
@@ -337,6 +356,7 @@ fn members_come_from_the_dynamic_file_and_the_version_from_its_name() {
         Some(PathBuf::from("/c/zoo.cfg.dynamic.10000000a"))
     );
     assert_eq!(c.client.client_address.unwrap().to_string(), "0.0.0.0:2181");
+
     let plain = POINTER.replace(".10000000a", "");
     let e = load_with(
         &plain,
@@ -356,6 +376,7 @@ fn a_proposed_membership_is_read_if_reconfig_is_enabled() {
         ("/data/myid", "2"),
         ("zoo.cfg.dynamic.next", next),
     ];
+
     let enabled = format!("{POINTER}reconfigEnabled=true\n");
     let seen = load_with(&enabled, &files)
         .unwrap()
@@ -367,6 +388,7 @@ fn a_proposed_membership_is_read_if_reconfig_is_enabled() {
         (seen.version(), seen.members().len()),
         (Zxid(0x1_0000_000b), 2)
     );
+
     assert_eq!(
         load_with(POINTER, &files)
             .unwrap()
@@ -390,6 +412,7 @@ fn what_does_not_belong_in_the_dynamic_file_is_refused() {
             format!("/c/zoo.cfg.dynamic.10000000a:{expected}")
         );
     };
+
     check(
         "server.1=a:1:2\nversion=1",
         "2: version does not belong here: it is the hexadecimal number at the end of the file's \
@@ -409,6 +432,7 @@ fn what_does_not_belong_in_the_dynamic_file_is_refused() {
         "a=\\uxyzt",
         "1: \\u is not followed by four hexadecimal digits; write a backslash as \\\\",
     );
+
     assert_eq!(
         load_with(POINTER, &[]).unwrap_err().to_string(),
         "/c/zoo.cfg.dynamic.10000000a: cannot be read (there is no such file); create the file, or \

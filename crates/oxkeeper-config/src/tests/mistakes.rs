@@ -13,21 +13,25 @@ fn suspicious_lines_keep_zookeepers_meaning_and_get_a_warning() {
         );
         config
     };
+
     let config = check(
         "dataDir=/x # note",
         "zoo.cfg:1: dataDir: a trailing comment",
     );
     assert_eq!(config.storage.data_dir, Path::new("/x # note"));
+
     let config = check(
         "tickTime=1\ntickTime=2",
         "zoo.cfg:2: tickTime: repeated key; this line overrides line 1",
     );
     assert_eq!(config.sessions.tick_time_ms, 2);
+
     let config = check(
         "4lw.commands.whitelist=srvr,conf # note",
         "a trailing comment",
     );
     assert!(!config.client.four_letter_words.allows("conf"));
+
     check(
         "4lw.commands.whitelist=ruok mntr",
         "\"ruok mntr\" is not a four-letter word",
@@ -40,6 +44,7 @@ fn suspicious_lines_keep_zookeepers_meaning_and_get_a_warning() {
     check("dataDir=/x\\\ntickTime=1", "trailing backslash");
     check("snapCount=0100", "is read as octal: 64");
     check("snapCount=100 # few", "a trailing comment");
+
     assert_eq!(
         warnings(&load("dataDir=/a#b c\nssl.keyStore.password=#x!")),
         [""; 0]
@@ -124,8 +129,9 @@ fn properties_in_the_jvms_own_variables_are_applied_and_checked() {
     let flags = "-Dzookeeper.enforce.auth.enabled=true -Dzookeeper.enforce.auth.schemes=digest, \
                  ip -DsnapCount=5";
     for name in ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS"] {
-        let variable = |asked: &str| (asked == name).then(|| flags.to_owned());
+        let variable = |requested: &str| (requested == name).then(|| flags.to_owned());
         let config = ServerConfig::load(&inputs(&base("")), &variable, &mut reading(&[])).unwrap();
+
         assert_eq!(
             config.security.enforced_schemes,
             Some(vec!["digest".to_owned()])

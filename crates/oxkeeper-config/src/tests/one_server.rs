@@ -38,6 +38,7 @@ fn listeners_take_an_address_and_any_free_port() {
          secureClientPort=2281\n\
          secureClientPortAddress=zk.example.com",
     );
+
     let plain = c.client.client_address.unwrap();
     assert_eq!(
         (plain.host(), plain.port(), plain.is_any()),
@@ -52,6 +53,7 @@ fn listeners_take_an_address_and_any_free_port() {
         "org.apache.zookeeper.server.auth.X509AuthenticationProvider"
     );
     assert!(load("").client.client_address.unwrap().is_any());
+
     let c = load_with("dataDir=/data", &[]).unwrap();
     assert!(c.client.client_address.is_none());
     assert_eq!(
@@ -124,6 +126,7 @@ fn metrics_providers_go_by_their_class_names() {
         c.metrics.prometheus_address.unwrap().to_string(),
         "0.0.0.0:0"
     );
+
     assert_eq!(
         load("metricsProvider.className=NullMetricsProvider")
             .metrics
@@ -136,6 +139,7 @@ fn metrics_providers_go_by_their_class_names() {
             .prometheus_address
             .is_none()
     );
+
     let wrong = "metricsProvider.className=PrometheusMetricsProvider\nmetricsProvider.httpPort=x";
     assert_eq!(
         refused(wrong),
@@ -197,6 +201,7 @@ fn enforced_authentication_needs_schemes() {
 fn enforced_schemes_need_their_providers() {
     let enforced =
         |schemes: &str| format!("enforce.auth.enabled=true\nenforce.auth.schemes={schemes}");
+
     assert_eq!(
         refused(&enforced("digest,other")),
         "zoo.cfg:2: enforce.auth.schemes requires the authentication scheme other, which is not \
@@ -214,6 +219,7 @@ fn enforced_schemes_need_their_providers() {
     assert!(
         refused("sessionRequireClientSASLAuth=true").contains("the authentication scheme sasl")
     );
+
     let class = |name: &str| {
         format!("authProvider.1=org.apache.zookeeper.server.auth.{name}AuthenticationProvider")
     };
@@ -227,6 +233,7 @@ fn enforced_schemes_need_their_providers() {
         "sessionRequireClientSASLAuth=true\n{}",
         class("SASL")
     ));
+
     // Named without being enforced, they do no harm.
     load("enforce.auth.schemes=other");
 }
@@ -239,6 +246,7 @@ fn tls_settings_exist_for_clients_and_for_servers() {
          ssl.trustStore.type=pem\n\
          ssl.quorum.keyStore.location=/k.p12",
     );
+
     assert_eq!(
         (
             c.security.client_tls.client_auth,

@@ -81,6 +81,7 @@ fn tables() -> String {
             );
         }
     }
+
     for (status, title, introduction) in WITHOUT_EFFECT {
         text += &format!(
             "\n\
@@ -99,6 +100,7 @@ fn tables() -> String {
             );
         }
     }
+
     text
 }
 

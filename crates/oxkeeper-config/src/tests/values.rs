@@ -20,6 +20,7 @@ fn without_a_file_there_are_defaults() {
 #[test]
 fn defaults_match_zookeepers() {
     let c = load("");
+
     assert_eq!(
         (
             c.sessions.tick_time_ms,
@@ -47,6 +48,7 @@ fn defaults_match_zookeepers() {
         ),
         (None, 104_857_600)
     );
+
     assert_eq!(
         (c.storage.snap_count, c.storage.snap_size_limit_bytes),
         (100_000, Some(4 << 30))
@@ -81,6 +83,7 @@ fn defaults_match_zookeepers() {
         (false, false, false)
     );
     assert_eq!(c.storage.data_log_dir, PathBuf::from("/data"));
+
     assert_eq!(
         (
             c.tree.skip_acl,
@@ -94,6 +97,7 @@ fn defaults_match_zookeepers() {
         (true, "0.0.0.0:8080".to_string())
     );
     assert_eq!(c.metrics.provider, MetricsProvider::Default);
+
     assert_eq!(
         (c.security.client_tls.client_auth, c.security.fips_mode),
         (ClientAuth::Need, true)
@@ -121,6 +125,7 @@ fn the_short_form_takes_two_to_four_words() {
             &mut reading(&[]),
         )
     };
+
     let c = load(&["0", "/d", "2000", "7"]).unwrap().base;
     assert_eq!(
         (c.client.client_address.unwrap().port(), c.storage.data_dir),
@@ -133,6 +138,7 @@ fn the_short_form_takes_two_to_four_words() {
         ),
         (40_000, Some(7))
     );
+
     assert_eq!(
         load(&["x", "/d"]).unwrap_err().to_string(),
         "command line: clientPort=x: expected a whole number (a port) from 0 to 65535"
@@ -174,6 +180,7 @@ fn property_only_keys_are_accepted_in_the_file() {
          java.security.auth.login.config=/jaas.conf\n\
          fsync.warningthresholdms=8",
     );
+
     assert_eq!(
         (c.client.request_bytes_max, c.client.request_extra_bytes),
         (4_194_304, 4_194_304)
@@ -193,6 +200,7 @@ fn property_only_keys_are_accepted_in_the_file() {
         (c.storage.fsync_warning_threshold_ms, c.warnings.len()),
         (8, 1)
     );
+
     let c = with_property("", "fsync.warningthresholdms", "20");
     assert_eq!(c.storage.fsync_warning_threshold_ms, 20);
     assert_eq!(
@@ -213,6 +221,7 @@ fn the_extra_size_is_added_and_has_a_floor() {
             c.warnings.len(),
         )
     };
+
     assert_eq!(sizes(""), (1_048_575, 2_097_150, 0));
     assert_eq!(sizes("jute.maxbuffer=5000"), (5000, 10_000, 1));
     assert_eq!(
@@ -231,14 +240,15 @@ fn the_extra_size_is_added_and_has_a_floor() {
 
 #[test]
 fn a_request_limit_set_only_in_the_file_gets_a_warning() {
-    let said = warnings(&load("\njute.maxbuffer=4194304"));
-    assert_eq!(said.len(), 1);
+    let warned = warnings(&load("\njute.maxbuffer=4194304"));
+    assert_eq!(warned.len(), 1);
     assert!(
-        said[0].starts_with(
+        warned[0].starts_with(
             "zoo.cfg:2: jute.maxbuffer=4194304 is applied, but ZooKeeper ignores it in zoo.cfg:"
         ),
-        "{said:?}"
+        "{warned:?}"
     );
+
     assert_eq!(
         warnings(&with_property("", "jute.maxbuffer", "4194304")),
         Vec::<String>::new()
@@ -276,6 +286,7 @@ fn unknown_properties_are_preserved() {
 #[test]
 fn wrong_values_of_the_file_stop_the_start() {
     let check = |text: &str, expected: &str| assert_eq!(refused(text), expected);
+
     check(
         "\ntickTime=abc",
         "zoo.cfg:2: tickTime=abc: expected a whole number of milliseconds from 1 to 2147483647",
@@ -338,23 +349,27 @@ fn wrong_values_of_generic_keys_are_warned_of_and_the_default_is_used() {
         assert_eq!(warnings(&c), [expected]);
         c
     };
+
     let c = check(
         "snapCount=many",
         "zoo.cfg:1: snapCount=many: expected a whole number from 2 to 2147483647; the default is \
          used: 100000",
     );
     assert_eq!(c.storage.snap_count, 100_000);
+
     let c = check(
         "snapCount=1",
         "zoo.cfg:1: snapCount=1 is not a whole number from 2 to 2147483647; 2 is used",
     );
     assert_eq!(c.storage.snap_count, 2);
+
     let c = check(
         "autopurge.snapRetainCount=1",
         "zoo.cfg:1: autopurge.snapRetainCount=1 is not a whole number from 3 to 2147483647; 3 is \
          used",
     );
     assert_eq!(c.storage.snap_retain_count, 3);
+
     check(
         "commitLogCount=0",
         "zoo.cfg:1: commitLogCount=0: expected a whole number from 1 to 2147483647; the default \
@@ -386,6 +401,7 @@ fn wrong_values_of_generic_keys_are_warned_of_and_the_default_is_used() {
              default is used: 8080"
         ]
     );
+
     let c = with_property("", "zookeeper.maxCnxns", "1,5");
     assert_eq!(
         warnings(&c),
@@ -425,6 +441,7 @@ fn switch_words_must_match_exactly() {
             .warnings
             .is_empty()
     );
+
     let c = load("skipACL=true\nforceSync=false");
     assert!(!c.tree.skip_acl && c.storage.force_sync);
     assert_eq!(
@@ -484,6 +501,7 @@ fn log_keys_set_the_destination_and_level() {
             && !log.json
             && log.console_threshold == LogLevel::Trace
     );
+
     let c = load(
         "log.dir=/var/log/zk\n\
          log.file=zk.log\n\
@@ -505,8 +523,10 @@ fn log_keys_set_the_destination_and_level() {
         warnings(&c),
         ["zoo.cfg:5: log.maxbackupindex=0 is not a whole number from 1 to 2147483647; 1 is used"]
     );
+
     let c = with_property("", "zookeeper.root.logger", "ERROR, ROLLINGFILE");
     assert_eq!((c.log.level, warnings(&c)), (Some(LogLevel::Error), vec![]));
+
     for (lines, logger, console) in [
         ("log.file=zk.log", "INFO,ROLLINGFILE", LogLevel::Error),
         (
@@ -530,6 +550,7 @@ fn log_keys_set_the_destination_and_level() {
             "{logger}"
         );
     }
+
     let c = with_property("log.maxfilesize=big", "zookeeper.root.logger", "loud");
     assert_eq!((c.log.level, c.log.file.is_none()), (None, true));
     assert_eq!(
