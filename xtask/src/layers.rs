@@ -1,5 +1,5 @@
-//! Checks that imports between the components of `oxkeeper-server` and `oxkeeper-replica`
-//! run one way.
+//! Checks that imports between the components of `oxkeeper-server`, `oxkeeper-replica` and
+//! `oxkeeper-config` run one way.
 
 use crate::tidy::rust_files;
 use std::fs;
@@ -68,9 +68,36 @@ const REPLICA: Order = Order {
     confined: &[("Service", &["service", "ensemble", "replica"])],
 };
 
+const CONFIG: Order = Order {
+    source: "crates/oxkeeper-config/src",
+    base: &[],
+    layers: &[
+        "commons_cli",
+        "report",
+        "text",
+        "file",
+        "data_dir",
+        "properties",
+        "rewrite",
+        "jvm_option",
+        "login_config",
+        "jvm",
+        "options::definition",
+        "options::shorthand",
+        "options",
+        "nearest",
+        "sources",
+        "lint",
+        "reader",
+        "settings",
+        "config",
+    ],
+    confined: &[],
+};
+
 /// Returns one finding for each import that breaks the order. Tests and comments are exempt.
 pub(crate) fn check(root: &Path) -> Vec<String> {
-    [SERVER, REPLICA]
+    [SERVER, REPLICA, CONFIG]
         .iter()
         .flat_map(|order| check_crate(root, order))
         .collect()
@@ -100,7 +127,7 @@ fn check_file(order: &Order, file: &str, text: &str) -> Vec<String> {
         layers,
         confined,
     } = *order;
-    let is_test = file.ends_with("tests.rs") || file.contains("/tests/");
+    let is_test = file.ends_with("tests.rs") || file.split('/').any(|part| part == "tests");
     if matches!(file, "lib.rs" | "internal.rs" | "legacy.rs")
         || file.starts_with("legacy/")
         || is_test
@@ -178,7 +205,7 @@ fn is_separator(c: char) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{REPLICA, SERVER, check_file};
+    use super::{CONFIG, REPLICA, SERVER, check_file};
 
     #[test]
     fn downward_imports_comments_and_tests_pass() {
@@ -210,6 +237,18 @@ mod tests {
             1
         );
         assert_eq!(check_file(&SERVER, "loose.rs", "").len(), 1);
+    }
+
+    #[test]
+    fn config_modules_import_downwards_and_not_through_the_root() {
+        for (file, text, findings) in [
+            ("config.rs", "use crate::options::Status;", 0),
+            ("options/admin.rs", "use crate::config::usage;", 1),
+            ("settings/console.rs", "use crate::ConfigError;", 1),
+            ("tests/mod.rs", "use crate::*;", 0),
+        ] {
+            assert_eq!(check_file(&CONFIG, file, text).len(), findings, "{file}");
+        }
     }
 
     #[test]

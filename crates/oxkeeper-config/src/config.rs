@@ -8,6 +8,7 @@ use std::time::Duration;
 use oxkeeper_types::ServerId;
 use oxkeeper_types::ensemble::Role;
 
+use crate::file::ReadFile;
 use crate::jvm::Variable;
 use crate::lint;
 use crate::options::{self, Status};
@@ -24,9 +25,7 @@ use crate::settings::membership::Membership;
 use crate::settings::security::{Security, read_kerberos};
 use crate::settings::session_secret::SessionSecret;
 use crate::settings::storage::{Storage, Tree, warn_if_relative};
-use crate::sources::{Inputs, MainSource, ReadFile, Sources};
-
-pub(crate) const SLOW_REQUEST_MS_DEFAULT: i64 = 1000;
+use crate::sources::{Inputs, MainSource, Sources};
 
 /// A server's complete, validated configuration. It dereferences to the basic settings. New
 /// settings go here.

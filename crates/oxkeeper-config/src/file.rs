@@ -9,6 +9,9 @@ use std::path::Path;
 /// A larger file is not a configuration file.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
+/// Reads a file to the end; `Ok(None)` if there is none.
+pub type ReadFile<'a> = dyn FnMut(&Path) -> io::Result<Option<String>> + 'a;
+
 /// The file's text as [`crate::text::decode`] reads it, or `None` if the file does not exist.
 pub fn read_text(path: &Path) -> io::Result<Option<String>> {
     let file = match File::open(path) {

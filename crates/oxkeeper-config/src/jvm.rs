@@ -8,39 +8,17 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use crate::file::{ReadFile, read_text};
 use crate::login_config;
 use crate::report::{At, ConfigError};
-use crate::sources::ReadFile;
+
+pub use crate::jvm_option::{JvmOption, Variable};
 
 /// The variables that `zkServer.sh` puts on a server's command line, in order.
 pub const SERVER: [&str; 2] = ["SERVER_JVMFLAGS", "JVMFLAGS"];
 
 /// The variables that `zkCli.sh` puts on a client's command line, in order.
 pub const CLIENT: [&str; 2] = ["CLIENT_JVMFLAGS", "JVMFLAGS"];
-
-/// Looks up an environment variable.
-pub type Variable<'a> = dyn Fn(&str) -> Option<String> + 'a;
-
-/// One JVM option, such as `-Xmx1g` or `-Dkey=value`.
-#[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
-pub struct JvmOption {
-    /// The variable or file that holds it, or "command line".
-    pub source: String,
-    /// May contain a password.
-    pub text: String,
-}
-
-impl JvmOption {
-    /// The key and value of a `-D` option.
-    pub fn property(&self) -> Option<(&str, &str)> {
-        let property = self
-            .text
-            .strip_prefix("-D")
-            .filter(|rest| !rest.is_empty())?;
-        Some(property.split_once('=').unwrap_or((property, "")))
-    }
-}
 
 /// A variable of this process. Unlike `std::env::var`, it does not lose a value that is not UTF-8.
 pub fn process_variable(name: &str) -> Option<String> {
@@ -54,7 +32,7 @@ pub fn properties(
     command_line: &[(String, String)],
     variable: &Variable,
 ) -> Result<BTreeMap<String, String>, ConfigError> {
-    let options = options(script, command_line, variable, &mut crate::read_text)?;
+    let options = options(script, command_line, variable, &mut read_text)?;
     Ok(options
         .iter()
         .filter_map(JvmOption::property)

@@ -5,8 +5,8 @@
 //! again on demand. A new setting needs no code here.
 #![allow(deprecated)]
 
-use crate::config::SLOW_REQUEST_MS_DEFAULT;
 use crate::jvm::Variable;
+use crate::options::admin::SLOW_REQUEST_MS_DEFAULT;
 use crate::reader::Reader;
 use crate::sources::{Sources, entry};
 use crate::{

@@ -5,10 +5,10 @@
 //! `login.config.url.N`, and falls back to `~/.java.login.config`. One file is honoured wherever it
 //! is named; several are refused.
 
-use crate::jvm::{JvmOption, Variable};
+use crate::file::ReadFile;
+use crate::jvm_option::{JvmOption, Variable};
 use crate::properties;
 use crate::report::{At, ConfigError};
-use crate::sources::ReadFile;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 

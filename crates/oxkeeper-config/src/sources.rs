@@ -5,9 +5,8 @@
 //! file.
 
 use std::collections::BTreeMap;
-use std::io;
-use std::path::Path;
 
+use crate::file::ReadFile;
 use crate::jvm::{self, JvmOption, Variable};
 use crate::options::{OptionDef, Place};
 use crate::properties::{self, Entry};
@@ -41,9 +40,6 @@ pub enum MainSource {
     /// `port dataDir [tickTime] [maxClientCnxns]`, ZooKeeper's short form for a standalone server.
     Arguments(Vec<String>),
 }
-
-/// Reads a file to the end; `Ok(None)` if there is none.
-pub type ReadFile<'a> = dyn FnMut(&Path) -> io::Result<Option<String>> + 'a;
 
 /// A value and its location.
 #[derive(Clone, Debug)]

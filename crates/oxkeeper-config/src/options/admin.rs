@@ -1,6 +1,8 @@
 //! Keys for admin commands, metrics and logging.
 
-use super::*;
+use super::shorthand::*;
+
+pub(crate) const SLOW_REQUEST_MS_DEFAULT: i64 = 1000;
 
 /// The class names of the known metrics providers. The simple name is accepted too.
 pub(crate) const METRICS_DEFAULT: &str = "org.apache.zookeeper.metrics.impl.DefaultMetricsProvider";
@@ -210,7 +212,7 @@ pub(super) const ROWS: &[OptionDef] = &[
     ),
     g(
         "slowRequestThresholdMs",
-        long(Unit::Ms, 0, crate::config::SLOW_REQUEST_MS_DEFAULT),
+        long(Unit::Ms, 0, SLOW_REQUEST_MS_DEFAULT),
         "Log requests that take at least this long, with the time of each stage; 0 disables the \
          log. Difference: Oxkeeper only.",
     ),

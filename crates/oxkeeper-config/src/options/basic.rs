@@ -1,6 +1,6 @@
 //! Basic and storage keys.
 
-use super::*;
+use super::shorthand::*;
 
 pub(super) const ROWS: &[OptionDef] = &[
     z(

@@ -1,6 +1,6 @@
 //! Keys for client connections.
 
-use super::*;
+use super::shorthand::*;
 
 pub(super) const ROWS: &[OptionDef] = &[
     d(

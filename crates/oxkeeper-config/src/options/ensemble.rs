@@ -1,6 +1,6 @@
 //! Ensemble keys.
 
-use super::*;
+use super::shorthand::*;
 
 pub(super) const ROWS: &[OptionDef] = &[
     m(

@@ -1,6 +1,6 @@
 //! Security keys.
 
-use super::*;
+use super::shorthand::*;
 
 /// The keys that exist once for clients (`ssl.`) and once between servers (`ssl.quorum.`).
 macro_rules! tls_rows {

@@ -1,8 +1,8 @@
 //! The limits on memory, disk space and single sessions.
 
 use super::positive;
-use crate::ConfigError;
 use crate::reader::Reader;
+use crate::report::ConfigError;
 use crate::sources::Found;
 
 const MIB: u64 = 1 << 20;

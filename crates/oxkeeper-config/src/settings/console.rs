@@ -1,7 +1,7 @@
 //! The web console's settings.
 
-use crate::ConfigError;
 use crate::reader::{Reader, invalid_value};
+use crate::report::ConfigError;
 
 /// The `admin.console.*` settings.
 #[derive(Clone, Debug)]

@@ -1,8 +1,8 @@
 //! `pathStats.*` and `messageTracker.*`. The keys are validated even if the feature is off.
 
 use super::checked;
-use crate::ConfigError;
 use crate::reader::Reader;
+use crate::report::ConfigError;
 use std::time::Duration;
 
 /// Settings for logging the most requested paths.

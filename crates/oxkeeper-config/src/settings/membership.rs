@@ -10,10 +10,11 @@ use oxkeeper_types::ServerId;
 use oxkeeper_types::ensemble::{Ensemble, EnsembleError, HostPort, Member, MemberRules, Role};
 
 use super::client::ClientEdge;
+use crate::file::ReadFile;
 use crate::properties::{self, Entry};
 use crate::reader::Reader;
 use crate::report::{At, ConfigError, Warning};
-use crate::sources::{MainSource, ReadFile};
+use crate::sources::MainSource;
 
 /// The parsed membership.
 pub(crate) struct Membership {

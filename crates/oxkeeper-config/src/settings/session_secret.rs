@@ -1,7 +1,7 @@
 //! `sessionSecretFile` and `sessionSecretMode`.
 
-use crate::ConfigError;
 use crate::reader::{Reader, invalid_value};
+use crate::report::ConfigError;
 use std::path::PathBuf;
 
 const FILE: &str = "sessionSecretFile";

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::{checked, kib, positive};
+use crate::data_dir::resolve_data_dir;
 use crate::reader::Reader;
 use crate::report::ConfigError;
 
@@ -87,7 +88,7 @@ fn directory(r: &mut Reader, key: &str) -> Result<Option<PathBuf>, ConfigError> 
         return Ok(path);
     };
 
-    let dir = crate::resolve_data_dir(written).map_err(|error| ConfigError::Conflict {
+    let dir = resolve_data_dir(written).map_err(|error| ConfigError::Conflict {
         at: found.at.clone(),
         text: format!("{key}: {error}"),
     })?;
