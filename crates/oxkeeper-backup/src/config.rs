@@ -2,10 +2,10 @@
 
 use crate::error::{Result, cannot, fatal};
 use oxkeeper_config::jvm::process_variable;
-use oxkeeper_config::{Inputs, MainSource, ServerConfig, read_text};
+use oxkeeper_config::{Configuration, Inputs, MainSource, read_text};
 use std::path::Path;
 
-pub(crate) fn load(path: &Path, properties: &[(String, String)]) -> Result<ServerConfig> {
+pub(crate) fn load(path: &Path, properties: &[(String, String)]) -> Result<Configuration> {
     let name = path.display().to_string();
     let text = read_text(path).map_err(cannot("read the configuration file", path))?;
     let text = text.ok_or_else(|| {
@@ -21,7 +21,7 @@ pub(crate) fn load(path: &Path, properties: &[(String, String)]) -> Result<Serve
         server_jvmflags: variable("SERVER_JVMFLAGS"),
         jvmflags: variable("JVMFLAGS"),
     };
-    let mut loaded = ServerConfig::load(&inputs, &process_variable, &mut |path| {
+    let mut loaded = Configuration::load(&inputs, &process_variable, &mut |path| {
         read_text(path).inspect(|text| ids.extend(text.as_deref().into_iter().flat_map(member_ids)))
     });
     // Only validation needs the ID, so any member that fits the file's client port will do.
@@ -33,7 +33,7 @@ pub(crate) fn load(path: &Path, properties: &[(String, String)]) -> Result<Serve
                 read_text(path)
             }
         };
-        loaded = loaded.or_else(|_| ServerConfig::load(&inputs, &process_variable, &mut read));
+        loaded = loaded.or_else(|_| Configuration::load(&inputs, &process_variable, &mut read));
     }
     loaded.map_err(fatal)
 }

@@ -1,7 +1,6 @@
 //! The validated configuration: typed groups of settings, and warnings.
 
 use std::collections::BTreeMap;
-use std::ops::Deref;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -27,58 +26,94 @@ use crate::settings::session_secret::SessionSecret;
 use crate::settings::storage::{Storage, Tree, warn_if_relative};
 use crate::sources::{Inputs, MainSource, Sources};
 
-/// A server's complete, validated configuration. It dereferences to the basic settings. New
-/// settings go here.
+/// A server's complete, validated configuration.
+///
+/// A new setting becomes a field here, under its topic, unless its group is `#[non_exhaustive]`.
+/// Programs may construct the other groups, such as [`Storage`], so those cannot gain fields.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct ServerConfig {
-    pub base: Config,
-    /// `None` if the web console or the AdminServer is off.
-    pub console: Option<Console>,
-    /// `admin.shed.enabled`
-    pub shed_enabled: bool,
-    /// `admin.moveLeader.enabled`
-    pub move_leader_enabled: bool,
-    /// `None` unless `pathStats.enabled` is true.
-    pub path_stats: Option<PathStats>,
-    /// Packets to remember per quorum connection and direction; `None` unless
-    /// `messageTracker.Enabled` is true.
-    pub tracked_messages: Option<usize>,
-    /// `slowRequestThresholdMs`; zero turns the slow-request log off.
-    pub slow_request_threshold: Duration,
+pub struct Configuration {
+    // Sources
+    /// The configuration file, if there is one; a reconfiguration rewrites it.
+    pub config_file: Option<PathBuf>,
+    /// Its text at startup.
+    pub config_text: Option<String>,
+    /// System properties that no setting reads, including those that unknown keys of the file
+    /// become.
+    pub properties: BTreeMap<String, String>,
+    /// In the order of the sources; for the log.
+    pub warnings: Vec<Warning>,
+
+    // Clients
+    pub client: ClientEdge,
+    pub sessions: Sessions,
+    /// `keeperExtensions`
+    pub keeper_extensions: bool,
+
+    // Resource limits
+    pub limits: Limits,
+    pub budgets: Budgets,
+
+    // Data
+    pub tree: Tree,
+    pub storage: Storage,
+    /// Neither `snapCount` nor `snapSizeLimitInKb` is set.
+    pub proportional_snapshots: bool,
+
+    // Ensemble
+    /// `myid`, if the file exists. A standalone server may have none.
+    pub my_id: Option<ServerId>,
+    /// `None` for a standalone server.
+    pub ensemble: Option<EnsembleConfig>,
+    /// The membership may change at run time.
+    pub reconfig_enabled: bool,
+    /// A membership of one voter means a standalone server.
+    pub standalone_enabled: bool,
     /// `oraclePath`, in an ensemble.
     pub oracle_path: Option<PathBuf>,
     /// `keepConnectionsOnLeaderLoss`
     pub keep_connections: bool,
-    /// `incidentCommands`
-    pub incident_commands: bool,
-    /// `keeperExtensions`
-    pub keeper_extensions: bool,
-    /// Neither `snapCount` nor `snapSizeLimitInKb` is set.
-    pub proportional_snapshots: bool,
+
+    // Authentication and TLS
+    pub security: Security,
     pub session_secret: Option<SessionSecret>,
-    /// `ssl.crl.location`
-    pub client_crl_file: Option<PathBuf>,
-    /// `ssl.quorum.crl.location`
-    pub quorum_crl_file: Option<PathBuf>,
     /// `kerberos.canonicalizeHostNames`
     pub canonicalizes_member_hosts: bool,
     /// `fips-mode` is set to true, rather than true by default.
     pub requests_fips_mode: bool,
     /// `ssl.protocol` is set to TLSv1.3, rather than TLSv1.3 by default.
     pub requires_tls13: bool,
-    pub budgets: Budgets,
+    /// `ssl.crl.location`
+    pub client_crl_file: Option<PathBuf>,
+    /// `ssl.quorum.crl.location`
+    pub quorum_crl_file: Option<PathBuf>,
+
+    // Administration
+    pub admin: AdminServer,
+    /// `None` if the web console or the AdminServer is off.
+    pub console: Option<Console>,
+    /// `admin.shed.enabled`
+    pub shed_enabled: bool,
+    /// `admin.moveLeader.enabled`
+    pub move_leader_enabled: bool,
+    /// `incidentCommands`
+    pub incident_commands: bool,
+
+    // Monitoring and logging
+    pub metrics: Metrics,
+    pub log: ServerLog,
+    pub audit: Audit,
+    pub stall_detector: StallDetector,
+    /// `slowRequestThresholdMs`; zero turns the slow-request log off.
+    pub slow_request_threshold: Duration,
+    /// `None` unless `pathStats.enabled` is true.
+    pub path_stats: Option<PathStats>,
+    /// Packets to remember per quorum connection and direction; `None` unless
+    /// `messageTracker.Enabled` is true.
+    pub tracked_messages: Option<usize>,
 }
 
-impl Deref for ServerConfig {
-    type Target = Config;
-
-    fn deref(&self) -> &Config {
-        &self.base
-    }
-}
-
-impl ServerConfig {
+impl Configuration {
     /// Reads and validates all settings. `variable` looks up the environment variables that a JVM
     /// reads by itself, such as `JAVA_TOOL_OPTIONS`. `read_file` reads the dynamic configuration
     /// and `myid`; see [`crate::read_text`].
@@ -86,15 +121,15 @@ impl ServerConfig {
         inputs: &Inputs,
         variable: &Variable,
         read_file: &mut ReadFile,
-    ) -> Result<ServerConfig, ConfigError> {
-        ServerConfig::load_with_reader(inputs, variable, read_file).map(|(config, _)| config)
+    ) -> Result<Configuration, ConfigError> {
+        Configuration::load_with_reader(inputs, variable, read_file).map(|(config, _)| config)
     }
 
     pub(crate) fn load_with_reader(
         inputs: &Inputs,
         variable: &Variable,
         read_file: &mut ReadFile,
-    ) -> Result<(ServerConfig, Reader), ConfigError> {
+    ) -> Result<(Configuration, Reader), ConfigError> {
         let mut reader = Reader::new(Sources::new(inputs, variable, read_file)?);
         reader.warn_of_keys();
         if let MainSource::File { path, text } = &inputs.main {
@@ -103,17 +138,59 @@ impl ServerConfig {
         reader
             .warnings
             .extend(lint::jvm_options(&reader.sources.jvm_options));
-        let config = Config::read(&mut reader, inputs, read_file)
-            .and_then(|base| ServerConfig::read(&mut reader, base));
-        let mut config =
-            config.map_err(|error| lint::with_spelling_hint(error, &reader.sources))?;
-        config.base.warnings = std::mem::take(&mut reader.warnings);
+
+        let mut config = Configuration::read(&mut reader, inputs, read_file)
+            .map_err(|error| lint::with_spelling_hint(error, &reader.sources))?;
+        config.warnings = std::mem::take(&mut reader.warnings);
         Ok((config, reader))
     }
 
-    pub(crate) fn read(r: &mut Reader, base: Config) -> Result<ServerConfig, ConfigError> {
-        Ok(ServerConfig {
-            console: Console::read(r)?.filter(|_| base.admin.enabled),
+    /// The order of the reads decides the order of the warnings, and which error is reported.
+    fn read(
+        r: &mut Reader,
+        inputs: &Inputs,
+        read_file: &mut ReadFile,
+    ) -> Result<Configuration, ConfigError> {
+        let storage = Storage::read(r)?;
+        let tree = Tree::read(r)?;
+        let sessions = Sessions::read(r)?;
+        let mut client = ClientEdge::read(r)?;
+        let limits = Limits::read(r)?;
+
+        let membership =
+            Membership::read(r, &inputs.main, &storage.data_dir, &mut client, read_file)?;
+        if let Some(path) = &membership.dynamic_config_file {
+            warn_if_relative(r, "dynamicConfigFile", path);
+        }
+        let my_id = membership.my_id;
+        let ensemble = EnsembleConfig::read(r, membership, &storage.data_dir, tree.extended_types)?;
+
+        // The client addresses are final only now, because the membership may supply them.
+        if client.client_address.is_none() && client.secure_client_address.is_none() {
+            r.warn_all(
+                "no client port is set: no client can connect; set clientPort or secureClientPort"
+                    .to_string(),
+            );
+        }
+        let serves_tls = client.secure_client_address.is_some() || client.port_unification;
+        let security = Security::read(r, serves_tls)?;
+
+        let (config_file, config_text) = match &inputs.main {
+            MainSource::File { path, text } => (Some(PathBuf::from(path)), Some(text.clone())),
+            _ => (None, None),
+        };
+        let reconfig_enabled = reconfig_enabled(r, ensemble.as_ref())?;
+        let mut properties = unread_properties(&r.sources);
+        read_kerberos(r, &mut properties);
+        let standalone_enabled = r.flag("standaloneEnabled")?;
+        let admin = AdminServer::read(r)?;
+
+        Ok(Configuration {
+            metrics: Metrics::read(r)?,
+            audit: Audit::read(r)?,
+            stall_detector: StallDetector::read(r)?,
+            log: ServerLog::read(r)?,
+            console: Console::read(r)?.filter(|_| admin.enabled),
             shed_enabled: r.flag("admin.shed.enabled")?,
             move_leader_enabled: r.flag("admin.moveLeader.enabled")?,
             path_stats: PathStats::read(r)?,
@@ -121,7 +198,7 @@ impl ServerConfig {
             slow_request_threshold: Duration::from_millis(checked(
                 r.int("slowRequestThresholdMs")?,
             )),
-            oracle_path: oracle_path(r, base.ensemble.as_ref())?,
+            oracle_path: oracle_path(r, ensemble.as_ref())?,
             keep_connections: r.flag("keepConnectionsOnLeaderLoss")?,
             incident_commands: r.flag("incidentCommands")?,
             keeper_extensions: r.flag("keeperExtensions")?,
@@ -130,137 +207,64 @@ impl ServerConfig {
             client_crl_file: r.path("ssl.crl.location"),
             quorum_crl_file: r.path("ssl.quorum.crl.location"),
             canonicalizes_member_hosts: r.flag("kerberos.canonicalizeHostNames")?,
-            requests_fips_mode: r.is_set("fips-mode") && base.security.fips_mode,
-            requires_tls13: r.is_set("ssl.protocol")
-                && base.security.client_tls.protocol == "TLSv1.3",
+            requests_fips_mode: r.is_set("fips-mode") && security.fips_mode,
+            requires_tls13: r.is_set("ssl.protocol") && security.client_tls.protocol == "TLSv1.3",
             budgets: Budgets::read(r)?,
-            base,
-        })
-    }
-}
-
-/// The basic settings of a [`ServerConfig`]. Programs may construct this struct and its groups, so
-/// they cannot gain fields.
-#[derive(Clone, Debug)]
-pub struct Config {
-    /// The configuration file, if there is one; a reconfiguration rewrites it.
-    pub config_file: Option<PathBuf>,
-    /// Its text at startup.
-    pub config_text: Option<String>,
-    /// `myid`, if the file exists. A standalone server may have none.
-    pub my_id: Option<ServerId>,
-    pub client: ClientEdge,
-    pub sessions: Sessions,
-    pub limits: Limits,
-    pub storage: Storage,
-    pub tree: Tree,
-    pub security: Security,
-    /// `None` for a standalone server.
-    pub ensemble: Option<EnsembleConfig>,
-    /// The membership may change at run time.
-    pub reconfig_enabled: bool,
-    /// A membership of one voter means a standalone server.
-    pub standalone_enabled: bool,
-    pub admin: AdminServer,
-    pub metrics: Metrics,
-    pub audit: Audit,
-    pub stall_detector: StallDetector,
-    pub log: ServerLog,
-    /// In the order of the sources; for the log.
-    pub warnings: Vec<Warning>,
-    /// System properties without a setting above, including those that unknown keys of the file
-    /// become.
-    pub properties: BTreeMap<String, String>,
-}
-
-impl Config {
-    fn read(
-        r: &mut Reader,
-        inputs: &Inputs,
-        read_file: &mut ReadFile,
-    ) -> Result<Config, ConfigError> {
-        let storage = Storage::read(r)?;
-        let tree = Tree::read(r)?;
-        let sessions = Sessions::read(r)?;
-        let mut client = ClientEdge::read(r)?;
-        let limits = Limits::read(r)?;
-        let membership =
-            Membership::read(r, &inputs.main, &storage.data_dir, &mut client, read_file)?;
-        if let Some(path) = membership.dynamic_config_file.clone() {
-            warn_if_relative(r, "dynamicConfigFile", &path);
-        }
-        let my_id = membership.my_id;
-        let ensemble = EnsembleConfig::read(r, membership, &storage.data_dir, tree.extended_types)?;
-        if client.client_address.is_none() && client.secure_client_address.is_none() {
-            r.warn_all(
-                "no client port is set: no client can connect; set clientPort or secureClientPort"
-                    .to_string(),
-            );
-        }
-        let security = Security::read(
-            r,
-            client.secure_client_address.is_some() || client.port_unification,
-        )?;
-        let (config_file, config_text) = match &inputs.main {
-            MainSource::File { path, text } => (Some(PathBuf::from(path)), Some(text.clone())),
-            _ => (None, None),
-        };
-        let reconfig_enabled = r.flag("reconfigEnabled")?;
-        if reconfig_enabled
-            && ensemble
-                .as_ref()
-                .is_some_and(|e| e.role == Role::Observer && !e.sync_enabled)
-        {
-            r.warn_all(
-                "syncEnabled=false is ignored with reconfigEnabled=true: an observer that may \
-                 become a voter needs its log"
-                    .to_string(),
-            );
-        }
-        let mut properties = leftovers(&r.sources);
-        read_kerberos(r, &mut properties);
-        Ok(Config {
             config_file,
             config_text,
-            my_id,
-            reconfig_enabled,
-            standalone_enabled: r.flag("standaloneEnabled")?,
-            admin: AdminServer::read(r)?,
-            metrics: Metrics::read(r)?,
-            audit: Audit::read(r)?,
-            stall_detector: StallDetector::read(r)?,
-            log: ServerLog::read(r)?,
+            properties,
+            warnings: Vec::new(),
             client,
             sessions,
             limits,
-            storage,
             tree,
-            security,
+            storage,
+            my_id,
             ensemble,
-            properties,
-            warnings: Vec::new(),
+            reconfig_enabled,
+            standalone_enabled,
+            security,
+            admin,
         })
     }
 }
 
+fn reconfig_enabled(
+    r: &mut Reader,
+    ensemble: Option<&EnsembleConfig>,
+) -> Result<bool, ConfigError> {
+    let enabled = r.flag("reconfigEnabled")?;
+    let observes_without_log =
+        ensemble.is_some_and(|ensemble| ensemble.role == Role::Observer && !ensemble.sync_enabled);
+    if enabled && observes_without_log {
+        r.warn_all(
+            "syncEnabled=false is ignored with reconfigEnabled=true: an observer that may become \
+             a voter needs its log"
+                .to_string(),
+        );
+    }
+
+    Ok(enabled)
+}
+
 /// The system properties that ZooKeeper would have and that no setting reads.
-fn leftovers(sources: &Sources) -> BTreeMap<String, String> {
-    let read = |status: Status| matches!(status, Status::Used | Status::NotYet);
-    let mut left = BTreeMap::new();
+fn unread_properties(sources: &Sources) -> BTreeMap<String, String> {
+    let is_read = |status: Status| matches!(status, Status::Used | Status::NotYet);
+    let mut unread = BTreeMap::new();
     for (name, (value, _)) in &sources.properties {
-        if !options::find_property(name).is_some_and(|row| read(row.status)) {
-            left.insert(name.clone(), value.clone());
+        if !options::find_property(name).is_some_and(|row| is_read(row.status)) {
+            unread.insert(name.clone(), value.clone());
         }
     }
     for entry in &sources.entries {
         match options::find(&entry.key) {
-            Some(row) if row.place != options::Place::Generic || read(row.status) => {}
+            Some(row) if row.place != options::Place::Generic || is_read(row.status) => {}
             _ => {
-                left.insert(format!("zookeeper.{}", entry.key), entry.value.clone());
+                unread.insert(format!("zookeeper.{}", entry.key), entry.value.clone());
             }
         }
     }
-    left
+    unread
 }
 
 /// What to print after an error, with exit code 2 (ZooKeeper's `QuorumPeerMain`).

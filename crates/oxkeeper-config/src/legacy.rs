@@ -2,16 +2,22 @@
 //!
 //! A program that loads a bare [`Config`] expects it to carry every setting. The values that only
 //! [`ServerConfig`] has a field for are therefore copied into [`Config::properties`] and parsed
-//! again on demand. A new setting needs no code here.
+//! again on demand.
 #![allow(deprecated)]
 
+mod types;
+
+pub use types::{Config, ServerConfig};
+
+use crate::config::Configuration;
+use crate::file::ReadFile;
 use crate::jvm::Variable;
 use crate::options::admin::SLOW_REQUEST_MS_DEFAULT;
 use crate::reader::Reader;
-use crate::sources::{Sources, entry};
-use crate::{
-    At, Config, ConfigError, Console, Inputs, MainSource, PathStats, ReadFile, ServerConfig,
-};
+use crate::report::{At, ConfigError};
+use crate::settings::console::Console;
+use crate::settings::diagnostics::PathStats;
+use crate::sources::{Inputs, MainSource, Sources, entry};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -20,19 +26,21 @@ const FILE_ONLY: char = '=';
 
 impl Config {
     #[doc(hidden)]
-    #[deprecated(note = "use ServerConfig::load")]
+    #[deprecated(note = "use Configuration::load")]
     pub fn load(inputs: &Inputs, read_file: &mut ReadFile) -> Result<Config, ConfigError> {
         Config::load_with_env(inputs, &|_| None, read_file)
     }
 
     #[doc(hidden)]
-    #[deprecated(note = "use ServerConfig::load")]
+    #[deprecated(note = "use Configuration::load")]
     pub fn load_with_env(
         inputs: &Inputs,
         variable: &Variable,
         read_file: &mut ReadFile,
     ) -> Result<Config, ConfigError> {
-        let (config, reader) = ServerConfig::load_with_reader(inputs, variable, read_file)?;
+        let (config, reader) = Configuration::load_with_reader(inputs, variable, read_file)?;
+        let config = ServerConfig::from(config);
+
         // A fresh reader records which keys are not basic settings.
         let mut reader = Reader::new(reader.sources);
         let mut config = ServerConfig::read(&mut reader, config.base)?.base;
@@ -51,7 +59,7 @@ impl Config {
     }
 
     #[doc(hidden)]
-    #[deprecated(note = "use ServerConfig::load with MainSource::Arguments")]
+    #[deprecated(note = "use Configuration::load with MainSource::Arguments")]
     pub fn from_args(
         port: &str,
         data_dir: &str,
@@ -73,7 +81,7 @@ impl Config {
     /// For the adapters of other crates. Fails only if the program has made the loaded values
     /// invalid.
     #[doc(hidden)]
-    #[deprecated(note = "use ServerConfig::load")]
+    #[deprecated(note = "use Configuration::load")]
     pub fn upgrade(&self) -> std::io::Result<ServerConfig> {
         let mut sources = Sources::default();
         let at = At {
@@ -91,21 +99,29 @@ impl Config {
         ServerConfig::read(&mut Reader::new(sources), self.clone()).map_err(std::io::Error::other)
     }
 
+    /// For adapters that cannot fail and read only this type's fields. The other settings get their
+    /// defaults. Not API.
     #[doc(hidden)]
-    #[deprecated(note = "use ServerConfig::canonicalizes_member_hosts")]
+    pub fn with_defaults(&self) -> Configuration {
+        let config = ServerConfig::read(&mut Reader::new(Sources::default()), self.clone());
+        Configuration::from(&config.expect("the defaults are valid"))
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use Configuration::canonicalizes_member_hosts")]
     pub fn canonicalizes_member_hosts(&self) -> bool {
         self.upgrade()
             .is_ok_and(|config| config.canonicalizes_member_hosts)
     }
 
     #[doc(hidden)]
-    #[deprecated(note = "use ServerConfig::requests_fips_mode")]
+    #[deprecated(note = "use Configuration::requests_fips_mode")]
     pub fn requests_fips_mode(&self) -> bool {
         self.upgrade().is_ok_and(|config| config.requests_fips_mode)
     }
 
     #[doc(hidden)]
-    #[deprecated(note = "use ServerConfig::client_crl_file or quorum_crl_file")]
+    #[deprecated(note = "use Configuration::client_crl_file or quorum_crl_file")]
     pub fn crl_file(&self, prefix: &str) -> Option<&Path> {
         self.properties
             .get(&format!("zookeeper.{prefix}crl.location"))
@@ -114,7 +130,7 @@ impl Config {
     }
 
     #[doc(hidden)]
-    #[deprecated(note = "use ServerConfig::slow_request_threshold")]
+    #[deprecated(note = "use Configuration::slow_request_threshold")]
     pub fn slow_request_threshold(&self) -> Duration {
         let default = Duration::from_millis(SLOW_REQUEST_MS_DEFAULT.unsigned_abs());
         self.upgrade()
@@ -122,25 +138,25 @@ impl Config {
     }
 
     #[doc(hidden)]
-    #[deprecated(note = "use ServerConfig::oracle_path")]
+    #[deprecated(note = "use Configuration::oracle_path")]
     pub fn oracle_path(&self) -> Option<PathBuf> {
         self.upgrade().ok()?.oracle_path
     }
 
     #[doc(hidden)]
-    #[deprecated(note = "use ServerConfig::path_stats")]
+    #[deprecated(note = "use Configuration::path_stats")]
     pub fn path_stats(&self) -> Option<PathStats> {
         self.upgrade().ok()?.path_stats
     }
 
     #[doc(hidden)]
-    #[deprecated(note = "use ServerConfig::tracked_messages")]
+    #[deprecated(note = "use Configuration::tracked_messages")]
     pub fn tracked_messages(&self) -> Option<usize> {
         self.upgrade().ok()?.tracked_messages
     }
 
     #[doc(hidden)]
-    #[deprecated(note = "use ServerConfig::console")]
+    #[deprecated(note = "use Configuration::console")]
     pub fn console(&self) -> Option<Console> {
         self.upgrade().ok()?.console
     }

@@ -1,9 +1,9 @@
 //! Parses zoo.cfg, the dynamic configuration and system properties into one validated
-//! [`ServerConfig`].
+//! [`Configuration`].
 //!
 //! This crate owns names, syntax, defaults, ranges and the rules between keys; [`options`] lists
 //! all keys. It does not know what the server does with a setting. Parsing is pure:
-//! [`ServerConfig::load`] takes texts and a closure that reads a file, such as [`read_text`]. Only
+//! [`Configuration::load`] takes texts and a closure that reads a file, such as [`read_text`]. Only
 //! the search for Java's installation looks at the disk by itself.
 //!
 //! The caller locates zoo.cfg (ZOOCFGDIR, ZOOCFG) and passes in SERVER_JVMFLAGS and JVMFLAGS.
@@ -34,11 +34,13 @@ mod sources;
 mod tests;
 pub mod text;
 
-pub use config::{Config, ServerConfig, usage};
+pub use config::{Configuration, usage};
 pub use data_dir::resolve_data_dir;
 #[doc(hidden)]
 pub use file::read_digest_credentials;
 pub use file::{ReadFile, read_text};
+#[allow(deprecated)]
+pub use legacy::*;
 pub use lint::is_misspelling;
 pub use nearest::nearest_among;
 pub use report::{At, ConfigError, Warning};

@@ -1,4 +1,4 @@
-//! The typed groups of [`crate::Config`], each with the function that reads it.
+//! The typed groups of [`crate::Configuration`], each with the function that reads it.
 
 pub(crate) mod admin;
 pub(crate) mod budgets;

@@ -1,7 +1,7 @@
 //! The adapters for released items.
 #![allow(deprecated)]
 
-use oxkeeper_config::{Config, Inputs, MainSource, ServerConfig};
+use oxkeeper_config::{Config, Configuration, Inputs, MainSource, ServerConfig};
 use std::path::Path;
 use std::time::Duration;
 
@@ -68,6 +68,46 @@ fn config_carries_every_setting() {
             ServerConfig::load(&inputs, &|_| None, &mut myid).unwrap()
         )
     );
+}
+
+#[test]
+fn each_setting_survives_the_round_trips() {
+    let load = |inputs: &Inputs| Configuration::load(inputs, &|_| None, &mut myid).unwrap();
+
+    for line in [
+        "tickTime=7",
+        "admin.console.enabled=true",
+        "admin.console.enabled=true\nadmin.enableServer=false",
+        "admin.shed.enabled=false",
+        "admin.moveLeader.enabled=false",
+        "pathStats.enabled=true",
+        "messageTracker.Enabled=true",
+        "slowRequestThresholdMs=7",
+        "oraclePath=/o",
+        "keepConnectionsOnLeaderLoss=false",
+        "incidentCommands=false",
+        "keeperExtensions=true",
+        "snapCount=7",
+        "snapSizeLimitInKb=7",
+        "sessionSecretFile=/s",
+        "ssl.crl.location=/crl",
+        "ssl.quorum.crl.location=/crl",
+        "kerberos.canonicalizeHostNames=true",
+        "fips-mode=true",
+        "ssl.protocol=TLSv1.3",
+        "memoryLimitInMb=64",
+    ] {
+        let inputs = inputs(line, &[]);
+        let expected = format!("{:?}", load(&inputs));
+
+        let converted = Configuration::from(&ServerConfig::from(load(&inputs)));
+        assert_eq!(format!("{converted:?}"), expected, "{line}");
+
+        let bare = Config::load(&inputs, &mut myid).unwrap();
+        let mut upgraded = Configuration::from(&bare.upgrade().unwrap());
+        upgraded.properties.clear();
+        assert_eq!(format!("{upgraded:?}"), expected, "{line}");
+    }
 }
 
 #[test]

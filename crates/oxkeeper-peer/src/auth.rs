@@ -5,7 +5,7 @@
 
 use crate::address::Place;
 use crate::handshake::Handshake;
-use oxkeeper_config::{QuorumSasl, ServerConfig};
+use oxkeeper_config::{Configuration, QuorumSasl};
 use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::time::{Duration, Instant};
@@ -29,8 +29,9 @@ struct Sasl {
 }
 
 impl PeerAuth {
-    /// Reads the JAAS file and checks the keytabs, without contacting the KDC.
-    pub fn new(config: &ServerConfig) -> io::Result<PeerAuth> {
+    /// Reads the JAAS file and checks the keytabs, without contacting the KDC. Not API.
+    #[doc(hidden)]
+    pub fn from_configuration(config: &Configuration) -> io::Result<PeerAuth> {
         let Some(settings) = config
             .ensemble
             .as_ref()
@@ -156,7 +157,7 @@ impl PeerAuth {
 }
 
 impl Sasl {
-    fn load(config: &ServerConfig, settings: &QuorumSasl) -> io::Result<Sasl> {
+    fn load(config: &Configuration, settings: &QuorumSasl) -> io::Result<Sasl> {
         let Some(file) = &config.security.jaas_file else {
             return Err(io::Error::other(
                 "no JAAS file is set; add -Djava.security.auth.login.config=FILE",

@@ -2,8 +2,8 @@
 
 use crate::address::{Place, is_loop};
 use crate::auth::PeerAuth;
-use crate::tls::{self, PeerTls};
-use oxkeeper_config::ServerConfig;
+use crate::tls::PeerTls;
+use oxkeeper_config::Configuration;
 use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_types::ensemble::MemberAddress;
@@ -76,8 +76,9 @@ pub struct QuorumDialer {
 }
 
 impl QuorumDialer {
-    /// Fails for a standalone server, and if the credentials cannot be loaded.
-    pub fn new(config: &ServerConfig) -> io::Result<QuorumDialer> {
+    /// Fails for a standalone server, and if the credentials cannot be loaded. Not API.
+    #[doc(hidden)]
+    pub fn from_configuration(config: &Configuration) -> io::Result<QuorumDialer> {
         let Some(ensemble) = &config.ensemble else {
             return Err(io::Error::other("a standalone server has no quorum port"));
         };
@@ -88,8 +89,8 @@ impl QuorumDialer {
             .flat_map(|all| all.members().values());
         let members = members.map(|member| member.addresses.clone()).collect();
         Ok(QuorumDialer {
-            tls: tls::of_peers(config, ensemble)?,
-            auth: PeerAuth::new(config)?,
+            tls: PeerTls::from_configuration(config, ensemble)?,
+            auth: PeerAuth::from_configuration(config)?,
             members,
         })
     }

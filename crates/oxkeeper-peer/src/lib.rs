@@ -9,5 +9,8 @@ pub mod address;
 pub mod auth;
 pub mod dial;
 pub mod handshake;
+#[doc(hidden)]
+pub mod internal;
 mod legacy;
+mod revocation;
 pub mod tls;

@@ -1,11 +1,15 @@
 //! Builds the TLS context of the peer ports from `ssl.quorum.*`. The server reuses the steps for
 //! its other ports.
 
-use oxkeeper_config::{ClientAuth, EnsembleConfig, ServerConfig, Store, Tls};
+use crate::revocation;
+use oxkeeper_config::{ClientAuth, Configuration, EnsembleConfig, Store, Tls};
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_tls::client::jvm_trust_store;
 use oxkeeper_tls::{Context, Options, Reload, StoreFile, StoreKind, TlsError};
 use std::io;
+
+#[allow(deprecated)]
+pub use crate::legacy::{of_peers, with_revocation};
 
 /// The TLS settings of the peer ports.
 #[derive(Clone, Debug)]
@@ -17,72 +21,59 @@ pub struct PeerTls {
     pub plain_too: bool,
 }
 
-/// For the election port and the quorum port; `None` without TLS.
-pub fn of_peers(config: &ServerConfig, ensemble: &EnsembleConfig) -> io::Result<Option<PeerTls>> {
-    let tls = &config.security.quorum_tls;
-    if !ensemble.tls && !ensemble.port_unification {
-        return Ok(None);
-    }
-    if !ensemble.tls && tls.key_store.location.is_none() {
-        tracing::warn!(
-            "portUnification=true has no effect without ssl.quorum.keyStore.location: quorum \
-             traffic is not encrypted"
-        );
-        return Ok(None);
-    }
+impl PeerTls {
+    /// For the election port and the quorum port; `None` without TLS. Not API.
+    #[doc(hidden)]
+    pub fn from_configuration(
+        config: &Configuration,
+        ensemble: &EnsembleConfig,
+    ) -> io::Result<Option<PeerTls>> {
+        let tls = &config.security.quorum_tls;
+        if !ensemble.tls && !ensemble.port_unification {
+            return Ok(None);
+        }
+        if !ensemble.tls && tls.key_store.location.is_none() {
+            tracing::warn!(
+                "portUnification=true has no effect without ssl.quorum.keyStore.location: quorum \
+                 traffic is not encrypted"
+            );
+            return Ok(None);
+        }
 
-    let setting = if ensemble.tls {
-        "sslQuorum=true"
-    } else {
-        "portUnification=true"
-    };
-    check(setting, "ssl.quorum.", tls)?;
+        let setting = if ensemble.tls {
+            "sslQuorum=true"
+        } else {
+            "portUnification=true"
+        };
+        check(setting, "ssl.quorum.", tls)?;
 
-    let mut options = options("ssl.quorum.", tls);
-    options.trust_store = options
-        .trust_store
-        .or_else(|| jvm_trust_store(&|key| config.properties.get(key).cloned()));
-    options.protocols = match (tls.enabled_protocols.is_empty(), tls.protocol.as_str()) {
-        (false, _) => tls.enabled_protocols.clone(),
-        // Java also enables TLS 1.2 in this case.
-        (true, "TLSv1.3") => vec!["TLSv1.3".into(), "TLSv1.2".into()],
-        (true, protocol) => vec![protocol.into()],
-    };
-    options.server_names = tls.hostname_verification;
-    options.client_names = tls.hostname_verification && tls.client_hostname_verification;
+        let mut options = options("ssl.quorum.", tls);
+        options.trust_store = options
+            .trust_store
+            .or_else(|| jvm_trust_store(&|key| config.properties.get(key).cloned()));
+        options.protocols = match (tls.enabled_protocols.is_empty(), tls.protocol.as_str()) {
+            (false, _) => tls.enabled_protocols.clone(),
+            // Java also enables TLS 1.2 in this case.
+            (true, "TLSv1.3") => vec!["TLSv1.3".into(), "TLSv1.2".into()],
+            (true, protocol) => vec![protocol.into()],
+        };
+        options.server_names = tls.hostname_verification;
+        options.client_names = tls.hostname_verification && tls.client_hostname_verification;
 
-    let reload = if ensemble.reload_certificates {
-        Reload::WhenChanged
-    } else {
-        Reload::Never
-    };
-    let loaded = Context::for_both(options, reload)
-        .map(|context| context.with_name_lookup(tls.allow_reverse_dns_lookup));
-    let context = finish(setting, with_revocation(config, tls, loaded))?;
+        let reload = if ensemble.reload_certificates {
+            Reload::WhenChanged
+        } else {
+            Reload::Never
+        };
+        let loaded = Context::for_both(options, reload)
+            .map(|context| context.with_name_lookup(tls.allow_reverse_dns_lookup));
+        let context = finish(setting, revocation::with_revocation(config, tls, loaded))?;
 
-    Ok(Some(PeerTls {
-        context,
-        dials: ensemble.tls,
-        plain_too: ensemble.port_unification,
-    }))
-}
-
-pub fn with_revocation(
-    config: &ServerConfig,
-    tls: &Tls,
-    loaded: Result<Context, TlsError>,
-) -> Result<Context, TlsError> {
-    let context = loaded?;
-    let file = if context.options.prefix == "ssl." {
-        &config.client_crl_file
-    } else {
-        &config.quorum_crl_file
-    };
-
-    match file.as_deref() {
-        file if tls.ocsp => context.with_ocsp(file),
-        None if !tls.crl => Ok(context),
-        file => context.with_crls(file),
+        Ok(Some(PeerTls {
+            context,
+            dials: ensemble.tls,
+            plain_too: ensemble.port_unification,
+        }))
     }
 }
 
@@ -114,10 +105,7 @@ fn store(store: &Store) -> Option<StoreFile> {
 }
 
 /// Logs the context's warnings. `setting` is the one that enabled TLS, for messages.
-pub fn finish(
-    setting: &str,
-    loaded: Result<Context, oxkeeper_tls::TlsError>,
-) -> io::Result<Arc<Context>> {
+pub fn finish(setting: &str, loaded: Result<Context, TlsError>) -> io::Result<Arc<Context>> {
     let context = loaded.map_err(|error| refused(format!("{setting}: {error}")))?;
     context
         .warnings

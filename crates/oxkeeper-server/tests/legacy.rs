@@ -2,10 +2,14 @@
 #![allow(deprecated)]
 
 use oxkeeper_config::{Config, Inputs, MainSource};
+use oxkeeper_server::ClientSasl;
+use oxkeeper_server::http::HttpOptions;
 use oxkeeper_server::peer::address::{self, Place};
 use oxkeeper_server::peer::auth::PeerAuth;
-use oxkeeper_server::peer::options::PeerTls;
-use oxkeeper_server::settings::{Extensions, QuorumDialer, Settings};
+use oxkeeper_server::peer::options::{PeerOptions, PeerTls};
+use oxkeeper_server::settings::{
+    self, Extensions, MemoryLimit, QuorumDialer, ServerSettings, Settings,
+};
 
 fn config(lines: &str) -> Config {
     let main = MainSource::File {
@@ -37,6 +41,32 @@ fn settings_do_not_drop_a_session_secret() {
             .to_string()
             .contains("/no/such/secret")
     );
+}
+
+#[test]
+fn constructors_see_changes_to_a_server_config() {
+    let mut config = config("").upgrade().unwrap();
+    config.base.stall_detector.enabled = true;
+    config.budgets.memory_bytes = Some(1 << 30);
+
+    let settings = ServerSettings::new(&config, 0).unwrap();
+    assert!(settings.pause_monitor.is_some());
+    assert_eq!(MemoryLimit::of(&config).unwrap().bytes, 1 << 30);
+    assert!(HttpOptions::new(&config, &config.properties).is_ok());
+}
+
+#[test]
+fn constructors_ignore_invalid_properties_that_they_do_not_need() {
+    let mut config = config("");
+    let dirs = settings::files(&config, 0).dirs;
+    config
+        .properties
+        .insert("zookeeper.admin.console.enabled".into(), "maybe".into());
+
+    assert!(config.upgrade().is_err());
+    assert_eq!(settings::files(&config, 0).dirs, dirs);
+    assert!(PeerOptions::from_config(&config).is_none());
+    assert!(ClientSasl::from_config(&config).unwrap().is_none());
 }
 
 #[test]

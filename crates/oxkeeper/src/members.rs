@@ -1,7 +1,7 @@
 //! How `check` and `resolve` reach the members that a server's configuration lists.
 
 use oxkeeper_client::{Builder, Client};
-use oxkeeper_config::{Config, EnsembleConfig};
+use oxkeeper_config::{Configuration, EnsembleConfig};
 use oxkeeper_scripts::four_letter::{self, PATIENCE, Tls};
 use oxkeeper_server::settings::ServerSettings;
 use oxkeeper_tls::Context;
@@ -51,7 +51,7 @@ pub(crate) fn client_tls(settings: &ServerSettings) -> Tls {
 }
 
 pub(crate) fn client_address<'a>(
-    config: &'a Config,
+    config: &'a Configuration,
     ensemble: &EnsembleConfig,
     member: &'a Member,
     tls: &'a Tls,

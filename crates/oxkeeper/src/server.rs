@@ -3,12 +3,12 @@
 use crate::logging;
 use clap::Args;
 use oxkeeper_config::jvm::{self, process_variable};
-use oxkeeper_config::{Config, Inputs, MainSource, ServerConfig, ServerLog, read_text, usage};
+use oxkeeper_config::{Configuration, Inputs, MainSource, ServerLog, read_text, usage};
 use oxkeeper_machine::{descriptors, process};
 use oxkeeper_server::http::HttpOptions;
 use oxkeeper_server::observability::audit_log::AuditLog;
 use oxkeeper_server::peer::address::resolve;
-use oxkeeper_server::settings::{self, MemoryLimit, ServerSettings};
+use oxkeeper_server::settings::{MemoryLimit, ServerSettings};
 use oxkeeper_server::shared::options::FileOptions;
 use oxkeeper_server::startup::{StartError, lock_resources};
 use oxkeeper_server::storage::RealDisk;
@@ -61,7 +61,8 @@ pub(crate) fn run(arguments: &ServerArguments) -> ExitCode {
     };
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     save_address_space();
-    let memory_limit = MemoryLimit::of(&config).map_or(u64::MAX, |limit| limit.bytes);
+    let memory_limit =
+        MemoryLimit::from_configuration(&config).map_or(u64::MAX, |limit| limit.bytes);
     // SAFETY: the process has one thread until logging starts.
     unsafe {
         crate::allocator::stay_within(memory_limit);
@@ -115,7 +116,7 @@ fn save_address_space() {
 }
 
 fn http_options(
-    config: &ServerConfig,
+    config: &Configuration,
     arguments: &ServerArguments,
 ) -> Result<HttpOptions, Box<dyn std::error::Error>> {
     let command_line: Vec<_> = arguments
@@ -123,13 +124,13 @@ fn http_options(
         .iter()
         .map(|word| property(word))
         .collect();
-    Ok(HttpOptions::new(
+    Ok(HttpOptions::from_configuration(
         config,
         &jvm::properties(jvm::SERVER, &command_line, &process_variable)?,
     )?)
 }
 
-fn serve(config: &ServerConfig, http: HttpOptions, accepted: Option<Zxid>) -> ExitCode {
+fn serve(config: &Configuration, http: HttpOptions, accepted: Option<Zxid>) -> ExitCode {
     // The first signal sets the flag; once it is set, a second one exits immediately.
     let stopping = Arc::new(AtomicBool::new(false));
     let armed = [SIGTERM, SIGINT].iter().try_for_each(|signal| {
@@ -151,7 +152,7 @@ fn serve(config: &ServerConfig, http: HttpOptions, accepted: Option<Zxid>) -> Ex
         Ok(signals) => signals,
         Err(error) => return failed(&format!("cannot handle signals: {error}"), 1),
     };
-    let settings = match ServerSettings::new(config, random::from_system()) {
+    let settings = match ServerSettings::from_configuration(config, random::from_system()) {
         Ok(settings) => {
             settings.with_own_heap(crate::allocator::purge, crate::allocator::set_limit)
         }
@@ -229,7 +230,7 @@ fn serve(config: &ServerConfig, http: HttpOptions, accepted: Option<Zxid>) -> Ex
 
 /// The systemd unit gives up after [`EXIT_CONFIG`], but a name that does not resolve during boot
 /// may do so later.
-fn awaits_dns(config: &Config) -> bool {
+fn awaits_dns(config: &Configuration) -> bool {
     let addresses = [
         &config.client.client_address,
         &config.client.secure_client_address,
@@ -250,7 +251,7 @@ fn exit_or_restart(failure: &Failure) {
 }
 
 /// ZooKeeper's texts, which Testcontainers modules and start scripts wait for.
-fn log_started(config: &Config) {
+fn log_started(config: &Configuration) {
     if config.ensemble.is_none() {
         tracing::info!(
             "PrepRequestProcessor (sid:0) started, reconfigEnabled={}",
@@ -307,12 +308,12 @@ fn with_advice(error: &StartError, files: &FileOptions, config: Option<&Path>) -
 /// The data directories of this configuration, for offline tools.
 pub(crate) fn place_in(config: &Path) -> Result<Place, String> {
     let config = configuration_in(&config.to_string_lossy(), &[])?;
-    let FileOptions { dirs, recover, .. } = settings::files(&config, 0);
+    let FileOptions { dirs, recover, .. } = FileOptions::from_configuration(&config, 0);
     Ok(Place { dirs, recover })
 }
 
 /// The configuration that a server would load from this file and these `-D` properties.
-pub(crate) fn configuration_in(file: &str, properties: &[String]) -> Result<ServerConfig, String> {
+pub(crate) fn configuration_in(file: &str, properties: &[String]) -> Result<Configuration, String> {
     configuration(&ServerArguments {
         properties: properties.to_vec(),
         accept_data_loss_after: None,
@@ -334,7 +335,7 @@ fn failed(text: &str, code: u8) -> ExitCode {
 
 /// Loads the file, the short form or the defaults, with the properties from the command line and
 /// the environment.
-fn configuration(arguments: &ServerArguments) -> Result<ServerConfig, String> {
+fn configuration(arguments: &ServerArguments) -> Result<Configuration, String> {
     let main = match arguments.words.as_slice() {
         [] => MainSource::Defaults,
         [path] => {
@@ -361,7 +362,7 @@ fn configuration(arguments: &ServerArguments) -> Result<ServerConfig, String> {
         server_jvmflags: variable("SERVER_JVMFLAGS"),
         jvmflags: variable("JVMFLAGS"),
     };
-    ServerConfig::load(&inputs, &process_variable, &mut |path| read_text(path))
+    Configuration::load(&inputs, &process_variable, &mut |path| read_text(path))
         .map_err(|error| error.to_string())
 }
 

@@ -8,7 +8,7 @@ use clap::Args;
 use oxkeeper_client::Login;
 use oxkeeper_client::blocking::{Client, Options};
 use oxkeeper_client::tls::{self, Tls};
-use oxkeeper_config::{ClientAuth, Config, EnsembleConfig, jvm, read_digest_credentials};
+use oxkeeper_config::{ClientAuth, Configuration, EnsembleConfig, jvm, read_digest_credentials};
 use oxkeeper_tree::Tree;
 use oxkeeper_types::ensemble::HostPort;
 use oxkeeper_types::{Acl, ErrorCode, Id, Perms, path};
@@ -34,7 +34,7 @@ pub(crate) struct Credentials {
 impl Credentials {
     pub(crate) fn check(
         &self,
-        config: &Config,
+        config: &Configuration,
         properties: &[(String, String)],
         tree: &Tree,
         timeout: Duration,
@@ -97,7 +97,7 @@ impl Credentials {
 }
 
 /// The node on which the caller needs ADMIN, and why. `None` if the ensemble has no administrator.
-fn guarded_node(config: &Config, tree: &Tree) -> Option<(&'static str, &'static str)> {
+fn guarded_node(config: &Configuration, tree: &Tree) -> Option<(&'static str, &'static str)> {
     let security = &config.security;
     let is_open = |acl: &Acl| acl.id == Id::anyone() && acl.perms.grants_any(Perms::ADMIN);
     let has_super_user = security.super_digest.is_some()
@@ -126,7 +126,11 @@ fn guarded_node(config: &Config, tree: &Tree) -> Option<(&'static str, &'static 
 }
 
 /// A member without a client address in its `server.N` line is assumed to use this file's port.
-fn client_addresses(config: &Config, ensemble: &EnsembleConfig, secure: bool) -> Result<String> {
+fn client_addresses(
+    config: &Configuration,
+    ensemble: &EnsembleConfig,
+    secure: bool,
+) -> Result<String> {
     let mut servers = BTreeSet::new();
     for member in ensemble.members.members().values() {
         let plain = member

@@ -5,7 +5,7 @@ use super::observer::Observer;
 use super::{POLL_INTERVAL, Source, Stream};
 use crate::console::note;
 use crate::error::{Result, fatal, unavailable};
-use oxkeeper_config::{EnsembleConfig, ServerConfig};
+use oxkeeper_config::{Configuration, EnsembleConfig};
 use oxkeeper_peer::address::Place;
 use oxkeeper_peer::dial::QuorumDialer;
 use oxkeeper_proto::quorum::{LEARNER_PROTOCOL, LearnerInfo, Packet};
@@ -57,7 +57,7 @@ pub(super) struct Leader {
 
 impl EnsembleSource {
     pub(crate) fn new(
-        config: &ServerConfig,
+        config: &Configuration,
         ensemble: &EnsembleConfig,
         options: Options,
     ) -> Result<EnsembleSource> {
@@ -66,7 +66,7 @@ impl EnsembleSource {
             options,
             init_limit: tick * ensemble.init_limit_ticks,
             sync_limit: tick * ensemble.sync_limit_ticks,
-            dialer: Arc::new(QuorumDialer::new(config).map_err(fatal)?),
+            dialer: Arc::new(QuorumDialer::from_configuration(config).map_err(fatal)?),
             configured: ensemble.members.clone(),
             current: RefCell::new(ensemble.members.clone()),
         })

@@ -8,7 +8,7 @@ use crate::archive::replay::tree_options;
 use crate::console::Progress;
 use crate::error::{Error, Result, fatal, unavailable};
 use crate::time::Time;
-use oxkeeper_config::Config;
+use oxkeeper_config::Configuration;
 use oxkeeper_storage::log::format::{
     self, BODY_BYTES_MIN, HEADER_BYTES, RECORD_END, RECORD_HEAD_BYTES,
 };
@@ -34,7 +34,7 @@ pub(crate) struct StandaloneSource {
 }
 
 impl StandaloneSource {
-    pub(crate) fn new(config: &Config, interval: Duration) -> Result<StandaloneSource> {
+    pub(crate) fn new(config: &Configuration, interval: Duration) -> Result<StandaloneSource> {
         let dirs = Dirs::new(&config.storage.data_dir, Some(&config.storage.data_log_dir));
         let path = dirs
             .snapshots

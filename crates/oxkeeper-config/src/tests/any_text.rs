@@ -47,7 +47,7 @@ proptest! {
     fn no_text_causes_a_panic(text in "(?s).{0,200}", myid in "(?s).{0,6}", flags in "(?s).{0,60}") {
         let mut inputs = inputs(&text);
         inputs.jvmflags = flags;
-        let _ = ServerConfig::load(&inputs, &|_| None, &mut |_| Ok(Some(myid.clone())));
+        let _ = Configuration::load(&inputs, &|_| None, &mut |_| Ok(Some(myid.clone())));
         let _ = rewrite::static_file(&text, "/x", true);
     }
 
@@ -61,7 +61,7 @@ proptest! {
         inputs.server_jvmflags = flags.iter().map(|line| format!("-Dzookeeper.{line} -D{line}")).collect::<Vec<_>>().join(" ");
         let dynamic = "server.1=a:1:2\nserver.2=b:1:2";
         let mut read = |path: &Path| Ok(Some(if path.ends_with("myid") { myid } else { dynamic }.to_string()));
-        if let Err(error) = ServerConfig::load(&inputs, &|_| None, &mut read) {
+        if let Err(error) = Configuration::load(&inputs, &|_| None, &mut read) {
             prop_assert!(error.to_string().len() > 10);
         }
     }

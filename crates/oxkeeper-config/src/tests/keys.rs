@@ -21,7 +21,7 @@ fn unknown_keys_are_warned_of_with_the_nearest_name() {
          -Dcom.sun.x=4"
             .to_string();
     assert_eq!(
-        warnings(&ServerConfig::load(&inputs, &|_| None, &mut reading(&[])).unwrap()),
+        warnings(&Configuration::load(&inputs, &|_| None, &mut reading(&[])).unwrap()),
         [
             "SERVER_JVMFLAGS: -Dzookeeper.clientPort has no effect: clientPort is read from the \
              configuration file only",
@@ -42,7 +42,7 @@ fn keys_without_effect_yet_are_named_in_one_warning_and_java_ones_in_none() {
     ));
     inputs.jvmflags = "-Dzookeeper.authProvider.2=com.x.Two".to_string();
     assert_eq!(
-        warnings(&ServerConfig::load(&inputs, &|_| None, &mut reading(&[])).unwrap()),
+        warnings(&Configuration::load(&inputs, &|_| None, &mut reading(&[])).unwrap()),
         [
             "ignored, because Java classes cannot be loaded: -Dzookeeper.authProvider.2, \
              authProvider.1"
@@ -199,7 +199,7 @@ fn a_custom_audit_logger_gets_a_warning() {
 #[test]
 fn every_key_marked_as_used_is_read() {
     let (_, reader) =
-        ServerConfig::load_with_reader(&inputs(&base("")), &|_| None, &mut reading(&[])).unwrap();
+        Configuration::load_with_reader(&inputs(&base("")), &|_| None, &mut reading(&[])).unwrap();
     for row in options::all().filter(|row| row.status == Status::Used) {
         assert!(
             reader.keys_read.contains(row.name),
@@ -226,7 +226,7 @@ fn an_observer_that_may_become_a_voter_is_warned_that_it_still_writes() {
                    server.3=c:1:2\n\
                    syncEnabled=false";
     let warns = |more: &str| {
-        let config = ServerConfig::load(
+        let config = Configuration::load(
             &inputs(&base(&format!("{members}\n{more}"))),
             &|_| None,
             &mut reading(&[("/data/myid", "1")]),

@@ -318,8 +318,8 @@ fn the_memberships_role_overrides_peer_type() {
 fn sync_enabled_follows_the_property_first() {
     let mut inputs = inputs(&base(&format!("{THREE}syncEnabled=true")));
     inputs.jvmflags = "-Dzookeeper.observer.syncEnabled=false".to_string();
-    let c = ServerConfig::load(&inputs, &|_| None, &mut reading(MYID)).unwrap();
-    assert!(!c.base.ensemble.unwrap().sync_enabled);
+    let c = Configuration::load(&inputs, &|_| None, &mut reading(MYID)).unwrap();
+    assert!(!c.ensemble.unwrap().sync_enabled);
     assert!(ensemble("").ensemble.unwrap().sync_enabled);
 }
 
@@ -451,7 +451,7 @@ fn what_does_not_belong_in_the_dynamic_file_is_refused() {
 fn a_file_that_cannot_be_read_is_named() {
     let mut broken = |_: &Path| Err(io::Error::from(io::ErrorKind::PermissionDenied));
     assert_eq!(
-        ServerConfig::load(&inputs(&base("")), &|_| None, &mut broken)
+        Configuration::load(&inputs(&base("")), &|_| None, &mut broken)
             .unwrap_err()
             .to_string(),
         "/data/myid: cannot be read (permission denied); it must be a readable text file with \

@@ -130,7 +130,7 @@ fn properties_in_the_jvms_own_variables_are_applied_and_checked() {
                  ip -DsnapCount=5";
     for name in ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS"] {
         let variable = |requested: &str| (requested == name).then(|| flags.to_owned());
-        let config = ServerConfig::load(&inputs(&base("")), &variable, &mut reading(&[])).unwrap();
+        let config = Configuration::load(&inputs(&base("")), &variable, &mut reading(&[])).unwrap();
 
         assert_eq!(
             config.security.enforced_schemes,

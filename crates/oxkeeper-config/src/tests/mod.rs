@@ -42,16 +42,12 @@ fn reading<'a>(files: Files<'a>) -> impl FnMut(&Path) -> io::Result<Option<Strin
     }
 }
 
-fn load_with(text: &str, files: Files) -> Result<Config, ConfigError> {
-    load_all(text, files).map(|config| config.base)
-}
-
-fn load_all(text: &str, files: Files) -> Result<ServerConfig, ConfigError> {
-    ServerConfig::load(&inputs(text), &|_| None, &mut reading(files))
+fn load_with(text: &str, files: Files) -> Result<Configuration, ConfigError> {
+    Configuration::load(&inputs(text), &|_| None, &mut reading(files))
 }
 
 /// A valid configuration with `text` added, and no other files.
-fn load(text: &str) -> Config {
+fn load(text: &str) -> Configuration {
     load_with(&base(text), &[]).unwrap()
 }
 
@@ -73,16 +69,14 @@ fn refused(text: &str) -> String {
     load_with(&base(text), &[]).expect_err(text).to_string()
 }
 
-fn warnings(config: &Config) -> Vec<String> {
+fn warnings(config: &Configuration) -> Vec<String> {
     config.warnings.iter().map(Warning::to_string).collect()
 }
 
-fn with_property(text: &str, key: &str, value: &str) -> Config {
+fn with_property(text: &str, key: &str, value: &str) -> Configuration {
     let mut inputs = inputs(&base(text));
     inputs.properties.push((key.to_string(), value.to_string()));
-    ServerConfig::load(&inputs, &|_| None, &mut reading(&[]))
-        .unwrap()
-        .base
+    Configuration::load(&inputs, &|_| None, &mut reading(&[])).unwrap()
 }
 
 const THREE: &str = "initLimit=10\n\
@@ -94,7 +88,7 @@ const THREE: &str = "initLimit=10\n\
 
 const MYID: Files = &[("/data/myid", "1\n")];
 
-fn ensemble(text: &str) -> Config {
+fn ensemble(text: &str) -> Configuration {
     load_with(&base(&format!("{THREE}{text}")), MYID).unwrap()
 }
 

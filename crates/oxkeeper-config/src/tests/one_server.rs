@@ -162,7 +162,7 @@ fn super_users_and_providers_are_families() {
     inputs.jvmflags =
         "-Dzookeeper.superUser.1=z -Dzookeeper.superUser.2=c -Dzookeeper.authProvider.sasl=S"
             .to_string();
-    let c = ServerConfig::load(&inputs, &|_| None, &mut reading(&[])).unwrap();
+    let c = Configuration::load(&inputs, &|_| None, &mut reading(&[])).unwrap();
     assert_eq!(c.security.sasl_super_users, ["a", "b", "c"]);
     assert_eq!(c.security.auth_providers["2"], "x.Y");
     assert_eq!(c.security.auth_providers["sasl"], "S");

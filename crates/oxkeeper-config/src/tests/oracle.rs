@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn with_oracle(lines: &str) -> Result<ServerConfig, String> {
+fn with_oracle(lines: &str) -> Result<Configuration, String> {
     let text = format!(
         "dataDir=/d\n\
          clientPort=1\n\
@@ -13,7 +13,7 @@ fn with_oracle(lines: &str) -> Result<ServerConfig, String> {
          server.2=b:2:3\n\
          {lines}"
     );
-    load_all(&text, &[("/d/myid", "1")]).map_err(|error| format!("refused: {error}"))
+    load_with(&text, &[("/d/myid", "1")]).map_err(|error| format!("refused: {error}"))
 }
 
 #[test]

@@ -6,9 +6,7 @@ use super::*;
 
 #[test]
 fn without_a_file_there_are_defaults() {
-    let config = ServerConfig::load(&Inputs::default(), &|_| None, &mut reading(&[]))
-        .unwrap()
-        .base;
+    let config = Configuration::load(&Inputs::default(), &|_| None, &mut reading(&[])).unwrap();
     assert_eq!(
         config.client.client_address.as_ref().unwrap().to_string(),
         "0.0.0.0:2181"
@@ -116,7 +114,7 @@ fn defaults_match_zookeepers() {
 fn the_short_form_takes_two_to_four_words() {
     let load = |words: &[&str]| {
         let main = MainSource::Arguments(words.iter().map(|word| word.to_string()).collect());
-        ServerConfig::load(
+        Configuration::load(
             &Inputs {
                 main,
                 ..Inputs::default()
@@ -126,7 +124,7 @@ fn the_short_form_takes_two_to_four_words() {
         )
     };
 
-    let c = load(&["0", "/d", "2000", "7"]).unwrap().base;
+    let c = load(&["0", "/d", "2000", "7"]).unwrap();
     assert_eq!(
         (c.client.client_address.unwrap().port(), c.storage.data_dir),
         (0, PathBuf::from("/d"))
@@ -157,7 +155,7 @@ fn the_file_beats_properties_and_the_command_line_beats_the_environment() {
         "-Dzookeeper.snapCount=8 -Dzookeeper.commitLogCount=9 -Dzookeeper.enforceQuota=true"
             .to_string();
     inputs.properties = vec![("zookeeper.commitLogCount".to_string(), "10".to_string())];
-    let c = ServerConfig::load(&inputs, &|_| None, &mut reading(&[])).unwrap();
+    let c = Configuration::load(&inputs, &|_| None, &mut reading(&[])).unwrap();
     assert_eq!(
         (
             c.storage.snap_count,
@@ -269,7 +267,7 @@ fn unknown_properties_are_preserved() {
         "myKey=1\ntickTime=9\nsnapCount=3\nwatchManagerName=x",
     ));
     inputs.properties = vec![("java.io.tmpdir".to_string(), "/t".to_string())];
-    let c = ServerConfig::load(&inputs, &|_| None, &mut reading(&[])).unwrap();
+    let c = Configuration::load(&inputs, &|_| None, &mut reading(&[])).unwrap();
     let expected = [
         ("java.io.tmpdir", "/t"),
         ("zookeeper.myKey", "1"),
@@ -573,7 +571,7 @@ fn an_invalid_snapshot_setting_does_not_count_as_set() {
         ("snapCount=9", false),
     ] {
         assert_eq!(
-            load_all(&base(line), &[]).unwrap().proportional_snapshots,
+            load_with(&base(line), &[]).unwrap().proportional_snapshots,
             is_default,
             "{line}"
         );
@@ -582,7 +580,7 @@ fn an_invalid_snapshot_setting_does_not_count_as_set() {
 
 #[test]
 fn our_size_keys_accept_units() {
-    let budgets = |line: &str| load_all(&base(line), &[]).unwrap().budgets;
+    let budgets = |line: &str| load_with(&base(line), &[]).unwrap().budgets;
     for (value, mib) in [
         ("2048", 2048),
         ("2g", 2048),
@@ -625,7 +623,7 @@ fn an_unreadable_memory_limit_or_disk_margin_prevents_the_start() {
             "2g # heap",
             "99999999999t",
         ] {
-            let error = load_all(&base(&format!("{key}={value}")), &[])
+            let error = load_with(&base(&format!("{key}={value}")), &[])
                 .unwrap_err()
                 .to_string();
             assert!(error.contains(key) && error.contains(value), "{error}");

@@ -7,7 +7,7 @@ use crate::settings::ServerSettings;
 use crate::startup::{self, Host, Instance, StartError};
 use crate::util::random;
 use crate::util::supervisor::{Failure, FailureHandler, Supervisor};
-use oxkeeper_config::{Inputs, MainSource, ServerConfig, properties, read_text};
+use oxkeeper_config::{Configuration, Inputs, MainSource, properties, read_text};
 use oxkeeper_machine::net::ReservedPort;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::time::Instant;
@@ -249,7 +249,7 @@ impl ServerBuilder {
             .fold(self, |builder, (key, value)| builder.set(key, value)))
     }
 
-    fn load(&self) -> Result<ServerConfig, Error> {
+    fn load(&self) -> Result<Configuration, Error> {
         let (path, mut text) = match &self.file {
             Some(file) => {
                 let unreadable =
@@ -286,7 +286,7 @@ impl ServerBuilder {
             ..Inputs::default()
         };
         let mut unusable_dir = None;
-        let config = ServerConfig::load(&inputs, &|_| None, &mut |path| {
+        let config = Configuration::load(&inputs, &|_| None, &mut |path| {
             match self.server_id {
                 _ if !path.ends_with("myid") => read_text(path),
                 Some(id) => Ok(Some(id.to_string())),
@@ -318,8 +318,10 @@ impl ServerBuilder {
 
     pub(super) fn launch(&self) -> Result<Launched, Error> {
         let config = self.load()?;
-        let http = HttpOptions::new(&config, &Default::default()).map_err(invalid)?;
-        let settings = ServerSettings::new(&config, random::from_system()).map_err(invalid)?;
+        let http =
+            HttpOptions::from_configuration(&config, &Default::default()).map_err(invalid)?;
+        let settings =
+            ServerSettings::from_configuration(&config, random::from_system()).map_err(invalid)?;
         if settings.client.client_address.is_none()
             && settings.client.secure_client_address.is_none()
         {

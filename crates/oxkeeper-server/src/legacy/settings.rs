@@ -1,11 +1,14 @@
-//! The released settings types and constructors, which take a bare [`Config`].
+//! The released settings types and constructors, which take a [`Config`] or a [`ServerConfig`].
 
+use crate::client::sasl::ClientSasl;
 use crate::http::HttpOptions;
 use crate::observability::audit_log::AuditOptions;
 use crate::observability::pause_monitor::PauseMonitor;
+use crate::peer::PeerOptions;
 use crate::settings::{EnsembleSettings, Features, ServerSettings};
+use crate::shared::memory::MemoryLimit;
 use crate::shared::options::{ClientPortOptions, FileOptions};
-use oxkeeper_config::Config;
+use oxkeeper_config::{Config, Configuration, ServerConfig};
 use std::collections::BTreeMap;
 use std::io;
 
@@ -29,7 +32,7 @@ pub struct Extensions(Features);
 impl Settings {
     /// Refuses the security settings that the result cannot carry.
     pub fn from_config(config: &Config, seed: u64) -> io::Result<Settings> {
-        let config = config.upgrade()?;
+        let config = Configuration::from(&config.upgrade()?);
         let unsupported = |text| Err(io::Error::new(io::ErrorKind::Unsupported, text));
         if config
             .ensemble
@@ -104,17 +107,64 @@ fn split(settings: ServerSettings) -> (Settings, Extensions) {
 
 impl Extensions {
     pub fn from_config(config: &Config) -> io::Result<Extensions> {
-        Features::new(&config.upgrade()?).map(Extensions)
+        Features::new(&Configuration::from(&config.upgrade()?)).map(Extensions)
     }
 }
 
 impl HttpOptions {
     #[doc(hidden)]
-    #[deprecated(note = "use HttpOptions::new")]
+    #[deprecated(note = "use HttpOptions::from_configuration")]
+    pub fn new(
+        config: &ServerConfig,
+        jvm_properties: &BTreeMap<String, String>,
+    ) -> io::Result<HttpOptions> {
+        HttpOptions::from_configuration(&config.into(), jvm_properties)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use HttpOptions::from_configuration")]
     pub fn from_config(
         config: &Config,
         jvm_properties: &BTreeMap<String, String>,
     ) -> io::Result<HttpOptions> {
         HttpOptions::new(&config.upgrade()?, jvm_properties)
     }
+}
+
+impl ServerSettings {
+    #[doc(hidden)]
+    #[deprecated(note = "use ServerSettings::from_configuration")]
+    pub fn new(config: &ServerConfig, seed: u64) -> io::Result<ServerSettings> {
+        ServerSettings::from_configuration(&config.into(), seed)
+    }
+}
+
+impl MemoryLimit {
+    #[doc(hidden)]
+    #[deprecated(note = "use MemoryLimit::from_configuration")]
+    pub fn of(config: &ServerConfig) -> Option<MemoryLimit> {
+        MemoryLimit::from_configuration(&config.into())
+    }
+}
+
+impl PeerOptions {
+    #[doc(hidden)]
+    #[deprecated(note = "use PeerOptions::from_configuration")]
+    pub fn from_config(config: &Config) -> Option<PeerOptions> {
+        PeerOptions::from_configuration(&config.with_defaults())
+    }
+}
+
+impl ClientSasl {
+    #[doc(hidden)]
+    #[deprecated(note = "use ClientSasl::from_configuration")]
+    pub fn from_config(config: &Config) -> io::Result<Option<ClientSasl>> {
+        ClientSasl::from_configuration(&config.with_defaults())
+    }
+}
+
+#[doc(hidden)]
+#[deprecated(note = "use FileOptions::from_configuration")]
+pub fn files(config: &Config, seed: u64) -> FileOptions {
+    FileOptions::from_configuration(&config.with_defaults(), seed)
 }

@@ -103,7 +103,7 @@ fn log(slots: &VecDeque<Slot>, paths_logged: usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use oxkeeper_config::{Inputs, MainSource, ServerConfig};
+    use oxkeeper_config::{Configuration, Inputs, MainSource};
 
     #[test]
     fn the_number_and_length_of_paths_are_bounded() {
@@ -116,7 +116,7 @@ mod tests {
             },
             ..Inputs::default()
         };
-        let options = ServerConfig::load(&inputs, &|_| None, &mut |_| Ok(None))
+        let options = Configuration::load(&inputs, &|_| None, &mut |_| Ok(None))
             .unwrap()
             .path_stats
             .unwrap();

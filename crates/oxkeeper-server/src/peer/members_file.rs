@@ -216,7 +216,7 @@ fn is_mount_point(_: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use oxkeeper_config::{Inputs, MainSource, ServerConfig};
+    use oxkeeper_config::{Configuration, Inputs, MainSource};
     use oxkeeper_types::ensemble::MemberRules;
     use std::fs::Permissions;
     use std::os::unix::fs::PermissionsExt;
@@ -328,7 +328,7 @@ mod tests {
             path: path.display().to_string(),
             text: fs::read_to_string(&path).unwrap(),
         };
-        let config = ServerConfig::load(
+        let config = Configuration::load(
             &Inputs {
                 main,
                 ..Inputs::default()
@@ -336,7 +336,7 @@ mod tests {
             &|_| None,
             &mut oxkeeper_config::read_text,
         );
-        let ensemble = config.unwrap().base.ensemble.unwrap();
+        let ensemble = config.unwrap().ensemble.unwrap();
         assert_eq!(
             (ensemble.members.version(), ensemble.last_seen),
             (Zxid::ZERO, proposed)

@@ -2,7 +2,7 @@
 
 use super::directory::{CurrentDirectory, Directory};
 use super::members_file::MembersFile;
-use oxkeeper_config::Config;
+use oxkeeper_config::Configuration;
 use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::time::Duration;
@@ -86,7 +86,7 @@ impl PeerOptions {
     }
 
     /// `None` for a standalone server.
-    pub fn from_config(config: &Config) -> Option<PeerOptions> {
+    pub fn from_configuration(config: &Configuration) -> Option<PeerOptions> {
         let ensemble = config.ensemble.as_ref()?;
         let tick = u64::from(config.sessions.tick_time_ms);
         let ticks = |n: u32| Duration::from_millis(tick * u64::from(n));
@@ -135,7 +135,7 @@ impl PeerOptions {
 }
 
 /// A transaction adds a header to its request, so it can exceed the request limit (QP004).
-fn packet_bytes_max(config: &Config) -> usize {
+fn packet_bytes_max(config: &Configuration) -> usize {
     let requests = config.client.request_bytes_max as usize;
     requests + config.client.request_extra_bytes as usize
 }
@@ -143,7 +143,7 @@ fn packet_bytes_max(config: &Config) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use oxkeeper_config::{Inputs, MainSource, ServerConfig};
+    use oxkeeper_config::{Configuration, Inputs, MainSource};
 
     /// The options of server 1, given the active membership and one proposed before the last
     /// shutdown.
@@ -160,7 +160,7 @@ mod tests {
             path: "zoo.cfg".into(),
             text,
         };
-        let config = ServerConfig::load(
+        let config = Configuration::load(
             &Inputs {
                 main,
                 ..Inputs::default()
@@ -174,7 +174,7 @@ mod tests {
                 }))
             },
         );
-        PeerOptions::from_config(&config.unwrap()).unwrap()
+        PeerOptions::from_configuration(&config.unwrap()).unwrap()
     }
 
     fn dialled(options: &PeerOptions, server: i64) -> Vec<String> {

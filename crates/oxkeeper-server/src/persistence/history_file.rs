@@ -92,8 +92,9 @@ mod tests {
     use super::*;
     use crate::persistence::recovery::{Loaded, load_and_classify};
     use crate::shared::history::DataFiles;
+    use crate::shared::options::FileOptions;
     use crate::shared::state::SharedState;
-    use oxkeeper_config::{Inputs, MainSource, ServerConfig};
+    use oxkeeper_config::{Configuration, Inputs, MainSource};
     use oxkeeper_machine::sync::Arc;
     use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
     use oxkeeper_storage::fault_disk::FaultDisk;
@@ -109,7 +110,7 @@ mod tests {
             path: "test.cfg".into(),
             text: "clientPort=0\ndataDir=/data\n".into(),
         };
-        let config = ServerConfig::load(
+        let config = Configuration::load(
             &Inputs {
                 main,
                 ..Inputs::default()
@@ -118,7 +119,7 @@ mod tests {
             &mut |_| Ok(None),
         )
         .unwrap();
-        let mut files = crate::settings::files(&config, 7);
+        let mut files = FileOptions::from_configuration(&config, 7);
         let disk = Arc::new(FaultDisk::new());
         files.recover.epochs = true;
         let (

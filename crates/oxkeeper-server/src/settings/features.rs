@@ -6,7 +6,7 @@ use super::topology::Topology;
 use crate::client::sasl::ClientSasl;
 use crate::peer::auth::PeerAuth;
 use crate::shared::memory::{FixedShares, MemoryLimit};
-use oxkeeper_config::{Budgets, MetricsProvider, ServerConfig};
+use oxkeeper_config::{Budgets, Configuration, MetricsProvider};
 use oxkeeper_replica::Setup;
 use std::io;
 
@@ -32,16 +32,16 @@ pub(crate) struct Heap {
 }
 
 impl Features {
-    pub(crate) fn new(config: &ServerConfig) -> io::Result<Features> {
+    pub(crate) fn new(config: &Configuration) -> io::Result<Features> {
         Ok(Features {
             optional: OptionalFeatures::from_config(config)?,
             topology: Topology::from_config(config),
             has_null_metrics: config.metrics.provider == MetricsProvider::Null,
             incident_commands: config.incident_commands,
-            peer_auth: PeerAuth::new(config)?,
-            client_sasl: ClientSasl::from_config(config)?,
+            peer_auth: PeerAuth::from_configuration(config)?,
+            client_sasl: ClientSasl::from_configuration(config)?,
             budgets: config.budgets,
-            memory: MemoryLimit::of(config),
+            memory: MemoryLimit::from_configuration(config),
             fixed_shares: None,
             heap: None,
         })

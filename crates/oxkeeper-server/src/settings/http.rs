@@ -3,7 +3,7 @@
 use super::{prometheus, tls};
 use crate::http::options::{Endpoint, HttpOptions};
 use oxkeeper_config::options::{self, OptionDef, Place};
-use oxkeeper_config::{ServerConfig, properties};
+use oxkeeper_config::{Configuration, properties};
 use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
@@ -14,8 +14,8 @@ const YEAR: Duration = Duration::from_secs(365 * 86_400);
 impl HttpOptions {
     /// `jvm_properties` are the `-D` options, which `system_properties` reports. Fails if HTTPS
     /// cannot be set up as configured.
-    pub fn new(
-        config: &ServerConfig,
+    pub fn from_configuration(
+        config: &Configuration,
         jvm_properties: &BTreeMap<String, String>,
     ) -> io::Result<HttpOptions> {
         let mut system_properties: BTreeMap<String, String> = jvm_properties
@@ -60,7 +60,7 @@ impl HttpOptions {
     }
 }
 
-fn admin(config: &ServerConfig) -> io::Result<Endpoint> {
+fn admin(config: &Configuration) -> io::Result<Endpoint> {
     if config.console.is_some() && !config.admin.force_https && !config.admin.address.is_loopback()
     {
         tracing::warn!(

@@ -2,7 +2,7 @@
 //! the host's memory.
 
 use crate::shared::memory::MemoryLimit;
-use oxkeeper_config::ServerConfig;
+use oxkeeper_config::Configuration;
 use rustix::io::Errno;
 use std::cell::Cell;
 use std::io;
@@ -12,7 +12,7 @@ type Read<'a> = &'a dyn Fn(&Path) -> Option<String>;
 
 impl MemoryLimit {
     /// `None` if the key turns it off, or the system reports none.
-    pub fn of(config: &ServerConfig) -> Option<MemoryLimit> {
+    pub fn from_configuration(config: &Configuration) -> Option<MemoryLimit> {
         match config.budgets.memory_bytes {
             Some(0) => None,
             Some(bytes) => Some(MemoryLimit {

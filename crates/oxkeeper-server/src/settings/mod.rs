@@ -23,10 +23,10 @@ use crate::peer::PeerOptions;
 use crate::peer::address::resolve;
 use crate::shared::options::{Batching, ClientPortOptions, FileOptions, ThrottleOptions, Weights};
 use oxkeeper_config::{
-    Compression as ConfigCompression, Config, ConnectionThrottle, EnsembleConfig, Security,
-    ServerConfig,
+    Compression as ConfigCompression, Configuration, ConnectionThrottle, EnsembleConfig, Security,
 };
 use oxkeeper_machine::time::Duration;
+use oxkeeper_peer::tls::PeerTls;
 use oxkeeper_proto::frame::FourLetterWord;
 use oxkeeper_replica::Options;
 use oxkeeper_replica::options::{AuthOptions, DigestAlgorithm};
@@ -68,7 +68,7 @@ pub struct EnsembleSettings {
 impl ServerSettings {
     /// `seed` should differ for each start. Fails if a client address does not resolve or
     /// credentials cannot be loaded.
-    pub fn new(config: &ServerConfig, seed: u64) -> io::Result<ServerSettings> {
+    pub fn from_configuration(config: &Configuration, seed: u64) -> io::Result<ServerSettings> {
         let settings = ServerSettings::basic(config, seed)?;
         Ok(ServerSettings {
             features: Features::new(config)?,
@@ -93,7 +93,7 @@ impl ServerSettings {
     }
 
     /// Leaves all [`Features`] off.
-    pub(crate) fn basic(config: &ServerConfig, seed: u64) -> io::Result<ServerSettings> {
+    pub(crate) fn basic(config: &Configuration, seed: u64) -> io::Result<ServerSettings> {
         Ok(ServerSettings {
             ensemble: config
                 .ensemble
@@ -102,7 +102,7 @@ impl ServerSettings {
                 .transpose()?,
             replica: replica(config, seed),
             client: client_ports(config)?,
-            files: files(config, seed),
+            files: FileOptions::from_configuration(config, seed),
             pause_monitor: pause_monitor(config),
             audit: audit(config),
             features: Features::default(),
@@ -110,10 +110,14 @@ impl ServerSettings {
     }
 }
 
-fn ensemble(config: &ServerConfig, of: &EnsembleConfig, seed: u64) -> io::Result<EnsembleSettings> {
-    let peers = PeerOptions::from_config(config).expect("the configuration has an ensemble");
+fn ensemble(
+    config: &Configuration,
+    of: &EnsembleConfig,
+    seed: u64,
+) -> io::Result<EnsembleSettings> {
+    let peers = PeerOptions::from_configuration(config).expect("the configuration has an ensemble");
     let peers = PeerOptions {
-        tls: tls::of_peers(config, of)?,
+        tls: PeerTls::from_configuration(config, of)?,
         ..peers
     };
     Ok(EnsembleSettings {
@@ -122,7 +126,7 @@ fn ensemble(config: &ServerConfig, of: &EnsembleConfig, seed: u64) -> io::Result
     })
 }
 
-fn zab(config: &Config, of: &EnsembleConfig, seed: u64) -> ZabOptions {
+fn zab(config: &Configuration, of: &EnsembleConfig, seed: u64) -> ZabOptions {
     let storage = &config.storage;
     ZabOptions {
         last_seen: of.last_seen.clone(),
@@ -145,7 +149,7 @@ fn zab(config: &Config, of: &EnsembleConfig, seed: u64) -> ZabOptions {
     }
 }
 
-fn pause_monitor(config: &Config) -> Option<PauseMonitor> {
+fn pause_monitor(config: &Configuration) -> Option<PauseMonitor> {
     let detector = &config.stall_detector;
     detector.enabled.then(|| PauseMonitor {
         sleep: Duration::from_millis(detector.sleep_ms),
@@ -154,7 +158,7 @@ fn pause_monitor(config: &Config) -> Option<PauseMonitor> {
     })
 }
 
-fn audit(config: &Config) -> Option<AuditOptions> {
+fn audit(config: &Configuration) -> Option<AuditOptions> {
     let file = config.audit.file.clone()?;
     Some(AuditOptions {
         file,
@@ -166,7 +170,7 @@ fn millis(ms: impl Into<u64>) -> Millis {
     Millis(i64::try_from(ms.into()).unwrap_or(i64::MAX))
 }
 
-fn owner_rules(config: &Config) -> OwnerRules {
+fn owner_rules(config: &Configuration) -> OwnerRules {
     let tree = &config.tree;
     OwnerRules {
         extended_types: tree.extended_types,
@@ -174,7 +178,7 @@ fn owner_rules(config: &Config) -> OwnerRules {
     }
 }
 
-fn replica(config: &Config, seed: u64) -> Options {
+fn replica(config: &Configuration, seed: u64) -> Options {
     let sessions = &config.sessions;
     let storage = &config.storage;
     let tree = &config.tree;
@@ -258,7 +262,7 @@ fn digest_algorithm(name: &str) -> DigestAlgorithm {
     }
 }
 
-fn client_ports(config: &ServerConfig) -> io::Result<ClientPortOptions> {
+fn client_ports(config: &Configuration) -> io::Result<ClientPortOptions> {
     let client = &config.client;
     let limits = &config.limits;
     let defaults = ClientPortOptions::default();
@@ -308,7 +312,7 @@ fn client_ports(config: &ServerConfig) -> io::Result<ClientPortOptions> {
 
 /// `globalOutstandingLimit` is divided among the followers (OP016, ZooKeeper's
 /// `getGlobalOutstandingLimit`).
-fn outstanding_max(config: &Config) -> usize {
+fn outstanding_max(config: &Configuration) -> usize {
     let voters = config
         .ensemble
         .as_ref()
@@ -335,70 +339,72 @@ fn throttle(config: &ConnectionThrottle) -> ThrottleOptions {
 
 /// With `syncEnabled=false` an observer writes no log and no snapshots (OP006), unless a
 /// reconfiguration could make it a voter.
-fn keeps_files(config: &Config) -> bool {
+fn keeps_files(config: &Configuration) -> bool {
     let skips = |of: &EnsembleConfig| {
         !of.sync_enabled && of.role == Role::Observer && !config.reconfig_enabled
     };
     !config.ensemble.as_ref().is_some_and(skips)
 }
 
-/// The storage options, which are also all that an offline tool needs.
-pub fn files(config: &Config, seed: u64) -> FileOptions {
-    let storage = &config.storage;
-    let separate_log_dir =
-        (storage.data_log_dir != storage.data_dir).then_some(storage.data_log_dir.as_path());
-    let snapshot = SnapshotOptions {
-        compression: match storage.compression {
-            ConfigCompression::None => Compression::None,
-            ConfigCompression::Gzip => Compression::Gzip,
-            ConfigCompression::Snappy => Compression::Snappy,
-        },
-        digest: config.tree.digest_enabled,
-        last_processed: storage.serialize_last_processed_zxid,
-    };
-    FileOptions {
-        dirs: Dirs::new(&storage.data_dir, separate_log_dir),
-        log: LogOptions {
-            preallocate_bytes: storage.log_allocation_bytes,
-            file_bytes_max: storage.log_size_limit_bytes,
-            force_sync: storage.force_sync,
-            record_bytes_max: config.client.record_bytes_max as usize,
-            ..LogOptions::default()
-        },
-        keeps_log: keeps_files(config),
-        recover: RecoverOptions {
-            tree: TreeOptions {
-                digest_enabled: config.tree.digest_enabled,
-                owner_rules: owner_rules(config),
-                hash_seed: seed,
+impl FileOptions {
+    /// The storage options, which are also all that an offline tool needs.
+    pub fn from_configuration(config: &Configuration, seed: u64) -> FileOptions {
+        let storage = &config.storage;
+        let separate_log_dir =
+            (storage.data_log_dir != storage.data_dir).then_some(storage.data_log_dir.as_path());
+        let snapshot = SnapshotOptions {
+            compression: match storage.compression {
+                ConfigCompression::None => Compression::None,
+                ConfigCompression::Gzip => Compression::Gzip,
+                ConfigCompression::Snappy => Compression::Snappy,
+            },
+            digest: config.tree.digest_enabled,
+            last_processed: storage.serialize_last_processed_zxid,
+        };
+        FileOptions {
+            dirs: Dirs::new(&storage.data_dir, separate_log_dir),
+            log: LogOptions {
+                preallocate_bytes: storage.log_allocation_bytes,
+                file_bytes_max: storage.log_size_limit_bytes,
+                force_sync: storage.force_sync,
+                record_bytes_max: config.client.record_bytes_max as usize,
+                ..LogOptions::default()
+            },
+            keeps_log: keeps_files(config),
+            recover: RecoverOptions {
+                tree: TreeOptions {
+                    digest_enabled: config.tree.digest_enabled,
+                    owner_rules: owner_rules(config),
+                    hash_seed: seed,
+                },
+                snapshot,
+                trust_empty_snapshot: storage.trust_empty_snapshot,
+                database_autocreate: storage.database_autocreate,
+                in_service: false,
+                directory_autocreate: storage.data_dir_autocreate,
+                epochs: config.ensemble.is_some(),
+                heals: config.ensemble.as_ref().is_some_and(others_can_repair),
+                recent_max: if config.ensemble.is_some() {
+                    storage.commit_log_count as usize
+                } else {
+                    0
+                },
+                record_bytes_max: config.client.record_bytes_max as usize,
             },
             snapshot,
-            trust_empty_snapshot: storage.trust_empty_snapshot,
-            database_autocreate: storage.database_autocreate,
-            in_service: false,
-            directory_autocreate: storage.data_dir_autocreate,
-            epochs: config.ensemble.is_some(),
-            heals: config.ensemble.as_ref().is_some_and(others_can_repair),
-            recent_max: if config.ensemble.is_some() {
-                storage.commit_log_count as usize
-            } else {
-                0
+            image_piece_bytes: crate::shared::options::SLICE_BYTES,
+            slow_sync: Duration::from_millis(storage.fsync_warning_threshold_ms),
+            batching: Batching {
+                transactions_max: storage
+                    .batch_transactions_max
+                    .map_or(usize::MAX, |n| n as usize),
+                delay: Duration::from_millis(storage.flush_delay_ms),
+                poll: Duration::from_millis(storage.write_queue_poll_ms_max),
             },
-            record_bytes_max: config.client.record_bytes_max as usize,
-        },
-        snapshot,
-        image_piece_bytes: crate::shared::options::SLICE_BYTES,
-        slow_sync: Duration::from_millis(storage.fsync_warning_threshold_ms),
-        batching: Batching {
-            transactions_max: storage
-                .batch_transactions_max
-                .map_or(usize::MAX, |n| n as usize),
-            delay: Duration::from_millis(storage.flush_delay_ms),
-            poll: Duration::from_millis(storage.write_queue_poll_ms_max),
-        },
-        scrub_rate: storage.scrub_bytes_per_second,
-        snapshots_kept: storage.snap_retain_count as usize,
-        purge_interval: storage.purge_interval_ms.map(Duration::from_millis),
+            scrub_rate: storage.scrub_bytes_per_second,
+            snapshots_kept: storage.snap_retain_count as usize,
+            purge_interval: storage.purge_interval_ms.map(Duration::from_millis),
+        }
     }
 }
 

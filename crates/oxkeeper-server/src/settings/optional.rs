@@ -4,7 +4,7 @@ use crate::client::port::ClientPort;
 use crate::observability::path_stats::PathStats;
 use crate::peer::shared::PeerShared;
 use crate::util::lock::lock;
-use oxkeeper_config::ServerConfig;
+use oxkeeper_config::Configuration;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_replica::Setup;
 use oxkeeper_replica::auth::SessionPasswords;
@@ -24,7 +24,7 @@ pub(crate) struct OptionalFeatures {
 }
 
 impl OptionalFeatures {
-    pub(crate) fn from_config(config: &ServerConfig) -> io::Result<OptionalFeatures> {
+    pub(crate) fn from_config(config: &Configuration) -> io::Result<OptionalFeatures> {
         Ok(OptionalFeatures {
             keep_connections: config.keep_connections,
             keeper_extensions: config.keeper_extensions,

@@ -2,7 +2,7 @@
 
 use super::tls::{finish, refused};
 use crate::http::options::Endpoint;
-use oxkeeper_config::{Config, MetricsProvider, properties};
+use oxkeeper_config::{Configuration, MetricsProvider, properties};
 use oxkeeper_tls::{ClientAuth, Context, Options, Reload, StoreFile, StoreKind};
 use oxkeeper_types::ensemble::HostPort;
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ use std::str::FromStr;
 struct Keys(BTreeMap<String, String>);
 
 impl Keys {
-    fn of(config: &Config) -> Keys {
+    fn of(config: &Configuration) -> Keys {
         let entries = properties::parse(config.config_text.as_deref().unwrap_or_default())
             .unwrap_or_default();
         let ours = entries
@@ -100,7 +100,7 @@ fn parsed<T: FromStr>(text: &str) -> Option<T> {
     text.to_ascii_lowercase().parse().ok()
 }
 
-pub(super) fn endpoints(config: &Config) -> io::Result<Vec<Endpoint>> {
+pub(super) fn endpoints(config: &Configuration) -> io::Result<Vec<Endpoint>> {
     if config.metrics.provider != MetricsProvider::Prometheus {
         return Ok(Vec::new());
     }
@@ -139,7 +139,7 @@ pub(super) fn endpoints(config: &Config) -> io::Result<Vec<Endpoint>> {
 }
 
 /// In seconds, if the file sets it.
-pub(super) fn quantile_window(config: &Config) -> Option<u64> {
+pub(super) fn quantile_window(config: &Configuration) -> Option<u64> {
     let is_set = Keys::of(config)
         .0
         .contains_key("prometheusMetricsSummaryRotateIntervalSeconds");

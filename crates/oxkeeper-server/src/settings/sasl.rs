@@ -1,7 +1,7 @@
 //! Builds the SASL settings of the client ports from the JAAS file.
 
 use crate::client::sasl::ClientSasl;
-use oxkeeper_config::Config;
+use oxkeeper_config::Configuration;
 use oxkeeper_sasl::{Acceptor, Jaas, Mechanism, NameMapper, Section, Service};
 use std::io;
 
@@ -10,7 +10,7 @@ const DEFAULT_SECTION: &str = "Server";
 impl ClientSasl {
     /// `None` without a JAAS file, or if it has no `Server` section: it may serve only peers or the
     /// shell.
-    pub fn from_config(config: &Config) -> io::Result<Option<ClientSasl>> {
+    pub fn from_configuration(config: &Configuration) -> io::Result<Option<ClientSasl>> {
         let load = || -> io::Result<_> {
             let Some(path) = &config.security.jaas_file else {
                 return Ok(None);
@@ -40,7 +40,7 @@ impl ClientSasl {
     }
 }
 
-fn from_section(config: &Config, section: &Section) -> io::Result<ClientSasl> {
+fn from_section(config: &Configuration, section: &Section) -> io::Result<ClientSasl> {
     // The library skips an unreadable file, and without its default realm principals would map to
     // other IDs.
     if section.mechanism() == Mechanism::Gssapi

@@ -1,7 +1,7 @@
 //! Loads `sessionSecretFile`.
 
 use super::tls::refused;
-use oxkeeper_config::{ServerConfig, SessionSecret, SessionSecretMode, read_text};
+use oxkeeper_config::{Configuration, SessionSecret, SessionSecretMode, read_text};
 use oxkeeper_replica::auth::{SecretMode, SessionPasswords};
 use std::io;
 use std::os::unix::fs::PermissionsExt;
@@ -12,7 +12,7 @@ const WORLD_READABLE: u32 = 0o004;
 const SECRET_BYTES_MIN: usize = 32;
 
 /// The file has one secret per line.
-pub(super) fn passwords(config: &ServerConfig) -> io::Result<SessionPasswords> {
+pub(super) fn passwords(config: &Configuration) -> io::Result<SessionPasswords> {
     let Some(SessionSecret {
         file: path, mode, ..
     }) = &config.session_secret

@@ -35,8 +35,8 @@ fn try_settings_of(lines: &str, members: &str) -> io::Result<ServerSettings> {
             .then(|| "1".to_owned())
             .filter(|_| ensemble))
     };
-    ServerSettings::new(
-        &ServerConfig::load(&inputs, &|_| None, &mut read).expect(lines),
+    ServerSettings::from_configuration(
+        &Configuration::load(&inputs, &|_| None, &mut read).expect(lines),
         7,
     )
 }

@@ -3,17 +3,18 @@
 //! An unsupported setting is an error if ignoring it would weaken security, and otherwise a
 //! warning.
 
-use oxkeeper_config::ServerConfig;
+use oxkeeper_config::Configuration;
 use oxkeeper_machine::sync::Arc;
-use oxkeeper_peer::tls::{check, options, with_revocation};
-pub(super) use oxkeeper_peer::tls::{finish, of_peers, refused};
+use oxkeeper_peer::internal::with_revocation;
+use oxkeeper_peer::tls::{check, options};
+pub(super) use oxkeeper_peer::tls::{finish, refused};
 use oxkeeper_tls::{Context, Options, Reload};
 use std::io;
 
 const X509_PROVIDER: &str = "X509AuthenticationProvider";
 
 /// For the client ports; `None` if none of them accepts TLS.
-pub(crate) fn of_clients(config: &ServerConfig) -> io::Result<Option<Arc<Context>>> {
+pub(crate) fn of_clients(config: &Configuration) -> io::Result<Option<Arc<Context>>> {
     let client = &config.client;
     let security = &config.security;
     if client.secure_client_address.is_none() && !client.port_unification {
@@ -58,7 +59,7 @@ pub(crate) fn of_clients(config: &ServerConfig) -> io::Result<Option<Arc<Context
 }
 
 /// For the AdminServer, which uses the quorum's stores as in ZooKeeper. `None` without HTTPS.
-pub(crate) fn of_admin(config: &ServerConfig) -> io::Result<Option<Arc<Context>>> {
+pub(crate) fn of_admin(config: &Configuration) -> io::Result<Option<Arc<Context>>> {
     let admin = &config.admin;
     let tls = &config.security.quorum_tls;
     let setting = match (
@@ -106,7 +107,7 @@ pub(crate) fn of_admin(config: &ServerConfig) -> io::Result<Option<Arc<Context>>
 
 /// The client trust store alone, for `x509` logins over HTTPS when no client port has loaded it.
 /// ZooKeeper's provider does the same.
-pub(crate) fn of_admin_clients(config: &ServerConfig) -> io::Result<Option<Arc<Context>>> {
+pub(crate) fn of_admin_clients(config: &Configuration) -> io::Result<Option<Arc<Context>>> {
     let client = &config.client;
     let security = &config.security;
     let tls = &config.security.client_tls;
@@ -134,7 +135,7 @@ pub(crate) fn of_admin_clients(config: &ServerConfig) -> io::Result<Option<Arc<C
 
 /// A client's identity is always its certificate's subject, so only the built-in provider is
 /// accepted.
-fn check_scheme(setting: &str, config: &ServerConfig) -> io::Result<()> {
+fn check_scheme(setting: &str, config: &Configuration) -> io::Result<()> {
     let scheme = &config.security.tls_auth_scheme;
     let providers = &config.security.auth_providers;
     match providers.get(scheme) {

@@ -1,7 +1,7 @@
 //! Observer masters and the quorum oracle, which concern both the replica and the peer ports.
 
 use crate::peer::shared::PeerShared;
-use oxkeeper_config::ServerConfig;
+use oxkeeper_config::Configuration;
 use oxkeeper_replica::Setup;
 use std::path::PathBuf;
 
@@ -13,7 +13,7 @@ pub(crate) struct Topology {
 }
 
 impl Topology {
-    pub(crate) fn from_config(config: &ServerConfig) -> Topology {
+    pub(crate) fn from_config(config: &Configuration) -> Topology {
         config
             .ensemble
             .as_ref()

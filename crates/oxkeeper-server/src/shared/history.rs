@@ -137,7 +137,7 @@ mod tests {
     use crate::persistence::snapshot_thread::clean_up;
     use crate::shared::core_queue::{Core, CoreEvent, CoreQueue};
     use crate::util::clock::Clock;
-    use oxkeeper_config::{Inputs, MainSource, ServerConfig};
+    use oxkeeper_config::{Configuration, Inputs, MainSource};
     use oxkeeper_machine::time::Duration;
     use oxkeeper_replica::Input;
     use oxkeeper_storage::disk::DirEntry;
@@ -237,7 +237,7 @@ mod tests {
             path: "test.cfg".into(),
             text: "clientPort=0\ndataDir=/data\n".into(),
         };
-        let config = ServerConfig::load(
+        let config = Configuration::load(
             &Inputs {
                 main,
                 ..Inputs::default()
@@ -246,7 +246,7 @@ mod tests {
             &mut |_| Ok(None),
         )
         .unwrap();
-        let files = crate::settings::files(&config, 7);
+        let files = FileOptions::from_configuration(&config, 7);
         let inner = FaultDisk::new();
         let Loaded {
             mut state,

@@ -4,7 +4,7 @@
 use super::peer_ports;
 use super::report::{Section, Status};
 use crate::members::{ClientAddress, client_address, client_tls, is_voting};
-use oxkeeper_config::ServerConfig;
+use oxkeeper_config::Configuration;
 use oxkeeper_server::settings::ServerSettings;
 use oxkeeper_types::ServerId;
 use oxkeeper_zab::quorum::Quorums;
@@ -14,7 +14,7 @@ use std::io::{self, ErrorKind};
 /// Each server's mode, as `srvr` reports it.
 type Modes = BTreeMap<ServerId, io::Result<String>>;
 
-pub(crate) fn check(config: &ServerConfig, settings: Option<&ServerSettings>, out: &mut Section) {
+pub(crate) fn check(config: &Configuration, settings: Option<&ServerSettings>, out: &mut Section) {
     let Some(ensemble) = config
         .ensemble
         .as_ref()

@@ -2,7 +2,7 @@
 //! space.
 
 use super::report::{Section, Status};
-use oxkeeper_config::{Config, ServerConfig};
+use oxkeeper_config::Configuration;
 use oxkeeper_server::settings::{MemoryLimit, ServerSettings};
 use oxkeeper_server::shared::options::FileOptions;
 use oxkeeper_server::storage::Dirs;
@@ -22,7 +22,7 @@ const FILE_LIMIT_MIN: u64 = 128;
 
 /// Whether the data files are readable is left to the recovery.
 pub(crate) fn check_permissions(
-    config: &Config,
+    config: &Configuration,
     dirs: &Dirs,
     settings: Option<&ServerSettings>,
     out: &mut Section,
@@ -95,7 +95,7 @@ fn nearest_existing(path: &Path) -> &Path {
         .unwrap_or(Path::new("."))
 }
 
-pub(crate) fn check_file_limit(config: &Config, out: &mut Section) {
+pub(crate) fn check_file_limit(config: &Configuration, out: &mut Section) {
     // The server raises its soft limit to the hard limit.
     let Some(limit) = getrlimit(Resource::Nofile).maximum else {
         return out.ok("there is no open file limit");
@@ -124,8 +124,8 @@ pub(crate) fn check_file_limit(config: &Config, out: &mut Section) {
 
 const MEMORY_MIN: u64 = 32 * MIB;
 
-pub(crate) fn check_memory(config: &ServerConfig, needed: u64, out: &mut Section) {
-    let Some(limit) = MemoryLimit::of(config) else {
+pub(crate) fn check_memory(config: &Configuration, needed: u64, out: &mut Section) {
+    let Some(limit) = MemoryLimit::from_configuration(config) else {
         return out.ok("there is no memory limit");
     };
     if let Some(system) = MemoryLimit::of_system().filter(|system| system.bytes < limit.bytes) {

@@ -3,10 +3,10 @@
 
 use super::report::Section;
 use oxkeeper_config::jvm::{self, JvmOption};
-use oxkeeper_config::{Config, options, read_text};
+use oxkeeper_config::{Configuration, options, read_text};
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(crate) fn check(config: &Config, properties: &[String], out: &mut Section) {
+pub(crate) fn check(config: &Configuration, properties: &[String], out: &mut Section) {
     let properties: Vec<_> = properties
         .iter()
         .map(|word| crate::server::property(word))
@@ -70,7 +70,7 @@ fn name(option: &str) -> &str {
 
 /// Compares the given properties with the command line of a server that `zkServer.sh start`
 /// launched. Needs Linux's `/proc`.
-fn check_running_server(config: &Config, given: &[JvmOption], out: &mut Section) {
+fn check_running_server(config: &Configuration, given: &[JvmOption], out: &mut Section) {
     let pid = std::fs::read_to_string(config.storage.data_dir.join("zookeeper_server.pid"));
     let Some(pid) = pid.ok().and_then(|text| text.trim().parse::<u32>().ok()) else {
         return;

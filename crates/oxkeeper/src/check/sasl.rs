@@ -2,7 +2,7 @@
 //! whether the logins work.
 
 use super::report::{Section, Status};
-use oxkeeper_config::{Config, QuorumSasl};
+use oxkeeper_config::{Configuration, QuorumSasl};
 use oxkeeper_sasl::{Acceptor, Error, Initiator, Jaas, Mechanism, Service};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -10,7 +10,7 @@ use std::path::Path;
 const WORLD_READABLE: u32 = 0o004;
 
 /// Expects settings that the server accepts.
-pub(crate) fn check(config: &Config, out: &mut Section) {
+pub(crate) fn check(config: &Configuration, out: &mut Section) {
     if let Some(path) = &config.security.jaas_file
         && let Err(error) = check_file(config, path, out)
     {
@@ -22,7 +22,7 @@ pub(crate) fn check(config: &Config, out: &mut Section) {
     out.otherwise_ok("not configured");
 }
 
-fn requires_sasl(config: &Config) -> bool {
+fn requires_sasl(config: &Configuration) -> bool {
     let security = &config.security;
     security.session_requires_sasl
         || security
@@ -31,7 +31,7 @@ fn requires_sasl(config: &Config) -> bool {
             .is_some_and(|schemes| schemes == &["sasl"])
 }
 
-fn check_file(config: &Config, path: &Path, out: &mut Section) -> Result<(), Error> {
+fn check_file(config: &Configuration, path: &Path, out: &mut Section) -> Result<(), Error> {
     let jaas = Jaas::load(path, &config.properties)?;
     let quorum = config.ensemble.as_ref().map(|ensemble| &ensemble.sasl);
     // The server starts without this section, which is only intended if the file serves peers or
@@ -82,7 +82,7 @@ fn check_file(config: &Config, path: &Path, out: &mut Section) -> Result<(), Err
     Ok(())
 }
 
-fn check_clients(config: &Config, jaas: &Jaas, out: &mut Section) -> Result<(), Error> {
+fn check_clients(config: &Configuration, jaas: &Jaas, out: &mut Section) -> Result<(), Error> {
     let security = &config.security;
     let Some(section) = jaas.section(&security.sasl_server_section) else {
         return Ok(());

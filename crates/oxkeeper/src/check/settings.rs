@@ -1,7 +1,7 @@
 //! Checks the settings and the TLS stores by building the server's `ServerSettings`.
 
 use super::report::{Report, Section, Status};
-use oxkeeper_config::{Config, ServerConfig, options};
+use oxkeeper_config::{Configuration, options};
 use oxkeeper_server::http::HttpOptions;
 use oxkeeper_server::settings::ServerSettings;
 use oxkeeper_tls::Context;
@@ -15,13 +15,13 @@ const EXPIRY_WARNING_DAYS: u64 = 30;
 const SECONDS_PER_DAY: u64 = 86_400;
 
 /// `None` if the server would refuse to start.
-pub(crate) fn check(config: &ServerConfig, report: &mut Report) -> Option<ServerSettings> {
+pub(crate) fn check(config: &Configuration, report: &mut Report) -> Option<ServerSettings> {
     check_keys(config, &mut report.section("config"));
     let (sender, warnings) = channel();
     let subscriber = tracing_subscriber::registry().with(Warnings(sender));
     let settings = tracing::subscriber::with_default(subscriber, || {
-        HttpOptions::new(config, &config.properties)?;
-        ServerSettings::new(config, 0)
+        HttpOptions::from_configuration(config, &config.properties)?;
+        ServerSettings::from_configuration(config, 0)
     });
     let error = settings
         .as_ref()
@@ -64,7 +64,7 @@ pub(crate) fn check(config: &ServerConfig, report: &mut Report) -> Option<Server
     Some(settings)
 }
 
-fn check_keys(config: &Config, out: &mut Section) {
+fn check_keys(config: &Configuration, out: &mut Section) {
     config.warnings.iter().for_each(|warning| out.warn(warning));
     let rows = config
         .properties
@@ -83,7 +83,7 @@ fn check_keys(config: &Config, out: &mut Section) {
 }
 
 /// ZooKeeper 3.8 has no `snapshot` and `restore`, so a migration can expose them unnoticed.
-fn check_admin_exposure(config: &Config, out: &mut Section) {
+fn check_admin_exposure(config: &Configuration, out: &mut Section) {
     let admin = &config.admin;
     let host = config.admin.address.host();
     let is_local = host == "localhost"
@@ -147,7 +147,7 @@ fn check_certificate(context: &Context, untrusted: Status, out: &mut Section) {
 
 /// By default, ZooKeeper before 3.9.6 verifies no names, so a working ensemble may have unsuitable
 /// certificates.
-fn check_member_names(config: &Config, context: &Context, out: &mut Section) {
+fn check_member_names(config: &Configuration, context: &Context, out: &mut Section) {
     let own = config
         .ensemble
         .as_ref()

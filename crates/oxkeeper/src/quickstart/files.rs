@@ -3,7 +3,7 @@
 //!
 //! Existing files are kept, so that users can edit a configuration and start again.
 
-use oxkeeper_config::ServerConfig;
+use oxkeeper_config::Configuration;
 use std::fs;
 use std::io::{self, ErrorKind, Write};
 use std::net::TcpListener;
@@ -189,7 +189,7 @@ impl Member {
         config.console.map(|_| format!("{root}/ui"))
     }
 
-    fn admin_root(&self) -> Option<(String, ServerConfig)> {
+    fn admin_root(&self) -> Option<(String, Configuration)> {
         let config =
             crate::server::configuration_in(self.config.to_str()?, &self.properties()).ok()?;
         let scheme = if config.admin.force_https {

@@ -4,7 +4,7 @@
 //! query adds the rest if the ACL of `/` allows it.
 
 use crate::members::{ClientAddress, client_address, client_tls, is_voting, probe};
-use oxkeeper_config::{EnsembleConfig, ServerConfig};
+use oxkeeper_config::{Configuration, EnsembleConfig};
 use oxkeeper_server::settings::ServerSettings;
 use oxkeeper_types::ensemble::Member;
 use oxkeeper_types::{ServerId, Zxid};
@@ -55,8 +55,8 @@ impl fmt::Display for Survey {
     }
 }
 
-pub(crate) fn query(config: &ServerConfig, ensemble: &EnsembleConfig) -> Survey {
-    let tls = ServerSettings::new(config, 0)
+pub(crate) fn query(config: &Configuration, ensemble: &EnsembleConfig) -> Survey {
+    let tls = ServerSettings::from_configuration(config, 0)
         .ok()
         .as_ref()
         .and_then(client_tls);
