@@ -3,12 +3,27 @@
 //! ZooKeeper reads zoo.cfg as Latin-1, so `données` saved as UTF-8 makes it store its data in
 //! `donnÃ©es`. Starting in the directory as written would serve an empty database.
 
-use std::io::ErrorKind;
-use std::path::Path;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+use thiserror::Error;
+
+/// It is unknown which spelling of a directory holds the data.
+#[derive(Debug, Error)]
+pub enum DataDirError {
+    #[error(
+        "both {configured} and {latin1} hold data; ZooKeeper uses the second, because it reads \
+         this file as Latin-1. Compare them with `oxkeeper verify DIR`, and move the outdated one \
+         away"
+    )]
+    Ambiguous { configured: String, latin1: String },
+    #[error("cannot check whether {} holds data: {error}", dir.display())]
+    Unreadable { dir: PathBuf, error: io::Error },
+}
 
 /// Returns the spelling of `configured` that holds data. Fails, naming both, if both do or one
 /// cannot be inspected.
-pub fn resolve_data_dir(configured: &str) -> Result<String, String> {
+pub fn resolve_data_dir(configured: &str) -> Result<String, DataDirError> {
     let latin1: String = configured.bytes().map(char::from).collect();
     if latin1 == configured {
         return Ok(latin1);
@@ -16,18 +31,17 @@ pub fn resolve_data_dir(configured: &str) -> Result<String, String> {
 
     let has_id = |dir: &str| Path::new(dir).join("myid").exists();
     match (holds_data(configured)?, holds_data(&latin1)?) {
-        (true, true) => Err(format!(
-            "both {configured} and {latin1} hold data; ZooKeeper uses the second, because it \
-             reads this file as Latin-1. Compare them with `oxkeeper verify DIR`, and move the \
-             outdated one away"
-        )),
+        (true, true) => Err(DataDirError::Ambiguous {
+            configured: configured.to_owned(),
+            latin1,
+        }),
         (false, true) => Ok(latin1),
         (false, false) if has_id(&latin1) && !has_id(configured) => Ok(latin1),
         _ => Ok(configured.to_owned()),
     }
 }
 
-fn holds_data(dir: &str) -> Result<bool, String> {
+fn holds_data(dir: &str) -> Result<bool, DataDirError> {
     use ErrorKind::{InvalidFilename, NotADirectory, NotFound};
     let dir = Path::new(dir).join("version-2");
     let found = std::fs::read_dir(&dir).and_then(|mut entries| {
@@ -44,7 +58,6 @@ fn holds_data(dir: &str) -> Result<bool, String> {
         Err(error) if matches!(error.kind(), NotFound | NotADirectory | InvalidFilename) => {
             Ok(false)
         }
-        other => other
-            .map_err(|error| format!("cannot check whether {} holds data: {error}", dir.display())),
+        other => other.map_err(|error| DataDirError::Unreadable { dir, error }),
     }
 }

@@ -1,10 +1,11 @@
 //! Reads small text files.
 
 use std::collections::BTreeSet;
-use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+use thiserror::Error;
 
 /// A larger file is not a configuration file.
 const FILE_BYTES_MAX: u64 = 16 << 20;
@@ -32,25 +33,38 @@ pub fn read_text(path: &Path) -> io::Result<Option<String>> {
     crate::text::decode(&bytes).map(|(text, _)| Some(text))
 }
 
+/// The file of an `--auth-file` option cannot be used.
+#[derive(Debug, Error)]
+pub enum AuthFileError {
+    #[error("--auth-file {}: no such file", .0.display())]
+    Missing(PathBuf),
+    #[error("--auth-file {}: {error}", path.display())]
+    Unreadable { path: PathBuf, error: io::Error },
+    #[error("--auth-file {}: expected one line, USER:PASSWORD", .0.display())]
+    Malformed(PathBuf),
+}
+
 /// The digest credentials in the file of an `--auth-file` option. Surrounding spaces may be a slip
 /// or part of the password, so such a line yields both readings; a session can hold both
 /// identities.
-pub fn read_digest_credentials(path: &Path) -> Result<Vec<String>, String> {
-    let wrong = |why: &dyn Display| format!("--auth-file {}: {why}", path.display());
+pub fn read_digest_credentials(path: &Path) -> Result<Vec<String>, AuthFileError> {
     let text = read_text(path)
-        .map_err(|error| wrong(&error))?
-        .ok_or_else(|| wrong(&"no such file"))?;
+        .map_err(|error| AuthFileError::Unreadable {
+            path: path.into(),
+            error,
+        })?
+        .ok_or_else(|| AuthFileError::Missing(path.into()))?;
 
-    match Vec::from_iter(
-        text.split(['\r', '\n'])
-            .filter(|line| !line.trim().is_empty()),
-    )[..]
-    {
+    let lines: Vec<_> = text
+        .split(['\r', '\n'])
+        .filter(|line| !line.trim().is_empty())
+        .collect();
+    match lines[..] {
         [line] if line.contains(':') => Ok(BTreeSet::from([line, line.trim()])
             .into_iter()
             .map(str::to_owned)
             .collect()),
-        _ => Err(wrong(&"expected one line, USER:PASSWORD")),
+        _ => Err(AuthFileError::Malformed(path.into())),
     }
 }
 

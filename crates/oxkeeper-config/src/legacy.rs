@@ -161,3 +161,15 @@ impl Config {
         self.upgrade().ok()?.console
     }
 }
+
+#[doc(hidden)]
+#[deprecated(note = "use Configuration::load, which resolves the data directories")]
+pub fn resolve_data_dir(configured: &str) -> Result<String, String> {
+    crate::data_dir::resolve_data_dir(configured).map_err(|error| error.to_string())
+}
+
+#[doc(hidden)]
+#[deprecated(note = "only Oxkeeper's own commands need this")]
+pub fn read_digest_credentials(path: &Path) -> Result<Vec<String>, String> {
+    crate::file::read_digest_credentials(path).map_err(|error| error.to_string())
+}

@@ -17,6 +17,8 @@ pub mod commons_cli;
 mod config;
 mod data_dir;
 mod file;
+#[doc(hidden)]
+pub mod internal;
 pub mod jvm;
 mod jvm_option;
 mod legacy;
@@ -35,9 +37,6 @@ mod tests;
 pub mod text;
 
 pub use config::{Configuration, usage};
-pub use data_dir::resolve_data_dir;
-#[doc(hidden)]
-pub use file::read_digest_credentials;
 pub use file::{ReadFile, read_text};
 #[allow(deprecated)]
 pub use legacy::*;

@@ -131,3 +131,18 @@ fn from_args_reads_the_short_form() {
         (2000, Duration::from_secs(1))
     );
 }
+
+#[test]
+fn file_helpers_report_errors_as_text() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("missing");
+
+    assert_eq!(
+        oxkeeper_config::read_digest_credentials(&path),
+        Err(format!("--auth-file {}: no such file", path.display()))
+    );
+    assert_eq!(
+        oxkeeper_config::resolve_data_dir("/d"),
+        Ok::<_, String>("/d".into())
+    );
+}

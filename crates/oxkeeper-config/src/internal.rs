@@ -1,0 +1,4 @@
+//! Shared with the other Oxkeeper crates, which pin this one's version. Not API.
+
+pub use crate::data_dir::{DataDirError, resolve_data_dir};
+pub use crate::file::{AuthFileError, read_digest_credentials};
