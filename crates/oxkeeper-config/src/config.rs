@@ -258,7 +258,7 @@ fn unread_properties(sources: &Sources) -> BTreeMap<String, String> {
     }
     for entry in &sources.entries {
         match options::find(&entry.key) {
-            Some(row) if row.place != options::Place::Generic || is_read(row.status) => {}
+            Some(row) if row.place != options::KeySource::Generic || is_read(row.status) => {}
             _ => {
                 unread.insert(format!("zookeeper.{}", entry.key), entry.value.clone());
             }

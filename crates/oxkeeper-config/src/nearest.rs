@@ -1,6 +1,6 @@
 //! Finds the known key that a mistyped one most resembles.
 
-use crate::options::{self, OptionDef, Place};
+use crate::options::{self, KeySource, OptionDef};
 
 /// The known key nearest to `key`, if it is a likely misspelling.
 pub(crate) fn nearest(key: &str) -> Option<String> {
@@ -36,7 +36,7 @@ pub fn nearest_among<Name: AsRef<str> + Ord>(
 /// A family is suggested with N in place of its `*`.
 fn suggested_name(row: &OptionDef) -> Option<String> {
     match row.name.strip_suffix('*') {
-        Some(prefix) if row.place == Place::Members => Some(format!("{prefix}N")),
+        Some(prefix) if row.place == KeySource::Members => Some(format!("{prefix}N")),
         Some(_) => None,
         None => Some(row.name.to_string()),
     }

@@ -12,7 +12,12 @@ mod ensemble;
 mod security;
 mod shorthand;
 
-pub use definition::{Kind, OptionDef, Outside, Place, Status, Unit};
+pub use definition::{KeySource, Kind, OptionDef, Outside, Status, Unit};
+
+// A type alias would break programs that import the variants.
+#[doc(hidden)]
+#[deprecated(note = "use KeySource")]
+pub use definition::KeySource as Place;
 
 /// The table, under the headings of the reference page.
 pub(crate) const SECTIONS: [(&str, &[OptionDef]); 5] = [
@@ -39,7 +44,7 @@ pub fn find(key: &str) -> Option<&'static OptionDef> {
 pub fn find_property(property: &str) -> Option<&'static OptionDef> {
     let reads = |row: &&OptionDef| row.properties().iter().any(|p| p == property);
     let family = |row: &&OptionDef| {
-        row.place == Place::Generic
+        row.place == KeySource::Generic
             && property
                 .strip_prefix("zookeeper.")
                 .is_some_and(|k| row.covers(k))

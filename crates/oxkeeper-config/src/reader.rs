@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use oxkeeper_types::ensemble::HostPort;
 
 use crate::lint::syntax_hint;
-use crate::options::{self, Kind, OptionDef, Outside, Place};
+use crate::options::{self, KeySource, Kind, OptionDef, Outside};
 use crate::report::{ConfigError, Warning};
 use crate::sources::{Found, Sources};
 
@@ -250,7 +250,9 @@ impl Reader {
         match found.value.to_ascii_lowercase().as_str() {
             "true" => Ok(true),
             "false" => Ok(false),
-            _ if row.place == Place::ZooCfg => self.report_invalid(row, &found).map(|()| default),
+            _ if row.place == KeySource::ZooCfg => {
+                self.report_invalid(row, &found).map(|()| default)
+            }
             _ => {
                 let text = format!(
                     "{}={} is read as false: expected true or false",
@@ -371,7 +373,7 @@ impl Reader {
         found: &Found,
         allowed: String,
     ) -> Result<()> {
-        if row.outside == Outside::Refuse || row.place == Place::ZooCfg {
+        if row.outside == Outside::Refuse || row.place == KeySource::ZooCfg {
             return Err(invalid_value(row, found, allowed));
         }
 
@@ -427,8 +429,8 @@ impl Reader {
 
 fn number(row: &OptionDef, found: &Found) -> Option<i64> {
     match row.place {
-        Place::ZooCfg | Place::Members => found.value.parse().ok(),
-        Place::Generic | Place::Property => decode(&found.value),
+        KeySource::ZooCfg | KeySource::Members => found.value.parse().ok(),
+        KeySource::Generic | KeySource::Property => decode(&found.value),
     }
 }
 
@@ -485,7 +487,7 @@ fn unknown(found: &Found, bare: &str) -> Warning {
 fn unknown_property(name: &str, found: &Found) -> Warning {
     let bare = name.trim_start_matches("zookeeper.");
     let text = match options::find(bare) {
-        Some(row) if row.place == Place::Property => {
+        Some(row) if row.place == KeySource::Property => {
             format!(
                 "{} has no effect: the name of the property is {}",
                 found.key, row.name

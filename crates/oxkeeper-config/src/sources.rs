@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use crate::file::ReadFile;
 use crate::jvm::{self, JvmOption, Variable};
-use crate::options::{OptionDef, Place};
+use crate::options::{KeySource, OptionDef};
 use crate::properties::{self, Entry};
 use crate::report::{At, ConfigError};
 
@@ -162,7 +162,7 @@ impl Sources {
     pub(crate) fn family(&self, row: &OptionDef) -> BTreeMap<String, Found> {
         let prefix = row.name.trim_end_matches('*');
         let mut family = BTreeMap::new();
-        if row.place == Place::Generic {
+        if row.place == KeySource::Generic {
             let prefix = format!("zookeeper.{prefix}");
             for name in self.properties.keys() {
                 if let (Some(end), Some(found)) = (name.strip_prefix(&prefix), self.property(name))

@@ -146,3 +146,10 @@ fn file_helpers_report_errors_as_text() {
         Ok::<_, String>("/d".into())
     );
 }
+
+#[test]
+fn variants_of_place_can_be_imported() {
+    use oxkeeper_config::options::{Place::ZooCfg, find};
+
+    assert_eq!(find("tickTime").unwrap().place, ZooCfg);
+}

@@ -8,9 +8,12 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6, ToSocketAddrs};
 use std::path::PathBuf;
 
+#[allow(deprecated)]
+pub use crate::legacy::Place;
+
 /// A host name or IP address, and a port.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Place {
+pub struct PeerAddress {
     pub host: String,
     pub port: u16,
 }
@@ -26,14 +29,14 @@ pub struct Resolved {
     pub found: Result<Vec<SocketAddr>, String>,
 }
 
-impl Place {
+impl PeerAddress {
     /// Parses the `host:port` of a greeting.
-    pub fn parse(text: &str) -> Option<Place> {
+    pub fn parse(text: &str) -> Option<PeerAddress> {
         let (host, port) = text.trim().rsplit_once(':')?;
-        let place = HostPort::new(host, port.parse().ok()?).ok()?;
-        Some(Place {
-            host: place.host().to_owned(),
-            port: place.port(),
+        let parsed = HostPort::new(host, port.parse().ok()?).ok()?;
+        Some(PeerAddress {
+            host: parsed.host().to_owned(),
+            port: parsed.port(),
         })
     }
 
@@ -93,21 +96,21 @@ fn scope_number(scope: &str) -> Option<u32> {
     text.trim().parse().ok()
 }
 
-/// The address to bind for `place`; the wildcard address if `all` is set.
-pub fn listen_address(place: &Place, all: bool) -> io::Result<SocketAddr> {
-    if all || place.is_wildcard() {
+/// The address to bind for `own`; the wildcard address if `all` is set.
+pub fn listen_address(own: &PeerAddress, all: bool) -> io::Result<SocketAddr> {
+    if all || own.is_wildcard() {
         let v6 = std::path::Path::new("/proc/net/if_inet6").exists();
         let ip = if v6 {
             IpAddr::from([0u16; 8])
         } else {
             IpAddr::from([0u8; 4])
         };
-        return Ok(SocketAddr::new(ip, place.port));
+        return Ok(SocketAddr::new(ip, own.port));
     }
 
-    let found = place
+    let found = own
         .look_up()
-        .map_err(|e| io::Error::new(e.kind(), format!("{place}: cannot be resolved: {e}")))?;
+        .map_err(|e| io::Error::new(e.kind(), format!("{own}: cannot be resolved: {e}")))?;
     // Prefer IPv4, as the JVM of a ZooKeeper peer does.
     Ok(*found
         .iter()
@@ -116,7 +119,7 @@ pub fn listen_address(place: &Place, all: bool) -> io::Result<SocketAddr> {
 }
 
 /// Puts an IPv6 address in brackets.
-impl fmt::Display for Place {
+impl fmt::Display for PeerAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.host.contains(':') {
             write!(f, "[{}]:{}", self.host, self.port)
@@ -133,8 +136,8 @@ pub fn is_loop(local: io::Result<SocketAddr>, peer: SocketAddr) -> bool {
 }
 
 /// Formats addresses for log messages.
-pub fn list(places: &[Place]) -> String {
-    places
+pub fn list(addresses: &[PeerAddress]) -> String {
+    addresses
         .iter()
         .map(ToString::to_string)
         .collect::<Vec<_>>()
@@ -143,11 +146,11 @@ pub fn list(places: &[Place]) -> String {
 
 /// Resolves a listen address. As in Java, the wildcard is dual-stack if the machine has IPv6.
 pub fn resolve(key: &str, address: &HostPort) -> io::Result<SocketAddr> {
-    let place = Place {
+    let own = PeerAddress {
         host: address.host().to_owned(),
         port: address.port(),
     };
-    listen_address(&place, address.is_any())
+    listen_address(&own, address.is_any())
         .map_err(|e| io::Error::new(e.kind(), format!("{key} {e}")))
 }
 
@@ -157,11 +160,11 @@ mod tests {
 
     #[test]
     fn ipv6_scope_is_an_interface_index_or_name() {
-        let place = |host: &str| Place {
+        let peer = |host: &str| PeerAddress {
             host: host.into(),
             port: 7,
         };
-        let scope = |host: &str| match place(host).literal() {
+        let scope = |host: &str| match peer(host).literal() {
             Some(SocketAddr::V6(address)) => Some(address.scope_id()),
             _ => None,
         };
@@ -176,39 +179,39 @@ mod tests {
             (Some(lo), Some(3), Some(0))
         );
         for unknown in ["::1%no-such-interface", "::1%", "::1%../lo", "::1%.."] {
-            assert_eq!(place(unknown).literal(), None, "{unknown}");
+            assert_eq!(peer(unknown).literal(), None, "{unknown}");
         }
     }
 
     #[test]
     fn greeting_addresses_parse_in_every_notation() {
-        let place = |text| Place::parse(text).unwrap();
+        let peer = |text| PeerAddress::parse(text).unwrap();
         assert_eq!(
-            place("127.0.0.1:3888").literal(),
+            peer("127.0.0.1:3888").literal(),
             Some("127.0.0.1:3888".parse().unwrap())
         );
         assert_eq!(
-            place("[0:0:0:0:0:0:0:1]:3888").literal(),
+            peer("[0:0:0:0:0:0:0:1]:3888").literal(),
             Some("[::1]:3888".parse().unwrap())
         );
-        assert_eq!(place("[::1]:5").to_string(), "[0:0:0:0:0:0:0:1]:5");
+        assert_eq!(peer("[::1]:5").to_string(), "[0:0:0:0:0:0:0:1]:5");
         assert_eq!(
             (
-                place("zoo1.example:3888").literal(),
-                place("zoo1:1").to_string()
+                peer("zoo1.example:3888").literal(),
+                peer("zoo1:1").to_string()
             ),
             (None, "zoo1:1".into())
         );
-        assert!(place("0.0.0.0:1").is_wildcard() && place("[::]:1").is_wildcard());
+        assert!(peer("0.0.0.0:1").is_wildcard() && peer("[::]:1").is_wildcard());
         for text in ["", "host", "host:", "host:99999", "a b:1", ":1"] {
-            assert_eq!(Place::parse(text), None, "{text}");
+            assert_eq!(PeerAddress::parse(text), None, "{text}");
         }
     }
 
     #[test]
     fn a_name_that_does_not_resolve_is_an_error() {
         assert!(
-            Place {
+            PeerAddress {
                 host: "no-such-host.invalid".into(),
                 port: 1
             }

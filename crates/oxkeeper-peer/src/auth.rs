@@ -3,7 +3,7 @@
 //!
 //! The exchanges block, so they run on a connection's own thread and never on the `peers` thread.
 
-use crate::address::Place;
+use crate::address::PeerAddress;
 use crate::handshake::Handshake;
 use oxkeeper_config::{Configuration, QuorumSasl};
 use oxkeeper_machine::net::TcpStream;
@@ -192,7 +192,7 @@ impl Sasl {
 
 /// The name that a reverse lookup gives for the address of `host`.
 fn canonical_name(host: &str) -> Option<String> {
-    let addresses = Place {
+    let addresses = PeerAddress {
         host: host.into(),
         port: 0,
     }
@@ -203,7 +203,7 @@ fn canonical_name(host: &str) -> Option<String> {
         .min_by_key(|address| address.is_ipv6())?
         .ip();
 
-    let name = Place {
+    let name = PeerAddress {
         host: dns_lookup::lookup_addr(&ip).ok()?,
         port: 0,
     };

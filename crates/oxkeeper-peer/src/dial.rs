@@ -1,6 +1,6 @@
 //! Outgoing connections to a member.
 
-use crate::address::{Place, is_loop};
+use crate::address::{PeerAddress, is_loop};
 use crate::auth::PeerAuth;
 use crate::tls::PeerTls;
 use oxkeeper_config::Configuration;
@@ -14,11 +14,11 @@ use std::net::SocketAddr;
 /// set.
 pub fn connect(
     tls: Option<&PeerTls>,
-    place: &Place,
+    peer: &PeerAddress,
     deadline: Instant,
 ) -> io::Result<(TcpStream, SocketAddr)> {
     let handshake = |socket, address| {
-        let socket = secure(tls, socket, &place.host, address)?;
+        let socket = secure(tls, socket, &peer.host, address)?;
         socket.finish_handshake(
             deadline
                 .saturating_duration_since(Instant::now())
@@ -28,7 +28,7 @@ pub fn connect(
     };
 
     let mut last_error = io::Error::new(io::ErrorKind::NotFound, "no address");
-    let addresses = place.look_up()?;
+    let addresses = peer.look_up()?;
     for (tried, &address) in addresses.iter().enumerate() {
         // An address that drops packets must leave time for the others.
         let timeout =
@@ -96,13 +96,13 @@ impl QuorumDialer {
     }
 
     /// Returns a connection that is ready for the first packet.
-    pub fn connect(&self, place: &Place, timeout: Duration) -> io::Result<TcpStream> {
+    pub fn connect(&self, peer: &PeerAddress, timeout: Duration) -> io::Result<TcpStream> {
         let deadline = Instant::now() + timeout;
-        let (socket, _) = connect(self.tls.as_ref(), place, deadline)?;
+        let (socket, _) = connect(self.tls.as_ref(), peer, deadline)?;
 
         let members: Vec<_> = self.members.iter().map(Vec::as_slice).collect();
         self.auth
-            .initiate(&socket, &[], &place.host, &members, deadline)?;
+            .initiate(&socket, &[], &peer.host, &members, deadline)?;
         Ok(socket)
     }
 }

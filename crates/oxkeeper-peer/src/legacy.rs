@@ -8,6 +8,10 @@ use oxkeeper_config::{Config, EnsembleConfig, ServerConfig, Tls};
 use oxkeeper_tls::{Context, TlsError};
 use std::io;
 
+#[doc(hidden)]
+#[deprecated(note = "use PeerAddress")]
+pub type Place = crate::address::PeerAddress;
+
 impl PeerAuth {
     #[doc(hidden)]
     #[deprecated(note = "use PeerAuth::from_configuration")]

@@ -6,7 +6,7 @@ use super::{POLL_INTERVAL, Source, Stream};
 use crate::console::note;
 use crate::error::{Result, fatal, unavailable};
 use oxkeeper_config::{Configuration, EnsembleConfig};
-use oxkeeper_peer::address::Place;
+use oxkeeper_peer::address::PeerAddress;
 use oxkeeper_peer::dial::QuorumDialer;
 use oxkeeper_proto::quorum::{LEARNER_PROTOCOL, LearnerInfo, Packet};
 use oxkeeper_types::ensemble::{Ensemble, MemberRules};
@@ -49,7 +49,7 @@ pub(crate) struct EnsembleSource {
 }
 
 pub(super) struct Leader {
-    pub address: Place,
+    pub address: PeerAddress,
     pub epoch: Epoch,
     pub identity: Option<HistoryId>,
     pub connection: Connection,
@@ -85,11 +85,11 @@ impl EnsembleSource {
         }
     }
 
-    fn addresses(&self) -> BTreeMap<ServerId, BTreeSet<Place>> {
+    fn addresses(&self) -> BTreeMap<ServerId, BTreeSet<PeerAddress>> {
         let mut all = BTreeMap::<_, BTreeSet<_>>::new();
         for (members, is_local) in [(&self.configured, true), (&*self.current.borrow(), false)] {
             for (id, member) in members.members() {
-                let places = member.addresses.iter().map(|at| Place {
+                let places = member.addresses.iter().map(|at| PeerAddress {
                     host: at.host.clone(),
                     port: at.quorum_port,
                 });
@@ -180,7 +180,7 @@ impl EnsembleSource {
 /// Claims no epoch and no membership version, and so cannot influence an election in progress.
 fn introduce(
     dialer: &QuorumDialer,
-    place: &Place,
+    place: &PeerAddress,
     id: ServerId,
     timeout: Duration,
 ) -> io::Result<Leader> {
@@ -220,7 +220,7 @@ impl Source for EnsembleSource {
             .values()
             .flatten()
             .filter(|place| !place.is_wildcard())
-            .map(Place::to_string)
+            .map(PeerAddress::to_string)
             .collect()
     }
 

@@ -5,7 +5,7 @@
 pub struct OptionDef {
     /// The name in zoo.cfg. A trailing `*` matches any suffix.
     pub name: &'static str,
-    pub place: Place,
+    pub place: KeySource,
     /// Equivalent system properties, checked after the main one.
     pub also: &'static [&'static str],
     pub kind: Kind,
@@ -20,7 +20,7 @@ pub struct OptionDef {
 /// Where a key is read from. Every key is also accepted in zoo.cfg, even if ZooKeeper reads it only
 /// as a property.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Place {
+pub enum KeySource {
     /// Only zoo.cfg.
     ZooCfg,
     /// zoo.cfg, or `-Dzookeeper.<name>`; the file wins.
@@ -130,9 +130,9 @@ impl OptionDef {
     /// can set.
     pub fn properties(&self) -> Vec<String> {
         let main = match self.place {
-            Place::Generic => Some(format!("zookeeper.{}", self.name)),
-            Place::Property => Some(self.name.to_string()),
-            Place::ZooCfg | Place::Members => None,
+            KeySource::Generic => Some(format!("zookeeper.{}", self.name)),
+            KeySource::Property => Some(self.name.to_string()),
+            KeySource::ZooCfg | KeySource::Members => None,
         };
         main.into_iter()
             .chain(self.also.iter().map(|name| name.to_string()))

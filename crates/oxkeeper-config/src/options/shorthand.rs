@@ -1,10 +1,10 @@
 //! Short constructors for the rows of the table.
 
+use super::definition::{KeySource, MAX_INT, Outside, Status};
 pub(super) use super::definition::{Kind, MIN_INT, OptionDef, Unit};
-use super::definition::{MAX_INT, Outside, Place, Status};
 
 const fn row(
-    place: Place,
+    place: KeySource,
     outside: Outside,
     name: &'static str,
     kind: Kind,
@@ -23,23 +23,23 @@ const fn row(
 
 /// A key that only zoo.cfg can set. An invalid value prevents the start.
 pub(super) const fn z(name: &'static str, kind: Kind, doc: &'static str) -> OptionDef {
-    row(Place::ZooCfg, Outside::Refuse, name, kind, doc)
+    row(KeySource::ZooCfg, Outside::Refuse, name, kind, doc)
 }
 
 /// A generic key. An invalid value means the default, silently in ZooKeeper and with a warning
 /// here.
 pub(super) const fn g(name: &'static str, kind: Kind, doc: &'static str) -> OptionDef {
-    row(Place::Generic, Outside::Default, name, kind, doc)
+    row(KeySource::Generic, Outside::Default, name, kind, doc)
 }
 
 /// A system property.
 pub(super) const fn d(name: &'static str, kind: Kind, doc: &'static str) -> OptionDef {
-    row(Place::Property, Outside::Default, name, kind, doc)
+    row(KeySource::Property, Outside::Default, name, kind, doc)
 }
 
 /// A membership line.
 pub(super) const fn m(name: &'static str, doc: &'static str) -> OptionDef {
-    row(Place::Members, Outside::Refuse, name, Kind::Member, doc)
+    row(KeySource::Members, Outside::Refuse, name, Kind::Member, doc)
 }
 
 /// A 32-bit number with a default.

@@ -1,7 +1,7 @@
 //! Generates the tables of docs/reference/configuration.md from the option table, and checks that
 //! the page is current.
 
-use crate::options::{self, Kind, OptionDef, Place, SECTIONS, Status, Unit};
+use crate::options::{self, KeySource, Kind, OptionDef, SECTIONS, Status, Unit};
 use std::path::Path;
 
 const MARKER: &str =
@@ -65,7 +65,7 @@ fn tables() -> String {
         );
         text += "|---|---|---|---|---|\n";
         for row in rows.iter().filter(|row| row.status == Status::Used) {
-            let implied = if row.place == Place::Property {
+            let implied = if row.place == KeySource::Property {
                 "ZooKeeper ignores it in zoo.cfg."
             } else {
                 ""

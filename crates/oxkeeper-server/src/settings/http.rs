@@ -2,7 +2,7 @@
 
 use super::{prometheus, tls};
 use crate::http::options::{Endpoint, HttpOptions};
-use oxkeeper_config::options::{self, OptionDef, Place};
+use oxkeeper_config::options::{self, KeySource, OptionDef};
 use oxkeeper_config::{Configuration, properties};
 use std::collections::BTreeMap;
 use std::io;
@@ -35,7 +35,7 @@ impl HttpOptions {
             let row = options::find(&entry.key);
             let value = masked(row, &entry.key, &entry.value);
             initial_configuration.extend([&entry.key, "=", value, "\n"]);
-            if row.is_none_or(|row| row.place == Place::Generic) {
+            if row.is_none_or(|row| row.place == KeySource::Generic) {
                 system_properties.insert(format!("zookeeper.{}", entry.key), value.to_owned());
             }
         }
