@@ -22,8 +22,16 @@ macro_rules! tls_rows {
                 Kind::Choice { allowed: STORE_TYPES, default: "" },
                 "Key store format; by default taken from the file extension.",
             ),
-            g(concat!($prefix, "trustStore.location"), path(), "Trust store with the trusted CA certificates."),
-            g(concat!($prefix, "trustStore.password"), Kind::Secret, "Password of the trust store."),
+            g(
+                concat!($prefix, "trustStore.location"),
+                path(),
+                "Trust store with the trusted CA certificates.",
+            ),
+            g(
+                concat!($prefix, "trustStore.password"),
+                Kind::Secret,
+                "Password of the trust store.",
+            ),
             g(
                 concat!($prefix, "trustStore.passwordPath"),
                 path(),
@@ -53,7 +61,11 @@ macro_rules! tls_rows {
                 Kind::Choice { allowed: &["none", "want", "need"], default: "need" },
                 "Whether the connecting side must present a certificate.",
             ),
-            g(concat!($prefix, "hostnameVerification"), flag(true), "Verify host names against certificates."),
+            g(
+                concat!($prefix, "hostnameVerification"),
+                flag(true),
+                "Verify host names against certificates.",
+            ),
             g(
                 concat!($prefix, "clientHostnameVerification"),
                 flag($names_of_clients),

@@ -96,14 +96,16 @@ fn no_key_is_left_unimplemented() {
 
 /// They tune the JVM, or are hooks for ZooKeeper's tests.
 const SILENTLY_ACCEPTED: &str = "\
-    maxResponseCacheSize maxGetChildrenResponseCacheSize watchManagerName watcherCleanThreadsNum watcherCleanThreshold \
-    watcherCleanIntervalInSeconds maxInProcessingDeadWatchers bitHashCacheSize nio.directBufferBytes nio.shutdownTimeout \
-    intBufferStartingSizeBytes netty.advancedFlowControl.enabled serverCnxnFactory quorum.cnxn.threads.size \
-    leader.ackLoggingFrequency learner.asyncSending learner.closeSocketAsync leader.closeSocketAsync \
-    forward_learner_requests_to_commit_processor_disabled follower.skipLearnerRequestToNextProcessor \
-    commitProcessor.numWorkerThreads commitProcessor.maxReadBatchSize commitProcessor.maxCommitBatchSize \
-    commitProcessor.shutdownTimeout multiAddress.reachabilityCheckEnabled multiAddress.reachabilityCheckTimeoutMs \
-    kerberos.minReLoginTimeMs kinit ssl.sslProvider \
+    maxResponseCacheSize maxGetChildrenResponseCacheSize watchManagerName watcherCleanThreadsNum \
+    watcherCleanThreshold watcherCleanIntervalInSeconds maxInProcessingDeadWatchers \
+    bitHashCacheSize nio.directBufferBytes nio.shutdownTimeout intBufferStartingSizeBytes \
+    netty.advancedFlowControl.enabled serverCnxnFactory quorum.cnxn.threads.size \
+    leader.ackLoggingFrequency learner.asyncSending learner.closeSocketAsync \
+    leader.closeSocketAsync forward_learner_requests_to_commit_processor_disabled \
+    follower.skipLearnerRequestToNextProcessor commitProcessor.numWorkerThreads \
+    commitProcessor.maxReadBatchSize commitProcessor.maxCommitBatchSize \
+    commitProcessor.shutdownTimeout multiAddress.reachabilityCheckEnabled \
+    multiAddress.reachabilityCheckTimeoutMs kerberos.minReLoginTimeMs kinit ssl.sslProvider \
     metricsProvider.exportJvmInfo metricsProvider.numWorkerThreads metricsProvider.maxQueueSize \
     metricsProvider.workerShutdownTimeoutMs jmx.log4j.disable jmx.log4j.mbean \
     test.allowDiscontinuousProposals controllerPort request_throttler.shutdownTimeout";
