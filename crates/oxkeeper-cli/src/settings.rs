@@ -6,7 +6,8 @@ use crate::options::StartOptions;
 use crate::terminal;
 use oxkeeper_client::tls::{Tls, TlsError, properties as tls};
 use oxkeeper_client::{Builder, Client, Login, Tcp, Transport};
-use oxkeeper_config::{jvm, properties, read_digest_credentials, read_text};
+use oxkeeper_config::internal::read_digest_credentials;
+use oxkeeper_config::{jvm, properties, read_text};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -47,7 +48,8 @@ impl Properties {
             gathered.take_file(file)?;
         }
         if let Some(file) = &options.auth_file {
-            gathered.digests = read_digest_credentials(file).map_err(Failure::usage)?;
+            gathered.digests =
+                read_digest_credentials(file).map_err(|error| Failure::usage(error.to_string()))?;
         }
         let wrong = |error: TlsError| Failure::usage(error.to_string());
         gathered.tls = Tls::from_properties(&|key| gathered.values.get(key).cloned(), &options.tls)

@@ -32,7 +32,7 @@ impl ZooCfg {
             .filter(|entry| ["dataDir", "dataLogDir"].contains(&entry.key.as_str()))
         {
             // The server reports a conflict when it starts. `stop` and `status` must keep working.
-            if let Ok(dir) = oxkeeper_config::resolve_data_dir(&entry.value) {
+            if let Ok(dir) = oxkeeper_config::internal::resolve_data_dir(&entry.value) {
                 entry.value = dir;
             }
         }

@@ -5,7 +5,7 @@ use crate::members::Members;
 use crate::mutants::Mutant;
 use crate::random::Random;
 use crate::swarm::RunOptions;
-use oxkeeper_config::{Inputs, MainSource, ServerConfig};
+use oxkeeper_config::{Configuration, Inputs, MainSource};
 use oxkeeper_server::peer::members_file::MembersFile;
 use oxkeeper_server::settings::ServerSettings;
 use oxkeeper_tree::TreeOptions;
@@ -104,12 +104,12 @@ fn list_for(options: &RunOptions, host: &Host) -> Ensemble {
     )
 }
 
-fn config(options: &RunOptions, host: &Host) -> ServerConfig {
+fn config(options: &RunOptions, host: &Host) -> Configuration {
     let main = MainSource::File {
         path: "zoo.cfg".into(),
         text: text(options, host),
     };
-    let config = ServerConfig::load(
+    let config = Configuration::load(
         &Inputs {
             main,
             ..Inputs::default()
@@ -122,8 +122,8 @@ fn config(options: &RunOptions, host: &Host) -> ServerConfig {
 
 pub(crate) fn of_host(options: &RunOptions, host: &Host) -> ServerSettings {
     let config = config(options, host);
-    let mut settings =
-        ServerSettings::new(&config, options.seed ^ host.id.0 as u64).expect("it names no files");
+    let mut settings = ServerSettings::from_configuration(&config, options.seed ^ host.id.0 as u64)
+        .expect("it names no files");
     settings.client.threads = 1;
     settings.replica.container_check_interval = Millis(5_000);
     if options.seed.is_multiple_of(4) {

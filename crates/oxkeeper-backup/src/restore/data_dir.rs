@@ -148,7 +148,7 @@ fn directories(target: &Path) -> Result<[PathBuf; 2]> {
                 .extension()
                 .is_some_and(|extension| extension == "cfg")
     {
-        let storage = crate::config::load(target, &[])?.base.storage;
+        let storage = crate::config::load(target, &[])?.storage;
         return Ok([storage.data_dir, storage.data_log_dir]);
     }
     Ok([target.into(), target.into()])

@@ -1,6 +1,6 @@
 //! The addresses of all members, including this server, in the active and proposed memberships.
 
-use super::address::Place;
+use super::address::PeerAddress;
 use crate::util::lock::lock;
 use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::sync::{Arc, Mutex};
@@ -56,7 +56,7 @@ impl Directory {
     }
 
     /// This server's addresses for the election port, or else for the quorum port.
-    pub fn own_places(&self, election: bool) -> Vec<Place> {
+    pub fn own_places(&self, election: bool) -> Vec<PeerAddress> {
         let port = |a: &MemberAddress| {
             if election {
                 a.election_port
@@ -66,7 +66,7 @@ impl Directory {
         };
         self.own
             .iter()
-            .map(|a| Place {
+            .map(|a| PeerAddress {
                 host: a.host.clone(),
                 port: port(a),
             })
@@ -80,14 +80,14 @@ impl Directory {
 
     /// A member's election addresses: the active ones, then any other proposed ones (EL020,
     /// ZooKeeper's `QuorumCnxManager.connectOne`). Empty for a non-member.
-    pub fn election_places(&self, server: ServerId) -> Vec<Place> {
+    pub fn election_places(&self, server: ServerId) -> Vec<PeerAddress> {
         let mut places = Vec::new();
         for address in [&self.members, &self.proposed]
             .into_iter()
             .filter_map(|list| list.get(&server))
             .flatten()
         {
-            let place = Place {
+            let place = PeerAddress {
                 host: address.host.clone(),
                 port: address.election_port,
             };
@@ -99,11 +99,11 @@ impl Directory {
     }
 
     /// A member's quorum addresses. Empty for a non-member.
-    pub fn quorum_places(&self, server: ServerId) -> Vec<Place> {
+    pub fn quorum_places(&self, server: ServerId) -> Vec<PeerAddress> {
         let addresses = self.members.get(&server).map_or(&[][..], Vec::as_slice);
         addresses
             .iter()
-            .map(|a| Place {
+            .map(|a| PeerAddress {
                 host: a.host.clone(),
                 port: a.quorum_port,
             })

@@ -12,7 +12,7 @@
 mod liveness;
 mod statuses;
 
-use super::address::{Place, Resolved, list};
+use super::address::{PeerAddress, Resolved, list};
 use super::election_auth::{Exchanges, Purpose};
 use super::election_link::{ElectionLink, Heard, Stage};
 use super::lost_txns;
@@ -55,7 +55,7 @@ struct Peer {
     was_connected: bool,
     redial_at: Option<Instant>,
     /// The addresses in its greeting, used if it is not in the membership (EL007).
-    greeted: Vec<Place>,
+    greeted: Vec<PeerAddress>,
 }
 
 /// A dial in progress, to all of a member's addresses in parallel. The first connection wins.
@@ -266,7 +266,7 @@ impl Mesh {
         let places = greeting
             .addresses
             .iter()
-            .filter_map(|text| Place::parse(text));
+            .filter_map(|text| PeerAddress::parse(text));
         let peer = self.peers.entry(server).or_default();
         peer.greeted = places.filter(|place| !place.is_wildcard()).collect();
         let old = peer.link.take();
@@ -383,7 +383,7 @@ impl Mesh {
     }
 
     /// Resolves on a new thread, because lookups block.
-    fn look_up(&self, server: ServerId, dial: u64, place: Place) {
+    fn look_up(&self, server: ServerId, dial: u64, place: PeerAddress) {
         let shared = self.shared.clone();
         let host = place.host.clone();
         let work = move || {

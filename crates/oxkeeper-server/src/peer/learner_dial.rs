@@ -1,7 +1,7 @@
 //! Connects to the leader's quorum port, with retries and an overall deadline (QP031). A role
 //! change cancels the dial.
 
-use super::address::{Place, list};
+use super::address::{PeerAddress, list};
 use super::link::Side;
 use super::link_threads;
 use super::shared::PeerShared;
@@ -141,7 +141,7 @@ impl Dial {
     }
 
     /// Makes all attempts for one address, and sends the socket to `found` on success.
-    fn try_address(&self, place: &Place, found: &Sender<(TcpStream, SocketAddr)>) {
+    fn try_address(&self, place: &PeerAddress, found: &Sender<(TcpStream, SocketAddr)>) {
         let options = &self.shared.options;
         let end = Instant::now() + self.limit;
         for tries in 0..TRIES_MAX {

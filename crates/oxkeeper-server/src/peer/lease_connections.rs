@@ -4,7 +4,7 @@
 //! its response. A connection that stalls is replaced instead of waited for, because TCP's backoff
 //! would make an outage last up to twice as long.
 
-use super::address::Place;
+use super::address::PeerAddress;
 use super::outputs::Peers;
 use super::queries::{read_frame, set_timeouts, write_frame};
 use super::shared::{PeerShared, StatusRequest};
@@ -163,7 +163,7 @@ fn dial(shared: &PeerShared, member: ServerId) -> io::Result<TcpStream> {
     dialled
 }
 
-fn dial_at(shared: &PeerShared, place: &Place) -> io::Result<TcpStream> {
+fn dial_at(shared: &PeerShared, place: &PeerAddress) -> io::Result<TcpStream> {
     let (socket, address) = connect(None, place, Instant::now() + DIAL_TIMEOUT)?;
     socket.set_nodelay(true)?;
 

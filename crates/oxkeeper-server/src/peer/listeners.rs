@@ -1,6 +1,6 @@
 //! The listeners of the election and quorum ports, on all of this server's current addresses.
 
-use super::address::{Place, listen_address};
+use super::address::{PeerAddress, listen_address};
 use super::directory::Directory;
 use super::options::PeerOptions;
 use super::own_names::OwnAddress;
@@ -142,7 +142,12 @@ impl Listeners {
             .collect()
     }
 
-    fn open_one(&mut self, port: Port, place: &Place, options: &PeerOptions) -> io::Result<()> {
+    fn open_one(
+        &mut self,
+        port: Port,
+        place: &PeerAddress,
+        options: &PeerOptions,
+    ) -> io::Result<()> {
         self.open_at(port, listen_address(place, options.listen_on_all)?)
     }
 
@@ -188,7 +193,7 @@ mod tests {
         let mut listeners = Listeners(BTreeMap::new());
         listeners.open_at(Port::Election, old).unwrap();
         let mut follow = |found: &[SocketAddr]| {
-            let place = Place {
+            let place = PeerAddress {
                 host: "zk1".into(),
                 port: 0,
             };

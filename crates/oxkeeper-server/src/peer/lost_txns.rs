@@ -5,7 +5,7 @@
 //! closes the connection. [`oxkeeper_storage::recovery::gap`] decides what may be written back, and
 //! where.
 
-use super::address::Place;
+use super::address::PeerAddress;
 use super::queries;
 use super::shared::PeerShared;
 use crate::util::supervisor::FailureKind;
@@ -97,7 +97,11 @@ fn query(shared: &PeerShared, member: ServerId, hole: &Hole) -> io::Result<Vec<b
     Err(last)
 }
 
-fn query_at(shared: &PeerShared, place: &Place, hole: &Hole) -> io::Result<Vec<bytes::Bytes>> {
+fn query_at(
+    shared: &PeerShared,
+    place: &PeerAddress,
+    hole: &Hole,
+) -> io::Result<Vec<bytes::Bytes>> {
     let (socket, _) = connect(shared.options.tls.as_ref(), place, Instant::now() + TIMEOUT)?;
     let mut request = Vec::new();
     write_lost(shared.options.me, hole.after, hole.before, &mut request);

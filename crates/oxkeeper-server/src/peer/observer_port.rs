@@ -2,7 +2,7 @@
 //! a follower that serves, so observers are refused by other servers and a leader can share a host
 //! with its follower.
 
-use super::address::{Place, listen_address};
+use super::address::{PeerAddress, listen_address};
 use super::listeners::{BACKLOG, BIND_PAUSE};
 use super::shared::PeerShared;
 use oxkeeper_machine::net::{Poll, TcpListener};
@@ -18,7 +18,7 @@ pub(super) const TOKEN: usize = usize::MAX - 1;
 
 #[derive(Default)]
 pub(super) struct ObserverPort {
-    wanted: Vec<Place>,
+    wanted: Vec<PeerAddress>,
     listeners: BTreeMap<SocketAddr, TcpListener>,
     pub retry_at: Option<Instant>,
 }
@@ -40,7 +40,7 @@ impl ObserverPort {
             .own_places(false)
             .into_iter()
             .filter(|_| is_open);
-        let wanted: Vec<Place> = own.map(|place| Place { port, ..place }).collect();
+        let wanted: Vec<PeerAddress> = own.map(|place| PeerAddress { port, ..place }).collect();
         if wanted != self.wanted {
             *self = ObserverPort {
                 wanted: wanted.clone(),
@@ -63,7 +63,7 @@ impl ObserverPort {
         }
     }
 
-    fn open(&mut self, shared: &PeerShared, poll: &Poll, place: &Place) -> io::Result<()> {
+    fn open(&mut self, shared: &PeerShared, poll: &Poll, place: &PeerAddress) -> io::Result<()> {
         let address = listen_address(place, shared.options.listen_on_all)?;
         if let Entry::Vacant(entry) = self.listeners.entry(address) {
             let listener = TcpListener::listen(address, BACKLOG)?;

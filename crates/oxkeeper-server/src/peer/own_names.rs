@@ -1,7 +1,7 @@
 //! Resolves this server's own host names periodically, so that its listeners can follow a change of
 //! its IP address.
 
-use super::address::Place;
+use super::address::PeerAddress;
 use super::listeners::Port;
 use super::shared::PeerShared;
 use crate::util::lock::lock;
@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 /// failed.
 pub(super) struct OwnAddress {
     pub port: Port,
-    pub place: Place,
+    pub place: PeerAddress,
     pub found: Vec<SocketAddr>,
 }
 
@@ -71,7 +71,7 @@ impl OwnNames {
         let woken = shared.clone();
         let finished = self.finished.clone();
         let work = move || {
-            let resolve = |(port, place): (Port, Place)| OwnAddress {
+            let resolve = |(port, place): (Port, PeerAddress)| OwnAddress {
                 port,
                 found: place.look_up().unwrap_or_default(),
                 place,
@@ -84,7 +84,7 @@ impl OwnNames {
     }
 }
 
-fn own_places(shared: &PeerShared) -> Vec<(Port, Place)> {
+fn own_places(shared: &PeerShared) -> Vec<(Port, PeerAddress)> {
     let directory = shared.directory.get();
     let of_port = |port| {
         directory

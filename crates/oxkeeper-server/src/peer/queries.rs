@@ -5,7 +5,7 @@
 //! responder sends [`READY`], and then each side sends one frame of JSON. Older releases send
 //! something else or close the connection.
 
-use super::address::Place;
+use super::address::PeerAddress;
 use super::shared::PeerShared;
 use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::time::{Duration, Instant};
@@ -39,7 +39,7 @@ pub(crate) fn query(shared: &PeerShared, member: ServerId, query: &[u8]) -> io::
     response
 }
 
-fn query_at(shared: &PeerShared, place: &Place, query: &[u8]) -> io::Result<Vec<u8>> {
+fn query_at(shared: &PeerShared, place: &PeerAddress, query: &[u8]) -> io::Result<Vec<u8>> {
     let deadline = Instant::now() + TIMEOUT;
     let (socket, _) = connect(shared.options.tls.as_ref(), place, deadline)?;
     let mut greeting = Vec::new();

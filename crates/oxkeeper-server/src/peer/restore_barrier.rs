@@ -5,7 +5,7 @@
 //! first, so a connection that the dialler has already given up does not count.
 
 use super::PeerOptions;
-use super::address::{Place, listen_address};
+use super::address::{PeerAddress, listen_address};
 use super::auth::PeerAuth;
 use super::directory::CurrentDirectory;
 use super::handshake::Handshake;
@@ -48,7 +48,7 @@ impl<'a> RestoreBarrier<'a> {
         members: &Ensemble,
         pending: &Pending,
     ) -> io::Result<RestoreBarrier<'a>> {
-        let listen = |place: &Place| {
+        let listen = |place: &PeerAddress| {
             let bound = TcpListener::listen(listen_address(place, options.listen_on_all)?, BACKLOG);
             bound.map_err(|e| {
                 io::Error::new(
@@ -172,7 +172,7 @@ impl<'a> RestoreBarrier<'a> {
         receive(&mut handshake)
     }
 
-    fn dial(&self, place: &Place) -> io::Result<Offer> {
+    fn dial(&self, place: &PeerAddress) -> io::Result<Offer> {
         let (socket, _) = connect(self.options.tls.as_ref(), place, Instant::now() + TIMEOUT)?;
         self.auth.initiate(
             &socket,

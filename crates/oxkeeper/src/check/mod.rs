@@ -13,6 +13,7 @@ mod sasl;
 mod settings;
 
 use clap::Args;
+use oxkeeper_server::shared::options::FileOptions;
 use report::Report;
 use std::io::{self, ErrorKind, Write};
 use std::process::ExitCode;
@@ -73,7 +74,7 @@ fn check_all(arguments: &CheckArguments, report: &mut Report) {
         sasl::check(&config, &mut report.section("sasl"));
     }
     let files =
-        oxkeeper_server::settings::files(&config, oxkeeper_server::util::random::from_system());
+        FileOptions::from_configuration(&config, oxkeeper_server::util::random::from_system());
     jvm::check(&config, &arguments.properties, &mut report.section("jvm"));
     host::check_permissions(
         &config,

@@ -2,7 +2,7 @@
 //! and older releases.
 
 use super::Service;
-use crate::peer::address::Place;
+use crate::peer::address::PeerAddress;
 use crate::peer::queries::TIMEOUT;
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::{Arc, Mutex};
@@ -38,7 +38,7 @@ impl Service {
     }
 
     /// A member's client address, and whether it requires TLS.
-    pub(crate) fn client_address(&self, member: ServerId) -> Option<(Place, bool)> {
+    pub(crate) fn client_address(&self, member: ServerId) -> Option<(PeerAddress, bool)> {
         let text = String::from_utf8(self.reporter.members_text()).ok()?;
         let ensemble = Ensemble::from_text(
             &text,
@@ -81,7 +81,7 @@ fn client_address(
     ensemble: &Ensemble,
     member: &Member,
     own_port: Option<(u16, bool)>,
-) -> Option<(Place, bool)> {
+) -> Option<(PeerAddress, bool)> {
     let peer_host = &member.address().host;
     let shares_host = ensemble
         .members()
@@ -90,7 +90,7 @@ fn client_address(
     let Some(listed) = member.client.as_ref().or(member.secure_client.as_ref()) else {
         let (port, is_tls) = own_port.filter(|_| !shares_host)?;
         return Some((
-            Place {
+            PeerAddress {
                 host: peer_host.clone(),
                 port,
             },
@@ -104,7 +104,7 @@ fn client_address(
         listed.host()
     };
     Some((
-        Place {
+        PeerAddress {
             host: host.to_owned(),
             port: listed.port(),
         },
@@ -112,7 +112,7 @@ fn client_address(
     ))
 }
 
-fn send(address: &Place, tls: Option<Arc<Context>>, word: &str) -> io::Result<String> {
+fn send(address: &PeerAddress, tls: Option<Arc<Context>>, word: &str) -> io::Result<String> {
     let addresses = address.look_up()?;
     let query = async {
         let socket = TcpStream::connect(&addresses[..]).await?;

@@ -2,7 +2,7 @@
 
 use super::{Notes, Service};
 use crate::admin::four_letter;
-use crate::peer::address::Place;
+use crate::peer::address::PeerAddress;
 use crate::peer::queries::{self, TIMEOUT};
 use crate::shared::limits::Entry;
 use oxkeeper_machine::sync::mpsc::channel;
@@ -89,7 +89,7 @@ impl Service {
         let host = self.info.ensemble.as_ref()?.directory.get().own[0]
             .host
             .clone();
-        Some(format!("{scheme}://{}/ui/", Place { host, port }))
+        Some(format!("{scheme}://{}/ui/", PeerAddress { host, port }))
     }
 
     pub(super) fn query_member(&self, member: ServerId, query: &Query) -> Response {

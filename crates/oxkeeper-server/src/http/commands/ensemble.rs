@@ -3,7 +3,7 @@
 use super::Fields;
 use crate::http::response::Failure;
 use crate::http::{App, Backend};
-use crate::peer::address::Place;
+use crate::peer::address::PeerAddress;
 use crate::peer::link::PeerLink;
 use crate::util::lock::lock;
 use axum::http::Uri;
@@ -62,7 +62,7 @@ pub(crate) fn voting_view(app: &App, _: &Uri) -> Fields {
                 .addresses
                 .iter()
                 .map(|at| {
-                    Place {
+                    PeerAddress {
                         host: at.host.clone(),
                         port: port(at),
                     }
@@ -130,7 +130,7 @@ pub(crate) fn zab_state(app: &App, _: &Uri) -> Fields {
 }
 
 /// The getters of ZooKeeper's `MultipleAddresses`. A server's own addresses all count as reachable.
-fn addresses(places: &[Place]) -> Value {
+fn addresses(places: &[PeerAddress]) -> Value {
     let all: Vec<String> = places.iter().map(ToString::to_string).collect();
     let ports: BTreeSet<u16> = places.iter().map(|place| place.port).collect();
     json!({

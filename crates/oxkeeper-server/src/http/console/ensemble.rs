@@ -7,7 +7,7 @@ use crate::admin::four_letter::size;
 use crate::admin::text::mode_name;
 use crate::http::{App, Backend};
 use crate::observability::metrics::histogram::{BOUNDS, HistogramView};
-use crate::peer::address::Place;
+use crate::peer::address::PeerAddress;
 use crate::util::clock::Clock;
 use crate::util::lock::lock;
 use oxkeeper_incident::time::parse_hex;
@@ -118,7 +118,7 @@ fn own_status(app: &App) -> Value {
         .unwrap_or_default();
     json!({
         "id": app.backend.incidents.own_id(),
-        "address": app.backend.incidents.own_port().map_or(host.clone(), |(port, _)| Place { host, port }.to_string()),
+        "address": app.backend.incidents.own_port().map_or(host.clone(), |(port, _)| PeerAddress { host, port }.to_string()),
         "voter": true,
         "role": mode_name(status.mode),
         "version": product(&info.version),
