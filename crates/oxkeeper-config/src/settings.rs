@@ -1,4 +1,4 @@
-//! The typed groups of [`crate::Config`], each with the function that reads it.
+//! The typed groups of [`crate::Configuration`], each with the function that reads it.
 
 pub(crate) mod admin;
 pub(crate) mod budgets;
@@ -6,6 +6,7 @@ pub(crate) mod client;
 pub(crate) mod console;
 pub(crate) mod diagnostics;
 pub(crate) mod ensemble;
+pub(crate) mod membership;
 pub(crate) mod security;
 pub(crate) mod session_secret;
 pub(crate) mod storage;

@@ -138,7 +138,7 @@ mod tests {
     use crate::shared::core_message::{CoreMessage, RoundHandler};
     use crate::shared::core_queue::CoreQueue;
     use crate::util::clock::Clock;
-    use oxkeeper_config::{Inputs, MainSource, ServerConfig};
+    use oxkeeper_config::{Configuration, Inputs, MainSource};
     use oxkeeper_machine::time::Duration;
     use oxkeeper_replica::Event;
     use oxkeeper_storage::disk::DirEntry;
@@ -240,7 +240,7 @@ mod tests {
             path: "test.cfg".into(),
             text: "clientPort=0\ndataDir=/data\n".into(),
         };
-        let config = ServerConfig::load(
+        let config = Configuration::load(
             &Inputs {
                 main,
                 ..Inputs::default()
@@ -249,7 +249,7 @@ mod tests {
             &mut |_| Ok(None),
         )
         .unwrap();
-        let files = crate::settings::files(&config, 7);
+        let files = FileOptions::from_configuration(&config, 7);
         let inner = FaultDisk::new();
         let Loaded {
             mut state,
