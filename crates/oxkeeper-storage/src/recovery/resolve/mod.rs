@@ -19,7 +19,6 @@ use crate::recovery::accept_loss::{accept_loss_after, last_recoverable};
 use crate::recovery::identity::{self, read_text, value};
 use crate::recovery::replaced::move_all;
 use crate::recovery::startup::{RecoverOptions, prepare_dirs};
-use oxkeeper_types::internal::pending_decision;
 use oxkeeper_types::{Millis, Zxid};
 use report::{InvalidRequest, ResolveError};
 use std::path::Path;

@@ -6,7 +6,7 @@ use crate::error::{StorageError, StorageResult};
 use crate::names::Dirs;
 use crate::recovery::identity::HistoryRecord;
 use oxkeeper_types::Zxid;
-use oxkeeper_types::history::text::pending_decision;
+use oxkeeper_types::internal::pending_decision;
 use std::io;
 use std::path::PathBuf;
 
