@@ -80,6 +80,7 @@ mod tests {
                 },
             )
             .unwrap();
+
             assert!(socket.nodelay().unwrap());
             assert_eq!(SockRef::from(&socket).keepalive().unwrap(), tcp_keep_alive);
             assert_eq!(SockRef::from(&socket).linger().unwrap(), None);

@@ -86,11 +86,13 @@ impl Connection {
         if tally.taken == 0 {
             return;
         }
+
         let metrics = &port.metrics.io[self.link.thread];
         let stats = &self.link.figures;
         bump(&metrics.packets_received, tally.taken);
         bump(&metrics.bytes_received, bytes as u64);
         bump(&stats.received, tally.taken);
+
         if tally.submitted > 0 {
             stats.arrival.note(arrived);
             metrics
@@ -104,6 +106,7 @@ impl Connection {
                     .add(self.sender.order.outstanding() as u64);
             }
         }
+
         self.account_reads(port, tally, arrived, start);
     }
 
@@ -135,6 +138,7 @@ impl Connection {
         let Some(client) = lock(&self.link.client).clone() else {
             return;
         };
+
         for read in tally
             .samples
             .iter()
@@ -157,17 +161,20 @@ impl Connection {
         let Some((op, xid, body)) = tally.first_read else {
             return;
         };
+
         let metrics = &port.metrics.io[self.link.thread];
         let stats = &self.link.figures;
         let reads = tally.reads;
         let end = port.serving.clock.moment();
         let total = end.micros.saturating_sub(arrived);
         let latency = millis_between(arrived, end.micros);
+
         bump(&metrics.packets_sent, reads);
         bump(&stats.sent, reads);
         metrics.read_latency.add_many(latency, reads);
         stats.answered_many(reads, latency as i64, end.now.wall);
         metrics.requests.duration.add_batch(total, &tally.read_ops);
+
         // These belong to ZooKeeper's commit processor, which a standalone server does not have.
         if port.serving.role() != Mode::Standalone {
             metrics
@@ -183,9 +190,11 @@ impl Connection {
                 metrics.requests.delayed_read_batch.add(reads);
             }
         }
+
         if !tally.samples.is_empty() {
             self.account_samples(port, tally, start, end.micros);
         }
+
         if port.metrics.slow_log.is_slow(total) {
             let slow = SlowRequest {
                 label: &RequestLabel::new(self.protocol.session(), xid, op, body),
@@ -205,6 +214,7 @@ impl Connection {
         let Ok(packet) = AuthRequest::read(&mut Reader::unbounded(body)) else {
             return;
         };
+
         if packet.scheme.as_deref() == Some("ensemble") {
             let metrics = &port.metrics.io[self.link.thread].requests;
             let skipped = packet.auth.is_none_or(<[u8]>::is_empty)
@@ -249,6 +259,7 @@ mod tests {
         ["127.0.0.1", "::1", "192.0.2.1"]
             .into_iter()
             .for_each(|ip| count_plaintext(&metrics, ip.parse().unwrap()));
+
         assert_eq!(
             (
                 metrics.plain_local.into_inner(),

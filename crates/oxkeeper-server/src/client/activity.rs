@@ -102,6 +102,7 @@ impl Connection {
         if std::mem::take(&mut self.sender.has_late_response) {
             self.activity.on_late_response();
         }
+
         let unread_bytes = || {
             if self.readable {
                 self.sender.socket.arrived()
@@ -112,6 +113,7 @@ impl Connection {
         let is_active = self
             .activity
             .end_turn(self.sender.waiting() < unsent_bytes, unread_bytes);
+
         if is_active
             && !self.touched
             && self.has_session()

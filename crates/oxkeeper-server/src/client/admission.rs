@@ -36,10 +36,12 @@ impl Admission {
         if total_max > 0 && self.total >= total_max {
             return Err(format!("max is {total_max} in total (maxCnxns)"));
         }
+
         let count = self.from.entry(address).or_insert(0);
         if per_address_max > 0 && *count >= per_address_max {
             return Err(format!("max is {per_address_max}"));
         }
+
         *count += 1;
         self.total += 1;
         Ok(())
@@ -67,6 +69,7 @@ mod tests {
         let a = IpAddr::from([10, 0, 0, 1]);
         let b = IpAddr::from([10, 0, 0, 2]);
         let mut admission = Admission::default();
+
         assert!(admission.enter(a, 3, 2).is_ok() && admission.enter(a, 3, 2).is_ok());
         assert_eq!(admission.enter(a, 3, 2), Err("max is 2".into()));
         assert!(admission.enter(b, 3, 2).is_ok());
@@ -74,6 +77,7 @@ mod tests {
             admission.enter(b, 3, 2),
             Err("max is 3 in total (maxCnxns)".into())
         );
+
         admission.left(a);
         assert!(admission.enter(b, 3, 2).is_ok());
         assert!(

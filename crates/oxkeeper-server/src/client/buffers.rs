@@ -140,6 +140,7 @@ impl ClientPort {
             self.restrict(&holder.link, Restriction::Evicted);
             evicted.push(holder.link);
         }
+
         evicted
     }
 
@@ -196,10 +197,12 @@ impl Connection {
     ) -> bool {
         let memory = &port.core.memory;
         let now = port.serving.clock.micros();
+
         // Restoring watches twice would lose the events that the first time found.
         if !memory.are_buffers_above(2) || matches!(op, OpCode::SetWatches | OpCode::SetWatches2) {
             return false;
         }
+
         let delayed = self.delayed_read.get_or_insert(DelayedRead {
             since: now,
             retry_at: 0,
@@ -216,6 +219,7 @@ impl Connection {
                 return false;
             }
         }
+
         if now >= delayed.retry_at {
             delayed.retry_at = now + RETRY_MICROS;
             scratch
@@ -253,6 +257,7 @@ impl Connection {
         let buffered = &self.link.buffered;
         let memory = &port.core.memory;
         let now = || port.serving.clock.micros();
+
         if buffered.has_outbox() {
             self.link.outbox.inspect(|waiting| {
                 let bytes = if waiting.bytes.is_empty() {
@@ -263,6 +268,7 @@ impl Connection {
                 buffered.set_outbox(memory, bytes, now);
             });
         }
+
         let read_bytes = if let LargeRead::Running(running) = &self.large_read {
             running.bytes()
         } else {
@@ -274,6 +280,7 @@ impl Connection {
             input_bytes + unsent.private + read_bytes + self.identity_bytes,
             now,
         );
+
         has_grown || unsent.newly_shared > 0
     }
 

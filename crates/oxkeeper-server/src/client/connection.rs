@@ -116,6 +116,7 @@ impl Connection {
     ) -> io::Result<Connection> {
         accept::set_options(&socket, &port.options)?;
         registry.register(&socket, token)?;
+
         let now = port.serving.clock.now();
         let is_settled = socket.protection() != Protection::Unsettled;
         let charge = if socket.protection() == Protection::None {
@@ -131,10 +132,12 @@ impl Connection {
             local_port,
             ..ConnectionHandle::new(id, thread, peer, now.wall)
         });
+
         let sender = Sender::new(socket);
         *lock(&link.buffered.socket) = Arc::downgrade(&sender.socket);
         lock(&port.links).insert(id, link.clone());
         port.core.memory.connections.fetch_add(charge, Relaxed);
+
         Ok(Connection {
             link,
             sender,
@@ -209,20 +212,24 @@ impl Connection {
     /// Processes the available input and output.
     pub(crate) fn run_turn(&mut self, port: &ClientPort, scratch: &mut Buffers) -> Turn {
         self.take_sender_back();
+
         let unsent_bytes = self.sender.waiting();
         let input_bytes = self.pending.len();
         let turn = match self.process(port, scratch) {
             Turn::Open if self.sender.can_send_more() => Turn::Again,
             turn => turn,
         };
+
         self.touch_if_active(port, scratch, unsent_bytes);
         self.note_progress(port, self.pending.len() != input_bytes);
         scratch.have_grown |=
             self.count_buffers(port, self.pending.capacity() + self.pacing.ahead_bytes());
+
         if turn == Turn::Open && self.waits_for_core_only() {
             self.link.sender.lend(self.sender.lend());
             self.sender_is_lent = true;
         }
+
         turn
     }
 
@@ -259,12 +266,14 @@ impl Connection {
                 ControlFlow::Continue(is_allowed) => may_take_input = is_allowed,
             }
         }
+
         if port.core.incidents.limits.generation() != 0
             && self.protocol.phase() == Phase::Established
             && let Err(end) = self.look_up_limits(port, self.protocol.session())
         {
             self.finish(port, end);
         }
+
         // The client may have resumed its session elsewhere, so the core must not replay this
         // handshake.
         if self.peer_closed && self.protocol.phase() == Phase::Handshaking && is_held(port) {
@@ -273,9 +282,11 @@ impl Connection {
                 End::Because("closed by the client while this server had no leader".into()),
             );
         }
+
         if let Err(error) = self.sender.send_unsent() {
             return self.on_write_error(&error);
         }
+
         if self.is_closing() {
             // The session may expire or move while the client reads the remaining output.
             if self.link.outbox.is_urgent() {
@@ -288,6 +299,7 @@ impl Connection {
                 Turn::Open
             };
         }
+
         if self.is_reading_in_slices() {
             return self
                 .advance_large_read(port, &mut scratch.large_reads)
@@ -296,12 +308,14 @@ impl Connection {
                     Turn::Again
                 });
         }
+
         // Responses are collected even for a client that does not read, so that its requests leave
         // the server's window.
         let takes_input = may_take_input && !self.has_too_much_output(port);
         if !takes_input && self.sender.order.outstanding() == 0 && !self.link.outbox.is_urgent() {
             return Turn::Open;
         }
+
         let mut out = std::mem::take(&mut scratch.write);
         let drained = self
             .link
@@ -324,6 +338,7 @@ impl Connection {
         if let Err(end) = done {
             self.finish(port, end);
         }
+
         // A client that is disconnected for not reading gets no more output.
         if self.is_closing() && self.link.outbox.has_overflowed() {
             out.clear();
@@ -333,6 +348,7 @@ impl Connection {
         out.clear();
         out.shrink_to(OUTBOX_BYTES_HIGH);
         scratch.write = out;
+
         match sent {
             Err(error) => self.on_write_error(&error),
             Ok(()) if self.is_over() => Turn::Closed,
@@ -409,6 +425,7 @@ impl Connection {
         if self.is_closing() {
             return;
         }
+
         match end {
             End::Quiet => {}
             End::Because(reason) => self.log_close(&reason),
@@ -443,6 +460,7 @@ impl Connection {
             &self.link.figures,
             (drained.frames, drained.replies),
         );
+
         self.drops_backlog |= self.must_drop_backlog(&drained);
         if drained.overflowed {
             self.sender.forget_unsent();
@@ -451,6 +469,7 @@ impl Connection {
                     .into(),
             ));
         }
+
         for notice in drained.notices {
             match notice {
                 Notice::Established { session, timeout } => {
@@ -492,6 +511,7 @@ impl Connection {
         if !self.has_session() {
             return;
         }
+
         lock(&port.serving.watches).set_auth(self.link.conn, self.protocol.ids().clone());
         port.serving.identify(
             &port.core.incidents,
@@ -526,6 +546,7 @@ impl Connection {
         if self.pending.is_empty() {
             return Ok(());
         }
+
         let bytes = std::mem::take(&mut self.pending);
         let consumed = self.take_requests(port, scratch, &bytes, out)?;
         self.pending = bytes;
@@ -555,6 +576,7 @@ impl Connection {
             if !self.is_settled {
                 self.settle(port, &read);
             }
+
             let n = match read {
                 Ok(0) => {
                     bump(&port.metrics.io[self.link.thread].connections_dropped, 1);
@@ -568,9 +590,11 @@ impl Connection {
                 Err(error) if error.kind() == ErrorKind::Interrupted => continue,
                 Err(error) => return Err(End::Because(format!("read failed: {error}"))),
             };
+
             self.work += n;
             self.activity.on_read();
             self.readable = has_more || self.peer_closed;
+
             let read = std::mem::take(&mut scratch.read);
             let result = self.take_new_input(port, scratch, &read[..n], out);
             scratch.read = read;
@@ -609,6 +633,7 @@ impl Connection {
                 }
             }
         }
+
         self.is_settled = true;
         bump(&metrics.tls_settled, 1);
     }
@@ -624,6 +649,7 @@ impl Connection {
             self.pending.extend_from_slice(bytes);
             return self.take_pending(port, scratch, out);
         }
+
         let consumed = self.take_requests(port, scratch, bytes, out)?;
         self.pending.extend_from_slice(&bytes[consumed..]);
         Ok(())
@@ -679,9 +705,11 @@ impl Connection {
         self.release_in_flight(port);
         self.abandon_large_read(&mut scratch.large_reads);
         self.count_large_input(port, 0).expect("nothing is added");
+
         if !self.is_settled {
             bump(&port.metrics.io[self.link.thread].tls_settled, 1);
         }
+
         if self.drops_backlog
             && let Err(error) = self.sender.socket.discard_unsent_on_close()
         {
@@ -690,6 +718,7 @@ impl Connection {
                 socket_text(self.link.peer)
             );
         }
+
         // Unread input would turn the close into a reset, which can overtake the last response.
         if self
             .sender
@@ -706,6 +735,7 @@ impl Connection {
         if let Err(error) = registry.deregister(&*self.sender.socket) {
             tracing::debug!("deregistering /{}: {error}", socket_text(self.link.peer));
         }
+
         // In this order, so that an eviction does not blame other connections for these buffers.
         self.release_buffers(port);
         lock(&port.links).remove(&self.link.conn);
@@ -713,6 +743,7 @@ impl Connection {
         if self.has_session() && !port.close_watches(self.link.conn) {
             scratch.unwatching.push_back(self.link.conn);
         }
+
         if self.known_to_core {
             scratch.submitted.push(
                 Event::Disconnected {

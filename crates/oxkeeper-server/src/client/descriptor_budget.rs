@@ -52,10 +52,12 @@ impl DescriptorBudget {
         let Some(limit) = descriptors::limit() else {
             return Ok(());
         };
+
         let max = self.connections_max(limit);
         if (connections as u64) < max {
             return Ok(());
         }
+
         Err(format!(
             "max is {max} under the open file limit of {limit}; raise it (ulimit -n, LimitNOFILE)"
         ))

@@ -47,6 +47,7 @@ impl Host {
             meter: LoadMeter::new(),
             saturated_percent,
         };
+
         host.report_load(0);
         host.core.hosting.open(port.io[0].waker.clone());
         host
@@ -90,12 +91,14 @@ impl Host {
                 Err(error) => tracing::debug!("cannot take over another thread's socket: {error}"),
             }
         }
+
         let load = self.meter.sample().inspect(|load| self.report_load(*load));
         let mut surplus = if load >= Some(self.saturated_percent) {
             self.guests.len().div_ceil(2)
         } else {
             0
         };
+
         self.guests.retain(|_, hosted| {
             let next = match surplus.checked_sub(1) {
                 Some(left) => {

@@ -133,6 +133,7 @@ impl IoThread {
         {
             poll.registry().register(listener, LISTENERS - at)?;
         }
+
         let scratch = Buffers {
             read: vec![0; READ_BYTES],
             write: Vec::with_capacity(READ_BYTES),
@@ -140,6 +141,7 @@ impl IoThread {
         };
         let now = port.serving.clock.monotonic();
         let connections = Slab::new();
+
         Ok(IoThread {
             port,
             index,
@@ -176,6 +178,7 @@ impl IoThread {
             () if !self.scratch.touched.is_empty() => TOUCH_DELAY_MS_MAX as u64 / 2,
             () => self.sweep_wait.0.min(500) as u64,
         };
+
         let until = |Reverse((at, _)): &Reverse<(u64, ConnId)>| {
             at.saturating_sub(self.port.serving.clock.micros())
         };
@@ -194,6 +197,7 @@ impl IoThread {
         let thread = Arc::new(Mutex::new(self));
         let mut host = (index == 0).then(|| Host::open(&port));
         let mut meter = LoadMeter::new();
+
         while !port.serving.is_stopping() {
             lock(&thread).run_once(host.as_mut());
             if host.is_none()
@@ -202,6 +206,7 @@ impl IoThread {
                 port.core.hosting.visit(thread.clone(), load_percent);
             }
         }
+
         drop(host);
         let mut thread = lock(&thread);
         let slots: Vec<usize> = thread.connections.iter().map(|(slot, _)| slot).collect();
@@ -237,6 +242,7 @@ impl IoThread {
             Err(error) if error.kind() != ErrorKind::Interrupted => panic!("epoll failed: {error}"),
             _ => {}
         }
+
         let again = std::mem::take(&mut self.again);
         for event in &events {
             match event.token {
@@ -249,10 +255,12 @@ impl IoThread {
             }
         }
         self.events = events;
+
         if let Some(host) = host {
             host.run(self.poll.registry(), &mut self.scratch.submitted);
         }
         self.take_inbox();
+
         // Writes must not wait for the turns of busy connections.
         if !again.is_empty() {
             self.submit();
@@ -263,6 +271,7 @@ impl IoThread {
         while let Some(conn) = self.scratch.large_reads.next() {
             self.serve_again([conn]);
         }
+
         let now = self.port.serving.clock.monotonic();
         self.report_touched(now);
         if now >= self.next_sweep {
@@ -283,6 +292,7 @@ impl IoThread {
         self.port
             .waiting_writes
             .publish(self.index, self.scratch.oldest_write);
+
         let mut due = Vec::new();
         while self
             .scratch
@@ -312,6 +322,7 @@ impl IoThread {
             .drain(..self.departed.len().min(CHURN_MAX))
             .collect();
         self.serve_queued(departed);
+
         // A turn can set about as many watches as two slices remove, so the removal keeps up with
         // any load.
         for _ in 0..=2 * std::mem::take(&mut self.turns) {
@@ -323,6 +334,7 @@ impl IoThread {
                 self.scratch.unwatching.pop_front();
             }
         }
+
         for at in 0..self.listeners.len() {
             if (self.acceptable[at] || self.listeners[at].failed) && self.departed.is_empty() {
                 self.accept(at);
@@ -334,6 +346,7 @@ impl IoThread {
         let Some(connection) = self.connections.get_mut(slot) else {
             return;
         };
+
         connection.on_event(event.readable, event.closed);
         if event.closed && !std::mem::replace(&mut connection.is_queued, true) {
             self.departed.push_back(connection.id());
@@ -347,6 +360,7 @@ impl IoThread {
         if connection.is_queued {
             return;
         }
+
         self.turns += 1;
         match connection.run_turn(&self.port, &mut self.scratch) {
             Turn::Open => {}
@@ -358,6 +372,7 @@ impl IoThread {
             Turn::Stalled => self.stalled.push(connection.id()),
             Turn::Closed => self.close(slot),
         }
+
         if std::mem::take(&mut self.scratch.have_grown) {
             // At once, because each further turn of this iteration may take more.
             let evicted = self.port.evict_if_short();
@@ -405,6 +420,7 @@ impl IoThread {
             moved,
             ..
         } = self.port.io[self.index].take();
+
         if moved {
             self.rebind(true);
         }
@@ -420,6 +436,7 @@ impl IoThread {
         let Some(address) = self.port.address() else {
             return;
         };
+
         let is_plain = |entry: &ClientListener| entry.demand != TlsMode::Tls;
         let at = self.listeners.iter().position(is_plain).unwrap_or_else(|| {
             let mode = if self.port.options.port_unification {
@@ -434,11 +451,13 @@ impl IoThread {
             });
             self.listeners.len() - 1
         });
+
         self.listeners[at].listener = None;
         let opened = listen(address, &self.port.options).and_then(|listener| {
             self.poll.registry().register(&listener, LISTENERS - at)?;
             Ok(listener)
         });
+
         match opened {
             Ok(listener) => {
                 tracing::info!(
@@ -463,6 +482,7 @@ impl IoThread {
     fn accept(&mut self, at: usize) {
         let failed_before = std::mem::take(&mut self.listeners[at].failed);
         self.acceptable[at] = false;
+
         for _ in 0..CHURN_MAX {
             let Some(listener) = &self.listeners[at].listener else {
                 return self.rebind(!failed_before);
@@ -476,10 +496,12 @@ impl IoThread {
                         bump(&self.port.metrics.io[self.index].connections_rejected, 1);
                         continue;
                     }
+
                     let Some(socket) = self.wrap_tls(socket, self.listeners[at].demand) else {
                         lock(&self.port.admission).left(peer.ip());
                         continue;
                     };
+
                     self.next_thread = (self.next_thread + 1) % self.port.io.len();
                     if self.next_thread == self.index {
                         self.adopt(socket, peer);
@@ -506,6 +528,7 @@ impl IoThread {
                 }
             }
         }
+
         self.acceptable[at] = true;
     }
 
@@ -517,6 +540,7 @@ impl IoThread {
         if mode == TlsMode::None {
             return Some(socket);
         }
+
         if mode == TlsMode::Tls
             && options.drops_early
             && let Err(reason) = self.port.serving.admission()
@@ -525,6 +549,7 @@ impl IoThread {
             bump(&metrics.io[self.index].requests.closed_not_serving, 1);
             return None;
         }
+
         if options
             .tls_handshakes_max
             .is_some_and(|max| metrics.tls_handshakes() >= max as u64)
@@ -532,6 +557,7 @@ impl IoThread {
             bump(&metrics.io[self.index].tls_exceeded, 1);
             return None;
         }
+
         bump(&metrics.io[self.index].tls_accepted, 1);
         let context = options.tls.as_ref().expect("a TLS port has a TLS context");
         Some(socket.secured(context, mode == TlsMode::Either, Vec::new()))
@@ -542,9 +568,11 @@ impl IoThread {
         let entry = self.connections.vacant_entry();
         let slot = entry.key();
         assert!(slot < 1 << SLOT_BITS, "{slot} connections in one thread");
+
         self.created += 1;
         let threads = self.port.io.len() as u64;
         let id = ConnId((self.created * threads + self.index as u64) << SLOT_BITS | slot as u64);
+
         match Connection::new(
             &self.port,
             self.index,
@@ -582,11 +610,13 @@ impl IoThread {
         {
             return;
         }
+
         self.last_touch = now;
         let touched = std::mem::take(&mut self.scratch.touched);
         self.scratch
             .submitted
             .push(ReplicaEvent::Touched(touched).into());
+
         for (_, connection) in &mut self.connections {
             if std::mem::take(&mut connection.touched) {
                 connection.activity.reported_at = now;
@@ -604,6 +634,7 @@ impl IoThread {
         self.next_sweep = silent
             .fold(now + SWEEP_INTERVAL_MAX, Millis::min)
             .max(now + SWEEP_INTERVAL_MIN);
+
         let timeout = self.port.options.handshake_timeout;
         let late: Vec<usize> = self
             .connections
@@ -616,6 +647,7 @@ impl IoThread {
             })
             .map(|(slot, _)| slot)
             .collect();
+
         for slot in late {
             if self.connections[slot].is_login_overdue(&self.port, now) {
                 self.connections[slot].log_close("the client did not authenticate in time");

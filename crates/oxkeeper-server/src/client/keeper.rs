@@ -156,6 +156,7 @@ impl Dialect {
             }
             .into());
         }
+
         let is_extended = Writes::of_client(op_number, body, self.flags)?
             .parts
             .iter()
@@ -173,15 +174,18 @@ impl Dialect {
         if !self.is_active() || input.len() < HEAD_BYTES {
             return None;
         }
+
         let r = &mut Reader::unbounded(input);
         let bytes = usize::try_from(r.int().ok()?).ok()?;
         let header = RequestHeader::read(r).ok()?;
+
         let is_multi_read = header.op == OpCode::MultiRead.number();
         let bytes_max = frame_bytes_max.max(if is_multi_read {
             self.multi_read_bytes_max
         } else {
             0
         });
+
         let first_part = r.int().ok()?;
         let received = input.len().min(4 + bytes);
         (bytes > bytes_max).then_some(Oversized {
@@ -216,6 +220,7 @@ impl Connection {
         let has_writes =
             port.keeper.accepts_writes.load(Acquire) && port.serving.role() != Mode::ReadOnly;
         let flags = if has_writes { Flags::ALL } else { Flags::READS };
+
         frame::append(out, |out| {
             let w = &mut Writer::new(out);
             ReplyHeader {
@@ -234,6 +239,7 @@ impl Connection {
                 ..Stat::default()
             });
         });
+
         ReadDone {
             error: ErrorCode::Ok,
             malformed: None,
@@ -263,6 +269,7 @@ impl Connection {
         buffered: usize,
     ) -> Result<(), End> {
         let bytes_max = port.options.large_requests_bytes_max;
+
         // The buffer also holds the start of the next request.
         let is_large = self.protocol.keeper.is_active()
             && buffered > port.options.frame_bytes_max + 4 + READ_BYTES;
@@ -271,6 +278,7 @@ impl Connection {
         if bytes == before || bytes < before && self.is_reading_in_slices() {
             return Ok(());
         }
+
         self.protocol.keeper.large_bytes = bytes;
         let others = port
             .large_bytes
@@ -285,6 +293,7 @@ impl Connection {
                 "its multiRead exceeds largeRequestMaxBytes, with {others} other bytes in flight"
             )));
         }
+
         Ok(())
     }
 
@@ -308,6 +317,7 @@ impl Connection {
             bytes_max,
             received,
         } = *frame;
+
         let is_read = op == OpCode::MultiRead.number();
         let key = if is_read {
             "largeRequestMaxBytes"
@@ -322,12 +332,14 @@ impl Connection {
             &port.metrics.io[self.link.thread].large_requests_rejected,
             1,
         );
+
         let may_adapt = op == OpCode::Multi.number() && first_part != Extension::CheckStat.number();
         if may_adapt && std::mem::replace(&mut self.protocol.keeper.has_refused_write, true) {
             return Err(End::Because(format!(
                 "it has sent another oversized multi: {why}"
             )));
         }
+
         tracing::warn!(
             "session {}: refused a request of type {op} with BadArguments: {why}",
             self.protocol.session()
@@ -349,6 +361,7 @@ impl Connection {
         if !self.may_respond_locally() {
             return false;
         }
+
         let Request { xid, op_number, .. } = *request;
         tracing::info!(
             "session {}: a request of type {op_number} cannot be decoded: {why}",

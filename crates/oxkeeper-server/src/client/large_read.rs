@@ -108,6 +108,7 @@ impl Connection {
             self.large_read = LargeRead::Waiting;
             return false;
         }
+
         queue.is_running = true;
         let read = self.with_read_context(port, reads, |context| match keeper {
             Some(read) => SlicedRead::begin_keeper(state, context, request, read),
@@ -134,6 +135,7 @@ impl Connection {
         else {
             unreachable!("no large read is running")
         };
+
         port.serving.yield_to_waiters();
         let state = port.serving.handover.read();
         let is_paused = running.read.reads_current_tree() && is_held(port);
@@ -146,6 +148,7 @@ impl Connection {
             })
         };
         drop(state);
+
         queue.is_running = false;
         match slice {
             // The core has closed the connection.
@@ -175,6 +178,7 @@ impl Connection {
                 ));
             }
         }
+
         // The core wakes the connection when the hold ends.
         Ok(if is_paused { Turn::Open } else { Turn::Again })
     }

@@ -197,6 +197,7 @@ impl Connection {
             pacing.full_since = None;
             pacing.drain_bytes = 0;
         }
+
         let Some(limit) = pacing.limits.iter().find(|limit| limit.blocks()) else {
             return Ok(());
         };

@@ -79,6 +79,7 @@ impl Connection {
             op_number,
             ..
         } = request;
+
         let is_possible =
             port.pipelines_reads.load(Relaxed) && port.serving.role() != Mode::ReadOnly;
         // Keeper's flags change how later requests are decoded.

@@ -179,6 +179,7 @@ impl ClientPort {
                 admission.total
             ));
         }
+
         admission.enter(
             client,
             self.options.connections_max,
@@ -224,6 +225,7 @@ impl ClientPort {
                  old one: {error}"
             ),
         };
+
         if let Err(error) = self.core.supervisor.spawn("client-port", work) {
             tracing::error!(
                 "cannot start a thread to move the client port: {error}. Restart the server to \
@@ -253,6 +255,7 @@ impl ClientPort {
                 .put(|waiting| (waiting.bytes, waiting.overflowed) = (Vec::new(), true));
             self.io[oldest.thread].tell(&mut vec![oldest.conn]);
         }
+
         let was_empty = link.outbox.put(|waiting| {
             waiting.bytes.extend_from_slice(text.as_bytes());
             waiting.notices.push(Notice::Done);

@@ -46,6 +46,7 @@ impl Connection {
             password,
             read_only,
         };
+
         frame::append(out, |body| response.write(&mut Writer::new(body)));
         self.protocol.establish(SessionId::NONE);
     }
@@ -63,6 +64,7 @@ impl Connection {
         let action = self
             .protocol
             .dispatch(request, &port.serving.options.auth, out);
+
         match action.map_err(|error| self.reject(port, &error))? {
             Action::Authenticated | Action::Responded => Ok(true),
             Action::Sasl => self.take_sasl(port, request, out),
@@ -101,6 +103,7 @@ impl Connection {
         if !self.may_respond_locally() {
             return Some(false);
         }
+
         let json = match self.query.take() {
             Some(pending) => {
                 let result = lock(&pending).take();
@@ -132,6 +135,7 @@ impl Connection {
             }
         };
         let Some(json) = json else { return Some(false) };
+
         frame::append(out, |body| {
             let mut writer = Writer::new(body);
             ReplyHeader {

@@ -91,9 +91,11 @@ impl Connection {
         let permit = self.permit(port, now);
         let has_limits = port.core.incidents.limits.generation() != 0;
         scratch.sampler.advance(start);
+
         let mut reading = Reading::default();
         let mut consumed = self.protocol.keeper.discard(bytes.len());
         let submitted_before = scratch.submitted.len();
+
         let result = loop {
             if consumed == bytes.len() {
                 break Ok(());
@@ -102,6 +104,7 @@ impl Connection {
                 self.interrupted = true;
                 break Ok(());
             }
+
             let saturated = self.sender.order.outstanding() > 0 && self.is_saturated(port);
             let (message, length) =
                 match self
@@ -112,6 +115,7 @@ impl Connection {
                     Ok(None) => break Ok(()),
                     Err(error) => break Err(self.reject(port, &error)),
                 };
+
             let done = match message {
                 Message::Request(request) if !self.has_session() => {
                     self.take_sessionless(port, &request, out)
@@ -144,6 +148,7 @@ impl Connection {
                 }
                 Message::Interrupt => Err(End::Quiet),
             };
+
             match done {
                 Ok(true) => {
                     consumed += length;
@@ -157,6 +162,7 @@ impl Connection {
                 Err(end) => break Err(end),
             }
         };
+
         reading.tally.submitted =
             (scratch.submitted.len() - submitted_before - reading.pipelined) as u64;
         drop((reading.state, reading.namespaces));
@@ -209,9 +215,11 @@ impl Connection {
             self.open_sessionless(&request, out);
             return Ok(());
         }
+
         let metrics = &port.metrics.io[self.link.thread];
         bump(&metrics.connect_requests, 1);
         super::keeper::warn_of_unsupported_handshake(&request, self.link.peer);
+
         let mut deficit = 0;
         if port.options.throttle.tokens > 0 {
             let mut gate = lock(&port.throttle);
@@ -228,6 +236,7 @@ impl Connection {
             &metrics.requests.resume_requests,
             u64::from(request.session != SessionId::NONE),
         );
+
         self.known_to_core = true;
         port.serving.identify(
             &port.core.incidents,
@@ -235,6 +244,7 @@ impl Connection {
             SessionId::NONE,
             self.protocol.ids(),
         );
+
         let op = OpCode::CreateSession.number();
         self.submitted(
             port,
@@ -275,6 +285,7 @@ impl Connection {
         if !self.admit(port, scratch) {
             return Ok(false);
         }
+
         let action = self
             .protocol
             .dispatch(&request, &port.serving.options.auth, out);
@@ -320,6 +331,7 @@ impl Connection {
                         return Ok(is_complete);
                     }
                 }
+
                 if port.serving.options.eager_acl_check && self.may_respond_locally() {
                     if !self.lock_state(port, reading, out)? {
                         return Ok(false);
@@ -328,6 +340,7 @@ impl Connection {
                         return Ok(true);
                     }
                 }
+
                 self.submit(port, scratch, (op, request), now, reading, out)
             }
             Action::Authenticated => {
@@ -376,11 +389,13 @@ impl Connection {
             if !self.is_caught_up(port) {
                 return Ok(false);
             }
+
             let (guard, drained) = port
                 .serving
                 .handover
                 .read_after_drain(&self.link.outbox, out);
             self.absorb(port, drained)?;
+
             // A hold may have begun meanwhile, and the tree may now have uncommitted transactions.
             if is_held(port) {
                 return Ok(false);
@@ -410,6 +425,7 @@ impl Connection {
         else {
             return false;
         };
+
         write_status(request.xid, Zxid::ZERO, code, out);
         self.link.figures.answers(op.number(), request.xid.0);
         reading.tally.read(op, request.xid, request.body);
@@ -439,10 +455,12 @@ impl Connection {
         if is_delayed || !self.lock_state(port, reading, out)? {
             return Ok(false);
         }
+
         let state = reading.state.as_ref().expect("taken above");
         let namespaces = reading
             .namespaces
             .get_or_insert_with(|| lock(&port.metrics.io[self.link.thread].reads));
+
         let request = ReadRequest { xid, op, body };
         let start = out.len();
         let keeper = self.protocol.keeper.read(op_number, body);
@@ -463,6 +481,7 @@ impl Connection {
         };
         let response_bytes = out.len() - start + splices.bytes() - spliced_before;
         self.sender.splices = splices;
+
         if (served.is_none() || self.needs_room(port, out, start))
             && self.delays_large_response(port, scratch, op)
         {
@@ -470,6 +489,7 @@ impl Connection {
             self.sender.splices.truncate(start);
             return Ok(false);
         }
+
         let Some((done, work)) = served else {
             let has_begun = self.begin_large_read(
                 port,
@@ -480,11 +500,13 @@ impl Connection {
             self.delayed_read.take_if(|_| has_begun);
             return Ok(has_begun);
         };
+
         self.delayed_read = None;
         if is_watch_denied(done) {
             out.truncate(start);
             return Err(self.deny_watch(port));
         }
+
         self.work += work;
         reading.tally.read(op, xid, body);
         reading
@@ -538,6 +560,7 @@ impl Connection {
             ..
         } = request;
         let metrics = &port.metrics.io[self.link.thread];
+
         let stale = self.is_stale(port, op, now);
         if let Some(why) =
             stale.filter(|_| port.options.drop_stale && port.options.requests_max > 0)
@@ -547,6 +570,7 @@ impl Connection {
                 "its waiting request is stale: {why} (request_throttle_drop_stale)"
             )));
         }
+
         if scratch.submitted_bytes > SUBMITTED_BYTES_MAX {
             self.interrupted = true;
             return Ok(false);
@@ -556,15 +580,18 @@ impl Connection {
         {
             return Ok(false);
         }
+
         if stale.is_some() {
             bump(&metrics.stale_requests, 1);
         }
+
         if self.is_throttled(port, op, now) {
             // The response must follow the events up to its zxid: a client that reconnects does not
             // ask for them again.
             if !self.may_respond_locally() || !self.lock_state(port, reading, out)? {
                 return Ok(false);
             }
+
             let zxid = reading
                 .state
                 .as_ref()
@@ -576,6 +603,7 @@ impl Connection {
             write_status(xid, zxid, ErrorCode::ThrottledOp, out);
             return Ok(true);
         }
+
         self.stalled_since = None;
         let large_bytes = self.admit_large(port, frame_bytes)?;
         self.submitted(
@@ -588,6 +616,7 @@ impl Connection {
             },
             frame_bytes,
         );
+
         if let Some(stats) = port.path_stats.get() {
             stats.record(op, body);
         }
@@ -627,9 +656,11 @@ impl Connection {
             self.stalled_since.get_or_insert(now);
             return true;
         }
+
         if max == 0 || port.outstanding.load(Relaxed) < max || self.is_throttled(port, op, now) {
             return false;
         }
+
         bump(&port.metrics.io[self.link.thread].throttle_waits, 1);
         self.stalled_since.get_or_insert(now);
         true
@@ -704,6 +735,7 @@ impl Connection {
         {
             return Ok(0);
         }
+
         let before = port.large_bytes.fetch_add(bytes, Relaxed);
         if before + bytes > port.options.large_requests_bytes_max {
             port.large_bytes.fetch_sub(bytes, Relaxed);
@@ -716,6 +748,7 @@ impl Connection {
                  already in flight"
             )));
         }
+
         Ok(u32::try_from(bytes).expect("frames are below 2 GiB"))
     }
 }

@@ -27,6 +27,7 @@ impl Sender {
         if replies == 0 {
             return;
         }
+
         let now = port.serving.clock.now();
         let bytes_before = self.order.bytes();
         let writes_before = self.order.writes();
@@ -34,6 +35,7 @@ impl Sender {
             let request = self.order.answered();
             let latency = (now.monotonic - request.since).0.max(0);
             self.has_late_response |= latency > TOUCH_DELAY_MS_MAX;
+
             // ZooKeeper counts whatever has no transaction as a read.
             let is_read = request.op == OpCode::Sync.number() || request.is_read();
             let summary = if is_read {
@@ -46,12 +48,14 @@ impl Sender {
             {
                 bump(&metrics.stale_replies, 1);
             }
+
             stats.answered(request.op, request.xid.0, latency, now.wall);
             if request.large_bytes > 0 {
                 port.large_bytes
                     .fetch_sub(request.large_bytes as usize, Relaxed);
             }
         }
+
         port.outstanding
             .fetch_sub(writes_before - self.order.writes(), Relaxed);
         port.core
@@ -71,6 +75,7 @@ pub fn answer(link: &ConnectionHandle, port: &ClientPort, out: &mut Vec<u8>) -> 
         if link.outbox.is_urgent() {
             return false;
         }
+
         let drained = link.outbox.drain_spliced(out, &mut sender.splices);
         sender.account(
             port,

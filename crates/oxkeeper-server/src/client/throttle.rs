@@ -27,6 +27,7 @@ impl Throttle {
             ..options
         };
         let tokens = options.tokens * unit;
+
         Throttle {
             options,
             tokens_max: tokens,
@@ -49,6 +50,7 @@ impl Throttle {
         if self.tokens_max == 0 {
             return true;
         }
+
         let cost = self.options.weights.map_or(1, |w| {
             if resumes {
                 w.resumed_session
@@ -60,6 +62,7 @@ impl Throttle {
         if !self.passes_random_drop(now, random) || self.tokens < cost {
             return false;
         }
+
         self.tokens -= cost;
         true
     }
@@ -87,6 +90,7 @@ impl Throttle {
         let Some(freeze_time) = self.options.freeze_time else {
             return true;
         };
+
         if now.0 - self.frozen.0 > freeze_time.0 {
             let low = (self.tokens_max as f64 * self.options.decrease_ratio).round() as i64;
             if self.tokens == 0 {
@@ -96,6 +100,7 @@ impl Throttle {
             }
             self.frozen = now;
         }
+
         random >= self.drop_chance
     }
 }
@@ -183,6 +188,7 @@ mod tests {
             ..ThrottleOptions::default()
         };
         let mut t = throttle(options);
+
         assert!(t.admit(false, Millis(0), 0.0));
         t.admit(false, Millis(2), 0.9);
         assert_eq!(t.drop_chance(), 0.5);
@@ -202,6 +208,7 @@ mod tests {
                 decrease_ratio,
                 ..ThrottleOptions::default()
             });
+
             assert!(
                 (0..10).all(|_| t.admit(false, Millis(0), 0.9)) && !t.admit(false, Millis(2), 0.9)
             );

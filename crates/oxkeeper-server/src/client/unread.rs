@@ -29,14 +29,17 @@ impl Unread {
         if bytes <= SMALL_BYTES {
             return evicted;
         }
+
         self.0.retain(|(link, _)| link.strong_count() > 0);
         self.0.push_back((Arc::downgrade(link), bytes));
+
         let mut total: usize = self.0.iter().map(|(_, bytes)| bytes).sum();
         while total > BYTES_MAX && self.0.len() > SPARED {
             let (oldest, bytes) = self.0.pop_front().expect("the queue is not empty");
             total -= bytes;
             evicted.extend(oldest.upgrade());
         }
+
         evicted
     }
 }

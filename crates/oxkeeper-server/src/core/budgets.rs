@@ -57,6 +57,7 @@ impl Budgets {
 
     pub(crate) fn warn_if_low(&mut self, memory: &MemoryState, journal: &Journal) {
         let Some(limit) = memory.limit() else { return };
+
         let threshold = if self.has_warned {
             limit.warning() / 8 * 7
         } else {
@@ -83,10 +84,12 @@ impl Budgets {
         if shortage != Shortage::None {
             self.last_refusal = now;
         }
+
         let may_return = shortage < self.logged && self.logged == Shortage::Memory;
         if shortage == self.logged || may_return && now - self.last_refusal < MEMORY_QUIET {
             return;
         }
+
         let kind = if shortage == Shortage::None {
             self.logged
         } else {
@@ -110,6 +113,7 @@ impl Budgets {
         } else {
             tracing::error!("{text}")
         }
+
         self.logged = shortage;
         journal.note(
             if kind == Shortage::Memory {

@@ -137,6 +137,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
             self.probe.stepped(&self.effects.io, &self.links);
             self.dispatch();
         }
+
         queue.run_rounds(Box::new(self), serving.clock);
     }
 
@@ -148,6 +149,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         let now = began.now;
         self.probe.begin_round(began);
         self.begin_round(&state, now);
+
         let mut submitted_bytes = 0;
         let mut is_last = false;
         for message in events.drain(..) {
@@ -194,6 +196,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
                 CoreMessage::Stop => is_last = true,
             }
         }
+
         // The tick follows the inputs, so that a late wake-up does not expire sessions or peers
         // that were active meanwhile.
         if now.monotonic >= self.replica.next_deadline() {
@@ -201,19 +204,23 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
                 .handle(&state, now, Event::Tick, &mut self.effects);
         }
         drop(state);
+
         // A COMMIT is about to be sent. A client that sees it on a learner must also see it when it
         // reads here.
         if self.peers.is_some() && self.replica.has_committed() {
             self.share.queue.rounds.committed_here();
         }
+
         self.probe.stepped(&self.effects.io, &self.links);
         self.peers
             .iter()
             .for_each(|peers| self.probe.record_losses(peers));
+
         // The disk first: it takes longest.
         self.ask_disk();
         // The disk queue accounts for these bytes from here on.
         serving.history.backlog.shrink(submitted_bytes);
+
         self.transfers
             .take_events(&self.share, &self.replica, &mut self.effects.signals, now);
         self.transfers
@@ -225,6 +232,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
             now.monotonic,
         );
         self.review_snapshot_pause(now.monotonic);
+
         self.deliver(began.micros);
         self.dispatch();
         self.probe.dispatched();
@@ -256,6 +264,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
             budgets,
             ..
         } = self;
+
         if take(&mut effects.signals.query_oracle)
             && let Some(oracle) = peers.as_mut().and_then(|peers| peers.oracle.as_mut())
         {
@@ -268,6 +277,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
                 effects,
             );
         }
+
         let memory = &share.queue.memory;
         if budgets.is_due(now.monotonic) {
             budgets.measure(
@@ -288,6 +298,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
                 effects,
             );
         }
+
         if let Some(bytes) = share.queue.space.take_write_reserve() {
             replica.handle(state, now, Event::DiskReserve(bytes), effects);
         }
@@ -308,6 +319,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         let relay_ms =
             relay_ms.filter(|_| self.peers.as_ref().is_some_and(Peers::is_observer_master));
         let timer = relay_ms.map(|summary| (summary, self.share.serving.clock.micros()));
+
         self.replica.handle(state, now, event, &mut self.effects);
         if let Some((summary, began)) = timer {
             summary.add(millis_between(began, self.share.serving.clock.micros()));
@@ -320,12 +332,14 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
     /// Runs at the end of a round, without a lock.
     fn report_incidents(&mut self) {
         let incidents = &self.share.queue.incidents;
+
         if self.effects.signals.sessions_expired > 0 {
             incidents
                 .journal
                 .expired
                 .fetch_add(take(&mut self.effects.signals.sessions_expired), Relaxed);
         }
+
         if let Some((session, bytes)) = self.effects.signals.unloggable_multi.take() {
             tracing::info!(
                 "session {session}: refused a multi of {bytes} bytes with MarshallingError: it is \
@@ -333,6 +347,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
                  or raise jute.maxbuffer on all servers"
             );
         }
+
         if take(&mut self.began_serving)
             && let Some(service) = incidents.service()
         {
@@ -370,6 +385,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
                 );
                 zxid
             });
+
             let text = format!("Digests are not matching. The first mismatch was at zxid {first}.");
             self.digest_log
                 .log(text, now, |line| tracing::error!("{line}"));
@@ -384,6 +400,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         state
             .tree
             .trim_listings(self.share.queue.memory.listings_max());
+
         let mut watches = lock(&serving.watches);
         let locked = serving.clock.moment();
         let now = locked.now;
@@ -395,6 +412,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
             &mut watches,
             now.monotonic,
         );
+
         while self.share.queue.memory.has_saved_too_much() {
             tracing::warn!(
                 "abandoning a snapshot or a large read: memory is short, and it does not keep up \
@@ -409,18 +427,22 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
             );
         }
         drop(watches);
+
         let applied = state.tree.last_processed();
         self.deliver(locked.micros);
         drop(state);
+
         if self.share.queue.memory.held.on_tree_changed() {
             self.share.port.evict_if_short();
         }
+
         self.probe
             .applied(locked, applied, &self.effects.io, &self.links);
         if let Some(audit) = &self.share.audit {
             audit.put(now.wall, &mut self.effects.io.audited);
         }
         self.log_digest_mismatches(now.monotonic);
+
         self.review_snapshot_pause(now.monotonic);
         self.dispatch();
     }
@@ -467,9 +489,11 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         {
             self.share.port.move_by_list(client);
         }
+
         if self.share.queue.supervisor.is_halted() {
             return self.effects.io.clear();
         }
+
         if let Some(peers) = self
             .peers
             .as_mut()
@@ -477,6 +501,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         {
             peers.carry_out_admission(&mut self.effects.signals.admission, &self.share.disk);
         }
+
         self.count_proposals();
         self.share
             .disk
@@ -504,6 +529,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
             outboxes,
             ..
         } = self;
+
         if signals.is_role_ending {
             share.serving.mode.set(Mode::Looking);
         }
@@ -511,12 +537,14 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
             outboxes.restrict(links, &mut signals.denials);
         }
         outboxes.deliver(links, out, &mut signals.reads.served, began, dirty);
+
         if let Some(accepts_writes) = signals.keeper_writes.take() {
             share.port.on_new_leader(accepts_writes);
         }
         leases::publish(signals, &share.serving, links, |link| {
             dirty[link.thread].push(link.conn)
         });
+
         for control in &out.controls {
             let (conn, notice) = match *control {
                 Control::Established {
@@ -542,6 +570,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
                     continue;
                 }
             };
+
             // Notices after a close are dropped.
             let link = if matches!(notice, Notice::Close(_)) {
                 links.remove(&conn)
@@ -576,6 +605,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
                 });
             }
         }
+
         for (handle, dirty) in self.share.port.io.iter().zip(&mut self.dirty) {
             handle.tell(dirty);
         }
@@ -594,6 +624,7 @@ impl<R: CoreReplica + 'static> RoundHandler for EventLoop<R> {
         if self.share.queue.supervisor.is_halted() {
             return true;
         }
+
         if self.outboxes.has_sliced_reads() {
             self.outboxes.run_slice(
                 &mut self.links,
@@ -603,10 +634,12 @@ impl<R: CoreReplica + 'static> RoundHandler for EventLoop<R> {
             // The next slice follows whatever has arrived meanwhile.
             self.share.queue.enqueue(Event::Tick);
         }
+
         for event in self.effects.signals.failover_events.drain(..) {
             self.share.metrics.quorum.failovers.record(event);
         }
         self.report_incidents();
+
         self.share
             .queue
             .rounds
@@ -657,6 +690,7 @@ mod tests {
             &state,
             clock.now(),
         );
+
         let (history, queue): (Arc<DataFiles>, Arc<CoreQueue>) = Default::default();
         let metrics = Arc::new(Metrics::new(1));
         let handover = Arc::new(SharedState::new(state));
@@ -676,6 +710,7 @@ mod tests {
             Vec::new(),
             channel().0,
         );
+
         let disk = Arc::new(DiskQueue::new(history));
         let share = CoreShare {
             serving,
@@ -712,16 +747,19 @@ mod tests {
             password: vec![0; 16],
             read_only: None,
         };
+
         let mut events = vec![CoreMessage::Opened(Arc::new(link), request)];
         core.step_all(&mut events);
         events.push(Event::Persisted(Persisted::Log { through: Zxid(1) }).into());
         core.step_all(&mut events);
         core.apply();
         let (deadline, sessions) = core.replica.report().expiry.remove(0);
+
         // The session's deadline passes while its activity report waits in the queue.
         while core.share.serving.clock.monotonic() < deadline + Millis(2 * TOUCH_DELAY_MS_MAX) {
             oxkeeper_machine::thread::sleep(Duration::from_millis(10));
         }
+
         events.push(Event::Touched(sessions).into());
         core.step_all(&mut events);
         assert_eq!(core.replica.report().counters.sessions_expired, 0);

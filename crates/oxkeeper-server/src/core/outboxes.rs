@@ -232,6 +232,7 @@ impl Outboxes {
             links.remove(&conn);
             return backlog.set_bytes(&self.port, 0);
         };
+
         let Some(Output::Read(served)) = backlog.outputs.front_mut() else {
             unreachable!("a backlog begins with a read")
         };

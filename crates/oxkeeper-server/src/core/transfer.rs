@@ -83,6 +83,7 @@ impl Transfers {
                 );
             }
         }
+
         for event in signals.transfer_events.drain(..) {
             replica.observe_transfer(event);
             let paused_ms = (now.monotonic - self.paused_at).0;
@@ -96,6 +97,7 @@ impl Transfers {
                     ..pause
                 });
             }
+
             match event {
                 TransferEvent::Paused { target } => {
                     self.paused_at = now.monotonic;

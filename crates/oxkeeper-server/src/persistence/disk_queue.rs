@@ -96,9 +96,11 @@ impl DiskQueue {
         if requests.is_empty() {
             return;
         }
+
         let total = requests.iter().map(bytes).sum();
         self.history.backlog.grow(total);
         self.space.on_queued(total);
+
         let mut waiting = lock(&self.waiting);
         if waiting.awaited > 0 && !requests.iter().all(is_logging) {
             waiting.awaited = 0;
@@ -120,6 +122,7 @@ impl DiskQueue {
                 }
                 request => DiskRequest::Persist(request),
             }));
+
         let sleeping =
             waiting.requests.len() >= waiting.awaited && std::mem::take(&mut waiting.sleeping);
         drop(waiting);
@@ -194,10 +197,12 @@ impl DiskQueue {
                 .wait(waiting)
                 .unwrap_or_else(PoisonError::into_inner);
         }
+
         let woken = std::mem::take(&mut waiting.woken);
         if waiting.requests.is_empty() {
             return woken.then(Vec::new);
         }
+
         // As in ZooKeeper's `SyncRequestProcessor`: wait until the batch is full, the delay is
         // over, or nothing arrives for one poll interval. Both times are 0 by default.
         while waiting.requests.len() < batch_max && !waiting.stopped {
@@ -208,6 +213,7 @@ impl DiskQueue {
             if timeout.is_zero() {
                 break;
             }
+
             let before = waiting.requests.len();
             waiting.sleeping = true;
             waiting = self
@@ -219,6 +225,7 @@ impl DiskQueue {
                 break;
             }
         }
+
         waiting.measure(batch_max, metrics);
         if waiting.requests.len() <= batch_max {
             return Some(std::mem::take(&mut waiting.requests));
@@ -270,10 +277,12 @@ mod tests {
         let queue = queue_of(5);
         let delayed = batching(3, LONG, LONG);
         assert_eq!(taken(&queue, &delayed, Instant::now()), 3);
+
         std::thread::scope(|scope| {
             let rest = scope.spawn(|| taken(&queue, &delayed, Instant::now()));
             queue.put(&mut vec![Persist::RollLog], &mut VecDeque::new());
             assert_eq!(rest.join().unwrap(), 3, "a later request joins the batch");
+
             let rest = scope.spawn(|| taken(&queue, &delayed, Instant::now()));
             queue.put(&mut vec![Persist::RollLog], &mut VecDeque::new());
             queue.stop();

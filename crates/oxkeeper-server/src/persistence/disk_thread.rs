@@ -159,6 +159,7 @@ impl DiskThread {
                     }
                 }
             }
+
             let logged = self.persist(&mut persists)?;
             self.store_history(self.server.history.member.take_due())?;
             synced = Instant::now();
@@ -172,6 +173,7 @@ impl DiskThread {
                 group_commit.on_waited(&logged, synced.elapsed(), queued);
             }
         }
+
         self.flush_metadata()
     }
 
@@ -202,6 +204,7 @@ impl DiskThread {
         let Some(identity) = stores.last().map(|store| store.record.identity) else {
             return Ok(());
         };
+
         history_file::store(&self.server, stores, false)
             .map_err(|error| self.write_failed(&error))?;
         self.core
@@ -255,6 +258,7 @@ impl DiskThread {
         let (done, start, end) = self.metrics.disk.timed(|| self.persister.persist(batch));
         let done = done.map_err(|error| self.write_failed(&error))?;
         self.update_metadata();
+
         let appends = batch
             .iter()
             .filter(|request| matches!(request, Persist::Append { .. }))
@@ -267,6 +271,7 @@ impl DiskThread {
                 .append_ms
                 .add_shared(millis_between(start, end), appends);
         }
+
         let total = batch.iter().map(bytes).sum();
         self.server.history.backlog.shrink(total);
         self.queue.space.on_written(total);
@@ -294,6 +299,7 @@ impl DiskThread {
             );
             self.note_repair("repaired from the leader's snapshot; no longer degraded".into());
         }
+
         let mut events: Vec<CoreMessage> = done
             .into_iter()
             .map(|d| CoreMessage::Replica(ReplicaEvent::Persisted(d)))
@@ -319,10 +325,12 @@ impl DiskThread {
         let Persist::TruncateLog { zxid } = request else {
             unreachable!("not a truncation request")
         };
+
         tracing::warn!("Truncating log to get in sync with the leader {zxid}");
         self.note_repair(format!(
             "truncating the uncommitted transactions after {zxid}"
         ));
+
         self.flush_metadata()?;
         let history = self.server.history.clone();
         let _files = history.end_generation();
@@ -405,6 +413,7 @@ impl DiskThread {
             }
             _ => unreachable!("unexpected result of a truncation: {done:?}"),
         }
+
         let options = RecoverOptions {
             epochs: false,
             heals: false,
@@ -412,6 +421,7 @@ impl DiskThread {
             in_service: true,
             ..self.server.files.recover.clone()
         };
+
         let recovered = recover(self.server.disk.clone(), &self.server.files.dirs, &options)?;
         self.persister.restart_after(recovered.last)?;
         self.note_synced();
@@ -428,6 +438,7 @@ impl DiskThread {
         } = snapshot;
         let zxid = tree.last_processed();
         let trailers = self.server.files.snapshot.trailers(zxid, tree.digest());
+
         self.flush_metadata()?;
         let history = self.server.history.clone();
         let _files = history.end_generation();
@@ -457,6 +468,7 @@ impl DiskThread {
             }
             Err(error) => return Err(self.write_failed(&error)),
         }
+
         self.note_synced();
         self.core.enqueue(ReplicaEvent::StateReplaced {
             tree: Box::new(tree),
@@ -484,6 +496,7 @@ impl SyncObserver for SlowSyncs {
         let took_ms = took.as_millis();
         self.metrics.core.sync_ms.add(took_ms as u64);
         self.metrics.disk.fsync.add(took.as_micros() as u64, 1);
+
         if took_ms > self.threshold_ms {
             bump(&self.metrics.core.slow_syncs, 1);
             tracing::warn!(
@@ -554,6 +567,7 @@ mod tests {
             threshold_ms: 1000,
             began: Instant::now(),
         };
+
         tracing::subscriber::with_default(lines.clone(), || {
             syncs.sync_begins(log);
             syncs.threshold_ms = u128::MAX;
@@ -563,6 +577,7 @@ mod tests {
             syncs.began -= Duration::from_millis(1500);
             syncs.sync_ended(log, 8208);
         });
+
         let logged = lock(&lines.0).join("\n");
         let rest = logged
             .strip_prefix("fsync-ing the write ahead log in SyncThread:3 took ")

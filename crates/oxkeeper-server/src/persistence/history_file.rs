@@ -34,11 +34,13 @@ pub(super) fn store(
     for why in stores.iter().filter_map(|store| store.marker.as_ref()) {
         degraded::mark(&*server.disk, &server.files.dirs, why)?;
     }
+
     change(server, |stored| {
         stored.anchor.take_if(|_| drops_anchor);
         let Some(Store { record, .. }) = stores.into_iter().next_back() else {
             return;
         };
+
         stored.directory = record.directory;
         stored.peers = record.directories;
         stored.identity = record.identity;
@@ -75,11 +77,13 @@ fn change(server: &StorageContext, change: impl FnOnce(&mut HistoryRecord)) -> S
     let Some(before) = lock(stored).clone() else {
         return Ok(());
     };
+
     let mut record = before.clone();
     record.anchor = lock(&server.history.member.new_log)
         .take()
         .or(record.anchor);
     change(&mut record);
+
     if record != before {
         record.store(&*server.disk, &server.files.dirs)?;
         *lock(stored) = Some(record);
@@ -130,6 +134,7 @@ mod tests {
             },
             first,
         ) = load_and_classify(disk.clone(), &files, None).unwrap();
+
         let zxid = |counter| Zxid::new(Epoch(0), counter);
         for counter in 1..=3 {
             let header = TxnHeader {
@@ -156,6 +161,7 @@ mod tests {
             }
         }
         write_frozen(disk.clone(), &files.dirs, &mut state.tree, &files.snapshot).unwrap();
+
         let handover = Arc::new(SharedState::new(state));
         let history = Arc::new(DataFiles::default());
         *lock(&history.member.stored) = Some(first.history.clone());
@@ -170,6 +176,7 @@ mod tests {
         if is_own_snapshot {
             before_snapshot(&server, zxid(3)).unwrap();
         }
+
         let (_, second) = load_and_classify(disk.clone(), &server.files, None).unwrap();
         assert!(
             list_logs(&*disk, &server.files.dirs.logs)

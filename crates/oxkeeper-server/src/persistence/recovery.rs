@@ -57,6 +57,7 @@ pub(crate) fn load_and_classify(
     let start = Instant::now();
     let (recovered, data_state) = recover_and_classify(disk.clone(), &files.dirs, &files.recover)?;
     let history = load_history(&*disk, files, &recovered, me)?;
+
     let mut admission = AdmissionSetup::default();
     admission.record = record_of(&history);
     admission.seed = random::from_system();
@@ -68,6 +69,7 @@ pub(crate) fn load_and_classify(
             !lacks_logs(&*disk, &files.dirs) && !is_permanent(&*disk, &files.dirs);
     }
     admission.config_file = command_target().to_owned();
+
     let Recovered {
         tree,
         last,
@@ -79,6 +81,7 @@ pub(crate) fn load_and_classify(
     if report.wound.is_some() {
         log_manual_recovery(&disk, files, data_state);
     }
+
     let replayed = report.log.transactions;
     let snapshot_wanted = report.snapshot_wanted;
     let took = start.elapsed();
@@ -89,6 +92,7 @@ pub(crate) fn load_and_classify(
         tree.sessions().len(),
         took.as_millis(),
     );
+
     let mut log = LogWriter::new(
         disk,
         files.dirs.clone(),
@@ -100,6 +104,7 @@ pub(crate) fn load_and_classify(
         Some(Epochs { accepted, current }) => log.keep_last_synced(accepted, current)?,
         None => last_synced::remove(&**log.disk(), &files.dirs)?,
     }
+
     let durable = epochs.map(|Epochs { accepted, current }| Durable {
         accepted_epoch: accepted,
         current_epoch: current,
@@ -114,6 +119,7 @@ pub(crate) fn load_and_classify(
         Persister::without_log(log)
     };
     let state = State { tree };
+
     let loaded = Loaded {
         state,
         persister,
@@ -151,6 +157,7 @@ fn load_history(
             dirs.logs.display()
         );
     }
+
     // A degraded member's files may be those of another volume for the moment, so it leaves the
     // record as it is.
     let is_degraded = recovered.report.wound.is_some();
@@ -166,6 +173,7 @@ fn load_history(
         copy.directory = 0;
         copy.is_trusted = false;
     }
+
     let mut record = identity::reconcile(matching, recovered, dirs, &mut || {
         random::from_system().max(1)
     });
@@ -177,11 +185,13 @@ fn load_history(
         record.anchor = Anchor::of_files(disk, dirs)?;
         record.snapshot_ahead = None;
     }
+
     if stored.as_ref() != Some(&record)
         || (!dirs.are_one() && !disk.exists(&dirs.logs.join(PAIRING_FILE)))
     {
         record.store(disk, dirs)?;
     }
+
     record
         .identity
         .iter()

@@ -96,6 +96,7 @@ fn keep_copy(server: &StorageContext, plan: &Plan) -> StorageResult<()> {
     if !has_nodes && !identity::has_data(&**disk, &files.dirs)? {
         return Ok(());
     }
+
     if let Some(copy) = replaced::keep_after(disk, &files.dirs, shared, new_last)? {
         history.member.copies_kept.fetch_add(1, Relaxed);
         let what = if shared == Zxid::NONE {

@@ -67,6 +67,7 @@ impl Held {
         let result = file
             .ok_or(ErrorKind::Unsupported)?
             .reserve(self.bytes, bytes);
+
         if keeps && result.is_ok() {
             self.bytes += bytes;
         } else if let Some(file) = file {
@@ -111,6 +112,7 @@ impl Reserves {
         let mut all = lock(&self.held);
         let mut space = self.disk.space(dir)?;
         let held = all.entry(dir.to_owned()).or_default();
+
         let mut lack = held.create_failure;
         if let Some(quota) = held.quota {
             let free = quota.saturating_sub(self.used(dir, held));
@@ -121,6 +123,7 @@ impl Reserves {
                 ..space
             };
         }
+
         let can_create = held.create_failure.is_none();
         let lack = lack.unwrap_or(Lack::Blocks);
         Some(Measurement {
@@ -148,6 +151,7 @@ impl Reserves {
         let held = all.entry(dir.to_owned()).or_default();
         let is_doubtful = !held.ignores_inode_count && self.disk.reports_no_inodes(dir);
         let needs_proof = is_doubtful || held.create_failure.is_some();
+
         let mut create = || -> io::Result<()> {
             if held.file.is_none() {
                 held.file = Some(self.create_unlinked(dir)?);
@@ -161,6 +165,7 @@ impl Reserves {
                 Ok(())
             }
         };
+
         let failure = create().err().filter(is_out_of_space);
         held.create_failure = failure.map(|error| Lack::of_failed_create(&*self.disk, dir, &error));
         held.ignores_inode_count |=
@@ -172,6 +177,7 @@ impl Reserves {
     pub(crate) fn hold(&self, dir: &Path, wanted: u64, growth_max: u64) {
         let mut all = lock(&self.held);
         let Some(held) = all.get_mut(dir) else { return };
+
         let bytes =
             wanted.min(held.bytes + growth_max).min(file_size_limit()) / BLOCK_BYTES * BLOCK_BYTES;
         if bytes <= held.bytes {
@@ -201,6 +207,7 @@ impl Reserves {
         let Some(quota) = held.quota.filter(|_| is_due) else {
             return;
         };
+
         let used = self.used(dir, held);
         let mut step = *PROBE_STEPS.start();
         let free = quota.saturating_sub(used);
@@ -212,6 +219,7 @@ impl Reserves {
                 Err(_) => (held.quota, step) = (None, 0),
             }
         }
+
         held.probed_at = Some(Instant::now());
     }
 
@@ -240,8 +248,10 @@ impl Reserves {
         let Some(held) = all.get_mut(dir) else {
             return false;
         };
+
         let is_log = writer == Writer::Log;
         self.state.measure_now();
+
         if bytes == 0 && held.inodes.len() > if is_log { 0 } else { SPARE_INODES / 2 } {
             return held.inodes.pop().is_some();
         }
@@ -252,10 +262,12 @@ impl Reserves {
         {
             return false;
         }
+
         if error.kind() == ErrorKind::QuotaExceeded {
             held.quota = Some(self.used(dir, held));
             held.probed_at = Some(Instant::now());
         }
+
         let floor = if is_log {
             0
         } else {

@@ -64,11 +64,13 @@ impl ReserveDisk {
             let Some(space) = self.space_for(path) else {
                 return Err(error);
             };
+
             failures += 1;
             if failures == 1 {
                 self.reserves.wait_for_probe();
                 continue;
             }
+
             let writer = if state.is_installing() {
                 Writer::Log
             } else {
@@ -82,6 +84,7 @@ impl ReserveDisk {
             if writer == Writer::Snapshots || state.is_stopped() {
                 return Err(error);
             }
+
             if stalled.is_none() {
                 stalled = Some(state.stalled());
                 tracing::error!(
@@ -214,6 +217,7 @@ impl DiskFile for ReserveFile {
                 .retry(&self.path, length, || self.claim(offset, length))?;
             self.claimed.store(offset + length, Relaxed);
         }
+
         // On a copy-on-write file system, rewriting a claimed block needs space again.
         let write = || self.file.write_durable_at(offset, bytes);
         let result = if self.is_unsynced.load(Relaxed) {

@@ -54,6 +54,7 @@ fn is_dispensable(server: &ServerState, core: &CoreQueue) -> Option<bool> {
     let (to, from) = channel();
     core.enqueue(CoreMessage::Report(to));
     let zab = from.recv_timeout(CORE_TIMEOUT).ok()?.zab?;
+
     let text =
         String::from_utf8_lossy(server.handover.read().tree.node(CONFIG)?.data()?).into_owned();
     let quorums = Quorums::of(
@@ -65,6 +66,7 @@ fn is_dispensable(server: &ServerState, core: &CoreQueue) -> Option<bool> {
         )
         .ok()?,
     );
+
     let is_synced = |id| {
         zab.learners
             .iter()
@@ -115,6 +117,7 @@ fn pending(disk: &dyn Disk, dirs: &Dirs) -> Option<Request> {
     if oxkeeper_machine::is_simulated() {
         return None;
     }
+
     let ignore = |problem: &InvalidRequest| {
         if Request::take(disk, dirs).unwrap_or(false) {
             tracing::warn!("removed and ignored {problem}");

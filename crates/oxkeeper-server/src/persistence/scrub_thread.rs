@@ -33,15 +33,18 @@ pub(crate) fn run(
     let Some(supervisor) = core.upgrade().map(|core| core.supervisor.clone()) else {
         return;
     };
+
     let pace = pace(supervisor.clone(), metrics.clone(), bytes_per_second);
     let mut next = Instant::now() + FIRST_DELAY;
     let mut known = BTreeSet::new();
+
     while sleep_until(next, &supervisor, &metrics) {
         next = Instant::now() + ROUND_MIN;
         let found = scrub(disk.clone(), dirs, pace.clone());
         let (Some(core), Some(metrics)) = (core.upgrade(), metrics.upgrade()) else {
             return;
         };
+
         match found {
             // A halt fails the reads, which says nothing about the files.
             _ if supervisor.is_halted() => return,

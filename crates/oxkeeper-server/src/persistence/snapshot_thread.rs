@@ -80,6 +80,7 @@ pub fn run(
             Err(RecvTimeoutError::Disconnected) => return,
             Err(RecvTimeoutError::Timeout) => {}
         }
+
         if timer.is_due(started.elapsed()) {
             clean_up(&server);
         }
@@ -116,6 +117,7 @@ impl PurgeTimer {
         let Some(interval) = self.interval.filter(|_| now >= self.next) else {
             return false;
         };
+
         let passed = (now - self.next).as_nanos() / interval.as_nanos() + 1;
         self.next += interval.saturating_mul(u32::try_from(passed).unwrap_or(u32::MAX));
         true
@@ -187,10 +189,12 @@ fn write_image(
     } = server;
     super::history_file::before_snapshot(server, job.zxid)?;
     let _files = history.own_files();
+
     let read = |visit: &mut dyn FnMut(&Tree)| {
         if serving.is_stopping() {
             return Err(SnapshotError::Stopping);
         }
+
         serving.yield_to_waiters();
         let state = handover.read();
         if history.generation() != job.generation {
@@ -202,6 +206,7 @@ fn write_image(
         visit(&state.tree);
         Ok(())
     };
+
     let mut begun = None;
     read(&mut |tree| begun = Some((tree.image_cursor(job.image), tree.image_digest(job.image))))?;
     let (mut cursor, digest) = begun.expect("read above");
@@ -211,6 +216,7 @@ fn write_image(
         job.zxid,
         files.snapshot.compression,
     )?;
+
     let mut piece = Vec::with_capacity(2 * files.image_piece_bytes);
     let mut progress = ImageProgress::More;
     let mut synced = history.synced.load(SeqCst);
@@ -222,6 +228,7 @@ fn write_image(
             progress = read_piece(core, tree, &mut cursor, &mut piece, files.image_piece_bytes)
         })?;
         writer.write(&piece)?;
+
         let latest = history.synced.load(SeqCst);
         if latest != synced {
             synced = latest;
@@ -233,6 +240,7 @@ fn write_image(
             oxkeeper_machine::thread::sleep(began.elapsed().min(PAUSE_MAX));
         }
     }
+
     Ok(writer
         .finish(&files.snapshot.trailers(job.zxid, digest))?
         .path)
@@ -246,6 +254,7 @@ pub(crate) fn clean_up(server: &StorageContext) {
         ..
     } = server;
     let _files = history.own_files();
+
     match purge(&**disk, &files.dirs, files.snapshots_kept) {
         Ok(purged) => purged
             .removed

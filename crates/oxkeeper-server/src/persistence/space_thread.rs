@@ -44,6 +44,7 @@ pub(crate) fn start(
         return Ok(None);
     };
     persister.fit_to_volume(storage.disk.clone(), volume);
+
     let mut monitor = Monitor {
         storage,
         core,
@@ -142,6 +143,7 @@ impl Monitor {
                 tracing::warn!("cannot free disk space: {error}");
                 self.paused_until = Instant::now() + BACKOFF;
             }
+
             if self.publish() {
                 self.core.enqueue(Event::Tick);
             }
@@ -163,6 +165,7 @@ impl Monitor {
         let plain = snapshot_bytes(&self.storage.handover.read().tree) as f64;
         let finished = self.storage.history.snapshots_finished.load(SeqCst);
         let previous = self.calibrated.replace(finished);
+
         if previous != Some(finished)
             && let Some(newest) = self.newest_snapshot()
         {
@@ -177,6 +180,7 @@ impl Monitor {
                 self.scale = scale.min(1.0);
             }
         }
+
         self.snapshot_bytes = (plain * self.scale) as u64;
     }
 
@@ -206,6 +210,7 @@ impl Monitor {
             can_create,
             lack,
         } = self.reserves.measure(dir)?;
+
         let snapshot = if dir == dirs.snapshots {
             self.snapshot_bytes
         } else {
@@ -221,6 +226,7 @@ impl Monitor {
             can_create,
             lack,
         };
+
         // These need a listing, and can only add room.
         if volume.is_low() {
             let written: u64 = unfinished_snapshots(disk, dirs)
@@ -233,6 +239,7 @@ impl Monitor {
             volume.set_aside -= written.min(snapshot);
             volume.margin = self.margin.unwrap_or(used.margin());
         }
+
         Some(volume)
     }
 
@@ -259,6 +266,7 @@ impl Monitor {
         let Some([log, data]) = self.measure() else {
             return false;
         };
+
         for (dir, volume) in self.dirs().zip([data, log]) {
             self.reserves.hold(
                 dir,
@@ -266,6 +274,7 @@ impl Monitor {
                 volume.space.free.saturating_sub(volume.margin),
             );
         }
+
         let volumes = [
             ("dataLogDir", &dirs.logs, log),
             ("dataDir", &dirs.snapshots, data),
@@ -274,12 +283,14 @@ impl Monitor {
             .iter()
             .map(|(key, _, volume)| (*key, volume.space.free))
             .collect();
+
         // Hysteresis: resuming needs more free space than stopping, so that the state does not
         // flap.
         let is_short =
             |volume: &Volume| volume.room() <= if self.is_full { volume.margin / 2 } else { 0 };
         let short = volumes.into_iter().find(|(.., volume)| is_short(volume));
         let was_short = std::mem::replace(&mut self.is_full, short.is_some());
+
         // The replica's budget only catches bursts. With some slack, a measurement usually stops
         // the writes first.
         let room = if self.is_full {
@@ -287,6 +298,7 @@ impl Monitor {
         } else {
             log.room() + log.margin / 4
         };
+
         // A purge cannot free the newest log, so it stays within a margin even while an unseen
         // quota seems far away.
         if written >= self.roll.1 + self.roll.0 {
@@ -297,6 +309,7 @@ impl Monitor {
                 written,
             );
         }
+
         state.set_write_reserve(log.write_reserve());
         state.publish(
             written,
@@ -330,12 +343,14 @@ impl Monitor {
             self.measure()
                 .is_some_and(|volumes| volumes.iter().any(Volume::is_low))
         };
+
         if !(may_purge || self.is_full)
             || !is_low()
             || !unfinished_snapshots(&**disk, &files.dirs).is_empty()
         {
             return Ok(());
         }
+
         // Older files are worth keeping unless their removal makes a difference.
         let bytes = if may_purge {
             purgeable_bytes(&**disk, &files.dirs)?
@@ -355,6 +370,7 @@ impl Monitor {
             };
             purge_while(&**disk, &files.dirs, &is_low, log)?;
         }
+
         if self.would_snapshot_help()? {
             self.request_snapshot();
         }
@@ -365,6 +381,7 @@ impl Monitor {
         let Some([log, data]) = self.measure() else {
             return Ok(false);
         };
+
         let newest = self.newest_snapshot();
         let applied = self.storage.handover.read().tree.last_processed();
         let (newest_zxid, newest_bytes) =
@@ -373,11 +390,13 @@ impl Monitor {
         {
             return Ok(false);
         }
+
         let logs = if log.is_low() || log.is_shared_with(&data) {
             pinned_log_bytes(&*self.storage.disk, &self.storage.files.dirs)?
         } else {
             0
         };
+
         Ok(if log.is_shared_with(&data) {
             (log.is_low() || data.is_low())
                 && logs + newest_bytes >= self.snapshot_bytes + data.margin / 2
@@ -394,6 +413,7 @@ impl Monitor {
         let finished = history.snapshots_finished.load(SeqCst);
         let has_succeeded =
             |before| finished > before && history.last_snapshot.load(SeqCst) != Zxid::NONE.0;
+
         if self
             .requested
             .is_none_or(|(at, before)| has_succeeded(before) || at.elapsed() >= BACKOFF)
@@ -419,6 +439,7 @@ fn log_full(dir: &Path, volume: Volume) {
     } else {
         "grow the volume"
     };
+
     let dir = dir.display();
     let cause = volume.lack.suffix();
     tracing::error!(

@@ -117,6 +117,7 @@ impl<E> Combiner<E> {
                 .unwrap_or_else(|poisoned| poisoned.into_inner());
             queue.blocked -= 1;
         }
+
         queue.append(events.drain(..));
         under_lock();
     }
@@ -136,6 +137,7 @@ impl<E> Combiner<E> {
             queue.state = State::Taken;
             return true;
         }
+
         queue.state = State::Reserved;
         self.wake_core(queue);
         false
@@ -168,10 +170,12 @@ impl<E> Combiner<E> {
         if queue.state == State::Closed {
             return false;
         }
+
         queue.deadline = deadline;
         if !queue.events.is_empty() && wants_more {
             return true;
         }
+
         queue.state = if queue.events.is_empty() {
             State::Free
         } else {
@@ -222,10 +226,12 @@ impl<E> Combiner<E> {
                 // The role holder wakes this thread if needed when it releases the role.
                 State::Taken => NEVER,
             };
+
             let timeout = until(deadline);
             if timeout.is_zero() {
                 break;
             }
+
             queue.sleeps_until = Some(deadline);
             queue = self
                 .wake
@@ -233,6 +239,7 @@ impl<E> Combiner<E> {
                 .unwrap_or_else(|poisoned| poisoned.into_inner());
             queue.sleeps_until = None;
         }
+
         queue.state = State::Taken;
         true
     }

@@ -118,6 +118,7 @@ impl CoreQueue {
         if events.is_empty() {
             return;
         }
+
         let commits = events.iter().any(CoreMessage::commits);
         self.combiner.leave_when_room(events, CORE_EVENTS_MAX, || {
             if commits {
@@ -167,12 +168,14 @@ impl CoreQueue {
             events: Vec::new(),
         });
         self.combiner.share();
+
         while self
             .combiner
             .wait(|deadline| clock.until(deadline).min(SLEEP_MAX))
         {
             self.work(usize::MAX);
         }
+
         *lock(&self.worker) = None;
     }
 
@@ -183,6 +186,7 @@ impl CoreQueue {
         let Some(Worker { core, events }) = worker.as_mut() else {
             return;
         };
+
         for round in 1.. {
             self.combiner.take(events, || self.rounds.begin());
             if core.round(events) {

@@ -256,6 +256,7 @@ mod tests {
             mut persister,
             ..
         } = recovery::load(Arc::new(inner.clone()), &files).unwrap();
+
         for zxid in 1..=9 {
             let header = oxkeeper_proto::txn::TxnHeader {
                 session: SessionId(1),
@@ -290,6 +291,7 @@ mod tests {
                 persister.persist(&[Persist::RollLog]).unwrap();
             }
         }
+
         let history = Arc::new(DataFiles::default());
         let disk = Arc::new(Guarded {
             inner: inner.clone(),
@@ -331,6 +333,7 @@ mod tests {
         let queue = Arc::default();
         let dirs = server.files.dirs.clone();
         let history = server.history.clone();
+
         // The persister uses the unguarded disk; the recovery after the truncation uses the guarded
         // one.
         let waiting: Arc<DiskQueue> = queue;
@@ -348,6 +351,7 @@ mod tests {
             server_id: 1,
         }
         .run();
+
         core.enqueue(CoreMessage::Stop);
         let (sender, events) = channel();
         core.run_rounds(Box::new(ForwardingCore(sender)), Clock::default());
@@ -355,6 +359,7 @@ mod tests {
             CoreMessage::Replica(Event::StateReplaced { tree }) => Some(tree.last_processed()),
             _ => None,
         });
+
         assert_eq!(replaced, Some(Zxid(5)));
         assert!(
             disk.exists(&unfinished),
@@ -382,9 +387,11 @@ mod tests {
                 .unwrap()
                 .len()
         };
+
         // Give the purge time to run. It must remove nothing.
         oxkeeper_machine::thread::sleep(Duration::from_millis(50));
         assert_eq!(snapshots(), 5);
+
         drop(owned);
         purging.join().unwrap();
         assert_eq!(snapshots(), 3);

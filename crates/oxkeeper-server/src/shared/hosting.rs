@@ -56,6 +56,7 @@ impl Hosting {
         {
             return;
         }
+
         let (sender, ended) = channel();
         match &mut *lock(&self.arrivals) {
             None => return,
@@ -69,6 +70,7 @@ impl Hosting {
                 }
             }
         }
+
         ended.recv().expect_err("nothing is ever sent");
     }
 

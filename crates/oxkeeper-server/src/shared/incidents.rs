@@ -80,6 +80,7 @@ impl QueryThreads {
             work();
             running.fetch_sub(1, Relaxed);
         };
+
         let is_started = self.0.fetch_add(1, Relaxed) < QUERY_THREADS_MAX
             && supervisor.spawn("query", counted).is_ok();
         if !is_started {
@@ -123,6 +124,7 @@ pub(crate) fn identity_text(options: &AuthOptions, ids: &[Id]) -> Option<String>
             write_within_line(user, &mut text).expect("writing to a string cannot fail");
         }
     }
+
     shorten(&mut text, IDENTITY_BYTES_MAX);
     Some(text).filter(|text| !text.is_empty())
 }
@@ -140,6 +142,7 @@ impl ServerState {
         if !journal.is_enabled() {
             return;
         }
+
         let identity = identity_text(&self.options.auth, ids);
         let mut client = lock(&link.client);
         // Repeating an auth packet must not push other clients out of the journal.
@@ -149,6 +152,7 @@ impl ServerState {
         {
             return;
         }
+
         *client = Some(Arc::new(Client {
             session,
             address: link.peer,

@@ -54,6 +54,7 @@ impl Target {
                 public_user_name(options, id)
             ))),
         };
+
         let mut targets = Vec::from_iter(
             ids.iter()
                 .filter_map(of)
@@ -233,6 +234,7 @@ impl Limits {
                 sessions: Mutex::default(),
             })
         };
+
         for mut entry in entries {
             let known = table.limits.get(&entry.target).map(|limit| limit.at(now));
             // Two members may each have filled their table at the same time.
@@ -251,6 +253,7 @@ impl Limits {
                 has_changed = true;
             }
         }
+
         table.limits.retain(|_, limit| {
             if limit.entry.remaining_ms > 0
                 && now - limit.received >= Millis(limit.entry.remaining_ms)
@@ -260,6 +263,7 @@ impl Limits {
             }
             now - limit.received < Millis(limit.entry.retained_ms)
         });
+
         if has_changed {
             table.changes += 1;
             let is_any = table
@@ -269,6 +273,7 @@ impl Limits {
             self.generation
                 .store(if is_any { table.changes } else { 0 }, Relaxed);
         }
+
         has_changed
     }
 }

@@ -78,6 +78,7 @@ impl MemberHistory {
         if !self.has_unstored.load(SeqCst) {
             return Vec::new();
         }
+
         let mut unstored = lock(&self.unstored);
         let count = unstored
             .iter()

@@ -221,6 +221,7 @@ mod tests {
             Clock::default(),
             Mode::Looking,
         );
+
         assert_eq!(server.admission(), Err(NotServing::NoLeader));
         server.mode.set(Mode::Leader);
         assert_eq!(

@@ -173,6 +173,7 @@ impl<N> Outbox<N> {
     ) -> bool {
         let (waiting, reads) = &mut *self.lock();
         fill(waiting, reads);
+
         // Relaxed would suffice for client reads: the read lock orders them after stores made under
         // the write lock. After a store outside that lock (a refused handshake, a command's output)
         // the I/O thread is notified.
@@ -197,11 +198,13 @@ impl<N> Outbox<N> {
                 overflowed: false,
             };
         }
+
         let (waiting, reads) = &mut *self.lock();
         if reads.bytes > 0 && !waiting.overflowed {
             splices.append(out.len(), std::mem::take(reads).splices);
         }
         self.any.store(false, Ordering::Relaxed);
+
         if out.is_empty() && waiting.bytes.len() > out.capacity().max(KEPT_BYTES_MAX) {
             std::mem::swap(out, &mut waiting.bytes);
             waiting.bytes = Vec::new();
@@ -212,6 +215,7 @@ impl<N> Outbox<N> {
                 waiting.bytes = Vec::new();
             }
         }
+
         Drained {
             frames: std::mem::take(&mut waiting.frames),
             replies: std::mem::take(&mut waiting.replies),

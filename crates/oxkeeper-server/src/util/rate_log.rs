@@ -81,6 +81,7 @@ mod tests {
                 logged.push(format!("{at}: {line}"))
             });
         }
+
         assert_eq!(
             logged,
             ["0: a", "100: [3 times] a", "111: a", "111: b", "112: a"]

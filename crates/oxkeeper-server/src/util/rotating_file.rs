@@ -36,11 +36,13 @@ impl RotatingFile {
             Some(open) => open,
             None => self.reopen()?,
         };
+
         // If rotation fails the file keeps growing, which loses no lines. The next append tries
         // again.
         if bytes >= self.bytes_max && self.rotate().is_ok() {
             (file, bytes) = self.reopen()?;
         }
+
         file.write_all(lines)?;
         self.open = Some((file, bytes + lines.len() as u64));
         Ok(())
@@ -50,6 +52,7 @@ impl RotatingFile {
         if let Some(dir) = self.path.parent().filter(|dir| !dir.as_os_str().is_empty()) {
             create_dir_all(dir)?;
         }
+
         let file = OpenOptions::new()
             .create(true)
             .append(true)
@@ -67,6 +70,7 @@ impl RotatingFile {
         for number in (1..free).rev() {
             rename(self.numbered(number), self.numbered(number + 1))?;
         }
+
         match rename(&self.path, self.numbered(1)) {
             // An external tool has already moved or removed it.
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -92,10 +96,12 @@ mod tests {
         // A file cannot be renamed onto a directory.
         create_dir_all(dir.join("x.log.2")).unwrap();
         std::fs::write(dir.join("x.log.1"), "old\n").unwrap();
+
         let mut file = RotatingFile::new(dir.join("x.log"), 1, 2);
         for line in ["a\n", "b\n", "c\n"] {
             file.append(line.as_bytes()).unwrap();
         }
+
         let texts =
             ["x.log.1", "x.log"].map(|name| std::fs::read_to_string(dir.join(name)).unwrap());
         assert_eq!(texts, ["old\n", "a\nb\nc\n"]);
@@ -107,6 +113,7 @@ mod tests {
         let dir = temp.path().join("logs");
         let path = dir.join("new").join("x.log");
         let text = |name: &str| std::fs::read_to_string(path.with_file_name(name)).ok();
+
         for line in ["one 4567\n", "two\n", "three 89\n", "four 789\n", "five\n"] {
             // A new instance each time: the existing file's size must count.
             RotatingFile::new(path.clone(), 9, 2)
@@ -117,10 +124,12 @@ mod tests {
         for line in ["six 4567\n", "seven 89\n", "eight 89\n", "nine\n", "ten\n"] {
             file.append(line.as_bytes()).unwrap();
         }
+
         assert_eq!(text("x.log").as_deref(), Some("nine\nten\n"));
         assert_eq!(text("x.log.1").as_deref(), Some("eight 89\n"));
         assert_eq!(text("x.log.2").as_deref(), Some("seven 89\n"));
         assert_eq!(text("x.log.3"), None);
+
         std::fs::remove_dir_all(&dir).unwrap();
         std::fs::write(&dir, "in the way").unwrap();
         assert!(RotatingFile::new(path, 9, 2).append(b"no\n").is_err());

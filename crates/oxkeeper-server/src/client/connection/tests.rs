@@ -51,12 +51,14 @@ impl Fixture {
             Vec::new(),
             channel().0,
         );
+
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         client.set_read_timeout(Some(TIMEOUT)).unwrap();
         let (socket, peer) = listener.accept().unwrap();
         let poll = Poll::new(1).unwrap();
         socket.set_nonblocking(true).unwrap();
+
         let connection = Connection::new(
             &port,
             0,
@@ -82,6 +84,7 @@ impl Fixture {
             .write_all(&[&[0, 0, 0, 28][..], &[0; 28]].concat())
             .unwrap();
         assert_eq!(it.turn_after_input(), Turn::Open);
+
         it.connection
             .link
             .outbox
@@ -125,6 +128,7 @@ fn requests_wait_until_the_session_is_established() {
         ),
         (PING.len(), 0)
     );
+
     let established = Notice::Established {
         session: SESSION,
         timeout: Millis(4000),

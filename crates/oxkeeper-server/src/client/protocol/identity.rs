@@ -98,6 +98,7 @@ impl Identity {
         let packet = AuthRequest::read(&mut Reader::unbounded(request.body))
             .map_err(ProtocolError::MalformedAuth)?;
         let scheme = packet.scheme.as_deref();
+
         match self.add_auth(options, scheme, packet.auth) {
             AuthVerdict::Accepted => {
                 write_status(request.xid, Zxid::ZERO, ErrorCode::Ok, out);
@@ -123,6 +124,7 @@ impl Identity {
         if self.sasl_enabled {
             return Ok(Action::Sasl);
         }
+
         sasl_token(request)?;
         self.respond_to_sasl(request.xid, ErrorCode::Ok, None, out);
         Ok(Action::Responded)
@@ -165,6 +167,7 @@ impl Identity {
         } else {
             ErrorCode::AuthFailed
         };
+
         self.respond_to_sasl(xid, code, None, out);
         code == ErrorCode::Ok
     }

@@ -235,22 +235,26 @@ impl Protocol {
             Phase::Fresh => return self.decode_opening(input),
             Phase::Command | Phase::Handshaking | Phase::Closing => return Ok(None),
         }
+
         if let Some(frame) = self.oversized(input) {
             let length = frame.received;
             return Ok(order
                 .may_take(Class::Here, saturated)
                 .then_some((Message::Oversized(frame), length)));
         }
+
         let Some((frame, length)) = self.frame(input)? else {
             return Ok(None);
         };
         let mut reader = Reader::new(frame, self.frame_bytes_max);
         let header = RequestHeader::read(&mut reader)
             .map_err(|_| ProtocolError::MissingHeader(frame.len()))?;
+
         let route = self.keeper.route(header.op);
         if !order.may_take(class_of(route, order), saturated) {
             return Ok(None);
         }
+
         let request = Request {
             xid: header.xid,
             body: reader.remaining(),
@@ -271,16 +275,19 @@ impl Protocol {
         if *first == TELNET_CLOSE {
             return Ok(Some((Message::Interrupt, input.len())));
         }
+
         if let Some(word) = FourLetterWord::from_bytes(first) {
             self.phase = Phase::Command;
             let mask = rest.first_chunk().copied().map(i64::from_be_bytes);
             return Ok(Some((Message::Command { word, mask }, input.len())));
         }
+
         let Some((frame, length)) = self.frame(input)? else {
             return Ok(None);
         };
         let request = ConnectRequest::read(&mut Reader::new(frame, self.frame_bytes_max))
             .map_err(ProtocolError::MalformedConnect)?;
+
         self.phase = Phase::Handshaking;
         Ok(Some((Message::Connect(request), length)))
     }

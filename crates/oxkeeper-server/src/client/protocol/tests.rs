@@ -102,10 +102,12 @@ fn requests_are_taken_only_between_the_handshake_and_the_close() {
     let mut h = Harness::fresh();
     let hello = connect();
     let ping = request(OpCode::Ping, &[]);
+
     for cut in 0..hello.len() {
         assert!(h.decode(&hello[..cut]).unwrap().is_none());
     }
     assert_eq!(h.protocol.waiting_since(), Some(Millis(5)));
+
     let pipelined = [&hello[..], &ping].concat();
     assert!(
         matches!(h.decode(&pipelined), Ok(Some((Message::Connect(_), length))) if length == hello.len())
@@ -114,8 +116,10 @@ fn requests_are_taken_only_between_the_handshake_and_the_close() {
         (h.send(&ping).unwrap(), h.protocol.waiting_since()),
         (None, None)
     );
+
     h.protocol.establish(SessionId(9));
     assert_eq!(h.send(&ping).unwrap(), Some(Action::Read(OpCode::Ping)));
+
     h.protocol.close(Millis(80));
     assert_eq!(
         (h.send(&ping).unwrap(), h.protocol.waiting_since()),
@@ -138,6 +142,7 @@ fn a_four_letter_word_is_recognised_only_as_the_first_input() {
         ))
     ));
     assert!(h.decode(b"ruok").unwrap().is_none());
+
     assert!(matches!(
         Harness::established().decode(b"ruok"),
         Err(ProtocolError::FrameLength { .. })
@@ -158,6 +163,7 @@ fn only_writes_and_reads_may_follow_a_write_in_flight() {
         since: Millis(0),
         large_bytes: 0,
     });
+
     for input in [
         request(OpCode::SetWatches, &[]),
         auth("digest"),
@@ -165,6 +171,7 @@ fn only_writes_and_reads_may_follow_a_write_in_flight() {
     ] {
         assert_eq!(h.send(&input).unwrap(), None);
     }
+
     assert_eq!(
         h.send(&write).unwrap(),
         Some(Action::Submit(OpCode::SetData))
@@ -174,6 +181,7 @@ fn only_writes_and_reads_may_follow_a_write_in_flight() {
         "the server is saturated"
     );
     assert!(h.out.is_empty());
+
     assert_eq!(
         h.send(&request(OpCode::GetData, &[])).unwrap(),
         Some(Action::Read(OpCode::GetData))
@@ -209,6 +217,7 @@ fn identities_accumulate_and_a_failure_adds_none() {
         Some(Action::Authenticated)
     );
     h.expect_response(ErrorCode::Ok);
+
     assert!(matches!(
         h.send(&auth("bogus")),
         Err(ProtocolError::AuthFailed(_))
@@ -222,6 +231,7 @@ fn enforcement_admits_only_authentication_until_it_is_met() {
     let mut h = Harness::established();
     let ping = request(OpCode::Ping, &[]);
     h.auth.enforced_schemes = vec!["digest".into(), "sasl".into()];
+
     assert_eq!(
         h.send(&request(OpCode::Sasl, &[Some("token")])).unwrap(),
         Some(Action::Responded)
@@ -229,6 +239,7 @@ fn enforcement_admits_only_authentication_until_it_is_met() {
     h.expect_response(ErrorCode::Ok);
     assert!(matches!(h.send(&ping), Err(ProtocolError::AuthRequired)));
     h.expect_response(ErrorCode::SessionClosedRequireSaslAuth);
+
     h.send(&auth("digest")).unwrap();
     assert_eq!(h.send(&ping).unwrap(), Some(Action::Read(OpCode::Ping)));
 }
@@ -239,6 +250,7 @@ fn malformed_input_is_an_error() {
         Harness::fresh().decode(&[0; 4]),
         Err(ProtocolError::MalformedConnect(_))
     ));
+
     let mut h = Harness::established();
     assert!(matches!(
         h.send(&1001_i32.to_be_bytes()),
@@ -264,6 +276,7 @@ fn malformed_input_is_an_error() {
         Err(ProtocolError::NullSaslToken)
     ));
     assert!(h.out.is_empty());
+
     assert!(matches!(
         h.send(&request(OpCode::CreateSession, &[])),
         Err(ProtocolError::UnknownOp(-10))
@@ -277,6 +290,7 @@ fn only_a_completed_sasl_exchange_meets_enforcement() {
     h.protocol = h.protocol.with_sasl(true);
     h.auth.enforced_schemes = vec!["sasl".into()];
     h.auth.sasl_super_users = vec!["root".into()];
+
     assert_eq!(
         h.send(&request(OpCode::Sasl, &[Some("")])).unwrap(),
         Some(Action::Sasl)
@@ -285,6 +299,7 @@ fn only_a_completed_sasl_exchange_meets_enforcement() {
         .on_sasl_step(XID, &ServerStep::Challenge(vec![1]), &h.auth, &mut h.out);
     h.expect_response(ErrorCode::Ok);
     assert_eq!(h.protocol.unauthenticated_since(&h.auth), Some(Millis(5)));
+
     h.protocol.on_sasl_step(
         XID,
         &ServerStep::Done {

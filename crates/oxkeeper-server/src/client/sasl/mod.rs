@@ -85,6 +85,7 @@ impl Connection {
         let Some(result) = self.evaluate(port, sasl, token)? else {
             return Ok(false);
         };
+
         let options = &port.serving.options.auth;
         let session = self.protocol.session();
         match result.and_then(|step| sasl.map_name(step)) {
@@ -104,6 +105,7 @@ impl Connection {
                     options,
                     out,
                 );
+
                 let outcome = if stays {
                     "kept (allowSaslFailedClients)"
                 } else {
@@ -114,6 +116,7 @@ impl Connection {
                     "SASL authentication failed for /{peer}, session {session}: {error}; \
                      connection {outcome}"
                 );
+
                 if stays { Ok(true) } else { Err(End::Quiet) }
             }
         }
@@ -156,6 +159,7 @@ impl Connection {
                 (exchange, result)
             }
         };
+
         self.sasl = Exchange::Here(Box::new(exchange));
         Ok(Some(result))
     }

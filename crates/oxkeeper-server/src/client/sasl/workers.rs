@@ -54,6 +54,7 @@ impl Workers {
         else {
             return Ok(());
         };
+
         for index in 0..port.io.len().min(THREADS_MAX) {
             let shared = port.clone();
             let acceptor = sasl.acceptor.clone();
@@ -78,12 +79,14 @@ impl Workers {
             token: token.into(),
             result: Mutex::default(),
         });
+
         let mut queue = lock(&self.queue);
         if queue.jobs.len() >= QUEUE_MAX {
             return None;
         }
         queue.jobs.push_back(Arc::downgrade(&job));
         drop(queue);
+
         self.changed.notify_one();
         Some(Pending(job))
     }
@@ -126,8 +129,10 @@ mod tests {
         let link = ConnectionHandle::new(ConnId(1), 0, ([127, 0, 0, 1], 1).into(), Millis(0));
         (1..QUEUE_MAX).for_each(|_| drop(workers.submit(&link, b"closed").unwrap()));
         let _open = workers.submit(&link, b"open").unwrap();
+
         assert!(workers.submit(&link, b"too many").is_none());
         assert_eq!(workers.next().unwrap().token, b"open");
+
         workers.stop();
         assert!(workers.next().is_none());
     }

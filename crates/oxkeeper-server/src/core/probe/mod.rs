@@ -105,6 +105,7 @@ impl Probe {
         if submitted > 0 && matches!(self.role, Mode::Follower | Mode::Observer) {
             self.metrics.pipeline.forward_batch.add(submitted);
         }
+
         self.requests.prepared(self.phase_end);
         self.outputs(out, connections);
     }
@@ -137,6 +138,7 @@ impl Probe {
         let ready = std::mem::replace(&mut self.phase_end, self.clock.micros());
         let waiting = self.requests.len() as u64;
         let local = self.outputs(out, connections);
+
         let Metrics {
             pipeline, peers, ..
         } = &*self.metrics;
@@ -151,11 +153,13 @@ impl Probe {
         if self.prepares() {
             bump(&pipeline.changes_removed, count);
         }
+
         // The rest belongs to ZooKeeper's commit processor, which a standalone server does not
         // have.
         if count == 0 || self.role == Mode::Standalone {
             return;
         }
+
         bump(
             if self.role == Mode::Leader {
                 &peers.commits
@@ -165,6 +169,7 @@ impl Probe {
             count,
         );
         bump(&pipeline.committed, count);
+
         let waited = millis_between(self.round.micros, locked.micros);
         let took = millis_between(locked.micros, self.phase_end);
         pipeline.awaiting_commit.add(waiting);
@@ -208,6 +213,7 @@ impl Probe {
                 (self.unlogged, self.unapplied) = Default::default();
             }
         }
+
         // History received while catching up is old by nature, and would distort the latencies.
         if !matches!(self.role, Mode::Looking | Mode::ReadOnly) {
             self.appends(&out.persist);
@@ -215,6 +221,7 @@ impl Probe {
         out.peers
             .iter()
             .for_each(|output| self.quorum.output(&self.metrics, output, self.round.micros));
+
         let done = Completion {
             committed: self.round.micros,
             answered: self.phase_end,
@@ -232,12 +239,14 @@ impl Probe {
             let Some((created, op)) = time_and_op(txn) else {
                 continue;
             };
+
             if op == OpCode::CloseSession.number() && self.prepares() {
                 self.metrics
                     .pipeline
                     .close_session_prep_ms
                     .add(millis_between(self.round.micros, self.phase_end));
             }
+
             if let Some(batch) = run.take_if(|batch| batch.created != created) {
                 self.appended(batch);
             }
@@ -249,6 +258,7 @@ impl Probe {
             })
             .count += 1;
         }
+
         if let Some(batch) = run {
             self.appended(batch);
         }
@@ -260,6 +270,7 @@ impl Probe {
         if self.prepares() {
             self.prepared += batch.count;
         }
+
         let Metrics {
             pipeline, peers, ..
         } = &*self.metrics;

@@ -156,6 +156,7 @@ impl Quorum {
         let Some(learner) = self.learners.get_mut(&link) else {
             return;
         };
+
         let from = std::mem::replace(&mut learner.progress, to);
         let kinds = [
             (Progress::Diff, &metrics.diffs_in_flight),
@@ -181,6 +182,7 @@ impl Quorum {
         } else {
             None
         };
+
         let of_role = match role {
             RoleChange::Leading { .. } => (&metrics.leader_unavailable_ms, self.unavailable_since),
             RoleChange::Following { serving: true, .. } => {
@@ -194,6 +196,7 @@ impl Quorum {
                 return;
             }
         };
+
         for (summary, since) in [
             of_role,
             (&metrics.unavailable_ms, self.unavailable_since.take()),
@@ -222,6 +225,7 @@ impl Quorum {
             };
             Some((learner.server, view))
         };
+
         self.learners
             .iter()
             .filter(|(_, learner)| learner.progress == Progress::Synced)
@@ -292,6 +296,7 @@ mod tests {
         ]) {
             quorum.output(&metrics, &role(change), ms * 1000);
         }
+
         let unavailable = metrics.quorum.unavailable_ms.view();
         assert_eq!((unavailable.count, unavailable.sum), (1, 4));
     }

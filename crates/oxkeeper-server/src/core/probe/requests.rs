@@ -68,6 +68,7 @@ impl Requests {
                 .get(&conn)
                 .map_or(now, |link| link.figures.arrival.take().min(now)),
         };
+
         self.pending.push_back(Pending {
             conn,
             times: Times {
@@ -104,6 +105,7 @@ impl Requests {
         let mut writes = 0;
         let mut bytes = 0;
         self.sampler.advance(done.answered);
+
         for reply in deliveries.iter().filter(|delivery| delivery.is_reply) {
             let Some(
                 request @ Pending {
@@ -113,6 +115,7 @@ impl Requests {
             else {
                 continue;
             };
+
             let size = request.bytes + reply.range.len();
             if let Some(weight) = self.sampler.weigh(Sampler::cost(size)) {
                 sample(metrics, request, (weight, size), done, connections);
@@ -121,6 +124,7 @@ impl Requests {
             if label.op != OpCode::CreateSession {
                 bytes += reply.range.len() as u64;
             }
+
             if metrics
                 .slow_log
                 .is_slow(done.answered.saturating_sub(times.arrived))
@@ -134,15 +138,18 @@ impl Requests {
                 };
                 metrics.slow_log.record(&slow, 1, done.answered);
             }
+
             if let Some((key, count)) = run.take_if(|(key, _)| *key != (label.op, *times)) {
                 record(metrics, role, key, done, count);
             }
             run.get_or_insert(((label.op, *times), 0)).1 += 1;
         }
+
         if let Some((key, count)) = run {
             record(metrics, role, key, done, count);
             bump(&metrics.of_core().response_bytes, bytes);
         }
+
         self.drop_abandoned(None, connections);
         if self.pending.is_empty() {
             self.pending.shrink_to(CAPACITY_KEPT);
@@ -205,6 +212,7 @@ fn sample(
     else {
         return;
     };
+
     let path = request.label.path().into();
     let micros = done.answered.saturating_sub(request.times.taken) as f64;
     let is_write = request.label.op.is_write();
@@ -228,6 +236,7 @@ fn record(
 ) {
     let pipeline = &metrics.pipeline;
     let stages = times.stages(done);
+
     metrics
         .of_core()
         .requests
@@ -239,6 +248,7 @@ fn record(
         .iter()
         .zip(stages)
         .for_each(|(histogram, micros)| histogram.add(micros, count));
+
     if matches!(role, Mode::Standalone | Mode::Leader) {
         pipeline
             .prep_queue_ms
@@ -280,6 +290,7 @@ mod tests {
             );
         }
         requests.prepared(30);
+
         let replies = [2, 2].map(|id| Delivery {
             conn: ConnId(id),
             range: 0..20,
@@ -293,6 +304,7 @@ mod tests {
             requests.answered(&metrics, Mode::Leader, &replies, done, &connections),
             2
         );
+
         let stages = metrics
             .pipeline
             .stages
@@ -304,6 +316,7 @@ mod tests {
             (total.count(), total.sum_micros, requests.len()),
             (2, 2 * 4321, 2)
         );
+
         requests.answered(&metrics, Mode::Leader, &[], done, &Connections::default());
         assert_eq!(requests.len(), 0);
     }

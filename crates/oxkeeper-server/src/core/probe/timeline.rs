@@ -38,12 +38,14 @@ impl Timeline {
                 .min(through.0.abs_diff(oldest.first.0).saturating_add(1));
             visit(&Batch { count, ..*oldest });
             released += count;
+
             oldest.first.0 = oldest.first.0.saturating_add_unsigned(count);
             oldest.count -= count;
             if oldest.count == 0 {
                 self.0.pop_front();
             }
         }
+
         released
     }
 
@@ -73,10 +75,12 @@ mod tests {
                 queued: n as u64,
             });
         }
+
         assert_eq!(
             (timeline.0.len(), timeline.release(Zxid::NONE, |_| {})),
             (BATCHES_MAX, 0)
         );
+
         let mut seen = Vec::new();
         timeline.release(Zxid(4), |batch| seen.push((batch.queued, batch.count)));
         assert_eq!(seen, [(0, 3), (1, 1)]);

@@ -178,6 +178,7 @@ impl ConnectionStats {
         for counter in [&self.received, &self.sent] {
             counter.store(0, Relaxed);
         }
+
         self.latency_min.store(i64::MAX, Relaxed);
         for value in [
             &self.latency_max,
@@ -188,6 +189,7 @@ impl ConnectionStats {
         ] {
             value.store(0, Relaxed);
         }
+
         self.last_op.store(0, Relaxed);
         self.last_xid.store(-1, Relaxed);
         self.last_zxid.store(-1, Relaxed);

@@ -81,6 +81,7 @@ impl Order {
             "{} requests in the core",
             self.in_core.len()
         );
+
         self.in_core.push_back((
             request,
             u32::try_from(bytes).expect("frames are below 2 GiB"),
@@ -103,6 +104,7 @@ impl Order {
             .expect("a response has a request in flight");
         self.bytes -= bytes as usize;
         self.reads -= usize::from(request.is_read());
+
         if self.in_core.is_empty() && self.in_core.capacity() > KEPT_REQUESTS_MAX {
             self.in_core = VecDeque::new();
         }
@@ -172,6 +174,7 @@ mod tests {
             order.submitted(request(xid));
         }
         assert_eq!(order.outstanding(), 3);
+
         for xid in 1..=3 {
             assert!(
                 !order.may_take(Class::Here, false),

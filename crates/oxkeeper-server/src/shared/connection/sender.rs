@@ -101,6 +101,7 @@ impl Sender {
             sent = write(&self.socket, part)?;
             self.is_blocked = sent < part.len();
         }
+
         if out.len() - sent > COPIED_BYTES_MAX {
             self.unsent.push(std::mem::take(out));
             self.unsent.advance(sent);
@@ -123,6 +124,7 @@ impl Sender {
         if let Some(error) = self.failed.take() {
             return Err(error);
         }
+
         let mut room = SEND_BYTES_MAX;
         self.is_blocked = false;
         while room > 0 && self.can_send_more() {
@@ -138,6 +140,7 @@ impl Sender {
                 Err(error) => return Err(error),
             }
         }
+
         Ok(())
     }
 

@@ -116,6 +116,7 @@ impl Unsent {
                 }
             }
         }
+
         memory
     }
 }
