@@ -172,7 +172,7 @@ impl Connection {
         bump(&metrics.packets_sent, reads);
         bump(&stats.sent, reads);
         metrics.read_latency.add_many(latency, reads);
-        stats.answered_many(reads, latency as i64, end.now.wall);
+        stats.record_latencies(reads, latency as i64, end.now.wall);
         metrics.requests.duration.add_batch(total, &tally.read_ops);
 
         // These belong to ZooKeeper's commit processor, which a standalone server does not have.

@@ -8,6 +8,19 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 /// checks can connect.
 const OPERATOR_CONNECTIONS: usize = 8;
 
+/// The limit that refuses a new connection. Its text ends the "Too many connections" log message.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub(crate) enum ConnectionLimit {
+    #[error("max is {max} in total (maxCnxns)")]
+    Total { max: usize },
+    #[error("max is {max}")]
+    PerAddress { max: usize },
+    #[error("max is {max} under the open file limit of {limit}; raise it (ulimit -n, LimitNOFILE)")]
+    OpenFiles { max: u64, limit: u64 },
+    #[error("there is no memory for more than {max} (memoryLimitInMb)")]
+    Memory { max: usize },
+}
+
 #[derive(Debug, Default)]
 pub struct Admission {
     pub total: usize,
@@ -27,19 +40,21 @@ impl Admission {
     }
 
     /// Counts a new connection, or returns the limit that refuses it. A limit of 0 means unlimited.
-    pub fn enter(
+    pub(crate) fn admit(
         &mut self,
         address: IpAddr,
         total_max: usize,
         per_address_max: usize,
-    ) -> Result<(), String> {
+    ) -> Result<(), ConnectionLimit> {
         if total_max > 0 && self.total >= total_max {
-            return Err(format!("max is {total_max} in total (maxCnxns)"));
+            return Err(ConnectionLimit::Total { max: total_max });
         }
 
         let count = self.from.entry(address).or_insert(0);
         if per_address_max > 0 && *count >= per_address_max {
-            return Err(format!("max is {per_address_max}"));
+            return Err(ConnectionLimit::PerAddress {
+                max: per_address_max,
+            });
         }
 
         *count += 1;
@@ -70,18 +85,21 @@ mod tests {
         let b = IpAddr::from([10, 0, 0, 2]);
         let mut admission = Admission::default();
 
-        assert!(admission.enter(a, 3, 2).is_ok() && admission.enter(a, 3, 2).is_ok());
-        assert_eq!(admission.enter(a, 3, 2), Err("max is 2".into()));
-        assert!(admission.enter(b, 3, 2).is_ok());
+        assert!(admission.admit(a, 3, 2).is_ok() && admission.admit(a, 3, 2).is_ok());
         assert_eq!(
-            admission.enter(b, 3, 2),
-            Err("max is 3 in total (maxCnxns)".into())
+            admission.admit(a, 3, 2),
+            Err(ConnectionLimit::PerAddress { max: 2 })
+        );
+        assert!(admission.admit(b, 3, 2).is_ok());
+        assert_eq!(
+            admission.admit(b, 3, 2),
+            Err(ConnectionLimit::Total { max: 3 })
         );
 
         admission.left(a);
-        assert!(admission.enter(b, 3, 2).is_ok());
+        assert!(admission.admit(b, 3, 2).is_ok());
         assert!(
-            (0..100).all(|_| admission.enter(b, 0, 0).is_ok()),
+            (0..100).all(|_| admission.admit(b, 0, 0).is_ok()),
             "0 is no limit"
         );
     }

@@ -4,6 +4,7 @@
 //! A failure to open the next transaction log is fatal, whereas a refused client tries another
 //! server.
 
+use super::admission::ConnectionLimit;
 use oxkeeper_machine::descriptors;
 use oxkeeper_types::limits::{
     ELECTION_HANDSHAKES_MAX, ELECTION_STRANGERS_MAX, LEARNER_HANDSHAKES_MAX,
@@ -48,7 +49,7 @@ impl DescriptorBudget {
 
     /// Checks that one more connection fits. Reads the limit each time, because `prlimit` can
     /// change it.
-    pub(crate) fn check(&self, connections: usize) -> Result<(), String> {
+    pub(crate) fn check(&self, connections: usize) -> Result<(), ConnectionLimit> {
         let Some(limit) = descriptors::limit() else {
             return Ok(());
         };
@@ -58,9 +59,7 @@ impl DescriptorBudget {
             return Ok(());
         }
 
-        Err(format!(
-            "max is {max} under the open file limit of {limit}; raise it (ulimit -n, LimitNOFILE)"
-        ))
+        Err(ConnectionLimit::OpenFiles { max, limit })
     }
 }
 

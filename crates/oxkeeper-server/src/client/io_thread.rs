@@ -491,8 +491,11 @@ impl IoThread {
                 Ok((socket, peer)) => {
                     // A dual-stack listener reports IPv4 clients with IPv4-mapped addresses.
                     let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
-                    if let Err(why) = self.port.admit(peer.ip()) {
-                        tracing::warn!("Too many connections from /{} - {why}", socket_text(peer));
+                    if let Err(limit) = self.port.admit(peer.ip()) {
+                        tracing::warn!(
+                            "Too many connections from /{} - {limit}",
+                            socket_text(peer)
+                        );
                         bump(&self.port.metrics.io[self.index].connections_rejected, 1);
                         continue;
                     }

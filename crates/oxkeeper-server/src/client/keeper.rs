@@ -324,7 +324,7 @@ impl Connection {
         } else {
             "jute.maxbuffer"
         };
-        let why = format!(
+        let reason = format!(
             "it has {bytes} bytes, and the limit is {bytes_max}. Send smaller batches, or raise \
              {key} on all servers"
         );
@@ -336,12 +336,12 @@ impl Connection {
         let may_adapt = op == OpCode::Multi.number() && first_part != Extension::CheckStat.number();
         if may_adapt && std::mem::replace(&mut self.protocol.keeper.has_refused_write, true) {
             return Err(End::Because(format!(
-                "it has sent another oversized multi: {why}"
+                "it has sent another oversized multi: {reason}"
             )));
         }
 
         tracing::warn!(
-            "session {}: refused a request of type {op} with BadArguments: {why}",
+            "session {}: refused a request of type {op} with BadArguments: {reason}",
             self.protocol.session()
         );
         self.protocol.keeper.bytes_to_discard = 4 + bytes - received;
@@ -355,7 +355,7 @@ impl Connection {
         &self,
         port: &ClientPort,
         request: &Request,
-        why: DecodeError,
+        error: DecodeError,
         out: &mut Vec<u8>,
     ) -> bool {
         if !self.may_respond_locally() {
@@ -364,7 +364,7 @@ impl Connection {
 
         let Request { xid, op_number, .. } = *request;
         tracing::info!(
-            "session {}: a request of type {op_number} cannot be decoded: {why}",
+            "session {}: a request of type {op_number} cannot be decoded: {error}",
             self.protocol.session()
         );
         self.refuse(port, (xid, op_number), ErrorCode::MarshallingError, out);
@@ -377,7 +377,7 @@ impl Connection {
         write_status(xid, Zxid::ZERO, code, out);
         bump(&port.metrics.io[self.link.thread].packets_sent, 1);
         bump(&self.link.figures.sent, 1);
-        self.link.figures.answers(op, xid.0);
+        self.link.figures.record_last_op(op, xid.0);
     }
 }
 

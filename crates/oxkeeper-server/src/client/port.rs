@@ -1,6 +1,6 @@
 //! The state shared by the I/O threads, and the handles through which other threads reach them.
 
-use super::admission::Admission;
+use super::admission::{Admission, ConnectionLimit};
 use super::descriptor_budget::DescriptorBudget;
 use super::keeper::KeeperSupport;
 use super::sasl::{ClientSasl, Workers};
@@ -170,17 +170,16 @@ impl ClientPort {
     }
 
     /// Counts a new connection against the limits, or returns the limit that refuses it.
-    pub(super) fn admit(&self, client: IpAddr) -> Result<(), String> {
+    pub(super) fn admit(&self, client: IpAddr) -> Result<(), ConnectionLimit> {
         let mut admission = lock(&self.admission);
         self.descriptors.check(admission.total)?;
         if !admission.has_room_for(client, self.core.memory.admits_connection()) {
-            return Err(format!(
-                "there is no memory for more than {} (memoryLimitInMb)",
-                admission.total
-            ));
+            return Err(ConnectionLimit::Memory {
+                max: admission.total,
+            });
         }
 
-        admission.enter(
+        admission.admit(
             client,
             self.options.connections_max,
             self.options.connections_per_address_max,
@@ -242,7 +241,7 @@ impl ClientPort {
     }
 
     /// Sends the complete response to a command, then closes the connection.
-    pub fn answer(&self, command: Command, text: &str) {
+    pub(crate) fn respond(&self, command: Command, text: &str) {
         let link = command.link;
         let evicted = lock(&self.unread).add(&link, text.len());
         for oldest in evicted {

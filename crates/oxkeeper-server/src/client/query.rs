@@ -148,7 +148,7 @@ impl Connection {
         });
         self.link
             .figures
-            .answers(OpCode::Sync.number(), request.xid.0);
+            .record_last_op(OpCode::Sync.number(), request.xid.0);
         Some(true)
     }
 }

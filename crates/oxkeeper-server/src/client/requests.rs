@@ -69,8 +69,11 @@ fn is_window_full(port: &ClientPort) -> bool {
 /// Logs a read that failed through the client's fault, if the error code does not explain it.
 #[inline]
 pub(crate) fn log_refused_read(session: SessionId, op: OpCode, done: ReadDone) {
-    if let Some(why) = done.malformed {
-        tracing::info!("session {session}: {} cannot be decoded: {why}", op.name());
+    if let Some(error) = done.malformed {
+        tracing::info!(
+            "session {session}: {} cannot be decoded: {error}",
+            op.name()
+        );
     } else if done.error == ErrorCode::BadArguments {
         super::keeper::log_oversized_response(session, op);
     }
@@ -319,7 +322,7 @@ impl Connection {
                     reading,
                     out,
                 ),
-                Err(why) => Ok(self.refuse_malformed(port, &request, why, out)),
+                Err(error) => Ok(self.refuse_malformed(port, &request, error, out)),
             },
             Action::Submit(op) => {
                 if op == OpCode::Sync
@@ -427,7 +430,7 @@ impl Connection {
         };
 
         write_status(request.xid, Zxid::ZERO, code, out);
-        self.link.figures.answers(op.number(), request.xid.0);
+        self.link.figures.record_last_op(op.number(), request.xid.0);
         reading.tally.read(op, request.xid, request.body);
         true
     }
@@ -538,7 +541,7 @@ impl Connection {
             stats.record(op, body);
         }
         port.metrics.io[self.link.thread].responded(bytes);
-        self.link.figures.answers(op.number(), xid.0);
+        self.link.figures.record_last_op(op.number(), xid.0);
     }
 
     /// Submits a request to the core, subject to the server's limits. Returns false if it must
@@ -561,13 +564,13 @@ impl Connection {
         } = request;
         let metrics = &port.metrics.io[self.link.thread];
 
-        let stale = self.is_stale(port, op, now);
-        if let Some(why) =
+        let stale = self.stale_reason(port, op, now);
+        if let Some(reason) =
             stale.filter(|_| port.options.drop_stale && port.options.requests_max > 0)
         {
             bump(&metrics.stale_requests_dropped, 1);
             return Err(End::Because(format!(
-                "its waiting request is stale: {why} (request_throttle_drop_stale)"
+                "its waiting request is stale: {reason} (request_throttle_drop_stale)"
             )));
         }
 
@@ -703,7 +706,7 @@ impl Connection {
     }
 
     /// Why a stalled request is stale, if it is (ZooKeeper's `Request.isStale`).
-    fn is_stale(&self, port: &ClientPort, op: OpCode, now: Millis) -> Option<&'static str> {
+    fn stale_reason(&self, port: &ClientPort, op: OpCode, now: Millis) -> Option<&'static str> {
         let waited = now - self.stalled_since.filter(|_| op != OpCode::CloseSession)?;
         let timeout = Millis(i64::from(self.link.figures.timeout_ms.load(Relaxed)));
         if port.options.stale_by_connection && self.peer_closed {

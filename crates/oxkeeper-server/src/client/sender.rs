@@ -2,6 +2,9 @@
 //! thread.
 
 use super::port::ClientPort;
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::legacy::client_port::answer;
 use crate::observability::metrics::{IoMetrics, bump};
 use crate::shared::connection::handle::{ConnectionHandle, ConnectionStats};
 #[doc(hidden)]
@@ -32,7 +35,7 @@ impl Sender {
         let bytes_before = self.order.bytes();
         let writes_before = self.order.writes();
         for _ in 0..replies {
-            let request = self.order.answered();
+            let request = self.order.complete_oldest();
             let latency = (now.monotonic - request.since).0.max(0);
             self.has_late_response |= latency > TOUCH_DELAY_MS_MAX;
 
@@ -49,7 +52,7 @@ impl Sender {
                 bump(&metrics.stale_replies, 1);
             }
 
-            stats.answered(request.op, request.xid.0, latency, now.wall);
+            stats.record_response(request.op, request.xid.0, latency, now.wall);
             if request.large_bytes > 0 {
                 port.large_bytes
                     .fetch_sub(request.large_bytes as usize, Relaxed);
@@ -70,7 +73,7 @@ impl Sender {
 
 /// For the core: sends the connection's outbox through its lent sender. Returns false if the I/O
 /// thread must be notified. `out` is a scratch buffer, empty before and after.
-pub fn answer(link: &ConnectionHandle, port: &ClientPort, out: &mut Vec<u8>) -> bool {
+pub(crate) fn send_directly(link: &ConnectionHandle, port: &ClientPort, out: &mut Vec<u8>) -> bool {
     let all_sent = link.sender.with(|sender| {
         if link.outbox.is_urgent() {
             return false;

@@ -1,5 +1,5 @@
 //! Limits the rate of connect requests: a token bucket, plus random early drops whose probability
-//! grows while the bucket is empty (ZooKeeper's `BlueThrottle`, `connection_throttle_*`; CW036).
+//! grows while the bucket is empty (ZooKeeper's `BlueThrottle`, `connection_throttle_*`).
 //! Pure: time and randomness are inputs.
 
 #[doc(hidden)]

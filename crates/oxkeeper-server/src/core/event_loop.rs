@@ -2,7 +2,7 @@
 //! decisions.
 
 use crate::client::port::ClientPort;
-use crate::client::sender::answer;
+use crate::client::sender::send_directly;
 use crate::core::budgets::Budgets;
 use crate::core::leases;
 use crate::core::outboxes::Outboxes;
@@ -217,7 +217,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
             .for_each(|peers| self.probe.record_losses(peers));
 
         // The disk first: it takes longest.
-        self.ask_disk();
+        self.dispatch_to_disk();
         // The disk queue accounts for these bytes from here on.
         serving.history.backlog.shrink(submitted_bytes);
 
@@ -469,7 +469,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
 
     /// Dispatches the outputs for the disk and the peers.
     fn dispatch(&mut self) {
-        self.ask_disk();
+        self.dispatch_to_disk();
         if let Some(peers) = &mut self.peers {
             peers.carry_out_leases(&mut self.effects.signals.leases);
             peers.carry_out(&mut self.effects.io.peers, &self.effects.io.last);
@@ -478,7 +478,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
     }
 
     /// Queues the pending disk requests.
-    fn ask_disk(&mut self) {
+    fn dispatch_to_disk(&mut self) {
         // A new membership must be durable before anything is logged or sent under it.
         if let Some(client) = self
             .effects
@@ -601,7 +601,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
                 dirty.retain(|conn| {
                     !links
                         .get(conn)
-                        .is_some_and(|link| answer(link, &share.port, sending))
+                        .is_some_and(|link| send_directly(link, &share.port, sending))
                 });
             }
         }

@@ -31,8 +31,8 @@ pub(super) fn store(
     stores: Vec<Store>,
     drops_anchor: bool,
 ) -> StorageResult<()> {
-    for why in stores.iter().filter_map(|store| store.marker.as_ref()) {
-        degraded::mark(&*server.disk, &server.files.dirs, why)?;
+    for reason in stores.iter().filter_map(|store| store.marker.as_ref()) {
+        degraded::mark(&*server.disk, &server.files.dirs, reason)?;
     }
 
     change(server, |stored| {

@@ -21,32 +21,43 @@ use oxkeeper_types::path::CONFIG;
 use oxkeeper_zab::quorum::Quorums;
 
 const CORE_TIMEOUT: Duration = Duration::from_secs(5);
+const UNCHANGED: &str = "Nothing was changed";
+
+/// The reason for which a serving server refuses a decision.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+pub(crate) enum Refusal {
+    #[error("this standalone server is serving, so there is nothing to resolve. {UNCHANGED}")]
+    Standalone,
+    #[error("this server is serving, and the other voters are no quorum without it. {UNCHANGED}")]
+    NeededForQuorum,
+    #[error(
+        "this server is serving, and cannot tell whether the other voters are a quorum without \
+         it. {UNCHANGED}"
+    )]
+    QuorumUnknown,
+    #[error(
+        "this server is serving with a quorum, so its history has already won. Use --discard on \
+         members that differ. {UNCHANGED}"
+    )]
+    HistoryHasWon,
+}
 
 /// Refuses a decision that would harm a working quorum.
 pub(crate) fn admit(
     decision: Decision,
     server: &ServerState,
     core: &CoreQueue,
-) -> Result<(), String> {
-    let reason = match (server.role(), decision) {
-        (Mode::Looking | Mode::ReadOnly, _) => return Ok(()),
-        (Mode::Standalone, _) => {
-            "this standalone server is serving, so there is nothing to resolve"
-        }
+) -> Result<(), Refusal> {
+    match (server.role(), decision) {
+        (Mode::Looking | Mode::ReadOnly, _) => Ok(()),
+        (Mode::Standalone, _) => Err(Refusal::Standalone),
         (_, Decision::Discard) => match is_dispensable(server, core) {
-            Some(true) => return Ok(()),
-            Some(false) => "this server is serving, and the other voters are no quorum without it",
-            None => {
-                "this server is serving, and cannot tell whether the other voters are a quorum \
-                 without it"
-            }
+            Some(true) => Ok(()),
+            Some(false) => Err(Refusal::NeededForQuorum),
+            None => Err(Refusal::QuorumUnknown),
         },
-        _ => {
-            "this server is serving with a quorum, so its history has already won. Use --discard \
-             on members that differ"
-        }
-    };
-    Err(format!("{reason}. Nothing was changed"))
+        _ => Err(Refusal::HistoryHasWon),
+    }
 }
 
 /// Only a leader knows which voters are synchronised; a follower goes by its election connections.
@@ -89,7 +100,7 @@ pub(super) fn poll(disk: &dyn Disk, dirs: &Dirs, server: &ServerState, core: &Co
     };
     match admit(request.decision, server, core) {
         Ok(()) => restart(request.decision, core),
-        Err(refusal) => conclude(request, disk, dirs, || Err(refusal)),
+        Err(refusal) => conclude(request, disk, dirs, || Err(refusal.to_string())),
     }
 }
 
@@ -140,7 +151,7 @@ fn conclude(request: Request, disk: &dyn Disk, dirs: &Dirs, decide: impl FnOnce(
     let reported = request.report(disk, dirs, &outcome);
     match &outcome {
         Ok(done) => tracing::warn!("applied `resolve {}`: {done}", request.decision),
-        Err(why) => tracing::warn!("did not apply `resolve {}`: {why}", request.decision),
+        Err(reason) => tracing::warn!("did not apply `resolve {}`: {reason}", request.decision),
     }
     if let Err(error) = reported {
         tracing::warn!("cannot report the outcome to `oxkeeper resolve`: {error}");

@@ -109,9 +109,8 @@ fn requests_are_taken_only_between_the_handshake_and_the_close() {
     assert_eq!(h.protocol.waiting_since(), Some(Millis(5)));
 
     let pipelined = [&hello[..], &ping].concat();
-    assert!(
-        matches!(h.decode(&pipelined), Ok(Some((Message::Connect(_), length))) if length == hello.len())
-    );
+    let decoded = h.decode(&pipelined).unwrap();
+    assert!(matches!(decoded, Some((Message::Connect(_), length)) if length == hello.len()));
     assert_eq!(
         (h.send(&ping).unwrap(), h.protocol.waiting_since()),
         (None, None)
@@ -201,7 +200,7 @@ fn reads_and_close_wait_once_only_reads_are_in_flight() {
         assert_eq!(h.send(&request(op, &[])).unwrap(), None);
     }
 
-    h.order.answered();
+    h.order.complete_oldest();
     assert_eq!(
         h.send(&request(OpCode::GetData, &[])).unwrap(),
         Some(Action::Read(OpCode::GetData))

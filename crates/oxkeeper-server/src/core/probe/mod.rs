@@ -205,7 +205,7 @@ impl Probe {
         matches!(self.role, Mode::Standalone | Mode::Leader)
     }
 
-    /// Returns the number of writes answered.
+    /// Records the outputs of one phase. Returns the number of writes that got their response.
     fn outputs(&mut self, out: &Outputs, connections: &Connections) -> u64 {
         for control in &out.controls {
             if let Control::Serve { mode } = control {
@@ -224,10 +224,10 @@ impl Probe {
 
         let done = Completion {
             committed: self.round.micros,
-            answered: self.phase_end,
+            responded: self.phase_end,
         };
         self.requests
-            .answered(&self.metrics, self.role, &out.deliveries, done, connections)
+            .responded(&self.metrics, self.role, &out.deliveries, done, connections)
     }
 
     fn appends(&mut self, requests: &[Persist]) {

@@ -28,15 +28,15 @@ struct Pending {
     bytes: usize,
 }
 
-/// When the core learned that requests can be answered, and when their responses were in the
+/// When the core learned that requests are committed, and when their responses were in the
 /// outboxes.
 #[derive(Clone, Copy)]
 pub(super) struct Completion {
     pub committed: u64,
-    pub answered: u64,
+    pub responded: u64,
 }
 
-/// Unanswered requests in the order of submission, which is nearly always the order of the
+/// Requests in flight, in the order of submission, which is nearly always the order of the
 /// responses too.
 #[derive(Default)]
 pub(super) struct Requests {
@@ -91,8 +91,8 @@ impl Requests {
             .for_each(|request| request.times.prepared = now);
     }
 
-    /// Records the requests that `deliveries` answer, and returns how many of them were writes.
-    pub(crate) fn answered(
+    /// Records the requests that `deliveries` complete, and returns how many of them were writes.
+    pub(crate) fn responded(
         &mut self,
         metrics: &Metrics,
         role: Mode,
@@ -104,7 +104,7 @@ impl Requests {
         let mut run: Option<((OpCode, Times), u64)> = None;
         let mut writes = 0;
         let mut bytes = 0;
-        self.sampler.advance(done.answered);
+        self.sampler.advance(done.responded);
 
         for reply in deliveries.iter().filter(|delivery| delivery.is_reply) {
             let Some(
@@ -127,7 +127,7 @@ impl Requests {
 
             if metrics
                 .slow_log
-                .is_slow(done.answered.saturating_sub(times.arrived))
+                .is_slow(done.responded.saturating_sub(times.arrived))
             {
                 let client = connections.get(conn).map(|link| link.peer);
                 let slow = SlowRequest {
@@ -136,7 +136,7 @@ impl Requests {
                     stages: &STAGES,
                     micros: &times.stages(done),
                 };
-                metrics.slow_log.record(&slow, 1, done.answered);
+                metrics.slow_log.record(&slow, 1, done.responded);
             }
 
             if let Some((key, count)) = run.take_if(|(key, _)| *key != (label.op, *times)) {
@@ -173,7 +173,7 @@ impl Requests {
         )
     }
 
-    /// Requests of closed connections may never be answered.
+    /// Requests of closed connections may never get a response.
     fn drop_abandoned(&mut self, except: Option<ConnId>, connections: &Connections) {
         while self
             .pending
@@ -192,7 +192,7 @@ impl Times {
             self.taken,
             self.prepared,
             done.committed.max(self.prepared),
-            done.answered,
+            done.responded,
         ];
         std::array::from_fn(|stage| ends[stage + 1].saturating_sub(ends[stage]))
     }
@@ -214,10 +214,10 @@ fn sample(
     };
 
     let path = request.label.path().into();
-    let micros = done.answered.saturating_sub(request.times.taken) as f64;
+    let micros = done.responded.saturating_sub(request.times.taken) as f64;
     let is_write = request.label.op.is_write();
     metrics.traffic.add(Sample {
-        at: done.answered,
+        at: done.responded,
         client,
         path,
         is_write,
@@ -298,10 +298,10 @@ mod tests {
         });
         let done = Completion {
             committed: 330,
-            answered: 4330,
+            responded: 4330,
         };
         assert_eq!(
-            requests.answered(&metrics, Mode::Leader, &replies, done, &connections),
+            requests.responded(&metrics, Mode::Leader, &replies, done, &connections),
             2
         );
 
@@ -317,7 +317,7 @@ mod tests {
             (2, 2 * 4321, 2)
         );
 
-        requests.answered(&metrics, Mode::Leader, &[], done, &Connections::default());
+        requests.responded(&metrics, Mode::Leader, &[], done, &Connections::default());
         assert_eq!(requests.len(), 0);
     }
 }

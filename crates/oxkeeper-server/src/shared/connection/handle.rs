@@ -142,13 +142,13 @@ impl ConnectionStats {
     }
 
     /// Records a response from the core.
-    pub fn answered(&self, op: i32, xid: i32, latency: i64, wall: Millis) {
-        self.answers(op, xid);
-        self.answered_many(1, latency, wall);
+    pub(crate) fn record_response(&self, op: i32, xid: i32, latency: i64, wall: Millis) {
+        self.record_last_op(op, xid);
+        self.record_latencies(1, latency, wall);
     }
 
     /// Records the last operation. Negative xids are reserved, and ZooKeeper does not report them.
-    pub fn answers(&self, op: i32, xid: i32) {
+    pub(crate) fn record_last_op(&self, op: i32, xid: i32) {
         self.last_op.store(op, Relaxed);
         if xid >= 0 {
             self.last_xid.store(i64::from(xid), Relaxed);
@@ -156,7 +156,7 @@ impl ConnectionStats {
     }
 
     /// Records `count` responses, each with `latency` milliseconds.
-    pub fn answered_many(&self, count: u64, latency: i64, wall: Millis) {
+    pub(crate) fn record_latencies(&self, count: u64, latency: i64, wall: Millis) {
         self.last_response.store(wall.0, Relaxed);
         self.last_latency.store(latency, Relaxed);
         self.latency_count

@@ -3,8 +3,8 @@
 //! Requests for the core (writes, sync, the handshake) are submitted at once, in order, and so are
 //! most reads that follow them. All others are served by the I/O thread and must not overtake them:
 //! such a request, and every later one, waits until the core has responded. A client therefore
-//! reads its own writes and gets responses in request order (CW014, CW015; the per-session queue of
-//! ZooKeeper's `CommitProcessor`).
+//! reads its own writes and gets responses in request order, as with the per-session queue of
+//! ZooKeeper's `CommitProcessor`.
 
 use oxkeeper_types::limits::CONNECTION_REQUESTS_MAX;
 use oxkeeper_types::{Millis, OpCode, Xid};
@@ -57,7 +57,7 @@ const KEPT_REQUESTS_MAX: usize = 16;
 
 impl Order {
     /// Whether the next request may start. `saturated` means that the server is above
-    /// `globalOutstandingLimit`, which restricts each connection to one request in flight (CW016).
+    /// `globalOutstandingLimit`, which restricts each connection to one request in flight.
     pub fn may_take(&self, class: Class, saturated: bool) -> bool {
         match class {
             Class::Here => self.in_core.is_empty(),
@@ -97,7 +97,7 @@ impl Order {
     }
 
     /// Removes the oldest request, to which the core has responded.
-    pub fn answered(&mut self) -> InCore {
+    pub(crate) fn complete_oldest(&mut self) -> InCore {
         let (request, bytes) = self
             .in_core
             .pop_front()
@@ -162,7 +162,7 @@ mod tests {
         assert!(order.may_take(Class::Here, false));
         order.submitted(request(1));
         assert!(!order.may_take(Class::Here, false));
-        assert_eq!(order.answered().xid, Xid(1));
+        assert_eq!(order.complete_oldest().xid, Xid(1));
         assert!(order.may_take(Class::Here, false));
     }
 
@@ -180,7 +180,7 @@ mod tests {
                 !order.may_take(Class::Here, false),
                 "before the response to {xid}"
             );
-            assert_eq!(order.answered().xid, Xid(xid));
+            assert_eq!(order.complete_oldest().xid, Xid(xid));
         }
         assert!(order.may_take(Class::Here, false));
     }
@@ -193,7 +193,7 @@ mod tests {
             order.submitted(request(xid as i32));
         }
         assert!(!order.may_take(Class::Core, false));
-        order.answered();
+        order.complete_oldest();
         assert!(order.may_take(Class::Core, false));
     }
 
@@ -204,7 +204,7 @@ mod tests {
         assert!(order.may_take(Class::Core, false));
         order.submitted_with_size(request(2), 1);
         assert!(!order.may_take(Class::Core, false));
-        order.answered();
+        order.complete_oldest();
         assert!(order.may_take(Class::Core, false));
     }
 
@@ -214,7 +214,7 @@ mod tests {
         assert!(order.may_take(Class::Core, true));
         order.submitted(request(1));
         assert!(!order.may_take(Class::Core, true));
-        order.answered();
+        order.complete_oldest();
         assert!(order.may_take(Class::Core, true));
     }
 
