@@ -42,14 +42,12 @@ pub enum TlsMode {
 
 /// Opens a client port.
 pub fn listen(address: SocketAddr, options: &ClientPortOptions) -> io::Result<TcpListener> {
-    TcpListener::listen(
-        address,
-        if options.listen_backlog > 0 {
-            options.listen_backlog
-        } else {
-            BACKLOG
-        },
-    )
+    let backlog = if options.listen_backlog > 0 {
+        options.listen_backlog
+    } else {
+        BACKLOG
+    };
+    TcpListener::listen(address, backlog)
 }
 
 /// Sets the options of an accepted socket. `SO_LINGER` keeps the system's default.

@@ -219,14 +219,12 @@ impl Connection {
             let metrics = &port.metrics.io[self.link.thread].requests;
             let skipped = packet.auth.is_none_or(<[u8]>::is_empty)
                 || port.serving.options.auth.ensemble_names.is_empty();
-            bump(
-                if skipped {
-                    &metrics.ensemble_auth_skipped
-                } else {
-                    &metrics.ensemble_auth_passed
-                },
-                1,
-            );
+            let counter = if skipped {
+                &metrics.ensemble_auth_skipped
+            } else {
+                &metrics.ensemble_auth_passed
+            };
+            bump(counter, 1);
         }
     }
 }
@@ -239,14 +237,12 @@ fn starts_with_whole_frame(bytes: &[u8]) -> bool {
 
 /// Counts a connection without TLS on a port that accepts both.
 pub(super) fn count_plaintext(metrics: &IoMetrics, peer: IpAddr) {
-    bump(
-        if peer.is_loopback() {
-            &metrics.plain_local
-        } else {
-            &metrics.plain_remote
-        },
-        1,
-    );
+    let counter = if peer.is_loopback() {
+        &metrics.plain_local
+    } else {
+        &metrics.plain_remote
+    };
+    bump(counter, 1);
 }
 
 #[cfg(test)]

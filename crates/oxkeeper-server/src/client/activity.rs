@@ -62,8 +62,9 @@ impl Activity {
     fn end_turn(&mut self, has_backlog_shrunk: bool, unread_bytes: impl FnOnce() -> usize) -> bool {
         if std::mem::take(&mut self.has_event) {
             let before = std::mem::replace(&mut self.unread_bytes, unread_bytes());
-            self.is_active |= self.unread_bytes > before
-                || has_backlog_shrunk && self.unread_bytes >= WINDOW_BYTES_MIN;
+            let has_new_input = self.unread_bytes > before;
+            let may_be_unable_to_send = self.unread_bytes >= WINDOW_BYTES_MIN;
+            self.is_active |= has_new_input || (has_backlog_shrunk && may_be_unable_to_send);
         }
         std::mem::take(&mut self.is_active)
     }

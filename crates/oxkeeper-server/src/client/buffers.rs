@@ -77,7 +77,7 @@ impl ClientPort {
     /// Returns all connections that have been chosen to close and are still open.
     pub(crate) fn evict_if_short(&self) -> Vec<Arc<ConnectionHandle>> {
         let memory = &self.core.memory;
-        if memory.are_buffers_above(1) {
+        if memory.are_buffers_full() {
             self.evict(memory.buffers_max(), |_| true)
         } else {
             Vec::new()
@@ -172,7 +172,7 @@ impl Connection {
     pub(super) fn has_too_much_output(&self, port: &ClientPort) -> bool {
         let bytes = self.sender.waiting();
         bytes > SMALL_OUTPUT_BYTES
-            && (bytes > OUTBOX_BYTES_HIGH || port.core.memory.are_buffers_above(2))
+            && (bytes > OUTBOX_BYTES_HIGH || port.core.memory.are_buffers_half_full())
     }
 
     /// Whether the response at `start` of the turn's output takes much memory that other responses
@@ -181,7 +181,7 @@ impl Connection {
     pub(super) fn needs_room(&self, port: &ClientPort, out: &[u8], start: usize) -> bool {
         let memory = &port.core.memory;
         let mut bytes = out.len() - start;
-        if !self.sender.splices.is_empty() && memory.are_buffers_above(2) {
+        if !self.sender.splices.is_empty() && memory.are_buffers_half_full() {
             bytes += memory.held.cost(self.sender.splices.since(start));
         }
         bytes > SMALL_OUTPUT_BYTES
@@ -199,7 +199,8 @@ impl Connection {
         let now = port.serving.clock.micros();
 
         // Restoring watches twice would lose the events that the first time found.
-        if !memory.are_buffers_above(2) || matches!(op, OpCode::SetWatches | OpCode::SetWatches2) {
+        if !memory.are_buffers_half_full() || matches!(op, OpCode::SetWatches | OpCode::SetWatches2)
+        {
             return false;
         }
 

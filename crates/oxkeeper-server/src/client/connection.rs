@@ -267,7 +267,7 @@ impl Connection {
             }
         }
 
-        if port.core.incidents.limits.generation() != 0
+        if port.core.incidents.limits.any_in_force()
             && self.protocol.phase() == Phase::Established
             && let Err(end) = self.look_up_limits(port, self.protocol.session())
         {
@@ -288,16 +288,7 @@ impl Connection {
         }
 
         if self.is_closing() {
-            // The session may expire or move while the client reads the remaining output.
-            if self.link.outbox.is_urgent() {
-                self.drops_backlog |=
-                    self.must_drop_backlog(&self.link.outbox.drain(&mut Vec::new()));
-            }
-            return if self.is_over() {
-                Turn::Closed
-            } else {
-                Turn::Open
-            };
+            return self.continue_closing();
         }
 
         if self.is_reading_in_slices() {
@@ -354,15 +345,29 @@ impl Connection {
             Ok(()) if self.is_over() => Turn::Closed,
             Ok(()) if !takes_input => Turn::Open,
             Ok(()) if self.stalled_since.is_some() && !self.sender.can_send_more() => Turn::Stalled,
-            Ok(())
-                if self.interrupted
-                    || self.is_reading_in_slices()
-                    || self.readable && self.may_read(port) =>
-            {
-                Turn::Again
-            }
+            Ok(()) if self.has_work_left(port) => Turn::Again,
             Ok(()) => Turn::Open,
         }
+    }
+
+    /// The turn of a closing connection, which only waits for its output to be sent.
+    fn continue_closing(&mut self) -> Turn {
+        // The session may expire or move while the client reads the remaining output.
+        if self.link.outbox.is_urgent() {
+            self.drops_backlog |= self.must_drop_backlog(&self.link.outbox.drain(&mut Vec::new()));
+        }
+
+        if self.is_over() {
+            Turn::Closed
+        } else {
+            Turn::Open
+        }
+    }
+
+    /// Whether the connection needs another turn even if no event comes.
+    #[inline]
+    fn has_work_left(&self, port: &ClientPort) -> bool {
+        self.interrupted || self.is_reading_in_slices() || (self.readable && self.may_read(port))
     }
 
     /// Input stays unread between the connect response and [`Notice::Established`], which may take
@@ -387,7 +392,7 @@ impl Connection {
     }
 
     /// Whether the client must learn at once that this connection no longer keeps its session: it
-    /// believes otherwise for as long as output arrives. ZooKeeper discards its queue too
+    /// assumes otherwise for as long as output arrives. ZooKeeper discards its queue too
     /// (`NIOServerCnxn.close`).
     fn must_drop_backlog(&self, drained: &Drained<Notice>) -> bool {
         drained.overflowed
@@ -408,8 +413,9 @@ impl Connection {
 
     /// Each turn processes at least one request, whatever the limit.
     pub(super) fn is_turn_over(&self, port: &ClientPort, out: &[u8]) -> bool {
-        self.work > 0 && self.work + out.len() + self.sender.splices.bytes() >= port.turn_work_max
-            || self.is_reading_in_slices()
+        let is_budget_spent = self.work > 0
+            && self.work + out.len() + self.sender.splices.bytes() >= port.turn_work_max;
+        is_budget_spent || self.is_reading_in_slices()
     }
 
     fn on_write_error(&self, error: &io::Error) -> Turn {

@@ -79,6 +79,46 @@ impl Host {
     /// saturated.
     pub(crate) fn run(&mut self, registry: &Registry, events: &mut Vec<CoreMessage>) {
         let now = Instant::now();
+        self.admit_arrivals(registry, now);
+
+        let load = self.meter.sample().inspect(|load| self.report_load(*load));
+        let mut surplus = if load >= Some(self.saturated_percent) {
+            self.guests.len().div_ceil(2)
+        } else {
+            0
+        };
+
+        self.guests.retain(|_, hosted| {
+            // `None` sends the guest back.
+            let next = if surplus > 0 {
+                surplus -= 1;
+                None
+            } else if hosted.has_event || hosted.due <= now {
+                hosted.visit.guest.run(hosted.is_closed, events)
+            } else {
+                return true;
+            };
+
+            match next {
+                Some(wait) => {
+                    hosted.due = now + wait;
+                    hosted.has_event = false;
+                }
+                None => hosted
+                    .visit
+                    .guest
+                    .deregister(registry)
+                    .unwrap_or_else(|error| {
+                        tracing::debug!("deregistering another thread's socket: {error}");
+                    }),
+            }
+            next.is_some()
+        });
+    }
+
+    /// Registers the new guests with this thread's poll. One that fails returns to its own thread.
+    #[inline]
+    fn admit_arrivals(&mut self, registry: &Registry, now: Instant) {
         for visit in self.core.hosting.take_arrivals() {
             let entry = self.guests.vacant_entry();
             match visit.guest.register(registry, GUESTS + entry.key()) {
@@ -91,37 +131,6 @@ impl Host {
                 Err(error) => tracing::debug!("cannot take over another thread's socket: {error}"),
             }
         }
-
-        let load = self.meter.sample().inspect(|load| self.report_load(*load));
-        let mut surplus = if load >= Some(self.saturated_percent) {
-            self.guests.len().div_ceil(2)
-        } else {
-            0
-        };
-
-        self.guests.retain(|_, hosted| {
-            let next = match surplus.checked_sub(1) {
-                Some(left) => {
-                    surplus = left;
-                    None
-                }
-                None if hosted.has_event || hosted.due <= now => {
-                    hosted.visit.guest.run(hosted.is_closed, events)
-                }
-                None => return true,
-            };
-            match next {
-                Some(wait) => (hosted.due, hosted.has_event) = (now + wait, false),
-                None => hosted
-                    .visit
-                    .guest
-                    .deregister(registry)
-                    .unwrap_or_else(|error| {
-                        tracing::debug!("deregistering another thread's socket: {error}");
-                    }),
-            }
-            next.is_some()
-        });
     }
 }
 

@@ -126,12 +126,10 @@ impl IoThread {
             "{} client ports",
             listeners.len()
         );
-        for (at, listener) in listeners
-            .iter()
-            .enumerate()
-            .filter_map(|(at, entry)| entry.listener.as_ref().map(|l| (at, l)))
-        {
-            poll.registry().register(listener, LISTENERS - at)?;
+        for (at, entry) in listeners.iter().enumerate() {
+            if let Some(listener) = &entry.listener {
+                poll.registry().register(listener, LISTENERS - at)?;
+            }
         }
 
         let scratch = Buffers {
@@ -165,29 +163,33 @@ impl IoThread {
 
     /// How long to wait for events.
     fn poll_timeout(&self) -> Duration {
-        let has_work = !(self.again.is_empty()
-            && self.departed.is_empty()
-            && self.scratch.unwatching.is_empty())
+        let has_work = !self.again.is_empty()
+            || !self.departed.is_empty()
+            || !self.scratch.unwatching.is_empty()
             || self.acceptable.contains(&true)
             || self.events.len() >= EVENTS_MAX;
-        let millis = match () {
-            () if has_work || !self.port.io[self.index].may_sleep() => 0,
-            () if self.scratch.oldest_write.is_some() => 1,
-            () if !self.stalled.is_empty() => self.port.options.stall_time.0.clamp(1, 500) as u64,
-            () if self.listeners.iter().any(|entry| entry.failed) => ACCEPT_PAUSE_MS,
-            () if !self.scratch.touched.is_empty() => TOUCH_DELAY_MS_MAX as u64 / 2,
-            () => self.sweep_wait.0.min(500) as u64,
+
+        let mut millis = if has_work || !self.port.io[self.index].may_sleep() {
+            0
+        } else if self.scratch.oldest_write.is_some() {
+            // No event announces room for a waiting write, so the thread polls for it.
+            1
+        } else if !self.stalled.is_empty() {
+            self.port.options.stall_time.0.clamp(1, 500) as u64
+        } else if self.listeners.iter().any(|entry| entry.failed) {
+            ACCEPT_PAUSE_MS
+        } else if !self.scratch.touched.is_empty() {
+            TOUCH_DELAY_MS_MAX as u64 / 2
+        } else {
+            self.sweep_wait.0.min(500) as u64
         };
 
-        let until = |Reverse((at, _)): &Reverse<(u64, ConnId)>| {
-            at.saturating_sub(self.port.serving.clock.micros())
-        };
-        Duration::from_millis(
-            self.scratch
-                .timers
-                .peek()
-                .map_or(millis, |timer| millis.min(until(timer).div_ceil(1000))),
-        )
+        if let Some(Reverse((at, _))) = self.scratch.timers.peek() {
+            let micros = at.saturating_sub(self.port.serving.clock.micros());
+            millis = millis.min(micros.div_ceil(1000));
+        }
+
+        Duration::from_millis(millis)
     }
 
     /// Runs until the server stops.
@@ -203,6 +205,7 @@ impl IoThread {
             if host.is_none()
                 && let Some(load_percent) = meter.sample()
             {
+                // Blocks for as long as the first thread runs this loop.
                 port.core.hosting.visit(thread.clone(), load_percent);
             }
         }
@@ -306,10 +309,11 @@ impl IoThread {
     }
 
     fn submit(&mut self) {
-        match self.scratch.submitted.is_empty() {
+        if self.scratch.submitted.is_empty() && self.index == 0 {
             // A hosted link may have queued packets.
-            true if self.index == 0 => self.port.core.help(),
-            _ => self.port.core.enqueue_and_work(&mut self.scratch.submitted),
+            self.port.core.help();
+        } else {
+            self.port.core.enqueue_and_work(&mut self.scratch.submitted);
         }
         self.scratch.submitted_bytes = 0;
     }
@@ -368,8 +372,12 @@ impl IoThread {
                 connection.is_queued = true;
                 self.again.push(connection.id());
             }
-            Turn::Stalled if std::mem::replace(&mut connection.is_listed_as_stalled, true) => {}
-            Turn::Stalled => self.stalled.push(connection.id()),
+            Turn::Stalled => {
+                if !connection.is_listed_as_stalled {
+                    connection.is_listed_as_stalled = true;
+                    self.stalled.push(connection.id());
+                }
+            }
             Turn::Closed => self.close(slot),
         }
 
@@ -488,30 +496,7 @@ impl IoThread {
                 return self.rebind(!failed_before);
             };
             match listener.accept() {
-                Ok((socket, peer)) => {
-                    // A dual-stack listener reports IPv4 clients with IPv4-mapped addresses.
-                    let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
-                    if let Err(limit) = self.port.admit(peer.ip()) {
-                        tracing::warn!(
-                            "Too many connections from /{} - {limit}",
-                            socket_text(peer)
-                        );
-                        bump(&self.port.metrics.io[self.index].connections_rejected, 1);
-                        continue;
-                    }
-
-                    let Some(socket) = self.wrap_tls(socket, self.listeners[at].demand) else {
-                        lock(&self.port.admission).left(peer.ip());
-                        continue;
-                    };
-
-                    self.next_thread = (self.next_thread + 1) % self.port.io.len();
-                    if self.next_thread == self.index {
-                        self.adopt(socket, peer);
-                    } else {
-                        self.port.io[self.next_thread].give(socket, peer);
-                    }
-                }
+                Ok((socket, peer)) => self.assign(socket, peer, self.listeners[at].demand),
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return,
                 // The client disconnected before the accept.
                 Err(error)
@@ -533,6 +518,29 @@ impl IoThread {
         }
 
         self.acceptable[at] = true;
+    }
+
+    /// Gives an accepted socket to the next I/O thread in turn, unless a limit refuses it.
+    fn assign(&mut self, socket: TcpStream, peer: SocketAddr, mode: TlsMode) {
+        // A dual-stack listener reports IPv4 clients with IPv4-mapped addresses.
+        let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
+        if let Err(limit) = self.port.admit(peer.ip()) {
+            tracing::warn!("Too many connections from /{} - {limit}", socket_text(peer));
+            bump(&self.port.metrics.io[self.index].connections_rejected, 1);
+            return;
+        }
+
+        let Some(socket) = self.wrap_tls(socket, mode) else {
+            lock(&self.port.admission).left(peer.ip());
+            return;
+        };
+
+        self.next_thread = (self.next_thread + 1) % self.port.io.len();
+        if self.next_thread == self.index {
+            self.adopt(socket, peer);
+        } else {
+            self.port.io[self.next_thread].give(socket, peer);
+        }
     }
 
     /// Wraps the socket in TLS if `mode` requires it. `None` refuses the connection before the cost
@@ -652,18 +660,18 @@ impl IoThread {
             .collect();
 
         for slot in late {
-            if self.connections[slot].is_login_overdue(&self.port, now) {
-                self.connections[slot].log_close("the client did not authenticate in time");
-            } else if self.connections[slot].has_session() && !self.connections[slot].is_closing() {
-                self.connections[slot].drops_backlog = true;
-                self.connections[slot].log_close(
+            let connection = &mut self.connections[slot];
+            if connection.is_login_overdue(&self.port, now) {
+                connection.log_close("the client did not authenticate in time");
+            } else if connection.has_session() && !connection.is_closing() {
+                connection.drops_backlog = true;
+                connection.log_close(
                     "the client has sent nothing for almost its session timeout, and does not \
                      acknowledge packets",
                 );
-            } else if !self.connections[slot].is_closing() {
+            } else if !connection.is_closing() {
                 bump(&self.port.metrics.io[self.index].handshakes_expired, 1);
-                self.connections[slot]
-                    .log_close("no connect request in time (nio.sessionlessCnxnTimeout)");
+                connection.log_close("no connect request in time (nio.sessionlessCnxnTimeout)");
             }
             self.close(slot);
         }

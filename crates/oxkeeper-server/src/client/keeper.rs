@@ -149,12 +149,13 @@ impl Dialect {
             op_number, body, ..
         } = *request;
         if !self.is_active() {
-            return Ok(if keeper::open_envelope(body).is_some() {
+            // Only this server may build an envelope, so a body that looks like one is replaced.
+            let body = if keeper::open_envelope(body).is_some() {
                 keeper::NOT_AN_ENVELOPE
             } else {
                 body
-            }
-            .into());
+            };
+            return Ok(body.into());
         }
 
         let is_extended = Writes::of_client(op_number, body, self.flags)?
@@ -280,6 +281,7 @@ impl Connection {
         }
 
         self.protocol.keeper.large_bytes = bytes;
+        // Adding the wrapped difference subtracts if the share has shrunk.
         let others = port
             .large_bytes
             .fetch_add(bytes.wrapping_sub(before), Relaxed)

@@ -98,12 +98,13 @@ impl Connection {
     ) -> bool {
         let has_waited = matches!(self.large_read, LargeRead::Waiting);
         let is_queued = has_waited && queue.waiting.contains(&self.link.conn);
-        if queue.is_running || is_queued || !(has_waited || queue.waiting.is_empty()) {
-            match (has_waited, is_queued) {
-                (false, _) => queue.waiting.push_back(self.link.conn),
+        let would_overtake = !has_waited && !queue.waiting.is_empty();
+        if queue.is_running || is_queued || would_overtake {
+            if !has_waited {
+                queue.waiting.push_back(self.link.conn);
+            } else if !is_queued {
                 // It was first in line, and then had to wait for the core.
-                (true, false) => queue.waiting.push_front(self.link.conn),
-                (true, true) => {}
+                queue.waiting.push_front(self.link.conn);
             }
             self.large_read = LargeRead::Waiting;
             return false;
@@ -157,7 +158,8 @@ impl Connection {
                 unreachable!("an established connection's notice closes it")
             }
             Slice::More => {
-                (queue.is_running, self.large_read) = (true, LargeRead::Running(running))
+                queue.is_running = true;
+                self.large_read = LargeRead::Running(running);
             }
             Slice::Done(done, _) if is_watch_denied(done) => return Err(self.deny_watch(port)),
             Slice::Done(done, chunks) => {

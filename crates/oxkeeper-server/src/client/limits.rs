@@ -138,7 +138,8 @@ impl Pacing {
     fn read_ahead(&mut self, mut socket: &TcpStream, port: &ClientPort, now: u64) -> bool {
         let mut buffer = [0; 16 << 10];
         let bytes_max = AHEAD_BYTES_MAX.min((port.core.memory.buffers_max() / 8) as usize);
-        while self.ahead.len() + buffer.len() <= bytes_max && !port.core.memory.are_buffers_above(2)
+        while self.ahead.len() + buffer.len() <= bytes_max
+            && !port.core.memory.are_buffers_half_full()
         {
             match socket.read(&mut buffer) {
                 Ok(length @ 1..) => {

@@ -145,6 +145,6 @@ impl Connection {
 
     fn has_room_for_response(&self, port: &ClientPort, bytes: usize) -> bool {
         let own_room = OWN_BYTES.saturating_sub(self.sender.order.bytes());
-        (bytes <= own_room || has_spare_room(port)) && !port.core.memory.are_buffers_above(2)
+        (bytes <= own_room || has_spare_room(port)) && !port.core.memory.are_buffers_half_full()
     }
 }

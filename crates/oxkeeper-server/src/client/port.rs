@@ -249,9 +249,10 @@ impl ClientPort {
                 "closing the connection of /{}: it has not read its four-letter response",
                 oldest.peer
             );
-            oldest
-                .outbox
-                .put(|waiting| (waiting.bytes, waiting.overflowed) = (Vec::new(), true));
+            oldest.outbox.put(|waiting| {
+                waiting.bytes = Vec::new();
+                waiting.overflowed = true;
+            });
             self.io[oldest.thread].tell(&mut vec![oldest.conn]);
         }
 

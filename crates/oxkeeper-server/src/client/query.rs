@@ -11,7 +11,7 @@ use super::connection::Connection;
 use super::port::ClientPort;
 use super::protocol::{Action, Request, write_status};
 use super::requests::End;
-use crate::shared::incidents::Caller;
+use crate::shared::incidents::{Caller, QueryService};
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_proto::client::{ConnectRequest, ConnectResponse, ReplyHeader};
@@ -98,8 +98,7 @@ impl Connection {
         IncidentQuery(query): IncidentQuery,
         out: &mut Vec<u8>,
     ) -> Option<bool> {
-        let incidents = &port.core.incidents;
-        let service = incidents.service()?;
+        let service = port.core.incidents.service()?;
         if !self.may_respond_locally() {
             return Some(false);
         }
@@ -110,29 +109,7 @@ impl Connection {
                 self.query = Some(pending).filter(|_| result.is_none());
                 result
             }
-            None => 'start: {
-                let caller = Caller {
-                    session: Some(self.protocol.session()),
-                    ids: self.protocol.ids().clone(),
-                };
-                let query = String::from_utf8_lossy(query).into_owned();
-                let pending = PendingQuery::default();
-                if let Some(refusal) = service.refusal(&caller, &query) {
-                    break 'start Some(refusal);
-                }
-                let result = pending.clone();
-                let link = self.link.clone();
-                let work = move || {
-                    let json = service.respond_to_client(&caller, &query);
-                    *lock(&result) = Some(json);
-                    service.wake(&link);
-                };
-                self.query = incidents
-                    .client_queries
-                    .spawn(&port.core.supervisor, work)
-                    .then_some(pending);
-                self.query.is_none().then(|| BUSY.to_vec())
-            }
+            None => self.start_query(port, service, query),
         };
         let Some(json) = json else { return Some(false) };
 
@@ -150,5 +127,38 @@ impl Connection {
             .figures
             .record_last_op(OpCode::Sync.number(), request.xid.0);
         Some(true)
+    }
+
+    /// Hands the query to a thread. Returns JSON only if the query is refused.
+    fn start_query(
+        &mut self,
+        port: &ClientPort,
+        service: Arc<dyn QueryService>,
+        query: &[u8],
+    ) -> Option<Vec<u8>> {
+        let caller = Caller {
+            session: Some(self.protocol.session()),
+            ids: self.protocol.ids().clone(),
+        };
+        let query = String::from_utf8_lossy(query).into_owned();
+        let pending = PendingQuery::default();
+        if let Some(refusal) = service.refusal(&caller, &query) {
+            return Some(refusal);
+        }
+
+        let result = pending.clone();
+        let link = self.link.clone();
+        let work = move || {
+            let json = service.respond_to_client(&caller, &query);
+            *lock(&result) = Some(json);
+            service.wake(&link);
+        };
+        self.query = port
+            .core
+            .incidents
+            .client_queries
+            .spawn(&port.core.supervisor, work)
+            .then_some(pending);
+        self.query.is_none().then(|| BUSY.to_vec())
     }
 }

@@ -60,6 +60,7 @@ impl ReadAhead {
             .max(waiting_bytes);
         self.unsearched = total_bytes - start;
 
+        // Move the unsearched end of `pending` here, so that the search covers one buffer.
         for byte in pending.drain(start.min(pending.len())..).rev() {
             self.bytes.push_front(byte);
         }

@@ -53,6 +53,14 @@ struct Reading<'s> {
     pipelined: usize,
 }
 
+impl Reading<'_> {
+    #[inline]
+    fn release_locks(&mut self) {
+        self.state = None;
+        self.namespaces = None;
+    }
+}
+
 /// Without a leader no request gets a response, so that no client trusts its session for longer
 /// than with ZooKeeper. The core closes or wakes the connection when the hold ends.
 pub(super) fn is_held(port: &ClientPort) -> bool {
@@ -92,7 +100,7 @@ impl Connection {
         let start = port.serving.clock.micros();
         let now = to_millis(start);
         let permit = self.permit(port, now);
-        let has_limits = port.core.incidents.limits.generation() != 0;
+        let has_limits = port.core.incidents.limits.any_in_force();
         scratch.sampler.advance(start);
 
         let mut reading = Reading::default();
@@ -119,6 +127,7 @@ impl Connection {
                     Err(error) => break Err(self.reject(port, &error)),
                 };
 
+            // `Ok(false)` leaves the message in the input, to be decoded again later.
             let done = match message {
                 Message::Request(request) if !self.has_session() => {
                     self.take_sessionless(port, &request, out)
@@ -128,11 +137,12 @@ impl Connection {
                     Ok(false)
                 }
                 Message::Request(request) => {
-                    match if has_limits {
+                    let may_proceed = if has_limits {
                         self.pace(port, scratch, &request)
                     } else {
                         Ok(true)
-                    } {
+                    };
+                    match may_proceed {
                         Ok(true) => {
                             self.take_request(port, scratch, request, now, &mut reading, out)
                         }
@@ -211,7 +221,7 @@ impl Connection {
         now: Millis,
         out: &mut Vec<u8>,
     ) -> Result<(), End> {
-        if port.core.incidents.limits.generation() != 0 {
+        if port.core.incidents.limits.any_in_force() {
             self.look_up_limits(port, request.session)?;
         }
         if super::query::is_sessionless(port, &request) {
@@ -294,9 +304,7 @@ impl Connection {
             .dispatch(&request, &port.serving.options.auth, out);
         match action.map_err(|error| self.reject(port, &error))? {
             Action::Read(op) if !self.may_respond_locally() => {
-                // Release both locks.
-                reading.state = None;
-                reading.namespaces = None;
+                reading.release_locks();
 
                 if reading.pipelined == 0 {
                     // The commits that arrived before this input must reach the core first.
@@ -308,28 +316,20 @@ impl Connection {
             }
             Action::Read(op) => self.read(port, scratch, (op, request), reading, out),
             Action::Submit(OpCode::Multi) => match self.protocol.keeper.multi_body(&request) {
-                Ok(body) => self.submit(
-                    port,
-                    scratch,
-                    (
-                        OpCode::Multi,
-                        Request {
-                            body: &body,
-                            ..request
-                        },
-                    ),
-                    now,
-                    reading,
-                    out,
-                ),
+                Ok(body) => {
+                    let request = Request {
+                        body: &body,
+                        ..request
+                    };
+                    self.submit(port, scratch, (OpCode::Multi, request), now, reading, out)
+                }
                 Err(error) => Ok(self.refuse_malformed(port, &request, error, out)),
             },
             Action::Submit(op) => {
                 if op == OpCode::Sync
                     && let Some(query) = IncidentQuery::parse(request.body)
                 {
-                    reading.state = None;
-                    reading.namespaces = None;
+                    reading.release_locks();
                     if let Some(is_complete) = self.take_query(port, &request, query, out) {
                         return Ok(is_complete);
                     }
@@ -441,18 +441,16 @@ impl Connection {
         &mut self,
         port: &'s ClientPort,
         scratch: &mut Buffers,
-        (
-            op,
-            Request {
-                xid,
-                body,
-                op_number,
-                ..
-            },
-        ): (OpCode, Request<'s>),
+        (op, request): (OpCode, Request<'s>),
         reading: &mut Reading<'s>,
         out: &mut Vec<u8>,
     ) -> Result<bool, End> {
+        let Request {
+            xid,
+            body,
+            op_number,
+            ..
+        } = request;
         let is_delayed =
             self.delayed_read.is_some() && self.delays_large_response(port, scratch, op);
         if is_delayed || !self.lock_state(port, reading, out)? {
@@ -470,6 +468,7 @@ impl Connection {
         let mut splices = std::mem::take(&mut self.sender.splices);
         let spliced_before = splices.bytes();
         let shared = Some(&mut splices);
+        // `None` if the read is too large for one turn.
         let served = match (&self.large_read, keeper) {
             (LargeRead::Waiting, _) => None,
             (_, Some(read)) => self.with_read_context(port, namespaces, |context| {
@@ -485,9 +484,9 @@ impl Connection {
         let response_bytes = out.len() - start + splices.bytes() - spliced_before;
         self.sender.splices = splices;
 
-        if (served.is_none() || self.needs_room(port, out, start))
-            && self.delays_large_response(port, scratch, op)
-        {
+        // The size is known only now, so a read that must wait takes its response back.
+        let is_large = served.is_none() || self.needs_room(port, out, start);
+        if is_large && self.delays_large_response(port, scratch, op) {
             out.truncate(start);
             self.sender.splices.truncate(start);
             return Ok(false);
@@ -565,8 +564,9 @@ impl Connection {
         let metrics = &port.metrics.io[self.link.thread];
 
         let stale = self.stale_reason(port, op, now);
-        if let Some(reason) =
-            stale.filter(|_| port.options.drop_stale && port.options.requests_max > 0)
+        if let Some(reason) = stale
+            && port.options.drop_stale
+            && port.options.requests_max > 0
         {
             bump(&metrics.stale_requests_dropped, 1);
             return Err(End::Because(format!(

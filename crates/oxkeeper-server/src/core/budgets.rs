@@ -49,10 +49,9 @@ impl Budgets {
 
     /// The tree's budget, if it has changed.
     pub(crate) fn take_change(&mut self, memory: &MemoryState) -> Option<u64> {
-        let budget = memory
-            .tree_budget()
-            .map(|budget| budget.min(memory.backstop()));
-        budget.filter(|_| std::mem::replace(&mut self.tree_budget, budget) != budget)
+        let budget = memory.tree_budget()?.min(memory.backstop());
+        let previous = self.tree_budget.replace(budget);
+        (previous != Some(budget)).then_some(budget)
     }
 
     pub(crate) fn warn_if_low(&mut self, memory: &MemoryState, journal: &Journal) {
@@ -90,10 +89,10 @@ impl Budgets {
             return;
         }
 
-        let kind = if shortage == Shortage::None {
-            self.logged
-        } else {
-            shortage
+        // The end of a shortage is journalled under the same kind as its start.
+        let kind = match (shortage, self.logged) {
+            (Shortage::Memory, _) | (Shortage::None, Shortage::Memory) => Kind::MemoryFull,
+            _ => Kind::DiskFull,
         };
         let text = match shortage {
             Shortage::None => "no longer refusing creates and updates",
@@ -115,13 +114,6 @@ impl Budgets {
         }
 
         self.logged = shortage;
-        journal.note(
-            if kind == Shortage::Memory {
-                Kind::MemoryFull
-            } else {
-                Kind::DiskFull
-            },
-            text,
-        );
+        journal.note(kind, text);
     }
 }

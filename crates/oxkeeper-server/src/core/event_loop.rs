@@ -173,23 +173,15 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
                     let event = Event::Peer(oxkeeper_zab::Event::SnapshotReceived { link });
                     self.step(&state, now, event);
                     // Zab ignores the snapshot of a closed link.
-                    if self.effects.io.persist[before..]
+                    let is_wanted = self.effects.io.persist[before..]
                         .iter()
-                        .any(|p| matches!(p, Persist::InstallSnapshot { .. }))
-                    {
+                        .any(|p| matches!(p, Persist::InstallSnapshot { .. }));
+                    if is_wanted {
                         self.received.push_back(snapshot);
                     }
                 }
                 CoreMessage::Report(to) => {
-                    if let Some(peers) = &self.peers {
-                        self.probe.publish(peers);
-                        *lock(&self.share.metrics.quorum.local_sessions) =
-                            self.replica.local_sessions();
-                    }
-                    *lock(&self.share.metrics.pipeline.writes) =
-                        Arc::new(self.replica.write_stats());
-                    lock(&self.share.metrics.of_core().reads)
-                        .clone_from(&self.effects.signals.reads.namespaces);
+                    self.publish_metrics();
                     // The requester may have timed out.
                     drop(to.send(self.replica.report()));
                 }
@@ -212,9 +204,9 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         }
 
         self.probe.stepped(&self.effects.io, &self.links);
-        self.peers
-            .iter()
-            .for_each(|peers| self.probe.record_losses(peers));
+        if let Some(peers) = &self.peers {
+            self.probe.record_losses(peers);
+        }
 
         // The disk first: it takes longest.
         self.dispatch_to_disk();
@@ -238,6 +230,17 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         self.probe.dispatched();
         self.transfers.report();
         is_last
+    }
+
+    /// Copies the metrics that only the core has to where a scrape reads them.
+    fn publish_metrics(&self) {
+        if let Some(peers) = &self.peers {
+            self.probe.publish(peers);
+            *lock(&self.share.metrics.quorum.local_sessions) = self.replica.local_sessions();
+        }
+        *lock(&self.share.metrics.pipeline.writes) = Arc::new(self.replica.write_stats());
+        lock(&self.share.metrics.of_core().reads)
+            .clone_from(&self.effects.signals.reads.namespaces);
     }
 
     /// Takes the operators' requests, for which other threads queue a tick.
@@ -480,24 +483,19 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
     /// Queues the pending disk requests.
     fn dispatch_to_disk(&mut self) {
         // A new membership must be durable before anything is logged or sent under it.
-        if let Some(client) = self
-            .effects
-            .io
-            .members
-            .take()
-            .and_then(|members| self.peers.as_mut()?.keep(*members))
+        if let Some(members) = self.effects.io.members.take()
+            && let Some(peers) = &mut self.peers
+            && let Some(client_address) = peers.keep(*members)
         {
-            self.share.port.move_by_list(client);
+            self.share.port.move_by_list(client_address);
         }
 
         if self.share.queue.supervisor.is_halted() {
             return self.effects.io.clear();
         }
 
-        if let Some(peers) = self
-            .peers
-            .as_mut()
-            .filter(|_| !self.effects.signals.admission.is_empty())
+        if let Some(peers) = &mut self.peers
+            && !self.effects.signals.admission.is_empty()
         {
             peers.carry_out_admission(&mut self.effects.signals.admission, &self.share.disk);
         }
@@ -691,7 +689,8 @@ mod tests {
             clock.now(),
         );
 
-        let (history, queue): (Arc<DataFiles>, Arc<CoreQueue>) = Default::default();
+        let history = Arc::new(DataFiles::default());
+        let queue = Arc::new(CoreQueue::default());
         let metrics = Arc::new(Metrics::new(1));
         let handover = Arc::new(SharedState::new(state));
         let serving = Arc::new(ServerState::new(

@@ -122,6 +122,7 @@ impl Outboxes {
                 reads.len(),
                 reads.len() + deliveries.len(),
             );
+            // A read's position is the number of frames that precede it.
             let mut delivered = 0;
             for (position, served) in reads.drain(..) {
                 for delivery in deliveries.by_ref().take(position - delivered) {

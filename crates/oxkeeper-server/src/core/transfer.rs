@@ -58,31 +58,7 @@ impl Transfers {
     ) {
         let mailbox = &share.queue.transfer;
         let metrics = &share.metrics.quorum.transfers;
-        for FinishedCommand {
-            session,
-            auth,
-            target,
-            result,
-            ..
-        } in signals.finished_commands.drain(..)
-        {
-            metrics.count_request(result);
-            if let Some(audit) = &share.audit {
-                let session = Some(session);
-                let operation = AdminOperation::MoveLeader {
-                    target: Some(target),
-                };
-                audit.put_admin(
-                    now.wall,
-                    AdminRequest {
-                        session,
-                        auth,
-                        operation,
-                        succeeded: result.is_ok(),
-                    },
-                );
-            }
-        }
+        record_commands(share, signals, now);
 
         for event in signals.transfer_events.drain(..) {
             replica.observe_transfer(event);
@@ -149,6 +125,36 @@ impl Transfers {
             if let Some(caller) = self.callers.pop_front() {
                 let _ = caller.send(result);
             }
+        }
+    }
+}
+
+/// Counts and audits the transfer commands that have finished.
+#[inline]
+fn record_commands(share: &CoreShare, signals: &mut Signals, now: Now) {
+    for FinishedCommand {
+        session,
+        auth,
+        target,
+        result,
+        ..
+    } in signals.finished_commands.drain(..)
+    {
+        share.metrics.quorum.transfers.count_request(result);
+        if let Some(audit) = &share.audit {
+            let session = Some(session);
+            let operation = AdminOperation::MoveLeader {
+                target: Some(target),
+            };
+            audit.put_admin(
+                now.wall,
+                AdminRequest {
+                    session,
+                    auth,
+                    operation,
+                    succeeded: result.is_ok(),
+                },
+            );
         }
     }
 }

@@ -123,6 +123,7 @@ impl DiskQueue {
                 request => DiskRequest::Persist(request),
             }));
 
+        // During a group commit's wait, only the last awaited request wakes the thread.
         let sleeping =
             waiting.requests.len() >= waiting.awaited && std::mem::take(&mut waiting.sleeping);
         drop(waiting);
@@ -148,11 +149,11 @@ impl DiskQueue {
     /// Lets the next batch grow, and returns its size. An election's requests end the wait.
     pub(super) fn gather(&self, wait: Wait, synced: Instant) -> usize {
         let mut waiting = lock(&self.waiting);
-        if waiting
+        let is_only_logging = waiting
             .requests
             .iter()
-            .all(|request| matches!(request, DiskRequest::Persist(it) if is_logging(it)))
-        {
+            .all(|request| matches!(request, DiskRequest::Persist(it) if is_logging(it)));
+        if is_only_logging {
             waiting.awaited = wait.count;
         }
 

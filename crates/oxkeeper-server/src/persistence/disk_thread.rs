@@ -234,15 +234,7 @@ impl DiskThread {
         let part_max = self.server.files.log.unsynced_bytes_max;
         let mut synced = None;
         while !batch.is_empty() {
-            let mut length = 0;
-            let is_full = |request: &Persist| {
-                length += bytes(request);
-                length >= part_max
-            };
-            let rest = match batch.iter().position(is_full) {
-                Some(last) if last + 1 < batch.len() => batch.split_off(last + 1),
-                _ => Vec::new(),
-            };
+            let rest = split_after_bytes(batch, part_max);
             synced = self.persist_part(batch)?;
             batch.extend(rest);
         }
@@ -304,6 +296,7 @@ impl DiskThread {
             .into_iter()
             .map(|d| CoreMessage::Replica(ReplicaEvent::Persisted(d)))
             .collect();
+        // With nothing else to write, this thread may run the core's round itself.
         if queued == 0 {
             self.core.enqueue_and_work(&mut events);
         } else if !events.is_empty() {
@@ -474,6 +467,20 @@ impl DiskThread {
             tree: Box::new(tree),
         });
         Ok(())
+    }
+}
+
+/// Ends `batch` with the request that brings it to `bytes_max`, and returns the later requests.
+fn split_after_bytes(batch: &mut Vec<Persist>, bytes_max: usize) -> Vec<Persist> {
+    let mut length = 0;
+    let is_full = |request: &Persist| {
+        length += bytes(request);
+        length >= bytes_max
+    };
+
+    match batch.iter().position(is_full) {
+        Some(last) if last + 1 < batch.len() => batch.split_off(last + 1),
+        _ => Vec::new(),
     }
 }
 

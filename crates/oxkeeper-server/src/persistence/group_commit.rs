@@ -90,6 +90,7 @@ impl GroupCommit {
             return;
         }
 
+        // Compare one sync after the wait with the two syncs that both groups would have taken.
         let rate =
             |count: usize, extra: Duration| count as f64 / (synced.duration + extra).as_secs_f64();
         let is_faster =

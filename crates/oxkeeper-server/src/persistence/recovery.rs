@@ -58,17 +58,7 @@ pub(crate) fn load_and_classify(
     let (recovered, data_state) = recover_and_classify(disk.clone(), &files.dirs, &files.recover)?;
     let history = load_history(&*disk, files, &recovered, me)?;
 
-    let mut admission = AdmissionSetup::default();
-    admission.record = record_of(&history);
-    admission.seed = random::from_system();
-    admission.has_no_files = !identity::has_data(&*disk, &files.dirs)?;
-    admission.can_abstain = files.recover.heals;
-    if let DataState::RolledBack(last) = data_state {
-        admission.rolled_back_to = Some(last);
-        admission.may_resume =
-            !lacks_logs(&*disk, &files.dirs) && !is_permanent(&*disk, &files.dirs);
-    }
-    admission.config_file = command_target().to_owned();
+    let admission = admission_setup(&*disk, files, &history, data_state)?;
 
     let Recovered {
         tree,
@@ -99,7 +89,8 @@ pub(crate) fn load_and_classify(
         files.log.clone(),
         tree.last_processed(),
     );
-    match epochs.filter(|_| files.recover.heals && files.keeps_log && files.log.force_sync) {
+    let keeps_last_synced = files.recover.heals && files.keeps_log && files.log.force_sync;
+    match epochs.filter(|_| keeps_last_synced) {
         Some(epochs) if report.wound.is_some() => log.preserve_last_synced(epochs.accepted)?,
         Some(Epochs { accepted, current }) => log.keep_last_synced(accepted, current)?,
         None => last_synced::remove(&**log.disk(), &files.dirs)?,
@@ -139,6 +130,27 @@ pub(crate) fn load_and_classify(
     ))
 }
 
+/// What the replica needs to compare this server's history with those of its peers.
+fn admission_setup(
+    disk: &dyn Disk,
+    files: &FileOptions,
+    history: &HistoryRecord,
+    data_state: DataState,
+) -> StorageResult<AdmissionSetup> {
+    let mut admission = AdmissionSetup::default();
+    admission.record = record_of(history);
+    admission.seed = random::from_system();
+    admission.has_no_files = !identity::has_data(disk, &files.dirs)?;
+    admission.can_abstain = files.recover.heals;
+    if let DataState::RolledBack(last) = data_state {
+        admission.rolled_back_to = Some(last);
+        admission.may_resume = !lacks_logs(disk, &files.dirs) && !is_permanent(disk, &files.dirs);
+    }
+    admission.config_file = command_target().to_owned();
+
+    Ok(admission)
+}
+
 fn load_history(
     disk: &dyn Disk,
     files: &FileOptions,
@@ -147,11 +159,9 @@ fn load_history(
 ) -> StorageResult<HistoryRecord> {
     let dirs = &files.dirs;
     let stored = HistoryRecord::load(disk, &dirs.snapshots)?;
-    if stored.is_none()
-        && !dirs.are_one()
-        && recovered.last > Zxid::ZERO
-        && recovered.report.log.last_logged.is_none()
-    {
+    let has_only_snapshots =
+        recovered.last > Zxid::ZERO && recovered.report.log.last_logged.is_none();
+    if stored.is_none() && !dirs.are_one() && has_only_snapshots {
         tracing::warn!(
             "there are snapshots, but no logs in {}; check that it is mounted",
             dirs.logs.display()
@@ -166,9 +176,10 @@ fn load_history(
     } else {
         HistoryRecord::load_matching(disk, dirs)?
     };
-    if let Some(copy) = matching
-        .as_mut()
-        .filter(|record| record.server.zip(me).is_some_and(|(user, me)| user != me))
+
+    // Files that were copied from another member inherit neither its directory ID nor its trust.
+    if let Some(copy) = &mut matching
+        && copy.server.zip(me).is_some_and(|(owner, me)| owner != me)
     {
         copy.directory = 0;
         copy.is_trusted = false;
@@ -192,10 +203,9 @@ fn load_history(
         record.store(disk, dirs)?;
     }
 
-    record
-        .identity
-        .iter()
-        .for_each(|identity| tracing::info!("the data belongs to history {}", identity.id));
+    if let Some(identity) = &record.identity {
+        tracing::info!("the data belongs to history {}", identity.id);
+    }
     Ok(record)
 }
 

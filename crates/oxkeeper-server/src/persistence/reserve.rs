@@ -152,24 +152,28 @@ impl Reserves {
         let is_doubtful = !held.ignores_inode_count && self.disk.reports_no_inodes(dir);
         let needs_proof = is_doubtful || held.create_failure.is_some();
 
-        let mut create = || -> io::Result<()> {
-            if held.file.is_none() {
-                held.file = Some(self.create_unlinked(dir)?);
-            }
-            while held.inodes.len() < SPARE_INODES {
-                held.inodes.push(self.create_unlinked(dir)?);
-            }
-            if needs_proof {
-                self.create_unlinked(dir).map(drop)
-            } else {
-                Ok(())
-            }
-        };
-
-        let failure = create().err().filter(is_out_of_space);
+        let failure = self
+            .create_missing(dir, held, needs_proof)
+            .err()
+            .filter(is_out_of_space);
         held.create_failure = failure.map(|error| Lack::of_failed_create(&*self.disk, dir, &error));
         held.ignores_inode_count |=
             is_doubtful && held.create_failure.is_none() && self.disk.reports_no_inodes(dir);
+    }
+
+    /// Creates the files that `held` lacks, and with `needs_proof` one more, which it drops again.
+    fn create_missing(&self, dir: &Path, held: &mut Held, needs_proof: bool) -> io::Result<()> {
+        if held.file.is_none() {
+            held.file = Some(self.create_unlinked(dir)?);
+        }
+        while held.inodes.len() < SPARE_INODES {
+            held.inodes.push(self.create_unlinked(dir)?);
+        }
+        if needs_proof {
+            self.create_unlinked(dir)?;
+        }
+
+        Ok(())
     }
 
     /// Reserves `wanted` bytes in `dir`, but at most `growth_max` more. On failure, or on a file
@@ -194,10 +198,9 @@ impl Reserves {
 
     /// Finds out whether the quota of `dir` has been raised, or other files have left it.
     pub(crate) fn probe_quota(&self, dir: &Path) {
-        lock(&self.held)
-            .get_mut(dir)
-            .into_iter()
-            .for_each(|held| self.probe(dir, held));
+        if let Some(held) = lock(&self.held).get_mut(dir) {
+            self.probe(dir, held);
+        }
     }
 
     fn probe(&self, dir: &Path, held: &mut Held) {
@@ -213,10 +216,16 @@ impl Reserves {
         let free = quota.saturating_sub(used);
         while PROBE_STEPS.contains(&step) {
             match held.allocate(free + step, false) {
-                Ok(()) => (held.quota, step) = (Some(used + free + step), 2 * step),
+                Ok(()) => {
+                    held.quota = Some(used + free + step);
+                    step *= 2;
+                }
                 Err(error) if error.kind() == ErrorKind::QuotaExceeded => break,
                 // Only the next write can tell.
-                Err(_) => (held.quota, step) = (None, 0),
+                Err(_) => {
+                    held.quota = None;
+                    break;
+                }
             }
         }
 
@@ -239,6 +248,7 @@ impl Reserves {
         writer: Writer,
     ) -> bool {
         let Dirs { snapshots, logs } = &self.dirs;
+        // One directory may contain the other, so the nearest counts.
         let dir = if path.ancestors().find(|dir| dir == snapshots || dir == logs) == Some(logs) {
             logs
         } else {
@@ -252,22 +262,28 @@ impl Reserves {
         let is_log = writer == Writer::Log;
         self.state.measure_now();
 
-        if bytes == 0 && held.inodes.len() > if is_log { 0 } else { SPARE_INODES / 2 } {
+        let needs_inode = bytes == 0;
+        let inodes_kept = if is_log { 0 } else { SPARE_INODES / 2 };
+        if needs_inode && held.inodes.len() > inodes_kept {
             return held.inodes.pop().is_some();
         }
-        if bytes == 0
-            && error.kind() != ErrorKind::QuotaExceeded
+
+        // Freeing blocks does not help a volume that is out of inodes.
+        let is_over_quota = error.kind() == ErrorKind::QuotaExceeded;
+        if needs_inode
+            && !is_over_quota
             && self.disk.reports_no_inodes(dir)
             && !held.ignores_inode_count
         {
             return false;
         }
 
-        if error.kind() == ErrorKind::QuotaExceeded {
+        if is_over_quota {
             held.quota = Some(self.used(dir, held));
             held.probed_at = Some(Instant::now());
         }
 
+        // A snapshot leaves half of the reserve to the log.
         let floor = if is_log {
             0
         } else {

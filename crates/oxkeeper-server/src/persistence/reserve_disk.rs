@@ -67,6 +67,7 @@ impl ReserveDisk {
 
             failures += 1;
             if failures == 1 {
+                // A quota probe may have taken the free space for a moment.
                 self.reserves.wait_for_probe();
                 continue;
             }
@@ -104,13 +105,13 @@ impl ReserveDisk {
         open: impl Fn() -> io::Result<Box<dyn DiskFile>>,
     ) -> io::Result<Box<dyn DiskFile>> {
         let file = self.retry(path, 0, open)?;
-        let (claimed, is_unsynced) = Default::default();
+
         Ok(Box::new(ReserveFile {
             file,
             path: path.to_owned(),
             disk: self.clone(),
-            claimed,
-            is_unsynced,
+            claimed: AtomicU64::new(0),
+            is_unsynced: AtomicBool::new(false),
         }))
     }
 }

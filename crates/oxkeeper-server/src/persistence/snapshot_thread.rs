@@ -182,34 +182,17 @@ fn write_image(
     job: &Job,
 ) -> Result<PathBuf, SnapshotError> {
     let StorageContext {
-        handover,
         history,
         disk,
         files,
+        ..
     } = server;
     super::history_file::before_snapshot(server, job.zxid)?;
     let _files = history.own_files();
 
-    let read = |visit: &mut dyn FnMut(&Tree)| {
-        if serving.is_stopping() {
-            return Err(SnapshotError::Stopping);
-        }
-
-        serving.yield_to_waiters();
-        let state = handover.read();
-        if history.generation() != job.generation {
-            return Err(SnapshotError::Replaced);
-        }
-        if !state.tree.has_image(job.image) {
-            return Err(SnapshotError::Abandoned);
-        }
-        visit(&state.tree);
-        Ok(())
-    };
-
-    let mut begun = None;
-    read(&mut |tree| begun = Some((tree.image_cursor(job.image), tree.image_digest(job.image))))?;
-    let (mut cursor, digest) = begun.expect("read above");
+    let (mut cursor, digest) = read_image(server, serving, job, |tree| {
+        (tree.image_cursor(job.image), tree.image_digest(job.image))
+    })?;
     let mut writer = SnapshotWriter::create(
         disk.clone(),
         &files.dirs,
@@ -224,8 +207,8 @@ fn write_image(
     while progress != ImageProgress::Done {
         let began = Instant::now();
         piece.clear();
-        read(&mut |tree| {
-            progress = read_piece(core, tree, &mut cursor, &mut piece, files.image_piece_bytes)
+        progress = read_image(server, serving, job, |tree| {
+            read_piece(core, tree, &mut cursor, &mut piece, files.image_piece_bytes)
         })?;
         writer.write(&piece)?;
 
@@ -244,6 +227,29 @@ fn write_image(
     Ok(writer
         .finish(&files.snapshot.trailers(job.zxid, digest))?
         .path)
+}
+
+/// Calls `read` under the read lock, unless the job's snapshot can no longer be completed.
+fn read_image<T>(
+    server: &StorageContext,
+    serving: &ServerState,
+    job: &Job,
+    read: impl FnOnce(&Tree) -> T,
+) -> Result<T, SnapshotError> {
+    if serving.is_stopping() {
+        return Err(SnapshotError::Stopping);
+    }
+
+    serving.yield_to_waiters();
+    let state = server.handover.read();
+    if server.history.generation() != job.generation {
+        return Err(SnapshotError::Replaced);
+    }
+    if !state.tree.has_image(job.image) {
+        return Err(SnapshotError::Abandoned);
+    }
+
+    Ok(read(&state.tree))
 }
 
 pub(crate) fn clean_up(server: &StorageContext) {

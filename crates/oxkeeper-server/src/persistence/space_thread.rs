@@ -50,7 +50,8 @@ pub(crate) fn start(
         core,
         reserves,
         margin,
-        roll: (0, 0),
+        roll_bytes: 0,
+        roll_set_at: 0,
         is_full: false,
         snapshot_bytes: 0,
         scale: 1.0,
@@ -76,8 +77,10 @@ struct Monitor {
     reserves: Arc<Reserves>,
     /// `diskMarginInMb`
     margin: Option<u64>,
-    /// The size at which the log rolls, and the bytes written when that was determined.
-    roll: (u64, u64),
+    /// The size at which the log rolls.
+    roll_bytes: u64,
+    /// The bytes written when `roll_bytes` was determined.
+    roll_set_at: u64,
     is_full: bool,
     /// The expected size of the next snapshot.
     snapshot_bytes: u64,
@@ -247,14 +250,12 @@ impl Monitor {
     fn measure(&self) -> Option<[Volume; 2]> {
         let dirs = &self.storage.files.dirs;
         let data = self.volume(&dirs.snapshots)?;
-        Some([
-            if dirs.are_one() {
-                data
-            } else {
-                self.volume(&dirs.logs)?
-            },
-            data,
-        ])
+        let log = if dirs.are_one() {
+            data
+        } else {
+            self.volume(&dirs.logs)?
+        };
+        Some([log, data])
     }
 
     /// Returns whether the disk has become full, or has room again.
@@ -301,13 +302,11 @@ impl Monitor {
 
         // A purge cannot free the newest log, so it stays within a margin even while an unseen
         // quota seems far away.
-        if written >= self.roll.1 + self.roll.0 {
+        if written >= self.roll_set_at + self.roll_bytes {
             let used = self.reserves.disk.used_bytes(&dirs.logs);
-            self.roll = (
-                used.map_or(log.space, |used| log.space.for_data(used))
-                    .margin(),
-                written,
-            );
+            let space = used.map_or(log.space, |used| log.space.for_data(used));
+            self.roll_bytes = space.margin();
+            self.roll_set_at = written;
         }
 
         state.set_write_reserve(log.write_reserve());
@@ -315,7 +314,7 @@ impl Monitor {
             written,
             room,
             log.margin / 8,
-            self.roll.0.min(log.space.margin()),
+            self.roll_bytes.min(log.space.margin()),
         );
 
         // After publishing, so that the state is in effect when the log announces it.
@@ -386,8 +385,8 @@ impl Monitor {
         let applied = self.storage.handover.read().tree.last_processed();
         let (newest_zxid, newest_bytes) =
             newest.map_or((Zxid::NONE, 0), |file| (file.zxid, file.length));
-        if applied <= newest_zxid || data.available < self.snapshot_bytes + data.space.reserve() / 2
-        {
+        let fits = data.available >= self.snapshot_bytes + data.space.reserve() / 2;
+        if applied <= newest_zxid || !fits {
             return Ok(false);
         }
 
@@ -397,13 +396,15 @@ impl Monitor {
             0
         };
 
-        Ok(if log.is_shared_with(&data) {
-            (log.is_low() || data.is_low())
-                && logs + newest_bytes >= self.snapshot_bytes + data.margin / 2
-        } else {
-            logs >= log.margin / 2
-                || (data.is_low() && newest_bytes >= self.snapshot_bytes + data.margin / 2)
-        })
+        // What a purge could then remove must exceed the new snapshot by half a margin.
+        let worthwhile = self.snapshot_bytes + data.margin / 2;
+        if log.is_shared_with(&data) {
+            return Ok((log.is_low() || data.is_low()) && logs + newest_bytes >= worthwhile);
+        }
+
+        let helps_log = logs >= log.margin / 2;
+        let helps_data = data.is_low() && newest_bytes >= worthwhile;
+        Ok(helps_log || helps_data)
     }
 
     /// Repeats a request at once only after a snapshot has succeeded. A member without a leader

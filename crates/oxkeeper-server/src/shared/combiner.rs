@@ -106,6 +106,7 @@ impl<E> Combiner<E> {
     pub fn leave_when_room(&self, events: &mut Vec<E>, max: usize, under_lock: impl FnOnce()) {
         let mut queue = self.lock();
         while queue.events.len() >= max {
+            // No thread is working off the queue, so this wait would not end by itself.
             if queue.state == State::Free {
                 queue.state = State::Reserved;
                 self.wake.notify_one();
@@ -181,6 +182,7 @@ impl<E> Combiner<E> {
         } else {
             State::Reserved
         };
+        // The core thread must take over the events, or shorten its sleep for an earlier timer.
         if queue.state == State::Reserved
             || queue.sleeps_until.is_some_and(|until| deadline < until)
         {

@@ -71,6 +71,7 @@ impl Hosting {
             }
         }
 
+        // Returns when the host drops the `Visit`, and with it the sender.
         ended.recv().expect_err("nothing is ever sent");
     }
 

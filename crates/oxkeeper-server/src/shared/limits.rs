@@ -133,6 +133,15 @@ pub(crate) struct Limit {
 }
 
 impl Limit {
+    fn new(entry: Entry, received: Millis) -> Arc<Limit> {
+        Arc::new(Limit {
+            entry,
+            received,
+            next_slot: AtomicU64::new(0),
+            sessions: Mutex::default(),
+        })
+    }
+
     pub(crate) fn target(&self) -> &Target {
         &self.entry.target
     }
@@ -191,6 +200,11 @@ impl Limits {
         self.generation.load(Relaxed)
     }
 
+    #[inline]
+    pub(crate) fn any_in_force(&self) -> bool {
+        self.generation() != 0
+    }
+
     /// Including those that have ended.
     pub(crate) fn entries(&self, now: Millis) -> Vec<Entry> {
         lock(&self.table)
@@ -226,39 +240,33 @@ impl Limits {
     pub(crate) fn update(&self, entries: Vec<Entry>, now: Millis) -> bool {
         let mut table = lock(&self.table);
         let mut has_changed = false;
-        let new = |entry| {
-            Arc::new(Limit {
-                entry,
-                received: now,
-                next_slot: AtomicU64::new(0),
-                sessions: Mutex::default(),
-            })
-        };
 
         for mut entry in entries {
             let known = table.limits.get(&entry.target).map(|limit| limit.at(now));
-            // Two members may each have filled their table at the same time.
-            if known
-                .as_ref()
-                .map_or(table.limits.len() < 2 * LIMITS_MAX, |known| {
-                    known.version < entry.version
-                })
-            {
+            let is_adopted = match &known {
+                Some(known) => known.version < entry.version,
+                // Two members may each have filled their table at the same time.
+                None => table.limits.len() < 2 * LIMITS_MAX,
+            };
+            if is_adopted {
                 entry.remaining_ms = entry.remaining_ms.clamp(0, DURATION_MAX.0);
                 let retained_ms = entry
                     .retained_ms
                     .max(known.map_or(0, |known| known.retained_ms));
                 entry.retained_ms = retained_ms.clamp(entry.remaining_ms, DURATION_MAX.0);
-                table.limits.insert(entry.target.clone(), new(entry));
+                table
+                    .limits
+                    .insert(entry.target.clone(), Limit::new(entry, now));
                 has_changed = true;
             }
         }
 
         table.limits.retain(|_, limit| {
-            if limit.entry.remaining_ms > 0
-                && now - limit.received >= Millis(limit.entry.remaining_ms)
-            {
-                *limit = new(limit.at(now));
+            let age = now - limit.received;
+            let has_just_ended =
+                limit.entry.remaining_ms > 0 && age >= Millis(limit.entry.remaining_ms);
+            if has_just_ended {
+                *limit = Limit::new(limit.at(now), now);
                 has_changed = true;
             }
             now - limit.received < Millis(limit.entry.retained_ms)

@@ -324,21 +324,29 @@ impl MemoryState {
             .max(settings.buffers_min)
     }
 
-    /// Whether the connections' buffers exceed this fraction of their limit.
+    /// Whether the connections' buffers exceed their limit.
     #[inline]
-    pub(crate) fn are_buffers_above(&self, divisor: u64) -> bool {
-        self.buffers() > 0 && self.buffers() > self.buffers_max() / divisor
+    pub(crate) fn are_buffers_full(&self) -> bool {
+        self.buffers() > 0 && self.buffers() > self.buffers_max()
+    }
+
+    /// Whether the connections' buffers exceed half of their limit.
+    #[inline]
+    pub(crate) fn are_buffers_half_full(&self) -> bool {
+        self.buffers() > 0 && self.buffers() > self.buffers_max() / 2
     }
 
     #[inline]
     pub(crate) fn window(&self) -> Window {
-        match (
-            self.in_flight.load(Relaxed),
-            self.limit().map_or(usize::MAX, |limit| limit.window()),
-        ) {
-            (bytes, window) if bytes <= window => Window::Open,
-            (bytes, window) if bytes / 2 <= window => Window::Busy,
-            _ => Window::Full,
+        let bytes = self.in_flight.load(Relaxed);
+        let window = self.limit().map_or(usize::MAX, |limit| limit.window());
+
+        if bytes <= window {
+            Window::Open
+        } else if bytes / 2 <= window {
+            Window::Busy
+        } else {
+            Window::Full
         }
     }
 }
@@ -435,6 +443,7 @@ impl Buffered {
                 self.since.store(now(), Relaxed);
             }
             part.store(bytes, Relaxed);
+            // Adding the wrapped difference subtracts if the part has shrunk.
             memory
                 .buffers
                 .fetch_add(bytes.wrapping_sub(before), Relaxed);

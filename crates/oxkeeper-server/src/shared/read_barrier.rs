@@ -21,11 +21,10 @@ pub struct ReadBarrier<W> {
 
 impl<W> Default for ReadBarrier<W> {
     fn default() -> ReadBarrier<W> {
-        let [begun, wanted, over] = [0; 3].map(AtomicU64::new);
         ReadBarrier {
-            begun,
-            wanted,
-            over,
+            begun: AtomicU64::new(0),
+            wanted: AtomicU64::new(0),
+            over: AtomicU64::new(0),
             waiting: Mutex::new(Vec::new()),
         }
     }

@@ -88,14 +88,12 @@ impl SpaceState {
     /// bytes.
     pub(crate) fn publish(&self, written: u64, room: u64, step: u64, roll_bytes: u64) {
         self.roll_bytes.store(roll_bytes, Relaxed);
-        self.limit.store(
-            if room == 0 {
-                0
-            } else {
-                written.saturating_add(room)
-            },
-            Relaxed,
-        );
+        let limit = if room == 0 {
+            0
+        } else {
+            written.saturating_add(room)
+        };
+        self.limit.store(limit, Relaxed);
         self.measure_at.store(written + step, Relaxed);
         self.is_measured.store(true, Release);
     }

@@ -205,6 +205,7 @@ impl<N> Outbox<N> {
         }
         self.any.store(false, Ordering::Relaxed);
 
+        // Hand over a large buffer instead of copying it.
         if out.is_empty() && waiting.bytes.len() > out.capacity().max(KEPT_BYTES_MAX) {
             std::mem::swap(out, &mut waiting.bytes);
             waiting.bytes = Vec::new();

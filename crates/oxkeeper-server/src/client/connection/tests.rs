@@ -85,10 +85,10 @@ impl Fixture {
             .unwrap();
         assert_eq!(it.turn_after_input(), Turn::Open);
 
-        it.connection
-            .link
-            .outbox
-            .put(|waiting| (waiting.bytes, waiting.replies) = (RESPONSE.to_vec(), 1));
+        it.connection.link.outbox.put(|waiting| {
+            waiting.bytes = RESPONSE.to_vec();
+            waiting.replies = 1;
+        });
         assert_eq!(it.turn(), Turn::Open);
         assert_eq!(&it.receive(), RESPONSE);
         it

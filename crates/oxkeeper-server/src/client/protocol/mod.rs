@@ -301,14 +301,13 @@ impl Protocol {
     #[inline]
     fn frame<'a>(&self, input: &'a [u8]) -> Result<Option<(&'a [u8], usize)>, ProtocolError> {
         // With Keeper's extensions, the limit depends on the request's type.
-        match frame::next(
-            input,
-            if self.keeper.is_active() {
-                usize::MAX
-            } else {
-                self.frame_bytes_max
-            },
-        ) {
+        let bytes_max = if self.keeper.is_active() {
+            usize::MAX
+        } else {
+            self.frame_bytes_max
+        };
+
+        match frame::next(input, bytes_max) {
             Frame::Whole { body, consumed } => Ok(Some((body, consumed))),
             Frame::Partial { .. } => Ok(None),
             Frame::BadLength(length) => Err(ProtocolError::FrameLength {

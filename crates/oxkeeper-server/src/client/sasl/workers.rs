@@ -96,6 +96,7 @@ impl Workers {
         while !queue.stopped {
             match queue.jobs.pop_front().map(|job| job.upgrade()) {
                 Some(Some(job)) => return Some(job),
+                // Its connection has closed.
                 Some(None) => {}
                 None => {
                     queue = self

@@ -42,7 +42,6 @@ pub(super) struct Probe {
 
 impl Probe {
     pub(crate) fn new(metrics: Arc<Metrics>, clock: Clock, role: Mode) -> Probe {
-        let (requests, unlogged, unapplied, quorum) = Default::default();
         let round = clock.moment();
         Probe {
             metrics,
@@ -51,10 +50,10 @@ impl Probe {
             round,
             phase_end: 0,
             prepared: 0,
-            requests,
-            unlogged,
-            unapplied,
-            quorum,
+            requests: Requests::default(),
+            unlogged: Timeline::default(),
+            unapplied: Timeline::default(),
+            quorum: Quorum::default(),
         }
     }
 
@@ -160,14 +159,12 @@ impl Probe {
             return;
         }
 
-        bump(
-            if self.role == Mode::Leader {
-                &peers.commits
-            } else {
-                &peers.commits_received
-            },
-            count,
-        );
+        let commits = if self.role == Mode::Leader {
+            &peers.commits
+        } else {
+            &peers.commits_received
+        };
+        bump(commits, count);
         bump(&pipeline.committed, count);
 
         let waited = millis_between(self.round.micros, locked.micros);
@@ -210,7 +207,8 @@ impl Probe {
         for control in &out.controls {
             if let Control::Serve { mode } = control {
                 self.role = *mode;
-                (self.unlogged, self.unapplied) = Default::default();
+                self.unlogged = Timeline::default();
+                self.unapplied = Timeline::default();
             }
         }
 
@@ -250,13 +248,13 @@ impl Probe {
             if let Some(batch) = run.take_if(|batch| batch.created != created) {
                 self.appended(batch);
             }
-            run.get_or_insert(Batch {
+            let batch = run.get_or_insert(Batch {
                 first: *zxid,
                 count: 0,
                 created,
                 queued: self.phase_end,
-            })
-            .count += 1;
+            });
+            batch.count += 1;
         }
 
         if let Some(batch) = run {

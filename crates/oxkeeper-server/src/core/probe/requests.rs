@@ -142,7 +142,8 @@ impl Requests {
             if let Some((key, count)) = run.take_if(|(key, _)| *key != (label.op, *times)) {
                 record(metrics, role, key, done, count);
             }
-            run.get_or_insert(((label.op, *times), 0)).1 += 1;
+            let (_, count) = run.get_or_insert(((label.op, *times), 0));
+            *count += 1;
         }
 
         if let Some((key, count)) = run {
