@@ -44,6 +44,7 @@ impl<'a> Tally<'a> {
         self.first_read.get_or_insert((op, xid, body));
     }
 
+    /// Adds a read's cost to the pass, and keeps the read if the sampler picks it.
     #[inline]
     pub(crate) fn sample(
         &mut self,
@@ -66,7 +67,8 @@ impl<'a> Tally<'a> {
 }
 
 impl Connection {
-    /// The pass began at `start`, consumed `bytes` and left `rest`.
+    /// Records a pass over the input, which began at `start` (in microseconds), consumed `bytes`
+    /// and left `rest`.
     pub(super) fn account(
         &mut self,
         port: &ClientPort,
@@ -157,6 +159,7 @@ impl Connection {
         }
     }
 
+    /// Records the reads of a pass. They waited from `arrived` to `start`, in microseconds.
     fn account_reads(&self, port: &ClientPort, tally: &Tally, arrived: u64, start: u64) {
         let Some((op, xid, body)) = tally.first_read else {
             return;

@@ -92,7 +92,8 @@ impl Connection {
         self.silent_at().is_some_and(|at| at <= now) && self.sender.socket.is_retransmitting()
     }
 
-    /// Ends a turn that began with `unsent_bytes` of output.
+    /// Renews the session if the client was active in a turn that began with `unsent_bytes` of
+    /// output.
     #[inline]
     pub(super) fn touch_if_active(
         &mut self,

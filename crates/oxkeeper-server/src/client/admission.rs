@@ -30,6 +30,7 @@ pub struct Admission {
 }
 
 impl Admission {
+    /// Whether the memory budget, or else the allowance for localhost, admits one more connection.
     pub(super) fn has_room_for(&mut self, address: IpAddr, has_memory: bool) -> bool {
         if has_memory {
             self.within_budget = self.total + 1;
@@ -62,6 +63,7 @@ impl Admission {
         Ok(())
     }
 
+    /// Removes a closed connection from the counts.
     pub fn left(&mut self, address: IpAddr) {
         self.total -= 1;
         let count = self

@@ -64,7 +64,8 @@ impl Holder {
 }
 
 impl ClientPort {
-    /// The caller holds the outbox's lock. Returns whether it has grown.
+    /// Charges a large outbox to the memory limit. The caller holds the outbox's lock. Returns
+    /// whether it has grown.
     #[inline]
     pub(crate) fn count_outbox(&self, link: &ConnectionHandle, waiting: &Waiting<Notice>) -> bool {
         let bytes = waiting.bytes.capacity();
@@ -74,7 +75,8 @@ impl ClientPort {
                 .set_outbox(&self.core.memory, bytes, || self.serving.clock.micros())
     }
 
-    /// Returns all connections that have been chosen to close and are still open.
+    /// Evicts connections if the buffers exceed their limit. Returns all connections that have been
+    /// chosen to close and are still open.
     pub(crate) fn evict_if_short(&self) -> Vec<Arc<ConnectionHandle>> {
         let memory = &self.core.memory;
         if memory.are_buffers_full() {
@@ -84,6 +86,7 @@ impl ClientPort {
         }
     }
 
+    /// Makes room for an overdue read by evicting stuck clients, at most once per interval.
     fn evict_stuck(&self, now: u64) {
         let memory = &self.core.memory;
         if now >= memory.next_eviction.load(Relaxed) {
@@ -109,8 +112,11 @@ impl ClientPort {
         lock(&self.links).values().filter_map(holder).collect()
     }
 
-    /// Frees less than it expects if other connections hold the same shared buffers. The next call
-    /// then continues.
+    /// Marks connections for closing, by [rank](Holder::rank), until the others hold at most
+    /// `bytes_max`. Returns them with those that were marked before.
+    ///
+    /// It frees less than it expects if other connections hold the same shared buffers. The next
+    /// call then continues.
     fn evict(
         &self,
         bytes_max: u64,
@@ -144,7 +150,7 @@ impl ClientPort {
         evicted
     }
 
-    /// Nothing is added afterwards.
+    /// Frees the outbox, and marks it as overflowed so that the core adds no more output.
     pub(super) fn discard_outbox(&self, link: &ConnectionHandle) {
         link.outbox.put(|waiting| {
             waiting.bytes = Vec::new();
@@ -154,6 +160,7 @@ impl ClientPort {
     }
 }
 
+/// The memory that these identities take beyond an idle connection's cost.
 pub(super) fn identity_bytes(ids: &[Id]) -> usize {
     let bytes: usize = ids
         .iter()
@@ -230,7 +237,8 @@ impl Connection {
         true
     }
 
-    /// Call this after each turn. A client that waits for the server is not stuck either.
+    /// Records after each turn whether the client has read output or sent input, so that an
+    /// eviction can tell which clients are stuck. One that waits for the server is not stuck.
     #[inline]
     pub(super) fn note_progress(&mut self, port: &ClientPort, has_input_changed: bool) {
         let has_unsent = self.sender.waiting() > 0;
@@ -252,7 +260,8 @@ impl Connection {
         }
     }
 
-    /// Call this after each turn. Returns whether the connection holds more than before.
+    /// Updates the connection's memory account after each turn. Returns whether it holds more than
+    /// before.
     #[inline]
     pub(super) fn count_buffers(&mut self, port: &ClientPort, input_bytes: usize) -> bool {
         let buffered = &self.link.buffered;

@@ -250,6 +250,7 @@ impl Connection {
         waits && self.pending.is_empty() && self.sender.waiting() == 0 && !self.peer_closed
     }
 
+    /// Whether `pending` starts with a complete frame: a four-byte length, and that many bytes.
     pub(super) fn has_whole_request(&self) -> bool {
         let length = self
             .pending
@@ -258,6 +259,8 @@ impl Connection {
         length.is_some_and(|length| self.pending.len() >= 4 + length)
     }
 
+    /// The body of a turn. It first handles the states in which no request may proceed, and then
+    /// drains the outbox, takes requests and sends their output.
     fn process(&mut self, port: &ClientPort, scratch: &mut Buffers) -> Turn {
         let mut may_take_input = true;
         if self.link.restriction.is_set() {
@@ -385,6 +388,7 @@ impl Connection {
         Ok(())
     }
 
+    /// Whether the socket may close now. A restriction that closes it chooses the time itself.
     fn is_over(&self) -> bool {
         self.is_closing()
             && (self.sender.waiting() == 0 || self.drops_backlog)
@@ -411,7 +415,8 @@ impl Connection {
             })
     }
 
-    /// Each turn processes at least one request, whatever the limit.
+    /// Whether other connections go next. Each turn processes at least one request, whatever the
+    /// limit.
     pub(super) fn is_turn_over(&self, port: &ClientPort, out: &[u8]) -> bool {
         let is_budget_spent = self.work > 0
             && self.work + out.len() + self.sender.splices.bytes() >= port.turn_work_max;
@@ -644,6 +649,7 @@ impl Connection {
         bump(&metrics.tls_settled, 1);
     }
 
+    /// Processes bytes from the socket, without copying them unless they must wait.
     fn take_new_input(
         &mut self,
         port: &ClientPort,
@@ -674,6 +680,7 @@ impl Connection {
         }
     }
 
+    /// Counts a request as in flight in the core, for this connection and for the server.
     pub(super) fn submitted(&mut self, port: &ClientPort, request: InCore, bytes: usize) {
         self.sender.order.submitted_with_size(request, bytes);
         port.outstanding

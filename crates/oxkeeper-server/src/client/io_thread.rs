@@ -239,6 +239,7 @@ impl IoThread {
         self.poll_timeout()
     }
 
+    /// Waits up to `timeout` for events, and gives a turn to each connection that has work.
     fn iterate(&mut self, timeout: Duration, mut host: Option<&mut Host>) {
         let mut events = std::mem::take(&mut self.events);
         match self.poll.poll(&mut events, timeout) {
@@ -308,6 +309,7 @@ impl IoThread {
         self.serve_again(due);
     }
 
+    /// Hands the collected events to the core, and runs a round on this thread if the core is idle.
     fn submit(&mut self) {
         if self.scratch.submitted.is_empty() && self.index == 0 {
             // A hosted link may have queued packets.
@@ -394,6 +396,7 @@ impl IoThread {
         }
     }
 
+    /// Gives these connections their turn now, even if they are marked as queued.
     fn serve_queued(&mut self, conns: Vec<ConnId>) {
         for conn in conns {
             if let Some(slot) = self.slot_of(conn) {
@@ -412,6 +415,7 @@ impl IoThread {
             .map(|_| slot)
     }
 
+    /// Gives a turn to those of these connections that are still open and not queued for one.
     fn serve_again(&mut self, conns: impl IntoIterator<Item = ConnId>) {
         for conn in conns {
             if let Some(slot) = self.slot_of(conn) {
@@ -487,6 +491,7 @@ impl IoThread {
         }
     }
 
+    /// Accepts up to [`CHURN_MAX`] connections on listener `at`, or reopens it if it has no socket.
     fn accept(&mut self, at: usize) {
         let failed_before = std::mem::take(&mut self.listeners[at].failed);
         self.acceptable[at] = false;
@@ -574,6 +579,7 @@ impl IoThread {
         Some(socket.secured(context, mode == TlsMode::Either, Vec::new()))
     }
 
+    /// Makes an admitted socket one of this thread's connections.
     fn adopt(&mut self, socket: TcpStream, peer: SocketAddr) {
         let is_settled = socket.protection() != Protection::Unsettled;
         let entry = self.connections.vacant_entry();
@@ -616,6 +622,7 @@ impl IoThread {
         connection.tear_down(&self.port, self.poll.registry(), &mut self.scratch);
     }
 
+    /// Reports the active sessions to the core, which renews them. The reports are batched.
     fn report_touched(&mut self, now: Millis) {
         if self.scratch.touched.is_empty() || now - self.last_touch < Millis(TOUCH_DELAY_MS_MAX / 2)
         {

@@ -130,6 +130,7 @@ impl Dialect {
         }
     }
 
+    /// The extended read that this request is, if the connection uses the extensions.
     #[inline]
     pub(crate) fn read(&self, op: i32, body: &[u8]) -> Option<KeeperRead> {
         if self.is_active() {
@@ -169,7 +170,7 @@ impl Dialect {
         })
     }
 
-    /// `None` until the request's header has arrived.
+    /// The first request of `input`, if its header has arrived and it exceeds its size limit.
     #[inline]
     pub(crate) fn oversized(&self, input: &[u8], frame_bytes_max: usize) -> Option<Oversized> {
         if !self.is_active() || input.len() < HEAD_BYTES {
@@ -351,7 +352,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Returns false if the response must wait.
+    /// Responds with `MarshallingError`. Returns false if the response must wait.
     #[cold]
     pub(super) fn refuse_malformed(
         &self,
@@ -373,8 +374,8 @@ impl Connection {
         true
     }
 
-    /// The response has no zxid, because the connection may not have sent the watch events up to
-    /// the current one.
+    /// Responds with an error. The response has no zxid, because the connection may not have sent
+    /// the watch events up to the current one.
     fn refuse(&self, port: &ClientPort, (xid, op): (Xid, i32), code: ErrorCode, out: &mut Vec<u8>) {
         write_status(xid, Zxid::ZERO, code, out);
         bump(&port.metrics.io[self.link.thread].packets_sent, 1);

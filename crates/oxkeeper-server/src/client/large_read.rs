@@ -86,6 +86,7 @@ impl Connection {
         matches!(self.large_read, LargeRead::Running(_))
     }
 
+    /// Pins a view of the tree for the read, or queues the connection if it is not its turn.
     /// Returns false if the read must wait. The caller holds the read lock and has drained the
     /// outbox.
     #[cold]

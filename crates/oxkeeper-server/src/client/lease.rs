@@ -10,6 +10,7 @@ use oxkeeper_replica::{Event, Mode};
 use oxkeeper_types::Millis;
 
 impl Connection {
+    /// Whether the leases let this connection's requests proceed now, or what they must wait for.
     #[inline]
     pub(super) fn permit(&self, port: &ClientPort, now: Millis) -> Permit {
         let mode = &port.serving.mode;
@@ -23,7 +24,8 @@ impl Connection {
             .permit(now, mode.get() == Mode::Leader, timeout, own_end)
     }
 
-    /// The core wakes the connection when it renews a lease that has ended, or else closes it.
+    /// Requests the session's own lease, if that is what the connection lacks. The core wakes the
+    /// connection when it renews a lease that has ended, or else closes it.
     #[cold]
     pub(super) fn await_lease(&self, port: &ClientPort, permit: Permit) {
         if permit == Permit::AfterReport && !is_held(port) {

@@ -63,7 +63,7 @@ pub(super) struct Pacing {
 }
 
 impl Pacing {
-    /// The session or the identities have changed.
+    /// Forces a new lookup of the limits, because the session or the identities have changed.
     pub(crate) fn invalidate(&mut self) {
         self.generation = 0;
     }
@@ -134,7 +134,8 @@ impl Pacing {
         Ok((self.ahead.read(buffer)?, true))
     }
 
-    /// Returns whether the client has shown that it is alive.
+    /// Buffers the socket's input while a request waits, as far as memory allows. Returns whether
+    /// the client has shown that it is alive.
     fn read_ahead(&mut self, mut socket: &TcpStream, port: &ClientPort, now: u64) -> bool {
         let mut buffer = [0; 16 << 10];
         let bytes_max = AHEAD_BYTES_MAX.min((port.core.memory.buffers_max() / 8) as usize);
@@ -163,7 +164,7 @@ impl Pacing {
     }
 }
 
-/// What keeps a session, and the command that lifts a limit.
+/// Whether no limit delays the request: it keeps the session, or may lift a limit.
 fn is_exempt(request: &Request) -> bool {
     match request.route {
         Route::Auth
@@ -177,7 +178,8 @@ fn is_exempt(request: &Request) -> bool {
 }
 
 impl Connection {
-    /// Fails if the client is blocked. `session` is its own, or the one that it wants to resume.
+    /// Refreshes the limits that apply to this client, if the table has changed. Fails if the
+    /// client is blocked. `session` is its own, or the one that it wants to resume.
     #[cold]
     pub(super) fn look_up_limits(
         &mut self,
@@ -210,7 +212,8 @@ impl Connection {
         )))
     }
 
-    /// Returns false if the request must wait.
+    /// Applies the client's rate limits. Returns false if the request must wait, in which case a
+    /// timer gives the connection its next turn.
     #[cold]
     pub(super) fn pace(
         &mut self,

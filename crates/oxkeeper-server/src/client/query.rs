@@ -51,7 +51,8 @@ impl Connection {
         self.protocol.establish(SessionId::NONE);
     }
 
-    /// Returns false if the request must wait.
+    /// Processes a request of a connection without a session. Returns false if the request must
+    /// wait.
     #[cold]
     pub(super) fn take_sessionless(
         &mut self,
@@ -88,8 +89,8 @@ impl Connection {
         }
     }
 
-    /// `None` if the commands are off. Otherwise, whether the request is complete. The caller must
-    /// not hold the read lock.
+    /// Starts the query, or responds with its result. Returns whether the request is complete, or
+    /// `None` if the commands are off. The caller must not hold the read lock.
     #[cold]
     pub(super) fn take_query(
         &mut self,

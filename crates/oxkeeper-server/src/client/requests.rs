@@ -61,12 +61,14 @@ impl Reading<'_> {
     }
 }
 
-/// Without a leader no request gets a response, so that no client trusts its session for longer
-/// than with ZooKeeper. The core closes or wakes the connection when the hold ends.
+/// Whether connections are held open while the ensemble elects a leader. Without a leader no
+/// request gets a response, so that no client trusts its session for longer than with ZooKeeper.
+/// The core closes or wakes the connection when the hold ends.
 pub(super) fn is_held(port: &ClientPort) -> bool {
     port.serving.role() == Mode::Looking
 }
 
+/// Whether so many bytes are in flight in the core that large writes must wait.
 fn is_window_full(port: &ClientPort) -> bool {
     let memory = &port.core.memory;
     memory.window() == Window::Full
@@ -196,6 +198,7 @@ impl Connection {
         End::Because(error.to_string())
     }
 
+    /// Hands a four-letter word to the admin thread.
     fn take_command(
         &self,
         port: &ClientPort,
@@ -213,6 +216,7 @@ impl Connection {
             .map_err(|_| End::Quiet)
     }
 
+    /// Submits a connect request to the core, unless a limit or the connection throttle refuses it.
     fn take_handshake(
         &mut self,
         port: &ClientPort,

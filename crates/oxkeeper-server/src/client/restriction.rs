@@ -27,14 +27,15 @@ const WATCH_DENIED: &str = "there is no memory for its watches (memoryLimitInMb)
 const EVICTED: &str = "memory is short, and its unread responses or unfinished requests take the \
                        most (memoryLimitInMb)";
 
-/// Such a response is never sent: caches ignore the error, and would wait for events that never
-/// come.
+/// Whether a read failed because there is no memory for its watch. Such a response is never sent:
+/// caches ignore the error, and would wait for events that never come.
 #[inline]
 pub(crate) fn is_watch_denied(done: ReadDone) -> bool {
     done.error == ErrorCode::NotReadOnly
 }
 
 impl ClientPort {
+    /// Imposes a restriction from any thread, and wakes the connection to enforce it.
     #[cold]
     pub(crate) fn restrict(&self, link: &ConnectionHandle, restriction: Restriction) {
         link.restriction.raise(restriction);
@@ -88,7 +89,8 @@ impl Connection {
         Break(if is_due { Turn::Closed } else { Turn::Open })
     }
 
-    /// The first call starts the wait.
+    /// Whether a wait of `micros`, or less with a short session timeout, is over. The first call
+    /// starts the wait.
     fn has_waited(&mut self, port: &ClientPort, scratch: &mut Buffers, micros: u64) -> bool {
         let now = port.serving.clock.micros();
         if self.restricted_until.is_none() {

@@ -54,6 +54,8 @@ impl Budgets {
         (previous != Some(budget)).then_some(budget)
     }
 
+    /// Warns when memory use reaches the warning level, and again only after it has fallen by an
+    /// eighth.
     pub(crate) fn warn_if_low(&mut self, memory: &MemoryState, journal: &Journal) {
         let Some(limit) = memory.limit() else { return };
 
@@ -78,6 +80,7 @@ impl Budgets {
         }
     }
 
+    /// Logs when the replica starts or stops refusing writes for lack of memory or disk space.
     #[inline]
     pub(crate) fn log_refusals(&mut self, shortage: Shortage, journal: &Journal, now: Millis) {
         if shortage != Shortage::None {

@@ -141,7 +141,9 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         queue.run_rounds(Box::new(self), serving.clock);
     }
 
-    /// The prepared writes of all events go to the disk as one batch.
+    /// The first half of a round: passes `events` to the replica under the read lock, and carries
+    /// out its effects. The prepared writes go to the disk as one batch. Returns whether the core
+    /// was told to stop.
     fn step_all(&mut self, events: &mut Vec<CoreMessage>) -> bool {
         let serving = self.share.serving.clone();
         let state = serving.handover.read();
@@ -313,6 +315,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         );
     }
 
+    /// Passes one event to the replica, and measures it.
     #[inline]
     fn step(&mut self, state: &State, now: Now, event: Event) {
         self.probe.input(&event, &self.links);
@@ -395,7 +398,8 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         }
     }
 
-    /// Responses and watch events reach their outboxes before the write lock is released.
+    /// The second half of a round: applies one batch of committed transactions. Responses and watch
+    /// events reach their outboxes before the write lock is released.
     fn apply(&mut self) {
         let serving = self.share.serving.clone();
         let mut state = serving.handover.write();
@@ -450,6 +454,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         self.dispatch();
     }
 
+    /// Pauses or resumes writers, by the memory of the nodes that are saved for snapshots.
     fn review_snapshot_pause(&mut self, now: Millis) {
         let CoreQueue {
             memory,
@@ -516,6 +521,8 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         }
     }
 
+    /// Carries out the effects on clients: responses, watch events, leases, closes and changes of
+    /// role. It also starts snapshots. `began` is when the work on them began, in microseconds.
     fn deliver(&mut self, began: u64) {
         let EventLoop {
             effects: Effects {

@@ -104,7 +104,8 @@ impl Outboxes {
         }
     }
 
-    /// `began` is when the core began the work that produced them, in microseconds.
+    /// Delivers the frames of `out` and the pipelined `reads`, merged in the order in which the
+    /// replica produced them. `began` is when that work began, in microseconds.
     pub(crate) fn deliver(
         &mut self,
         links: &Connections,
@@ -195,8 +196,8 @@ impl Outboxes {
         }
     }
 
-    /// Call this before [`Outboxes::deliver`], so that the restriction is in force when a client
-    /// retries.
+    /// Restricts the connections whose writes a shortage has denied. Call this before
+    /// [`Outboxes::deliver`], so that the restriction is in force when a client retries.
     #[cold]
     pub(crate) fn restrict(&self, links: &Connections, denials: &mut BTreeMap<ConnId, Denial>) {
         for (conn, denial) in std::mem::take(denials) {

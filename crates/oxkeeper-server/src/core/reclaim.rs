@@ -77,7 +77,8 @@ impl Reclaimer {
         }
     }
 
-    /// Returns the time until the next call.
+    /// Measures memory, and compacts the tree if enough of it is unused. Returns the time until the
+    /// next call.
     pub(crate) fn run(&mut self, limit: MemoryLimit) -> Duration {
         let sample = self.sample(limit);
         self.waste_left = self.waste_left.min(sample.waste);
@@ -107,6 +108,7 @@ impl Reclaimer {
             || sample.tree.vacant > self.vacant_left + limit.bytes / 128
     }
 
+    /// Runs one pass over the tree, and releases the write lock between its steps.
     fn compact(&mut self, limit: MemoryLimit, before: &Sample) {
         let mut pass = Compaction::default();
         for step in 1.. {
@@ -149,7 +151,7 @@ impl Reclaimer {
         self.purge.and_then(|_| anonymous_bytes()).unwrap_or(0)
     }
 
-    /// Also updates the backstop.
+    /// Measures resident memory and the tree, and updates the backstop.
     fn sample(&mut self, limit: MemoryLimit) -> Sample {
         let mut resident = self.resident();
         if resident >= high_water(limit) {

@@ -31,6 +31,7 @@ impl SavedNodesPause {
         self.deadline
     }
 
+    /// Returns the `needed` pause, or none if the `saved` bytes have not fallen for `stall_max`.
     pub(crate) fn decide(&mut self, needed: WritePause, saved: u64, now: Millis) -> WritePause {
         if needed == WritePause::None {
             self.progress_at = None;

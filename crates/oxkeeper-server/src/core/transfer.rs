@@ -30,6 +30,8 @@ pub(super) struct Transfers {
 }
 
 impl Transfers {
+    /// Passes the waiting requests to the replica. A caller without an immediate result gets it
+    /// from [`Transfers::report`].
     pub(crate) fn start(
         &mut self,
         mailbox: &TransferMailbox,
@@ -48,7 +50,8 @@ impl Transfers {
         }
     }
 
-    /// Runs before the round's packets are sent.
+    /// Logs, counts and publishes the progress of transfers. Runs before the round's packets are
+    /// sent.
     pub(crate) fn take_events(
         &mut self,
         share: &CoreShare,
@@ -118,8 +121,8 @@ impl Transfers {
         }
     }
 
-    /// Runs after the round's packets are sent, because a stopping server closes its links once it
-    /// has the result.
+    /// Sends the results to their callers. Runs after the round's packets are sent, because a
+    /// stopping server closes its links once it has the result.
     pub(crate) fn report(&mut self) {
         for result in self.results.drain(..) {
             if let Some(caller) = self.callers.pop_front() {

@@ -122,13 +122,15 @@ impl DiskThread {
         }
     }
 
-    /// Call this before any request but an append or a roll, so that an older update cannot
-    /// overwrite what it records.
+    /// Waits for the metadata thread. Call this before any request but an append or a roll, so that
+    /// an older update cannot overwrite what it records.
     fn flush_metadata(&self) -> Result<(), Halted> {
         self.queue.metadata.flush();
         self.check_running()
     }
 
+    /// Carries out the queued requests in order until the queue is stopped. A truncation, a new
+    /// current epoch or a snapshot first makes everything before it durable.
     fn write_batches(&mut self) -> Result<(), Halted> {
         let queue = self.queue.clone();
         let mut synced = Instant::now();
@@ -199,6 +201,7 @@ impl DiskThread {
         self.fail(FailureKind::Disk, message)
     }
 
+    /// Writes the newest of these records to `.history`, and notifies the core.
     fn store_history(&self, stores: Vec<Store>) -> Result<(), Halted> {
         self.check_running()?;
         let Some(identity) = stores.last().map(|store| store.record.identity) else {
@@ -212,7 +215,7 @@ impl DiskThread {
         Ok(())
     }
 
-    /// After a truncation or a snapshot installation.
+    /// Binds `.history` to the files that a truncation or a snapshot installation has left.
     fn bind_history(&mut self) -> StorageResult<()> {
         self.persister.take_anchor();
         history_file::bind(
@@ -241,6 +244,8 @@ impl DiskThread {
         Ok(synced)
     }
 
+    /// Makes `batch` durable, empties it and notifies the core. Returns its measurements if it held
+    /// only transactions.
     fn persist_part(&mut self, batch: &mut Vec<Persist>) -> Result<Option<Synced>, Halted> {
         if !batch.iter().all(is_logging) {
             self.flush_metadata()?;
@@ -312,8 +317,8 @@ impl DiskThread {
             .store(self.persister.last().0, Release);
     }
 
-    /// Truncates the log to the leader's history, and rebuilds the tree from the rest (QP040,
-    /// QP057).
+    /// Truncates the log to the leader's history, and rebuilds the tree from the rest. The
+    /// truncation is durable before anything newer is logged.
     fn truncate(&mut self, request: Persist) -> Result<(), Halted> {
         let Persist::TruncateLog { zxid } = request else {
             unreachable!("not a truncation request")
@@ -375,7 +380,8 @@ impl DiskThread {
         Ok(())
     }
 
-    /// No other file has changed yet, so a restart brings the old tree back.
+    /// Loads the leader's snapshot when there is no memory for two trees. No other file has changed
+    /// yet, so a restart brings the old tree back.
     fn load_in_place(&self, file: &SnapshotFile) -> Result<Tree, Halted> {
         self.drop_tree("the leader's snapshot")?;
 
@@ -398,6 +404,8 @@ impl DiskThread {
         Ok(loaded.tree)
     }
 
+    /// The core's message after a truncation: the recovered tree, or that the log cannot be
+    /// truncated.
     fn recover_truncated(&mut self, done: &[Persisted]) -> StorageResult<CoreMessage> {
         match done[..] {
             [Persisted::Truncated { .. }] => {}
@@ -423,7 +431,8 @@ impl DiskThread {
         }))
     }
 
-    /// Nothing of the old history may be replayed on top of the snapshot (BG013).
+    /// Replaces all logs and snapshots with the leader's snapshot, and gives the core its tree.
+    /// Nothing of the old history may be replayed on top of it (ZOOKEEPER-3642).
     fn install(&mut self, snapshot: ReceivedSnapshot) -> Result<(), Halted> {
         let ReceivedSnapshot {
             mut tree,

@@ -61,6 +61,7 @@ impl GroupCommit {
             .fold(synced.duration, Duration::min)
     }
 
+    /// Decides whether the next sync waits, and for how many transactions.
     pub(crate) fn on_synced(&mut self, synced: &Synced, batch_max: usize) -> Option<Wait> {
         if synced.bytes <= SMALL_BATCH_BYTES {
             self.small_syncs = [self.small_syncs[1], synced.duration];

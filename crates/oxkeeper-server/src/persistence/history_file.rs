@@ -53,16 +53,18 @@ pub(super) fn store(
     })
 }
 
+/// Sets the anchor, by which recovery recognises the files that the record describes.
 pub(super) fn bind(server: &StorageContext, anchor: Option<Anchor>) -> StorageResult<()> {
     change(server, |stored| stored.anchor = anchor)
 }
 
+/// Makes a new log file the anchor, if the disk thread has reported one.
 pub(super) fn bind_new_log(server: &StorageContext) -> StorageResult<()> {
     change(server, |_| {})
 }
 
-/// Call it before writing the snapshot at `zxid`, and without the lock on the files, which a purge
-/// may need meanwhile.
+/// Keeps the record valid for a new snapshot, which may be ahead of the log. Call it before writing
+/// the snapshot at `zxid`, and without the lock on the files, which a purge may need meanwhile.
 pub(super) fn before_snapshot(server: &StorageContext, zxid: Zxid) -> StorageResult<()> {
     if server.history.synced.load(SeqCst) >= zxid.0 {
         // The snapshot lets a purge remove older logs, so none of them may remain the anchor.
@@ -71,6 +73,8 @@ pub(super) fn before_snapshot(server: &StorageContext, zxid: Zxid) -> StorageRes
     change(server, |stored| stored.snapshot_ahead = Some(zxid))
 }
 
+/// Applies `change` to the record, and writes the file if it then differs. A new log file becomes
+/// the anchor first.
 fn change(server: &StorageContext, change: impl FnOnce(&mut HistoryRecord)) -> StorageResult<()> {
     let stored = &server.history.member.stored;
     let _storing = lock(&server.history.member.storing);

@@ -151,6 +151,7 @@ fn admission_setup(
     Ok(admission)
 }
 
+/// Loads `.history`, reconciles it with the recovered files, and stores any change.
 fn load_history(
     disk: &dyn Disk,
     files: &FileOptions,

@@ -65,7 +65,8 @@ impl Plan {
     }
 }
 
-/// An unreadable file proves nothing.
+/// The zxid after which the snapshot in `file` is not proven to contain the old tree's writes. An
+/// unreadable file proves nothing.
 fn compare_file(
     server: &StorageContext,
     mut comparison: Comparison,

@@ -203,6 +203,7 @@ impl Reserves {
         }
     }
 
+    /// Raises the known quota by trial allocations of doubling size, at most once per interval.
     fn probe(&self, dir: &Path, held: &mut Held) {
         let is_due = held
             .probed_at

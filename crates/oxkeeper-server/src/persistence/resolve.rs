@@ -60,7 +60,8 @@ pub(crate) fn admit(
     }
 }
 
-/// Only a leader knows which voters are synchronised; a follower goes by its election connections.
+/// Whether the other running voters form a quorum, or `None` if that is unknown. Only a leader
+/// knows which voters are synchronised; a follower goes by its election connections.
 fn is_dispensable(server: &ServerState, core: &CoreQueue) -> Option<bool> {
     let (to, from) = channel();
     core.enqueue(CoreMessage::Report(to));
@@ -139,7 +140,8 @@ fn pending(disk: &dyn Disk, dirs: &Dirs) -> Option<Request> {
         .ok()
 }
 
-/// Does nothing if the command has withdrawn the request meanwhile.
+/// Removes the request, runs `decide` and reports its outcome. Does nothing if the command has
+/// withdrawn the request meanwhile.
 fn conclude(request: Request, disk: &dyn Disk, dirs: &Dirs, decide: impl FnOnce() -> Outcome) {
     let outcome = match Request::take(disk, dirs) {
         Ok(true) => decide(),

@@ -124,7 +124,8 @@ impl PurgeTimer {
     }
 }
 
-/// A failed snapshot is not fatal, because the log still has every transaction.
+/// Writes a snapshot and returns its zxid, or logs the failure. A failed snapshot is not fatal,
+/// because the log still has every transaction.
 fn write(
     server: &StorageContext,
     serving: &ServerState,

@@ -31,8 +31,8 @@ const BACKOFF: Duration = Duration::from_secs(10);
 /// Autopurge acts this many margins before the disk is full.
 const LOW_MARGINS: u64 = 5;
 
-/// Makes `persister` write through the disk of `storage`. Does nothing if the disk does not report
-/// its size.
+/// Starts the thread, and makes `persister` write through the disk of `storage`. Does nothing if
+/// the disk does not report its size.
 pub(crate) fn start(
     server: Arc<ServerState>,
     storage: StorageContext,
@@ -122,11 +122,13 @@ impl Volume {
         self.available.saturating_sub(half).min(half)
     }
 
+    /// Whether autopurge should act: the room is below a few margins plus another snapshot.
     fn is_low(&self) -> bool {
         self.room() < LOW_MARGINS * self.margin + (self.set_aside - self.space.reserve())
     }
 
-    /// Only a guess, because project quotas share a file system but not their free space.
+    /// Whether both draw on the same free space. Only a guess, because project quotas share a file
+    /// system but not their free space.
     fn is_shared_with(&self, other: &Volume) -> bool {
         let a = self.space;
         let b = other.space;
@@ -164,6 +166,8 @@ impl Monitor {
         newest_snapshot(&*self.storage.disk, &self.storage.files.dirs)
     }
 
+    /// Estimates the next snapshot's size from the tree, corrected by the newest snapshot's real
+    /// size.
     fn estimate_snapshot(&mut self) {
         let plain = snapshot_bytes(&self.storage.handover.read().tree) as f64;
         let finished = self.storage.history.snapshots_finished.load(SeqCst);
@@ -258,7 +262,8 @@ impl Monitor {
         Some([log, data])
     }
 
-    /// Returns whether the disk has become full, or has room again.
+    /// Measures the volumes, refills the reserves and publishes the room for writes. Returns
+    /// whether the disk has become full, or has room again.
     fn publish(&mut self) -> bool {
         let state = &self.core.space;
         let dirs = &self.storage.files.dirs;
@@ -376,6 +381,7 @@ impl Monitor {
         Ok(())
     }
 
+    /// Whether a new snapshot fits, and would let a purge free enough of a volume that is low.
     fn would_snapshot_help(&self) -> StorageResult<bool> {
         let Some([log, data]) = self.measure() else {
             return Ok(false);

@@ -130,6 +130,7 @@ impl<E> Combiner<E> {
         !queue.events.is_empty() && self.assign(Who::Bringer, queue)
     }
 
+    /// Gives a free role to the caller and returns true, or reserves it for the core thread.
     fn assign(&self, who: Who, mut queue: MutexGuard<Queue<E>>) -> bool {
         if queue.state != State::Free {
             return false;

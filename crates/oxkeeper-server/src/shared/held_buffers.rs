@@ -109,6 +109,7 @@ impl HeldBuffers {
         self.bytes() > before
     }
 
+    /// Counts the buffer if only unsent responses still refer to it.
     fn recount(&self, held: &mut Held) {
         // The table has a reference too.
         let has_other_owner = SharedBytes::strong_count(&held.buffer) > held.holds + 1;

@@ -69,7 +69,7 @@ impl Incidents {
 pub(crate) struct QueryThreads(Arc<AtomicUsize>);
 
 impl QueryThreads {
-    /// Returns false if too many queries are in progress.
+    /// Runs `work` on a new thread. Returns false if too many queries are in progress.
     pub(crate) fn spawn(
         &self,
         supervisor: &Supervisor,
@@ -130,7 +130,7 @@ pub(crate) fn identity_text(options: &AuthOptions, ids: &[Id]) -> Option<String>
 }
 
 impl ServerState {
-    /// Records who is behind a connection. Call it whenever its session or its identities change.
+    /// Records a connection's client. Call it whenever its session or its identities change.
     pub(crate) fn identify(
         &self,
         incidents: &Incidents,

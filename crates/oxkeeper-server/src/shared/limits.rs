@@ -117,6 +117,7 @@ pub(crate) struct Entry {
     pub by: String,
     /// 0 once it has ended or was removed.
     pub remaining_ms: i64,
+    /// For how long the entry stays in the table, where it supersedes older versions.
     pub retained_ms: i64,
 }
 
@@ -169,6 +170,7 @@ impl Limit {
         )
     }
 
+    /// The entry with its times counted from `now`.
     fn at(&self, now: Millis) -> Entry {
         let left = |millis: i64| (millis - (now - self.received).0.max(0)).max(0);
         let remaining_ms = left(self.entry.remaining_ms);

@@ -5,8 +5,10 @@
 //! |---|---|
 //! | The budget: the tree, watches and connections | 4/5 |
 //! | Their reserves | 1/16 |
-//! | The history, the disk's backlog, the copies of writes in flight, and the allocator | 1/64 each |
-//! | Spare: saved nodes, listings, buffers, learners' queues, or a second tree | 3/40, and what the first two leave unused |
+//! | The history, the disk backlog, copies of writes in flight, and the allocator | 1/64 each |
+//! | Spare: saved nodes, listings, buffers, learners' queues, or a second tree | 3/40 |
+//!
+//! What the budget and its reserves leave unused is spare too.
 
 use super::held_buffers::HeldBuffers;
 use super::write_pause::SharedPause;
@@ -294,7 +296,8 @@ impl MemoryState {
         self.saved() > self.saved_max() / 16
     }
 
-    /// The gaps leave room for the writes that are already in flight.
+    /// Which writes must wait as the saved nodes approach their limit. The gaps leave room for the
+    /// writes that are already in flight.
     pub(crate) fn pause_for_saved(&self) -> WritePause {
         if self.saved() == 0 {
             return WritePause::None;
@@ -315,6 +318,8 @@ impl MemoryState {
         self.saved() > 0 && self.saved() > self.saved_max()
     }
 
+    /// The share that `part` computes from the limit and the spare bytes, but at least a minimum.
+    /// Unlimited without a memory limit.
     fn part_of_spare(&self, part: impl FnOnce(MemoryLimit, u64) -> u64) -> u64 {
         let Some((settings, limit)) = self.settings.get().zip(self.limit()) else {
             return u64::MAX;
@@ -375,6 +380,7 @@ impl Buffered {
         self.own.load(Relaxed) + self.outbox.load(Relaxed) + self.backlog.load(Relaxed)
     }
 
+    /// Whether the client has held memory for [`STUCK_MICROS`] without making progress.
     pub(crate) fn is_stuck(&self, now: u64) -> bool {
         let idle = self
             .age(now)
@@ -429,6 +435,7 @@ impl Buffered {
         self.set(&self.outbox, memory, bytes, now)
     }
 
+    /// Sets one part, and adjusts the server's total. Returns whether the part has grown.
     #[inline]
     fn set(
         &self,

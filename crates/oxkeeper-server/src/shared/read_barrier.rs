@@ -15,6 +15,7 @@ pub struct ReadBarrier<W> {
     begun: AtomicU64,
     /// The round by whose end every commit received so far is applied.
     wanted: AtomicU64,
+    /// The latest round that has ended.
     over: AtomicU64,
     waiting: Mutex<Vec<(u64, W)>>,
 }

@@ -147,7 +147,8 @@ impl Identity {
         self.respond_to_sasl(xid, ErrorCode::Ok, token, out);
     }
 
-    /// Follows `ZooKeeperServer.processSasl`.
+    /// Responds to a rejected token as `ZooKeeperServer.processSasl` does, and returns whether the
+    /// connection stays open. `tolerate` is `allowSaslFailedClients`.
     pub(crate) fn on_sasl_failure(
         &mut self,
         xid: Xid,

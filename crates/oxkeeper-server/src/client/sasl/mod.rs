@@ -122,7 +122,8 @@ impl Connection {
         }
     }
 
-    /// `None` while a worker has the token.
+    /// Passes a token to the exchange. Returns `None` while a worker has it. The inner error
+    /// rejects the token, and the outer one closes the connection without a response.
     fn evaluate(
         &mut self,
         port: &ClientPort,

@@ -228,6 +228,7 @@ impl Probe {
             .responded(&self.metrics, self.role, &out.deliveries, done, connections)
     }
 
+    /// Records the transactions that go to the log, in batches with the same creation time.
     fn appends(&mut self, requests: &[Persist]) {
         let mut run: Option<Batch> = None;
         for request in requests {

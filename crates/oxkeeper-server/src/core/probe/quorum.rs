@@ -107,6 +107,8 @@ impl Quorum {
         }
     }
 
+    /// Forgets a learner, and notes the loss for the journal if it was synchronised with this
+    /// leader.
     fn lose(&mut self, link: LinkId, cause: &str) {
         let learner = self
             .learners
@@ -175,6 +177,7 @@ impl Quorum {
         }
     }
 
+    /// Records a change of role. One that starts serving ends the unavailable and the sync time.
     fn enter(&mut self, metrics: &QuorumMetrics, role: RoleChange, now: u64) {
         self.awaits_epoch = role == RoleChange::Preparing { epoch: None };
         self.epoch = if let RoleChange::Leading { epoch } = role {

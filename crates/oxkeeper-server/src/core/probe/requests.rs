@@ -55,6 +55,8 @@ impl Requests {
         self.fresh
     }
 
+    /// Starts timing a request. Consecutive ones of a connection in one round share their arrival
+    /// time.
     pub(crate) fn taken(
         &mut self,
         conn: ConnId,
