@@ -1,6 +1,7 @@
 //! Released paths and names, kept so that existing programs compile. New code must not use them.
 #![allow(deprecated)]
 
+pub(crate) mod client_port;
 pub(crate) mod core_events;
 pub(crate) mod core_loop_adapters;
 pub(crate) mod scratch;

@@ -33,6 +33,26 @@ fn config(lines: &str) -> Config {
 }
 
 #[test]
+fn connection_limits_are_reported_as_text() {
+    let address = [10, 0, 0, 1].into();
+    let mut admission = oxkeeper_server::client::admission::Admission::default();
+
+    assert_eq!(admission.enter(address, 0, 1), Ok(()));
+    assert_eq!(admission.enter(address, 0, 1), Err("max is 1".into()));
+    assert_eq!(
+        admission.enter(address, 1, 0),
+        Err("max is 1 in total (maxCnxns)".into())
+    );
+}
+
+const _: fn() = || {
+    use oxkeeper_server::client::{link::Figures, order::Order, port::ClientPort, sender};
+
+    let _ = (sender::answer, ClientPort::answer, Order::answered);
+    let _ = (Figures::answered, Figures::answers, Figures::answered_many);
+};
+
+#[test]
 fn settings_do_not_drop_a_session_secret() {
     let config = config("sessionSecretFile=/no/such/secret");
     assert!(

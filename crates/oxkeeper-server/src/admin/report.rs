@@ -344,7 +344,7 @@ impl Reporter {
 
     /// Sends the response to a command.
     pub fn answer(&self, command: Command, text: &str) {
-        self.port.answer(command, text);
+        self.port.respond(command, text);
     }
 }
 

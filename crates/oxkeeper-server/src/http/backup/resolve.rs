@@ -92,7 +92,10 @@ async fn run(app: &Arc<App>, decision: Decision, caller: Caller) -> Result<(), F
     } = app.backend.clone();
     let core = reporter.core.clone();
     let submit = move || {
-        let admit = || resolve::admit(decision, &reporter.serving, &reporter.core);
+        let admit = || {
+            resolve::admit(decision, &reporter.serving, &reporter.core)
+                .map_err(|refusal| refusal.to_string())
+        };
         admit()?;
         decision
             .validate(
