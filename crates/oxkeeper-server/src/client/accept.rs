@@ -42,14 +42,12 @@ pub enum TlsMode {
 
 /// Opens a client port.
 pub fn listen(address: SocketAddr, options: &ClientPortOptions) -> io::Result<TcpListener> {
-    TcpListener::listen(
-        address,
-        if options.listen_backlog > 0 {
-            options.listen_backlog
-        } else {
-            BACKLOG
-        },
-    )
+    let backlog = if options.listen_backlog > 0 {
+        options.listen_backlog
+    } else {
+        BACKLOG
+    };
+    TcpListener::listen(address, backlog)
 }
 
 /// Sets the options of an accepted socket. `SO_LINGER` keeps the system's default.
@@ -80,6 +78,7 @@ mod tests {
                 },
             )
             .unwrap();
+
             assert!(socket.nodelay().unwrap());
             assert_eq!(SockRef::from(&socket).keepalive().unwrap(), tcp_keep_alive);
             assert_eq!(SockRef::from(&socket).linger().unwrap(), None);

@@ -44,6 +44,7 @@ impl<'a> Tally<'a> {
         self.first_read.get_or_insert((op, xid, body));
     }
 
+    /// Adds a read's cost to the pass, and keeps the read if the sampler picks it.
     #[inline]
     pub(crate) fn sample(
         &mut self,
@@ -66,7 +67,8 @@ impl<'a> Tally<'a> {
 }
 
 impl Connection {
-    /// The pass began at `start`, consumed `bytes` and left `rest`.
+    /// Records a pass over the input, which began at `start` (in microseconds), consumed `bytes`
+    /// and left `rest`.
     pub(super) fn account(
         &mut self,
         port: &ClientPort,
@@ -86,11 +88,13 @@ impl Connection {
         if tally.taken == 0 {
             return;
         }
+
         let metrics = &port.metrics.io[self.link.thread];
         let stats = &self.link.figures;
         bump(&metrics.packets_received, tally.taken);
         bump(&metrics.bytes_received, bytes as u64);
         bump(&stats.received, tally.taken);
+
         if tally.submitted > 0 {
             stats.arrival.note(arrived);
             metrics
@@ -104,6 +108,7 @@ impl Connection {
                     .add(self.sender.order.outstanding() as u64);
             }
         }
+
         self.account_reads(port, tally, arrived, start);
     }
 
@@ -135,6 +140,7 @@ impl Connection {
         let Some(client) = lock(&self.link.client).clone() else {
             return;
         };
+
         for read in tally
             .samples
             .iter()
@@ -153,21 +159,25 @@ impl Connection {
         }
     }
 
+    /// Records the reads of a pass. They waited from `arrived` to `start`, in microseconds.
     fn account_reads(&self, port: &ClientPort, tally: &Tally, arrived: u64, start: u64) {
         let Some((op, xid, body)) = tally.first_read else {
             return;
         };
+
         let metrics = &port.metrics.io[self.link.thread];
         let stats = &self.link.figures;
         let reads = tally.reads;
         let end = port.serving.clock.moment();
         let total = end.micros.saturating_sub(arrived);
         let latency = millis_between(arrived, end.micros);
+
         bump(&metrics.packets_sent, reads);
         bump(&stats.sent, reads);
         metrics.read_latency.add_many(latency, reads);
-        stats.answered_many(reads, latency as i64, end.now.wall);
+        stats.record_latencies(reads, latency as i64, end.now.wall);
         metrics.requests.duration.add_batch(total, &tally.read_ops);
+
         // These belong to ZooKeeper's commit processor, which a standalone server does not have.
         if port.serving.role() != Mode::Standalone {
             metrics
@@ -183,9 +193,11 @@ impl Connection {
                 metrics.requests.delayed_read_batch.add(reads);
             }
         }
+
         if !tally.samples.is_empty() {
             self.account_samples(port, tally, start, end.micros);
         }
+
         if port.metrics.slow_log.is_slow(total) {
             let slow = SlowRequest {
                 label: &RequestLabel::new(self.protocol.session(), xid, op, body),
@@ -205,18 +217,17 @@ impl Connection {
         let Ok(packet) = AuthRequest::read(&mut Reader::unbounded(body)) else {
             return;
         };
+
         if packet.scheme.as_deref() == Some("ensemble") {
             let metrics = &port.metrics.io[self.link.thread].requests;
             let skipped = packet.auth.is_none_or(<[u8]>::is_empty)
                 || port.serving.options.auth.ensemble_names.is_empty();
-            bump(
-                if skipped {
-                    &metrics.ensemble_auth_skipped
-                } else {
-                    &metrics.ensemble_auth_passed
-                },
-                1,
-            );
+            let counter = if skipped {
+                &metrics.ensemble_auth_skipped
+            } else {
+                &metrics.ensemble_auth_passed
+            };
+            bump(counter, 1);
         }
     }
 }
@@ -229,14 +240,12 @@ fn starts_with_whole_frame(bytes: &[u8]) -> bool {
 
 /// Counts a connection without TLS on a port that accepts both.
 pub(super) fn count_plaintext(metrics: &IoMetrics, peer: IpAddr) {
-    bump(
-        if peer.is_loopback() {
-            &metrics.plain_local
-        } else {
-            &metrics.plain_remote
-        },
-        1,
-    );
+    let counter = if peer.is_loopback() {
+        &metrics.plain_local
+    } else {
+        &metrics.plain_remote
+    };
+    bump(counter, 1);
 }
 
 #[cfg(test)]
@@ -249,6 +258,7 @@ mod tests {
         ["127.0.0.1", "::1", "192.0.2.1"]
             .into_iter()
             .for_each(|ip| count_plaintext(&metrics, ip.parse().unwrap()));
+
         assert_eq!(
             (
                 metrics.plain_local.into_inner(),

@@ -62,8 +62,9 @@ impl Activity {
     fn end_turn(&mut self, has_backlog_shrunk: bool, unread_bytes: impl FnOnce() -> usize) -> bool {
         if std::mem::take(&mut self.has_event) {
             let before = std::mem::replace(&mut self.unread_bytes, unread_bytes());
-            self.is_active |= self.unread_bytes > before
-                || has_backlog_shrunk && self.unread_bytes >= WINDOW_BYTES_MIN;
+            let has_new_input = self.unread_bytes > before;
+            let may_be_unable_to_send = self.unread_bytes >= WINDOW_BYTES_MIN;
+            self.is_active |= has_new_input || (has_backlog_shrunk && may_be_unable_to_send);
         }
         std::mem::take(&mut self.is_active)
     }
@@ -91,7 +92,8 @@ impl Connection {
         self.silent_at().is_some_and(|at| at <= now) && self.sender.socket.is_retransmitting()
     }
 
-    /// Ends a turn that began with `unsent_bytes` of output.
+    /// Renews the session if the client was active in a turn that began with `unsent_bytes` of
+    /// output.
     #[inline]
     pub(super) fn touch_if_active(
         &mut self,
@@ -102,6 +104,7 @@ impl Connection {
         if std::mem::take(&mut self.sender.has_late_response) {
             self.activity.on_late_response();
         }
+
         let unread_bytes = || {
             if self.readable {
                 self.sender.socket.arrived()
@@ -112,6 +115,7 @@ impl Connection {
         let is_active = self
             .activity
             .end_turn(self.sender.waiting() < unsent_bytes, unread_bytes);
+
         if is_active
             && !self.touched
             && self.has_session()

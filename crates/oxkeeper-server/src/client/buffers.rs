@@ -64,7 +64,8 @@ impl Holder {
 }
 
 impl ClientPort {
-    /// The caller holds the outbox's lock. Returns whether it has grown.
+    /// Charges a large outbox to the memory limit. The caller holds the outbox's lock. Returns
+    /// whether it has grown.
     #[inline]
     pub(crate) fn count_outbox(&self, link: &ConnectionHandle, waiting: &Waiting<Notice>) -> bool {
         let bytes = waiting.bytes.capacity();
@@ -74,16 +75,18 @@ impl ClientPort {
                 .set_outbox(&self.core.memory, bytes, || self.serving.clock.micros())
     }
 
-    /// Returns all connections that have been chosen to close and are still open.
+    /// Evicts connections if the buffers exceed their limit. Returns all connections that have been
+    /// chosen to close and are still open.
     pub(crate) fn evict_if_short(&self) -> Vec<Arc<ConnectionHandle>> {
         let memory = &self.core.memory;
-        if memory.are_buffers_above(1) {
+        if memory.are_buffers_full() {
             self.evict(memory.buffers_max(), |_| true)
         } else {
             Vec::new()
         }
     }
 
+    /// Makes room for an overdue read by evicting stuck clients, at most once per interval.
     fn evict_stuck(&self, now: u64) {
         let memory = &self.core.memory;
         if now >= memory.next_eviction.load(Relaxed) {
@@ -109,8 +112,11 @@ impl ClientPort {
         lock(&self.links).values().filter_map(holder).collect()
     }
 
-    /// Frees less than it expects if other connections hold the same shared buffers. The next call
-    /// then continues.
+    /// Marks connections for closing, by [rank](Holder::rank), until the others hold at most
+    /// `bytes_max`. Returns them with those that were marked before.
+    ///
+    /// It frees less than it expects if other connections hold the same shared buffers. The next
+    /// call then continues.
     fn evict(
         &self,
         bytes_max: u64,
@@ -140,10 +146,11 @@ impl ClientPort {
             self.restrict(&holder.link, Restriction::Evicted);
             evicted.push(holder.link);
         }
+
         evicted
     }
 
-    /// Nothing is added afterwards.
+    /// Frees the outbox, and marks it as overflowed so that the core adds no more output.
     pub(super) fn discard_outbox(&self, link: &ConnectionHandle) {
         link.outbox.put(|waiting| {
             waiting.bytes = Vec::new();
@@ -153,6 +160,7 @@ impl ClientPort {
     }
 }
 
+/// The memory that these identities take beyond an idle connection's cost.
 pub(super) fn identity_bytes(ids: &[Id]) -> usize {
     let bytes: usize = ids
         .iter()
@@ -171,7 +179,7 @@ impl Connection {
     pub(super) fn has_too_much_output(&self, port: &ClientPort) -> bool {
         let bytes = self.sender.waiting();
         bytes > SMALL_OUTPUT_BYTES
-            && (bytes > OUTBOX_BYTES_HIGH || port.core.memory.are_buffers_above(2))
+            && (bytes > OUTBOX_BYTES_HIGH || port.core.memory.are_buffers_half_full())
     }
 
     /// Whether the response at `start` of the turn's output takes much memory that other responses
@@ -180,7 +188,7 @@ impl Connection {
     pub(super) fn needs_room(&self, port: &ClientPort, out: &[u8], start: usize) -> bool {
         let memory = &port.core.memory;
         let mut bytes = out.len() - start;
-        if !self.sender.splices.is_empty() && memory.are_buffers_above(2) {
+        if !self.sender.splices.is_empty() && memory.are_buffers_half_full() {
             bytes += memory.held.cost(self.sender.splices.since(start));
         }
         bytes > SMALL_OUTPUT_BYTES
@@ -196,10 +204,13 @@ impl Connection {
     ) -> bool {
         let memory = &port.core.memory;
         let now = port.serving.clock.micros();
+
         // Restoring watches twice would lose the events that the first time found.
-        if !memory.are_buffers_above(2) || matches!(op, OpCode::SetWatches | OpCode::SetWatches2) {
+        if !memory.are_buffers_half_full() || matches!(op, OpCode::SetWatches | OpCode::SetWatches2)
+        {
             return false;
         }
+
         let delayed = self.delayed_read.get_or_insert(DelayedRead {
             since: now,
             retry_at: 0,
@@ -216,6 +227,7 @@ impl Connection {
                 return false;
             }
         }
+
         if now >= delayed.retry_at {
             delayed.retry_at = now + RETRY_MICROS;
             scratch
@@ -225,7 +237,8 @@ impl Connection {
         true
     }
 
-    /// Call this after each turn. A client that waits for the server is not stuck either.
+    /// Records after each turn whether the client has read output or sent input, so that an
+    /// eviction can tell which clients are stuck. One that waits for the server is not stuck.
     #[inline]
     pub(super) fn note_progress(&mut self, port: &ClientPort, has_input_changed: bool) {
         let has_unsent = self.sender.waiting() > 0;
@@ -247,12 +260,14 @@ impl Connection {
         }
     }
 
-    /// Call this after each turn. Returns whether the connection holds more than before.
+    /// Updates the connection's memory account after each turn. Returns whether it holds more than
+    /// before.
     #[inline]
     pub(super) fn count_buffers(&mut self, port: &ClientPort, input_bytes: usize) -> bool {
         let buffered = &self.link.buffered;
         let memory = &port.core.memory;
         let now = || port.serving.clock.micros();
+
         if buffered.has_outbox() {
             self.link.outbox.inspect(|waiting| {
                 let bytes = if waiting.bytes.is_empty() {
@@ -263,6 +278,7 @@ impl Connection {
                 buffered.set_outbox(memory, bytes, now);
             });
         }
+
         let read_bytes = if let LargeRead::Running(running) = &self.large_read {
             running.bytes()
         } else {
@@ -274,6 +290,7 @@ impl Connection {
             input_bytes + unsent.private + read_bytes + self.identity_bytes,
             now,
         );
+
         has_grown || unsent.newly_shared > 0
     }
 

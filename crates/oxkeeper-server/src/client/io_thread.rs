@@ -126,13 +126,12 @@ impl IoThread {
             "{} client ports",
             listeners.len()
         );
-        for (at, listener) in listeners
-            .iter()
-            .enumerate()
-            .filter_map(|(at, entry)| entry.listener.as_ref().map(|l| (at, l)))
-        {
-            poll.registry().register(listener, LISTENERS - at)?;
+        for (at, entry) in listeners.iter().enumerate() {
+            if let Some(listener) = &entry.listener {
+                poll.registry().register(listener, LISTENERS - at)?;
+            }
         }
+
         let scratch = Buffers {
             read: vec![0; READ_BYTES],
             write: Vec::with_capacity(READ_BYTES),
@@ -140,6 +139,7 @@ impl IoThread {
         };
         let now = port.serving.clock.monotonic();
         let connections = Slab::new();
+
         Ok(IoThread {
             port,
             index,
@@ -163,28 +163,33 @@ impl IoThread {
 
     /// How long to wait for events.
     fn poll_timeout(&self) -> Duration {
-        let has_work = !(self.again.is_empty()
-            && self.departed.is_empty()
-            && self.scratch.unwatching.is_empty())
+        let has_work = !self.again.is_empty()
+            || !self.departed.is_empty()
+            || !self.scratch.unwatching.is_empty()
             || self.acceptable.contains(&true)
             || self.events.len() >= EVENTS_MAX;
-        let millis = match () {
-            () if has_work || !self.port.io[self.index].may_sleep() => 0,
-            () if self.scratch.oldest_write.is_some() => 1,
-            () if !self.stalled.is_empty() => self.port.options.stall_time.0.clamp(1, 500) as u64,
-            () if self.listeners.iter().any(|entry| entry.failed) => ACCEPT_PAUSE_MS,
-            () if !self.scratch.touched.is_empty() => TOUCH_DELAY_MS_MAX as u64 / 2,
-            () => self.sweep_wait.0.min(500) as u64,
+
+        let mut millis = if has_work || !self.port.io[self.index].may_sleep() {
+            0
+        } else if self.scratch.oldest_write.is_some() {
+            // No event announces room for a waiting write, so the thread polls for it.
+            1
+        } else if !self.stalled.is_empty() {
+            self.port.options.stall_time.0.clamp(1, 500) as u64
+        } else if self.listeners.iter().any(|entry| entry.failed) {
+            ACCEPT_PAUSE_MS
+        } else if !self.scratch.touched.is_empty() {
+            TOUCH_DELAY_MS_MAX as u64 / 2
+        } else {
+            self.sweep_wait.0.min(500) as u64
         };
-        let until = |Reverse((at, _)): &Reverse<(u64, ConnId)>| {
-            at.saturating_sub(self.port.serving.clock.micros())
-        };
-        Duration::from_millis(
-            self.scratch
-                .timers
-                .peek()
-                .map_or(millis, |timer| millis.min(until(timer).div_ceil(1000))),
-        )
+
+        if let Some(Reverse((at, _))) = self.scratch.timers.peek() {
+            let micros = at.saturating_sub(self.port.serving.clock.micros());
+            millis = millis.min(micros.div_ceil(1000));
+        }
+
+        Duration::from_millis(millis)
     }
 
     /// Runs until the server stops.
@@ -194,14 +199,17 @@ impl IoThread {
         let thread = Arc::new(Mutex::new(self));
         let mut host = (index == 0).then(|| Host::open(&port));
         let mut meter = LoadMeter::new();
+
         while !port.serving.is_stopping() {
             lock(&thread).run_once(host.as_mut());
             if host.is_none()
                 && let Some(load_percent) = meter.sample()
             {
+                // Blocks for as long as the first thread runs this loop.
                 port.core.hosting.visit(thread.clone(), load_percent);
             }
         }
+
         drop(host);
         let mut thread = lock(&thread);
         let slots: Vec<usize> = thread.connections.iter().map(|(slot, _)| slot).collect();
@@ -231,12 +239,14 @@ impl IoThread {
         self.poll_timeout()
     }
 
+    /// Waits up to `timeout` for events, and gives a turn to each connection that has work.
     fn iterate(&mut self, timeout: Duration, mut host: Option<&mut Host>) {
         let mut events = std::mem::take(&mut self.events);
         match self.poll.poll(&mut events, timeout) {
             Err(error) if error.kind() != ErrorKind::Interrupted => panic!("epoll failed: {error}"),
             _ => {}
         }
+
         let again = std::mem::take(&mut self.again);
         for event in &events {
             match event.token {
@@ -249,10 +259,12 @@ impl IoThread {
             }
         }
         self.events = events;
+
         if let Some(host) = host {
             host.run(self.poll.registry(), &mut self.scratch.submitted);
         }
         self.take_inbox();
+
         // Writes must not wait for the turns of busy connections.
         if !again.is_empty() {
             self.submit();
@@ -263,6 +275,7 @@ impl IoThread {
         while let Some(conn) = self.scratch.large_reads.next() {
             self.serve_again([conn]);
         }
+
         let now = self.port.serving.clock.monotonic();
         self.report_touched(now);
         if now >= self.next_sweep {
@@ -283,6 +296,7 @@ impl IoThread {
         self.port
             .waiting_writes
             .publish(self.index, self.scratch.oldest_write);
+
         let mut due = Vec::new();
         while self
             .scratch
@@ -295,11 +309,13 @@ impl IoThread {
         self.serve_again(due);
     }
 
+    /// Hands the collected events to the core, and runs a round on this thread if the core is idle.
     fn submit(&mut self) {
-        match self.scratch.submitted.is_empty() {
+        if self.scratch.submitted.is_empty() && self.index == 0 {
             // A hosted link may have queued packets.
-            true if self.index == 0 => self.port.core.help(),
-            _ => self.port.core.enqueue_and_work(&mut self.scratch.submitted),
+            self.port.core.help();
+        } else {
+            self.port.core.enqueue_and_work(&mut self.scratch.submitted);
         }
         self.scratch.submitted_bytes = 0;
     }
@@ -312,6 +328,7 @@ impl IoThread {
             .drain(..self.departed.len().min(CHURN_MAX))
             .collect();
         self.serve_queued(departed);
+
         // A turn can set about as many watches as two slices remove, so the removal keeps up with
         // any load.
         for _ in 0..=2 * std::mem::take(&mut self.turns) {
@@ -323,6 +340,7 @@ impl IoThread {
                 self.scratch.unwatching.pop_front();
             }
         }
+
         for at in 0..self.listeners.len() {
             if (self.acceptable[at] || self.listeners[at].failed) && self.departed.is_empty() {
                 self.accept(at);
@@ -334,6 +352,7 @@ impl IoThread {
         let Some(connection) = self.connections.get_mut(slot) else {
             return;
         };
+
         connection.on_event(event.readable, event.closed);
         if event.closed && !std::mem::replace(&mut connection.is_queued, true) {
             self.departed.push_back(connection.id());
@@ -347,6 +366,7 @@ impl IoThread {
         if connection.is_queued {
             return;
         }
+
         self.turns += 1;
         match connection.run_turn(&self.port, &mut self.scratch) {
             Turn::Open => {}
@@ -354,10 +374,15 @@ impl IoThread {
                 connection.is_queued = true;
                 self.again.push(connection.id());
             }
-            Turn::Stalled if std::mem::replace(&mut connection.is_listed_as_stalled, true) => {}
-            Turn::Stalled => self.stalled.push(connection.id()),
+            Turn::Stalled => {
+                if !connection.is_listed_as_stalled {
+                    connection.is_listed_as_stalled = true;
+                    self.stalled.push(connection.id());
+                }
+            }
             Turn::Closed => self.close(slot),
         }
+
         if std::mem::take(&mut self.scratch.have_grown) {
             // At once, because each further turn of this iteration may take more.
             let evicted = self.port.evict_if_short();
@@ -371,6 +396,7 @@ impl IoThread {
         }
     }
 
+    /// Gives these connections their turn now, even if they are marked as queued.
     fn serve_queued(&mut self, conns: Vec<ConnId>) {
         for conn in conns {
             if let Some(slot) = self.slot_of(conn) {
@@ -389,6 +415,7 @@ impl IoThread {
             .map(|_| slot)
     }
 
+    /// Gives a turn to those of these connections that are still open and not queued for one.
     fn serve_again(&mut self, conns: impl IntoIterator<Item = ConnId>) {
         for conn in conns {
             if let Some(slot) = self.slot_of(conn) {
@@ -405,6 +432,7 @@ impl IoThread {
             moved,
             ..
         } = self.port.io[self.index].take();
+
         if moved {
             self.rebind(true);
         }
@@ -420,6 +448,7 @@ impl IoThread {
         let Some(address) = self.port.address() else {
             return;
         };
+
         let is_plain = |entry: &ClientListener| entry.demand != TlsMode::Tls;
         let at = self.listeners.iter().position(is_plain).unwrap_or_else(|| {
             let mode = if self.port.options.port_unification {
@@ -434,11 +463,13 @@ impl IoThread {
             });
             self.listeners.len() - 1
         });
+
         self.listeners[at].listener = None;
         let opened = listen(address, &self.port.options).and_then(|listener| {
             self.poll.registry().register(&listener, LISTENERS - at)?;
             Ok(listener)
         });
+
         match opened {
             Ok(listener) => {
                 tracing::info!(
@@ -460,33 +491,17 @@ impl IoThread {
         }
     }
 
+    /// Accepts up to [`CHURN_MAX`] connections on listener `at`, or reopens it if it has no socket.
     fn accept(&mut self, at: usize) {
         let failed_before = std::mem::take(&mut self.listeners[at].failed);
         self.acceptable[at] = false;
+
         for _ in 0..CHURN_MAX {
             let Some(listener) = &self.listeners[at].listener else {
                 return self.rebind(!failed_before);
             };
             match listener.accept() {
-                Ok((socket, peer)) => {
-                    // A dual-stack listener reports IPv4 clients with IPv4-mapped addresses.
-                    let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
-                    if let Err(why) = self.port.admit(peer.ip()) {
-                        tracing::warn!("Too many connections from /{} - {why}", socket_text(peer));
-                        bump(&self.port.metrics.io[self.index].connections_rejected, 1);
-                        continue;
-                    }
-                    let Some(socket) = self.wrap_tls(socket, self.listeners[at].demand) else {
-                        lock(&self.port.admission).left(peer.ip());
-                        continue;
-                    };
-                    self.next_thread = (self.next_thread + 1) % self.port.io.len();
-                    if self.next_thread == self.index {
-                        self.adopt(socket, peer);
-                    } else {
-                        self.port.io[self.next_thread].give(socket, peer);
-                    }
-                }
+                Ok((socket, peer)) => self.assign(socket, peer, self.listeners[at].demand),
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return,
                 // The client disconnected before the accept.
                 Err(error)
@@ -506,7 +521,31 @@ impl IoThread {
                 }
             }
         }
+
         self.acceptable[at] = true;
+    }
+
+    /// Gives an accepted socket to the next I/O thread in turn, unless a limit refuses it.
+    fn assign(&mut self, socket: TcpStream, peer: SocketAddr, mode: TlsMode) {
+        // A dual-stack listener reports IPv4 clients with IPv4-mapped addresses.
+        let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
+        if let Err(limit) = self.port.admit(peer.ip()) {
+            tracing::warn!("Too many connections from /{} - {limit}", socket_text(peer));
+            bump(&self.port.metrics.io[self.index].connections_rejected, 1);
+            return;
+        }
+
+        let Some(socket) = self.wrap_tls(socket, mode) else {
+            lock(&self.port.admission).left(peer.ip());
+            return;
+        };
+
+        self.next_thread = (self.next_thread + 1) % self.port.io.len();
+        if self.next_thread == self.index {
+            self.adopt(socket, peer);
+        } else {
+            self.port.io[self.next_thread].give(socket, peer);
+        }
     }
 
     /// Wraps the socket in TLS if `mode` requires it. `None` refuses the connection before the cost
@@ -517,6 +556,7 @@ impl IoThread {
         if mode == TlsMode::None {
             return Some(socket);
         }
+
         if mode == TlsMode::Tls
             && options.drops_early
             && let Err(reason) = self.port.serving.admission()
@@ -525,6 +565,7 @@ impl IoThread {
             bump(&metrics.io[self.index].requests.closed_not_serving, 1);
             return None;
         }
+
         if options
             .tls_handshakes_max
             .is_some_and(|max| metrics.tls_handshakes() >= max as u64)
@@ -532,19 +573,23 @@ impl IoThread {
             bump(&metrics.io[self.index].tls_exceeded, 1);
             return None;
         }
+
         bump(&metrics.io[self.index].tls_accepted, 1);
         let context = options.tls.as_ref().expect("a TLS port has a TLS context");
         Some(socket.secured(context, mode == TlsMode::Either, Vec::new()))
     }
 
+    /// Makes an admitted socket one of this thread's connections.
     fn adopt(&mut self, socket: TcpStream, peer: SocketAddr) {
         let is_settled = socket.protection() != Protection::Unsettled;
         let entry = self.connections.vacant_entry();
         let slot = entry.key();
         assert!(slot < 1 << SLOT_BITS, "{slot} connections in one thread");
+
         self.created += 1;
         let threads = self.port.io.len() as u64;
         let id = ConnId((self.created * threads + self.index as u64) << SLOT_BITS | slot as u64);
+
         match Connection::new(
             &self.port,
             self.index,
@@ -577,16 +622,19 @@ impl IoThread {
         connection.tear_down(&self.port, self.poll.registry(), &mut self.scratch);
     }
 
+    /// Reports the active sessions to the core, which renews them. The reports are batched.
     fn report_touched(&mut self, now: Millis) {
         if self.scratch.touched.is_empty() || now - self.last_touch < Millis(TOUCH_DELAY_MS_MAX / 2)
         {
             return;
         }
+
         self.last_touch = now;
         let touched = std::mem::take(&mut self.scratch.touched);
         self.scratch
             .submitted
             .push(ReplicaEvent::Touched(touched).into());
+
         for (_, connection) in &mut self.connections {
             if std::mem::take(&mut connection.touched) {
                 connection.activity.reported_at = now;
@@ -604,6 +652,7 @@ impl IoThread {
         self.next_sweep = silent
             .fold(now + SWEEP_INTERVAL_MAX, Millis::min)
             .max(now + SWEEP_INTERVAL_MIN);
+
         let timeout = self.port.options.handshake_timeout;
         let late: Vec<usize> = self
             .connections
@@ -616,19 +665,20 @@ impl IoThread {
             })
             .map(|(slot, _)| slot)
             .collect();
+
         for slot in late {
-            if self.connections[slot].is_login_overdue(&self.port, now) {
-                self.connections[slot].log_close("the client did not authenticate in time");
-            } else if self.connections[slot].has_session() && !self.connections[slot].is_closing() {
-                self.connections[slot].drops_backlog = true;
-                self.connections[slot].log_close(
+            let connection = &mut self.connections[slot];
+            if connection.is_login_overdue(&self.port, now) {
+                connection.log_close("the client did not authenticate in time");
+            } else if connection.has_session() && !connection.is_closing() {
+                connection.drops_backlog = true;
+                connection.log_close(
                     "the client has sent nothing for almost its session timeout, and does not \
                      acknowledge packets",
                 );
-            } else if !self.connections[slot].is_closing() {
+            } else if !connection.is_closing() {
                 bump(&self.port.metrics.io[self.index].handshakes_expired, 1);
-                self.connections[slot]
-                    .log_close("no connect request in time (nio.sessionlessCnxnTimeout)");
+                connection.log_close("no connect request in time (nio.sessionlessCnxnTimeout)");
             }
             self.close(slot);
         }

@@ -130,6 +130,7 @@ impl Dialect {
         }
     }
 
+    /// The extended read that this request is, if the connection uses the extensions.
     #[inline]
     pub(crate) fn read(&self, op: i32, body: &[u8]) -> Option<KeeperRead> {
         if self.is_active() {
@@ -149,13 +150,15 @@ impl Dialect {
             op_number, body, ..
         } = *request;
         if !self.is_active() {
-            return Ok(if keeper::open_envelope(body).is_some() {
+            // Only this server may build an envelope, so a body that looks like one is replaced.
+            let body = if keeper::open_envelope(body).is_some() {
                 keeper::NOT_AN_ENVELOPE
             } else {
                 body
-            }
-            .into());
+            };
+            return Ok(body.into());
         }
+
         let is_extended = Writes::of_client(op_number, body, self.flags)?
             .parts
             .iter()
@@ -167,21 +170,24 @@ impl Dialect {
         })
     }
 
-    /// `None` until the request's header has arrived.
+    /// The first request of `input`, if its header has arrived and it exceeds its size limit.
     #[inline]
     pub(crate) fn oversized(&self, input: &[u8], frame_bytes_max: usize) -> Option<Oversized> {
         if !self.is_active() || input.len() < HEAD_BYTES {
             return None;
         }
+
         let r = &mut Reader::unbounded(input);
         let bytes = usize::try_from(r.int().ok()?).ok()?;
         let header = RequestHeader::read(r).ok()?;
+
         let is_multi_read = header.op == OpCode::MultiRead.number();
         let bytes_max = frame_bytes_max.max(if is_multi_read {
             self.multi_read_bytes_max
         } else {
             0
         });
+
         let first_part = r.int().ok()?;
         let received = input.len().min(4 + bytes);
         (bytes > bytes_max).then_some(Oversized {
@@ -216,6 +222,7 @@ impl Connection {
         let has_writes =
             port.keeper.accepts_writes.load(Acquire) && port.serving.role() != Mode::ReadOnly;
         let flags = if has_writes { Flags::ALL } else { Flags::READS };
+
         frame::append(out, |out| {
             let w = &mut Writer::new(out);
             ReplyHeader {
@@ -234,6 +241,7 @@ impl Connection {
                 ..Stat::default()
             });
         });
+
         ReadDone {
             error: ErrorCode::Ok,
             malformed: None,
@@ -263,6 +271,7 @@ impl Connection {
         buffered: usize,
     ) -> Result<(), End> {
         let bytes_max = port.options.large_requests_bytes_max;
+
         // The buffer also holds the start of the next request.
         let is_large = self.protocol.keeper.is_active()
             && buffered > port.options.frame_bytes_max + 4 + READ_BYTES;
@@ -271,7 +280,9 @@ impl Connection {
         if bytes == before || bytes < before && self.is_reading_in_slices() {
             return Ok(());
         }
+
         self.protocol.keeper.large_bytes = bytes;
+        // Adding the wrapped difference subtracts if the share has shrunk.
         let others = port
             .large_bytes
             .fetch_add(bytes.wrapping_sub(before), Relaxed)
@@ -285,6 +296,7 @@ impl Connection {
                 "its multiRead exceeds largeRequestMaxBytes, with {others} other bytes in flight"
             )));
         }
+
         Ok(())
     }
 
@@ -308,13 +320,14 @@ impl Connection {
             bytes_max,
             received,
         } = *frame;
+
         let is_read = op == OpCode::MultiRead.number();
         let key = if is_read {
             "largeRequestMaxBytes"
         } else {
             "jute.maxbuffer"
         };
-        let why = format!(
+        let reason = format!(
             "it has {bytes} bytes, and the limit is {bytes_max}. Send smaller batches, or raise \
              {key} on all servers"
         );
@@ -322,14 +335,16 @@ impl Connection {
             &port.metrics.io[self.link.thread].large_requests_rejected,
             1,
         );
+
         let may_adapt = op == OpCode::Multi.number() && first_part != Extension::CheckStat.number();
         if may_adapt && std::mem::replace(&mut self.protocol.keeper.has_refused_write, true) {
             return Err(End::Because(format!(
-                "it has sent another oversized multi: {why}"
+                "it has sent another oversized multi: {reason}"
             )));
         }
+
         tracing::warn!(
-            "session {}: refused a request of type {op} with BadArguments: {why}",
+            "session {}: refused a request of type {op} with BadArguments: {reason}",
             self.protocol.session()
         );
         self.protocol.keeper.bytes_to_discard = 4 + bytes - received;
@@ -337,34 +352,35 @@ impl Connection {
         Ok(())
     }
 
-    /// Returns false if the response must wait.
+    /// Responds with `MarshallingError`. Returns false if the response must wait.
     #[cold]
     pub(super) fn refuse_malformed(
         &self,
         port: &ClientPort,
         request: &Request,
-        why: DecodeError,
+        error: DecodeError,
         out: &mut Vec<u8>,
     ) -> bool {
         if !self.may_respond_locally() {
             return false;
         }
+
         let Request { xid, op_number, .. } = *request;
         tracing::info!(
-            "session {}: a request of type {op_number} cannot be decoded: {why}",
+            "session {}: a request of type {op_number} cannot be decoded: {error}",
             self.protocol.session()
         );
         self.refuse(port, (xid, op_number), ErrorCode::MarshallingError, out);
         true
     }
 
-    /// The response has no zxid, because the connection may not have sent the watch events up to
-    /// the current one.
+    /// Responds with an error. The response has no zxid, because the connection may not have sent
+    /// the watch events up to the current one.
     fn refuse(&self, port: &ClientPort, (xid, op): (Xid, i32), code: ErrorCode, out: &mut Vec<u8>) {
         write_status(xid, Zxid::ZERO, code, out);
         bump(&port.metrics.io[self.link.thread].packets_sent, 1);
         bump(&self.link.figures.sent, 1);
-        self.link.figures.answers(op, xid.0);
+        self.link.figures.record_last_op(op, xid.0);
     }
 }
 

@@ -86,6 +86,7 @@ impl Connection {
         matches!(self.large_read, LargeRead::Running(_))
     }
 
+    /// Pins a view of the tree for the read, or queues the connection if it is not its turn.
     /// Returns false if the read must wait. The caller holds the read lock and has drained the
     /// outbox.
     #[cold]
@@ -98,16 +99,18 @@ impl Connection {
     ) -> bool {
         let has_waited = matches!(self.large_read, LargeRead::Waiting);
         let is_queued = has_waited && queue.waiting.contains(&self.link.conn);
-        if queue.is_running || is_queued || !(has_waited || queue.waiting.is_empty()) {
-            match (has_waited, is_queued) {
-                (false, _) => queue.waiting.push_back(self.link.conn),
+        let would_overtake = !has_waited && !queue.waiting.is_empty();
+        if queue.is_running || is_queued || would_overtake {
+            if !has_waited {
+                queue.waiting.push_back(self.link.conn);
+            } else if !is_queued {
                 // It was first in line, and then had to wait for the core.
-                (true, false) => queue.waiting.push_front(self.link.conn),
-                (true, true) => {}
+                queue.waiting.push_front(self.link.conn);
             }
             self.large_read = LargeRead::Waiting;
             return false;
         }
+
         queue.is_running = true;
         let read = self.with_read_context(port, reads, |context| match keeper {
             Some(read) => SlicedRead::begin_keeper(state, context, request, read),
@@ -134,6 +137,7 @@ impl Connection {
         else {
             unreachable!("no large read is running")
         };
+
         port.serving.yield_to_waiters();
         let state = port.serving.handover.read();
         let is_paused = running.read.reads_current_tree() && is_held(port);
@@ -146,6 +150,7 @@ impl Connection {
             })
         };
         drop(state);
+
         queue.is_running = false;
         match slice {
             // The core has closed the connection.
@@ -154,7 +159,8 @@ impl Connection {
                 unreachable!("an established connection's notice closes it")
             }
             Slice::More => {
-                (queue.is_running, self.large_read) = (true, LargeRead::Running(running))
+                queue.is_running = true;
+                self.large_read = LargeRead::Running(running);
             }
             Slice::Done(done, _) if is_watch_denied(done) => return Err(self.deny_watch(port)),
             Slice::Done(done, chunks) => {
@@ -175,6 +181,7 @@ impl Connection {
                 ));
             }
         }
+
         // The core wakes the connection when the hold ends.
         Ok(if is_paused { Turn::Open } else { Turn::Again })
     }

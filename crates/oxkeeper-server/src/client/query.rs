@@ -11,7 +11,7 @@ use super::connection::Connection;
 use super::port::ClientPort;
 use super::protocol::{Action, Request, write_status};
 use super::requests::End;
-use crate::shared::incidents::Caller;
+use crate::shared::incidents::{Caller, QueryService};
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_proto::client::{ConnectRequest, ConnectResponse, ReplyHeader};
@@ -46,11 +46,13 @@ impl Connection {
             password,
             read_only,
         };
+
         frame::append(out, |body| response.write(&mut Writer::new(body)));
         self.protocol.establish(SessionId::NONE);
     }
 
-    /// Returns false if the request must wait.
+    /// Processes a request of a connection without a session. Returns false if the request must
+    /// wait.
     #[cold]
     pub(super) fn take_sessionless(
         &mut self,
@@ -63,6 +65,7 @@ impl Connection {
         let action = self
             .protocol
             .dispatch(request, &port.serving.options.auth, out);
+
         match action.map_err(|error| self.reject(port, &error))? {
             Action::Authenticated | Action::Responded => Ok(true),
             Action::Sasl => self.take_sasl(port, request, out),
@@ -86,8 +89,8 @@ impl Connection {
         }
     }
 
-    /// `None` if the commands are off. Otherwise, whether the request is complete. The caller must
-    /// not hold the read lock.
+    /// Starts the query, or responds with its result. Returns whether the request is complete, or
+    /// `None` if the commands are off. The caller must not hold the read lock.
     #[cold]
     pub(super) fn take_query(
         &mut self,
@@ -96,42 +99,21 @@ impl Connection {
         IncidentQuery(query): IncidentQuery,
         out: &mut Vec<u8>,
     ) -> Option<bool> {
-        let incidents = &port.core.incidents;
-        let service = incidents.service()?;
+        let service = port.core.incidents.service()?;
         if !self.may_respond_locally() {
             return Some(false);
         }
+
         let json = match self.query.take() {
             Some(pending) => {
                 let result = lock(&pending).take();
                 self.query = Some(pending).filter(|_| result.is_none());
                 result
             }
-            None => 'start: {
-                let caller = Caller {
-                    session: Some(self.protocol.session()),
-                    ids: self.protocol.ids().clone(),
-                };
-                let query = String::from_utf8_lossy(query).into_owned();
-                let pending = PendingQuery::default();
-                if let Some(refusal) = service.refusal(&caller, &query) {
-                    break 'start Some(refusal);
-                }
-                let result = pending.clone();
-                let link = self.link.clone();
-                let work = move || {
-                    let json = service.respond_to_client(&caller, &query);
-                    *lock(&result) = Some(json);
-                    service.wake(&link);
-                };
-                self.query = incidents
-                    .client_queries
-                    .spawn(&port.core.supervisor, work)
-                    .then_some(pending);
-                self.query.is_none().then(|| BUSY.to_vec())
-            }
+            None => self.start_query(port, service, query),
         };
         let Some(json) = json else { return Some(false) };
+
         frame::append(out, |body| {
             let mut writer = Writer::new(body);
             ReplyHeader {
@@ -144,7 +126,40 @@ impl Connection {
         });
         self.link
             .figures
-            .answers(OpCode::Sync.number(), request.xid.0);
+            .record_last_op(OpCode::Sync.number(), request.xid.0);
         Some(true)
+    }
+
+    /// Hands the query to a thread. Returns JSON only if the query is refused.
+    fn start_query(
+        &mut self,
+        port: &ClientPort,
+        service: Arc<dyn QueryService>,
+        query: &[u8],
+    ) -> Option<Vec<u8>> {
+        let caller = Caller {
+            session: Some(self.protocol.session()),
+            ids: self.protocol.ids().clone(),
+        };
+        let query = String::from_utf8_lossy(query).into_owned();
+        let pending = PendingQuery::default();
+        if let Some(refusal) = service.refusal(&caller, &query) {
+            return Some(refusal);
+        }
+
+        let result = pending.clone();
+        let link = self.link.clone();
+        let work = move || {
+            let json = service.respond_to_client(&caller, &query);
+            *lock(&result) = Some(json);
+            service.wake(&link);
+        };
+        self.query = port
+            .core
+            .incidents
+            .client_queries
+            .spawn(&port.core.supervisor, work)
+            .then_some(pending);
+        self.query.is_none().then(|| BUSY.to_vec())
     }
 }

@@ -53,12 +53,22 @@ struct Reading<'s> {
     pipelined: usize,
 }
 
-/// Without a leader no request gets a response, so that no client trusts its session for longer
-/// than with ZooKeeper. The core closes or wakes the connection when the hold ends.
+impl Reading<'_> {
+    #[inline]
+    fn release_locks(&mut self) {
+        self.state = None;
+        self.namespaces = None;
+    }
+}
+
+/// Whether connections are held open while the ensemble elects a leader. Without a leader no
+/// request gets a response, so that no client trusts its session for longer than with ZooKeeper.
+/// The core closes or wakes the connection when the hold ends.
 pub(super) fn is_held(port: &ClientPort) -> bool {
     port.serving.role() == Mode::Looking
 }
 
+/// Whether so many bytes are in flight in the core that large writes must wait.
 fn is_window_full(port: &ClientPort) -> bool {
     let memory = &port.core.memory;
     memory.window() == Window::Full
@@ -69,8 +79,11 @@ fn is_window_full(port: &ClientPort) -> bool {
 /// Logs a read that failed through the client's fault, if the error code does not explain it.
 #[inline]
 pub(crate) fn log_refused_read(session: SessionId, op: OpCode, done: ReadDone) {
-    if let Some(why) = done.malformed {
-        tracing::info!("session {session}: {} cannot be decoded: {why}", op.name());
+    if let Some(error) = done.malformed {
+        tracing::info!(
+            "session {session}: {} cannot be decoded: {error}",
+            op.name()
+        );
     } else if done.error == ErrorCode::BadArguments {
         super::keeper::log_oversized_response(session, op);
     }
@@ -89,11 +102,13 @@ impl Connection {
         let start = port.serving.clock.micros();
         let now = to_millis(start);
         let permit = self.permit(port, now);
-        let has_limits = port.core.incidents.limits.generation() != 0;
+        let has_limits = port.core.incidents.limits.any_in_force();
         scratch.sampler.advance(start);
+
         let mut reading = Reading::default();
         let mut consumed = self.protocol.keeper.discard(bytes.len());
         let submitted_before = scratch.submitted.len();
+
         let result = loop {
             if consumed == bytes.len() {
                 break Ok(());
@@ -102,6 +117,7 @@ impl Connection {
                 self.interrupted = true;
                 break Ok(());
             }
+
             let saturated = self.sender.order.outstanding() > 0 && self.is_saturated(port);
             let (message, length) =
                 match self
@@ -112,6 +128,8 @@ impl Connection {
                     Ok(None) => break Ok(()),
                     Err(error) => break Err(self.reject(port, &error)),
                 };
+
+            // `Ok(false)` leaves the message in the input, to be decoded again later.
             let done = match message {
                 Message::Request(request) if !self.has_session() => {
                     self.take_sessionless(port, &request, out)
@@ -121,11 +139,12 @@ impl Connection {
                     Ok(false)
                 }
                 Message::Request(request) => {
-                    match if has_limits {
+                    let may_proceed = if has_limits {
                         self.pace(port, scratch, &request)
                     } else {
                         Ok(true)
-                    } {
+                    };
+                    match may_proceed {
                         Ok(true) => {
                             self.take_request(port, scratch, request, now, &mut reading, out)
                         }
@@ -144,6 +163,7 @@ impl Connection {
                 }
                 Message::Interrupt => Err(End::Quiet),
             };
+
             match done {
                 Ok(true) => {
                     consumed += length;
@@ -157,6 +177,7 @@ impl Connection {
                 Err(end) => break Err(end),
             }
         };
+
         reading.tally.submitted =
             (scratch.submitted.len() - submitted_before - reading.pipelined) as u64;
         drop((reading.state, reading.namespaces));
@@ -177,6 +198,7 @@ impl Connection {
         End::Because(error.to_string())
     }
 
+    /// Hands a four-letter word to the admin thread.
     fn take_command(
         &self,
         port: &ClientPort,
@@ -194,6 +216,7 @@ impl Connection {
             .map_err(|_| End::Quiet)
     }
 
+    /// Submits a connect request to the core, unless a limit or the connection throttle refuses it.
     fn take_handshake(
         &mut self,
         port: &ClientPort,
@@ -202,16 +225,18 @@ impl Connection {
         now: Millis,
         out: &mut Vec<u8>,
     ) -> Result<(), End> {
-        if port.core.incidents.limits.generation() != 0 {
+        if port.core.incidents.limits.any_in_force() {
             self.look_up_limits(port, request.session)?;
         }
         if super::query::is_sessionless(port, &request) {
             self.open_sessionless(&request, out);
             return Ok(());
         }
+
         let metrics = &port.metrics.io[self.link.thread];
         bump(&metrics.connect_requests, 1);
         super::keeper::warn_of_unsupported_handshake(&request, self.link.peer);
+
         let mut deficit = 0;
         if port.options.throttle.tokens > 0 {
             let mut gate = lock(&port.throttle);
@@ -228,6 +253,7 @@ impl Connection {
             &metrics.requests.resume_requests,
             u64::from(request.session != SessionId::NONE),
         );
+
         self.known_to_core = true;
         port.serving.identify(
             &port.core.incidents,
@@ -235,6 +261,7 @@ impl Connection {
             SessionId::NONE,
             self.protocol.ids(),
         );
+
         let op = OpCode::CreateSession.number();
         self.submitted(
             port,
@@ -275,14 +302,13 @@ impl Connection {
         if !self.admit(port, scratch) {
             return Ok(false);
         }
+
         let action = self
             .protocol
             .dispatch(&request, &port.serving.options.auth, out);
         match action.map_err(|error| self.reject(port, &error))? {
             Action::Read(op) if !self.may_respond_locally() => {
-                // Release both locks.
-                reading.state = None;
-                reading.namespaces = None;
+                reading.release_locks();
 
                 if reading.pipelined == 0 {
                     // The commits that arrived before this input must reach the core first.
@@ -294,32 +320,25 @@ impl Connection {
             }
             Action::Read(op) => self.read(port, scratch, (op, request), reading, out),
             Action::Submit(OpCode::Multi) => match self.protocol.keeper.multi_body(&request) {
-                Ok(body) => self.submit(
-                    port,
-                    scratch,
-                    (
-                        OpCode::Multi,
-                        Request {
-                            body: &body,
-                            ..request
-                        },
-                    ),
-                    now,
-                    reading,
-                    out,
-                ),
-                Err(why) => Ok(self.refuse_malformed(port, &request, why, out)),
+                Ok(body) => {
+                    let request = Request {
+                        body: &body,
+                        ..request
+                    };
+                    self.submit(port, scratch, (OpCode::Multi, request), now, reading, out)
+                }
+                Err(error) => Ok(self.refuse_malformed(port, &request, error, out)),
             },
             Action::Submit(op) => {
                 if op == OpCode::Sync
                     && let Some(query) = IncidentQuery::parse(request.body)
                 {
-                    reading.state = None;
-                    reading.namespaces = None;
+                    reading.release_locks();
                     if let Some(is_complete) = self.take_query(port, &request, query, out) {
                         return Ok(is_complete);
                     }
                 }
+
                 if port.serving.options.eager_acl_check && self.may_respond_locally() {
                     if !self.lock_state(port, reading, out)? {
                         return Ok(false);
@@ -328,6 +347,7 @@ impl Connection {
                         return Ok(true);
                     }
                 }
+
                 self.submit(port, scratch, (op, request), now, reading, out)
             }
             Action::Authenticated => {
@@ -376,11 +396,13 @@ impl Connection {
             if !self.is_caught_up(port) {
                 return Ok(false);
             }
+
             let (guard, drained) = port
                 .serving
                 .handover
                 .read_after_drain(&self.link.outbox, out);
             self.absorb(port, drained)?;
+
             // A hold may have begun meanwhile, and the tree may now have uncommitted transactions.
             if is_held(port) {
                 return Ok(false);
@@ -410,8 +432,9 @@ impl Connection {
         else {
             return false;
         };
+
         write_status(request.xid, Zxid::ZERO, code, out);
-        self.link.figures.answers(op.number(), request.xid.0);
+        self.link.figures.record_last_op(op.number(), request.xid.0);
         reading.tally.read(op, request.xid, request.body);
         true
     }
@@ -422,33 +445,34 @@ impl Connection {
         &mut self,
         port: &'s ClientPort,
         scratch: &mut Buffers,
-        (
-            op,
-            Request {
-                xid,
-                body,
-                op_number,
-                ..
-            },
-        ): (OpCode, Request<'s>),
+        (op, request): (OpCode, Request<'s>),
         reading: &mut Reading<'s>,
         out: &mut Vec<u8>,
     ) -> Result<bool, End> {
+        let Request {
+            xid,
+            body,
+            op_number,
+            ..
+        } = request;
         let is_delayed =
             self.delayed_read.is_some() && self.delays_large_response(port, scratch, op);
         if is_delayed || !self.lock_state(port, reading, out)? {
             return Ok(false);
         }
+
         let state = reading.state.as_ref().expect("taken above");
         let namespaces = reading
             .namespaces
             .get_or_insert_with(|| lock(&port.metrics.io[self.link.thread].reads));
+
         let request = ReadRequest { xid, op, body };
         let start = out.len();
         let keeper = self.protocol.keeper.read(op_number, body);
         let mut splices = std::mem::take(&mut self.sender.splices);
         let spliced_before = splices.bytes();
         let shared = Some(&mut splices);
+        // `None` if the read is too large for one turn.
         let served = match (&self.large_read, keeper) {
             (LargeRead::Waiting, _) => None,
             (_, Some(read)) => self.with_read_context(port, namespaces, |context| {
@@ -463,13 +487,15 @@ impl Connection {
         };
         let response_bytes = out.len() - start + splices.bytes() - spliced_before;
         self.sender.splices = splices;
-        if (served.is_none() || self.needs_room(port, out, start))
-            && self.delays_large_response(port, scratch, op)
-        {
+
+        // The size is known only now, so a read that must wait takes its response back.
+        let is_large = served.is_none() || self.needs_room(port, out, start);
+        if is_large && self.delays_large_response(port, scratch, op) {
             out.truncate(start);
             self.sender.splices.truncate(start);
             return Ok(false);
         }
+
         let Some((done, work)) = served else {
             let has_begun = self.begin_large_read(
                 port,
@@ -480,11 +506,13 @@ impl Connection {
             self.delayed_read.take_if(|_| has_begun);
             return Ok(has_begun);
         };
+
         self.delayed_read = None;
         if is_watch_denied(done) {
             out.truncate(start);
             return Err(self.deny_watch(port));
         }
+
         self.work += work;
         reading.tally.read(op, xid, body);
         reading
@@ -516,7 +544,7 @@ impl Connection {
             stats.record(op, body);
         }
         port.metrics.io[self.link.thread].responded(bytes);
-        self.link.figures.answers(op.number(), xid.0);
+        self.link.figures.record_last_op(op.number(), xid.0);
     }
 
     /// Submits a request to the core, subject to the server's limits. Returns false if it must
@@ -538,15 +566,18 @@ impl Connection {
             ..
         } = request;
         let metrics = &port.metrics.io[self.link.thread];
-        let stale = self.is_stale(port, op, now);
-        if let Some(why) =
-            stale.filter(|_| port.options.drop_stale && port.options.requests_max > 0)
+
+        let stale = self.stale_reason(port, op, now);
+        if let Some(reason) = stale
+            && port.options.drop_stale
+            && port.options.requests_max > 0
         {
             bump(&metrics.stale_requests_dropped, 1);
             return Err(End::Because(format!(
-                "its waiting request is stale: {why} (request_throttle_drop_stale)"
+                "its waiting request is stale: {reason} (request_throttle_drop_stale)"
             )));
         }
+
         if scratch.submitted_bytes > SUBMITTED_BYTES_MAX {
             self.interrupted = true;
             return Ok(false);
@@ -556,15 +587,18 @@ impl Connection {
         {
             return Ok(false);
         }
+
         if stale.is_some() {
             bump(&metrics.stale_requests, 1);
         }
+
         if self.is_throttled(port, op, now) {
             // The response must follow the events up to its zxid: a client that reconnects does not
             // ask for them again.
             if !self.may_respond_locally() || !self.lock_state(port, reading, out)? {
                 return Ok(false);
             }
+
             let zxid = reading
                 .state
                 .as_ref()
@@ -576,6 +610,7 @@ impl Connection {
             write_status(xid, zxid, ErrorCode::ThrottledOp, out);
             return Ok(true);
         }
+
         self.stalled_since = None;
         let large_bytes = self.admit_large(port, frame_bytes)?;
         self.submitted(
@@ -588,6 +623,7 @@ impl Connection {
             },
             frame_bytes,
         );
+
         if let Some(stats) = port.path_stats.get() {
             stats.record(op, body);
         }
@@ -627,9 +663,11 @@ impl Connection {
             self.stalled_since.get_or_insert(now);
             return true;
         }
+
         if max == 0 || port.outstanding.load(Relaxed) < max || self.is_throttled(port, op, now) {
             return false;
         }
+
         bump(&port.metrics.io[self.link.thread].throttle_waits, 1);
         self.stalled_since.get_or_insert(now);
         true
@@ -672,7 +710,7 @@ impl Connection {
     }
 
     /// Why a stalled request is stale, if it is (ZooKeeper's `Request.isStale`).
-    fn is_stale(&self, port: &ClientPort, op: OpCode, now: Millis) -> Option<&'static str> {
+    fn stale_reason(&self, port: &ClientPort, op: OpCode, now: Millis) -> Option<&'static str> {
         let waited = now - self.stalled_since.filter(|_| op != OpCode::CloseSession)?;
         let timeout = Millis(i64::from(self.link.figures.timeout_ms.load(Relaxed)));
         if port.options.stale_by_connection && self.peer_closed {
@@ -704,6 +742,7 @@ impl Connection {
         {
             return Ok(0);
         }
+
         let before = port.large_bytes.fetch_add(bytes, Relaxed);
         if before + bytes > port.options.large_requests_bytes_max {
             port.large_bytes.fetch_sub(bytes, Relaxed);
@@ -716,6 +755,7 @@ impl Connection {
                  already in flight"
             )));
         }
+
         Ok(u32::try_from(bytes).expect("frames are below 2 GiB"))
     }
 }

@@ -2,6 +2,9 @@
 //! thread.
 
 use super::port::ClientPort;
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::legacy::client_port::answer;
 use crate::observability::metrics::{IoMetrics, bump};
 use crate::shared::connection::handle::{ConnectionHandle, ConnectionStats};
 #[doc(hidden)]
@@ -27,13 +30,15 @@ impl Sender {
         if replies == 0 {
             return;
         }
+
         let now = port.serving.clock.now();
         let bytes_before = self.order.bytes();
         let writes_before = self.order.writes();
         for _ in 0..replies {
-            let request = self.order.answered();
+            let request = self.order.complete_oldest();
             let latency = (now.monotonic - request.since).0.max(0);
             self.has_late_response |= latency > TOUCH_DELAY_MS_MAX;
+
             // ZooKeeper counts whatever has no transaction as a read.
             let is_read = request.op == OpCode::Sync.number() || request.is_read();
             let summary = if is_read {
@@ -46,12 +51,14 @@ impl Sender {
             {
                 bump(&metrics.stale_replies, 1);
             }
-            stats.answered(request.op, request.xid.0, latency, now.wall);
+
+            stats.record_response(request.op, request.xid.0, latency, now.wall);
             if request.large_bytes > 0 {
                 port.large_bytes
                     .fetch_sub(request.large_bytes as usize, Relaxed);
             }
         }
+
         port.outstanding
             .fetch_sub(writes_before - self.order.writes(), Relaxed);
         port.core
@@ -66,11 +73,12 @@ impl Sender {
 
 /// For the core: sends the connection's outbox through its lent sender. Returns false if the I/O
 /// thread must be notified. `out` is a scratch buffer, empty before and after.
-pub fn answer(link: &ConnectionHandle, port: &ClientPort, out: &mut Vec<u8>) -> bool {
+pub(crate) fn send_directly(link: &ConnectionHandle, port: &ClientPort, out: &mut Vec<u8>) -> bool {
     let all_sent = link.sender.with(|sender| {
         if link.outbox.is_urgent() {
             return false;
         }
+
         let drained = link.outbox.drain_spliced(out, &mut sender.splices);
         sender.account(
             port,

@@ -49,14 +49,16 @@ impl Budgets {
 
     /// The tree's budget, if it has changed.
     pub(crate) fn take_change(&mut self, memory: &MemoryState) -> Option<u64> {
-        let budget = memory
-            .tree_budget()
-            .map(|budget| budget.min(memory.backstop()));
-        budget.filter(|_| std::mem::replace(&mut self.tree_budget, budget) != budget)
+        let budget = memory.tree_budget()?.min(memory.backstop());
+        let previous = self.tree_budget.replace(budget);
+        (previous != Some(budget)).then_some(budget)
     }
 
+    /// Warns when memory use reaches the warning level, and again only after it has fallen by an
+    /// eighth.
     pub(crate) fn warn_if_low(&mut self, memory: &MemoryState, journal: &Journal) {
         let Some(limit) = memory.limit() else { return };
+
         let threshold = if self.has_warned {
             limit.warning() / 8 * 7
         } else {
@@ -78,19 +80,22 @@ impl Budgets {
         }
     }
 
+    /// Logs when the replica starts or stops refusing writes for lack of memory or disk space.
     #[inline]
     pub(crate) fn log_refusals(&mut self, shortage: Shortage, journal: &Journal, now: Millis) {
         if shortage != Shortage::None {
             self.last_refusal = now;
         }
+
         let may_return = shortage < self.logged && self.logged == Shortage::Memory;
         if shortage == self.logged || may_return && now - self.last_refusal < MEMORY_QUIET {
             return;
         }
-        let kind = if shortage == Shortage::None {
-            self.logged
-        } else {
-            shortage
+
+        // The end of a shortage is journalled under the same kind as its start.
+        let kind = match (shortage, self.logged) {
+            (Shortage::Memory, _) | (Shortage::None, Shortage::Memory) => Kind::MemoryFull,
+            _ => Kind::DiskFull,
         };
         let text = match shortage {
             Shortage::None => "no longer refusing creates and updates",
@@ -110,14 +115,8 @@ impl Budgets {
         } else {
             tracing::error!("{text}")
         }
+
         self.logged = shortage;
-        journal.note(
-            if kind == Shortage::Memory {
-                Kind::MemoryFull
-            } else {
-                Kind::DiskFull
-            },
-            text,
-        );
+        journal.note(kind, text);
     }
 }

@@ -2,7 +2,7 @@
 //! decisions.
 
 use crate::client::port::ClientPort;
-use crate::client::sender::answer;
+use crate::client::sender::send_directly;
 use crate::core::budgets::Budgets;
 use crate::core::leases;
 use crate::core::outboxes::Outboxes;
@@ -137,10 +137,13 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
             self.probe.stepped(&self.effects.io, &self.links);
             self.dispatch();
         }
+
         queue.run_rounds(Box::new(self), serving.clock);
     }
 
-    /// The prepared writes of all events go to the disk as one batch.
+    /// The first half of a round: passes `events` to the replica under the read lock, and carries
+    /// out its effects. The prepared writes go to the disk as one batch. Returns whether the core
+    /// was told to stop.
     fn step_all(&mut self, events: &mut Vec<CoreMessage>) -> bool {
         let serving = self.share.serving.clone();
         let state = serving.handover.read();
@@ -148,6 +151,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         let now = began.now;
         self.probe.begin_round(began);
         self.begin_round(&state, now);
+
         let mut submitted_bytes = 0;
         let mut is_last = false;
         for message in events.drain(..) {
@@ -171,29 +175,22 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
                     let event = Event::Peer(oxkeeper_zab::Event::SnapshotReceived { link });
                     self.step(&state, now, event);
                     // Zab ignores the snapshot of a closed link.
-                    if self.effects.io.persist[before..]
+                    let is_wanted = self.effects.io.persist[before..]
                         .iter()
-                        .any(|p| matches!(p, Persist::InstallSnapshot { .. }))
-                    {
+                        .any(|p| matches!(p, Persist::InstallSnapshot { .. }));
+                    if is_wanted {
                         self.received.push_back(snapshot);
                     }
                 }
                 CoreMessage::Report(to) => {
-                    if let Some(peers) = &self.peers {
-                        self.probe.publish(peers);
-                        *lock(&self.share.metrics.quorum.local_sessions) =
-                            self.replica.local_sessions();
-                    }
-                    *lock(&self.share.metrics.pipeline.writes) =
-                        Arc::new(self.replica.write_stats());
-                    lock(&self.share.metrics.of_core().reads)
-                        .clone_from(&self.effects.signals.reads.namespaces);
+                    self.publish_metrics();
                     // The requester may have timed out.
                     drop(to.send(self.replica.report()));
                 }
                 CoreMessage::Stop => is_last = true,
             }
         }
+
         // The tick follows the inputs, so that a late wake-up does not expire sessions or peers
         // that were active meanwhile.
         if now.monotonic >= self.replica.next_deadline() {
@@ -201,19 +198,23 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
                 .handle(&state, now, Event::Tick, &mut self.effects);
         }
         drop(state);
+
         // A COMMIT is about to be sent. A client that sees it on a learner must also see it when it
         // reads here.
         if self.peers.is_some() && self.replica.has_committed() {
             self.share.queue.rounds.committed_here();
         }
+
         self.probe.stepped(&self.effects.io, &self.links);
-        self.peers
-            .iter()
-            .for_each(|peers| self.probe.record_losses(peers));
+        if let Some(peers) = &self.peers {
+            self.probe.record_losses(peers);
+        }
+
         // The disk first: it takes longest.
-        self.ask_disk();
+        self.dispatch_to_disk();
         // The disk queue accounts for these bytes from here on.
         serving.history.backlog.shrink(submitted_bytes);
+
         self.transfers
             .take_events(&self.share, &self.replica, &mut self.effects.signals, now);
         self.transfers
@@ -225,11 +226,23 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
             now.monotonic,
         );
         self.review_snapshot_pause(now.monotonic);
+
         self.deliver(began.micros);
         self.dispatch();
         self.probe.dispatched();
         self.transfers.report();
         is_last
+    }
+
+    /// Copies the metrics that only the core has to where a scrape reads them.
+    fn publish_metrics(&self) {
+        if let Some(peers) = &self.peers {
+            self.probe.publish(peers);
+            *lock(&self.share.metrics.quorum.local_sessions) = self.replica.local_sessions();
+        }
+        *lock(&self.share.metrics.pipeline.writes) = Arc::new(self.replica.write_stats());
+        lock(&self.share.metrics.of_core().reads)
+            .clone_from(&self.effects.signals.reads.namespaces);
     }
 
     /// Takes the operators' requests, for which other threads queue a tick.
@@ -256,6 +269,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
             budgets,
             ..
         } = self;
+
         if take(&mut effects.signals.query_oracle)
             && let Some(oracle) = peers.as_mut().and_then(|peers| peers.oracle.as_mut())
         {
@@ -268,6 +282,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
                 effects,
             );
         }
+
         let memory = &share.queue.memory;
         if budgets.is_due(now.monotonic) {
             budgets.measure(
@@ -288,6 +303,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
                 effects,
             );
         }
+
         if let Some(bytes) = share.queue.space.take_write_reserve() {
             replica.handle(state, now, Event::DiskReserve(bytes), effects);
         }
@@ -299,6 +315,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         );
     }
 
+    /// Passes one event to the replica, and measures it.
     #[inline]
     fn step(&mut self, state: &State, now: Now, event: Event) {
         self.probe.input(&event, &self.links);
@@ -308,6 +325,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         let relay_ms =
             relay_ms.filter(|_| self.peers.as_ref().is_some_and(Peers::is_observer_master));
         let timer = relay_ms.map(|summary| (summary, self.share.serving.clock.micros()));
+
         self.replica.handle(state, now, event, &mut self.effects);
         if let Some((summary, began)) = timer {
             summary.add(millis_between(began, self.share.serving.clock.micros()));
@@ -320,12 +338,14 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
     /// Runs at the end of a round, without a lock.
     fn report_incidents(&mut self) {
         let incidents = &self.share.queue.incidents;
+
         if self.effects.signals.sessions_expired > 0 {
             incidents
                 .journal
                 .expired
                 .fetch_add(take(&mut self.effects.signals.sessions_expired), Relaxed);
         }
+
         if let Some((session, bytes)) = self.effects.signals.unloggable_multi.take() {
             tracing::info!(
                 "session {session}: refused a multi of {bytes} bytes with MarshallingError: it is \
@@ -333,6 +353,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
                  or raise jute.maxbuffer on all servers"
             );
         }
+
         if take(&mut self.began_serving)
             && let Some(service) = incidents.service()
         {
@@ -370,13 +391,15 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
                 );
                 zxid
             });
+
             let text = format!("Digests are not matching. The first mismatch was at zxid {first}.");
             self.digest_log
                 .log(text, now, |line| tracing::error!("{line}"));
         }
     }
 
-    /// Responses and watch events reach their outboxes before the write lock is released.
+    /// The second half of a round: applies one batch of committed transactions. Responses and watch
+    /// events reach their outboxes before the write lock is released.
     fn apply(&mut self) {
         let serving = self.share.serving.clone();
         let mut state = serving.handover.write();
@@ -384,6 +407,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         state
             .tree
             .trim_listings(self.share.queue.memory.listings_max());
+
         let mut watches = lock(&serving.watches);
         let locked = serving.clock.moment();
         let now = locked.now;
@@ -395,6 +419,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
             &mut watches,
             now.monotonic,
         );
+
         while self.share.queue.memory.has_saved_too_much() {
             tracing::warn!(
                 "abandoning a snapshot or a large read: memory is short, and it does not keep up \
@@ -409,22 +434,27 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
             );
         }
         drop(watches);
+
         let applied = state.tree.last_processed();
         self.deliver(locked.micros);
         drop(state);
+
         if self.share.queue.memory.held.on_tree_changed() {
             self.share.port.evict_if_short();
         }
+
         self.probe
             .applied(locked, applied, &self.effects.io, &self.links);
         if let Some(audit) = &self.share.audit {
             audit.put(now.wall, &mut self.effects.io.audited);
         }
         self.log_digest_mismatches(now.monotonic);
+
         self.review_snapshot_pause(now.monotonic);
         self.dispatch();
     }
 
+    /// Pauses or resumes writers, by the memory of the nodes that are saved for snapshots.
     fn review_snapshot_pause(&mut self, now: Millis) {
         let CoreQueue {
             memory,
@@ -447,7 +477,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
 
     /// Dispatches the outputs for the disk and the peers.
     fn dispatch(&mut self) {
-        self.ask_disk();
+        self.dispatch_to_disk();
         if let Some(peers) = &mut self.peers {
             peers.carry_out_leases(&mut self.effects.signals.leases);
             peers.carry_out(&mut self.effects.io.peers, &self.effects.io.last);
@@ -456,27 +486,25 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
     }
 
     /// Queues the pending disk requests.
-    fn ask_disk(&mut self) {
+    fn dispatch_to_disk(&mut self) {
         // A new membership must be durable before anything is logged or sent under it.
-        if let Some(client) = self
-            .effects
-            .io
-            .members
-            .take()
-            .and_then(|members| self.peers.as_mut()?.keep(*members))
+        if let Some(members) = self.effects.io.members.take()
+            && let Some(peers) = &mut self.peers
+            && let Some(client_address) = peers.keep(*members)
         {
-            self.share.port.move_by_list(client);
+            self.share.port.move_by_list(client_address);
         }
+
         if self.share.queue.supervisor.is_halted() {
             return self.effects.io.clear();
         }
-        if let Some(peers) = self
-            .peers
-            .as_mut()
-            .filter(|_| !self.effects.signals.admission.is_empty())
+
+        if let Some(peers) = &mut self.peers
+            && !self.effects.signals.admission.is_empty()
         {
             peers.carry_out_admission(&mut self.effects.signals.admission, &self.share.disk);
         }
+
         self.count_proposals();
         self.share
             .disk
@@ -493,6 +521,8 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         }
     }
 
+    /// Carries out the effects on clients: responses, watch events, leases, closes and changes of
+    /// role. It also starts snapshots. `began` is when the work on them began, in microseconds.
     fn deliver(&mut self, began: u64) {
         let EventLoop {
             effects: Effects {
@@ -504,6 +534,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
             outboxes,
             ..
         } = self;
+
         if signals.is_role_ending {
             share.serving.mode.set(Mode::Looking);
         }
@@ -511,12 +542,14 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
             outboxes.restrict(links, &mut signals.denials);
         }
         outboxes.deliver(links, out, &mut signals.reads.served, began, dirty);
+
         if let Some(accepts_writes) = signals.keeper_writes.take() {
             share.port.on_new_leader(accepts_writes);
         }
         leases::publish(signals, &share.serving, links, |link| {
             dirty[link.thread].push(link.conn)
         });
+
         for control in &out.controls {
             let (conn, notice) = match *control {
                 Control::Established {
@@ -542,6 +575,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
                     continue;
                 }
             };
+
             // Notices after a close are dropped.
             let link = if matches!(notice, Notice::Close(_)) {
                 links.remove(&conn)
@@ -572,10 +606,11 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
                 dirty.retain(|conn| {
                     !links
                         .get(conn)
-                        .is_some_and(|link| answer(link, &share.port, sending))
+                        .is_some_and(|link| send_directly(link, &share.port, sending))
                 });
             }
         }
+
         for (handle, dirty) in self.share.port.io.iter().zip(&mut self.dirty) {
             handle.tell(dirty);
         }
@@ -594,6 +629,7 @@ impl<R: CoreReplica + 'static> RoundHandler for EventLoop<R> {
         if self.share.queue.supervisor.is_halted() {
             return true;
         }
+
         if self.outboxes.has_sliced_reads() {
             self.outboxes.run_slice(
                 &mut self.links,
@@ -603,10 +639,12 @@ impl<R: CoreReplica + 'static> RoundHandler for EventLoop<R> {
             // The next slice follows whatever has arrived meanwhile.
             self.share.queue.enqueue(Event::Tick);
         }
+
         for event in self.effects.signals.failover_events.drain(..) {
             self.share.metrics.quorum.failovers.record(event);
         }
         self.report_incidents();
+
         self.share
             .queue
             .rounds
@@ -657,7 +695,9 @@ mod tests {
             &state,
             clock.now(),
         );
-        let (history, queue): (Arc<DataFiles>, Arc<CoreQueue>) = Default::default();
+
+        let history = Arc::new(DataFiles::default());
+        let queue = Arc::new(CoreQueue::default());
         let metrics = Arc::new(Metrics::new(1));
         let handover = Arc::new(SharedState::new(state));
         let serving = Arc::new(ServerState::new(
@@ -676,6 +716,7 @@ mod tests {
             Vec::new(),
             channel().0,
         );
+
         let disk = Arc::new(DiskQueue::new(history));
         let share = CoreShare {
             serving,
@@ -712,16 +753,19 @@ mod tests {
             password: vec![0; 16],
             read_only: None,
         };
+
         let mut events = vec![CoreMessage::Opened(Arc::new(link), request)];
         core.step_all(&mut events);
         events.push(Event::Persisted(Persisted::Log { through: Zxid(1) }).into());
         core.step_all(&mut events);
         core.apply();
         let (deadline, sessions) = core.replica.report().expiry.remove(0);
+
         // The session's deadline passes while its activity report waits in the queue.
         while core.share.serving.clock.monotonic() < deadline + Millis(2 * TOUCH_DELAY_MS_MAX) {
             oxkeeper_machine::thread::sleep(Duration::from_millis(10));
         }
+
         events.push(Event::Touched(sessions).into());
         core.step_all(&mut events);
         assert_eq!(core.replica.report().counters.sessions_expired, 0);

@@ -30,6 +30,8 @@ pub(super) struct Transfers {
 }
 
 impl Transfers {
+    /// Passes the waiting requests to the replica. A caller without an immediate result gets it
+    /// from [`Transfers::report`].
     pub(crate) fn start(
         &mut self,
         mailbox: &TransferMailbox,
@@ -48,7 +50,8 @@ impl Transfers {
         }
     }
 
-    /// Runs before the round's packets are sent.
+    /// Logs, counts and publishes the progress of transfers. Runs before the round's packets are
+    /// sent.
     pub(crate) fn take_events(
         &mut self,
         share: &CoreShare,
@@ -58,31 +61,8 @@ impl Transfers {
     ) {
         let mailbox = &share.queue.transfer;
         let metrics = &share.metrics.quorum.transfers;
-        for FinishedCommand {
-            session,
-            auth,
-            target,
-            result,
-            ..
-        } in signals.finished_commands.drain(..)
-        {
-            metrics.count_request(result);
-            if let Some(audit) = &share.audit {
-                let session = Some(session);
-                let operation = AdminOperation::MoveLeader {
-                    target: Some(target),
-                };
-                audit.put_admin(
-                    now.wall,
-                    AdminRequest {
-                        session,
-                        auth,
-                        operation,
-                        succeeded: result.is_ok(),
-                    },
-                );
-            }
-        }
+        record_commands(share, signals, now);
+
         for event in signals.transfer_events.drain(..) {
             replica.observe_transfer(event);
             let paused_ms = (now.monotonic - self.paused_at).0;
@@ -96,6 +76,7 @@ impl Transfers {
                     ..pause
                 });
             }
+
             match event {
                 TransferEvent::Paused { target } => {
                     self.paused_at = now.monotonic;
@@ -140,13 +121,43 @@ impl Transfers {
         }
     }
 
-    /// Runs after the round's packets are sent, because a stopping server closes its links once it
-    /// has the result.
+    /// Sends the results to their callers. Runs after the round's packets are sent, because a
+    /// stopping server closes its links once it has the result.
     pub(crate) fn report(&mut self) {
         for result in self.results.drain(..) {
             if let Some(caller) = self.callers.pop_front() {
                 let _ = caller.send(result);
             }
+        }
+    }
+}
+
+/// Counts and audits the transfer commands that have finished.
+#[inline]
+fn record_commands(share: &CoreShare, signals: &mut Signals, now: Now) {
+    for FinishedCommand {
+        session,
+        auth,
+        target,
+        result,
+        ..
+    } in signals.finished_commands.drain(..)
+    {
+        share.metrics.quorum.transfers.count_request(result);
+        if let Some(audit) = &share.audit {
+            let session = Some(session);
+            let operation = AdminOperation::MoveLeader {
+                target: Some(target),
+            };
+            audit.put_admin(
+                now.wall,
+                AdminRequest {
+                    session,
+                    auth,
+                    operation,
+                    succeeded: result.is_ok(),
+                },
+            );
         }
     }
 }

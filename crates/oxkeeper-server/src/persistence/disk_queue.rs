@@ -96,9 +96,11 @@ impl DiskQueue {
         if requests.is_empty() {
             return;
         }
+
         let total = requests.iter().map(bytes).sum();
         self.history.backlog.grow(total);
         self.space.on_queued(total);
+
         let mut waiting = lock(&self.waiting);
         if waiting.awaited > 0 && !requests.iter().all(is_logging) {
             waiting.awaited = 0;
@@ -120,6 +122,8 @@ impl DiskQueue {
                 }
                 request => DiskRequest::Persist(request),
             }));
+
+        // During a group commit's wait, only the last awaited request wakes the thread.
         let sleeping =
             waiting.requests.len() >= waiting.awaited && std::mem::take(&mut waiting.sleeping);
         drop(waiting);
@@ -145,11 +149,11 @@ impl DiskQueue {
     /// Lets the next batch grow, and returns its size. An election's requests end the wait.
     pub(super) fn gather(&self, wait: Wait, synced: Instant) -> usize {
         let mut waiting = lock(&self.waiting);
-        if waiting
+        let is_only_logging = waiting
             .requests
             .iter()
-            .all(|request| matches!(request, DiskRequest::Persist(it) if is_logging(it)))
-        {
+            .all(|request| matches!(request, DiskRequest::Persist(it) if is_logging(it)));
+        if is_only_logging {
             waiting.awaited = wait.count;
         }
 
@@ -194,10 +198,12 @@ impl DiskQueue {
                 .wait(waiting)
                 .unwrap_or_else(PoisonError::into_inner);
         }
+
         let woken = std::mem::take(&mut waiting.woken);
         if waiting.requests.is_empty() {
             return woken.then(Vec::new);
         }
+
         // As in ZooKeeper's `SyncRequestProcessor`: wait until the batch is full, the delay is
         // over, or nothing arrives for one poll interval. Both times are 0 by default.
         while waiting.requests.len() < batch_max && !waiting.stopped {
@@ -208,6 +214,7 @@ impl DiskQueue {
             if timeout.is_zero() {
                 break;
             }
+
             let before = waiting.requests.len();
             waiting.sleeping = true;
             waiting = self
@@ -219,6 +226,7 @@ impl DiskQueue {
                 break;
             }
         }
+
         waiting.measure(batch_max, metrics);
         if waiting.requests.len() <= batch_max {
             return Some(std::mem::take(&mut waiting.requests));
@@ -270,10 +278,12 @@ mod tests {
         let queue = queue_of(5);
         let delayed = batching(3, LONG, LONG);
         assert_eq!(taken(&queue, &delayed, Instant::now()), 3);
+
         std::thread::scope(|scope| {
             let rest = scope.spawn(|| taken(&queue, &delayed, Instant::now()));
             queue.put(&mut vec![Persist::RollLog], &mut VecDeque::new());
             assert_eq!(rest.join().unwrap(), 3, "a later request joins the batch");
+
             let rest = scope.spawn(|| taken(&queue, &delayed, Instant::now()));
             queue.put(&mut vec![Persist::RollLog], &mut VecDeque::new());
             queue.stop();

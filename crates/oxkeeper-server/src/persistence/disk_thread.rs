@@ -122,13 +122,15 @@ impl DiskThread {
         }
     }
 
-    /// Call this before any request but an append or a roll, so that an older update cannot
-    /// overwrite what it records.
+    /// Waits for the metadata thread. Call this before any request but an append or a roll, so that
+    /// an older update cannot overwrite what it records.
     fn flush_metadata(&self) -> Result<(), Halted> {
         self.queue.metadata.flush();
         self.check_running()
     }
 
+    /// Carries out the queued requests in order until the queue is stopped. A truncation, a new
+    /// current epoch or a snapshot first makes everything before it durable.
     fn write_batches(&mut self) -> Result<(), Halted> {
         let queue = self.queue.clone();
         let mut synced = Instant::now();
@@ -159,6 +161,7 @@ impl DiskThread {
                     }
                 }
             }
+
             let logged = self.persist(&mut persists)?;
             self.store_history(self.server.history.member.take_due())?;
             synced = Instant::now();
@@ -172,6 +175,7 @@ impl DiskThread {
                 group_commit.on_waited(&logged, synced.elapsed(), queued);
             }
         }
+
         self.flush_metadata()
     }
 
@@ -197,11 +201,13 @@ impl DiskThread {
         self.fail(FailureKind::Disk, message)
     }
 
+    /// Writes the newest of these records to `.history`, and notifies the core.
     fn store_history(&self, stores: Vec<Store>) -> Result<(), Halted> {
         self.check_running()?;
         let Some(identity) = stores.last().map(|store| store.record.identity) else {
             return Ok(());
         };
+
         history_file::store(&self.server, stores, false)
             .map_err(|error| self.write_failed(&error))?;
         self.core
@@ -209,7 +215,7 @@ impl DiskThread {
         Ok(())
     }
 
-    /// After a truncation or a snapshot installation.
+    /// Binds `.history` to the files that a truncation or a snapshot installation has left.
     fn bind_history(&mut self) -> StorageResult<()> {
         self.persister.take_anchor();
         history_file::bind(
@@ -231,21 +237,15 @@ impl DiskThread {
         let part_max = self.server.files.log.unsynced_bytes_max;
         let mut synced = None;
         while !batch.is_empty() {
-            let mut length = 0;
-            let is_full = |request: &Persist| {
-                length += bytes(request);
-                length >= part_max
-            };
-            let rest = match batch.iter().position(is_full) {
-                Some(last) if last + 1 < batch.len() => batch.split_off(last + 1),
-                _ => Vec::new(),
-            };
+            let rest = split_after_bytes(batch, part_max);
             synced = self.persist_part(batch)?;
             batch.extend(rest);
         }
         Ok(synced)
     }
 
+    /// Makes `batch` durable, empties it and notifies the core. Returns its measurements if it held
+    /// only transactions.
     fn persist_part(&mut self, batch: &mut Vec<Persist>) -> Result<Option<Synced>, Halted> {
         if !batch.iter().all(is_logging) {
             self.flush_metadata()?;
@@ -255,6 +255,7 @@ impl DiskThread {
         let (done, start, end) = self.metrics.disk.timed(|| self.persister.persist(batch));
         let done = done.map_err(|error| self.write_failed(&error))?;
         self.update_metadata();
+
         let appends = batch
             .iter()
             .filter(|request| matches!(request, Persist::Append { .. }))
@@ -267,6 +268,7 @@ impl DiskThread {
                 .append_ms
                 .add_shared(millis_between(start, end), appends);
         }
+
         let total = batch.iter().map(bytes).sum();
         self.server.history.backlog.shrink(total);
         self.queue.space.on_written(total);
@@ -294,10 +296,12 @@ impl DiskThread {
             );
             self.note_repair("repaired from the leader's snapshot; no longer degraded".into());
         }
+
         let mut events: Vec<CoreMessage> = done
             .into_iter()
             .map(|d| CoreMessage::Replica(ReplicaEvent::Persisted(d)))
             .collect();
+        // With nothing else to write, this thread may run the core's round itself.
         if queued == 0 {
             self.core.enqueue_and_work(&mut events);
         } else if !events.is_empty() {
@@ -313,16 +317,18 @@ impl DiskThread {
             .store(self.persister.last().0, Release);
     }
 
-    /// Truncates the log to the leader's history, and rebuilds the tree from the rest (QP040,
-    /// QP057).
+    /// Truncates the log to the leader's history, and rebuilds the tree from the rest. The
+    /// truncation is durable before anything newer is logged.
     fn truncate(&mut self, request: Persist) -> Result<(), Halted> {
         let Persist::TruncateLog { zxid } = request else {
             unreachable!("not a truncation request")
         };
+
         tracing::warn!("Truncating log to get in sync with the leader {zxid}");
         self.note_repair(format!(
             "truncating the uncommitted transactions after {zxid}"
         ));
+
         self.flush_metadata()?;
         let history = self.server.history.clone();
         let _files = history.end_generation();
@@ -374,7 +380,8 @@ impl DiskThread {
         Ok(())
     }
 
-    /// No other file has changed yet, so a restart brings the old tree back.
+    /// Loads the leader's snapshot when there is no memory for two trees. No other file has changed
+    /// yet, so a restart brings the old tree back.
     fn load_in_place(&self, file: &SnapshotFile) -> Result<Tree, Halted> {
         self.drop_tree("the leader's snapshot")?;
 
@@ -397,6 +404,8 @@ impl DiskThread {
         Ok(loaded.tree)
     }
 
+    /// The core's message after a truncation: the recovered tree, or that the log cannot be
+    /// truncated.
     fn recover_truncated(&mut self, done: &[Persisted]) -> StorageResult<CoreMessage> {
         match done[..] {
             [Persisted::Truncated { .. }] => {}
@@ -405,6 +414,7 @@ impl DiskThread {
             }
             _ => unreachable!("unexpected result of a truncation: {done:?}"),
         }
+
         let options = RecoverOptions {
             epochs: false,
             heals: false,
@@ -412,6 +422,7 @@ impl DiskThread {
             in_service: true,
             ..self.server.files.recover.clone()
         };
+
         let recovered = recover(self.server.disk.clone(), &self.server.files.dirs, &options)?;
         self.persister.restart_after(recovered.last)?;
         self.note_synced();
@@ -420,7 +431,8 @@ impl DiskThread {
         }))
     }
 
-    /// Nothing of the old history may be replayed on top of the snapshot (BG013).
+    /// Replaces all logs and snapshots with the leader's snapshot, and gives the core its tree.
+    /// Nothing of the old history may be replayed on top of it (ZOOKEEPER-3642).
     fn install(&mut self, snapshot: ReceivedSnapshot) -> Result<(), Halted> {
         let ReceivedSnapshot {
             mut tree,
@@ -428,6 +440,7 @@ impl DiskThread {
         } = snapshot;
         let zxid = tree.last_processed();
         let trailers = self.server.files.snapshot.trailers(zxid, tree.digest());
+
         self.flush_metadata()?;
         let history = self.server.history.clone();
         let _files = history.end_generation();
@@ -457,11 +470,26 @@ impl DiskThread {
             }
             Err(error) => return Err(self.write_failed(&error)),
         }
+
         self.note_synced();
         self.core.enqueue(ReplicaEvent::StateReplaced {
             tree: Box::new(tree),
         });
         Ok(())
+    }
+}
+
+/// Ends `batch` with the request that brings it to `bytes_max`, and returns the later requests.
+fn split_after_bytes(batch: &mut Vec<Persist>, bytes_max: usize) -> Vec<Persist> {
+    let mut length = 0;
+    let is_full = |request: &Persist| {
+        length += bytes(request);
+        length >= bytes_max
+    };
+
+    match batch.iter().position(is_full) {
+        Some(last) if last + 1 < batch.len() => batch.split_off(last + 1),
+        _ => Vec::new(),
     }
 }
 
@@ -484,6 +512,7 @@ impl SyncObserver for SlowSyncs {
         let took_ms = took.as_millis();
         self.metrics.core.sync_ms.add(took_ms as u64);
         self.metrics.disk.fsync.add(took.as_micros() as u64, 1);
+
         if took_ms > self.threshold_ms {
             bump(&self.metrics.core.slow_syncs, 1);
             tracing::warn!(
@@ -554,6 +583,7 @@ mod tests {
             threshold_ms: 1000,
             began: Instant::now(),
         };
+
         tracing::subscriber::with_default(lines.clone(), || {
             syncs.sync_begins(log);
             syncs.threshold_ms = u128::MAX;
@@ -563,6 +593,7 @@ mod tests {
             syncs.began -= Duration::from_millis(1500);
             syncs.sync_ended(log, 8208);
         });
+
         let logged = lock(&lines.0).join("\n");
         let rest = logged
             .strip_prefix("fsync-ing the write ahead log in SyncThread:3 took ")

@@ -61,6 +61,7 @@ impl GroupCommit {
             .fold(synced.duration, Duration::min)
     }
 
+    /// Decides whether the next sync waits, and for how many transactions.
     pub(crate) fn on_synced(&mut self, synced: &Synced, batch_max: usize) -> Option<Wait> {
         if synced.bytes <= SMALL_BATCH_BYTES {
             self.small_syncs = [self.small_syncs[1], synced.duration];
@@ -90,6 +91,7 @@ impl GroupCommit {
             return;
         }
 
+        // Compare one sync after the wait with the two syncs that both groups would have taken.
         let rate =
             |count: usize, extra: Duration| count as f64 / (synced.duration + extra).as_secs_f64();
         let is_faster =

@@ -31,14 +31,16 @@ pub(super) fn store(
     stores: Vec<Store>,
     drops_anchor: bool,
 ) -> StorageResult<()> {
-    for why in stores.iter().filter_map(|store| store.marker.as_ref()) {
-        degraded::mark(&*server.disk, &server.files.dirs, why)?;
+    for reason in stores.iter().filter_map(|store| store.marker.as_ref()) {
+        degraded::mark(&*server.disk, &server.files.dirs, reason)?;
     }
+
     change(server, |stored| {
         stored.anchor.take_if(|_| drops_anchor);
         let Some(Store { record, .. }) = stores.into_iter().next_back() else {
             return;
         };
+
         stored.directory = record.directory;
         stored.peers = record.directories;
         stored.identity = record.identity;
@@ -51,16 +53,18 @@ pub(super) fn store(
     })
 }
 
+/// Sets the anchor, by which recovery recognises the files that the record describes.
 pub(super) fn bind(server: &StorageContext, anchor: Option<Anchor>) -> StorageResult<()> {
     change(server, |stored| stored.anchor = anchor)
 }
 
+/// Makes a new log file the anchor, if the disk thread has reported one.
 pub(super) fn bind_new_log(server: &StorageContext) -> StorageResult<()> {
     change(server, |_| {})
 }
 
-/// Call it before writing the snapshot at `zxid`, and without the lock on the files, which a purge
-/// may need meanwhile.
+/// Keeps the record valid for a new snapshot, which may be ahead of the log. Call it before writing
+/// the snapshot at `zxid`, and without the lock on the files, which a purge may need meanwhile.
 pub(super) fn before_snapshot(server: &StorageContext, zxid: Zxid) -> StorageResult<()> {
     if server.history.synced.load(SeqCst) >= zxid.0 {
         // The snapshot lets a purge remove older logs, so none of them may remain the anchor.
@@ -69,17 +73,21 @@ pub(super) fn before_snapshot(server: &StorageContext, zxid: Zxid) -> StorageRes
     change(server, |stored| stored.snapshot_ahead = Some(zxid))
 }
 
+/// Applies `change` to the record, and writes the file if it then differs. A new log file becomes
+/// the anchor first.
 fn change(server: &StorageContext, change: impl FnOnce(&mut HistoryRecord)) -> StorageResult<()> {
     let stored = &server.history.member.stored;
     let _storing = lock(&server.history.member.storing);
     let Some(before) = lock(stored).clone() else {
         return Ok(());
     };
+
     let mut record = before.clone();
     record.anchor = lock(&server.history.member.new_log)
         .take()
         .or(record.anchor);
     change(&mut record);
+
     if record != before {
         record.store(&*server.disk, &server.files.dirs)?;
         *lock(stored) = Some(record);
@@ -130,6 +138,7 @@ mod tests {
             },
             first,
         ) = load_and_classify(disk.clone(), &files, None).unwrap();
+
         let zxid = |counter| Zxid::new(Epoch(0), counter);
         for counter in 1..=3 {
             let header = TxnHeader {
@@ -156,6 +165,7 @@ mod tests {
             }
         }
         write_frozen(disk.clone(), &files.dirs, &mut state.tree, &files.snapshot).unwrap();
+
         let handover = Arc::new(SharedState::new(state));
         let history = Arc::new(DataFiles::default());
         *lock(&history.member.stored) = Some(first.history.clone());
@@ -170,6 +180,7 @@ mod tests {
         if is_own_snapshot {
             before_snapshot(&server, zxid(3)).unwrap();
         }
+
         let (_, second) = load_and_classify(disk.clone(), &server.files, None).unwrap();
         assert!(
             list_logs(&*disk, &server.files.dirs.logs)

@@ -57,17 +57,9 @@ pub(crate) fn load_and_classify(
     let start = Instant::now();
     let (recovered, data_state) = recover_and_classify(disk.clone(), &files.dirs, &files.recover)?;
     let history = load_history(&*disk, files, &recovered, me)?;
-    let mut admission = AdmissionSetup::default();
-    admission.record = record_of(&history);
-    admission.seed = random::from_system();
-    admission.has_no_files = !identity::has_data(&*disk, &files.dirs)?;
-    admission.can_abstain = files.recover.heals;
-    if let DataState::RolledBack(last) = data_state {
-        admission.rolled_back_to = Some(last);
-        admission.may_resume =
-            !lacks_logs(&*disk, &files.dirs) && !is_permanent(&*disk, &files.dirs);
-    }
-    admission.config_file = command_target().to_owned();
+
+    let admission = admission_setup(&*disk, files, &history, data_state)?;
+
     let Recovered {
         tree,
         last,
@@ -79,6 +71,7 @@ pub(crate) fn load_and_classify(
     if report.wound.is_some() {
         log_manual_recovery(&disk, files, data_state);
     }
+
     let replayed = report.log.transactions;
     let snapshot_wanted = report.snapshot_wanted;
     let took = start.elapsed();
@@ -89,17 +82,20 @@ pub(crate) fn load_and_classify(
         tree.sessions().len(),
         took.as_millis(),
     );
+
     let mut log = LogWriter::new(
         disk,
         files.dirs.clone(),
         files.log.clone(),
         tree.last_processed(),
     );
-    match epochs.filter(|_| files.recover.heals && files.keeps_log && files.log.force_sync) {
+    let keeps_last_synced = files.recover.heals && files.keeps_log && files.log.force_sync;
+    match epochs.filter(|_| keeps_last_synced) {
         Some(epochs) if report.wound.is_some() => log.preserve_last_synced(epochs.accepted)?,
         Some(Epochs { accepted, current }) => log.keep_last_synced(accepted, current)?,
         None => last_synced::remove(&**log.disk(), &files.dirs)?,
     }
+
     let durable = epochs.map(|Epochs { accepted, current }| Durable {
         accepted_epoch: accepted,
         current_epoch: current,
@@ -114,6 +110,7 @@ pub(crate) fn load_and_classify(
         Persister::without_log(log)
     };
     let state = State { tree };
+
     let loaded = Loaded {
         state,
         persister,
@@ -133,6 +130,28 @@ pub(crate) fn load_and_classify(
     ))
 }
 
+/// What the replica needs to compare this server's history with those of its peers.
+fn admission_setup(
+    disk: &dyn Disk,
+    files: &FileOptions,
+    history: &HistoryRecord,
+    data_state: DataState,
+) -> StorageResult<AdmissionSetup> {
+    let mut admission = AdmissionSetup::default();
+    admission.record = record_of(history);
+    admission.seed = random::from_system();
+    admission.has_no_files = !identity::has_data(disk, &files.dirs)?;
+    admission.can_abstain = files.recover.heals;
+    if let DataState::RolledBack(last) = data_state {
+        admission.rolled_back_to = Some(last);
+        admission.may_resume = !lacks_logs(disk, &files.dirs) && !is_permanent(disk, &files.dirs);
+    }
+    admission.config_file = command_target().to_owned();
+
+    Ok(admission)
+}
+
+/// Loads `.history`, reconciles it with the recovered files, and stores any change.
 fn load_history(
     disk: &dyn Disk,
     files: &FileOptions,
@@ -141,16 +160,15 @@ fn load_history(
 ) -> StorageResult<HistoryRecord> {
     let dirs = &files.dirs;
     let stored = HistoryRecord::load(disk, &dirs.snapshots)?;
-    if stored.is_none()
-        && !dirs.are_one()
-        && recovered.last > Zxid::ZERO
-        && recovered.report.log.last_logged.is_none()
-    {
+    let has_only_snapshots =
+        recovered.last > Zxid::ZERO && recovered.report.log.last_logged.is_none();
+    if stored.is_none() && !dirs.are_one() && has_only_snapshots {
         tracing::warn!(
             "there are snapshots, but no logs in {}; check that it is mounted",
             dirs.logs.display()
         );
     }
+
     // A degraded member's files may be those of another volume for the moment, so it leaves the
     // record as it is.
     let is_degraded = recovered.report.wound.is_some();
@@ -159,13 +177,15 @@ fn load_history(
     } else {
         HistoryRecord::load_matching(disk, dirs)?
     };
-    if let Some(copy) = matching
-        .as_mut()
-        .filter(|record| record.server.zip(me).is_some_and(|(user, me)| user != me))
+
+    // Files that were copied from another member inherit neither its directory ID nor its trust.
+    if let Some(copy) = &mut matching
+        && copy.server.zip(me).is_some_and(|(owner, me)| owner != me)
     {
         copy.directory = 0;
         copy.is_trusted = false;
     }
+
     let mut record = identity::reconcile(matching, recovered, dirs, &mut || {
         random::from_system().max(1)
     });
@@ -177,15 +197,16 @@ fn load_history(
         record.anchor = Anchor::of_files(disk, dirs)?;
         record.snapshot_ahead = None;
     }
+
     if stored.as_ref() != Some(&record)
         || (!dirs.are_one() && !disk.exists(&dirs.logs.join(PAIRING_FILE)))
     {
         record.store(disk, dirs)?;
     }
-    record
-        .identity
-        .iter()
-        .for_each(|identity| tracing::info!("the data belongs to history {}", identity.id));
+
+    if let Some(identity) = &record.identity {
+        tracing::info!("the data belongs to history {}", identity.id);
+    }
     Ok(record)
 }
 

@@ -65,7 +65,8 @@ impl Plan {
     }
 }
 
-/// An unreadable file proves nothing.
+/// The zxid after which the snapshot in `file` is not proven to contain the old tree's writes. An
+/// unreadable file proves nothing.
 fn compare_file(
     server: &StorageContext,
     mut comparison: Comparison,
@@ -96,6 +97,7 @@ fn keep_copy(server: &StorageContext, plan: &Plan) -> StorageResult<()> {
     if !has_nodes && !identity::has_data(&**disk, &files.dirs)? {
         return Ok(());
     }
+
     if let Some(copy) = replaced::keep_after(disk, &files.dirs, shared, new_last)? {
         history.member.copies_kept.fetch_add(1, Relaxed);
         let what = if shared == Zxid::NONE {

@@ -67,6 +67,7 @@ impl Held {
         let result = file
             .ok_or(ErrorKind::Unsupported)?
             .reserve(self.bytes, bytes);
+
         if keeps && result.is_ok() {
             self.bytes += bytes;
         } else if let Some(file) = file {
@@ -111,6 +112,7 @@ impl Reserves {
         let mut all = lock(&self.held);
         let mut space = self.disk.space(dir)?;
         let held = all.entry(dir.to_owned()).or_default();
+
         let mut lack = held.create_failure;
         if let Some(quota) = held.quota {
             let free = quota.saturating_sub(self.used(dir, held));
@@ -121,6 +123,7 @@ impl Reserves {
                 ..space
             };
         }
+
         let can_create = held.create_failure.is_none();
         let lack = lack.unwrap_or(Lack::Blocks);
         Some(Measurement {
@@ -148,23 +151,29 @@ impl Reserves {
         let held = all.entry(dir.to_owned()).or_default();
         let is_doubtful = !held.ignores_inode_count && self.disk.reports_no_inodes(dir);
         let needs_proof = is_doubtful || held.create_failure.is_some();
-        let mut create = || -> io::Result<()> {
-            if held.file.is_none() {
-                held.file = Some(self.create_unlinked(dir)?);
-            }
-            while held.inodes.len() < SPARE_INODES {
-                held.inodes.push(self.create_unlinked(dir)?);
-            }
-            if needs_proof {
-                self.create_unlinked(dir).map(drop)
-            } else {
-                Ok(())
-            }
-        };
-        let failure = create().err().filter(is_out_of_space);
+
+        let failure = self
+            .create_missing(dir, held, needs_proof)
+            .err()
+            .filter(is_out_of_space);
         held.create_failure = failure.map(|error| Lack::of_failed_create(&*self.disk, dir, &error));
         held.ignores_inode_count |=
             is_doubtful && held.create_failure.is_none() && self.disk.reports_no_inodes(dir);
+    }
+
+    /// Creates the files that `held` lacks, and with `needs_proof` one more, which it drops again.
+    fn create_missing(&self, dir: &Path, held: &mut Held, needs_proof: bool) -> io::Result<()> {
+        if held.file.is_none() {
+            held.file = Some(self.create_unlinked(dir)?);
+        }
+        while held.inodes.len() < SPARE_INODES {
+            held.inodes.push(self.create_unlinked(dir)?);
+        }
+        if needs_proof {
+            self.create_unlinked(dir)?;
+        }
+
+        Ok(())
     }
 
     /// Reserves `wanted` bytes in `dir`, but at most `growth_max` more. On failure, or on a file
@@ -172,6 +181,7 @@ impl Reserves {
     pub(crate) fn hold(&self, dir: &Path, wanted: u64, growth_max: u64) {
         let mut all = lock(&self.held);
         let Some(held) = all.get_mut(dir) else { return };
+
         let bytes =
             wanted.min(held.bytes + growth_max).min(file_size_limit()) / BLOCK_BYTES * BLOCK_BYTES;
         if bytes <= held.bytes {
@@ -188,12 +198,12 @@ impl Reserves {
 
     /// Finds out whether the quota of `dir` has been raised, or other files have left it.
     pub(crate) fn probe_quota(&self, dir: &Path) {
-        lock(&self.held)
-            .get_mut(dir)
-            .into_iter()
-            .for_each(|held| self.probe(dir, held));
+        if let Some(held) = lock(&self.held).get_mut(dir) {
+            self.probe(dir, held);
+        }
     }
 
+    /// Raises the known quota by trial allocations of doubling size, at most once per interval.
     fn probe(&self, dir: &Path, held: &mut Held) {
         let is_due = held
             .probed_at
@@ -201,17 +211,25 @@ impl Reserves {
         let Some(quota) = held.quota.filter(|_| is_due) else {
             return;
         };
+
         let used = self.used(dir, held);
         let mut step = *PROBE_STEPS.start();
         let free = quota.saturating_sub(used);
         while PROBE_STEPS.contains(&step) {
             match held.allocate(free + step, false) {
-                Ok(()) => (held.quota, step) = (Some(used + free + step), 2 * step),
+                Ok(()) => {
+                    held.quota = Some(used + free + step);
+                    step *= 2;
+                }
                 Err(error) if error.kind() == ErrorKind::QuotaExceeded => break,
                 // Only the next write can tell.
-                Err(_) => (held.quota, step) = (None, 0),
+                Err(_) => {
+                    held.quota = None;
+                    break;
+                }
             }
         }
+
         held.probed_at = Some(Instant::now());
     }
 
@@ -231,6 +249,7 @@ impl Reserves {
         writer: Writer,
     ) -> bool {
         let Dirs { snapshots, logs } = &self.dirs;
+        // One directory may contain the other, so the nearest counts.
         let dir = if path.ancestors().find(|dir| dir == snapshots || dir == logs) == Some(logs) {
             logs
         } else {
@@ -240,22 +259,32 @@ impl Reserves {
         let Some(held) = all.get_mut(dir) else {
             return false;
         };
+
         let is_log = writer == Writer::Log;
         self.state.measure_now();
-        if bytes == 0 && held.inodes.len() > if is_log { 0 } else { SPARE_INODES / 2 } {
+
+        let needs_inode = bytes == 0;
+        let inodes_kept = if is_log { 0 } else { SPARE_INODES / 2 };
+        if needs_inode && held.inodes.len() > inodes_kept {
             return held.inodes.pop().is_some();
         }
-        if bytes == 0
-            && error.kind() != ErrorKind::QuotaExceeded
+
+        // Freeing blocks does not help a volume that is out of inodes.
+        let is_over_quota = error.kind() == ErrorKind::QuotaExceeded;
+        if needs_inode
+            && !is_over_quota
             && self.disk.reports_no_inodes(dir)
             && !held.ignores_inode_count
         {
             return false;
         }
-        if error.kind() == ErrorKind::QuotaExceeded {
+
+        if is_over_quota {
             held.quota = Some(self.used(dir, held));
             held.probed_at = Some(Instant::now());
         }
+
+        // A snapshot leaves half of the reserve to the log.
         let floor = if is_log {
             0
         } else {

@@ -64,11 +64,14 @@ impl ReserveDisk {
             let Some(space) = self.space_for(path) else {
                 return Err(error);
             };
+
             failures += 1;
             if failures == 1 {
+                // A quota probe may have taken the free space for a moment.
                 self.reserves.wait_for_probe();
                 continue;
             }
+
             let writer = if state.is_installing() {
                 Writer::Log
             } else {
@@ -82,6 +85,7 @@ impl ReserveDisk {
             if writer == Writer::Snapshots || state.is_stopped() {
                 return Err(error);
             }
+
             if stalled.is_none() {
                 stalled = Some(state.stalled());
                 tracing::error!(
@@ -101,13 +105,13 @@ impl ReserveDisk {
         open: impl Fn() -> io::Result<Box<dyn DiskFile>>,
     ) -> io::Result<Box<dyn DiskFile>> {
         let file = self.retry(path, 0, open)?;
-        let (claimed, is_unsynced) = Default::default();
+
         Ok(Box::new(ReserveFile {
             file,
             path: path.to_owned(),
             disk: self.clone(),
-            claimed,
-            is_unsynced,
+            claimed: AtomicU64::new(0),
+            is_unsynced: AtomicBool::new(false),
         }))
     }
 }
@@ -214,6 +218,7 @@ impl DiskFile for ReserveFile {
                 .retry(&self.path, length, || self.claim(offset, length))?;
             self.claimed.store(offset + length, Relaxed);
         }
+
         // On a copy-on-write file system, rewriting a claimed block needs space again.
         let write = || self.file.write_durable_at(offset, bytes);
         let result = if self.is_unsynced.load(Relaxed) {

@@ -80,6 +80,7 @@ pub fn run(
             Err(RecvTimeoutError::Disconnected) => return,
             Err(RecvTimeoutError::Timeout) => {}
         }
+
         if timer.is_due(started.elapsed()) {
             clean_up(&server);
         }
@@ -116,13 +117,15 @@ impl PurgeTimer {
         let Some(interval) = self.interval.filter(|_| now >= self.next) else {
             return false;
         };
+
         let passed = (now - self.next).as_nanos() / interval.as_nanos() + 1;
         self.next += interval.saturating_mul(u32::try_from(passed).unwrap_or(u32::MAX));
         true
     }
 }
 
-/// A failed snapshot is not fatal, because the log still has every transaction.
+/// Writes a snapshot and returns its zxid, or logs the failure. A failed snapshot is not fatal,
+/// because the log still has every transaction.
 fn write(
     server: &StorageContext,
     serving: &ServerState,
@@ -180,37 +183,24 @@ fn write_image(
     job: &Job,
 ) -> Result<PathBuf, SnapshotError> {
     let StorageContext {
-        handover,
         history,
         disk,
         files,
+        ..
     } = server;
     super::history_file::before_snapshot(server, job.zxid)?;
     let _files = history.own_files();
-    let read = |visit: &mut dyn FnMut(&Tree)| {
-        if serving.is_stopping() {
-            return Err(SnapshotError::Stopping);
-        }
-        serving.yield_to_waiters();
-        let state = handover.read();
-        if history.generation() != job.generation {
-            return Err(SnapshotError::Replaced);
-        }
-        if !state.tree.has_image(job.image) {
-            return Err(SnapshotError::Abandoned);
-        }
-        visit(&state.tree);
-        Ok(())
-    };
-    let mut begun = None;
-    read(&mut |tree| begun = Some((tree.image_cursor(job.image), tree.image_digest(job.image))))?;
-    let (mut cursor, digest) = begun.expect("read above");
+
+    let (mut cursor, digest) = read_image(server, serving, job, |tree| {
+        (tree.image_cursor(job.image), tree.image_digest(job.image))
+    })?;
     let mut writer = SnapshotWriter::create(
         disk.clone(),
         &files.dirs,
         job.zxid,
         files.snapshot.compression,
     )?;
+
     let mut piece = Vec::with_capacity(2 * files.image_piece_bytes);
     let mut progress = ImageProgress::More;
     let mut synced = history.synced.load(SeqCst);
@@ -218,10 +208,11 @@ fn write_image(
     while progress != ImageProgress::Done {
         let began = Instant::now();
         piece.clear();
-        read(&mut |tree| {
-            progress = read_piece(core, tree, &mut cursor, &mut piece, files.image_piece_bytes)
+        progress = read_image(server, serving, job, |tree| {
+            read_piece(core, tree, &mut cursor, &mut piece, files.image_piece_bytes)
         })?;
         writer.write(&piece)?;
+
         let latest = history.synced.load(SeqCst);
         if latest != synced {
             synced = latest;
@@ -233,9 +224,33 @@ fn write_image(
             oxkeeper_machine::thread::sleep(began.elapsed().min(PAUSE_MAX));
         }
     }
+
     Ok(writer
         .finish(&files.snapshot.trailers(job.zxid, digest))?
         .path)
+}
+
+/// Calls `read` under the read lock, unless the job's snapshot can no longer be completed.
+fn read_image<T>(
+    server: &StorageContext,
+    serving: &ServerState,
+    job: &Job,
+    read: impl FnOnce(&Tree) -> T,
+) -> Result<T, SnapshotError> {
+    if serving.is_stopping() {
+        return Err(SnapshotError::Stopping);
+    }
+
+    serving.yield_to_waiters();
+    let state = server.handover.read();
+    if server.history.generation() != job.generation {
+        return Err(SnapshotError::Replaced);
+    }
+    if !state.tree.has_image(job.image) {
+        return Err(SnapshotError::Abandoned);
+    }
+
+    Ok(read(&state.tree))
 }
 
 pub(crate) fn clean_up(server: &StorageContext) {
@@ -246,6 +261,7 @@ pub(crate) fn clean_up(server: &StorageContext) {
         ..
     } = server;
     let _files = history.own_files();
+
     match purge(&**disk, &files.dirs, files.snapshots_kept) {
         Ok(purged) => purged
             .removed

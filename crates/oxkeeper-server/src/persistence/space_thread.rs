@@ -31,8 +31,8 @@ const BACKOFF: Duration = Duration::from_secs(10);
 /// Autopurge acts this many margins before the disk is full.
 const LOW_MARGINS: u64 = 5;
 
-/// Makes `persister` write through the disk of `storage`. Does nothing if the disk does not report
-/// its size.
+/// Starts the thread, and makes `persister` write through the disk of `storage`. Does nothing if
+/// the disk does not report its size.
 pub(crate) fn start(
     server: Arc<ServerState>,
     storage: StorageContext,
@@ -44,12 +44,14 @@ pub(crate) fn start(
         return Ok(None);
     };
     persister.fit_to_volume(storage.disk.clone(), volume);
+
     let mut monitor = Monitor {
         storage,
         core,
         reserves,
         margin,
-        roll: (0, 0),
+        roll_bytes: 0,
+        roll_set_at: 0,
         is_full: false,
         snapshot_bytes: 0,
         scale: 1.0,
@@ -75,8 +77,10 @@ struct Monitor {
     reserves: Arc<Reserves>,
     /// `diskMarginInMb`
     margin: Option<u64>,
-    /// The size at which the log rolls, and the bytes written when that was determined.
-    roll: (u64, u64),
+    /// The size at which the log rolls.
+    roll_bytes: u64,
+    /// The bytes written when `roll_bytes` was determined.
+    roll_set_at: u64,
     is_full: bool,
     /// The expected size of the next snapshot.
     snapshot_bytes: u64,
@@ -118,11 +122,13 @@ impl Volume {
         self.available.saturating_sub(half).min(half)
     }
 
+    /// Whether autopurge should act: the room is below a few margins plus another snapshot.
     fn is_low(&self) -> bool {
         self.room() < LOW_MARGINS * self.margin + (self.set_aside - self.space.reserve())
     }
 
-    /// Only a guess, because project quotas share a file system but not their free space.
+    /// Whether both draw on the same free space. Only a guess, because project quotas share a file
+    /// system but not their free space.
     fn is_shared_with(&self, other: &Volume) -> bool {
         let a = self.space;
         let b = other.space;
@@ -142,6 +148,7 @@ impl Monitor {
                 tracing::warn!("cannot free disk space: {error}");
                 self.paused_until = Instant::now() + BACKOFF;
             }
+
             if self.publish() {
                 self.core.enqueue(Event::Tick);
             }
@@ -159,10 +166,13 @@ impl Monitor {
         newest_snapshot(&*self.storage.disk, &self.storage.files.dirs)
     }
 
+    /// Estimates the next snapshot's size from the tree, corrected by the newest snapshot's real
+    /// size.
     fn estimate_snapshot(&mut self) {
         let plain = snapshot_bytes(&self.storage.handover.read().tree) as f64;
         let finished = self.storage.history.snapshots_finished.load(SeqCst);
         let previous = self.calibrated.replace(finished);
+
         if previous != Some(finished)
             && let Some(newest) = self.newest_snapshot()
         {
@@ -177,6 +187,7 @@ impl Monitor {
                 self.scale = scale.min(1.0);
             }
         }
+
         self.snapshot_bytes = (plain * self.scale) as u64;
     }
 
@@ -206,6 +217,7 @@ impl Monitor {
             can_create,
             lack,
         } = self.reserves.measure(dir)?;
+
         let snapshot = if dir == dirs.snapshots {
             self.snapshot_bytes
         } else {
@@ -221,6 +233,7 @@ impl Monitor {
             can_create,
             lack,
         };
+
         // These need a listing, and can only add room.
         if volume.is_low() {
             let written: u64 = unfinished_snapshots(disk, dirs)
@@ -233,6 +246,7 @@ impl Monitor {
             volume.set_aside -= written.min(snapshot);
             volume.margin = self.margin.unwrap_or(used.margin());
         }
+
         Some(volume)
     }
 
@@ -240,17 +254,16 @@ impl Monitor {
     fn measure(&self) -> Option<[Volume; 2]> {
         let dirs = &self.storage.files.dirs;
         let data = self.volume(&dirs.snapshots)?;
-        Some([
-            if dirs.are_one() {
-                data
-            } else {
-                self.volume(&dirs.logs)?
-            },
-            data,
-        ])
+        let log = if dirs.are_one() {
+            data
+        } else {
+            self.volume(&dirs.logs)?
+        };
+        Some([log, data])
     }
 
-    /// Returns whether the disk has become full, or has room again.
+    /// Measures the volumes, refills the reserves and publishes the room for writes. Returns
+    /// whether the disk has become full, or has room again.
     fn publish(&mut self) -> bool {
         let state = &self.core.space;
         let dirs = &self.storage.files.dirs;
@@ -259,6 +272,7 @@ impl Monitor {
         let Some([log, data]) = self.measure() else {
             return false;
         };
+
         for (dir, volume) in self.dirs().zip([data, log]) {
             self.reserves.hold(
                 dir,
@@ -266,6 +280,7 @@ impl Monitor {
                 volume.space.free.saturating_sub(volume.margin),
             );
         }
+
         let volumes = [
             ("dataLogDir", &dirs.logs, log),
             ("dataDir", &dirs.snapshots, data),
@@ -274,12 +289,14 @@ impl Monitor {
             .iter()
             .map(|(key, _, volume)| (*key, volume.space.free))
             .collect();
+
         // Hysteresis: resuming needs more free space than stopping, so that the state does not
         // flap.
         let is_short =
             |volume: &Volume| volume.room() <= if self.is_full { volume.margin / 2 } else { 0 };
         let short = volumes.into_iter().find(|(.., volume)| is_short(volume));
         let was_short = std::mem::replace(&mut self.is_full, short.is_some());
+
         // The replica's budget only catches bursts. With some slack, a measurement usually stops
         // the writes first.
         let room = if self.is_full {
@@ -287,22 +304,22 @@ impl Monitor {
         } else {
             log.room() + log.margin / 4
         };
+
         // A purge cannot free the newest log, so it stays within a margin even while an unseen
         // quota seems far away.
-        if written >= self.roll.1 + self.roll.0 {
+        if written >= self.roll_set_at + self.roll_bytes {
             let used = self.reserves.disk.used_bytes(&dirs.logs);
-            self.roll = (
-                used.map_or(log.space, |used| log.space.for_data(used))
-                    .margin(),
-                written,
-            );
+            let space = used.map_or(log.space, |used| log.space.for_data(used));
+            self.roll_bytes = space.margin();
+            self.roll_set_at = written;
         }
+
         state.set_write_reserve(log.write_reserve());
         state.publish(
             written,
             room,
             log.margin / 8,
-            self.roll.0.min(log.space.margin()),
+            self.roll_bytes.min(log.space.margin()),
         );
 
         // After publishing, so that the state is in effect when the log announces it.
@@ -330,12 +347,14 @@ impl Monitor {
             self.measure()
                 .is_some_and(|volumes| volumes.iter().any(Volume::is_low))
         };
+
         if !(may_purge || self.is_full)
             || !is_low()
             || !unfinished_snapshots(&**disk, &files.dirs).is_empty()
         {
             return Ok(());
         }
+
         // Older files are worth keeping unless their removal makes a difference.
         let bytes = if may_purge {
             purgeable_bytes(&**disk, &files.dirs)?
@@ -355,36 +374,43 @@ impl Monitor {
             };
             purge_while(&**disk, &files.dirs, &is_low, log)?;
         }
+
         if self.would_snapshot_help()? {
             self.request_snapshot();
         }
         Ok(())
     }
 
+    /// Whether a new snapshot fits, and would let a purge free enough of a volume that is low.
     fn would_snapshot_help(&self) -> StorageResult<bool> {
         let Some([log, data]) = self.measure() else {
             return Ok(false);
         };
+
         let newest = self.newest_snapshot();
         let applied = self.storage.handover.read().tree.last_processed();
         let (newest_zxid, newest_bytes) =
             newest.map_or((Zxid::NONE, 0), |file| (file.zxid, file.length));
-        if applied <= newest_zxid || data.available < self.snapshot_bytes + data.space.reserve() / 2
-        {
+        let fits = data.available >= self.snapshot_bytes + data.space.reserve() / 2;
+        if applied <= newest_zxid || !fits {
             return Ok(false);
         }
+
         let logs = if log.is_low() || log.is_shared_with(&data) {
             pinned_log_bytes(&*self.storage.disk, &self.storage.files.dirs)?
         } else {
             0
         };
-        Ok(if log.is_shared_with(&data) {
-            (log.is_low() || data.is_low())
-                && logs + newest_bytes >= self.snapshot_bytes + data.margin / 2
-        } else {
-            logs >= log.margin / 2
-                || (data.is_low() && newest_bytes >= self.snapshot_bytes + data.margin / 2)
-        })
+
+        // What a purge could then remove must exceed the new snapshot by half a margin.
+        let worthwhile = self.snapshot_bytes + data.margin / 2;
+        if log.is_shared_with(&data) {
+            return Ok((log.is_low() || data.is_low()) && logs + newest_bytes >= worthwhile);
+        }
+
+        let helps_log = logs >= log.margin / 2;
+        let helps_data = data.is_low() && newest_bytes >= worthwhile;
+        Ok(helps_log || helps_data)
     }
 
     /// Repeats a request at once only after a snapshot has succeeded. A member without a leader
@@ -394,6 +420,7 @@ impl Monitor {
         let finished = history.snapshots_finished.load(SeqCst);
         let has_succeeded =
             |before| finished > before && history.last_snapshot.load(SeqCst) != Zxid::NONE.0;
+
         if self
             .requested
             .is_none_or(|(at, before)| has_succeeded(before) || at.elapsed() >= BACKOFF)
@@ -419,6 +446,7 @@ fn log_full(dir: &Path, volume: Volume) {
     } else {
         "grow the volume"
     };
+
     let dir = dir.display();
     let cause = volume.lack.suffix();
     tracing::error!(

@@ -106,6 +106,7 @@ impl<E> Combiner<E> {
     pub fn leave_when_room(&self, events: &mut Vec<E>, max: usize, under_lock: impl FnOnce()) {
         let mut queue = self.lock();
         while queue.events.len() >= max {
+            // No thread is working off the queue, so this wait would not end by itself.
             if queue.state == State::Free {
                 queue.state = State::Reserved;
                 self.wake.notify_one();
@@ -117,6 +118,7 @@ impl<E> Combiner<E> {
                 .unwrap_or_else(|poisoned| poisoned.into_inner());
             queue.blocked -= 1;
         }
+
         queue.append(events.drain(..));
         under_lock();
     }
@@ -128,6 +130,7 @@ impl<E> Combiner<E> {
         !queue.events.is_empty() && self.assign(Who::Bringer, queue)
     }
 
+    /// Gives a free role to the caller and returns true, or reserves it for the core thread.
     fn assign(&self, who: Who, mut queue: MutexGuard<Queue<E>>) -> bool {
         if queue.state != State::Free {
             return false;
@@ -136,6 +139,7 @@ impl<E> Combiner<E> {
             queue.state = State::Taken;
             return true;
         }
+
         queue.state = State::Reserved;
         self.wake_core(queue);
         false
@@ -168,15 +172,18 @@ impl<E> Combiner<E> {
         if queue.state == State::Closed {
             return false;
         }
+
         queue.deadline = deadline;
         if !queue.events.is_empty() && wants_more {
             return true;
         }
+
         queue.state = if queue.events.is_empty() {
             State::Free
         } else {
             State::Reserved
         };
+        // The core thread must take over the events, or shorten its sleep for an earlier timer.
         if queue.state == State::Reserved
             || queue.sleeps_until.is_some_and(|until| deadline < until)
         {
@@ -222,10 +229,12 @@ impl<E> Combiner<E> {
                 // The role holder wakes this thread if needed when it releases the role.
                 State::Taken => NEVER,
             };
+
             let timeout = until(deadline);
             if timeout.is_zero() {
                 break;
             }
+
             queue.sleeps_until = Some(deadline);
             queue = self
                 .wake
@@ -233,6 +242,7 @@ impl<E> Combiner<E> {
                 .unwrap_or_else(|poisoned| poisoned.into_inner());
             queue.sleeps_until = None;
         }
+
         queue.state = State::Taken;
         true
     }

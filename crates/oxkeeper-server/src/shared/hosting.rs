@@ -56,6 +56,7 @@ impl Hosting {
         {
             return;
         }
+
         let (sender, ended) = channel();
         match &mut *lock(&self.arrivals) {
             None => return,
@@ -69,6 +70,8 @@ impl Hosting {
                 }
             }
         }
+
+        // Returns when the host drops the `Visit`, and with it the sender.
         ended.recv().expect_err("nothing is ever sent");
     }
 

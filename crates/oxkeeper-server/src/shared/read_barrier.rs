@@ -15,17 +15,17 @@ pub struct ReadBarrier<W> {
     begun: AtomicU64,
     /// The round by whose end every commit received so far is applied.
     wanted: AtomicU64,
+    /// The latest round that has ended.
     over: AtomicU64,
     waiting: Mutex<Vec<(u64, W)>>,
 }
 
 impl<W> Default for ReadBarrier<W> {
     fn default() -> ReadBarrier<W> {
-        let [begun, wanted, over] = [0; 3].map(AtomicU64::new);
         ReadBarrier {
-            begun,
-            wanted,
-            over,
+            begun: AtomicU64::new(0),
+            wanted: AtomicU64::new(0),
+            over: AtomicU64::new(0),
             waiting: Mutex::new(Vec::new()),
         }
     }

@@ -98,6 +98,7 @@ impl Identity {
         let packet = AuthRequest::read(&mut Reader::unbounded(request.body))
             .map_err(ProtocolError::MalformedAuth)?;
         let scheme = packet.scheme.as_deref();
+
         match self.add_auth(options, scheme, packet.auth) {
             AuthVerdict::Accepted => {
                 write_status(request.xid, Zxid::ZERO, ErrorCode::Ok, out);
@@ -123,6 +124,7 @@ impl Identity {
         if self.sasl_enabled {
             return Ok(Action::Sasl);
         }
+
         sasl_token(request)?;
         self.respond_to_sasl(request.xid, ErrorCode::Ok, None, out);
         Ok(Action::Responded)
@@ -145,7 +147,8 @@ impl Identity {
         self.respond_to_sasl(xid, ErrorCode::Ok, token, out);
     }
 
-    /// Follows `ZooKeeperServer.processSasl`.
+    /// Responds to a rejected token as `ZooKeeperServer.processSasl` does, and returns whether the
+    /// connection stays open. `tolerate` is `allowSaslFailedClients`.
     pub(crate) fn on_sasl_failure(
         &mut self,
         xid: Xid,
@@ -165,6 +168,7 @@ impl Identity {
         } else {
             ErrorCode::AuthFailed
         };
+
         self.respond_to_sasl(xid, code, None, out);
         code == ErrorCode::Ok
     }

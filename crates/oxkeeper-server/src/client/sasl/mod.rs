@@ -85,6 +85,7 @@ impl Connection {
         let Some(result) = self.evaluate(port, sasl, token)? else {
             return Ok(false);
         };
+
         let options = &port.serving.options.auth;
         let session = self.protocol.session();
         match result.and_then(|step| sasl.map_name(step)) {
@@ -104,6 +105,7 @@ impl Connection {
                     options,
                     out,
                 );
+
                 let outcome = if stays {
                     "kept (allowSaslFailedClients)"
                 } else {
@@ -114,12 +116,14 @@ impl Connection {
                     "SASL authentication failed for /{peer}, session {session}: {error}; \
                      connection {outcome}"
                 );
+
                 if stays { Ok(true) } else { Err(End::Quiet) }
             }
         }
     }
 
-    /// `None` while a worker has the token.
+    /// Passes a token to the exchange. Returns `None` while a worker has it. The inner error
+    /// rejects the token, and the outer one closes the connection without a response.
     fn evaluate(
         &mut self,
         port: &ClientPort,
@@ -156,6 +160,7 @@ impl Connection {
                 (exchange, result)
             }
         };
+
         self.sasl = Exchange::Here(Box::new(exchange));
         Ok(Some(result))
     }

@@ -42,7 +42,6 @@ pub(super) struct Probe {
 
 impl Probe {
     pub(crate) fn new(metrics: Arc<Metrics>, clock: Clock, role: Mode) -> Probe {
-        let (requests, unlogged, unapplied, quorum) = Default::default();
         let round = clock.moment();
         Probe {
             metrics,
@@ -51,10 +50,10 @@ impl Probe {
             round,
             phase_end: 0,
             prepared: 0,
-            requests,
-            unlogged,
-            unapplied,
-            quorum,
+            requests: Requests::default(),
+            unlogged: Timeline::default(),
+            unapplied: Timeline::default(),
+            quorum: Quorum::default(),
         }
     }
 
@@ -105,6 +104,7 @@ impl Probe {
         if submitted > 0 && matches!(self.role, Mode::Follower | Mode::Observer) {
             self.metrics.pipeline.forward_batch.add(submitted);
         }
+
         self.requests.prepared(self.phase_end);
         self.outputs(out, connections);
     }
@@ -137,6 +137,7 @@ impl Probe {
         let ready = std::mem::replace(&mut self.phase_end, self.clock.micros());
         let waiting = self.requests.len() as u64;
         let local = self.outputs(out, connections);
+
         let Metrics {
             pipeline, peers, ..
         } = &*self.metrics;
@@ -151,20 +152,21 @@ impl Probe {
         if self.prepares() {
             bump(&pipeline.changes_removed, count);
         }
+
         // The rest belongs to ZooKeeper's commit processor, which a standalone server does not
         // have.
         if count == 0 || self.role == Mode::Standalone {
             return;
         }
-        bump(
-            if self.role == Mode::Leader {
-                &peers.commits
-            } else {
-                &peers.commits_received
-            },
-            count,
-        );
+
+        let commits = if self.role == Mode::Leader {
+            &peers.commits
+        } else {
+            &peers.commits_received
+        };
+        bump(commits, count);
         bump(&pipeline.committed, count);
+
         let waited = millis_between(self.round.micros, locked.micros);
         let took = millis_between(locked.micros, self.phase_end);
         pipeline.awaiting_commit.add(waiting);
@@ -200,14 +202,16 @@ impl Probe {
         matches!(self.role, Mode::Standalone | Mode::Leader)
     }
 
-    /// Returns the number of writes answered.
+    /// Records the outputs of one phase. Returns the number of writes that got their response.
     fn outputs(&mut self, out: &Outputs, connections: &Connections) -> u64 {
         for control in &out.controls {
             if let Control::Serve { mode } = control {
                 self.role = *mode;
-                (self.unlogged, self.unapplied) = Default::default();
+                self.unlogged = Timeline::default();
+                self.unapplied = Timeline::default();
             }
         }
+
         // History received while catching up is old by nature, and would distort the latencies.
         if !matches!(self.role, Mode::Looking | Mode::ReadOnly) {
             self.appends(&out.persist);
@@ -215,14 +219,16 @@ impl Probe {
         out.peers
             .iter()
             .for_each(|output| self.quorum.output(&self.metrics, output, self.round.micros));
+
         let done = Completion {
             committed: self.round.micros,
-            answered: self.phase_end,
+            responded: self.phase_end,
         };
         self.requests
-            .answered(&self.metrics, self.role, &out.deliveries, done, connections)
+            .responded(&self.metrics, self.role, &out.deliveries, done, connections)
     }
 
+    /// Records the transactions that go to the log, in batches with the same creation time.
     fn appends(&mut self, requests: &[Persist]) {
         let mut run: Option<Batch> = None;
         for request in requests {
@@ -232,23 +238,26 @@ impl Probe {
             let Some((created, op)) = time_and_op(txn) else {
                 continue;
             };
+
             if op == OpCode::CloseSession.number() && self.prepares() {
                 self.metrics
                     .pipeline
                     .close_session_prep_ms
                     .add(millis_between(self.round.micros, self.phase_end));
             }
+
             if let Some(batch) = run.take_if(|batch| batch.created != created) {
                 self.appended(batch);
             }
-            run.get_or_insert(Batch {
+            let batch = run.get_or_insert(Batch {
                 first: *zxid,
                 count: 0,
                 created,
                 queued: self.phase_end,
-            })
-            .count += 1;
+            });
+            batch.count += 1;
         }
+
         if let Some(batch) = run {
             self.appended(batch);
         }
@@ -260,6 +269,7 @@ impl Probe {
         if self.prepares() {
             self.prepared += batch.count;
         }
+
         let Metrics {
             pipeline, peers, ..
         } = &*self.metrics;

@@ -107,6 +107,8 @@ impl Quorum {
         }
     }
 
+    /// Forgets a learner, and notes the loss for the journal if it was synchronised with this
+    /// leader.
     fn lose(&mut self, link: LinkId, cause: &str) {
         let learner = self
             .learners
@@ -156,6 +158,7 @@ impl Quorum {
         let Some(learner) = self.learners.get_mut(&link) else {
             return;
         };
+
         let from = std::mem::replace(&mut learner.progress, to);
         let kinds = [
             (Progress::Diff, &metrics.diffs_in_flight),
@@ -174,6 +177,7 @@ impl Quorum {
         }
     }
 
+    /// Records a change of role. One that starts serving ends the unavailable and the sync time.
     fn enter(&mut self, metrics: &QuorumMetrics, role: RoleChange, now: u64) {
         self.awaits_epoch = role == RoleChange::Preparing { epoch: None };
         self.epoch = if let RoleChange::Leading { epoch } = role {
@@ -181,6 +185,7 @@ impl Quorum {
         } else {
             None
         };
+
         let of_role = match role {
             RoleChange::Leading { .. } => (&metrics.leader_unavailable_ms, self.unavailable_since),
             RoleChange::Following { serving: true, .. } => {
@@ -194,6 +199,7 @@ impl Quorum {
                 return;
             }
         };
+
         for (summary, since) in [
             of_role,
             (&metrics.unavailable_ms, self.unavailable_since.take()),
@@ -222,6 +228,7 @@ impl Quorum {
             };
             Some((learner.server, view))
         };
+
         self.learners
             .iter()
             .filter(|(_, learner)| learner.progress == Progress::Synced)
@@ -292,6 +299,7 @@ mod tests {
         ]) {
             quorum.output(&metrics, &role(change), ms * 1000);
         }
+
         let unavailable = metrics.quorum.unavailable_ms.view();
         assert_eq!((unavailable.count, unavailable.sum), (1, 4));
     }

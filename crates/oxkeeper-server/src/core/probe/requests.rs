@@ -28,15 +28,15 @@ struct Pending {
     bytes: usize,
 }
 
-/// When the core learned that requests can be answered, and when their responses were in the
+/// When the core learned that requests are committed, and when their responses were in the
 /// outboxes.
 #[derive(Clone, Copy)]
 pub(super) struct Completion {
     pub committed: u64,
-    pub answered: u64,
+    pub responded: u64,
 }
 
-/// Unanswered requests in the order of submission, which is nearly always the order of the
+/// Requests in flight, in the order of submission, which is nearly always the order of the
 /// responses too.
 #[derive(Default)]
 pub(super) struct Requests {
@@ -55,6 +55,8 @@ impl Requests {
         self.fresh
     }
 
+    /// Starts timing a request. Consecutive ones of a connection in one round share their arrival
+    /// time.
     pub(crate) fn taken(
         &mut self,
         conn: ConnId,
@@ -68,6 +70,7 @@ impl Requests {
                 .get(&conn)
                 .map_or(now, |link| link.figures.arrival.take().min(now)),
         };
+
         self.pending.push_back(Pending {
             conn,
             times: Times {
@@ -90,8 +93,8 @@ impl Requests {
             .for_each(|request| request.times.prepared = now);
     }
 
-    /// Records the requests that `deliveries` answer, and returns how many of them were writes.
-    pub(crate) fn answered(
+    /// Records the requests that `deliveries` complete, and returns how many of them were writes.
+    pub(crate) fn responded(
         &mut self,
         metrics: &Metrics,
         role: Mode,
@@ -103,7 +106,8 @@ impl Requests {
         let mut run: Option<((OpCode, Times), u64)> = None;
         let mut writes = 0;
         let mut bytes = 0;
-        self.sampler.advance(done.answered);
+        self.sampler.advance(done.responded);
+
         for reply in deliveries.iter().filter(|delivery| delivery.is_reply) {
             let Some(
                 request @ Pending {
@@ -113,6 +117,7 @@ impl Requests {
             else {
                 continue;
             };
+
             let size = request.bytes + reply.range.len();
             if let Some(weight) = self.sampler.weigh(Sampler::cost(size)) {
                 sample(metrics, request, (weight, size), done, connections);
@@ -121,9 +126,10 @@ impl Requests {
             if label.op != OpCode::CreateSession {
                 bytes += reply.range.len() as u64;
             }
+
             if metrics
                 .slow_log
-                .is_slow(done.answered.saturating_sub(times.arrived))
+                .is_slow(done.responded.saturating_sub(times.arrived))
             {
                 let client = connections.get(conn).map(|link| link.peer);
                 let slow = SlowRequest {
@@ -132,17 +138,21 @@ impl Requests {
                     stages: &STAGES,
                     micros: &times.stages(done),
                 };
-                metrics.slow_log.record(&slow, 1, done.answered);
+                metrics.slow_log.record(&slow, 1, done.responded);
             }
+
             if let Some((key, count)) = run.take_if(|(key, _)| *key != (label.op, *times)) {
                 record(metrics, role, key, done, count);
             }
-            run.get_or_insert(((label.op, *times), 0)).1 += 1;
+            let (_, count) = run.get_or_insert(((label.op, *times), 0));
+            *count += 1;
         }
+
         if let Some((key, count)) = run {
             record(metrics, role, key, done, count);
             bump(&metrics.of_core().response_bytes, bytes);
         }
+
         self.drop_abandoned(None, connections);
         if self.pending.is_empty() {
             self.pending.shrink_to(CAPACITY_KEPT);
@@ -166,7 +176,7 @@ impl Requests {
         )
     }
 
-    /// Requests of closed connections may never be answered.
+    /// Requests of closed connections may never get a response.
     fn drop_abandoned(&mut self, except: Option<ConnId>, connections: &Connections) {
         while self
             .pending
@@ -185,7 +195,7 @@ impl Times {
             self.taken,
             self.prepared,
             done.committed.max(self.prepared),
-            done.answered,
+            done.responded,
         ];
         std::array::from_fn(|stage| ends[stage + 1].saturating_sub(ends[stage]))
     }
@@ -205,11 +215,12 @@ fn sample(
     else {
         return;
     };
+
     let path = request.label.path().into();
-    let micros = done.answered.saturating_sub(request.times.taken) as f64;
+    let micros = done.responded.saturating_sub(request.times.taken) as f64;
     let is_write = request.label.op.is_write();
     metrics.traffic.add(Sample {
-        at: done.answered,
+        at: done.responded,
         client,
         path,
         is_write,
@@ -228,6 +239,7 @@ fn record(
 ) {
     let pipeline = &metrics.pipeline;
     let stages = times.stages(done);
+
     metrics
         .of_core()
         .requests
@@ -239,6 +251,7 @@ fn record(
         .iter()
         .zip(stages)
         .for_each(|(histogram, micros)| histogram.add(micros, count));
+
     if matches!(role, Mode::Standalone | Mode::Leader) {
         pipeline
             .prep_queue_ms
@@ -280,6 +293,7 @@ mod tests {
             );
         }
         requests.prepared(30);
+
         let replies = [2, 2].map(|id| Delivery {
             conn: ConnId(id),
             range: 0..20,
@@ -287,12 +301,13 @@ mod tests {
         });
         let done = Completion {
             committed: 330,
-            answered: 4330,
+            responded: 4330,
         };
         assert_eq!(
-            requests.answered(&metrics, Mode::Leader, &replies, done, &connections),
+            requests.responded(&metrics, Mode::Leader, &replies, done, &connections),
             2
         );
+
         let stages = metrics
             .pipeline
             .stages
@@ -304,7 +319,8 @@ mod tests {
             (total.count(), total.sum_micros, requests.len()),
             (2, 2 * 4321, 2)
         );
-        requests.answered(&metrics, Mode::Leader, &[], done, &Connections::default());
+
+        requests.responded(&metrics, Mode::Leader, &[], done, &Connections::default());
         assert_eq!(requests.len(), 0);
     }
 }
