@@ -23,6 +23,7 @@ impl World {
         if self.operator.is_some() {
             return self.watch_for_operator(h, seen);
         }
+
         let World {
             hosts,
             check,
@@ -35,6 +36,7 @@ impl World {
         } = self;
         let actor = Actor::Server(h);
         let host = &mut hosts[h];
+
         if let Observation::Started {
             last,
             digest,
@@ -45,9 +47,11 @@ impl World {
             trace.note(*now, actor, "start", &[last.0], || {
                 format!("at zxid {last}, log {:?}", shadow.last())
             });
+
             let Some(running) = &mut host.running else {
                 return;
             };
+
             let (accepted, current) = epochs.unwrap_or((Epoch(0), Epoch(0)));
             running.mode = if epochs.is_some() {
                 Mode::Looking
@@ -61,9 +65,11 @@ impl World {
             };
             running.shadow = shadow;
             running.applied = (last, digest);
+
             host.ends.on_start(last).unwrap_or_else(|how| {
                 check.fail("Durability", format!("server {} {how}", h + 1));
             });
+
             // Its peers cannot tell an impostor under its ID from a ZooKeeper server whose disk was
             // then replaced.
             let may_be_impersonated = check.has_strangers || Others::of(options).liars;
@@ -80,6 +86,7 @@ impl World {
                     ),
                 );
             }
+
             if let Some(before) = running.last_synced.take().filter(|_| last == Zxid::NONE)
                 && LastSynced::read(&host.disk, &host.dirs)
                     .is_some_and(|after| after.last < before.last)
@@ -93,11 +100,14 @@ impl World {
                     ),
                 );
             }
+
             return check.on_start(h, last, &running.shadow.zxids);
         }
+
         let Some(running) = &mut host.running else {
             return;
         };
+
         let mut installs = false;
         let mut looks = false;
         let was_holding = check.is_holding(h);
@@ -139,6 +149,7 @@ impl World {
                     let acked = running.acks.entry(link).or_insert(zxid);
                     *acked = zxid.max(*acked);
                 }
+
                 let quorums =
                     Quorums::new(&host.list, host.proposed.as_ref().or(host.kept.as_ref()));
                 // After a reconfiguration that removes this leader's vote, its successor commits
@@ -146,6 +157,7 @@ impl World {
                 if host.list.voters().any(|voter| voter.id == host.id) {
                     check.on_ack(h, running, &zab, &quorums);
                 }
+
                 check.on_commit(h, running, committed, &zab, &quorums);
                 check.on_foreign_ack(running, link, zxid, &zab, &quorums, |id| {
                     foreign_peers.is_foreign(id)
@@ -181,6 +193,7 @@ impl World {
                     request,
                     Persist::Append { .. } | Persist::RollLog
                 ));
+
                 match &request {
                     Persist::Append { zxid, txn } => {
                         check.on_append(h, running, *zxid, txn);
@@ -267,6 +280,7 @@ impl World {
                 }
             }
         }
+
         if !was_holding && self.check.is_holding(h) {
             self.disturb_hold();
         }
@@ -291,6 +305,7 @@ impl World {
 /// Records what has become durable.
 fn confirm(check: &mut Checks, running: &mut Running, done: Persisted, died: bool) {
     running.disk_requests -= usize::from(!matches!(done, Persisted::Log { .. }));
+
     match done {
         Persisted::Log { through } => running.durable.log = through,
         Persisted::AcceptedEpoch(epoch) => running.durable.accepted = epoch,

@@ -23,10 +23,12 @@ impl Clock {
             wall_offset_ms: 1_700_000_000_000,
             rate_ppm: 1_000_000,
         };
+
         if faults {
             clock.wall_offset_ms += random.between(0, 7_200_000) as i64 - 3_600_000;
             clock.rate_ppm += random.between(0, 20_000) as i64 - 10_000;
         }
+
         clock
     }
 

@@ -96,6 +96,7 @@ impl ConfDir {
 impl MembershipStore for ConfDir {
     fn write(&self, members: &Members) -> io::Result<()> {
         pass_point("before a write");
+
         let mut state = self.state();
         if state
             .faults
@@ -105,6 +106,7 @@ impl MembershipStore for ConfDir {
             state.has_failed = true;
             return Err(io::ErrorKind::ReadOnlyFilesystem.into());
         }
+
         state.written.push(versions(members));
         let files = state.files.as_mut().expect("a process runs");
         if members.active.version() > files.active.version() {
@@ -112,6 +114,7 @@ impl MembershipStore for ConfDir {
         }
         files.proposed.clone_from(&members.proposed);
         drop(state);
+
         pass_point("after the disk has worked");
         Ok(())
     }

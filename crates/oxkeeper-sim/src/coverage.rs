@@ -313,6 +313,7 @@ pub fn named(counts: &Counts) -> impl Iterator<Item = (String, u64)> {
             .split_once(": ")
             .and_then(|(name, n)| Some((name.to_string(), n.parse().ok()?)))
     };
+
     fields
         .split(", ")
         .filter_map(pair)
@@ -332,9 +333,11 @@ pub fn seen(world: &World) -> BTreeMap<String, u64> {
         .named_counts
         .iter()
         .map(|(name, times)| (name.to_string(), *times));
+
     for (name, times) in points.chain(counts).chain(world.trace.seen()) {
         *seen.entry(name).or_default() += times;
     }
+
     let last = world.options.counter_max().unwrap_or(u32::MAX);
     let used_up = world
         .check
@@ -344,6 +347,7 @@ pub fn seen(world: &World) -> BTreeMap<String, u64> {
         .count();
     seen.insert(USED_UP.to_string(), used_up as u64);
     seen.insert(LONE_COMMITS.to_string(), world.check.lone_commits);
+
     seen
 }
 
@@ -366,6 +370,7 @@ impl Coverage {
                 .filter(|(name, n)| name.starts_with(prefix) && **n > 0)
                 .count() as u64
         };
+
         match name {
             CRASH_POINTS => kinds("crash "),
             FAULT_KINDS => kinds("fault "),
@@ -395,6 +400,7 @@ impl Coverage {
             )
         };
         let rows: String = FLOORS.iter().map(row).collect();
+
         let has_floor = |name: &str| FLOORS.iter().any(|floor| floor.name == name);
         let is_point = |name: &str| POINTS.iter().any(|prefix| name.starts_with(prefix));
         let others = self
@@ -402,6 +408,7 @@ impl Coverage {
             .iter()
             .filter(|(name, _)| !has_floor(name) && !is_point(name));
         let others: Vec<String> = others.map(|(name, n)| format!("{name} {n}")).collect();
+
         format!(
             "{:>10} {:>10}\n{rows}besides: {}\n",
             "seen",
@@ -424,6 +431,7 @@ impl Coverage {
                 self.seeds, floor.what, floor.name
             )
         };
+
         FLOORS.iter().filter(is_low).map(sentence).collect()
     }
 }
@@ -462,12 +470,14 @@ mod tests {
                 .for_each(|kind| coverage.add(&format!("{kind} {n}"), 1))
         });
         assert_eq!(coverage.too_low(), Vec::<String>::new());
+
         coverage.sums.insert("leaders".to_string(), 0);
         let reported = coverage.too_low();
         assert!(
             reported.len() == 1 && reported[0].contains("epochs were led 0 times"),
             "{reported:?}"
         );
+
         coverage.seeds = 10;
         assert!(coverage.too_low().is_empty(), "ten seeds show nothing");
     }

@@ -147,11 +147,13 @@ impl Ends {
         let Ends {
             latest, stopped_at, ..
         } = std::mem::replace(self, now);
+
         if let Some(latest) = latest.filter(|latest| *latest < last) {
             return Err(format!(
                 "has {last} again, which was truncated: its history ended with {latest}"
             ));
         }
+
         // A degraded server recovers to a negative zxid, and is exempt.
         match stopped_at.filter(|stopped_at| (Zxid::ZERO..*stopped_at).contains(&last)) {
             Some(stopped_at) => Err(format!(
@@ -239,6 +241,7 @@ impl Host {
     pub fn new(index: usize, options: &RunOptions) -> Host {
         let id = ServerId(index as i64 + 1);
         let random = &mut Random::new(options.seed ^ (index as u64 + 1) << 32, "clock");
+
         let pace = Pace::default();
         pace.sync_us.store(options.disk_sync_us, Relaxed);
         // Random values stay within `initLimit`: a ZooKeeper leader needs that, and the liveness
@@ -247,6 +250,7 @@ impl Host {
         let snapshot_us_max = if options.wide { init_us / 4 } else { u64::MAX };
         pace.snapshot_us
             .store(options.knobs.snapshot_us.min(snapshot_us_max), Relaxed);
+
         let mut host = Host {
             id,
             disk: FaultDisk::new(),
@@ -277,6 +281,7 @@ impl Host {
             settings: None,
             kept: (options.planted == Some(Mutant::OldListKept)).then(|| options.ensemble()),
         };
+
         host.replace_disk(FaultDisk::new());
         if options.begins_at > Zxid::ZERO {
             host.write_first_snapshot(options);
@@ -292,12 +297,14 @@ impl Host {
         };
         let mut tree = Tree::new(tree_options);
         tree.set_last_processed(options.begins_at);
+
         let image = tree.freeze();
         let mut cursor = tree.image_cursor(image);
         let digest = tree.image_digest(image);
         let mut next = |out: &mut Vec<u8>, wanted: usize| {
             tree.image_next(&mut cursor, out, wanted.min(PIECE_BYTES))
         };
+
         self.disk
             .create_dir_all(&self.dirs.snapshots)
             .expect("an empty disk takes a directory");
@@ -324,6 +331,7 @@ impl Host {
             disk.create_dir_all(dir)
                 .expect("an empty disk takes a directory")
         });
+
         self.disk = disk;
         self.disk_full = false;
         self.ends = Ends::default();
@@ -336,6 +344,7 @@ impl Host {
         if is_new {
             self.list_before = Some((now, std::mem::replace(&mut self.list, members.active)));
         }
+
         self.proposed = members.proposed;
         self.settings = None;
         is_new
@@ -409,6 +418,7 @@ impl Host {
                 source,
             });
         }
+
         Ok(())
     }
 
@@ -419,6 +429,7 @@ impl Host {
             path: self.dirs.logs.clone(),
             source,
         };
+
         for entry in self.disk.list(&self.dirs.logs).map_err(io)? {
             let path = self.dirs.logs.join(&entry.name);
             let begin = self.disk.bytes_of(&path).unwrap_or_default();
@@ -431,6 +442,7 @@ impl Host {
                 });
             }
         }
+
         Ok(())
     }
 
@@ -442,11 +454,13 @@ impl Host {
             .map(|snapshot| snapshot.zxid)
             .find(|zxid| *zxid <= last)
             .unwrap_or(Zxid::ZERO);
+
         // Older files can have a gap if the process crashed after installing a leader's snapshot
         // and before removing them.
         let log = log_from(&self.disk, &self.dirs, Zxid::ZERO)
             .or_else(|_| log_from(&self.disk, &self.dirs, Zxid(base.0 + 1)))
             .unwrap_or_default();
+
         // The log counts only if it ends at the recovered zxid.
         let joins = log.last().is_some_and(|(zxid, _)| *zxid == last);
         let zxids: Vec<Zxid> = if joins {
@@ -454,6 +468,7 @@ impl Host {
         } else {
             Vec::new()
         };
+
         let base = match zxids.first() {
             None => last.max(Zxid::ZERO),
             Some(first) if base < *first => base,

@@ -77,6 +77,7 @@ pub(crate) fn draw(
             true => calls::list_with_data(&path, filter, watch).0,
             false => calls::filtered_list(&path, filter, watch).0,
         };
+
         let asked = Operation::Children {
             path: path.clone(),
             watch,
@@ -91,6 +92,7 @@ pub(crate) fn draw(
             request,
         );
     }
+
     let is_lone = r.chance(50);
     let mut parts = vec![draw_extension(r, model)];
     for _ in 0..if is_lone { 0 } else { r.below(4) } {
@@ -101,6 +103,7 @@ pub(crate) fn draw(
         };
         parts.insert(r.index(parts.len() + 1), part);
     }
+
     let request = if is_lone {
         calls::raw_write(&parts[0]).0
     } else {
@@ -121,6 +124,7 @@ fn draw_extension(r: &mut Random, model: &Model) -> Write<'static> {
     } else {
         stat.version + r.below(2) as i32
     };
+
     match r.below(3) {
         0 => Write::CheckNotExists(CheckVersionRequest {
             path: path.into(),
@@ -207,6 +211,7 @@ impl Checks {
                 )
             }
         };
+
         self.count(name);
         if let Err(text) = verdict {
             self.fail(
@@ -246,6 +251,7 @@ fn check_list(
     let Some(parent) = model.stat(path, reply.zxid) else {
         return expect("the error", reply.error, ErrorCode::NoNode.number());
     };
+
     let mut expected = Vec::new();
     for name in model.children(path, reply.zxid) {
         let child = format!("{}/{name}", path.trim_end_matches('/'));
@@ -265,6 +271,7 @@ fn check_list(
             ));
         }
     }
+
     let actual = match with_data {
         true => calls::list_with_data(path, filter, false)
             .1
@@ -290,6 +297,7 @@ fn check_list(
             })
         }
     };
+
     let mut actual = actual.map_err(|error| error.to_string())?;
     actual.0.sort_by(|a, b| a.0.cmp(&b.0));
     expect("the list", actual, (expected, parent))
@@ -305,6 +313,7 @@ fn check_writes(
     let Txn::Multi(records) = &entry.txn else {
         return Ok(());
     };
+
     let error_of = |record: &Txn| {
         if let Txn::Error { code } = record {
             *code
@@ -317,6 +326,7 @@ fn check_writes(
         .map(error_of)
         .enumerate()
         .find(|(_, code)| *code != 0);
+
     // The session checkers cover these.
     if failure.is_some_and(|(_, code)| {
         [EphemeralOnLocalSession, SessionExpired, SessionMoved]
@@ -325,6 +335,7 @@ fn check_writes(
     }) {
         return Ok(());
     }
+
     let decided = failure.map_or(records.len(), |(at, _)| at + 1);
     for (at, (part, record)) in parts.iter().zip(records).enumerate().take(decided) {
         let Some(expected) = outcome(part, |path| stat_before(model, entry, &records[..at], path))
@@ -358,6 +369,7 @@ fn check_writes(
             w.int(error);
         }
     };
+
     for (at, (part, record)) in parts
         .iter()
         .zip(records)
@@ -369,6 +381,7 @@ fn check_writes(
             w.int(error_of(record));
             continue;
         }
+
         header(w, part.op(), false, 0);
         match part {
             Write::CreateIfNotExists(_) | Write::Standard(MultiOp::Create { .. }) => {
@@ -381,6 +394,7 @@ fn check_writes(
         }
     }
     header(w, -1, true, -1);
+
     let error = failure.filter(|_| is_lone).map_or(0, |(_, code)| code);
     expect(
         "the response",
@@ -442,6 +456,7 @@ fn stat_before(model: &Model, entry: &TxnEntry, earlier: &[Txn], path: &str) -> 
     let time = entry.header.time;
     let mut node = model.stat(path, Zxid(zxid.0 - 1));
     let data_length = DATA.len() as i32;
+
     for record in earlier {
         node = match record {
             Txn::Create {
@@ -488,5 +503,6 @@ fn stat_before(model: &Model, entry: &TxnEntry, earlier: &[Txn], path: &str) -> 
             _ => node,
         };
     }
+
     node
 }

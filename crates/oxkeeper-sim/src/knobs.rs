@@ -77,9 +77,11 @@ impl Knobs {
     pub fn draw(r: &mut Random, hides_leader: bool) -> Knobs {
         let usual = Knobs::default();
         let mut turned = |percent: u64| r.chance(percent).then(|| r.draw());
+
         fn one<T: Copy>(drawn: Option<u64>, from: &[T], usual: T) -> T {
             drawn.map_or(usual, |n| from[n as usize % from.len()])
         }
+
         Knobs {
             apply_batch_max: one(turned(50), &[1, 2, 7, 40], usual.apply_batch_max),
             preallocate_bytes: one(turned(40), &[0, 4096, 64 << 10], usual.preallocate_bytes),

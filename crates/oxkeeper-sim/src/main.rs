@@ -91,6 +91,7 @@ fn main() -> ExitCode {
     let arguments = Arguments::parse();
     // Refuses a bad option once, instead of in every worker.
     options(arguments.start, &arguments);
+
     if arguments.worker {
         return work(&arguments);
     }
@@ -111,6 +112,7 @@ fn options(seed: u64, arguments: &Arguments) -> RunOptions {
     } else {
         RunOptions::of_seed(seed)
     };
+
     options.faults_skipped = arguments.without.clone();
     if arguments.local_sessions {
         options.enable_local_sessions();
@@ -121,6 +123,7 @@ fn options(seed: u64, arguments: &Arguments) -> RunOptions {
     if arguments.foreign_peers {
         options.others = Others::ALL;
     }
+
     options.planted = arguments.mutant.as_deref().map(|name| {
         Mutant::of_name(name).unwrap_or_else(|| {
             let names: Vec<&str> = Mutant::ALL.iter().map(|bug| bug.name()).collect();
@@ -131,6 +134,7 @@ fn options(seed: u64, arguments: &Arguments) -> RunOptions {
             std::process::exit(2)
         })
     });
+
     if let Some(voters) = arguments.voters {
         options.voters = voters;
         options.weighted &= voters >= 5;
@@ -141,11 +145,13 @@ fn options(seed: u64, arguments: &Arguments) -> RunOptions {
             options.observers = 0;
         }
     }
+
     if arguments.observer_masters && options.voters > 1 {
         options.observers = 2;
         options.observer_masters = true;
         options.others.members = false;
     }
+
     if arguments.operator {
         options.always_operates = true;
         options.members = Members::Same;
@@ -157,6 +163,7 @@ fn options(seed: u64, arguments: &Arguments) -> RunOptions {
         options.faults = 1;
         options.weights.clear();
     }
+
     simplify(options.settled(), &arguments.simplify).unwrap_or_else(|text| {
         let known: Vec<&str> = SETTINGS.iter().map(|setting| setting.name).collect();
         eprintln!(
@@ -199,6 +206,7 @@ fn broken(output: &Output) -> Option<String> {
     if let Some((_, broken)) = text.split_once("BROKEN ") {
         return broken.lines().next().map(str::to_string);
     }
+
     let errors = String::from_utf8_lossy(&output.stderr);
     (output.status.code() != Some(0))
         .then(|| format!("ShouldNotBeTriggered: {}", errors.trim().replace('\n', " ")))
@@ -225,6 +233,7 @@ fn shrink_seed(seed: u64, arguments: &Arguments) -> ExitCode {
             .output()
             .expect("the program can start itself")
     };
+
     let whole = options(seed, arguments);
     let worker = ["--worker"];
     let first = Reduction {
@@ -235,12 +244,14 @@ fn shrink_seed(seed: u64, arguments: &Arguments) -> ExitCode {
         println!("seed {seed} breaks no rule");
         return ExitCode::SUCCESS;
     };
+
     let mut breaks = |reduction: &Reduction| {
         broken(&play(reduction, &worker)).is_some_and(|other| kind(&other) == kind(&rule))
     };
     let smallest = shrink(&whole, first, TRIES_MAX, &mut breaks);
     let output = play(&smallest, &[]);
     let small = simplify(whole, &smallest.words).expect("only known words were tried");
+
     let unusual: Vec<String> = SETTINGS
         .iter()
         .filter_map(|setting| (setting.unusual)(&small))
@@ -254,6 +265,7 @@ fn shrink_seed(seed: u64, arguments: &Arguments) -> ExitCode {
         "Seed {seed}, clients: {}, required settings: {unusual}.",
         small.clients
     );
+
     let rule = broken(&output).unwrap_or(rule);
     print!(
         "{}",
@@ -263,6 +275,7 @@ fn shrink_seed(seed: u64, arguments: &Arguments) -> ExitCode {
         "Full trace: oxkeeper-sim --seed {seed} {}",
         smallest.arguments().join(" ")
     );
+
     ExitCode::FAILURE
 }
 
@@ -297,6 +310,7 @@ fn work(arguments: &Arguments) -> ExitCode {
         .map_or(arguments.start..arguments.start + arguments.seeds, |seed| {
             seed..seed + 1
         });
+
     for seed in seeds.step_by(arguments.jobs as usize) {
         let options = options(seed, arguments);
         let outcome = run(&options, false);
@@ -307,6 +321,7 @@ fn work(arguments: &Arguments) -> ExitCode {
                 text.push_str(" BROKEN Determinism: a second run did something else");
             }
         }
+
         outcome
             .seen
             .into_iter()
@@ -318,6 +333,7 @@ fn work(arguments: &Arguments) -> ExitCode {
             break;
         }
     }
+
     for (name, n) in seen {
         println!("seen {n} {name}");
     }
@@ -337,6 +353,7 @@ fn run_mutants(arguments: &Arguments) -> ExitCode {
                 .is_none_or(|name| name == b.name())
         })
         .collect();
+
     let next = std::sync::atomic::AtomicUsize::new(0);
     let missed = std::sync::atomic::AtomicUsize::new(0);
     std::thread::scope(|scope| {
@@ -351,6 +368,7 @@ fn run_mutants(arguments: &Arguments) -> ExitCode {
                     let (seed, rule) = found
                         .clone()
                         .unwrap_or(("none".to_string(), "not found".to_string()));
+
                     let name = bug.name();
                     let what = bug.what();
                     let like = bug.like();
@@ -363,6 +381,7 @@ fn run_mutants(arguments: &Arguments) -> ExitCode {
             });
         }
     });
+
     let missed = missed.into_inner();
     println!(
         "{} of {} built-in mutants found",
@@ -394,6 +413,7 @@ fn find(bug: Mutant, arguments: &Arguments) -> Option<(String, String)> {
             "--mutant",
             bug.name(),
         ]);
+
         let output = command
             .env("RUST_BACKTRACE", "0")
             .output()
@@ -424,6 +444,7 @@ impl Total {
             self.coverage.add(name, n.parse().ok()?);
             return None;
         }
+
         let words: Vec<&str> = line.split(' ').collect();
         let seed: u64 = words.get(1)?.parse().ok()?;
         self.coverage.seeds += 1;
@@ -434,6 +455,7 @@ impl Total {
                 name => self.coverage.add(name, n),
             }
         }
+
         if let Some(at) = line.find("BROKEN") {
             self.broken.push(format!("seed {seed}: {}", &line[at..]));
             println!("seed {seed}: {}", &line[at..]);
@@ -449,6 +471,7 @@ fn many(arguments: &Arguments) -> ExitCode {
         arguments.start,
         arguments.start + arguments.seeds - 1
     );
+
     let (sender, lines) = std::sync::mpsc::channel();
     let end = arguments.start + arguments.seeds;
     let jobs = arguments.jobs.max(1);
@@ -460,6 +483,7 @@ fn many(arguments: &Arguments) -> ExitCode {
         })
         .collect();
     drop(sender);
+
     let mut total = Total::default();
     for line in lines {
         total.take(&line);
@@ -467,6 +491,7 @@ fn many(arguments: &Arguments) -> ExitCode {
     for worker in workers {
         worker.join().expect("a supervisor does not panic");
     }
+
     let hours = total.simulated_us as f64 / 3.6e9;
     let took = begin.elapsed().as_secs_f64();
     let seeds = total.coverage.seeds;
@@ -475,6 +500,7 @@ fn many(arguments: &Arguments) -> ExitCode {
         hours * 3600.0 / took
     );
     print!("{}", total.coverage.table());
+
     // Floors apply only to unmodified seeds.
     let is_usual = |seed: u64| options(seed, arguments) == RunOptions::of_seed(seed).settled();
     let usual = (arguments.start..end).take(100).all(is_usual);
@@ -483,11 +509,13 @@ fn many(arguments: &Arguments) -> ExitCode {
     } else {
         Vec::new()
     };
+
     println!("{} broken", total.broken.len());
     total.broken.iter().for_each(|text| println!("  {text}"));
     too_low
         .iter()
         .for_each(|sentence| println!("TOO LOW: {sentence}"));
+
     if total.broken.is_empty() && too_low.is_empty() {
         ExitCode::SUCCESS
     } else {
@@ -511,6 +539,7 @@ fn supervise(start: u64, end: u64, jobs: u64, sender: &std::sync::mpsc::Sender<S
             .stderr(Stdio::piped())
             .spawn()
             .expect("the program can start itself");
+
         let errors = child.stderr.take().expect("piped");
         let errors = std::thread::spawn(move || {
             BufReader::new(errors)
@@ -520,6 +549,7 @@ fn supervise(start: u64, end: u64, jobs: u64, sender: &std::sync::mpsc::Sender<S
                 .collect::<Vec<_>>()
                 .join(" | ")
         });
+
         for line in BufReader::new(child.stdout.take().expect("piped"))
             .lines()
             .map_while(Result::ok)
@@ -533,11 +563,13 @@ fn supervise(start: u64, end: u64, jobs: u64, sender: &std::sync::mpsc::Sender<S
             }
             let _ = sender.send(line);
         }
+
         let status = child.wait().expect("the worker was started here");
         let text = errors.join().expect("reading does not panic");
         if status.success() {
             break;
         }
+
         let _ = sender.send(format!(
             "seed {next} hash 0 BROKEN ShouldNotBeTriggered: {text}"
         ));

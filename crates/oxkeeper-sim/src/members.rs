@@ -134,6 +134,7 @@ impl World {
         if !self.list_is_in_force() {
             return self.after(AGAIN_US, Event::NextList { pause_us, seed });
         }
+
         self.begin_list(pause_us, seed);
         self.after(pause_us, Event::GiveList);
     }
@@ -154,6 +155,7 @@ impl World {
         let before = self.changes.voters().to_vec();
         self.changes.given += 1;
         self.changes.pause_us = pause_us;
+
         let joins = self
             .changes
             .voters()
@@ -166,6 +168,7 @@ impl World {
         while !others.is_empty() {
             turns.push_back(others.swap_remove(r.index(others.len())));
         }
+
         self.trace.note(
             self.now,
             Actor::World,
@@ -196,6 +199,7 @@ impl World {
         let Some(h) = self.changes.turns.pop_front() else {
             return;
         };
+
         let voters = self.changes.voters();
         let stays =
             voters.contains(&h) || (self.options.voters..self.options.servers()).contains(&h);
@@ -207,6 +211,7 @@ impl World {
             &[i64::from(stays)],
             || format!("{voters:?}"),
         );
+
         self.crash(h, Crash::Killed);
         self.hosts[h].absent = !stays;
         if stays {
@@ -226,6 +231,7 @@ impl World {
                     return false;
                 }
             }
+
             let voters = self.changes.voters().to_vec();
             // A voter that has never synchronised may be unable to vote, so the quorum cannot spare
             // another yet.
@@ -236,11 +242,13 @@ impl World {
                     return false;
                 }
             }
+
             let dying = (voters.len() - 1) / 2;
             for h in voters.into_iter().take(dying) {
                 self.crash(h, Crash::Killed);
                 self.hosts[h].dead = true;
             }
+
             self.clients
                 .iter_mut()
                 .for_each(|client| client.served = false);
@@ -249,16 +257,19 @@ impl World {
                 return false;
             }
             self.check.counts.lists_judged += 1;
+
             (0..self.hosts.len()).for_each(|h| self.revive(h));
             if self.changes.are_done() {
                 return true;
             }
+
             // The server that last served a client may have lost its role since.
             while !self.list_is_in_force() {
                 if !self.run_until(self.now + AGAIN_US) {
                     return false;
                 }
             }
+
             let pause_us = self.random.between(300_000, 3_000_000);
             let seed = self.random.draw();
             self.begin_list(pause_us, seed);

@@ -78,6 +78,7 @@ impl Model {
             digest: 0,
             last,
         };
+
         for (key, children) in [
             ("", 1),
             (path::SYSTEM, 2),
@@ -93,6 +94,7 @@ impl Model {
             };
             model.put(key, Zxid::ZERO, Some(node));
         }
+
         model.digests.insert(last, model.digest);
         model
     }
@@ -196,10 +198,12 @@ impl Model {
     pub fn apply(&mut self, entry: &TxnEntry) -> Result<(), String> {
         let zxid = entry.header.zxid;
         assert!(zxid > self.last, "{zxid} after {}", self.last);
+
         self.last = zxid;
         let done = self.apply_txn(&entry.header, &entry.txn);
         self.digests.insert(zxid, self.digest);
         done?;
+
         match entry.digest {
             Some(logged) if logged.tree_digest != self.digest => Err(format!(
                 "the leader computed the digest {:x} for {zxid}, the model has {:x}",
@@ -220,6 +224,7 @@ impl Model {
             let after = node.as_ref().map_or(0, digest);
             self.digest = self.digest.wrapping_sub(before).wrapping_add(after);
         }
+
         self.nodes
             .entry(key.to_string())
             .or_default()
@@ -295,6 +300,7 @@ impl Model {
                 node.stat.mzxid = h.zxid;
                 node.stat.mtime = h.time;
                 node.stat.version = *version;
+
                 self.put(path, h.zxid, Some(node.clone()));
                 self.change(ChangeKind::DataChanged, h.zxid, path);
                 Ok(())
@@ -332,11 +338,13 @@ impl Model {
     fn close_session(&mut self, h: &TxnHeader, paths: &[String]) -> Result<(), String> {
         self.sessions.remove(&h.session);
         self.closed.entry(h.session).or_insert(h.zxid);
+
         for path in paths {
             if self.current(path).is_some() {
                 self.delete(h, path)?;
             }
         }
+
         match self.ephemerals_of(h.session).first() {
             Some(left) => Err(format!(
                 "session {} was closed at {} and leaves {left} behind",
@@ -362,6 +370,7 @@ impl Model {
         if self.current(path).is_some() {
             return Err(format!("{path} is created and was there"));
         }
+
         let parent = Rc::make_mut(&mut parent);
         if cversion > parent.stat.cversion {
             parent.stat.cversion = cversion;
@@ -369,6 +378,7 @@ impl Model {
         }
         parent.children += 1;
         self.put(&parent_key, h.zxid, Some(parent.clone()));
+
         let stat = StatPersisted {
             czxid: h.zxid,
             mzxid: h.zxid,
@@ -385,6 +395,7 @@ impl Model {
             children: 0,
         };
         self.put(path, h.zxid, Some(node));
+
         self.change(ChangeKind::Created, h.zxid, path);
         self.change(ChangeKind::ChildrenChanged, h.zxid, &parent_key);
         Ok(())
@@ -401,6 +412,7 @@ impl Model {
                 "{path} is deleted while it has the children {child:?}"
             ));
         }
+
         let mut parent = self
             .current(&parent_key)
             .ok_or_else(|| format!("{path} has no parent"))?;
@@ -408,6 +420,7 @@ impl Model {
         parent.stat.pzxid = parent.stat.pzxid.max(h.zxid);
         parent.children -= 1;
         self.put(&parent_key, h.zxid, Some(parent.clone()));
+
         self.put(path, h.zxid, None);
         self.change(ChangeKind::Deleted, h.zxid, path);
         self.change(ChangeKind::ChildrenChanged, h.zxid, &parent_key);

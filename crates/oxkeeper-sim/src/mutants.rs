@@ -159,6 +159,7 @@ impl Mutant {
             }),
             _ => {}
         }
+
         forged
     }
 
@@ -170,6 +171,7 @@ impl Mutant {
         let Txn::CloseSession { paths: Some(paths) } = &mut entry.txn else {
             return bytes.clone();
         };
+
         paths.pop();
         let mut altered = Vec::new();
         entry.write(&mut altered);

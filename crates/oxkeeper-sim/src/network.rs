@@ -78,6 +78,7 @@ impl Pipe {
         }
         self.retry
             .take_if(|retry| !is_lossy && (retry.at <= now || retry.is_window_open));
+
         let retry = self.retry.as_mut()?;
         retry.is_window_open &= !loses_data && now < retry.at;
         while retry.at <= now {
@@ -294,6 +295,7 @@ impl Network {
         if conn.closed[side] {
             return;
         }
+
         // TCP does not preserve message boundaries.
         match message {
             Message::Bytes(mut first) if first.len() > 1 && self.random.chance(PIECES_PERCENT) => {
@@ -315,6 +317,7 @@ impl Network {
         if pipe.is_dead {
             return;
         }
+
         let arrival = (now + delay).max(pipe.last_arrival);
         pipe.last_arrival = arrival;
         pipe.queue.push_back((arrival, message));
@@ -357,6 +360,7 @@ impl Network {
         if !self.conns.contains_key(&key) {
             return;
         }
+
         for side in 0..2 {
             let conn = self.conns.get_mut(&key).expect("looked up above");
             conn.pipes[side].clear();
@@ -401,11 +405,13 @@ impl Network {
         let to = conn.ends[1 - side];
         let pipe = &mut conn.pipes[side];
         pipe.scheduled = false;
+
         let direction = from * self.nodes + to;
         let reverse = to * self.nodes + from;
         if self.cut[direction] && !self.has_backoff {
             return None;
         }
+
         let mut due = pipe.queue.front()?.0.max(pipe.free_at);
         if due <= now
             && self.has_backoff
@@ -418,11 +424,13 @@ impl Network {
             self.due.push((due, key, side));
             return None;
         }
+
         let message = pipe.pop(now, pipe.bandwidth.max(self.bandwidth[direction]))?;
         if let Some((next, _)) = pipe.queue.front() {
             pipe.scheduled = true;
             self.due.push(((*next).max(now), key, side));
         }
+
         let deaf = conn.closed[1 - side];
         let kind = conn.kind;
         let name = conn.names[1 - side];
@@ -469,6 +477,7 @@ mod tests {
         let (mut net, key) = connected();
         net.set_cut(0, 1, true);
         net.send(0, key, 0, Message::Bytes(vec![1]));
+
         assert!(arrivals(&mut net, 1_500_000).is_empty());
         net.heal(1_500_000);
         assert_eq!(arrivals(&mut net, u64::MAX), [3_000_000]);
@@ -494,6 +503,7 @@ mod tests {
             0,
             Message::Bytes(vec![0; 3 * SEGMENT_BYTES as usize]),
         );
+
         assert_eq!(arrivals(&mut net, u64::MAX), [0, 1_000_000, 2_000_000]);
     }
 }

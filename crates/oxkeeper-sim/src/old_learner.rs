@@ -67,6 +67,7 @@ impl OldLearner {
             }
             _ => {}
         }
+
         true
     }
 
@@ -97,6 +98,7 @@ impl OldLearner {
                         return Sent::All(Vec::new());
                     }
                 };
+
                 if matches!(all[0], Packet::Ack { zxid } if zxid == *through) {
                     all.append(held);
                     self.stage = if *got_up_to_date {

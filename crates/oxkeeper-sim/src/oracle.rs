@@ -81,10 +81,12 @@ impl World {
         else {
             return;
         };
+
         let r = &mut detector.random;
         detector.next_check = self.now + r.between(20_000, 1_200_000);
         let h = r.index(2);
         let roll = r.below(100);
+
         let is_other_lost = self.hosts[1 - h].running.is_none()
             || self.hosts[1 - h].paused
             || !self.reachable(0, 1);
@@ -92,6 +94,7 @@ impl World {
             .check
             .grant
             .is_some_and(|grant| grant.voter == h && grant.revoked_at.is_none());
+
         match (is_granted, is_other_lost) {
             (false, true) if roll < 90 => _ = self.authorise(h),
             (false, false) if roll < 15 => _ = self.authorise(h),
@@ -109,6 +112,7 @@ impl World {
         if self.detector.is_none() || !self.check.grant.is_none_or(qualifies) {
             return false;
         }
+
         self.check.grant = Some(Grant {
             voter: h,
             revoked_at: None,

@@ -41,6 +41,7 @@ pub struct Outcome {
 pub fn run(options: &RunOptions, is_shown: bool) -> Outcome {
     let options = options.clone().settled();
     let mut world = World::new(options.clone(), is_shown);
+
     let done = catch_unwind(AssertUnwindSafe(|| world.play()));
     if let Err(panic) = done {
         let text = panic
@@ -50,6 +51,7 @@ pub fn run(options: &RunOptions, is_shown: bool) -> Outcome {
             .unwrap_or_else(|| "a panic without a message".to_string());
         world.check.fail("ShouldNotBeTriggered", text);
     }
+
     if let Some(violation) = world.check.violation.clone() {
         world
             .trace
@@ -57,6 +59,7 @@ pub fn run(options: &RunOptions, is_shown: bool) -> Outcome {
                 violation.to_string()
             });
     }
+
     Outcome {
         options,
         violation: world.check.violation.clone(),
@@ -73,6 +76,7 @@ impl World {
         if !self.run_until(self.options.duration_ms * 1000) {
             return;
         }
+
         self.heal();
         self.schedule_pipes();
         let is_served = if self.options.members.are_written() {
@@ -80,6 +84,7 @@ impl World {
         } else {
             self.wait_until_served()
         };
+
         if is_served && self.restart_dead_servers() && self.recover_from_log_gaps() {
             self.quiet();
             self.operate();
@@ -99,9 +104,11 @@ impl World {
                 return true;
             }
         }
+
         if self.accept_loss_of_impersonated_voter() {
             return self.wait_until_served();
         }
+
         let waiting: Vec<usize> = self
             .clients
             .iter()
@@ -127,6 +134,7 @@ impl World {
         if !self.replace_foreign_members() {
             return;
         }
+
         // A disk that had died returns with its data.
         (0..self.hosts.len()).for_each(|h| self.revive(h));
         for c in 0..self.clients.len() {
@@ -136,6 +144,7 @@ impl World {
             }
         }
         self.schedule_pipes();
+
         let expiry = self
             .options
             .session_timeout_ms
@@ -153,6 +162,7 @@ impl World {
                     return;
                 }
             }
+
             let leaders = self.check.counts.leaders;
             let expired = self.check.counts.expired;
             since = self.now;
@@ -160,6 +170,7 @@ impl World {
             if !self.run_until(since + us) {
                 return;
             }
+
             // There may be no leader while the disks work through the expiries of many sessions.
             if self.check.counts.leaders == leaders && self.has_leader() {
                 if self.check.counts.expired > expired {
@@ -171,6 +182,7 @@ impl World {
                 break;
             }
         }
+
         for c in 0..self.clients.len() {
             if self.clients[c].conn.is_some() && self.clients[c].has_waited_since(since) {
                 self.check.fail(
@@ -183,12 +195,14 @@ impl World {
             }
         }
         self.check.check_live_sessions(&self.live_sessions(), since);
+
         if !(self.wait_until_caught_up()
             && (self.options.always_operates || self.run_drills())
             && self.wait_until_caught_up())
         {
             return;
         }
+
         self.check_final_state();
     }
 
@@ -203,6 +217,7 @@ impl World {
                     .fail("Liveness", format!("server {} is down in the end", h + 1));
                 continue;
             };
+
             if self.check.last_txn(at) != last {
                 let text = format!(
                     "server {} is at {at} in the end, the others are at {last}",
@@ -210,6 +225,7 @@ impl World {
                 );
                 self.check.fail("Liveness", text);
             }
+
             if oxkeeper_storage::recovery::degraded::is_degraded(
                 &self.hosts[h].disk,
                 &self.hosts[h].dirs,
@@ -219,6 +235,7 @@ impl World {
                     format!("server {} still lacks what its disk has lost", h + 1),
                 );
             }
+
             if let Some(mode) = self.hosts[h].running.as_ref().map(|running| running.mode) {
                 self.check.check_final_role(h, mode);
             }
@@ -258,6 +275,7 @@ impl World {
                 }
             }
         }
+
         true
     }
 

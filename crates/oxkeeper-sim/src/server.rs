@@ -54,11 +54,13 @@ impl World {
         if host.running.is_some() || host.dead || host.absent || self.start_foreign(h) {
             return;
         }
+
         let host = &mut self.hosts[h];
         host.life += 1;
         if let Err(error) = host.inject_start_mutant(&self.options) {
             return self.start_failed(h, &error.to_string());
         }
+
         let last_synced = host
             .is_damaged
             .then(|| LastSynced::read(&host.disk, &host.dirs))
@@ -72,6 +74,7 @@ impl World {
             .volumes
             .limit(host.paced_disk(self.options.planted), &host.dirs);
         host.running = Some(running);
+
         let settings = host
             .settings
             .take()
@@ -83,6 +86,7 @@ impl World {
                 proposed: host.proposed.clone(),
             });
         }
+
         let options = self.options.clone();
         let readable = self.trace.is_readable();
         machine::boot(h, move || {
@@ -98,6 +102,7 @@ impl World {
             *outcome.borrow_mut() =
                 Some(builder.start_with_replica(settings, None, &|| false, build));
         });
+
         self.process_orders();
     }
 
@@ -106,6 +111,7 @@ impl World {
             .note(self.now, Actor::Server(h), "start failed", &[], || {
                 error.to_string()
             });
+
         if self.operator.is_some() {
             return self.on_refused_start(h);
         }
@@ -115,6 +121,7 @@ impl World {
                 format!("server {} cannot start: {error}", h + 1),
             );
         }
+
         self.restart_after(h, RESTART_US);
     }
 
@@ -130,10 +137,12 @@ impl World {
         if self.crash_foreign(h, crash) || self.hosts[h].running.is_none() {
             return;
         }
+
         self.trace
             .note(self.now, Actor::Server(h), "crash", &[], || {
                 format!("{crash:?}")
             });
+
         let conns = self.end_process(h);
         match crash {
             Crash::Killed => self.hosts[h].disk.crash(Loss::Nothing),
@@ -142,6 +151,7 @@ impl World {
                 self.hosts[h].lose_members(self.now);
             }
         }
+
         for (key, side) in conns {
             if crash == Crash::Killed {
                 self.net.close(self.now, key, side);
@@ -149,6 +159,7 @@ impl World {
                 self.hosts[h].silent.push((key, side));
             }
         }
+
         self.check.on_crash(h);
     }
 
@@ -161,11 +172,13 @@ impl World {
         if let Some(server) = host.running.take().and_then(|running| running.server) {
             server.abandon();
         }
+
         if let Some(files) = host.conf.on_end() {
             host.list = files.active;
             host.proposed = files.proposed;
             host.settings = None;
         }
+
         host.paused = false;
         host.deferred.clear();
         host.pace.since.store(0, Relaxed);
@@ -184,12 +197,15 @@ impl World {
         if !self.hosts[h].paused {
             return;
         }
+
         self.trace
             .note(self.now, Actor::Server(h), "resume", &[], String::new);
         (self.hosts[h].paused, self.hosts[h].resumed_at) = (false, self.now);
+
         // Time spent paused does not count as waiting for the disk.
         let since = &self.hosts[h].pace.since;
         since.store(since.load(Relaxed).min(1) * self.now, Relaxed);
+
         for (thread, number) in std::mem::take(&mut self.hosts[h].deferred) {
             self.on_thread(thread, number);
         }
@@ -205,6 +221,7 @@ impl World {
         if self.hosts[h].paused {
             return self.hosts[h].deferred.push((thread, number));
         }
+
         machine::with(|kernel| kernel.clock = Some(self.hosts[h].clock.clone()));
         machine::resume(thread);
         machine::with(|kernel| {
@@ -215,6 +232,7 @@ impl World {
         });
         self.process_orders();
         self.poll_startup(h);
+
         // A stopping server has left its role, and waits for its disk without a limit.
         if let Some(running) = self.hosts[h]
             .running
@@ -235,6 +253,7 @@ impl World {
         else {
             return;
         };
+
         let outcome = running.outcome.borrow_mut().take();
         match outcome {
             None => {}
@@ -249,6 +268,7 @@ impl World {
                 let lost_file = running.lost_file.take();
                 self.end_process(h);
                 self.hosts[h].disk.crash(Loss::Nothing);
+
                 // Recovery may give up on a file that vanishes under it. The next start must cope
                 // with the loss.
                 if lost_file.is_some_and(|name| error.contains(&format!("{name}: no such file"))) {
@@ -265,12 +285,14 @@ impl World {
             let Some((mut orders, mut seen)) = machine::with(|kernel| kernel.take_left()) else {
                 return;
             };
+
             for (h, seen) in seen.drain(..) {
                 self.check_observation(h, seen);
             }
             for order in orders.drain(..) {
                 self.carry_out(order);
             }
+
             machine::with(|kernel| kernel.spare = (orders, seen));
         }
     }
@@ -299,6 +321,7 @@ impl World {
                 );
                 self.check_exit_for_space(machine, code);
                 self.check.counts.holes_filled += u64::from(code == BEGINS_ANEW);
+
                 let host = &mut self.hosts[machine];
                 let last = host.running.as_ref().map(|running| running.shadow.last());
                 host.ends.on_exit(last.filter(|_| code == 0));
@@ -311,6 +334,7 @@ impl World {
                     1 | 2 => Crash::Power(Loss::Random(self.disk_random.draw())),
                     _ => Crash::Killed,
                 };
+
                 self.trace
                     .note(self.now, Actor::Server(machine), "failpoint", &[], || {
                         point.to_string()
@@ -336,6 +360,7 @@ impl World {
         } else {
             DIAL_TIMEOUT_US
         };
+
         self.after(
             us,
             Event::Dialled {
@@ -361,6 +386,7 @@ impl World {
         {
             return;
         }
+
         let is_there = self.reachable(machine, target) && self.hosts[target].silent.is_empty();
         if !is_there && self.net.has_backoff && lost < SYN_RETRIES {
             let lost = lost + 1;
@@ -375,6 +401,7 @@ impl World {
                 },
             );
         }
+
         let accepts = is_there && !self.net.is_refused(machine, target);
         let other = accepts
             .then(|| machine::with(|kernel| kernel.arrive(target, port, address(machine, 40_000))))
@@ -387,6 +414,7 @@ impl World {
                     Kind::Quorum
                 };
                 let key = self.net.open(kind, [machine, target], [socket, other]);
+
                 if self.options.planted == Some(Mutant::DeadElectionLinkKept)
                     && kind == Kind::Election
                 {
@@ -396,6 +424,7 @@ impl World {
                         self.net.black_hole(key);
                     }
                 }
+
                 if kind == Kind::Quorum {
                     self.wires.insert(socket, Wire::of_leader(target));
                 }
@@ -408,6 +437,7 @@ impl World {
             None if is_there => Err(ErrorKind::ConnectionRefused),
             None => Err(ErrorKind::TimedOut),
         };
+
         machine::with(|kernel| kernel.dialled(socket, result));
         self.process_orders();
     }
@@ -432,6 +462,7 @@ impl World {
         if self.hosts[h].running.is_none() || !self.reachable(node, h) {
             return None;
         }
+
         let socket =
             machine::with(|kernel| kernel.arrive(h, SERVER_PORTS[0], client_address(client)))?;
         let key = self.net.open(Kind::Client, [node, h], [generation, socket]);

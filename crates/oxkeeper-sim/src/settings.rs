@@ -65,6 +65,7 @@ fn text(options: &RunOptions, host: &Host) -> String {
         2 * tick,
         20_000.max(20 * tick),
     );
+
     if !keeps_connections(options, host.id.0 as usize - 1) {
         text.push_str("keepConnectionsOnLeaderLoss=false\n");
     }
@@ -87,6 +88,7 @@ fn text(options: &RunOptions, host: &Host) -> String {
     if options.servers() > 1 {
         write!(text, "{}", list_for(options, host)).expect("strings take everything");
     }
+
     text
 }
 
@@ -96,6 +98,7 @@ fn list_for(options: &RunOptions, host: &Host) -> Ensemble {
     if options.members != Members::Asked || host.list.member(host.id).is_some() {
         return host.list.clone();
     }
+
     let (_, own) = RunOptions::line(host.id.0 as usize - 1, "observer");
     let own = Member::parse(host.id, &own, MemberRules::default()).expect("a line of ours");
     Ensemble::of_majority(
@@ -124,6 +127,7 @@ pub(crate) fn of_host(options: &RunOptions, host: &Host) -> ServerSettings {
     let config = config(options, host);
     let mut settings =
         ServerSettings::new(&config, options.seed ^ host.id.0 as u64).expect("it names no files");
+
     settings.client.threads = 1;
     settings.replica.container_check_interval = Millis(5_000);
     if options.seed.is_multiple_of(4) {
@@ -134,6 +138,7 @@ pub(crate) fn of_host(options: &RunOptions, host: &Host) -> ServerSettings {
     settings.replica = options.knobs.replica(settings.replica);
     settings.files.log = options.knobs.log(settings.files.log);
     settings.files.image_piece_bytes = options.knobs.image_piece_bytes;
+
     if let Some(ensemble) = &mut settings.ensemble {
         ensemble.zab = options.knobs.zab(ensemble.zab.clone());
         ensemble.zab.commit_log_count = options.commit_log_count;
@@ -144,10 +149,12 @@ pub(crate) fn of_host(options: &RunOptions, host: &Host) -> ServerSettings {
         ensemble.zab.counter_max = options.counter_max().unwrap_or(ensemble.zab.counter_max);
         ensemble.zab.sync_from_disk &= !crate::fault::leaves_half(options);
     }
+
     settings.files.recover.recent_max = options.commit_log_count;
     settings.files.purge_interval = crate::fault::full_disks::has_autopurge(options)
         .then_some(std::time::Duration::from_secs(3600));
     crate::fault::memory::limit_spare(options, &mut settings);
+
     tamper(options, host, &mut settings);
     settings
 }

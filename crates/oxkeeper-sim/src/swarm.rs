@@ -118,6 +118,7 @@ impl RunOptions {
         } else {
             self.members
         };
+
         let weighs = !self.weighted && voters >= 3 && members == Members::Same && r.chance(15);
         // At least one weight is positive.
         let weights = if weighs {
@@ -128,8 +129,10 @@ impl RunOptions {
             Vec::new()
         };
         let weighted = weighs || (self.weighted && voters >= 5);
+
         let left_dead = LeftDead::draw(r, voters, members);
         let knobs = Knobs::draw(r, voters > 1 && members == Members::Same && !weighted);
+
         // Otherwise a tenth of the runs would take half of the time.
         let is_busy = self.think_us < 40_000 * self.pipeline as u64;
         let duration_ms = if is_busy {
@@ -137,6 +140,7 @@ impl RunOptions {
         } else {
             self.duration_ms
         };
+
         RunOptions {
             voters,
             members,
@@ -161,6 +165,7 @@ impl RunOptions {
         };
         let quiet = r.chance(5);
         let pipeline = *r.pick(&[1, 1, 3, 8]);
+
         let mut options = RunOptions {
             seed,
             voters,
@@ -206,6 +211,7 @@ impl RunOptions {
             others: Others::NONE,
             planted: None,
         };
+
         if Random::new(seed, "long syncLimit").chance(15) {
             options.init_limit = 10;
             options.sync_limit = 10;
@@ -214,14 +220,17 @@ impl RunOptions {
         if r.chance(35) {
             options.sync_limit = *r.pick(&UNUSUAL_SYNC_LIMITS);
         }
+
         // Drawn in ticks.
         options.session_timeout_ms *= options.tick_ms;
+
         let r = &mut Random::new(seed, "begins");
         let begins_at = if options.servers() == 1 && r.chance(60) {
             Zxid(0xffff_ffff - r.between(0, 300) as i64)
         } else {
             Zxid::ZERO
         };
+
         let r = &mut Random::new(seed, "members");
         let changes = !options.weighted && r.chance(20);
         let members = if changes {
@@ -236,6 +245,7 @@ impl RunOptions {
         } else {
             members
         };
+
         let left_dead = LeftDead::draw(&mut Random::new(seed, "left dead"), voters, members);
         let locks = Locks::draw(&mut Random::new(seed, "locks"));
         let others = Others::draw(&mut Random::new(seed, "others"));
@@ -314,12 +324,14 @@ impl RunOptions {
     pub fn settled(mut self) -> RunOptions {
         let is_mixed = Others::of(&self).members;
         self.knobs.leader_serves |= is_mixed;
+
         // The model of ZooKeeper has no observer master, and the built-in mutants target the
         // leader's links.
         let allows_masters = self
             .planted
             .is_none_or(|bug| bug == Mutant::ObserverDialHangs);
         self.observer_masters &= self.observers > 0 && !is_mixed && allows_masters;
+
         // A ZooKeeper leader takes such a learner's first ACK for that of NEWLEADER. It examines a
         // proposal only when an ACK for it arrives, so it might never commit the later ones.
         self.old_learners &= !is_mixed;
@@ -375,6 +387,7 @@ impl RunOptions {
             }
             lines.push((format!("weight.{}", self.voters), "0".to_string()));
         }
+
         ensemble_from(&lines)
     }
 
@@ -441,6 +454,7 @@ impl fmt::Display for RunOptions {
         if !self.faults_skipped.is_empty() {
             write!(f, " without {:?}", self.faults_skipped)?;
         }
+
         write!(
             f,
             " tick {} ms limits {}/{} network {} us disk {} us think {} us pipeline {} session {} \
@@ -456,6 +470,7 @@ impl fmt::Display for RunOptions {
             self.snap_count,
             self.commit_log_count
         )?;
+
         for (on, name) in [
             (self.observer_masters, "observer masters"),
             (crate::oracle::is_enabled(self), "oracle"),
@@ -472,6 +487,7 @@ impl fmt::Display for RunOptions {
                 write!(f, " +{name}")?;
             }
         }
+
         let closes = |machine: &usize| !crate::settings::keeps_connections(self, *machine);
         let closing: Vec<usize> = (0..self.machines())
             .filter(closes)
@@ -480,6 +496,7 @@ impl fmt::Display for RunOptions {
         if !closing.is_empty() {
             write!(f, " connections not kept by {closing:?}")?;
         }
+
         if self.old_learners {
             write!(f, " +old learners")?;
         }
@@ -501,6 +518,7 @@ impl fmt::Display for RunOptions {
         if !self.weights.is_empty() {
             write!(f, " weights {:?}", self.weights)?;
         }
+
         let others = Others::of(self);
         if others.members {
             write!(f, " foreign {:?}", crate::foreign::plan::first(self))?;
@@ -514,6 +532,7 @@ impl fmt::Display for RunOptions {
         if let Some(bug) = self.planted {
             write!(f, " planted {}", bug.name())?;
         }
+
         Ok(())
     }
 }

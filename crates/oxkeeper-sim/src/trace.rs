@@ -58,6 +58,7 @@ impl Trace {
         });
         what.bytes().for_each(|b| self.mix(u64::from(b)));
         numbers.iter().for_each(|n| self.mix(*n as u64));
+
         match self
             .kinds
             .iter_mut()
@@ -66,10 +67,12 @@ impl Trace {
             Some((_, times)) => *times += 1,
             None => self.kinds.push((what, 1)),
         }
+
         let is_fault = what == "fault" || what == "failpoint";
         if !self.is_shown && !is_fault {
             return;
         }
+
         let detail = detail();
         if is_fault {
             *self
@@ -77,6 +80,7 @@ impl Trace {
                 .entry(fault_name(what, &detail))
                 .or_default() += 1;
         }
+
         if self.is_shown {
             let actor = match actor {
                 Actor::World => "world".to_string(),

@@ -162,6 +162,7 @@ fn about(lines: &[Line], broken: &str) -> BTreeSet<usize> {
     let client = client
         .filter(|number| !number.is_empty())
         .map(|number| format!("client {number}"));
+
     let is_named = |line: &Line| !names(line.detail).is_disjoint(&named);
     let number = |line: &Line| {
         line.detail
@@ -170,6 +171,7 @@ fn about(lines: &[Line], broken: &str) -> BTreeSet<usize> {
             .unwrap_or_default()
             .to_string()
     };
+
     let mut requests: BTreeSet<(&str, String)> = BTreeSet::new();
     let mut about = Vec::new();
     for (n, line) in lines.iter().enumerate() {
@@ -183,10 +185,12 @@ fn about(lines: &[Line], broken: &str) -> BTreeSet<usize> {
             _ => {}
         }
     }
+
     let is_request = |line: &Line| {
         ["ask", "answer"].contains(&line.what) && requests.contains(&(line.actor, number(line)))
     };
     about.extend((0..lines.len()).filter(|n| is_request(&lines[*n])));
+
     about.sort_unstable();
     about
         .split_off(about.len().saturating_sub(NAMED_MAX))
@@ -198,16 +202,19 @@ fn about(lines: &[Line], broken: &str) -> BTreeSet<usize> {
 pub fn summarize(trace: &str, broken: &str) -> String {
     let lines: Vec<Line> = trace.lines().filter_map(Line::parse).collect();
     let about = about(&lines, broken);
+
     let mut summarizer = Summarizer::default();
     let mut summary: Vec<String> = Vec::new();
     for (n, line) in lines.iter().enumerate() {
         let rendered = summarizer.summarize_line(*line);
         summary.extend(rendered.or_else(|| about.contains(&n).then(|| line.render(line.detail))));
     }
+
     if lines.last().is_none_or(|line| line.what != "violation") {
         // An assertion has ended the process.
         summary.push(format!("{:>11} {broken}", "then"));
     }
+
     if summary.len() > LINES_MAX {
         let left_out = summary.len() - LINES_MAX;
         summary.splice(
@@ -215,6 +222,7 @@ pub fn summarize(trace: &str, broken: &str) -> String {
             [format!("{:>11} {left_out} more of this", "...")],
         );
     }
+
     summary.join("\n") + "\n"
 }
 

@@ -90,6 +90,7 @@ fn packets(bytes: &mut BytesMut, in_snapshot: &mut bool) -> Vec<Packet> {
             let _ = bytes.split_to(at + signature.len());
             *in_snapshot = false;
         }
+
         let whole = bytes.split().freeze();
         match read(&whole, usize::MAX >> 1) {
             Ok(PacketRead::Whole { packet, consumed }) => {
@@ -139,6 +140,7 @@ impl World {
                     connection,
                     ..
                 } = &mut **wire;
+
                 frames(inbound, greeted, |body, is_handshake| {
                     let (xid, op) = if is_handshake {
                         (0, OpCode::CreateSession.number())
@@ -150,6 +152,7 @@ impl World {
                         Some(_) => OpCode::GetChildren2.number(),
                         None => op,
                     };
+
                     check.on_request_arrived(connection, xid, OpCode::from_number(op), body.len());
                     if matches!(route(op), Route::Read(_)) {
                         reads.push_back((xid, arrived));
@@ -184,11 +187,13 @@ impl World {
         else {
             return;
         };
+
         let [node, h] = conn.ends;
         let [generation, socket] = conn.names;
         let (Some(Wire::Client(wire)), None) = (self.wires.get_mut(&socket), &self.operator) else {
             return;
         };
+
         wire.outbound.extend_from_slice(new);
         let ClientWire {
             outbound,
@@ -199,6 +204,7 @@ impl World {
         } = &mut **wire;
         connection.is_blocked = machine::with(|kernel| kernel.is_blocked(socket));
         let check = &mut self.check;
+
         // The client reports frames that cannot be decoded.
         frames(outbound, greeted, |body, is_handshake| {
             let reader = &mut Reader::unbounded(body);
@@ -218,6 +224,7 @@ impl World {
                 check.on_response_sent(connection, header);
             }
         });
+
         let client = &mut self.clients[node - self.hosts.len()];
         if client.generation == generation {
             client.contact.on_sent(new.len(), connection.answered);

@@ -156,6 +156,7 @@ impl World {
             Random::new(seed, "network"),
         );
         net.has_backoff = fault::has_backoff(&options);
+
         machine::install(readable);
         machine::reset(&options);
         let hosts: Vec<Host> = (0..servers).map(|n| Host::new(n, &options)).collect();
@@ -185,17 +186,21 @@ impl World {
             detector: Detector::new(&options),
             options,
         };
+
         world.create_foreign_hosts();
         world.check.clocks = world.hosts.iter().map(|host| host.clock.clone()).collect();
+
         for n in 0..servers {
             let at = world.random.below(50_000);
             world.hosts[n].start_scheduled = true;
             world.at(at, Event::Start(n));
         }
+
         for n in 0..clients {
             let at = 20_000 + world.random.below(2_000_000);
             world.at(at, Event::Client(n, 0, ClientEvent::Connect));
         }
+
         for n in 0..world.faults.len() {
             if !world.options.faults_skipped.contains(&n) {
                 let at = world.faults[n].0;
@@ -206,6 +211,7 @@ impl World {
                 }
             }
         }
+
         world
     }
 
@@ -233,6 +239,7 @@ impl World {
                 Some(Reverse(entry)) if entry.at <= until => {}
                 _ => break,
             }
+
             let Reverse(Entry { at, event, .. }) = self.queue.pop().expect("looked at above");
             self.steps_here = if at == self.now {
                 self.steps_here + 1
@@ -245,15 +252,18 @@ impl World {
                     format!("{STEPS_AT_ONCE_MAX} events without time passing"),
                 );
             }
+
             self.now = at;
             self.check.now = at;
             machine::with(|kernel| kernel.now = at);
+
             self.handle(event);
             self.process_orders();
             self.check_expiries();
             self.run_detector();
             self.schedule_pipes();
         }
+
         self.now = self.now.max(until);
         self.check.now = self.now;
         self.check.violation.is_none()
@@ -274,6 +284,7 @@ impl World {
                 let Some((node, kind, name, message)) = self.net.arrive(self.now, key, side) else {
                     return;
                 };
+
                 // Clients name their ends themselves.
                 let taken = if kind == Kind::Client {
                     Some(message)
@@ -281,9 +292,11 @@ impl World {
                     self.take_foreign(other, name, message)
                 };
                 let Some(message) = taken else { return };
+
                 if node < self.hosts.len() {
                     return self.deliver(node, kind, name, message);
                 }
+
                 if let (Some(other), Message::Bytes(bytes)) = (other, &message) {
                     machine::with(|kernel| kernel.was_read(other, bytes.len()));
                 }

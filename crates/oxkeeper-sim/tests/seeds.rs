@@ -27,6 +27,7 @@ fn same_seed_gives_same_trace() {
         let options = RunOptions::of_seed(seed);
         let first = run(&options, false);
         let second = run(&options, false);
+
         assert_eq!(
             (first.hash, first.events),
             (second.hash, second.events),
@@ -62,6 +63,7 @@ fn servers_that_need_longer_than_init_limit_for_a_snapshot_join() {
     };
     options.knobs.snapshot_us = 1_500_000;
     options.knobs.force_snapshot_sync = true;
+
     assert_eq!(run(&options, false).violation, None, "{options}");
 }
 
@@ -80,12 +82,14 @@ fn new_membership_serves_without_its_oldest_members() {
             .filter(|options| options.members == members);
         let mut runs = runs.take(SEEDS_MAX).peekable();
         let options = runs.peek().expect("there are always more seeds");
+
         let outcome = run(options, false);
         assert_eq!(outcome.violation, None, "{options}");
         assert!(
             outcome.counts.lists_judged > 0,
             "no list had to be served: {options}"
         );
+
         assert!(
             runs.any(|options| planted(Mutant::OldListKept, options).is_some()),
             "{members:?} with the first list"
@@ -110,6 +114,7 @@ fn zookeeper_peers_participate_and_faulty_peers_are_disconnected() {
         if has_all(&totals) {
             break;
         }
+
         let outcome = run(&with_others(seed), false);
         assert_eq!(outcome.violation, None, "{}", outcome.options);
         let c = outcome.counts;
@@ -125,6 +130,7 @@ fn zookeeper_peers_participate_and_faulty_peers_are_disconnected() {
             .zip(counts)
             .for_each(|(sum, count)| *sum += count);
     }
+
     assert!(
         has_all(&totals),
         "leaders, snapshots, needed ACKs, replaced, refused: {totals:?}"

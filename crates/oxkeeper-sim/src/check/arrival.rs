@@ -41,6 +41,7 @@ impl Checks {
             );
             self.fail("ArrivedRead", text);
         }
+
         self.counts.reads_arrived += u64::from(arrived > Zxid::ZERO);
     }
 }

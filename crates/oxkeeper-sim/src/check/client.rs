@@ -58,6 +58,7 @@ impl Checks {
             session,
             op: &pending.asked,
         };
+
         if error == ErrorCode::SessionExpired.number() || error == ErrorCode::SessionMoved.number()
         {
             return;
@@ -68,13 +69,16 @@ impl Checks {
                 format!("{label} gets a response at {zxid} after {seen}"),
             );
         }
+
         if pending.asked == Operation::Close && self.is_local(session) {
             // Closing a local session has no transaction.
             return;
         }
+
         if error == ErrorCode::EphemeralOnLocalSession.number() && self.upgrades_sessions {
             self.fail("LocalSession", format!("{label} was not upgraded"));
         }
+
         if pending.asked.is_write() {
             if zxid == seen {
                 self.fail(
@@ -100,6 +104,7 @@ impl Checks {
                 );
                 self.fail("LinearizableRead", text);
             }
+
             self.counts.linearizable_reads +=
                 u64::from(pending.synced_before > Zxid::ZERO && !self.has_foreign_led);
             self.read_max = self.read_max.max(self.last_txn(zxid));
@@ -107,6 +112,7 @@ impl Checks {
                 self.on_read(&label, pending, reply);
             }
         }
+
         if let Some(request) = keeper {
             self.on_keeper_reply(&label, request, reply);
         }
@@ -126,6 +132,7 @@ impl Checks {
             session,
             op: &pending.asked,
         };
+
         let needs_leader =
             pending.asked.is_write() || matches!(pending.asked, Operation::Sync { .. });
         if needs_leader
@@ -140,6 +147,7 @@ impl Checks {
                 ),
             );
         }
+
         self.counts.read_only += 1;
         if !needs_leader && self.model.digests.contains_key(&reply.zxid) {
             self.on_read(&label, pending, reply);
@@ -155,17 +163,20 @@ impl Checks {
     ) {
         let Reply { zxid, error, .. } = *reply;
         self.counts.writes_acked += 1;
+
         let Some(entry) = self.committed.get(&zxid) else {
             return self.fail(
                 "Durability",
                 format!("{label} is acknowledged at {zxid}, which no server has delivered"),
             );
         };
+
         if entry.header.session != session || !matches_txn(&pending.asked, entry, error) {
             let text =
                 format!("{label} is acknowledged at {zxid} with {error}, which is {entry:?}");
             return self.fail("Integrity", text);
         }
+
         if zxid <= pending.acked_before {
             let text = format!(
                 "{label} is committed at {zxid}, but {} was acknowledged before it began",
@@ -173,6 +184,7 @@ impl Checks {
             );
             return self.fail("LinearizableWrite", text);
         }
+
         self.acked_max = self.acked_max.max(zxid);
         if error == 0
             && let Operation::Set { path, .. } = &pending.asked
@@ -196,6 +208,7 @@ impl Checks {
                 format!("{label} reads at {zxid}; nothing is delivered there"),
             );
         }
+
         let mut r = Reader::unbounded(&reply.body);
         let no_node = ErrorCode::NoNode.number();
         let wrong: Option<(String, String)> = match &pending.asked {
@@ -240,6 +253,7 @@ impl Checks {
                 None => return,
             },
         };
+
         self.counts.reads_checked += 1;
         if let Some((actual, expected)) = wrong {
             self.fail(
@@ -262,6 +276,7 @@ impl Checks {
         let error = reply.error;
         let no_node = ErrorCode::NoNode.number();
         let mut r = Reader::unbounded(&reply.body);
+
         Some(match op {
             Operation::GetAcl { path } => {
                 let actual = (error == 0)
@@ -364,6 +379,7 @@ fn matches_txn(op: &Operation, entry: &TxnEntry, error: i32) -> bool {
     if let Txn::Error { code } = entry.txn {
         return code == error;
     }
+
     match (op, &entry.txn) {
         (
             Operation::Create {

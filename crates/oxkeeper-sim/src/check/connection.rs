@@ -139,6 +139,7 @@ impl Ledger {
             .replace(request)
             .filter(needs_no_space)
             .map(|write| write.xid);
+
         let write = Write {
             server: connection.server,
             connection: connection.number,
@@ -177,6 +178,7 @@ impl Checks {
         bytes: usize,
     ) {
         self.check_progress(connection);
+
         let round = self.ledger.rounds[connection.server];
         let leaderless_since = self.leaderless_since(connection.server);
         let request = Request {
@@ -187,9 +189,11 @@ impl Checks {
             arrived_at: self.now,
             leaderless_since,
         };
+
         if xid < 0 {
             return connection.reserved.push_back(request);
         }
+
         if connection.pending.is_empty() {
             connection.waits_since = round;
         }
@@ -238,15 +242,18 @@ impl Checks {
         let Some(request) = connection.pending.pop_front() else {
             return;
         };
+
         connection.waits_since = self.ledger.rounds[connection.server];
         connection.answered = request.arrived_at;
         // A refusal does not show whether the server is read-only.
         connection.is_read_only =
             response.read_only == Some(true) || self.is_read_only(connection.server);
         self.check_has_leader(connection, &request);
+
         if response.timeout_ms <= 0 || connection.is_read_only {
             return;
         }
+
         let session = response.session;
         connection.session = Some(session);
         // A local session is resumed without the leader.
@@ -279,6 +286,7 @@ impl Checks {
             }
             return;
         }
+
         let queue = if header.xid.0 < 0 {
             &mut connection.reserved
         } else {
@@ -288,11 +296,13 @@ impl Checks {
         let Some(request) = position.and_then(|position| queue.remove(position)) else {
             return;
         };
+
         self.check_has_leader(connection, &request);
         connection.answered = connection.answered.max(request.arrived_at);
         if header.xid.0 > 0 {
             connection.waits_since = self.ledger.rounds[h];
         }
+
         let Some(session) = connection.session else {
             return;
         };
@@ -321,6 +331,7 @@ impl Checks {
                 .entry((session, connection.number))
                 .or_insert(self.now);
         }
+
         let is_read = request
             .op
             .is_some_and(|op| matches!(route(op.number()), Route::Read(_)));
@@ -336,6 +347,7 @@ impl Checks {
                 self.check_not_overtaken(session, write, (h, header.zxid));
             }
         }
+
         if request.is_write() {
             self.on_write_response(connection, session, &request, header);
         }
@@ -389,12 +401,14 @@ impl Checks {
             .committed
             .get(&(session, request.xid))
             .map(|(zxid, _)| *zxid);
+
         let is_local_close = request.op == Some(OpCode::CloseSession) && self.is_local(session);
         if committed.is_none()
             && (header.error == ErrorCode::NotReadOnly.number() || is_local_close)
         {
             return;
         }
+
         if committed != Some(header.zxid) {
             let label = label(connection, request);
             let text = format!(
@@ -403,6 +417,7 @@ impl Checks {
             );
             return self.fail("ExactlyOnce", text);
         }
+
         self.ledger.rounds[h] += u64::from(request.round == self.ledger.rounds[h]);
         if let Some(began) = self
             .last_hold(h)
@@ -431,6 +446,7 @@ impl Checks {
                 xid
             )
         };
+
         if xid <= 0 && !matches!(entry.txn, Txn::CreateSession { .. }) {
             return;
         }
@@ -440,6 +456,7 @@ impl Checks {
                 format!("{} after it was refused", describe()),
             );
         }
+
         let is_executed =
             !matches!(entry.txn, Txn::Error { code } if code == ErrorCode::SessionMoved.number());
         if let Some((first, _)) = self
@@ -449,6 +466,7 @@ impl Checks {
         {
             return self.fail("ExactlyOnce", format!("{} and at {first}", describe()));
         }
+
         let Some(write) = self
             .ledger
             .arrived
@@ -459,6 +477,7 @@ impl Checks {
         };
         let server = write.server;
         let connection = write.connection;
+
         // As in ZooKeeper, a closeSession succeeds on a connection that no longer owns the session.
         let is_close = matches!(entry.txn, Txn::CloseSession { .. });
         let was_executed = |xid: &i32| {
@@ -467,6 +486,7 @@ impl Checks {
                 .get(&(session, *xid))
                 .is_some_and(|(_, executed)| *executed || is_close)
         };
+
         if let Some(at) = self
             .ledger
             .superseded_at(session, write.connection)
@@ -488,6 +508,7 @@ impl Checks {
                 ),
             );
         }
+
         self.ledger
             .last_writes
             .insert((session, connection), (server, zxid));

@@ -23,6 +23,7 @@ impl Checks {
                     && node.stat_persisted() == expected.stat
                     && **node.acl() == *expected.acl
             });
+
             // The server writes below /zookeeper without transactions.
             if !same && !path.starts_with("/zookeeper") {
                 wrong.get_or_insert(format!(
@@ -31,8 +32,10 @@ impl Checks {
                     h + 1
                 ));
             }
+
             seen.insert(path, ());
         });
+
         if let Some(missing) = self
             .model
             .paths()
@@ -41,6 +44,7 @@ impl Checks {
         {
             wrong.get_or_insert(format!("{missing:?} is missing on server {}", h + 1));
         }
+
         let sessions: BTreeMap<SessionId, _> = tree.sessions().iter().collect();
         if sessions != self.model.sessions {
             wrong.get_or_insert(format!(
@@ -50,6 +54,7 @@ impl Checks {
                 self.model.sessions.keys()
             ));
         }
+
         if let Some(text) = wrong {
             self.fail("Agreement", text);
         }
@@ -90,6 +95,7 @@ impl Checks {
             );
             self.fail("SessionExpiry", text);
         }
+
         if let Some(left) = self.model.ephemerals_of(session).first() {
             let text = format!(
                 "{left} has outlived session {session} of client {}",

@@ -42,6 +42,7 @@ impl Checks {
                 ),
             );
         }
+
         if self
             .broadcast
             .insert(
@@ -99,6 +100,7 @@ impl Checks {
         {
             return;
         }
+
         let has = |id: ServerId| {
             let of = zab.learners.iter().find(|learner| learner.server == id);
             let acked = of.and_then(|learner| running.acks.get(&learner.link));

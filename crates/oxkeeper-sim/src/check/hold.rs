@@ -100,6 +100,7 @@ impl Checks {
     pub(super) fn track_leader(&mut self, h: usize, running: &Running, role: RoleChange) {
         let view = &mut self.holds[h];
         view.is_follower = matches!(role, RoleChange::Following { serving: true, .. });
+
         match role {
             RoleChange::Looking => {
                 view.hold
@@ -150,6 +151,7 @@ impl Checks {
         if !has_served || view.hold.is_some() || view.connections.is_empty() {
             return;
         }
+
         view.hold = Some(Hold {
             since,
             mode,
@@ -160,6 +162,7 @@ impl Checks {
             has_failed_again: false,
         });
         view.last_began = Some(self.now);
+
         if view
             .connections
             .values()
@@ -174,6 +177,7 @@ impl Checks {
         let Some(hold) = self.holds[h].hold.take().filter(|_| was_holding) else {
             return;
         };
+
         let view = &self.holds[h];
         let kinds = [
             ("holds kept", true),
@@ -192,6 +196,7 @@ impl Checks {
                     .any(|(session, _)| self.is_local(*session)),
             ),
         ];
+
         kinds
             .into_iter()
             .filter(|(_, applies)| *applies)
@@ -210,6 +215,7 @@ impl Checks {
         else {
             return;
         };
+
         let held = now - hold.since;
         let is_overdue = |timeout: Millis| held > Millis(timeout.0 / 4).min(HOLD_MAX);
         if let Some((session, timeout)) = hold.overdue.and_then(|conn| connections.get(&conn)) {
@@ -222,6 +228,7 @@ impl Checks {
             );
             return self.fail("HoldBounded", text);
         }
+
         hold.overdue = connections
             .iter()
             .find(|(_, (_, timeout))| is_overdue(*timeout))

@@ -46,6 +46,7 @@ impl LearnerRequest {
         let Forwarded {
             session, xid, op, ..
         } = *request;
+
         (!is_transfer_packet(packet) && !oxkeeper_replica::space::is_space_packet(packet))
             .then_some(LearnerRequest {
                 link: *link,
@@ -68,6 +69,7 @@ fn relayed(queue: &VecDeque<Awaited>, packet: &Packet) -> Option<Awaited> {
     queue
         .iter()
         .find(|awaited| matches!(awaited, Awaited::Relayed(..)))?;
+
     let entry = TxnEntry::read(txn).ok()?;
     // An expiry has the same xid as the creation of its session.
     let is_expiry = entry.header.cxid == 0 && matches!(entry.txn, Txn::CloseSession { .. });
@@ -83,6 +85,7 @@ impl Checks {
         if self.was_held(h, forwarded.link) {
             return;
         }
+
         let awaited = if forwarded.is_sync {
             Some(Awaited::Sync)
         } else {
@@ -95,6 +98,7 @@ impl Checks {
                 _ => None,
             })
         };
+
         match awaited {
             Some(awaited) => self
                 .learner_queues
@@ -135,9 +139,11 @@ impl Checks {
             | Packet::InformAndActivate { zxid, .. } => Awaited::Commit(*zxid),
             _ => return,
         };
+
         if self.was_held(h, link) {
             return;
         }
+
         let queue = self.learner_queues.entry((h, link)).or_default();
         let response = relayed(queue, packet).unwrap_or(response);
         if queue.front() == Some(&response) {

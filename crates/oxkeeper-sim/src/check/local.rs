@@ -45,6 +45,7 @@ impl Checks {
         else {
             return;
         };
+
         let home = *local.homes.entry(session).or_insert(h);
         self.counts.local_sessions = local.homes.len() as u64;
         if home != h {
@@ -57,6 +58,7 @@ impl Checks {
                 ),
             );
         }
+
         self.record_activity(h, session);
         self.session_views[h].local.insert(conn, (session, timeout));
     }
@@ -70,9 +72,11 @@ impl Checks {
             Some(_) => {}
             None => self.holds[h].closed.extend([conn]),
         }
+
         let Some((session, timeout)) = self.session_views[h].local.remove(&conn) else {
             return;
         };
+
         let silence = self.silence(h, session);
         if reason == Some(CloseReason::SessionExpired)
             && self.is_local(session)
@@ -97,6 +101,7 @@ impl Checks {
             .values()
             .copied()
             .filter(|(session, _)| self.is_local(*session));
+
         if let Some((session, _)) =
             sessions.find(|(session, timeout)| self.silence(h, *session) > *timeout + slack)
         {

@@ -52,6 +52,7 @@ impl Checks {
             Txn::Create { path, .. } if is_lock_node(path) => {
                 self.locks.queue.insert(zxid, path.to_string());
                 self.locks.owners.insert(path.to_string(), session);
+
                 // The path without the sequence number.
                 let prefix = path[..path.rfind('-').map_or(path.len(), |at| at + 1)].to_string();
                 if let Some((_, prefix)) = self.locks.left.get(&(session, prefix)) {
@@ -93,6 +94,7 @@ impl Checks {
             .and_then(|text| text.parse().ok())
             .map_or(Zxid::ZERO, Zxid);
         self.counts.fenced_writes += 1;
+
         if fence < self.locks.largest {
             let text = format!(
                 "{zxid} writes under the fence {fence}; {} has held the lock before it",
@@ -113,6 +115,7 @@ impl Checks {
         let label = format!("client {} (session {session}, fence {fence})", client + 1);
         self.counts.holds += 1;
         self.counts.certain_holds += u64::from(certain);
+
         let owner = self.locks.owners.get(&placed.node);
         if owner != Some(&session) {
             self.fail(
@@ -120,6 +123,7 @@ impl Checks {
                 format!("{label} holds {}, which is of {owner:?}", placed.node),
             );
         }
+
         let before = self
             .locks
             .queue
@@ -132,6 +136,7 @@ impl Checks {
                 format!("{label} holds the lock; {node} of {czxid} is before it"),
             );
         }
+
         let lives = self.model.sessions.contains_key(&session);
         let conflicts = |other: &&Holder| {
             (other.certain && certain)
@@ -143,6 +148,7 @@ impl Checks {
                 format!("{label} and {other:?} hold the lock"),
             );
         }
+
         if fence <= self.locks.largest && (certain || lives) {
             self.fail(
                 "LockFence",
@@ -152,6 +158,7 @@ impl Checks {
                 ),
             );
         }
+
         self.locks.largest = self.locks.largest.max(fence);
     }
 
@@ -167,6 +174,7 @@ impl Checks {
                 format!("{node} of session {session} is there although its contender has left");
             self.fail("LockLeftBehind", text);
         }
+
         self.locks.left.insert((session, prefix));
     }
 }

@@ -62,10 +62,12 @@ impl Checks {
             self.lone_commits += 1;
             return;
         }
+
         self.check_majority(
             |(log, _)| log >= zxid,
             || format!("server {} delivers {zxid}", h + 1),
         );
+
         let Txn::SetData {
             op: OpCode::Reconfig,
             data: Some(data),
@@ -74,6 +76,7 @@ impl Checks {
         else {
             return;
         };
+
         let list = std::str::from_utf8(data)
             .ok()
             .and_then(|text| Ensemble::from_text(text, MemberRules::default()).ok());
@@ -99,6 +102,7 @@ impl Checks {
         let Some((&epoch, leader)) = self.leaders.last_key_value() else {
             return;
         };
+
         let version = list.version();
         let is_unlogged =
             leader.history < version && version.epoch() < epoch && version.counter() > 0;
@@ -113,6 +117,7 @@ impl Checks {
         if self.is_authorised_alone(|(_, current)| current >= epoch) {
             return;
         }
+
         self.check_majority(
             |(_, current)| current >= epoch,
             || format!("server {} leads epoch {}", h + 1, epoch.0),
@@ -124,6 +129,7 @@ impl Checks {
         let Some(voters) = &self.majority.voters else {
             return;
         };
+
         let votes = voters.contains(&h);
         if (votes && mode == Mode::Observer) || (!votes && mode == Mode::Leader) {
             let text = format!(
@@ -160,6 +166,7 @@ impl Checks {
         let Some(voters) = &self.majority.voters else {
             return;
         };
+
         let holders: Vec<usize> = voters
             .iter()
             .copied()
@@ -190,6 +197,7 @@ mod tests {
             MemberRules::default(),
         )
         .unwrap();
+
         for (adopted_by, is_violation) in [(2, false), (1, true)] {
             let mut checks = Checks::new(&options);
             checks.leaders.insert(
@@ -201,8 +209,10 @@ mod tests {
                 },
             );
             checks.majority.durable[..adopted_by].fill((Zxid::ZERO, Epoch(2)));
+
             checks.on_membership_activated(0, &list);
             checks.check_final_role(2, Mode::Observer);
+
             assert_eq!(checks.majority.voters, Some(vec![0, 1]));
             assert_eq!(
                 checks.violation.is_some(),

@@ -53,6 +53,7 @@ impl SessionActivity {
                 _ => None,
             };
         };
+
         match packet {
             Packet::Request { .. } if is_transfer_packet(packet) => None,
             Packet::Request { request, .. } => {
@@ -137,9 +138,11 @@ impl Checks {
             mut heard,
             ..
         } = std::mem::take(&mut self.session_views[h]);
+
         local.retain(|conn, _| connections.contains_key(conn));
         heard.retain(|session, _| local.values().any(|(kept, _)| kept == session));
         let served = connections.values().map(|(session, _)| *session).collect();
+
         self.session_views[h] = SessionView {
             tracking_since: keeps.then_some(now),
             local,
@@ -208,6 +211,7 @@ impl Checks {
         if xid <= 0 || is_refused(&entry.txn) {
             return;
         }
+
         if self
             .model
             .closed
@@ -224,6 +228,7 @@ impl Checks {
                 ),
             );
         }
+
         let before = self.last_xids.insert(session, xid).unwrap_or(0);
         if xid <= before {
             let text = format!(
@@ -260,6 +265,7 @@ impl Checks {
                 if !self.is_local(session) {
                     self.session_views[h].handshakes.push((session, conn));
                 }
+
                 match conn {
                     Some(_) => self.on_session_activity(h, SessionActivity::Resumed(session)),
                     None => self.on_session_activity(h, SessionActivity::OfLearner(vec![session])),
@@ -306,6 +312,7 @@ impl Checks {
         let Ok(TxnEntry { header, txn, .. }) = TxnEntry::read(txn) else {
             return;
         };
+
         let session = header.session;
         let now = self.millis(h);
         self.session_views[h].leases.is_exhausted = Some(header.zxid.counter()) == self.counter_max;
@@ -339,6 +346,7 @@ impl Checks {
         else {
             return;
         };
+
         let heard = view
             .heard
             .get(&session)
@@ -346,6 +354,7 @@ impl Checks {
             .map_or(since, |heard| heard.max(since));
         self.counts.expiries += 1;
         self.check_expiry_quorum(h, session, heard + timeout);
+
         if now - heard < timeout {
             let text = format!(
                 "server {} ends session {session} {} ms after its last activity, by its own \
@@ -363,14 +372,17 @@ impl Checks {
         if !std::mem::take(&mut self.session_views[h].has_ticked) {
             return;
         }
+
         self.check_hold_time(h);
         self.check_local_expiry(h);
+
         let now = self.millis(h);
         let tick = self.tick;
         // A deposed leader does not know its successor's sessions.
         let leads = !self.is_ensemble || self.last_leader() == Some(h);
         let grace = self.grace();
         let view = &self.session_views[h];
+
         // After an outage, the leader waits for the other learners' reports.
         let has_reports = view
             .leases
@@ -398,6 +410,7 @@ impl Checks {
                 .get(session)
                 .is_some_and(|(_, zxid)| *zxid <= running.applied.0)
         };
+
         for (session, timeout) in self
             .model
             .sessions
@@ -412,6 +425,7 @@ impl Checks {
                 .or_default()
                 .possible
                 .get_or_insert(now);
+
             let is_due =
                 now > heard.max(since) + timeout + tick + slack && !view.closing.contains(&session);
             if is_due
@@ -423,6 +437,7 @@ impl Checks {
                 overdue = overdue.max(Some((session, now - heard.max(since), timeout)));
             }
         }
+
         if let Some((session, silent, timeout)) = overdue {
             let text = format!(
                 "server {} keeps session {session}, which has been idle for {} ms; the timeout is \
@@ -450,6 +465,7 @@ impl Checks {
             self.counts.sessions_told +=
                 u64::from(view.unreported.remove(&touch.session).is_some());
         }
+
         let due = |heard: Millis| now - heard > Millis(2 * TOUCH_DELAY_MS_MAX);
         let forgotten: Vec<SessionId> = view
             .unreported
@@ -457,6 +473,7 @@ impl Checks {
             .filter(|(_, at)| due(**at))
             .map(|(s, _)| *s)
             .collect();
+
         for session in forgotten {
             self.session_views[h].unreported.remove(&session);
             if self.model.sessions.contains_key(&session) {
@@ -481,6 +498,7 @@ impl Checks {
             };
             let until =
                 (asked_at + timeout_ms as u64 * 10 * self.expiry_percent).saturating_sub(slack);
+
             match self.alive.get_mut(&session) {
                 Some(known) => *known = known.map(|known| until.max(known)),
                 None if self.model.closed.contains_key(&session) => {}
@@ -499,6 +517,7 @@ impl Checks {
         if is_expiry && self.expired.insert(session) {
             self.unchecked_expiries.push(session);
         }
+
         if let Some(until) = self
             .alive
             .remove(&session)

@@ -60,12 +60,14 @@ impl Contact {
             self.answered = Some(*answered);
             self.in_flight.pop_front();
         }
+
         let Some(answered) = self.answered else {
             return;
         };
         if was_established && now >= self.timely_until {
             self.excused_until = now + timeout_us;
         }
+
         let patience = timeout_us * 2 / 3 * 1_000_000 / clock.rate_ppm() as u64;
         self.connected_until = now + patience;
         self.timely_until = now.min(answered + timeout_us / DELAY_DIVISOR) + patience;
@@ -126,6 +128,7 @@ impl Checks {
             .chain([client])
             .map(Clock::rate_ppm)
             .chain(former);
+
         let (slowest, fastest) = rates.fold((i64::MAX, 0), |(min, max), rate| {
             (rate.min(min), rate.max(max))
         });
@@ -161,8 +164,10 @@ mod tests {
         let mut contact = Contact::default();
         exchange(&mut contact, 0, 700);
         assert!(contact.is_timely(932) && !contact.is_timely(933) && contact.is_connected(1499));
+
         exchange(&mut contact, 900, 900);
         assert!(!contact.is_excused(900));
+
         exchange(&mut contact, 900, 1600);
         exchange(&mut contact, 2200, 2200);
         assert!(contact.is_excused(2200) && !contact.is_excused(2200 + TIMEOUT));

@@ -24,6 +24,7 @@ impl Checks {
             }
             _ => {}
         }
+
         self.counts.transfers_kept += u64::from(event == TransferEvent::Completed);
         self.counts.transfers_aborted += u64::from(event == TransferEvent::Disconnected);
     }

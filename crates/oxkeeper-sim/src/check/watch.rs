@@ -124,6 +124,7 @@ impl ClientWatches {
             self.restoring = false;
             self.restored(model, zxid)?;
         }
+
         self.scan(model, zxid);
         match self.expected.front() {
             Some(missing) => Err(format!(
@@ -141,6 +142,7 @@ impl ClientWatches {
                 .iter()
                 .find(|c| triggers(*watching, path, c));
             let Some(missed) = missed else { continue };
+
             let visible = match watching {
                 Watching::Data | Watching::Child => true,
                 Watching::Exist => model.node(path, zxid).is_some(),
@@ -152,6 +154,7 @@ impl ClientWatches {
                 ));
             }
         }
+
         self.cursor = end;
         self.armed = self.held.clone();
         Ok(())
@@ -180,12 +183,14 @@ impl ClientWatches {
         if self.restoring {
             return self.on_restored_event(model, kind, path, zxid);
         }
+
         if zxid > model.last {
             return Err(format!(
                 "{kind:?} on {path} from the future: {zxid}, nothing is delivered after {}",
                 model.last
             ));
         }
+
         if zxid > Zxid::ZERO {
             self.scan(model, zxid);
         }
@@ -193,6 +198,7 @@ impl ClientWatches {
             let next = model.changes[self.cursor].zxid;
             self.scan(model, next);
         }
+
         let first = self.expected.pop_front();
         let is_expected = first
             .as_ref()
@@ -206,6 +212,7 @@ impl ClientWatches {
                 "{kind:?} on {path} at {zxid} came where {first:?} is next"
             ));
         }
+
         self.used_up(kind, path);
         Ok(())
     }
@@ -237,6 +244,7 @@ impl ClientWatches {
                 "{kind:?} on {path} came after a reconnect, and nothing watched has changed there"
             ));
         }
+
         // Each list in setWatches2 is handled separately, so a deleted node fires for its data
         // watch and again for its child watch, unlike on a live connection. Such events have no
         // zxid; an event with one is live.
@@ -252,6 +260,7 @@ impl ClientWatches {
             },
             path,
         );
+
         Ok(())
     }
 

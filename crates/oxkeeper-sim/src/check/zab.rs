@@ -57,6 +57,7 @@ impl Checks {
             );
             self.fail("Integrity", text);
         }
+
         self.lives[h] += 1;
         self.forget_transfers(h);
         self.holds[h] = Default::default();
@@ -77,6 +78,7 @@ impl Checks {
             // A later leader may have delivered transactions that this one never had.
             return;
         }
+
         let delivered = self
             .model
             .digests
@@ -117,6 +119,7 @@ impl Checks {
                 format!("server {} logs {zxid} after {last}", h + 1),
             );
         }
+
         match self.broadcast.get(&zxid) {
             Some(known) if known.txn == *txn => {}
             // A standalone server reuses the zxid of an undelivered transaction that was lost with
@@ -161,6 +164,7 @@ impl Checks {
             if !self.is_ensemble {
                 continue;
             }
+
             let leader = self.leaders.get(&zxid.epoch());
             if leader.is_none_or(|l| l.by != h || l.life != self.lives[h]) {
                 let leader = leader.map(|l| l.by + 1);
@@ -247,14 +251,17 @@ impl Checks {
         self.note_elected(h, role);
         self.track_leader(h, running, role);
         self.set_tracks_sessions(h, matches!(role, RoleChange::Leading { .. }));
+
         let RoleChange::Leading { epoch } = role else {
             return;
         };
+
         self.record_durable(h, running.durable);
         let shadow = &running.shadow;
         self.establish(h, epoch, shadow.last(), |zxid| {
             zxid <= shadow.base || shadow.zxids.binary_search(&zxid).is_ok()
         });
+
         if running.durable.current != epoch {
             let text = format!(
                 "server {} leads epoch {} with currentEpoch {}",
@@ -285,10 +292,12 @@ impl Checks {
             );
             return self.fail("Leadership1", text);
         }
+
         // The last ACK can arrive after others have moved to a later epoch, whose transactions this
         // leader need not have.
         let earlier = self.model.digests.range(..Zxid::new(epoch, 0)).next_back();
         let delivered = earlier.map_or(Zxid::ZERO, |(zxid, _)| *zxid);
+
         if self.leaders.range(epoch..).next().is_none() {
             self.check_epoch_majority(h, epoch);
         }
@@ -300,6 +309,7 @@ impl Checks {
                 history,
             },
         );
+
         if !knows(delivered) {
             let text = format!(
                 "server {} leads epoch {} with a history through {history} that lacks \
@@ -329,15 +339,18 @@ impl Checks {
         } else {
             0
         };
+
         if self.jobs[h].0 != since {
             self.jobs[h] = (since, now);
         }
+
         let waited = if since == 0 {
             Millis(0)
         } else {
             now - self.jobs[h].1
         };
         let limit = Millis((options.tick_ms * u64::from(options.sync_limit + 1)) as i64);
+
         // An observer keeps its role, and so does a leader that the quorum needs.
         if running.mode == Mode::Follower && waited > limit {
             let text = format!(
@@ -357,6 +370,7 @@ impl Checks {
     /// What this packet promises must be on disk.
     pub fn on_send(&mut self, h: usize, running: &Running, packet: &Packet) {
         self.record_durable(h, running.durable);
+
         if let Packet::Snap { zxid } = packet {
             self.on_snapshot_sent(running, *zxid);
         }
@@ -373,6 +387,7 @@ impl Checks {
         {
             self.check_is_reconfig(h, *zxid);
         }
+
         if let Packet::Ping {
             touched: Some(touched),
             ..
@@ -387,6 +402,7 @@ impl Checks {
         {
             self.on_revalidated(h, *session);
         }
+
         let durable = running.durable;
         let broken = match packet {
             Packet::Ack { zxid } if zxid.counter() == 0 => durable.current < zxid.epoch(),
@@ -406,6 +422,7 @@ impl Checks {
             }
             _ => false,
         };
+
         if broken {
             let text = format!("server {} sends {packet:?} with {durable:?} on disk", h + 1);
             self.fail("PersistBeforeSend", text);
@@ -458,6 +475,7 @@ impl Checks {
         if !zab.is_established_leader() {
             return;
         }
+
         let epoch = zab.epoch.unwrap_or_default();
         let synced = zab
             .learners
@@ -469,6 +487,7 @@ impl Checks {
             .filter(|(_, acked)| acked.epoch() == epoch && *acked > zab.last_committed)
             .collect();
         acked.sort_unstable_by_key(|(_, acked)| *acked);
+
         let has = |through| {
             quorums.contains_where(|id| {
                 acked
@@ -500,6 +519,7 @@ impl Checks {
         if through <= before || !zab.is_established_leader() || Some(through.epoch()) != zab.epoch {
             return;
         }
+
         let acked = |id| {
             let link = zab
                 .learners
@@ -516,6 +536,7 @@ impl Checks {
                 acked(id)
             }
         };
+
         if !quorums.contains_where(has) {
             let text = format!(
                 "leader {} has committed {through}, which no quorum has on disk",
@@ -531,6 +552,7 @@ impl Checks {
             running.observed = None;
             return;
         }
+
         let (last, digest) = running.applied;
         // A fuzzy ZooKeeper snapshot is ahead of its zxid until the following commits are applied.
         // That can take several steps, during which reads wait.
@@ -543,19 +565,23 @@ impl Checks {
             }
             return;
         }
+
         let last = self.last_txn(last);
         if running.observed == Some(last) {
             return;
         }
+
         self.record_durable(h, running.durable);
         if last > self.model.last {
             self.deliver(h, running, last);
         }
+
         let applied = running
             .observed
             .filter(|from| from.epoch() == last.epoch())
             .map_or(0, |from| last.0 - from.0);
         self.counts.full_batches += u64::from(applied == self.apply_batch_max);
+
         self.counts.trees_compared += 1;
         match self.model.digests.get(&last) {
             Some(expected) if *expected == digest => {}
@@ -574,6 +600,7 @@ impl Checks {
                 self.fail("TotalOrder", text);
             }
         }
+
         let from = running.observed.unwrap_or(running.shadow.base);
         let odd = running
             .shadow
@@ -589,6 +616,7 @@ impl Checks {
                 ),
             );
         }
+
         running.observed = Some(last);
     }
 
@@ -610,6 +638,7 @@ impl Checks {
         if before >= base {
             return Some(Vec::new());
         }
+
         let began_with = self.leaders.get(&base.epoch()).map(|leader| leader.history);
         if before.epoch() == base.epoch() || began_with.is_some_and(|history| history <= before) {
             // A history that has one transaction of an epoch has all earlier ones of that epoch.
@@ -619,6 +648,7 @@ impl Checks {
                 .map(|(zxid, _)| *zxid);
             return Some(zxids.filter(|zxid| zxid.epoch() == base.epoch()).collect());
         }
+
         let zxids = self.sent.get(&base)?.iter().copied();
         Some(zxids.filter(|zxid| *zxid > before).collect())
     }
@@ -638,12 +668,14 @@ impl Checks {
             );
             return self.fail("Integrity", text);
         };
+
         if zxids.last() != Some(&last) {
             return self.fail(
                 "Integrity",
                 format!("server {} delivers {last}, which is not in its log", h + 1),
             );
         }
+
         for zxid in zxids {
             self.commit(h, zxid);
         }
@@ -664,6 +696,7 @@ impl Checks {
                 format!("server {} delivers {zxid} after {before}", h + 1),
             );
         }
+
         let later = self
             .leaders
             .range(Epoch(zxid.epoch().0 + 1)..)
@@ -677,6 +710,7 @@ impl Checks {
             );
             self.fail("PrimaryIntegrity", text);
         }
+
         let Some(broadcast) = self.broadcast.get(&zxid) else {
             return self.fail(
                 "Integrity",
@@ -690,11 +724,13 @@ impl Checks {
             Ok(entry) => entry,
             Err(error) => return self.fail("Integrity", format!("{zxid} cannot be read: {error}")),
         };
+
         self.check_write(&entry, broadcast.at);
         self.check_txn_majority(h, zxid, &entry.txn);
         if let Err(text) = self.model.apply(&entry) {
             self.fail("Model", text);
         }
+
         match entry.txn {
             Txn::CreateSession { .. } => {
                 self.created.insert(entry.header.session, (self.now, zxid));
@@ -706,6 +742,7 @@ impl Checks {
         }
         self.check_session_order(&entry);
         self.on_lock_txn(&entry);
+
         self.counts.delivered += 1;
         self.committed.insert(zxid, entry);
     }

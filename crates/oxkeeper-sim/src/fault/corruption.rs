@@ -35,14 +35,17 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
     if !is_possible(options) {
         return Vec::new();
     }
+
     let r = &mut Random::new(options.seed, "rot");
     let span = options.duration_ms * 1000;
+
     let mut healthy: Vec<usize> = (0..options.voters).collect();
     let voters = r.between(1, (options.voters as u64 - 1) / 2);
     let mut damaged: Vec<usize> = (0..voters)
         .map(|_| healthy.swap_remove(r.index(healthy.len())))
         .collect();
     damaged.extend((options.voters..options.servers()).filter(|_| r.chance(30)));
+
     let corrupt = |server| {
         let restart_us = r.chance(70).then(|| r.between(1_000, 3_000_000));
         (
@@ -90,6 +93,7 @@ impl World {
             self.crash(h, Crash::Killed);
             self.restart_after(h, us);
         }
+
         let host = &self.hosts[h];
         let mut files: Vec<PathBuf> = Vec::new();
         for dir in [&host.dirs.snapshots, &host.dirs.logs] {
@@ -108,6 +112,7 @@ impl World {
         if files.is_empty() {
             return;
         }
+
         // The newest log, which recovery always needs, or any file.
         let newest_log = files
             .iter()
@@ -119,9 +124,11 @@ impl World {
             .unwrap_or_default()
             .to_string_lossy()
             .into_owned();
+
         let is_unlisted = parse_log_name(&name)
             .zip(LastSynced::read(&host.disk, &host.dirs))
             .is_some_and(|(first, synced)| first > synced.last);
+
         let what = match r.below(10) {
             0..3 if !is_unlisted => {
                 self.lose_file(h, &path);
@@ -138,11 +145,13 @@ impl World {
                 "has a flipped bit"
             }
         };
+
         self.hosts[h].mark_corrupt();
         self.check.counts.damages += 1;
         self.trace.note(self.now, Actor::Server(h), "rot", &[], || {
             format!("{name} {what}")
         });
+
         if r.chance(30) {
             // Also crash while the leader's snapshot is installed.
             machine::with(|kernel| kernel.arm(h, Some((points::REPLACING[1], 1))));
@@ -159,6 +168,7 @@ mod tests {
         for delay_us in (0..).step_by(100) {
             let mut world = World::new(RunOptions::scripted(3), false);
             assert!(world.run_until(2_500_000));
+
             world.crash(0, Crash::Killed);
             world.restart_after(0, 1);
             assert!(world.run_until(world.now + 1 + delay_us));
@@ -169,11 +179,13 @@ mod tests {
             {
                 return assert!(delay_us > 0);
             }
+
             let log = world.hosts[0]
                 .dirs
                 .log_path(oxkeeper_types::Zxid(0x1_0000_0001));
             world.lose_file(0, &log);
             world.hosts[0].mark_corrupt();
+
             assert!(
                 world.run_until(world.now + 3_000_000),
                 "after {delay_us} us: {:?}",

@@ -15,6 +15,7 @@ pub fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
     if let Some(planned) = &options.planned {
         return planned.clone();
     }
+
     let r = &mut Random::new(options.seed, "faults");
     let span = options.duration_ms * 1000;
     let mut faults: Vec<(u64, Fault)> = (0..options.faults)
@@ -23,6 +24,7 @@ pub fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
     faults.extend(hanging_disks(options));
     faults.extend(isolated_lock_holders(options));
     faults.sort_by_key(|(at, _)| *at);
+
     faults.extend(peers::plan(options));
     faults.extend(machine::plan(options));
     faults.extend(bursts(options));
@@ -34,6 +36,7 @@ pub fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
     faults.extend(super::full_disks::plan(options));
     faults.extend(super::failover::plan(options));
     faults.extend(super::transport::plan(options));
+
     faults
 }
 
@@ -44,6 +47,7 @@ fn bursts(options: &RunOptions) -> Vec<(u64, Fault)> {
     if options.servers() == 1 || !r.chance(67) {
         return Vec::new();
     }
+
     let burst = |r: &mut Random| Burst {
         server: r.index(options.servers()),
         seed: r.draw(),
@@ -62,6 +66,7 @@ fn hanging_disks(options: &RunOptions) -> Vec<(u64, Fault)> {
     if !options.disk_faults || options.clock_faults || options.faults == 0 || !r.chance(60) {
         return Vec::new();
     }
+
     let hang = |r: &mut Random| Fault::DiskHangs {
         target: target(r, options),
         us: r.between(1_000_000, 15_000_000),
@@ -78,6 +83,7 @@ fn isolated_lock_holders(options: &RunOptions) -> Vec<(u64, Fault)> {
     if options.locks == Locks::None || !options.network_faults || options.faults == 0 {
         return Vec::new();
     }
+
     let us = 1_000 * options.session_timeout_ms;
     let alone = |r: &mut Random| Fault::HolderAlone {
         client: r.index(options.clients),
@@ -94,6 +100,7 @@ fn membership_changes(options: &RunOptions) -> Vec<(u64, Fault)> {
     if !options.members.are_written() {
         return Vec::new();
     }
+
     let span = options.duration_ms * 1000;
     let list = |r: &mut Random| Fault::NextList {
         pause_us: r.between(300_000, 3_000_000),
@@ -208,6 +215,7 @@ fn draw(r: &mut Random, options: &RunOptions) -> Fault {
                 us,
             },
         };
+
         if allowed(&fault, options) {
             return fault;
         }

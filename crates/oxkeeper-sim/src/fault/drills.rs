@@ -133,6 +133,7 @@ impl Drill {
             && !options.knobs.force_snapshot_sync
             && crate::settings::all_keep_connections(options);
         let timeout_ms = options.session_timeout_ms;
+
         match self {
             Drill::LeaderKilled => holds && sends_diffs && timeout_ms >= KILL_SESSION_MS_MIN,
             Drill::LeaderVanishes | Drill::LeaderIsolated => {
@@ -183,6 +184,7 @@ impl Drill {
         } else {
             Drill::LeaderKilled
         }];
+
         drills
             .extend([Drill::DeadClient, Drill::FollowerRefused, Drill::NewAddress].get(r.index(5)));
         drills.extend(r.chance(PARTITION_PERCENT).then_some(Drill::Partition));
@@ -193,6 +195,7 @@ impl Drill {
             Drill::SlowDisks,
             Drill::Outage,
         ]));
+
         if let Some(drill) = options.planted.and_then(Drill::of_mutant) {
             drills = vec![drill];
         }
@@ -208,6 +211,7 @@ pub(crate) fn can_find(mutant: Mutant, options: &RunOptions) -> bool {
         Mutant::LateProbeDropped => options.observers > 0 || options.voters >= 5,
         _ => true,
     };
+
     has_learners && Drill::of_mutant(mutant).is_none_or(|drill| drill.fits(options))
 }
 
@@ -219,6 +223,7 @@ impl World {
             if !self.all_serve() || self.check.violation.is_some() {
                 break;
             }
+
             self.trace.note(self.now, Actor::World, "drill", &[], || {
                 format!("{drill:?}")
             });
@@ -242,6 +247,7 @@ impl World {
                 Drill::SlowDisks => self.drill_slow_disks(r),
                 Drill::Outage => self.drill_outage(r),
             }
+
             self.net.restore(self.now);
             let limit = self.now + self.options.recovery_ms_max() * 1000;
             while self.run_for(POLL_US)
@@ -249,6 +255,7 @@ impl World {
                 && self.now < limit
             {}
         }
+
         self.check.violation.is_none()
     }
 
@@ -296,12 +303,14 @@ impl World {
         if self.hosts.len() > voters && r.chance(80) {
             self.client_goes_to(0, voters + r.index(self.hosts.len() - voters));
         }
+
         // Responses to pings wait behind a pending write, so a client's patience counts from this
         // read.
         self.connected_clients()
             .into_iter()
             .for_each(|(c, _)| self.submit_read(c, r));
         self.run_for(POLL_US);
+
         let mut survivors = self.connected_clients();
         let sessions: Vec<SessionId> = survivors
             .iter()
@@ -310,6 +319,7 @@ impl World {
         let has_global_session = sessions
             .iter()
             .any(|session| self.check.model.sessions.contains_key(session));
+
         for (c, _) in &survivors {
             let is_loaded = self.options.commit_log_count >= LOADED_WINDOW_MIN
                 && self.options.knobs.snapshot_us <= LOADED_SNAPSHOT_US_MAX;
@@ -317,12 +327,14 @@ impl World {
         }
         survivors.retain(|(_, (_, server))| *server != leader);
         self.run_for(r.below(5 * self.options.network_delay_us + self.options.disk_sync_us));
+
         let lost_at = self.now;
         let servers: Vec<usize> = survivors.iter().map(|(_, (_, server))| *server).collect();
         self.lose_leader(r, drill, leader, &servers);
         if !self.run_for(FAILOVER_US) {
             return;
         }
+
         let leads = |h: usize| {
             self.hosts[h]
                 .running
@@ -354,6 +366,7 @@ impl World {
                 self.check
                     .count("clients of observers through a silent failover");
             }
+
             if self.clients[c].conn != Some(conn) || self.clients[c].has_waited_since(lost_at) {
                 let text = format!(
                     "client {} of server {} lost its connection or a response",
@@ -363,6 +376,7 @@ impl World {
                 self.check.fail("KeepsConnections", text);
             }
         }
+
         if drill != Drill::LeaderKilled {
             self.run_for(self.options.session_timeout_ms * 1000);
             if let Some(session) = sessions
@@ -375,6 +389,7 @@ impl World {
                 );
             }
         }
+
         self.restart_after(leader, 0);
     }
 
@@ -383,6 +398,7 @@ impl World {
         if drill == Drill::LeaderKilled {
             return self.crash(leader, Crash::Killed);
         }
+
         // The others must be a quorum without the late learner.
         let is_spare = |h: &usize| self.options.voters >= 5 || *h >= self.options.voters;
         let late = servers
@@ -390,6 +406,7 @@ impl World {
             .copied()
             .find(is_spare)
             .filter(|_| r.chance(70));
+
         let nodes = self.hosts.len()
             + if drill == Drill::LeaderVanishes {
                 self.clients.len()
@@ -403,6 +420,7 @@ impl World {
         (0..nodes)
             .filter(|node| Some(*node) != late)
             .for_each(|node| cut(self, node));
+
         if let Some(late) = late {
             self.check.count("late learners");
             let spare_us =
@@ -413,6 +431,7 @@ impl World {
             self.run_for(spare_us.min(patience_us).min(LATE_US_MAX));
             cut(self, late);
         }
+
         if drill == Drill::LeaderVanishes {
             self.crash(leader, Crash::Power(Loss::Nothing));
         }
@@ -427,14 +446,17 @@ impl World {
         } else {
             r.index(servers)
         };
+
         let clients: Vec<usize> = self.connected_clients().iter().map(|(c, _)| *c).collect();
         clients.iter().for_each(|c| self.client_goes_to(*c, server));
         let timeout_us = self.options.session_timeout_ms * 1000;
         self.run_for(POLL_US + r.below(timeout_us / 3));
+
         let sessions: Vec<SessionId> = clients
             .iter()
             .map(|c| self.clients[*c].session.id())
             .collect();
+
         let is_staggered = r.chance(40);
         let directions = *r.pick(&[[true, true], [true, true], [true, false], [false, true]]);
         for other in (0..servers).filter(|other| *other != server) {
@@ -448,6 +470,7 @@ impl World {
                 self.run_for(r.below(self.options.capped_sync_us() / 4));
             }
         }
+
         let limit = self.now + 2 * timeout_us + self.options.capped_sync_us() + FAILOVER_US;
         let is_open = |world: &World| {
             sessions
@@ -466,11 +489,13 @@ impl World {
         else {
             return;
         };
+
         let session = self.clients[c].session.id();
         let timeout_us = self.options.session_timeout_ms * 1000;
         let leaders = self.check.counts.leaders;
         let died_at = self.now;
         let limit = died_at + timeout_us * 7 / 6 + 2000 * self.options.tick_ms + POLL_US;
+
         self.client_vanishes(c, false);
         while self.run_for(timeout_us * 2 / 5)
             && !self.check.has_expired(session)
@@ -478,6 +503,7 @@ impl World {
         {
             self.reset_link_to_leader(server);
         }
+
         // A new leader gives every session its full timeout.
         if self.check.counts.leaders == leaders {
             self.check.count("dead clients behind a flapping link");
@@ -489,6 +515,7 @@ impl World {
         let Some((c, conn)) = self.clients_of_followers().first().copied() else {
             return;
         };
+
         self.refuse(conn.1, self.find(Target::Leader));
         if self.run_for(REFUSED_US_MAX) && self.clients[c].conn == Some(conn) {
             let text = format!(
@@ -503,12 +530,14 @@ impl World {
     fn drill_new_address(&mut self, r: &mut Random) {
         let h = r.index(self.hosts.len());
         self.change_address(h);
+
         let limit = self.now + self.options.recovery_ms_max() * 1000;
         // Every link has timed out by then.
         self.run_for(self.options.capped_sync_us());
         self.skip_link_timeouts();
         self.run_for(2000 * self.options.tick_ms);
         while !self.all_serve() && self.now < limit && self.run_for(POLL_US) {}
+
         if !self.all_serve() {
             self.check.fail(
                 "Liveness",
@@ -525,9 +554,11 @@ impl World {
         let server = r.index(self.hosts.len());
         let leaders = self.check.counts.leaders;
         let timeout_us = self.options.session_timeout_ms.clamp(2000, 4000) * 1000;
+
         let Some(key) = self.accept_client(server, 0, slow_reader::GENERATION) else {
             return;
         };
+
         self.net.send(
             self.now,
             key,
@@ -535,21 +566,25 @@ impl World {
             Message::Bytes(slow_reader::handshake(timeout_us)),
         );
         self.run_for(timeout_us / 4);
+
         // A leader refuses the handshake with `leaderServes=no`.
         let Some(session) = self.session_of(key) else {
             return self.net.close(self.now, key, 0);
         };
+
         let (requests, event_bytes) = slow_reader::requests(OUTBOX_BYTES_HIGH);
         let excess =
             event_bytes.saturating_sub(OUTBOX_BYTES_HIGH + self.options.knobs.window_bytes) as u64;
         let us = 2 * timeout_us + 2000 * self.options.tick_ms;
         self.net.throttle(key, 1, excess * 1_000_000 / us);
         self.net.send(self.now, key, 0, Message::Bytes(requests));
+
         let until = self.now + us;
         while self.now < until && self.run_for(timeout_us / 3) {
             self.net
                 .send(self.now, key, 0, Message::Bytes(slow_reader::ping()));
         }
+
         if self.check.counts.leaders == leaders {
             self.check.count("slow readers");
             if !self.check.is_connected(server, session) {
@@ -559,6 +594,7 @@ impl World {
                 );
             }
         }
+
         self.net.reset(self.now, key);
         let limit = self.now + self.options.recovery_ms_max() * 1000;
         while self.check.model.sessions.contains_key(&session)

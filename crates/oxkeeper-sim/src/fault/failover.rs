@@ -36,6 +36,7 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
     let r = &mut Random::new(options.seed, "failovers");
     let span = options.duration_ms * 1000;
     let target = Target::Leader;
+
     let mut faults = Vec::new();
     for _ in 0..if is_enabled(options) {
         r.between(2, 8)
@@ -59,6 +60,7 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
         };
         faults.push((r.between(span / 10, span * 9 / 10), fault));
     }
+
     faults
 }
 
@@ -82,11 +84,13 @@ pub(crate) fn steps_before(options: &RunOptions, at: u64, fault: &Fault) -> Vec<
             ..
         }
     );
+
     if !is_enabled(options)
         || !(is_isolation || is_crash || matches!(fault, Fault::ResetConnections { .. }))
     {
         return Vec::new();
     }
+
     let delay = options.network_delay_us;
     let sync = options.disk_sync_us;
     let mut steps = match is_isolation && r.chance(70) {
@@ -95,6 +99,7 @@ pub(crate) fn steps_before(options: &RunOptions, at: u64, fault: &Fault) -> Vec<
         true => vec![(3 * delay, Step::Load), (2 * delay, Step::ResetLinks)],
         false => vec![(r.below(5 * delay + sync), Step::Load)],
     };
+
     for _ in 0..if options.network_faults {
         r.below(3)
     } else {
@@ -110,6 +115,7 @@ pub(crate) fn steps_before(options: &RunOptions, at: u64, fault: &Fault) -> Vec<
             },
         ));
     }
+
     steps
 }
 
@@ -118,10 +124,12 @@ impl World {
         if self.healed {
             return;
         }
+
         self.trace
             .note(self.now, Actor::World, "failover step", &[], || {
                 format!("{step:?}")
             });
+
         let r = &mut Random::new(self.options.seed ^ self.now, "failover step");
         let leader = self.find(Target::Leader);
         match step {
@@ -163,6 +171,7 @@ impl World {
         let Some((key, previous)) = self.clients[c].conn else {
             return;
         };
+
         let cuts = match r.below(3) {
             0 if previous != leader => vec![(previous, leader)],
             // The previous server does not learn of the move either.
@@ -173,6 +182,7 @@ impl World {
             self.net.set_cut(from, to, true);
             self.after(stuck_us, Event::Undo(Undo::Cut(from, to, false)));
         }
+
         self.flood(c, r.draw(), r.between(1, 6));
         self.net.silence(key, 0);
         self.client_goes_to(c, (previous + 1 + r.index(servers - 1)) % servers);
@@ -188,6 +198,7 @@ impl World {
         if self.healed || !is_enabled(&self.options) {
             return;
         }
+
         let r = &mut Random::new(self.options.seed ^ self.now, "disturbed holds");
         let scale = self.options.network_delay_us << r.between(1, 8);
         let servers = self.options.servers() as u64;
@@ -200,6 +211,7 @@ impl World {
             3 => Step::Load,
             _ => return,
         };
+
         self.at(self.now + r.below(scale), Event::Failover(step));
     }
 }

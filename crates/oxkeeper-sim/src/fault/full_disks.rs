@@ -58,8 +58,10 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
     let Some(capacity) = capacity(options) else {
         return Vec::new();
     };
+
     let r = &mut Random::new(options.seed, "full disks");
     let span = options.duration_ms * 1000;
+
     let mut faults = Vec::new();
     for _ in 0..r.between(1, 4) {
         let servers = if r.chance(30) { u64::MAX } else { r.draw() };
@@ -69,6 +71,7 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
             r.below(capacity / 4)
         });
         let at = r.between(span / 20, span * 3 / 4);
+
         let fill = Fill {
             servers,
             is_log_volume: r.chance(60),
@@ -84,6 +87,7 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
             (at + r.between(200_000, span / 4), Fault::Fill(freed)),
         ]);
     }
+
     faults
 }
 
@@ -126,6 +130,7 @@ impl Volumes {
         if !self.is_limited() {
             return Arc::new(disk);
         }
+
         self.held.iter().for_each(|held| held.store(0, Relaxed));
         self.has_refused.store(false, Relaxed);
         Arc::new(LimitedDisk {
@@ -170,6 +175,7 @@ impl World {
             .as_ref()
             .is_some_and(|running| running.server.is_some());
         let has_other_fault = host.disk_full || host.is_damaged || host.conf.has_failed();
+
         if code == 1 && is_serving && host.volumes.has_refused() && !has_other_fault {
             self.check.fail(
                 "FullDisk",

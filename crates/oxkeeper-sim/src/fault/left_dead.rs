@@ -67,6 +67,7 @@ impl World {
         {
             return;
         }
+
         let r = &mut Random::new(self.options.seed, "who stays dead");
         let mut order: Vec<(u32, u64, usize)> = (0..self.options.voters)
             .map(|h| {
@@ -81,6 +82,7 @@ impl World {
             })
             .collect();
         order.sort_unstable();
+
         let list = self.options.ensemble();
         let mut alive: BTreeSet<ServerId> =
             (0..self.options.voters).map(|h| self.hosts[h].id).collect();
@@ -135,6 +137,7 @@ impl World {
         let Some(h) = self.impersonated_empty_voter().filter(|_| !has_quorum) else {
             return false;
         };
+
         self.crash(h, Crash::Killed);
         let host = &self.hosts[h];
         let options = settings::of_host(&self.options, &self.hosts[h])
@@ -146,6 +149,7 @@ impl World {
             &options,
             Zxid::ZERO,
         );
+
         self.restart_after(h, 1_000);
         accepted.is_ok() && self.impersonated_empty_voter() != Some(h)
     }
@@ -156,6 +160,7 @@ impl World {
         if !self.run_until(self.now + limit * self.options.tick_ms * 1000) {
             return false;
         }
+
         for h in (0..self.hosts.len()).filter(|h| self.hosts[*h].dead) {
             for (key, side) in &self.hosts[h].silent {
                 let Some(conn) = self.net.conn(*key).filter(|conn| conn.kind == Kind::Quorum)
@@ -175,6 +180,7 @@ impl World {
                 }
             }
         }
+
         true
     }
 
@@ -187,6 +193,7 @@ impl World {
         if !self.options.has_long_sync_limit() && !self.check_dead_links_closed() {
             return false;
         }
+
         (0..self.hosts.len()).for_each(|h| self.revive(h));
         self.clients
             .iter_mut()

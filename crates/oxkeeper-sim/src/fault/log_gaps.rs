@@ -27,6 +27,7 @@ impl World {
         if !corruption::is_possible(&self.options) || !r.chance(40) {
             return true;
         }
+
         // Servers that are already degraded must be repaired first.
         let any_degraded = |world: &World| {
             world
@@ -40,11 +41,13 @@ impl World {
                 return false;
             }
         }
+
         for h in 0..self.hosts.len() {
             self.crash(h, Crash::Power(Loss::Everything));
             // Also on servers that were already down.
             self.hosts[h].disk.crash(Loss::Everything);
         }
+
         let logs: Vec<_> = (0..self.options.voters)
             .map(|h| record_offsets(&self.hosts[h].disk, &self.hosts[h].dirs.logs))
             .collect();
@@ -57,6 +60,7 @@ impl World {
             .len()
             .checked_sub(APART * (logs.len() + 1))
             .filter(|_| r.chance(90));
+
         for (h, log) in logs.iter().enumerate() {
             let Some(zxid) = first.map(|first| everywhere[first + APART * h]) else {
                 continue;
@@ -70,6 +74,7 @@ impl World {
                 });
             }
         }
+
         for h in 0..self.hosts.len() {
             self.restart_after(h, r.between(1_000, 2_000_000));
         }
@@ -101,6 +106,7 @@ fn corrupt_record(disk: &FaultDisk, path: &Path, offset: u64) -> bool {
     const BODY_OFFSET: usize = 22;
     let flip = || disk.damage(path, |bytes| bytes[offset as usize + BODY_OFFSET] ^= 1);
     flip();
+
     let Ok(Opened::Log(mut reader)) = LogFileReader::open(disk, path) else {
         return true;
     };
@@ -111,6 +117,7 @@ fn corrupt_record(disk: &FaultDisk, path: &Path, offset: u64) -> bool {
             _ => break false,
         }
     };
+
     if !is_seen {
         flip();
     }

@@ -21,6 +21,7 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
     if options.faults == 0 {
         return faults;
     }
+
     let mut at = |r: &mut Random, fault| faults.push((r.between(span / 20, span * 19 / 20), fault));
     if options.crashes && r.chance(40) {
         for _ in 0..r.between(1, 3) {
@@ -28,6 +29,7 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
             at(r, Fault::OrderlyStop { target });
         }
     }
+
     if options.disk_faults && r.chance(40) {
         let target = target(r, options);
         let kind = r.between(1, KINDS.len() as u64 - 1) as usize;
@@ -43,6 +45,7 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
             },
         );
     }
+
     // Truncations and snapshot installations are rare and brief, so these crashes target them.
     let r = &mut Random::new(options.seed, "half replaced");
     if options.wide && options.crashes && r.chance(40) {
@@ -53,6 +56,7 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
             at(r, Fault::Failpoint { target, point, nth });
         }
     }
+
     faults
 }
 
@@ -73,14 +77,17 @@ impl World {
         if self.hosts[h].paused {
             return;
         }
+
         let server = self.hosts[h]
             .running
             .as_mut()
             .and_then(|running| running.server.take());
         let Some(server) = server else { return };
+
         self.trace
             .note(self.now, Actor::Server(h), "stop", &[], String::new);
         self.check.counts.orderly_stops += 1;
+
         machine::spawn(
             h,
             "signal".into(),

@@ -64,12 +64,14 @@ impl Budget {
         let start = r.between(span / 20, span / 2);
         let growth = r.below(1000);
         let period = start..start + r.between(span / 20, span / 4);
+
         let is_ignored = options.planted.is_some();
         let reserve = if is_ignored {
             0
         } else {
             *r.pick(&[0, 0, 4 << 10, 32 << 10])
         };
+
         (is_limited(options) && (machines >> machine) & 1 == 1).then_some(Budget {
             period,
             growth,
@@ -101,12 +103,14 @@ impl Budget {
         else {
             return Ok(());
         };
+
         let creates = |request: &Persist| {
             let Persist::Append { txn, .. } = request else {
                 return false;
             };
             TxnEntry::read(txn).is_ok_and(|entry| matches!(entry.txn, Txn::Create { .. }))
         };
+
         let needed = tree.memory().needed();
         match (needed >= budget && requests.iter().any(creates)).then(mode) {
             Some(mode)

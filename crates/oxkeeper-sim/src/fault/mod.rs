@@ -271,6 +271,7 @@ impl World {
             .note(self.now, Actor::World, "fault", &[n as i64], || {
                 format!("{n} {fault:?}")
             });
+
         let nodes = self.hosts.len() + self.clients.len();
         match fault {
             Fault::Kill { target, restart_us } => self.stop(target, Crash::Killed, restart_us),
@@ -385,6 +386,7 @@ impl World {
         let mut from = 0;
         let mut until = 4_000_000;
         let mut others: Vec<usize> = (0..self.hosts.len()).filter(|other| *other != h).collect();
+
         while !others.is_empty() {
             let other = others.swap_remove(r.index(others.len()));
             from += r.between(10_000, 400_000);
@@ -532,6 +534,7 @@ impl World {
         self.trace
             .note(self.now, Actor::World, "heal", &[], String::new);
         self.healed = true;
+
         // Revives a learner that `LeaderLeavesHalf` keeps down. A leader whose disk has died stays
         // down.
         let dead = if self.snapshot_abort.take().is_none() && self.died {
@@ -543,9 +546,11 @@ impl World {
             .filter(|h| Some(*h) != dead)
             .for_each(|h| self.revive(h));
         self.leave_dead();
+
         self.alone = None;
         self.net.restore(self.now);
         self.skip_link_timeouts();
+
         for h in 0..self.hosts.len() {
             self.undo(Undo::ClockRate(h));
             self.undo(Undo::DiskSlow(h));
@@ -556,6 +561,7 @@ impl World {
             self.hosts[h].conf.heal();
             self.hosts[h].volumes.heal();
             crate::machine::with(|kernel| kernel.arm(h, None));
+
             if self.hosts[h].paused {
                 self.at(self.now, Event::Resume(h));
             }
@@ -563,6 +569,7 @@ impl World {
                 self.restart_after(h, 1_000);
             }
         }
+
         for c in 0..self.clients.len() {
             self.undo(Undo::Client(c));
             self.clients[c].silent_until = 0;

@@ -49,6 +49,7 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
     if options.servers() == 1 || options.faults == 0 {
         return faults;
     }
+
     if r.chance(25) {
         for _ in 0..r.between(1, 3) {
             let target = if r.chance(70) {
@@ -68,6 +69,7 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
             ));
         }
     }
+
     let is_same = options.members == Members::Same && !Others::of(options).members;
     let may_leave = options.crashes && options.network_faults && options.disk_faults;
     if r.chance(50)
@@ -79,6 +81,7 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
     {
         faults.push((r.between(span / 20, span / 3), Fault::LeaderLeavesHalf));
     }
+
     faults
 }
 
@@ -94,6 +97,7 @@ impl World {
                 Event::Undo(Undo::Stranger { epoch, member }),
             );
         }
+
         let Some(running) = &self.hosts[h].running else {
             return;
         };
@@ -102,15 +106,18 @@ impl World {
         } else {
             member
         };
+
         // What a server that knows no bound would take it for: a promise like any other.
         let accepted_epoch = if again {
             Epoch(running.durable.accepted.0 + 1)
         } else {
             Epoch(epoch)
         };
+
         let Some(key) = self.dial_as_impostor(member, h) else {
             return;
         };
+
         let server = Some(ServerId(member as i64 + 1));
         let info = LearnerInfo {
             server,
@@ -123,6 +130,7 @@ impl World {
             info,
         }
         .write(&mut bytes);
+
         self.net.send(self.now, key, 0, Message::Bytes(bytes));
         self.after(IMPOSTOR_US, Event::Undo(Undo::StrangerGoes(key)));
     }
@@ -143,6 +151,7 @@ impl World {
         if self.healed {
             return;
         }
+
         let voters = self.options.voters;
         match step {
             SnapshotAbort::NewEpoch { learner } => {
@@ -165,11 +174,13 @@ impl World {
                 if leader == learner {
                     return self.revive(learner);
                 }
+
                 let other = (0..voters)
                     .find(|h| *h != leader && *h != learner)
                     .expect("there are three");
                 self.alone = Some(other);
                 self.cut_alone();
+
                 // Until the leader knows that it has lost its quorum.
                 let us = self.options.capped_sync_us() + 3 * self.options.tick_ms * 1000;
                 self.after(
@@ -201,8 +212,10 @@ impl World {
         let Some((_, leader)) = self.snapshot_abort.take_if(|(waits, _)| *waits == learner) else {
             return;
         };
+
         self.hosts[learner].pace.next_us.store(INSTALL_US, Relaxed);
         self.alone = None;
+
         self.trace.note(
             self.now,
             Actor::Server(leader),
@@ -237,6 +250,7 @@ impl World {
         {
             return bytes;
         }
+
         match quorum::read(&bytes.clone().into(), bytes.len()) {
             Ok(PacketRead::Whole {
                 packet: packet @ Packet::LeaderInfo { .. },

@@ -61,6 +61,7 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
     if !options.wide {
         return strains;
     }
+
     let mut add = |at: u64, strain| strains.push((at, Fault::Strain(strain)));
     let may_depose = options.network_faults && options.faults > 0;
     if options.voters > 2 && options.clients > 1 && may_depose && r.chance(60) {
@@ -72,6 +73,7 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
             add(r.between(span / 20, span * 2 / 3), strain);
         }
     }
+
     // The expiries would exhaust one short epoch after another, and each new leader resets all
     // timeouts.
     if options.counter_max().is_none() && r.chance(40) {
@@ -89,6 +91,7 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
             },
         );
     }
+
     if r.chance(40) {
         let requests = if r.chance(10) {
             r.between(1000, 2000)
@@ -104,6 +107,7 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
             },
         );
     }
+
     if options.servers() > 1 && may_depose && r.chance(40) {
         let client = r.index(options.clients);
         add(
@@ -115,6 +119,7 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
             },
         );
     }
+
     strains
 }
 
@@ -185,6 +190,7 @@ impl World {
             }
             self.flood(c, r.draw(), r.between(1, 8));
         }
+
         // Time for the server to forward the requests. With a long delay, the client stays and the
         // previous server's requests arrive late.
         let us = if r.chance(30) {
@@ -212,6 +218,7 @@ impl World {
             r.index(self.hosts.len())
         };
         self.client_goes_to(c, next);
+
         let undo = match left {
             0 => Undo::Network,
             _ => Undo::Strain(Strain::Hops {
@@ -230,11 +237,13 @@ impl World {
         let servers = self.hosts.len();
         let voters = self.options.voters;
         let mut sides = vec![false; servers + self.clients.len()];
+
         for _ in 0..r.index((voters - 1) / 2) {
             sides[r.index(voters)] = true;
         }
         (voters..servers).for_each(|h| sides[h] = r.chance(30));
         sides[leader] = true;
+
         // At least one client on each side.
         (servers..sides.len()).for_each(|node| {
             sides[node] = if node < servers + 2 {
@@ -243,6 +252,7 @@ impl World {
                 r.chance(50)
             }
         });
+
         sides
     }
 
@@ -267,6 +277,7 @@ impl World {
         let sides = self.sides(seed, leader);
         let r = &mut Random::new(seed, "depose");
         self.cut_where(us, |a, b| sides[a] != sides[b]);
+
         // The followers time out at once and the leader late, so two leaders coexist for a while.
         if r.chance(60) {
             let ms = (self.options.capped_sync_us() / 1000) as i64;
@@ -274,10 +285,12 @@ impl World {
                 self.clocks_leap(h, ms);
             }
         }
+
         if r.chance(80) {
             self.set_clock_rate(leader, *r.pick(&SLOW_PPM));
             self.after(us, Event::Undo(Undo::Strain(Strain::Over { leader })));
         }
+
         self.after(
             r.between(us / 2, us),
             Event::Undo(Undo::Strain(Strain::Cross {
@@ -285,6 +298,7 @@ impl World {
                 leader,
             })),
         );
+
         // A stale confirmation would affect only the first sync, so these clients wait until the
         // other side has written.
         if r.chance(60) {
@@ -300,6 +314,7 @@ impl World {
                 client.silent_until = self.now + us;
             }
         }
+
         let mut at = 0;
         while at < us {
             at += r.between(WAVE_US_MAX / 4, WAVE_US_MAX);
@@ -318,6 +333,7 @@ impl World {
         self.check.on_rate_ended(self.hosts[h].clock.rate_ppm());
         self.hosts[h].clock.set_rate(self.now, rate_ppm);
         self.check.clocks[h].set_rate(self.now, rate_ppm);
+
         // Their timers were computed at the old rate.
         crate::machine::with(|kernel| kernel.unpark_all(h));
         self.process_orders();

@@ -25,6 +25,7 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
     if !options.wide || servers == 1 || !r.chance(60) {
         return faults;
     }
+
     // Hops slow down links, which rules out the checks that depend on real time.
     let hops = options.network_faults && options.faults > 0 && r.chance(30);
     for _ in 0..r.between(2, 8) {
@@ -42,6 +43,7 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
                 Fault::Transfer { via, to }
             },
         ));
+
         if hops {
             let hops = Strain::Hops {
                 client: r.index(options.clients),
@@ -50,6 +52,7 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
             };
             faults.push((at.saturating_sub(r.below(100_000)), Fault::Strain(hops)));
         }
+
         // Latencies differ by orders of magnitude between runs.
         let scale = 500 << r.below(9);
         let during = at + r.below(scale);
@@ -59,12 +62,14 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
         } else {
             target(r, options)
         };
+
         let flood = Strain::Flood {
             client: r.index(options.clients),
             seed: r.draw(),
             requests: r.between(5, 30),
         };
         faults.push((at + r.below(2_000), Fault::Strain(flood)));
+
         let fault = match r.below(10) {
             0 if options.crashes => Fault::Kill {
                 target,
@@ -88,6 +93,7 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
         };
         faults.push((during, fault));
     }
+
     faults
 }
 
@@ -107,6 +113,7 @@ impl World {
         let Some((_, previous)) = self.clients[c].conn else {
             return;
         };
+
         self.trace.note(
             self.now,
             Actor::Client(c),
@@ -114,12 +121,14 @@ impl World {
             &[],
             String::new,
         );
+
         let node = self.client_node(c);
         self.net.set_cut(node, previous, true);
         self.after(
             r.between(200_000, 1_500_000),
             Event::Undo(Undo::Cut(node, previous, false)),
         );
+
         self.flood(c, r.draw(), 8);
         self.client_goes_to(c, (previous + 1 + r.index(servers - 1)) % servers);
     }
@@ -158,12 +167,14 @@ impl World {
         else {
             return;
         };
+
         let leadership = server.leadership();
         let servers = self.options.servers();
         let moves_client = !self.healed && servers > 1 && has_stale_writes(&self.options);
         if moves_client {
             self.leave_stale_writes();
         }
+
         let operator = move || {
             if moves_client {
                 thread::sleep(MOVE_TIME);
@@ -174,6 +185,7 @@ impl World {
                 let _ = leadership.move_to(ServerId((to % servers) as i64 + 1));
             }
         };
+
         machine::spawn(h, "operator".into(), Box::new(operator));
         self.process_orders();
     }

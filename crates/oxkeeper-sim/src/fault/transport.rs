@@ -54,6 +54,7 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
     let r = &mut Random::new(options.seed, "transport faults");
     let span = options.duration_ms * 1000;
     let mut faults = Vec::new();
+
     for _ in 0..if options.faults > 0 && r.chance(70) {
         r.between(1, 4)
     } else {
@@ -62,6 +63,7 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
         let at = r.between(span / 10, span * 8 / 10);
         faults.extend(draw(r, options).map(|fault| (at, Fault::Transport(fault))));
     }
+
     faults
 }
 
@@ -71,6 +73,7 @@ fn draw(r: &mut Random, options: &RunOptions) -> Option<Transport> {
     let sync_us = options.capped_sync_us();
     let us = r.between(sync_us / 2, 2 * sync_us + options.session_timeout_ms * 1500);
     let is_ensemble = options.servers() > 1;
+
     Some(match r.below(13) {
         0..=2 => Transport::StalledWrites {
             seed,
@@ -102,10 +105,12 @@ impl World {
         if self.healed {
             return;
         }
+
         let servers = self.options.servers();
         let leader = self.find(Target::Leader);
         let nodes = self.hosts.len() + self.clients.len();
         let choose = |seed: u64, length: usize| Random::new(seed, "target").index(length);
+
         match fault {
             Transport::StaggeredCut { seed, us } => self.cut_from_peers(seed, us),
             Transport::Bandwidth {
@@ -147,6 +152,7 @@ impl World {
                 let Some((_, server)) = self.clients[c].conn else {
                     return;
                 };
+
                 self.client_vanishes(c, false);
                 self.after(us, Event::Undo(Undo::Client(c)));
                 for at in (period_us..us).step_by(period_us as usize) {
@@ -208,6 +214,7 @@ impl World {
         let r = &mut Random::new(seed, "staggered cut");
         let servers = self.hosts.len();
         let voters = self.options.voters;
+
         let first = if r.chance(70) {
             self.find(Target::Leader)
         } else {
@@ -220,6 +227,7 @@ impl World {
         (voters..servers).for_each(|h| is_inside[h] = r.chance(30));
         is_inside[first] = true;
         let (inside, outside): (Vec<usize>, Vec<usize>) = (0..servers).partition(|h| is_inside[*h]);
+
         let holder = self.hold_on(GATHER_US + us);
         for c in 0..self.clients.len() {
             if holder == Some(c) || r.chance(50) {
@@ -229,6 +237,7 @@ impl World {
                     self.now + if r.chance(80) { GATHER_US + us } else { 0 };
             }
         }
+
         let late = r.index(servers);
         let late_us = r.below(STAGGER_US_MAX).min(us / 2);
         for (a, b) in inside
@@ -250,6 +259,7 @@ impl World {
             self.hosts[h].pace.hangs.store(true, Relaxed);
             self.after(us, Event::Undo(Undo::DiskHangs(h)));
         }
+
         self.flood(client, r.draw(), r.between(2, 6));
         let reconnect = Transport::Reconnect {
             client,
@@ -266,10 +276,12 @@ impl World {
         let Some((key, previous)) = self.clients[c].conn else {
             return;
         };
+
         self.check.count("reconnects during a disk stall");
         if r.chance(30) {
             self.net.silence(key, 0);
         }
+
         self.client_goes_to(
             c,
             if r.chance(70) {

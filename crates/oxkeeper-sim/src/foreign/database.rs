@@ -84,6 +84,7 @@ impl Database {
             };
             (self.base, self.log) = *earlier;
         }
+
         self.epoch_start = Zxid::ZERO;
         if to > self.base.zxid {
             let stays = self.log.partition_point(|(zxid, _)| *zxid < to) + 1;
@@ -91,6 +92,7 @@ impl Database {
         } else {
             self.log.clear();
         }
+
         true
     }
 
@@ -114,6 +116,7 @@ impl Database {
             }
             None => Tree::new(options),
         };
+
         tree.set_last_processed(self.base.zxid);
         tree
     }
@@ -139,6 +142,7 @@ mod tests {
         let mut cut = history(1..=5);
         assert!(cut.truncate(at(3)));
         assert_eq!(cut.last_logged(), at(3));
+
         let mut cut = history(3..=5);
         assert!(cut.truncate(at(1)));
         assert_eq!(cut.last_logged(), at(3), "as in ZooKeeper");

@@ -139,6 +139,7 @@ impl FaultyPeer {
         if self.until == Until::Beginning {
             return self.violate_handshake();
         }
+
         vec![WireOutput::Packet(self.introduction(
             Epoch(0),
             LEARNER_PROTOCOL,
@@ -152,6 +153,7 @@ impl FaultyPeer {
         if self.is_done {
             return Vec::new();
         }
+
         match packet {
             Packet::FollowerInfo { accepted_epoch, .. }
             | Packet::ObserverInfo { accepted_epoch, .. } => {
@@ -176,6 +178,7 @@ impl FaultyPeer {
                         Kind::Bytes,
                     ]);
                 }
+
                 // An empty history, so that the leader sends everything.
                 let ack = AckEpoch {
                     current_epoch: Some(Epoch(0)),
@@ -279,6 +282,7 @@ impl FaultyPeer {
                 ]);
             }
         };
+
         self.is_done = true;
         self.expects_close = true;
         vec![WireOutput::Packet(wrong)]
@@ -287,6 +291,7 @@ impl FaultyPeer {
     fn send_bad_epoch(&mut self, accepted: Epoch) -> Vec<WireOutput> {
         self.is_done = true;
         self.expects_close = true;
+
         let bad_epochs = [accepted.0 - 1, i64::from(i32::MAX), -1, i64::from(i32::MIN)];
         let epoch = Epoch(*self.random.pick(&bad_epochs));
         if self.random.chance(30) {
@@ -298,6 +303,7 @@ impl FaultyPeer {
                 Kind::Bytes,
             ]);
         }
+
         vec![WireOutput::Packet(Packet::LeaderInfo {
             epoch,
             protocol_version: LEARNER_PROTOCOL,
@@ -308,9 +314,11 @@ impl FaultyPeer {
     fn send_bad_history(&mut self, last: Zxid) -> Vec<WireOutput> {
         self.is_done = true;
         self.expects_close = true;
+
         let diff = Packet::Diff { zxid: last };
         let after = |packet| vec![WireOutput::Packet(diff.clone()), WireOutput::Packet(packet)];
         let next = Zxid(last.0.max(0) + 1);
+
         match self.random.below(10) {
             0 => vec![WireOutput::Packet(Packet::Trunc {
                 zxid: Zxid(last.0.max(0) + 5),
@@ -348,6 +356,7 @@ impl FaultyPeer {
     fn violate(&mut self, kinds: &[Kind]) -> Vec<WireOutput> {
         self.is_done = true;
         self.expects_close = true;
+
         let session = SessionId(self.random.draw() as i64);
         let packet = match self.random.pick(kinds) {
             Kind::Ack => Packet::Ack {
@@ -394,6 +403,7 @@ impl FaultyPeer {
             },
             Kind::Bytes => return vec![self.garbage()],
         };
+
         vec![WireOutput::Packet(packet)]
     }
 
@@ -413,6 +423,7 @@ impl FaultyPeer {
                 auth: [].into(),
             })
         };
+
         let ack = WireOutput::Packet(Packet::Ack { zxid: self.last });
         let all = [
             vec![ack.clone(), ack],
@@ -434,6 +445,7 @@ impl FaultyPeer {
             ],
             Vec::new(),
         ];
+
         self.random.pick(&all).clone()
     }
 
@@ -449,11 +461,13 @@ impl FaultyPeer {
             touched,
         }
         .write(&mut bytes);
+
         bytes[..4].copy_from_slice(&(self.random.draw() as i32 | 0x100).to_be_bytes());
         for _ in 0..self.random.below(6) {
             let at = 4 + self.random.index(bytes.len() - 4);
             bytes[at] = self.random.draw() as u8;
         }
+
         // The server cannot reject what may still be the start of a packet, so the link is closed
         // instead.
         match oxkeeper_proto::quorum::read(&bytes.clone().into(), i32::MAX as usize) {
@@ -488,6 +502,7 @@ fn refusal(zxid: Zxid) -> Bytes {
         zxid,
         time: 0,
     };
+
     let mut txn = Vec::new();
     TxnEntry {
         header,
@@ -507,6 +522,7 @@ pub fn forged_vote(r: &mut Random, members: &[ServerId]) -> Notification {
         3 => r.draw() as i64,
         _ => r.below(20) as i64,
     };
+
     let leader = if r.chance(80) {
         *r.pick(members)
     } else {
@@ -525,6 +541,7 @@ pub fn forged_vote(r: &mut Random, members: &[ServerId]) -> Notification {
     let zxid = Zxid(wild(r));
     let round = wild(r);
     let peer_epoch = Epoch(wild(r));
+
     Notification {
         state,
         leader,

@@ -57,6 +57,7 @@ impl Database {
             disk.create_dir_all(dir)
                 .expect("an empty disk takes a directory");
         }
+
         let writer = LogWriter::new(
             shared.clone(),
             dirs.clone(),
@@ -76,6 +77,7 @@ impl Database {
             Persist::CurrentEpoch(self.current),
         ]);
         Persister::new(writer).persist(&batch)?;
+
         // ZooKeeper writes a snapshot even of an empty tree, at its first start (ZOOKEEPER-2325).
         let tree = self.base_tree(files.recover.tree);
         let r = &mut Random::new(seed, "fuzzy snapshot");
@@ -98,9 +100,11 @@ impl Database {
             .partition_point(|(zxid, _)| *zxid <= committed)
             .max(begin);
         let end = (begin + r.below(FUZZY_MAX) as usize).min(applied);
+
         for (_, txn) in &self.log[..begin] {
             tree.replay(&read(txn));
         }
+
         let named = tree.last_processed();
         let mut stream = Stream::begin(&tree);
         for (_, txn) in &self.log[begin..end] {
@@ -108,6 +112,7 @@ impl Database {
             tree.replay(&read(txn));
         }
         let body = stream.finish(&tree);
+
         let mut writer =
             SnapshotWriter::create(disk, dirs, named, SnapshotOptions::default().compression)?;
         writer.write(&body)?;
@@ -135,9 +140,11 @@ impl Database {
         let shared: Arc<dyn Disk> = Arc::new(disk.clone());
         let recovered = recover(shared, dirs, options)?;
         let epochs = recovered.epochs.expect("a member has epochs");
+
         let mut history = Database::default();
         history.accepted = epochs.accepted;
         history.current = epochs.current;
+
         let last = recovered.tree.last_processed();
         let mut snapshots = list_snapshots(disk, &dirs.snapshots)?;
         snapshots.sort_by_key(|file| file.zxid);
@@ -145,6 +152,7 @@ impl Database {
         let inside = snapshots
             .iter()
             .find(|file| first <= file.zxid && file.zxid <= last);
+
         if log.last().is_some_and(|(zxid, _)| *zxid == last)
             && let Some(Ok(loaded)) = inside.map(|file| load(disk, file, options.tree))
         {
@@ -165,6 +173,7 @@ impl Database {
                 image: Some(image),
             };
         }
+
         Ok(history)
     }
 }

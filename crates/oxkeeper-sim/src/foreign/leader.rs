@@ -125,6 +125,7 @@ impl Leader {
             next_half_tick: now + Millis(core.settings.tick.0 / 2),
             is_half: true,
         };
+
         leader.on_promise_before(core, core.settings.me, core.history.accepted);
         leader
     }
@@ -253,6 +254,7 @@ impl Leader {
                 return Err(End::Violation(format!("a learner sends {}", packet.name())));
             }
         }
+
         Ok(())
     }
 
@@ -269,6 +271,7 @@ impl Leader {
         handler.id = id;
         handler.observer = observer;
         handler.stage = Stage::Introduced;
+
         self.on_promise_before(core, id, accepted);
         self.send_leader_info(core);
     }
@@ -281,10 +284,12 @@ impl Leader {
             }
             return;
         }
+
         self.epoch = self.epoch.max(Epoch(accepted.0 + 1));
         if core.votes.is_voter(id) {
             self.connecting.insert(id);
         }
+
         if core.votes.has_quorum(&self.connecting) {
             self.has_epoch = true;
             core.history.accepted = self.epoch;
@@ -309,6 +314,7 @@ impl Leader {
             }
             step => unreachable!("nothing is written in step {step:?}"),
         }
+
         Ok(())
     }
 
@@ -316,6 +322,7 @@ impl Leader {
         if self.step == Step::Epoch {
             return;
         }
+
         let packet = Packet::LeaderInfo {
             epoch: self.epoch,
             protocol_version: LEARNER_PROTOCOL,
@@ -337,6 +344,7 @@ impl Leader {
             last: ack.last_zxid,
         };
         let id = handler.id;
+
         if self.step == Step::Promises
             && let Some(current) = ack.current_epoch
         {
@@ -348,6 +356,7 @@ impl Leader {
             }
             self.count_promises(core);
         }
+
         self.synchronise(core);
     }
 
@@ -364,6 +373,7 @@ impl Leader {
         if !core.votes.has_quorum(&self.promised) {
             return;
         }
+
         let links: Vec<(LinkId, Zxid)> = self
             .handlers
             .iter()
@@ -383,6 +393,7 @@ impl Leader {
         let handler = self.handlers.get_mut(&link).expect("it has sent a packet");
         handler.stage = Stage::Accepted;
         let id = handler.id;
+
         if self.step == Step::Serves {
             self.send_up_to_date(core);
         } else if is_right && core.votes.is_voter(id) {
@@ -399,11 +410,13 @@ impl Leader {
         {
             return;
         }
+
         self.step = Step::Serves;
         core.report(PeerEvent::Leads { epoch: self.epoch });
         core.report(PeerEvent::Delivers {
             through: core.history.last_logged(),
         });
+
         core.votes.establish(self.epoch);
         core.history.epoch_start = self.epoch_zxid();
         self.tree.set_last_processed(self.epoch_zxid());
@@ -413,6 +426,7 @@ impl Leader {
             self.tree.sessions().iter(),
             core.now.monotonic,
         );
+
         self.send_up_to_date(core);
     }
 
@@ -448,6 +462,7 @@ impl Leader {
                         Stage::Waiting { .. } | Stage::Streaming { .. }
                     ))
         };
+
         let links: Vec<LinkId> = self
             .handlers
             .iter()
@@ -476,6 +491,7 @@ impl Leader {
                 core.now.monotonic,
             );
         }
+
         self.send(
             core,
             link,
@@ -497,6 +513,7 @@ impl Leader {
             ref body,
         } = *request;
         let speaker = Speaker::Learner(link);
+
         let op = match OpCode::from_number(op) {
             Some(OpCode::Sync) => {
                 match self.outstanding.is_empty() {
@@ -531,6 +548,7 @@ impl Leader {
                 return Ok(());
             }
         };
+
         self.tracker.touch(session, core.now.monotonic);
         let session_check = self.tracker.check(session, speaker);
         self.prepare(
@@ -564,12 +582,14 @@ impl Leader {
             zxid,
             core.now.wall,
         );
+
         if core.settings.release == Release::V34 {
             prepared.entry.digest = None;
         }
         if request.op == OpCode::CloseSession {
             self.tracker.set_closing(request.session);
         }
+
         self.propose(core, prepared);
         Ok(())
     }
@@ -584,9 +604,11 @@ impl Leader {
             zxid,
             txn: txn.clone(),
         });
+
         self.last_proposed = zxid;
         core.history.append(zxid, txn.clone());
         core.sync_log();
+
         let since = core.now.monotonic;
         self.outstanding.insert(
             zxid,
@@ -623,15 +645,18 @@ impl Leader {
         let Some(proposal) = self.outstanding.get_mut(&zxid) else {
             return;
         };
+
         proposal.acks.insert(id);
         if !core.votes.has_quorum(&proposal.acks)
             || self.outstanding.contains_key(&Zxid(zxid.0 - 1))
         {
             return;
         }
+
         let Proposal { entry, txn, .. } = self.outstanding.remove(&zxid).expect("looked up above");
         self.send_all(core, false, &Packet::Commit { zxid });
         self.send_all(core, true, &Packet::Inform { zxid, txn });
+
         self.apply(core, &entry);
         for link in self.syncs.remove(&zxid).unwrap_or_default() {
             self.send(core, link, Packet::Sync { zxid: Zxid::ZERO });
@@ -645,22 +670,26 @@ impl Leader {
                 stream.go_on(&self.tree, NODES_AT_ONCE);
             }
         }
+
         let zxid = entry.header.zxid;
         self.tree.apply(entry, &mut Vec::new());
         self.prep.applied(zxid);
         if entry.txn.op() == OpCode::CloseSession {
             self.tracker.remove(entry.header.session);
         }
+
         core.report(PeerEvent::Delivers { through: zxid });
     }
 
     fn on_tick(&mut self, core: &mut Core) -> Result<(), End> {
         let now = core.now.monotonic;
         self.write_streams(core);
+
         if now < self.next_half_tick {
             return Ok(());
         }
         self.next_half_tick = now + Millis(core.settings.tick.0 / 2);
+
         let init = core.settings.init_time();
         let sync = core.settings.sync_time();
         // `SyncLimitCheck`: drops a follower whose ACK is overdue.
@@ -686,6 +715,7 @@ impl Leader {
             .collect();
         late.into_iter()
             .for_each(|link| self.drop_learner(core, link));
+
         if self.step != Step::Serves {
             return if now >= self.since + init {
                 Err(End::Looking)
@@ -693,6 +723,7 @@ impl Leader {
                 Ok(())
             };
         }
+
         self.is_half = !self.is_half;
         if self.is_half {
             let synced = self.handlers.values().filter(|h| !h.observer).map(|h| h.id);
@@ -703,6 +734,7 @@ impl Leader {
                 return Err(End::Looking);
             }
         }
+
         let ping = Packet::Ping {
             zxid: self.last_proposed,
             touched: None,
@@ -716,12 +748,14 @@ impl Leader {
         links
             .into_iter()
             .for_each(|link| core.send(link, ping.clone()));
+
         for session in self.tracker.expire(now) {
             self.prepare(
                 core,
                 &PrepRequest::own(session, OpCode::CloseSession, &Bytes::new()),
             )?;
         }
+
         Ok(())
     }
 }

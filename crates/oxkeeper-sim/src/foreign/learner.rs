@@ -132,6 +132,7 @@ impl Learner {
         if self.is_blocked() {
             return Millis(i64::MAX);
         }
+
         let silent = self.last_received + self.timeout(core);
         if self.stage == Stage::Serving {
             silent.min(self.queued.due)
@@ -147,6 +148,7 @@ impl Learner {
         if !matches!(self.stage, Stage::Accepting | Stage::Accepted) {
             return;
         }
+
         for zxid in self.committed.drain(..) {
             match self.not_logged.pop_front() {
                 Some((first, txn)) if first == zxid => core.history.append(zxid, txn),
@@ -187,6 +189,7 @@ impl Learner {
         if !self.is_blocked() && core.now.monotonic >= self.last_received + self.timeout(core) {
             return Err(End::Looking);
         }
+
         if self.stage == Stage::Serving && core.now.monotonic >= self.queued.due {
             self.submit_requests(core);
         }
@@ -232,12 +235,14 @@ impl Learner {
             }
             stage => unreachable!("no write is pending in {stage:?}"),
         }
+
         self.last_received = core.now.monotonic;
         while !self.is_blocked()
             && let Some(input) = self.unread.pop_front()
         {
             self.take(core, input)?;
         }
+
         Ok(())
     }
 
@@ -259,6 +264,7 @@ impl Learner {
                 info,
             }
         };
+
         core.send(self.link(), packet);
         self.stage = Stage::Introduced;
     }
@@ -285,6 +291,7 @@ impl Learner {
         if epoch < core.history.accepted {
             return Err(End::Looking);
         }
+
         let counts = epoch > core.history.accepted;
         core.history.accepted = epoch;
         self.epoch = epoch;
@@ -317,6 +324,7 @@ impl Learner {
             }
             _ => return Err(violation("neither DIFF, TRUNC nor SNAP", packet)),
         }
+
         Ok(())
     }
 
@@ -329,6 +337,7 @@ impl Learner {
                 "a snapshot at {zxid} that cannot be read: {error}"
             )));
         }
+
         core.history.install(zxid, image);
         core.synced = zxid;
         self.stage = Stage::Syncing;
@@ -361,6 +370,7 @@ impl Learner {
             // ZooKeeper's switch ignores other packets.
             _ => {}
         }
+
         Ok(())
     }
 
@@ -371,6 +381,7 @@ impl Learner {
         if last != Zxid::ZERO && zxid.0 != last.0 + 1 && zxid.epoch() <= last.epoch() {
             return Err(End::Violation(format!("a proposal of {zxid} after {last}")));
         }
+
         self.last_queued = zxid;
         // A leader also forwards transactions that its snapshot already contains.
         if zxid > core.history.base.zxid || core.history.base.image.is_none() {
@@ -383,6 +394,7 @@ impl Learner {
         if core.history.base.image.is_some() && zxid <= core.history.base.zxid {
             return Ok(());
         }
+
         let first = self.not_logged.front().map(|(zxid, _)| *zxid);
         if first.is_none() {
             // These releases log all proposals at NEWLEADER, then find none for this COMMIT and
@@ -394,10 +406,12 @@ impl Learner {
                 End::Violation(format!("COMMIT of {zxid} without a proposal"))
             });
         }
+
         if self.logs {
             self.committed.push_back(zxid);
             return Ok(());
         }
+
         if first != Some(zxid) {
             return Err(End::Violation(format!(
                 "COMMIT of {zxid}, where {first:?} comes next"
@@ -413,10 +427,12 @@ impl Learner {
         core.history.current = self.epoch;
         self.logs = true;
         self.stage = Stage::Accepting;
+
         if self.observer {
             core.wait_for_disk();
             return Ok(());
         }
+
         match core.settings.release {
             Release::V34 => {}
             Release::V380 => {
@@ -462,6 +478,7 @@ impl Learner {
                 }
             }
         }
+
         core.wait_for_disk();
         Ok(())
     }
@@ -484,10 +501,12 @@ impl Learner {
             },
         );
         core.votes.establish(self.epoch);
+
         for zxid in std::mem::take(&mut self.to_ack) {
             core.send(link, Packet::Ack { zxid });
             core.report(PeerEvent::Acknowledges { zxid });
         }
+
         self.stage = Stage::Serving;
         self.log_all(core);
         if core.synced < core.history.last_logged() {
@@ -496,6 +515,7 @@ impl Learner {
         while let Some(zxid) = self.committed.pop_front() {
             self.commit(core, zxid)?;
         }
+
         self.queued = RequestQueue {
             due: core.now.monotonic + Millis(REQUEST_INTERVAL_MS),
             ..RequestQueue::default()
@@ -540,6 +560,7 @@ impl Learner {
             Packet::Revalidate(_) => return Err(violation("an unsolicited response", &packet)),
             _ => return Err(violation("out of place while it serves", &packet)),
         }
+
         Ok(())
     }
 
@@ -548,6 +569,7 @@ impl Learner {
         if !zxid.follows(last) {
             return Err(End::Violation(format!("a proposal of {zxid} after {last}")));
         }
+
         core.history.append(zxid, txn.clone());
         self.pending.push_back((zxid, txn));
         Ok(())
@@ -572,10 +594,12 @@ impl Learner {
         if header.session != self.queued.session || self.queued.requests.is_empty() {
             return Ok(());
         }
+
         if self.queued.requests.front() == Some(&Some(header.cxid)) {
             self.queued.requests.pop_front();
             return Ok(());
         }
+
         if self.queued.requests.contains(&Some(header.cxid)) {
             let text = format!(
                 "request {} gets its response before {:?}",
@@ -584,6 +608,7 @@ impl Learner {
             );
             return Err(End::Violation(text));
         }
+
         // The leader has expired the session.
         Ok(())
     }
@@ -598,6 +623,7 @@ impl Learner {
         {
             return;
         }
+
         let log = &core.history.log;
         let from = log.partition_point(|(zxid, _)| *zxid <= before);
         let upto = log.partition_point(|(zxid, _)| *zxid <= through);
@@ -605,6 +631,7 @@ impl Learner {
             .iter()
             .map(|(zxid, _)| *zxid)
             .collect();
+
         for zxid in zxids {
             core.send(self.link(), Packet::Ack { zxid });
             core.report(PeerEvent::Acknowledges { zxid });
@@ -618,6 +645,7 @@ impl Learner {
         if self.queued.requests.len() > 6 {
             return;
         }
+
         if self.queued.session == SessionId::NONE {
             // No Oxkeeper server issues this ID: the first byte is the server's ID.
             let time = core.now.wall.0 & 0xff_ffff_ffff;
@@ -632,6 +660,7 @@ impl Learner {
             );
             return;
         }
+
         for _ in 0..core.random.between(1, 3) {
             let mut body = Vec::new();
             let mut w = Writer::new(&mut body);
@@ -652,6 +681,7 @@ impl Learner {
             .requests
             .push_back((op != OpCode::Sync).then_some(xid.0));
         self.queued.next = xid.0 + 1;
+
         let request = Forwarded {
             session: self.queued.session,
             xid,

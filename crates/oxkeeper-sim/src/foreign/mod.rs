@@ -222,6 +222,7 @@ impl Core {
     pub(crate) fn sync_log(&mut self) {
         let through = self.history.last_logged();
         let generation = self.generation;
+
         // The first job is in progress and cannot be extended.
         let waits = self.jobs.len() > 1;
         match self.jobs.back_mut() {
@@ -282,6 +283,7 @@ impl Peer {
             core,
             role: Role::Looking,
         };
+
         peer.look();
         let out = std::mem::take(&mut peer.core.out);
         (peer, out)
@@ -346,6 +348,7 @@ impl Peer {
                 Role::Leader(leader) => leader.on_input(&mut self.core, input),
             },
         };
+
         if let Err(end) = ended {
             self.leave(end);
         }
@@ -356,6 +359,7 @@ impl Peer {
         let mut sent = Sent::new();
         let elected = vote(&mut self.core.votes, self.core.now.monotonic, &mut sent);
         self.notify(sent);
+
         let Some(leader) = elected else { return };
         self.core.generation += 1;
         self.role = if leader == self.core.settings.me {
@@ -377,6 +381,7 @@ impl Peer {
         if !self.core.jobs.is_empty() {
             self.core.out.push(Output::Write);
         }
+
         let before = self.core.synced;
         let (through, generation) = match job {
             Job::Log {
@@ -392,9 +397,11 @@ impl Peer {
                 (None, generation)
             }
         };
+
         if generation != self.core.generation {
             return Ok(());
         }
+
         match (&mut self.role, through) {
             (Role::Looking, _) => Ok(()),
             (Role::Learner(learner), Some(through)) => {
@@ -417,6 +424,7 @@ impl Peer {
             End::Violation(text) => self.core.report(PeerEvent::Objects(text)),
             End::NeedsHelp => self.core.report(PeerEvent::NeedsHelp),
         }
+
         let links = match &mut self.role {
             Role::Looking => Vec::new(),
             Role::Learner(learner) => {
@@ -428,12 +436,14 @@ impl Peer {
         self.core
             .out
             .extend(links.into_iter().map(|link| Output::Close { link }));
+
         self.look();
     }
 
     fn look(&mut self) {
         self.role = Role::Looking;
         self.core.generation += 1;
+
         let last = self.core.history.last_shown();
         let epoch = self.core.history.current;
         let mut sent = Sent::new();

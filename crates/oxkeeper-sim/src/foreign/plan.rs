@@ -54,6 +54,7 @@ impl Others {
             Some(bug) if BUGS.contains(&bug) => Others::ALL,
             Some(_) => Others::NONE,
         };
+
         let counts_alike = !options.weighted && options.members == Members::Same;
         Others {
             members: others.members && counts_alike,
@@ -69,12 +70,14 @@ pub fn first(options: &RunOptions) -> Vec<(usize, Release)> {
     if !Others::of(options).members {
         return Vec::new();
     }
+
     let mut voters: Vec<usize> = (0..options.voters).collect();
     let mut foreign = Vec::new();
     for _ in 0..r.between(1, options.voters as u64 - 1) {
         foreign.push(voters.swap_remove(r.index(voters.len())));
     }
     foreign.extend((options.voters..options.servers()).filter(|_| r.chance(50)));
+
     // Mostly one release, as before an upgrade.
     let usual = *r.pick(&Release::ALL);
     foreign
@@ -96,6 +99,7 @@ pub fn first(options: &RunOptions) -> Vec<(usize, Release)> {
 pub fn faults(options: &RunOptions) -> Vec<(u64, Fault)> {
     let span = options.duration_ms * 1000;
     let mut faults = Vec::new();
+
     let first = first(options);
     if !first.is_empty() {
         let r = &mut Random::new(options.seed, "replacements");
@@ -117,6 +121,7 @@ pub fn faults(options: &RunOptions) -> Vec<(u64, Fault)> {
             }
         }
     }
+
     if Others::of(options).liars && options.faults > 0 {
         let r = &mut Random::new(options.seed, "liars");
         for _ in 0..r.between(2, 16) {
@@ -126,5 +131,6 @@ pub fn faults(options: &RunOptions) -> Vec<(u64, Fault)> {
             ));
         }
     }
+
     faults
 }

@@ -115,6 +115,7 @@ impl World {
             };
             self.foreign_peers.hosts.insert(h, foreign_host);
         }
+
         self.check.is_mixed = Others::of(&self.options).members;
         if self.check.is_mixed {
             self.check.set_has_zookeeper(true);
@@ -161,6 +162,7 @@ impl World {
         if !self.is_foreign(h) {
             return false;
         }
+
         let settings = self.foreign_settings(h);
         let now = self.hosts[h].clock.now(self.now);
         let foreign_host = self
@@ -171,6 +173,7 @@ impl World {
         if foreign_host.member.is_some() {
             return true;
         }
+
         foreign_host.life += 1;
         let history = std::mem::take(&mut foreign_host.history);
         let detail = format!("{:?} at {}", foreign_host.release, history.last_shown());
@@ -183,11 +186,13 @@ impl World {
             dial: None,
             wake_at: u64::MAX,
         });
+
         self.trace
             .note(self.now, Actor::Server(h), "foreign", &[], || detail);
         for (key, side) in std::mem::take(&mut self.hosts[h].silent) {
             self.net.tell_closed(self.now, key, side);
         }
+
         self.check.on_foreign_start(h);
         self.carry_out_foreign(h, out);
         true
@@ -223,12 +228,14 @@ impl World {
         let Some(member) = foreign_host.member.take() else {
             return true;
         };
+
         foreign_host.life += 1;
         foreign_host.history = member.peer.end();
         self.trace
             .note(self.now, Actor::Server(h), "crash", &[], || {
                 format!("{crash:?}")
             });
+
         let ends: Vec<u64> = self
             .foreign_peers
             .ends
@@ -244,6 +251,7 @@ impl World {
                 self.hosts[h].silent.push((key, side));
             }
         }
+
         true
     }
 
@@ -258,11 +266,13 @@ impl World {
         {
             return;
         }
+
         self.trace
             .note(self.now, Actor::Server(h), "replaced", &[], || {
                 format!("{by:?}")
             });
         self.crash(h, Crash::Killed);
+
         let files = settings::of_host(&self.options, &self.hosts[h]).files;
         let host = &mut self.hosts[h];
         let done = match by {
@@ -295,6 +305,7 @@ impl World {
                 written.map(|()| keep_history_record(&previous, &host.disk, &host.dirs))
             }
         };
+
         if let Err(error) = done
             && !self.hosts[h].disk_full
         {
@@ -303,6 +314,7 @@ impl World {
                 format!("the files of server {} cannot be handed on: {error}", h + 1),
             );
         }
+
         self.check.counts.replaced += 1;
         self.check
             .set_has_zookeeper(!self.foreign_peers.hosts.is_empty());
@@ -335,6 +347,7 @@ impl World {
         for output in out {
             self.carry_out_one(h, output);
         }
+
         let Some(member) = self
             .foreign_peers
             .hosts
@@ -347,6 +360,7 @@ impl World {
         if deadline == Millis(i64::MAX) {
             return;
         }
+
         let at = self.hosts[h].clock.when(deadline).max(self.now + 1);
         if at < member.wake_at {
             member.wake_at = at;
@@ -401,6 +415,7 @@ impl World {
             .note(self.now, Actor::Server(h), "deed", &[], || {
                 format!("{event:?}")
             });
+
         let Some(member) = self
             .foreign_peers
             .hosts
@@ -409,6 +424,7 @@ impl World {
         else {
             return;
         };
+
         let history = member.peer.history();
         match event {
             PeerEvent::Proposes { zxid, txn } => self.check.on_foreign_proposal(h, zxid, &txn),
@@ -435,6 +451,7 @@ impl World {
         if let PortEvent::Judge { liar, life } = event {
             return self.check_faulty_link(h, liar, life);
         }
+
         if self
             .foreign_peers
             .hosts
@@ -443,6 +460,7 @@ impl World {
         {
             return;
         }
+
         match event {
             PortEvent::Wake => {
                 if let Some(member) = self.member(h) {
@@ -488,6 +506,7 @@ impl World {
         } else {
             SERVER_PORTS[1]
         };
+
         if self.is_foreign(to) {
             let listens = if kind == Kind::Election {
                 self.is_foreign_up(to)
@@ -499,6 +518,7 @@ impl World {
             self.accept_foreign(kind, to, theirs, key);
             return Some((mine, key));
         }
+
         let theirs = machine::with(|kernel| kernel.arrive(to, port, address(from[0], 50_000)))?;
         let key = self.net.open(kind, [from[1], to], [mine, theirs]);
         machine::with(|kernel| kernel.joined(theirs, (key, 1), None));
@@ -522,6 +542,7 @@ impl World {
                 received,
             },
         );
+
         if is_link {
             self.step_foreign(h, Input::Accepted { link: LinkId(name) });
         }
@@ -549,6 +570,7 @@ impl World {
         if liar.is_none() && !self.is_foreign(to) {
             return false;
         }
+
         let listens = if kind == Kind::Election {
             self.is_foreign_up(to)
         } else {
@@ -559,6 +581,7 @@ impl World {
             self.process_orders();
             return true;
         }
+
         let name = machine::with(|kernel| kernel.name());
         let key = self.net.open(
             kind,
@@ -569,6 +592,7 @@ impl World {
             kernel.joined(socket, (key, 0), None);
             kernel.dialled(socket, Ok(address(to, port)));
         });
+
         match liar {
             Some(seed) => self.foreign_peers.add_faulty_leader(seed, from, name, key),
             None => {
@@ -578,6 +602,7 @@ impl World {
                 self.accept_foreign(kind, to, name, key);
             }
         }
+
         self.process_orders();
         true
     }
@@ -594,6 +619,7 @@ impl World {
         if !is_faulty && !self.foreign_peers.ends.contains_key(&name) {
             return Some(message);
         }
+
         if let (Some(other), Message::Bytes(bytes)) = (other, &message) {
             machine::with(|kernel| kernel.was_read(other, bytes.len()));
         }
@@ -613,6 +639,7 @@ impl World {
             .expect("looked up by the caller");
         let h = end.h;
         let link = LinkId(name);
+
         match (&mut end.received, message) {
             (Stream::Link(received), Message::Bytes(bytes)) => match received.take(bytes) {
                 Ok(received) => {
@@ -682,12 +709,14 @@ impl World {
         else {
             return;
         };
+
         let to = leader.0 as usize - 1;
         let opened = if self.reachable(h, to) {
             self.open_from(Kind::Quorum, [h, h], to)
         } else {
             None
         };
+
         match opened {
             Some((name, key)) => {
                 let received = Stream::Link(Link::default());
@@ -717,6 +746,7 @@ impl World {
         if to >= self.hosts.len() || !self.reachable(h, to) {
             return;
         }
+
         let us = self.net.delay(h, to) + self.net.delay(to, h);
         if self
             .member(h)
@@ -734,6 +764,7 @@ impl World {
         if !self.reachable(h, to) {
             return;
         }
+
         let Some((name, key)) = self.open_from(Kind::Election, [h, h], to) else {
             return;
         };
@@ -747,6 +778,7 @@ impl World {
                 received,
             },
         );
+
         self.write_foreign(name, wire::greeting(me, release));
         if me < peer {
             return self.close_foreign(name);
@@ -767,6 +799,7 @@ impl World {
             self.dial_elections(h, from);
             return false;
         }
+
         self.use_election(h, from, name);
         true
     }

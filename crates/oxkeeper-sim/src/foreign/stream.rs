@@ -27,6 +27,7 @@ impl Stream {
                 acls.push(node.acl().clone());
             }
         });
+
         let mut out = Vec::new();
         let mut w = Writer::new(&mut out);
         w.count(tree.sessions().len());
@@ -34,11 +35,13 @@ impl Stream {
             w.long(session.0);
             w.int(timeout.0 as i32);
         }
+
         w.count(acls.len());
         for (n, list) in acls.iter().enumerate() {
             w.long(n as i64 + 1);
             w.acl_list(list);
         }
+
         Stream {
             out,
             acls,
@@ -54,6 +57,7 @@ impl Stream {
             let Some(node) = tree.node(&path) else {
                 continue;
             };
+
             let is_root = path == "/";
             let mut w = Writer::new(&mut self.out);
             w.string(if is_root { "" } else { &path });
@@ -66,6 +70,7 @@ impl Stream {
             };
             w.long(number);
             w.stat_persisted(&node.stat_persisted());
+
             let prefix = if is_root { "" } else { &path };
             self.left
                 .extend(node.children().map(|name| format!("{prefix}/{name}")));

@@ -71,6 +71,7 @@ fn follows(release: Release, packets: Vec<Packet>) -> Vec<Packet> {
             notification,
         }
     };
+
     let mut inputs: VecDeque<Input> = VecDeque::from([
         found(PeerState::Leading, 3),
         found(PeerState::Following, 1),
@@ -81,6 +82,7 @@ fn follows(release: Release, packets: Vec<Packet>) -> Vec<Packet> {
             .into_iter()
             .map(|packet| Input::Packet { link: LINK, packet }),
     );
+
     let mut sent = Vec::new();
     while let Some(input) = inputs.pop_front() {
         for output in peer.step(AT, input) {
@@ -92,6 +94,7 @@ fn follows(release: Release, packets: Vec<Packet>) -> Vec<Packet> {
             }
         }
     }
+
     sent
 }
 
@@ -101,6 +104,7 @@ fn acks(release: Release) -> Vec<u32> {
         zxid: at(n),
         txn: txn(at(n)),
     };
+
     let sent = follows(
         release,
         vec![
@@ -120,6 +124,7 @@ fn acks(release: Release) -> Vec<u32> {
             proposal(3),
         ],
     );
+
     let ack = |packet: &Packet| match packet {
         Packet::Ack { zxid } => Some(zxid.counter()),
         _ => None,
@@ -158,6 +163,7 @@ fn proposal_gap_is_a_violation() {
         proposal(1),
         proposal(3),
     ];
+
     assert!(std::panic::catch_unwind(|| follows(Release::V395, gap)).is_err());
 }
 
@@ -190,13 +196,16 @@ fn fuzzy_snapshot_includes_concurrent_changes() {
             &mut Vec::new(),
         );
     };
+
     create(&mut tree, 1, "/a");
     create(&mut tree, 2, "/b");
+
     let mut stream = stream::Stream::begin(&tree);
     stream.go_on(&tree, 1);
     create(&mut tree, 3, "/a/late");
     create(&mut tree, 4, "/c");
     let image = stream.finish(&tree);
+
     let loaded = oxkeeper_tree::ImageLoader::load(options, &image)
         .expect("it is whole")
         .0

@@ -142,11 +142,13 @@ impl Votes {
         } else {
             Vote::NOBODY
         };
+
         self.state = PeerState::Looking;
         self.round = self.round.wrapping_add(1);
         self.in_round.clear();
         self.outside.clear();
         self.silence_ms = SILENCE_MS_MIN;
+
         self.propose(now, self.own, out);
         self.count(now);
     }
@@ -164,6 +166,7 @@ impl Votes {
         if self.is_deciding {
             return Some(self.decide(self.proposal, self.round));
         }
+
         self.silence_ms = (self.silence_ms * 2).min(SILENCE_MS_MAX);
         self.due = now + Millis(self.silence_ms);
         self.notify_all(out);
@@ -183,15 +186,18 @@ impl Votes {
             out.push((from, self.notification(self.settled.0, self.round)));
             return None;
         }
+
         if !looks {
             if n.state == PeerState::Looking {
                 out.push((from, self.notification(self.settled.0, self.settled.1)));
             }
             return None;
         }
+
         if n.state == PeerState::Looking && n.round < self.round {
             out.push((from, self.notification(self.proposal, self.round)));
         }
+
         let vote = Vote::of(n);
         if self.is_deciding {
             if !vote.is_above(&self.proposal) {
@@ -200,10 +206,12 @@ impl Votes {
             }
             self.is_deciding = false;
         }
+
         self.due = now + Millis(self.silence_ms);
         if !self.is_voter(n.leader) {
             return None;
         }
+
         match n.state {
             PeerState::Looking => {
                 self.on_vote(now, from, n, vote, out);
@@ -225,6 +233,7 @@ impl Votes {
         if n.zxid == Zxid::NONE || n.round < self.round {
             return;
         }
+
         if n.round > self.round {
             self.round = n.round;
             self.in_round.clear();
@@ -237,6 +246,7 @@ impl Votes {
         } else if vote.is_above(&self.proposal) {
             self.propose(now, vote, out);
         }
+
         self.in_round.insert(
             from,
             Ballot {
@@ -271,6 +281,7 @@ impl Votes {
             state: n.state,
             version: n.version,
         };
+
         if n.round == self.round {
             self.in_round.insert(
                 from,
@@ -283,11 +294,13 @@ impl Votes {
                 return Some(self.decide(vote, n.round));
             }
         }
+
         self.outside.insert(from, ballot);
         if self.agree(&self.outside, &ballot) && self.leads(&self.outside, n) {
             self.round = n.round;
             return Some(self.decide(vote, n.round));
         }
+
         None
     }
 
@@ -325,6 +338,7 @@ impl Votes {
         self.proposal = vote;
         self.is_deciding = false;
         self.due = now + Millis(self.silence_ms);
+
         if self.is_voter(self.me) {
             let mine = Ballot {
                 vote,
@@ -334,6 +348,7 @@ impl Votes {
             };
             self.in_round.insert(self.me, mine);
         }
+
         self.notify_all(out);
     }
 

@@ -30,6 +30,7 @@ impl Link {
     /// Returns all complete items, or an error for malformed bytes.
     pub fn take(&mut self, new: &[u8]) -> Result<Vec<Received>, String> {
         self.bytes.extend_from_slice(new);
+
         let mut received = Vec::new();
         loop {
             if self.in_snapshot {
@@ -47,6 +48,7 @@ impl Link {
                 self.in_snapshot = false;
                 received.push(Received::Image(image));
             }
+
             let whole = self.bytes.split().freeze();
             match read(&whole, PACKET_BYTES_MAX) {
                 Ok(PacketRead::Whole { packet, consumed }) => {
@@ -92,6 +94,7 @@ impl Ballots {
                 _ => return Vec::new(),
             }
         }
+
         let mut received = Vec::new();
         while let Frame::Whole { body, consumed } = next_frame(&self.bytes) {
             received.extend(Notification::read(body).ok().flatten());
@@ -119,6 +122,7 @@ pub fn greeting(server: ServerId, release: Release) -> Vec<u8> {
     if release == Release::V34 {
         return server.0.to_be_bytes().to_vec();
     }
+
     let mut bytes = Vec::new();
     Greeting {
         server,

@@ -47,6 +47,7 @@ impl PacedDisk {
         if of_log {
             self.pace.since.store(with(|kernel| kernel.now), Relaxed);
         }
+
         pass_point("before the disk works");
         self.wait(name, of_log);
         let done = if self.planted == Some(Mutant::SyncErrorSwallowed) {
@@ -55,6 +56,7 @@ impl PacedDisk {
             work()
         };
         pass_point("after the disk has worked");
+
         if of_log {
             self.pace.since.store(0, Relaxed);
         }
@@ -75,6 +77,7 @@ impl PacedDisk {
         }) else {
             return;
         };
+
         let us = us.max(if of_log {
             self.pace.next_us.swap(0, Relaxed)
         } else {
@@ -85,6 +88,7 @@ impl PacedDisk {
         } else {
             0
         });
+
         let begin = with(|kernel| kernel.now);
         loop {
             let now = with(|kernel| kernel.now);
@@ -99,6 +103,7 @@ impl PacedDisk {
             if !hangs && now >= end {
                 return;
             }
+
             let pause = if hangs {
                 POLL_US
             } else {
@@ -177,6 +182,7 @@ impl Disk for PacedDisk {
         if self.planted == Some(Mutant::SnapshotNamedTooLate) {
             return self.disk.rename(from, &one_later(to));
         }
+
         // The disk thread names only the snapshots that a leader has sent.
         let installs = from
             .file_name()
@@ -185,6 +191,7 @@ impl Disk for PacedDisk {
         if !installs {
             return self.disk.rename(from, to);
         }
+
         pass_point("before an image is installed");
         self.disk
             .rename(from, to)

@@ -50,6 +50,7 @@ impl FaultInjector {
         {
             return None;
         }
+
         match (self.planted, &mut input) {
             (Some(Mutant::AckBeforeSync), Event::Persisted(done)) if !is_truncation(done) => {
                 return None;
@@ -89,6 +90,7 @@ impl FaultInjector {
             }
             _ => {}
         }
+
         Some(input)
     }
 
@@ -111,6 +113,7 @@ impl FaultInjector {
                 self.looking = *mode == Mode::Looking;
             }
         }
+
         let Some(bug) = self.planted else { return };
         let mut batch = out.persist.split_off(persists);
         self.forged.extend(
@@ -126,11 +129,13 @@ impl FaultInjector {
             );
         }
         out.persist.append(&mut batch);
+
         for mut output in out.peers.split_off(peers) {
             if self.timing.pass(bug, &mut output) {
                 self.pass(bug, output, &mut out.peers);
             }
         }
+
         match bug {
             Mutant::SyncOvertaken => out.peers[peers..].sort_by_key(is_sync),
             Mutant::AcksBackwards => {
@@ -323,6 +328,7 @@ impl FaultInjector {
             }
             _ => false,
         };
+
         (!lost).then_some(packet)
     }
 }

@@ -190,10 +190,12 @@ pub fn spawn(machine: usize, name: String, work: Box<dyn FnOnce()>) {
         });
         (kernel.name(), stack)
     });
+
     let thread = Coroutine::with_stack(stack, move |yielder: &Yielder<(), ()>, ()| {
         with(|kernel| kernel.tasks.get_mut(&id).expect("it runs").yielder = yielder);
         work();
     });
+
     with(|kernel| {
         let thread = Some(thread);
         let yielder = std::ptr::null();
@@ -217,6 +219,7 @@ pub fn spawn(machine: usize, name: String, work: Box<dyn FnOnce()>) {
             deadline,
             timer,
         };
+
         kernel.tasks.insert(id, task);
         kernel.unpark(id);
     });
@@ -227,6 +230,7 @@ pub fn resume(thread: u64) {
     let Some(mut running) = with(|kernel| kernel.begin(thread)) else {
         return;
     };
+
     let is_over = matches!(running.resume(()), CoroutineResult::Return(()));
     with(|kernel| {
         kernel.current = None;
@@ -254,6 +258,7 @@ pub fn kill(machine: usize) -> Vec<(ConnKey, Side)> {
             std::mem::take(&mut kernel.seen),
         )
     });
+
     let threads: Vec<u64> = with(|kernel| {
         kernel
             .tasks
@@ -272,6 +277,7 @@ pub fn kill(machine: usize) -> Vec<(ConnKey, Side)> {
             kernel.tasks.remove(&id);
         });
     }
+
     with(|kernel| {
         kernel.sockets.forget(machine);
         kernel.orders = orders;
@@ -287,6 +293,7 @@ pub(super) fn park(until: Option<u64>) {
     if std::thread::panicking() {
         return;
     }
+
     let yielder = with(|kernel| {
         let current = kernel.current.expect("only threads of a machine wait");
         let at = until.map(|until| kernel.clock().when_us(until).max(kernel.now + 1));
@@ -294,6 +301,7 @@ pub(super) fn park(until: Option<u64>) {
         task.number += 1;
         task.parked = true;
         let number = task.number;
+
         if std::mem::take(&mut task.token) {
             task.waking = true;
             kernel.orders.push(Order::Wake {
@@ -302,6 +310,7 @@ pub(super) fn park(until: Option<u64>) {
                 number,
             });
         }
+
         task.deadline = at.unwrap_or(u64::MAX);
         if !task.waking && task.deadline < task.timer {
             task.timer = task.deadline;
@@ -313,6 +322,7 @@ pub(super) fn park(until: Option<u64>) {
         }
         task.yielder
     });
+
     // SAFETY: the yielder belongs to the coroutine that runs this very code, and lives as long as
     // it.
     unsafe { (*yielder).suspend(()) }
@@ -329,6 +339,7 @@ impl Kernel {
         if self.orders.is_empty() && self.seen.is_empty() {
             return None;
         }
+
         let (orders, seen) = std::mem::take(&mut self.spare);
         Some((
             std::mem::replace(&mut self.orders, orders),
@@ -364,6 +375,7 @@ impl Kernel {
         if passes == 0 || self.current.is_none() || self.random().below(1000) >= passes {
             return None;
         }
+
         let us = if self.preempts && self.random().chance(20) {
             self.random().below(PREEMPTED_US_MAX)
         } else {
@@ -386,6 +398,7 @@ impl Kernel {
         if number != TIMER {
             return (task.parked && task.number == number).then_some((task.machine, number));
         }
+
         if task.timer != self.now {
             return None;
         }
@@ -393,9 +406,11 @@ impl Kernel {
         if !task.parked || task.waking || task.deadline == u64::MAX {
             return None;
         }
+
         if task.deadline <= self.now {
             return Some((task.machine, task.number));
         }
+
         task.timer = task.deadline;
         self.orders.push(Order::Wake {
             at: task.deadline,
@@ -428,6 +443,7 @@ impl Kernel {
         if std::mem::replace(&mut task.waking, true) {
             return;
         }
+
         let number = task.number;
         let is_late = self.late_readers && task.reads_link;
         let random = self.random();
@@ -437,6 +453,7 @@ impl Kernel {
             false => WAKE_US,
         };
         let at = 1 + random.below(us);
+
         self.orders.push(Order::Wake {
             at: self.now + at,
             thread,
@@ -459,6 +476,7 @@ impl Kernel {
             .entry(name.as_ptr() as usize)
             .or_insert((name, 0))
             .1 += 1;
+
         let Some(machine) = self.machine() else {
             return false;
         };
@@ -468,6 +486,7 @@ impl Kernel {
         if *armed != name || *left == 0 {
             return false;
         }
+
         *left -= 1;
         *left == 0
     }
@@ -501,12 +520,14 @@ pub(super) fn fail() {
     else {
         return;
     };
+
     with(|kernel| {
         let point = kernel.machines[machine]
             .armed
             .map_or("", |(point, _)| point);
         kernel.orders.push(Order::Fail { machine, point });
     });
+
     loop {
         park(None);
     }

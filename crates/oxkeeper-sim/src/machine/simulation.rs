@@ -135,6 +135,7 @@ impl Simulation for Simulated {
         if with(|kernel| kernel.is_crash_due()) {
             kernel::fail();
         }
+
         with(|kernel| {
             let window = kernel.sockets.window;
             let socket = kernel.sockets.all.get_mut(&socket.0).ok_or_else(gone)?;
@@ -142,6 +143,7 @@ impl Simulation for Simulated {
             if socket.shut || socket.ended {
                 return Err(ErrorKind::BrokenPipe.into());
             }
+
             let n = bytes.len().min(socket.room(window));
             if n == 0 && !bytes.is_empty() {
                 socket.blocked = true;
@@ -149,6 +151,7 @@ impl Simulation for Simulated {
             }
             socket.blocked = n < bytes.len();
             socket.unread += n;
+
             match kernel.orders.last_mut() {
                 Some(Order::Send {
                     key: last,
@@ -177,11 +180,13 @@ impl Simulation for Simulated {
                     Err(ErrorKind::WouldBlock.into())
                 };
             }
+
             let n = into.len().min(socket.input.len());
             let (first, second) = socket.input.as_slices();
             let split = n.min(first.len());
             into[..split].copy_from_slice(&first[..split]);
             into[split..n].copy_from_slice(&second[..n - split]);
+
             if !keeps {
                 socket.input.drain(..n);
                 if let Some(other) = socket.other {
@@ -250,6 +255,7 @@ impl Simulation for Simulated {
             let Some(watched) = kernel.sockets.all.get_mut(&socket.0) else {
                 return;
             };
+
             watched.watched = Some((poll.0, token));
             let readable =
                 !watched.input.is_empty() || watched.ended || !watched.backlog.is_empty();
@@ -302,11 +308,13 @@ impl Simulation for Simulated {
             }
             waits
         });
+
         if waits {
             park(until.map(micros));
         } else {
             self.pass();
         }
+
         with(|kernel| {
             events.append(
                 &mut kernel

@@ -95,6 +95,7 @@ impl Sockets {
             conns.extend(socket.conn.filter(|_| !stays));
             stays
         });
+
         self.polls.retain(|_, poll| poll.machine != machine);
         self.listeners.retain(|(of, _), _| *of != machine);
         conns
@@ -123,6 +124,7 @@ impl Kernel {
             ..Socket::new(machine, own)
         };
         self.sockets.all.insert(id, socket);
+
         self.sockets
             .all
             .get_mut(&listener)
@@ -146,6 +148,7 @@ impl Kernel {
         let Some(dialling) = self.sockets.all.get_mut(&socket) else {
             return;
         };
+
         match result {
             Ok(peer) => dialling.peer = Some(peer),
             Err(error) => dialling.error = Some(error),
@@ -205,6 +208,7 @@ impl Kernel {
         let Some(socket) = self.sockets.all.get_mut(&id) else {
             return;
         };
+
         let waiting = std::mem::take(&mut socket.waiting);
         if let Some((poll, token)) = socket.watched {
             self.post_event(
@@ -223,6 +227,7 @@ impl Kernel {
         let Some(poll) = self.sockets.polls.get_mut(&poll) else {
             return;
         };
+
         match poll
             .events
             .iter_mut()
@@ -234,6 +239,7 @@ impl Kernel {
             }
             None => poll.events.push(event),
         }
+
         if let Some(thread) = poll.waiting.take() {
             self.unpark(thread);
         }

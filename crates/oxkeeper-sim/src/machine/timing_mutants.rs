@@ -68,6 +68,7 @@ impl TimingMutants {
             }
             _ => {}
         }
+
         true
     }
 
@@ -117,6 +118,7 @@ impl TimingMutants {
             }
             _ => {}
         }
+
         true
     }
 
@@ -134,6 +136,7 @@ impl TimingMutants {
             }
             out.controls.push(control);
         }
+
         for conn in out.deliveries.iter().map(|delivery| delivery.conn) {
             if let Some((session, timeout)) = self.resuming.remove(&conn) {
                 self.established_early.insert(conn);

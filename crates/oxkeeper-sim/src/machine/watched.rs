@@ -123,6 +123,7 @@ impl Watched {
             settings.local_session_upgrading = upgrading;
         }
         let replica = Replica::with_settings(settings, recovered, state, now);
+
         let zab = replica.zab_report();
         let epochs = zab.map(|zab| (zab.accepted_epoch, zab.current_epoch));
         let last = state.tree.last_processed();
@@ -135,6 +136,7 @@ impl Watched {
                 epochs,
             },
         );
+
         Watched {
             replica,
             machine,
@@ -162,6 +164,7 @@ impl Watched {
         } else {
             String::new()
         }));
+
         if let Some(activity) = SessionActivity::of(input) {
             let link = match input {
                 Event::Peer(ZabEvent::Packet { link, .. }) => Some(*link),
@@ -169,6 +172,7 @@ impl Watched {
             };
             self.observe(Observation::Heard(activity, link));
         }
+
         match input {
             Event::StateReplaced { tree } => {
                 self.observe(Observation::Replaced(tree.last_processed()))
@@ -198,15 +202,18 @@ impl Watched {
         {
             return;
         }
+
         self.announce(&input);
         let asked = LearnerRequest::of(&input);
         let acked = ack_of(&input).map(|acked| (acked, self.committed()));
         let [persists, peers, controls] = lengths(&effects.io);
         let held = self.replica.held_inputs();
         let session = session_of(&input);
+
         self.replica.handle(state, now, input, effects);
         self.observe_replay(held, session);
         self.observe_denials(effects);
+
         if let Some(budget) = &self.budget
             && let Err(how) = budget.check(&state.tree, &effects.io.persist[persists..], || {
                 self.replica.report().mode
@@ -214,6 +221,7 @@ impl Watched {
         {
             self.observe(Observation::OverBudget(how));
         }
+
         let out = &mut effects.io;
         if let Some(asked) = asked.as_ref().filter(|_| self.replica.held_inputs() > held) {
             self.observe(Observation::Held(asked.link()));
@@ -227,9 +235,11 @@ impl Watched {
                 is_closed,
             });
         }
+
         let up_to_date = self.pass_old_learner(out, peers);
         self.report_outputs(out, [persists, peers, controls]);
         self.observe_ack(acked);
+
         if let Some(link) = up_to_date {
             let packet = Packet::UpToDate { zxid: Zxid::NONE };
             self.announce(&Event::Peer(ZabEvent::Packet {
@@ -266,6 +276,7 @@ impl Watched {
         if !event.is_out_of_band() {
             return self.step(state, now, event, effects);
         }
+
         match event {
             Event::DropTree => self.observe(Observation::Counted("dropped trees")),
             Event::ImageWritten(_) => {
@@ -273,11 +284,13 @@ impl Watched {
             }
             _ => {}
         }
+
         // This one comes in every round and rarely has an effect.
         let is_routine = matches!(event, Event::DiskRoom(_));
         if is_routine {
             with(|kernel| kernel.core_rounds[self.machine] += 1);
         }
+
         let from = lengths(&effects.io);
         if let Some(budget) = &mut self.budget
             && let Some(bytes) = budget.advance(with(|kernel| kernel.now), &state.tree)
@@ -287,6 +300,7 @@ impl Watched {
             self.replica
                 .handle(state, now, Event::MemoryBudget(bytes), effects);
         }
+
         self.replica.handle(state, now, event, effects);
         if !is_routine || effects.io.peers.len() > from[1] {
             self.pass_old_learner(&mut effects.io, from[1]);
@@ -298,11 +312,13 @@ impl Watched {
         if let Event::Persisted(done) = &input {
             self.observe(Observation::Durable(*done));
         }
+
         let acked = ack_of(&input);
         let zab = || self.replica.zab_report();
         let Some(input) = self.fault_injector.filter_input(input, zab) else {
             return self.observe_ack(acked.map(|acked| (acked, self.committed())));
         };
+
         self.take(state, now, input, effects);
         while let Some(forged) = self.fault_injector.next_forged_input() {
             self.take(state, now, forged, effects);
@@ -366,12 +382,14 @@ impl Watched {
                 output => out.peers.push(output),
             }
         }
+
         up_to_date
     }
 
     /// Observes the outputs from the given offsets on.
     fn report_outputs(&mut self, out: &mut Outputs, [persists, peers, controls]: [usize; 3]) {
         self.fault_injector.tamper(out, [persists, peers, controls]);
+
         for request in &out.persist[persists..] {
             self.passes(points::of_persist(request));
             self.observe(Observation::Persist(request.clone()));
@@ -387,6 +405,7 @@ impl Watched {
         if let Some(members) = &out.members {
             self.observe(Observation::Members((**members).clone()));
         }
+
         self.observe(Observation::EndOfStep);
     }
 
@@ -481,12 +500,15 @@ impl CoreReplica for Watched {
         let from = lengths(&effects.io);
         self.replica.apply(state, watches, now, effects);
         self.observe_denials(effects);
+
         self.observe(Observation::Applied {
             last: state.tree.last_processed(),
             digest: state.tree.digest(),
         });
+
         self.passes(("before a delivery", "after an apply"));
         self.pass_old_learner(&mut effects.io, from[1]);
+
         for (_, served) in &effects.signals.reads.served {
             let is_deferred = effects
                 .io
@@ -499,6 +521,7 @@ impl CoreReplica for Watched {
                 Response::Complete { .. } => "pipelined reads",
             }));
         }
+
         if let Some(mutant) = self.planted {
             read_mutants::alter_responses(mutant, state, self.replica.options(), effects);
         }

@@ -130,6 +130,7 @@ pub(super) fn foreign_tree(last: Zxid, time: i64) -> Tree {
             digest: None,
         });
     }
+
     tree.set_last_processed(last);
     tree
 }
@@ -143,6 +144,7 @@ pub(super) fn install(host: &mut Host, tree: &mut Tree, id: Option<HistoryId>) {
         zxid: tree.last_processed(),
         digest: tree.digest(),
     };
+
     disk.create_dir_all(dir).expect("the disk is healthy");
     let written = write_frozen(
         Arc::new(disk.clone()),
@@ -176,6 +178,7 @@ impl World {
         } else {
             *r.pick(&AMBIGUOUS)
         };
+
         let mut touched = self.operator().touched.clone();
         if mistake != Mistake::Stop {
             touched.extend(subset);
@@ -187,10 +190,12 @@ impl World {
                 !MILD.contains(&mistake) || 2 * touched.len() >= self.options.voters;
             self.operator().touched = touched;
         }
+
         self.trace.note(self.now, Actor::World, "mistake", &[], || {
             format!("{mistake:?} on hosts {subset:?}")
         });
         self.check_writes_on_disk();
+
         let foreign_zxid = Zxid::new(Epoch(r.between(1, 60) as i64), 7);
         let foreign_id = HistoryId::new(r.draw());
         for &h in subset {
@@ -237,6 +242,7 @@ impl World {
                 }
                 Mistake::CorrectConfiguration => self.configure(h, self.options.ensemble()),
             }
+
             self.forget_removed_writes();
         }
     }
@@ -273,6 +279,7 @@ impl World {
         let Some(backup) = self.draw_backup(source, r) else {
             return;
         };
+
         let dirs = self.hosts[h].dirs.clone();
         let options = RecoverOptions {
             heals: false,
@@ -286,6 +293,7 @@ impl World {
         ) else {
             return;
         };
+
         let mut tree = recovered.tree;
         let id = HistoryId::restored(
             parent,
@@ -314,9 +322,11 @@ impl World {
         if !is_paired || !disk.exists(&dirs.snapshots.join(HISTORY_FILE)) {
             return;
         }
+
         mirror(&FaultDisk::new(), disk, |path| path.starts_with(&logs));
         self.run_for_a_while(h);
         self.shut_down(h, r);
+
         let Host { disk, dirs, .. } = &self.hosts[h];
         let is_refused = self
             .operator
@@ -326,6 +336,7 @@ impl World {
             // A leader has begun to repair it, so the volume stays away.
             return;
         }
+
         let is_snapshot = |path: &Path| {
             path.parent() == Some(&dirs.snapshots) && path.to_string_lossy().contains("/snapshot.")
         };
@@ -345,6 +356,7 @@ impl World {
                 ),
             );
         }
+
         mirror(&volume, &self.hosts[h].disk, |path| path.starts_with(&logs));
     }
 
@@ -355,10 +367,12 @@ impl World {
             h,
             Ensemble::of_majority(members.member(self.hosts[h].id).cloned(), Zxid::ZERO),
         );
+
         self.run_for_a_while(h);
         (0..r.below(4)).for_each(|_| self.write_on(h));
         self.shut_down(h, r);
         self.configure(h, members);
+
         if by_zookeeper {
             mirror(&before, &self.hosts[h].disk, |path| {
                 path.ends_with(HISTORY_FILE) || path.ends_with(LAST_SYNCED)
@@ -371,8 +385,10 @@ impl World {
         let everyone: Vec<usize> = (0..self.hosts.len()).collect();
         let keeper = r.index(self.options.voters);
         let resolves = r.chance(70);
+
         for is_forced in [false, true] {
             everyone.iter().for_each(|h| self.shut_down(*h, r));
+
             let has_data = |h: &usize| {
                 last_recoverable(
                     Arc::new(self.hosts[*h].disk.clone()),
@@ -385,6 +401,7 @@ impl World {
                 .into_iter()
                 .chain(0..self.options.voters)
                 .find(has_data);
+
             for &h in &everyone {
                 self.configure(h, self.options.ensemble());
                 let disk = self.hosts[h].disk.clone();
@@ -405,10 +422,12 @@ impl World {
                     move_all(&disk, &dirs).expect("the disk is healthy");
                 }
             }
+
             self.trace.note(self.now, Actor::World, "repair", &[], || {
                 format!("forced: {is_forced}, keeping {keeper:?}, by resolve: {resolves}")
             });
             self.operator().is_ambiguous |= is_forced;
+
             if self.start_all(keeper.filter(|_| is_forced), is_forced && resolves, r)
                 || !self.check_operator_rules()
             {
@@ -416,6 +435,7 @@ impl World {
                 return;
             }
         }
+
         let modes: Vec<_> = self
             .hosts
             .iter()
@@ -435,6 +455,7 @@ impl World {
             .chain((0..self.hosts.len()).filter(|h| Some(*h) != first))
             .collect();
         order.iter().for_each(|h| self.run_for_a_while(*h));
+
         if discards {
             self.run_until(self.now + SETTLE_US);
             if first.is_some_and(|first| !self.has_role(first)) {
@@ -449,6 +470,7 @@ impl World {
                 }
             }
         }
+
         self.all_serve_soon()
     }
 

@@ -79,14 +79,17 @@ impl World {
         {
             return;
         }
+
         self.trace
             .note(self.now, Actor::World, "operator", &[], String::new);
         (0..self.clients.len()).for_each(|c| self.client_vanishes(c, true));
         self.operator = Some(Operator::default());
+
         let routines = &mut Random::new(self.options.seed, "operator's routines");
         if !(0..routines.below(3)).all(|_| self.perform_routine(routines)) {
             return;
         }
+
         // Half of the runs have only mistakes after which the majority must carry on.
         let is_mild = r.chance(50);
         let opening = &mut Random::new(self.options.seed, "operator's opening");
@@ -96,12 +99,15 @@ impl World {
         {
             return;
         }
+
         for _ in 0..r.between(3, 9) {
             self.write_everywhere(r);
             self.take_backups(r);
+
             let subset = self.draw_voters(r);
             subset.iter().for_each(|h| self.shut_down(*h, r));
             self.make_mistake(&subset, is_mild, r);
+
             let stopped: Vec<usize> = (0..self.hosts.len())
                 .filter(|h| self.hosts[*h].dead)
                 .collect();
@@ -113,10 +119,12 @@ impl World {
                 self.hosts[h].dead = false;
                 self.restart_after(h, *r.pick(&[1_000, 20_000, 1_500_000]));
             }
+
             if !self.run_until(self.now + SETTLE_US) || !self.check_operator_rules() {
                 return;
             }
         }
+
         self.repair_as_documented(r);
     }
 
@@ -127,16 +135,19 @@ impl World {
         let first = r.index(self.options.voters);
         let order: Vec<usize> = (0..voters).map(|n| (first + n) % voters).collect();
         let (lagging, current) = order.split_at(voters / 2);
+
         self.write_everywhere(r);
         lagging.iter().for_each(|h| self.shut_down(*h, r));
         self.run_until(self.now + SETTLE_US);
         current.iter().for_each(|h| self.write_on(*h));
         current.iter().for_each(|h| self.shut_down(*h, r));
+
         self.wipe_voter(current[0]);
         lagging
             .iter()
             .chain(&current[..1])
             .for_each(|h| self.run_for_a_while(*h));
+
         self.check_operator_rules()
     }
 
@@ -203,6 +214,7 @@ impl World {
             }
             _ => return,
         };
+
         self.hosts[h]
             .running
             .iter_mut()

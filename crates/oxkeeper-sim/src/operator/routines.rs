@@ -44,16 +44,19 @@ impl World {
         let one = r.index(voters);
         let others: Vec<usize> = (0..voters).filter(|h| *h != one).collect();
         let earlier: Vec<FaultDisk> = self.hosts.iter().map(|host| host.disk.copy()).collect();
+
         self.write_everywhere(r);
         self.run_until(self.now + SETTLE_US / 2);
         self.trace.note(self.now, Actor::World, "routine", &[], || {
             format!("{routine:?} around host {one}")
         });
+
         let keeps_running =
             matches!(routine, Routine::LoseVolumes | Routine::RestoreOldFiles) && r.chance(50);
         (0..self.hosts.len())
             .filter(|h| *h != one || !keeps_running)
             .for_each(|h| self.shut_down(h, r));
+
         match routine {
             Routine::ScaleDownAndUp => self.run_standalone(one, false, r),
             Routine::LoseVolumes => others
@@ -93,6 +96,7 @@ impl World {
                 others[..voters - 3]
                     .iter()
                     .for_each(|h| self.run_for_a_while(*h));
+
                 self.write_everywhere(r);
                 self.shut_down(others[0], r);
                 self.run_for_a_while(one);
@@ -103,6 +107,7 @@ impl World {
                         format!("server {} has missed a resize and stays out", one + 1),
                     );
                 }
+
                 remaining.iter().for_each(|h| self.shut_down(*h, r));
                 remaining
                     .iter()
@@ -111,17 +116,20 @@ impl World {
             }
             Routine::MissResize => {}
         }
+
         for h in [one].into_iter().chain(0..self.hosts.len()) {
             if self.hosts[h].dead {
                 self.run_for_a_while(h);
             }
         }
+
         // Foreign files stay out until the operator gives them up.
         if matches!(routine, Routine::CopyWrongFiles) && !self.has_role(one) {
             self.shut_down(one, r);
             self.hosts[one].replace_disk(FaultDisk::new());
             self.run_for_a_while(one);
         }
+
         if !self.all_serve_soon() {
             self.check.fail(
                 "Unattended",

@@ -33,6 +33,7 @@ impl World {
             path.file_name()
                 .is_some_and(|name| is_tmp_name(&name.to_string_lossy()))
         };
+
         for (_, bytes) in self
             .hosts
             .iter()
@@ -51,6 +52,7 @@ impl World {
                 );
             }
         }
+
         paths
     }
 
@@ -80,6 +82,7 @@ impl World {
     /// Returns whether all rules hold.
     pub(super) fn check_operator_rules(&mut self) -> bool {
         self.check_writes_on_disk();
+
         let positions: Vec<Option<(Zxid, u64)>> = (0..self.hosts.len())
             .map(|h| {
                 self.serving(h)?
@@ -90,10 +93,12 @@ impl World {
             .collect();
         let mode = |h: usize| self.hosts[h].running.as_ref().map(|running| running.mode);
         let operator = self.operator.as_ref().expect("the phase has begun");
+
         for (h, position) in positions.iter().enumerate() {
             let Some((zxid, digest)) = *position else {
                 continue;
             };
+
             let leader = operator
                 .leaders
                 .get(&h)
@@ -111,6 +116,7 @@ impl World {
                     ),
                 );
             }
+
             let Some(server) = self
                 .serving(h)
                 .filter(|_| !operator.is_ambiguous && !operator.touched.contains(&h))
@@ -131,6 +137,7 @@ impl World {
                 );
             }
         }
+
         self.check.violation.is_none()
     }
 }

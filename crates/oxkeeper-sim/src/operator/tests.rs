@@ -26,19 +26,23 @@ fn rolled_back_voters_are_repaired_although_the_first_attempts_are_interrupted()
         let r = &mut Random::new(1, "script");
         let rolled_back = [1, 3];
         let earlier = rolled_back.map(|h| world.hosts[h].disk.copy());
+
         // The loss shows because a new epoch begins a new log.
         (0..4).for_each(|h| world.shut_down(h, r));
         (0..4).for_each(|h| world.run_for_a_while(h));
         world.write_everywhere(r);
         (0..4).for_each(|h| world.shut_down(h, r));
+
         for (h, backup) in rolled_back.into_iter().zip(&earlier) {
             mirror(backup, &world.hosts[h].disk, is_visible);
             world.hosts[h].pace.snapshot_us.store(3_000_000, Relaxed);
         }
+
         for h in 0..4 {
             world.hosts[h].dead = false;
             world.restart_after(h, 1_000);
         }
+
         let is_being_replaced = |host: &Host| is_permanent(&host.disk, &host.dirs);
         let limit = world.now + SETTLE_US;
         while !rolled_back
@@ -50,12 +54,14 @@ fn rolled_back_voters_are_repaired_although_the_first_attempts_are_interrupted()
                 "no repair has begun"
             );
         }
+
         if restarts {
             rolled_back.into_iter().for_each(|h| world.shut_down(h, r));
             rolled_back
                 .into_iter()
                 .for_each(|h| world.run_for_a_while(h));
         }
+
         assert!(world.all_serve_soon(), "restarts: {restarts}");
         assert!(world.check_operator_rules(), "{:?}", world.check.violation);
     }

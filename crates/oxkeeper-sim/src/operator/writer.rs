@@ -25,6 +25,7 @@ impl World {
         if self.serving(h).is_none() {
             return;
         }
+
         self.operator().written += 1;
         let number = self.operator().written;
         let path = format!("/operator-{number}-");
@@ -32,6 +33,7 @@ impl World {
         let Some(key) = self.accept_client(h, 0, name) else {
             return;
         };
+
         let mut session = Session::new(SessionOptions {
             timeout_ms: 2_000,
             ..SessionOptions::default()
@@ -39,6 +41,7 @@ impl World {
         session.on_connected("server", Millis(0));
         let mut request =
             Some(call::create(&path, None, &acl::open_acl(), CreateMode::Persistent).request);
+
         'waiting: for _ in 0..STEPS_MAX {
             if let Some(request) = request.take_if(|_| session.state().is_connected()) {
                 drop(session.submit(Ticket(1), request, Millis(0)));
@@ -48,6 +51,7 @@ impl World {
                     .send(self.now, key, 0, Message::Bytes(session.take_output()));
                 self.schedule_pipes();
             }
+
             self.run_until(self.now + STEP_US);
             for (_, message) in std::mem::take(&mut self.operator().inbox)
                 .into_iter()
@@ -58,6 +62,7 @@ impl World {
                     break 'waiting;
                 }
             }
+
             let is_created = |outcome: &Outcome| matches!(outcome, Outcome::Done { result: Ok(reply), .. } if reply.error == 0);
             if session.take_outcomes().iter().any(is_created) {
                 self.trace
@@ -69,6 +74,7 @@ impl World {
                 break;
             }
         }
+
         self.net.close(self.now, key, 0);
         self.schedule_pipes();
     }

@@ -62,6 +62,7 @@ pub fn shrink(
         tries,
         breaks,
     };
+
     loop {
         let before = search.best.clone();
         search.shorter();
@@ -79,6 +80,7 @@ impl Search<'_> {
         if self.tries == 0 || reduction == self.best {
             return false;
         }
+
         self.tries -= 1;
         let is_same = (self.breaks)(&reduction);
         if is_same {
@@ -166,7 +168,9 @@ mod tests {
             let run = simplify(options.clone(), &reduction.words).expect("known words");
             !reduction.without.contains(&2) && run.clients >= 2 && run.observers > 0
         };
+
         let smallest = shrink(&options, Reduction::default(), 500, &mut breaks);
+
         assert!(breaks(&smallest), "{smallest:?}");
         assert_eq!(smallest.without.len(), faults - 1, "{smallest:?}");
         let run = simplify(options.clone(), &smallest.words).expect("known words");

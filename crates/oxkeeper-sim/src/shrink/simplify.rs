@@ -196,6 +196,7 @@ pub fn simplify(options: RunOptions, words: &[String]) -> Result<RunOptions, Str
     if words.is_empty() {
         return Ok(options);
     }
+
     let faults = fault::plan(&options);
     let mut simple = options;
     for word in words {
@@ -213,6 +214,7 @@ pub fn simplify(options: RunOptions, words: &[String]) -> Result<RunOptions, Str
             }
         }
     }
+
     let mut planned = Vec::with_capacity(faults.len());
     for (n, (at, fault)) in faults.into_iter().enumerate() {
         let fitted = fitted(&fault, &simple).filter(|_| at < simple.duration_ms * 1000);
@@ -221,6 +223,7 @@ pub fn simplify(options: RunOptions, words: &[String]) -> Result<RunOptions, Str
         }
         planned.push((at, fitted.unwrap_or(fault)));
     }
+
     simple.planned = Some(planned);
     Ok(simple)
 }
@@ -231,6 +234,7 @@ fn fitted(fault: &Fault, options: &RunOptions) -> Option<Fault> {
     let servers = options.servers();
     let clients = options.clients;
     let mut fault = fault.clone();
+
     match &mut fault {
         Kill { target, .. }
         | PowerLoss { target, .. }
@@ -269,5 +273,6 @@ fn fitted(fault: &Fault, options: &RunOptions) -> Option<Fault> {
         | ClientVanishes { client, .. } => *client %= clients,
         _ => {}
     }
+
     Some(fault)
 }

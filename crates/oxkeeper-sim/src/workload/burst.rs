@@ -36,6 +36,7 @@ impl World {
                 self.client_disconnects(c, true);
             }
         }
+
         for wave in 0..burst.waves {
             let us = GATHER_US + wave * r.below(4 * self.options.network_delay_us);
             let wave = Burst {
@@ -56,6 +57,7 @@ impl World {
             if client.away || client.retired || !client.session.state().is_connected() {
                 continue;
             }
+
             for _ in 0..r.between(1, REQUESTS_MAX) {
                 let (op, request) = draw(
                     r,
@@ -71,6 +73,7 @@ impl World {
                     call::raw(OpCode::CloseSession, "", Vec::new()).request,
                 );
             }
+
             self.flush_client(c);
         }
     }

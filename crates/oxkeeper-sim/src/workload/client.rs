@@ -106,6 +106,7 @@ impl Client {
     pub fn new(index: usize, options: &RunOptions) -> Client {
         let mut random = Random::new(options.seed ^ (index as u64 + 1) << 40, "client");
         let timeout_ms = options.session_timeout_ms as i32;
+
         // Lock contenders need a leader.
         let may_read_only =
             options.knobs.read_only && options.locks == Locks::None && index.is_multiple_of(2);
@@ -115,6 +116,7 @@ impl Client {
             ..SessionOptions::default()
         };
         let session = Session::new(session_options.clone());
+
         let next_server = random.index(options.servers());
         let contender = (options.locks != Locks::None).then(|| Contender::new(index, options));
         Client {
@@ -196,6 +198,7 @@ impl World {
         if self.clients[c].away {
             return;
         }
+
         match event {
             ClientEvent::Connect => {
                 let client = &mut self.clients[c];
@@ -241,11 +244,13 @@ impl World {
         if client.conn.is_none() {
             return;
         }
+
         // The real client closes its socket once the session is closed, without waiting for the
         // server's FIN.
         if client.session.on_tick(now) || client.session.state() == SessionState::Closed {
             return self.client_disconnects(c, true);
         }
+
         if client.session.state().is_connected()
             && !client.retired
             && self.now >= client.silent_until
@@ -254,6 +259,7 @@ impl World {
             self.contend(c);
         }
         self.flush_client(c);
+
         let ping = self.clients[c].session.ping_ms() as u64 * 500;
         let think = self.options.think_us;
         let us = self.clients[c].random.around(think).min(ping).max(1_000);
@@ -273,18 +279,21 @@ impl World {
             self.submit(c, asked, request);
             return;
         }
+
         let room = self.options.pipeline.saturating_sub(client.pending.len());
         let wanted = 1 + client.random.index(self.options.pipeline);
         let mut count = room.min(wanted);
         if !self.healed {
             count = client.depth.adjust(count);
         }
+
         for _ in 0..count {
             // Every fourth client keeps to ZooKeeper's protocol.
             let uses_keeper = c % 4 != 3 && keeper::is_simulated(&self.options);
             if uses_keeper && self.clients[c].random.chance(12) && self.submit_keeper(c) {
                 continue;
             }
+
             let client = &mut self.clients[c];
             let number = client.next_ticket + 1;
             let watches = client.watches.len();
@@ -292,6 +301,7 @@ impl World {
             if number.is_multiple_of(3) {
                 data.resize(self.options.knobs.data_bytes.max(data.len()), b'.');
             }
+
             // After the faults, a lock may wait for a session to expire, and each leader change by
             // `reconfig` resets all timeouts.
             let may_ask_for_members = !self.healed || self.options.locks == Locks::None;
@@ -315,6 +325,7 @@ impl World {
         client
             .keeper_requests
             .retain(|number, _| client.pending.contains_key(number));
+
         let (number, request) = if client.session.keeper_flags().is_none() {
             let asked = Operation::Get {
                 path: FLAGS_PATH.into(),
@@ -339,6 +350,7 @@ impl World {
             }
             (self.record_pending(c, asked), request)
         };
+
         self.clients[c].keeper_requests.insert(number, request);
         true
     }
@@ -359,15 +371,18 @@ impl World {
         let client = &mut self.clients[c];
         client.next_ticket += 1;
         let number = client.next_ticket;
+
         if asked == Operation::Close {
             client.abandoned.push(client.session.id());
             self.check.session_may_end(client.session.id());
         }
+
         let at_deposed = client
             .conn
             .is_some_and(|(_, server)| self.check.is_deposed(server));
         self.check.counts.deposed_syncs +=
             u64::from(at_deposed && matches!(asked, Operation::Sync { .. }));
+
         let acked_before = self.check.acked_max.max(self.check.read_max);
         let synced_before = client.synced;
         let pending = Pending {
@@ -396,6 +411,7 @@ impl World {
         if self.clients[c].generation != generation || self.clients[c].conn.is_none() {
             return;
         }
+
         match message {
             Message::Bytes(bytes) => {
                 let now = self.client_millis(c);
@@ -404,6 +420,7 @@ impl World {
                         .check
                         .fail("ClientProtocol", format!("client {}: {error}", c + 1));
                 }
+
                 let client = &mut self.clients[c];
                 client.contact.on_received(
                     self.now,
@@ -411,6 +428,7 @@ impl World {
                     client.timeout_us(),
                     &client.clock,
                 );
+
                 self.check_told(c);
                 self.take_outcomes(c);
                 self.contend(c);
@@ -437,6 +455,7 @@ impl World {
             else {
                 continue;
             };
+
             let Client {
                 contact, session, ..
             } = &self.clients[c];
@@ -461,6 +480,7 @@ impl World {
         else {
             return;
         };
+
         let is_connected =
             session.state() == SessionState::Connected && contact.is_timely(self.now);
         if is_connected && self.check.has_expired(session.id()) && self.is_guaranteed(c) {
@@ -520,12 +540,14 @@ impl World {
             .note(self.now, Actor::Client(c), "session", &[session.0], || {
                 format!("{session} is {state:?}")
             });
+
         if state.is_connected() {
             self.clients[c].is_read_only = state == SessionState::ConnectedReadOnly;
             if let Some((_, server)) = self.clients[c].conn {
                 self.check.on_client_connected(server, session);
             }
         }
+
         if state == SessionState::Expired {
             // A local session also ends when its client moves or its server loses the leader.
             self.check.counts.expired += u64::from(!self.check.is_local(session));
@@ -544,6 +566,7 @@ impl World {
         let Some(pending) = client.pending.remove(&number) else {
             return;
         };
+
         let session = client.session.id();
         let zxid = reply.zxid;
         let error = reply.error;
@@ -554,13 +577,16 @@ impl World {
             &[number as i64, zxid.0, i64::from(error)],
             || format!("{number} at {zxid}, code {error}"),
         );
+
         if client.is_read_only {
             return self.check.on_read_only_reply(c, session, &pending, reply);
         }
+
         let seen = client.seen;
         let keeper = client.keeper_requests.remove(&number);
         self.check
             .session_is_alive(session, client.session.timeout_ms(), pending.asked_at);
+
         let is_refused = [ErrorCode::NotReadOnly, ErrorCode::ConnectionLoss]
             .map(ErrorCode::number)
             .contains(&error);
@@ -575,10 +601,12 @@ impl World {
             self.check
                 .on_any_reply(c, session, seen, (&pending, keeper.as_ref()), reply);
         }
+
         let client = &mut self.clients[c];
         if zxid > client.seen {
             client.seen = zxid;
         }
+
         if zxid.0 > 0
             && let Err(text) = client.watches.on_reply(&self.check.model, zxid)
         {
@@ -590,6 +618,7 @@ impl World {
         {
             client.watches.add(watching, path);
         }
+
         match &pending.asked {
             Operation::Create {
                 sequential: true,
@@ -608,6 +637,7 @@ impl World {
             }
             _ => {}
         }
+
         client.served |= self.healed && pending.asked.is_write() && !is_refused && !is_unlogged;
     }
 
@@ -620,6 +650,7 @@ impl World {
         if sends_fin {
             self.net.close(self.now, key, 0);
         }
+
         let client = &mut self.clients[c];
         client.generation += 1;
         // The client treats its close as done when the connection ends, although it may not be
@@ -630,8 +661,10 @@ impl World {
         client.session.on_disconnected();
         let last_seen = client.session.last_zxid();
         client.watches.on_disconnected(&self.check.model, last_seen);
+
         self.take_outcomes(c);
         self.clients[c].pending.clear();
+
         let hasty = std::mem::take(&mut self.clients[c].hasty);
         let us = self
             .random
@@ -656,10 +689,12 @@ impl World {
         let client = &mut self.clients[c];
         client.generation += 1;
         client.away = true;
+
         let session = client.session.id();
         if session != SessionId::NONE {
             client.abandoned.push(session);
         }
+
         if let Some((key, _)) = client.conn.take() {
             if politely {
                 self.net.close(self.now, key, 0);

@@ -148,6 +148,7 @@ impl Contender {
         self.same_id = false;
         self.watched.clear();
         self.phase = Phase::InLine(Turn::new(LOCK_DIR, &self.prefix, KIND, b"", Rule::First(1)));
+
         let gives_up = !healed && self.random.chance(20);
         self.until = if gives_up {
             now + self.random.below(1_000_000)
@@ -164,6 +165,7 @@ impl Contender {
         } else {
             self.random.below(400_000)
         };
+
         let vigil = Vigil::new(&placed.node, placed.fence);
         self.phase = Phase::Holding {
             turn,
@@ -188,6 +190,7 @@ impl Contender {
             Phase::Holding { vigil, .. } => vigil.step(input).map(|step| step.map(|()| None)),
             Phase::Leaving(leave) => leave.step(input).map(|step| step.map(|()| None)),
         };
+
         self.next = Next::Nothing;
         self.ask = None;
         match step {
@@ -269,12 +272,14 @@ impl World {
         if !able || client.contender.is_none() {
             return;
         }
+
         let lives_until = client.session.lives_until();
         self.clients[c]
             .contender
             .iter_mut()
             .for_each(|contender| contender.lived_until = lives_until);
         self.contender_decides(c);
+
         let contender = self.clients[c].contender.as_mut().expect("looked at above");
         if contender.next == Next::Ask {
             let ask = contender.ask.clone().expect("there is one to be asked");
@@ -297,6 +302,7 @@ impl World {
         let contender = self.clients[c].contender.as_mut().expect("there is one");
         let due = now >= contender.until;
         let writes = contender.writing.is_none();
+
         match &contender.phase {
             Phase::Resting if due => contender.enter_line(now, healed),
             Phase::InLine(turn) if due => {
@@ -341,6 +347,7 @@ impl World {
                 version: -1,
             }),
         ];
+
         let number = self.submit(
             c,
             Operation::Multi { parts: ops.len() },
@@ -364,6 +371,7 @@ impl World {
             );
             return;
         }
+
         let unwatched = self.options.planted == Some(Mutant::LockUnwatched);
         let (op, request) = requested(ask, unwatched);
         let number = self.submit(c, op, request);
@@ -396,6 +404,7 @@ impl World {
         let Some(contender) = &mut client.contender else {
             return;
         };
+
         if contender.writing == Some(number) {
             contender.writing = None;
             let missing = |reply: &Reply| {
@@ -421,14 +430,17 @@ impl World {
             }
             return;
         }
+
         if contender.next != Next::Answer(number) {
             return;
         }
+
         let ask = contender.ask.clone().expect("it was asked for");
         if matches!(ask, Ask::Create { .. }) && result.is_err() && contender.random.chance(30) {
             // It gives up without knowing whether its node was created.
             contender.until = contender.until.min(self.now);
         }
+
         let mut result = result.and_then(|reply| read(&ask, reply));
         let mut session = client.session.id();
         match (contender.planted, &mut result) {
@@ -449,6 +461,7 @@ impl World {
             }
             _ => {}
         }
+
         self.lock_steps(c, Input::Answer { session, result });
     }
 
@@ -470,6 +483,7 @@ impl World {
         let Some(outcome) = contender.advance(input) else {
             return;
         };
+
         let rest = now + contender.random.around(REST_US);
         match (
             outcome,
@@ -521,6 +535,7 @@ impl World {
             &[placed.fence.0],
             || placed.node.clone(),
         );
+
         let others = self.other_holders(c);
         let Some(holder) = self.holder(c) else { return };
         let contender = self.clients[c].contender.as_mut().expect("there is one");

@@ -32,6 +32,7 @@ impl World {
                 .session_timeout_ms
                 .max(2 * self.options.tick_ms),
         );
+
         for n in 0..sessions {
             let server = r.index(self.hosts.len());
             let client = r.index(self.clients.len());
@@ -45,6 +46,7 @@ impl World {
                 self.net.close(self.now, key, 0);
             }
         }
+
         timeout_ms
     }
 
@@ -72,6 +74,7 @@ impl World {
             };
             self.submit(c, op, request);
         }
+
         // A sync after writes, because its response can take a different path.
         let (op, request) = requests::sync(r);
         self.submit(c, op, request);
@@ -107,6 +110,7 @@ impl World {
             if self.now < client.silent_until && !self.check.is_deposed(leader) {
                 continue;
             }
+
             let data = format!("{c}.wave.{seed}").into_bytes();
             if with_leader || r.chance(20) {
                 self.sync_and_read(c, r);
@@ -138,6 +142,7 @@ pub(super) fn append_handshake(bytes: &mut Vec<u8>, timeout_ms: i32) {
 fn initial_bytes(r: &mut Random, timeout_ms: i32) -> Vec<u8> {
     let mut bytes = Vec::new();
     append_handshake(&mut bytes, timeout_ms);
+
     let mut xid = 0;
     let mut append = |request: Request| {
         xid += 1;
@@ -150,6 +155,7 @@ fn initial_bytes(r: &mut Random, timeout_ms: i32) -> Vec<u8> {
             b.extend_from_slice(&request.body);
         });
     };
+
     let place = |r: &mut Random| {
         let path = format!("/w{}", r.below(PLACES));
         call::create(&path, None, &acl::open_acl(), CreateMode::Ephemeral).request
@@ -161,5 +167,6 @@ fn initial_bytes(r: &mut Random, timeout_ms: i32) -> Vec<u8> {
         append(call::raw(OpCode::CloseSession, "", Vec::new()).request);
         append(place(r));
     }
+
     bytes
 }

@@ -163,6 +163,7 @@ pub(crate) fn draw(
     if r.chance(14) {
         return draw_rare(r, data);
     }
+
     let watch = watches < 12 && r.chance(35);
     let version = if r.chance(15) { r.below(6) as i32 } else { -1 };
     match r.below(100) {
@@ -356,6 +357,7 @@ fn create(r: &mut Random, data: Vec<u8>) -> (Operation, Request) {
         ),
         _ => (child(r), CreateMode::Container),
     };
+
     let request = if mode == CreateMode::Container || r.chance(50) {
         call::create2(&path, Some(&data), &acl::open_acl(), mode).request
     } else {
@@ -403,6 +405,7 @@ fn multi(r: &mut Random, data: &[u8]) -> (Operation, Request) {
             }),
         })
         .collect();
+
     let request = call::multi(&ops).request;
     (Operation::Multi { parts }, request)
 }

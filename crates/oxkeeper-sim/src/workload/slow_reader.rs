@@ -46,6 +46,7 @@ pub(crate) fn requests(limit: usize) -> (Vec<u8>, usize) {
                 op: OpCode::SetWatches.number(),
             }
             .write(&mut Writer::new(b));
+
             // The last zxid seen, then the data watches.
             b.extend(0i64.to_be_bytes());
             b.extend((PATHS_PER_REQUEST as i32).to_be_bytes());
@@ -55,9 +56,11 @@ pub(crate) fn requests(limit: usize) -> (Vec<u8>, usize) {
                 b.extend(format!("/slow-{request}-{path}-").bytes());
                 b.resize(end, b'x');
             }
+
             // No exist watches and no child watches.
             b.extend([0; 8]);
         });
     }
+
     (bytes, count * PATH_BYTES * PATHS_PER_REQUEST)
 }

@@ -35,6 +35,7 @@ impl World {
                 .clone()
                 .for_each(|side| self.net.stall(key, side, self.now + us));
         }
+
         self.expect_undisturbed(
             "clients through congestion",
             self.connected_clients(),
@@ -167,6 +168,7 @@ impl World {
                 format!("a server has left its role ({counter})"),
             );
         }
+
         for (c, conn) in clients {
             self.check.count(counter);
             if self.clients[c].conn != Some(conn) {

@@ -32,6 +32,7 @@ impl Leader {
             (Some((min, _)), Some((max, _))) => (*min, *max),
             _ => (processed, processed),
         };
+
         let is_epoch_start = last.counter() == 0;
         let mut queue = Vec::new();
         let committed = core.history.log.partition_point(|(zxid, _)| *zxid <= max);
@@ -43,6 +44,7 @@ impl Leader {
         } else {
             &core.history.log[begins.min(committed)..committed]
         };
+
         let found = if processed == last {
             queue.push(Packet::Diff { zxid: last });
             true
@@ -58,10 +60,12 @@ impl Leader {
             queue.clear();
         }
         self.forward(link, &mut queue);
+
         let now = core.now.monotonic;
         let handler = self.handlers.get_mut(&link).expect("it has promised");
         handler.last_received = now;
         handler.queue = queue;
+
         if found {
             self.start_sending(core, link);
         } else {
@@ -90,6 +94,7 @@ impl Leader {
             epoch: self.epoch,
             config,
         };
+
         let handler = self
             .handlers
             .get_mut(&link)
@@ -97,6 +102,7 @@ impl Leader {
         handler.sends = true;
         handler.stage = Stage::Syncing;
         handler.last_received = core.now.monotonic;
+
         handler.queue.push(packet);
         for packet in std::mem::take(&mut handler.queue) {
             core.send(link, packet);
@@ -124,6 +130,7 @@ impl Leader {
                 _ => {}
             }
         }
+
         for link in written {
             let handler = self.handlers.get_mut(&link).expect("found above");
             let Stage::Streaming { stream, .. } =
@@ -168,12 +175,14 @@ fn queue_committed(
                 _ => return false,
             }
         }
+
         queue.push(Packet::Proposal {
             zxid: *zxid,
             txn: txn.clone(),
         });
         queue.push(Packet::Commit { zxid: *zxid });
     }
+
     if queue.is_empty() && is_epoch_start {
         queue.push(Packet::Diff { zxid: max });
     }

@@ -56,6 +56,7 @@ impl World {
                 if self.is_foreign(h) {
                     return;
                 }
+
                 let observers: Vec<ServerId> = self.hosts[self.options.voters..]
                     .iter()
                     .map(|host| host.id)
@@ -67,6 +68,7 @@ impl World {
                 let Some((name, key)) = self.open_from(Kind::Quorum, [machine, h], h) else {
                     return;
                 };
+
                 let mut peer = FaultyPeer::learner(seed, &observers);
                 let outputs = peer.begin();
                 self.foreign_peers.faulty_peers.insert(
@@ -89,6 +91,7 @@ impl World {
         if self.healed || self.is_foreign(h) {
             return;
         }
+
         let of_it = |(to, _): &mut (usize, u64)| *to == h;
         let seeds: Vec<u64> = self
             .foreign_peers
@@ -96,6 +99,7 @@ impl World {
             .extract_if(.., of_it)
             .map(|(_, seed)| seed)
             .collect();
+
         let members: Vec<ServerId> = self.hosts.iter().map(|host| host.id).collect();
         // The server accepts election connections only from higher IDs.
         let me = self.hosts[h].id;
@@ -104,6 +108,7 @@ impl World {
             .copied()
             .filter(|id| *id > me && id.0 as usize <= self.options.voters)
             .collect();
+
         for seed in seeds.into_iter().filter(|_| !above.is_empty()) {
             let r = &mut Random::new(seed, "false vote");
             let from = *r.pick(&above);
@@ -112,6 +117,7 @@ impl World {
                 .note(self.now, Actor::Server(h), "false vote", &[], || {
                     format!("{from:?} {notification:?}")
                 });
+
             let machine = from.0 as usize - 1;
             let Some((_, key)) = self.open_from(Kind::Election, [machine, h], h) else {
                 continue;
@@ -132,6 +138,7 @@ impl World {
             .faulty_peers
             .get_mut(&name)
             .expect("looked up by the caller");
+
         let mut outputs = Vec::new();
         match message {
             Message::Bytes(bytes) => {
@@ -147,6 +154,7 @@ impl World {
                 return;
             }
         }
+
         self.send_faulty(name, outputs);
     }
 
@@ -168,6 +176,7 @@ impl World {
         if outputs.is_empty() {
             return;
         }
+
         self.trace
             .note(self.now, Actor::Server(h), "is lied to", &[], || {
                 format!("{outputs:?}")
@@ -189,6 +198,7 @@ impl World {
                 }
             }
         }
+
         if expects_close {
             let life = self.hosts[h].life;
             self.at(
@@ -205,11 +215,13 @@ impl World {
             return;
         };
         assert_eq!(*of, h, "the link belongs to this server");
+
         let is_reachable = |[from, to]: [usize; 2]| self.reachable(from, to);
         let is_open = self
             .net
             .conn(*key)
             .is_some_and(|conn| !conn.closed[1 - *side] && is_reachable(conn.ends));
+
         let host = &self.hosts[h];
         let Some(running) = host
             .running
@@ -218,6 +230,7 @@ impl World {
         else {
             return;
         };
+
         // After a pause, the time counts from the resumption.
         if host.resumed_at + CLOSE_WITHIN_US > self.now {
             return self.at(
@@ -225,6 +238,7 @@ impl World {
                 Event::Foreign(h, 0, PortEvent::Judge { liar: name, life }),
             );
         }
+
         if is_open && running.mode == Mode::Leader {
             self.check.fail(
                 "LiarBelieved",
