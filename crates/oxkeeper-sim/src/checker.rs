@@ -23,6 +23,14 @@ impl World {
         if self.operator.is_some() {
             return self.watch_for_operator(h, seen);
         }
+        if let Observation::Started {
+            last,
+            digest,
+            epochs,
+        } = seen
+        {
+            return self.check_start(h, last, digest, epochs);
+        }
 
         let World {
             hosts,
@@ -31,85 +39,17 @@ impl World {
             now,
             died,
             foreign_peers,
-            options,
             ..
         } = self;
         let actor = Actor::Server(h);
         let host = &mut hosts[h];
 
-        if let Observation::Started {
-            last,
-            digest,
-            epochs,
-        } = seen
-        {
-            let shadow = host.shadow(last);
-            trace.note(*now, actor, "start", &[last.0], || {
-                format!("at zxid {last}, log {:?}", shadow.last())
-            });
-
-            let Some(running) = &mut host.running else {
-                return;
-            };
-
-            let (accepted, current) = epochs.unwrap_or((Epoch(0), Epoch(0)));
-            running.mode = if epochs.is_some() {
-                Mode::Looking
-            } else {
-                Mode::Standalone
-            };
-            running.durable = DurableNow {
-                log: last,
-                accepted,
-                current,
-            };
-            running.shadow = shadow;
-            running.applied = (last, digest);
-
-            host.ends.on_start(last).unwrap_or_else(|how| {
-                check.fail("Durability", format!("server {} {how}", h + 1));
-            });
-
-            // Its peers cannot tell an impostor under its ID from a ZooKeeper server whose disk was
-            // then replaced.
-            let may_be_impersonated = check.has_strangers || Others::of(options).liars;
-            let is_excused =
-                |why: &String| may_be_impersonated && why.contains("its data directory is empty");
-            if !host.is_damaged
-                && degraded::reason(&host.disk, &host.dirs).is_some_and(|why| !is_excused(&why))
-            {
-                check.fail(
-                    "recovery",
-                    format!(
-                        "server {} mistakes the effects of a crash for corruption",
-                        h + 1
-                    ),
-                );
-            }
-
-            if let Some(before) = running.last_synced.take().filter(|_| last == Zxid::NONE)
-                && LastSynced::read(&host.disk, &host.dirs)
-                    .is_some_and(|after| after.last < before.last)
-            {
-                check.fail(
-                    "Durability",
-                    format!(
-                        "degraded server {} forgets that it had synced {}",
-                        h + 1,
-                        before.last
-                    ),
-                );
-            }
-
-            return check.on_start(h, last, &running.shadow.zxids);
-        }
-
         let Some(running) = &mut host.running else {
             return;
         };
 
-        let mut installs = false;
-        let mut looks = false;
+        let mut installs_snapshot = false;
+        let mut is_looking = false;
         let was_holding = check.is_holding(h);
         match seen {
             Observation::Started { .. } => unreachable!("looked at above"),
@@ -207,7 +147,7 @@ impl World {
                     Persist::InstallSnapshot { zxid } => {
                         host.ends.may_reach(*zxid);
                         host.ends.installing = Some(*zxid);
-                        installs = true;
+                        installs_snapshot = true;
                     }
                     _ => {}
                 }
@@ -242,7 +182,7 @@ impl World {
             Observation::Peer(output) => {
                 trace.note(*now, actor, "peer", &[], || points::peer_text(&output));
                 on_peer_output(check, h, running, &output);
-                looks = matches!(
+                is_looking = matches!(
                     output,
                     PeerOutput::Role {
                         role: RoleChange::Looking,
@@ -284,12 +224,86 @@ impl World {
         if !was_holding && self.check.is_holding(h) {
             self.disturb_hold();
         }
-        if installs {
+        if installs_snapshot {
             self.on_snapshot_install(h);
         }
-        if looks {
+        if is_looking {
             self.send_forged_votes(h);
         }
+    }
+
+    /// Checks what a process has recovered. `epochs` are the accepted and the current one, which a
+    /// standalone server lacks.
+    fn check_start(&mut self, h: usize, last: Zxid, digest: u64, epochs: Option<(Epoch, Epoch)>) {
+        let World {
+            hosts,
+            check,
+            trace,
+            now,
+            options,
+            ..
+        } = self;
+        let host = &mut hosts[h];
+
+        let shadow = host.shadow(last);
+        trace.note(*now, Actor::Server(h), "start", &[last.0], || {
+            format!("at zxid {last}, log {:?}", shadow.last())
+        });
+
+        let Some(running) = &mut host.running else {
+            return;
+        };
+
+        let (accepted, current) = epochs.unwrap_or((Epoch(0), Epoch(0)));
+        running.mode = if epochs.is_some() {
+            Mode::Looking
+        } else {
+            Mode::Standalone
+        };
+        running.durable = DurableNow {
+            log: last,
+            accepted,
+            current,
+        };
+        running.shadow = shadow;
+        running.applied = (last, digest);
+
+        host.ends.on_start(last).unwrap_or_else(|how| {
+            check.fail("Durability", format!("server {} {how}", h + 1));
+        });
+
+        // Its peers cannot tell an impostor under its ID from a ZooKeeper server whose disk was
+        // then replaced.
+        let may_be_impersonated = check.has_strangers || Others::of(options).liars;
+        let is_excused =
+            |why: &String| may_be_impersonated && why.contains("its data directory is empty");
+        if !host.is_damaged
+            && degraded::reason(&host.disk, &host.dirs).is_some_and(|why| !is_excused(&why))
+        {
+            check.fail(
+                "recovery",
+                format!(
+                    "server {} mistakes the effects of a crash for corruption",
+                    h + 1
+                ),
+            );
+        }
+
+        if let Some(before) = running.last_synced.take().filter(|_| last == Zxid::NONE)
+            && LastSynced::read(&host.disk, &host.dirs)
+                .is_some_and(|after| after.last < before.last)
+        {
+            check.fail(
+                "Durability",
+                format!(
+                    "degraded server {} forgets that it had synced {}",
+                    h + 1,
+                    before.last
+                ),
+            );
+        }
+
+        check.on_start(h, last, &running.shadow.zxids);
     }
 
     /// The last zxid that a server has applied.

@@ -95,7 +95,8 @@ pub(crate) fn draw(
 
     let is_lone = r.chance(50);
     let mut parts = vec![draw_extension(r, model)];
-    for _ in 0..if is_lone { 0 } else { r.below(4) } {
+    let more_parts = if is_lone { 0 } else { r.below(4) };
+    for _ in 0..more_parts {
         let part = if r.chance(50) {
             draw_extension(r, model)
         } else {
@@ -198,7 +199,7 @@ impl Checks {
                 with_data,
             } => (
                 "keeper lists",
-                check_list(&self.model, path, (*filter, *with_data), reply),
+                check_list(&self.model, path, *filter, *with_data, reply),
             ),
             KeeperRequest::Writes { parts, is_lone } => {
                 // The rule for all writes reports a missing transaction.
@@ -207,7 +208,7 @@ impl Checks {
                 };
                 (
                     "keeper writes",
-                    check_writes(&self.model, (parts, *is_lone), entry, reply),
+                    check_writes(&self.model, parts, *is_lone, entry, reply),
                 )
             }
         };
@@ -245,7 +246,8 @@ fn check_flags(reply: &Reply) -> Result<(), String> {
 fn check_list(
     model: &Model,
     path: &str,
-    (filter, with_data): (ChildFilter, bool),
+    filter: ChildFilter,
+    with_data: bool,
     reply: &Reply,
 ) -> Result<(), String> {
     let Some(parent) = model.stat(path, reply.zxid) else {
@@ -305,7 +307,8 @@ fn check_list(
 
 fn check_writes(
     model: &Model,
-    (parts, is_lone): (&[Write], bool),
+    parts: &[Write],
+    is_lone: bool,
     entry: &TxnEntry,
     reply: &Reply,
 ) -> Result<(), String> {
@@ -328,11 +331,12 @@ fn check_writes(
         .find(|(_, code)| *code != 0);
 
     // The session checkers cover these.
-    if failure.is_some_and(|(_, code)| {
+    let is_session_error = failure.is_some_and(|(_, code)| {
         [EphemeralOnLocalSession, SessionExpired, SessionMoved]
             .iter()
             .any(|e| e.number() == code)
-    }) {
+    });
+    if is_session_error {
         return Ok(());
     }
 

@@ -14,6 +14,7 @@ use oxkeeper_types::Zxid;
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, ExitCode, Output, Stdio};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
 /// The same allocator as in the server binary.
@@ -44,7 +45,7 @@ struct Arguments {
     without: Vec<usize>,
     /// Settings to reset to their defaults, `until=MILLISECONDS` and `clients=NUMBER`, as a shrunk
     /// run prints them.
-    #[arg(long, alias = "simpler", value_delimiter = ',')]
+    #[arg(long, value_delimiter = ',')]
     simplify: Vec<String>,
     /// Use default constants, without load spikes, deposed leaders or file corruption.
     #[arg(long)]
@@ -53,10 +54,10 @@ struct Arguments {
     #[arg(long)]
     local_sessions: bool,
     /// Simulate only Oxkeeper servers.
-    #[arg(long, alias = "ours-alone")]
+    #[arg(long)]
     no_foreign_peers: bool,
     /// Add ZooKeeper peers and protocol violations to every run that allows them.
-    #[arg(long, alias = "with-others", conflicts_with = "no_foreign_peers")]
+    #[arg(long, conflicts_with = "no_foreign_peers")]
     foreign_peers: bool,
     /// Give every ensemble two observers that connect to followers.
     #[arg(long)]
@@ -74,10 +75,10 @@ struct Arguments {
     #[arg(long)]
     twice: bool,
     /// Enable one built-in mutant by name.
-    #[arg(long, alias = "plant")]
+    #[arg(long)]
     mutant: Option<String>,
     /// Run each built-in mutant until a seed finds it.
-    #[arg(long, alias = "museum")]
+    #[arg(long)]
     all_mutants: bool,
     /// With `--worker`: stop after the first failing seed.
     #[arg(long, hide = true)]
@@ -93,15 +94,15 @@ fn main() -> ExitCode {
     options(arguments.start, &arguments);
 
     if arguments.worker {
-        return work(&arguments);
+        return run_worker(&arguments);
     }
     if arguments.all_mutants {
         return run_mutants(&arguments);
     }
     match arguments.seed {
         Some(seed) if arguments.shrink => shrink_seed(seed, &arguments),
-        Some(seed) => one(seed, &arguments),
-        None => many(&arguments),
+        Some(seed) => run_seed(seed, &arguments),
+        None => run_batch(&arguments),
     }
 }
 
@@ -174,7 +175,7 @@ fn options(seed: u64, arguments: &Arguments) -> RunOptions {
     })
 }
 
-fn one(seed: u64, arguments: &Arguments) -> ExitCode {
+fn run_seed(seed: u64, arguments: &Arguments) -> ExitCode {
     let options = options(seed, arguments);
     println!("{options}");
     let outcome = run(&options, true);
@@ -187,7 +188,7 @@ fn one(seed: u64, arguments: &Arguments) -> ExitCode {
 }
 
 /// This program with its own arguments, overridden by `more`.
-fn again(more: &[String]) -> Command {
+fn own_command(more: &[String]) -> Command {
     let mut command = Command::new(std::env::current_exe().expect("the executable has a path"));
     command
         .args(
@@ -226,10 +227,10 @@ fn kind(broken: &str) -> String {
 /// Shrinks a failing seed and prints a summary. Each run is a child process, because an assertion
 /// may abort it.
 fn shrink_seed(seed: u64, arguments: &Arguments) -> ExitCode {
-    let play = |reduction: &Reduction, more: &[&str]| {
+    let run_reduced = |reduction: &Reduction, more: &[&str]| {
         let mut arguments = reduction.arguments();
         arguments.extend(more.iter().map(|argument| argument.to_string()));
-        again(&arguments)
+        own_command(&arguments)
             .output()
             .expect("the program can start itself")
     };
@@ -240,16 +241,16 @@ fn shrink_seed(seed: u64, arguments: &Arguments) -> ExitCode {
         without: arguments.without.clone(),
         words: arguments.simplify.clone(),
     };
-    let Some(rule) = broken(&play(&first, &worker)) else {
+    let Some(rule) = broken(&run_reduced(&first, &worker)) else {
         println!("seed {seed} breaks no rule");
         return ExitCode::SUCCESS;
     };
 
     let mut breaks = |reduction: &Reduction| {
-        broken(&play(reduction, &worker)).is_some_and(|other| kind(&other) == kind(&rule))
+        broken(&run_reduced(reduction, &worker)).is_some_and(|other| kind(&other) == kind(&rule))
     };
     let smallest = shrink(&whole, first, TRIES_MAX, &mut breaks);
-    let output = play(&smallest, &[]);
+    let output = run_reduced(&smallest, &[]);
     let small = simplify(whole, &smallest.words).expect("only known words were tried");
 
     let unusual: Vec<String> = SETTINGS
@@ -302,7 +303,7 @@ fn line(outcome: &Outcome) -> String {
 }
 
 /// Seeds `start`, `start + jobs`, ..., or the one that is named; one line each.
-fn work(arguments: &Arguments) -> ExitCode {
+fn run_worker(arguments: &Arguments) -> ExitCode {
     let mut out = std::io::stdout();
     let mut seen: BTreeMap<String, u64> = BTreeMap::new();
     let seeds = arguments
@@ -316,8 +317,8 @@ fn work(arguments: &Arguments) -> ExitCode {
         let outcome = run(&options, false);
         let mut text = line(&outcome);
         if arguments.twice && outcome.violation.is_none() {
-            let again = run(&options, false);
-            if again.hash != outcome.hash {
+            let second = run(&options, false);
+            if second.hash != outcome.hash {
                 text.push_str(" BROKEN Determinism: a second run did something else");
             }
         }
@@ -354,14 +355,12 @@ fn run_mutants(arguments: &Arguments) -> ExitCode {
         })
         .collect();
 
-    let next = std::sync::atomic::AtomicUsize::new(0);
-    let missed = std::sync::atomic::AtomicUsize::new(0);
+    let next = AtomicUsize::new(0);
+    let missed = AtomicUsize::new(0);
     std::thread::scope(|scope| {
         for _ in 0..arguments.jobs.max(1) {
             scope.spawn(|| {
-                while let Some(bug) =
-                    bugs.get(next.fetch_add(1, std::sync::atomic::Ordering::Relaxed))
-                {
+                while let Some(bug) = bugs.get(next.fetch_add(1, Ordering::Relaxed)) {
                     let begin = Instant::now();
                     let found = find(*bug, arguments);
                     let seconds = begin.elapsed().as_secs_f64();
@@ -373,10 +372,7 @@ fn run_mutants(arguments: &Arguments) -> ExitCode {
                     let what = bug.what();
                     let like = bug.like();
                     println!("| `{name}` | {what} | {like} | {seed} | {rule} | {seconds:.1} s |");
-                    missed.fetch_add(
-                        usize::from(found.is_none()),
-                        std::sync::atomic::Ordering::Relaxed,
-                    );
+                    missed.fetch_add(usize::from(found.is_none()), Ordering::Relaxed);
                 }
             });
         }
@@ -464,7 +460,7 @@ impl Total {
     }
 }
 
-fn many(arguments: &Arguments) -> ExitCode {
+fn run_batch(arguments: &Arguments) -> ExitCode {
     let begin = Instant::now();
     println!(
         "seeds {}..{}",
@@ -533,7 +529,7 @@ fn supervise(start: u64, end: u64, jobs: u64, sender: &std::sync::mpsc::Sender<S
             .flat_map(|(name, n)| [name.to_string(), n.to_string()])
             .collect();
         more.push("--worker".to_string());
-        let mut command = again(&more);
+        let mut command = own_command(&more);
         let mut child = command
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// A machine: servers first, then clients.
 pub type Node = usize;
+
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct ConnKey(pub u64);
 
@@ -91,7 +92,9 @@ impl Pipe {
     /// Takes the head, or the part of it that the bandwidth allows.
     fn pop(&mut self, now: u64, bandwidth: u64) -> Option<Message> {
         let (arrival, mut message) = self.queue.pop_front()?;
-        if let (Message::Bytes(bytes), 1..) = (&mut message, bandwidth) {
+        if let Message::Bytes(bytes) = &mut message
+            && bandwidth > 0
+        {
             let piece = (bandwidth / PIECES_PER_SECOND).max(SEGMENT_BYTES) as usize;
             if bytes.len() > piece {
                 self.queue

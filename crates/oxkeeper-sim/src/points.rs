@@ -18,7 +18,8 @@ macro_rules! points {
         pub const ALL: &[&str] = &[
             $($constant.0, $constant.1,)*
             "before the disk works", "after the disk has worked", "before an image is installed",
-            "after an image was installed", "before an apply", "after an apply", "before a delivery",
+            "after an image was installed", "before an apply", "after an apply",
+            "before a delivery",
         ];
     };
 }

@@ -16,7 +16,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 const POLL_MS: u64 = 200;
 
 /// The most epochs that session expiries may exhaust during convergence, with a margin.
-const EPOCHS_IN_QUIET_MAX: usize = 5;
+const CONVERGENCE_EPOCHS_MAX: usize = 5;
 
 /// Longer than any pause of a client between two connections.
 const RECONNECT_US_MAX: u64 = 3_000_000;
@@ -42,7 +42,7 @@ pub fn run(options: &RunOptions, is_shown: bool) -> Outcome {
     let options = options.clone().settled();
     let mut world = World::new(options.clone(), is_shown);
 
-    let done = catch_unwind(AssertUnwindSafe(|| world.play()));
+    let done = catch_unwind(AssertUnwindSafe(|| world.run_phases()));
     if let Err(panic) = done {
         let text = panic
             .downcast_ref::<String>()
@@ -72,7 +72,7 @@ pub fn run(options: &RunOptions, is_shown: bool) -> Outcome {
 }
 
 impl World {
-    fn play(&mut self) {
+    fn run_phases(&mut self) {
         if !self.run_until(self.options.duration_ms * 1000) {
             return;
         }
@@ -86,7 +86,7 @@ impl World {
         };
 
         if is_served && self.restart_dead_servers() && self.recover_from_log_gaps() {
-            self.quiet();
+            self.converge();
             self.operate();
         }
     }
@@ -130,7 +130,7 @@ impl World {
     }
 
     /// Clients stop, and half of them disappear. All servers must then converge.
-    fn quiet(&mut self) {
+    fn converge(&mut self) {
         if !self.replace_foreign_members() {
             return;
         }
@@ -145,43 +145,9 @@ impl World {
         }
         self.schedule_pipes();
 
-        let expiry = self
-            .options
-            .session_timeout_ms
-            .max(2 * self.options.tick_ms)
-            + 4 * self.options.tick_ms;
-        // The margin covers clock drift and reporting by learners. A new leader resets every
-        // timeout, and the expiries can exhaust an epoch.
-        let mut since = self.now;
-        for _ in 0..EPOCHS_IN_QUIET_MAX {
-            // A client sends no pings while it pauses before a dial, and that pause can exceed a
-            // short session timeout.
-            let limit = self.now + RECONNECT_US_MAX;
-            while !self.all_are_connected() && self.now < limit {
-                if !self.run_until(self.now + POLL_MS * 1000) {
-                    return;
-                }
-            }
-
-            let leaders = self.check.counts.leaders;
-            let expired = self.check.counts.expired;
-            since = self.now;
-            let us = (expiry * 12 / 10 + 3_000) * 1000;
-            if !self.run_until(since + us) {
-                return;
-            }
-
-            // There may be no leader while the disks work through the expiries of many sessions.
-            if self.check.counts.leaders == leaders && self.has_leader() {
-                if self.check.counts.expired > expired {
-                    self.check.fail(
-                        "SessionExpiry",
-                        "a session has ended whose client sends its pings".to_string(),
-                    );
-                }
-                break;
-            }
-        }
+        let Some(since) = self.wait_for_expiries() else {
+            return;
+        };
 
         for c in 0..self.clients.len() {
             if self.clients[c].conn.is_some() && self.clients[c].has_waited_since(since) {
@@ -196,14 +162,57 @@ impl World {
         }
         self.check.check_live_sessions(&self.live_sessions(), since);
 
-        if !(self.wait_until_caught_up()
+        let has_converged = self.wait_until_caught_up()
             && (self.options.always_operates || self.run_drills())
-            && self.wait_until_caught_up())
-        {
-            return;
+            && self.wait_until_caught_up();
+        if has_converged {
+            self.check_final_state();
+        }
+    }
+
+    /// Waits for one session timeout under a single leader. Returns when the last wait began, or
+    /// `None` if a violation interrupted it.
+    fn wait_for_expiries(&mut self) -> Option<u64> {
+        let expiry = self
+            .options
+            .session_timeout_ms
+            .max(2 * self.options.tick_ms)
+            + 4 * self.options.tick_ms;
+
+        // The margin covers clock drift and reporting by learners. A new leader resets every
+        // timeout, and the expiries can exhaust an epoch.
+        let mut since = self.now;
+        for _ in 0..CONVERGENCE_EPOCHS_MAX {
+            // A client sends no pings while it pauses before a dial, and that pause can exceed a
+            // short session timeout.
+            let limit = self.now + RECONNECT_US_MAX;
+            while !self.all_are_connected() && self.now < limit {
+                if !self.run_until(self.now + POLL_MS * 1000) {
+                    return None;
+                }
+            }
+
+            let leaders = self.check.counts.leaders;
+            let expired = self.check.counts.expired;
+            since = self.now;
+            let us = (expiry * 12 / 10 + 3_000) * 1000;
+            if !self.run_until(since + us) {
+                return None;
+            }
+
+            // There may be no leader while the disks work through the expiries of many sessions.
+            if self.check.counts.leaders == leaders && self.has_leader() {
+                if self.check.counts.expired > expired {
+                    self.check.fail(
+                        "SessionExpiry",
+                        "a session has ended whose client sends its pings".to_string(),
+                    );
+                }
+                break;
+            }
         }
 
-        self.check_final_state();
+        Some(since)
     }
 
     fn check_final_state(&mut self) {

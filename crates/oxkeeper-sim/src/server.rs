@@ -200,9 +200,11 @@ impl World {
 
         self.trace
             .note(self.now, Actor::Server(h), "resume", &[], String::new);
-        (self.hosts[h].paused, self.hosts[h].resumed_at) = (false, self.now);
+        self.hosts[h].paused = false;
+        self.hosts[h].resumed_at = self.now;
 
-        // Time spent paused does not count as waiting for the disk.
+        // Time spent paused does not count as waiting for the disk. A value of 0 means that no sync
+        // is in progress, and stays 0.
         let since = &self.hosts[h].pace.since;
         since.store(since.load(Relaxed).min(1) * self.now, Relaxed);
 

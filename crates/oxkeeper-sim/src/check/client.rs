@@ -31,25 +31,15 @@ impl fmt::Display for RequestLabel<'_> {
 }
 
 impl Checks {
-    /// Checks a response. `seen` is the latest zxid that the session saw before it.
-    pub fn on_reply(
+    /// Checks a response. `seen` is the latest zxid that the session saw before it. `keeper` is
+    /// set if the request uses Keeper's extensions.
+    pub(crate) fn on_reply(
         &mut self,
         client: usize,
         session: SessionId,
         seen: Zxid,
         pending: &Pending,
-        reply: &Reply,
-    ) {
-        self.on_any_reply(client, session, seen, (pending, None), reply);
-    }
-
-    /// The same for a request that may use Keeper's extensions.
-    pub(crate) fn on_any_reply(
-        &mut self,
-        client: usize,
-        session: SessionId,
-        seen: Zxid,
-        (pending, keeper): (&Pending, Option<&KeeperRequest>),
+        keeper: Option<&KeeperRequest>,
         reply: &Reply,
     ) {
         let Reply { zxid, error, .. } = *reply;

@@ -205,10 +205,10 @@ impl Checks {
 
     /// Runs whenever the client sends something, be it a ping or its FIN.
     pub(crate) fn check_progress(&mut self, connection: &Connection) {
-        if connection
+        let is_paced = connection
             .session
-            .is_some_and(|session| self.ledger.paced.contains(&(connection.server, session)))
-        {
+            .is_some_and(|session| self.ledger.paced.contains(&(connection.server, session)));
+        if is_paced {
             return;
         }
 
@@ -323,9 +323,9 @@ impl Checks {
         let is_sync = request.op == Some(OpCode::Sync) && !self.has_foreign_led;
         let shows_state =
             header.xid.0 > 0 && (header.error == 0 || header.error == ErrorCode::NoNode.number());
-        if (header.error == 0 && (is_sync || request.is_write()))
-            || (shows_state && connection.is_move_logged)
-        {
+        let is_confirmed_by_quorum = header.error == 0 && (is_sync || request.is_write());
+        let is_fence = is_confirmed_by_quorum || (shows_state && connection.is_move_logged);
+        if is_fence {
             self.ledger
                 .fences
                 .entry((session, connection.number))

@@ -212,11 +212,12 @@ impl Checks {
             return;
         }
 
-        if self
+        let was_closed_before = self
             .model
             .closed
             .get(&session)
-            .is_some_and(|closed| *closed < entry.header.zxid)
+            .is_some_and(|closed| *closed < entry.header.zxid);
+        if was_closed_before
             && !matches!(entry.txn, Txn::CloseSession { .. })
             && !self.is_local(session)
         {

@@ -69,12 +69,8 @@ impl Checks {
     /// (ZOOKEEPER-3911, 4643, 4646).
     fn check_epoch_history(&mut self, h: usize, running: &Running) {
         let durable = running.durable;
-        if self
-            .leaders
-            .range(Epoch(durable.current.0 + 1)..)
-            .next()
-            .is_some()
-        {
+        let later_leader = self.leaders.range(Epoch(durable.current.0 + 1)..).next();
+        if later_leader.is_some() {
             // A later leader may have delivered transactions that this one never had.
             return;
         }
@@ -367,7 +363,7 @@ impl Checks {
         self.lives[h] > 0
     }
 
-    /// What this packet promises must be on disk.
+    /// Checks a packet that a server sends to a peer.
     pub fn on_send(&mut self, h: usize, running: &Running, packet: &Packet) {
         self.record_durable(h, running.durable);
 
@@ -403,6 +399,11 @@ impl Checks {
             self.on_revalidated(h, *session);
         }
 
+        self.check_persisted(h, running, packet);
+    }
+
+    /// PersistBeforeSend: what this packet promises must be on disk.
+    fn check_persisted(&mut self, h: usize, running: &Running, packet: &Packet) {
         let durable = running.durable;
         let broken = match packet {
             Packet::Ack { zxid } if zxid.counter() == 0 => durable.current < zxid.epoch(),
@@ -452,7 +453,7 @@ impl Checks {
             .broadcast
             .get(&zxid)
             .and_then(|broadcast| TxnEntry::read(&broadcast.txn).ok());
-        if !entry.is_some_and(|entry| {
+        let is_reconfig = entry.is_some_and(|entry| {
             matches!(
                 entry.txn,
                 Txn::SetData {
@@ -460,7 +461,8 @@ impl Checks {
                     ..
                 }
             )
-        }) {
+        });
+        if !is_reconfig {
             let text = format!(
                 "server {} has {zxid} activated, which is not a reconfiguration",
                 h + 1

@@ -335,26 +335,7 @@ impl World {
             return;
         }
 
-        let leads = |h: usize| {
-            self.hosts[h]
-                .running
-                .as_ref()
-                .is_some_and(|running| running.mode == Mode::Leader)
-        };
-        survivors.retain(|(_, (_, server))| self.options.knobs.leader_serves || !leads(*server));
-        let is_long = self.options.session_timeout_ms >= SESSION_MS_MIN;
-        survivors.retain(|(_, (_, server))| {
-            is_long || !self.options.observer_masters || *server < voters
-        });
-        let has_time = observers_have_time(&self.options, drill);
-        survivors.retain(|(_, (_, server))| has_time || *server < voters);
-
-        // The other voters do not know a local session's timeout.
-        let needs_global_session = suspicion_us(&self.options) < sync_suspicion_us(&self.options);
-        if drill != Drill::LeaderKilled && needs_global_session && !has_global_session {
-            survivors.clear();
-        }
-
+        self.retain_guaranteed(&mut survivors, drill, has_global_session);
         for (c, conn) in survivors {
             let is_killed = drill == Drill::LeaderKilled;
             self.check.count(if is_killed {
@@ -393,6 +374,37 @@ impl World {
         self.restart_after(leader, 0);
     }
 
+    /// Keeps only the clients whose connections must have survived the failover.
+    fn retain_guaranteed(
+        &self,
+        survivors: &mut Vec<(usize, (ConnKey, usize))>,
+        drill: Drill,
+        has_global_session: bool,
+    ) {
+        let voters = self.options.voters;
+        let leads = |h: usize| {
+            self.hosts[h]
+                .running
+                .as_ref()
+                .is_some_and(|running| running.mode == Mode::Leader)
+        };
+        survivors.retain(|(_, (_, server))| self.options.knobs.leader_serves || !leads(*server));
+
+        let is_long = self.options.session_timeout_ms >= SESSION_MS_MIN;
+        survivors.retain(|(_, (_, server))| {
+            is_long || !self.options.observer_masters || *server < voters
+        });
+
+        let has_time = observers_have_time(&self.options, drill);
+        survivors.retain(|(_, (_, server))| has_time || *server < voters);
+
+        // The other voters do not know a local session's timeout.
+        let needs_global_session = suspicion_us(&self.options) < sync_suspicion_us(&self.options);
+        if drill != Drill::LeaderKilled && needs_global_session && !has_global_session {
+            survivors.clear();
+        }
+    }
+
     /// Returns when every learner has had time to notice. `servers` have clients.
     fn lose_leader(&mut self, r: &mut Random, drill: Drill, leader: usize, servers: &[usize]) {
         if drill == Drill::LeaderKilled {
@@ -426,9 +438,9 @@ impl World {
             let spare_us =
                 sync_us(&self.options) - suspicion_us(&self.options) - SILENT_FAILOVER_US;
             // A late learner needs neither a second probe nor an election of its own.
-            let patience_us =
+            let client_spare_us =
                 patience_us(&self.options) - suspicion_us(&self.options) - SILENT_FAILOVER_US / 2;
-            self.run_for(spare_us.min(patience_us).min(LATE_US_MAX));
+            self.run_for(spare_us.min(client_spare_us).min(LATE_US_MAX));
             cut(self, late);
         }
 

@@ -38,11 +38,12 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
     let target = Target::Leader;
 
     let mut faults = Vec::new();
-    for _ in 0..if is_enabled(options) {
+    let count = if is_enabled(options) {
         r.between(2, 8)
     } else {
         0
-    } {
+    };
+    for _ in 0..count {
         let us = 5_000 << r.below(8);
         let fault = match r.below(10) {
             0..=3 if options.crashes => Fault::Kill {
@@ -100,11 +101,12 @@ pub(crate) fn steps_before(options: &RunOptions, at: u64, fault: &Fault) -> Vec<
         false => vec![(r.below(5 * delay + sync), Step::Load)],
     };
 
-    for _ in 0..if options.network_faults {
+    let abandoned = if options.network_faults {
         r.below(3)
     } else {
         0
-    } {
+    };
+    for _ in 0..abandoned {
         // About twice the time to reconnect, resume the session and sync.
         let before = r.below(2_000 + 30 * delay + 4 * sync) << r.below(3);
         let scale = delay << r.between(1, 8);

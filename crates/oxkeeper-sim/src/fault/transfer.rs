@@ -138,12 +138,8 @@ impl World {
     pub(crate) fn disturb_transfer(&mut self, h: usize, target: ServerId) {
         let r = &mut Random::new(self.options.seed ^ self.now, "disturbed transfers");
         let target = target.0 as usize - 1;
-        if self.options.wide
-            && self.options.network_faults
-            && self.options.faults > 0
-            && !self.healed
-            && r.chance(8)
-        {
+        let may_cut = self.options.wide && self.options.network_faults && self.options.faults > 0;
+        if may_cut && !self.healed && r.chance(8) {
             self.trace.note(
                 self.now,
                 Actor::Server(h),

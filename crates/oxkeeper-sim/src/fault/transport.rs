@@ -55,11 +55,12 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
     let span = options.duration_ms * 1000;
     let mut faults = Vec::new();
 
-    for _ in 0..if options.faults > 0 && r.chance(70) {
+    let count = if options.faults > 0 && r.chance(70) {
         r.between(1, 4)
     } else {
         0
-    } {
+    };
+    for _ in 0..count {
         let at = r.between(span / 10, span * 8 / 10);
         faults.extend(draw(r, options).map(|fault| (at, Fault::Transport(fault))));
     }

@@ -82,7 +82,9 @@ impl Database {
             let Some(earlier) = self.earlier.take().filter(|earlier| to >= earlier.0.zxid) else {
                 return false;
             };
-            (self.base, self.log) = *earlier;
+            let (base, log) = *earlier;
+            self.base = base;
+            self.log = log;
         }
 
         self.epoch_start = Zxid::ZERO;

@@ -111,16 +111,14 @@ impl FaultyPeer {
         id: Option<ServerId>,
         observes: bool,
     ) -> FaultyPeer {
-        let epoch = Epoch(0);
-        let last = Zxid::ZERO;
         FaultyPeer {
             random,
             until,
             leads,
             id,
             observes,
-            epoch,
-            last,
+            epoch: Epoch(0),
+            last: Zxid::ZERO,
             expects_close: false,
             is_done: false,
         }

@@ -690,34 +690,10 @@ impl Leader {
         }
         self.next_half_tick = now + Millis(core.settings.tick.0 / 2);
 
-        let init = core.settings.init_time();
-        let sync = core.settings.sync_time();
-        // `SyncLimitCheck`: drops a follower whose ACK is overdue.
-        let oldest = self
-            .outstanding
-            .first_key_value()
-            .map(|(_, p)| p)
-            .filter(|p| now >= p.since + sync);
-        let owes =
-            |h: &Handler| !h.observer && oldest.is_some_and(|oldest| !oldest.acks.contains(&h.id));
-        let is_late = |handler: &Handler| match handler.stage {
-            Stage::Connected | Stage::EpochSent | Stage::Syncing => {
-                now >= handler.last_received + init
-            }
-            Stage::Serving => now >= handler.last_received + sync || owes(handler),
-            _ => false,
-        };
-        let late: Vec<LinkId> = self
-            .handlers
-            .iter()
-            .filter(|(_, h)| is_late(h))
-            .map(|(link, _)| *link)
-            .collect();
-        late.into_iter()
-            .for_each(|link| self.drop_learner(core, link));
+        self.drop_late_learners(core);
 
         if self.step != Step::Serves {
-            return if now >= self.since + init {
+            return if now >= self.since + core.settings.init_time() {
                 Err(End::Looking)
             } else {
                 Ok(())
@@ -757,5 +733,37 @@ impl Leader {
         }
 
         Ok(())
+    }
+
+    /// Closes the links on which `initLimit` or `syncLimit` has passed.
+    fn drop_late_learners(&mut self, core: &mut Core) {
+        let now = core.now.monotonic;
+        let init = core.settings.init_time();
+        let sync = core.settings.sync_time();
+
+        // `SyncLimitCheck`: drops a follower whose ACK is overdue.
+        let oldest = self
+            .outstanding
+            .first_key_value()
+            .map(|(_, p)| p)
+            .filter(|p| now >= p.since + sync);
+        let owes =
+            |h: &Handler| !h.observer && oldest.is_some_and(|oldest| !oldest.acks.contains(&h.id));
+        let is_late = |handler: &Handler| match handler.stage {
+            Stage::Connected | Stage::EpochSent | Stage::Syncing => {
+                now >= handler.last_received + init
+            }
+            Stage::Serving => now >= handler.last_received + sync || owes(handler),
+            _ => false,
+        };
+
+        let late: Vec<LinkId> = self
+            .handlers
+            .iter()
+            .filter(|(_, h)| is_late(h))
+            .map(|(link, _)| *link)
+            .collect();
+        late.into_iter()
+            .for_each(|link| self.drop_learner(core, link));
     }
 }

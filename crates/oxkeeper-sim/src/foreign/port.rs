@@ -261,9 +261,9 @@ impl World {
         let ours = (0..self.options.voters)
             .filter(|voter| !self.is_foreign(*voter))
             .count();
-        if by.is_some() == self.is_foreign(h)
-            || (by.is_some() && h < self.options.voters && ours < 2)
-        {
+        let is_unchanged = by.is_some() == self.is_foreign(h);
+        let removes_last_of_ours = by.is_some() && h < self.options.voters && ours < 2;
+        if is_unchanged || removes_last_of_ours {
             return;
         }
 

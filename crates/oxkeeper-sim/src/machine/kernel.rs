@@ -197,27 +197,19 @@ pub fn spawn(machine: usize, name: String, work: Box<dyn FnOnce()>) {
     });
 
     with(|kernel| {
-        let thread = Some(thread);
-        let yielder = std::ptr::null();
         let reads_link = name.starts_with("link-") && name.ends_with("-in");
-        let number = 1;
-        let parked = true;
-        let waking = false;
-        let token = false;
-        let deadline = u64::MAX;
-        let timer = u64::MAX;
         let task = Task {
             machine,
             name,
             reads_link,
-            thread,
-            yielder,
-            number,
-            parked,
-            waking,
-            token,
-            deadline,
-            timer,
+            thread: Some(thread),
+            yielder: std::ptr::null(),
+            number: 1,
+            parked: true,
+            waking: false,
+            token: false,
+            deadline: u64::MAX,
+            timer: u64::MAX,
         };
 
         kernel.tasks.insert(id, task);

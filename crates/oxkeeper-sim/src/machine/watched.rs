@@ -227,7 +227,10 @@ impl Watched {
             self.observe(Observation::Held(asked.link()));
         }
         if let Some(asked) = asked.filter(|_| !self.is_used_up()) {
-            let closes = |output: &PeerOutput| matches!(output, PeerOutput::CloseLink { link, .. } if *link == asked.link());
+            let closes = |output: &PeerOutput| match output {
+                PeerOutput::CloseLink { link, .. } => *link == asked.link(),
+                _ => false,
+            };
             let is_closed = out.peers[peers..].iter().any(closes);
             self.observe(Observation::Asked {
                 asked,

@@ -57,13 +57,15 @@ impl World {
                 .into_iter()
                 .filter(|(to, _)| *to == name)
             {
-                if !matches!(message, Message::Bytes(bytes) if session.on_bytes(&bytes, Millis(0)).is_ok())
-                {
+                let is_open = match message {
+                    Message::Bytes(bytes) => session.on_bytes(&bytes, Millis(0)).is_ok(),
+                    Message::Closed => false,
+                };
+                if !is_open {
                     break 'waiting;
                 }
             }
 
-            let is_created = |outcome: &Outcome| matches!(outcome, Outcome::Done { result: Ok(reply), .. } if reply.error == 0);
             if session.take_outcomes().iter().any(is_created) {
                 self.trace
                     .note(self.now, Actor::Server(h), "operator's write", &[], || {
@@ -78,4 +80,8 @@ impl World {
         self.net.close(self.now, key, 0);
         self.schedule_pipes();
     }
+}
+
+fn is_created(outcome: &Outcome) -> bool {
+    matches!(outcome, Outcome::Done { result: Ok(reply), .. } if reply.error == 0)
 }

@@ -62,7 +62,10 @@ pub const SETTINGS: &[Setting] = &[
     setting(
         "weights",
         |o| o.weighted.then(|| "voters have weights".to_string()),
-        |o| (o.weighted, o.weights) = (false, Vec::new()),
+        |o| {
+            o.weighted = false;
+            o.weights = Vec::new();
+        },
     ),
     setting(
         "observers",
@@ -154,7 +157,12 @@ pub const SETTINGS: &[Setting] = &[
     setting(
         "limits",
         |o| ((o.tick_ms, o.init_limit, o.sync_limit) != LIMITS).then(|| limits(o)),
-        |o| (o.tick_ms, o.init_limit, o.sync_limit) = LIMITS,
+        |o| {
+            let (tick_ms, init_limit, sync_limit) = LIMITS;
+            o.tick_ms = tick_ms;
+            o.init_limit = init_limit;
+            o.sync_limit = sync_limit;
+        },
     ),
     setting(
         "session",
@@ -207,10 +215,11 @@ pub fn simplify(options: RunOptions, words: &[String]) -> Result<RunOptions, Str
             Some(("until", Ok(ms))) => simple.duration_ms = ms,
             Some(("clients", Ok(clients))) if clients > 0 => simple.clients = clients as usize,
             _ => {
-                let setting = SETTINGS.iter().find(|setting| setting.name == word);
-                (setting
-                    .ok_or_else(|| format!("--simplify does not know '{word}'"))?
-                    .smooth)(&mut simple);
+                let setting = SETTINGS
+                    .iter()
+                    .find(|setting| setting.name == word)
+                    .ok_or_else(|| format!("--simplify does not know '{word}'"))?;
+                (setting.smooth)(&mut simple);
             }
         }
     }

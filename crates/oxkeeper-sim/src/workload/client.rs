@@ -401,7 +401,9 @@ impl World {
 
     pub(super) fn flush_client(&mut self, c: usize) {
         let client = &mut self.clients[c];
-        if let (Some((key, _)), true) = (client.conn, client.session.has_output()) {
+        if let Some((key, _)) = client.conn
+            && client.session.has_output()
+        {
             let bytes = client.session.take_output();
             self.net.send(self.now, key, 0, Message::Bytes(bytes));
         }
@@ -599,7 +601,7 @@ impl World {
             self.check.on_unlogged_failure(c, seen, &pending, reply);
         } else {
             self.check
-                .on_any_reply(c, session, seen, (&pending, keeper.as_ref()), reply);
+                .on_reply(c, session, seen, &pending, keeper.as_ref(), reply);
         }
 
         let client = &mut self.clients[c];

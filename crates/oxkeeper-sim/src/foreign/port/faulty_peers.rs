@@ -181,8 +181,8 @@ impl World {
             .note(self.now, Actor::Server(h), "is lied to", &[], || {
                 format!("{outputs:?}")
             });
-        for outputs in outputs {
-            match outputs {
+        for output in outputs {
+            match output {
                 WireOutput::Packet(packet) => {
                     self.net
                         .send(self.now, key, side, Message::Bytes(wire::packet(&packet)))
