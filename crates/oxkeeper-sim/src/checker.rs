@@ -52,7 +52,7 @@ impl World {
         let mut is_looking = false;
         let was_holding = check.is_holding(h);
         match seen {
-            Observation::Started { .. } => unreachable!("looked at above"),
+            Observation::Started { .. } => unreachable!("checked above"),
             Observation::Logged(text) => {
                 trace.note(*now, actor, "log", &[], || text.clone());
                 check.on_logged(h, &text);
@@ -103,17 +103,17 @@ impl World {
                     foreign_peers.is_foreign(id)
                 });
             }
-            Observation::Asked {
-                asked,
+            Observation::Request {
+                request,
                 is_closed: false,
                 ..
-            } if check.is_follower(h) => check.on_relayed(h, &asked),
-            Observation::Asked {
-                asked,
+            } if check.is_follower(h) => check.on_relayed(h, &request),
+            Observation::Request {
+                request,
                 persists,
                 is_closed,
-            } if !is_closed => check.on_request(h, &asked, &persists),
-            Observation::Asked { .. } => {}
+            } if !is_closed => check.on_request(h, &request, &persists),
+            Observation::Request { .. } => {}
             // An observer master must respond in arrival order, whether or not it holds the
             // request.
             Observation::Held(_) if check.is_follower(h) => {}
@@ -274,11 +274,11 @@ impl World {
 
         // Its peers cannot tell an impostor under its ID from a ZooKeeper server whose disk was
         // then replaced.
-        let may_be_impersonated = check.has_strangers || Others::of(options).liars;
+        let may_be_impersonated = check.has_faulty_peers || Others::of(options).faulty_peers;
         let is_excused =
-            |why: &String| may_be_impersonated && why.contains("its data directory is empty");
+            |reason: &String| may_be_impersonated && reason.contains("its data directory is empty");
         if !host.is_damaged
-            && degraded::reason(&host.disk, &host.dirs).is_some_and(|why| !is_excused(&why))
+            && degraded::reason(&host.disk, &host.dirs).is_some_and(|reason| !is_excused(&reason))
         {
             check.fail(
                 "recovery",
@@ -326,9 +326,9 @@ fn confirm(check: &mut Checks, running: &mut Running, done: Persisted, died: boo
         Persisted::CurrentEpoch(epoch) => running.durable.current = epoch,
         Persisted::CannotTruncate { last } => {
             running.history_is(last);
-            check.counts.cuts_of_two += u64::from(died);
+            check.counts.failed_truncations += u64::from(died);
         }
-        Persisted::Healed => check.counts.wounds_healed += 1,
+        Persisted::Healed => check.counts.repairs += 1,
         Persisted::Truncated { .. } => {}
     }
 }
@@ -348,11 +348,11 @@ fn on_peer_output(check: &mut Checks, h: usize, running: &mut Running, output: &
                 check.counts.snapshots_sent += 1;
             }
         }
-        PeerOutput::CloseLink { link, why } => {
+        PeerOutput::CloseLink { link, why: reason } => {
             running.acks.remove(link);
             // Only the first reason counts: packets still in flight can look like violations.
             if running.ended.insert(*link) {
-                check.on_link_end(h, why);
+                check.on_link_end(h, reason);
             }
         }
         PeerOutput::Role { role, .. } => {

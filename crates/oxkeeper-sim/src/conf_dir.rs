@@ -88,7 +88,7 @@ impl ConfDir {
         self.state().has_failed
     }
 
-    pub(crate) fn heal(&self) {
+    pub(crate) fn end_faults(&self) {
         self.state().faults = None;
     }
 }

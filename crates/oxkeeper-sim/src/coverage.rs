@@ -1,16 +1,16 @@
-//! What runs have seen, and how much of it they must see: a change of the simulated world must not
-//! quietly stop testing something.
+//! Coverage counts and their minimums, so that a change to the simulator cannot silently stop
+//! testing something.
 //!
-//! Everything that is counted has a name: the fields of [`Counts`], the kinds of lines of a
-//! transcript (`start`, `disk failed`), `fault` with its variant, the points of a server's work as
-//! often as they were passed (`before TRUNC`), and `crash` with the point at which a server was
-//! made to. To hold something new, add a line to [`FLOORS`].
+//! Everything that is counted has a name: the fields of [`Counts`], the kinds of trace lines
+//! (`start`, `disk failed`), `fault` with its variant, the crash points that were passed
+//! (`before TRUNC`), and `crash` with the point at which a server crashed. To require a minimum,
+//! add a line to [`FLOORS`].
 
 use crate::check::Counts;
 use crate::world::World;
 use std::collections::BTreeMap;
 
-/// In a thousand seeds there must be at least so many.
+/// The minimum of one count per thousand seeds.
 pub struct Floor {
     pub name: &'static str,
     pub least: u64,
@@ -23,7 +23,7 @@ const fn floor(name: &'static str, least: u64, what: &'static str) -> Floor {
 
 /// About half of what a thousand seeds see.
 pub const FLOORS: &[Floor] = &[
-    floor("before TRUNC", 15, "learners were told to cut their log"),
+    floor("before TRUNC", 15, "learners had to truncate their log"),
     floor("before SNAP", 1500, "learners were sent a snapshot"),
     floor("before DIFF", 10_000, "learners were sent what they lacked"),
     floor(
@@ -32,18 +32,18 @@ pub const FLOORS: &[Floor] = &[
         "logs were rolled for a snapshot",
     ),
     floor(
-        "cuts_of_two",
+        "failed_truncations",
         1,
-        "histories could not be cut, and two of three had to do without the third",
+        "truncations failed while one of three voters was down",
     ),
     floor("leaders", 2500, "epochs were led"),
     floor(USED_UP, 400, "epochs had no zxid left"),
-    floor("lists_judged", 150, "lists of members had to be served"),
     floor(
-        "new list",
-        500,
-        "servers were told that other members count",
+        "memberships_checked",
+        150,
+        "file-based memberships had to serve",
     ),
+    floor("new list", 500, "servers adopted a new membership"),
     floor(
         LONE_COMMITS,
         200,
@@ -60,12 +60,12 @@ pub const FLOORS: &[Floor] = &[
         2_000_000,
         "trees were compared with the model",
     ),
-    floor("writes_acked", 600_000, "writes were judged"),
-    floor("reads_checked", 450_000, "reads were judged"),
+    floor("writes_acked", 600_000, "writes were checked"),
+    floor("reads_checked", 450_000, "reads were checked"),
     floor(
         "reads_arrived",
         450_000,
-        "reads came to a server behind the word of a commit",
+        "reads reached a server after a commit did",
     ),
     floor(
         "pipelined reads",
@@ -98,18 +98,18 @@ pub const FLOORS: &[Floor] = &[
         "writes with Keeper's extensions were checked",
     ),
     floor("keeper lists", 13_000, "filtered lists were checked"),
-    floor("syncs_checked", 60_000, "syncs were judged"),
+    floor("syncs_checked", 60_000, "syncs were checked"),
     floor(
-        "learner_answers",
+        "learner_responses",
         400_000,
-        "learners' requests were answered in order",
+        "learners' requests got their responses in order",
     ),
     floor(
         "requests_relayed",
         10_000,
         "requests passed through an observer master",
     ),
-    floor("events_checked", 450_000, "watch events were judged"),
+    floor("events_checked", 450_000, "watch events were checked"),
     floor("expired", 150, "clients lost their session"),
     floor("local_sessions", 2000, "local sessions were opened"),
     floor("session_upgrades", 1000, "local sessions were upgraded"),
@@ -118,18 +118,18 @@ pub const FLOORS: &[Floor] = &[
         100_000,
         "reads after a sync were checked",
     ),
-    floor("holds", 7000, "clients had their turn at a lock"),
-    floor("certain_holds", 3500, "turns at a lock were judged by time"),
+    floor("holds", 7000, "clients acquired a lock"),
+    floor(
+        "certain_holds",
+        3500,
+        "lock acquisitions were checked in real time",
+    ),
     floor(
         "fenced_writes",
         12_000,
         "writes were carried out under a lock",
     ),
-    floor(
-        "deposed_syncs",
-        100,
-        "syncs were asked of a leader that others had deposed",
-    ),
+    floor("deposed_syncs", 100, "syncs were sent to a deposed leader"),
     floor(
         "transfers_kept",
         800,
@@ -265,16 +265,16 @@ pub const FLOORS: &[Floor] = &[
         "clients reconnected and read while their writes were stalled",
     ),
     floor("slow readers", 30, "slow readers had to keep their session"),
-    floor("damages", 50, "files were damaged under a server"),
+    floor("damages", 50, "files were corrupted or deleted"),
     floor(
-        "wounds_healed",
+        "repairs",
         15,
-        "servers mended their files with the help of others",
+        "degraded servers were repaired by their peers",
     ),
     floor(
-        "holes_filled",
+        "gaps_filled",
         15,
-        "servers got transactions that they had lost from each other",
+        "servers filled a gap in their log from a peer",
     ),
     floor("mistake", 400, "an operator made a mistake"),
     floor(
@@ -286,10 +286,10 @@ pub const FLOORS: &[Floor] = &[
     floor(
         "exit",
         600,
-        "servers ended themselves, as with a disk that had failed",
+        "servers exited, for example after a disk failure",
     ),
-    floor(CRASH_POINTS, 35, "points of a server's work had a crash"),
-    floor(FAULT_KINDS, 25, "kinds of faults were there"),
+    floor(CRASH_POINTS, 35, "crash points fired"),
+    floor(FAULT_KINDS, 25, "kinds of faults were injected"),
 ];
 
 const USED_UP: &str = "epochs used up";
@@ -297,14 +297,14 @@ const LONE_COMMITS: &str = "lone commits";
 const CRASH_POINTS: &str = "points with a crash";
 const FAULT_KINDS: &str = "kinds of faults";
 
-/// How the names of points begin, and of crashes there.
+/// The name prefixes of crash points, and of the crashes at them.
 const POINTS: [&str; 3] = ["before ", "after ", "crash "];
 
 /// Fewer seeds than this differ too much.
 const SEEDS_MIN: u64 = 1000;
 
-/// The counters by their names. Their derived `Debug` says both, so that a new one needs no second
-/// list.
+/// The counters by their names. Their derived `Debug` prints names and values, so that a new one
+/// needs no second list.
 pub fn named(counts: &Counts) -> impl Iterator<Item = (String, u64)> {
     let text = format!("{counts:?}");
     let fields = text.trim_start_matches("Counts { ").trim_end_matches(" }");
@@ -321,7 +321,7 @@ pub fn named(counts: &Counts) -> impl Iterator<Item = (String, u64)> {
         .into_iter()
 }
 
-/// What there was in one run beside its counters.
+/// One run's counts, other than those in [`Counts`].
 pub fn seen(world: &World) -> BTreeMap<String, u64> {
     let mut seen: BTreeMap<String, u64> = BTreeMap::new();
     let points = world
@@ -378,7 +378,7 @@ impl Coverage {
         }
     }
 
-    /// Distinct things are not more in more seeds.
+    /// The floor for this many seeds. Counts of distinct kinds do not scale.
     fn least(&self, floor: &Floor) -> u64 {
         let is_distinct = [CRASH_POINTS, FAULT_KINDS].contains(&floor.name);
         if is_distinct {
@@ -388,8 +388,7 @@ impl Coverage {
         }
     }
 
-    /// A row for each floor, and what else was counted in a line of its own, but for points of a
-    /// server's work.
+    /// A row for each floor, and one line with all other counts except the crash points.
     pub fn table(&self) -> String {
         let row = |floor: &Floor| {
             format!(
@@ -417,7 +416,7 @@ impl Coverage {
         )
     }
 
-    /// What was seen too seldom, a sentence each. Too few seeds are not judged.
+    /// A message for each count that is below its floor. Small batches are not checked.
     pub fn too_low(&self) -> Vec<String> {
         let is_low =
             |floor: &&Floor| self.seeds >= SEEDS_MIN && self.of(floor.name) < self.least(floor);
@@ -425,9 +424,9 @@ impl Coverage {
             let seen = self.of(floor.name);
             let least = self.least(floor);
             format!(
-                "in {} seeds {} {seen} times, and {least} is the least there may be: the \
-                 simulated world has stopped to test this, or the floor of '{}' in \
-                 crates/oxkeeper-sim/src/coverage.rs is out of date",
+                "in {} seeds {} {seen} times, but the minimum is {least}: the simulator no longer \
+                 tests this, or the floor of '{}' in crates/oxkeeper-sim/src/coverage.rs is out \
+                 of date",
                 self.seeds, floor.what, floor.name
             )
         };

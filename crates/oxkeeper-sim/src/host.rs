@@ -59,7 +59,7 @@ pub struct Host {
     pub deferred: Vec<(u64, u64)>,
     /// A start is in the world's queue.
     pub start_scheduled: bool,
-    /// An injected fault may keep recovery from succeeding until it is healed.
+    /// An injected fault may keep recovery from succeeding until that fault ends.
     pub disk_full: bool,
     /// Connections lost in a power failure. Their peers are notified after the restart.
     pub silent: Vec<(ConnKey, Side)>,
@@ -279,7 +279,7 @@ impl Host {
             proposed: None,
             list_before: None,
             settings: None,
-            kept: (options.planted == Some(Mutant::OldListKept)).then(|| options.ensemble()),
+            kept: (options.mutant == Some(Mutant::OldListKept)).then(|| options.ensemble()),
         };
 
         host.replace_disk(FaultDisk::new());
@@ -369,17 +369,17 @@ impl Host {
         self.ends = Ends::default();
     }
 
-    pub fn paced_disk(&self, planted: Option<Mutant>) -> PacedDisk {
+    pub fn paced_disk(&self, mutant: Option<Mutant>) -> PacedDisk {
         PacedDisk {
             disk: self.disk.clone(),
             pace: self.pace.clone(),
-            planted,
+            mutant,
         }
     }
 
     /// Applies the mutants of startup, which change the files or refuse them.
     pub fn inject_start_mutant(&self, options: &RunOptions) -> StorageResult<()> {
-        match options.planted {
+        match options.mutant {
             Some(Mutant::RecoveryForgets) => {
                 if let Some((last, _)) = log_from(&self.disk, &self.dirs, Zxid::ZERO)?.last() {
                     let disk = &self.disk;

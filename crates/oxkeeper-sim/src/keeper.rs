@@ -40,7 +40,7 @@ pub(crate) enum KeeperRequest {
 /// Runs with a built-in mutant leave the extensions out, so that they do not shift the seeds that
 /// are known to find it.
 pub(crate) fn is_simulated(options: &RunOptions) -> bool {
-    options.planted.is_none()
+    options.mutant.is_none()
 }
 
 /// `keeperExtensions` of a machine: mostly on everywhere, sometimes off or mixed.
@@ -78,12 +78,12 @@ pub(crate) fn draw(
             false => calls::filtered_list(&path, filter, watch).0,
         };
 
-        let asked = Operation::Children {
+        let operation = Operation::Children {
             path: path.clone(),
             watch,
         };
         return (
-            asked,
+            operation,
             KeeperRequest::List {
                 path,
                 filter,

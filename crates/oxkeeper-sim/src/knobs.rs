@@ -76,38 +76,46 @@ impl Knobs {
     /// a server other than the leader is sure to serve clients.
     pub fn draw(r: &mut Random, hides_leader: bool) -> Knobs {
         let usual = Knobs::default();
-        let mut turned = |percent: u64| r.chance(percent).then(|| r.draw());
+        let mut changed = |percent: u64| r.chance(percent).then(|| r.draw());
 
         fn one<T: Copy>(drawn: Option<u64>, from: &[T], usual: T) -> T {
             drawn.map_or(usual, |n| from[n as usize % from.len()])
         }
 
         Knobs {
-            apply_batch_max: one(turned(50), &[1, 2, 7, 40], usual.apply_batch_max),
-            preallocate_bytes: one(turned(40), &[0, 4096, 64 << 10], usual.preallocate_bytes),
-            zero_ahead_bytes: one(turned(50), &[4096, 8192], usual.zero_ahead_bytes),
-            unsynced_bytes_max: one(turned(40), &[2000, 6000], usual.unsynced_bytes_max),
-            log_bytes_max: one(turned(30), &[Some(8000), Some(20_000)], usual.log_bytes_max),
+            apply_batch_max: one(changed(50), &[1, 2, 7, 40], usual.apply_batch_max),
+            preallocate_bytes: one(changed(40), &[0, 4096, 64 << 10], usual.preallocate_bytes),
+            zero_ahead_bytes: one(changed(50), &[4096, 8192], usual.zero_ahead_bytes),
+            unsynced_bytes_max: one(changed(40), &[2000, 6000], usual.unsynced_bytes_max),
+            log_bytes_max: one(
+                changed(30),
+                &[Some(8000), Some(20_000)],
+                usual.log_bytes_max,
+            ),
             snap_size_limit_bytes: one(
-                turned(30),
+                changed(30),
                 &[Some(3000), Some(30_000), None],
                 usual.snap_size_limit_bytes,
             ),
-            force_snapshot_sync: turned(15).is_some(),
-            sync_from_disk: turned(25).is_none(),
-            one_observer_at_once: turned(30).is_some(),
+            force_snapshot_sync: changed(15).is_some(),
+            sync_from_disk: changed(25).is_none(),
+            one_observer_at_once: changed(30).is_some(),
             epoch_wait_ms_max: one(
-                turned(20),
+                changed(20),
                 &[Some(200), Some(2000)],
                 usual.epoch_wait_ms_max,
             ),
-            leader_serves: !(turned(20).is_some() && hides_leader),
-            read_only: turned(40).is_some(),
-            image_piece_bytes: one(turned(50), &[100, 1000, 5000], usual.image_piece_bytes),
-            own_log_disk: turned(30).is_some(),
-            snapshot_us: one(turned(40), &[20_000, 200_000, 1_000_000], usual.snapshot_us),
-            data_bytes: one(turned(15), &[4000], usual.data_bytes),
-            window_bytes: one(turned(25), &[1000, 5000, 20_000], usual.window_bytes),
+            leader_serves: !(changed(20).is_some() && hides_leader),
+            read_only: changed(40).is_some(),
+            image_piece_bytes: one(changed(50), &[100, 1000, 5000], usual.image_piece_bytes),
+            own_log_disk: changed(30).is_some(),
+            snapshot_us: one(
+                changed(40),
+                &[20_000, 200_000, 1_000_000],
+                usual.snapshot_us,
+            ),
+            data_bytes: one(changed(15), &[4000], usual.data_bytes),
+            window_bytes: one(changed(25), &[1000, 5000, 20_000], usual.window_bytes),
         }
     }
 

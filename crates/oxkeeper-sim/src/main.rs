@@ -125,9 +125,9 @@ fn options(seed: u64, arguments: &Arguments) -> RunOptions {
         options.others = Others::ALL;
     }
 
-    options.planted = arguments.mutant.as_deref().map(|name| {
+    options.mutant = arguments.mutant.as_deref().map(|name| {
         Mutant::of_name(name).unwrap_or_else(|| {
-            let names: Vec<&str> = Mutant::ALL.iter().map(|bug| bug.name()).collect();
+            let names: Vec<&str> = Mutant::ALL.iter().map(|mutant| mutant.name()).collect();
             eprintln!(
                 "unknown mutant {name}; the mutants are: {}",
                 names.join(", ")
@@ -344,7 +344,7 @@ fn run_worker(arguments: &Arguments) -> ExitCode {
 /// Runs each built-in mutant until a seed finds it, and prints a table row. Each run is a child
 /// process, because an assertion may abort it.
 fn run_mutants(arguments: &Arguments) -> ExitCode {
-    let bugs: Vec<Mutant> = Mutant::ALL
+    let mutants: Vec<Mutant> = Mutant::ALL
         .iter()
         .copied()
         .filter(|b| {
@@ -360,17 +360,17 @@ fn run_mutants(arguments: &Arguments) -> ExitCode {
     std::thread::scope(|scope| {
         for _ in 0..arguments.jobs.max(1) {
             scope.spawn(|| {
-                while let Some(bug) = bugs.get(next.fetch_add(1, Ordering::Relaxed)) {
+                while let Some(mutant) = mutants.get(next.fetch_add(1, Ordering::Relaxed)) {
                     let begin = Instant::now();
-                    let found = find(*bug, arguments);
+                    let found = find(*mutant, arguments);
                     let seconds = begin.elapsed().as_secs_f64();
                     let (seed, rule) = found
                         .clone()
                         .unwrap_or(("none".to_string(), "not found".to_string()));
 
-                    let name = bug.name();
-                    let what = bug.what();
-                    let like = bug.like();
+                    let name = mutant.name();
+                    let what = mutant.what();
+                    let like = mutant.like();
                     println!("| `{name}` | {what} | {like} | {seed} | {rule} | {seconds:.1} s |");
                     missed.fetch_add(usize::from(found.is_none()), Ordering::Relaxed);
                 }
@@ -381,8 +381,8 @@ fn run_mutants(arguments: &Arguments) -> ExitCode {
     let missed = missed.into_inner();
     println!(
         "{} of {} built-in mutants found",
-        bugs.len() - missed,
-        bugs.len()
+        mutants.len() - missed,
+        mutants.len()
     );
     if missed == 0 {
         ExitCode::SUCCESS
@@ -392,10 +392,10 @@ fn run_mutants(arguments: &Arguments) -> ExitCode {
 }
 
 /// The first seed that finds a mutant, and the violated rule.
-fn find(bug: Mutant, arguments: &Arguments) -> Option<(String, String)> {
+fn find(mutant: Mutant, arguments: &Arguments) -> Option<(String, String)> {
     let program = std::env::current_exe().expect("the executable has a path");
     let seeds = arguments.start..arguments.start + arguments.seeds;
-    bug.candidates(seeds).find_map(|seed| {
+    mutant.candidates(seeds).find_map(|seed| {
         let number = seed.to_string();
         let mut command = Command::new(&program);
         command.args([
@@ -407,7 +407,7 @@ fn find(bug: Mutant, arguments: &Arguments) -> Option<(String, String)> {
             "--start",
             &number,
             "--mutant",
-            bug.name(),
+            mutant.name(),
         ]);
 
         let output = command

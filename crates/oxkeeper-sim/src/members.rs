@@ -128,7 +128,7 @@ impl World {
     /// Starts the next change once the previous one is rolled out and serving. With two at once,
     /// quorums might not intersect.
     pub(crate) fn next_list(&mut self, pause_us: u64, seed: u64) {
-        if self.healed || self.changes.given + 1 == self.changes.lists.len() {
+        if self.faults_ended || self.changes.given + 1 == self.changes.lists.len() {
             return;
         }
         if !self.list_is_in_force() {
@@ -186,7 +186,7 @@ impl World {
 
     /// Updates the next server. After the faults, [`World::check_membership_changes`] takes over.
     pub(crate) fn give_list(&mut self) {
-        if self.healed {
+        if self.faults_ended {
             return;
         }
         self.give_list_to_next();
@@ -256,7 +256,7 @@ impl World {
             if !self.wait_until_served() {
                 return false;
             }
-            self.check.counts.lists_judged += 1;
+            self.check.counts.memberships_checked += 1;
 
             (0..self.hosts.len()).for_each(|h| self.revive(h));
             if self.changes.are_done() {

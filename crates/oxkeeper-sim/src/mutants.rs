@@ -11,21 +11,21 @@ use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_types::persist::{Persist, Persisted};
 
 macro_rules! mutants {
-    ($($bug:ident = $name:literal, $what:literal, $like:literal;)*) => {
+    ($($variant:ident = $name:literal, $what:literal, $like:literal;)*) => {
         #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-        pub enum Mutant { $(#[doc = $what] $bug,)* }
+        pub enum Mutant { $(#[doc = $what] $variant,)* }
 
         impl Mutant {
-            pub const ALL: &[Mutant] = &[$(Mutant::$bug,)*];
+            pub const ALL: &[Mutant] = &[$(Mutant::$variant,)*];
             pub fn name(self) -> &'static str {
-                match self { $(Mutant::$bug => $name,)* }
+                match self { $(Mutant::$variant => $name,)* }
             }
             pub fn what(self) -> &'static str {
-                match self { $(Mutant::$bug => $what,)* }
+                match self { $(Mutant::$variant => $what,)* }
             }
             /// Similar real bugs: ZOOKEEPER ticket numbers, or issues of the named project.
             pub fn like(self) -> &'static str {
-                match self { $(Mutant::$bug => $like,)* }
+                match self { $(Mutant::$variant => $like,)* }
             }
         }
     };
@@ -161,14 +161,17 @@ mutants! {
 
 impl Mutant {
     pub fn of_name(name: &str) -> Option<Mutant> {
-        Mutant::ALL.iter().copied().find(|bug| bug.name() == name)
+        Mutant::ALL
+            .iter()
+            .copied()
+            .find(|mutant| mutant.name() == name)
     }
 
     /// The seeds that are worth trying. Many runs have no lock, or lack the settings for a drill.
     pub fn candidates(self, seeds: impl Iterator<Item = u64>) -> impl Iterator<Item = u64> {
         let fits = move |seed: &u64| {
             let options = RunOptions {
-                planted: Some(self),
+                mutant: Some(self),
                 ..RunOptions::plain(*seed)
             };
             (options.locks != Locks::None || !self.name().starts_with("lock-"))

@@ -235,16 +235,16 @@ impl Network {
             .is_some_and(|conn| conn.pipes.iter().any(|pipe| pipe.is_dead))
     }
 
-    /// Heals the network, and retransmits at once.
+    /// Ends the network's faults, and retransmits at once.
     pub(crate) fn restore(&mut self, now: u64) {
         for pipe in self.conns.values_mut().flat_map(|conn| &mut conn.pipes) {
             pipe.scheduled &= pipe.retry.take().is_none();
         }
-        self.heal(now);
+        self.end_faults(now);
     }
 
     /// Removes all cuts, refusals, bandwidth limits and extra delays.
-    pub fn heal(&mut self, now: u64) {
+    pub fn end_faults(&mut self, now: u64) {
         self.cut.fill(false);
         self.slow.fill(0);
         self.bandwidth.fill(0);
@@ -351,7 +351,7 @@ impl Network {
     }
 
     /// Notifies the peer of an end that was silenced.
-    pub fn tell_closed(&mut self, now: u64, key: ConnKey, side: Side) {
+    pub fn notify_closed(&mut self, now: u64, key: ConnKey, side: Side) {
         if self.conns.contains_key(&key) {
             self.push(now, key, side, Message::Closed);
             self.drop_if_over(key);
@@ -482,7 +482,7 @@ mod tests {
         net.send(0, key, 0, Message::Bytes(vec![1]));
 
         assert!(arrivals(&mut net, 1_500_000).is_empty());
-        net.heal(1_500_000);
+        net.end_faults(1_500_000);
         assert_eq!(arrivals(&mut net, u64::MAX), [3_000_000]);
     }
 

@@ -36,7 +36,7 @@ const DENIALS: [OracleFile; 8] = [
 pub fn is_enabled(options: &RunOptions) -> bool {
     let is_plain_pair =
         options.voters == 2 && options.members == Members::Same && !Others::of(options).members;
-    is_plain_pair && options.planted.is_none() && Random::new(options.seed, "has oracle").chance(70)
+    is_plain_pair && options.mutant.is_none() && Random::new(options.seed, "has oracle").chance(70)
 }
 
 /// Whether one voter stays down after the faults, so that the other must serve alone. With
@@ -77,7 +77,7 @@ impl World {
         let Some(detector) = self
             .detector
             .as_mut()
-            .filter(|d| d.next_check <= self.now && !self.healed)
+            .filter(|d| d.next_check <= self.now && !self.faults_ended)
         else {
             return;
         };

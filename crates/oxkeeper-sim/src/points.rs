@@ -27,11 +27,11 @@ macro_rules! points {
 points! {
     APPEND = "an append";
     ROLL = "a log is rolled";
-    TRUNCATE = "a log is cut";
+    TRUNCATE = "a log is truncated";
     INSTALL = "an image is asked for";
     ACCEPTED_EPOCH = "acceptedEpoch";
     CURRENT_EPOCH = "currentEpoch";
-    HEALED = "a wound is closed";
+    REPAIRED = "a repair completes";
     ESTABLISHED = "a session is established";
     CLOSE = "a client is closed";
     SERVE = "serving changes";
@@ -77,7 +77,7 @@ pub fn of_persist(request: &Persist) -> Pair {
         Persist::InstallSnapshot { .. } => INSTALL,
         Persist::AcceptedEpoch(_) => ACCEPTED_EPOCH,
         Persist::CurrentEpoch(_) => CURRENT_EPOCH,
-        Persist::Healed => HEALED,
+        Persist::Healed => REPAIRED,
     }
 }
 
@@ -162,7 +162,7 @@ pub fn input_text(input: &Event) -> String {
         }
         Event::Peer(Zab::HistoryRead { link, after, txns }) => {
             format!(
-                "history for link {} behind {after}: {:?}",
+                "history for link {} after {after}: {:?}",
                 link.0,
                 txns.as_ref().map(Vec::len)
             )

@@ -77,7 +77,7 @@ impl World {
             return;
         }
 
-        self.heal();
+        self.end_faults();
         self.schedule_pipes();
         let is_served = if self.options.members.are_written() {
             self.check_membership_changes()
@@ -93,14 +93,14 @@ impl World {
 
     /// Liveness: every client must be served within a time limit.
     pub(crate) fn wait_until_served(&mut self) -> bool {
-        let healed_at = self.now;
-        let limit = healed_at + self.options.recovery_ms_max() * 1000;
+        let faults_ended_at = self.now;
+        let limit = faults_ended_at + self.options.recovery_ms_max() * 1000;
         while self.now < limit {
             if !self.run_until(self.now + POLL_MS * 1000) {
                 return false;
             }
             if self.clients.iter().all(|client| client.is_served()) {
-                self.check.counts.recovery_ms = (self.now - healed_at) / 1000;
+                self.check.counts.recovery_ms = (self.now - faults_ended_at) / 1000;
                 return true;
             }
         }

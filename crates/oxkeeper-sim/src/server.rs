@@ -72,7 +72,7 @@ impl World {
         let outcome = running.outcome.clone();
         let disk = host
             .volumes
-            .limit(host.paced_disk(self.options.planted), &host.dirs);
+            .limit(host.paced_disk(self.options.mutant), &host.dirs);
         host.running = Some(running);
 
         let settings = host
@@ -115,7 +115,7 @@ impl World {
         if self.operator.is_some() {
             return self.on_refused_start(h);
         }
-        if (self.healed || !self.hosts[h].disk_full) && !self.hosts[h].volumes.has_refused() {
+        if (self.faults_ended || !self.hosts[h].disk_full) && !self.hosts[h].volumes.has_refused() {
             self.check.fail(
                 "recovery",
                 format!("server {} cannot start: {error}", h + 1),
@@ -262,7 +262,7 @@ impl World {
             Some(Ok(server)) => {
                 running.server = Some(server);
                 for (key, side) in std::mem::take(&mut self.hosts[h].silent) {
-                    self.net.tell_closed(self.now, key, side);
+                    self.net.notify_closed(self.now, key, side);
                 }
             }
             Some(Err(error)) => {
@@ -322,7 +322,7 @@ impl World {
                     || format!("code {code}"),
                 );
                 self.check_exit_for_space(machine, code);
-                self.check.counts.holes_filled += u64::from(code == BEGINS_ANEW);
+                self.check.counts.gaps_filled += u64::from(code == BEGINS_ANEW);
 
                 let host = &mut self.hosts[machine];
                 let last = host.running.as_ref().map(|running| running.shadow.last());
@@ -417,12 +417,12 @@ impl World {
                 };
                 let key = self.net.open(kind, [machine, target], [socket, other]);
 
-                if self.options.planted == Some(Mutant::DeadElectionLinkKept)
+                if self.options.mutant == Some(Mutant::DeadElectionLinkKept)
                     && kind == Kind::Election
                 {
                     let is_same_pair =
                         |conn: &Conn| conn.ends.contains(&machine) && conn.ends.contains(&target);
-                    if self.healed && self.net.dead_election_links().any(is_same_pair) {
+                    if self.faults_ended && self.net.dead_election_links().any(is_same_pair) {
                         self.net.black_hole(key);
                     }
                 }

@@ -161,7 +161,7 @@ pub(crate) fn of_host(options: &RunOptions, host: &Host) -> ServerSettings {
 
 /// Applies the mutants of the configuration.
 fn tamper(options: &RunOptions, host: &Host, settings: &mut ServerSettings) {
-    match (options.planted, &mut settings.ensemble) {
+    match (options.mutant, &mut settings.ensemble) {
         (Some(Mutant::ForceSyncOff), _) => settings.files.log.force_sync = false,
         (Some(Mutant::LongRecordRefused), _) => settings.files.recover.record_bytes_max = 200,
         (Some(Mutant::LimitNotPassedOn), Some(ensemble)) => ensemble.zab.sync_limit = 1_000_000,

@@ -32,7 +32,7 @@ pub struct RunOptions {
     pub always_operates: bool,
     pub weighted: bool,
     pub clients: usize,
-    /// Simulated milliseconds with faults, before everything is healed.
+    /// The length of the fault phase, in simulated milliseconds.
     pub duration_ms: u64,
     pub faults: usize,
     /// The indices of the faults that the shrinker has removed.
@@ -81,7 +81,7 @@ pub struct RunOptions {
     /// Simulated ZooKeeper members and faulty peers.
     pub others: Others,
     /// The built-in mutant to enable.
-    pub planted: Option<Mutant>,
+    pub mutant: Option<Mutant>,
 }
 
 impl RunOptions {
@@ -202,14 +202,14 @@ impl RunOptions {
             late_readers: r.chance(25),
             begins_at: Zxid::ZERO,
             members: Members::Same,
-            left_dead: LeftDead::Nobody,
+            left_dead: LeftDead::None,
             locks: Locks::None,
             local_sessions: None,
             wide: false,
             knobs: Knobs::default(),
             weights: Vec::new(),
             others: Others::NONE,
-            planted: None,
+            mutant: None,
         };
 
         if Random::new(seed, "long syncLimit").chance(15) {
@@ -295,14 +295,14 @@ impl RunOptions {
             late_readers: false,
             begins_at: Zxid::ZERO,
             members: Members::Same,
-            left_dead: LeftDead::Nobody,
+            left_dead: LeftDead::None,
             locks: Locks::None,
             local_sessions: None,
             wide: false,
             knobs: Knobs::default(),
             weights: Vec::new(),
             others: Others::NONE,
-            planted: None,
+            mutant: None,
         }
     }
 
@@ -313,7 +313,7 @@ impl RunOptions {
         }
         // Clients need an Oxkeeper server, and those might all stay down.
         if Others::of(self).members {
-            LeftDead::Nobody
+            LeftDead::None
         } else {
             self.left_dead
         }
@@ -328,8 +328,8 @@ impl RunOptions {
         // The model of ZooKeeper has no observer master, and the built-in mutants target the
         // leader's links.
         let allows_masters = self
-            .planted
-            .is_none_or(|bug| bug == Mutant::ObserverDialHangs);
+            .mutant
+            .is_none_or(|mutant| mutant == Mutant::ObserverDialHangs);
         self.observer_masters &= self.observers > 0 && !is_mixed && allows_masters;
 
         // A ZooKeeper leader takes such a learner's first ACK for that of NEWLEADER. It examines a
@@ -423,8 +423,8 @@ impl RunOptions {
             .collect()
     }
 
-    /// How long healed servers may take to serve everybody again, in simulated milliseconds: two
-    /// elections with their greatest back-off, a synchronisation, and a client that tries every
+    /// How long servers may take to serve every client after the faults, in simulated milliseconds:
+    /// two elections with their greatest back-off, a synchronisation, and a client that tries every
     /// server.
     pub fn recovery_ms_max(&self) -> u64 {
         let sync = self.tick_ms * u64::from(self.init_limit) + self.capped_sync_us() / 1000;
@@ -506,7 +506,7 @@ impl fmt::Display for RunOptions {
         if self.members != Members::Same {
             write!(f, " members {:?}", self.members)?;
         }
-        if self.left_dead() != LeftDead::Nobody {
+        if self.left_dead() != LeftDead::None {
             write!(f, " left dead {:?}", self.left_dead())?;
         }
         if self.locks != Locks::None {
@@ -523,14 +523,14 @@ impl fmt::Display for RunOptions {
         if others.members {
             write!(f, " foreign {:?}", crate::foreign::plan::first(self))?;
         }
-        if others.liars {
-            write!(f, " +liars")?;
+        if others.faulty_peers {
+            write!(f, " +faulty peers")?;
         }
         if let Some(last) = self.counter_max() {
             write!(f, " epochs of {last}")?;
         }
-        if let Some(bug) = self.planted {
-            write!(f, " planted {}", bug.name())?;
+        if let Some(mutant) = self.mutant {
+            write!(f, " mutant {}", mutant.name())?;
         }
 
         Ok(())

@@ -40,7 +40,8 @@ impl Trace {
         }
     }
 
-    /// `numbers` go into the hash. `detail` is called only if it is printed or counted.
+    /// `what` and `numbers` go into the hash, so renaming a kind changes the seeds' hashes.
+    /// `detail` is called only if it is printed or counted.
     pub fn note(
         &mut self,
         at: u64,

@@ -102,7 +102,7 @@ struct Summarizer<'a> {
     /// By server.
     roles: BTreeMap<&'a str, String>,
     crashed: BTreeSet<&'a str>,
-    healed_at: Option<&'a str>,
+    faults_ended_at: Option<&'a str>,
 }
 
 impl<'a> Summarizer<'a> {
@@ -128,11 +128,11 @@ impl<'a> Summarizer<'a> {
                 .remove(line.actor)
                 .then(|| line.render(line.detail)),
             "heal" => {
-                self.healed_at = Some(line.time);
+                self.faults_ended_at = Some(line.time);
                 Some(line.render("all faults are over"))
             }
-            // Healing undoes every kind of fault, whether or not it occurred.
-            "undo" if self.healed_at.is_some() => None,
+            // The end of the fault phase undoes every kind of fault, whether or not it occurred.
+            "undo" if self.faults_ended_at.is_some() => None,
             "fault" => {
                 let leader = self
                     .roles

@@ -227,7 +227,9 @@ impl World {
 
         let client = &mut self.clients[node - self.hosts.len()];
         if client.generation == generation {
-            client.contact.on_sent(new.len(), connection.answered);
+            client
+                .contact
+                .on_sent(new.len(), connection.served_request_at);
         }
     }
 }

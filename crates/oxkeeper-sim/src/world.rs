@@ -116,7 +116,7 @@ pub struct World {
     /// Events at the current instant.
     steps_here: u64,
     /// Faults are over: nothing may fail from here on.
-    pub healed: bool,
+    pub faults_ended: bool,
     /// Quorum links whose learner takes its leader for release 0.1.0, which accepts no lease
     /// connections.
     pub(crate) links_without_status: Vec<ConnKey>,
@@ -174,7 +174,7 @@ impl World {
             queue: BinaryHeap::new(),
             numbers: 0,
             steps_here: 0,
-            healed: false,
+            faults_ended: false,
             links_without_status: Vec::new(),
             snapshot_abort: None,
             alone: None,
@@ -232,7 +232,7 @@ impl World {
         self.hosts.len() + client
     }
 
-    /// Goes on until `until`, or until a rule was broken. True where nothing was.
+    /// Processes the events up to `until`. Stops and returns false on a violation.
     pub fn run_until(&mut self, until: u64) -> bool {
         while self.check.violation.is_none() {
             match self.queue.peek() {
@@ -240,7 +240,7 @@ impl World {
                 _ => break,
             }
 
-            let Reverse(Entry { at, event, .. }) = self.queue.pop().expect("looked at above");
+            let Reverse(Entry { at, event, .. }) = self.queue.pop().expect("checked above");
             self.steps_here = if at == self.now {
                 self.steps_here + 1
             } else {

@@ -9,10 +9,10 @@ use oxkeeper_sim::{RunOptions, run};
 /// Bounds each search for a run that shows something.
 const SEEDS_MAX: usize = 20;
 
-fn planted(bug: Mutant, options: RunOptions) -> Option<&'static str> {
+fn violated_rule(mutant: Mutant, options: RunOptions) -> Option<&'static str> {
     run(
         &RunOptions {
-            planted: Some(bug),
+            mutant: Some(mutant),
             ..options
         },
         false,
@@ -86,13 +86,13 @@ fn new_membership_serves_without_its_oldest_members() {
         let outcome = run(options, false);
         assert_eq!(outcome.violation, None, "{options}");
         assert!(
-            outcome.counts.lists_judged > 0,
-            "no list had to be served: {options}"
+            outcome.counts.memberships_checked > 0,
+            "no membership was checked: {options}"
         );
 
         assert!(
-            runs.any(|options| planted(Mutant::OldListKept, options).is_some()),
-            "{members:?} with the first list"
+            runs.any(|options| violated_rule(Mutant::OldListKept, options).is_some()),
+            "{members:?} with the first membership"
         );
     }
 }
@@ -123,7 +123,7 @@ fn zookeeper_peers_participate_and_faulty_peers_are_disconnected() {
             c.foreign_snapshots,
             c.foreign_acks_needed,
             c.replaced,
-            c.lies_refused,
+            c.protocol_faults_refused,
         ];
         totals
             .iter_mut()
@@ -140,14 +140,18 @@ fn zookeeper_peers_participate_and_faulty_peers_are_disconnected() {
 /// Shows that the checkers work. The part `sim` tries more mutants.
 #[test]
 fn mutants_are_found() {
-    for (bug, rule) in [
+    for (mutant, rule) in [
         (Mutant::AckBeforeSync, "PersistBeforeSend"),
         (Mutant::EventLost, "Watch"),
         (Mutant::TimerFiresEarly, "PastDeadline"),
     ] {
-        let mut runs = bug.candidates(1..).take(SEEDS_MAX).map(RunOptions::plain);
-        let options = runs.find(|options| planted(bug, options.clone()) == Some(rule));
-        let options = options.unwrap_or_else(|| panic!("no seed finds {} by {rule}", bug.name()));
+        let mut runs = mutant
+            .candidates(1..)
+            .take(SEEDS_MAX)
+            .map(RunOptions::plain);
+        let options = runs.find(|options| violated_rule(mutant, options.clone()) == Some(rule));
+        let options =
+            options.unwrap_or_else(|| panic!("no seed finds {} by {rule}", mutant.name()));
         assert_eq!(run(&options, false).violation, None, "{options}");
     }
 }

@@ -46,7 +46,7 @@ impl Checks {
         let label = RequestLabel {
             client,
             session,
-            op: &pending.asked,
+            op: &pending.operation,
         };
 
         if error == ErrorCode::SessionExpired.number() || error == ErrorCode::SessionMoved.number()
@@ -60,7 +60,7 @@ impl Checks {
             );
         }
 
-        if pending.asked == Operation::Close && self.is_local(session) {
+        if pending.operation == Operation::Close && self.is_local(session) {
             // Closing a local session has no transaction.
             return;
         }
@@ -69,7 +69,7 @@ impl Checks {
             self.fail("LocalSession", format!("{label} was not upgraded"));
         }
 
-        if pending.asked.is_write() {
+        if pending.operation.is_write() {
             if zxid == seen {
                 self.fail(
                     "SessionOrder",
@@ -77,7 +77,7 @@ impl Checks {
                 );
             }
             self.on_write(&label, session, pending, reply);
-        } else if matches!(pending.asked, Operation::Sync { .. }) {
+        } else if matches!(pending.operation, Operation::Sync { .. }) {
             self.counts.syncs_checked += 1;
             if zxid < pending.acked_before && !self.has_foreign_led {
                 let text = format!(
@@ -120,13 +120,13 @@ impl Checks {
         let label = RequestLabel {
             client,
             session,
-            op: &pending.asked,
+            op: &pending.operation,
         };
 
         let needs_leader =
-            pending.asked.is_write() || matches!(pending.asked, Operation::Sync { .. });
+            pending.operation.is_write() || matches!(pending.operation, Operation::Sync { .. });
         if needs_leader
-            && pending.asked != Operation::Close
+            && pending.operation != Operation::Close
             && reply.error != ErrorCode::NotReadOnly.number()
         {
             self.fail(
@@ -161,7 +161,7 @@ impl Checks {
             );
         };
 
-        if entry.header.session != session || !matches_txn(&pending.asked, entry, error) {
+        if entry.header.session != session || !matches_txn(&pending.operation, entry, error) {
             let text =
                 format!("{label} is acknowledged at {zxid} with {error}, which is {entry:?}");
             return self.fail("Integrity", text);
@@ -177,7 +177,7 @@ impl Checks {
 
         self.acked_max = self.acked_max.max(zxid);
         if error == 0
-            && let Operation::Set { path, .. } = &pending.asked
+            && let Operation::Set { path, .. } = &pending.operation
         {
             let actual = read_stat(&mut Reader::unbounded(&reply.body)).ok();
             let expected = self.model.stat(path, zxid);
@@ -201,7 +201,7 @@ impl Checks {
 
         let mut r = Reader::unbounded(&reply.body);
         let no_node = ErrorCode::NoNode.number();
-        let wrong: Option<(String, String)> = match &pending.asked {
+        let wrong: Option<(String, String)> = match &pending.operation {
             Operation::Get { path, .. } => {
                 let expected = self
                     .model

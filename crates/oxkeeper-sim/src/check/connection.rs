@@ -34,8 +34,8 @@ pub(crate) struct Connection {
     /// Known from the handshake's response.
     pub session: Option<SessionId>,
     /// When the latest request arrived that has a response, in simulated microseconds.
-    pub answered: u64,
-    /// A read has been answered.
+    pub served_request_at: u64,
+    /// A read has had its response.
     has_read: bool,
     /// Its handshake has a transaction.
     is_move_logged: bool,
@@ -244,7 +244,7 @@ impl Checks {
         };
 
         connection.waits_since = self.ledger.rounds[connection.server];
-        connection.answered = request.arrived_at;
+        connection.served_request_at = request.arrived_at;
         // A refusal does not show whether the server is read-only.
         connection.is_read_only =
             response.read_only == Some(true) || self.is_read_only(connection.server);
@@ -298,7 +298,7 @@ impl Checks {
         };
 
         self.check_has_leader(connection, &request);
-        connection.answered = connection.answered.max(request.arrived_at);
+        connection.served_request_at = connection.served_request_at.max(request.arrived_at);
         if header.xid.0 > 0 {
             connection.waits_since = self.ledger.rounds[h];
         }

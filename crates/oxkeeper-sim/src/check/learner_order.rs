@@ -61,7 +61,7 @@ impl LearnerRequest {
     }
 }
 
-/// The relayed request in `line` that `packet` responds to.
+/// The relayed request in `queue` that `packet` responds to.
 fn relayed(queue: &VecDeque<Awaited>, packet: &Packet) -> Option<Awaited> {
     let (Packet::Inform { txn, .. } | Packet::InformAndActivate { txn, .. }) = packet else {
         return None;
@@ -148,7 +148,7 @@ impl Checks {
         let response = relayed(queue, packet).unwrap_or(response);
         if queue.front() == Some(&response) {
             queue.pop_front();
-            self.counts.learner_answers += 1;
+            self.counts.learner_responses += 1;
         } else if response == Awaited::Sync || queue.contains(&response) {
             let text = format!(
                 "server {} sends {response:?} to a learner whose oldest request waits for {:?}",

@@ -162,7 +162,7 @@ impl Checks {
         let Some(membership) = self
             .fixed_membership
             .as_ref()
-            .filter(|_| !self.has_strangers)
+            .filter(|_| !self.has_faulty_peers)
         else {
             return;
         };

@@ -123,7 +123,7 @@ pub struct Checks {
     /// In ticks.
     sync_limit: i64,
     /// The run has impostors or faulty peers.
-    pub has_strangers: bool,
+    pub has_faulty_peers: bool,
     /// Some members are simulated ZooKeeper servers.
     pub is_mixed: bool,
     /// One of them has led. A deposed ZooKeeper leader responds to `sync` with stale state
@@ -177,7 +177,7 @@ pub struct Counts {
     pub linearizable_reads: u64,
     pub events_checked: u64,
     /// COMMITs, INFORMs and SYNCs that responded to a learner's request.
-    pub learner_answers: u64,
+    pub learner_responses: u64,
     /// Requests that an observer master passed to the leader.
     pub requests_relayed: u64,
     pub leaders: u64,
@@ -185,7 +185,7 @@ pub struct Counts {
     /// Expiries, each checked against the expiring server's clock.
     pub expiries: u64,
     /// Active sessions that a learner reported to its leader.
-    pub sessions_told: u64,
+    pub sessions_reported: u64,
     /// Sessions that moved to another server.
     pub moves: u64,
     pub local_sessions: u64,
@@ -206,13 +206,13 @@ pub struct Counts {
     pub transfers_aborted: u64,
     /// Files that were corrupted or deleted, and degraded servers that were repaired.
     pub damages: u64,
-    pub wounds_healed: u64,
+    pub repairs: u64,
     /// Restarts after a server filled a gap in its log from a peer.
-    pub holes_filled: u64,
+    pub gaps_filled: u64,
     /// SNAPs sent.
     pub snapshots_sent: u64,
     /// Failed truncations while one of three voters was permanently down.
-    pub cuts_of_two: u64,
+    pub failed_truncations: u64,
     /// Servers that stayed down after the faults ended.
     pub left_dead: u64,
     /// Epochs led by a ZooKeeper member.
@@ -225,8 +225,8 @@ pub struct Counts {
     /// Members that were replaced by the other implementation, keeping their files.
     pub replaced: u64,
     /// Protocol faults injected, and links that were closed because of one.
-    pub lies: u64,
-    pub lies_refused: u64,
+    pub protocol_faults: u64,
+    pub protocol_faults_refused: u64,
     /// Lock acquisitions.
     pub holds: u64,
     /// Acquisitions for which exclusion is checked in real time.
@@ -234,7 +234,7 @@ pub struct Counts {
     /// Writes committed under a lock.
     pub fenced_writes: u64,
     /// File-based memberships that had to serve after the faults ended.
-    pub lists_judged: u64,
+    pub memberships_checked: u64,
     /// Simulated milliseconds that elected servers waited for a quorum that never formed.
     pub elected_in_vain_ms: u64,
     /// Simulated milliseconds from the end of the faults until every client was served.
@@ -271,7 +271,7 @@ impl Checks {
             tick: Millis(options.tick_ms as i64),
             sync_limit: i64::from(options.sync_limit),
             is_mixed: false,
-            has_strangers: false,
+            has_faulty_peers: false,
             has_foreign_led: false,
             local: options
                 .local_sessions

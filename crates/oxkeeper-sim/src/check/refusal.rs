@@ -20,16 +20,16 @@ impl Checks {
     pub(crate) fn is_unlogged_failure(
         &self,
         session: SessionId,
-        asked: &Operation,
+        operation: &Operation,
         reply: &Reply,
     ) -> bool {
-        let is_failed_multi = matches!(asked, Operation::Multi { .. })
+        let is_failed_multi = matches!(operation, Operation::Multi { .. })
             && reply
                 .body
                 .starts_with(&OpCode::Error.number().to_be_bytes());
         let has_failed = reply.error != 0 || is_failed_multi;
 
-        asked.adds_data() && has_failed && self.ledger.unlogged.contains(&(session, reply.zxid))
+        operation.adds_data() && has_failed && self.ledger.unlogged.contains(&(session, reply.zxid))
     }
 
     /// `seen` is the latest zxid that the session saw before.
@@ -44,7 +44,7 @@ impl Checks {
         let label = format!(
             "client {}, {:?}, gets {error} at {zxid}",
             client + 1,
-            pending.asked
+            pending.operation
         );
 
         let earliest = if self.has_foreign_led {
@@ -60,7 +60,7 @@ impl Checks {
         }
 
         let exists = |path: &str| self.model.node(path, zxid).is_some();
-        let is_true = match (&pending.asked, ErrorCode::from_number(error)) {
+        let is_true = match (&pending.operation, ErrorCode::from_number(error)) {
             (
                 Operation::Create {
                     path,

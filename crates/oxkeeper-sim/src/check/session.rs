@@ -36,7 +36,7 @@ pub enum SessionActivity {
     Resumed(SessionId),
     Disconnected(ConnId),
     /// A tick, at which the replica checks for expiry.
-    Looks,
+    Tick,
 }
 
 impl SessionActivity {
@@ -46,7 +46,7 @@ impl SessionActivity {
                 Event::Touched(sessions) => Some(SessionActivity::OfClients(sessions.clone())),
                 Event::Submit(request) => Some(SessionActivity::OfClients(vec![request.session])),
                 Event::Disconnected { conn } => Some(SessionActivity::Disconnected(*conn)),
-                Event::Tick => Some(SessionActivity::Looks),
+                Event::Tick => Some(SessionActivity::Tick),
                 Event::Connect { conn, request } => {
                     Some(SessionActivity::Handshake(request.session, Some(*conn)))
                 }
@@ -276,7 +276,7 @@ impl Checks {
                 self.end_handshake_of(h, conn);
                 self.on_connection_closed(h, conn, None);
             }
-            SessionActivity::Looks => self.session_views[h].has_ticked = true,
+            SessionActivity::Tick => self.session_views[h].has_ticked = true,
             SessionActivity::Resumed(session) => {
                 self.session_views[h]
                     .heard
@@ -463,7 +463,7 @@ impl Checks {
         let now = self.millis(h);
         let view = &mut self.session_views[h];
         for touch in touched {
-            self.counts.sessions_told +=
+            self.counts.sessions_reported +=
                 u64::from(view.unreported.remove(&touch.session).is_some());
         }
 
@@ -489,16 +489,16 @@ impl Checks {
 
     /// A request sent at `asked_at` got a response, so the server saw activity then or later. The
     /// slack covers activity that a learner fails to report while it serves without its leader.
-    pub fn session_is_alive(&mut self, session: SessionId, timeout_ms: i32, asked_at: u64) {
+    pub fn session_is_alive(&mut self, session: SessionId, timeout_ms: i32, submitted_at: u64) {
         if let Some(slack) = self.expiry_slack_us {
             let lease_us = (timeout_ms as u64 / 6 + 2 * TOUCH_DELAY_MS_MAX as u64) * 1000;
-            let slack = if self.is_mixed || self.has_strangers {
+            let slack = if self.is_mixed || self.has_faulty_peers {
                 slack
             } else {
                 slack.min(lease_us)
             };
             let until =
-                (asked_at + timeout_ms as u64 * 10 * self.expiry_percent).saturating_sub(slack);
+                (submitted_at + timeout_ms as u64 * 10 * self.expiry_percent).saturating_sub(slack);
 
             match self.alive.get_mut(&session) {
                 Some(known) => *known = known.map(|known| until.max(known)),

@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 /// The largest ratio of two clock rates, in percent.
 const RATE_RATIO_MAX: i64 = 106;
 
-/// Data must reach the client within this fraction of its timeout after the last answered request
+/// Data must reach the client within this fraction of its timeout after the last served request
 /// reached the server.
 const DELAY_DIVISOR: u64 = 9;
 
@@ -19,10 +19,10 @@ const DELAY_DIVISOR: u64 = 9;
 #[derive(Default)]
 pub(crate) struct Contact {
     /// For each send of the server: its undelivered bytes, and when the latest request that it has
-    /// answered arrived.
+    /// served arrived.
     in_flight: VecDeque<(usize, u64)>,
     /// When the latest request arrived whose response the client has.
-    answered: Option<u64>,
+    served_request_at: Option<u64>,
     /// When the client gives up.
     connected_until: u64,
     /// When it would give up if late data had arrived in time.
@@ -39,8 +39,8 @@ impl Contact {
         };
     }
 
-    pub(crate) fn on_sent(&mut self, bytes: usize, answered: u64) {
-        self.in_flight.push_back((bytes, answered));
+    pub(crate) fn on_sent(&mut self, bytes: usize, served_request_at: u64) {
+        self.in_flight.push_back((bytes, served_request_at));
     }
 
     pub(crate) fn on_received(
@@ -50,31 +50,32 @@ impl Contact {
         timeout_us: u64,
         clock: &Clock,
     ) {
-        let was_established = self.answered.is_some();
-        while let Some((left, answered)) = self.in_flight.front_mut() {
+        let was_established = self.served_request_at.is_some();
+        while let Some((left, served_request_at)) = self.in_flight.front_mut() {
             if *left > bytes {
                 *left -= bytes;
                 break;
             }
             bytes -= *left;
-            self.answered = Some(*answered);
+            self.served_request_at = Some(*served_request_at);
             self.in_flight.pop_front();
         }
 
-        let Some(answered) = self.answered else {
+        let Some(served_request_at) = self.served_request_at else {
             return;
         };
         if was_established && now >= self.timely_until {
             self.excused_until = now + timeout_us;
         }
 
-        let patience = timeout_us * 2 / 3 * 1_000_000 / clock.rate_ppm() as u64;
-        self.connected_until = now + patience;
-        self.timely_until = now.min(answered + timeout_us / DELAY_DIVISOR) + patience;
+        let read_timeout_us = timeout_us * 2 / 3 * 1_000_000 / clock.rate_ppm() as u64;
+        self.connected_until = now + read_timeout_us;
+        self.timely_until =
+            now.min(served_request_at + timeout_us / DELAY_DIVISOR) + read_timeout_us;
     }
 
     pub(crate) fn has_requested_since(&self, time: u64) -> bool {
-        self.answered >= Some(time)
+        self.served_request_at >= Some(time)
     }
 
     pub(crate) fn is_connected(&self, now: u64) -> bool {

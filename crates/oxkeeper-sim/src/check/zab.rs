@@ -184,10 +184,10 @@ impl Checks {
     /// A correct member must not be rejected for a protocol violation. There are two benign cases:
     /// an epoch promised to a leader that failed, and a membership version from the very first
     /// leader that the others lost in a power failure.
-    pub fn on_link_end(&mut self, h: usize, why: &LinkEnd) {
+    pub fn on_link_end(&mut self, h: usize, reason: &LinkEnd) {
         const BENIGN: [&str; 2] = ["in LEADERINFO", "the learner is ahead of the leader"];
-        if let LinkEnd::Misbehaved(how) = why
-            && !self.has_strangers
+        if let LinkEnd::Misbehaved(how) = reason
+            && !self.has_faulty_peers
             && !BENIGN.iter().any(|pattern| how.contains(pattern))
         {
             self.fail(
@@ -207,7 +207,7 @@ impl Checks {
             "Missing signature",
             "snapshot is malformed",
         ];
-        if !self.has_strangers && MALFORMED.iter().any(|pattern| text.contains(pattern)) {
+        if !self.has_faulty_peers && MALFORMED.iter().any(|pattern| text.contains(pattern)) {
             self.fail("Accused", format!("server {}: {text}", h + 1));
         }
     }

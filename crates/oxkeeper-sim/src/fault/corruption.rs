@@ -26,7 +26,7 @@ pub(super) fn is_possible(options: &RunOptions) -> bool {
     let counts_alike =
         !options.weighted && options.weights.is_empty() && options.members == Members::Same;
     let all_come_back =
-        options.left_dead() == super::LeftDead::Nobody && !super::leaves_half(options);
+        options.left_dead() == super::LeftDead::None && !super::leaves_half(options);
     let may_corrupt = options.wide && options.crashes && options.faults > 0 && options.voters > 2;
     may_corrupt && counts_alike && all_come_back && !Others::of(options).members
 }
@@ -50,7 +50,7 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
         let restart_us = r.chance(70).then(|| r.between(1_000, 3_000_000));
         (
             r.between(span / 10, span * 19 / 20),
-            Fault::Rot {
+            Fault::Corruption {
                 server,
                 seed: r.draw(),
                 restart_us,

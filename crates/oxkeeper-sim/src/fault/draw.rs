@@ -251,14 +251,14 @@ fn allowed(fault: &Fault, options: &RunOptions) -> bool {
         | Transfer { .. }
         | FilesSlow { .. }
         | ClientVanishes { .. }
-        | Stranger { .. }
+        | Impostor { .. }
         | LeaderLeavesHalf
         | NextList { .. }
         | Strain(_)
         | Transport(_)
         | Replaced { .. }
-        | Lie(_)
-        | Rot { .. }
+        | Protocol(_)
+        | Corruption { .. }
         | Burst(_) => true,
     }
 }

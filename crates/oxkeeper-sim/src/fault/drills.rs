@@ -32,7 +32,7 @@ const SESSION_MS_MIN: u64 = 4000;
 /// Shorter sessions can time out from the usual jitter of disks and networks.
 const LEASE_SESSION_MS_MIN: u64 = 1500;
 
-/// What must remain of `syncLimit` and of a client's patience when learners suspect a silent
+/// What must remain of `syncLimit` and of a client's read timeout when learners suspect a silent
 /// leader: a second probe and an election.
 const SILENT_FAILOVER_US: u64 = 1_500_000;
 
@@ -93,7 +93,7 @@ fn sync_us(options: &RunOptions) -> u64 {
 }
 
 /// How long a client waits for a response.
-fn patience_us(options: &RunOptions) -> u64 {
+fn read_timeout_us(options: &RunOptions) -> u64 {
     options.session_timeout_ms * 1000 * 2 / 3
 }
 
@@ -127,7 +127,7 @@ impl Drill {
             options.voters >= 3 && !options.weighted && options.members == Members::Same;
         // A faulty leader may still be waiting for the next dial.
         let is_stable =
-            has_spare_voter && !Others::of(options).liars && options.counter_max().is_none();
+            has_spare_voter && !Others::of(options).faulty_peers && options.counter_max().is_none();
         let sends_diffs = options.commit_log_count >= IDLE_WINDOW_MIN;
         let holds = is_stable
             && !options.knobs.force_snapshot_sync
@@ -137,7 +137,7 @@ impl Drill {
         match self {
             Drill::LeaderKilled => holds && sends_diffs && timeout_ms >= KILL_SESSION_MS_MIN,
             Drill::LeaderVanishes | Drill::LeaderIsolated => {
-                let has_time = sync_us(options).min(patience_us(options))
+                let has_time = sync_us(options).min(read_timeout_us(options))
                     >= suspicion_us(options) + SILENT_FAILOVER_US;
                 holds && sends_diffs && has_time && timeout_ms >= SESSION_MS_MIN
             }
@@ -196,7 +196,7 @@ impl Drill {
             Drill::Outage,
         ]));
 
-        if let Some(drill) = options.planted.and_then(Drill::of_mutant) {
+        if let Some(drill) = options.mutant.and_then(Drill::of_mutant) {
             drills = vec![drill];
         }
         drills.retain(|drill| drill.fits(options));
@@ -304,8 +304,8 @@ impl World {
             self.client_goes_to(0, voters + r.index(self.hosts.len() - voters));
         }
 
-        // Responses to pings wait behind a pending write, so a client's patience counts from this
-        // read.
+        // Responses to pings wait behind a pending write, so a client's read timeout counts from
+        // this read.
         self.connected_clients()
             .into_iter()
             .for_each(|(c, _)| self.submit_read(c, r));
@@ -438,8 +438,9 @@ impl World {
             let spare_us =
                 sync_us(&self.options) - suspicion_us(&self.options) - SILENT_FAILOVER_US;
             // A late learner needs neither a second probe nor an election of its own.
-            let client_spare_us =
-                patience_us(&self.options) - suspicion_us(&self.options) - SILENT_FAILOVER_US / 2;
+            let client_spare_us = read_timeout_us(&self.options)
+                - suspicion_us(&self.options)
+                - SILENT_FAILOVER_US / 2;
             self.run_for(spare_us.min(client_spare_us).min(LATE_US_MAX));
             cut(self, late);
         }

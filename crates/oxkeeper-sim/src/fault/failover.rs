@@ -123,7 +123,7 @@ pub(crate) fn steps_before(options: &RunOptions, at: u64, fault: &Fault) -> Vec<
 
 impl World {
     pub(crate) fn take_failover_step(&mut self, step: Step) {
-        if self.healed {
+        if self.faults_ended {
             return;
         }
 
@@ -197,7 +197,7 @@ impl World {
     /// A server has begun to hold its connections. Faults at planned times rarely hit so short a
     /// window, so some start from here.
     pub(crate) fn disturb_hold(&mut self) {
-        if self.healed || !is_enabled(&self.options) {
+        if self.faults_ended || !is_enabled(&self.options) {
             return;
         }
 

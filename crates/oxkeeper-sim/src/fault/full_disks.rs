@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 /// The size of every volume once faults are over.
-const HEALED_BYTES: u64 = 1 << 40;
+const AMPLE_BYTES: u64 = 1 << 40;
 
 /// Another program fills or frees one volume of some servers.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -38,9 +38,9 @@ pub struct Fill {
 /// The size of a run's volumes, if it is limited. The lock workload does not retry refused writes.
 pub(crate) fn capacity(options: &RunOptions) -> Option<u64> {
     let r = &mut Random::new(options.seed, "disk sizes");
-    let is_limited = match options.planted {
+    let is_limited = match options.mutant {
         None => options.wide && options.disk_faults && r.chance(60),
-        Some(bug) => bug == Mutant::FullDiskUnnoticed,
+        Some(mutant) => mutant == Mutant::FullDiskUnnoticed,
     };
     (is_limited && options.locks == Locks::None).then(|| *r.pick(&[512 << 10, 1 << 20, 4 << 20]))
 }
@@ -119,9 +119,9 @@ impl Volumes {
         self.has_refused.load(Relaxed)
     }
 
-    pub(crate) fn heal(&self) {
+    pub(crate) fn end_faults(&self) {
         if self.is_limited() {
-            self.total.store(HEALED_BYTES, Relaxed);
+            self.total.store(AMPLE_BYTES, Relaxed);
         }
     }
 
@@ -162,7 +162,7 @@ impl World {
             let volume = usize::from(fill.is_log_volume && !host.dirs.are_one());
             let unused = host.volumes.unused(&host.disk, &host.dirs, volume);
             let taken = fill.leaves.map_or(0, |free| unused.saturating_sub(free));
-            host.volumes.foreign[volume].store(if self.healed { 0 } else { taken }, Relaxed);
+            host.volumes.foreign[volume].store(if self.faults_ended { 0 } else { taken }, Relaxed);
         }
     }
 
@@ -184,7 +184,7 @@ impl World {
         }
     }
 
-    pub(crate) fn check_refusal_for_space(&mut self, c: usize, asked: &Operation) {
+    pub(crate) fn check_refusal_for_space(&mut self, c: usize, operation: &Operation) {
         self.trace.note(
             self.now,
             Actor::Client(c),
@@ -192,10 +192,13 @@ impl World {
             &[],
             String::new,
         );
-        if !asked.adds_data() || !may_refuse(&self.options) {
+        if !operation.adds_data() || !may_refuse(&self.options) {
             self.check.fail(
                 "FullDisk",
-                format!("client {} is refused {asked:?} for lack of space", c + 1),
+                format!(
+                    "client {} is refused {operation:?} for lack of space",
+                    c + 1
+                ),
             );
         }
     }
@@ -286,7 +289,7 @@ impl Disk for LimitedDisk {
             total,
             free: self.free(volume),
         };
-        (self.disk.planted != Some(Mutant::FullDiskUnnoticed)).then_some(space)
+        (self.disk.mutant != Some(Mutant::FullDiskUnnoticed)).then_some(space)
     }
 }
 

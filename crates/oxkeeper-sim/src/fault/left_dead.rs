@@ -25,21 +25,21 @@ use std::sync::Arc;
 /// Which voters stay down after the faults.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LeftDead {
-    Nobody,
+    None,
     /// Prefers servers that were down, then the leader. The others do not need them if they kept
     /// every acknowledged write.
     Failed,
-    Anybody,
+    Any,
 }
 
 impl LeftDead {
     /// Runs with membership changes have their own check ([`World::check_membership_changes`]).
     pub fn draw(r: &mut Random, voters: usize, members: Members) -> LeftDead {
         match r.below(9) {
-            _ if voters < 3 || members != Members::Same => LeftDead::Nobody,
+            _ if voters < 3 || members != Members::Same => LeftDead::None,
             0 | 1 => LeftDead::Failed,
-            2 => LeftDead::Anybody,
-            _ => LeftDead::Nobody,
+            2 => LeftDead::Any,
+            _ => LeftDead::None,
         }
     }
 }
@@ -61,9 +61,7 @@ impl World {
         let policy = self.options.left_dead();
         let will_start_empty = self.has_impostors()
             && !(0..self.options.voters).all(|h| self.check.has_ever_started(h));
-        if policy == LeftDead::Nobody
-            || self.impersonated_empty_voter().is_some()
-            || will_start_empty
+        if policy == LeftDead::None || self.impersonated_empty_voter().is_some() || will_start_empty
         {
             return;
         }
@@ -73,7 +71,7 @@ impl World {
             .map(|h| {
                 let rank = match self.hosts[h].running.as_ref().map(|running| running.mode) {
                     _ if self.hosts[h].dead => 0,
-                    _ if policy == LeftDead::Anybody => 3,
+                    _ if policy == LeftDead::Any => 3,
                     None => 1,
                     Some(Mode::Leader) => 2,
                     Some(_) => 3,
@@ -111,7 +109,7 @@ impl World {
     }
 
     fn has_impostors(&self) -> bool {
-        self.check.has_strangers || Others::of(&self.options).liars
+        self.check.has_faulty_peers || Others::of(&self.options).faulty_peers
     }
 
     /// Peers that met an impostor under the ID of a voter that is still empty take it for a
@@ -121,7 +119,7 @@ impl World {
         self.hosts[..self.options.voters].iter().position(|host| {
             self.has_impostors()
                 && degraded::reason(&host.disk, &host.dirs)
-                    .is_some_and(|why| why.contains("its data directory is empty"))
+                    .is_some_and(|reason| reason.contains("its data directory is empty"))
         })
     }
 
@@ -187,7 +185,7 @@ impl World {
     /// Restarts the dead servers after the others have served every client. Returns false on a
     /// violation.
     pub(crate) fn restart_dead_servers(&mut self) -> bool {
-        if self.options.left_dead() == LeftDead::Nobody {
+        if self.options.left_dead() == LeftDead::None {
             return true;
         }
         if !self.options.has_long_sync_limit() && !self.check_dead_links_closed() {

@@ -18,9 +18,9 @@ use std::ops::Range;
 
 /// The lock workload does not retry refused writes.
 pub(crate) fn is_limited(options: &RunOptions) -> bool {
-    let is_drawn = match options.planted {
+    let is_drawn = match options.mutant {
         None => options.wide && Random::new(options.seed, "memory limits").chance(25),
-        Some(bug) => bug == Mutant::MemoryBudgetIgnored,
+        Some(mutant) => mutant == Mutant::MemoryBudgetIgnored,
     };
     is_drawn && options.locks == Locks::None
 }
@@ -32,7 +32,7 @@ pub(crate) fn lacks_spare(options: &RunOptions) -> bool {
 
 fn draw_spare(options: &RunOptions) -> Option<Random> {
     let mut r = Random::new(options.seed, "spare memory");
-    (options.wide && options.planted.is_none() && r.chance(40)).then_some(r)
+    (options.wide && options.mutant.is_none() && r.chance(40)).then_some(r)
 }
 
 pub(crate) fn limit_spare(options: &RunOptions, settings: &mut ServerSettings) {
@@ -65,7 +65,7 @@ impl Budget {
         let growth = r.below(1000);
         let period = start..start + r.between(span / 20, span / 4);
 
-        let is_ignored = options.planted.is_some();
+        let is_ignored = options.mutant.is_some();
         let reserve = if is_ignored {
             0
         } else {

@@ -1,6 +1,6 @@
 //! Faults. They are drawn from the seed as a list, so that the shrinker can leave some out.
 //!
-//! Every fault ends, after a delay or when the run is healed. Faults that Zab cannot survive are
+//! Every fault ends, after a delay or with the fault phase. Faults that Zab cannot survive are
 //! excluded: loss of synced data when the other voters are not a quorum, and loss that a voter
 //! cannot detect (only observers are wiped).
 
@@ -169,7 +169,7 @@ pub enum Fault {
     },
     /// A synced file is corrupted or deleted: while the server runs or, with `restart_us`, while it
     /// is down.
-    Rot {
+    Corruption {
         server: usize,
         seed: u64,
         restart_us: Option<u64>,
@@ -179,7 +179,7 @@ pub enum Fault {
         server: usize,
     },
     /// An impostor connects to the quorum port as a member that has accepted this epoch.
-    Stranger {
+    Impostor {
         target: Target,
         epoch: i64,
         member: usize,
@@ -200,7 +200,7 @@ pub enum Fault {
         by: Option<Release>,
     },
     /// A faulty peer violates the protocol.
-    Lie(ProtocolFault),
+    Protocol(ProtocolFault),
     /// Not a failure: many clients submit requests to one server at once.
     Burst(Burst),
     ClientMoves {
@@ -234,17 +234,17 @@ pub enum Undo {
     DiskFull(usize),
     Client(usize),
     /// The next step of [`Fault::LeaderLeavesHalf`].
-    Widow(SnapshotAbort),
+    SnapshotAbort(SnapshotAbort),
     /// The next step of a [`Strain`].
     Strain(Strain),
     /// The next step of a [`Transport`] fault.
     Transport(Transport),
     /// With the `stranger-believed` mutant, the impostor returns.
-    Stranger {
+    Impostor {
         epoch: i64,
         member: usize,
     },
-    StrangerGoes(ConnKey),
+    ImpostorLeaves(ConnKey),
 }
 
 impl World {
@@ -350,7 +350,7 @@ impl World {
                 self.client_vanishes(client, politely);
                 self.after(us, Event::Undo(Undo::Client(client)));
             }
-            Fault::Stranger {
+            Fault::Impostor {
                 target,
                 epoch,
                 member,
@@ -358,7 +358,7 @@ impl World {
             Fault::LeaderLeavesHalf => self.leader_leaves_half(),
             Fault::NextList { pause_us, seed } => self.next_list(pause_us, seed),
             Fault::Replaced { server, by } => self.replace_member(server, by),
-            Fault::Lie(lie) => self.inject_protocol_fault(lie),
+            Fault::Protocol(fault) => self.inject_protocol_fault(fault),
             Fault::Fill(fill) => self.fill(&fill),
             Fault::Burst(burst) => self.schedule_burst(burst),
             Fault::Strain(strain) => self.strain(strain),
@@ -372,7 +372,7 @@ impl World {
                 us,
             } => self.slow_files(target, kind, times, us),
             Fault::Swizzle { target, seed } => self.swizzle(self.find(target), seed),
-            Fault::Rot {
+            Fault::Corruption {
                 server,
                 seed,
                 restart_us,
@@ -406,7 +406,7 @@ impl World {
             Fault::ClockJump { target, ms } => {
                 let h = self.find(target);
                 self.hosts[h].clock.jump(ms);
-                if self.options.planted == Some(Mutant::WallClockTimeouts) {
+                if self.options.mutant == Some(Mutant::WallClockTimeouts) {
                     self.hosts[h].clock.leap(ms);
                 }
             }
@@ -495,10 +495,10 @@ impl World {
             .note(self.now, Actor::World, "undo", &[], || format!("{undo:?}"));
         match undo {
             Undo::Network => {
-                self.net.heal(self.now);
+                self.net.end_faults(self.now);
                 self.cut_alone();
             }
-            Undo::Cut(..) | Undo::Stop(_) if self.healed => {}
+            Undo::Cut(..) | Undo::Stop(_) if self.faults_ended => {}
             Undo::Cut(a, b, cut) => {
                 self.net.set_cut(a, b, cut);
                 self.cut_alone();
@@ -521,19 +521,19 @@ impl World {
                 self.hosts[h].disk_full = false;
             }
             Undo::Client(c) => self.client_returns(c),
-            Undo::Widow(step) => self.advance_snapshot_abort(step),
+            Undo::SnapshotAbort(step) => self.advance_snapshot_abort(step),
             Undo::Strain(step) => self.strain(step),
             Undo::Transport(step) => self.inject_transport_fault(step),
-            Undo::Stranger { epoch, member } => self.start_impostor(Target::Leader, epoch, member),
-            Undo::StrangerGoes(key) => self.net.close(self.now, key, 0),
+            Undo::Impostor { epoch, member } => self.start_impostor(Target::Leader, epoch, member),
+            Undo::ImpostorLeaves(key) => self.net.close(self.now, key, 0),
         }
     }
 
     /// Ends all faults. From now on the cluster must serve.
-    pub(crate) fn heal(&mut self) {
+    pub(crate) fn end_faults(&mut self) {
         self.trace
             .note(self.now, Actor::World, "heal", &[], String::new);
-        self.healed = true;
+        self.faults_ended = true;
 
         // Revives a learner that `LeaderLeavesHalf` keeps down. A leader whose disk has died stays
         // down.
@@ -558,8 +558,8 @@ impl World {
             self.undo(Undo::FilesSlow(h));
             self.undo(Undo::DiskFull(h));
             self.undo(Undo::Address(h));
-            self.hosts[h].conf.heal();
-            self.hosts[h].volumes.heal();
+            self.hosts[h].conf.end_faults();
+            self.hosts[h].volumes.end_faults();
             crate::machine::with(|kernel| kernel.arm(h, None));
 
             if self.hosts[h].paused {

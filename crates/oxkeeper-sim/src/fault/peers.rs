@@ -1,8 +1,7 @@
-//! Faults of whoever speaks at the quorum port: strangers in a member's name, and a leader whose
+//! Faults on the quorum port: impostors that use a member's ID, and a leader whose
 //! disk dies while its snapshot is being installed elsewhere.
 //!
-//! Drawn from a stream of their own, behind the other faults of a run, so that those stay what they
-//! are.
+//! They have their own random stream, so they do not change a run's other faults.
 
 use super::{Fault, Target, Undo};
 use crate::foreign::plan::Others;
@@ -17,29 +16,29 @@ use oxkeeper_proto::quorum::{self, LEARNER_PROTOCOL, LearnerInfo, Packet, Packet
 use oxkeeper_types::{Epoch, ServerId, Zxid};
 use std::sync::atomic::Ordering::Relaxed;
 
-/// Microseconds after which a stranger is gone.
+/// How long an impostor stays connected.
 const IMPOSTOR_US: u64 = 100_000;
 
-/// A planted bug: microseconds until the stranger comes again, for ever.
+/// With the `stranger-believed` mutant, the impostor returns at this interval.
 const IMPOSTOR_RETRY_US: u64 = 300_000;
 
-/// Microseconds that the installation goes on behind the end of the leader's disk: its link is
-/// closed long before.
+/// How long the installation continues after the leader's disk has died. The link closes long
+/// before that.
 const INSTALL_US: u64 = 1_500_000;
 
-/// A window that a learner is soon behind, so that it needs a snapshot.
+/// The largest `commitLogCount` with which a learner soon needs a snapshot.
 const WINDOW_MAX: usize = 20;
 
-/// How far a leader has come that is going to leave a learner with half of its history.
+/// The steps of [`Fault::LeaderLeavesHalf`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SnapshotAbort {
     /// The learner is down: the other two begin a new epoch without it.
     NewEpoch { learner: usize },
-    /// The leader of that is cut off from the other voter, and goes on logging.
+    /// That epoch's leader is cut off from the other voter, and goes on logging.
     Alone { learner: usize },
     /// The learner comes back to the leader alone, and is given its history; while it is being
     /// installed, the leader's disk dies.
-    Courting { learner: usize, leader: usize },
+    Rejoin { learner: usize, leader: usize },
 }
 
 pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
@@ -61,7 +60,7 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
             let member = r.index(options.servers());
             faults.push((
                 r.between(span / 20, span * 19 / 20),
-                Fault::Stranger {
+                Fault::Impostor {
                     target,
                     epoch,
                     member,
@@ -86,15 +85,15 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
 }
 
 impl World {
-    /// Somebody says at the quorum port that it is a member, and has promised this epoch.
+    /// Connects to the quorum port as a member that has accepted this epoch.
     pub(super) fn start_impostor(&mut self, target: Target, epoch: i64, member: usize) {
-        self.check.has_strangers = true;
+        self.check.has_faulty_peers = true;
         let h = self.find(target);
-        let again = self.options.planted == Some(Mutant::StrangerBelieved);
+        let again = self.options.mutant == Some(Mutant::StrangerBelieved);
         if again {
             self.after(
                 IMPOSTOR_RETRY_US,
-                Event::Undo(Undo::Stranger { epoch, member }),
+                Event::Undo(Undo::Impostor { epoch, member }),
             );
         }
 
@@ -107,7 +106,7 @@ impl World {
             member
         };
 
-        // What a server that knows no bound would take it for: a promise like any other.
+        // The mutant imitates a server without a bound on epochs by sending a plausible one.
         let accepted_epoch = if again {
             Epoch(running.durable.accepted.0 + 1)
         } else {
@@ -132,7 +131,7 @@ impl World {
         .write(&mut bytes);
 
         self.net.send(self.now, key, 0, Message::Bytes(bytes));
-        self.after(IMPOSTOR_US, Event::Undo(Undo::StrangerGoes(key)));
+        self.after(IMPOSTOR_US, Event::Undo(Undo::ImpostorLeaves(key)));
     }
 
     /// The first of several steps, each of which waits for what it needs.
@@ -143,12 +142,12 @@ impl World {
         self.hosts[learner].dead = true;
         self.after(
             300_000,
-            Event::Undo(Undo::Widow(SnapshotAbort::NewEpoch { learner })),
+            Event::Undo(Undo::SnapshotAbort(SnapshotAbort::NewEpoch { learner })),
         );
     }
 
     pub(super) fn advance_snapshot_abort(&mut self, step: SnapshotAbort) {
-        if self.healed {
+        if self.faults_ended {
             return;
         }
 
@@ -166,7 +165,7 @@ impl World {
                 }
                 self.after(
                     3_000_000,
-                    Event::Undo(Undo::Widow(SnapshotAbort::Alone { learner })),
+                    Event::Undo(Undo::SnapshotAbort(SnapshotAbort::Alone { learner })),
                 );
             }
             SnapshotAbort::Alone { learner } => {
@@ -185,18 +184,20 @@ impl World {
                 let us = self.options.capped_sync_us() + 3 * self.options.tick_ms * 1000;
                 self.after(
                     us,
-                    Event::Undo(Undo::Widow(SnapshotAbort::Courting { learner, leader })),
+                    Event::Undo(Undo::SnapshotAbort(SnapshotAbort::Rejoin {
+                        learner,
+                        leader,
+                    })),
                 );
             }
-            SnapshotAbort::Courting { learner, leader } => {
+            SnapshotAbort::Rejoin { learner, leader } => {
                 self.snapshot_abort = Some((learner, leader));
                 self.revive(learner);
             }
         }
     }
 
-    /// The voter that the leader is to be without stays cut off when another fault ends and makes
-    /// the network whole.
+    /// Keeps the third voter cut off when the end of another fault restores the network.
     pub(super) fn cut_alone(&mut self) {
         let Some(alone) = self.alone else { return };
         for h in (0..self.hosts.len()).filter(|h| *h != alone) {
@@ -205,9 +206,9 @@ impl World {
         }
     }
 
-    /// An image is being installed: its sender's disk dies now, for good, and the network is whole
-    /// again. The installation goes on for [`INSTALL_US`], so that the learner has lost its leader
-    /// by the end of it.
+    /// A snapshot is being installed: its sender's disk dies permanently, and the network is
+    /// restored. The installation goes on for [`INSTALL_US`], so that the learner has lost its
+    /// leader by the end of it.
     pub(crate) fn on_snapshot_install(&mut self, learner: usize) {
         let Some((_, leader)) = self.snapshot_abort.take_if(|(waits, _)| *waits == learner) else {
             return;
@@ -226,7 +227,7 @@ impl World {
         self.crash(leader, Crash::Killed);
         self.hosts[leader].dead = true;
         self.died = true;
-        self.net.heal(self.now);
+        self.net.end_faults(self.now);
     }
 
     /// While the leader's disk is dead, removes the status from LEADERINFO, as a leader of release
@@ -241,7 +242,7 @@ impl World {
         bytes: Vec<u8>,
     ) -> Vec<u8> {
         if !self.died
-            || self.healed
+            || self.faults_ended
             || side != 1
             || self
                 .net

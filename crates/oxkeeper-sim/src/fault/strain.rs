@@ -135,7 +135,7 @@ impl World {
                     Event::Undo(Undo::Strain(Strain::Cut { seed, us, leader })),
                 );
             }
-            _ if self.healed => {}
+            _ if self.faults_ended => {}
             Strain::Cut { seed, us, leader } => self.depose(seed, us, leader),
             Strain::Wave { seed, leader } => self.submit_on_both_sides(seed, leader),
             Strain::Cross { seed, leader } => {

@@ -139,7 +139,7 @@ impl World {
         let r = &mut Random::new(self.options.seed ^ self.now, "disturbed transfers");
         let target = target.0 as usize - 1;
         let may_cut = self.options.wide && self.options.network_faults && self.options.faults > 0;
-        if may_cut && !self.healed && r.chance(8) {
+        if may_cut && !self.faults_ended && r.chance(8) {
             self.trace.note(
                 self.now,
                 Actor::Server(h),
@@ -166,7 +166,7 @@ impl World {
 
         let leadership = server.leadership();
         let servers = self.options.servers();
-        let moves_client = !self.healed && servers > 1 && has_stale_writes(&self.options);
+        let moves_client = !self.faults_ended && servers > 1 && has_stale_writes(&self.options);
         if moves_client {
             self.leave_stale_writes();
         }

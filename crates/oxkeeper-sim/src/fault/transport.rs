@@ -47,7 +47,8 @@ pub enum Transport {
 /// Whether TCP retransmits with backoff. Otherwise data flows as soon as a cut ends, which brief
 /// failover hazards need.
 pub(crate) fn has_backoff(options: &RunOptions) -> bool {
-    !Others::of(options).liars && Random::new(options.seed, "retransmission backoff").chance(50)
+    !Others::of(options).faulty_peers
+        && Random::new(options.seed, "retransmission backoff").chance(50)
 }
 
 pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
@@ -83,7 +84,7 @@ fn draw(r: &mut Random, options: &RunOptions) -> Option<Transport> {
         _ if !options.network_faults => return None,
         3..=7 if is_ensemble => Transport::StaggeredCut { seed, us },
         // LiarBelieved assumes that a faulty peer's packets arrive promptly.
-        _ if others.liars => return None,
+        _ if others.faulty_peers => return None,
         8 => Transport::OneSidedResets { seed },
         9 if is_ensemble => Transport::Refusals { seed, us: us / 2 },
         10 if is_ensemble => Transport::DeadClient {
@@ -103,7 +104,7 @@ fn draw(r: &mut Random, options: &RunOptions) -> Option<Transport> {
 
 impl World {
     pub(super) fn inject_transport_fault(&mut self, fault: Transport) {
-        if self.healed {
+        if self.faults_ended {
             return;
         }
 

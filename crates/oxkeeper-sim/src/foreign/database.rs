@@ -54,7 +54,7 @@ impl Database {
     pub fn append(&mut self, zxid: Zxid, txn: Bytes) {
         assert!(
             zxid > self.last_logged(),
-            "{zxid} is logged behind {}",
+            "{zxid} is logged after {}",
             self.last_logged()
         );
         self.log.push((zxid, txn));

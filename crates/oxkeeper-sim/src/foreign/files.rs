@@ -108,7 +108,7 @@ impl Database {
         let named = tree.last_processed();
         let mut stream = Stream::begin(&tree);
         for (_, txn) in &self.log[begin..end] {
-            stream.go_on(&tree, r.index(8));
+            stream.write_nodes(&tree, r.index(8));
             tree.replay(&read(txn));
         }
         let body = stream.finish(&tree);

@@ -667,7 +667,7 @@ impl Leader {
     fn apply(&mut self, core: &mut Core, entry: &TxnEntry) {
         for handler in self.handlers.values_mut() {
             if let Stage::Streaming { stream, .. } = &mut handler.stage {
-                stream.go_on(&self.tree, NODES_AT_ONCE);
+                stream.write_nodes(&self.tree, NODES_AT_ONCE);
             }
         }
 

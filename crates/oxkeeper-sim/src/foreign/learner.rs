@@ -417,7 +417,7 @@ impl Learner {
                 "COMMIT of {zxid}, where {first:?} comes next"
             )));
         }
-        let (zxid, txn) = self.not_logged.pop_front().expect("looked at above");
+        let (zxid, txn) = self.not_logged.pop_front().expect("checked above");
         core.history.append(zxid, txn);
         Ok(())
     }
@@ -698,6 +698,6 @@ impl Learner {
     }
 }
 
-fn violation(why: &str, packet: &Packet) -> End {
-    End::Violation(format!("{why}: {}", packet.name()))
+fn violation(reason: &str, packet: &Packet) -> End {
+    End::Violation(format!("{reason}: {}", packet.name()))
 }

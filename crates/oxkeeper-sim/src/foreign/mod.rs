@@ -3,7 +3,7 @@
 //! A member is a sans-I/O state machine ([`Peer`]) whose history outlives its process. It follows
 //! ZooKeeper's `QuorumPeer`, `Learner`, `Leader`, `LearnerHandler` and `FastLeaderElection`. If
 //! Oxkeeper sends something that would make ZooKeeper exit or stall, the model reports it
-//! ([`PeerEvent::Objects`]) and the run fails.
+//! ([`PeerEvent::Violation`]) and the run fails.
 //!
 //! Request preparation (`Prep`), session tracking (`Tracker`) and the tree are not under test here,
 //! so the models use Oxkeeper's.
@@ -145,7 +145,7 @@ pub enum Output {
     /// Starts a disk job, which completes with [`Input::Written`].
     Write,
     /// For the checkers.
-    Tell(PeerEvent),
+    Report(PeerEvent),
 }
 
 /// What a member reports to the checkers.
@@ -162,7 +162,7 @@ pub enum PeerEvent {
     /// A learner has acknowledged a transaction.
     Acknowledges { zxid: Zxid },
     /// ZooKeeper would exit or stall here.
-    Objects(String),
+    Violation(String),
     /// This member has accepted a later epoch from a failed leader, so it cannot join until another
     /// leader is elected. A ZooKeeper leader does not resign for that; an operator must intervene.
     LocksOut { id: ServerId },
@@ -209,7 +209,7 @@ impl Core {
     }
 
     pub(crate) fn report(&mut self, event: PeerEvent) {
-        self.out.push(Output::Tell(event));
+        self.out.push(Output::Report(event));
     }
 
     /// Blocks the role until all earlier writes are durable.
@@ -421,7 +421,7 @@ impl Peer {
     fn leave(&mut self, end: End) {
         match end {
             End::Looking => {}
-            End::Violation(text) => self.core.report(PeerEvent::Objects(text)),
+            End::Violation(text) => self.core.report(PeerEvent::Violation(text)),
             End::NeedsHelp => self.core.report(PeerEvent::NeedsHelp),
         }
 

@@ -11,7 +11,7 @@ use crate::swarm::RunOptions;
 
 /// Mutants that only simulated peers can detect, so their runs always have them. Other mutants run
 /// without, to keep their recorded seeds.
-const BUGS: &[Mutant] = &[
+const PEER_MUTANTS: &[Mutant] = &[
     Mutant::AckOnceForMany,
     Mutant::PingWithoutTable,
     Mutant::PingAnsweredEarly,
@@ -25,33 +25,33 @@ const BUGS: &[Mutant] = &[
 pub struct Others {
     /// ZooKeeper members.
     pub members: bool,
-    pub liars: bool,
+    pub faulty_peers: bool,
 }
 
 impl Others {
     pub const NONE: Others = Others {
         members: false,
-        liars: false,
+        faulty_peers: false,
     };
 
     pub const ALL: Others = Others {
         members: true,
-        liars: true,
+        faulty_peers: true,
     };
 
     pub fn draw(r: &mut Random) -> Others {
         Others {
             members: r.chance(20),
-            liars: r.chance(12),
+            faulty_peers: r.chance(12),
         }
     }
 
     /// The kinds that these options allow.
     pub fn of(options: &RunOptions) -> Others {
-        let others = match options.planted {
+        let others = match options.mutant {
             _ if options.servers() == 1 => Others::NONE,
             None => options.others,
-            Some(bug) if BUGS.contains(&bug) => Others::ALL,
+            Some(mutant) if PEER_MUTANTS.contains(&mutant) => Others::ALL,
             Some(_) => Others::NONE,
         };
 
@@ -122,12 +122,12 @@ pub fn faults(options: &RunOptions) -> Vec<(u64, Fault)> {
         }
     }
 
-    if Others::of(options).liars && options.faults > 0 {
+    if Others::of(options).faulty_peers && options.faults > 0 {
         let r = &mut Random::new(options.seed, "liars");
         for _ in 0..r.between(2, 16) {
             faults.push((
                 r.between(span / 20, span * 19 / 20),
-                Fault::Lie(ProtocolFault::draw(r, options)),
+                Fault::Protocol(ProtocolFault::draw(r, options)),
             ));
         }
     }

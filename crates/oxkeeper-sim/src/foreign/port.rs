@@ -47,8 +47,8 @@ pub enum PortEvent {
         peer: ServerId,
     },
     /// Checks that the server has closed a faulty peer's link.
-    Judge {
-        liar: u64,
+    CheckClosed {
+        faulty_peer: u64,
         life: u64,
     },
 }
@@ -190,7 +190,7 @@ impl World {
         self.trace
             .note(self.now, Actor::Server(h), "foreign", &[], || detail);
         for (key, side) in std::mem::take(&mut self.hosts[h].silent) {
-            self.net.tell_closed(self.now, key, side);
+            self.net.notify_closed(self.now, key, side);
         }
 
         self.check.on_foreign_start(h);
@@ -406,7 +406,7 @@ impl World {
                 let us = self.disk_random.around(self.options.disk_sync_us);
                 self.foreign_at(now + us, h, PortEvent::Written);
             }
-            Output::Tell(event) => self.on_peer_event(h, event),
+            Output::Report(event) => self.on_peer_event(h, event),
         }
     }
 
@@ -432,7 +432,7 @@ impl World {
             PeerEvent::Delivers { through } => self.check.on_foreign_delivers(h, history, through),
             PeerEvent::SendsState { zxid } => self.check.on_foreign_state(history, zxid),
             PeerEvent::Acknowledges { .. } => self.check.counts.foreign_acks += 1,
-            PeerEvent::Objects(text) => {
+            PeerEvent::Violation(text) => {
                 let release = member.peer.release();
                 self.check.fail(
                     "ForeignPeer",
@@ -448,8 +448,8 @@ impl World {
     }
 
     pub(crate) fn on_foreign_event(&mut self, h: usize, life: u64, event: PortEvent) {
-        if let PortEvent::Judge { liar, life } = event {
-            return self.check_faulty_link(h, liar, life);
+        if let PortEvent::CheckClosed { faulty_peer, life } = event {
+            return self.check_faulty_link(h, faulty_peer, life);
         }
 
         if self
@@ -478,7 +478,7 @@ impl World {
                     self.on_elections_dialled(h, peer);
                 }
             }
-            PortEvent::Judge { .. } => unreachable!("handled above"),
+            PortEvent::CheckClosed { .. } => unreachable!("handled above"),
         }
     }
 
@@ -562,12 +562,12 @@ impl World {
         } else {
             Kind::Quorum
         };
-        let liar = if kind == Kind::Quorum {
+        let faulty_peer = if kind == Kind::Quorum {
             self.foreign_peers.faulty_leaders.pop_front()
         } else {
             None
         };
-        if liar.is_none() && !self.is_foreign(to) {
+        if faulty_peer.is_none() && !self.is_foreign(to) {
             return false;
         }
 
@@ -576,7 +576,7 @@ impl World {
         } else {
             self.foreign_listens(to)
         };
-        if liar.is_none() && !(listens && self.reachable(from, to)) {
+        if faulty_peer.is_none() && !(listens && self.reachable(from, to)) {
             machine::with(|kernel| kernel.dialled(socket, Err(ErrorKind::ConnectionRefused)));
             self.process_orders();
             return true;
@@ -585,7 +585,7 @@ impl World {
         let name = machine::with(|kernel| kernel.name());
         let key = self.net.open(
             kind,
-            [from, if liar.is_some() { from } else { to }],
+            [from, if faulty_peer.is_some() { from } else { to }],
             [socket, name],
         );
         machine::with(|kernel| {
@@ -593,7 +593,7 @@ impl World {
             kernel.dialled(socket, Ok(address(to, port)));
         });
 
-        match liar {
+        match faulty_peer {
             Some(seed) => self.foreign_peers.add_faulty_leader(seed, from, name, key),
             None => {
                 if kind == Kind::Quorum {
@@ -654,7 +654,7 @@ impl World {
                     }
                 }
                 Err(error) => {
-                    self.on_peer_event(h, PeerEvent::Objects(format!("malformed bytes: {error}")))
+                    self.on_peer_event(h, PeerEvent::Violation(format!("malformed bytes: {error}")))
                 }
             },
             (Stream::Link(_), Message::Closed) => {

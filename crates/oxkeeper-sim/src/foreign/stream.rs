@@ -50,7 +50,7 @@ impl Stream {
     }
 
     /// Writes more nodes in their current state.
-    pub fn go_on(&mut self, tree: &Tree, nodes: usize) {
+    pub fn write_nodes(&mut self, tree: &Tree, nodes: usize) {
         for _ in 0..nodes {
             let Some(path) = self.left.pop() else { return };
             // Deleted since its parent was written; the transaction follows the snapshot.
@@ -79,7 +79,7 @@ impl Stream {
 
     /// Writes the remaining nodes.
     pub fn finish(mut self, tree: &Tree) -> Bytes {
-        self.go_on(tree, usize::MAX);
+        self.write_nodes(tree, usize::MAX);
         Writer::new(&mut self.out).string("/");
         self.out.into()
     }

@@ -89,7 +89,7 @@ fn follows(release: Release, packets: Vec<Packet>) -> Vec<Packet> {
             match output {
                 Output::Write => inputs.push_front(Input::Written),
                 Output::Send { packet, .. } => sent.push(packet),
-                Output::Tell(PeerEvent::Objects(text)) => panic!("{text}"),
+                Output::Report(PeerEvent::Violation(text)) => panic!("{text}"),
                 _ => {}
             }
         }
@@ -201,7 +201,7 @@ fn fuzzy_snapshot_includes_concurrent_changes() {
     create(&mut tree, 2, "/b");
 
     let mut stream = stream::Stream::begin(&tree);
-    stream.go_on(&tree, 1);
+    stream.write_nodes(&tree, 1);
     create(&mut tree, 3, "/a/late");
     create(&mut tree, 4, "/c");
     let image = stream.finish(&tree);

@@ -23,7 +23,7 @@ pub struct Vote {
 
 impl Vote {
     /// The vote of an observer.
-    pub const NOBODY: Vote = Vote {
+    pub const NONE: Vote = Vote {
         leader: ServerId(i64::MIN),
         zxid: Zxid(i64::MIN),
         epoch: Epoch(i64::MIN),
@@ -99,9 +99,9 @@ impl Votes {
             config,
             round: 0,
             state: PeerState::Looking,
-            proposal: Vote::NOBODY,
-            own: Vote::NOBODY,
-            settled: (Vote::NOBODY, 0),
+            proposal: Vote::NONE,
+            own: Vote::NONE,
+            settled: (Vote::NONE, 0),
             in_round: BTreeMap::new(),
             outside: BTreeMap::new(),
             silence_ms: SILENCE_MS_MIN,
@@ -140,7 +140,7 @@ impl Votes {
         self.own = if self.is_voter(self.me) {
             vote
         } else {
-            Vote::NOBODY
+            Vote::NONE
         };
 
         self.state = PeerState::Looking;

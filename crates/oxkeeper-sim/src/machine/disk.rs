@@ -37,7 +37,7 @@ pub struct Pace {
 pub struct PacedDisk {
     pub disk: FaultDisk,
     pub pace: Arc<Pace>,
-    pub planted: Option<Mutant>,
+    pub mutant: Option<Mutant>,
 }
 
 impl PacedDisk {
@@ -50,7 +50,7 @@ impl PacedDisk {
 
         pass_point("before the disk works");
         self.wait(name, of_log);
-        let done = if self.planted == Some(Mutant::SyncErrorSwallowed) {
+        let done = if self.mutant == Some(Mutant::SyncErrorSwallowed) {
             work().or(Ok(()))
         } else {
             work()
@@ -179,7 +179,7 @@ impl Disk for PacedDisk {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         pass_point("before a file is named");
-        if self.planted == Some(Mutant::SnapshotNamedTooLate) {
+        if self.mutant == Some(Mutant::SnapshotNamedTooLate) {
             return self.disk.rename(from, &one_later(to));
         }
 
@@ -201,7 +201,7 @@ impl Disk for PacedDisk {
     fn remove(&self, path: &Path) -> io::Result<()> {
         pass_point("before a file is removed");
         let stays = matches!(
-            self.planted,
+            self.mutant,
             Some(Mutant::SnapshotBesideLog | Mutant::LostTruncation)
         ) && is_log(path);
         if stays {
@@ -240,7 +240,7 @@ impl DiskFile for PacedFile {
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         pass_point("before a write");
         let done = self.file.write_at(offset, bytes);
-        if self.disk.planted == Some(Mutant::SyncErrorSwallowed) {
+        if self.disk.mutant == Some(Mutant::SyncErrorSwallowed) {
             done.or(Ok(()))
         } else {
             done
@@ -258,7 +258,7 @@ impl DiskFile for PacedFile {
 
     fn set_length(&self, length: u64) -> io::Result<()> {
         let cuts = length < self.file.length()?;
-        if cuts && self.disk.planted == Some(Mutant::LostTruncation) {
+        if cuts && self.disk.mutant == Some(Mutant::LostTruncation) {
             Ok(())
         } else {
             self.file.set_length(length)

@@ -13,7 +13,7 @@ use oxkeeper_zab::{Event as ZabEvent, LinkEnd, LinkId, ZabReport};
 use std::collections::VecDeque;
 
 pub(crate) struct FaultInjector {
-    planted: Option<Mutant>,
+    mutant: Option<Mutant>,
     random: Random,
     /// Forged inputs that the replica has yet to receive.
     forged: VecDeque<Event>,
@@ -26,9 +26,9 @@ pub(crate) struct FaultInjector {
 }
 
 impl FaultInjector {
-    pub(crate) fn new(planted: Option<Mutant>) -> FaultInjector {
+    pub(crate) fn new(mutant: Option<Mutant>) -> FaultInjector {
         FaultInjector {
-            planted,
+            mutant,
             random: Random::new(0, "spoiler"),
             forged: VecDeque::new(),
             looking: true,
@@ -45,13 +45,13 @@ impl FaultInjector {
         zab: impl Fn() -> Option<ZabReport>,
     ) -> Option<Event> {
         if self
-            .planted
-            .is_some_and(|bug| !self.timing.filter(bug, &mut input, &zab))
+            .mutant
+            .is_some_and(|mutant| !self.timing.filter(mutant, &mut input, &zab))
         {
             return None;
         }
 
-        match (self.planted, &mut input) {
+        match (self.mutant, &mut input) {
             (Some(Mutant::AckBeforeSync), Event::Persisted(done)) if !is_truncation(done) => {
                 return None;
             }
@@ -99,7 +99,7 @@ impl FaultInjector {
     }
 
     pub(crate) fn alter_deadline(&self, deadline: Millis) -> Millis {
-        if self.planted == Some(Mutant::TimerFiresEarly) {
+        if self.mutant == Some(Mutant::TimerFiresEarly) {
             deadline - Millis(1)
         } else {
             deadline
@@ -114,14 +114,16 @@ impl FaultInjector {
             }
         }
 
-        let Some(bug) = self.planted else { return };
+        let Some(mutant) = self.mutant else { return };
         let mut batch = out.persist.split_off(persists);
         self.forged.extend(
-            bug.tamper_with_batch(&mut batch)
+            mutant
+                .tamper_with_batch(&mut batch)
                 .into_iter()
                 .map(Event::Persisted),
         );
-        if bug == Mutant::AckBeforeSync || bug == Mutant::DiffAckedBeforeSync && self.looking {
+        if mutant == Mutant::AckBeforeSync || mutant == Mutant::DiffAckedBeforeSync && self.looking
+        {
             self.forged.extend(
                 Mutant::forged_confirmations(&batch)
                     .into_iter()
@@ -131,12 +133,12 @@ impl FaultInjector {
         out.persist.append(&mut batch);
 
         for mut output in out.peers.split_off(peers) {
-            if self.timing.pass(bug, &mut output) {
-                self.pass(bug, output, &mut out.peers);
+            if self.timing.pass(mutant, &mut output) {
+                self.pass(mutant, output, &mut out.peers);
             }
         }
 
-        match bug {
+        match mutant {
             Mutant::SyncOvertaken => out.peers[peers..].sort_by_key(is_sync),
             Mutant::AcksBackwards => {
                 let both =
@@ -193,7 +195,7 @@ impl FaultInjector {
 
     /// Runs after an apply.
     pub(crate) fn tamper_with_deliveries(&mut self, out: &mut Outputs) {
-        match self.planted {
+        match self.mutant {
             Some(Mutant::WatchAfterReply) => {
                 out.deliveries.sort_by_key(|delivery| !delivery.is_reply)
             }
@@ -246,8 +248,8 @@ impl FaultInjector {
     }
 
     /// Passes on a peer output, unless the mutant alters it.
-    fn pass(&mut self, bug: Mutant, output: PeerOutput, out: &mut Vec<PeerOutput>) {
-        match (bug, output) {
+    fn pass(&mut self, mutant: Mutant, output: PeerOutput, out: &mut Vec<PeerOutput>) {
+        match (mutant, output) {
             (
                 Mutant::VoteWithoutZxid,
                 PeerOutput::Notify {
@@ -268,10 +270,10 @@ impl FaultInjector {
                     _ => None,
                 };
                 out.extend(
-                    self.tamper_with_packet(bug, packet)
+                    self.tamper_with_packet(mutant, packet)
                         .map(|packet| PeerOutput::Send { link, packet }),
                 );
-                if let Some(zxid) = proposed.filter(|_| bug == Mutant::CommitWithProposal) {
+                if let Some(zxid) = proposed.filter(|_| mutant == Mutant::CommitWithProposal) {
                     out.push(PeerOutput::Send {
                         link,
                         packet: Packet::Commit { zxid },
@@ -282,8 +284,8 @@ impl FaultInjector {
         }
     }
 
-    fn tamper_with_packet(&mut self, bug: Mutant, packet: Packet) -> Option<Packet> {
-        let lost = match (&packet, bug) {
+    fn tamper_with_packet(&mut self, mutant: Mutant, packet: Packet) -> Option<Packet> {
+        let lost = match (&packet, mutant) {
             (Packet::Proposal { .. }, Mutant::ProposalLost)
             | (Packet::Commit { .. }, Mutant::CommitLost) => self.random.below(50) == 0,
             (Packet::Proposal { zxid, txn }, Mutant::CloseAltered) => {

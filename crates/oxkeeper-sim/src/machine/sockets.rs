@@ -260,9 +260,9 @@ impl Kernel {
     pub(super) fn close(&mut self, id: u64) {
         self.end(id);
         if let Some(socket) = self.sockets.all.remove(&id) {
-            let place = (socket.machine, socket.own.port());
-            if self.sockets.listeners.get(&place) == Some(&id) {
-                self.sockets.listeners.remove(&place);
+            let listener = (socket.machine, socket.own.port());
+            if self.sockets.listeners.get(&listener) == Some(&id) {
+                self.sockets.listeners.remove(&listener);
             }
             for (waiting, _) in socket.backlog {
                 self.close(waiting);

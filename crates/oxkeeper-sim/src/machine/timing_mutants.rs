@@ -36,11 +36,11 @@ impl TimingMutants {
     /// Alters an input. Returns false if it is dropped.
     pub(crate) fn filter(
         &mut self,
-        bug: Mutant,
+        mutant: Mutant,
         input: &mut Event,
         zab: &dyn Fn() -> Option<ZabReport>,
     ) -> bool {
-        match (bug, input) {
+        match (mutant, input) {
             (
                 Mutant::LateProbeDropped,
                 Event::Peer(ZabEvent::Notification { notification, .. }),
@@ -97,7 +97,7 @@ impl TimingMutants {
     }
 
     /// Alters a peer output. Returns false if it is dropped.
-    pub(crate) fn pass(&mut self, bug: Mutant, output: &mut PeerOutput) -> bool {
+    pub(crate) fn pass(&mut self, mutant: Mutant, output: &mut PeerOutput) -> bool {
         match output {
             PeerOutput::Role { role, .. } => {
                 let is_serving = matches!(
@@ -114,7 +114,7 @@ impl TimingMutants {
                 self.leader = Some(*leader);
                 let has_observed =
                     matches!(self.served_as.take(), Some(RoleChange::Observing { .. }));
-                return !(bug == Mutant::ObserverDialHangs && has_observed);
+                return !(mutant == Mutant::ObserverDialHangs && has_observed);
             }
             _ => {}
         }

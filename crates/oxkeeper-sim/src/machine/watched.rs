@@ -57,8 +57,8 @@ pub enum Observation {
         zab: Box<ZabReport>,
     },
     /// A learner's request was processed, with the resulting disk requests.
-    Asked {
-        asked: LearnerRequest,
+    Request {
+        request: LearnerRequest,
         persists: Vec<Persist>,
         is_closed: bool,
     },
@@ -95,7 +95,7 @@ pub struct Watched {
     old_learner: Option<(LinkId, OldLearner)>,
     old_learners: bool,
     fault_injector: FaultInjector,
-    planted: Option<Mutant>,
+    mutant: Option<Mutant>,
     lease_tap: LeaseTap,
     lease_mutants: Option<LeaseMutants>,
     budget: Option<Budget>,
@@ -144,10 +144,10 @@ impl Watched {
             counter_max: options.counter_max(),
             old_learner: None,
             old_learners: options.old_learners,
-            fault_injector: FaultInjector::new(options.planted),
-            planted: options.planted,
+            fault_injector: FaultInjector::new(options.mutant),
+            mutant: options.mutant,
             lease_tap: LeaseTap::new(machine),
-            lease_mutants: options.planted.map(LeaseMutants::new),
+            lease_mutants: options.mutant.map(LeaseMutants::new),
             budget: Budget::of(options, machine),
             deadlines: Deadlines::default(),
             held_sessions: Vec::new(),
@@ -204,7 +204,7 @@ impl Watched {
         }
 
         self.announce(&input);
-        let asked = LearnerRequest::of(&input);
+        let request = LearnerRequest::of(&input);
         let acked = ack_of(&input).map(|acked| (acked, self.committed()));
         let [persists, peers, controls] = lengths(&effects.io);
         let held = self.replica.held_inputs();
@@ -223,17 +223,20 @@ impl Watched {
         }
 
         let out = &mut effects.io;
-        if let Some(asked) = asked.as_ref().filter(|_| self.replica.held_inputs() > held) {
-            self.observe(Observation::Held(asked.link()));
+        if let Some(request) = request
+            .as_ref()
+            .filter(|_| self.replica.held_inputs() > held)
+        {
+            self.observe(Observation::Held(request.link()));
         }
-        if let Some(asked) = asked.filter(|_| !self.is_used_up()) {
+        if let Some(request) = request.filter(|_| !self.is_used_up()) {
             let closes = |output: &PeerOutput| match output {
-                PeerOutput::CloseLink { link, .. } => *link == asked.link(),
+                PeerOutput::CloseLink { link, .. } => *link == request.link(),
                 _ => false,
             };
             let is_closed = out.peers[peers..].iter().any(closes);
-            self.observe(Observation::Asked {
-                asked,
+            self.observe(Observation::Request {
+                request,
                 persists: out.persist[persists..].to_vec(),
                 is_closed,
             });
@@ -466,7 +469,7 @@ impl CoreReplica for Watched {
             }
         }
 
-        if let (Some(mutant), Event::Read(read)) = (self.planted, &mut event) {
+        if let (Some(mutant), Event::Read(read)) = (self.mutant, &mut event) {
             read_mutants::alter_read(mutant, read);
         }
 
@@ -525,7 +528,7 @@ impl CoreReplica for Watched {
             }));
         }
 
-        if let Some(mutant) = self.planted {
+        if let Some(mutant) = self.mutant {
             read_mutants::alter_responses(mutant, state, self.replica.options(), effects);
         }
         self.fault_injector.tamper_with_deliveries(&mut effects.io);

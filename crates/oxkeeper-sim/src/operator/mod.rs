@@ -65,7 +65,7 @@ fn is_eligible(options: &RunOptions) -> bool {
         options.members == Members::Same && !options.weighted && !options.observer_masters;
     is_plain
         && options.voters >= 3
-        && options.planted.is_none()
+        && options.mutant.is_none()
         && !Others::of(options).members
         && options.faults > 0
 }

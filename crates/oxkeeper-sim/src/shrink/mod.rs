@@ -127,9 +127,9 @@ impl Search<'_> {
     fn simplify(&mut self) {
         for setting in SETTINGS {
             let present = self.present();
-            let mut smooth = present.clone();
-            (setting.smooth)(&mut smooth);
-            if smooth != present {
+            let mut simplified = present.clone();
+            (setting.reset)(&mut simplified);
+            if simplified != present {
                 let mut reduction = self.best.clone();
                 reduction.words.push(setting.name.to_string());
                 self.attempt(reduction);

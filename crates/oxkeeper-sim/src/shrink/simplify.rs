@@ -16,18 +16,18 @@ pub struct Setting {
     pub name: &'static str,
     /// Describes the value if it is not the default.
     pub unusual: fn(&RunOptions) -> Option<String>,
-    pub smooth: fn(&mut RunOptions),
+    pub reset: fn(&mut RunOptions),
 }
 
 const fn setting(
     name: &'static str,
     unusual: fn(&RunOptions) -> Option<String>,
-    smooth: fn(&mut RunOptions),
+    reset: fn(&mut RunOptions),
 ) -> Setting {
     Setting {
         name,
         unusual,
-        smooth,
+        reset,
     }
 }
 
@@ -44,10 +44,10 @@ pub const SETTINGS: &[Setting] = &[
     setting(
         "left-dead",
         |o| {
-            (o.left_dead() != LeftDead::Nobody)
+            (o.left_dead() != LeftDead::None)
                 .then(|| "some stay dead when faults are over".to_string())
         },
-        |o| o.left_dead = LeftDead::Nobody,
+        |o| o.left_dead = LeftDead::None,
     ),
     setting(
         "locks",
@@ -88,7 +88,7 @@ pub const SETTINGS: &[Setting] = &[
                 o.voters = 3;
                 o.weighted = false;
                 o.members = Members::Same;
-                o.left_dead = LeftDead::Nobody;
+                o.left_dead = LeftDead::None;
                 o.weights.clear();
             }
         },
@@ -219,7 +219,7 @@ pub fn simplify(options: RunOptions, words: &[String]) -> Result<RunOptions, Str
                     .iter()
                     .find(|setting| setting.name == word)
                     .ok_or_else(|| format!("--simplify does not know '{word}'"))?;
-                (setting.smooth)(&mut simple);
+                (setting.reset)(&mut simple);
             }
         }
     }
@@ -263,8 +263,8 @@ fn fitted(fault: &Fault, options: &RunOptions) -> Option<Fault> {
         | OrderlyStop { target }
         | FilesSlow { target, .. }
         | Transfer { via: target, .. }
-        | Lie(ProtocolFault::Vote { target, .. } | ProtocolFault::Learner { target, .. })
-        | Stranger { target, .. } => {
+        | Protocol(ProtocolFault::Vote { target, .. } | ProtocolFault::Learner { target, .. })
+        | Impostor { target, .. } => {
             if let Target::Server(h) = target {
                 *h %= servers;
             }
@@ -275,7 +275,7 @@ fn fitted(fault: &Fault, options: &RunOptions) -> Option<Fault> {
         Wipe { .. } => return None,
         NextList { .. } if options.members == Members::Same => return None,
         Burst(burst) => burst.server %= servers,
-        Rot { server, .. } | Replaced { server, .. } if *server >= servers => return None,
+        Corruption { server, .. } | Replaced { server, .. } if *server >= servers => return None,
         Strain(fault::Strain::Flood { client, .. } | fault::Strain::Hops { client, .. })
         | ClientMoves { client }
         | HolderAlone { client, .. }

@@ -37,13 +37,13 @@ const DRIFT_PPM_MAX: u64 = 100_000;
 /// A request in flight.
 #[derive(Clone, Debug)]
 pub struct Pending {
-    pub asked: Operation,
+    pub operation: Operation,
     /// The latest zxid that any client had written or read when this request began.
     pub acked_before: Zxid,
     /// The zxid that an earlier sync guarantees to this session's reads.
     pub synced_before: Zxid,
     /// Simulated microseconds.
-    pub asked_at: u64,
+    pub submitted_at: u64,
 }
 
 pub struct Client {
@@ -179,7 +179,9 @@ impl Client {
 
     /// Whether a request from this time or earlier has no response.
     pub(crate) fn has_waited_since(&self, at: u64) -> bool {
-        self.pending.values().any(|pending| pending.asked_at <= at)
+        self.pending
+            .values()
+            .any(|pending| pending.submitted_at <= at)
     }
 }
 
@@ -271,19 +273,19 @@ impl World {
         if client.is_read_only {
             let data = format!("{c}.{}", client.next_ticket).into_bytes();
             let refused = client.random.chance(10);
-            let (asked, request) = if refused {
+            let (operation, request) = if refused {
                 requests::write(&mut client.random, data)
             } else {
                 requests::read(&mut client.random)
             };
-            self.submit(c, asked, request);
+            self.submit(c, operation, request);
             return;
         }
 
         let room = self.options.pipeline.saturating_sub(client.pending.len());
         let wanted = 1 + client.random.index(self.options.pipeline);
         let mut count = room.min(wanted);
-        if !self.healed {
+        if !self.faults_ended {
             count = client.depth.adjust(count);
         }
 
@@ -304,16 +306,16 @@ impl World {
 
             // After the faults, a lock may wait for a session to expire, and each leader change by
             // `reconfig` resets all timeouts.
-            let may_ask_for_members = !self.healed || self.options.locks == Locks::None;
-            let asks_for_members = self.options.members == Members::Asked
+            let may_reconfigure = !self.faults_ended || self.options.locks == Locks::None;
+            let reconfigures = self.options.members == Members::Asked
                 && client.random.chance(1)
-                && may_ask_for_members;
-            let (asked, request) = if asks_for_members {
+                && may_reconfigure;
+            let (operation, request) = if reconfigures {
                 requests::members(&mut client.random, self.hosts.len())
             } else {
                 requests::draw(&mut client.random, data, watches, &mut client.made)
             };
-            self.submit(c, asked, request);
+            self.submit(c, operation, request);
         }
     }
 
@@ -327,16 +329,16 @@ impl World {
             .retain(|number, _| client.pending.contains_key(number));
 
         let (number, request) = if client.session.keeper_flags().is_none() {
-            let asked = Operation::Get {
+            let operation = Operation::Get {
                 path: FLAGS_PATH.into(),
                 watch: false,
             };
             (
-                self.submit(c, asked, read_flags().request),
+                self.submit(c, operation, read_flags().request),
                 KeeperRequest::Flags,
             )
         } else {
-            let (asked, request, extended) = keeper::draw(
+            let (operation, request, extended) = keeper::draw(
                 &mut client.random,
                 &self.check.model,
                 client.watches.len() < 12,
@@ -348,7 +350,7 @@ impl World {
             {
                 return false;
             }
-            (self.record_pending(c, asked), request)
+            (self.record_pending(c, operation), request)
         };
 
         self.clients[c].keeper_requests.insert(number, request);
@@ -356,9 +358,9 @@ impl World {
     }
 
     /// Submits a request, and returns its ticket number.
-    pub(super) fn submit(&mut self, c: usize, asked: Operation, request: Request) -> u64 {
+    pub(super) fn submit(&mut self, c: usize, operation: Operation, request: Request) -> u64 {
         let now = self.client_millis(c);
-        let number = self.record_pending(c, asked);
+        let number = self.record_pending(c, operation);
         let client = &mut self.clients[c];
         if client.session.submit(Ticket(number), request, now).is_err() {
             client.pending.remove(&number);
@@ -367,12 +369,12 @@ impl World {
     }
 
     /// Records a request under the next ticket number, and returns that.
-    fn record_pending(&mut self, c: usize, asked: Operation) -> u64 {
+    fn record_pending(&mut self, c: usize, operation: Operation) -> u64 {
         let client = &mut self.clients[c];
         client.next_ticket += 1;
         let number = client.next_ticket;
 
-        if asked == Operation::Close {
+        if operation == Operation::Close {
             client.abandoned.push(client.session.id());
             self.check.session_may_end(client.session.id());
         }
@@ -381,19 +383,19 @@ impl World {
             .conn
             .is_some_and(|(_, server)| self.check.is_deposed(server));
         self.check.counts.deposed_syncs +=
-            u64::from(at_deposed && matches!(asked, Operation::Sync { .. }));
+            u64::from(at_deposed && matches!(operation, Operation::Sync { .. }));
 
         let acked_before = self.check.acked_max.max(self.check.read_max);
         let synced_before = client.synced;
         let pending = Pending {
-            asked,
+            operation,
             acked_before,
             synced_before,
-            asked_at: self.now,
+            submitted_at: self.now,
         };
         self.trace
             .note(self.now, Actor::Client(c), "ask", &[number as i64], || {
-                format!("{number} {:?}", pending.asked)
+                format!("{number} {:?}", pending.operation)
             });
         client.pending.insert(number, pending);
         number
@@ -587,16 +589,16 @@ impl World {
         let seen = client.seen;
         let keeper = client.keeper_requests.remove(&number);
         self.check
-            .session_is_alive(session, client.session.timeout_ms(), pending.asked_at);
+            .session_is_alive(session, client.session.timeout_ms(), pending.submitted_at);
 
         let is_refused = [ErrorCode::NotReadOnly, ErrorCode::ConnectionLoss]
             .map(ErrorCode::number)
             .contains(&error);
         let is_unlogged = self
             .check
-            .is_unlogged_failure(session, &pending.asked, reply);
+            .is_unlogged_failure(session, &pending.operation, reply);
         if is_refused {
-            self.check_refusal_for_space(c, &pending.asked);
+            self.check_refusal_for_space(c, &pending.operation);
         } else if is_unlogged {
             self.check.on_unlogged_failure(c, seen, &pending, reply);
         } else {
@@ -615,13 +617,13 @@ impl World {
             self.check
                 .fail("Watch", format!("client {}: {text}", c + 1));
         }
-        if let Some((watching, path)) = pending.asked.watch(error == 0)
+        if let Some((watching, path)) = pending.operation.watch(error == 0)
             && (error == 0 || error == points::NO_NODE)
         {
             client.watches.add(watching, path);
         }
 
-        match &pending.asked {
+        match &pending.operation {
             Operation::Create {
                 sequential: true,
                 path,
@@ -640,7 +642,8 @@ impl World {
             _ => {}
         }
 
-        client.served |= self.healed && pending.asked.is_write() && !is_refused && !is_unlogged;
+        client.served |=
+            self.faults_ended && pending.operation.is_write() && !is_refused && !is_unlogged;
     }
 
     /// Ends the connection on the client's side, and schedules the next attempt.
@@ -659,7 +662,7 @@ impl World {
         // committed.
         client
             .pending
-            .retain(|_, pending| pending.asked != Operation::Close);
+            .retain(|_, pending| pending.operation != Operation::Close);
         client.session.on_disconnected();
         let last_seen = client.session.last_zxid();
         client.watches.on_disconnected(&self.check.model, last_seen);

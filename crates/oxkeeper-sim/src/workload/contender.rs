@@ -72,7 +72,7 @@ enum Next {
     /// A connection on which to send its request.
     Ask,
     /// The response to this ticket.
-    Answer(u64),
+    Response(u64),
     Event,
 }
 
@@ -97,7 +97,7 @@ pub struct Contender {
     /// It has held the lock since the faults ended. Always true with short epochs, where sessions
     /// may never expire because each new leader resets their timeouts.
     pub had_turn: bool,
-    planted: Option<Mutant>,
+    mutant: Option<Mutant>,
     /// For the `lock-while-closing` mutant: `lives_until` before the close began.
     lived_until: Millis,
 }
@@ -118,7 +118,7 @@ impl Contender {
             left: None,
             writing: None,
             had_turn: options.counter_max().is_some(),
-            planted: options.planted,
+            mutant: options.mutant,
             lived_until: Millis(0),
         }
     }
@@ -140,7 +140,7 @@ impl Contender {
         self.until = until;
     }
 
-    fn enter_line(&mut self, now: u64, healed: bool) {
+    fn enter_line(&mut self, now: u64, faults_ended: bool) {
         if !self.same_id {
             self.ids += 1;
             self.prefix = protection(&format!("{}.{}", self.index, self.ids));
@@ -149,7 +149,7 @@ impl Contender {
         self.watched.clear();
         self.phase = Phase::InLine(Turn::new(LOCK_DIR, &self.prefix, KIND, b"", Rule::First(1)));
 
-        let gives_up = !healed && self.random.chance(20);
+        let gives_up = !faults_ended && self.random.chance(20);
         self.until = if gives_up {
             now + self.random.below(1_000_000)
         } else {
@@ -158,8 +158,8 @@ impl Contender {
         self.advance(Input::Begin);
     }
 
-    fn hold(&mut self, turn: Turn, placed: Placed, now: u64, healed: bool) {
-        let long = !healed && self.random.chance(15);
+    fn hold(&mut self, turn: Turn, placed: Placed, now: u64, faults_ended: bool) {
+        let long = !faults_ended && self.random.chance(15);
         let us = if long {
             self.random.between(1_000_000, 6_000_000)
         } else {
@@ -253,7 +253,7 @@ impl World {
 
     fn is_certain(&self, c: usize) -> bool {
         let client = &self.clients[c];
-        let until = match (self.options.planted, &client.contender) {
+        let until = match (self.options.mutant, &client.contender) {
             (Some(Mutant::LockForever), _) => return !client.session.is_closing(),
             (Some(Mutant::LockWhileClosing), Some(contender)) if client.session.is_closing() => {
                 contender.lived_until
@@ -280,10 +280,10 @@ impl World {
             .for_each(|contender| contender.lived_until = lives_until);
         self.contender_decides(c);
 
-        let contender = self.clients[c].contender.as_mut().expect("looked at above");
+        let contender = self.clients[c].contender.as_mut().expect("checked above");
         if contender.next == Next::Ask {
-            let ask = contender.ask.clone().expect("there is one to be asked");
-            let moves = !self.healed
+            let ask = contender.ask.clone().expect("a request is due");
+            let moves = !self.faults_ended
                 && matches!(ask, Ask::Create { .. })
                 && contender.random.chance(MOVES_PERCENT);
             self.submit_lock_request(c, &ask);
@@ -297,14 +297,14 @@ impl World {
 
     fn contender_decides(&mut self, c: usize) {
         let now = self.now;
-        let healed = self.healed;
+        let faults_ended = self.faults_ended;
         let certain = self.is_certain(c);
         let contender = self.clients[c].contender.as_mut().expect("there is one");
         let due = now >= contender.until;
         let writes = contender.writing.is_none();
 
         match &contender.phase {
-            Phase::Resting if due => contender.enter_line(now, healed),
+            Phase::Resting if due => contender.enter_line(now, faults_ended),
             Phase::InLine(turn) if due => {
                 let leave = turn.leave();
                 contender.leave(leave);
@@ -321,7 +321,7 @@ impl World {
                 self.write_under_lock(c, &placed);
             }
             _ if writes && contender.left.is_some() && contender.random.chance(5) => {
-                let placed = contender.left.take().expect("just looked at");
+                let placed = contender.left.take().expect("checked above");
                 self.write_under_lock(c, &placed);
             }
             _ => {}
@@ -332,7 +332,7 @@ impl World {
     /// exists.
     fn write_under_lock(&mut self, c: usize, placed: &Placed) {
         let fence = placed.fence.0.to_string();
-        let check = match self.options.planted {
+        let check = match self.options.mutant {
             Some(Mutant::LockLateWrite) => "/".to_string(),
             _ => placed.node.clone(),
         };
@@ -372,20 +372,20 @@ impl World {
             return;
         }
 
-        let unwatched = self.options.planted == Some(Mutant::LockUnwatched);
+        let unwatched = self.options.mutant == Some(Mutant::LockUnwatched);
         let (op, request) = requested(ask, unwatched);
         let number = self.submit(c, op, request);
         self.clients[c]
             .contender
             .as_mut()
             .expect("there is one")
-            .next = Next::Answer(number);
+            .next = Next::Response(number);
     }
 
     /// The response that a mutant forges instead of sending the request.
     fn mutant_response(&self, c: usize, ask: &Ask) -> Option<Result<Answer, ClientError>> {
         let contender = self.clients[c].contender.as_ref()?;
-        match (self.options.planted?, ask, &contender.phase) {
+        match (self.options.mutant?, ask, &contender.phase) {
             (Mutant::LockSecondNode, Ask::Delete { .. }, Phase::InLine(_)) => {
                 Some(Ok(Answer::Done))
             }
@@ -431,11 +431,11 @@ impl World {
             return;
         }
 
-        if contender.next != Next::Answer(number) {
+        if contender.next != Next::Response(number) {
             return;
         }
 
-        let ask = contender.ask.clone().expect("it was asked for");
+        let ask = contender.ask.clone().expect("a request is in flight");
         if matches!(ask, Ask::Create { .. }) && result.is_err() && contender.random.chance(30) {
             // It gives up without knowing whether its node was created.
             contender.until = contender.until.min(self.now);
@@ -443,7 +443,7 @@ impl World {
 
         let mut result = result.and_then(|reply| read(&ask, reply));
         let mut session = client.session.id();
-        match (contender.planted, &mut result) {
+        match (contender.mutant, &mut result) {
             (Some(Mutant::LockByName), Ok(Answer::Stat(Some(stat)))) => {
                 session.0 = stat.ephemeral_owner
             }
@@ -477,7 +477,7 @@ impl World {
 
     fn lock_steps(&mut self, c: usize, input: Input) {
         let now = self.now;
-        let healed = self.healed;
+        let faults_ended = self.faults_ended;
         let client = &mut self.clients[c];
         let contender = client.contender.as_mut().expect("there is one");
         let Some(outcome) = contender.advance(input) else {
@@ -490,12 +490,12 @@ impl World {
             std::mem::replace(&mut contender.phase, Phase::Resting),
         ) {
             (Ok(Some(mut placed)), Phase::InLine(turn)) => {
-                if contender.planted == Some(Mutant::LockFenceOfName) {
+                if contender.mutant == Some(Mutant::LockFenceOfName) {
                     placed.fence.0 = placed.node[placed.node.len() - 10..]
                         .parse()
                         .expect("the server has put a number there");
                 }
-                contender.hold(turn, placed.clone(), now, healed);
+                contender.hold(turn, placed.clone(), now, faults_ended);
                 self.lock_is_held(c, placed);
             }
             (
@@ -539,7 +539,7 @@ impl World {
         let others = self.other_holders(c);
         let Some(holder) = self.holder(c) else { return };
         let contender = self.clients[c].contender.as_mut().expect("there is one");
-        contender.had_turn |= self.healed;
+        contender.had_turn |= self.faults_ended;
         self.check.on_lock_held(holder, &placed, &others);
     }
 }

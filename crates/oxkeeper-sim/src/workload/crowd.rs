@@ -15,7 +15,7 @@ use oxkeeper_proto::jute::Writer;
 use oxkeeper_types::{CreateMode, OpCode, SessionId, Xid, Zxid, acl};
 
 /// The number of ephemeral paths that idle sessions compete for.
-const PLACES: u64 = 40;
+const EPHEMERAL_PATHS: u64 = 40;
 
 /// Connection generations from here on belong to no client's session, so their responses are
 /// dropped.
@@ -156,16 +156,16 @@ fn initial_bytes(r: &mut Random, timeout_ms: i32) -> Vec<u8> {
         });
     };
 
-    let place = |r: &mut Random| {
-        let path = format!("/w{}", r.below(PLACES));
+    let create_ephemeral = |r: &mut Random| {
+        let path = format!("/w{}", r.below(EPHEMERAL_PATHS));
         call::create(&path, None, &acl::open_acl(), CreateMode::Ephemeral).request
     };
     if r.chance(50) {
-        append(place(r));
+        append(create_ephemeral(r));
     }
     if r.chance(20) {
         append(call::raw(OpCode::CloseSession, "", Vec::new()).request);
-        append(place(r));
+        append(create_ephemeral(r));
     }
 
     bytes

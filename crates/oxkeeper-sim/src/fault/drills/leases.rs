@@ -80,7 +80,7 @@ impl World {
         self.expect_undisturbed("clients through an outage", clients, |world| {
             world.isolate_from_peers(server);
             world.run_with_reads(r, us);
-            world.net.heal(world.now);
+            world.net.end_faults(world.now);
             world.run_with_reads(r, us + REDIAL_US);
         });
     }

@@ -40,8 +40,8 @@ impl ForeignPeers {
 
 impl World {
     pub(crate) fn inject_protocol_fault(&mut self, fault: ProtocolFault) {
-        self.check.counts.lies += 1;
-        self.check.has_strangers = true;
+        self.check.counts.protocol_faults += 1;
+        self.check.has_faulty_peers = true;
         match fault {
             ProtocolFault::Leader { seed } => self.foreign_peers.faulty_leaders.push_back(seed),
             ProtocolFault::Vote { target, seed } => {
@@ -88,7 +88,7 @@ impl World {
 
     /// Sends the votes queued for this server. They matter most while it is looking.
     pub(crate) fn send_forged_votes(&mut self, h: usize) {
-        if self.healed || self.is_foreign(h) {
+        if self.faults_ended || self.is_foreign(h) {
             return;
         }
 
@@ -149,7 +149,7 @@ impl World {
                 }
             }
             Message::Closed => {
-                self.check.counts.lies_refused += u64::from(link.peer.expects_close());
+                self.check.counts.protocol_faults_refused += u64::from(link.peer.expects_close());
                 self.foreign_peers.faulty_peers.remove(&name);
                 return;
             }
@@ -192,7 +192,7 @@ impl World {
                 }
                 WireOutput::Cut => {
                     self.net.close(self.now, key, side);
-                    self.check.counts.lies_refused += 1;
+                    self.check.counts.protocol_faults_refused += 1;
                     self.foreign_peers.faulty_peers.remove(&name);
                     return;
                 }
@@ -203,7 +203,14 @@ impl World {
             let life = self.hosts[h].life;
             self.at(
                 self.now + CLOSE_WITHIN_US,
-                Event::Foreign(h, 0, PortEvent::Judge { liar: name, life }),
+                Event::Foreign(
+                    h,
+                    0,
+                    PortEvent::CheckClosed {
+                        faulty_peer: name,
+                        life,
+                    },
+                ),
             );
         }
     }
@@ -235,7 +242,14 @@ impl World {
         if host.resumed_at + CLOSE_WITHIN_US > self.now {
             return self.at(
                 host.resumed_at + CLOSE_WITHIN_US,
-                Event::Foreign(h, 0, PortEvent::Judge { liar: name, life }),
+                Event::Foreign(
+                    h,
+                    0,
+                    PortEvent::CheckClosed {
+                        faulty_peer: name,
+                        life,
+                    },
+                ),
             );
         }
 
