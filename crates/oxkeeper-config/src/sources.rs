@@ -5,11 +5,10 @@
 //! file.
 
 use std::collections::BTreeMap;
-use std::io;
-use std::path::Path;
 
+use crate::file::ReadFile;
 use crate::jvm::{self, JvmOption, Variable};
-use crate::options::{OptionDef, Place};
+use crate::options::{KeySource, OptionDef};
 use crate::properties::{self, Entry};
 use crate::report::{At, ConfigError};
 
@@ -41,9 +40,6 @@ pub enum MainSource {
     /// `port dataDir [tickTime] [maxClientCnxns]`, ZooKeeper's short form for a standalone server.
     Arguments(Vec<String>),
 }
-
-/// Reads a file to the end; `Ok(None)` if there is none.
-pub type ReadFile<'a> = dyn FnMut(&Path) -> io::Result<Option<String>> + 'a;
 
 /// A value and its location.
 #[derive(Clone, Debug)]
@@ -89,16 +85,18 @@ impl Sources {
                 (path.clone(), entries)
             }
             MainSource::Arguments(arguments) => {
-                ("command line".to_string(), of_arguments(arguments)?)
+                ("command line".to_string(), argument_entries(arguments)?)
             }
         };
-        let mut properties = BTreeMap::new();
+
         let variable = |name: &str| match name {
             "SERVER_JVMFLAGS" => Some(inputs.server_jvmflags.clone()),
             "JVMFLAGS" => Some(inputs.jvmflags.clone()),
             _ => variable(name),
         };
         let jvm_options = jvm::options(jvm::SERVER, &inputs.properties, &variable, read_file)?;
+
+        let mut properties = BTreeMap::new();
         for option in &jvm_options {
             if let Some((key, value)) = option.property() {
                 properties.insert(
@@ -113,6 +111,7 @@ impl Sources {
                 );
             }
         }
+
         Ok(Sources {
             main_name,
             entries,
@@ -163,7 +162,7 @@ impl Sources {
     pub(crate) fn family(&self, row: &OptionDef) -> BTreeMap<String, Found> {
         let prefix = row.name.trim_end_matches('*');
         let mut family = BTreeMap::new();
-        if row.place == Place::Generic {
+        if row.place == KeySource::Generic {
             let prefix = format!("zookeeper.{prefix}");
             for name in self.properties.keys() {
                 if let (Some(end), Some(found)) = (name.strip_prefix(&prefix), self.property(name))
@@ -172,6 +171,7 @@ impl Sources {
                 }
             }
         }
+
         for entry in self.entries.iter().filter(|e| row.covers(&e.key)) {
             family.insert(entry.key[prefix.len()..].to_string(), self.found(entry));
         }
@@ -189,7 +189,7 @@ pub(crate) fn entry(key: &str, value: &str) -> Entry {
 }
 
 /// ZooKeeper's `ServerConfig.parse(String[])`.
-fn of_arguments(arguments: &[String]) -> Result<Vec<Entry>, ConfigError> {
+fn argument_entries(arguments: &[String]) -> Result<Vec<Entry>, ConfigError> {
     if !(2..=4).contains(&arguments.len()) {
         let text = format!(
             "{} arguments; expected a configuration file, or: port dataDir [tickTime] \
@@ -198,6 +198,7 @@ fn of_arguments(arguments: &[String]) -> Result<Vec<Entry>, ConfigError> {
         );
         return Err(ConfigError::Arguments { text });
     }
+
     let keys = ["clientPort", "dataDir", "tickTime", "maxClientCnxns"];
     Ok(keys
         .into_iter()
