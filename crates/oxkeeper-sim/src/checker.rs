@@ -23,6 +23,15 @@ impl World {
         if self.operator.is_some() {
             return self.watch_for_operator(h, seen);
         }
+        if let Observation::Started {
+            last,
+            digest,
+            epochs,
+        } = seen
+        {
+            return self.check_start(h, last, digest, epochs);
+        }
+
         let World {
             hosts,
             check,
@@ -30,79 +39,20 @@ impl World {
             now,
             died,
             foreign_peers,
-            options,
             ..
         } = self;
         let actor = Actor::Server(h);
         let host = &mut hosts[h];
-        if let Observation::Started {
-            last,
-            digest,
-            epochs,
-        } = seen
-        {
-            let shadow = host.shadow(last);
-            trace.note(*now, actor, "start", &[last.0], || {
-                format!("at zxid {last}, log {:?}", shadow.last())
-            });
-            let Some(running) = &mut host.running else {
-                return;
-            };
-            let (accepted, current) = epochs.unwrap_or((Epoch(0), Epoch(0)));
-            running.mode = if epochs.is_some() {
-                Mode::Looking
-            } else {
-                Mode::Standalone
-            };
-            running.durable = DurableNow {
-                log: last,
-                accepted,
-                current,
-            };
-            running.shadow = shadow;
-            running.applied = (last, digest);
-            host.ends.on_start(last).unwrap_or_else(|how| {
-                check.fail("Durability", format!("server {} {how}", h + 1));
-            });
-            // Its peers cannot tell an impostor under its ID from a ZooKeeper server whose disk was
-            // then replaced.
-            let may_be_impersonated = check.has_strangers || Others::of(options).liars;
-            let is_excused =
-                |why: &String| may_be_impersonated && why.contains("its data directory is empty");
-            if !host.is_damaged
-                && degraded::reason(&host.disk, &host.dirs).is_some_and(|why| !is_excused(&why))
-            {
-                check.fail(
-                    "recovery",
-                    format!(
-                        "server {} mistakes the effects of a crash for corruption",
-                        h + 1
-                    ),
-                );
-            }
-            if let Some(before) = running.last_synced.take().filter(|_| last == Zxid::NONE)
-                && LastSynced::read(&host.disk, &host.dirs)
-                    .is_some_and(|after| after.last < before.last)
-            {
-                check.fail(
-                    "Durability",
-                    format!(
-                        "degraded server {} forgets that it had synced {}",
-                        h + 1,
-                        before.last
-                    ),
-                );
-            }
-            return check.on_start(h, last, &running.shadow.zxids);
-        }
+
         let Some(running) = &mut host.running else {
             return;
         };
-        let mut installs = false;
-        let mut looks = false;
+
+        let mut installs_snapshot = false;
+        let mut is_looking = false;
         let was_holding = check.is_holding(h);
         match seen {
-            Observation::Started { .. } => unreachable!("looked at above"),
+            Observation::Started { .. } => unreachable!("checked above"),
             Observation::Logged(text) => {
                 trace.note(*now, actor, "log", &[], || text.clone());
                 check.on_logged(h, &text);
@@ -139,6 +89,7 @@ impl World {
                     let acked = running.acks.entry(link).or_insert(zxid);
                     *acked = zxid.max(*acked);
                 }
+
                 let quorums =
                     Quorums::new(&host.list, host.proposed.as_ref().or(host.kept.as_ref()));
                 // After a reconfiguration that removes this leader's vote, its successor commits
@@ -146,22 +97,23 @@ impl World {
                 if host.list.voters().any(|voter| voter.id == host.id) {
                     check.on_ack(h, running, &zab, &quorums);
                 }
+
                 check.on_commit(h, running, committed, &zab, &quorums);
                 check.on_foreign_ack(running, link, zxid, &zab, &quorums, |id| {
                     foreign_peers.is_foreign(id)
                 });
             }
-            Observation::Asked {
-                asked,
+            Observation::Request {
+                request,
                 is_closed: false,
                 ..
-            } if check.is_follower(h) => check.on_relayed(h, &asked),
-            Observation::Asked {
-                asked,
+            } if check.is_follower(h) => check.on_relayed(h, &request),
+            Observation::Request {
+                request,
                 persists,
                 is_closed,
-            } if !is_closed => check.on_request(h, &asked, &persists),
-            Observation::Asked { .. } => {}
+            } if !is_closed => check.on_request(h, &request, &persists),
+            Observation::Request { .. } => {}
             // An observer master must respond in arrival order, whether or not it holds the
             // request.
             Observation::Held(_) if check.is_follower(h) => {}
@@ -181,6 +133,7 @@ impl World {
                     request,
                     Persist::Append { .. } | Persist::RollLog
                 ));
+
                 match &request {
                     Persist::Append { zxid, txn } => {
                         check.on_append(h, running, *zxid, txn);
@@ -194,7 +147,7 @@ impl World {
                     Persist::InstallSnapshot { zxid } => {
                         host.ends.may_reach(*zxid);
                         host.ends.installing = Some(*zxid);
-                        installs = true;
+                        installs_snapshot = true;
                     }
                     _ => {}
                 }
@@ -229,7 +182,7 @@ impl World {
             Observation::Peer(output) => {
                 trace.note(*now, actor, "peer", &[], || points::peer_text(&output));
                 on_peer_output(check, h, running, &output);
-                looks = matches!(
+                is_looking = matches!(
                     output,
                     PeerOutput::Role {
                         role: RoleChange::Looking,
@@ -267,15 +220,90 @@ impl World {
                 }
             }
         }
+
         if !was_holding && self.check.is_holding(h) {
             self.disturb_hold();
         }
-        if installs {
+        if installs_snapshot {
             self.on_snapshot_install(h);
         }
-        if looks {
+        if is_looking {
             self.send_forged_votes(h);
         }
+    }
+
+    /// Checks what a process has recovered. `epochs` are the accepted and the current one, which a
+    /// standalone server lacks.
+    fn check_start(&mut self, h: usize, last: Zxid, digest: u64, epochs: Option<(Epoch, Epoch)>) {
+        let World {
+            hosts,
+            check,
+            trace,
+            now,
+            options,
+            ..
+        } = self;
+        let host = &mut hosts[h];
+
+        let shadow = host.shadow(last);
+        trace.note(*now, Actor::Server(h), "start", &[last.0], || {
+            format!("at zxid {last}, log {:?}", shadow.last())
+        });
+
+        let Some(running) = &mut host.running else {
+            return;
+        };
+
+        let (accepted, current) = epochs.unwrap_or((Epoch(0), Epoch(0)));
+        running.mode = if epochs.is_some() {
+            Mode::Looking
+        } else {
+            Mode::Standalone
+        };
+        running.durable = DurableNow {
+            log: last,
+            accepted,
+            current,
+        };
+        running.shadow = shadow;
+        running.applied = (last, digest);
+
+        host.ends.on_start(last).unwrap_or_else(|how| {
+            check.fail("Durability", format!("server {} {how}", h + 1));
+        });
+
+        // Its peers cannot tell an impostor under its ID from a ZooKeeper server whose disk was
+        // then replaced.
+        let may_be_impersonated = check.has_faulty_peers || Others::of(options).faulty_peers;
+        let is_excused =
+            |reason: &String| may_be_impersonated && reason.contains("its data directory is empty");
+        if !host.is_damaged
+            && degraded::reason(&host.disk, &host.dirs).is_some_and(|reason| !is_excused(&reason))
+        {
+            check.fail(
+                "recovery",
+                format!(
+                    "server {} mistakes the effects of a crash for corruption",
+                    h + 1
+                ),
+            );
+        }
+
+        if let Some(before) = running.last_synced.take().filter(|_| last == Zxid::NONE)
+            && LastSynced::read(&host.disk, &host.dirs)
+                .is_some_and(|after| after.last < before.last)
+        {
+            check.fail(
+                "Durability",
+                format!(
+                    "degraded server {} forgets that it had synced {}",
+                    h + 1,
+                    before.last
+                ),
+            );
+        }
+
+        check.on_start(h, last, &running.shadow.zxids);
     }
 
     /// The last zxid that a server has applied.
@@ -291,15 +319,16 @@ impl World {
 /// Records what has become durable.
 fn confirm(check: &mut Checks, running: &mut Running, done: Persisted, died: bool) {
     running.disk_requests -= usize::from(!matches!(done, Persisted::Log { .. }));
+
     match done {
         Persisted::Log { through } => running.durable.log = through,
         Persisted::AcceptedEpoch(epoch) => running.durable.accepted = epoch,
         Persisted::CurrentEpoch(epoch) => running.durable.current = epoch,
         Persisted::CannotTruncate { last } => {
             running.history_is(last);
-            check.counts.cuts_of_two += u64::from(died);
+            check.counts.failed_truncations += u64::from(died);
         }
-        Persisted::Healed => check.counts.wounds_healed += 1,
+        Persisted::Healed => check.counts.repairs += 1,
         Persisted::Truncated { .. } => {}
     }
 }
@@ -319,11 +348,11 @@ fn on_peer_output(check: &mut Checks, h: usize, running: &mut Running, output: &
                 check.counts.snapshots_sent += 1;
             }
         }
-        PeerOutput::CloseLink { link, why } => {
+        PeerOutput::CloseLink { link, why: reason } => {
             running.acks.remove(link);
             // Only the first reason counts: packets still in flight can look like violations.
             if running.ended.insert(*link) {
-                check.on_link_end(h, why);
+                check.on_link_end(h, reason);
             }
         }
         PeerOutput::Role { role, .. } => {

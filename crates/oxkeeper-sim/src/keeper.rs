@@ -40,7 +40,7 @@ pub(crate) enum KeeperRequest {
 /// Runs with a built-in mutant leave the extensions out, so that they do not shift the seeds that
 /// are known to find it.
 pub(crate) fn is_simulated(options: &RunOptions) -> bool {
-    options.planted.is_none()
+    options.mutant.is_none()
 }
 
 /// `keeperExtensions` of a machine: mostly on everywhere, sometimes off or mixed.
@@ -77,12 +77,13 @@ pub(crate) fn draw(
             true => calls::list_with_data(&path, filter, watch).0,
             false => calls::filtered_list(&path, filter, watch).0,
         };
-        let asked = Operation::Children {
+
+        let operation = Operation::Children {
             path: path.clone(),
             watch,
         };
         return (
-            asked,
+            operation,
             KeeperRequest::List {
                 path,
                 filter,
@@ -91,9 +92,11 @@ pub(crate) fn draw(
             request,
         );
     }
+
     let is_lone = r.chance(50);
     let mut parts = vec![draw_extension(r, model)];
-    for _ in 0..if is_lone { 0 } else { r.below(4) } {
+    let more_parts = if is_lone { 0 } else { r.below(4) };
+    for _ in 0..more_parts {
         let part = if r.chance(50) {
             draw_extension(r, model)
         } else {
@@ -101,6 +104,7 @@ pub(crate) fn draw(
         };
         parts.insert(r.index(parts.len() + 1), part);
     }
+
     let request = if is_lone {
         calls::raw_write(&parts[0]).0
     } else {
@@ -121,6 +125,7 @@ fn draw_extension(r: &mut Random, model: &Model) -> Write<'static> {
     } else {
         stat.version + r.below(2) as i32
     };
+
     match r.below(3) {
         0 => Write::CheckNotExists(CheckVersionRequest {
             path: path.into(),
@@ -194,7 +199,7 @@ impl Checks {
                 with_data,
             } => (
                 "keeper lists",
-                check_list(&self.model, path, (*filter, *with_data), reply),
+                check_list(&self.model, path, *filter, *with_data, reply),
             ),
             KeeperRequest::Writes { parts, is_lone } => {
                 // The rule for all writes reports a missing transaction.
@@ -203,10 +208,11 @@ impl Checks {
                 };
                 (
                     "keeper writes",
-                    check_writes(&self.model, (parts, *is_lone), entry, reply),
+                    check_writes(&self.model, parts, *is_lone, entry, reply),
                 )
             }
         };
+
         self.count(name);
         if let Err(text) = verdict {
             self.fail(
@@ -240,12 +246,14 @@ fn check_flags(reply: &Reply) -> Result<(), String> {
 fn check_list(
     model: &Model,
     path: &str,
-    (filter, with_data): (ChildFilter, bool),
+    filter: ChildFilter,
+    with_data: bool,
     reply: &Reply,
 ) -> Result<(), String> {
     let Some(parent) = model.stat(path, reply.zxid) else {
         return expect("the error", reply.error, ErrorCode::NoNode.number());
     };
+
     let mut expected = Vec::new();
     for name in model.children(path, reply.zxid) {
         let child = format!("{}/{name}", path.trim_end_matches('/'));
@@ -265,6 +273,7 @@ fn check_list(
             ));
         }
     }
+
     let actual = match with_data {
         true => calls::list_with_data(path, filter, false)
             .1
@@ -290,6 +299,7 @@ fn check_list(
             })
         }
     };
+
     let mut actual = actual.map_err(|error| error.to_string())?;
     actual.0.sort_by(|a, b| a.0.cmp(&b.0));
     expect("the list", actual, (expected, parent))
@@ -297,7 +307,8 @@ fn check_list(
 
 fn check_writes(
     model: &Model,
-    (parts, is_lone): (&[Write], bool),
+    parts: &[Write],
+    is_lone: bool,
     entry: &TxnEntry,
     reply: &Reply,
 ) -> Result<(), String> {
@@ -305,6 +316,7 @@ fn check_writes(
     let Txn::Multi(records) = &entry.txn else {
         return Ok(());
     };
+
     let error_of = |record: &Txn| {
         if let Txn::Error { code } = record {
             *code
@@ -317,14 +329,17 @@ fn check_writes(
         .map(error_of)
         .enumerate()
         .find(|(_, code)| *code != 0);
+
     // The session checkers cover these.
-    if failure.is_some_and(|(_, code)| {
+    let is_session_error = failure.is_some_and(|(_, code)| {
         [EphemeralOnLocalSession, SessionExpired, SessionMoved]
             .iter()
             .any(|e| e.number() == code)
-    }) {
+    });
+    if is_session_error {
         return Ok(());
     }
+
     let decided = failure.map_or(records.len(), |(at, _)| at + 1);
     for (at, (part, record)) in parts.iter().zip(records).enumerate().take(decided) {
         let Some(expected) = outcome(part, |path| stat_before(model, entry, &records[..at], path))
@@ -358,6 +373,7 @@ fn check_writes(
             w.int(error);
         }
     };
+
     for (at, (part, record)) in parts
         .iter()
         .zip(records)
@@ -369,6 +385,7 @@ fn check_writes(
             w.int(error_of(record));
             continue;
         }
+
         header(w, part.op(), false, 0);
         match part {
             Write::CreateIfNotExists(_) | Write::Standard(MultiOp::Create { .. }) => {
@@ -381,6 +398,7 @@ fn check_writes(
         }
     }
     header(w, -1, true, -1);
+
     let error = failure.filter(|_| is_lone).map_or(0, |(_, code)| code);
     expect(
         "the response",
@@ -442,6 +460,7 @@ fn stat_before(model: &Model, entry: &TxnEntry, earlier: &[Txn], path: &str) -> 
     let time = entry.header.time;
     let mut node = model.stat(path, Zxid(zxid.0 - 1));
     let data_length = DATA.len() as i32;
+
     for record in earlier {
         node = match record {
             Txn::Create {
@@ -488,5 +507,6 @@ fn stat_before(model: &Model, entry: &TxnEntry, earlier: &[Txn], path: &str) -> 
             _ => node,
         };
     }
+
     node
 }

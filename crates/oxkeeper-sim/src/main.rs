@@ -14,6 +14,7 @@ use oxkeeper_types::Zxid;
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, ExitCode, Output, Stdio};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
 /// The same allocator as in the server binary.
@@ -44,7 +45,7 @@ struct Arguments {
     without: Vec<usize>,
     /// Settings to reset to their defaults, `until=MILLISECONDS` and `clients=NUMBER`, as a shrunk
     /// run prints them.
-    #[arg(long, alias = "simpler", value_delimiter = ',')]
+    #[arg(long, value_delimiter = ',')]
     simplify: Vec<String>,
     /// Use default constants, without load spikes, deposed leaders or file corruption.
     #[arg(long)]
@@ -53,10 +54,10 @@ struct Arguments {
     #[arg(long)]
     local_sessions: bool,
     /// Simulate only Oxkeeper servers.
-    #[arg(long, alias = "ours-alone")]
+    #[arg(long)]
     no_foreign_peers: bool,
     /// Add ZooKeeper peers and protocol violations to every run that allows them.
-    #[arg(long, alias = "with-others", conflicts_with = "no_foreign_peers")]
+    #[arg(long, conflicts_with = "no_foreign_peers")]
     foreign_peers: bool,
     /// Give every ensemble two observers that connect to followers.
     #[arg(long)]
@@ -74,10 +75,10 @@ struct Arguments {
     #[arg(long)]
     twice: bool,
     /// Enable one built-in mutant by name.
-    #[arg(long, alias = "plant")]
+    #[arg(long)]
     mutant: Option<String>,
     /// Run each built-in mutant until a seed finds it.
-    #[arg(long, alias = "museum")]
+    #[arg(long)]
     all_mutants: bool,
     /// With `--worker`: stop after the first failing seed.
     #[arg(long, hide = true)]
@@ -91,16 +92,17 @@ fn main() -> ExitCode {
     let arguments = Arguments::parse();
     // Refuses a bad option once, instead of in every worker.
     options(arguments.start, &arguments);
+
     if arguments.worker {
-        return work(&arguments);
+        return run_worker(&arguments);
     }
     if arguments.all_mutants {
         return run_mutants(&arguments);
     }
     match arguments.seed {
         Some(seed) if arguments.shrink => shrink_seed(seed, &arguments),
-        Some(seed) => one(seed, &arguments),
-        None => many(&arguments),
+        Some(seed) => run_seed(seed, &arguments),
+        None => run_batch(&arguments),
     }
 }
 
@@ -111,6 +113,7 @@ fn options(seed: u64, arguments: &Arguments) -> RunOptions {
     } else {
         RunOptions::of_seed(seed)
     };
+
     options.faults_skipped = arguments.without.clone();
     if arguments.local_sessions {
         options.enable_local_sessions();
@@ -121,9 +124,10 @@ fn options(seed: u64, arguments: &Arguments) -> RunOptions {
     if arguments.foreign_peers {
         options.others = Others::ALL;
     }
-    options.planted = arguments.mutant.as_deref().map(|name| {
+
+    options.mutant = arguments.mutant.as_deref().map(|name| {
         Mutant::of_name(name).unwrap_or_else(|| {
-            let names: Vec<&str> = Mutant::ALL.iter().map(|bug| bug.name()).collect();
+            let names: Vec<&str> = Mutant::ALL.iter().map(|mutant| mutant.name()).collect();
             eprintln!(
                 "unknown mutant {name}; the mutants are: {}",
                 names.join(", ")
@@ -131,6 +135,7 @@ fn options(seed: u64, arguments: &Arguments) -> RunOptions {
             std::process::exit(2)
         })
     });
+
     if let Some(voters) = arguments.voters {
         options.voters = voters;
         options.weighted &= voters >= 5;
@@ -141,11 +146,13 @@ fn options(seed: u64, arguments: &Arguments) -> RunOptions {
             options.observers = 0;
         }
     }
+
     if arguments.observer_masters && options.voters > 1 {
         options.observers = 2;
         options.observer_masters = true;
         options.others.members = false;
     }
+
     if arguments.operator {
         options.always_operates = true;
         options.members = Members::Same;
@@ -157,6 +164,7 @@ fn options(seed: u64, arguments: &Arguments) -> RunOptions {
         options.faults = 1;
         options.weights.clear();
     }
+
     simplify(options.settled(), &arguments.simplify).unwrap_or_else(|text| {
         let known: Vec<&str> = SETTINGS.iter().map(|setting| setting.name).collect();
         eprintln!(
@@ -167,7 +175,7 @@ fn options(seed: u64, arguments: &Arguments) -> RunOptions {
     })
 }
 
-fn one(seed: u64, arguments: &Arguments) -> ExitCode {
+fn run_seed(seed: u64, arguments: &Arguments) -> ExitCode {
     let options = options(seed, arguments);
     println!("{options}");
     let outcome = run(&options, true);
@@ -180,7 +188,7 @@ fn one(seed: u64, arguments: &Arguments) -> ExitCode {
 }
 
 /// This program with its own arguments, overridden by `more`.
-fn again(more: &[String]) -> Command {
+fn own_command(more: &[String]) -> Command {
     let mut command = Command::new(std::env::current_exe().expect("the executable has a path"));
     command
         .args(
@@ -199,6 +207,7 @@ fn broken(output: &Output) -> Option<String> {
     if let Some((_, broken)) = text.split_once("BROKEN ") {
         return broken.lines().next().map(str::to_string);
     }
+
     let errors = String::from_utf8_lossy(&output.stderr);
     (output.status.code() != Some(0))
         .then(|| format!("ShouldNotBeTriggered: {}", errors.trim().replace('\n', " ")))
@@ -218,29 +227,32 @@ fn kind(broken: &str) -> String {
 /// Shrinks a failing seed and prints a summary. Each run is a child process, because an assertion
 /// may abort it.
 fn shrink_seed(seed: u64, arguments: &Arguments) -> ExitCode {
-    let play = |reduction: &Reduction, more: &[&str]| {
+    let run_reduced = |reduction: &Reduction, more: &[&str]| {
         let mut arguments = reduction.arguments();
         arguments.extend(more.iter().map(|argument| argument.to_string()));
-        again(&arguments)
+        own_command(&arguments)
             .output()
             .expect("the program can start itself")
     };
+
     let whole = options(seed, arguments);
     let worker = ["--worker"];
     let first = Reduction {
         without: arguments.without.clone(),
         words: arguments.simplify.clone(),
     };
-    let Some(rule) = broken(&play(&first, &worker)) else {
+    let Some(rule) = broken(&run_reduced(&first, &worker)) else {
         println!("seed {seed} breaks no rule");
         return ExitCode::SUCCESS;
     };
+
     let mut breaks = |reduction: &Reduction| {
-        broken(&play(reduction, &worker)).is_some_and(|other| kind(&other) == kind(&rule))
+        broken(&run_reduced(reduction, &worker)).is_some_and(|other| kind(&other) == kind(&rule))
     };
     let smallest = shrink(&whole, first, TRIES_MAX, &mut breaks);
-    let output = play(&smallest, &[]);
+    let output = run_reduced(&smallest, &[]);
     let small = simplify(whole, &smallest.words).expect("only known words were tried");
+
     let unusual: Vec<String> = SETTINGS
         .iter()
         .filter_map(|setting| (setting.unusual)(&small))
@@ -254,6 +266,7 @@ fn shrink_seed(seed: u64, arguments: &Arguments) -> ExitCode {
         "Seed {seed}, clients: {}, required settings: {unusual}.",
         small.clients
     );
+
     let rule = broken(&output).unwrap_or(rule);
     print!(
         "{}",
@@ -263,6 +276,7 @@ fn shrink_seed(seed: u64, arguments: &Arguments) -> ExitCode {
         "Full trace: oxkeeper-sim --seed {seed} {}",
         smallest.arguments().join(" ")
     );
+
     ExitCode::FAILURE
 }
 
@@ -289,7 +303,7 @@ fn line(outcome: &Outcome) -> String {
 }
 
 /// Seeds `start`, `start + jobs`, ..., or the one that is named; one line each.
-fn work(arguments: &Arguments) -> ExitCode {
+fn run_worker(arguments: &Arguments) -> ExitCode {
     let mut out = std::io::stdout();
     let mut seen: BTreeMap<String, u64> = BTreeMap::new();
     let seeds = arguments
@@ -297,16 +311,18 @@ fn work(arguments: &Arguments) -> ExitCode {
         .map_or(arguments.start..arguments.start + arguments.seeds, |seed| {
             seed..seed + 1
         });
+
     for seed in seeds.step_by(arguments.jobs as usize) {
         let options = options(seed, arguments);
         let outcome = run(&options, false);
         let mut text = line(&outcome);
         if arguments.twice && outcome.violation.is_none() {
-            let again = run(&options, false);
-            if again.hash != outcome.hash {
+            let second = run(&options, false);
+            if second.hash != outcome.hash {
                 text.push_str(" BROKEN Determinism: a second run did something else");
             }
         }
+
         outcome
             .seen
             .into_iter()
@@ -318,6 +334,7 @@ fn work(arguments: &Arguments) -> ExitCode {
             break;
         }
     }
+
     for (name, n) in seen {
         println!("seen {n} {name}");
     }
@@ -327,7 +344,7 @@ fn work(arguments: &Arguments) -> ExitCode {
 /// Runs each built-in mutant until a seed finds it, and prints a table row. Each run is a child
 /// process, because an assertion may abort it.
 fn run_mutants(arguments: &Arguments) -> ExitCode {
-    let bugs: Vec<Mutant> = Mutant::ALL
+    let mutants: Vec<Mutant> = Mutant::ALL
         .iter()
         .copied()
         .filter(|b| {
@@ -337,37 +354,35 @@ fn run_mutants(arguments: &Arguments) -> ExitCode {
                 .is_none_or(|name| name == b.name())
         })
         .collect();
-    let next = std::sync::atomic::AtomicUsize::new(0);
-    let missed = std::sync::atomic::AtomicUsize::new(0);
+
+    let next = AtomicUsize::new(0);
+    let missed = AtomicUsize::new(0);
     std::thread::scope(|scope| {
         for _ in 0..arguments.jobs.max(1) {
             scope.spawn(|| {
-                while let Some(bug) =
-                    bugs.get(next.fetch_add(1, std::sync::atomic::Ordering::Relaxed))
-                {
+                while let Some(mutant) = mutants.get(next.fetch_add(1, Ordering::Relaxed)) {
                     let begin = Instant::now();
-                    let found = find(*bug, arguments);
+                    let found = find(*mutant, arguments);
                     let seconds = begin.elapsed().as_secs_f64();
                     let (seed, rule) = found
                         .clone()
                         .unwrap_or(("none".to_string(), "not found".to_string()));
-                    let name = bug.name();
-                    let what = bug.what();
-                    let like = bug.like();
+
+                    let name = mutant.name();
+                    let what = mutant.what();
+                    let like = mutant.like();
                     println!("| `{name}` | {what} | {like} | {seed} | {rule} | {seconds:.1} s |");
-                    missed.fetch_add(
-                        usize::from(found.is_none()),
-                        std::sync::atomic::Ordering::Relaxed,
-                    );
+                    missed.fetch_add(usize::from(found.is_none()), Ordering::Relaxed);
                 }
             });
         }
     });
+
     let missed = missed.into_inner();
     println!(
         "{} of {} built-in mutants found",
-        bugs.len() - missed,
-        bugs.len()
+        mutants.len() - missed,
+        mutants.len()
     );
     if missed == 0 {
         ExitCode::SUCCESS
@@ -377,10 +392,10 @@ fn run_mutants(arguments: &Arguments) -> ExitCode {
 }
 
 /// The first seed that finds a mutant, and the violated rule.
-fn find(bug: Mutant, arguments: &Arguments) -> Option<(String, String)> {
+fn find(mutant: Mutant, arguments: &Arguments) -> Option<(String, String)> {
     let program = std::env::current_exe().expect("the executable has a path");
     let seeds = arguments.start..arguments.start + arguments.seeds;
-    bug.candidates(seeds).find_map(|seed| {
+    mutant.candidates(seeds).find_map(|seed| {
         let number = seed.to_string();
         let mut command = Command::new(&program);
         command.args([
@@ -392,8 +407,9 @@ fn find(bug: Mutant, arguments: &Arguments) -> Option<(String, String)> {
             "--start",
             &number,
             "--mutant",
-            bug.name(),
+            mutant.name(),
         ]);
+
         let output = command
             .env("RUST_BACKTRACE", "0")
             .output()
@@ -424,6 +440,7 @@ impl Total {
             self.coverage.add(name, n.parse().ok()?);
             return None;
         }
+
         let words: Vec<&str> = line.split(' ').collect();
         let seed: u64 = words.get(1)?.parse().ok()?;
         self.coverage.seeds += 1;
@@ -434,6 +451,7 @@ impl Total {
                 name => self.coverage.add(name, n),
             }
         }
+
         if let Some(at) = line.find("BROKEN") {
             self.broken.push(format!("seed {seed}: {}", &line[at..]));
             println!("seed {seed}: {}", &line[at..]);
@@ -442,13 +460,14 @@ impl Total {
     }
 }
 
-fn many(arguments: &Arguments) -> ExitCode {
+fn run_batch(arguments: &Arguments) -> ExitCode {
     let begin = Instant::now();
     println!(
         "seeds {}..{}",
         arguments.start,
         arguments.start + arguments.seeds - 1
     );
+
     let (sender, lines) = std::sync::mpsc::channel();
     let end = arguments.start + arguments.seeds;
     let jobs = arguments.jobs.max(1);
@@ -460,6 +479,7 @@ fn many(arguments: &Arguments) -> ExitCode {
         })
         .collect();
     drop(sender);
+
     let mut total = Total::default();
     for line in lines {
         total.take(&line);
@@ -467,6 +487,7 @@ fn many(arguments: &Arguments) -> ExitCode {
     for worker in workers {
         worker.join().expect("a supervisor does not panic");
     }
+
     let hours = total.simulated_us as f64 / 3.6e9;
     let took = begin.elapsed().as_secs_f64();
     let seeds = total.coverage.seeds;
@@ -475,6 +496,7 @@ fn many(arguments: &Arguments) -> ExitCode {
         hours * 3600.0 / took
     );
     print!("{}", total.coverage.table());
+
     // Floors apply only to unmodified seeds.
     let is_usual = |seed: u64| options(seed, arguments) == RunOptions::of_seed(seed).settled();
     let usual = (arguments.start..end).take(100).all(is_usual);
@@ -483,11 +505,13 @@ fn many(arguments: &Arguments) -> ExitCode {
     } else {
         Vec::new()
     };
+
     println!("{} broken", total.broken.len());
     total.broken.iter().for_each(|text| println!("  {text}"));
     too_low
         .iter()
         .for_each(|sentence| println!("TOO LOW: {sentence}"));
+
     if total.broken.is_empty() && too_low.is_empty() {
         ExitCode::SUCCESS
     } else {
@@ -505,12 +529,13 @@ fn supervise(start: u64, end: u64, jobs: u64, sender: &std::sync::mpsc::Sender<S
             .flat_map(|(name, n)| [name.to_string(), n.to_string()])
             .collect();
         more.push("--worker".to_string());
-        let mut command = again(&more);
+        let mut command = own_command(&more);
         let mut child = command
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()
             .expect("the program can start itself");
+
         let errors = child.stderr.take().expect("piped");
         let errors = std::thread::spawn(move || {
             BufReader::new(errors)
@@ -520,6 +545,7 @@ fn supervise(start: u64, end: u64, jobs: u64, sender: &std::sync::mpsc::Sender<S
                 .collect::<Vec<_>>()
                 .join(" | ")
         });
+
         for line in BufReader::new(child.stdout.take().expect("piped"))
             .lines()
             .map_while(Result::ok)
@@ -533,11 +559,13 @@ fn supervise(start: u64, end: u64, jobs: u64, sender: &std::sync::mpsc::Sender<S
             }
             let _ = sender.send(line);
         }
+
         let status = child.wait().expect("the worker was started here");
         let text = errors.join().expect("reading does not panic");
         if status.success() {
             break;
         }
+
         let _ = sender.send(format!(
             "seed {next} hash 0 BROKEN ShouldNotBeTriggered: {text}"
         ));

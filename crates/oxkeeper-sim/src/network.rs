@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// A machine: servers first, then clients.
 pub type Node = usize;
+
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct ConnKey(pub u64);
 
@@ -78,6 +79,7 @@ impl Pipe {
         }
         self.retry
             .take_if(|retry| !is_lossy && (retry.at <= now || retry.is_window_open));
+
         let retry = self.retry.as_mut()?;
         retry.is_window_open &= !loses_data && now < retry.at;
         while retry.at <= now {
@@ -90,7 +92,9 @@ impl Pipe {
     /// Takes the head, or the part of it that the bandwidth allows.
     fn pop(&mut self, now: u64, bandwidth: u64) -> Option<Message> {
         let (arrival, mut message) = self.queue.pop_front()?;
-        if let (Message::Bytes(bytes), 1..) = (&mut message, bandwidth) {
+        if let Message::Bytes(bytes) = &mut message
+            && bandwidth > 0
+        {
             let piece = (bandwidth / PIECES_PER_SECOND).max(SEGMENT_BYTES) as usize;
             if bytes.len() > piece {
                 self.queue
@@ -231,16 +235,16 @@ impl Network {
             .is_some_and(|conn| conn.pipes.iter().any(|pipe| pipe.is_dead))
     }
 
-    /// Heals the network, and retransmits at once.
+    /// Ends the network's faults, and retransmits at once.
     pub(crate) fn restore(&mut self, now: u64) {
         for pipe in self.conns.values_mut().flat_map(|conn| &mut conn.pipes) {
             pipe.scheduled &= pipe.retry.take().is_none();
         }
-        self.heal(now);
+        self.end_faults(now);
     }
 
     /// Removes all cuts, refusals, bandwidth limits and extra delays.
-    pub fn heal(&mut self, now: u64) {
+    pub fn end_faults(&mut self, now: u64) {
         self.cut.fill(false);
         self.slow.fill(0);
         self.bandwidth.fill(0);
@@ -294,6 +298,7 @@ impl Network {
         if conn.closed[side] {
             return;
         }
+
         // TCP does not preserve message boundaries.
         match message {
             Message::Bytes(mut first) if first.len() > 1 && self.random.chance(PIECES_PERCENT) => {
@@ -315,6 +320,7 @@ impl Network {
         if pipe.is_dead {
             return;
         }
+
         let arrival = (now + delay).max(pipe.last_arrival);
         pipe.last_arrival = arrival;
         pipe.queue.push_back((arrival, message));
@@ -345,7 +351,7 @@ impl Network {
     }
 
     /// Notifies the peer of an end that was silenced.
-    pub fn tell_closed(&mut self, now: u64, key: ConnKey, side: Side) {
+    pub fn notify_closed(&mut self, now: u64, key: ConnKey, side: Side) {
         if self.conns.contains_key(&key) {
             self.push(now, key, side, Message::Closed);
             self.drop_if_over(key);
@@ -357,6 +363,7 @@ impl Network {
         if !self.conns.contains_key(&key) {
             return;
         }
+
         for side in 0..2 {
             let conn = self.conns.get_mut(&key).expect("looked up above");
             conn.pipes[side].clear();
@@ -401,11 +408,13 @@ impl Network {
         let to = conn.ends[1 - side];
         let pipe = &mut conn.pipes[side];
         pipe.scheduled = false;
+
         let direction = from * self.nodes + to;
         let reverse = to * self.nodes + from;
         if self.cut[direction] && !self.has_backoff {
             return None;
         }
+
         let mut due = pipe.queue.front()?.0.max(pipe.free_at);
         if due <= now
             && self.has_backoff
@@ -418,11 +427,13 @@ impl Network {
             self.due.push((due, key, side));
             return None;
         }
+
         let message = pipe.pop(now, pipe.bandwidth.max(self.bandwidth[direction]))?;
         if let Some((next, _)) = pipe.queue.front() {
             pipe.scheduled = true;
             self.due.push(((*next).max(now), key, side));
         }
+
         let deaf = conn.closed[1 - side];
         let kind = conn.kind;
         let name = conn.names[1 - side];
@@ -469,8 +480,9 @@ mod tests {
         let (mut net, key) = connected();
         net.set_cut(0, 1, true);
         net.send(0, key, 0, Message::Bytes(vec![1]));
+
         assert!(arrivals(&mut net, 1_500_000).is_empty());
-        net.heal(1_500_000);
+        net.end_faults(1_500_000);
         assert_eq!(arrivals(&mut net, u64::MAX), [3_000_000]);
     }
 
@@ -494,6 +506,7 @@ mod tests {
             0,
             Message::Bytes(vec![0; 3 * SEGMENT_BYTES as usize]),
         );
+
         assert_eq!(arrivals(&mut net, u64::MAX), [0, 1_000_000, 2_000_000]);
     }
 }

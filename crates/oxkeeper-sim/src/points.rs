@@ -18,7 +18,8 @@ macro_rules! points {
         pub const ALL: &[&str] = &[
             $($constant.0, $constant.1,)*
             "before the disk works", "after the disk has worked", "before an image is installed",
-            "after an image was installed", "before an apply", "after an apply", "before a delivery",
+            "after an image was installed", "before an apply", "after an apply",
+            "before a delivery",
         ];
     };
 }
@@ -26,11 +27,11 @@ macro_rules! points {
 points! {
     APPEND = "an append";
     ROLL = "a log is rolled";
-    TRUNCATE = "a log is cut";
+    TRUNCATE = "a log is truncated";
     INSTALL = "an image is asked for";
     ACCEPTED_EPOCH = "acceptedEpoch";
     CURRENT_EPOCH = "currentEpoch";
-    HEALED = "a wound is closed";
+    REPAIRED = "a repair completes";
     ESTABLISHED = "a session is established";
     CLOSE = "a client is closed";
     SERVE = "serving changes";
@@ -76,7 +77,7 @@ pub fn of_persist(request: &Persist) -> Pair {
         Persist::InstallSnapshot { .. } => INSTALL,
         Persist::AcceptedEpoch(_) => ACCEPTED_EPOCH,
         Persist::CurrentEpoch(_) => CURRENT_EPOCH,
-        Persist::Healed => HEALED,
+        Persist::Healed => REPAIRED,
     }
 }
 
@@ -161,7 +162,7 @@ pub fn input_text(input: &Event) -> String {
         }
         Event::Peer(Zab::HistoryRead { link, after, txns }) => {
             format!(
-                "history for link {} behind {after}: {:?}",
+                "history for link {} after {after}: {:?}",
                 link.0,
                 txns.as_ref().map(Vec::len)
             )

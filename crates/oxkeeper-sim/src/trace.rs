@@ -40,7 +40,8 @@ impl Trace {
         }
     }
 
-    /// `numbers` go into the hash. `detail` is called only if it is printed or counted.
+    /// `what` and `numbers` go into the hash, so renaming a kind changes the seeds' hashes.
+    /// `detail` is called only if it is printed or counted.
     pub fn note(
         &mut self,
         at: u64,
@@ -58,6 +59,7 @@ impl Trace {
         });
         what.bytes().for_each(|b| self.mix(u64::from(b)));
         numbers.iter().for_each(|n| self.mix(*n as u64));
+
         match self
             .kinds
             .iter_mut()
@@ -66,10 +68,12 @@ impl Trace {
             Some((_, times)) => *times += 1,
             None => self.kinds.push((what, 1)),
         }
+
         let is_fault = what == "fault" || what == "failpoint";
         if !self.is_shown && !is_fault {
             return;
         }
+
         let detail = detail();
         if is_fault {
             *self
@@ -77,6 +81,7 @@ impl Trace {
                 .entry(fault_name(what, &detail))
                 .or_default() += 1;
         }
+
         if self.is_shown {
             let actor = match actor {
                 Actor::World => "world".to_string(),

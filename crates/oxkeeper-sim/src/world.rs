@@ -116,7 +116,7 @@ pub struct World {
     /// Events at the current instant.
     steps_here: u64,
     /// Faults are over: nothing may fail from here on.
-    pub healed: bool,
+    pub faults_ended: bool,
     /// Quorum links whose learner takes its leader for release 0.1.0, which accepts no lease
     /// connections.
     pub(crate) links_without_status: Vec<ConnKey>,
@@ -156,6 +156,7 @@ impl World {
             Random::new(seed, "network"),
         );
         net.has_backoff = fault::has_backoff(&options);
+
         machine::install(readable);
         machine::reset(&options);
         let hosts: Vec<Host> = (0..servers).map(|n| Host::new(n, &options)).collect();
@@ -173,7 +174,7 @@ impl World {
             queue: BinaryHeap::new(),
             numbers: 0,
             steps_here: 0,
-            healed: false,
+            faults_ended: false,
             links_without_status: Vec::new(),
             snapshot_abort: None,
             alone: None,
@@ -185,17 +186,21 @@ impl World {
             detector: Detector::new(&options),
             options,
         };
+
         world.create_foreign_hosts();
         world.check.clocks = world.hosts.iter().map(|host| host.clock.clone()).collect();
+
         for n in 0..servers {
             let at = world.random.below(50_000);
             world.hosts[n].start_scheduled = true;
             world.at(at, Event::Start(n));
         }
+
         for n in 0..clients {
             let at = 20_000 + world.random.below(2_000_000);
             world.at(at, Event::Client(n, 0, ClientEvent::Connect));
         }
+
         for n in 0..world.faults.len() {
             if !world.options.faults_skipped.contains(&n) {
                 let at = world.faults[n].0;
@@ -206,6 +211,7 @@ impl World {
                 }
             }
         }
+
         world
     }
 
@@ -226,14 +232,15 @@ impl World {
         self.hosts.len() + client
     }
 
-    /// Goes on until `until`, or until a rule was broken. True where nothing was.
+    /// Processes the events up to `until`. Stops and returns false on a violation.
     pub fn run_until(&mut self, until: u64) -> bool {
         while self.check.violation.is_none() {
             match self.queue.peek() {
                 Some(Reverse(entry)) if entry.at <= until => {}
                 _ => break,
             }
-            let Reverse(Entry { at, event, .. }) = self.queue.pop().expect("looked at above");
+
+            let Reverse(Entry { at, event, .. }) = self.queue.pop().expect("checked above");
             self.steps_here = if at == self.now {
                 self.steps_here + 1
             } else {
@@ -245,15 +252,18 @@ impl World {
                     format!("{STEPS_AT_ONCE_MAX} events without time passing"),
                 );
             }
+
             self.now = at;
             self.check.now = at;
             machine::with(|kernel| kernel.now = at);
+
             self.handle(event);
             self.process_orders();
             self.check_expiries();
             self.run_detector();
             self.schedule_pipes();
         }
+
         self.now = self.now.max(until);
         self.check.now = self.now;
         self.check.violation.is_none()
@@ -274,6 +284,7 @@ impl World {
                 let Some((node, kind, name, message)) = self.net.arrive(self.now, key, side) else {
                     return;
                 };
+
                 // Clients name their ends themselves.
                 let taken = if kind == Kind::Client {
                     Some(message)
@@ -281,9 +292,11 @@ impl World {
                     self.take_foreign(other, name, message)
                 };
                 let Some(message) = taken else { return };
+
                 if node < self.hosts.len() {
                     return self.deliver(node, kind, name, message);
                 }
+
                 if let (Some(other), Message::Bytes(bytes)) = (other, &message) {
                     machine::with(|kernel| kernel.was_read(other, bytes.len()));
                 }

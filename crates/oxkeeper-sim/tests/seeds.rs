@@ -9,10 +9,10 @@ use oxkeeper_sim::{RunOptions, run};
 /// Bounds each search for a run that shows something.
 const SEEDS_MAX: usize = 20;
 
-fn planted(bug: Mutant, options: RunOptions) -> Option<&'static str> {
+fn violated_rule(mutant: Mutant, options: RunOptions) -> Option<&'static str> {
     run(
         &RunOptions {
-            planted: Some(bug),
+            mutant: Some(mutant),
             ..options
         },
         false,
@@ -27,6 +27,7 @@ fn same_seed_gives_same_trace() {
         let options = RunOptions::of_seed(seed);
         let first = run(&options, false);
         let second = run(&options, false);
+
         assert_eq!(
             (first.hash, first.events),
             (second.hash, second.events),
@@ -62,6 +63,7 @@ fn servers_that_need_longer_than_init_limit_for_a_snapshot_join() {
     };
     options.knobs.snapshot_us = 1_500_000;
     options.knobs.force_snapshot_sync = true;
+
     assert_eq!(run(&options, false).violation, None, "{options}");
 }
 
@@ -80,15 +82,17 @@ fn new_membership_serves_without_its_oldest_members() {
             .filter(|options| options.members == members);
         let mut runs = runs.take(SEEDS_MAX).peekable();
         let options = runs.peek().expect("there are always more seeds");
+
         let outcome = run(options, false);
         assert_eq!(outcome.violation, None, "{options}");
         assert!(
-            outcome.counts.lists_judged > 0,
-            "no list had to be served: {options}"
+            outcome.counts.memberships_checked > 0,
+            "no membership was checked: {options}"
         );
+
         assert!(
-            runs.any(|options| planted(Mutant::OldListKept, options).is_some()),
-            "{members:?} with the first list"
+            runs.any(|options| violated_rule(Mutant::OldListKept, options).is_some()),
+            "{members:?} with the first membership"
         );
     }
 }
@@ -110,6 +114,7 @@ fn zookeeper_peers_participate_and_faulty_peers_are_disconnected() {
         if has_all(&totals) {
             break;
         }
+
         let outcome = run(&with_others(seed), false);
         assert_eq!(outcome.violation, None, "{}", outcome.options);
         let c = outcome.counts;
@@ -118,13 +123,14 @@ fn zookeeper_peers_participate_and_faulty_peers_are_disconnected() {
             c.foreign_snapshots,
             c.foreign_acks_needed,
             c.replaced,
-            c.lies_refused,
+            c.protocol_faults_refused,
         ];
         totals
             .iter_mut()
             .zip(counts)
             .for_each(|(sum, count)| *sum += count);
     }
+
     assert!(
         has_all(&totals),
         "leaders, snapshots, needed ACKs, replaced, refused: {totals:?}"
@@ -134,14 +140,18 @@ fn zookeeper_peers_participate_and_faulty_peers_are_disconnected() {
 /// Shows that the checkers work. The part `sim` tries more mutants.
 #[test]
 fn mutants_are_found() {
-    for (bug, rule) in [
+    for (mutant, rule) in [
         (Mutant::AckBeforeSync, "PersistBeforeSend"),
         (Mutant::EventLost, "Watch"),
         (Mutant::TimerFiresEarly, "PastDeadline"),
     ] {
-        let mut runs = bug.candidates(1..).take(SEEDS_MAX).map(RunOptions::plain);
-        let options = runs.find(|options| planted(bug, options.clone()) == Some(rule));
-        let options = options.unwrap_or_else(|| panic!("no seed finds {} by {rule}", bug.name()));
+        let mut runs = mutant
+            .candidates(1..)
+            .take(SEEDS_MAX)
+            .map(RunOptions::plain);
+        let options = runs.find(|options| violated_rule(mutant, options.clone()) == Some(rule));
+        let options =
+            options.unwrap_or_else(|| panic!("no seed finds {} by {rule}", mutant.name()));
         assert_eq!(run(&options, false).violation, None, "{options}");
     }
 }

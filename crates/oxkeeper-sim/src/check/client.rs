@@ -31,33 +31,24 @@ impl fmt::Display for RequestLabel<'_> {
 }
 
 impl Checks {
-    /// Checks a response. `seen` is the latest zxid that the session saw before it.
-    pub fn on_reply(
+    /// Checks a response. `seen` is the latest zxid that the session saw before it. `keeper` is
+    /// set if the request uses Keeper's extensions.
+    pub(crate) fn on_reply(
         &mut self,
         client: usize,
         session: SessionId,
         seen: Zxid,
         pending: &Pending,
-        reply: &Reply,
-    ) {
-        self.on_any_reply(client, session, seen, (pending, None), reply);
-    }
-
-    /// The same for a request that may use Keeper's extensions.
-    pub(crate) fn on_any_reply(
-        &mut self,
-        client: usize,
-        session: SessionId,
-        seen: Zxid,
-        (pending, keeper): (&Pending, Option<&KeeperRequest>),
+        keeper: Option<&KeeperRequest>,
         reply: &Reply,
     ) {
         let Reply { zxid, error, .. } = *reply;
         let label = RequestLabel {
             client,
             session,
-            op: &pending.asked,
+            op: &pending.operation,
         };
+
         if error == ErrorCode::SessionExpired.number() || error == ErrorCode::SessionMoved.number()
         {
             return;
@@ -68,14 +59,17 @@ impl Checks {
                 format!("{label} gets a response at {zxid} after {seen}"),
             );
         }
-        if pending.asked == Operation::Close && self.is_local(session) {
+
+        if pending.operation == Operation::Close && self.is_local(session) {
             // Closing a local session has no transaction.
             return;
         }
+
         if error == ErrorCode::EphemeralOnLocalSession.number() && self.upgrades_sessions {
             self.fail("LocalSession", format!("{label} was not upgraded"));
         }
-        if pending.asked.is_write() {
+
+        if pending.operation.is_write() {
             if zxid == seen {
                 self.fail(
                     "SessionOrder",
@@ -83,7 +77,7 @@ impl Checks {
                 );
             }
             self.on_write(&label, session, pending, reply);
-        } else if matches!(pending.asked, Operation::Sync { .. }) {
+        } else if matches!(pending.operation, Operation::Sync { .. }) {
             self.counts.syncs_checked += 1;
             if zxid < pending.acked_before && !self.has_foreign_led {
                 let text = format!(
@@ -100,6 +94,7 @@ impl Checks {
                 );
                 self.fail("LinearizableRead", text);
             }
+
             self.counts.linearizable_reads +=
                 u64::from(pending.synced_before > Zxid::ZERO && !self.has_foreign_led);
             self.read_max = self.read_max.max(self.last_txn(zxid));
@@ -107,6 +102,7 @@ impl Checks {
                 self.on_read(&label, pending, reply);
             }
         }
+
         if let Some(request) = keeper {
             self.on_keeper_reply(&label, request, reply);
         }
@@ -124,12 +120,13 @@ impl Checks {
         let label = RequestLabel {
             client,
             session,
-            op: &pending.asked,
+            op: &pending.operation,
         };
+
         let needs_leader =
-            pending.asked.is_write() || matches!(pending.asked, Operation::Sync { .. });
+            pending.operation.is_write() || matches!(pending.operation, Operation::Sync { .. });
         if needs_leader
-            && pending.asked != Operation::Close
+            && pending.operation != Operation::Close
             && reply.error != ErrorCode::NotReadOnly.number()
         {
             self.fail(
@@ -140,6 +137,7 @@ impl Checks {
                 ),
             );
         }
+
         self.counts.read_only += 1;
         if !needs_leader && self.model.digests.contains_key(&reply.zxid) {
             self.on_read(&label, pending, reply);
@@ -155,17 +153,20 @@ impl Checks {
     ) {
         let Reply { zxid, error, .. } = *reply;
         self.counts.writes_acked += 1;
+
         let Some(entry) = self.committed.get(&zxid) else {
             return self.fail(
                 "Durability",
                 format!("{label} is acknowledged at {zxid}, which no server has delivered"),
             );
         };
-        if entry.header.session != session || !matches_txn(&pending.asked, entry, error) {
+
+        if entry.header.session != session || !matches_txn(&pending.operation, entry, error) {
             let text =
                 format!("{label} is acknowledged at {zxid} with {error}, which is {entry:?}");
             return self.fail("Integrity", text);
         }
+
         if zxid <= pending.acked_before {
             let text = format!(
                 "{label} is committed at {zxid}, but {} was acknowledged before it began",
@@ -173,9 +174,10 @@ impl Checks {
             );
             return self.fail("LinearizableWrite", text);
         }
+
         self.acked_max = self.acked_max.max(zxid);
         if error == 0
-            && let Operation::Set { path, .. } = &pending.asked
+            && let Operation::Set { path, .. } = &pending.operation
         {
             let actual = read_stat(&mut Reader::unbounded(&reply.body)).ok();
             let expected = self.model.stat(path, zxid);
@@ -196,9 +198,10 @@ impl Checks {
                 format!("{label} reads at {zxid}; nothing is delivered there"),
             );
         }
+
         let mut r = Reader::unbounded(&reply.body);
         let no_node = ErrorCode::NoNode.number();
-        let wrong: Option<(String, String)> = match &pending.asked {
+        let wrong: Option<(String, String)> = match &pending.operation {
             Operation::Get { path, .. } => {
                 let expected = self
                     .model
@@ -240,6 +243,7 @@ impl Checks {
                 None => return,
             },
         };
+
         self.counts.reads_checked += 1;
         if let Some((actual, expected)) = wrong {
             self.fail(
@@ -262,6 +266,7 @@ impl Checks {
         let error = reply.error;
         let no_node = ErrorCode::NoNode.number();
         let mut r = Reader::unbounded(&reply.body);
+
         Some(match op {
             Operation::GetAcl { path } => {
                 let actual = (error == 0)
@@ -364,6 +369,7 @@ fn matches_txn(op: &Operation, entry: &TxnEntry, error: i32) -> bool {
     if let Txn::Error { code } = entry.txn {
         return code == error;
     }
+
     match (op, &entry.txn) {
         (
             Operation::Create {

@@ -46,6 +46,7 @@ impl LearnerRequest {
         let Forwarded {
             session, xid, op, ..
         } = *request;
+
         (!is_transfer_packet(packet) && !oxkeeper_replica::space::is_space_packet(packet))
             .then_some(LearnerRequest {
                 link: *link,
@@ -60,7 +61,7 @@ impl LearnerRequest {
     }
 }
 
-/// The relayed request in `line` that `packet` responds to.
+/// The relayed request in `queue` that `packet` responds to.
 fn relayed(queue: &VecDeque<Awaited>, packet: &Packet) -> Option<Awaited> {
     let (Packet::Inform { txn, .. } | Packet::InformAndActivate { txn, .. }) = packet else {
         return None;
@@ -68,6 +69,7 @@ fn relayed(queue: &VecDeque<Awaited>, packet: &Packet) -> Option<Awaited> {
     queue
         .iter()
         .find(|awaited| matches!(awaited, Awaited::Relayed(..)))?;
+
     let entry = TxnEntry::read(txn).ok()?;
     // An expiry has the same xid as the creation of its session.
     let is_expiry = entry.header.cxid == 0 && matches!(entry.txn, Txn::CloseSession { .. });
@@ -83,6 +85,7 @@ impl Checks {
         if self.was_held(h, forwarded.link) {
             return;
         }
+
         let awaited = if forwarded.is_sync {
             Some(Awaited::Sync)
         } else {
@@ -95,6 +98,7 @@ impl Checks {
                 _ => None,
             })
         };
+
         match awaited {
             Some(awaited) => self
                 .learner_queues
@@ -135,14 +139,16 @@ impl Checks {
             | Packet::InformAndActivate { zxid, .. } => Awaited::Commit(*zxid),
             _ => return,
         };
+
         if self.was_held(h, link) {
             return;
         }
+
         let queue = self.learner_queues.entry((h, link)).or_default();
         let response = relayed(queue, packet).unwrap_or(response);
         if queue.front() == Some(&response) {
             queue.pop_front();
-            self.counts.learner_answers += 1;
+            self.counts.learner_responses += 1;
         } else if response == Awaited::Sync || queue.contains(&response) {
             let text = format!(
                 "server {} sends {response:?} to a learner whose oldest request waits for {:?}",

@@ -57,6 +57,7 @@ impl Checks {
             );
             self.fail("Integrity", text);
         }
+
         self.lives[h] += 1;
         self.forget_transfers(h);
         self.holds[h] = Default::default();
@@ -68,15 +69,12 @@ impl Checks {
     /// (ZOOKEEPER-3911, 4643, 4646).
     fn check_epoch_history(&mut self, h: usize, running: &Running) {
         let durable = running.durable;
-        if self
-            .leaders
-            .range(Epoch(durable.current.0 + 1)..)
-            .next()
-            .is_some()
-        {
+        let later_leader = self.leaders.range(Epoch(durable.current.0 + 1)..).next();
+        if later_leader.is_some() {
             // A later leader may have delivered transactions that this one never had.
             return;
         }
+
         let delivered = self
             .model
             .digests
@@ -117,6 +115,7 @@ impl Checks {
                 format!("server {} logs {zxid} after {last}", h + 1),
             );
         }
+
         match self.broadcast.get(&zxid) {
             Some(known) if known.txn == *txn => {}
             // A standalone server reuses the zxid of an undelivered transaction that was lost with
@@ -161,6 +160,7 @@ impl Checks {
             if !self.is_ensemble {
                 continue;
             }
+
             let leader = self.leaders.get(&zxid.epoch());
             if leader.is_none_or(|l| l.by != h || l.life != self.lives[h]) {
                 let leader = leader.map(|l| l.by + 1);
@@ -184,10 +184,10 @@ impl Checks {
     /// A correct member must not be rejected for a protocol violation. There are two benign cases:
     /// an epoch promised to a leader that failed, and a membership version from the very first
     /// leader that the others lost in a power failure.
-    pub fn on_link_end(&mut self, h: usize, why: &LinkEnd) {
+    pub fn on_link_end(&mut self, h: usize, reason: &LinkEnd) {
         const BENIGN: [&str; 2] = ["in LEADERINFO", "the learner is ahead of the leader"];
-        if let LinkEnd::Misbehaved(how) = why
-            && !self.has_strangers
+        if let LinkEnd::Misbehaved(how) = reason
+            && !self.has_faulty_peers
             && !BENIGN.iter().any(|pattern| how.contains(pattern))
         {
             self.fail(
@@ -207,7 +207,7 @@ impl Checks {
             "Missing signature",
             "snapshot is malformed",
         ];
-        if !self.has_strangers && MALFORMED.iter().any(|pattern| text.contains(pattern)) {
+        if !self.has_faulty_peers && MALFORMED.iter().any(|pattern| text.contains(pattern)) {
             self.fail("Accused", format!("server {}: {text}", h + 1));
         }
     }
@@ -247,14 +247,17 @@ impl Checks {
         self.note_elected(h, role);
         self.track_leader(h, running, role);
         self.set_tracks_sessions(h, matches!(role, RoleChange::Leading { .. }));
+
         let RoleChange::Leading { epoch } = role else {
             return;
         };
+
         self.record_durable(h, running.durable);
         let shadow = &running.shadow;
         self.establish(h, epoch, shadow.last(), |zxid| {
             zxid <= shadow.base || shadow.zxids.binary_search(&zxid).is_ok()
         });
+
         if running.durable.current != epoch {
             let text = format!(
                 "server {} leads epoch {} with currentEpoch {}",
@@ -285,10 +288,12 @@ impl Checks {
             );
             return self.fail("Leadership1", text);
         }
+
         // The last ACK can arrive after others have moved to a later epoch, whose transactions this
         // leader need not have.
         let earlier = self.model.digests.range(..Zxid::new(epoch, 0)).next_back();
         let delivered = earlier.map_or(Zxid::ZERO, |(zxid, _)| *zxid);
+
         if self.leaders.range(epoch..).next().is_none() {
             self.check_epoch_majority(h, epoch);
         }
@@ -300,6 +305,7 @@ impl Checks {
                 history,
             },
         );
+
         if !knows(delivered) {
             let text = format!(
                 "server {} leads epoch {} with a history through {history} that lacks \
@@ -329,15 +335,18 @@ impl Checks {
         } else {
             0
         };
+
         if self.jobs[h].0 != since {
             self.jobs[h] = (since, now);
         }
+
         let waited = if since == 0 {
             Millis(0)
         } else {
             now - self.jobs[h].1
         };
         let limit = Millis((options.tick_ms * u64::from(options.sync_limit + 1)) as i64);
+
         // An observer keeps its role, and so does a leader that the quorum needs.
         if running.mode == Mode::Follower && waited > limit {
             let text = format!(
@@ -354,9 +363,10 @@ impl Checks {
         self.lives[h] > 0
     }
 
-    /// What this packet promises must be on disk.
+    /// Checks a packet that a server sends to a peer.
     pub fn on_send(&mut self, h: usize, running: &Running, packet: &Packet) {
         self.record_durable(h, running.durable);
+
         if let Packet::Snap { zxid } = packet {
             self.on_snapshot_sent(running, *zxid);
         }
@@ -373,6 +383,7 @@ impl Checks {
         {
             self.check_is_reconfig(h, *zxid);
         }
+
         if let Packet::Ping {
             touched: Some(touched),
             ..
@@ -387,6 +398,12 @@ impl Checks {
         {
             self.on_revalidated(h, *session);
         }
+
+        self.check_persisted(h, running, packet);
+    }
+
+    /// PersistBeforeSend: what this packet promises must be on disk.
+    fn check_persisted(&mut self, h: usize, running: &Running, packet: &Packet) {
         let durable = running.durable;
         let broken = match packet {
             Packet::Ack { zxid } if zxid.counter() == 0 => durable.current < zxid.epoch(),
@@ -406,6 +423,7 @@ impl Checks {
             }
             _ => false,
         };
+
         if broken {
             let text = format!("server {} sends {packet:?} with {durable:?} on disk", h + 1);
             self.fail("PersistBeforeSend", text);
@@ -435,7 +453,7 @@ impl Checks {
             .broadcast
             .get(&zxid)
             .and_then(|broadcast| TxnEntry::read(&broadcast.txn).ok());
-        if !entry.is_some_and(|entry| {
+        let is_reconfig = entry.is_some_and(|entry| {
             matches!(
                 entry.txn,
                 Txn::SetData {
@@ -443,7 +461,8 @@ impl Checks {
                     ..
                 }
             )
-        }) {
+        });
+        if !is_reconfig {
             let text = format!(
                 "server {} has {zxid} activated, which is not a reconfiguration",
                 h + 1
@@ -458,6 +477,7 @@ impl Checks {
         if !zab.is_established_leader() {
             return;
         }
+
         let epoch = zab.epoch.unwrap_or_default();
         let synced = zab
             .learners
@@ -469,6 +489,7 @@ impl Checks {
             .filter(|(_, acked)| acked.epoch() == epoch && *acked > zab.last_committed)
             .collect();
         acked.sort_unstable_by_key(|(_, acked)| *acked);
+
         let has = |through| {
             quorums.contains_where(|id| {
                 acked
@@ -500,6 +521,7 @@ impl Checks {
         if through <= before || !zab.is_established_leader() || Some(through.epoch()) != zab.epoch {
             return;
         }
+
         let acked = |id| {
             let link = zab
                 .learners
@@ -516,6 +538,7 @@ impl Checks {
                 acked(id)
             }
         };
+
         if !quorums.contains_where(has) {
             let text = format!(
                 "leader {} has committed {through}, which no quorum has on disk",
@@ -531,6 +554,7 @@ impl Checks {
             running.observed = None;
             return;
         }
+
         let (last, digest) = running.applied;
         // A fuzzy ZooKeeper snapshot is ahead of its zxid until the following commits are applied.
         // That can take several steps, during which reads wait.
@@ -543,19 +567,23 @@ impl Checks {
             }
             return;
         }
+
         let last = self.last_txn(last);
         if running.observed == Some(last) {
             return;
         }
+
         self.record_durable(h, running.durable);
         if last > self.model.last {
             self.deliver(h, running, last);
         }
+
         let applied = running
             .observed
             .filter(|from| from.epoch() == last.epoch())
             .map_or(0, |from| last.0 - from.0);
         self.counts.full_batches += u64::from(applied == self.apply_batch_max);
+
         self.counts.trees_compared += 1;
         match self.model.digests.get(&last) {
             Some(expected) if *expected == digest => {}
@@ -574,6 +602,7 @@ impl Checks {
                 self.fail("TotalOrder", text);
             }
         }
+
         let from = running.observed.unwrap_or(running.shadow.base);
         let odd = running
             .shadow
@@ -589,6 +618,7 @@ impl Checks {
                 ),
             );
         }
+
         running.observed = Some(last);
     }
 
@@ -610,6 +640,7 @@ impl Checks {
         if before >= base {
             return Some(Vec::new());
         }
+
         let began_with = self.leaders.get(&base.epoch()).map(|leader| leader.history);
         if before.epoch() == base.epoch() || began_with.is_some_and(|history| history <= before) {
             // A history that has one transaction of an epoch has all earlier ones of that epoch.
@@ -619,6 +650,7 @@ impl Checks {
                 .map(|(zxid, _)| *zxid);
             return Some(zxids.filter(|zxid| zxid.epoch() == base.epoch()).collect());
         }
+
         let zxids = self.sent.get(&base)?.iter().copied();
         Some(zxids.filter(|zxid| *zxid > before).collect())
     }
@@ -638,12 +670,14 @@ impl Checks {
             );
             return self.fail("Integrity", text);
         };
+
         if zxids.last() != Some(&last) {
             return self.fail(
                 "Integrity",
                 format!("server {} delivers {last}, which is not in its log", h + 1),
             );
         }
+
         for zxid in zxids {
             self.commit(h, zxid);
         }
@@ -664,6 +698,7 @@ impl Checks {
                 format!("server {} delivers {zxid} after {before}", h + 1),
             );
         }
+
         let later = self
             .leaders
             .range(Epoch(zxid.epoch().0 + 1)..)
@@ -677,6 +712,7 @@ impl Checks {
             );
             self.fail("PrimaryIntegrity", text);
         }
+
         let Some(broadcast) = self.broadcast.get(&zxid) else {
             return self.fail(
                 "Integrity",
@@ -690,11 +726,13 @@ impl Checks {
             Ok(entry) => entry,
             Err(error) => return self.fail("Integrity", format!("{zxid} cannot be read: {error}")),
         };
+
         self.check_write(&entry, broadcast.at);
         self.check_txn_majority(h, zxid, &entry.txn);
         if let Err(text) = self.model.apply(&entry) {
             self.fail("Model", text);
         }
+
         match entry.txn {
             Txn::CreateSession { .. } => {
                 self.created.insert(entry.header.session, (self.now, zxid));
@@ -706,6 +744,7 @@ impl Checks {
         }
         self.check_session_order(&entry);
         self.on_lock_txn(&entry);
+
         self.counts.delivered += 1;
         self.committed.insert(zxid, entry);
     }

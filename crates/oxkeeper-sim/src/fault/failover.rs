@@ -36,12 +36,14 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
     let r = &mut Random::new(options.seed, "failovers");
     let span = options.duration_ms * 1000;
     let target = Target::Leader;
+
     let mut faults = Vec::new();
-    for _ in 0..if is_enabled(options) {
+    let count = if is_enabled(options) {
         r.between(2, 8)
     } else {
         0
-    } {
+    };
+    for _ in 0..count {
         let us = 5_000 << r.below(8);
         let fault = match r.below(10) {
             0..=3 if options.crashes => Fault::Kill {
@@ -59,6 +61,7 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
         };
         faults.push((r.between(span / 10, span * 9 / 10), fault));
     }
+
     faults
 }
 
@@ -82,11 +85,13 @@ pub(crate) fn steps_before(options: &RunOptions, at: u64, fault: &Fault) -> Vec<
             ..
         }
     );
+
     if !is_enabled(options)
         || !(is_isolation || is_crash || matches!(fault, Fault::ResetConnections { .. }))
     {
         return Vec::new();
     }
+
     let delay = options.network_delay_us;
     let sync = options.disk_sync_us;
     let mut steps = match is_isolation && r.chance(70) {
@@ -95,11 +100,13 @@ pub(crate) fn steps_before(options: &RunOptions, at: u64, fault: &Fault) -> Vec<
         true => vec![(3 * delay, Step::Load), (2 * delay, Step::ResetLinks)],
         false => vec![(r.below(5 * delay + sync), Step::Load)],
     };
-    for _ in 0..if options.network_faults {
+
+    let abandoned = if options.network_faults {
         r.below(3)
     } else {
         0
-    } {
+    };
+    for _ in 0..abandoned {
         // About twice the time to reconnect, resume the session and sync.
         let before = r.below(2_000 + 30 * delay + 4 * sync) << r.below(3);
         let scale = delay << r.between(1, 8);
@@ -110,18 +117,21 @@ pub(crate) fn steps_before(options: &RunOptions, at: u64, fault: &Fault) -> Vec<
             },
         ));
     }
+
     steps
 }
 
 impl World {
     pub(crate) fn take_failover_step(&mut self, step: Step) {
-        if self.healed {
+        if self.faults_ended {
             return;
         }
+
         self.trace
             .note(self.now, Actor::World, "failover step", &[], || {
                 format!("{step:?}")
             });
+
         let r = &mut Random::new(self.options.seed ^ self.now, "failover step");
         let leader = self.find(Target::Leader);
         match step {
@@ -163,6 +173,7 @@ impl World {
         let Some((key, previous)) = self.clients[c].conn else {
             return;
         };
+
         let cuts = match r.below(3) {
             0 if previous != leader => vec![(previous, leader)],
             // The previous server does not learn of the move either.
@@ -173,6 +184,7 @@ impl World {
             self.net.set_cut(from, to, true);
             self.after(stuck_us, Event::Undo(Undo::Cut(from, to, false)));
         }
+
         self.flood(c, r.draw(), r.between(1, 6));
         self.net.silence(key, 0);
         self.client_goes_to(c, (previous + 1 + r.index(servers - 1)) % servers);
@@ -185,9 +197,10 @@ impl World {
     /// A server has begun to hold its connections. Faults at planned times rarely hit so short a
     /// window, so some start from here.
     pub(crate) fn disturb_hold(&mut self) {
-        if self.healed || !is_enabled(&self.options) {
+        if self.faults_ended || !is_enabled(&self.options) {
             return;
         }
+
         let r = &mut Random::new(self.options.seed ^ self.now, "disturbed holds");
         let scale = self.options.network_delay_us << r.between(1, 8);
         let servers = self.options.servers() as u64;
@@ -200,6 +213,7 @@ impl World {
             3 => Step::Load,
             _ => return,
         };
+
         self.at(self.now + r.below(scale), Event::Failover(step));
     }
 }

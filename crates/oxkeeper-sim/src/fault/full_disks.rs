@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 /// The size of every volume once faults are over.
-const HEALED_BYTES: u64 = 1 << 40;
+const AMPLE_BYTES: u64 = 1 << 40;
 
 /// Another program fills or frees one volume of some servers.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -38,9 +38,9 @@ pub struct Fill {
 /// The size of a run's volumes, if it is limited. The lock workload does not retry refused writes.
 pub(crate) fn capacity(options: &RunOptions) -> Option<u64> {
     let r = &mut Random::new(options.seed, "disk sizes");
-    let is_limited = match options.planted {
+    let is_limited = match options.mutant {
         None => options.wide && options.disk_faults && r.chance(60),
-        Some(bug) => bug == Mutant::FullDiskUnnoticed,
+        Some(mutant) => mutant == Mutant::FullDiskUnnoticed,
     };
     (is_limited && options.locks == Locks::None).then(|| *r.pick(&[512 << 10, 1 << 20, 4 << 20]))
 }
@@ -58,8 +58,10 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
     let Some(capacity) = capacity(options) else {
         return Vec::new();
     };
+
     let r = &mut Random::new(options.seed, "full disks");
     let span = options.duration_ms * 1000;
+
     let mut faults = Vec::new();
     for _ in 0..r.between(1, 4) {
         let servers = if r.chance(30) { u64::MAX } else { r.draw() };
@@ -69,6 +71,7 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
             r.below(capacity / 4)
         });
         let at = r.between(span / 20, span * 3 / 4);
+
         let fill = Fill {
             servers,
             is_log_volume: r.chance(60),
@@ -84,6 +87,7 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
             (at + r.between(200_000, span / 4), Fault::Fill(freed)),
         ]);
     }
+
     faults
 }
 
@@ -115,9 +119,9 @@ impl Volumes {
         self.has_refused.load(Relaxed)
     }
 
-    pub(crate) fn heal(&self) {
+    pub(crate) fn end_faults(&self) {
         if self.is_limited() {
-            self.total.store(HEALED_BYTES, Relaxed);
+            self.total.store(AMPLE_BYTES, Relaxed);
         }
     }
 
@@ -126,6 +130,7 @@ impl Volumes {
         if !self.is_limited() {
             return Arc::new(disk);
         }
+
         self.held.iter().for_each(|held| held.store(0, Relaxed));
         self.has_refused.store(false, Relaxed);
         Arc::new(LimitedDisk {
@@ -157,7 +162,7 @@ impl World {
             let volume = usize::from(fill.is_log_volume && !host.dirs.are_one());
             let unused = host.volumes.unused(&host.disk, &host.dirs, volume);
             let taken = fill.leaves.map_or(0, |free| unused.saturating_sub(free));
-            host.volumes.foreign[volume].store(if self.healed { 0 } else { taken }, Relaxed);
+            host.volumes.foreign[volume].store(if self.faults_ended { 0 } else { taken }, Relaxed);
         }
     }
 
@@ -170,6 +175,7 @@ impl World {
             .as_ref()
             .is_some_and(|running| running.server.is_some());
         let has_other_fault = host.disk_full || host.is_damaged || host.conf.has_failed();
+
         if code == 1 && is_serving && host.volumes.has_refused() && !has_other_fault {
             self.check.fail(
                 "FullDisk",
@@ -178,7 +184,7 @@ impl World {
         }
     }
 
-    pub(crate) fn check_refusal_for_space(&mut self, c: usize, asked: &Operation) {
+    pub(crate) fn check_refusal_for_space(&mut self, c: usize, operation: &Operation) {
         self.trace.note(
             self.now,
             Actor::Client(c),
@@ -186,10 +192,13 @@ impl World {
             &[],
             String::new,
         );
-        if !asked.adds_data() || !may_refuse(&self.options) {
+        if !operation.adds_data() || !may_refuse(&self.options) {
             self.check.fail(
                 "FullDisk",
-                format!("client {} is refused {asked:?} for lack of space", c + 1),
+                format!(
+                    "client {} is refused {operation:?} for lack of space",
+                    c + 1
+                ),
             );
         }
     }
@@ -280,7 +289,7 @@ impl Disk for LimitedDisk {
             total,
             free: self.free(volume),
         };
-        (self.disk.planted != Some(Mutant::FullDiskUnnoticed)).then_some(space)
+        (self.disk.mutant != Some(Mutant::FullDiskUnnoticed)).then_some(space)
     }
 }
 

@@ -25,21 +25,21 @@ use std::sync::Arc;
 /// Which voters stay down after the faults.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LeftDead {
-    Nobody,
+    None,
     /// Prefers servers that were down, then the leader. The others do not need them if they kept
     /// every acknowledged write.
     Failed,
-    Anybody,
+    Any,
 }
 
 impl LeftDead {
     /// Runs with membership changes have their own check ([`World::check_membership_changes`]).
     pub fn draw(r: &mut Random, voters: usize, members: Members) -> LeftDead {
         match r.below(9) {
-            _ if voters < 3 || members != Members::Same => LeftDead::Nobody,
+            _ if voters < 3 || members != Members::Same => LeftDead::None,
             0 | 1 => LeftDead::Failed,
-            2 => LeftDead::Anybody,
-            _ => LeftDead::Nobody,
+            2 => LeftDead::Any,
+            _ => LeftDead::None,
         }
     }
 }
@@ -61,18 +61,17 @@ impl World {
         let policy = self.options.left_dead();
         let will_start_empty = self.has_impostors()
             && !(0..self.options.voters).all(|h| self.check.has_ever_started(h));
-        if policy == LeftDead::Nobody
-            || self.impersonated_empty_voter().is_some()
-            || will_start_empty
+        if policy == LeftDead::None || self.impersonated_empty_voter().is_some() || will_start_empty
         {
             return;
         }
+
         let r = &mut Random::new(self.options.seed, "who stays dead");
         let mut order: Vec<(u32, u64, usize)> = (0..self.options.voters)
             .map(|h| {
                 let rank = match self.hosts[h].running.as_ref().map(|running| running.mode) {
                     _ if self.hosts[h].dead => 0,
-                    _ if policy == LeftDead::Anybody => 3,
+                    _ if policy == LeftDead::Any => 3,
                     None => 1,
                     Some(Mode::Leader) => 2,
                     Some(_) => 3,
@@ -81,6 +80,7 @@ impl World {
             })
             .collect();
         order.sort_unstable();
+
         let list = self.options.ensemble();
         let mut alive: BTreeSet<ServerId> =
             (0..self.options.voters).map(|h| self.hosts[h].id).collect();
@@ -109,7 +109,7 @@ impl World {
     }
 
     fn has_impostors(&self) -> bool {
-        self.check.has_strangers || Others::of(&self.options).liars
+        self.check.has_faulty_peers || Others::of(&self.options).faulty_peers
     }
 
     /// Peers that met an impostor under the ID of a voter that is still empty take it for a
@@ -119,7 +119,7 @@ impl World {
         self.hosts[..self.options.voters].iter().position(|host| {
             self.has_impostors()
                 && degraded::reason(&host.disk, &host.dirs)
-                    .is_some_and(|why| why.contains("its data directory is empty"))
+                    .is_some_and(|reason| reason.contains("its data directory is empty"))
         })
     }
 
@@ -135,6 +135,7 @@ impl World {
         let Some(h) = self.impersonated_empty_voter().filter(|_| !has_quorum) else {
             return false;
         };
+
         self.crash(h, Crash::Killed);
         let host = &self.hosts[h];
         let options = settings::of_host(&self.options, &self.hosts[h])
@@ -146,6 +147,7 @@ impl World {
             &options,
             Zxid::ZERO,
         );
+
         self.restart_after(h, 1_000);
         accepted.is_ok() && self.impersonated_empty_voter() != Some(h)
     }
@@ -156,6 +158,7 @@ impl World {
         if !self.run_until(self.now + limit * self.options.tick_ms * 1000) {
             return false;
         }
+
         for h in (0..self.hosts.len()).filter(|h| self.hosts[*h].dead) {
             for (key, side) in &self.hosts[h].silent {
                 let Some(conn) = self.net.conn(*key).filter(|conn| conn.kind == Kind::Quorum)
@@ -175,18 +178,20 @@ impl World {
                 }
             }
         }
+
         true
     }
 
     /// Restarts the dead servers after the others have served every client. Returns false on a
     /// violation.
     pub(crate) fn restart_dead_servers(&mut self) -> bool {
-        if self.options.left_dead() == LeftDead::Nobody {
+        if self.options.left_dead() == LeftDead::None {
             return true;
         }
         if !self.options.has_long_sync_limit() && !self.check_dead_links_closed() {
             return false;
         }
+
         (0..self.hosts.len()).for_each(|h| self.revive(h));
         self.clients
             .iter_mut()

@@ -18,9 +18,9 @@ use std::ops::Range;
 
 /// The lock workload does not retry refused writes.
 pub(crate) fn is_limited(options: &RunOptions) -> bool {
-    let is_drawn = match options.planted {
+    let is_drawn = match options.mutant {
         None => options.wide && Random::new(options.seed, "memory limits").chance(25),
-        Some(bug) => bug == Mutant::MemoryBudgetIgnored,
+        Some(mutant) => mutant == Mutant::MemoryBudgetIgnored,
     };
     is_drawn && options.locks == Locks::None
 }
@@ -32,7 +32,7 @@ pub(crate) fn lacks_spare(options: &RunOptions) -> bool {
 
 fn draw_spare(options: &RunOptions) -> Option<Random> {
     let mut r = Random::new(options.seed, "spare memory");
-    (options.wide && options.planted.is_none() && r.chance(40)).then_some(r)
+    (options.wide && options.mutant.is_none() && r.chance(40)).then_some(r)
 }
 
 pub(crate) fn limit_spare(options: &RunOptions, settings: &mut ServerSettings) {
@@ -64,12 +64,14 @@ impl Budget {
         let start = r.between(span / 20, span / 2);
         let growth = r.below(1000);
         let period = start..start + r.between(span / 20, span / 4);
-        let is_ignored = options.planted.is_some();
+
+        let is_ignored = options.mutant.is_some();
         let reserve = if is_ignored {
             0
         } else {
             *r.pick(&[0, 0, 4 << 10, 32 << 10])
         };
+
         (is_limited(options) && (machines >> machine) & 1 == 1).then_some(Budget {
             period,
             growth,
@@ -101,12 +103,14 @@ impl Budget {
         else {
             return Ok(());
         };
+
         let creates = |request: &Persist| {
             let Persist::Append { txn, .. } = request else {
                 return false;
             };
             TxnEntry::read(txn).is_ok_and(|entry| matches!(entry.txn, Txn::Create { .. }))
         };
+
         let needed = tree.memory().needed();
         match (needed >= budget && requests.iter().any(creates)).then(mode) {
             Some(mode)

@@ -54,7 +54,7 @@ impl Database {
     pub fn append(&mut self, zxid: Zxid, txn: Bytes) {
         assert!(
             zxid > self.last_logged(),
-            "{zxid} is logged behind {}",
+            "{zxid} is logged after {}",
             self.last_logged()
         );
         self.log.push((zxid, txn));
@@ -82,8 +82,11 @@ impl Database {
             let Some(earlier) = self.earlier.take().filter(|earlier| to >= earlier.0.zxid) else {
                 return false;
             };
-            (self.base, self.log) = *earlier;
+            let (base, log) = *earlier;
+            self.base = base;
+            self.log = log;
         }
+
         self.epoch_start = Zxid::ZERO;
         if to > self.base.zxid {
             let stays = self.log.partition_point(|(zxid, _)| *zxid < to) + 1;
@@ -91,6 +94,7 @@ impl Database {
         } else {
             self.log.clear();
         }
+
         true
     }
 
@@ -114,6 +118,7 @@ impl Database {
             }
             None => Tree::new(options),
         };
+
         tree.set_last_processed(self.base.zxid);
         tree
     }
@@ -139,6 +144,7 @@ mod tests {
         let mut cut = history(1..=5);
         assert!(cut.truncate(at(3)));
         assert_eq!(cut.last_logged(), at(3));
+
         let mut cut = history(3..=5);
         assert!(cut.truncate(at(1)));
         assert_eq!(cut.last_logged(), at(3), "as in ZooKeeper");

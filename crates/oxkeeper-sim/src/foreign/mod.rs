@@ -3,7 +3,7 @@
 //! A member is a sans-I/O state machine ([`Peer`]) whose history outlives its process. It follows
 //! ZooKeeper's `QuorumPeer`, `Learner`, `Leader`, `LearnerHandler` and `FastLeaderElection`. If
 //! Oxkeeper sends something that would make ZooKeeper exit or stall, the model reports it
-//! ([`PeerEvent::Objects`]) and the run fails.
+//! ([`PeerEvent::Violation`]) and the run fails.
 //!
 //! Request preparation (`Prep`), session tracking (`Tracker`) and the tree are not under test here,
 //! so the models use Oxkeeper's.
@@ -145,7 +145,7 @@ pub enum Output {
     /// Starts a disk job, which completes with [`Input::Written`].
     Write,
     /// For the checkers.
-    Tell(PeerEvent),
+    Report(PeerEvent),
 }
 
 /// What a member reports to the checkers.
@@ -162,7 +162,7 @@ pub enum PeerEvent {
     /// A learner has acknowledged a transaction.
     Acknowledges { zxid: Zxid },
     /// ZooKeeper would exit or stall here.
-    Objects(String),
+    Violation(String),
     /// This member has accepted a later epoch from a failed leader, so it cannot join until another
     /// leader is elected. A ZooKeeper leader does not resign for that; an operator must intervene.
     LocksOut { id: ServerId },
@@ -209,7 +209,7 @@ impl Core {
     }
 
     pub(crate) fn report(&mut self, event: PeerEvent) {
-        self.out.push(Output::Tell(event));
+        self.out.push(Output::Report(event));
     }
 
     /// Blocks the role until all earlier writes are durable.
@@ -222,6 +222,7 @@ impl Core {
     pub(crate) fn sync_log(&mut self) {
         let through = self.history.last_logged();
         let generation = self.generation;
+
         // The first job is in progress and cannot be extended.
         let waits = self.jobs.len() > 1;
         match self.jobs.back_mut() {
@@ -282,6 +283,7 @@ impl Peer {
             core,
             role: Role::Looking,
         };
+
         peer.look();
         let out = std::mem::take(&mut peer.core.out);
         (peer, out)
@@ -346,6 +348,7 @@ impl Peer {
                 Role::Leader(leader) => leader.on_input(&mut self.core, input),
             },
         };
+
         if let Err(end) = ended {
             self.leave(end);
         }
@@ -356,6 +359,7 @@ impl Peer {
         let mut sent = Sent::new();
         let elected = vote(&mut self.core.votes, self.core.now.monotonic, &mut sent);
         self.notify(sent);
+
         let Some(leader) = elected else { return };
         self.core.generation += 1;
         self.role = if leader == self.core.settings.me {
@@ -377,6 +381,7 @@ impl Peer {
         if !self.core.jobs.is_empty() {
             self.core.out.push(Output::Write);
         }
+
         let before = self.core.synced;
         let (through, generation) = match job {
             Job::Log {
@@ -392,9 +397,11 @@ impl Peer {
                 (None, generation)
             }
         };
+
         if generation != self.core.generation {
             return Ok(());
         }
+
         match (&mut self.role, through) {
             (Role::Looking, _) => Ok(()),
             (Role::Learner(learner), Some(through)) => {
@@ -414,9 +421,10 @@ impl Peer {
     fn leave(&mut self, end: End) {
         match end {
             End::Looking => {}
-            End::Violation(text) => self.core.report(PeerEvent::Objects(text)),
+            End::Violation(text) => self.core.report(PeerEvent::Violation(text)),
             End::NeedsHelp => self.core.report(PeerEvent::NeedsHelp),
         }
+
         let links = match &mut self.role {
             Role::Looking => Vec::new(),
             Role::Learner(learner) => {
@@ -428,12 +436,14 @@ impl Peer {
         self.core
             .out
             .extend(links.into_iter().map(|link| Output::Close { link }));
+
         self.look();
     }
 
     fn look(&mut self) {
         self.role = Role::Looking;
         self.core.generation += 1;
+
         let last = self.core.history.last_shown();
         let epoch = self.core.history.current;
         let mut sent = Sent::new();

@@ -11,7 +11,7 @@ use crate::swarm::RunOptions;
 
 /// Mutants that only simulated peers can detect, so their runs always have them. Other mutants run
 /// without, to keep their recorded seeds.
-const BUGS: &[Mutant] = &[
+const PEER_MUTANTS: &[Mutant] = &[
     Mutant::AckOnceForMany,
     Mutant::PingWithoutTable,
     Mutant::PingAnsweredEarly,
@@ -25,35 +25,36 @@ const BUGS: &[Mutant] = &[
 pub struct Others {
     /// ZooKeeper members.
     pub members: bool,
-    pub liars: bool,
+    pub faulty_peers: bool,
 }
 
 impl Others {
     pub const NONE: Others = Others {
         members: false,
-        liars: false,
+        faulty_peers: false,
     };
 
     pub const ALL: Others = Others {
         members: true,
-        liars: true,
+        faulty_peers: true,
     };
 
     pub fn draw(r: &mut Random) -> Others {
         Others {
             members: r.chance(20),
-            liars: r.chance(12),
+            faulty_peers: r.chance(12),
         }
     }
 
     /// The kinds that these options allow.
     pub fn of(options: &RunOptions) -> Others {
-        let others = match options.planted {
+        let others = match options.mutant {
             _ if options.servers() == 1 => Others::NONE,
             None => options.others,
-            Some(bug) if BUGS.contains(&bug) => Others::ALL,
+            Some(mutant) if PEER_MUTANTS.contains(&mutant) => Others::ALL,
             Some(_) => Others::NONE,
         };
+
         let counts_alike = !options.weighted && options.members == Members::Same;
         Others {
             members: others.members && counts_alike,
@@ -69,12 +70,14 @@ pub fn first(options: &RunOptions) -> Vec<(usize, Release)> {
     if !Others::of(options).members {
         return Vec::new();
     }
+
     let mut voters: Vec<usize> = (0..options.voters).collect();
     let mut foreign = Vec::new();
     for _ in 0..r.between(1, options.voters as u64 - 1) {
         foreign.push(voters.swap_remove(r.index(voters.len())));
     }
     foreign.extend((options.voters..options.servers()).filter(|_| r.chance(50)));
+
     // Mostly one release, as before an upgrade.
     let usual = *r.pick(&Release::ALL);
     foreign
@@ -96,6 +99,7 @@ pub fn first(options: &RunOptions) -> Vec<(usize, Release)> {
 pub fn faults(options: &RunOptions) -> Vec<(u64, Fault)> {
     let span = options.duration_ms * 1000;
     let mut faults = Vec::new();
+
     let first = first(options);
     if !first.is_empty() {
         let r = &mut Random::new(options.seed, "replacements");
@@ -117,14 +121,16 @@ pub fn faults(options: &RunOptions) -> Vec<(u64, Fault)> {
             }
         }
     }
-    if Others::of(options).liars && options.faults > 0 {
+
+    if Others::of(options).faulty_peers && options.faults > 0 {
         let r = &mut Random::new(options.seed, "liars");
         for _ in 0..r.between(2, 16) {
             faults.push((
                 r.between(span / 20, span * 19 / 20),
-                Fault::Lie(ProtocolFault::draw(r, options)),
+                Fault::Protocol(ProtocolFault::draw(r, options)),
             ));
         }
     }
+
     faults
 }

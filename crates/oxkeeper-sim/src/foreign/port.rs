@@ -47,8 +47,8 @@ pub enum PortEvent {
         peer: ServerId,
     },
     /// Checks that the server has closed a faulty peer's link.
-    Judge {
-        liar: u64,
+    CheckClosed {
+        faulty_peer: u64,
         life: u64,
     },
 }
@@ -115,6 +115,7 @@ impl World {
             };
             self.foreign_peers.hosts.insert(h, foreign_host);
         }
+
         self.check.is_mixed = Others::of(&self.options).members;
         if self.check.is_mixed {
             self.check.set_has_zookeeper(true);
@@ -161,6 +162,7 @@ impl World {
         if !self.is_foreign(h) {
             return false;
         }
+
         let settings = self.foreign_settings(h);
         let now = self.hosts[h].clock.now(self.now);
         let foreign_host = self
@@ -171,6 +173,7 @@ impl World {
         if foreign_host.member.is_some() {
             return true;
         }
+
         foreign_host.life += 1;
         let history = std::mem::take(&mut foreign_host.history);
         let detail = format!("{:?} at {}", foreign_host.release, history.last_shown());
@@ -183,11 +186,13 @@ impl World {
             dial: None,
             wake_at: u64::MAX,
         });
+
         self.trace
             .note(self.now, Actor::Server(h), "foreign", &[], || detail);
         for (key, side) in std::mem::take(&mut self.hosts[h].silent) {
-            self.net.tell_closed(self.now, key, side);
+            self.net.notify_closed(self.now, key, side);
         }
+
         self.check.on_foreign_start(h);
         self.carry_out_foreign(h, out);
         true
@@ -223,12 +228,14 @@ impl World {
         let Some(member) = foreign_host.member.take() else {
             return true;
         };
+
         foreign_host.life += 1;
         foreign_host.history = member.peer.end();
         self.trace
             .note(self.now, Actor::Server(h), "crash", &[], || {
                 format!("{crash:?}")
             });
+
         let ends: Vec<u64> = self
             .foreign_peers
             .ends
@@ -244,6 +251,7 @@ impl World {
                 self.hosts[h].silent.push((key, side));
             }
         }
+
         true
     }
 
@@ -253,16 +261,18 @@ impl World {
         let ours = (0..self.options.voters)
             .filter(|voter| !self.is_foreign(*voter))
             .count();
-        if by.is_some() == self.is_foreign(h)
-            || (by.is_some() && h < self.options.voters && ours < 2)
-        {
+        let is_unchanged = by.is_some() == self.is_foreign(h);
+        let removes_last_of_ours = by.is_some() && h < self.options.voters && ours < 2;
+        if is_unchanged || removes_last_of_ours {
             return;
         }
+
         self.trace
             .note(self.now, Actor::Server(h), "replaced", &[], || {
                 format!("{by:?}")
             });
         self.crash(h, Crash::Killed);
+
         let files = settings::of_host(&self.options, &self.hosts[h]).files;
         let host = &mut self.hosts[h];
         let done = match by {
@@ -295,6 +305,7 @@ impl World {
                 written.map(|()| keep_history_record(&previous, &host.disk, &host.dirs))
             }
         };
+
         if let Err(error) = done
             && !self.hosts[h].disk_full
         {
@@ -303,6 +314,7 @@ impl World {
                 format!("the files of server {} cannot be handed on: {error}", h + 1),
             );
         }
+
         self.check.counts.replaced += 1;
         self.check
             .set_has_zookeeper(!self.foreign_peers.hosts.is_empty());
@@ -335,6 +347,7 @@ impl World {
         for output in out {
             self.carry_out_one(h, output);
         }
+
         let Some(member) = self
             .foreign_peers
             .hosts
@@ -347,6 +360,7 @@ impl World {
         if deadline == Millis(i64::MAX) {
             return;
         }
+
         let at = self.hosts[h].clock.when(deadline).max(self.now + 1);
         if at < member.wake_at {
             member.wake_at = at;
@@ -392,7 +406,7 @@ impl World {
                 let us = self.disk_random.around(self.options.disk_sync_us);
                 self.foreign_at(now + us, h, PortEvent::Written);
             }
-            Output::Tell(event) => self.on_peer_event(h, event),
+            Output::Report(event) => self.on_peer_event(h, event),
         }
     }
 
@@ -401,6 +415,7 @@ impl World {
             .note(self.now, Actor::Server(h), "deed", &[], || {
                 format!("{event:?}")
             });
+
         let Some(member) = self
             .foreign_peers
             .hosts
@@ -409,6 +424,7 @@ impl World {
         else {
             return;
         };
+
         let history = member.peer.history();
         match event {
             PeerEvent::Proposes { zxid, txn } => self.check.on_foreign_proposal(h, zxid, &txn),
@@ -416,7 +432,7 @@ impl World {
             PeerEvent::Delivers { through } => self.check.on_foreign_delivers(h, history, through),
             PeerEvent::SendsState { zxid } => self.check.on_foreign_state(history, zxid),
             PeerEvent::Acknowledges { .. } => self.check.counts.foreign_acks += 1,
-            PeerEvent::Objects(text) => {
+            PeerEvent::Violation(text) => {
                 let release = member.peer.release();
                 self.check.fail(
                     "ForeignPeer",
@@ -432,9 +448,10 @@ impl World {
     }
 
     pub(crate) fn on_foreign_event(&mut self, h: usize, life: u64, event: PortEvent) {
-        if let PortEvent::Judge { liar, life } = event {
-            return self.check_faulty_link(h, liar, life);
+        if let PortEvent::CheckClosed { faulty_peer, life } = event {
+            return self.check_faulty_link(h, faulty_peer, life);
         }
+
         if self
             .foreign_peers
             .hosts
@@ -443,6 +460,7 @@ impl World {
         {
             return;
         }
+
         match event {
             PortEvent::Wake => {
                 if let Some(member) = self.member(h) {
@@ -460,7 +478,7 @@ impl World {
                     self.on_elections_dialled(h, peer);
                 }
             }
-            PortEvent::Judge { .. } => unreachable!("handled above"),
+            PortEvent::CheckClosed { .. } => unreachable!("handled above"),
         }
     }
 
@@ -488,6 +506,7 @@ impl World {
         } else {
             SERVER_PORTS[1]
         };
+
         if self.is_foreign(to) {
             let listens = if kind == Kind::Election {
                 self.is_foreign_up(to)
@@ -499,6 +518,7 @@ impl World {
             self.accept_foreign(kind, to, theirs, key);
             return Some((mine, key));
         }
+
         let theirs = machine::with(|kernel| kernel.arrive(to, port, address(from[0], 50_000)))?;
         let key = self.net.open(kind, [from[1], to], [mine, theirs]);
         machine::with(|kernel| kernel.joined(theirs, (key, 1), None));
@@ -522,6 +542,7 @@ impl World {
                 received,
             },
         );
+
         if is_link {
             self.step_foreign(h, Input::Accepted { link: LinkId(name) });
         }
@@ -541,35 +562,38 @@ impl World {
         } else {
             Kind::Quorum
         };
-        let liar = if kind == Kind::Quorum {
+        let faulty_peer = if kind == Kind::Quorum {
             self.foreign_peers.faulty_leaders.pop_front()
         } else {
             None
         };
-        if liar.is_none() && !self.is_foreign(to) {
+        if faulty_peer.is_none() && !self.is_foreign(to) {
             return false;
         }
+
         let listens = if kind == Kind::Election {
             self.is_foreign_up(to)
         } else {
             self.foreign_listens(to)
         };
-        if liar.is_none() && !(listens && self.reachable(from, to)) {
+        if faulty_peer.is_none() && !(listens && self.reachable(from, to)) {
             machine::with(|kernel| kernel.dialled(socket, Err(ErrorKind::ConnectionRefused)));
             self.process_orders();
             return true;
         }
+
         let name = machine::with(|kernel| kernel.name());
         let key = self.net.open(
             kind,
-            [from, if liar.is_some() { from } else { to }],
+            [from, if faulty_peer.is_some() { from } else { to }],
             [socket, name],
         );
         machine::with(|kernel| {
             kernel.joined(socket, (key, 0), None);
             kernel.dialled(socket, Ok(address(to, port)));
         });
-        match liar {
+
+        match faulty_peer {
             Some(seed) => self.foreign_peers.add_faulty_leader(seed, from, name, key),
             None => {
                 if kind == Kind::Quorum {
@@ -578,6 +602,7 @@ impl World {
                 self.accept_foreign(kind, to, name, key);
             }
         }
+
         self.process_orders();
         true
     }
@@ -594,6 +619,7 @@ impl World {
         if !is_faulty && !self.foreign_peers.ends.contains_key(&name) {
             return Some(message);
         }
+
         if let (Some(other), Message::Bytes(bytes)) = (other, &message) {
             machine::with(|kernel| kernel.was_read(other, bytes.len()));
         }
@@ -613,6 +639,7 @@ impl World {
             .expect("looked up by the caller");
         let h = end.h;
         let link = LinkId(name);
+
         match (&mut end.received, message) {
             (Stream::Link(received), Message::Bytes(bytes)) => match received.take(bytes) {
                 Ok(received) => {
@@ -627,7 +654,7 @@ impl World {
                     }
                 }
                 Err(error) => {
-                    self.on_peer_event(h, PeerEvent::Objects(format!("malformed bytes: {error}")))
+                    self.on_peer_event(h, PeerEvent::Violation(format!("malformed bytes: {error}")))
                 }
             },
             (Stream::Link(_), Message::Closed) => {
@@ -682,12 +709,14 @@ impl World {
         else {
             return;
         };
+
         let to = leader.0 as usize - 1;
         let opened = if self.reachable(h, to) {
             self.open_from(Kind::Quorum, [h, h], to)
         } else {
             None
         };
+
         match opened {
             Some((name, key)) => {
                 let received = Stream::Link(Link::default());
@@ -717,6 +746,7 @@ impl World {
         if to >= self.hosts.len() || !self.reachable(h, to) {
             return;
         }
+
         let us = self.net.delay(h, to) + self.net.delay(to, h);
         if self
             .member(h)
@@ -734,6 +764,7 @@ impl World {
         if !self.reachable(h, to) {
             return;
         }
+
         let Some((name, key)) = self.open_from(Kind::Election, [h, h], to) else {
             return;
         };
@@ -747,6 +778,7 @@ impl World {
                 received,
             },
         );
+
         self.write_foreign(name, wire::greeting(me, release));
         if me < peer {
             return self.close_foreign(name);
@@ -767,6 +799,7 @@ impl World {
             self.dial_elections(h, from);
             return false;
         }
+
         self.use_election(h, from, name);
         true
     }

@@ -27,6 +27,7 @@ impl Stream {
                 acls.push(node.acl().clone());
             }
         });
+
         let mut out = Vec::new();
         let mut w = Writer::new(&mut out);
         w.count(tree.sessions().len());
@@ -34,11 +35,13 @@ impl Stream {
             w.long(session.0);
             w.int(timeout.0 as i32);
         }
+
         w.count(acls.len());
         for (n, list) in acls.iter().enumerate() {
             w.long(n as i64 + 1);
             w.acl_list(list);
         }
+
         Stream {
             out,
             acls,
@@ -47,13 +50,14 @@ impl Stream {
     }
 
     /// Writes more nodes in their current state.
-    pub fn go_on(&mut self, tree: &Tree, nodes: usize) {
+    pub fn write_nodes(&mut self, tree: &Tree, nodes: usize) {
         for _ in 0..nodes {
             let Some(path) = self.left.pop() else { return };
             // Deleted since its parent was written; the transaction follows the snapshot.
             let Some(node) = tree.node(&path) else {
                 continue;
             };
+
             let is_root = path == "/";
             let mut w = Writer::new(&mut self.out);
             w.string(if is_root { "" } else { &path });
@@ -66,6 +70,7 @@ impl Stream {
             };
             w.long(number);
             w.stat_persisted(&node.stat_persisted());
+
             let prefix = if is_root { "" } else { &path };
             self.left
                 .extend(node.children().map(|name| format!("{prefix}/{name}")));
@@ -74,7 +79,7 @@ impl Stream {
 
     /// Writes the remaining nodes.
     pub fn finish(mut self, tree: &Tree) -> Bytes {
-        self.go_on(tree, usize::MAX);
+        self.write_nodes(tree, usize::MAX);
         Writer::new(&mut self.out).string("/");
         self.out.into()
     }

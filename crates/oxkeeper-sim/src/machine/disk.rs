@@ -37,7 +37,7 @@ pub struct Pace {
 pub struct PacedDisk {
     pub disk: FaultDisk,
     pub pace: Arc<Pace>,
-    pub planted: Option<Mutant>,
+    pub mutant: Option<Mutant>,
 }
 
 impl PacedDisk {
@@ -47,14 +47,16 @@ impl PacedDisk {
         if of_log {
             self.pace.since.store(with(|kernel| kernel.now), Relaxed);
         }
+
         pass_point("before the disk works");
         self.wait(name, of_log);
-        let done = if self.planted == Some(Mutant::SyncErrorSwallowed) {
+        let done = if self.mutant == Some(Mutant::SyncErrorSwallowed) {
             work().or(Ok(()))
         } else {
             work()
         };
         pass_point("after the disk has worked");
+
         if of_log {
             self.pace.since.store(0, Relaxed);
         }
@@ -75,6 +77,7 @@ impl PacedDisk {
         }) else {
             return;
         };
+
         let us = us.max(if of_log {
             self.pace.next_us.swap(0, Relaxed)
         } else {
@@ -85,6 +88,7 @@ impl PacedDisk {
         } else {
             0
         });
+
         let begin = with(|kernel| kernel.now);
         loop {
             let now = with(|kernel| kernel.now);
@@ -99,6 +103,7 @@ impl PacedDisk {
             if !hangs && now >= end {
                 return;
             }
+
             let pause = if hangs {
                 POLL_US
             } else {
@@ -174,9 +179,10 @@ impl Disk for PacedDisk {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         pass_point("before a file is named");
-        if self.planted == Some(Mutant::SnapshotNamedTooLate) {
+        if self.mutant == Some(Mutant::SnapshotNamedTooLate) {
             return self.disk.rename(from, &one_later(to));
         }
+
         // The disk thread names only the snapshots that a leader has sent.
         let installs = from
             .file_name()
@@ -185,6 +191,7 @@ impl Disk for PacedDisk {
         if !installs {
             return self.disk.rename(from, to);
         }
+
         pass_point("before an image is installed");
         self.disk
             .rename(from, to)
@@ -194,7 +201,7 @@ impl Disk for PacedDisk {
     fn remove(&self, path: &Path) -> io::Result<()> {
         pass_point("before a file is removed");
         let stays = matches!(
-            self.planted,
+            self.mutant,
             Some(Mutant::SnapshotBesideLog | Mutant::LostTruncation)
         ) && is_log(path);
         if stays {
@@ -233,7 +240,7 @@ impl DiskFile for PacedFile {
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         pass_point("before a write");
         let done = self.file.write_at(offset, bytes);
-        if self.disk.planted == Some(Mutant::SyncErrorSwallowed) {
+        if self.disk.mutant == Some(Mutant::SyncErrorSwallowed) {
             done.or(Ok(()))
         } else {
             done
@@ -251,7 +258,7 @@ impl DiskFile for PacedFile {
 
     fn set_length(&self, length: u64) -> io::Result<()> {
         let cuts = length < self.file.length()?;
-        if cuts && self.disk.planted == Some(Mutant::LostTruncation) {
+        if cuts && self.disk.mutant == Some(Mutant::LostTruncation) {
             Ok(())
         } else {
             self.file.set_length(length)

@@ -36,11 +36,11 @@ impl TimingMutants {
     /// Alters an input. Returns false if it is dropped.
     pub(crate) fn filter(
         &mut self,
-        bug: Mutant,
+        mutant: Mutant,
         input: &mut Event,
         zab: &dyn Fn() -> Option<ZabReport>,
     ) -> bool {
-        match (bug, input) {
+        match (mutant, input) {
             (
                 Mutant::LateProbeDropped,
                 Event::Peer(ZabEvent::Notification { notification, .. }),
@@ -68,6 +68,7 @@ impl TimingMutants {
             }
             _ => {}
         }
+
         true
     }
 
@@ -96,7 +97,7 @@ impl TimingMutants {
     }
 
     /// Alters a peer output. Returns false if it is dropped.
-    pub(crate) fn pass(&mut self, bug: Mutant, output: &mut PeerOutput) -> bool {
+    pub(crate) fn pass(&mut self, mutant: Mutant, output: &mut PeerOutput) -> bool {
         match output {
             PeerOutput::Role { role, .. } => {
                 let is_serving = matches!(
@@ -113,10 +114,11 @@ impl TimingMutants {
                 self.leader = Some(*leader);
                 let has_observed =
                     matches!(self.served_as.take(), Some(RoleChange::Observing { .. }));
-                return !(bug == Mutant::ObserverDialHangs && has_observed);
+                return !(mutant == Mutant::ObserverDialHangs && has_observed);
             }
             _ => {}
         }
+
         true
     }
 
@@ -134,6 +136,7 @@ impl TimingMutants {
             }
             out.controls.push(control);
         }
+
         for conn in out.deliveries.iter().map(|delivery| delivery.conn) {
             if let Some((session, timeout)) = self.resuming.remove(&conn) {
                 self.established_early.insert(conn);

@@ -16,18 +16,18 @@ pub struct Setting {
     pub name: &'static str,
     /// Describes the value if it is not the default.
     pub unusual: fn(&RunOptions) -> Option<String>,
-    pub smooth: fn(&mut RunOptions),
+    pub reset: fn(&mut RunOptions),
 }
 
 const fn setting(
     name: &'static str,
     unusual: fn(&RunOptions) -> Option<String>,
-    smooth: fn(&mut RunOptions),
+    reset: fn(&mut RunOptions),
 ) -> Setting {
     Setting {
         name,
         unusual,
-        smooth,
+        reset,
     }
 }
 
@@ -44,10 +44,10 @@ pub const SETTINGS: &[Setting] = &[
     setting(
         "left-dead",
         |o| {
-            (o.left_dead() != LeftDead::Nobody)
+            (o.left_dead() != LeftDead::None)
                 .then(|| "some stay dead when faults are over".to_string())
         },
-        |o| o.left_dead = LeftDead::Nobody,
+        |o| o.left_dead = LeftDead::None,
     ),
     setting(
         "locks",
@@ -62,7 +62,10 @@ pub const SETTINGS: &[Setting] = &[
     setting(
         "weights",
         |o| o.weighted.then(|| "voters have weights".to_string()),
-        |o| (o.weighted, o.weights) = (false, Vec::new()),
+        |o| {
+            o.weighted = false;
+            o.weights = Vec::new();
+        },
     ),
     setting(
         "observers",
@@ -85,7 +88,7 @@ pub const SETTINGS: &[Setting] = &[
                 o.voters = 3;
                 o.weighted = false;
                 o.members = Members::Same;
-                o.left_dead = LeftDead::Nobody;
+                o.left_dead = LeftDead::None;
                 o.weights.clear();
             }
         },
@@ -154,7 +157,12 @@ pub const SETTINGS: &[Setting] = &[
     setting(
         "limits",
         |o| ((o.tick_ms, o.init_limit, o.sync_limit) != LIMITS).then(|| limits(o)),
-        |o| (o.tick_ms, o.init_limit, o.sync_limit) = LIMITS,
+        |o| {
+            let (tick_ms, init_limit, sync_limit) = LIMITS;
+            o.tick_ms = tick_ms;
+            o.init_limit = init_limit;
+            o.sync_limit = sync_limit;
+        },
     ),
     setting(
         "session",
@@ -196,6 +204,7 @@ pub fn simplify(options: RunOptions, words: &[String]) -> Result<RunOptions, Str
     if words.is_empty() {
         return Ok(options);
     }
+
     let faults = fault::plan(&options);
     let mut simple = options;
     for word in words {
@@ -206,13 +215,15 @@ pub fn simplify(options: RunOptions, words: &[String]) -> Result<RunOptions, Str
             Some(("until", Ok(ms))) => simple.duration_ms = ms,
             Some(("clients", Ok(clients))) if clients > 0 => simple.clients = clients as usize,
             _ => {
-                let setting = SETTINGS.iter().find(|setting| setting.name == word);
-                (setting
-                    .ok_or_else(|| format!("--simplify does not know '{word}'"))?
-                    .smooth)(&mut simple);
+                let setting = SETTINGS
+                    .iter()
+                    .find(|setting| setting.name == word)
+                    .ok_or_else(|| format!("--simplify does not know '{word}'"))?;
+                (setting.reset)(&mut simple);
             }
         }
     }
+
     let mut planned = Vec::with_capacity(faults.len());
     for (n, (at, fault)) in faults.into_iter().enumerate() {
         let fitted = fitted(&fault, &simple).filter(|_| at < simple.duration_ms * 1000);
@@ -221,6 +232,7 @@ pub fn simplify(options: RunOptions, words: &[String]) -> Result<RunOptions, Str
         }
         planned.push((at, fitted.unwrap_or(fault)));
     }
+
     simple.planned = Some(planned);
     Ok(simple)
 }
@@ -231,6 +243,7 @@ fn fitted(fault: &Fault, options: &RunOptions) -> Option<Fault> {
     let servers = options.servers();
     let clients = options.clients;
     let mut fault = fault.clone();
+
     match &mut fault {
         Kill { target, .. }
         | PowerLoss { target, .. }
@@ -250,8 +263,8 @@ fn fitted(fault: &Fault, options: &RunOptions) -> Option<Fault> {
         | OrderlyStop { target }
         | FilesSlow { target, .. }
         | Transfer { via: target, .. }
-        | Lie(ProtocolFault::Vote { target, .. } | ProtocolFault::Learner { target, .. })
-        | Stranger { target, .. } => {
+        | Protocol(ProtocolFault::Vote { target, .. } | ProtocolFault::Learner { target, .. })
+        | Impostor { target, .. } => {
             if let Target::Server(h) = target {
                 *h %= servers;
             }
@@ -262,12 +275,13 @@ fn fitted(fault: &Fault, options: &RunOptions) -> Option<Fault> {
         Wipe { .. } => return None,
         NextList { .. } if options.members == Members::Same => return None,
         Burst(burst) => burst.server %= servers,
-        Rot { server, .. } | Replaced { server, .. } if *server >= servers => return None,
+        Corruption { server, .. } | Replaced { server, .. } if *server >= servers => return None,
         Strain(fault::Strain::Flood { client, .. } | fault::Strain::Hops { client, .. })
         | ClientMoves { client }
         | HolderAlone { client, .. }
         | ClientVanishes { client, .. } => *client %= clients,
         _ => {}
     }
+
     Some(fault)
 }

@@ -37,13 +37,13 @@ const DRIFT_PPM_MAX: u64 = 100_000;
 /// A request in flight.
 #[derive(Clone, Debug)]
 pub struct Pending {
-    pub asked: Operation,
+    pub operation: Operation,
     /// The latest zxid that any client had written or read when this request began.
     pub acked_before: Zxid,
     /// The zxid that an earlier sync guarantees to this session's reads.
     pub synced_before: Zxid,
     /// Simulated microseconds.
-    pub asked_at: u64,
+    pub submitted_at: u64,
 }
 
 pub struct Client {
@@ -106,6 +106,7 @@ impl Client {
     pub fn new(index: usize, options: &RunOptions) -> Client {
         let mut random = Random::new(options.seed ^ (index as u64 + 1) << 40, "client");
         let timeout_ms = options.session_timeout_ms as i32;
+
         // Lock contenders need a leader.
         let may_read_only =
             options.knobs.read_only && options.locks == Locks::None && index.is_multiple_of(2);
@@ -115,6 +116,7 @@ impl Client {
             ..SessionOptions::default()
         };
         let session = Session::new(session_options.clone());
+
         let next_server = random.index(options.servers());
         let contender = (options.locks != Locks::None).then(|| Contender::new(index, options));
         Client {
@@ -177,7 +179,9 @@ impl Client {
 
     /// Whether a request from this time or earlier has no response.
     pub(crate) fn has_waited_since(&self, at: u64) -> bool {
-        self.pending.values().any(|pending| pending.asked_at <= at)
+        self.pending
+            .values()
+            .any(|pending| pending.submitted_at <= at)
     }
 }
 
@@ -196,6 +200,7 @@ impl World {
         if self.clients[c].away {
             return;
         }
+
         match event {
             ClientEvent::Connect => {
                 let client = &mut self.clients[c];
@@ -241,11 +246,13 @@ impl World {
         if client.conn.is_none() {
             return;
         }
+
         // The real client closes its socket once the session is closed, without waiting for the
         // server's FIN.
         if client.session.on_tick(now) || client.session.state() == SessionState::Closed {
             return self.client_disconnects(c, true);
         }
+
         if client.session.state().is_connected()
             && !client.retired
             && self.now >= client.silent_until
@@ -254,6 +261,7 @@ impl World {
             self.contend(c);
         }
         self.flush_client(c);
+
         let ping = self.clients[c].session.ping_ms() as u64 * 500;
         let think = self.options.think_us;
         let us = self.clients[c].random.around(think).min(ping).max(1_000);
@@ -265,26 +273,29 @@ impl World {
         if client.is_read_only {
             let data = format!("{c}.{}", client.next_ticket).into_bytes();
             let refused = client.random.chance(10);
-            let (asked, request) = if refused {
+            let (operation, request) = if refused {
                 requests::write(&mut client.random, data)
             } else {
                 requests::read(&mut client.random)
             };
-            self.submit(c, asked, request);
+            self.submit(c, operation, request);
             return;
         }
+
         let room = self.options.pipeline.saturating_sub(client.pending.len());
         let wanted = 1 + client.random.index(self.options.pipeline);
         let mut count = room.min(wanted);
-        if !self.healed {
+        if !self.faults_ended {
             count = client.depth.adjust(count);
         }
+
         for _ in 0..count {
             // Every fourth client keeps to ZooKeeper's protocol.
             let uses_keeper = c % 4 != 3 && keeper::is_simulated(&self.options);
             if uses_keeper && self.clients[c].random.chance(12) && self.submit_keeper(c) {
                 continue;
             }
+
             let client = &mut self.clients[c];
             let number = client.next_ticket + 1;
             let watches = client.watches.len();
@@ -292,18 +303,19 @@ impl World {
             if number.is_multiple_of(3) {
                 data.resize(self.options.knobs.data_bytes.max(data.len()), b'.');
             }
+
             // After the faults, a lock may wait for a session to expire, and each leader change by
             // `reconfig` resets all timeouts.
-            let may_ask_for_members = !self.healed || self.options.locks == Locks::None;
-            let asks_for_members = self.options.members == Members::Asked
+            let may_reconfigure = !self.faults_ended || self.options.locks == Locks::None;
+            let reconfigures = self.options.members == Members::Asked
                 && client.random.chance(1)
-                && may_ask_for_members;
-            let (asked, request) = if asks_for_members {
+                && may_reconfigure;
+            let (operation, request) = if reconfigures {
                 requests::members(&mut client.random, self.hosts.len())
             } else {
                 requests::draw(&mut client.random, data, watches, &mut client.made)
             };
-            self.submit(c, asked, request);
+            self.submit(c, operation, request);
         }
     }
 
@@ -315,17 +327,18 @@ impl World {
         client
             .keeper_requests
             .retain(|number, _| client.pending.contains_key(number));
+
         let (number, request) = if client.session.keeper_flags().is_none() {
-            let asked = Operation::Get {
+            let operation = Operation::Get {
                 path: FLAGS_PATH.into(),
                 watch: false,
             };
             (
-                self.submit(c, asked, read_flags().request),
+                self.submit(c, operation, read_flags().request),
                 KeeperRequest::Flags,
             )
         } else {
-            let (asked, request, extended) = keeper::draw(
+            let (operation, request, extended) = keeper::draw(
                 &mut client.random,
                 &self.check.model,
                 client.watches.len() < 12,
@@ -337,16 +350,17 @@ impl World {
             {
                 return false;
             }
-            (self.record_pending(c, asked), request)
+            (self.record_pending(c, operation), request)
         };
+
         self.clients[c].keeper_requests.insert(number, request);
         true
     }
 
     /// Submits a request, and returns its ticket number.
-    pub(super) fn submit(&mut self, c: usize, asked: Operation, request: Request) -> u64 {
+    pub(super) fn submit(&mut self, c: usize, operation: Operation, request: Request) -> u64 {
         let now = self.client_millis(c);
-        let number = self.record_pending(c, asked);
+        let number = self.record_pending(c, operation);
         let client = &mut self.clients[c];
         if client.session.submit(Ticket(number), request, now).is_err() {
             client.pending.remove(&number);
@@ -355,30 +369,33 @@ impl World {
     }
 
     /// Records a request under the next ticket number, and returns that.
-    fn record_pending(&mut self, c: usize, asked: Operation) -> u64 {
+    fn record_pending(&mut self, c: usize, operation: Operation) -> u64 {
         let client = &mut self.clients[c];
         client.next_ticket += 1;
         let number = client.next_ticket;
-        if asked == Operation::Close {
+
+        if operation == Operation::Close {
             client.abandoned.push(client.session.id());
             self.check.session_may_end(client.session.id());
         }
+
         let at_deposed = client
             .conn
             .is_some_and(|(_, server)| self.check.is_deposed(server));
         self.check.counts.deposed_syncs +=
-            u64::from(at_deposed && matches!(asked, Operation::Sync { .. }));
+            u64::from(at_deposed && matches!(operation, Operation::Sync { .. }));
+
         let acked_before = self.check.acked_max.max(self.check.read_max);
         let synced_before = client.synced;
         let pending = Pending {
-            asked,
+            operation,
             acked_before,
             synced_before,
-            asked_at: self.now,
+            submitted_at: self.now,
         };
         self.trace
             .note(self.now, Actor::Client(c), "ask", &[number as i64], || {
-                format!("{number} {:?}", pending.asked)
+                format!("{number} {:?}", pending.operation)
             });
         client.pending.insert(number, pending);
         number
@@ -386,7 +403,9 @@ impl World {
 
     pub(super) fn flush_client(&mut self, c: usize) {
         let client = &mut self.clients[c];
-        if let (Some((key, _)), true) = (client.conn, client.session.has_output()) {
+        if let Some((key, _)) = client.conn
+            && client.session.has_output()
+        {
             let bytes = client.session.take_output();
             self.net.send(self.now, key, 0, Message::Bytes(bytes));
         }
@@ -396,6 +415,7 @@ impl World {
         if self.clients[c].generation != generation || self.clients[c].conn.is_none() {
             return;
         }
+
         match message {
             Message::Bytes(bytes) => {
                 let now = self.client_millis(c);
@@ -404,6 +424,7 @@ impl World {
                         .check
                         .fail("ClientProtocol", format!("client {}: {error}", c + 1));
                 }
+
                 let client = &mut self.clients[c];
                 client.contact.on_received(
                     self.now,
@@ -411,6 +432,7 @@ impl World {
                     client.timeout_us(),
                     &client.clock,
                 );
+
                 self.check_told(c);
                 self.take_outcomes(c);
                 self.contend(c);
@@ -437,6 +459,7 @@ impl World {
             else {
                 continue;
             };
+
             let Client {
                 contact, session, ..
             } = &self.clients[c];
@@ -461,6 +484,7 @@ impl World {
         else {
             return;
         };
+
         let is_connected =
             session.state() == SessionState::Connected && contact.is_timely(self.now);
         if is_connected && self.check.has_expired(session.id()) && self.is_guaranteed(c) {
@@ -520,12 +544,14 @@ impl World {
             .note(self.now, Actor::Client(c), "session", &[session.0], || {
                 format!("{session} is {state:?}")
             });
+
         if state.is_connected() {
             self.clients[c].is_read_only = state == SessionState::ConnectedReadOnly;
             if let Some((_, server)) = self.clients[c].conn {
                 self.check.on_client_connected(server, session);
             }
         }
+
         if state == SessionState::Expired {
             // A local session also ends when its client moves or its server loses the leader.
             self.check.counts.expired += u64::from(!self.check.is_local(session));
@@ -544,6 +570,7 @@ impl World {
         let Some(pending) = client.pending.remove(&number) else {
             return;
         };
+
         let session = client.session.id();
         let zxid = reply.zxid;
         let error = reply.error;
@@ -554,43 +581,49 @@ impl World {
             &[number as i64, zxid.0, i64::from(error)],
             || format!("{number} at {zxid}, code {error}"),
         );
+
         if client.is_read_only {
             return self.check.on_read_only_reply(c, session, &pending, reply);
         }
+
         let seen = client.seen;
         let keeper = client.keeper_requests.remove(&number);
         self.check
-            .session_is_alive(session, client.session.timeout_ms(), pending.asked_at);
+            .session_is_alive(session, client.session.timeout_ms(), pending.submitted_at);
+
         let is_refused = [ErrorCode::NotReadOnly, ErrorCode::ConnectionLoss]
             .map(ErrorCode::number)
             .contains(&error);
         let is_unlogged = self
             .check
-            .is_unlogged_failure(session, &pending.asked, reply);
+            .is_unlogged_failure(session, &pending.operation, reply);
         if is_refused {
-            self.check_refusal_for_space(c, &pending.asked);
+            self.check_refusal_for_space(c, &pending.operation);
         } else if is_unlogged {
             self.check.on_unlogged_failure(c, seen, &pending, reply);
         } else {
             self.check
-                .on_any_reply(c, session, seen, (&pending, keeper.as_ref()), reply);
+                .on_reply(c, session, seen, &pending, keeper.as_ref(), reply);
         }
+
         let client = &mut self.clients[c];
         if zxid > client.seen {
             client.seen = zxid;
         }
+
         if zxid.0 > 0
             && let Err(text) = client.watches.on_reply(&self.check.model, zxid)
         {
             self.check
                 .fail("Watch", format!("client {}: {text}", c + 1));
         }
-        if let Some((watching, path)) = pending.asked.watch(error == 0)
+        if let Some((watching, path)) = pending.operation.watch(error == 0)
             && (error == 0 || error == points::NO_NODE)
         {
             client.watches.add(watching, path);
         }
-        match &pending.asked {
+
+        match &pending.operation {
             Operation::Create {
                 sequential: true,
                 path,
@@ -608,7 +641,9 @@ impl World {
             }
             _ => {}
         }
-        client.served |= self.healed && pending.asked.is_write() && !is_refused && !is_unlogged;
+
+        client.served |=
+            self.faults_ended && pending.operation.is_write() && !is_refused && !is_unlogged;
     }
 
     /// Ends the connection on the client's side, and schedules the next attempt.
@@ -620,18 +655,21 @@ impl World {
         if sends_fin {
             self.net.close(self.now, key, 0);
         }
+
         let client = &mut self.clients[c];
         client.generation += 1;
         // The client treats its close as done when the connection ends, although it may not be
         // committed.
         client
             .pending
-            .retain(|_, pending| pending.asked != Operation::Close);
+            .retain(|_, pending| pending.operation != Operation::Close);
         client.session.on_disconnected();
         let last_seen = client.session.last_zxid();
         client.watches.on_disconnected(&self.check.model, last_seen);
+
         self.take_outcomes(c);
         self.clients[c].pending.clear();
+
         let hasty = std::mem::take(&mut self.clients[c].hasty);
         let us = self
             .random
@@ -656,10 +694,12 @@ impl World {
         let client = &mut self.clients[c];
         client.generation += 1;
         client.away = true;
+
         let session = client.session.id();
         if session != SessionId::NONE {
             client.abandoned.push(session);
         }
+
         if let Some((key, _)) = client.conn.take() {
             if politely {
                 self.net.close(self.now, key, 0);

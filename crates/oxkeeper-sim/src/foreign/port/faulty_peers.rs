@@ -40,8 +40,8 @@ impl ForeignPeers {
 
 impl World {
     pub(crate) fn inject_protocol_fault(&mut self, fault: ProtocolFault) {
-        self.check.counts.lies += 1;
-        self.check.has_strangers = true;
+        self.check.counts.protocol_faults += 1;
+        self.check.has_faulty_peers = true;
         match fault {
             ProtocolFault::Leader { seed } => self.foreign_peers.faulty_leaders.push_back(seed),
             ProtocolFault::Vote { target, seed } => {
@@ -56,6 +56,7 @@ impl World {
                 if self.is_foreign(h) {
                     return;
                 }
+
                 let observers: Vec<ServerId> = self.hosts[self.options.voters..]
                     .iter()
                     .map(|host| host.id)
@@ -67,6 +68,7 @@ impl World {
                 let Some((name, key)) = self.open_from(Kind::Quorum, [machine, h], h) else {
                     return;
                 };
+
                 let mut peer = FaultyPeer::learner(seed, &observers);
                 let outputs = peer.begin();
                 self.foreign_peers.faulty_peers.insert(
@@ -86,9 +88,10 @@ impl World {
 
     /// Sends the votes queued for this server. They matter most while it is looking.
     pub(crate) fn send_forged_votes(&mut self, h: usize) {
-        if self.healed || self.is_foreign(h) {
+        if self.faults_ended || self.is_foreign(h) {
             return;
         }
+
         let of_it = |(to, _): &mut (usize, u64)| *to == h;
         let seeds: Vec<u64> = self
             .foreign_peers
@@ -96,6 +99,7 @@ impl World {
             .extract_if(.., of_it)
             .map(|(_, seed)| seed)
             .collect();
+
         let members: Vec<ServerId> = self.hosts.iter().map(|host| host.id).collect();
         // The server accepts election connections only from higher IDs.
         let me = self.hosts[h].id;
@@ -104,6 +108,7 @@ impl World {
             .copied()
             .filter(|id| *id > me && id.0 as usize <= self.options.voters)
             .collect();
+
         for seed in seeds.into_iter().filter(|_| !above.is_empty()) {
             let r = &mut Random::new(seed, "false vote");
             let from = *r.pick(&above);
@@ -112,6 +117,7 @@ impl World {
                 .note(self.now, Actor::Server(h), "false vote", &[], || {
                     format!("{from:?} {notification:?}")
                 });
+
             let machine = from.0 as usize - 1;
             let Some((_, key)) = self.open_from(Kind::Election, [machine, h], h) else {
                 continue;
@@ -132,6 +138,7 @@ impl World {
             .faulty_peers
             .get_mut(&name)
             .expect("looked up by the caller");
+
         let mut outputs = Vec::new();
         match message {
             Message::Bytes(bytes) => {
@@ -142,11 +149,12 @@ impl World {
                 }
             }
             Message::Closed => {
-                self.check.counts.lies_refused += u64::from(link.peer.expects_close());
+                self.check.counts.protocol_faults_refused += u64::from(link.peer.expects_close());
                 self.foreign_peers.faulty_peers.remove(&name);
                 return;
             }
         }
+
         self.send_faulty(name, outputs);
     }
 
@@ -168,12 +176,13 @@ impl World {
         if outputs.is_empty() {
             return;
         }
+
         self.trace
             .note(self.now, Actor::Server(h), "is lied to", &[], || {
                 format!("{outputs:?}")
             });
-        for outputs in outputs {
-            match outputs {
+        for output in outputs {
+            match output {
                 WireOutput::Packet(packet) => {
                     self.net
                         .send(self.now, key, side, Message::Bytes(wire::packet(&packet)))
@@ -183,17 +192,25 @@ impl World {
                 }
                 WireOutput::Cut => {
                     self.net.close(self.now, key, side);
-                    self.check.counts.lies_refused += 1;
+                    self.check.counts.protocol_faults_refused += 1;
                     self.foreign_peers.faulty_peers.remove(&name);
                     return;
                 }
             }
         }
+
         if expects_close {
             let life = self.hosts[h].life;
             self.at(
                 self.now + CLOSE_WITHIN_US,
-                Event::Foreign(h, 0, PortEvent::Judge { liar: name, life }),
+                Event::Foreign(
+                    h,
+                    0,
+                    PortEvent::CheckClosed {
+                        faulty_peer: name,
+                        life,
+                    },
+                ),
             );
         }
     }
@@ -205,11 +222,13 @@ impl World {
             return;
         };
         assert_eq!(*of, h, "the link belongs to this server");
+
         let is_reachable = |[from, to]: [usize; 2]| self.reachable(from, to);
         let is_open = self
             .net
             .conn(*key)
             .is_some_and(|conn| !conn.closed[1 - *side] && is_reachable(conn.ends));
+
         let host = &self.hosts[h];
         let Some(running) = host
             .running
@@ -218,13 +237,22 @@ impl World {
         else {
             return;
         };
+
         // After a pause, the time counts from the resumption.
         if host.resumed_at + CLOSE_WITHIN_US > self.now {
             return self.at(
                 host.resumed_at + CLOSE_WITHIN_US,
-                Event::Foreign(h, 0, PortEvent::Judge { liar: name, life }),
+                Event::Foreign(
+                    h,
+                    0,
+                    PortEvent::CheckClosed {
+                        faulty_peer: name,
+                        life,
+                    },
+                ),
             );
         }
+
         if is_open && running.mode == Mode::Leader {
             self.check.fail(
                 "LiarBelieved",
