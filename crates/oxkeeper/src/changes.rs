@@ -1,6 +1,6 @@
 //! `oxkeeper changes`: the shell's `changes` on files, without a server.
 
-use crate::server;
+use crate::{Error, server};
 use indicatif::{HumanCount, ProgressBar, ProgressFinish, ProgressStyle};
 use oxkeeper_cli::internal::{Remarks, encode_empty};
 use oxkeeper_incident::changes::{Files, FullAccess, LIMIT_DEFAULT, LIMIT_MAX, Progress, Request};
@@ -42,17 +42,21 @@ pub(crate) struct ChangesArguments {
     #[arg(long)]
     json: bool,
     /// Print the state just before ZXID instead, for `import -R`
-    #[arg(long, value_name = "ZXID", value_parser = zxid, conflicts_with_all = ["since", "limit", "json"])]
+    #[arg(
+        long,
+        value_name = "ZXID",
+        value_parser = zxid,
+        conflicts_with_all = ["since", "limit", "json"]
+    )]
     export_before: Option<Zxid>,
     /// The dataLogDir that belongs to a data directory
     #[arg(long, value_name = "DIR")]
     log_dir: Option<String>,
 }
 
-fn node_path(text: &str) -> Result<String, String> {
-    path::validate(text, false)
-        .map(|()| text.to_owned())
-        .map_err(|error| error.to_string())
+fn node_path(text: &str) -> Result<String, Error> {
+    path::validate(text, false)?;
+    Ok(text.to_owned())
 }
 
 fn zxid(text: &str) -> Result<Zxid, &'static str> {
@@ -64,24 +68,25 @@ fn zxid(text: &str) -> Result<Zxid, &'static str> {
 
 impl ChangesArguments {
     pub(crate) fn run(&self) -> ExitCode {
-        self.scan().unwrap_or_else(|why| {
-            eprintln!("oxkeeper changes: {why}");
+        self.scan().unwrap_or_else(|error| {
+            eprintln!("oxkeeper changes: {error}");
             ExitCode::FAILURE
         })
     }
 
-    fn scan(&self) -> Result<ExitCode, String> {
-        let dirs = match Path::new(&self.source).join("manifest.json").is_file() {
-            true => Dirs {
+    fn scan(&self) -> Result<ExitCode, Error> {
+        let is_archive = Path::new(&self.source).join("manifest.json").is_file();
+        let dirs = if is_archive {
+            Dirs {
                 snapshots: (&self.source).into(),
                 logs: (&self.source).into(),
-            },
-            false => {
-                ServerFiles::find(&self.source, self.log_dir.as_deref(), &server::place_in)
-                    .map_err(|stopped| stopped.text)?
-                    .dirs
             }
+        } else {
+            ServerFiles::find(&self.source, self.log_dir.as_deref(), &server::files_of)
+                .map_err(|stopped| stopped.text)?
+                .dirs
         };
+
         let files = open_with_progress(dirs.clone())?;
         let request = Request {
             path: self.path.clone(),
@@ -89,21 +94,24 @@ impl ChangesArguments {
             since: self.since,
             limit: self.limit as usize,
         };
+
         if let Some(before) = self.export_before {
-            let export = export_before(&files, &request, before, &FullAccess, usize::MAX)
-                .map_err(|error| error.to_string())?;
+            let export = export_before(&files, &request, before, &FullAccess, usize::MAX)?;
             drop(files);
+
             let written = std::io::stdout()
                 .write_all(&export.document)
                 .and_then(|()| std::io::stdout().flush());
             written.map_err(|error| format!("cannot write the export: {error}"))?;
+
             let result = Remarks::new(export.notes, export.is_partial).attach(encode_empty(()));
             return Ok(oxkeeper_cli::print_changes(&result, false));
         }
-        let mut found =
-            find_changes(&files, &request, &FullAccess).map_err(|error| error.to_string())?;
-        let mut clients = Clients::default();
+
+        let mut found = find_changes(&files, &request, &FullAccess)?;
         drop(files);
+
+        let mut clients = Clients::default();
         let records = RecordFile::clients(Arc::new(RealDisk), &dirs);
         match records.read_clients(&found.sessions()) {
             Ok(records) => clients.extend(records),
@@ -112,6 +120,7 @@ impl ChangesArguments {
                 records.path().display()
             )),
         }
+
         if found.is_empty {
             found.notes.push(format!(
                 "no change of {} was found in that period",
@@ -124,6 +133,7 @@ impl ChangesArguments {
                     .into(),
             );
         }
+
         Ok(oxkeeper_cli::print_changes(
             &found.into_json(&clients),
             self.json,
@@ -132,12 +142,13 @@ impl ChangesArguments {
 }
 
 /// The bar is drawn only on a terminal, and is erased when the result is dropped.
-fn open_with_progress(dirs: Dirs) -> Result<Files, String> {
+fn open_with_progress(dirs: Dirs) -> Result<Files, Error> {
     let style =
         ProgressStyle::with_template("Reading the logs [{wide_bar}] {msg} transactions {elapsed}");
     let bar =
         ProgressBar::new(0).with_style(style.expect("the template is valid").progress_chars("=> "));
     let bar = bar.with_finish(ProgressFinish::AndClear);
+
     let progress = Arc::<Progress>::default();
     let shown = progress.clone();
     let update = move || {
@@ -146,6 +157,7 @@ fn open_with_progress(dirs: Dirs) -> Result<Files, String> {
         bar.set_message(HumanCount(shown.transactions.load(Relaxed)).to_string());
         true
     };
-    Files::list(Arc::new(RealDisk), dirs, None, progress, Arc::new(update))
-        .map_err(|error| error.to_string())
+
+    let files = Files::list(Arc::new(RealDisk), dirs, None, progress, Arc::new(update))?;
+    Ok(files)
 }

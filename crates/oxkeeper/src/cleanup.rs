@@ -17,11 +17,12 @@ pub(crate) fn run(words: Vec<String>) -> ExitCode {
     };
     let config = match ZooCfg::load(Path::new(&environment.config(None))) {
         Ok(config) => config,
-        Err(why) => {
-            eprintln!("{why}");
+        Err(error) => {
+            eprintln!("{error}");
             return ExitCode::from(FAILED);
         }
     };
+
     let Some(data_dir) = config.value("dataDir") else {
         eprintln!(
             "Unable to determine dataDir from {}",
@@ -29,6 +30,7 @@ pub(crate) fn run(words: Vec<String>) -> ExitCode {
         );
         return ExitCode::from(FAILED);
     };
+
     let dirs = config.value("dataLogDir").into_iter().chain([data_dir]);
     purge::run(dirs.map(str::to_owned).chain(environment.words).collect())
 }

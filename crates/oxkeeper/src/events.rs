@@ -1,6 +1,6 @@
 //! `oxkeeper events`: the shell's `events` from one server's file, without a server.
 
-use crate::server;
+use crate::{Error, server};
 use oxkeeper_config::read_text;
 use oxkeeper_incident::records::RecordFile;
 use oxkeeper_incident::time::Since;
@@ -33,21 +33,22 @@ pub(crate) struct EventsArguments {
 
 impl EventsArguments {
     pub(crate) fn run(&self) -> ExitCode {
-        self.print().unwrap_or_else(|why| {
-            eprintln!("oxkeeper events: {why}");
+        self.print().unwrap_or_else(|error| {
+            eprintln!("oxkeeper events: {error}");
             ExitCode::FAILURE
         })
     }
 
-    fn print(&self) -> Result<ExitCode, String> {
-        let place = ServerFiles::find(&self.source, None, &server::place_in)
+    fn print(&self) -> Result<ExitCode, Error> {
+        let files = ServerFiles::find(&self.source, None, &server::files_of)
             .map_err(|stopped| stopped.text)?;
         // The ID only labels the rows. A standalone server has none, and reports 0.
-        let id = read_text(&place.data_dir().join("myid"))
+        let id = read_text(&files.data_dir().join("myid"))
             .ok()
             .flatten()
             .and_then(|text| text.trim().parse().ok());
-        let file = RecordFile::events(Arc::new(RealDisk), &place.dirs);
+
+        let file = RecordFile::events(Arc::new(RealDisk), &files.dirs);
         let result = stored_events(&file, id.unwrap_or(0), self.since, self.limit.get())?;
         Ok(oxkeeper_cli::print_events(&result, self.json))
     }

@@ -41,6 +41,7 @@ impl FourLetterWord {
             );
             return ExitCode::from(2);
         };
+
         let files = PemFiles {
             issuers: self.tls_ca,
             certificate: self.tls_cert,
@@ -65,6 +66,7 @@ fn parse<'a>(address: &'a str, words: &'a [String]) -> Option<(&'a str, u16, &'a
             (host, port.parse().ok()?, words)
         }
     };
+
     let host = host.trim_matches(['[', ']']);
     match rest {
         [word] => Some((host, port, word, false)),
@@ -74,7 +76,7 @@ fn parse<'a>(address: &'a str, words: &'a [String]) -> Option<(&'a str, u16, &'a
 }
 
 /// Uses TLS if CLIENT_JVMFLAGS has `zookeeper.client.secure=true`.
-pub(crate) fn ask(host: &str, port: u16, word: &str) -> io::Result<String> {
+pub(crate) fn query(host: &str, port: u16, word: &str) -> io::Result<String> {
     let tls = user_tls(&PemFiles::default(), false).map_err(io::Error::other)?;
     four_letter::ask(host, port, &tls, word, four_letter::DEFAULT_TIMEOUT)
 }

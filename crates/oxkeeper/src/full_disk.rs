@@ -13,29 +13,18 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// `cleanup` needs.
 pub(crate) fn wait_for_space(files: &FileOptions, is_interrupted: &dyn Fn() -> bool) -> bool {
     let dirs = [&files.dirs.logs, &files.dirs.snapshots];
-    // Enough for the epoch files and the first block of a log. On a first start, `dir` does not
-    // exist yet.
-    let lack = |dir: &Path| {
-        let (dir, space) = dir
-            .ancestors()
-            .find_map(|dir| Some((dir, RealDisk.space(dir)?)))?;
-        let bytes = space.reserve() / 16;
-        if space.free < bytes {
-            Some(Lack::Blocks)
-        } else {
-            probe(&RealDisk, dir, bytes)
-        }
-    };
-    let exhausted = || dirs.into_iter().find_map(|dir| Some((dir, lack(dir)?)));
+    let exhausted = || dirs.into_iter().find_map(|dir| Some((dir, shortage(dir)?)));
     let is_locked = || {
         dirs.into_iter()
             .filter_map(|dir| dir.parent())
             .any(DirLock::is_taken)
     };
+
     // A second server on these directories fails as usual.
     if is_locked() || exhausted().is_none() {
         return true;
     }
+
     if files.purge_interval.is_some()
         && dirs.iter().all(|dir| dir.is_dir())
         && let Err(error) =
@@ -46,6 +35,7 @@ pub(crate) fn wait_for_space(files: &FileOptions, is_interrupted: &dyn Fn() -> b
             .lines()
             .for_each(|line| tracing::warn!("{line}"));
     }
+
     if let Some((dir, lack)) = exhausted() {
         tracing::error!(
             "the disk of {} is full{}, so the server waits before it starts. Run `oxkeeper \
@@ -54,11 +44,28 @@ pub(crate) fn wait_for_space(files: &FileOptions, is_interrupted: &dyn Fn() -> b
             lack.suffix()
         );
     }
+
     while is_locked() || exhausted().is_some() {
         if is_interrupted() {
             return false;
         }
         std::thread::sleep(POLL_INTERVAL);
     }
+
     true
+}
+
+/// What the volume of `dir` lacks for the epoch files and the first block of a log.
+fn shortage(dir: &Path) -> Option<Lack> {
+    // On a first start, `dir` does not exist yet.
+    let (dir, space) = dir
+        .ancestors()
+        .find_map(|dir| Some((dir, RealDisk.space(dir)?)))?;
+
+    let bytes = space.reserve() / 16;
+    if space.free < bytes {
+        Some(Lack::Blocks)
+    } else {
+        probe(&RealDisk, dir, bytes)
+    }
 }

@@ -31,6 +31,7 @@ pub(crate) fn run(arguments: HealthcheckArguments) -> ExitCode {
         // SAFETY: `main` has started no thread.
         return unsafe { health::run_with_login(login.as_deref(), arguments.config, timeout) };
     }
+
     let question = if arguments.ready {
         Question::Ready
     } else {

@@ -44,6 +44,7 @@ const MADV_COLLAPSE: libc::c_int = 25;
 /// process exits.
 pub(crate) fn start(memory_limit: &'static AtomicU64) {
     let Some(mut heap) = Heap::open() else { return };
+
     let spawned = std::thread::Builder::new()
         .name("huge-pages".into())
         .spawn(move || {
@@ -51,7 +52,7 @@ pub(crate) fn start(memory_limit: &'static AtomicU64) {
                 std::thread::sleep(INTERVAL);
                 // Collapsing adds up to a third, which no budget counts.
                 heap.resident_max = memory_limit.load(Relaxed) / 4;
-                if let Err(error) = heap.look() {
+                if let Err(error) = heap.poll() {
                     tracing::debug!("no huge pages: {error}");
                     return;
                 }
@@ -82,29 +83,29 @@ impl Heap {
         if read_to_string(ENABLED).ok()?.contains("[never]") {
             return None;
         }
+
         // An empty range tests for kernel support.
         collapse(&(0..0)).ok()?;
+
         let huge: usize = read_to_string(HUGE_SIZE).ok()?.trim().parse().ok()?;
         let page = rustix::param::page_size();
         let statm = File::open("/proc/self/statm").ok()?;
         let pagemap = File::open("/proc/self/pagemap").ok()?;
         let entries = vec![0; huge / page * ENTRY];
-        let resident = 0;
-        let resident_max = u64::MAX;
-        let done = BTreeSet::new();
+
         (huge > page).then_some(Heap {
             statm,
             pagemap,
             page,
             huge,
             entries,
-            resident,
-            resident_max,
-            done,
+            resident: 0,
+            resident_max: u64::MAX,
+            done: BTreeSet::new(),
         })
     }
 
-    fn look(&mut self) -> io::Result<()> {
+    fn poll(&mut self) -> io::Result<()> {
         let resident = self.resident()?;
         if self.is_due(resident) {
             self.pass()?;
@@ -142,6 +143,7 @@ impl Heap {
         let before = self.done.len();
         let huge = self.huge;
         let pages = self.huge / self.page;
+
         let mut run = 0..0;
         for mapping in anonymous(&read_to_string("/proc/self/maps")?) {
             let whole = mapping.start.next_multiple_of(huge)..mapping.end / huge * huge;
@@ -150,13 +152,14 @@ impl Heap {
                     self.done.remove(&start);
                 } else if !self.done.contains(&start) {
                     if run.end != start || run.len() >= BATCH_PAGES * huge {
-                        self.collapsed(std::mem::replace(&mut run, start..start));
+                        self.collapse_run(std::mem::replace(&mut run, start..start));
                     }
                     run.end = start + huge;
                 }
             }
         }
-        self.collapsed(run);
+
+        self.collapse_run(run);
         Ok(self.done.len().saturating_sub(before))
     }
 
@@ -165,6 +168,7 @@ impl Heap {
         const PRESENT: u64 = 1 << 63;
         self.pagemap
             .read_exact_at(&mut self.entries, (start / self.page * ENTRY) as u64)?;
+
         let present = |entry: &&[u8]| {
             u64::from_ne_bytes((*entry).try_into().unwrap_or_default()) & PRESENT != 0
         };
@@ -172,7 +176,7 @@ impl Heap {
     }
 
     /// A range that fails because memory is short or it is busy is retried after further growth.
-    fn collapsed(&mut self, run: Range<usize>) {
+    fn collapse_run(&mut self, run: Range<usize>) {
         if collapse(&run).is_ok() {
             self.done.extend(run.step_by(self.huge));
         }
@@ -205,6 +209,7 @@ fn anonymous(maps: &str) -> Vec<Range<usize>> {
             && (name.is_empty() || name == "[heap]" || name.starts_with("[anon"));
         heap.then_some(hex(start)?..hex(end)?)
     };
+
     maps.lines().filter_map(range).collect()
 }
 
@@ -245,6 +250,7 @@ mod tests {
         let Some(mut heap) = Heap::open() else {
             return skip("the kernel has disabled them");
         };
+
         let words: Vec<u64> = (0..4u64 << 20).collect();
         let on_huge_pages = || {
             let text = read_to_string("/proc/self/smaps_rollup").unwrap();
@@ -258,6 +264,7 @@ mod tests {
                 .unwrap()
                 << 10
         };
+
         let before = on_huge_pages();
         match heap.pass().unwrap() {
             0 => skip("the kernel found no free one"),
@@ -266,6 +273,7 @@ mod tests {
                 assert!(collapsed >= heap.huge, "{ranges} ranges, {collapsed} bytes");
             }
         }
+
         assert!(
             words
                 .iter()
@@ -280,6 +288,7 @@ mod tests {
         let Some(mut heap) = Heap::open() else {
             return skip("the kernel has disabled them");
         };
+
         assert!(heap.resident().unwrap() > 0, "this process has a size");
         assert!(!heap.is_due(SMALL - 1), "small");
         assert!(heap.is_due(SMALL + GROWTH), "large, and it has grown");
@@ -287,6 +296,7 @@ mod tests {
         assert!(heap.is_due(SMALL + 2 * GROWTH));
         assert!(!heap.is_due(SMALL), "shrunk");
         assert!(heap.is_due(SMALL + GROWTH), "grown from there");
+
         heap.resident_max = 2 * SMALL;
         assert!(!heap.is_due(3 * SMALL), "near the memory limit");
     }

@@ -27,6 +27,9 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+/// An error that is only printed.
+type Error = Box<dyn std::error::Error + Send + Sync>;
+
 #[derive(Parser)]
 #[command(
     name = "oxkeeper",
@@ -73,7 +76,10 @@ enum Command {
         zoo_cfg: PathBuf,
     },
     /// Create zkServer.sh, zkCli.sh and the other script links
-    #[command(display_order = LAST, after_help = "Example:\n  oxkeeper install-links /usr/local/bin")]
+    #[command(
+        display_order = LAST,
+        after_help = "Example:\n  oxkeeper install-links /usr/local/bin"
+    )]
     InstallLinks {
         /// The links point to DIR/oxkeeper if it exists, else to this binary
         dir: PathBuf,
@@ -88,7 +94,10 @@ enum Command {
         shell: clap_complete::Shell,
     },
     /// Write the man pages
-    #[command(display_order = LAST, after_help = "Example:\n  oxkeeper man /usr/local/share/man/man1")]
+    #[command(
+        display_order = LAST,
+        after_help = "Example:\n  oxkeeper man /usr/local/share/man/man1"
+    )]
     Man {
         /// Output directory; created if missing
         dir: PathBuf,
@@ -127,6 +136,7 @@ fn suggest_shell(mut error: clap::Error) -> clap::Error {
             ContextValue::StyledStrs(vec![tip.into()]),
         );
     }
+
     error
 }
 
@@ -134,12 +144,14 @@ fn main() -> ExitCode {
     oxkeeper_server::util::panics::end_the_process();
     #[cfg(all(target_os = "linux", target_env = "gnu", target_feature = "crt-static"))]
     static_resolver::use_builtin_sources();
+
     if let Some(code) = names::run(std::env::args_os()) {
         return code;
     }
     if let Some(code) = tools::run(std::env::args_os()) {
         return code;
     }
+
     let matches = command()
         .try_get_matches()
         .unwrap_or_else(|error| suggest_shell(error).exit());
@@ -154,7 +166,7 @@ fn main() -> ExitCode {
         Command::FourLetterWord(arguments) => arguments.run(),
         Command::Healthcheck(arguments) => healthcheck::run(arguments),
         Command::Backup(arguments) => arguments.run(),
-        Command::Rejoin { zoo_cfg } => oxkeeper_tools::rejoin::run(server::place_in(&zoo_cfg)),
+        Command::Rejoin { zoo_cfg } => oxkeeper_tools::rejoin::run(server::files_of(&zoo_cfg)),
         Command::Resolve(arguments) => resolve::run(&arguments),
         Command::Restore(arguments) => arguments.run(),
         Command::Changes(arguments) => arguments.run(),

@@ -72,6 +72,7 @@ pub(crate) fn client_address<'a>(
     if is_assumed && shares_host {
         return Err(unknown());
     }
+
     let addresses = if is_me || is_assumed {
         (
             &config.client.client_address,
@@ -90,6 +91,7 @@ pub(crate) fn client_address<'a>(
         }
         (None, None) => return Err(unknown()),
     };
+
     // Another host's loopback address would lead to this server instead.
     let use_peer_host =
         is_assumed || address.is_any() || (!is_me && !shares_host && address.is_loopback());

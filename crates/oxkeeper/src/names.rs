@@ -57,10 +57,12 @@ pub(crate) fn run(mut words: impl Iterator<Item = OsString>) -> Option<ExitCode>
         .iter()
         .chain(IMAGE_PROGRAMS)
         .find(|(known, _)| *known == name)?;
+
     let Ok(words) = words.map(OsString::into_string).collect() else {
         eprintln!("{name}: an argument is not valid UTF-8");
         return Some(ExitCode::FAILURE);
     };
+
     Some(if name == "zkCli.sh" {
         with_environment(*program, words)
     } else {

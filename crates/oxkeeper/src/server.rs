@@ -1,6 +1,6 @@
 //! `oxkeeper server`: reads the configuration, starts the server, waits for a signal.
 
-use crate::logging;
+use crate::{Error, logging};
 use clap::Args;
 use oxkeeper_config::jvm::{self, process_variable};
 use oxkeeper_config::{Configuration, Inputs, MainSource, ServerLog, read_text, usage};
@@ -21,6 +21,8 @@ use oxkeeper_tools::place::ServerFiles;
 use oxkeeper_types::Zxid;
 use sd_notify::NotifyState;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
+use signal_hook::iterator::Signals;
+use std::io;
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -52,13 +54,14 @@ pub(crate) struct ServerArguments {
 pub(crate) fn run(arguments: &ServerArguments) -> ExitCode {
     let config = match configuration(arguments) {
         Ok(config) => config,
-        Err(text) => {
+        Err(error) => {
             let _log = logging::start(&ServerLog::default(), None);
-            tracing::error!("Invalid config, exiting abnormally: {text}");
+            tracing::error!("Invalid config, exiting abnormally: {error}");
             eprintln!("{}", usage("oxkeeper server"));
             return ExitCode::from(EXIT_CONFIG);
         }
     };
+
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     save_address_space();
     let memory_limit =
@@ -68,19 +71,19 @@ pub(crate) fn run(arguments: &ServerArguments) -> ExitCode {
         crate::allocator::stay_within(memory_limit);
         oxkeeper_sasl::export_krb5_config(&config.properties);
     }
+
     let _log = logging::start(&config.log, config.my_id.map(|id| id.0));
     tracing::info!("Starting {}", crate::version());
-    config
-        .config_file
-        .iter()
-        .for_each(|file| command_target::set(file));
-    config
-        .warnings
-        .iter()
-        .for_each(|warning| tracing::warn!("{warning}"));
+    if let Some(file) = &config.config_file {
+        command_target::set(file);
+    }
+    for warning in &config.warnings {
+        tracing::warn!("{warning}");
+    }
     if let Some(ensemble) = &config.ensemble {
         tracing::info!("Starting quorum peer, myid={}", ensemble.my_id.0);
     }
+
     let accepted = match arguments
         .accept_data_loss_after
         .as_deref()
@@ -95,6 +98,7 @@ pub(crate) fn run(arguments: &ServerArguments) -> ExitCode {
             );
         }
     };
+
     match http_options(&config, arguments) {
         Ok(http) => serve(&config, http, accepted),
         Err(error) => failed(&error.to_string(), EXIT_CONFIG),
@@ -115,54 +119,33 @@ fn save_address_space() {
     }
 }
 
-fn http_options(
-    config: &Configuration,
-    arguments: &ServerArguments,
-) -> Result<HttpOptions, Box<dyn std::error::Error>> {
+fn http_options(config: &Configuration, arguments: &ServerArguments) -> Result<HttpOptions, Error> {
     let command_line: Vec<_> = arguments
         .properties
         .iter()
         .map(|word| property(word))
         .collect();
-    Ok(HttpOptions::from_configuration(
-        config,
-        &jvm::properties(jvm::SERVER, &command_line, &process_variable)?,
-    )?)
+    let properties = jvm::properties(jvm::SERVER, &command_line, &process_variable)?;
+    Ok(HttpOptions::from_configuration(config, &properties)?)
 }
 
 fn serve(config: &Configuration, http: HttpOptions, accepted: Option<Zxid>) -> ExitCode {
-    // The first signal sets the flag; once it is set, a second one exits immediately.
     let stopping = Arc::new(AtomicBool::new(false));
-    let armed = [SIGTERM, SIGINT].iter().try_for_each(|signal| {
-        signal_hook::flag::register_conditional_shutdown(*signal, 130, stopping.clone())?;
-        signal_hook::flag::register(*signal, stopping.clone()).map(drop)
-    });
-    // A closing terminal may send SIGHUP twice, so that one never forces the exit.
-    let hangup = (!oxkeeper_cli::ignores_hangup()).then_some(SIGHUP);
-    let signals = armed
-        .and_then(|()| {
-            hangup.iter().try_for_each(|signal| {
-                signal_hook::flag::register(*signal, stopping.clone()).map(drop)
-            })
-        })
-        .and_then(|()| {
-            signal_hook::iterator::Signals::new([SIGTERM, SIGINT].into_iter().chain(hangup))
-        });
-    let mut signals = match signals {
+    let mut signals = match register_signals(&stopping) {
         Ok(signals) => signals,
         Err(error) => return failed(&format!("cannot handle signals: {error}"), 1),
     };
+
     let settings = match ServerSettings::from_configuration(config, random::from_system()) {
         Ok(settings) => {
             settings.with_own_heap(crate::allocator::purge, crate::allocator::set_limit)
         }
         Err(error) => {
-            return failed(
-                &error.to_string(),
-                if awaits_dns(config) { 1 } else { EXIT_CONFIG },
-            );
+            let code = if awaits_dns(config) { 1 } else { EXIT_CONFIG };
+            return failed(&error.to_string(), code);
         }
     };
+
     let members_file = settings
         .ensemble
         .as_ref()
@@ -170,11 +153,13 @@ fn serve(config: &Configuration, http: HttpOptions, accepted: Option<Zxid>) -> E
     if let Some(Err(error)) = members_file.map(|file| file.check_writable()) {
         return failed(&error.to_string(), EXIT_CONFIG);
     }
+
     let files = settings.files.clone();
     let audit = settings.audit.clone();
     if !crate::full_disk::wait_for_space(&files, &|| stopping.load(Ordering::Relaxed)) {
         return ExitCode::SUCCESS;
     }
+
     let started = lock_resources(&settings).and_then(|lock| {
         if let Some(last) = accepted {
             set_aside(&files, last)?;
@@ -184,6 +169,7 @@ fn serve(config: &Configuration, http: HttpOptions, accepted: Option<Zxid>) -> E
                 "cannot raise the open file limit: {error}. Set it with ulimit -n or LimitNOFILE."
             );
         }
+
         let builder = Server::builder()
             .disk(Arc::new(RealDisk))
             .on_failure(exit_or_restart);
@@ -201,12 +187,14 @@ fn serve(config: &Configuration, http: HttpOptions, accepted: Option<Zxid>) -> E
             return failed(&text, u8::try_from(error.exit_code()).unwrap_or(1));
         }
     };
+
     log_started(config);
     server.log_slow_requests(config.slow_request_threshold);
     #[cfg(target_os = "linux")]
     crate::huge_pages::start(&crate::allocator::LIMIT);
     // Even without a quorum: an operator who starts the members one by one must not be blocked.
     notify_systemd(NotifyState::Ready);
+
     match signals.forever().next() {
         Some(SIGHUP) => {
             tracing::warn!(
@@ -222,10 +210,27 @@ fn serve(config: &Configuration, http: HttpOptions, accepted: Option<Zxid>) -> E
         stopping.load(Ordering::Relaxed),
         "the flag is set with the signal"
     );
+
     notify_systemd(NotifyState::Stopping);
     server.stop_before_exit();
     tracing::info!("stopped");
     ExitCode::SUCCESS
+}
+
+/// The first signal sets `stopping`; once it is set, a second one exits immediately.
+fn register_signals(stopping: &Arc<AtomicBool>) -> io::Result<Signals> {
+    for signal in [SIGTERM, SIGINT] {
+        signal_hook::flag::register_conditional_shutdown(signal, 130, stopping.clone())?;
+        signal_hook::flag::register(signal, stopping.clone())?;
+    }
+
+    // A closing terminal may send SIGHUP twice, so that one never forces the exit.
+    let hangup = (!oxkeeper_cli::ignores_hangup()).then_some(SIGHUP);
+    if let Some(signal) = hangup {
+        signal_hook::flag::register(signal, stopping.clone())?;
+    }
+
+    Signals::new([SIGTERM, SIGINT].into_iter().chain(hangup))
 }
 
 /// The systemd unit gives up after [`EXIT_CONFIG`], but a name that does not resolve during boot
@@ -288,14 +293,14 @@ fn with_advice(error: &StartError, files: &FileOptions, config: Option<&Path>) -
     let StartError::Storage(refusal) = error else {
         return error.to_string();
     };
+
     let config = config.map(quoted_path);
     let text = refusal
         .with_config(config.as_deref().unwrap_or(ZOO_CFG))
         .to_string();
-    match (
-        last_kept(Arc::new(RealDisk), &files.dirs, &files.recover, refusal),
-        config,
-    ) {
+
+    let last = last_kept(Arc::new(RealDisk), &files.dirs, &files.recover, refusal);
+    match (last, config) {
         (Ok(Some(last)), Some(config)) => {
             format!("{text}. {}", keep_advice(last, &config, &files.recover))
         }
@@ -305,15 +310,16 @@ fn with_advice(error: &StartError, files: &FileOptions, config: Option<&Path>) -
     }
 }
 
-/// The data directories of this configuration, for offline tools.
-pub(crate) fn place_in(config: &Path) -> Result<ServerFiles, String> {
-    let config = configuration_in(&config.to_string_lossy(), &[])?;
+/// The data directories of this configuration, for offline tools, which take the error as text.
+pub(crate) fn files_of(config: &Path) -> Result<ServerFiles, String> {
+    let config =
+        configuration_in(&config.to_string_lossy(), &[]).map_err(|error| error.to_string())?;
     let FileOptions { dirs, recover, .. } = FileOptions::from_configuration(&config, 0);
     Ok(ServerFiles { dirs, recover })
 }
 
 /// The configuration that a server would load from this file and these `-D` properties.
-pub(crate) fn configuration_in(file: &str, properties: &[String]) -> Result<Configuration, String> {
+pub(crate) fn configuration_in(file: &str, properties: &[String]) -> Result<Configuration, Error> {
     configuration(&ServerArguments {
         properties: properties.to_vec(),
         accept_data_loss_after: None,
@@ -335,7 +341,7 @@ fn failed(text: &str, code: u8) -> ExitCode {
 
 /// Loads the file, the short form or the defaults, with the properties from the command line and
 /// the environment.
-fn configuration(arguments: &ServerArguments) -> Result<Configuration, String> {
+fn configuration(arguments: &ServerArguments) -> Result<Configuration, Error> {
     let main = match arguments.words.as_slice() {
         [] => MainSource::Defaults,
         [path] => {
@@ -347,6 +353,7 @@ fn configuration(arguments: &ServerArguments) -> Result<Configuration, String> {
         }
         words => MainSource::Arguments(words.to_vec()),
     };
+
     let variable = |name: &str| process_variable(name).unwrap_or_default();
     let mut properties: Vec<(String, String)> = arguments
         .properties
@@ -356,14 +363,15 @@ fn configuration(arguments: &ServerArguments) -> Result<Configuration, String> {
     if !variable("ZOO_DATADIR_AUTOCREATE_DISABLE").is_empty() {
         properties.push(("zookeeper.datadir.autocreate".into(), "false".into()));
     }
+
     let inputs = Inputs {
         main,
         properties,
         server_jvmflags: variable("SERVER_JVMFLAGS"),
         jvmflags: variable("JVMFLAGS"),
     };
-    Configuration::load(&inputs, &process_variable, &mut |path| read_text(path))
-        .map_err(|error| error.to_string())
+    let config = Configuration::load(&inputs, &process_variable, &mut |path| read_text(path))?;
+    Ok(config)
 }
 
 /// `key=value`; a key alone is empty, as on Java's command line.

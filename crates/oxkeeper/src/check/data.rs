@@ -31,14 +31,15 @@ struct Outcome {
 pub(crate) fn check(files: &FileOptions, config: &Path, out: &mut Section) -> Option<u64> {
     let mut outcome = recover(files);
     for _ in 0..RETRIES {
-        if !outcome
+        let is_intact = outcome
             .as_ref()
-            .is_ok_and(|outcome| outcome.repairs.is_empty() && !outcome.needs_peers)
-        {
+            .is_ok_and(|outcome| outcome.repairs.is_empty() && !outcome.needs_peers);
+        if !is_intact {
             std::thread::sleep(RETRY_PAUSE);
             outcome = recover(files);
         }
     }
+
     let Outcome {
         last,
         nodes,
@@ -54,9 +55,11 @@ pub(crate) fn check(files: &FileOptions, config: &Path, out: &mut Section) -> Op
             return None;
         }
     };
-    repairs
-        .iter()
-        .for_each(|repair| out.warn(format!("a start would log: {}", repair.text)));
+
+    for repair in &repairs {
+        out.warn(format!("a start would log: {}", repair.text));
+    }
+
     let dir = files.dirs.snapshots.display();
     if needs_peers {
         out.fail(format!(
@@ -99,6 +102,7 @@ fn recover(files: &FileOptions) -> Result<Outcome, StorageError> {
         &files.dirs,
         &options,
     )?;
+
     Ok(Outcome {
         last: recovered.last,
         nodes: recovered.tree.node_count(),

@@ -22,6 +22,7 @@ pub(crate) fn check(config: &Configuration, settings: Option<&ServerSettings>, o
     else {
         return out.warn("this is the only server, so clients have no service while it restarts");
     };
+
     let tls = settings.and_then(client_tls);
     let address = |member| client_address(config, ensemble, member, &tls);
     let modes: Modes = std::thread::scope(|scope| {
@@ -34,22 +35,21 @@ pub(crate) fn check(config: &Configuration, settings: Option<&ServerSettings>, o
             .map(|(id, query)| (id, query.join().expect("a query does not panic")))
             .collect()
     });
+
     for (id, mode) in &modes {
-        let name = format!(
-            "server.{}{}",
-            id.0,
-            if *id == ensemble.my_id {
-                " (this server)"
-            } else {
-                ""
-            }
-        );
+        let marker = if *id == ensemble.my_id {
+            " (this server)"
+        } else {
+            ""
+        };
+        let name = format!("server.{}{marker}", id.0);
         match mode {
             Ok(mode) if is_voting(mode) => out.ok(format!("{name}: {mode}")),
             Ok(mode) => out.warn(format!("{name}: {mode}")),
             Err(error) => out.warn(format!("{name}: {error}")),
         }
     }
+
     let serving = ensemble
         .members
         .voters()
@@ -58,6 +58,7 @@ pub(crate) fn check(config: &Configuration, settings: Option<&ServerSettings>, o
         .filter_map(|member| Some((member, address(member).ok()?)))
         .collect();
     peer_ports::check(&ensemble.members, &serving, out);
+
     let (status, message) = verdict(&Quorums::of(&ensemble.members), ensemble.my_id, &modes);
     if let Some(path) = config.oracle_path.clone().filter(|_| modes.len() == 2) {
         let name = format!("oraclePath {}", path.display());
@@ -68,6 +69,7 @@ pub(crate) fn check(config: &Configuration, settings: Option<&ServerSettings>, o
             )),
             Err(error) => out.warn(format!("{name}: {error}; this server cannot serve alone")),
         }
+
         let has = |wanted| {
             modes
                 .values()
@@ -79,6 +81,7 @@ pub(crate) fn check(config: &Configuration, settings: Option<&ServerSettings>, o
             );
         }
     }
+
     out.add(status, message);
 }
 
@@ -93,6 +96,7 @@ fn verdict(quorums: &Quorums, me: ServerId, modes: &Modes) -> (Status, &'static 
     let has_quorum = quorums.contains_where(|id| id != me && is_voting(mode(id)));
     let is_stopped =
         matches!(modes.get(&me), Some(Err(error)) if error.kind() == ErrorKind::ConnectionRefused);
+
     if has_quorum && leaders != 1 {
         (
             Status::Fail,
@@ -168,6 +172,7 @@ mod tests {
                 mode => Ok(mode.to_owned()),
             });
             let modes = (1..).map(ServerId).zip(modes).collect();
+
             assert_eq!(
                 verdict(&quorums, ServerId(1), &modes).0,
                 expected,

@@ -44,6 +44,7 @@ pub(crate) fn check_permissions(
             ));
         }
     }
+
     let log = config
         .log
         .file
@@ -53,6 +54,7 @@ pub(crate) fn check_permissions(
         let Err(error) = access(nearest_existing(file), Access::WRITE_OK) else {
             continue;
         };
+
         let message = format!(
             "uid {} cannot write the log {}: {error}",
             uid.as_raw(),
@@ -67,12 +69,14 @@ pub(crate) fn check_permissions(
             ));
         }
     }
+
     if let Some(file) =
         settings.and_then(|settings| settings.ensemble.as_ref()?.peers.members_file.as_ref())
         && let Err(error) = file.check_writable()
     {
         out.fail(error);
     }
+
     if uid.is_root() {
         out.warn(
             "checked as root; if the server runs as another user, repeat the check as that user",
@@ -100,17 +104,18 @@ pub(crate) fn check_file_limit(config: &Configuration, out: &mut Section) {
     let Some(limit) = getrlimit(Resource::Nofile).maximum else {
         return out.ok("there is no open file limit");
     };
+
     let clients =
         oxkeeper_server::client::connections_under_limit(limit, config.ensemble.is_some());
     let message = format!("the open file limit of {limit} allows about {clients} clients");
-    if clients
-        >= config
-            .client
-            .connections_max
-            .map_or(CLIENTS_EXPECTED, u64::from)
-    {
+    let expected = config
+        .client
+        .connections_max
+        .map_or(CLIENTS_EXPECTED, u64::from);
+    if clients >= expected {
         return out.ok(message);
     }
+
     let status = if limit < FILE_LIMIT_MIN {
         Status::Fail
     } else {
@@ -128,6 +133,7 @@ pub(crate) fn check_memory(config: &Configuration, needed: u64, out: &mut Sectio
     let Some(limit) = MemoryLimit::from_configuration(config) else {
         return out.ok("there is no memory limit");
     };
+
     if let Some(system) = MemoryLimit::of_system().filter(|system| system.bytes < limit.bytes) {
         out.warn(format!(
             "memoryLimitInMb exceeds the {} MiB of {}; lower it",
@@ -139,19 +145,25 @@ pub(crate) fn check_memory(config: &Configuration, needed: u64, out: &mut Sectio
     // Connections and watches count against the budget too, so a full server's tree is a little
     // below it.
     let tree_max = limit.budget() / 32 * 31;
-    let (status, advice) = match needed {
-        _ if needed >= tree_max => (
+    let (status, advice) = if needed >= tree_max {
+        (
             Status::Fail,
             ", so creates will be refused; raise the limit or delete nodes",
-        ),
-        _ if limit.bytes < MEMORY_MIN => (
+        )
+    } else if limit.bytes < MEMORY_MIN {
+        (
             Status::Warn,
             "; the server needs at least 32 MiB to stay within a limit",
-        ),
-        _ if needed >= limit.warning() => (Status::Warn, "; raise the limit before it is used up"),
-        _ => (Status::Ok, ""),
+        )
+    } else if needed >= limit.warning() {
+        (Status::Warn, "; raise the limit before it is used up")
+    } else {
+        (Status::Ok, "")
     };
-    let [bytes, budget, needed] = [limit.bytes, limit.budget(), needed].map(|bytes| bytes / MIB);
+
+    let bytes = limit.bytes / MIB;
+    let budget = limit.budget() / MIB;
+    let needed = needed / MIB;
     let source = limit.source;
     out.add(
         status,
@@ -175,6 +187,7 @@ pub(crate) fn check_free_space(files: &FileOptions, margin: Option<u64>, out: &m
                 continue;
             }
         };
+
         let log = if dir == logs {
             files.log.preallocate_bytes
         } else {

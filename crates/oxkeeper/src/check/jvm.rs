@@ -20,6 +20,7 @@ pub(crate) fn check(config: &Configuration, properties: &[String], out: &mut Sec
         Ok(given) => given,
         Err(error) => return out.fail(error),
     };
+
     let mut ignored: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for option in given.iter().filter(|option| is_ignored(option)) {
         ignored
@@ -33,7 +34,9 @@ pub(crate) fn check(config: &Configuration, properties: &[String], out: &mut Sec
             names.join(" ")
         ));
     }
+
     check_running_server(config, &given, out);
+
     // These are shell scripts, so running them would not be read-only.
     let scripts = config
         .config_file
@@ -46,6 +49,7 @@ pub(crate) fn check(config: &Configuration, properties: &[String], out: &mut Sec
             script.display()
         ));
     }
+
     out.otherwise_ok("no ignored JVM options in this environment");
 }
 
@@ -78,6 +82,7 @@ fn check_running_server(config: &Configuration, given: &[JvmOption], out: &mut S
     let Ok(command) = std::fs::read(format!("/proc/{pid}/cmdline")) else {
         return;
     };
+
     let command = String::from_utf8_lossy(&command);
     let lost: BTreeSet<_> = command
         .split('\0')

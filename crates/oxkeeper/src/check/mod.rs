@@ -47,6 +47,7 @@ pub(crate) fn run(arguments: &CheckArguments) -> ExitCode {
 
     let mut report = Report::default();
     check_all(arguments, &mut report);
+
     let text = if arguments.json {
         report.json()
     } else {
@@ -67,12 +68,15 @@ fn check_all(arguments: &CheckArguments, report: &mut Report) {
         Ok(config) => config,
         Err(error) => return report.section("config").fail(error),
     };
+
     // SAFETY: `main` has started no thread.
     unsafe { oxkeeper_sasl::export_krb5_config(&config.properties) };
+
     let settings = settings::check(&config, report);
     if settings.is_some() {
         sasl::check(&config, &mut report.section("sasl"));
     }
+
     let files =
         FileOptions::from_configuration(&config, oxkeeper_server::util::random::from_system());
     jvm::check(&config, &arguments.properties, &mut report.section("jvm"));
@@ -98,6 +102,7 @@ fn check_all(arguments: &CheckArguments, report: &mut Report) {
         config.budgets.disk_margin_bytes,
         &mut report.section("disk"),
     );
+
     // Last, because its result goes stale soonest.
     ensemble::check(&config, settings.as_ref(), &mut report.section("ensemble"));
 }

@@ -11,8 +11,25 @@ pub(crate) fn check(
     serving: &[(&Member, ClientAddress)],
     out: &mut Section,
 ) {
-    // Quorum ports are not probed: only a ZooKeeper leader listens there, and it would log an
-    // error.
+    check_election_ports(serving, out);
+
+    let running: Vec<_> = serving
+        .iter()
+        .filter_map(|(_, address)| membership(address))
+        .collect();
+    if running.is_empty() && !serving.is_empty() {
+        out.warn(
+            "cannot read /zookeeper/config anonymously, so compare the server lines with the \
+             other servers' yourself",
+        );
+    }
+
+    check_ids(configured, &running, out);
+    check_ports(configured, &running, out);
+}
+
+/// Quorum ports are not probed: only a ZooKeeper leader listens there, and it would log an error.
+fn check_election_ports(serving: &[(&Member, ClientAddress)], out: &mut Section) {
     for (member, _) in serving {
         let errors: Option<Vec<_>> = member
             .addresses
@@ -32,16 +49,9 @@ pub(crate) fn check(
             ));
         }
     }
-    let running: Vec<_> = serving
-        .iter()
-        .filter_map(|(_, address)| membership(address))
-        .collect();
-    if running.is_empty() && !serving.is_empty() {
-        out.warn(
-            "cannot read /zookeeper/config anonymously, so compare the server lines with the \
-             other servers' yourself",
-        );
-    }
+}
+
+fn check_ids(configured: &Ensemble, running: &[Ensemble], out: &mut Section) {
     let ids = |list: &Ensemble| Vec::from_iter(list.members().keys().map(|id| id.0));
     if let Some(theirs) = running
         .first()
@@ -52,7 +62,9 @@ pub(crate) fn check(
         let text =
             format!("the server IDs are {own:?} here, but {theirs:?} on the running servers");
         // Adding or removing servers leaves one list a subset of the other.
-        if own.iter().all(|id| theirs.contains(id)) || theirs.iter().all(|id| own.contains(id)) {
+        let is_subset =
+            own.iter().all(|id| theirs.contains(id)) || theirs.iter().all(|id| own.contains(id));
+        if is_subset {
             out.warn(format!(
                 "{text}; correct the server lines unless you are changing the membership"
             ));
@@ -60,6 +72,9 @@ pub(crate) fn check(
             out.fail(format!("{text}; correct the server lines"));
         }
     }
+}
+
+fn check_ports(configured: &Ensemble, running: &[Ensemble], out: &mut Section) {
     for member in configured.members().values() {
         // Servers behind port mappings list different ports, so one that agrees is enough.
         let listed: Vec<_> = running
@@ -104,6 +119,7 @@ fn membership(address: &ClientAddress) -> Option<Ensemble> {
         let _ = client.close().await;
         response.ok()
     })?;
+
     Ensemble::from_text(
         &String::from_utf8_lossy(&text),
         MemberRules {

@@ -58,13 +58,12 @@ impl Report {
     }
 
     pub(crate) fn table(&self) -> String {
-        let rows = self.0.iter().map(
-            |Finding {
-                 check,
-                 status,
-                 message,
-             }| { format!("{:<6}{check:<13}{}\n", status.label(), printable(message)) },
-        );
+        let rows = self.0.iter().map(|finding| {
+            let status = finding.status.label();
+            let message = printable(&finding.message);
+            format!("{status:<6}{:<13}{message}\n", finding.check)
+        });
+
         let verdict = if self.has_passed() { "GO" } else { "NO-GO" };
         let failures = self.count(Status::Fail);
         let warnings = self.count(Status::Warn);

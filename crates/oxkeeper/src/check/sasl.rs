@@ -16,9 +16,11 @@ pub(crate) fn check(config: &Configuration, out: &mut Section) {
     {
         out.fail(error);
     }
+
     if config.security.jaas_file.is_none() && requires_sasl(config) {
         out.fail("clients must log in with SASL, but java.security.auth.login.config is not set");
     }
+
     out.otherwise_ok("not configured");
 }
 
@@ -34,6 +36,7 @@ fn requires_sasl(config: &Configuration) -> bool {
 fn check_file(config: &Configuration, path: &Path, out: &mut Section) -> Result<(), Error> {
     let jaas = Jaas::load(path, &config.properties)?;
     let quorum = config.ensemble.as_ref().map(|ensemble| &ensemble.sasl);
+
     // The server starts without this section, which is only intended if the file serves peers or
     // the shell.
     let has_other_use =
@@ -49,6 +52,7 @@ fn check_file(config: &Configuration, path: &Path, out: &mut Section) -> Result<
         }
         _ => {}
     }
+
     check_clients(config, &jaas, out)?;
     match quorum {
         Some(quorum) if quorum.enabled => check_quorum(quorum, &jaas, out)?,
@@ -58,6 +62,13 @@ fn check_file(config: &Configuration, path: &Path, out: &mut Section) -> Result<
         ),
         None => {}
     }
+
+    check_secrets(config, &jaas, out);
+    Ok(())
+}
+
+fn check_secrets(config: &Configuration, jaas: &Jaas, out: &mut Section) {
+    let quorum = config.ensemble.as_ref().map(|ensemble| &ensemble.sasl);
     let names = quorum
         .into_iter()
         .flat_map(|quorum| [&quorum.server_section, &quorum.learner_section]);
@@ -68,6 +79,7 @@ fn check_file(config: &Configuration, path: &Path, out: &mut Section) -> Result<
         Mechanism::DigestMd5 => Some(jaas.source().into()),
         _ => section.keytab(),
     });
+
     for file in std::collections::BTreeSet::from_iter(secrets) {
         if file
             .metadata()
@@ -79,7 +91,6 @@ fn check_file(config: &Configuration, path: &Path, out: &mut Section) -> Result<
             ));
         }
     }
-    Ok(())
 }
 
 fn check_clients(config: &Configuration, jaas: &Jaas, out: &mut Section) -> Result<(), Error> {
@@ -87,6 +98,7 @@ fn check_clients(config: &Configuration, jaas: &Jaas, out: &mut Section) -> Resu
     let Some(section) = jaas.section(&security.sasl_server_section) else {
         return Ok(());
     };
+
     let acceptor = Acceptor::from_section(section, Service::Client)?;
     out.ok(format!("clients can log in with {}", acceptor.mechanism()));
     if !security.session_requires_sasl && security.enforced_schemes.is_none() {
@@ -95,6 +107,7 @@ fn check_clients(config: &Configuration, jaas: &Jaas, out: &mut Section) -> Resu
              them",
         );
     }
+
     // An outdated keytab loads, but then rejects every client. Accepting needs no KDC, so this is
     // only a warning.
     if let (Some(principal), Some(keytab)) = (
@@ -103,12 +116,14 @@ fn check_clients(config: &Configuration, jaas: &Jaas, out: &mut Section) -> Resu
     ) {
         report_login(Initiator::keytab(principal, &keytab), Status::Warn, out);
     }
+
     Ok(())
 }
 
 fn check_quorum(quorum: &QuorumSasl, jaas: &Jaas, out: &mut Section) -> Result<(), Error> {
     let acceptor = Acceptor::from_section(jaas.require(&quorum.server_section)?, Service::Quorum)?;
     out.ok(format!("servers can log in with {}", acceptor.mechanism()));
+
     let learner = jaas.require(&quorum.learner_section)?;
     let option = |key| learner.option(key).unwrap_or_default();
     if learner.mechanism() == Mechanism::Gssapi {
@@ -129,6 +144,7 @@ fn check_quorum(quorum: &QuorumSasl, jaas: &Jaas, out: &mut Section) -> Result<(
             quorum.learner_section, quorum.server_section
         ));
     }
+
     Ok(())
 }
 

@@ -17,12 +17,14 @@ const SECONDS_PER_DAY: u64 = 86_400;
 /// `None` if the server would refuse to start.
 pub(crate) fn check(config: &Configuration, report: &mut Report) -> Option<ServerSettings> {
     check_keys(config, &mut report.section("config"));
+
     let (sender, warnings) = channel();
     let subscriber = tracing_subscriber::registry().with(Warnings(sender));
     let settings = tracing::subscriber::with_default(subscriber, || {
         HttpOptions::from_configuration(config, &config.properties)?;
         ServerSettings::from_configuration(config, 0)
     });
+
     let error = settings
         .as_ref()
         .err()
@@ -33,14 +35,14 @@ pub(crate) fn check(config: &Configuration, report: &mut Report) -> Option<Serve
         .chain(error)
     {
         // Each of these messages names the key concerned.
-        report
-            .section(if message.contains("ssl.") {
-                "tls"
-            } else {
-                "config"
-            })
-            .add(status, message);
+        let section = if message.contains("ssl.") {
+            "tls"
+        } else {
+            "config"
+        };
+        report.section(section).add(status, message);
     }
+
     let settings = settings.ok()?;
     report
         .section("config")
@@ -60,12 +62,14 @@ pub(crate) fn check(config: &Configuration, report: &mut Report) -> Option<Serve
         check_certificate(&tls.context, Status::Fail, out);
         check_member_names(config, &tls.context, out);
     }
+
     out.otherwise_ok("not configured");
     Some(settings)
 }
 
 fn check_keys(config: &Configuration, out: &mut Section) {
     config.warnings.iter().for_each(|warning| out.warn(warning));
+
     let rows = config
         .properties
         .keys()
@@ -90,12 +94,10 @@ fn check_admin_exposure(config: &Configuration, out: &mut Section) {
         || host
             .parse::<IpAddr>()
             .is_ok_and(|address| address.is_loopback());
+    let serves_data = admin.enabled && (admin.snapshot_enabled || admin.restore_enabled);
     let needs_certificate = admin.force_https && admin.need_client_auth;
-    if admin.enabled
-        && (admin.snapshot_enabled || admin.restore_enabled)
-        && !is_local
-        && !needs_certificate
-    {
+
+    if serves_data && !is_local && !needs_certificate {
         out.warn(format!(
             "only the ACL of / protects the AdminServer's snapshot and restore on port {}; \
              restrict that ACL or set admin.serverAddress=127.0.0.1",
@@ -113,6 +115,7 @@ fn check_certificate(context: &Context, untrusted: Status, out: &mut Section) {
     let Some(own) = context.own_certificate() else {
         return;
     };
+
     let prefix = context.options.prefix;
     let subject = &own.subject;
     let Some(days) = own.time_left.map(|left| left.as_secs() / SECONDS_PER_DAY) else {
@@ -128,6 +131,7 @@ fn check_certificate(context: &Context, untrusted: Status, out: &mut Section) {
             format!("{prefix}keyStore: {subject} is expired or not yet valid"),
         );
     };
+
     let status = if days < EXPIRY_WARNING_DAYS {
         Status::Warn
     } else {
@@ -137,6 +141,7 @@ fn check_certificate(context: &Context, untrusted: Status, out: &mut Section) {
         status,
         format!("the {prefix}* stores load; {subject} expires in {days} days"),
     );
+
     if let Some(reason) = &own.rejection {
         out.add(
             untrusted,
@@ -161,13 +166,13 @@ fn check_member_names(config: &Configuration, context: &Context, out: &mut Secti
         address.ip().is_unspecified() || context.check_own_name(&address.ip().to_string()).is_ok()
     };
     for address in &own.addresses {
-        if let Err(why) = context.check_own_name(&address.host)
+        if let Err(reason) = context.check_own_name(&address.host)
             && !(address.host.as_str(), 0)
                 .to_socket_addrs()
                 .is_ok_and(|mut resolved| resolved.any(may_match))
         {
             out.fail(format!(
-                "ssl.quorum.keyStore: {why}; reissue it, or set \
+                "ssl.quorum.keyStore: {reason}; reissue it, or set \
                  ssl.quorum.hostnameVerification=false on all servers"
             ));
         }

@@ -32,16 +32,16 @@ impl LineFormat {
     fn text(
         &self,
         now: Timestamp,
-        place: &Place,
+        origin: &Origin,
         message: &str,
         out: &mut Writer<'_>,
     ) -> fmt::Result {
-        let Place {
+        let Origin {
             level,
             thread,
             module,
             line,
-        } = place;
+        } = origin;
         let (color, plain) = match *level {
             _ if !self.has_color => ("", ""),
             Level::ERROR => ("\x1b[31m", "\x1b[0m"),
@@ -49,6 +49,7 @@ impl LineFormat {
             _ => ("", ""),
         };
         let name = module.rsplit("::").next().unwrap_or(module);
+
         write_time(now, &self.zone, out)?;
         write!(
             out,
@@ -64,16 +65,16 @@ impl LineFormat {
     fn object(
         &self,
         now: Timestamp,
-        place: &Place,
+        origin: &Origin,
         message: &str,
         out: &mut Writer<'_>,
     ) -> fmt::Result {
-        let Place {
+        let Origin {
             level,
             thread,
             module,
             line,
-        } = place;
+        } = origin;
         let object = serde_json::json!({
             "timestamp": format!("{now:.3}"),
             "level": level.as_str(),
@@ -87,8 +88,8 @@ impl LineFormat {
     }
 }
 
-/// The origin of a line.
-struct Place<'a> {
+/// Where a line was logged, and at which level.
+struct Origin<'a> {
     level: Level,
     thread: &'a str,
     module: &'a str,
@@ -108,20 +109,22 @@ where
     ) -> fmt::Result {
         let mut message = String::new();
         context.format_fields(Writer::new(&mut message), event)?;
+
         let metadata = event.metadata();
         let thread = std::thread::current();
-        let place = Place {
+        let origin = Origin {
             level: *metadata.level(),
             thread: thread.name().unwrap_or_default(),
             module: metadata.target(),
             line: metadata.line().unwrap_or_default(),
         };
+
         let write = if self.json {
             LineFormat::object
         } else {
             LineFormat::text
         };
-        write(self, Timestamp::now(), &place, &message, &mut out)
+        write(self, Timestamp::now(), &origin, &message, &mut out)
     }
 }
 
@@ -131,7 +134,7 @@ mod tests {
 
     fn written(format: &LineFormat, message: &str) -> String {
         let mut out = String::new();
-        let place = Place {
+        let origin = Origin {
             level: Level::WARN,
             thread: "core",
             module: "oxkeeper_server::startup",
@@ -142,8 +145,9 @@ mod tests {
         } else {
             LineFormat::text
         };
+
         let now = Timestamp::from_millisecond(951_782_400_007).unwrap();
-        write(format, now, &place, message, &mut Writer::new(&mut out)).unwrap();
+        write(format, now, &origin, message, &mut Writer::new(&mut out)).unwrap();
         out
     }
 
@@ -159,6 +163,7 @@ mod tests {
             written(&format, "a\n2000 b"),
             "2000-02-29 00:00:00,007 [myid:3] - WARN  [core:startup@17] - a\\u000a2000 b\n"
         );
+
         format.has_color = true;
         assert!(written(&format, "a").contains(" - \x1b[33mWARN \x1b[0m [core"));
     }
@@ -171,6 +176,7 @@ mod tests {
             json: true,
             has_color: false,
         };
+
         let text = written(&format, "a \"b\"\n");
         assert_eq!(text.matches('\n').count(), 1);
         let object: serde_json::Value = serde_json::from_str(&text).unwrap();

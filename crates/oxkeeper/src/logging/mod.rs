@@ -7,6 +7,7 @@
 mod line;
 mod sink;
 
+use crate::Error;
 use line::LineFormat;
 use oxkeeper_config::{LogLevel, ServerLog};
 use sink::Sink;
@@ -35,6 +36,7 @@ pub(crate) fn start(log: &ServerLog, my_id: Option<i64>) -> Log {
         (None, Some(Ok(targets))) => targets.clone(),
         (level, _) => Targets::new().with_default(level.map_or(LevelFilter::INFO, filter_of)),
     };
+
     let sink = Sink::start(log);
     let has_color = log.file.is_none() && std::io::stderr().is_terminal();
     let format = LineFormat::new(my_id, log.json, has_color && !log.json);
@@ -45,28 +47,27 @@ pub(crate) fn start(log: &ServerLog, my_id: Option<i64>) -> Log {
         .with(lines)
         .with(filter)
         .init();
+
     if let (Some(text), Some(Err(error))) = (requested, parsed) {
         tracing::warn!(
             "{VARIABLE}={text}: {error}; expected a level, or per-module levels such as \
              info,oxkeeper_server::peer=debug"
         );
     }
+
     Log(sink)
 }
 
 /// `Targets` takes an unknown level such as `warning` for a module name, which would silence the
 /// whole log.
-fn parse_filter(text: &str) -> Result<Targets, String> {
+fn parse_filter(text: &str) -> Result<Targets, Error> {
     let text: String = text.to_lowercase().split_whitespace().collect();
     let is_valid = |part: &str| {
         part.contains('=') || part.starts_with("oxkeeper") || part.parse::<LevelFilter>().is_ok()
     };
     match text.split(',').find(|part| !is_valid(part)) {
-        Some(part) => Err(format!("unknown level {part}")),
-        None => text
-            .parse()
-            .map(with_moved_modules)
-            .map_err(|error| error.to_string()),
+        Some(part) => Err(format!("unknown level {part}").into()),
+        None => Ok(with_moved_modules(text.parse()?)),
     }
 }
 
@@ -86,6 +87,7 @@ fn with_moved_modules(targets: Targets) -> Targets {
         };
         Some((format!("oxkeeper_server::{module}"), level))
     });
+
     targets.clone().with_targets(moved)
 }
 

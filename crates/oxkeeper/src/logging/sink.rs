@@ -54,6 +54,7 @@ impl Sink {
             failing: false,
             to_journal: journal::is_stderr(),
         };
+
         let spawned = std::thread::Builder::new()
             .name("log".into())
             .spawn(move || writer.run(&receiver));
@@ -63,6 +64,7 @@ impl Sink {
                 "logging is disabled: cannot start the log thread: {error}"
             );
         }
+
         let threshold = log
             .file
             .as_ref()
@@ -117,6 +119,7 @@ impl Write for Line<'_> {
         if !to_console && !to_file {
             return Ok(bytes.len());
         }
+
         let line = Message::Line {
             bytes: bytes.to_vec(),
             level: self.level,
@@ -126,6 +129,7 @@ impl Write for Line<'_> {
         if self.sink.messages.try_send(line).is_err() {
             self.sink.dropped.fetch_add(1, Relaxed);
         }
+
         if self.level == Level::ERROR {
             self.sink.flush();
         }
@@ -160,6 +164,7 @@ impl Writer {
                 // The caller may have timed out.
                 Message::Flush(done) => drop(done.try_send(())),
             }
+
             let dropped = self.dropped.swap(0, Relaxed);
             if dropped > 0 {
                 let text = format!(
@@ -174,12 +179,15 @@ impl Writer {
         if to_console {
             self.print(bytes, level);
         }
+
         let Some(file) = self.file.as_mut().filter(|_| to_file) else {
             return;
         };
-        let failed = file.append(bytes);
+        let appended = file.append(bytes);
         let path = file.path().to_owned();
-        if let (Err(error), false) = (&failed, self.failing) {
+        if let Err(error) = &appended
+            && !self.failing
+        {
             let advice = "logging to the console only; make room on the disk, or set \
                           zookeeper.log.dir to a directory that this user may write to";
             let text = format!(
@@ -188,7 +196,8 @@ impl Writer {
             );
             self.print(text.as_bytes(), Level::ERROR);
         }
-        self.failing = failed.is_err();
+
+        self.failing = appended.is_err();
         if self.failing && !to_console {
             self.print(bytes, level);
         }
@@ -202,6 +211,7 @@ impl Writer {
             Level::INFO => journal::INFO,
             _ => journal::DEBUG,
         };
+
         // stderr may be closed.
         let _ = io::stderr().write_all(&[prefix.as_bytes(), line].concat());
     }

@@ -3,6 +3,7 @@
 //!
 //! Existing files are kept, so that users can edit a configuration and start again.
 
+use crate::Error;
 use oxkeeper_config::Configuration;
 use std::fs;
 use std::io::{self, ErrorKind, Write};
@@ -38,7 +39,7 @@ pub(crate) struct Layout {
 }
 
 impl Layout {
-    pub(crate) fn new(dir: &Path, servers: u16, base_port: u16) -> Result<Layout, String> {
+    pub(crate) fn new(dir: &Path, servers: u16, base_port: u16) -> Result<Layout, Error> {
         let dir =
             std::path::absolute(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
         let members = (1..=servers).map(|id| {
@@ -55,6 +56,7 @@ impl Layout {
                 log: server.join("server.log"),
             }
         });
+
         Ok(Layout {
             members: members.collect(),
             dir,
@@ -70,17 +72,17 @@ impl Layout {
     }
 
     /// Reports a port that is in use.
-    pub(crate) fn check_ports(&self) -> Result<(), String> {
+    pub(crate) fn check_ports(&self) -> Result<(), Error> {
         for member in &self.members {
-            let between = [
+            let peer_ports = [
                 (member.quorum_port, "quorum"),
                 (member.election_port, "election"),
             ];
-            let between = between.into_iter().filter(|_| self.members.len() > 1);
-            for (port, what) in std::iter::once((member.client_port, "client")).chain(between) {
+            let peer_ports = peer_ports.into_iter().filter(|_| self.members.len() > 1);
+            for (port, what) in std::iter::once((member.client_port, "client")).chain(peer_ports) {
                 if let Err(error) = TcpListener::bind(("127.0.0.1", port)) {
                     let id = member.id;
-                    return Err(match error.kind() {
+                    let message = match error.kind() {
                         ErrorKind::AddrInUse => format!(
                             "port {port} is in use (the {what} port of server {id}). Stop the \
                              process that uses it (perhaps another quickstart), or choose other \
@@ -89,24 +91,27 @@ impl Layout {
                         _ => format!(
                             "port {port}, the {what} port of server {id}, cannot be used: {error}"
                         ),
-                    });
+                    };
+                    return Err(message.into());
                 }
             }
         }
+
         Ok(())
     }
 
     /// Writes missing zoo.cfg and myid files. It refuses the directory of an ensemble of another
     /// size, because a server whose membership changes abruptly can lose data.
-    pub(crate) fn write_missing(&self) -> Result<(), String> {
+    pub(crate) fn write_missing(&self) -> Result<(), Error> {
         for member in &self.members {
             let dir = member.config.parent().expect("a server has a directory");
             fs::create_dir_all(&member.data)
                 .map_err(|error| format!("{}: {error}", member.data.display()))?;
+
             let text = self.config(member);
             match oxkeeper_config::read_text(&member.config) {
                 Ok(None) => write(&member.config, &text)?,
-                Err(error) => return Err(format!("{}: {error}", member.config.display())),
+                Err(error) => return Err(format!("{}: {error}", member.config.display()).into()),
                 Ok(Some(old))
                     if members_of(&old) != members_of(&text)
                         || client_port_of(&old) != client_port_of(&text) =>
@@ -116,15 +121,18 @@ impl Layout {
                          original options or another --dir, or remove {} if its data is not needed",
                         dir.display(),
                         self.dir.display()
-                    ));
+                    )
+                    .into());
                 }
                 Ok(_) => {}
             }
+
             let my_id = member.data.join("myid");
             if !my_id.exists() {
                 write(&my_id, &format!("{}\n", member.id))?;
             }
         }
+
         Ok(())
     }
 
@@ -141,6 +149,7 @@ impl Layout {
             member.data.display().to_string().replace('\\', "\\\\"),
             member.client_port
         );
+
         if self.members.len() > 1 {
             for Member {
                 id,
@@ -156,6 +165,7 @@ impl Layout {
                 ));
             }
         }
+
         text
     }
 }
@@ -232,10 +242,10 @@ fn client_port_of(config: &str) -> Option<&str> {
         .find_map(|line| line.strip_prefix("clientPort="))
 }
 
-fn write(path: &Path, text: &str) -> Result<(), String> {
+fn write(path: &Path, text: &str) -> Result<(), Error> {
     let written = fs::File::create(path).and_then(|mut file| {
         file.write_all(text.as_bytes())
             .and_then(|()| file.sync_all())
     });
-    written.map_err(|error: io::Error| format!("{}: {error}", path.display()))
+    written.map_err(|error: io::Error| format!("{}: {error}", path.display()).into())
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The timeout of one query.
-const ASK_TIMEOUT: Duration = Duration::from_secs(2);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Health {
@@ -51,7 +51,7 @@ impl Health {
                 Some(followers) => format!("{}, {followers} followers in sync", metrics.mode),
                 None => metrics.mode.clone(),
             },
-            Health::Ended(how) => how.clone(),
+            Health::Ended(status) => status.clone(),
         }
     }
 
@@ -60,6 +60,7 @@ impl Health {
         let Health::Serving(metrics) = self else {
             return self.summary();
         };
+
         let Metrics {
             connections,
             nodes,
@@ -77,8 +78,8 @@ impl Health {
 
 /// Queries the server. `before` distinguishes one that has not responded yet from one that has
 /// stopped responding.
-pub(crate) fn ask(port: u16, before: &Health) -> Health {
-    match four_letter::ask("127.0.0.1", port, &None, "mntr", ASK_TIMEOUT) {
+pub(crate) fn query(port: u16, before: &Health) -> Health {
+    match four_letter::ask("127.0.0.1", port, &None, "mntr", QUERY_TIMEOUT) {
         Ok(text) => match metrics(&text) {
             Some(metrics) => Health::Serving(metrics),
             None => Health::Electing,
@@ -95,6 +96,7 @@ fn metrics(text: &str) -> Option<Metrics> {
         .filter_map(|line| line.split_once('\t'))
         .collect();
     let number = |name: &str| all.get(name).and_then(|value| value.parse().ok());
+
     Some(Metrics {
         mode: (*all.get("zk_server_state")?).to_owned(),
         // Do not count this query's connection.
@@ -123,6 +125,7 @@ mod tests {
                     zk_outstanding_requests\t0\n\
                     zk_synced_followers\t2\n";
         let health = Health::Serving(metrics(text).unwrap());
+
         assert!(health.is_leading() && health.is_serving());
         assert_eq!(health.summary(), "leader, 2 followers in sync");
         assert!(

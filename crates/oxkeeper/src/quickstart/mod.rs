@@ -8,6 +8,7 @@ mod files;
 mod health;
 mod screen;
 
+use crate::Error;
 use clap::Args;
 use files::{Layout, Member};
 use health::Health;
@@ -48,8 +49,8 @@ pub(crate) struct QuickstartArguments {
 pub(crate) fn run(arguments: &QuickstartArguments) -> ExitCode {
     match Ensemble::start(arguments).and_then(Ensemble::watch) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(why) => {
-            eprintln!("oxkeeper quickstart: {why}");
+        Err(error) => {
+            eprintln!("oxkeeper quickstart: {error}");
             ExitCode::FAILURE
         }
     }
@@ -71,7 +72,7 @@ struct Server {
 
 impl Ensemble {
     /// Writes missing files, starts all processes and waits until they are serving.
-    fn start(arguments: &QuickstartArguments) -> Result<Ensemble, String> {
+    fn start(arguments: &QuickstartArguments) -> Result<Ensemble, Error> {
         let stopping = Arc::new(AtomicBool::new(false));
         // SIGHUP: the terminal was closed.
         for signal in [SIGINT, SIGTERM, SIGHUP] {
@@ -80,9 +81,11 @@ impl Ensemble {
                 .and_then(|_| signal_hook::flag::register(signal, stopping.clone()))
                 .map_err(|error| format!("cannot handle signals: {error}"))?;
         }
+
         let layout = Layout::new(&arguments.dir, arguments.servers, arguments.base_port)?;
         layout.check_ports()?;
         layout.write_missing()?;
+
         let mut ensemble = Ensemble {
             layout,
             servers: Vec::new(),
@@ -99,12 +102,13 @@ impl Ensemble {
                         health,
                     });
                 }
-                Err(why) => {
+                Err(error) => {
                     ensemble.stop();
-                    return Err(why);
+                    return Err(error);
                 }
             }
         }
+
         let plural = if ensemble.servers.len() == 1 { "" } else { "s" };
         print_line!(
             "starting {} server{plural} in {} ...",
@@ -113,31 +117,30 @@ impl Ensemble {
         );
         match ensemble.wait_until_served() {
             Ok(()) => Ok(ensemble),
-            Err(why) => {
+            Err(error) => {
                 ensemble.stop();
-                Err(why)
+                Err(error)
             }
         }
     }
 
-    fn wait_until_served(&mut self) -> Result<(), String> {
-        let end = Instant::now() + START_TIMEOUT;
+    fn wait_until_served(&mut self) -> Result<(), Error> {
+        let deadline = Instant::now() + START_TIMEOUT;
         loop {
-            self.look();
+            self.update_health();
             if self.stopping.load(Relaxed) {
                 return Ok(());
             }
+
             if let Some(server) = self.servers.iter().find(|server| server.ended.is_some()) {
-                return Err(format!(
-                    "{}\n{}",
-                    server.exit_text(),
-                    server.member.log_tail()
-                ));
+                return Err(format!("{}\n{}", server.exit_text(), server.member.log_tail()).into());
             }
+
             if self.servers.iter().all(|server| server.health.is_serving()) {
                 return Ok(());
             }
-            if Instant::now() > end {
+
+            if Instant::now() > deadline {
                 let late = self
                     .servers
                     .iter()
@@ -148,30 +151,35 @@ impl Ensemble {
                     "server {} is not serving after {seconds} s; its log is {}",
                     late.member.id,
                     late.member.log.display()
-                ));
+                )
+                .into());
             }
+
             std::thread::sleep(START_POLL_INTERVAL);
         }
     }
 
     /// Shows the servers' status until a signal arrives or all have exited.
-    fn watch(mut self) -> Result<(), String> {
+    fn watch(mut self) -> Result<(), Error> {
         if !self.stopping.load(Relaxed) {
             screen::print_welcome(&self.layout, &self.states());
         }
+
         let mut screen = Screen::new();
         while !self.stopping.load(Relaxed)
             && self.servers.iter().any(|server| server.ended.is_none())
         {
-            self.look();
+            self.update_health();
             screen.show(&self.states());
             self.sleep(POLL_INTERVAL);
         }
         screen.leave();
+
         let none_left = self.servers.iter().all(|server| server.ended.is_some());
         print_line!("stopping ...");
         self.stop();
         print_line!("stopped; the data is in {}", self.layout.dir.display());
+
         if none_left {
             Err("all servers exited unexpectedly; see their logs".into())
         } else {
@@ -181,14 +189,14 @@ impl Ensemble {
 
     /// Sleeps in short steps, to notice a signal promptly.
     fn sleep(&self, time: Duration) {
-        let end = Instant::now() + time;
-        while Instant::now() < end && !self.stopping.load(Relaxed) {
+        let deadline = Instant::now() + time;
+        while Instant::now() < deadline && !self.stopping.load(Relaxed) {
             std::thread::sleep(Duration::from_millis(20));
         }
     }
 
     /// Queries every server's health.
-    fn look(&mut self) {
+    fn update_health(&mut self) {
         for server in &mut self.servers {
             if server.ended.is_none() {
                 // Nothing else reaps our children, so after an error the process still exists.
@@ -196,7 +204,7 @@ impl Ensemble {
             }
             server.health = match server.ended {
                 Some(_) => Health::Ended(server.exit_text()),
-                None => health::ask(server.member.client_port, &server.health),
+                None => health::query(server.member.client_port, &server.health),
             };
         }
     }
@@ -217,14 +225,15 @@ impl Ensemble {
         for server in self.servers.iter().filter(|server| server.ended.is_none()) {
             signal(server.child.id());
         }
-        let end = Instant::now() + STOP_TIMEOUT;
+
+        let deadline = Instant::now() + STOP_TIMEOUT;
         for server in self
             .servers
             .iter_mut()
             .filter(|server| server.ended.is_none())
         {
             while matches!(server.child.try_wait(), Ok(None)) {
-                if Instant::now() > end {
+                if Instant::now() > deadline {
                     print_line!(
                         "server {} did not stop in time; killing it",
                         server.member.id
@@ -264,7 +273,7 @@ impl Server {
 
 /// Starts a server in its own process group, so that Ctrl-C reaches only this process, which stops
 /// the servers in order.
-fn spawn(member: &Member) -> Result<Child, String> {
+fn spawn(member: &Member) -> Result<Child, Error> {
     use std::os::unix::process::CommandExt;
     let program =
         std::env::current_exe().map_err(|error| format!("cannot find this program: {error}"))?;
@@ -273,6 +282,7 @@ fn spawn(member: &Member) -> Result<Child, String> {
         .append(true)
         .open(&member.log);
     let log = log.map_err(|error| format!("{}: {error}", member.log.display()))?;
+
     let mut command = Command::new(program);
     command
         .arg("server")
@@ -283,9 +293,10 @@ fn spawn(member: &Member) -> Result<Child, String> {
         .stdout(Stdio::null())
         .stderr(log)
         .process_group(0);
+
     command
         .spawn()
-        .map_err(|error| format!("cannot start server {}: {error}", member.id))
+        .map_err(|error| format!("cannot start server {}: {error}", member.id).into())
 }
 
 /// SIGTERM. A process that is gone is no failure.

@@ -44,6 +44,7 @@ pub(crate) fn print_welcome(layout: &Layout, states: &[State]) {
     // The name as invoked, because the binary may not be on the PATH.
     let program = std::env::args().next().unwrap_or_else(|| "oxkeeper".into());
     let leader = states.iter().find(|state| state.health.is_leading());
+
     print_line!("");
     print_line!("  connect to   {}", layout.connect_string());
     // A follower's, because the text below suggests killing the leader.
@@ -66,6 +67,7 @@ pub(crate) fn print_welcome(layout: &Layout, states: &[State]) {
         }
         None => print_line!("  mode         standalone"),
     }
+
     for member in &layout.members {
         if let Some((commands, metrics)) = member.urls() {
             print_line!("  server {}     {commands}  {metrics}", member.id);
@@ -75,6 +77,7 @@ pub(crate) fn print_welcome(layout: &Layout, states: &[State]) {
         "  files        {}/server*/ (zoo.cfg, data, server.log)",
         layout.dir.display()
     );
+
     print_line!("");
     print_line!("  try next");
     print_line!("    {program} cli --server {}", layout.connect_string());
@@ -88,6 +91,7 @@ pub(crate) fn print_welcome(layout: &Layout, states: &[State]) {
         print_line!("    kill -9 {process}");
         print_line!("        kill the leader and watch the others elect a new one");
     }
+
     print_line!("");
     print_line!(
         "  Ctrl-C stops {}; the data is kept for the next run",
@@ -144,6 +148,7 @@ impl Screen {
             let line: String = line.chars().take(columns.saturating_sub(1)).collect();
             text.push_str(&format!("{CLEAR_LINE}{line}\n"));
         }
+
         self.shown = states.len();
         // As in `print_line`.
         let _ = std::io::stdout().write_all(text.as_bytes());

@@ -4,6 +4,7 @@
 mod impact;
 mod survey;
 
+use crate::Error;
 use clap::{ArgGroup, Args};
 use impact::Impact;
 use oxkeeper_server::storage::recovery::resolve::{Decision, Outcome, Request, quoted_path};
@@ -50,8 +51,8 @@ pub(crate) struct ResolveArguments {
     zoo_cfg: PathBuf,
 }
 
-fn zxid(text: &str) -> Result<Zxid, String> {
-    oxkeeper_tools::verify::zxid(text).map_err(|stopped| stopped.text)
+fn zxid(text: &str) -> Result<Zxid, Error> {
+    oxkeeper_tools::verify::zxid(text).map_err(|stopped| stopped.text.into())
 }
 
 pub(crate) fn run(arguments: &ResolveArguments) -> ExitCode {
@@ -60,30 +61,30 @@ pub(crate) fn run(arguments: &ResolveArguments) -> ExitCode {
             println!("{done}");
             ExitCode::SUCCESS
         }
-        Err(why) => {
-            eprintln!("{why}");
+        Err(error) => {
+            eprintln!("{error}");
             ExitCode::FAILURE
         }
     }
 }
 
-fn resolve(arguments: &ResolveArguments) -> Outcome {
+fn resolve(arguments: &ResolveArguments) -> Result<String, Error> {
     let decision = arguments.keep.map_or(Decision::Discard, Decision::Keep);
-    let place = crate::server::place_in(&arguments.zoo_cfg)?;
+    let files = crate::server::files_of(&arguments.zoo_cfg)?;
     let config = crate::server::configuration_in(&arguments.zoo_cfg.to_string_lossy(), &[])?;
 
     let zoo_cfg = quoted_path(&arguments.zoo_cfg);
     decision
-        .validate(Arc::new(RealDisk), &place.dirs, &place.recover)
+        .validate(Arc::new(RealDisk), &files.dirs, &files.recover)
         .map_err(|error| error.with_config(&zoo_cfg))
-        .map_err(|why| match decision {
+        .map_err(|error| match decision {
             // Under load the zxid never matches, so the server's own refusal would never be seen.
-            Decision::Keep(_) if place.is_served() => {
+            Decision::Keep(_) if files.is_served() => {
                 format!(
-                    "{why}. A server that is serving with a quorum refuses --keep with any zxid"
+                    "{error}. A server that is serving with a quorum refuses --keep with any zxid"
                 )
             }
-            _ => why,
+            _ => error,
         })?;
 
     // The operator cannot give up a write that the survey has not seen.
@@ -101,19 +102,19 @@ fn resolve(arguments: &ResolveArguments) -> Outcome {
         Ok(format!(
             "`resolve {decision}` fits this server's files. Nothing was changed"
         ))
-    } else if place.is_served() {
-        request(decision, &place)
+    } else if files.is_served() {
+        request(decision, &files)
     } else {
-        apply(decision, time, &place, &zoo_cfg)
+        apply(decision, time, &files, &zoo_cfg)
     }
 }
 
 /// Prints the impact, and fails unless the command may continue.
-fn approve(impact: Impact, arguments: &ResolveArguments) -> Result<(), String> {
+fn approve(impact: Impact, arguments: &ResolveArguments) -> Result<(), Error> {
     match impact {
         Impact::Harmless => {}
         Impact::Refused { cause, advice } if !arguments.force => {
-            return Err(format!("{cause}. Nothing was changed. {advice}"));
+            return Err(format!("{cause}. Nothing was changed. {advice}").into());
         }
         Impact::Refused { cause: warning, .. } | Impact::PossibleLoss(warning) => {
             eprintln!("warning: {warning}")
@@ -125,6 +126,7 @@ fn approve(impact: Impact, arguments: &ResolveArguments) -> Result<(), String> {
             }
         }
     }
+
     Ok(())
 }
 
@@ -145,55 +147,59 @@ fn apply(
     time: Millis,
     ServerFiles { dirs, recover }: &ServerFiles,
     zoo_cfg: &str,
-) -> Outcome {
-    let _lock = DirLock::for_dirs(dirs, false).map_err(|error| error.to_string())?;
+) -> Result<String, Error> {
+    let _lock = DirLock::for_dirs(dirs, false)?;
+
     // An earlier request must not override this decision at the next start.
-    Request::take(&RealDisk, dirs).map_err(|error| error.to_string())?;
-    Ok(decision
+    Request::take(&RealDisk, dirs)?;
+
+    let report = decision
         .apply_at(Some(time), Arc::new(RealDisk), dirs, recover)
-        .map_err(|error| error.with_config(zoo_cfg))?
-        + "\nstart the server to continue")
+        .map_err(|error| error.with_config(zoo_cfg))?;
+    Ok(report + "\nstart the server to continue")
 }
 
-fn request(decision: Decision, place: &ServerFiles) -> Outcome {
-    let dirs = &place.dirs;
+fn request(decision: Decision, files: &ServerFiles) -> Result<String, Error> {
+    let dirs = &files.dirs;
     let request = Request::new(decision, Clock::wall(), true);
-    request
-        .store(&RealDisk, dirs)
-        .map_err(|error| error.to_string())?;
-    if let Some(outcome) = wait(&request, place, |waited| waited < TIMEOUT) {
-        return outcome;
+    request.store(&RealDisk, dirs)?;
+
+    if let Some(outcome) = wait(&request, files, |waited| waited < TIMEOUT) {
+        return Ok(outcome?);
     }
-    if Request::take(&RealDisk, dirs).map_err(|error| error.to_string())? {
+
+    if Request::take(&RealDisk, dirs)? {
         return Err(format!(
             "the server did not take the request within {} s: it may be an older release, or \
              still starting. Nothing was changed. Stop the server, run this command again, and \
              start it",
             TIMEOUT.as_secs()
-        ));
+        )
+        .into());
     }
-    wait(&request, place, |waited| {
-        waited < OUTCOME_TIMEOUT && place.is_served()
+
+    let outcome = wait(&request, files, |waited| {
+        waited < OUTCOME_TIMEOUT && files.is_served()
     })
-    .unwrap_or_else(|| {
-        Err("the server took the request but has not reported the outcome; see its log".into())
-    })
+    .ok_or("the server took the request but has not reported the outcome; see its log")?;
+    Ok(outcome?)
 }
 
 fn wait(
     request: &Request,
-    place: &ServerFiles,
+    files: &ServerFiles,
     is_worthwhile: impl Fn(Duration) -> bool,
 ) -> Option<Outcome> {
     let start = Instant::now();
     loop {
         let is_last = !is_worthwhile(start.elapsed());
         let outcome = request
-            .take_outcome(&RealDisk, &place.dirs)
+            .take_outcome(&RealDisk, &files.dirs)
             .unwrap_or_else(|error| Some(Err(error.to_string())));
         if outcome.is_some() || is_last {
             return outcome;
         }
+
         std::thread::sleep(POLL_INTERVAL);
     }
 }
