@@ -13,6 +13,7 @@ pub(crate) fn load(path: &Path, properties: &[(String, String)]) -> Result<Confi
             "{name}: no such file; expected the zoo.cfg of a server"
         ))
     })?;
+
     let mut ids: Vec<String> = member_ids(&text).collect();
     let variable = |name| process_variable(name).unwrap_or_default();
     let inputs = Inputs {
@@ -24,6 +25,7 @@ pub(crate) fn load(path: &Path, properties: &[(String, String)]) -> Result<Confi
     let mut loaded = Configuration::load(&inputs, &process_variable, &mut |path| {
         read_text(path).inspect(|text| ids.extend(text.as_deref().into_iter().flat_map(member_ids)))
     });
+
     // Only validation needs the ID, so any member that fits the file's client port will do.
     for id in ids.iter().take(255) {
         let mut read = |path: &Path| {
@@ -35,6 +37,7 @@ pub(crate) fn load(path: &Path, properties: &[(String, String)]) -> Result<Confi
         };
         loaded = loaded.or_else(|_| Configuration::load(&inputs, &process_variable, &mut read));
     }
+
     loaded.map_err(fatal)
 }
 

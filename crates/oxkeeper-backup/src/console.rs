@@ -25,6 +25,7 @@ pub(crate) fn note(line: impl Display) {
         }
     };
     let line: String = line.to_string().chars().map(escape).collect();
+
     let priority = match line.split_once(": ") {
         Some(("error", _)) if journal::is_stderr() => journal::ERROR,
         Some(("warning", _)) if journal::is_stderr() => journal::WARNING,
@@ -46,6 +47,7 @@ impl Progress {
             Some(total) => (ProgressBar::new(total), "{msg} {wide_bar} {percent:>3}%"),
             None => (ProgressBar::no_length(), "{msg}: {bytes}"),
         };
+
         let style = ProgressStyle::with_template(template).expect("both templates are valid");
         let bar = bar
             .with_style(style)
@@ -59,6 +61,7 @@ impl Progress {
 
     pub(crate) fn advance(&self, bytes: usize) {
         self.bar.inc(bytes as u64);
+
         let due = self.bar.elapsed().as_secs() / SECONDS_PER_LINE;
         if self.lines.swap(due, Relaxed) < due && self.bar.is_hidden() {
             let total = self

@@ -20,12 +20,14 @@ impl Hasher {
     pub(crate) fn of_file(path: &Path, length: u64) -> Result<Hasher> {
         let mut file = File::open(path).map_err(cannot("open", path))?.take(length);
         let progress = Progress::new(format!("Checking {}", name(path)), Some(length));
+
         let mut hasher = Hasher::default();
         let mut buffer = vec![0; 256 << 10];
         while let count @ 1.. = file.read(&mut buffer).map_err(cannot("read", path))? {
             hasher.update(&buffer[..count]);
             progress.advance(count);
         }
+
         Ok(hasher)
     }
 
@@ -80,6 +82,7 @@ pub(crate) fn verify_length(dir: &Path, entry: &FileEntry) -> Result {
 /// Compares a file with its manifest entry. The result can continue with appended bytes.
 pub(crate) fn verify(dir: &Path, entry: &FileEntry) -> Result<Hasher> {
     verify_length(dir, entry)?;
+
     let path = dir.join(&entry.name);
     let hasher = Hasher::of_file(&path, entry.bytes)?;
     if hasher.hex() != entry.sha256 {
@@ -88,11 +91,12 @@ pub(crate) fn verify(dir: &Path, entry: &FileEntry) -> Result<Hasher> {
             "is corrupt: its SHA-256 differs from the manifest's",
         ));
     }
+
     Ok(hasher)
 }
 
-pub(crate) fn damaged(path: &Path, how: impl Display) -> Error {
+pub(crate) fn damaged(path: &Path, problem: impl Display) -> Error {
     let advice =
         "Replace it from a copy; `oxkeeper backup --verify` lists the ranges that still restore";
-    fatal(format!("{} {how}. {advice}", path.display()))
+    fatal(format!("{} {problem}. {advice}", path.display()))
 }

@@ -117,13 +117,15 @@ impl Manifest {
             }
             read => read.map_err(cannot("read", &path))?,
         };
-        let invalid = |why: String| fatal(format!("{} {why}", path.display()));
-        let corrupt = |why: &str| {
+
+        let invalid = |reason: String| fatal(format!("{} {reason}", path.display()));
+        let corrupt = |reason: &str| {
             invalid(format!(
-                "is corrupt: {why}; use another copy of the archive"
+                "is corrupt: {reason}; use another copy of the archive"
             ))
         };
         let malformed = |error: serde_json::Error| corrupt(&error.to_string());
+
         // Editors and transfers change the encoding and the line ends. JSON strings hold no raw CR.
         let text = text::decode(&bytes)
             .map_err(|error| corrupt(&error.to_string()))?
@@ -140,10 +142,12 @@ impl Manifest {
                 "has format version {version}, but this release reads {VERSION}; upgrade"
             )));
         }
+
         let envelope: Envelope = serde_json::from_str(&text).map_err(malformed)?;
         if sha256(envelope.archive.get()) != envelope.sha256 {
             return Err(corrupt("its checksum does not match"));
         }
+
         let manifest: Manifest = serde_json::from_str(envelope.archive.get()).map_err(malformed)?;
         let is_valid = |segment: &Segment| {
             segment.is_valid() && segment.last_zxid.epoch().0 <= manifest.highest_epoch
@@ -151,6 +155,7 @@ impl Manifest {
         if !manifest.segments.iter().all(is_valid) {
             return Err(corrupt("a segment has invalid zxids or file names"));
         }
+
         Ok(Some(manifest))
     }
 
@@ -168,6 +173,7 @@ impl Manifest {
                 dir.display()
             )));
         }
+
         let temporary = dir.join(TEMPORARY_NAME);
         let write = |mut file: File| {
             file.write_all(text.as_bytes())

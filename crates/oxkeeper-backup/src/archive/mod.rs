@@ -25,7 +25,7 @@ pub(crate) struct Archive {
 impl Archive {
     /// Opens an archive with at least one segment. A backup may be writing to it.
     pub(crate) fn open(dir: &Path) -> Result<Archive> {
-        let why = match Manifest::read(dir)? {
+        let reason = match Manifest::read(dir)? {
             Some(manifest) if !manifest.segments.is_empty() => {
                 return Ok(Archive {
                     dir: dir.into(),
@@ -39,7 +39,8 @@ impl Archive {
             }
             None => "does not exist",
         };
-        Err(fatal(format!("{} {why}", dir.display())))
+
+        Err(fatal(format!("{} {reason}", dir.display())))
     }
 
     /// Locks an existing archive. A new one is left to [`Archive::prepare`], so that a refused
@@ -53,6 +54,7 @@ impl Archive {
                 lock: None,
             });
         }
+
         let lock = Some(lock(dir)?);
         Ok(Archive {
             dir: dir.into(),
@@ -67,6 +69,7 @@ impl Archive {
         if self.lock.is_some() {
             return self.remove_unlisted();
         }
+
         create_dir_durably(&self.dir)?;
         self.lock = Some(lock(&self.dir)?);
         require_unused(&self.dir)?;
@@ -82,12 +85,14 @@ impl Archive {
     pub(crate) fn publish(&mut self, segment: Segment, keep: Option<Duration>) -> Result {
         self.manifest.highest_epoch = self.manifest.highest_epoch.max(segment.last_zxid.epoch().0);
         self.manifest.refused = None;
+
         let segments = &mut self.manifest.segments;
         segments.pop_if(|newest| newest.first_zxid == segment.first_zxid);
         let now = segment.until;
         let oldest =
             segments.partition_point(|earlier| earlier.history.number < segment.history.number);
         segments.push(segment);
+
         // A segment expires with the start of its successor, so the last state before a gap
         // survives.
         let expired = segments[oldest + 1..]
@@ -95,6 +100,7 @@ impl Archive {
             .take_while(|next| keep.is_some_and(|keep| now.since(next.from) > keep))
             .count();
         segments.drain(oldest..oldest + expired);
+
         self.manifest.write(&self.dir)?;
         if expired > 0 {
             self.remove_unlisted()
@@ -104,14 +110,15 @@ impl Archive {
     }
 
     /// Makes `--status` fail until the next [`Archive::publish`].
-    pub(crate) fn record_refusal(&mut self, why: &str) -> Result {
-        self.manifest.refused = Some(why.into());
+    pub(crate) fn record_refusal(&mut self, reason: &str) -> Result {
+        self.manifest.refused = Some(reason.into());
         self.manifest.write(&self.dir)
     }
 
     fn remove_unlisted(&self) -> Result {
         let files = self.manifest.segments.iter().flat_map(Segment::files);
         let listed: BTreeSet<_> = files.map(|file| &file.name).collect();
+
         for name in list(&self.dir)?
             .iter()
             .filter(|name| !listed.contains(name))
@@ -125,6 +132,7 @@ impl Archive {
                 fs::remove_file(&path).map_err(cannot("remove", &path))?;
             }
         }
+
         Ok(())
     }
 }
@@ -149,6 +157,7 @@ fn require_unused(dir: &Path) -> Result {
     let Some(name) = list(dir)?.into_iter().find(|name| !is_harmless(name)) else {
         return Ok(());
     };
+
     Err(fatal(format!(
         "{} is not an archive and not empty (it holds {name}); use a new directory",
         dir.display()

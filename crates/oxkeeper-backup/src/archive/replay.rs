@@ -38,6 +38,7 @@ pub(crate) fn load_prefix(
     segment
         .files()
         .try_for_each(|file| checksum::verify(dir, file).map(drop))?;
+
     let disk = |step, file: &FileEntry| {
         Progress::new(format!("{step} {}", file.name), Some(file.bytes)).disk()
     };
@@ -46,12 +47,14 @@ pub(crate) fn load_prefix(
         let disk = disk("Loading", &segment.snapshot);
         snapshot::load(&*disk, &SnapshotFile::named(&*disk, &path)?, tree_options())?.tree
     };
+
     if let Some(log) = &segment.log {
         path = dir.join(&log.name);
         let mut frames = Frames::open(&*disk("Replaying", log), &path)?;
         frames
             .header()
             .map_err(|error| damaged(&path, format!("has no header: {error}")))?;
+
         while tree.last_processed() < segment.last_zxid {
             let unreadable = |error| {
                 damaged(
@@ -69,15 +72,18 @@ pub(crate) fn load_prefix(
                     Box::new(rest.take_while(move |header| header.zxid <= last)),
                 ));
             }
+
             tree.replay(&entry);
         }
     }
+
     if (tree.last_processed(), tree.digest()) != (segment.last_zxid, segment.digest) {
         return Err(damaged(
             &path,
             "is corrupt: it does not produce the tree that the manifest describes",
         ));
     }
+
     Ok((tree, Box::new(iter::empty())))
 }
 

@@ -38,6 +38,7 @@ impl SharedTree {
         let digest = tree.image_digest(image);
         let mut cursor = tree.image_cursor(image);
         drop(tree);
+
         let progress = Progress::new("Writing the snapshot", None);
         let mut next = |out: &mut Vec<u8>, bytes| {
             let state = self.lock().image_next(&mut cursor, out, bytes);
@@ -53,6 +54,7 @@ impl SharedTree {
             snapshot::write_snapshot(Arc::new(RealDisk), &dirs, zxid, &options, digest, &mut next)?;
         self.lock().thaw(image);
         drop(progress);
+
         snapshot::verify(
             &*Progress::new("Verifying the snapshot", Some(file.length)).disk(),
             &file,
@@ -83,6 +85,7 @@ impl SegmentWriter {
         let zxid = locked.last_processed();
         let digest = locked.digest();
         drop(locked);
+
         let shared = tree.clone();
         let target = dir.to_owned();
         let write = move || -> Result<FileEntry> {
@@ -92,20 +95,19 @@ impl SegmentWriter {
         let thread = thread::Builder::new().name("snapshot".into()).spawn(write);
         let snapshot_thread =
             Some(thread.map_err(|error| fatal(format!("cannot start a thread: {error}")))?);
-        let snapshot = FileEntry::default();
-        let log = None;
-        let last_txn_ms = None;
+
         let segment = Segment {
             first_zxid: zxid,
             last_zxid: zxid,
             from: time,
             until: time,
             digest,
-            last_txn_ms,
+            last_txn_ms: None,
             history,
-            snapshot,
-            log,
+            snapshot: FileEntry::default(),
+            log: None,
         };
+
         Ok(SegmentWriter {
             dir: dir.into(),
             tree,
@@ -134,6 +136,7 @@ impl SegmentWriter {
         let reopen = |log: &FileEntry| Log::open(dir.join(&log.name), checksum::verify(dir, log)?);
         let tree = SharedTree::new(tree);
         let log = segment.log.as_ref().map(reopen).transpose()?;
+
         Ok(SegmentWriter {
             dir: dir.into(),
             tree,
@@ -166,12 +169,15 @@ impl SegmentWriter {
                     .insert(Log::open(self.dir.join(log_name(zxid)), Hasher::default())?)
             }
         };
+
         format::write_record(&mut bytes, txn);
         log.file
             .write_all(&bytes)
             .map_err(cannot("write", &log.path))?;
         log.hasher.update(&bytes);
-        (self.segment.last_zxid, self.segment.digest) = (zxid, self.tree.lock().digest());
+
+        self.segment.last_zxid = zxid;
+        self.segment.digest = self.tree.lock().digest();
         self.segment.last_txn_ms = Some(Time(time));
         Ok(())
     }
@@ -192,12 +198,14 @@ impl SegmentWriter {
         if let Some(thread) = self.snapshot_thread.take() {
             self.segment.snapshot = thread.join().expect("a panic ends the process")?;
         }
+
         if let Some(Log { path, file, hasher }) = &mut self.log {
             file.flush()
                 .and_then(|()| file.get_ref().sync_data())
                 .map_err(cannot("write", path))?;
             self.segment.log = Some(hasher.entry(path));
         }
+
         // Writes to a deleted file succeed.
         for file in self.segment.files() {
             let path = self.dir.join(&file.name);
@@ -205,6 +213,7 @@ impl SegmentWriter {
                 return Err(checksum::damaged(&path, "was changed by another program"));
             }
         }
+
         Ok(self.segment.clone())
     }
 }
@@ -226,6 +235,7 @@ impl Log {
         file.set_len(hasher.bytes)
             .map_err(cannot("truncate", &path))?;
         super::sync_parent(&path)?;
+
         Ok(Log {
             path,
             file: BufWriter::with_capacity(256 << 10, file),

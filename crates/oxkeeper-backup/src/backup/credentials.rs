@@ -1,4 +1,4 @@
-//! Requires an administrator's credentials of a backup that has shown no member's.
+//! Requires an administrator's credentials if the backup has not authenticated as a member.
 //!
 //! This enforces policy in the tool. Only quorum TLS or SASL keeps other programs from reading the
 //! quorum port.
@@ -44,6 +44,7 @@ impl Credentials {
         let Some(ensemble) = &config.ensemble else {
             return Ok(());
         };
+
         let has_certificate =
             ensemble.tls && config.security.quorum_tls.client_auth != ClientAuth::None;
         if has_certificate || ensemble.sasl.learner_requires {
@@ -52,17 +53,20 @@ impl Credentials {
         let Some((path, reason)) = guarded_node(config, tree) else {
             return Ok(());
         };
+
         let refused = |error| {
             fatal(format!(
                 "the backup needs an administrator's credentials, because {reason}: {error}. \
                  Pass --auth-file, --login or a client certificate"
             ))
         };
+
         let properties =
             jvm::properties(jvm::CLIENT, properties, &jvm::process_variable).map_err(fatal)?;
         let tls = tls::properties::wanted(&|key| properties.get(key).cloned(), &Default::default())
             .map_err(fatal)?;
         let servers = client_addresses(config, ensemble, tls.is_some())?;
+
         let mut options = Options {
             connect_timeout: timeout,
             call_timeout: timeout,
@@ -79,11 +83,13 @@ impl Credentials {
                     .map(|text| ("digest".into(), text.into())),
             );
         }
+
         let connected = match Login::resolve(self.login.as_deref(), &properties).map_err(fatal)? {
             Some(login) => Client::connect_with_login(&servers, options, login),
             None => Client::connect(&servers, options),
         };
         let client = connected.map_err(refused)?;
+
         let acl = tree
             .node(path)
             .map(|node| node.acl().to_vec())
@@ -108,6 +114,9 @@ fn guarded_node(config: &Configuration, tree: &Tree) -> Option<(&'static str, &'
     let needs_certificate = config.client.client_address.is_none()
         && config.client.secure_client_address.is_some()
         && security.client_tls.client_auth == ClientAuth::Need;
+    let needs_authentication =
+        security.session_requires_sasl || security.enforced_schemes.is_some() || needs_certificate;
+
     if tree
         .node("/")
         .is_some_and(|root| !root.acl().iter().any(is_open))
@@ -116,10 +125,7 @@ fn guarded_node(config: &Configuration, tree: &Tree) -> Option<(&'static str, &'
     } else if has_super_user {
         // Read-only for all others.
         Some((path::CONFIG, "the ensemble has a super user"))
-    } else if security.session_requires_sasl
-        || security.enforced_schemes.is_some()
-        || needs_certificate
-    {
+    } else if needs_authentication {
         Some(("/", "the ensemble requires authentication"))
     } else {
         None
@@ -145,6 +151,7 @@ fn client_addresses(
         let Some(address) = (if secure { tls.or(plain) } else { plain.or(tls) }) else {
             continue;
         };
+
         let host = if address.is_any() {
             &member.address().host
         } else {
@@ -156,5 +163,6 @@ fn client_addresses(
                 .to_string(),
         );
     }
+
     Ok(Vec::from_iter(servers).join(","))
 }

@@ -33,19 +33,21 @@ impl MetricsFile {
                 self.labels
             )
         };
-        let text = gauge(
+        let timestamp = gauge(
             "oxkeeper_backup_safe_timestamp_seconds",
             "The archive holds every write that was acknowledged before this time.",
             safe.0 as f64 / 1000.0,
-        ) + &gauge(
+        );
+        let lag = gauge(
             "oxkeeper_backup_lag_seconds",
             "The archive's lag when this file was written.",
             Time::now().since(safe).as_secs_f64(),
         );
+
         // The collector must never read half a file, and runs as another user.
         let mut temporary = self.path.clone();
         temporary.as_mut_os_string().push(".tmp");
-        fs::write(&temporary, text)
+        fs::write(&temporary, timestamp + &lag)
             .and_then(|()| fs::set_permissions(&temporary, Permissions::from_mode(0o644)))
             .and_then(|()| fs::rename(&temporary, &self.path))
             .map_err(cannot("write", &self.path))

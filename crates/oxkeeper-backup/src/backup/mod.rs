@@ -49,10 +49,22 @@ pub struct BackupArguments {
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, conflicts_with = "inspect")]
     keep: Option<Duration>,
     /// How often to make new transactions safe
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "1s", requires = "follow")]
+    #[arg(
+        long,
+        value_name = "DURATION",
+        value_parser = parse_duration,
+        default_value = "1s",
+        requires = "follow"
+    )]
     interval: Duration,
     /// How often to add a snapshot
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "6h", requires = "follow")]
+    #[arg(
+        long,
+        value_name = "DURATION",
+        value_parser = parse_duration,
+        default_value = "6h",
+        requires = "follow"
+    )]
     snapshot_every: Duration,
     /// How long to retry before the first success
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "15s")]
@@ -82,19 +94,16 @@ pub struct BackupArguments {
 impl BackupArguments {
     /// Runs the command.
     pub fn run(&self) -> ExitCode {
-        exit_code(
-            match (
-                &self.zoo_cfg,
-                &self.archive,
-                self.status.as_ref().or(self.verify.as_ref()),
-            ) {
-                (.., Some(archive)) => {
-                    report::inspect(archive, self.verify.is_some(), self.max_lag, self.json)
-                }
-                (Some(zoo_cfg), Some(archive), None) => self.back_up(zoo_cfg, archive),
-                _ => unreachable!("clap requires one of the two forms"),
-            },
-        )
+        let inspected = self.status.as_ref().or(self.verify.as_ref());
+        let result = match (&self.zoo_cfg, &self.archive, inspected) {
+            (.., Some(archive)) => {
+                report::inspect(archive, self.verify.is_some(), self.max_lag, self.json)
+            }
+            (Some(zoo_cfg), Some(archive), None) => self.back_up(zoo_cfg, archive),
+            _ => unreachable!("clap requires one of the two forms"),
+        };
+
+        exit_code(result)
     }
 
     fn back_up(&self, zoo_cfg: &Path, archive: &Path) -> Result {
@@ -107,6 +116,7 @@ impl BackupArguments {
             json,
             ..
         } = self;
+
         let pairs = self
             .properties
             .iter()
@@ -115,8 +125,10 @@ impl BackupArguments {
             .map(|(key, value)| (key.to_owned(), value.to_owned()))
             .collect();
         let config = crate::config::load(zoo_cfg, &properties)?;
+
         // An archive holds every node, whatever its ACL.
         rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
+
         let stop = if follow {
             stop_on_signal()?
         } else {
@@ -134,6 +146,7 @@ impl BackupArguments {
             }
             None => Box::new(StandaloneSource::new(&config, interval)?),
         };
+
         let check_digests = config.tree.digest_enabled;
         let options = recorder::Options {
             follow,
@@ -146,6 +159,7 @@ impl BackupArguments {
         let authorise = |tree: &oxkeeper_tree::Tree| {
             self.credentials.check(&config, &properties, tree, timeout)
         };
+
         let archive = Archive::open_for_backup(archive)?;
         let metrics = self
             .metrics_file
@@ -155,6 +169,7 @@ impl BackupArguments {
         if let Some(metrics) = &metrics {
             metrics.write(archive.newest().map_or(Time(0), |newest| newest.until))?;
         }
+
         Recorder::new(
             &*source,
             archive,

@@ -96,13 +96,14 @@ impl<'a> Recorder<'a> {
                 Vec::from_iter(known.clone()).join(", ")
             )));
         }
+
         let started = Instant::now();
         while !self.is_stopping() {
             match self.connect_and_record() {
                 Ok(()) => break,
                 Err(error @ Error::Fatal(_)) => return Err(error),
-                Err(Error::Refused(why)) => {
-                    return self.archive.record_refusal(&why).and(Err(fatal(why)));
+                Err(Error::Refused(reason)) => {
+                    return self.archive.record_refusal(&reason).and(Err(fatal(reason)));
                 }
                 Err(_) if self.is_stopping() => break,
                 // Failing from the start suggests a wrong configuration.
@@ -112,13 +113,14 @@ impl<'a> Recorder<'a> {
                 {
                     return Err(error);
                 }
-                Err(Error::Unavailable(why)) => note(format!("warning: {why}; retrying")),
-                Err(Error::Inconsistent(why)) => {
-                    note(format!("warning: {why}; requesting a snapshot"));
+                Err(Error::Unavailable(reason)) => note(format!("warning: {reason}; retrying")),
+                Err(Error::Inconsistent(reason)) => {
+                    note(format!("warning: {reason}; requesting a snapshot"));
                     self.needs_snapshot = true;
                     self.writer = None;
                 }
             }
+
             if let Some(newest) = self
                 .archive
                 .newest()
@@ -126,11 +128,13 @@ impl<'a> Recorder<'a> {
             {
                 self.reporter.report(newest, false);
             }
+
             let paused = Instant::now();
             while paused.elapsed() < self.pause && !self.is_stopping() {
                 std::thread::sleep(PAUSE_MIN);
             }
         }
+
         if self.reporter.has_reported() {
             Ok(())
         } else {
@@ -142,10 +146,10 @@ impl<'a> Recorder<'a> {
         self.options.stop.load(Relaxed)
     }
 
-    fn foreign(&self, why: String) -> Error {
+    fn foreign(&self, reason: String) -> Error {
         Error::Refused(format!(
-            "{} belongs to another ensemble: {why}. If the servers lost their data, restore them \
-             from this archive; otherwise back up to a new directory",
+            "{} belongs to another ensemble: {reason}. If the servers lost their data, restore \
+             them from this archive; otherwise back up to a new directory",
             self.archive.dir.display()
         ))
     }
@@ -177,6 +181,7 @@ impl<'a> Recorder<'a> {
             .source
             .open(after, Epoch(self.archive.manifest.highest_epoch))?;
         self.pause = PAUSE_MAX.min(self.pause * 2);
+
         // Frees the old tree before a new one arrives.
         if let Some(writer) = self.writer.take_if(|_| stream.starts_with_snapshot()) {
             self.witness = Some(Witness::of(&writer.tree.lock()));
@@ -187,6 +192,7 @@ impl<'a> Recorder<'a> {
             Some(writer) => self.catch_up(&mut *stream, writer)?,
             None => self.start_from_snapshot(&mut *stream)?,
         };
+
         self.needs_snapshot = false;
         self.witness = None;
         if let Some(identity) = stream.identity() {
@@ -194,6 +200,7 @@ impl<'a> Recorder<'a> {
         }
         self.archive.manifest.highest_epoch =
             self.archive.manifest.highest_epoch.max(stream.epoch().0);
+
         let connected = Instant::now();
         let result = if self.options.follow {
             self.follow(&mut *stream, &mut writer)
@@ -201,6 +208,7 @@ impl<'a> Recorder<'a> {
             Ok(())
         };
         drop(stream);
+
         // After a failed write, a second sync could succeed without having written anything.
         if !matches!(result, Err(Error::Fatal(_))) {
             self.publish(&mut writer, true)?;
@@ -209,14 +217,17 @@ impl<'a> Recorder<'a> {
         if is_resumed || connected.elapsed() > PAUSE_MAX {
             self.pause = PAUSE_MIN;
         }
+
         result
     }
 
     /// Before connecting, so that the leader does not wait for it.
     fn load_newest(&mut self) -> Result {
-        let (dir, Some(newest)) = (&self.archive.dir, self.archive.newest()) else {
+        let dir = &self.archive.dir;
+        let Some(newest) = self.archive.newest() else {
             return Ok(());
         };
+
         // Without digests, only its timestamp identifies the last transaction when the server sends
         // it again.
         let is_recognisable =
@@ -225,6 +236,7 @@ impl<'a> Recorder<'a> {
             self.needs_snapshot = true;
             self.writer = None;
         }
+
         if !self.needs_snapshot && self.writer.is_none() {
             self.writer = Some(SegmentWriter::resume(
                 dir,
@@ -237,20 +249,21 @@ impl<'a> Recorder<'a> {
                 replay::load(dir, newest).inspect_err(|error| note(format!("warning: {error}")));
             self.witness = tree.ok().map(|tree| Witness::of(&tree));
         }
+
         Ok(())
     }
 
     fn next(&self, stream: &mut dyn Stream, progress: &Progress) -> Result<Event> {
-        let event = if self.is_stopping() {
-            Err(unavailable("stopped"))
-        } else {
-            stream.next()
-        }?;
-        progress.advance(if let Event::Txn(txn) = &event {
-            txn.len()
-        } else {
-            0
-        });
+        if self.is_stopping() {
+            return Err(unavailable("stopped"));
+        }
+
+        let event = stream.next()?;
+        let bytes = match &event {
+            Event::Txn(txn) => txn.len(),
+            _ => 0,
+        };
+        progress.advance(bytes);
         Ok(event)
     }
 
@@ -268,6 +281,7 @@ impl<'a> Recorder<'a> {
         } = writer.segment();
         let mut is_same_history = resume_point(last) == last;
         let progress = Progress::new("Catching up", None);
+
         loop {
             match self.next(stream, &progress)? {
                 Event::Idle => {}
@@ -286,9 +300,9 @@ impl<'a> Recorder<'a> {
                     }
                 }
                 Event::CaughtUp(time) if is_same_history => {
-                    self.authorise
-                        .take()
-                        .map_or(Ok(()), |authorise| authorise(&writer.tree.lock()))?;
+                    if let Some(authorise) = self.authorise.take() {
+                        authorise(&writer.tree.lock())?;
+                    }
                     self.kinship(stream)?;
                     writer.cover(time);
                     return Ok(writer);
@@ -305,6 +319,7 @@ impl<'a> Recorder<'a> {
     /// Applies transactions to the source's snapshot until it is exact.
     fn receive_tree(&self, stream: &mut dyn Stream) -> Result<(Tree, Time)> {
         let mut tree = stream.read_snapshot()?;
+
         // On a fuzzy tree, only the last digest has to match.
         let mut matches = true;
         let mut last_write = Time::default();
@@ -326,9 +341,10 @@ impl<'a> Recorder<'a> {
 
     fn start_from_snapshot(&mut self, stream: &mut dyn Stream) -> Result<SegmentWriter> {
         let (mut tree, time) = self.receive_tree(stream)?;
-        self.authorise
-            .take()
-            .map_or(Ok(()), |authorise| authorise(&tree))?;
+        if let Some(authorise) = self.authorise.take() {
+            authorise(&tree)?;
+        }
+
         let kinship = self.kinship(stream)?;
         let mut history = SegmentOrigin::default();
         if let Some(newest) = self.archive.newest().cloned() {
@@ -338,36 +354,39 @@ impl<'a> Recorder<'a> {
                 .witness
                 .as_ref()
                 .map_or(Evidence::Inconclusive, |witness| witness.compare(&tree));
-            if evidence == Evidence::Unrelated
+            let is_foreign = evidence == Evidence::Unrelated
                 && kinship != Kinship::Descendant
-                && !has_earlier_node(&self.archive, &tree, last)
-            {
+                && !has_earlier_node(&self.archive, &tree, last);
+            if is_foreign {
                 return Err(self.foreign(format!(
                     "it ends at {last}, and the server at {zxid} has none of its nodes"
                 )));
             }
             self.require_current_epoch(stream.epoch())?;
+
             // ZooKeeper labels an idle tree with the start of the epoch, Oxkeeper with its last
             // transaction.
-            if (zxid == last || zxid < last && last.counter() == 0)
-                && tree.digest() == newest.digest
-            {
+            let is_at_archive_end = zxid == last || (zxid < last && last.counter() == 0);
+            if is_at_archive_end && tree.digest() == newest.digest {
                 tree.set_last_processed(last);
                 let mut writer = SegmentWriter::resume(&self.archive.dir, tree, &newest)?;
                 writer.cover(time);
                 return Ok(writer);
             }
+
             if zxid <= last {
                 return Err(self.foreign(format!(
                     "it ends at {last}, but the server has other data at {zxid}"
                 )));
             }
+
             history = newest.history;
-            if !matches!(
+            let continues_history = matches!(
                 (kinship, evidence),
                 (Kinship::Same | Kinship::Unknown, Evidence::Continues)
                     | (Kinship::Same, Evidence::Inconclusive)
-            ) {
+            );
+            if !continues_history {
                 history.number = history.number.saturating_add(1);
                 note(format!(
                     "warning: the server was restored, or has none of the archived nodes. A new \
@@ -380,6 +399,7 @@ impl<'a> Recorder<'a> {
                 ));
             }
         }
+
         self.archive.prepare()?;
         SegmentWriter::start(&self.archive.dir, SharedTree::new(tree), time, history)
     }
@@ -390,12 +410,15 @@ impl<'a> Recorder<'a> {
         if epoch.0 >= highest {
             return Ok(());
         }
-        let why = format!(
+
+        let reason = format!(
             "the server is in epoch {}, but the archive has seen epoch {highest}; an ensemble \
              that was rolled back needs a new archive",
             epoch.0
         );
-        self.archive.record_refusal(&why).and(Err(unavailable(why)))
+        self.archive
+            .record_refusal(&reason)
+            .and(Err(unavailable(reason)))
     }
 
     fn follow(&mut self, stream: &mut dyn Stream, writer: &mut SegmentWriter) -> Result {
@@ -406,6 +429,7 @@ impl<'a> Recorder<'a> {
                 self.publish(writer, false)?;
                 self.rotate_if_due(writer)?;
             }
+
             match stream.next()? {
                 Event::Idle => {}
                 Event::Txn(txn) => self.record(writer, &txn)?,
@@ -415,6 +439,7 @@ impl<'a> Recorder<'a> {
                 }
             }
         }
+
         Ok(())
     }
 
@@ -425,6 +450,7 @@ impl<'a> Recorder<'a> {
         if self.digest_matches(&entry, &mut writer.tree.lock()) == Some(false) {
             return Err(digest_mismatch(entry.header.zxid));
         }
+
         writer.cover(time_of(&entry));
         writer.append(&entry.header, txn)
     }
@@ -484,15 +510,21 @@ fn apply(tree: &mut Tree, txn: &Bytes) -> Result<Option<TxnEntry>> {
     let entry = decode(txn)?;
     let last = tree.last_processed();
     let zxid = entry.header.zxid;
-    if last.0.checked_add(1) == Some(zxid.0) || zxid.epoch() > last.epoch() && zxid.counter() == 1 {
+
+    let is_next = last.0.checked_add(1) == Some(zxid.0);
+    let opens_epoch = zxid.epoch() > last.epoch() && zxid.counter() == 1;
+    if is_next || opens_epoch {
         tree.replay(&entry);
         return Ok(Some(entry));
     }
+
     // ZooKeeper 3.9 logs a malformed request under the current zxid, which can be the start of an
     // epoch.
-    if zxid <= last || zxid.counter() == 0 && matches!(entry.txn, Txn::Error { .. }) {
+    let is_error_at_epoch_start = zxid.counter() == 0 && matches!(entry.txn, Txn::Error { .. });
+    if zxid <= last || is_error_at_epoch_start {
         return Ok(None);
     }
+
     Err(Error::Inconsistent(format!(
         "the transactions between {last} and {zxid} are missing"
     )))

@@ -41,6 +41,7 @@ impl Reporter {
         {
             note(format!("warning: {error}"));
         }
+
         if self.json || is_final || self.last.is_none_or(|last| last.elapsed() >= TEXT_INTERVAL) {
             let lag = Time::now().since(published.until);
             print(if self.json {
@@ -72,6 +73,7 @@ pub(crate) fn inspect(dir: &Path, verify: bool, max_lag: Option<Duration>, json:
     let archive = Archive::open(dir)?;
     let newest = archive.newest().expect("an open archive has a segment");
     let lag = Time::now().since(newest.until);
+
     let mut rows = Vec::new();
     let mut damaged = 0;
     let mut previous = None::<&Segment>;
@@ -103,6 +105,7 @@ pub(crate) fn inspect(dir: &Path, verify: bool, max_lag: Option<Duration>, json:
             note(error);
             damaged += 1;
         }
+
         let bytes = segment
             .files()
             .map(|file| file.bytes)
@@ -113,11 +116,18 @@ pub(crate) fn inspect(dir: &Path, verify: bool, max_lag: Option<Duration>, json:
             .replace(segment)
             .is_some_and(|previous| previous.history.number != *number);
         let intact = (verify || error.is_some()).then_some(error.is_none());
+
         if json {
             rows.push(json!({
-                "from": from.to_string(), "until": until.to_string(),
-                "first_zxid": first_zxid.to_string(), "last_zxid": last_zxid.to_string(),
-                "bytes": bytes, "after_gap": after_gap, "intact": intact, "history": number, "identity": identity.map(|id| id.to_string()),
+                "from": from.to_string(),
+                "until": until.to_string(),
+                "first_zxid": first_zxid.to_string(),
+                "last_zxid": last_zxid.to_string(),
+                "bytes": bytes,
+                "after_gap": after_gap,
+                "intact": intact,
+                "history": number,
+                "identity": identity.map(|id| id.to_string()),
             }));
         } else {
             let gap = if is_new_history {
@@ -134,6 +144,7 @@ pub(crate) fn inspect(dir: &Path, verify: bool, max_lag: Option<Duration>, json:
             ));
         }
     }
+
     let refused = archive.manifest.refused.as_deref();
     if json {
         let mut report = if damaged == 0 {
@@ -147,19 +158,22 @@ pub(crate) fn inspect(dir: &Path, verify: bool, max_lag: Option<Duration>, json:
     } else if damaged == 0 {
         print(safe_text(newest, lag));
     }
-    let refusal = refused.map(|why| format!("the last backup refused the server: {why}"));
+
+    if damaged > 0 {
+        return Err(fatal(format!(
+            "{} has {damaged} damaged segment(s)",
+            dir.display()
+        )));
+    }
+
+    let refusal = refused.map(|reason| format!("the last backup refused the server: {reason}"));
     match refusal {
-        _ if damaged > 0 => {
-            return Err(fatal(format!(
-                "{} has {damaged} damaged segment(s)",
-                dir.display()
-            )));
-        }
         // The files still restore, which is what a restore needs to know.
         Some(refusal) if verify => note(format!("warning: {refusal}")),
         Some(refusal) => return Err(fatal(refusal)),
         None => {}
     }
+
     match max_lag {
         Some(max) if lag > max => Err(fatal(format!(
             "the lag exceeds {max:?}; check that the backup is running"

@@ -51,6 +51,7 @@ fn build(history: &str) -> (Tree, Vec<u8>) {
         } else {
             txn
         };
+
         let mut entry = TxnEntry {
             header,
             txn,
@@ -61,9 +62,11 @@ fn build(history: &str) -> (Tree, Vec<u8>) {
             version: DIGEST_VERSION,
             tree_digest: tree.digest(),
         });
+
         bytes.clear();
         entry.write(&mut bytes);
     }
+
     (tree, bytes)
 }
 
@@ -162,6 +165,7 @@ fn run(
         stop,
     };
     let script = Script(RefCell::new(connections.iter().copied().collect()));
+
     let result = Recorder::new(
         &script,
         Archive::open_for_backup(dir).unwrap(),
@@ -260,6 +264,7 @@ fn another_history_that_is_further_ahead_is_refused_until_the_archived_one_retur
                 .as_ref(),
             Some(&recorded.error)
         );
+
         assert_eq!(run(&recorded.dir, &["ab abc ."], None, Duration::MAX), END);
         assert_eq!(Archive::open(&recorded.dir).unwrap().manifest.refused, None);
     }
@@ -316,6 +321,7 @@ fn only_the_archived_identity_or_a_descendant_can_add_to_an_archive() {
     ] {
         // The archive begins without an identity, as before a migration.
         let recorded = record(&["a@1 .", "#a-1-0 ab .", next]);
+
         let history = Archive::open(&recorded.dir)
             .unwrap()
             .newest()
@@ -349,6 +355,7 @@ fn retention_keeps_every_point_of_its_window() {
         Some(Duration::from_secs(3)),
         Duration::from_secs(2),
     );
+
     assert_eq!(recorded.ranges(), [(3, 5), (5, 7), (7, 7)]);
     for ms in [4000, 4999, 5000, 6500, 7000] {
         assert!(
@@ -359,6 +366,7 @@ fn retention_keeps_every_point_of_its_window() {
             "{ms}"
         );
     }
+
     let files = Vec::from_iter(list(&recorded.dir).unwrap()).join(" ");
     assert_eq!(
         files,
@@ -381,6 +389,7 @@ fn a_time_selects_a_prefix_even_if_the_clock_goes_backwards() {
     // The second leader's clock is behind the first one's.
     let recorded = record(&["1@1 . 12 126", "126 1263 . 12634 126348"]);
     let archive = Archive::open(&recorded.dir).unwrap();
+
     for (ms, history, omitted) in [
         (2999, "12", None),
         (3000, "12", Some(Zxid(4))),
@@ -395,6 +404,7 @@ fn a_time_selects_a_prefix_even_if_the_clock_goes_backwards() {
             "{ms}"
         );
     }
+
     assert!(recorded.restores(Some(Point::Zxid(Zxid(4))), "1263"));
 }
 

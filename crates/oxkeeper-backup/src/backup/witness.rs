@@ -43,6 +43,7 @@ impl Witness {
             hashes.extend(facts(&node).map(|(zxid, fact)| hash(&node, zxid, &fact)))
         });
         hashes.sort_unstable();
+
         let last = tree.last_processed();
         Witness {
             last,
@@ -61,6 +62,7 @@ impl Witness {
                 contradicts |= !is_known;
             }
         });
+
         match (has_survivor, contradicts) {
             (true, false) => Evidence::Continues,
             (true, true) => Evidence::RolledBack,
@@ -79,6 +81,7 @@ pub(crate) fn has_earlier_node(archive: &Archive, tree: &Tree, last: Zxid) -> bo
         zxid if zxid <= last => created = created.max(zxid),
         _ => {}
     });
+
     let segment = archive
         .manifest
         .segments
@@ -87,6 +90,7 @@ pub(crate) fn has_earlier_node(archive: &Archive, tree: &Tree, last: Zxid) -> bo
     let earlier = segment.and_then(|segment| {
         replay::load_prefix(&archive.dir, segment, |txn| txn.zxid <= created).ok()
     });
+
     let shares_node = |witness: Witness| {
         witness.top_level_creates > 0
             && matches!(
@@ -109,6 +113,7 @@ fn facts(node: &Node<'_>) -> impl Iterator<Item = (Zxid, Fact)> {
         (stat.czxid, Fact::Created { time: stat.ctime }),
         (stat.mzxid, Fact::Modified { time: stat.mtime }),
     ];
+
     // Every tree has the built-in nodes, and each server writes /zookeeper/config at its own time.
     all.into_iter()
         .take(if stat.czxid == Zxid::ZERO { 1 } else { 3 })

@@ -35,6 +35,7 @@ pub(crate) fn restore(
             EPOCH_MAX.0
         )));
     }
+
     let parents = directories(target)?;
     let check_target = || {
         if replace {
@@ -44,6 +45,7 @@ pub(crate) fn restore(
         }
     };
     check_target()?;
+
     // A server would look one level higher, find nothing and start empty.
     if target.ends_with(VERSION_DIR) {
         return Err(fatal(format!(
@@ -51,6 +53,7 @@ pub(crate) fn restore(
             target.display()
         )));
     }
+
     let mut tree = point::load(archive, at)?;
     let zxid = tree.last_processed();
     let nodes = tree.node_count();
@@ -68,6 +71,7 @@ pub(crate) fn restore(
         ));
     }
     check_target()?;
+
     // Not raised automatically, because all servers need the same epoch.
     let reached = highest_epoch(&RealDisk, &dirs)?;
     if reached >= epoch {
@@ -79,6 +83,7 @@ pub(crate) fn restore(
             reached.0 + EPOCH_MARGIN
         )));
     }
+
     let progress = Progress::new("Writing the snapshot", None);
     // The newest history even for an earlier point, so that the backup can continue in this
     // archive.
@@ -109,6 +114,7 @@ pub(crate) fn restore(
     if replace {
         print(installed.describe_replaced());
     }
+
     for dir in BTreeSet::from([dir, log_dir])
         .into_iter()
         .filter(|_| geteuid().is_root())
@@ -126,31 +132,28 @@ pub(crate) fn restore(
              node(s)"
         ));
     }
+
     Ok(())
 }
 
 /// `dataDir` and `dataLogDir`.
 fn directories(target: &Path) -> Result<[PathBuf; 2]> {
-    if target == Path::new("-")
-        || !target.is_dir()
-            && target
-                .extension()
-                .is_some_and(|extension| extension == "json")
-    {
+    let has_extension = |wanted: &str| target.extension().is_some_and(|found| found == wanted);
+
+    let is_export = target == Path::new("-") || (!target.is_dir() && has_extension("json"));
+    if is_export {
         return Err(fatal(format!(
             "{} is not a data directory; to write an export, add --subtree PATH",
             target.display()
         )));
     }
-    if target.is_file()
-        || !target.exists()
-            && target
-                .extension()
-                .is_some_and(|extension| extension == "cfg")
-    {
+
+    let is_config = target.is_file() || (!target.exists() && has_extension("cfg"));
+    if is_config {
         let storage = crate::config::load(target, &[])?.storage;
         return Ok([storage.data_dir, storage.data_log_dir]);
     }
+
     Ok([target.into(), target.into()])
 }
 

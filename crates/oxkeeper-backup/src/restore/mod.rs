@@ -48,6 +48,7 @@ impl RestoreArguments {
     fn restore(&self) -> Result {
         // The output holds every node, whatever its ACL.
         rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
+
         let archive = Archive::open(&self.archive)?;
         match &self.subtree {
             Some(path) => subtree::restore(&archive, self.at, path, &self.target),

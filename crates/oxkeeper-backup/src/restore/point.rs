@@ -18,15 +18,15 @@ pub(crate) enum Point {
 }
 
 impl FromStr for Point {
-    type Err = String;
+    type Err = Box<dyn std::error::Error + Send + Sync>;
 
-    fn from_str(text: &str) -> std::result::Result<Point, String> {
-        let time = || {
-            oxkeeper_export::internal::parse_timestamp(text, &Zoned::now())
-                .map_err(|error| error.to_string())
-                .map(|time| Point::Time(Time(time.as_millisecond())))
-        };
-        parse_zxid(text.trim()).map_or_else(time, |zxid| Ok(Point::Zxid(zxid)))
+    fn from_str(text: &str) -> std::result::Result<Point, Self::Err> {
+        if let Some(zxid) = parse_zxid(text.trim()) {
+            return Ok(Point::Zxid(zxid));
+        }
+
+        let time = oxkeeper_export::internal::parse_timestamp(text, &Zoned::now())?;
+        Ok(Point::Time(Time(time.as_millisecond())))
     }
 }
 
@@ -50,6 +50,7 @@ impl Point {
 
 pub(crate) fn load(archive: &Archive, point: Option<Point>) -> Result<Tree> {
     let (tree, omitted) = resolve(archive, point)?;
+
     if let Some(Point::Time(time)) = point {
         note(format!(
             "note: --at is {time}, which selects {}",
@@ -64,6 +65,7 @@ pub(crate) fn load(archive: &Archive, point: Option<Point>) -> Result<Tree> {
             tree.last_processed()
         ));
     }
+
     Ok(tree)
 }
 
@@ -77,6 +79,7 @@ pub(crate) fn resolve(archive: &Archive, point: Option<Point>) -> Result<(Tree, 
             .expect("an open archive has a segment")
             .last_zxid,
     ));
+
     let is_earlier = |segment: &&Segment| point.compare(segment.last_zxid, segment.until).is_gt();
     let is_later = |segment: &&Segment| point.compare(segment.first_zxid, segment.from).is_lt();
     let mut covering = segments
@@ -97,6 +100,7 @@ pub(crate) fn resolve(archive: &Archive, point: Option<Point>) -> Result<(Tree, 
             "{point} is outside the archive. Nearest for --at: {nearest}"
         )));
     };
+
     // A leader with a fast clock stamps transactions with times after the segment's end.
     let replay = |segment: &Segment| {
         replay::load_prefix(&archive.dir, segment, |txn| {
@@ -108,6 +112,7 @@ pub(crate) fn resolve(archive: &Archive, point: Option<Point>) -> Result<(Tree, 
     // The boundary between two segments survives damage to either.
     let (tree, rest) =
         replay(segment).or_else(|error| covering.next().map_or(Err(error), replay))?;
+
     match (point, tree.last_processed()) {
         (Point::Zxid(zxid), reached) if zxid != reached => Err(fatal(format!(
             "the archive has no transaction {zxid}. Nearest for --at: {reached} before it"

@@ -23,6 +23,7 @@ pub(crate) fn restore(archive: &Archive, at: Option<Point>, root: &str, target: 
             target.display()
         )));
     }
+
     let tree = point::load(archive, at)?;
     let zxid = tree.last_processed();
     let top = tree.node(root).filter(|node| kind(&tree, node).is_some());
@@ -31,6 +32,7 @@ pub(crate) fn restore(archive: &Archive, at: Option<Point>, root: &str, target: 
             "{root} is missing or ephemeral at {zxid}; check the path and --at"
         ))
     })?;
+
     let (nodes, ephemerals) = if to_stdout {
         write(&tree, top, io::stdout().lock()).map_err(cannot("write", target))?
     } else {
@@ -53,6 +55,7 @@ fn write_file(tree: &Tree, top: Node<'_>, target: &Path) -> Result<(u64, u64)> {
         .mode(0o600)
         .open(&temporary);
     let file = file.map_err(cannot("create", target))?;
+
     write(tree, top, &file)
         .and_then(|counts| file.sync_data().map(|()| counts))
         .map_err(cannot("write", target))
@@ -65,6 +68,7 @@ fn write(tree: &Tree, top: Node<'_>, out: impl Write) -> io::Result<(u64, u64)> 
     let root = top.path();
     let progress = Progress::new("Exporting", None);
     let mut writer = Writer::begin(BufWriter::new(out), &root)?;
+
     let mut pending = vec![top];
     let mut nodes = 0;
     let mut ephemerals = 0;
@@ -78,6 +82,7 @@ fn write(tree: &Tree, top: Node<'_>, out: impl Write) -> io::Result<(u64, u64)> 
             ephemerals += 1;
             continue;
         };
+
         let data = node.data().unwrap_or_default().to_vec();
         let acl = node.acl().to_vec();
         progress.advance(path.len() + data.len());
@@ -91,10 +96,12 @@ fn write(tree: &Tree, top: Node<'_>, out: impl Write) -> io::Result<(u64, u64)> 
         };
         writer.write_with_stat(&entry, &node.stat())?;
         nodes += 1;
+
         let siblings = pending.len();
         pending.extend(node.children().nodes());
         pending[siblings..].sort_unstable_by_key(|child| std::cmp::Reverse(child.name()));
     }
+
     writer.finish().map(|()| (nodes, ephemerals))
 }
 

@@ -31,6 +31,7 @@ impl Connection {
         socket.set_nodelay(true)?;
         socket.set_write_timeout(Some(timeout))?;
         socket.set_read_timeout(Some(POLL_INTERVAL))?;
+
         Ok(Connection {
             socket,
             buffer: vec![0; 256 << 10],
@@ -79,6 +80,7 @@ impl Connection {
             self.unread.advance(taken);
             progress.advance(taken);
         }
+
         let length = size_of::<i32>() + SNAP_SIGNATURE.len();
         while self.unread.len() < length {
             self.fill()?;
@@ -90,6 +92,7 @@ impl Connection {
         {
             return Err(io::Error::other("the snapshot lacks its signature"));
         }
+
         Ok(loader.finish().map_err(io::Error::other)?.tree)
     }
 

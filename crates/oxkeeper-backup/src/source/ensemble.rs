@@ -89,68 +89,82 @@ impl EnsembleSource {
         let mut all = BTreeMap::<_, BTreeSet<_>>::new();
         for (members, is_local) in [(&self.configured, true), (&*self.current.borrow(), false)] {
             for (id, member) in members.members() {
-                let places = member.addresses.iter().map(|at| PeerAddress {
+                let addresses = member.addresses.iter().map(|at| PeerAddress {
                     host: at.host.clone(),
                     port: at.quorum_port,
                 });
                 // A server may list itself as 0.0.0.0, which means this host only in our own file.
                 all.entry(*id)
                     .or_default()
-                    .extend(places.filter(|place| is_local || !place.is_wildcard()));
+                    .extend(addresses.filter(|address| is_local || !address.is_wildcard()));
             }
         }
+
         all
     }
 
-    fn find_leader(&self, epoch: Epoch) -> Result<Leader> {
-        let members = self.addresses();
+    /// A random ID from this kind of backup's range that no member has.
+    fn choose_id(&self, members: &BTreeMap<ServerId, BTreeSet<PeerAddress>>) -> ServerId {
         let range = if self.options.follow {
             0
         } else {
             IDS_PER_RANGE
         };
         let offset = range + oxkeeper_machine::process::random() as usize % IDS_PER_RANGE;
-        let id = (FIRST_ID..)
+
+        (FIRST_ID..)
             .map(ServerId)
             .filter(|id| !members.contains_key(id))
             .nth(offset)
-            .expect("IDs abound");
+            .expect("the range of IDs is unbounded")
+    }
+
+    fn find_leader(&self, epoch: Epoch) -> Result<Leader> {
+        let members = self.addresses();
+        let id = self.choose_id(&members);
+
         let (sender, results) = mpsc::channel();
+        // The threads stop dialling when this is dropped.
         let searching = Arc::new(());
+
         // A thread per member, so that an unreachable host delays no other.
-        for places in members.into_values() {
+        for addresses in members.into_values() {
             let dialer = self.dialer.clone();
             let sender = sender.clone();
             let timeout = self.init_limit;
             let searching = Arc::downgrade(&searching);
             let dial = move || {
-                for (place, attempt) in places
+                for (address, attempt) in addresses
                     .iter()
                     .cycle()
                     .zip(1..)
                     .take_while(|_| searching.strong_count() > 0)
                 {
-                    let _ = sender.send((place.clone(), introduce(&dialer, place, id, timeout)));
+                    let _ =
+                        sender.send((address.clone(), introduce(&dialer, address, id, timeout)));
                     thread::sleep(Duration::from_millis(25) * u32::min(attempt, 40));
                 }
             };
             let spawned = thread::Builder::new().name("dial".into()).spawn(dial);
             spawned.map_err(|error| fatal(format!("cannot start a thread: {error}")))?;
         }
+
         let started = Instant::now();
         let mut failures = BTreeMap::new();
         let mut has_noted = false;
         while started.elapsed() < self.options.timeout && !self.options.stop.load(Relaxed) {
-            if started.elapsed() >= SILENT_WAIT && !std::mem::replace(&mut has_noted, true) {
+            if started.elapsed() >= SILENT_WAIT && !has_noted {
+                has_noted = true;
                 note(format!(
                     "Waiting up to {:?} for a leader to accept the backup",
                     self.options.timeout
                 ));
             }
-            let Ok((place, result)) = results.recv_timeout(POLL_INTERVAL) else {
+
+            let Ok((address, result)) = results.recv_timeout(POLL_INTERVAL) else {
                 continue;
             };
-            let why = match result {
+            let reason = match result {
                 Ok(leader) if leader.epoch >= epoch => return Ok(leader),
                 // Probably deposed. If no newer leader appears, its data shows whether the ensemble
                 // was rebuilt.
@@ -163,11 +177,12 @@ impl EnsembleSource {
                 ),
                 Err(error) => error.to_string(),
             };
-            failures.insert(place, why);
+            failures.insert(address, reason);
         }
+
         let failures: String = failures
             .iter()
-            .map(|(place, why)| format!(" [{place}: {why}]"))
+            .map(|(address, reason)| format!(" [{address}: {reason}]"))
             .collect();
         Err(unavailable(format!(
             "no leader accepted the backup within {:?}. Check that the ensemble has a quorum, and \
@@ -180,11 +195,11 @@ impl EnsembleSource {
 /// Claims no epoch and no membership version, and so cannot influence an election in progress.
 fn introduce(
     dialer: &QuorumDialer,
-    place: &PeerAddress,
+    address: &PeerAddress,
     id: ServerId,
     timeout: Duration,
 ) -> io::Result<Leader> {
-    let mut connection = Connection::new(dialer.connect(place, CONNECT_TIMEOUT)?, timeout)?;
+    let mut connection = Connection::new(dialer.connect(address, CONNECT_TIMEOUT)?, timeout)?;
     let info = LearnerInfo {
         server: Some(id),
         protocol_version: LEARNER_PROTOCOL,
@@ -194,6 +209,7 @@ fn introduce(
         accepted_epoch: Epoch(0),
         info,
     })?;
+
     match connection.receive()? {
         Packet::LeaderInfo { epoch, .. } => {
             let identity = connection
@@ -201,7 +217,7 @@ fn introduce(
                 .take()
                 .and_then(|status| status.next.or(status.identity));
             Ok(Leader {
-                address: place.clone(),
+                address: address.clone(),
                 epoch,
                 identity: identity.map(|identity| identity.id),
                 connection,
@@ -219,7 +235,7 @@ impl Source for EnsembleSource {
         self.addresses()
             .values()
             .flatten()
-            .filter(|place| !place.is_wildcard())
+            .filter(|address| !address.is_wildcard())
             .map(PeerAddress::to_string)
             .collect()
     }

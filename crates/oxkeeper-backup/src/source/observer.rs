@@ -46,6 +46,7 @@ impl<'a> Observer<'a> {
             proposal: None,
             phase: Phase::AwaitingNewLeader,
         };
+
         let ack = AckEpoch {
             current_epoch: None,
             last_zxid: after.unwrap_or(Zxid::NONE),
@@ -55,6 +56,7 @@ impl<'a> Observer<'a> {
         let first = connection
             .send(Packet::AckEpoch(ack))
             .and_then(|()| connection.receive());
+
         match first.map_err(|error| observer.lost(error))? {
             Packet::Snap { zxid } if zxid >= Zxid::ZERO => observer.snapshot = Some(zxid),
             Packet::Diff { .. } if after.is_some() => {}
@@ -65,6 +67,7 @@ impl<'a> Observer<'a> {
             }
             other => return Err(observer.lost(unexpected(&other))),
         }
+
         Ok(observer)
     }
 
@@ -77,6 +80,7 @@ impl<'a> Observer<'a> {
 
     fn request_sync(&mut self) -> io::Result<()> {
         self.phase = Phase::AwaitingSync(Instant::now(), Time::now());
+
         let root = Bytes::from_static(b"\0\0\0\x01/");
         let request = Forwarded {
             session: SessionId::NONE,
@@ -103,10 +107,12 @@ impl<'a> Observer<'a> {
             }
             _ => {}
         }
+
         let connection = &mut self.leader.connection;
         let Some(packet) = connection.poll()? else {
             return Ok(Event::Idle);
         };
+
         match (packet, self.phase) {
             (Packet::Proposal { zxid, txn }, _) if self.proposal.is_none() => {
                 self.proposal = Some((zxid, txn))
@@ -147,6 +153,7 @@ impl<'a> Observer<'a> {
             })?,
             (other, _) => return Err(unexpected(&other)),
         }
+
         Ok(Event::Idle)
     }
 }

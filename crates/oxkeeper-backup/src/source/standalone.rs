@@ -47,6 +47,7 @@ impl StandaloneSource {
                     dirs.snapshots.display()
                 ))
             })?;
+
         Ok(StandaloneSource {
             dirs,
             name: path.display().to_string(),
@@ -80,6 +81,7 @@ impl Source for StandaloneSource {
             .flatten();
         let last = after.unwrap_or_default();
         let identity = read_id(&RealDisk, &self.dirs.snapshots).map_err(unavailable)?;
+
         Ok(Box::new(Tail {
             source: self,
             identity,
@@ -123,6 +125,7 @@ impl Tail<'_> {
                 .as_ref()
                 .is_none_or(|log| later.first > log.name.first)
         });
+
         let newest_snapshot = snapshots.first().map_or(Zxid::ZERO, |file| file.zxid);
         let is_replaced = match (logs.first(), &self.log) {
             (Some(next), _) => next.first < self.last,
@@ -135,6 +138,7 @@ impl Tail<'_> {
                 self.source.name
             )));
         }
+
         Ok(Round {
             began,
             newest_snapshot,
@@ -162,6 +166,7 @@ impl Stream for Tail<'_> {
             "{} holds no snapshot; start the server first",
             self.source.name
         ));
+
         // ZooKeeper may still be writing the newest one.
         for file in list_snapshots(&RealDisk, &self.source.dirs.snapshots).map_err(unavailable)? {
             self.log = self.source.log_after(file.zxid)?;
@@ -178,6 +183,7 @@ impl Stream for Tail<'_> {
                 Err(error) => failure = unavailable(error),
             }
         }
+
         Err(failure)
     }
 
@@ -192,18 +198,22 @@ impl Stream for Tail<'_> {
             }
             return Ok(Event::Idle);
         };
+
         if !round.is_complete {
             if let Some(txn) = self.log.as_mut().map(Log::next).transpose()?.flatten() {
                 self.last = self.last.max(format::body_zxid(&txn));
+                // The header's time follows the session ID, the cxid and the zxid.
                 let time = Time(i64::from_be_bytes(txn[20..28].try_into().expect("8 bytes")));
                 round.is_complete = round.began < time && time <= Time::now();
                 return Ok(Event::Txn(txn.into()));
             }
+
             if let Some(later) = round.later_logs.next() {
                 self.log = Some(Log::open(later)?);
                 return Ok(Event::Idle);
             }
         }
+
         let snapshot = round.newest_snapshot.max(self.exact_at);
         let began = round.began;
         if snapshot > self.last {
@@ -212,6 +222,7 @@ impl Stream for Tail<'_> {
                 self.last
             )));
         }
+
         // Otherwise a power failure could leave the archive ahead of the server. Read-only mounts
         // may refuse, and need no sync.
         let _ = self.log.as_ref().map(|log| log.file.sync_data());
@@ -276,6 +287,7 @@ impl Log {
             Ok(()) if head == [0; RECORD_HEAD_BYTES] => return Ok(None),
             read => read?,
         }
+
         let length = u32::from_be_bytes(head[8..].try_into().expect("4 bytes")) as usize;
         let end = self.offset + format::record_bytes(length) as u64;
         if end > self.name.length {
@@ -284,6 +296,7 @@ impl Log {
         if length < BODY_BYTES_MIN || end > self.name.length {
             return Err(io::Error::other("invalid record length"));
         }
+
         let mut txn = vec![0; length + 1];
         self.file
             .read_exact_at(&mut txn, self.offset + RECORD_HEAD_BYTES as u64)?;
@@ -292,6 +305,7 @@ impl Log {
         {
             return Err(io::Error::other("invalid record checksum"));
         }
+
         self.offset = end;
         Ok(Some(txn))
     }
