@@ -25,7 +25,7 @@ enum Act<'a> {
         timeout_ms: i32,
         read_only: Option<bool>,
     },
-    Answer {
+    Response {
         xid: Number,
         zxid: i64,
         error: i32,
@@ -124,7 +124,7 @@ fn ask(which: u8) -> (call::Request, Read) {
 
 struct Client {
     session: Session,
-    unanswered: HashMap<Ticket, Read>,
+    pending: HashMap<Ticket, Read>,
     asked: u64,
     now: Millis,
 }
@@ -152,24 +152,26 @@ impl Client {
         for outcome in self.session.take_outcomes() {
             if let Outcome::Done { ticket, result } = outcome {
                 let read = self
-                    .unanswered
+                    .pending
                     .remove(&ticket)
-                    .expect("a request is answered once");
+                    .expect("a request completes once");
                 if let Ok(reply) = result {
                     read(&reply);
                 }
             }
         }
+
         let sent = self.session.take_output();
         let mut at = 0;
         while let Frame::Whole { consumed, .. } = frame::next(&sent[at..], usize::MAX) {
             at += consumed;
         }
         assert_eq!(at, sent.len(), "only whole frames leave");
+
         if self.session.state().is_final() {
             assert!(
-                self.unanswered.is_empty(),
-                "a session that has ended owes no answer"
+                self.pending.is_empty(),
+                "a session that has ended has no pending request"
             );
         }
     }
@@ -181,7 +183,7 @@ impl Client {
                 let ticket = Ticket(self.asked);
                 self.asked += 1;
                 if self.session.submit(ticket, request, self.now).is_ok() {
-                    self.unanswered.insert(ticket, read);
+                    self.pending.insert(ticket, read);
                 }
             }
             Act::Raw(bytes) => self.take(bytes, piece),
@@ -200,7 +202,7 @@ impl Client {
                 };
                 self.take(&framed(|w| response.write(w)), piece);
             }
-            Act::Answer {
+            Act::Response {
                 xid,
                 zxid,
                 error,
@@ -213,7 +215,7 @@ impl Client {
                     Number::Watches => XID_SET_WATCHES,
                     Number::Any(number) => Xid(number),
                 };
-                let answer = framed(|w| {
+                let response = framed(|w| {
                     ReplyHeader {
                         xid,
                         zxid: Zxid(zxid),
@@ -222,7 +224,7 @@ impl Client {
                     .write(w);
                     w.out.extend_from_slice(body);
                 });
-                self.take(&answer, piece);
+                self.take(&response, piece);
             }
             Act::Time(ms) => {
                 self.now = Millis(self.now.0 + i64::from(ms));
@@ -234,7 +236,7 @@ impl Client {
             Act::Withdraw(ticket) => {
                 if self.session.withdraw(Ticket(u64::from(ticket))) {
                     drop(
-                        self.unanswered
+                        self.pending
                             .remove(&Ticket(u64::from(ticket)))
                             .expect("it was waiting"),
                     );
@@ -246,6 +248,7 @@ impl Client {
                 }
             }
         }
+
         self.hear();
         self.connect();
     }
@@ -267,7 +270,7 @@ fuzz_target!(|story: Script| {
     }
     let mut client = Client {
         session,
-        unanswered: HashMap::new(),
+        pending: HashMap::new(),
         asked: 0,
         now: Millis(0),
     };

@@ -31,6 +31,7 @@ fn read(server: &Server, conn: ConnId, read: KeeperRead, body: &[u8], work_max: 
         op: OpCode::GetChildren2,
         body,
     };
+
     let mut out = Vec::new();
     let reads = &mut Default::default();
     if read
@@ -50,6 +51,7 @@ fn read(server: &Server, conn: ConnId, read: KeeperRead, body: &[u8], work_max: 
     {
         return out;
     }
+
     let mut sliced = SlicedRead::begin_keeper(
         state,
         ReadContext {

@@ -179,6 +179,7 @@ fn run(s: &mut Server, clients: &mut [ConnId], operation: Operation) {
         Operation::Drop { client } => s.close(conn(clients, client)),
         Operation::Advance { seconds } => s.advance(i64::from(seconds) * 100),
     }
+
     for client in clients.iter_mut() {
         if s.got(*client).last() == Some(&common::Got::Closed) {
             *client = s.client();
@@ -228,6 +229,7 @@ fn check(s: &Server) {
         0,
         "prep and tree disagree on a digest"
     );
+
     let mut digest = 0u64;
     tree.visit_all(|node| {
         let path = node.path();
@@ -241,6 +243,7 @@ fn check(s: &Server) {
         digest,
         "the running digest is not the digest of the nodes"
     );
+
     for session in tree.sessions_with_ephemerals() {
         assert!(
             tree.sessions().contains(session),

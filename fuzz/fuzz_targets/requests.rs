@@ -1,5 +1,5 @@
 //! Any op with any body, from a session that has an ephemeral, on a small tree: reads and writes
-//! alike are answered, and the server's invariants (asserted inside) hold.
+//! alike get a response, and the server's invariants (asserted inside) hold.
 #![no_main]
 
 #[path = "../../crates/oxkeeper-replica/tests/common/mod.rs"]
@@ -40,7 +40,7 @@ fuzz_target!(|requests: Vec<(i32, Vec<u8>)>| {
         server.got(conn);
         server.send(conn, 5, op, |w| w.out.extend_from_slice(&body));
         let got = server.got(conn);
-        assert!(!got.is_empty(), "op {op} was not answered");
+        assert!(!got.is_empty(), "op {op} got no response");
         if got.last() == Some(&common::Got::Closed) {
             conn = server.client();
         }

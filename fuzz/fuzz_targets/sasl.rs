@@ -23,8 +23,8 @@ fuzz_target!(|input: (u8, u8, &[u8])| {
     let Ok(ServerStep::Challenge(challenge)) = server.step(b"") else {
         panic!("no challenge")
     };
-    let mut answered = client();
-    let mut response = answered.step(&challenge).unwrap().unwrap();
+    let mut responder = client();
+    let mut response = responder.step(&challenge).unwrap().unwrap();
     let at = response.len().min(at.into());
     response.splice(
         at..response.len().min(at + usize::from(length)),
@@ -38,6 +38,6 @@ fuzz_target!(|input: (u8, u8, &[u8])| {
             .contains(char::is_control)
     );
 
-    assert!(answered.step(bytes).is_err());
+    assert!(responder.step(bytes).is_err());
     assert_ne!(client().step(bytes), Ok(None));
 });

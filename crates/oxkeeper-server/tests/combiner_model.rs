@@ -71,6 +71,7 @@ impl Core {
         for round in 1.. {
             self.duty.take(&mut events, || {});
             let is_last = events.contains(&STOP);
+
             let at_work = self
                 .at_work
                 .try_lock()
@@ -78,6 +79,7 @@ impl Core {
             self.done.lock().unwrap().append(&mut events);
             self.more.notify_one();
             drop(at_work);
+
             if is_last {
                 return self.duty.end();
             }
@@ -95,7 +97,7 @@ impl Core {
 }
 
 /// Two threads submit one event each, followed by the stop; `bring` is how the first submits.
-fn check(bring: fn(&Core)) {
+fn check(submit: fn(&Core)) {
     loom::model(move || {
         let done = Mutex::new(Vec::new());
         let more = loom::sync::Condvar::new();
@@ -107,18 +109,20 @@ fn check(bring: fn(&Core)) {
             at_work,
         });
         core.duty.share();
+
         let own = {
             let core = core.clone();
             loom::thread::spawn(move || core.run())
         };
         let first = {
             let core = core.clone();
-            loom::thread::spawn(move || bring(&core))
+            loom::thread::spawn(move || submit(&core))
         };
         if core.duty.put(&mut vec![2], Who::Bringer) {
             core.work(1);
         }
         first.join().unwrap();
+
         let mut done = core.done.lock().unwrap();
         while done.len() < 2 {
             done = core.more.wait(done).unwrap();
@@ -126,6 +130,7 @@ fn check(bring: fn(&Core)) {
         drop(done);
         assert!(!core.duty.put(&mut vec![STOP], Who::CoreThread));
         own.join().unwrap();
+
         let mut done = core.done.lock().unwrap().clone();
         assert_eq!(done.pop(), Some(STOP), "{done:?}");
         done.sort_unstable();

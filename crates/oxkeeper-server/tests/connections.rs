@@ -10,12 +10,14 @@ use std::path::Path;
 fn pipelined_requests_complete_in_order_and_read_their_own_writes() {
     let server = TestServer::start("");
     let mut client = server.client();
+
     let mut all = create(1, "/a", b"0", 0);
     for i in 1..=50 {
         all.extend(set(2 * i, "/a", i.to_string().as_bytes()));
         all.extend(get(2 * i + 1, "/a", false));
     }
     client.send(&all);
+
     assert_eq!(client.receive().xid, 1);
     for i in 1..=50 {
         assert_eq!(client.receive().xid, 2 * i);
@@ -120,6 +122,7 @@ fn an_event_arrives_before_the_new_data_is_read() {
     let mut reader = server.client();
     let mut writer = server.client();
     writer.call(&create(1, "/w", b"00000000", 0));
+
     let mut version = -1;
     let stop = std::sync::atomic::AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -131,6 +134,7 @@ fn an_event_arrives_before_the_new_data_is_read() {
                 assert_eq!(writer.call(&set(xid, "/w", b"11111111")).error, 0);
             }
         });
+
         let mut event_due = false;
         for xid in 1..2000 {
             reader.send(&get(xid, "/w", true));
@@ -141,6 +145,7 @@ fn an_event_arrives_before_the_new_data_is_read() {
                     event_due = false;
                     continue;
                 }
+
                 // The stat follows the data: czxid, mzxid, ctime, mtime, version.
                 let seen = i32::from_be_bytes(reply.body[12 + 32..12 + 36].try_into().unwrap());
                 assert!(
@@ -152,6 +157,7 @@ fn an_event_arrives_before_the_new_data_is_read() {
                 break;
             }
         }
+
         stop.store(true, std::sync::atomic::Ordering::Relaxed);
     });
 }
@@ -160,6 +166,7 @@ fn an_event_arrives_before_the_new_data_is_read() {
 fn bad_lengths_close_only_their_own_connection() {
     let server = TestServer::start("");
     let mut good = server.client();
+
     for length in [-1i32, -2, i32::MIN, 1_048_576, i32::MAX] {
         let mut fresh = server.socket();
         fresh.write_all(&length.to_be_bytes()).unwrap();
@@ -171,6 +178,7 @@ fn bad_lengths_close_only_their_own_connection() {
             "{length} after the handshake"
         );
     }
+
     for length in 0..8usize {
         let mut established = server.client();
         established.send(&frame(&vec![0; length]));
@@ -179,6 +187,7 @@ fn bad_lengths_close_only_their_own_connection() {
             "a request of {length} bytes"
         );
     }
+
     assert_eq!(good.call(&request(1, PING, b"")).error, 0);
 }
 
@@ -360,6 +369,7 @@ fn trailing_bytes_in_a_request_are_ignored() {
 fn a_first_frame_is_read_as_a_handshake_whatever_it_is() {
     let server = TestServer::start("");
     let mut socket = server.socket();
+
     // The server reads xid -8 and op 0 as the protocol version and the start of lastZxidSeen.
     let body = [
         &[0; 4][..],
@@ -370,6 +380,7 @@ fn a_first_frame_is_read_as_a_handshake_whatever_it_is() {
     ]
     .concat();
     socket.write_all(&request(-8, 0, &body)).unwrap();
+
     let response = read_frame(&mut socket).unwrap();
     assert_eq!(
         i32::from_be_bytes(response[4..8].try_into().unwrap()),
@@ -392,6 +403,7 @@ fn request_uses_the_identities_held_on_arrival() {
         &frame(b"ann:secret"),
     ]
     .concat();
+
     let mut other = server.client();
     assert_eq!(other.call(&request(-4, 100, &auth)).error, 0);
     let acl = [
@@ -403,6 +415,7 @@ fn request_uses_the_identities_held_on_arrival() {
     .concat();
     let body = [&text("/a")[..], &frame(b""), &acl, &0i32.to_be_bytes()].concat();
     assert_eq!(other.call(&request(1, 1, &body)).error, 0);
+
     // Pipelined, so the first write is in flight when the identity arrives.
     let all = [
         set(1, "/a", b"x"),
@@ -411,6 +424,7 @@ fn request_uses_the_identities_held_on_arrival() {
     ]
     .concat();
     client.send(&all);
+
     let mut errors: Vec<(i32, i32)> = (0..3)
         .map(|_| client.receive())
         .map(|r| (r.xid, r.error))
@@ -504,6 +518,7 @@ fn acknowledged_writes_survive_a_restart() {
 fn snapshots_are_written_while_requests_go_on() {
     let server = TestServer::start("snapCount=100");
     let mut client = server.client();
+
     for xid in 1..500 {
         assert_eq!(
             client
@@ -515,6 +530,7 @@ fn snapshots_are_written_while_requests_go_on() {
     eventually("a snapshot is written", || {
         server.metric("cnt_snapshottime") != "0"
     });
+
     let disk = server.stop();
     let files = disk.list(Path::new("/data/version-2")).unwrap();
     assert!(
@@ -525,6 +541,7 @@ fn snapshots_are_written_while_requests_go_on() {
             > 1,
         "the log rolls with each: {files:?}"
     );
+
     let server = TestServer::start_on(disk, "");
     assert_eq!(server.metric("znode_count"), "504");
 }
@@ -617,14 +634,17 @@ fn with_waiting(lines: &str, timeout: i32, waiting: &[u8]) -> (TestServer, Vec<C
         (clients[0].timeout, clients[1].timeout),
         (FOR_EVER, timeout)
     );
+
     clients[0].send(&create(1, "/a", b"", 0));
     eventually("the first request is in flight", || {
         server.metric("outstanding_requests") == "1"
     });
+
     clients[1].send(waiting);
     eventually("the second request waits", || {
         server.metric("request_throttle_wait_count") != "0"
     });
+
     (server, clients)
 }
 
@@ -673,12 +693,14 @@ fn close_session_is_never_stale_or_throttled() {
         &request(1, CLOSE, b""),
     );
     clients[1].socket.shutdown(Shutdown::Both).unwrap();
+
     let _more = join(&server, &[FOR_EVER; 2]);
     assert_eq!(clients[0].receive().error, 0);
     // Five handshakes, a create and the closeSession.
     eventually("the request is in flight", || {
         server.metric("sync_processor_request_queued") == "7"
     });
+
     let _more = join(&server, &[FOR_EVER; 2]);
     eventually("it is done", || server.metric("global_sessions") == "6");
     assert_eq!(
@@ -698,6 +720,7 @@ fn stale_request_runs_when_dropping_is_disabled() {
     ] {
         let (server, mut clients) = with_a_waiting_request(lines, FOR_EVER);
         clients[1].socket.shutdown(Shutdown::Both).unwrap();
+
         let _more = join(&server, &[FOR_EVER; 2]);
         assert_eq!(clients[0].receive().error, 0);
         let counts = || {
@@ -710,6 +733,7 @@ fn stale_request_runs_when_dropping_is_disabled() {
         eventually("the request is in flight", || {
             counts() == (stale.to_string(), "7".to_string())
         });
+
         let _more = join(&server, &[FOR_EVER; 2]);
         eventually("it is done", || {
             clients[0].call(&get(2, "/b", false)).error == 0
@@ -743,6 +767,7 @@ fn enforced_authentication_rejects_anonymous_clients() {
         let reply = client.call(&get(1, "/", false));
         assert_eq!((reply.xid, reply.error), (1, -124), "{lines}");
         assert!(is_closed(&mut client.socket));
+
         let mut client = server.client();
         let mut auth = 0i32.to_be_bytes().to_vec();
         auth.extend(text("digest"));
@@ -769,6 +794,7 @@ fn only_a_null_or_malformed_sasl_token_closes_the_connection() {
                 "a null token comes back"
             );
         }
+
         for body in [
             &[0xff; 4][..],
             b"",

@@ -27,10 +27,10 @@ fn serve_until_the_disk_fails(nth: i64) -> ! {
     disk.fail_log_call(nth);
     for xid in 2..100 {
         client.send(&create(xid, &format!("/n{xid}"), b"", 0));
-        // No answer, but the end of the process, is what ought to come.
-        let answered = client.receive();
+        // The process should exit instead of responding.
+        let response = client.receive();
         if disk.has_failed() {
-            println!("{ACKNOWLEDGED}: {answered:?}");
+            println!("{ACKNOWLEDGED}: {response:?}");
         }
     }
     panic!("the disk has not failed");
@@ -41,6 +41,7 @@ fn a_failed_write_or_sync_ends_the_server_before_it_acknowledges() {
     if let Ok(nth) = std::env::var(NTH_CALL) {
         serve_until_the_disk_fails(nth.parse().unwrap());
     }
+
     for nth in 1..=6 {
         let mut command = Command::new(std::env::current_exe().unwrap());
         command.args([
@@ -49,15 +50,16 @@ fn a_failed_write_or_sync_ends_the_server_before_it_acknowledges() {
             "--nocapture",
         ]);
         let output = command.env(NTH_CALL, nth.to_string()).output().unwrap();
-        let said = String::from_utf8_lossy(&output.stdout);
-        // A test that fails leaves with 101.
+
+        let printed = String::from_utf8_lossy(&output.stdout);
+        // A test that fails exits with status 101.
         assert_eq!(
             output.status.code(),
             Some(1),
-            "call {nth}: {said}{}",
+            "call {nth}: {printed}{}",
             String::from_utf8_lossy(&output.stderr)
         );
-        assert!(!said.contains(ACKNOWLEDGED), "call {nth}: {said}");
+        assert!(!printed.contains(ACKNOWLEDGED), "call {nth}: {printed}");
     }
 }
 
@@ -67,6 +69,7 @@ fn a_server_that_trusts_a_log_without_a_snapshot_writes_one_at_once() {
     let server = TestServer::start_on(Arc::new(disk.clone()), "");
     assert_eq!(server.client().call(&create(1, "/a", b"", 0)).error, 0);
     server.stop();
+
     let dir = Path::new("/data/version-2");
     disk.remove(&dir.join("snapshot.0")).unwrap();
     let snapshots = || {
@@ -77,6 +80,7 @@ fn a_server_that_trusts_a_log_without_a_snapshot_writes_one_at_once() {
             .count()
     };
     assert_eq!(snapshots(), 0);
+
     let server = TestServer::start_on(Arc::new(disk.clone()), "snapshot.trust.empty=true");
     assert_eq!(server.client().call(&get(1, "/a", false)).error, 0);
     eventually("a snapshot", || snapshots() == 1);
@@ -86,8 +90,8 @@ fn a_server_that_trusts_a_log_without_a_snapshot_writes_one_at_once() {
 /// Set for the process whose thread is to fail.
 const FAILING_THREAD: &str = "OXKEEPER_TEST_FAILING_THREAD";
 
-/// Runs until the fault ends the process, which would otherwise hold its port open and answer
-/// nobody.
+/// Runs until the fault ends the process, which would otherwise hold its port open without
+/// responding.
 fn serve_until_a_thread_fails() -> ! {
     panics::end_the_process();
     let armed = Arc::new(AtomicBool::new(false));
@@ -98,13 +102,15 @@ fn serve_until_a_thread_fails() -> ! {
             "a fault of the program"
         );
     }));
+
     TestServer::start_on(disk.clone(), "").stop();
     armed.store(true, Relaxed);
-    // The first transaction behind a start begins a file of the log.
+    // The first transaction after a start creates a log file.
     let server = TestServer::start_on(disk, "");
     let mut client = server.socket();
     io::Write::write_all(&mut client, &connect_request(10_000, 0, &[0; 16])).unwrap();
-    // Nothing is answered; whoever waits here finds out that the process goes on.
+
+    // No response comes, so this returns only if the process survives.
     let _ = io::Read::read(&mut client, &mut [0; 1]);
     println!("{ACKNOWLEDGED}: the process goes on");
     std::process::exit(0);
@@ -115,6 +121,7 @@ fn a_thread_that_fails_takes_the_process_along_also_where_panics_unwind() {
     if std::env::var(FAILING_THREAD).is_ok() {
         serve_until_a_thread_fails();
     }
+
     let mut command = Command::new(std::env::current_exe().unwrap());
     let name = "disk::a_thread_that_fails_takes_the_process_along_also_where_panics_unwind";
     let output = command
@@ -122,15 +129,16 @@ fn a_thread_that_fails_takes_the_process_along_also_where_panics_unwind() {
         .env(FAILING_THREAD, "1")
         .output()
         .unwrap();
-    let said = String::from_utf8_lossy(&output.stderr);
+
+    let printed = String::from_utf8_lossy(&output.stderr);
     assert_eq!(
         output.status.signal(),
         Some(6),
-        "{said}{}",
+        "{printed}{}",
         String::from_utf8_lossy(&output.stdout)
     );
     assert!(
-        said.contains("thread disk failed because of a bug in Oxkeeper"),
-        "{said}"
+        printed.contains("thread disk failed because of a bug in Oxkeeper"),
+        "{printed}"
     );
 }

@@ -39,6 +39,7 @@ fn between_with_timeouts(greeting_timeout: Duration, connect_timeout: Duration) 
     let three = listen();
     let one_port = one.local_addr().unwrap().port();
     let three_port = three.local_addr().unwrap().port();
+
     let port = free_port();
     let members = [
         (1, address(1, one_port)),
@@ -48,6 +49,7 @@ fn between_with_timeouts(greeting_timeout: Duration, connect_timeout: Duration) 
     let mut options = options(2, &members);
     options.greeting_timeout = greeting_timeout;
     options.election_connect_timeout = connect_timeout;
+
     Between {
         member: Member::start(options),
         port,
@@ -161,6 +163,7 @@ fn newest_message_is_queued_and_resent_on_reconnect() {
     for round in 1..=3 {
         notify(&mut t.member, 3, round);
     }
+
     let mut first = dial(t.port);
     first.write_all(&greeting(3, t.three_port)).unwrap();
     let heard = loop {
@@ -170,6 +173,7 @@ fn newest_message_is_queued_and_resent_on_reconnect() {
         }
     };
     assert_eq!(heard, vote(2, 3));
+
     // A newer connection replaces the old one without reporting the link as down.
     let mut second = dial(t.port);
     second.write_all(&greeting(3, t.three_port)).unwrap();
@@ -177,6 +181,7 @@ fn newest_message_is_queued_and_resent_on_reconnect() {
     assert!(is_closed(&mut first));
     notify(&mut t.member, 3, 4);
     assert_eq!(read_vote(&mut second).round, 4);
+
     t.member.wait_link(3, true);
     while let Ok(event) = t.member.events.recv_timeout(Duration::from_millis(200)) {
         assert!(!debug(&event).contains("up: false"));
@@ -209,17 +214,20 @@ fn hanging_dial_times_out_without_blocking_other_peers() {
     let (one, fillers) = full_port(port);
     let start = Instant::now();
     notify(&mut t.member, 1, 1);
+
     // Votes from other peers still arrive.
     let mut three = dial(t.port);
     three.write_all(&greeting(3, t.three_port)).unwrap();
     three.write_all(&frame(&vote(3, 5))).unwrap();
     assert_eq!(t.member.wait_vote(), (3, vote(3, 5)));
+
     t.member.wait_link(1, false);
     assert!(
         start.elapsed() >= CONNECT_TIMEOUT / 2,
         "{:?}",
         start.elapsed()
     );
+
     // The backlog has room again, and the queued message is delivered.
     drop(fillers);
     drop(one.accept().unwrap());
@@ -237,6 +245,7 @@ fn full_port(port: u16) -> (TcpListener, Vec<socket2::Socket>) {
     listener.set_reuse_address(true).unwrap();
     listener.bind(&address.into()).unwrap();
     listener.listen(0).unwrap();
+
     let mut fillers = Vec::new();
     let mut hung = 0;
     // On loopback a connect either completes at once or waits for backlog space.
@@ -249,6 +258,7 @@ fn full_port(port: u16) -> (TcpListener, Vec<socket2::Socket>) {
         );
         fillers.push(filler);
     }
+
     (listener.into(), fillers)
 }
 
@@ -279,6 +289,7 @@ fn garbage_closes_only_its_own_connection() {
     let mut three = dial(t.port);
     three.write_all(&greeting(3, t.three_port)).unwrap();
     t.member.wait_link(3, true);
+
     let garbage: [&[u8]; 3] = [
         &(-5i64).to_be_bytes(),
         &[0xff; 64],
@@ -300,8 +311,10 @@ fn garbage_closes_only_its_own_connection() {
         // Text parses as the ID of an unknown 3.4 server, followed by an invalid message.
         assert!(is_closed(&mut socket), "{bytes:?}");
     }
+
     three.write_all(&frame(&vote(3, 5))).unwrap();
     assert_eq!(t.member.wait_vote(), (3, vote(3, 5)));
+
     three.write_all(&(600_000i32).to_be_bytes()).unwrap();
     assert!(is_closed(&mut three), "no message is that long");
     t.member.wait_link(3, false);
@@ -364,6 +377,7 @@ fn a_connection_that_awaits_no_response_stays_open() {
     let mut three = dial(t.port);
     three.write_all(&greeting(3, t.three_port)).unwrap();
     t.member.wait_link(3, true);
+
     let following = Notification {
         state: PeerState::Following,
         ..vote(1, 7)
@@ -376,10 +390,12 @@ fn a_connection_that_awaits_no_response_stays_open() {
         &[],
     );
     assert_eq!(read_vote(&mut three), following);
+
     // The deadline of a later connection serves as the clock.
     notify(&mut t.member, 1, 7);
     t.member.wait_link(1, true);
     t.member.wait_link(1, false);
+
     notify(&mut t.member, 3, 8);
     assert_eq!(read_vote(&mut three), vote(2, 8));
 }
@@ -422,8 +438,10 @@ fn at_most_32_unknown_servers_are_dialled_back() {
             .unwrap();
         stranger
     };
+
     let kept: Vec<_> = (0..32).map(|_| (come(), accept(&listener))).collect();
     assert!(is_closed(&mut come()));
+
     // A member's vote still arrives; by then the unknown server would have been dialled.
     let mut three = dial(t.port);
     three.write_all(&greeting(3, t.three_port)).unwrap();
@@ -446,6 +464,7 @@ fn wildcard_addresses_are_not_dialled_back() {
         format!("0.0.0.0:{}", port(&wrong)),
         format!("[::]:{}", port(&wrong)),
     ];
+
     let say = |server, addresses: Vec<String>| {
         let mut bytes = Vec::new();
         Greeting {
@@ -457,15 +476,18 @@ fn wildcard_addresses_are_not_dialled_back() {
         link.write_all(&bytes).unwrap();
         link
     };
+
     // An unknown server is dialled at its one specific address.
     let _stranger = say(
         0,
         [&wildcards[..], &[format!("127.0.0.1:{}", port(&listener))]].concat(),
     );
     assert_eq!(read_greeting(&mut accept(&listener)).0, 2);
+
     // A member is dialled at its configured address.
     let _one = say(1, wildcards.to_vec());
     assert_eq!(read_greeting(&mut accept(&t.one)).0, 2);
+
     wrong.set_nonblocking(true).unwrap();
     assert_eq!(
         wrong.accept().unwrap_err().kind(),
@@ -482,6 +504,7 @@ fn two_members_that_dial_each_other_end_up_with_one_connection() {
     ];
     let mut one = Member::start(options(1, &members));
     let mut two = Member::start(options(2, &members));
+
     for round in 1..=50 {
         let to = |to| PeerOutput::Notify {
             to: ServerId(to),
@@ -492,6 +515,7 @@ fn two_members_that_dial_each_other_end_up_with_one_connection() {
         while one.wait_vote().1.round != round {}
         while two.wait_vote().1.round != round {}
     }
+
     // One connection remains: the larger ID dialled it and the smaller ID accepted it.
     let open = || established(ports[1]) + established(ports[3]);
     let end = Instant::now() + TIMEOUT;
@@ -522,10 +546,12 @@ fn a_connection_to_the_leader_that_completes_after_a_role_change_is_closed() {
         (2, address(free_port(), free_port())),
     ];
     let member = Member::start(options(2, &members));
+
     learner_dial::begin(&member.shared, ServerId(1), Duration::ZERO);
     // A dial that has not sent its SYN by then is cancelled earlier, and never connects.
     std::thread::sleep(Duration::from_millis(200));
     learner_dial::give_up(&member.shared);
+
     drop(queued);
     listener.set_nonblocking(true).unwrap();
     let end = Instant::now() + Duration::from_secs(3);

@@ -72,6 +72,7 @@ fn options_override_the_config_file() {
         ),
     )
     .unwrap();
+
     let builder = Server::builder()
         .config_file(file)
         .in_memory()
@@ -80,6 +81,7 @@ fn options_override_the_config_file() {
         .tick_time(Duration::from_millis(1000))
         .start()
         .unwrap();
+
     assert_eq!(
         server.connect().unwrap().session_timeout(),
         Duration::from_secs(20)
@@ -108,6 +110,7 @@ fn bad_options_are_reported() {
         )
         .contains("no-such.cfg")
     );
+
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("zoo.cfg"), "admin.enableServer=false").unwrap();
     // Permissions would not stop root, but a link to itself does.
@@ -144,10 +147,12 @@ fn bad_options_are_reported() {
         let error = text(builder.start().unwrap_err());
         assert!(error.contains(expected), "{error}");
     }
+
     assert!(text(TestEnsemble::start(0).unwrap_err()).contains("at least one voter"));
     let reconfig =
         TestEnsemble::builder().configure(|_, member| member.set("reconfigEnabled", true));
     assert!(text(reconfig.start().unwrap_err()).contains("use config_file"));
+
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let error = Server::builder()
         .client_address(taken.local_addr().unwrap())
@@ -237,10 +242,12 @@ fn upload(server: &Server, snapshot: &[u8]) {
     )
     .unwrap();
     socket.write_all(snapshot).unwrap();
+
     let mut response = String::new();
     socket.read_to_string(&mut response).unwrap();
     assert!(response.starts_with("HTTP/1.1 200"), "{response}");
     drop(socket);
+
     eventually("a failure", || server.failure().is_some());
     assert_eq!(
         server.failure().unwrap().kind(),
@@ -299,11 +306,13 @@ fn member_restarts_after_its_membership_moved_to_a_dynamic_file() {
             .set("preAllocSize", 64)
     });
     let mut ensemble = builder.start().unwrap();
+
     eventually("zoo.cfg is rewritten", || {
         std::fs::read_to_string(file(1))
             .unwrap()
             .contains("dynamicConfigFile")
     });
+
     ensemble.restart(1).unwrap();
     create(&ensemble.member(1).unwrap().connect().unwrap(), "/after").unwrap();
 }
@@ -337,14 +346,17 @@ fn ensemble_continues_after_the_leaders_disk_fails() {
     let mut ensemble = builder.start().unwrap();
     let leader = ensemble.leader().unwrap();
     let client = ensemble.connect().unwrap();
+
     disks[leader as usize - 1].fail_log_call(1);
     // The followers alone may commit it.
     let _ = create(&client, "/either");
     eventually("the port closes", || {
         is_closed(ensemble.member(leader).unwrap())
     });
+
     assert_ne!(ensemble.leader().unwrap(), leader);
     create(&ensemble.connect().unwrap(), "/after").unwrap();
+
     ensemble.restart(leader).unwrap();
     assert!(exists(
         &ensemble.member(leader).unwrap().connect().unwrap(),
@@ -370,6 +382,7 @@ fn membership_write_failure_halts_the_member() {
         }
         member.config_file(file).in_memory().set("preAllocSize", 64)
     });
+
     match builder.start() {
         Err(Error::Failed(failure)) => assert_eq!(failure.kind(), FailureKind::Membership),
         other => panic!("{other:?}"),
@@ -382,6 +395,7 @@ fn members_stop_and_rejoin_with_their_ports() {
     let addresses = ensemble.connect_string();
     assert_eq!(ensemble.member(4).unwrap().role(), Some(Role::Observer));
     create(&ensemble.connect().unwrap(), "/kept").unwrap();
+
     let first = ensemble.leader().unwrap();
     ensemble.stop(first).unwrap();
     let second = ensemble.leader().unwrap();
@@ -395,6 +409,7 @@ fn members_stop_and_rejoin_with_their_ports() {
         })
     ));
     assert!(matches!(ensemble.restart(5), Err(Error::NoSuchMember(5))));
+
     ensemble.restart(first).unwrap();
     ensemble.restart(second).unwrap();
     ensemble.leader().unwrap();

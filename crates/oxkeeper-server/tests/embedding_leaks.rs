@@ -116,6 +116,7 @@ fn start_and_stop_cycles_leak_nothing() {
     } else {
         6
     };
+
     check_cycles("standalone", threads, 100, |n| {
         let mut server = Server::builder().start().unwrap();
         let client = server.connect().unwrap();
@@ -126,6 +127,7 @@ fn start_and_stop_cycles_leak_nothing() {
             _ => drop(server),
         }
     });
+
     check_cycles("directory, HTTP and TLS", threads, long, |n| {
         let dir = tempfile::tempdir().unwrap();
         let mut server = with_features(Server::builder(), dir.path())
@@ -140,6 +142,7 @@ fn start_and_stop_cycles_leak_nothing() {
             server.kill()
         }
     });
+
     check_cycles("ensemble", threads, long, |n| {
         let dir = tempfile::tempdir().unwrap();
         let mut ensemble = TestEnsemble::builder()

@@ -80,10 +80,12 @@ fn hash_lists_digests_with_their_zxids() {
     let server = TestServer::start("");
     let mut client = server.client();
     assert_eq!(server.query("hash"), "");
+
     // The session took the first one.
     for n in 1..=255 {
         client.call(&create(n, &format!("/n{n}"), b"", 0));
     }
+
     let hash = server.query("hash");
     let lines: Vec<(&str, i64)> = hash
         .lines()
@@ -144,12 +146,14 @@ fn operation_names_match_zookeeper() {
             .unwrap()
             .to_string()
     };
+
     let int = |n: i32| n.to_be_bytes().to_vec();
     let path = |tail: Vec<u8>| [text("/a"), tail].concat();
     let open = [int(1), int(31), text("world"), text("anyone")].concat();
     let create =
         |name: &str, flags: i32| [text(name), frame(b""), open.clone(), int(flags)].concat();
     let end = [int(-1), vec![1], int(-1)].concat();
+
     for (op, body, expected) in [
         (1, create("/a", 0), "CREA"),
         (15, create("/b", 0), "CREA"),
@@ -186,6 +190,7 @@ fn operation_names_match_zookeeper() {
         assert_eq!(last(&mut client, &request(1, op, &body)), expected, "{op}");
     }
     assert_eq!(last(&mut client, &request(-2, PING, b"")), "PING");
+
     // A failed write has no operation name, while a failed read or multi keeps its own.
     let check = [int(13), vec![0], int(-1), text("/none"), int(-1)].concat();
     for (op, body, expected) in [
@@ -297,6 +302,7 @@ fn watches_are_listed_by_session_and_by_path() {
     let mut exists = text("/nope");
     exists.push(1);
     client.call(&request(3, 3, &exists));
+
     let session = client.session;
     assert_eq!(
         server.query("wchs"),
@@ -317,6 +323,7 @@ fn dump_lists_sessions_ephemerals_and_connections() {
     let server = TestServer::start("");
     let mut client = server.client();
     client.call(&create(1, "/e", b"", 1));
+
     let dump = server.query("dump");
     let session = format!("0x{:x}", client.session);
     let lines: Vec<String> = dump.replace(&session, "SID").lines().map(shape).collect();
@@ -347,6 +354,7 @@ fn dump_lists_sessions_ephemerals_and_connections() {
             .any(|line| line == "\tip: /9.9.9.9:9 sessionId: SID"),
         "{dump}"
     );
+
     // ZooKeeper keeps listing a session that has no ephemeral nodes left.
     client.call(&request(
         2,
@@ -364,6 +372,7 @@ fn dump_lists_sessions_ephemerals_and_connections() {
 fn conf_shows_the_settings() {
     let server = TestServer::start("maxClientCnxns=17");
     let conf = server.query("conf");
+
     let keys: Vec<&str> = conf
         .lines()
         .map(|line| line.split('=').next().unwrap())
@@ -385,6 +394,7 @@ fn conf_shows_the_settings() {
             "serverId"
         ]
     );
+
     for line in [
         "secureClientPort=-1",
         "dataDir=/data/version-2",
@@ -422,6 +432,7 @@ fn envi_and_dirs_have_their_keys() {
             "{key} in {envi}"
         );
     }
+
     assert_eq!(
         shape(&server.query("dirs")),
         "datadir_size: 9\nlogdir_size: 9\n"
@@ -442,6 +453,7 @@ fn mntr_has_every_zookeeper_metric() {
                 .unwrap()
         })
         .collect();
+
     let theirs: BTreeSet<&str> = include_str!("mntr-3.9.5.txt").lines().collect();
     assert_eq!(
         theirs.difference(&ours).collect::<Vec<_>>(),
@@ -478,6 +490,7 @@ fn mntr_counts() {
     client.call(&get(2, "/a", true));
     client.call(&set(3, "/a", b"y"));
     client.receive();
+
     for (name, value) in [
         ("znode_count", "6"),
         ("watch_count", "0"),
@@ -514,6 +527,7 @@ fn mntr_counts_bytes_by_first_level_node() {
     children.push(0);
     client.call(&request(5, 8, &children));
     client.call(&get(6, "/nope", false));
+
     for (name, value) in [
         ("avg_a_write_per_namespace", "4.6667"),
         ("min_a_write_per_namespace", "3"),
@@ -555,6 +569,7 @@ fn mntr_adds_up_quotas_by_first_level_node() {
     ] {
         assert_eq!(make(path, data.as_bytes()), 0, "{path}");
     }
+
     assert_eq!((make("/a/b/d", b""), make("/a/b/e", b"")), (-125, -125));
     for (name, value) in [
         ("count_limit", "7"),

@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 fn hung_disk_blocks_clients_with_bounded_memory() {
     // Each connection has one such write in flight.
     const REQUESTS: usize = 120;
+
     let gate = Gate::default();
     let server = TestServer::start_on(
         Arc::new(gate.disk()),
@@ -27,6 +28,7 @@ fn hung_disk_blocks_clients_with_bounded_memory() {
             .parse::<usize>()
             .unwrap()
     };
+
     let data = vec![b'x'; 900_000];
     let shut = gate.shut();
     let sockets: Vec<TcpStream> = clients
@@ -39,6 +41,7 @@ fn hung_disk_blocks_clients_with_bounded_memory() {
             .into_iter()
             .for_each(|mut socket| std::io::Write::write_all(&mut socket, &request).unwrap());
     });
+
     // Waits until the number of outstanding requests stops growing.
     let mut last = 0;
     let mut since = Instant::now();
@@ -56,6 +59,7 @@ fn hung_disk_blocks_clients_with_bounded_memory() {
         last < DISK_BYTES_MAX / data.len() + 30,
         "{last} requests of {REQUESTS} were accepted"
     );
+
     drop(shut);
     clients
         .iter_mut()
@@ -86,11 +90,13 @@ fn leader_with_a_hung_disk_steps_down_and_later_follows() {
     let builder = TestEnsemble::builder()
         .configure(|id, server| server.config_text(lines).disk(Arc::new(gate(id).disk())));
     let ensemble = builder.start().unwrap();
+
     let first = ensemble.leader().unwrap();
     let member = |id| ensemble.member(id).unwrap();
     let hung = member(first);
     let other = member(first % 3 + 1);
     create_on(hung, "/before");
+
     let shut = gate(first).shut();
     // The others are a quorum without its disk.
     create_on(other, "/meanwhile");
@@ -101,6 +107,7 @@ fn leader_with_a_hung_disk_steps_down_and_later_follows() {
     });
     assert!(!hung.is_serving());
     create_on(other, "/after");
+
     drop(shut);
     eventually("it to follow", || hung.role() == Some(Role::Follower));
     create_on(hung, "/again");

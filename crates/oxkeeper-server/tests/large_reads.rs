@@ -31,6 +31,7 @@ fn concurrent_listings_are_atomic_and_precede_their_watch_events() {
     let mut readers = [(); 5].map(|()| server.client());
     populate(&mut writer, 0);
     let base = writer.call(&get(1, "/dir", false)).zxid;
+
     for round in 0..4 {
         let list = request(2, 12, &[text("/dir"), vec![1]].concat());
         readers.iter_mut().for_each(|reader| reader.send(&list));
@@ -42,6 +43,7 @@ fn concurrent_listings_are_atomic_and_precede_their_watch_events() {
                 0
             )
         });
+
         for reader in &mut readers {
             let Reply {
                 xid, zxid, body, ..
@@ -53,6 +55,7 @@ fn concurrent_listings_are_atomic_and_precede_their_watch_events() {
             );
             assert_eq!(int(&body, body.len() - 12), count, "numChildren");
         }
+
         // Fires the watches of the readers that came after the other writes.
         writer.call(&create(1, &format!("/dir/z{round:05}"), b"", 0));
         readers
@@ -90,6 +93,7 @@ fn many_watches_are_restored_reported_and_dropped() {
         &[0; 4],
     ]
     .concat();
+
     assert_eq!(client.call(&request(-8, 101, &body)).xid, -8);
     for word in ["wchp", "wchc"] {
         assert_eq!(
@@ -98,6 +102,7 @@ fn many_watches_are_restored_reported_and_dropped() {
             "{word}"
         );
     }
+
     drop(client);
     eventually("the watches are gone", || {
         server.metric("watch_count") == "0"
@@ -113,6 +118,7 @@ fn the_watches_of_closed_connections_do_not_pile_up() {
     const CLIENTS: usize = 6;
     const REQUESTS: usize = 10;
     const PATHS: usize = 600;
+
     let server = TestServer::start("nio.numSelectorThreads=1");
     let restore = |request_number: usize| {
         let paths: Vec<u8> = (0..PATHS)
@@ -125,17 +131,20 @@ fn the_watches_of_closed_connections_do_not_pile_up() {
         )
     };
     let requests: Vec<u8> = (0..REQUESTS).flat_map(restore).collect();
+
     for _ in 0..8 {
         let mut clients = [(); CLIENTS].map(|()| server.client());
         clients.iter_mut().for_each(|client| client.send(&requests));
         clients
             .iter_mut()
             .for_each(|client| (0..REQUESTS).for_each(|_| assert_eq!(client.receive().xid, -8)));
+
         let watches: usize = server.metric("watch_count").parse().unwrap();
         assert!(
             watches <= 2 * CLIENTS * REQUESTS * PATHS,
             "{watches} watches"
         );
+
         clients
             .iter_mut()
             .for_each(|client| drop(client.call(&request(1, CLOSE, &[]))));

@@ -211,15 +211,18 @@ fn a_late_response_renews_the_session() {
     let gate = Gate::default();
     let server = TestServer::start_on(Arc::new(gate.disk()), CONFIG);
     let mut client = open(server.socket(), SHORT_MS);
+
     let shut = gate.shut();
     client.send(&create(1, "/lock", b"", 1));
     eventually("the write is in flight", || {
         server.metric("outstanding_requests") == "1"
     });
     sleep(SHORT / 4);
+
     let before_response = Instant::now();
     drop(shut);
     assert_eq!(client.receive().error, 0);
+
     assert!(is_closed(&mut client.socket));
     assert!(
         before_response.elapsed() >= SHORT,
@@ -236,12 +239,14 @@ fn a_throttled_response_follows_the_events_up_to_its_zxid() {
         "request_throttle_max_requests=1\nrequest_throttle_stall_time=1\nthrottled_op_wait_time=1";
     let disk = WatchedDisk::new(|_| sleep(Duration::from_millis(5)));
     let server = TestServer::start_on(Arc::new(disk), &format!("{CONFIG}{lines}"));
+
     let mut watcher = open(server.socket(), FOR_EVER_MS);
     let mut writer = open(server.socket(), FOR_EVER_MS);
     for path in ["/watched", "/other"] {
         assert_eq!(writer.call(&create(1, path, b"", 0)).error, 0);
     }
     add_persistent_watch(&mut watcher, "/watched");
+
     let header = |op: i32, is_last: u8| [&op.to_be_bytes()[..], &[is_last], &[0xff; 4]].concat();
     let part = |path: &str| [&header(5, 0), &set(0, path, b"")[12..]].concat();
     let multi = request(
@@ -249,6 +254,7 @@ fn a_throttled_response_follows_the_events_up_to_its_zxid() {
         14,
         &[part("/watched"), part("/other").repeat(5000), header(-1, 1)].concat(),
     );
+
     let mut seen = 0;
     let mut events = 0;
     let mut throttled = 0;
@@ -274,6 +280,7 @@ fn a_throttled_response_follows_the_events_up_to_its_zxid() {
             }
         },
     );
+
     assert!(
         events > 0 && throttled > 0,
         "{events} events, {throttled} throttled requests"

@@ -97,6 +97,7 @@ fn check_lending(send: fn(&Outbox<()>, &Lent<Vec<u8>>)) {
             Outbox::<()>::default(),
             Lent::<Vec<u8>>::default(),
         ));
+
         let core = {
             let shared = Arc::clone(&shared);
             loom::thread::spawn(move || {
@@ -108,6 +109,7 @@ fn check_lending(send: fn(&Outbox<()>, &Lent<Vec<u8>>)) {
                 send(outbox, lent);
             })
         };
+
         let (state, outbox, lent) = &*shared;
         let mut stream = Vec::new();
         for _ in 0..2 {
@@ -116,6 +118,7 @@ fn check_lending(send: fn(&Outbox<()>, &Lent<Vec<u8>>)) {
             let (data, _) = state.read_after_drain(outbox, &mut stream);
             stream.push(*data);
         }
+
         core.join().unwrap();
         outbox.drain(&mut stream);
         check_stream(&stream);

@@ -153,15 +153,18 @@ fn quorum_tls_accepts_plaintext_members_during_migration() {
         TestServer::start_member(Arc::new(FaultDisk::new()), &lines, id)
     };
     let serves = |server: &TestServer| server.query("srvr").contains("Mode: ");
+
     let both = "sslQuorum=true\nportUnification=true";
     let first = start(1, both);
     let second = start(2, both);
     eventually("two of them serve", || serves(&first) && serves(&second));
+
     let data = vec![b'x'; 900_000];
     let mut client = first.client();
     for n in 0..10 {
         assert_eq!(client.call(&create(n, &format!("/{n}"), &data, 0)).error, 0);
     }
+
     for more in ["portUnification=true", "sslQuorum=true"] {
         let third = start(3, more);
         eventually("the third serves, too", || serves(&third));

@@ -11,6 +11,7 @@ fn the_shell_does_not_print_its_configuration() {
         env!("CARGO_MANIFEST_DIR"),
         "/../oxkeeper-tls/tests/pki/keys/des.pem"
     );
+
     // Without TLS the keys cause a warning; with it, the wrong password is an error.
     for (secure, expected) in [
         ("", "without TLS"),
@@ -22,6 +23,7 @@ fn the_shell_does_not_print_its_configuration() {
              zookeeper.ssl.keyStore.password=hunter2\n"
         );
         std::fs::write(scratch.0.join("client.properties"), text).unwrap();
+
         let mut command = shell(server.port, &scratch.0);
         command
             .env(
@@ -35,6 +37,7 @@ fn the_shell_does_not_print_its_configuration() {
                 .args(["-client-configuration", "client.properties", "ls", "/"])
                 .output()
         );
+
         assert!(
             output.contains(expected) && !output.contains("hunter2"),
             "{output}"
@@ -59,6 +62,7 @@ fn a_long_shell_command_arrives_whole() {
     let scratch = Scratch::new("advisory-long");
     let server = Single::start(&scratch.config(""));
     let data = "x".repeat(100_000);
+
     run(
         server.port,
         &scratch.0,
@@ -73,6 +77,7 @@ fn a_long_shell_command_arrives_whole() {
         format!("create /line {data}\n").as_bytes(),
     )
     .ok();
+
     for path in ["/argument", "/line"] {
         assert!(
             server.client().get(path, false).unwrap().0.unwrap() == data.as_bytes(),

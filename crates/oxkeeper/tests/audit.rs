@@ -48,6 +48,7 @@ fn a_failed_start_is_audited() {
         &scratch.0,
         &format!("# the last one counts\nclientPort={port}"),
     ));
+
     assert_eq!(
         wait(&mut server(&[config.to_str().unwrap()]).spawn().unwrap()).code(),
         Some(1)
@@ -70,6 +71,7 @@ fn members_audit_their_own_clients_and_all_ephemeral_deletions() {
     });
     (1..=3).for_each(|id| trio.start_again(id));
     trio.wait_for_leader(3);
+
     for id in 1..=3 {
         let client = trio.client(id);
         client
@@ -80,6 +82,7 @@ fn members_audit_their_own_clients_and_all_ephemeral_deletions() {
             .unwrap_err();
         client.close().unwrap();
     }
+
     let gone = |by: usize| {
         format!(
             "operation=ephemeralZNodeDeletionOnSessionCloseOrExpire\tznode=/by{by}\tresult=success"
@@ -89,6 +92,7 @@ fn members_audit_their_own_clients_and_all_ephemeral_deletions() {
     eventually("all have applied all", || {
         (1..=3).all(|id| (1..=3).all(|by| log(id).contains(&gone(by))))
     });
+
     for id in 1..=3 {
         let log = log(id);
         for by in 1..=3 {
@@ -104,6 +108,7 @@ fn members_audit_their_own_clients_and_all_ephemeral_deletions() {
             assert_eq!(log.matches(&gone(by)).count(), 1, "{log}");
         }
     }
+
     trio.stop();
 }
 
@@ -121,6 +126,7 @@ fn a_hung_audit_log_blocks_no_request_and_counts_dropped_entries() {
     );
     let server = Single::start(&scratch.config(&audited(&scratch.0, "4lw.commands.whitelist=*")));
     let client = server.client();
+
     let long = "x".repeat(1_000_000);
     for _ in 0..20 {
         client
@@ -128,6 +134,7 @@ fn a_hung_audit_log_blocks_no_request_and_counts_dropped_entries() {
             .unwrap_err();
     }
     client.create("/a", b"", CreateMode::Persistent).unwrap();
+
     let mntr = ask(server.port, "mntr");
     let dropped = mntr
         .lines()
@@ -135,6 +142,7 @@ fn a_hung_audit_log_blocks_no_request_and_counts_dropped_entries() {
         .unwrap();
     let dropped: usize = dropped.parse().unwrap();
     assert!((1..20).contains(&dropped), "{dropped}");
+
     let reader = std::thread::spawn(move || {
         let mut log = String::new();
         std::fs::File::open(pipe)
@@ -148,10 +156,12 @@ fn a_hung_audit_log_blocks_no_request_and_counts_dropped_entries() {
     eventually("the backlog is written", || {
         has_rotated() && read(&scratch.0).contains("znode=/a\t")
     });
+
     client.close().unwrap();
     let said = server.stop();
     // The log has rotated, so the rest is in the next file.
     let log = reader.join().unwrap() + &read(&scratch.0);
+
     assert_eq!(log.matches("result=failure").count(), 20 - dropped);
     assert!(log.ends_with("operation=serverStop\tresult=invoked\n"));
     let warnings = said

@@ -99,9 +99,10 @@ fn wave(port: u16, number: usize) {
         }
         open.push(socket);
     }
+
     for mut socket in open {
-        let mut answer = Vec::new();
-        if let Err(error) = socket.read_to_end(&mut answer) {
+        let mut response = Vec::new();
+        if let Err(error) = socket.read_to_end(&mut response) {
             assert_eq!(
                 error.kind(),
                 std::io::ErrorKind::ConnectionReset,
@@ -142,6 +143,7 @@ fn siege(server: &Single, client: &Client, waves: usize) {
     let before = reasons(server);
     let port = server.port;
     let stop = AtomicBool::new(false);
+
     let rounds = std::thread::scope(|scope| {
         let good = scope.spawn(|| good_work(client, &stop));
         let slow: Vec<TcpStream> = (0..SLOW_READERS).map(|_| slow_reader(port)).collect();
@@ -154,6 +156,7 @@ fn siege(server: &Single, client: &Client, waves: usize) {
                 })
             })
             .collect();
+
         let failed_waves = threads
             .into_iter()
             .filter_map(|thread| thread.join().err())
@@ -164,6 +167,7 @@ fn siege(server: &Single, client: &Client, waves: usize) {
         assert_eq!(failed_waves, 0);
         good.join().unwrap()
     });
+
     assert!(rounds > 0, "the good client has done nothing");
     let closed = waves * PER_WAVE + SLOW_READERS;
     eventually("each connection has its reason in the log", || {
@@ -183,9 +187,11 @@ fn ten_thousand_bad_connections_harm_no_other_client() {
         .create("/big", vec![b'x'; 500_000], CreateMode::Persistent)
         .unwrap();
     let open = descriptors(&server);
+
     // Warms up the allocator and the kernel before the baseline is measured.
     siege(&server, &client, 3 * WAVES_AT_A_TIME);
     let resident = server.status("VmRSS:");
+
     siege(&server, &client, WAVES);
     assert!(server.is_running(), "the server has ended");
     eventually("descriptors are given back", || {
@@ -197,6 +203,7 @@ fn ten_thousand_bad_connections_harm_no_other_client() {
         "the server grew by {grown} KiB from {resident} KiB"
     );
     println!("grown by {grown} KiB from {resident} KiB");
+
     client.close().unwrap();
     let said = server.stop();
     assert!(
@@ -215,6 +222,7 @@ fn clients_cannot_use_up_the_descriptors_that_the_log_needs() {
          nio.sessionlessCnxnTimeout=600000\n\
          4lw.commands.whitelist=mntr",
     );
+
     let mut command = std::process::Command::new("sh");
     command.args([
         "-c",
@@ -229,6 +237,7 @@ fn clients_cannot_use_up_the_descriptors_that_the_log_needs() {
         ask(server.port, "mntr").contains("zk_max_file_descriptor_count\t200\n"),
         "the soft limit is raised"
     );
+
     let client = server.client();
     let idle: Vec<_> = (0..200)
         .map(|_| TcpStream::connect(("127.0.0.1", server.port)).unwrap())
@@ -239,6 +248,7 @@ fn clients_cannot_use_up_the_descriptors_that_the_log_needs() {
             .iter()
             .any(|line| line.contains("under the open file limit of 200"))
     });
+
     let files = || {
         std::fs::read_dir(scratch.0.join("data/version-2"))
             .unwrap()
@@ -253,10 +263,12 @@ fn clients_cannot_use_up_the_descriptors_that_the_log_needs() {
             .count()
             > 3
     });
+
     drop(idle);
     eventually("clients are admitted again", || {
         ask(server.port, "mntr").contains("zk_snapshot_error_count\t0\n")
     });
+
     client.close().unwrap();
     server.stop();
 }
@@ -267,6 +279,7 @@ fn a_wrong_password_leaves_the_owner_of_the_session_alone() {
     let server = Single::start(&scratch.config(""));
     let owner = server.client();
     owner.create("/e", b"", CreateMode::Ephemeral).unwrap();
+
     let address = format!("127.0.0.1:{}", server.port);
     let session = owner.session();
     let mut password = owner.password();
@@ -287,6 +300,7 @@ fn a_wrong_password_leaves_the_owner_of_the_session_alone() {
             "{resume:?}"
         );
     }
+
     // It is the same connection, because a reconnect would have reported a state change.
     owner.set("/e", b"still", -1).unwrap();
     let moved: Vec<_> = std::iter::from_fn(|| owner.next_event(Duration::ZERO)).collect();
@@ -297,6 +311,7 @@ fn a_wrong_password_leaves_the_owner_of_the_session_alone() {
         "{moved:?}"
     );
     assert_eq!(owner.ephemerals("/").unwrap(), ["/e"]);
+
     owner.close().unwrap();
     server.stop();
 }
@@ -305,6 +320,7 @@ fn a_wrong_password_leaves_the_owner_of_the_session_alone() {
 fn the_oldest_unread_four_letter_responses_are_dropped() {
     const NAME_BYTES: usize = 500_000;
     const NODES: usize = 24;
+
     let (_scratch, server) = single("unread-dumps", "");
     let client = server.client();
     for n in 0..NODES {
@@ -316,6 +332,7 @@ fn the_oldest_unread_four_letter_responses_are_dropped() {
             )
             .unwrap();
     }
+
     let request = || {
         let mut socket = dial(server.port);
         socket.write_all(b"dump").unwrap();
@@ -323,6 +340,7 @@ fn the_oldest_unread_four_letter_responses_are_dropped() {
         socket
     };
     let sockets: Vec<_> = (0..8).map(|_| request()).collect();
+
     let is_whole = |mut socket: &TcpStream| {
         std::io::copy(&mut socket, &mut std::io::sink())
             .is_ok_and(|bytes| bytes as usize > NODES * NAME_BYTES)

@@ -103,12 +103,14 @@ fn wave(trio: &Trio, number: u64) {
             open.push(socket);
         }
     }
+
     for id in 1..=3 {
         assert!(
             trio.status(id, "Threads:") < 40 + MORE_THREADS_MAX,
             "server {id}"
         );
     }
+
     for (n, mut socket) in open.into_iter().enumerate() {
         // Half shut down their write side and wait to be closed; the others just disconnect.
         if n % 2 == 0 {
@@ -131,6 +133,7 @@ fn bad_peers_do_not_disturb_the_ensemble() {
     let zxid =
         |client: &oxkeeper_client::blocking::Client| client.set("/good", b"", -1).unwrap().mzxid.0;
     let epoch = zxid(&client) >> 32;
+
     let stop = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let work = scope.spawn(|| {
@@ -145,6 +148,7 @@ fn bad_peers_do_not_disturb_the_ensemble() {
         stop.store(true, Ordering::Relaxed);
         assert!(work.join().unwrap() > 0);
     });
+
     assert_eq!(
         zxid(&client) >> 32,
         epoch,
@@ -158,6 +162,7 @@ fn bad_peers_do_not_disturb_the_ensemble() {
             "server {id} has grown by {grown} KiB"
         );
     }
+
     // Silent connections are closed when there are too many.
     let silent: Vec<TcpStream> = (0..PER_PORT)
         .map(|_| TcpStream::connect(("127.0.0.1", trio.peer_port(leader, false))).unwrap())
@@ -169,6 +174,7 @@ fn bad_peers_do_not_disturb_the_ensemble() {
         trio.log(leader).lines().any(made_room)
     });
     drop(silent);
+
     // The ports still work: the next election uses them.
     trio.kill(leader);
     let (second, _) = trio.wait_for_leader(2);

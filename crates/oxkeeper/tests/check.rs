@@ -27,6 +27,7 @@ impl Report {
             serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
         let go = json["go"].as_bool().unwrap();
         assert_eq!(output.status.code(), Some(if go { 0 } else { 1 }));
+
         let rows = json["findings"].as_array().unwrap().iter().map(|finding| {
             let [status, check, message] =
                 ["status", "check", "message"].map(|key| finding[key].as_str().unwrap());
@@ -226,8 +227,10 @@ fn fails_if_sasl_is_configured_but_no_client_can_log_in() {
         "{}\nsessionRequireClientSASLAuth=true\n",
         crate::login::PROVIDER
     );
+
     fs::write(&jaas, "").unwrap();
     check(&scratch.config(&file)).expect("fail sasl", "has no section Server (it has: none)");
+
     fs::write(
         &jaas,
         "Client { org.apache.zookeeper.server.auth.DigestLoginModule required username=a \
@@ -262,6 +265,7 @@ fn checks_settings_stores_and_directories() {
             stores("ssl.", keys, "pki/roots.pem")
         )
     };
+
     for (lines, finding, text) in [
         ("tickTime=soon".to_owned(), "fail config", "tickTime"),
         (
@@ -289,6 +293,7 @@ fn checks_settings_stores_and_directories() {
     ] {
         check(&scratch.config(&lines)).expect(finding, text);
     }
+
     let quorum = stores("ssl.quorum.", "stores/member.pem", "pki/roots.pem");
     let trio = Trio::new("check-quorum-tls", |_, text, _| {
         format!("{text}sslQuorum=true\n{quorum}")
@@ -331,8 +336,10 @@ fn an_ensemble_of_three_can_spare_one_server_but_not_two() {
     });
     (1..=3).for_each(|id| trio.start_again(id));
     let (leader, followers) = trio.wait_for_leader(3);
+
     check(&trio.config(followers[0])).expect("ok ensemble", "form a quorum");
     check(&trio.config(leader)).expect("warn ensemble", "restart it last");
+
     let config = fs::read_to_string(trio.config(followers[0])).unwrap();
     let wrong = trio.dir().join("wrong.cfg");
     for id in [leader, followers[0]] {
@@ -344,12 +351,14 @@ fn an_ensemble_of_three_can_spare_one_server_but_not_two() {
         fs::write(&wrong, config.replace(&trio.member(id), &swapped)).unwrap();
         check(&wrong).expect("fail ensemble", &format!("server.{id} has the ports"));
     }
+
     fs::write(
         &wrong,
         config.replace(&format!("server.{leader}="), "server.9="),
     )
     .unwrap();
     check(&wrong).expect("fail ensemble", "but [1, 2, 3] on the running servers");
+
     let unused = format!(
         "127.0.0.1:{}:{}",
         trio.peer_port(leader, false),
@@ -360,6 +369,7 @@ fn an_ensemble_of_three_can_spare_one_server_but_not_two() {
         "fail ensemble",
         &format!("server.{leader} is running, but not at the election address"),
     );
+
     trio.kill(followers[1]);
     check(&trio.config(followers[0])).expect("fail ensemble", "outage");
     check(&trio.config(followers[1])).expect("ok ensemble", "form a quorum");
@@ -378,6 +388,7 @@ fn the_jvm_trust_store_serves_the_quorum_ports_only() {
         };
         format!("{text}{lines}.keyStore.location=member.pem\n")
     });
+
     let flags = "-Djavax.net.ssl.trustStore=trust.p12 -Djavax.net.ssl.trustStorePassword=secret";
     let check = |id| {
         Report::of(
@@ -385,6 +396,7 @@ fn the_jvm_trust_store_serves_the_quorum_ports_only() {
             &trio.config(id),
         )
     };
+
     check(1).expect("ok tls", "stores load");
     check(2).expect("fail tls", "ssl.trustStore.location is not set");
 }
@@ -404,6 +416,7 @@ fn reports_the_oracle_of_two_voters() {
     });
     (1..=2).for_each(|id| pair.start_again(id));
     pair.wait_for_leader(2);
+
     let config = pair.config(1);
     let oracle = pair.dir().join("oracle1");
     check(&config).expect("warn ensemble", "this server cannot serve alone");
@@ -422,6 +435,7 @@ fn reports_the_oracle_of_two_voters() {
             .expect(status, text)
             .expect("warn ensemble", "only if its oracle authorises it");
     }
+
     pair.kill(2);
     check(&config).expect("fail ensemble", "quorum");
 }

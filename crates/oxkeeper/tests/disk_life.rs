@@ -86,6 +86,7 @@ fn a_running_server_purges_periodically() {
     let data = scratch.0.join("data");
     let server = Single::start(&config);
     let client = server.client();
+
     let removed = |kind: &str| {
         let said = server.said();
         let name = format!("/version-2/{kind}.");
@@ -93,6 +94,7 @@ fn a_running_server_purges_periodically() {
             .filter(|line| line.contains(" removed ") && line.contains(&name))
             .count()
     };
+
     client.create("/a", b"", CreateMode::Persistent).unwrap();
     for round in 1..=3 {
         let snapshots = removed("snapshot");
@@ -105,6 +107,7 @@ fn a_running_server_purges_periodically() {
             },
         );
     }
+
     let (_, stat) = client.get("/a", false).unwrap();
     // The log that covers the oldest snapshot is kept, and every later one.
     let number = |name: &str| i64::from_str_radix(name.rsplit_once('.').unwrap().1, 16).unwrap();
@@ -116,6 +119,7 @@ fn a_running_server_purges_periodically() {
                 .first()
                 .is_some_and(|log| number(log) <= number(&snapshots[0]) + 1)
     });
+
     drop(client);
     server.stop();
     let server = Single::start(&config);
@@ -235,8 +239,10 @@ fn a_start_writes_a_snapshot_only_after_a_long_log() {
     });
     drop(client);
     server.stop();
+
     Single::start(&scratch.config("snapCount=1000")).stop();
     assert_eq!(files(&data, "snapshot."), ["snapshot.0"]);
+
     // Replayed transactions count towards the next snapshot.
     let server = Single::start(&scratch.config("snapCount=20"));
     eventually("the log is not replayed for ever", || newest(&data) > 0);
@@ -296,7 +302,8 @@ fn repair_each_other(mut trio: Trio) {
     for id in 1..=3 {
         let log = files(&trio.data(id), "log.").pop().unwrap();
         let path = trio.data(id).join("version-2").join(log);
-        let (mut bytes, lost) = (std::fs::read(&path).unwrap(), [15 * id as u8; 1000]);
+        let mut bytes = std::fs::read(&path).unwrap();
+        let lost = [15 * id as u8; 1000];
         let place = bytes
             .windows(lost.len())
             .position(|data| data == lost)

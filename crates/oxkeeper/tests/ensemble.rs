@@ -56,14 +56,17 @@ fn a_server_that_lost_its_data_is_given_a_snapshot() {
             .create(&format!("/n{n}"), [7; 100], CreateMode::Persistent)
             .unwrap();
     }
+
     let poor = followers[0];
     ensemble.kill(poor);
     std::fs::remove_dir_all(ensemble.data(poor).join("version-2")).unwrap();
     ensemble.start_again(poor);
     ensemble.wait_for_leader(3);
+
     let late = ensemble.client(poor);
     late.sync("/").unwrap();
     assert_eq!(tree(&late), tree(&client));
+
     // It is on its disk, too.
     ensemble.kill(poor);
     ensemble.start_again(poor);
@@ -80,11 +83,13 @@ fn an_idle_follower_shows_the_leaders_zxid_after_a_snapshot() {
         .client(first)
         .create("/a", b"", CreateMode::Persistent)
         .unwrap();
+
     ensemble.kill(first);
     std::fs::remove_dir_all(ensemble.data(first).join("version-2")).unwrap();
     let (second, _) = ensemble.wait_for_leader(2);
     ensemble.start_again(first);
     ensemble.wait_for_leader(3);
+
     // Rolling restart scripts compare these lines.
     let zxid = |id| {
         ensemble
@@ -107,6 +112,7 @@ fn an_idle_follower_shows_the_leaders_zxid_after_a_snapshot() {
 fn without_a_quorum_no_client_is_served_and_commands_report_it() {
     let mut ensemble = Trio::start("no-quorum");
     let (leader, followers) = ensemble.wait_for_leader(3);
+
     ensemble.kill(followers[0]);
     ensemble.kill(leader);
     let alone = followers[1];
@@ -117,12 +123,14 @@ fn without_a_quorum_no_client_is_served_and_commands_report_it() {
     });
     assert_eq!(ensemble.ask(alone, "ruok"), "imok");
     assert_eq!(ensemble.ask(alone, "isro"), "null");
+
     // The connection is accepted, and closed after the client's handshake.
     let mut client = wire::dial(ensemble.port(alone));
     client
         .write_all(&wire::connect_request(10_000, 0, &[0; 16]))
         .unwrap();
     assert!(wire::is_closed(&mut client));
+
     ensemble.start_again(leader);
     ensemble.wait_for_leader(2);
     let text = ensemble.ask(alone, "conf");
@@ -143,6 +151,7 @@ fn commands_and_the_log_report_roles_and_synced_followers() {
             ensemble.ask(id, word).lines().any(|l| l == line)
         })
     };
+
     // Before the first transaction, the leader reports the start of its epoch and its followers
     // report zero.
     let zxid = |id| {
@@ -159,9 +168,11 @@ fn commands_and_the_log_report_roles_and_synced_followers() {
         "leader at {began}"
     );
     has(follower, "srvr", "Zxid: 0x0");
+
     let client = ensemble.client(follower);
     client.create("/a", b"", CreateMode::Persistent).unwrap();
     has(leader, "srvr", &format!("Zxid: 0x{}2", &began[..8]));
+
     let lines = [
         "server_state\tleader",
         "peer_state\tleading - broadcast",
@@ -193,6 +204,7 @@ fn commands_and_the_log_report_roles_and_synced_followers() {
             .ask(follower, "mntr")
             .contains("zk_synced_followers")
     );
+
     let conf = [
         "serverId=",
         "initLimit=10",
@@ -208,9 +220,11 @@ fn commands_and_the_log_report_roles_and_synced_followers() {
             .all(|line| text.lines().any(|l| l.starts_with(line))),
         "{text}"
     );
+
     has(follower, "dump", "Global Sessions(1):");
     assert!(ensemble.ask(leader, "dump").contains("Session Sets ("));
     assert_eq!(ensemble.ask(follower, "isro"), "rw");
+
     let said = [
         (leader, "LEADING - LEADER ELECTION TOOK - "),
         (follower, "FOLLOWING - LEADER ELECTION TOOK - "),

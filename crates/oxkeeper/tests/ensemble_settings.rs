@@ -23,9 +23,11 @@ fn an_unresolvable_member_name_counts_as_a_server_that_is_down() {
     trio.start_again(1);
     trio.start_again(2);
     let (leader, _) = trio.wait_for_leader(2);
+
     let client = trio.client(leader);
     client.create("/a", b"", CreateMode::Persistent).unwrap();
     let text = config_node(&client);
+
     let member = |id: usize, host: &str| {
         format!(
             "server.{id}={}:participant\n",
@@ -79,6 +81,7 @@ fn a_dynamic_configuration_file_is_read_and_not_rewritten() {
     let before: Vec<String> = (1..=3)
         .map(|id| std::fs::read_to_string(trio.config(id)).unwrap())
         .collect();
+
     (1..=3).for_each(|id| trio.start_again(id));
     let (leader, _) = trio.wait_for_leader(3);
     assert_eq!(
@@ -86,6 +89,7 @@ fn a_dynamic_configuration_file_is_read_and_not_rewritten() {
         format!("{}version=0", listed(&trio))
     );
     trio.stop();
+
     // As in ZooKeeper, nothing is rewritten without reconfigEnabled.
     let after: Vec<String> = (1..=3)
         .map(|id| std::fs::read_to_string(trio.config(id)).unwrap())
@@ -101,6 +105,7 @@ fn with_reconfig_enabled_the_membership_is_versioned_and_stored() {
     let before: Vec<String> = (1..=3)
         .map(|id| std::fs::read_to_string(trio.config(id)).unwrap())
         .collect();
+
     (1..=3).for_each(|id| trio.start_again(id));
     let (leader, _) = trio.wait_for_leader(3);
     let named = config_node(&trio.client(leader));
@@ -115,11 +120,14 @@ fn with_reconfig_enabled_the_membership_is_versioned_and_stored() {
         version.ends_with("00000000") && version != "00000000",
         "an epoch's first zxid, got {version}"
     );
+
     for id in 1..=3 {
         let file = format!("{}.dynamic.{version}", trio.config(id).display());
         let pointer = format!("dynamicConfigFile={file}\n");
         let text = || std::fs::read_to_string(trio.config(id)).unwrap();
-        eventually("the pointer to the list", || text().ends_with(&pointer));
+        eventually("zoo.cfg names the dynamic configuration file", || {
+            text().ends_with(&pointer)
+        });
         let (kept, _) = before[id - 1].split_once("dynamicConfigFile=").unwrap();
         assert_eq!(text(), format!("{kept}reconfigEnabled=true\n{pointer}"));
         assert_eq!(
@@ -127,6 +135,7 @@ fn with_reconfig_enabled_the_membership_is_versioned_and_stored() {
             listed(&trio).trim_end()
         );
     }
+
     trio.stop();
     (1..=3).for_each(|id| trio.start_again(id));
     let (leader, _) = trio.wait_for_leader(3);
@@ -149,11 +158,13 @@ fn a_member_with_several_addresses_is_reached_at_the_live_one() {
             });
         format!("{}multiAddress.enabled=true\n", lines.collect::<String>())
     });
+
     (1..=3).for_each(|id| trio.start_again(id));
     let (leader, followers) = trio.wait_for_leader(3);
     trio.client(followers[0])
         .create("/a", b"", CreateMode::Persistent)
         .unwrap();
+
     let other = followers[1];
     let line = format!(
         "server.{other}={}|{}:participant",
@@ -195,6 +206,7 @@ fn a_member_joins_although_one_of_its_addresses_cannot_be_bound() {
                 format!("{host}:{ports}|unreachable.invalid:{ports}")
             })
         });
+
         (1..=3).for_each(|id| trio.start_again(id));
         let (leader, followers) = trio.wait_for_leader(3);
         trio.client(followers[0])
@@ -225,8 +237,10 @@ fn a_server_listens_at_all_its_addresses_and_is_found_at_each() {
             text.replace(&format!("{first}|{second}"), &known)
         }
     });
+
     (1..=3).for_each(|id| trio.start_again(id));
     trio.wait_for_leader(3);
+
     for address in ["127.0.0.1", "127.0.0.2"] {
         let line = format!(
             "Election port: listening at {address}:{}",
@@ -312,16 +326,19 @@ fn a_member_started_with_trust_empty_writes_a_snapshot() {
             .filter(|name| name.starts_with("snapshot."))
             .collect::<Vec<_>>()
     };
+
     trio.wait_for_leader(3);
     trio.client(1)
         .create("/kept", b"", CreateMode::Persistent)
         .unwrap();
+
     for id in 1..=3 {
         trio.kill(id);
         snapshots(&trio, id).iter().for_each(|name| {
             std::fs::remove_file(trio.data(id).join("version-2").join(name)).unwrap();
         });
     }
+
     let config = |trio: &Trio, id: usize| std::fs::read_to_string(trio.config(id)).unwrap();
     let before: Vec<String> = (1..=3).map(|id| config(&trio, id)).collect();
     for id in 1..=3 {
@@ -333,11 +350,13 @@ fn a_member_started_with_trust_empty_writes_a_snapshot() {
         trio.start_again(id);
     }
     trio.wait_for_leader(3);
+
     for id in 1..=3 {
         eventually("a snapshot of what the log holds", || {
             !snapshots(&trio, id).is_empty()
         });
     }
+
     // Removes the setting again, as its documentation requires.
     for id in 1..=3 {
         trio.kill(id);
@@ -356,6 +375,7 @@ fn read_only_mode_serves_readers_without_a_quorum() {
     });
     (1..=3).for_each(|id| trio.start_again(id));
     let (leader, followers) = trio.wait_for_leader(3);
+
     trio.client(leader)
         .create("/a", b"kept", CreateMode::Persistent)
         .unwrap();
@@ -363,12 +383,14 @@ fn read_only_mode_serves_readers_without_a_quorum() {
     let reader = trio.client(alone);
     reader.sync("/").unwrap();
     drop(reader);
+
     trio.kill(leader);
     trio.kill(followers[1]);
-    eventually("it serves who only reads", || {
+    eventually("it serves read-only clients", || {
         trio.ask(alone, "isro") == "ro"
     });
     assert_eq!(trio.mode(alone).as_deref(), Some("read-only"));
+
     let reader = connect(
         trio.port(alone),
         Options {
@@ -385,6 +407,7 @@ fn read_only_mode_serves_readers_without_a_quorum() {
         .create("/b", b"", CreateMode::Persistent)
         .unwrap_err();
     assert_eq!(refused.code(), Some(ErrorCode::NotReadOnly));
+
     let shell = |words: &[&str]| {
         let mut shell = std::process::Command::new(env!("CARGO_BIN_EXE_oxkeeper"));
         let host = format!("127.0.0.1:{}", trio.port(alone));
@@ -401,17 +424,19 @@ fn read_only_mode_serves_readers_without_a_quorum() {
         "{printed}"
     );
     assert!(shell(&["create", "/b"]).ends_with("\nNot a read-only call: /b\n"));
-    let patience = Duration::from_millis(500);
+
+    let timeout = Duration::from_millis(500);
     assert!(
         connect(
             trio.port(alone),
             Options {
-                connect_timeout: patience,
+                connect_timeout: timeout,
                 ..Options::default()
             }
         )
         .is_err()
     );
+
     // With a quorum, all clients are served again.
     trio.start_again(leader);
     trio.wait_for_leader(2);
@@ -430,6 +455,7 @@ fn a_read_only_server_rejoins_and_catches_up() {
     let (leader, followers) = trio.wait_for_leader(3);
     let alone = followers[0];
     let other = followers[1];
+
     let client = trio.client(alone);
     client.create("/a", b"old", CreateMode::Persistent).unwrap();
     client.close().unwrap();
@@ -443,11 +469,13 @@ fn a_read_only_server_rejoins_and_catches_up() {
         zxid(alone).is_some() && (1..=3).all(|id| zxid(id) == zxid(alone))
     });
     let before = zxid(alone);
+
     trio.kill(leader);
     trio.kill(other);
-    eventually("it serves who only reads", || {
+    eventually("it serves read-only clients", || {
         trio.ask(alone, "isro") == "ro"
     });
+
     let read_only = || Options {
         read_only: true,
         ..Options::default()
@@ -468,6 +496,7 @@ fn a_read_only_server_rejoins_and_catches_up() {
         before,
         "sessions that only read are no transactions"
     );
+
     // The others write while it is frozen.
     trio.signal(alone, 19);
     trio.start_again(leader);
@@ -482,6 +511,7 @@ fn a_read_only_server_rejoins_and_catches_up() {
     .unwrap();
     writer.set("/a", b"new", -1).unwrap();
     writer.create("/b", b"", CreateMode::Persistent).unwrap();
+
     trio.signal(alone, 18);
     eventually("its reader sees what is new", || {
         match reader.get("/a", false) {
@@ -493,6 +523,7 @@ fn a_read_only_server_rejoins_and_catches_up() {
             }
         }
     });
+
     trio.wait_for_leader(3);
     let back = trio.client(alone);
     back.sync("/").unwrap();
@@ -511,6 +542,7 @@ fn successive_leaders_reap_empty_containers_and_ttl_nodes() {
     });
     (1..=3).for_each(|id| trio.start_again(id));
     let (leader, followers) = trio.wait_for_leader(3);
+
     let check = |trio: &Trio, at: usize, then: usize| {
         let client = trio.client(at);
         client.create("/kept", b"", CreateMode::Container).unwrap();
@@ -530,6 +562,7 @@ fn successive_leaders_reap_empty_containers_and_ttl_nodes() {
         client
             .create_ttl("/long", Some(b""), &open, mode, 3_600_000)
             .unwrap();
+
         let reader = trio.client(then);
         eventually("what is due is gone", || {
             reader.sync("/").unwrap();
@@ -544,11 +577,13 @@ fn successive_leaders_reap_empty_containers_and_ttl_nodes() {
                 .all(|path| left.contains_key(*path)),
             "{left:?}"
         );
+
         ["/kept/child", "/kept", "/long"].iter().for_each(|path| {
             // The empty container may already have been reaped.
             let _ = client.delete(path, -1);
         });
     };
+
     check(&trio, followers[0], followers[1]);
     trio.kill(leader);
     let (second, others) = trio.wait_for_leader(2);
@@ -566,18 +601,20 @@ fn a_dedicated_leader_serves_no_clients() {
             .count()
             == 2
     });
+
     let leader = (1..=3)
         .find(|id| trio.mode(*id).as_deref() != Some("follower"))
         .unwrap();
     let follower = (1..=3).find(|id| *id != leader).unwrap();
     let client = trio.client(follower);
     client.create("/a", b"", CreateMode::Persistent).unwrap();
-    let patience = Duration::from_millis(500);
+
+    let timeout = Duration::from_millis(500);
     assert!(
         connect(
             trio.port(leader),
             Options {
-                connect_timeout: patience,
+                connect_timeout: timeout,
                 ..Options::default()
             }
         )
@@ -626,6 +663,7 @@ fn with_eager_acl_checks_a_refused_write_takes_no_zxid_on_any_member() {
         let mut trio = Trio::new(&format!("eager{taken}"), |_, text, _| text + line);
         (1..=3).for_each(|id| trio.start_again(id));
         let (leader, _) = trio.wait_for_leader(3);
+
         let owner = trio.client(leader);
         owner.auth("digest", b"u:p").unwrap();
         let strangers: Vec<Client> = (1..=3).map(|id| trio.client(id)).collect();
@@ -636,10 +674,12 @@ fn with_eager_acl_checks_a_refused_write_takes_no_zxid_on_any_member() {
         owner
             .set_acl("/mine", &[Acl::new(Perms::ALL, Id::new("auth", ""))], -1)
             .unwrap();
+
         let czxid = |path: &str| {
             owner.create(path, b"", CreateMode::Persistent).unwrap();
             owner.exists(path, false).unwrap().unwrap().czxid.0
         };
+
         for (at, stranger) in strangers.iter().enumerate() {
             // Catches up with the owner's writes.
             stranger.sync("/").unwrap();
@@ -652,6 +692,7 @@ fn with_eager_acl_checks_a_refused_write_takes_no_zxid_on_any_member() {
                     at + 1
                 );
             };
+
             no_auth(stranger.set("/mine", b"x", -1).map(drop));
             no_auth(
                 stranger
@@ -664,6 +705,7 @@ fn with_eager_acl_checks_a_refused_write_takes_no_zxid_on_any_member() {
                     .set_acl("/mine", &oxkeeper_types::acl::open_acl(), -1)
                     .map(drop),
             );
+
             assert_eq!(
                 czxid(&format!("/after{at}")) - before,
                 1 + taken,
@@ -671,6 +713,7 @@ fn with_eager_acl_checks_a_refused_write_takes_no_zxid_on_any_member() {
                 at + 1
             );
         }
+
         trio.stop();
     }
 }
@@ -683,9 +726,11 @@ fn a_server_that_cannot_store_a_membership_stops_and_catches_up_after_a_restart(
     (1..=3).for_each(|id| trio.start_again(id));
     let (leader, followers) = trio.wait_for_leader(3);
     let victim = followers[0];
+
     // Unlike permissions, a directory in the way also stops root.
     let obstacle = format!("{}.dynamic.next", trio.config(victim).display());
     std::fs::create_dir(&obstacle).unwrap();
+
     let (_, stat) = trio
         .client(leader)
         .reconfig(None, Some("99"), None, -1)
@@ -695,6 +740,7 @@ fn a_server_that_cannot_store_a_membership_stops_and_catches_up_after_a_restart(
         trio.log(victim)
             .contains(&format!("cannot store the new membership: {obstacle}"))
     );
+
     std::fs::remove_dir(&obstacle).unwrap();
     trio.start_again(victim);
     trio.wait_for_leader(3);

@@ -56,6 +56,7 @@ fn start(root: &Path, name: &str, variables: &[(&str, &str)], command: &[&str]) 
                 .success()
         );
     }
+
     let mut server = Command::new(&program);
     server
         .arg0(name)
@@ -69,6 +70,7 @@ fn start(root: &Path, name: &str, variables: &[(&str, &str)], command: &[&str]) 
         "JAVA_TOOL_OPTIONS",
         "-Dzookeeper.admin.serverAddress=127.0.0.1 -Dzookeeper.admin.serverPort=0",
     );
+
     Process::spawn(&mut server, &root.join("log")).unwrap()
 }
 
@@ -76,6 +78,7 @@ fn start(root: &Path, name: &str, variables: &[(&str, &str)], command: &[&str]) 
 fn files_are_written_for_any_command_and_only_if_they_are_missing() {
     let scratch = Scratch::new("entrypoint-files");
     let root = &scratch.0;
+
     let first = entrypoint(
         root,
         &[("ZOO_MY_ID", "3"), ("ZOO_TICK_TIME", "500")],
@@ -97,6 +100,7 @@ fn files_are_written_for_any_command_and_only_if_they_are_missing() {
         "{}",
         text(&first)
     );
+
     // Existing files do not change.
     let second = entrypoint(
         root,
@@ -112,6 +116,7 @@ fn files_are_written_for_any_command_and_only_if_they_are_missing() {
         (read(root, "conf/zoo.cfg"), read(root, "data/myid")),
         (zoo_cfg, "3\n".to_owned())
     );
+
     let unknown = entrypoint(root, &[], &["no-such-program"]);
     assert_eq!(unknown.status.code(), Some(127));
     assert!(
@@ -135,6 +140,7 @@ fn hooks_set_variables_and_run_before_the_configuration_is_written() {
     )
     .unwrap();
     std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).unwrap();
+
     let variables = [("SEEN", root.to_str().unwrap())];
     let output = entrypoint(root, &variables, &["true"]);
     assert!(output.status.success(), "{}", text(&output));
@@ -142,6 +148,7 @@ fn hooks_set_variables_and_run_before_the_configuration_is_written() {
         (read(root, "seen"), read(root, "data/myid")),
         ("42\n".to_owned(), "42\n".to_owned())
     );
+
     // The hook would fail if it ran again, but the configuration exists now.
     let output = entrypoint(root, &variables, &["true"]);
     assert!(
@@ -163,6 +170,7 @@ fn a_server_starts_from_a_configuration_in_the_spare_directory_and_is_healthy() 
     if is_root {
         chown(root.join("memory"), Some(1000), Some(1000)).unwrap();
     }
+
     let servers = format!(
         "server.1=localhost:2888:3888;127.0.0.1:{}",
         free_ports(1)[0]
@@ -177,6 +185,7 @@ fn a_server_starts_from_a_configuration_in_the_spare_directory_and_is_healthy() 
         &variables,
         &["zkServer.sh", "start-foreground"],
     );
+
     // As `docker exec` would see it: the variables of the image, and none of the entry point's.
     let conf = root.join("conf");
     let memory = root.join("memory");
@@ -189,6 +198,7 @@ fn a_server_starts_from_a_configuration_in_the_spare_directory_and_is_healthy() 
             .output()
             .unwrap()
     };
+
     eventually("it is ready", || {
         assert!(
             server.try_wait().unwrap().is_none(),
@@ -206,6 +216,7 @@ fn a_server_starts_from_a_configuration_in_the_spare_directory_and_is_healthy() 
         "{}",
         text(&status)
     );
+
     if is_root {
         assert_eq!(
             std::fs::metadata(root.join("data/old")).unwrap().uid(),
@@ -223,6 +234,7 @@ fn a_server_starts_from_a_configuration_in_the_spare_directory_and_is_healthy() 
         read(root, "log")
     );
     assert_eq!(read(root, "logs/zookeeper_audit.log"), "");
+
     crate::processes::signal(&server, 15);
     assert_eq!(wait(&mut server).code(), Some(0), "{}", read(root, "log"));
     assert_eq!(ask("--live").status.code(), Some(1));
@@ -237,6 +249,7 @@ fn the_scripts_of_bitnami_start_a_server_and_find_it_healthy() {
     if std::fs::metadata(&conf).unwrap().uid() == 0 {
         chown(&conf, Some(1000), Some(1000)).unwrap();
     }
+
     let port = free_ports(1)[0].to_string();
     let variables = [
         ("ALLOW_ANONYMOUS_LOGIN", "yes"),
@@ -244,6 +257,7 @@ fn the_scripts_of_bitnami_start_a_server_and_find_it_healthy() {
         ("ZOO_PRE_ALLOC_SIZE", "64"),
     ];
     let mut server = start(root, "entrypoint.sh", &variables, &["/run.sh"]);
+
     let variables = [
         ("ZOOCFGDIR", conf.to_str().unwrap()),
         ("ZOO_HC_TIMEOUT", "3"),
@@ -261,8 +275,10 @@ fn the_scripts_of_bitnami_start_a_server_and_find_it_healthy() {
             .success()
     });
     assert_eq!(read(root, "bitnami/zookeeper/data/myid"), "1\n");
+
     crate::processes::signal(&server, 15);
     assert_eq!(wait(&mut server).code(), Some(0), "{}", read(root, "log"));
+
     let refused = called_as(
         "entrypoint.sh",
         &[],
@@ -293,6 +309,7 @@ fn bitnami_variables_secure_an_ensemble() {
         "127.0.0.1:{}:{},127.0.0.1:{}:{}",
         ports[2], ports[3], ports[4], ports[5]
     );
+
     let _containers = Vec::from_iter(roots.iter().zip(&ports).map(|((id, root), port)| {
         shared_dir(&root.0.join(conf));
         std::fs::write(root.0.join("passwords"), "hunter2\"\\n,other\n").unwrap();
@@ -314,10 +331,12 @@ fn bitnami_variables_secure_an_ensemble() {
         ];
         start(&root.0, "entrypoint.sh", &variables, &["/run.sh"])
     }));
+
     let root = &roots[0].1.0;
     eventually("the ACLs are set", || {
         read(root, "log").contains("restricted /zookeeper/quota")
     });
+
     let conf = root.join(conf);
     let address = format!("127.0.0.1:{}", ports[0]);
     let get_acl = |option| {
@@ -328,6 +347,7 @@ fn bitnami_variables_secure_an_ensemble() {
                 .unwrap(),
         )
     };
+
     assert_eq!(
         get_acl("--quiet"),
         "'sasl,'ann\n: cdrwa\n'sasl,'bob\n: cdrwa\n"
@@ -350,6 +370,7 @@ fn official_variables_enable_sasl() {
         shared_dir(&conf)
     );
     std::fs::write(conf.join("jaas.conf"), crate::login::JAAS).unwrap();
+
     let servers = format!(
         "server.1=localhost:2888:3888;127.0.0.1:{}",
         free_ports(1)[0]
@@ -360,6 +381,7 @@ fn official_variables_enable_sasl() {
         ("ZOO_CFG_EXTRA", crate::login::PROVIDER),
     ];
     let _container = start(&scratch.0, "docker-entrypoint.sh", &variables, &[]);
+
     let mut probe = called_as("oxkeeper", &variables, &["healthcheck", "--login"]);
     eventually("the login works", || {
         probe
@@ -384,10 +406,12 @@ fn a_server_without_a_quorum_is_alive_and_not_ready() {
         )
         .output()
     };
+
     eventually("it is alive", || ask("--live").unwrap().status.success());
     let ready = ask("--ready").unwrap();
     assert_eq!(ready.status.code(), Some(1));
     assert!(text(&ready).contains("has no quorum"), "{}", text(&ready));
+
     trio.start_again(2);
     eventually("it is ready", || ask("--ready").unwrap().status.success());
     trio.stop();
@@ -399,6 +423,7 @@ fn a_full_server_is_live_and_a_dedicated_leader_is_ready() {
         text + "maxCnxns=2\nleaderServes=no\n"
     });
     (1..=3).for_each(|id| trio.start_again(id));
+
     let probe = |id: usize, what: &str| {
         let config = trio.config(id);
         let output = called_as(
@@ -413,9 +438,11 @@ fn a_full_server_is_live_and_a_dedicated_leader_is_ready() {
             .success()
             .then(|| String::from_utf8(output.stdout).unwrap())
     };
+
     eventually("one leads", || {
         (1..=3).any(|id| probe(id, "--ready").is_some_and(|text| text.contains("leaderServes=no")))
     });
+
     let mut idle = Vec::new();
     eventually("it is full", || {
         idle.push(std::net::TcpStream::connect(("127.0.0.1", trio.port(1))).unwrap());

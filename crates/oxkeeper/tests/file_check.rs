@@ -24,6 +24,7 @@ fn killed_server(scratch: &Scratch) -> PathBuf {
     let config = scratch.config("snapCount=20");
     let server = Single::start(&config);
     let client = server.client();
+
     let mut names: Vec<String> = Vec::new();
     // Snapshots are written in the background, so their timing varies.
     for n in 0.. {
@@ -35,6 +36,7 @@ fn killed_server(scratch: &Scratch) -> PathBuf {
             .unwrap();
         names = file_names(&scratch.0.join("data/version-2"), "snapshot.");
     }
+
     (0..10).for_each(|n| {
         drop(
             client
@@ -42,6 +44,7 @@ fn killed_server(scratch: &Scratch) -> PathBuf {
                 .unwrap(),
         )
     });
+
     drop(server);
     config
 }
@@ -120,6 +123,7 @@ fn verify_predicts_the_result_of_a_start() {
     let last_snapshot = dir.join(snapshots.last().unwrap());
     let last_end = end(&last_log);
     let good = contents(&dir);
+
     type Damage<'a> = Box<dyn Fn() + 'a>;
     let all: Vec<(&str, i32, Damage)> = vec![
         ("nothing", 0, Box::new(|| {})),
@@ -134,7 +138,7 @@ fn verify_predicts_the_result_of_a_start() {
             Box::new(|| change(&last_log, |bytes| bytes[60] ^= 1)),
         ),
         (
-            "a flipped bit in a log that nobody needs",
+            "a flipped bit in an obsolete log",
             1,
             Box::new(|| change(&first_log, |bytes| bytes[60] ^= 1)),
         ),
@@ -173,10 +177,12 @@ fn verify_predicts_the_result_of_a_start() {
             }),
         ),
     ];
+
     for (damage, expected, make) in all {
         restore(&dir, &good);
         make();
         let before = contents(&dir);
+
         // Verifying changes nothing.
         let found = oxkeeper(&["verify", config.to_str().unwrap()]);
         let report = text(&found.stdout);
@@ -187,6 +193,7 @@ fn verify_predicts_the_result_of_a_start() {
             text(&found.stderr)
         );
         assert!(contents(&dir) == before, "{damage}: files have changed");
+
         let data = scratch.0.join("data");
         let as_json = text(&oxkeeper(&["verify", "--json", data.to_str().unwrap()]).stdout);
         let verdict = ["fine", "repairable", "lost"][expected as usize];
@@ -194,6 +201,7 @@ fn verify_predicts_the_result_of_a_start() {
             as_json.contains(&format!("\"verdict\": \"{verdict}\"")),
             "{damage}: {as_json}"
         );
+
         // The start behaves as predicted, with the same message.
         let (served, said) = start(&config, &[]);
         assert_eq!(served, expected < 2, "{damage}: {said}");
@@ -220,6 +228,7 @@ fn a_refused_start_succeeds_with_the_advised_option_and_deletes_nothing() {
     let middle = end(&last_log) / 2;
     change(&last_log, |bytes| bytes[middle] ^= 1);
     let damaged = std::fs::read(&last_log).unwrap();
+
     // The start is refused.
     let (served, said) = start(&config, &[]);
     assert!(!served, "{said}");
@@ -231,10 +240,12 @@ fn a_refused_start_succeeds_with_the_advised_option_and_deletes_nothing() {
         "--accept-data-loss-after",
         named.expect("it names the zxid"),
     ];
+
     // Only the zxid that the message names is accepted.
     let (served, other) = start(&config, &[words[0], "0x1"]);
     assert!(!served && other.contains("Nothing was changed"), "{other}");
     assert!(std::fs::read(&last_log).unwrap() == damaged);
+
     let (served, said) = start(&config, &words);
     assert!(served, "{said}");
     let aside = dir.join(format!("lost-after-{}", &words[1][2..]));
@@ -246,6 +257,7 @@ fn a_refused_start_succeeds_with_the_advised_option_and_deletes_nothing() {
         said.contains("recovered") && said.contains(aside.to_str().unwrap()),
         "{said}"
     );
+
     // Later starts need no option.
     assert!(start(&config, &[]).0);
     assert_eq!(
@@ -268,9 +280,11 @@ fn the_hash_is_the_same_from_a_server_and_from_its_files() {
                 .unwrap(),
         )
     });
+
     let address = format!("127.0.0.1:{}", server.port);
     let data = scratch.0.join("data");
     let data = data.to_str().unwrap();
+
     // A running server has the same hash as its files, at the latest zxid for which it has one.
     let mut both = oxkeeper(&["hash", &address, data]);
     eventually("the last transaction is written", || {
@@ -286,6 +300,7 @@ fn the_hash_is_the_same_from_a_server_and_from_its_files() {
         hashes.len() == 2 && hashes[0] == hashes[1] && hashes[0].starts_with("100: "),
         "{said}"
     );
+
     // An earlier zxid works too, unless the server no longer has it.
     assert_eq!(
         oxkeeper(&["hash", "--at", "0x80", &address, data])
@@ -297,6 +312,7 @@ fn the_hash_is_the_same_from_a_server_and_from_its_files() {
         oxkeeper(&["hash", "--at", "0x81", &address]).status.code(),
         Some(3)
     );
+
     // Different files have a different hash.
     client.create("/more", "", CreateMode::Persistent).unwrap();
     let other = Scratch::new("hashes-other");
@@ -316,6 +332,7 @@ fn the_hash_is_the_same_from_a_server_and_from_its_files() {
         "{}",
         text(&differing.stdout)
     );
+
     // Verifying does not disturb a running server.
     let checked = oxkeeper(&["verify", data]);
     assert_eq!(checked.status.code(), Some(0), "{}", text(&checked.stdout));
@@ -337,6 +354,7 @@ fn zookeeper_reports_the_hash_of_its_files() {
     zookeeper
         .wait_until_serving(([127, 0, 0, 1], port).into())
         .unwrap();
+
     let address = format!("127.0.0.1:{port}");
     let client = Client::connect(&address, Options::default()).unwrap();
     (0..300).for_each(|n| {
@@ -346,6 +364,7 @@ fn zookeeper_reports_the_hash_of_its_files() {
                 .unwrap(),
         )
     });
+
     let data = scratch.0.join("data");
     let both = oxkeeper(&["hash", &address, data.to_str().unwrap()]);
     assert_eq!(

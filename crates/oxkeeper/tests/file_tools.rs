@@ -112,6 +112,7 @@ fn the_tools_match_zookeepers() {
     if records {
         write_own_files(&scratch);
     }
+
     let recorded = std::fs::read_to_string(RECORDED).unwrap_or_default();
     let mut written = String::new();
     let mut wrong = String::new();
@@ -134,6 +135,7 @@ fn the_tools_match_zookeepers() {
                 "Java no longer does what is recorded: {case}"
             );
         }
+
         let expected = expected
             .as_deref()
             .or(known)
@@ -153,8 +155,10 @@ fn the_tools_match_zookeepers() {
             )
             .unwrap();
         }
+
         write!(written, "\n=== {case}\n{expected}").unwrap();
     }
+
     if records {
         std::fs::write(RECORDED, written).unwrap();
     }
@@ -177,6 +181,7 @@ fn play(dir: &Path, case: &str, java: Option<&str>, traced: Option<bool>) -> Str
             given.push(name);
         }
     }
+
     let mut command = command(dir, &words[0], java);
     command
         .args(&words[1..])
@@ -200,6 +205,7 @@ fn play(dir: &Path, case: &str, java: Option<&str>, traced: Option<bool>) -> Str
         stdout,
         stderr,
     } = child.wait_with_output().unwrap();
+
     // Parts of a multi are printed raw, including zero bytes.
     let mut text = steady(&String::from_utf8(stdout).unwrap()).replace('\0', "\\0");
     let said = String::from_utf8_lossy(&stderr);
@@ -220,12 +226,14 @@ fn play(dir: &Path, case: &str, java: Option<&str>, traced: Option<bool>) -> Str
     };
     let said = said.replace(dir.to_str().unwrap(), "DIR");
     let said = said.trim_end();
+
     write!(
         text,
         "\n--- exit {}, error: {said}\n",
         status.code().unwrap()
     )
     .unwrap();
+
     let mut left: Vec<PathBuf> = std::fs::read_dir(dir)
         .unwrap()
         .map(|entry| entry.unwrap().path())
@@ -244,6 +252,7 @@ fn play(dir: &Path, case: &str, java: Option<&str>, traced: Option<bool>) -> Str
             .unwrap();
         }
     }
+
     text
 }
 
@@ -259,12 +268,14 @@ fn command(dir: &Path, tool: &str, java: Option<&str>) -> Command {
             .arg(format!("org.apache.zookeeper.server.{class}"));
         return command;
     }
+
     let program = env!("CARGO_BIN_EXE_oxkeeper");
     if !tool.ends_with(".sh") {
         let mut command = Command::new(program);
         command.arg(tool);
         return command;
     }
+
     let link = dir.join("bin").join(tool);
     std::fs::create_dir_all(link.parent().unwrap()).unwrap();
     std::os::unix::fs::symlink(program, &link).unwrap();
@@ -280,6 +291,7 @@ fn put(dir: &Path, what: &str) -> String {
     };
     let mut bytes =
         std::fs::read(&source).unwrap_or_else(|error| panic!("{}: {error}", source.display()));
+
     let number = change
         .get(1..)
         .map(|digits| digits.parse::<usize>().unwrap());
@@ -289,6 +301,7 @@ fn put(dir: &Path, what: &str) -> String {
         (Some("0"), Some(at)) => bytes[at..].fill(0),
         _ => {}
     }
+
     let name = source.file_name().unwrap().to_str().unwrap().to_owned();
     // The tools derive a snapshot's zxid and compression from its name.
     let name = if name == "snapshot.gz" {
@@ -335,6 +348,7 @@ fn write_own_files(scratch: &Scratch) {
     );
     let client = server.client();
     let staying = server.client();
+
     let make = |client: &Client, path: &str, mode| client.create(path, "data", mode).unwrap();
     make(&client, "/a", CreateMode::Persistent);
     make(&client, "/a/gone-", CreateMode::EphemeralSequential);
@@ -350,9 +364,11 @@ fn write_own_files(scratch: &Scratch) {
             3_600_000,
         )
         .unwrap();
+
     client.set("/a", "changed\n, and more}", -1).unwrap();
     client.create("/a", "", CreateMode::Persistent).unwrap_err();
     client.set_acl("/a", &acl, -1).unwrap();
+
     let parts = [
         MultiOp::Check(CheckVersionRequest {
             path: "/a".into(),
@@ -372,6 +388,7 @@ fn write_own_files(scratch: &Scratch) {
     client.multi(&parts).unwrap();
     client.delete("/ttl", -1).unwrap();
     client.close().unwrap();
+
     make(&staying, "/wide", CreateMode::Persistent);
     let data = scratch.0.join("data/version-2");
     let snapshots = || {
@@ -382,6 +399,7 @@ fn write_own_files(scratch: &Scratch) {
             .filter(|name| name.starts_with("snapshot.") && name != "snapshot.0.gz")
             .collect::<Vec<_>>()
     };
+
     for n in 0.. {
         if !snapshots().is_empty() {
             break;
@@ -394,6 +412,7 @@ fn write_own_files(scratch: &Scratch) {
     }
     eventually("a snapshot is there", || !snapshots().is_empty());
     drop(server);
+
     std::fs::create_dir_all(OWN_FILES).unwrap();
     std::fs::copy(
         data.join(&snapshots()[0]),
@@ -405,7 +424,7 @@ fn write_own_files(scratch: &Scratch) {
     std::fs::write(Path::new(OWN_FILES).join("log.1"), log).unwrap();
 }
 
-/// ZooKeeper reports a failure here (TL082).
+/// ZooKeeper reports a failure here although the copy is complete (TL082).
 #[test]
 fn a_log_that_is_chopped_at_its_last_transaction_is_whole() {
     let scratch = Scratch::new("file-chop");
@@ -453,6 +472,7 @@ fn cleanup_removes_and_lists_the_same_files_as_zookeeper() {
             format!("dataDir={}\n", dir.join("data").display()),
         )
         .unwrap();
+
         // Three are kept.
         let mut command = match &classes {
             Some(classes) => {
@@ -470,6 +490,7 @@ fn cleanup_removes_and_lists_the_same_files_as_zookeeper() {
             .env("TZ", "UTC")
             .env("LC_ALL", "C.UTF-8")
             .output();
+
         // The other two are removed. The log that covers the oldest kept snapshot stays.
         let output = output.unwrap();
         let said = String::from_utf8(output.stdout)
@@ -484,6 +505,7 @@ fn cleanup_removes_and_lists_the_same_files_as_zookeeper() {
             (expected.iter().map(String::as_str).collect(), Some(0)),
             "{classes:?}"
         );
+
         let mut left: Vec<_> = std::fs::read_dir(&data)
             .unwrap()
             .map(|entry| entry.unwrap().file_name())
@@ -501,6 +523,7 @@ fn cleanup_removes_and_lists_the_same_files_as_zookeeper() {
             ]
         );
     }
+
     // A separate dataLogDir is purged too.
     let dir = scratch.0.join("apart");
     std::fs::create_dir_all(&dir).unwrap();

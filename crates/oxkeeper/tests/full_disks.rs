@@ -21,6 +21,7 @@ fn with_own_mounts(test: fn()) {
     if std::env::var_os(IN_NAMESPACE).is_some() {
         return test();
     }
+
     let name = std::thread::current().name().unwrap().to_owned();
     let unshare = |flags: &str| {
         let mut command = Command::new("unshare");
@@ -36,6 +37,7 @@ fn with_own_mounts(test: fn()) {
     let Some(flags) = ["-m", "-rm"].into_iter().find(works) else {
         return skip(&format!("{name}: needs a mount namespace"));
     };
+
     let scratch = Scratch::new("mounts");
     let mut command = unshare(flags);
     command
@@ -46,6 +48,7 @@ fn with_own_mounts(test: fn()) {
         .env("TMPDIR", &scratch.0)
         .output()
         .unwrap();
+
     // Indented, so that `./test` does not count the child's result as another one.
     let text = String::from_utf8_lossy(&output.stdout).replace('\n', "\n    ");
     assert!(
@@ -232,12 +235,14 @@ fn autopurge_frees_one_volume_or_two_in_time() {
                 "autopurge.purgeInterval=24\ndataLogDir={}",
                 logs.display()
             ));
+
             let server = Single::start(&config);
             let client = server.client();
             create(&client, &["/node"]);
             // A starved space thread may cause a refusal, but never a lasting one.
             (0..3 * WRITES_PER_VOLUME)
                 .for_each(|_| eventually("the write is accepted", || rewrite(&client)));
+
             drop((client, server));
             let version = Single::start(&config)
                 .client()
@@ -277,6 +282,7 @@ fn stopped_on_a_full_disk(
     let config = scratch.config(&format!("extendedTypesEnabled=true\n{lines}"));
     let server = Single::start(&config);
     let client = server.client();
+
     create(&client, &["/node"]);
     client
         .create_ttl(
@@ -288,11 +294,13 @@ fn stopped_on_a_full_disk(
         )
         .unwrap();
     assert!((0..WRITES_PER_VOLUME / 3).all(|_| rewrite(&client)));
+
     let before = (tree(&client), client.get("/node", false).unwrap().1);
     drop(client);
     server.stop();
     assert!(files(&data, "snapshot.").len() == 1 && files(&data, "log.").len() > 2);
     fill(&data);
+
     (data, config, move |server: &Single| {
         let client = server.client();
         assert!(
@@ -368,6 +376,7 @@ fn cleanup_frees_a_stopped_member_that_then_rejoins_intact() {
         let client = trio.client(full);
         assert!((0..WRITES_PER_VOLUME / 3).all(|_| rewrite(&client)));
         drop(client);
+
         trio.kill(full);
         fill(&trio.data(full));
         let (is_freed, text) = cleanup(&[&trio.data(full)]);
@@ -375,6 +384,7 @@ fn cleanup_frees_a_stopped_member_that_then_rejoins_intact() {
             is_freed && files(&trio.data(full), "log.").is_empty(),
             "{text}"
         );
+
         // A degraded member could not form this quorum.
         trio.kill(leader);
         for _ in 0..2 {
@@ -423,6 +433,7 @@ fn cleanup_keeps_and_names_what_it_must_not_delete() {
     with_own_mounts(|| {
         let scratch = Scratch::new("kept");
         let (data, ..) = stopped_on_a_full_disk(&scratch, "");
+
         unfill(&data);
         let replaced = data.join("version-2/replaced-1");
         fs::create_dir(&replaced).unwrap();
@@ -435,6 +446,7 @@ fn cleanup_keeps_and_names_what_it_must_not_delete() {
             .unwrap()
             .write_all(&[9; 100])
             .unwrap();
+
         let (is_freed, text) = cleanup(&[&data]);
         assert!(
             !is_freed && text.contains("replaced-1 holds 2048 KiB"),
@@ -523,6 +535,7 @@ fn a_volume_without_inodes_is_full_and_its_log_still_rolls() {
         let client = server.client();
         create(&client, &["/node"]);
         assert!(rewrite(&client));
+
         let fillers = Vec::from_iter(
             (0..)
                 .map(|n| data.join(format!("f{n}")))
@@ -535,6 +548,7 @@ fn a_volume_without_inodes_is_full_and_its_log_still_rolls() {
                 .any(|line| line.contains("it has no free inodes"))
         });
         assert!(!rewrite(&client));
+
         client.delete("/node", -1).unwrap();
         fillers
             .iter()
@@ -553,6 +567,7 @@ fn little_data_needs_little_of_a_large_shared_volume() {
         let data = mount_with(scratch.0.join("data"), "size=512m");
         let filler = File::create(data.join("filler")).unwrap();
         let config = scratch.config("snapCount=2");
+
         let server = Single::start(&config);
         let client = server.client();
         create(&client, &["/node"]);
@@ -561,6 +576,7 @@ fn little_data_needs_little_of_a_large_shared_volume() {
         });
         drop(client);
         server.stop();
+
         rustix::fs::fallocate(&filler, rustix::fs::FallocateFlags::empty(), 0, 470 << 20).unwrap();
         let kept = files(&data, "snapshot.");
         let server = Single::start(
@@ -569,6 +585,7 @@ fn little_data_needs_little_of_a_large_shared_volume() {
         assert!(rewrite(&server.client()));
         server.stop();
         assert!(kept.iter().all(|file| file.exists()));
+
         let server = Single::start(&scratch.config("diskMarginInMb=64"));
         assert!(!rewrite(&server.client()));
     });

@@ -64,6 +64,7 @@ fn completions_and_man_pages_cover_every_subcommand() {
     let dir = scratch.path().join("man");
     stdout(&["man", dir.to_str().unwrap()]);
     let scripts = ["bash", "zsh", "fish"].map(|shell| stdout(&["completions", shell]));
+
     for name in subcommands() {
         assert!(
             std::fs::read_to_string(dir.join(format!("oxkeeper-{name}.1")))
@@ -77,6 +78,7 @@ fn completions_and_man_pages_cover_every_subcommand() {
             "{name}"
         );
     }
+
     assert_eq!(
         run(&["man", dir.join("oxkeeper.1").to_str().unwrap()])
             .status
@@ -91,6 +93,7 @@ fn the_command_reference_is_up_to_date() {
                   process help -->\n";
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/commands.md");
     let page = std::fs::read_to_string(&path).unwrap();
+
     let mut expected = format!(
         "{}{marker}",
         page.split_once(marker).expect("the page has the marker").0
@@ -102,6 +105,7 @@ fn the_command_reference_is_up_to_date() {
             .collect();
         expected += &format!("\n## oxkeeper {name}\n\n```text\n{help}```\n");
     }
+
     if std::env::var_os("UPDATE_DOCS").is_some() {
         std::fs::write(&path, expected).unwrap();
     } else {

@@ -256,6 +256,7 @@ fn restoring_protected_nodes_never_logs_the_operators_hash() {
 fn names_and_identities_cannot_run_commands_or_add_lines() {
     let (scratch, server) = single("access-quoting", "");
     let client = authenticated(&server, "ann\nnote:secret");
+
     for (path, is_portable) in [
         ("/x';echo RAN #", true),
         ("/a $(echo RAN)", true),
@@ -263,6 +264,7 @@ fn names_and_identities_cannot_run_commands_or_add_lines() {
     ] {
         create(&client, path, "old");
         client.set(path, b"new", -1).unwrap();
+
         let rows = run(
             server.port,
             &scratch.0,
@@ -272,6 +274,7 @@ fn names_and_identities_cannot_run_commands_or_add_lines() {
         .ok();
         let row: Value = serde_json::from_str(rows.lines().last().unwrap()).unwrap();
         let undo = row["undo"].as_str().unwrap();
+
         for shell in ["sh", "bash"] {
             let line = format!("recover() {{ printf '%s\\n' \"$#$1\"; }}; {undo}");
             let output = String::from_utf8(
@@ -291,9 +294,11 @@ fn names_and_identities_cannot_run_commands_or_add_lines() {
                 "{shell}: {undo}: {output}"
             );
         }
+
         script(&server, &scratch, undo).ok();
         assert_eq!(client.get(path, false).unwrap().0.unwrap(), b"old");
     }
+
     let session = client.session();
     client.close().unwrap();
     assert_line(

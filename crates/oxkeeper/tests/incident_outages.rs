@@ -130,6 +130,7 @@ fn a_rollover_is_named_as_the_cause() {
     });
     (1..=3).for_each(|id| trio.start_again(id));
     let (_, followers) = trio.wait_for_leader(3);
+
     let client = trio.client(followers[0]);
     eventually("the epoch ends", || {
         client
@@ -137,6 +138,7 @@ fn a_rollover_is_named_as_the_cause() {
             .is_ok_and(|stat| stat.mzxid.epoch().0 > 1)
     });
     trio.wait_for_leader(3);
+
     let events = json(&trio, followers[0], "events");
     assert!(
         events.iter().any(|row| row["text"]

@@ -82,9 +82,11 @@ fn the_commands_of_the_manual_answer_the_five_questions() {
     });
     (1..=3).for_each(|id| trio.start_again(id));
     trio.wait_for_leader(3);
+
     let mut page = Page::new();
     let ann = trio.client(1);
     ann.auth("digest", b"ann:secret").unwrap();
+
     find_the_load(&trio, &mut page, &ann);
     stop_a_client(&trio, &mut page);
     end_the_lock(&trio, &mut page);
@@ -92,12 +94,14 @@ fn the_commands_of_the_manual_answer_the_five_questions() {
     drop(ann);
     explain_the_election(&mut trio, &mut page);
     limit_the_growth(&trio, &mut page);
+
     assert_eq!(page.0.next(), None);
 }
 
 fn find_the_load(trio: &Trio, page: &mut Page, ann: &Client) {
     create(ann, "/app", "");
     create(ann, "/app/config", "timeout=5");
+
     let session = ann.session().to_string();
     for (line, words) in [
         (
@@ -134,6 +138,7 @@ fn end_the_lock(trio: &Trio, page: &mut Page) {
             )
             .unwrap();
     }
+
     let [held, waiting] = [&holder, &waiter].map(|client| client.session().to_string());
     shell(trio, 1, "sync /").ok();
     let owners = shell(trio, 1, page.next("owner")).ok();
@@ -148,6 +153,7 @@ fn end_the_lock(trio: &Trio, page: &mut Page) {
         .ok(),
         &["/locks/billing/z-lock-"],
     );
+
     let kill = page.next("kill-session").replace(EXAMPLE_SESSION, &held);
     assert_line(
         &shell(trio, 3, &kill).ok(),
@@ -162,11 +168,13 @@ fn end_the_lock(trio: &Trio, page: &mut Page) {
         &shell(trio, 1, &kill).refused(),
         &["has closed or expired", "127.0.0.1:"],
     );
+
     let sessions = shell(trio, 1, page.next("sessions")).ok();
     assert!(
         sessions.contains(&waiting) && !sessions.contains(&held),
         "{sessions}"
     );
+
     let audit = || std::fs::read_to_string(trio.dir().join("logs3/zookeeper_audit.log")).unwrap();
     eventually("the audit log has it", || audit().contains("killSession"));
     assert_line(
@@ -297,6 +305,7 @@ pub(crate) fn single(name: &str, lines: &str) -> (Scratch, Single) {
 fn mistakes_get_a_message_that_names_the_cause() {
     let (scratch, server) = single("incident-mistakes", "");
     create(&server.client(), "/a", "");
+
     for (line, cause) in [
         ("session 0x123", "is unknown"),
         ("session banana", "expected one such as 0x"),
@@ -332,6 +341,7 @@ fn mistakes_get_a_message_that_names_the_cause() {
             &[cause],
         );
     }
+
     assert_line(
         &run(server.port, &scratch.0, &["changes", "/never"], b"").err,
         &["no change of /never", "does not exist now"],
@@ -385,12 +395,14 @@ fn a_hangup_stops_the_server_cleanly_unless_it_is_ignored() {
             .args([disposition, env!("CARGO_BIN_EXE_oxkeeper"), "server"])
             .arg(&config);
         let server = Single::of(as_server(command));
+
         signal(&server.child, 1);
         let log = if expected.starts_with("SIGHUP") {
             server.end().1
         } else {
             server.stop()
         };
+
         assert_line(&log.join("\n"), &[expected]);
         assert_line(log.last().unwrap(), &["stopped"]);
     }
@@ -539,6 +551,7 @@ fn changes_reads_a_released_backup_archive() {
         .args(["changes", "-R", archive, "/"])
         .output()
         .unwrap();
+
     assert_line(
         &String::from_utf8_lossy(&output.stdout),
         &["0x100000029  delete  /app/gone"],

@@ -147,6 +147,7 @@ fn parts_of_a_multi_read_fail_alone_in_keepers_form() {
     let (_scratch, _server, mut client) = start("");
     client.ok(create("/d", b"data", 0));
     client.ok(create_as(1, "/d/secret", b"", 2, 0));
+
     let reads = [
         get("/d"),
         get("/none"),
@@ -159,6 +160,7 @@ fn parts_of_a_multi_read_fail_alone_in_keepers_form() {
         op(506, "/d", &[0, ALL, 0, 0]),
         get("/d/secret"),
     ];
+
     let alone = reads.clone().map(|read| (read.0, client.call(read)));
     assert_eq!(
         alone.iter().filter(|(_, reply)| reply.error != Ok).count(),
@@ -171,6 +173,7 @@ fn parts_of_a_multi_read_fail_alone_in_keepers_form() {
 #[test]
 fn lone_writes_have_plain_responses() {
     let (_scratch, _server, mut client) = start("");
+
     let created = client.call(create_if_not_exists("/a", b"first", 0));
     let stat = client.stat("/a");
     assert_eq!((created.body, created.zxid), (sized("/a"), stat.czxid));
@@ -184,6 +187,7 @@ fn lone_writes_have_plain_responses() {
         [sized("first"), stat_bytes(&stat)].concat()
     );
     assert_eq!(client.ok(create_if_not_exists("/", b"", 0)), sized("/"));
+
     client.ok(create_if_not_exists("/e", b"", 1));
     client.ok(create("/a/b", b"", 0));
     client.ok(op(
@@ -196,6 +200,7 @@ fn lone_writes_have_plain_responses() {
         sized("/a/b"),
         "it needs no CREATE on /a"
     );
+
     let stat = client.stat("/e");
     assert_ne!(stat.ephemeral_owner, 0);
     let mut cases = vec![
@@ -224,6 +229,7 @@ fn lone_writes_have_plain_responses() {
         other[last_byte_of_field] ^= 1;
         cases.push((op(504, "/e", &[int(-1), other].concat()), BadVersion));
     }
+
     for (request, expected) in cases {
         assert_eq!(client.status(request.clone()), expected, "{request:?}");
     }
@@ -286,6 +292,7 @@ fn quotas_and_the_audit_log_treat_create_if_not_exists_as_a_create() {
         "enforceQuota=true\naudit.enable=true\nlog.dir={}",
         logs.0.display()
     ));
+
     client.ok(create("/q", b"", 0));
     client.ok(create("/zookeeper/quota/q", b"", 0));
     client.ok(create(
@@ -298,6 +305,7 @@ fn quotas_and_the_audit_log_treat_create_if_not_exists_as_a_create() {
         b"count=0,bytes=0",
         0,
     ));
+
     client.ok(create_if_not_exists("/q/a", b"", 1));
     client.ok(create_if_not_exists("/q/a", b"", 1));
     assert_eq!(
@@ -313,6 +321,7 @@ fn quotas_and_the_audit_log_treat_create_if_not_exists_as_a_create() {
             create_if_not_exists("/m", b"", 0),
         ],
     ));
+
     server.stop();
     let log = std::fs::read_to_string(logs.0.join("zookeeper_audit.log")).unwrap();
     let records = log
@@ -489,6 +498,7 @@ fn large_multi_reads_share_one_budget() {
         MULTI_READ,
         vec![get(&format!("/{}", "x".repeat(100_000))); 60],
     );
+
     let mut stalled = [(); 2].map(|()| Wire::keeper(server.port, F220));
     for wire in &mut stalled {
         // One of the two is closed meanwhile.
@@ -498,6 +508,7 @@ fn large_multi_reads_share_one_budget() {
         );
     }
     server.wait_for_log("its multiRead exceeds largeRequestMaxBytes");
+
     drop(stalled);
     eventually("both are gone", || {
         ask(server.port, "mntr").contains("zk_num_alive_connections\t2\n")
@@ -517,6 +528,7 @@ fn a_multi_that_outgrows_its_record_is_explained_in_the_log() {
         ]
         .concat(),
     ));
+
     let owned = |n| {
         op(
             1,
@@ -524,6 +536,7 @@ fn a_multi_that_outgrows_its_record_is_explained_in_the_log() {
             &[sized(""), int(1), int(31), sized("auth"), sized(""), int(0)].concat(),
         )
     };
+
     assert_eq!(
         client.status(multi(MULTI, (0..20).map(owned))),
         MarshallingError
@@ -540,13 +553,16 @@ fn a_request_that_the_leader_cannot_take_is_not_replayed_for_ever() {
             text
         }
     });
+
     (2..=3).for_each(|id| trio.start_again(id));
     let (leader, _) = trio.wait_for_leader(2);
     trio.start_again(1);
     trio.wait_for_leader(3);
+
     let mut client = Wire::plain(trio.port(1));
     client.send([create("/big", &[0; 4_000_000], 0)]);
     assert!(client.is_closed());
+
     eventually("the cause is logged", || {
         trio.log(leader).contains("use the same jute.maxbuffer")
     });
@@ -626,7 +642,7 @@ async fn the_rust_client_gives_the_same_results_with_and_without_the_extensions(
                 .unwrap_err()
                 .is(NoNode)
         );
-        let answers = client
+        let results = client
             .multi_read()
             .get("/none")
             .children("/p")
@@ -634,7 +650,7 @@ async fn the_rust_client_gives_the_same_results_with_and_without_the_extensions(
             .await
             .unwrap();
         assert_eq!(
-            answers,
+            results,
             [
                 oxkeeper_client::ReadAnswer::Error(-101),
                 oxkeeper_client::ReadAnswer::Children(vec![])

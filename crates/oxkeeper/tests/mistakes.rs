@@ -38,6 +38,7 @@ impl Ensemble {
                 )
             )
         });
+
         Ensemble {
             trio,
             metrics_ports,
@@ -271,13 +272,16 @@ fn an_emptied_server_does_not_help_a_lagging_one_to_a_quorum() {
         ensemble.start(&[1, 2, 3]);
         ensemble.create(3, "/early");
         ensemble.all_serve(&["/early"]);
+
         ensemble.kill(&[1]);
         ensemble.create(2, "/late");
         ensemble.kill(&[2, 3]);
         sh(ensemble.dir(), "rm -r data2/version-2");
+
         ensemble.start(&[1, 2]);
         ensemble.wait_for_metric(2, "oxkeeper_degraded");
         assert_eq!((ensemble.mode(1), ensemble.mode(2)), (None, None));
+
         ensemble.start(&[3]);
         ensemble.all_serve(&["/early", "/late"]);
     }
@@ -350,6 +354,7 @@ fn a_diverged_member_keeps_a_copy_and_repairs_itself() {
     // ZooKeeper leaves no trace of a standalone run, so only the digests show it.
     for leaves_trace in [true, false] {
         let mut ensemble = Ensemble::with_node("standalone", "", "/shared");
+
         // The other two then write under the zxids that the standalone run takes.
         let one = ensemble.wait_for_leader(3).1[0];
         ensemble.kill(&[one]);
@@ -359,10 +364,12 @@ fn a_diverged_member_keeps_a_copy_and_repairs_itself() {
             sh(&ensemble.data(one), "cp ../.history version-2");
         }
         (0..3).for_each(|n| ensemble.create(2, &format!("/{n}")));
+
         ensemble.start(&[one]);
         ensemble.wait_for_metric(one, "oxkeeper_divergences_total");
         ensemble.wait_for_metric(one, "oxkeeper_replaced_copies_total");
         ensemble.all_serve(&["/0", "/1", "/2", "/shared"]);
+
         let copy = &copies_with(&ensemble.data(one), "/alone")[0];
         ensemble.wait_for_log(one, &copy.to_string_lossy());
         sh(
@@ -376,6 +383,7 @@ fn a_diverged_member_keeps_a_copy_and_repairs_itself() {
 fn members_with_equal_zxids_compare_their_digests() {
     let mut ensemble = Ensemble::with_node("diverged-leader", "", "/shared");
     ensemble.trio.stop();
+
     // All three reach the same zxid, and nothing but the digest tells them apart.
     sh(
         ensemble.dir(),
@@ -388,10 +396,12 @@ fn members_with_equal_zxids_compare_their_digests() {
         ensemble.dir(),
         "rm -r data2/version-2; cp -r data1/version-2 data2; rm data?/version-2/.history",
     );
+
     ensemble.start(&[1, 2]);
     eventually("two voters are up", || {
         ensemble.mode(1).is_some() && ensemble.mode(2).is_some()
     });
+
     ensemble.start(&[3]);
     ensemble.wait_for_metric(3, "oxkeeper_replaced_copies_total");
     ensemble.all_serve(&["/majority", "/shared"]);
@@ -431,15 +441,18 @@ fn ordinary_catch_ups_leave_no_copies() {
                 .count()
         };
         let before = snapshots(&ensemble);
+
         ensemble.kill(&[leader]);
         let client = ensemble.client(ensemble.wait_for_leader(2).0);
         for _ in 0..510 {
             client.set("/a", b"x", -1).unwrap();
         }
+
         ensemble.start(&[leader]);
         ensemble.all_serve(&["/a"]);
         eventually("it logs the snapshot", || snapshots(&ensemble) > before);
     }
+
     assert_eq!(copies_with(ensemble.dir(), "ZK"), Vec::<PathBuf>::new());
 }
 
@@ -474,6 +487,7 @@ fn a_start_without_one_of_its_volumes_changes_nothing() {
     let mut ensemble = Ensemble::with_node("unmounted", "dataLogDir={log}\n", "/a");
     ensemble.trio.stop();
     let other = Ensemble::with_node("other-logs", "dataLogDir={log}\n", "/b");
+
     sh(
         ensemble.dir(),
         "mv data2/version-2 snapshots; mv txnlog3 own",
@@ -482,6 +496,7 @@ fn a_start_without_one_of_its_volumes_changes_nothing() {
         ensemble.dir(),
         &format!("cp -r {}/txnlog3 .", other.dir().display()),
     );
+
     for (id, cause) in [(2, "correct dataDir"), (3, "different ensembles")] {
         let data_files = |ensemble: &Ensemble| {
             files(ensemble.dir())
@@ -489,6 +504,7 @@ fn a_start_without_one_of_its_volumes_changes_nothing() {
                 .filter(|(path, _)| path.to_string_lossy().contains("version-2"))
                 .collect::<Vec<_>>()
         };
+
         let before = data_files(&ensemble);
         ensemble.start(&[id]);
         assert_eq!(ensemble.trio.wait(id).code(), Some(1));
@@ -497,6 +513,7 @@ fn a_start_without_one_of_its_volumes_changes_nothing() {
             "server {id}"
         );
     }
+
     sh(
         ensemble.dir(),
         "rm -r txnlog3; mv snapshots data2/version-2; mv own txnlog3",
@@ -574,6 +591,7 @@ fn the_writes_of_a_standalone_zookeeper_are_kept() {
         let mut ensemble = Ensemble::with_node("zookeeper-alone", "", "/shared");
         let follower = ensemble.wait_for_leader(3).1[0];
         ensemble.kill(&[follower]);
+
         // ZooKeeper leaves the hidden files as they are.
         let hidden = format!("data{follower}/version-2");
         sh(
@@ -585,6 +603,7 @@ fn the_writes_of_a_standalone_zookeeper_are_kept() {
             ensemble.dir(),
             &format!("cp .history .lastSynced {hidden}; cd {hidden}{ending}"),
         );
+
         ensemble.start(&[follower]);
         ensemble.wait_for_metric(follower, "oxkeeper_replaced_copies_total");
         ensemble.all_serve(&["/shared"]);

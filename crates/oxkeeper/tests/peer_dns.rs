@@ -35,10 +35,12 @@ fn a_running_server_finds_a_peer_whose_address_has_changed() {
     let point_to =
         |address| fs::write(trio.dir().join("hosts"), format!("{address} moving.test\n")).unwrap();
     point_to("127.0.0.2");
+
     let probe = with_hosts(trio.dir()).arg("true").output();
     if !probe.as_ref().is_ok_and(|output| output.status.success()) {
         return skip(&format!("user namespaces: {probe:?}"));
     }
+
     let start = |id| {
         let mut command = with_hosts(trio.dir());
         command
@@ -46,6 +48,7 @@ fn a_running_server_finds_a_peer_whose_address_has_changed() {
             .arg(trio.config(id));
         Single::of(command)
     };
+
     let _first = start(1);
     for address in ["127.0.0.2", "127.0.0.3"] {
         point_to(address);
@@ -53,6 +56,7 @@ fn a_running_server_finds_a_peer_whose_address_has_changed() {
         // The higher ID leads, so server 1 has to dial the name.
         assert_eq!(trio.wait_for_leader(2), (2, vec![1]));
         assert!(std::net::TcpStream::connect((address, trio.peer_port(2, true))).is_ok());
+
         drop(second);
         eventually("server 1 loses its leader", || trio.mode(1).is_none());
     }

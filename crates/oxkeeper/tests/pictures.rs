@@ -57,6 +57,7 @@ fn the_shell_in_action() {
             ("/next/workers/berlin", ""),
         ],
     );
+
     let mut window = Window::open(coloured(shell(server.port, &scratch.0)), 90, 24);
     window.shows("(CONNECTED) 0]");
     window.types("\x0cls /app\r");
@@ -65,6 +66,7 @@ fn the_shell_in_action() {
     window.shows("(CONNECTED) 2]");
     window.types("diff -u /app /next\r");
     window.shows("(CONNECTED) 3]");
+
     // The second Tab lists the candidates, and one more letter selects one.
     window.types("get /app/config/\t\t");
     window.shows("database  timeout");
@@ -74,6 +76,7 @@ fn the_shell_in_action() {
     window.shows("\ndb1:5432\n");
     window.types("set ");
     window.shows("path data");
+
     keep(
         "shell.svg",
         &svg(
@@ -81,6 +84,7 @@ fn the_shell_in_action() {
             "The shell: ls, tree, diff, completion, and a usage hint",
         ),
     );
+
     window.types("\x15\x04");
     window.ends();
 }
@@ -90,6 +94,7 @@ fn three_servers_at_work() {
     let trio = Trio::start("picture-top");
     trio.wait_for_leader(3);
     create(&trio.client(1), &[("/app", ""), ("/app/config", "")]);
+
     let is_over = AtomicBool::new(false);
     std::thread::scope(|scope| {
         for id in 1..=3 {
@@ -103,6 +108,7 @@ fn three_servers_at_work() {
                 }
             });
         }
+
         // Stops the clients even if a check fails, because the scope waits for them.
         struct Over<'a>(&'a AtomicBool);
         impl Drop for Over<'_> {
@@ -111,6 +117,7 @@ fn three_servers_at_work() {
             }
         }
         let _over = Over(&is_over);
+
         let servers: Vec<String> = (1..=3)
             .map(|id| format!("127.0.0.1:{}", trio.port(id)))
             .collect();
@@ -124,6 +131,7 @@ fn three_servers_at_work() {
                 .collect();
             rows.len() == 3 && rows.iter().all(|row| !row.contains(" - "))
         });
+
         keep(
             "top.svg",
             &svg(
@@ -131,6 +139,7 @@ fn three_servers_at_work() {
                 "top: three servers, one of them the leader",
             ),
         );
+
         window.types("q");
         window.ends();
     });

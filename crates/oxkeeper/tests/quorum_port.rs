@@ -85,18 +85,16 @@ fn a_follower_that_falls_silent_is_dropped_after_sync_limit_while_the_others_are
     let mut pair = Pair::start("silent-follower", 600, FOR_EVER, 10, "");
     let client = pair.trio.client(pair.follower);
     let before = epoch(&client);
+
     let start = Instant::now();
     let (mut silent, _) = Link::in_sync(pair.port(), SCRIPTED as i64);
     // The same applies to a non-member that responds to pings but logs nothing.
     let (mut idle, _) = Link::in_sync(pair.port(), 99);
+
     std::thread::scope(|scope| {
         let silent = scope.spawn(|| {
             silent.closed();
-            assert_passed(
-                start,
-                Duration::from_secs(6),
-                "a follower that says nothing",
-            );
+            assert_passed(start, Duration::from_secs(6), "a silent follower");
         });
         let idle = scope.spawn(|| {
             while let Some(packet) = idle.next() {
@@ -119,6 +117,7 @@ fn a_follower_that_falls_silent_is_dropped_after_sync_limit_while_the_others_are
             std::thread::sleep(Duration::from_millis(20));
         }
     });
+
     pair.wait_reason(&silent, "no response within initLimit or syncLimit");
     pair.wait_reason(&idle, "no response within initLimit or syncLimit");
     assert_eq!(epoch(&client), before, "the leader has led all the time");
@@ -130,6 +129,7 @@ fn a_learner_that_takes_longer_than_init_limit_for_a_step_of_the_handshake_is_cl
     let mut pair = Pair::start("slow-learner", 100, 40, FOR_EVER, "");
     let client = pair.trio.client(pair.follower);
     let before = epoch(&client);
+
     let start = Instant::now();
     let nameless = Link::dial(pair.port());
     let mut half = Link::dial(pair.port());
@@ -139,12 +139,14 @@ fn a_learner_that_takes_longer_than_init_limit_for_a_step_of_the_handshake_is_cl
     introduced.expect("LEADERINFO");
     let (mut synced, _) = Link::discover(pair.port(), SCRIPTED as i64, Zxid::NONE);
     synced.history();
+
     for mut link in [nameless, half, introduced, synced] {
         link.closed();
         assert_passed(start, Duration::from_secs(4), "a learner that is slow");
         pair.wait_reason(&link, "no response within initLimit or syncLimit");
         client.set("/", b"on", -1).unwrap();
     }
+
     assert_eq!(epoch(&client), before, "the leader has led all the time");
     pair.trio.stop();
 }
@@ -155,6 +157,7 @@ fn synchronise_slowly(port: u16) -> Option<()> {
     const SLOW_FOR: Duration = Duration::from_secs(4);
     let (mut link, epoch) = Link::discover(port, SCRIPTED as i64, Zxid::ZERO);
     assert_eq!(link.next()?.name(), "SNAP");
+
     let start = Instant::now();
     // At most half is read slowly: the leader cannot see progress on the rest once that is in the
     // socket buffers.
@@ -165,6 +168,7 @@ fn synchronise_slowly(port: u16) -> Option<()> {
     })?;
     assert!(length > 20_000_000, "{length}");
     assert_passed(start, SLOW_FOR, "the snapshot takes so long");
+
     while link.next()?.name() != "NEWLEADER" {}
     link.try_send(&Packet::Ack {
         zxid: Zxid::new(epoch, 0),
@@ -183,11 +187,13 @@ fn a_learner_that_reads_its_snapshot_for_longer_than_init_limit_is_kept() {
             .create(&format!("/n{n}"), vec![n; 900_000], CreateMode::Persistent)
             .unwrap();
     }
+
     // The leader rightly drops a learner that a busy machine stalls for initLimit. One that limited
     // the whole transfer would fail every attempt.
     eventually("a slow learner is kept", || {
         synchronise_slowly(pair.port()).is_some()
     });
+
     // A learner that reads nothing is disconnected.
     let start = Instant::now();
     let (stuck, _) = Link::discover(pair.port(), 99, Zxid::ZERO);
@@ -210,6 +216,7 @@ fn a_learner_that_reads_its_snapshot_for_longer_than_init_limit_is_kept() {
 fn a_learner_that_sends_only_its_id_and_version_is_accepted() {
     // Like servers before 3.5, which send no membership version.
     let mut pair = Pair::start("short-introduction", 2000, 10, 5, "");
+
     let mut short = (SCRIPTED as i64).to_be_bytes().to_vec();
     short.extend_from_slice(&0x1_0000_i32.to_be_bytes());
     let mut link = Link::dial(pair.port());
@@ -217,6 +224,7 @@ fn a_learner_that_sends_only_its_id_and_version_is_accepted() {
     let Packet::LeaderInfo { epoch, .. } = link.expect("LEADERINFO") else {
         unreachable!()
     };
+
     let ack = oxkeeper_proto::quorum::AckEpoch {
         current_epoch: None,
         last_zxid: Zxid::NONE,
@@ -228,6 +236,7 @@ fn a_learner_that_sends_only_its_id_and_version_is_accepted() {
             .iter()
             .any(|packet| matches!(packet, Packet::Snap { .. }))
     );
+
     link.send(&Packet::Ack {
         zxid: Zxid::new(epoch, 0),
     });
@@ -250,6 +259,7 @@ fn refused(leader: usize) -> Vec<(&'static str, Bytes)> {
         .write(&mut bytes);
         Bytes::from(bytes)
     };
+
     let id = (SCRIPTED as i64).to_be_bytes();
     vec![
         (
@@ -311,6 +321,7 @@ fn invalid_handshakes_are_rejected_with_one_reason_and_no_side_effects() {
     let mut pair = Pair::start("refused", 2000, 10, 5, &more);
     let client = pair.trio.client(pair.follower);
     let before = epoch(&client);
+
     for (reason, bytes) in refused(pair.leader) {
         let mut link = Link::dial(pair.port());
         // An oversized packet is rejected before all of it has arrived.
@@ -322,6 +333,7 @@ fn invalid_handshakes_are_rejected_with_one_reason_and_no_side_effects() {
         pair.wait_reason(&link, reason);
         client.set("/", b"on", -1).unwrap();
     }
+
     // The longest and the shortest valid data, with an ID and a version.
     let mut data = [
         &(SCRIPTED as i64).to_be_bytes()[..],
@@ -331,12 +343,14 @@ fn invalid_handshakes_are_rejected_with_one_reason_and_no_side_effects() {
     let mut link = Link::dial(pair.port());
     link.send_bytes(&raw_packet(11, 0, Some(&data)));
     link.expect("LEADERINFO");
+
     data.resize(REQUEST_BYTES_MAX + EXTRA_BYTES, 0);
     let mut newer = Link::dial(pair.port());
     newer.send_bytes(&raw_packet(11, 0, Some(&data)));
     newer.expect("LEADERINFO");
     assert_eq!(link.closed(), []);
     pair.wait_reason(&link, "replaced by a newer connection");
+
     assert_eq!(epoch(&client), before, "the leader has led all the time");
     pair.trio.stop();
 }
@@ -346,22 +360,28 @@ fn a_non_member_is_synchronised_but_does_not_count() {
     let mut pair = Pair::start("stranger", 2000, 10, 5, "");
     let client = pair.trio.client(pair.leader);
     let before = epoch(&client);
+
     let mut boaster = Link::dial(pair.port());
     boaster.send(&Packet::FollowerInfo {
         accepted_epoch: Epoch(0x7fff_fff0),
         info: info(98),
     });
-    let Packet::LeaderInfo { epoch: told, .. } = boaster.expect("LEADERINFO") else {
+    let Packet::LeaderInfo {
+        epoch: proposed, ..
+    } = boaster.expect("LEADERINFO")
+    else {
         unreachable!()
     };
-    assert_eq!(told, before, "what it promised is nobody's business");
+    assert_eq!(proposed, before, "a non-member's accepted epoch is ignored");
+
     let (mut stranger, _) = Link::in_sync(pair.port(), 99);
     client.create("/a", b"", CreateMode::Persistent).unwrap();
     while stranger.next().expect("it is served").name() != "COMMIT" {}
+
     // A non-member does not count for the quorum.
     pair.trio.kill(pair.follower);
     stranger.closed();
-    eventually("it leads nobody", || {
+    eventually("the leader stops serving", || {
         pair.trio
             .ask(pair.leader, "srvr")
             .contains("not currently serving")
@@ -373,7 +393,8 @@ fn a_member_with_a_later_accepted_epoch_forces_a_higher_one() {
     let mut pair = Pair::start("later-epoch", 2000, 10, 5, "");
     let before = epoch(&pair.trio.client(pair.follower));
     let promised = Epoch(before.0 + 5);
-    let mut told = None;
+
+    let mut proposed = None;
     eventually("a leader of a later epoch", || {
         pair.settle();
         let Some(mut link) = Link::try_dial(pair.port()) else {
@@ -387,11 +408,12 @@ fn a_member_with_a_later_accepted_epoch_forces_a_higher_one() {
             },
         });
         if let Some(Packet::LeaderInfo { epoch, .. }) = link.next() {
-            told = Some(epoch);
+            proposed = Some(epoch);
         }
-        told.is_some()
+        proposed.is_some()
     });
-    assert!(told.unwrap() > promised, "{told:?}");
+
+    assert!(proposed.unwrap() > promised, "{proposed:?}");
     pair.settle();
     assert!(epoch(&pair.trio.client(pair.follower)) > promised);
     pair.trio.stop();
@@ -406,16 +428,18 @@ fn a_hanging_election_port_delays_no_peer_and_times_out() {
         leader: 0,
         follower: 0,
     };
+
     let start = Instant::now();
     pair.start_again();
-    let place = format!("127.0.0.1:{}", pair.trio.peer_port(SCRIPTED, true));
+    let address = format!("127.0.0.1:{}", pair.trio.peer_port(SCRIPTED, true));
     let line = format!(
-        "Cannot open channel to 3 at election address {place}: {place}: handshake timed out"
+        "Cannot open channel to 3 at election address {address}: {address}: handshake timed out"
     );
     for id in 1..=2 {
         eventually("the dial ends", || pair.trio.log(id).contains(&line));
     }
     assert_passed(start, Duration::from_millis(500), "a dial that hangs");
+
     drop(full);
     pair.trio
         .client(pair.follower)
@@ -451,6 +475,7 @@ fn two_epochs(pair: &mut Pair) -> (Zxid, Zxid) {
                 .create(&format!("/{name}{n}"), [7; 100], CreateMode::Persistent)
                 .unwrap();
         }
+
         // This is the last transaction.
         client.close().unwrap();
         let text = pair.trio.ask(pair.leader, "srvr");
@@ -460,6 +485,7 @@ fn two_epochs(pair: &mut Pair) -> (Zxid, Zxid) {
             .unwrap();
         Zxid(i64::from_str_radix(zxid, 16).unwrap())
     };
+
     let first = write(pair, "a", 20);
     pair.trio.stop();
     pair.start_again();
@@ -479,6 +505,7 @@ fn learners_get_a_diff_from_memory_or_a_snapshot_if_the_log_is_long() {
         (22, 4),
         "20 and 2 nodes, and a session each that comes and goes"
     );
+
     let old = first.epoch();
     let new = last.epoch();
     let diff = Packet::Diff { zxid: last };
@@ -487,11 +514,13 @@ fn learners_get_a_diff_from_memory_or_a_snapshot_if_the_log_is_long() {
         plan(&pair, Zxid::new(new, 2)),
         (diff.clone(), counters(new, 3..=4))
     );
+
     // No transaction has the zxid that begins an epoch.
     assert_eq!(
         plan(&pair, Zxid::new(new, 0)),
         (diff.clone(), counters(new, 1..=4))
     );
+
     let all = [counters(old, 21..=22), counters(new, 1..=4)].concat();
     assert_eq!(
         plan(&pair, Zxid::new(old, 20)),
@@ -503,6 +532,7 @@ fn learners_get_a_diff_from_memory_or_a_snapshot_if_the_log_is_long() {
         (Packet::Trunc { zxid: last }, vec![]),
         "ahead of all"
     );
+
     let snapshot = (Packet::Snap { zxid: last }, vec![]);
     // A divergent tail in an earlier epoch; a zxid before the in-memory history; no data; untrusted
     // data.
@@ -527,6 +557,7 @@ fn learners_get_a_diff_from_disk_if_the_log_is_short_and_complete() {
         "commitLogCount=6\nsnapshotSizeFactor=0",
     );
     let (first, last) = two_epochs(&mut pair);
+
     let all = [
         counters(first.epoch(), 6..=22),
         counters(last.epoch(), 1..=4),
@@ -536,6 +567,7 @@ fn learners_get_a_diff_from_disk_if_the_log_is_short_and_complete() {
         plan(&pair, Zxid::new(first.epoch(), 5)),
         (Packet::Diff { zxid: last }, all)
     );
+
     // A zxid from another history, which the log does not contain.
     assert_eq!(plan(&pair, Zxid(7)), (Packet::Snap { zxid: last }, vec![]));
     pair.trio.stop();

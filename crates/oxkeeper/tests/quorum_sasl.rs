@@ -106,6 +106,7 @@ fn three_rolling_restarts_enable_sasl() {
 fn no_peer_port_serves_a_connection_without_valid_credentials() {
     let trio = start("sasl-required", 3);
     let (leader, followers) = trio.wait_for_leader(3);
+
     let lost = |after, before| {
         let mut bytes = Vec::new();
         write_lost(ServerId(9), after, before, &mut bytes);
@@ -116,6 +117,7 @@ fn no_peer_port_serves_a_connection_without_valid_credentials() {
         .concat();
     let first = packet(0, 0, b"");
     let error = packet(-1, 0, b"");
+
     for (is_election, prefix) in [
         (false, Vec::new()),
         (true, greeting(&trio, followers[0])),
@@ -140,6 +142,7 @@ fn no_peer_port_serves_a_connection_without_valid_credentials() {
             assert!(exchange(&bad).ends_with(&error), "{prefix:?} {bad:?}");
         }
     }
+
     assert_eq!(trio.wait_for_leader(3).0, leader);
 }
 
@@ -202,11 +205,13 @@ fn members_that_were_all_rolled_back_poll_each_other() {
             .unwrap();
         (2..=3).for_each(|id| drop(trio.client(id).sync("/")));
         trio.stop();
+
         let wipe = std::process::Command::new("sh")
             .args(["-c", "rm data?/version-2/*"])
             .current_dir(trio.dir())
             .status();
         assert!(wipe.unwrap().success());
+
         (1..=3).for_each(|id| trio.start_again(id));
         let (leader, _) = trio.wait_for_leader(3);
         trio.wait_for_log(

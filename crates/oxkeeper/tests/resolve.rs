@@ -283,17 +283,20 @@ fn a_stopped_server_is_resolved_at_once() {
     let (mut trio, _) = ensemble("resolve-stopped");
     trio.kill(1);
     std::fs::remove_dir_all(trio.data(1).join("version-2")).unwrap();
+
     let report = String::from_utf8(try_sh(trio.dir(), "oxkeeper check zoo1.cfg").stdout).unwrap();
     assert!(
         report.contains("--discard") && !report.contains("ZOO_CFG"),
         "{report}"
     );
+
     sh(
         trio.dir(),
         "oxkeeper resolve --discard zoo1.cfg; ls txnlog1/version-2/replaced-*/log.*",
     );
     trio.start_again(1);
     all_serve(&trio);
+
     trio.stop();
     sh(
         trio.dir(),
@@ -442,6 +445,7 @@ fn a_standalone_server_with_an_empty_log_volume_advises_a_command_that_works() {
         .create("/a", b"", CreateMode::Persistent)
         .unwrap();
     running.stop();
+
     sh(&scratch.0, "rm -r txnlog/version-2");
     let error =
         String::from_utf8(server(&[config.to_str().unwrap()]).output().unwrap().stderr).unwrap();
@@ -449,6 +453,7 @@ fn a_standalone_server_with_an_empty_log_volume_advises_a_command_that_works() {
         error.matches("`oxkeeper").count() == 1 && !error.contains("--discard"),
         "{error}"
     );
+
     let command = between(&error, "run `", '`');
     let report = try_sh(&scratch.0, "oxkeeper verify zoo.cfg");
     assert!(
@@ -456,6 +461,7 @@ fn a_standalone_server_with_an_empty_log_volume_advises_a_command_that_works() {
         "{report:?}"
     );
     assert!(refusal(&scratch.0, "oxkeeper resolve --discard zoo.cfg").contains("standalone"));
+
     sh(&scratch.0, command);
     Single::start(&config).stop();
 }

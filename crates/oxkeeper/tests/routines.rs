@@ -15,6 +15,7 @@ fn another_ensembles_files_beneath_the_hidden_ones_change_nothing() {
         production.start(&[1, 2, 3]);
         production.wait_for_leader(3);
     }
+
     production.kill(&[1, 2, 3]);
     sh(
         &production.data(1),
@@ -23,6 +24,7 @@ fn another_ensembles_files_beneath_the_hidden_ones_change_nothing() {
             staging.data(1).display()
         ),
     );
+
     production.start(&[1, 2, 3]);
     eventually("the other two serve", || {
         production.mode(2).is_some() && production.mode(3).is_some()
@@ -35,6 +37,7 @@ fn old_volumes_follow_the_server_that_stayed() {
     for is_standalone in [true, false] {
         let mut ensemble = Ensemble::with_node("scale", "", "/three");
         ensemble.trio.stop();
+
         if is_standalone {
             ensemble.run_standalone(1, "/one");
         } else {
@@ -47,6 +50,7 @@ fn old_volumes_follow_the_server_that_stayed() {
             ensemble.kill(&[1]);
             sh(ensemble.dir(), "mv zoo1.cfg.three zoo1.cfg");
         }
+
         // They elect each other, and so have the later epoch.
         for _ in 0..2 {
             ensemble.start(&[2, 3]);
@@ -56,6 +60,7 @@ fn old_volumes_follow_the_server_that_stayed() {
             );
             ensemble.kill(&[2, 3]);
         }
+
         ensemble.start(&[1, 2]);
         ensemble.wait_for_leader(2);
         ensemble.start(&[3]);
@@ -137,6 +142,7 @@ fn a_clone_that_returns_after_a_stop_does_not_replace_later_writes() {
     ensemble.create(3, "/production");
     ensemble.all_serve(&["/early", "/production"]);
     ensemble.kill(&[1, 2, 3]);
+
     sh(
         ensemble.dir(),
         "mkdir production; mv data? production; mv clone/* .",
@@ -145,9 +151,11 @@ fn a_clone_that_returns_after_a_stop_does_not_replace_later_writes() {
     ensemble.create(3, "/staging");
     ensemble.all_serve(&["/early", "/staging"]);
     ensemble.kill(&[1, 2, 3]);
+
     sh(ensemble.dir(), "rm -r data[23]; mv production/data[23] .");
     ensemble.start(&[2, 3]);
     ensemble.wait_for_leader(2);
+
     ensemble.start(&[1]);
     ensemble.follow_advice(1, "--discard");
     ensemble.all_serve(&["/early", "/production"]);

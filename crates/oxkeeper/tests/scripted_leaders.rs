@@ -44,6 +44,7 @@ fn history(trio: &Trio, wanted: impl Fn(&str) -> bool) -> Zxid {
             .filter_map(|name| i64::from_str_radix(name.strip_prefix("snapshot.")?, 16).ok())
             .max()
     };
+
     let client = server.client();
     eventually("it takes a snapshot", || {
         client
@@ -53,10 +54,12 @@ fn history(trio: &Trio, wanted: impl Fn(&str) -> bool) -> Zxid {
     });
     client.close().unwrap();
     server.stop();
+
     std::fs::create_dir_all(&to).unwrap();
     for name in files().filter(|name| wanted(name)) {
         std::fs::copy(from.join(&name), to.join(&name)).unwrap();
     }
+
     Zxid(newest().unwrap())
 }
 
@@ -67,17 +70,20 @@ fn a_failed_truncation_keeps_the_history_and_requests_a_snapshot() {
     let last = history(&trio, |name| {
         name.starts_with("snapshot.") && name != "snapshot.0"
     });
+
     let leader = Candidate::of(&trio);
     trio.start_again(1);
     let mut link = leader.accept();
     assert_eq!(link.lead(2).last_zxid, last);
     link.send(&Packet::Trunc { zxid: Zxid(1) });
     link.closed();
+
     // It reports to the next leader that it needs a snapshot,
     let mut link = leader.accept();
     assert_eq!(link.lead(3).last_zxid, Zxid::NONE);
     trio.wait_for_log(1, "Truncating log to get in sync with the leader 0x1");
     trio.wait_for_log(1, "cannot truncate the log to the leader's zxid");
+
     // and has kept its data.
     trio.kill(1);
     drop(link);
@@ -91,26 +97,30 @@ fn a_corrupt_log_is_not_truncated_and_a_snapshot_is_requested() {
     history(&trio, |name| {
         name == "snapshot.0" || name.starts_with("log.")
     });
+
     let leader = Candidate::of(&trio);
     trio.start_again(1);
     let mut link = leader.accept();
     let last = link.lead(2).last_zxid;
+
     // A byte of the first log is corrupted while the server runs.
     let log = trio.data(1).join("version-2/log.1");
     let bytes = std::fs::read(&log).unwrap();
-    let place = bytes
+    let offset = bytes
         .windows(4)
         .position(|window| window == b"/n00")
         .expect("a node was made in it");
     let mut damaged = bytes.clone();
-    damaged[place + 1] ^= 1;
+    damaged[offset + 1] ^= 1;
     std::fs::write(&log, &damaged).unwrap();
+
     link.send(&Packet::Trunc {
         zxid: Zxid(last.0 - 1),
     });
     link.closed();
     let mut link = leader.accept();
     assert_eq!(link.lead(3).last_zxid, Zxid::NONE);
+
     // With the byte restored, it restarts with all its data.
     assert_eq!(std::fs::read(&log).unwrap(), damaged);
     trio.kill(1);
@@ -183,16 +193,19 @@ fn a_silent_leader_times_out_after_sync_limit_and_is_followed_again() {
     let mut link = leader.accept();
     link.establish(2);
     eventually("it serves", || trio.mode(1).as_deref() == Some("follower"));
+
     let ping = Packet::Ping {
         zxid: Zxid::new(Epoch(2), 0),
         touched: None,
     };
     link.send(&ping);
     link.expect("PING");
+
     let silent = Instant::now();
     link.send(&ping);
     link.closed();
     assert_passed(silent, ticks(20), "a silent leader is given up");
+
     let mut link = leader.accept();
     link.establish(3);
     eventually("it serves again", || {
@@ -208,26 +221,31 @@ fn a_leader_that_stalls_before_newleader_times_out_after_init_limit() {
     let leader = Candidate::of(&trio);
     trio.start_again(1);
     let limit = ticks(20);
+
     // The leader accepts the connection, and sends nothing.
     let mut link = leader.accept();
     link.expect("FOLLOWERINFO");
     link.closed();
+
     // The leader sends only its epoch.
     let mut link = leader.accept();
     let silent = Instant::now();
     link.lead(2);
     link.closed();
-    assert_passed(silent, limit, "behind ACKEPOCH");
+    assert_passed(silent, limit, "after ACKEPOCH");
+
     // Everything but NEWLEADER.
     let mut link = leader.accept();
     let last = link.lead(3).last_zxid;
     let silent = Instant::now();
     link.send(&Packet::Diff { zxid: last });
     link.closed();
-    assert_passed(silent, limit, "behind DIFF");
+    assert_passed(silent, limit, "after DIFF");
+
     let mut link = leader.accept();
     link.establish(4);
     eventually("it serves", || trio.mode(1).as_deref() == Some("follower"));
+
     let timeouts = || {
         trio.log(1)
             .matches("no response within initLimit or syncLimit")
@@ -267,6 +285,7 @@ fn a_hanging_connect_ends_at_its_own_limit_or_init_limit() {
         let full = FullPort::on(port);
         let elsewhere = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let mut leader = Candidate::with(elsewhere, trio.peer_port(1, true));
+
         let start = Instant::now();
         trio.start_again(1);
         // With equal limits, consensus may give up on the leader just before the connect times out.
@@ -281,6 +300,7 @@ fn a_hanging_connect_ends_at_its_own_limit_or_init_limit() {
             let given_up = format!("cannot connect to leader 3 at 127.0.0.1:{port}");
             trio.wait_for_log(1, &given_up);
         }
+
         // It starts a new election, and follows this leader once it responds.
         leader.quorum_port = full.free();
         let mut link = leader.accept();
@@ -299,6 +319,7 @@ fn a_refused_connect_is_tried_five_times() {
     );
     let elsewhere = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let leader = Candidate::with(elsewhere, trio.peer_port(1, true));
+
     let start = Instant::now();
     trio.start_again(1);
     let port = trio.peer_port(SCRIPTED, false);
@@ -309,7 +330,8 @@ fn a_refused_connect_is_tried_five_times() {
             ))
             .count()
     };
-    eventually("it looks again, and dials again", || tries(1) > 1);
+
+    eventually("it dials again after a new election", || tries(1) > 1);
     assert_passed(
         start,
         Duration::from_millis(800),
@@ -355,6 +377,7 @@ fn a_read_sees_what_had_arrived_before_it() {
     trio.start_again(1);
     let mut link = leader.accept();
     link.establish(1);
+
     let client = std::thread::scope(|scope| {
         let client = scope.spawn(|| trio.client(1));
         let Packet::Request {
@@ -376,6 +399,7 @@ fn a_read_sees_what_had_arrived_before_it() {
         ));
         client.join().unwrap()
     });
+
     let set = |counter: u32| {
         let header = TxnHeader {
             session: client.session(),
@@ -395,6 +419,7 @@ fn a_read_sees_what_had_arrived_before_it() {
         )
     };
     let read = || String::from_utf8(client.get("/", false).unwrap().0.unwrap()).unwrap();
+
     let mut begun = Vec::new();
     for counter in 2..1000 {
         // The rest of the previous packet, and all but the last byte of the next.
@@ -411,6 +436,7 @@ fn a_read_sees_what_had_arrived_before_it() {
             before,
             "before the COMMIT of {counter} has come as a whole"
         );
+
         begun = next[next.len() - 1..].to_vec();
         if counter % 2 == 0 {
             link.send_bytes(&begun);
@@ -418,6 +444,7 @@ fn a_read_sees_what_had_arrived_before_it() {
             assert_eq!(read(), counter.to_string());
         }
     }
+
     drop(link);
     trio.kill(1);
 }
@@ -430,6 +457,7 @@ fn a_digest_mismatch_is_reported_and_the_follower_keeps_serving() {
     let mut link = leader.accept();
     link.establish(1);
     eventually("it serves", || trio.mode(1).as_deref() == Some("follower"));
+
     let counted = || {
         let mntr = trio.ask(1, "mntr");
         mntr.lines().find_map(|line| {
@@ -438,6 +466,7 @@ fn a_digest_mismatch_is_reported_and_the_follower_keeps_serving() {
                 .ok()
         })
     };
+
     for counter in 1..=3 {
         let header = TxnHeader {
             session: SessionId(1),
@@ -457,6 +486,7 @@ fn a_digest_mismatch_is_reported_and_the_follower_keeps_serving() {
         };
         link.send_bytes(&committed_with(header, txn, Some(digest)));
     }
+
     eventually("it has counted them", || counted() == Some(3));
     trio.wait_for_log(
         1,
@@ -473,6 +503,7 @@ fn a_digest_mismatch_is_reported_and_the_follower_keeps_serving() {
         "{said}"
     );
     assert_eq!(trio.mode(1).as_deref(), Some("follower"));
+
     drop(link);
     trio.kill(1);
 }

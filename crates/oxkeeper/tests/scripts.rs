@@ -211,6 +211,7 @@ fn commands_that_need_no_server_work() {
         env!("CARGO_PKG_VERSION")
     );
     assert_eq!(home.server(&["version"]), home.said(&version));
+
     let (code, out, _) = home.server(&["print-cmd"]);
     let file = |name: &str| home.path(name).display().to_string();
     let logs = file("bin/../logs");
@@ -221,6 +222,7 @@ fn commands_that_need_no_server_work() {
         file("bin/../conf/zoo.cfg")
     );
     assert!(code == 0 && out.ends_with(&expected), "{out}");
+
     assert_eq!(
         home.server(&["print-classpath"]),
         home.said(&format!("CLASSPATH={}:\n", file("bin/../conf")))
@@ -230,6 +232,7 @@ fn commands_that_need_no_server_work() {
             .1
             .starts_with("There is nothing to upgrade")
     );
+
     let disabled = run(home
         .command("zkServer.sh", &["version"])
         .env("JMXDISABLE", "true"));
@@ -237,6 +240,7 @@ fn commands_that_need_no_server_work() {
         disabled.2.starts_with("JMX disabled by user request\n"),
         "{disabled:?}"
     );
+
     let by_name = run(home
         .command("zkServer.sh", &["version"])
         .env("ZOOCFGDIR", "/etc/zk")
@@ -245,6 +249,7 @@ fn commands_that_need_no_server_work() {
         by_name.2.ends_with("Using config: /etc/zk/a.cfg\n"),
         "{by_name:?}"
     );
+
     std::fs::remove_dir_all(home.path("conf")).unwrap();
     let (_, _, err) = home.server(&["version"]);
     assert!(
@@ -266,6 +271,7 @@ fn errors_name_the_fix_and_exit_with_status_1() {
             "{expected}: {done:?}"
         );
     };
+
     refused(home.server(&[]), "", "bin/zkServer.sh: expected a command");
     refused(
         home.server(&["begin"]),
@@ -284,6 +290,7 @@ fn errors_name_the_fix_and_exit_with_status_1() {
             "conf/none.cfg: configuration file not found; create it",
         );
     }
+
     std::fs::write(home.path("file"), "").unwrap();
     let with =
         |name: &str, value: &str| run(home.command("zkServer.sh", &["start"]).env(name, value));
@@ -302,13 +309,15 @@ fn errors_name_the_fix_and_exit_with_status_1() {
         home.path("data").display()
     );
     refused(with("ZOO_DATADIR_AUTOCREATE_DISABLE", "1"), &missing, "");
+
     home.configure("tickTime=soon");
     refused(
         home.server(&["start"]),
         "Starting zookeeper ... FAILED TO START\n",
         "tickTime=soon: expected a whole number",
     );
-    assert_eq!(home.process(), "", "no file is left that names nobody");
+    assert_eq!(home.process(), "", "no stale PID file is left");
+
     std::fs::write(home.path("conf/zoo.cfg"), "clientPort=1\n").unwrap();
     refused(
         home.server(&["start"]),
@@ -323,6 +332,7 @@ fn a_reused_pid_is_not_signalled() {
     std::fs::create_dir(home.path("data")).unwrap();
     let mut other = Command::new("sleep").arg("600").spawn().unwrap();
     let file = home.path("data/zookeeper_server.pid");
+
     std::fs::write(&file, other.id().to_string()).unwrap();
     let (code, out, err) = home.server(&["stop"]);
     assert_eq!(
@@ -333,6 +343,7 @@ fn a_reused_pid_is_not_signalled() {
         err.contains("stale PID file, no server has that PID") && !file.exists(),
         "{err}"
     );
+
     std::fs::write(&file, other.id().to_string()).unwrap();
     assert_eq!(
         home.server(&["start"]).1,
@@ -341,6 +352,7 @@ fn a_reused_pid_is_not_signalled() {
     assert!(other.try_wait().unwrap().is_none(), "it still runs");
     other.kill().unwrap();
     other.wait().unwrap();
+
     // The same after the server was killed.
     home.wait_for_mode();
     signal_descendant(&home.process(), 9);
@@ -363,11 +375,13 @@ fn environment_files_are_sourced_by_a_shell() {
          ZOO_LOG4J_PROP=DEBUG,ROLLINGFILE\n",
     )
     .unwrap();
+
     assert_eq!(
         home.server(&["start"]).1,
         "reading start\nStarting zookeeper ... STARTED\n"
     );
     home.wait_for_mode();
+
     let log = home.wait_for_log(
         "own-logs/zookeeper-zoo-server-here.log",
         "\"message\":\"binding to port ",
@@ -387,11 +401,13 @@ fn environment_files_are_sourced_by_a_shell() {
             .1
             .contains(" -Dzookeeper.root.logger=\"DEBUG,ROLLINGFILE\" ")
     );
+
     assert!(!home.path("data/zookeeper_server.pid").exists());
     let stopped = run(home
         .command("zkServer.sh", &["stop"])
         .env("ZOOPIDFILE", "own/pid"));
     assert_eq!(stopped.1, "reading stop\nStopping zookeeper ... STOPPED\n");
+
     std::fs::write(home.path("conf/java.env"), "exit 7\n").unwrap();
     let (code, _, err) = home.server(&["start"]);
     assert!(
@@ -411,6 +427,7 @@ fn in_the_foreground_the_server_takes_the_place_of_the_script() {
             .stderr(Stdio::null());
         let mut script = command.spawn().unwrap();
         home.wait_for_mode();
+
         let children = read(Path::new(&format!(
             "/proc/{0}/task/{0}/children",
             script.id()
@@ -425,6 +442,7 @@ fn in_the_foreground_the_server_takes_the_place_of_the_script() {
             name.contains("oxkeeper\0server\0") && !name.contains("log.file"),
             "{name:?}"
         );
+
         signal_descendant(&server, 15);
         assert_eq!(wait(&mut script).code(), Some(0));
         let output = script.wait_with_output().unwrap();
@@ -440,9 +458,10 @@ fn in_the_foreground_the_server_takes_the_place_of_the_script() {
             assert!(said.contains(line), "{said}");
         }
     }
+
     assert!(
         !home.path("logs").exists(),
-        "whoever waits for it has its log"
+        "a foreground server logs to the console only"
     );
 }
 
@@ -470,8 +489,10 @@ fn status_finds_the_client_port_in_the_server_line() {
         };
         port + &lines.collect::<Vec<_>>().join("\n")
     });
+
     (1..=3).for_each(|id| trio.start_again(id));
     let (leader, _) = trio.wait_for_leader(3);
+
     let home = Home::new("script-status");
     for id in 1..=3 {
         let (code, out, _) = home.server(&["status", trio.config(id).to_str().unwrap()]);
@@ -574,6 +595,7 @@ fn log_files_rotate_and_keep_the_configured_number() {
     let config = home.path("conf/zoo.cfg");
     let log = |name: &str| home.path("own").join(name);
     let dir = format!("-Dzookeeper.log.dir={}", home.path("own").display());
+
     let server = Single::of(server(&[
         &dir,
         "-Dzookeeper.log.file=x.log",
@@ -583,6 +605,7 @@ fn log_files_rotate_and_keep_the_configured_number() {
         "-Dzookeeper.log.level=debug",
         config.to_str().unwrap(),
     ]));
+
     let said = server.stop();
     assert!(
         said.last().unwrap().ends_with("stopped")
@@ -688,8 +711,10 @@ fn four_letter_words_work_from_the_command_line() {
             "srvr",
         ]))
     };
+
     let (code, out, _) = word(server.port);
     assert!(code == 0 && out.ends_with("Node count: 5\n\n"), "{out}");
+
     server.stop();
     let (code, _, err) = word(home.port);
     assert!(
@@ -713,11 +738,13 @@ fn the_server_inherits_limits_umask_directory_and_properties_from_the_environmen
     let from_windows =
         "\u{feff}export JAVA_TOOL_OPTIONS=-Dzookeeper.4lw.commands.whitelist=ruok\r\n";
     std::fs::write(home.path("conf/java.env"), from_windows).unwrap();
+
     assert_eq!(
         home.server(&["start"]),
         home.said("Starting zookeeper ... STARTED\n")
     );
     home.wait_for_mode();
+
     assert_eq!(ask(home.port, "ruok"), "imok");
     let limits = read(Path::new(&format!("/proc/{}/limits", home.process())));
     let limits = limits.split_whitespace().collect::<Vec<_>>().join(" ");
@@ -739,6 +766,7 @@ fn the_server_inherits_limits_umask_directory_and_properties_from_the_environmen
             .1
             .contains(" '-Dzookeeper.log.dir=mine' ")
     );
+
     assert_eq!(home.server(&["stop"]).0, 0);
     let log = read(&home.path("conf/mine/zookeeper-zoo-server-here.log"));
     assert!(

@@ -132,6 +132,7 @@ fn a_node_longer_than_the_limit_in_a_snapshot_is_served_and_warned_of() {
         .create("/long", [b'x'; 5000], CreateMode::Persistent)
         .unwrap();
     let (_, stat) = client.get("/long", false).unwrap();
+
     let has_snapshot = || {
         let names = std::fs::read_dir(scratch.0.join("data/version-2"))
             .unwrap()
@@ -147,6 +148,7 @@ fn a_node_longer_than_the_limit_in_a_snapshot_is_served_and_warned_of() {
         has_snapshot()
     });
     server.stop();
+
     let server = Single::start(&scratch.config("jute.maxbuffer=1000"));
     let client = server.client();
     assert_eq!(
@@ -154,6 +156,7 @@ fn a_node_longer_than_the_limit_in_a_snapshot_is_served_and_warned_of() {
         Some(5000)
     );
     drop(client);
+
     let said = server.stop();
     let expected = "node /long of the snapshot has 5000 bytes, more than jute.maxbuffer and its \
                     extra size allow";
@@ -180,8 +183,8 @@ fn serves_and_shuts_down_cleanly_on_a_signal() {
     for number in [15, 2] {
         let scratch = Scratch::new(&format!("signal-{number}"));
         let server = Single::start(&scratch.config(""));
-        let answer = ask(server.port, "srvr");
-        assert!(answer.contains("Mode: standalone"), "{answer}");
+        let response = ask(server.port, "srvr");
+        assert!(response.contains("Mode: standalone"), "{response}");
         // An open connection must not delay the shutdown.
         let _idle = TcpStream::connect(("127.0.0.1", server.port)).unwrap();
         signal(&server.child, number);
@@ -203,10 +206,10 @@ fn the_short_form_of_the_arguments_works() {
         "5",
     ];
     let server = Single::of(server(&arguments));
-    let answer = ask(server.port, "conf");
+    let response = ask(server.port, "conf");
     assert!(
-        answer.contains("tickTime=1234\n") && answer.contains("maxClientCnxns=5\n"),
-        "{answer}"
+        response.contains("tickTime=1234\n") && response.contains("maxClientCnxns=5\n"),
+        "{response}"
     );
     server.stop();
 }
@@ -216,6 +219,7 @@ fn a_write_beyond_a_soft_quota_is_done_and_warned_of() {
     let scratch = Scratch::new("soft-quota");
     let server = Single::start(&scratch.config("enforceQuota=true"));
     let client = server.client();
+
     for (path, data) in [
         ("/q", ""),
         ("/zookeeper/quota/q", ""),
@@ -228,6 +232,7 @@ fn a_write_beyond_a_soft_quota_is_done_and_warned_of() {
             .create(path, data.as_bytes(), CreateMode::Persistent)
             .unwrap();
     }
+
     client.close().unwrap();
     let said = server.stop();
     let warnings: Vec<&str> = said
@@ -305,10 +310,12 @@ fn slow_requests_are_logged_with_their_stages() {
             "slowRequestThresholdMs={threshold}\nflushDelay=600000\nmaxWriteQueuePollTime=50"
         );
         let server = Single::start(&scratch.config(&lines));
+
         server
             .client()
             .create("/slow", b"secret", oxkeeper_client::CreateMode::Persistent)
             .unwrap();
+
         let log = server.stop().join("\n");
         let line = log
             .lines()

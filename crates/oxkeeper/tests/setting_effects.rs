@@ -36,11 +36,13 @@ fn path_statistics_log_the_most_requested_paths() {
     ];
     let server =
         Single::start(&scratch.config(&keys.map(|key| format!("pathStats.{key}\n")).concat()));
+
     let client = server.client();
     for path in ["/a/b/c", "/a/b/d", "/rare"] {
         client.exists(path, false).unwrap();
     }
     client.set("/", b"", -1).unwrap();
+
     let expected = ["top Read paths:", " /a/b : 2", "top Write paths:", " / : 1"];
     let is_report = |lines: &[String]| {
         lines
@@ -79,12 +81,14 @@ fn commit_log_count_decides_between_diff_and_snapshot() {
             .unwrap()
             .to_owned()
     };
+
     for (writes, needs_snapshot) in [(550, false), (650, true)] {
         // With the other follower down, an acknowledged write is in this one's log.
         trio.kill(followers[1]);
         client.set("/", b"", -1).unwrap();
         trio.start_again(followers[1]);
         trio.wait_for_leader(3);
+
         trio.kill(followers[0]);
         let before = snapshots(&trio);
         let pending: Vec<_> = (0..writes)
@@ -95,6 +99,7 @@ fn commit_log_count_decides_between_diff_and_snapshot() {
                 .into_iter()
                 .all(|write| write.unwrap().wait().is_ok())
         );
+
         trio.start_again(followers[0]);
         trio.wait_for_leader(3);
         assert_eq!(snapshots(&trio) != before, needs_snapshot);
@@ -188,6 +193,7 @@ mod sockets {
                     duplicate => Socket::from_raw_fd(duplicate),
                 }
             };
+
             // The launcher reserves each port with a UDP socket.
             if socket.r#type().ok() != Some(socket2::Type::STREAM) {
                 continue;
@@ -202,6 +208,7 @@ mod sockets {
                 _ => {}
             }
         }
+
         found
     }
 
@@ -233,6 +240,7 @@ mod sockets {
                  follower.nodelay={}\n",
                 !on
             );
+
             let trio = Trio::new(&format!("sockets-{on}"), |_, text, _| text + &lines);
             let _servers = [1, 2].map(|id| {
                 oxkeeper_server::Server::builder()
@@ -243,6 +251,7 @@ mod sockets {
             eventually("server 1 follows", || {
                 trio.mode(1).as_deref() == Some("follower")
             });
+
             assert_eq!(backlog(&of_port(trio.port(1))[0][0]), 17);
             let election = of_port(trio.peer_port(1, true));
             let quorum = of_port(trio.peer_port(2, false));
@@ -279,8 +288,10 @@ fn the_null_provider_leaves_only_the_version_and_state_in_mntr() {
         names.sort_unstable();
         names.join(" ")
     };
+
     let (_scratch, server) = crate::processes::single("null-metrics", null);
     assert_eq!(names(server.port), "zk_server_state zk_version");
+
     let mut trio = Trio::new("null-metrics", |_, text, _| text + null);
     (1..=2).for_each(|id| trio.start_again(id));
     trio.wait_for_leader(2);

@@ -43,10 +43,12 @@ fn runs_under_both_names_and_reports_its_connection_first() {
          WatchedEvent state:SyncConnected type:None path:null zxid: -1\n\
          [zookeeper]\n"
     );
+
     assert_eq!(
         run(&["-server", &host, "ls", "/"]),
         (expected.clone(), String::new(), Some(0))
     );
+
     let link = scratch.0.join("zkCli.sh");
     std::os::unix::fs::symlink(BINARY, &link).unwrap();
     let output = Command::new(link)
@@ -60,6 +62,7 @@ fn runs_under_both_names_and_reports_its_connection_first() {
 fn fails_at_once_with_the_cause_without_a_server() {
     let (_scratch, server) = single("shell-no-server", "");
     let dead = format!("127.0.0.1:{}", free_ports(1)[0]);
+
     let (_, said, code) = run(&["-server", &dead, "create", "/a"]);
     let expected = format!(
         "KeeperErrorCode = ConnectionLoss for /a: no server can be reached (last try: {dead}: "
@@ -69,6 +72,7 @@ fn fails_at_once_with_the_cause_without_a_server() {
         "{said}"
     );
     assert_eq!(code, Some(1));
+
     let (_, said, code) = run(&[
         "-server",
         &dead,
@@ -83,6 +87,7 @@ fn fails_at_once_with_the_cause_without_a_server() {
         "{said}"
     );
     assert_eq!(code, Some(1));
+
     // Either address may be tried first.
     let both = format!("{dead},127.0.0.1:{}", server.port);
     for _ in 0..6 {
@@ -105,6 +110,7 @@ fn start_up_errors_print_one_line_and_set_the_exit_code() {
     let file = file.to_str().unwrap();
     let none = scratch.0.join("none.cfg");
     let none = none.to_str().unwrap();
+
     for (words, said, code) in [
         (
             vec!["-server"],
@@ -165,9 +171,11 @@ fn jvm_properties_apply_and_the_file_overrides_them() {
             .output();
         texts(&output.unwrap())
     };
+
     let (_, said, code) = create(&[], "-Xmx256m -Djute.maxbuffer=300");
     assert!(said.contains("over the request limit of 300"), "{said}");
     assert_eq!(code, Some(1));
+
     let file = scratch.0.join("client.cfg");
     std::fs::write(&file, "# larger\njute.maxbuffer = 4000\n").unwrap();
     let file = ["-client-configuration", file.to_str().unwrap()];
@@ -221,19 +229,23 @@ fn an_idle_prompt_prints_watch_and_connection_events() {
     let proxy = Proxy::to(server.port);
     let mut shell = Open::new(&format!("127.0.0.1:{}", proxy.port()));
     shell.wait_for("state:SyncConnected type:None");
+
     shell.type_line("stat -w /later");
     shell.type_line("get -w /zookeeper");
     // The second command has completed, so both watches are set.
     shell.wait_for("CONNECTED) 1] ");
+
     proxy.cut();
     shell.wait_for("state:Disconnected type:None path:null");
     proxy.restore();
     shell.wait_for("state:SyncConnected type:None path:null");
+
     server
         .client()
         .create("/later", b"", CreateMode::Persistent)
         .unwrap();
     shell.wait_for("state:SyncConnected type:NodeCreated path:/later zxid: ");
+
     shell.type_line("quit");
     shell.wait_for("state:Closed type:None path:null");
     assert!(wait(&mut shell.child).success());
@@ -248,6 +260,7 @@ fn the_shell_obeys_disable_auto_watch_reset() {
         "CLIENT_JVMFLAGS",
         "-Dzookeeper.disableAutoWatchReset=true -Dzookeeper.shuffleDnsResponse=true",
     );
+
     let mut child = command
         .args(["--quiet", "watch", "/"])
         .stderr(Stdio::piped())
@@ -257,6 +270,7 @@ fn the_shell_obeys_disable_auto_watch_reset() {
         .lines()
         .map(Result::unwrap);
     let first = lines.next();
+
     proxy.cut();
     assert_eq!(
         (wait(&mut child).code(), first.as_deref()),

@@ -254,9 +254,9 @@ fn an_export_is_imported_with_its_acls_and_every_byte() {
 fn every_command_has_json_output() {
     let stage = Stage::new("shell-json");
     let one = |words: &[&str]| {
-        let mut answers = stage.json(words);
-        assert_eq!(answers.len(), 1, "{answers:?}");
-        answers.remove(0)
+        let mut responses = stage.json(words);
+        assert_eq!(responses.len(), 1, "{responses:?}");
+        responses.remove(0)
     };
     assert_eq!(
         one(&["ls", "/app"])["children"],
@@ -352,6 +352,7 @@ fn edit_saves_unless_the_node_has_changed() {
             String::from_utf8(output.stderr).unwrap(),
         )
     };
+
     assert_eq!(
         edit("sed -i s/hello/bye/"),
         (Some(0), "@@ -1 +1 @@\n-hello\n+bye\n".into())
@@ -361,8 +362,10 @@ fn edit_saves_unless_the_node_has_changed() {
         b"bye",
         "no line end was added"
     );
+
     assert_eq!(edit("true"), (Some(0), "nothing was changed\n".into()));
     assert_eq!(edit("false").0, Some(1));
+
     let other = format!(
         "{} cli -server 127.0.0.1:{} set /app faster;",
         env!("CARGO_BIN_EXE_oxkeeper"),
@@ -382,6 +385,7 @@ fn edit_saves_unless_the_node_has_changed() {
         stage.client().get("/app", false).unwrap().0.unwrap(),
         b"faster"
     );
+
     fs::remove_dir_all(std::path::Path::new(kept).parent().unwrap()).unwrap();
 }
 
@@ -489,6 +493,7 @@ fn errors_print_one_line() {
         let said = stage.run(words).refused();
         assert!(said.starts_with(due), "{words:?}: {said}");
     }
+
     // `@@` escapes a leading `@`.
     stage.ok(&["set", "/app", "@@daily"]);
     assert_eq!(
@@ -501,6 +506,7 @@ fn errors_print_one_line() {
 fn the_guide_shows_what_the_shell_prints() {
     let scratch = Scratch::new("shell-guide");
     let server = Single::start(&scratch.config(""));
+
     let page = include_str!("../../../docs/guide/shell.md");
     // Each block has commands after `>`, followed by their output.
     let blocks = page
@@ -515,9 +521,10 @@ fn the_guide_shows_what_the_shell_prints() {
                 .split("\n> ")
         })
         .map(|typed| typed.split_once('\n').unwrap_or((typed, "")))
-        .map(|(line, answer)| (line, answer.trim_end().to_owned()))
+        .map(|(line, response)| (line, response.trim_end().to_owned()))
         .collect();
     assert!(shown.len() >= 20);
+
     let lines: String = shown.iter().map(|(line, _)| format!("{line}\n")).collect();
     fs::write(scratch.0.join("lines"), lines).unwrap();
     // Output and messages share one stream, as on a terminal.
@@ -528,6 +535,7 @@ fn the_guide_shows_what_the_shell_prints() {
     both.args(["-server", &format!("127.0.0.1:{}", server.port), "--quiet"])
         .current_dir(&scratch.0);
     let printed = String::from_utf8(both.output().unwrap().stdout).unwrap();
+
     let expected: Vec<&str> = shown
         .iter()
         .flat_map(|(_, output)| output.lines())

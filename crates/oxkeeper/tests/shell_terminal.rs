@@ -131,12 +131,14 @@ fn colours_are_for_terminals_that_want_them() {
     let (scratch, server) = stage("shell-colours");
     let has_colours =
         |text: &str| (31..=36).any(|colour| text.contains(&format!("\x1b[{colour}m")));
+
     let mut command = shell(server.port, &scratch.0);
     command.env_remove("NO_COLOR");
     let mut terminal = Terminal(spawn_command(command, Some(TIMEOUT.as_millis() as u64)).unwrap());
     terminal.sees("\x1b[34m[zk: ");
     terminal.types("\x04");
     terminal.ends();
+
     let mut terminal = Terminal::start(shell(server.port, &scratch.0));
     terminal.types("status\r");
     let shown = terminal.sees("standalone");
@@ -144,6 +146,7 @@ fn colours_are_for_terminals_that_want_them() {
     terminal.sees("(CONNECTED) 1] ");
     terminal.types("\x04");
     terminal.ends();
+
     let mut command = shell(server.port, &scratch.0);
     let plain = command
         .env_remove("NO_COLOR")
@@ -189,13 +192,13 @@ fn nothing_waits_for_a_large_directory() {
     let end = Instant::now() + TIMEOUT;
     loop {
         terminal.types("get /large/on\t\r");
-        let (_, answer) = terminal
+        let (_, response) = terminal
             .0
             .exp_regex("Node does not exist|special data")
             .unwrap();
         // Until the next prompt, the terminal itself would consume Ctrl-D.
         terminal.sees("[zk: ");
-        if answer == "special data" {
+        if response == "special data" {
             break;
         }
         assert!(Instant::now() < end, "the names never come");

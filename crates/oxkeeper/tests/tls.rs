@@ -52,6 +52,7 @@ impl Secured {
             store("ca.pem").display()
         );
         std::fs::write(scratch.0.join("zoo.cfg"), text).unwrap();
+
         let server = Single::start(&scratch.0.join("zoo.cfg"));
         Secured { scratch, server }
     }
@@ -93,12 +94,14 @@ async fn the_async_client_gets_its_certificates_identity_and_transfers_large_dat
         .connect(&secured.host())
         .await
         .unwrap();
+
     let ids = client.who_am_i().await.unwrap();
     assert!(
         ids.iter()
             .any(|id| id.scheme == "x509" && id.id.starts_with("CN=member")),
         "{ids:?}"
     );
+
     let data = vec![b'x'; 900_000];
     // More than a socket buffer holds.
     let created: Vec<_> = (0..20)
@@ -107,10 +110,12 @@ async fn the_async_client_gets_its_certificates_identity_and_transfers_large_dat
     for created in created {
         timeout(TIMEOUT, created).await.unwrap().unwrap();
     }
+
     let read: Vec<_> = (0..20).map(|n| client.get(&format!("/{n}"))).collect();
     for read in read {
         assert!(timeout(TIMEOUT, read).await.unwrap().unwrap().0 == data);
     }
+
     client.close().await.unwrap();
 }
 
@@ -129,11 +134,14 @@ async fn an_untrusted_or_misnamed_server_is_refused() {
             other => panic!("{host}: {other:?}"),
         }
     };
+
     let others = StoreFile::pem(store("subject-plain.pem"));
     let said = refusal(Tls::new(others, own()), secured.host()).await;
     assert!(said.contains("UnknownIssuer"), "{said}");
+
     let said = refusal(Tls::new(trusted(), own()), format!("0.0.0.0:{port}")).await;
     assert!(said.contains("not for 0.0.0.0"), "{said}");
+
     let said = refusal(Tls::new(trusted(), None), secured.host()).await;
     assert!(said.contains("CertificateRequired"), "{said}");
 }
@@ -333,6 +341,7 @@ fn each_response_has_its_own_tls_record() {
     let connection =
         rustls::ClientConnection::new(config, "localhost".try_into().unwrap()).unwrap();
     let mut stream = rustls::StreamOwned::new(connection, socket);
+
     let connect = wire::connect_request(40_000, 0, &[0; 16]);
     let ping = wire::request(-2, wire::PING, &[]);
     for (request, count) in [(connect, 1), (ping, 200)] {

@@ -62,6 +62,7 @@ impl<const IS_TLS: bool> ServerOver<IS_TLS> {
         }) {
             builder = builder.server_id(id);
         }
+
         let server = builder.start().unwrap();
         let secure_address = server.secure_client_address();
         let address = if IS_TLS {
@@ -70,6 +71,7 @@ impl<const IS_TLS: bool> ServerOver<IS_TLS> {
             server.client_address()
         };
         let address = SocketAddr::from(([127, 0, 0, 1], address.unwrap().port()));
+
         Self {
             server,
             address,

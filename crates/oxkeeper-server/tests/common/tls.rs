@@ -54,6 +54,7 @@ pub(crate) fn relayed(socket: TcpStream, context: &Arc<Context>) -> TcpStream {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let plain = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
     let (near, _) = listener.accept().unwrap();
+
     let secured = Arc::new(secured);
     let near = Arc::new(near);
     let from = near.clone();
@@ -67,6 +68,7 @@ pub(crate) fn relayed(socket: TcpStream, context: &Arc<Context>) -> TcpStream {
         let _ = near.shutdown(Shutdown::Both);
         let _ = secured.shutdown(Shutdown::Both);
     });
+
     plain.set_read_timeout(Some(TIMEOUT)).unwrap();
     plain
 }

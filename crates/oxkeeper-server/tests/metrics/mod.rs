@@ -16,7 +16,7 @@ use std::sync::Arc;
 const DATA: &str = "/data/version-2";
 
 /// Nothing times out, however slow the machine is.
-const PATIENT: &str =
+const LONG_TIMEOUTS: &str =
     "initLimit=100\nsyncLimit=100\nminSessionTimeout=600000\nmaxSessionTimeout=600000\n";
 
 /// Metrics that the tests of their own feature move, by file from this crate's root.
@@ -117,6 +117,7 @@ fn every_applicable_metric_moves() {
         .map(run)
         .into_iter()
         .for_each(|thread| moved.extend(thread.join().unwrap()));
+
     let read = |file: &str| {
         std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(file)).unwrap()
     };
@@ -126,6 +127,7 @@ fn every_applicable_metric_moves() {
             moved.insert(name.into());
         }
     }
+
     // The page's tables are generated from the catalogue.
     let page = read("../../docs/reference/metrics.md");
     let rows = page.split_once("<!-- Generated").unwrap().1.lines();
@@ -133,6 +135,7 @@ fn every_applicable_metric_moves() {
         .filter_map(|row| row.strip_prefix("| `")?.split(['`', '{']).next())
         .collect();
     assert!(names.len() > 150, "{names:?}");
+
     let idle: Vec<_> = names
         .into_iter()
         .filter(|name| !moved.contains(*name) && is_available(name))
@@ -177,7 +180,7 @@ fn exceed_a_quota(client: &mut Client) {
 
 fn clients(moved: &mut Moved) {
     let target = Target::standalone(&format!(
-        "{PATIENT}ensembleAuthName=ours\n\
+        "{LONG_TIMEOUTS}ensembleAuthName=ours\n\
          authProvider.1=org.apache.zookeeper.server.auth.EnsembleAuthenticationProvider\n\
          jvm.pause.monitor=true\n\
          jvm.pause.sleep.time.ms=5\n\
@@ -235,7 +238,8 @@ fn clients(moved: &mut Moved) {
 }
 
 fn ttl_nodes(moved: &mut Moved) {
-    let lines = format!("{PATIENT}extendedTypesEnabled=true\nznode.container.checkIntervalMs=10");
+    let lines =
+        format!("{LONG_TIMEOUTS}extendedTypesEnabled=true\nznode.container.checkIntervalMs=10");
     let target = Target::standalone(&lines);
     let mut client = target.server.client();
     let with_ttl = |path, ms: i64| {
@@ -246,6 +250,7 @@ fn ttl_nodes(moved: &mut Moved) {
         )
     };
     let delete = |path| request(1, 2, &[text(path), vec![255; 4]].concat());
+
     let creates = [
         with_ttl("/kept", 1 << 30),
         with_ttl("/deleted", 1 << 30),
@@ -258,10 +263,12 @@ fn ttl_nodes(moved: &mut Moved) {
     {
         assert_eq!(client.call(&request).error, 0);
     }
+
     assert_eq!(client.call(&with_ttl("/kept", 1)).error, -110);
     eventually("the node expires", || {
         client.call(&get(1, "/expires", false)).error == -101
     });
+
     expect_in_mntr(&target, "ttl_node_created_count", "3", moved);
     expect_in_mntr(&target, "ttl_node_deleted_count", "2", moved);
 }
@@ -283,7 +290,7 @@ fn failures(moved: &mut Moved) {
     let scratch = tempfile::tempdir().unwrap();
     let dir = scratch.path();
     let lines = format!(
-        "{PATIENT}snapCount=4\ndataDir={0}/data\ndataLogDir={0}/log",
+        "{LONG_TIMEOUTS}snapCount=4\ndataDir={0}/data\ndataLogDir={0}/log",
         dir.display()
     );
     let target = Target::start(Arc::new(oxkeeper_storage::RealDisk), &lines, 1);
@@ -318,7 +325,7 @@ fn ensemble(moved: &mut Moved) {
     let members = members(5);
     let gates = [(); 5].map(|()| Gate::default());
     let lines = format!(
-        "{PATIENT}{}enforceQuota=true\nslowRequestThresholdMs=5\n",
+        "{LONG_TIMEOUTS}{}enforceQuota=true\nslowRequestThresholdMs=5\n",
         members[..4].concat()
     );
     let lines = lines + "commitLogCount=500\nsnapshotSizeFactor=-1\n";
@@ -431,8 +438,10 @@ fn stalled_disks(
     const LAG: &str = r#"oxkeeper_follower_lag_transactions{server="1"}"#;
     const LAG_SECONDS: &str = r#"oxkeeper_follower_lag_seconds{server="1"}"#;
     const STALL_SECONDS: f64 = 0.05;
+
     leader.wait_for(LAG, 0);
     follower.server.query("srst");
+
     let shut = [gates[0].shut(), gates[2].shut()];
     remote.send(
         &[
@@ -443,6 +452,7 @@ fn stalled_disks(
         ]
         .concat(),
     );
+
     leader.wait_for(LAG, 2);
     leader.wait_for("pending_syncs", 1);
     eventually("the sync hangs", || {
@@ -450,12 +460,14 @@ fn stalled_disks(
     });
     assert!(leader.value(LAG_SECONDS) > Some(STALL_SECONDS));
     moved.extend([leader.moved(), follower.moved()].concat());
+
     drop(shut);
     (1..=4).for_each(|xid| assert_eq!(remote.receive().xid, xid));
     [LAG, LAG_SECONDS, "pending_syncs"]
         .into_iter()
         .for_each(|series| leader.wait_for(series, 0));
     follower.wait_for("oxkeeper_fsync_in_progress_seconds", 0);
+
     for (series, least) in [
         (
             r#"oxkeeper_request_stage_duration_seconds_sum{stage="commit"}"#,
@@ -480,11 +492,12 @@ fn stalled_disks(
 
 #[test]
 fn a_leader_reports_zookeepers_names_types_labels_and_quantiles() {
-    let lines = format!("{PATIENT}{}enforceQuota=true", members(2).concat());
+    let lines = format!("{LONG_TIMEOUTS}{}enforceQuota=true", members(2).concat());
     let [_follower, leader] =
         [1, 2].map(|id| Target::start(Arc::new(FaultDisk::new()), &lines, id));
     leader.wait_for("synced_followers", 1);
     exceed_a_quota(&mut leader.server.client());
+
     let is_shared = |shape: &&str| {
         is_available(shape)
             && !["#", "oxkeeper_", "ttl_node_", "process_threads"]
@@ -501,6 +514,7 @@ fn a_leader_reports_zookeepers_names_types_labels_and_quantiles() {
         .lines()
         .filter(is_shared)
         .collect();
+
     assert_eq!(
         (&ours - &theirs, &theirs - &ours),
         Default::default(),
@@ -510,8 +524,9 @@ fn a_leader_reports_zookeepers_names_types_labels_and_quantiles() {
 
 #[test]
 fn node_names_in_labels_are_escaped_and_only_the_busiest_are_kept() {
-    let target = Target::standalone(PATIENT);
+    let target = Target::standalone(LONG_TIMEOUTS);
     let mut client = target.server.client();
+
     let mut requests: Vec<_> = (0..600)
         .map(|n| create(1, &format!("/{n}"), b"", 0))
         .collect();
@@ -520,6 +535,7 @@ fn node_names_in_labels_are_escaped_and_only_the_busiest_are_kept() {
     requests
         .iter()
         .for_each(|_| assert_eq!(client.receive().error, 0));
+
     assert_eq!(
         target.value(r#"write_per_namespace_count{key="z\"\\é"}"#),
         Some(2.0)
@@ -536,9 +552,10 @@ fn node_names_in_labels_are_escaped_and_only_the_busiest_are_kept() {
 
 #[test]
 fn an_outlier_does_not_move_the_median_of_sizes_or_triggered_watches() {
-    let target = Target::standalone(PATIENT);
+    let target = Target::standalone(LONG_TIMEOUTS);
     let mut clients = [(); 7].map(|()| target.server.client());
     assert_eq!(clients[0].call(&create(1, "/a", b"", 0)).error, 0);
+
     for (watchers, bytes) in [(1, 10), (7, 10), (2, 50_000)] {
         clients[..watchers]
             .iter_mut()
@@ -556,6 +573,7 @@ fn an_outlier_does_not_move_the_median_of_sizes_or_triggered_watches() {
             .for_each(|client| assert_eq!(client.receive().xid, -1));
     }
     assert_eq!(clients[0].call(&get(1, "/a", false)).error, 0);
+
     // Sizes include the path, and for reads 68 bytes of stat.
     assert_eq!(
         target.value(r#"write_per_namespace{key="a",quantile="0.5"}"#),

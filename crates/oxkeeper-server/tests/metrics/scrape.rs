@@ -115,6 +115,7 @@ impl Target {
             });
             shapes.entry([metric, kind]).or_default().extend(parts);
         }
+
         shapes
             .into_iter()
             .map(|(head, parts)| Vec::from_iter(head.into_iter().chain(parts)).join(" "))

@@ -124,6 +124,7 @@ impl Member {
             disk,
             files,
         };
+
         let listeners = Listeners::bind(&options).unwrap();
         let poll = oxkeeper_machine::net::Poll::new(64).unwrap();
         let waker = oxkeeper_machine::net::Waker::new(poll.registry(), WAKER).unwrap();
@@ -135,12 +136,14 @@ impl Member {
             waker,
         ));
         let thread = PollThread::new(shared.clone(), poll, listeners).unwrap();
+
         let (forwarded, events) = channel();
         let queue = core.clone();
         let core_thread = std::thread::spawn(move || {
             queue.run_rounds(Box::new(Forwarder(forwarded)), Clock::default())
         });
         let threads = vec![std::thread::spawn(move || thread.run()), core_thread];
+
         let peers = Peers::new(shared.clone(), Default::default());
         Member {
             shared,

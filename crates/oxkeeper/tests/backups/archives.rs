@@ -46,7 +46,8 @@ fn assert_not_restored(archive: &Path, options: &str, reason: &str) {
 
 #[test]
 fn the_stored_archive_restores_whole() {
-    let (archive, scratch) = (golden("archive"), Scratch::new("archive-whole"));
+    let archive = golden("archive");
+    let scratch = Scratch::new("archive-whole");
     assert_eq!(
         run("backup --verify", &[&archive])
             .ok()
@@ -107,6 +108,7 @@ fn a_corrupt_or_incomplete_file_is_refused() {
         let path = archive.0.join(&name);
         let mut flipped = bytes.clone();
         flipped[bytes.len() / 2] ^= 1;
+
         for damaged in [
             Some(&flipped[..]),
             Some(&bytes[..bytes.len() - 2]),
@@ -117,6 +119,7 @@ fn a_corrupt_or_incomplete_file_is_refused() {
                 .map_or_else(|| fs::remove_file(&path), |bytes| fs::write(&path, bytes))
                 .unwrap();
             let before = files(&archive.0);
+
             assert_not_restored(&archive.0, at, &name);
             assert_refused(run("backup --verify", &[&archive.0]), &name);
             if damaged != Some(&flipped[..]) {
@@ -153,6 +156,7 @@ fn a_time_can_be_pasted_from_txnlog_date_or_a_log() {
         assert!(output.status.success(), "{output:?}");
         [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap())
     };
+
     let zone = "IST-5:30";
     let [transactions, _] = in_zone(zone, command("txnlog", &[&golden("archive/log.100000007")]));
     let from_txnlog = transactions
@@ -164,6 +168,7 @@ fn a_time_can_be_pasted_from_txnlog_date_or_a_log() {
     let mut date = Command::new("date");
     date.env("LC_ALL", "C").arg("--date=@1798182151");
     let [from_date, _] = in_zone(zone, date);
+
     for (at, time) in [
         (from_txnlog, "2026-12-25T07:02:3"),
         (&from_date, "2026-12-25T07:02:31.000Z"),
@@ -179,6 +184,7 @@ fn a_time_can_be_pasted_from_txnlog_date_or_a_log() {
         );
         assert!(notes.contains(&format!("--at is {time}")), "{at}: {notes}");
     }
+
     assert_refused(
         run(
             "restore --subtree / --at",
@@ -190,7 +196,8 @@ fn a_time_can_be_pasted_from_txnlog_date_or_a_log() {
 
 #[test]
 fn replace_moves_the_data_of_a_stopped_server_aside() {
-    let (archive, scratch) = (golden("archive"), Scratch::new("archive-replace"));
+    let archive = golden("archive");
+    let scratch = Scratch::new("archive-replace");
     let config = scratch.config(&format!("dataLogDir={}/logs", scratch.0.display()));
     let server = Single::start(&config);
     server
@@ -227,6 +234,7 @@ fn a_foreign_archive_is_refused() {
     let archive = copy();
     let manifest = archive.0.join("manifest.json");
     let text = fs::read_to_string(&manifest).unwrap();
+
     for (text, reason) in [
         (
             text.replace(r#""version": 1"#, r#""version": 2"#),
@@ -244,6 +252,7 @@ fn a_foreign_archive_is_refused() {
         fs::write(&manifest, text).unwrap();
         assert_not_restored(&archive.0, "", reason);
     }
+
     fs::remove_file(manifest).unwrap();
     let trio = Trio::new("archive-foreign", |_, text, _| text);
     let before = files(&archive.0);
@@ -290,10 +299,12 @@ fn incident_records_do_not_count_as_data() {
 
 #[test]
 fn a_restore_overwrites_nothing() {
-    let (archive, scratch) = (golden("archive"), Scratch::new("archive-over"));
+    let archive = golden("archive");
+    let scratch = Scratch::new("archive-over");
     let used = scratch.0.join("used");
     run("restore", &[&archive, &used]).ok();
     let before = files(&used.join("version-2"));
+
     let config = scratch.config(&format!("dataLogDir={}", used.display()));
     for target in [&used, &used.join("version-2"), &config] {
         assert_refused(
@@ -309,6 +320,7 @@ fn a_restore_overwrites_nothing() {
         "already exists",
     );
     assert_eq!(files(&used.join("version-2")), before);
+
     assert_refused(
         run("restore", &[&archive, &scratch.0.join("data/version-2")]),
         "name its parent",

@@ -96,12 +96,14 @@ fn the_same_nodes_under_another_identity_are_refused() {
         let _server = Single::start(&config);
         run("backup", &[&config, &archive])
     };
+
     restore_and_back_up("", &source).ok();
     assert_refused(
         restore_and_back_up("--epoch 150", &source),
         "it holds history",
     );
     restore_and_back_up("", &archive).ok();
+
     let status = status(&archive);
     let [first, second] = [0, 1].map(|at| {
         status["segments"][at]["identity"]
@@ -122,6 +124,7 @@ fn a_server_that_lost_its_snapshots_and_logs_is_refused() {
         let scratch = Scratch::new("backup-wiped");
         let config = scratch.config(lines);
         let archive = scratch.0.join("archive");
+
         let server = Single::start(&config);
         let follower = Follower::start(&config, &archive, "");
         follower.wait_for(0);
@@ -130,6 +133,7 @@ fn a_server_that_lost_its_snapshots_and_logs_is_refused() {
         follower.wait_for(client.last_zxid().0);
         follower.stop();
         server.stop();
+
         for file in fs::read_dir(scratch.0.join("data/version-2"))
             .unwrap()
             .map(Result::unwrap)
@@ -142,6 +146,7 @@ fn a_server_that_lost_its_snapshots_and_logs_is_refused() {
             }
         }
         fs::write(scratch.0.join("data/initialize"), "").unwrap();
+
         let server = Single::start(&config);
         write(&server.client(), "/app", 20);
         for command in ["backup --follow", "backup"] {

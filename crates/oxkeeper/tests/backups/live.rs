@@ -95,6 +95,7 @@ fn kill_at_random(config: &Path, client: Client) {
         .create("/ballast", vec![7; 50_000], Persistent)
         .unwrap();
     client.create("/counter", "0", Persistent).unwrap();
+
     let (running, ended) = channel::<()>();
     let counting = std::thread::spawn(move || {
         let mut zxids = Vec::new();
@@ -109,6 +110,7 @@ fn kill_at_random(config: &Path, client: Client) {
         }
         zxids
     });
+
     let mut random = Random(33);
     let mut safe = None;
     let mut restored = Vec::new();
@@ -119,10 +121,12 @@ fn kill_at_random(config: &Path, client: Client) {
         if round % 2 == 1 {
             follower.wait_for(0);
         }
+
         std::thread::sleep(Duration::from_micros(random.draw() % 150_000));
         assert_eq!(follower.child.try_wait().unwrap(), None, "round {round}");
         follower.child.kill().unwrap();
         follower.child.wait().unwrap();
+
         safe = follower.safe().or(safe);
         let Some(reported) = safe else { continue };
         let status = json(run("backup --json --verify", &[&archive]));
@@ -142,6 +146,7 @@ fn kill_at_random(config: &Path, client: Client) {
             export(&archive, &format!("--subtree /counter --at {zxid:#x}")),
         ));
     }
+
     drop(running);
     let zxids = counting.join().unwrap();
     assert!(restored.len() >= rounds - 1);
@@ -181,11 +186,14 @@ fn a_rebuilt_server_cannot_add_to_the_old_archive() {
         server.client().create("/app", text, Persistent).unwrap();
         server.stop();
     };
+
     fill("old");
     run("backup", &[&config, &archive]).ok();
     run("backup", &[&config, &archive]).ok();
+
     fs::remove_dir_all(scratch.0.join("data")).unwrap();
     fill("new");
+
     for command in ["backup", "backup --follow"] {
         assert_refused(
             run(command, &[&config, &archive]),
@@ -203,6 +211,7 @@ fn a_full_disk_ends_the_backup_and_keeps_the_archive_intact() {
     let server = Single::start(&config);
     let client = server.client();
     run("backup", &[&config, &archive]).ok();
+
     client
         .create("/large", vec![b'x'; 100_000], Persistent)
         .unwrap();
@@ -221,12 +230,14 @@ fn a_full_disk_ends_the_backup_and_keeps_the_archive_intact() {
             .args([&config, &archive])
             .output()
             .unwrap();
+
         assert!(
             output.status.code() == Some(1) && output.stdout.is_empty(),
             "{output:?}"
         );
         assert_eq!(export(&archive, "--subtree /").len(), 1);
     }
+
     Follower::start(&config, &archive, "").wait_for(client.last_zxid().0);
     assert_eq!(export(&archive, "--subtree /").len(), 2);
 }
@@ -240,6 +251,7 @@ fn a_backup_follows_reconfigurations_and_leader_transfers_without_a_gap() {
             trio.port(id)
         )
     };
+
     // Only server 3 knows of itself, so the backup has to learn its address from the stream.
     let mut trio = Trio::new("backup-reconfig", |id, text, trio| {
         let members = Vec::from_iter((1..=id.max(2)).map(|id| line(trio, id))).join("\n");
@@ -250,6 +262,7 @@ fn a_backup_follows_reconfigurations_and_leader_transfers_without_a_gap() {
     });
     (1..=2).for_each(|id| trio.start_again(id));
     trio.wait_for_leader(2);
+
     let client = trio.client(1);
     let archive = trio.dir().join("archive");
     client.create("/app", "", Persistent).unwrap();
@@ -261,16 +274,19 @@ fn a_backup_follows_reconfigurations_and_leader_transfers_without_a_gap() {
         written.push((client.last_zxid(), text));
     };
     write("two members");
+
     trio.start_again(3);
     trio.wait_for_leader(3);
     client
         .reconfig(Some(&line(&trio, 3)), None, None, -1)
         .unwrap();
     write("three members");
+
     eventually("server 3 takes over", || {
         shell::run(trio.port(1), trio.dir(), &["move-leader", "3"], b"").code == 0
     });
     write("transferred");
+
     // Removing the leader may close the connection before the response.
     let removed = client.reconfig(None, Some("3"), None, -1);
     assert!(
@@ -284,6 +300,7 @@ fn a_backup_follows_reconfigurations_and_leader_transfers_without_a_gap() {
         trio.mode(3).as_deref() != Some("leader")
     });
     write("leader removed");
+
     follower.stop();
     assert_eq!(
         json(run("backup --json --verify", &[&archive]))["segments"]

@@ -24,11 +24,13 @@ fn relay(listener: &TcpListener, leader_port: u16, state: &Mutex<Relay>) {
             ))
         });
     };
+
     for mut follower in listener.incoming().flatten() {
         let Ok(mut leader) = TcpStream::connect(("127.0.0.1", leader_port)) else {
             continue;
         };
         copy(follower.try_clone().unwrap(), leader.try_clone().unwrap());
+
         // LEADERINFO's type, zxid, data length and protocol version.
         let mut info = [0; 20];
         if leader.read_exact(&mut info).is_ok() {

@@ -216,6 +216,7 @@ impl Trio {
             ports,
             children: BTreeMap::new(),
         };
+
         for id in 1..=3 {
             std::fs::create_dir_all(trio.data(id)).unwrap();
             std::fs::write(trio.data(id).join("myid"), format!("{id}\n")).unwrap();
@@ -227,6 +228,7 @@ impl Trio {
             }
             std::fs::write(trio.config(id), edit(id, text, &trio)).unwrap();
         }
+
         trio
     }
 
@@ -327,12 +329,14 @@ impl Trio {
                     .map(|(id, _)| *id)
                     .collect::<Vec<_>>()
             };
+
             let leaders = of("leader");
             let followers = of("follower");
             let there = leaders.len() == 1 && followers.len() + 1 == serving;
             found = there.then(|| (leaders[0], followers));
             there
         });
+
         found.unwrap()
     }
 

@@ -40,6 +40,7 @@ pub(crate) fn svg(screen: &Screen, title: &str) -> String {
         .map_or(0, |last| last as u16 + 1);
     let width = columns * WIDTH + 2 * MARGIN;
     let height = rows * HEIGHT + 2 * MARGIN;
+
     let mut svg = format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width} {height}\" \
          width=\"{width}\" height=\"{height}\">\n\
@@ -49,6 +50,7 @@ pub(crate) fn svg(screen: &Screen, title: &str) -> String {
          monospace\" font-size=\"13.3\">\n",
         escaped(title)
     );
+
     if !screen.hide_cursor() {
         let (row, column) = screen.cursor_position();
         let x = MARGIN + column * WIDTH;
@@ -59,6 +61,7 @@ pub(crate) fn svg(screen: &Screen, title: &str) -> String {
         )
         .unwrap();
     }
+
     for row in 0..rows {
         let mut column = 0;
         while let Some(first) = screen.cell(row, column) {
@@ -80,6 +83,7 @@ pub(crate) fn svg(screen: &Screen, title: &str) -> String {
             column += count.max(1);
         }
     }
+
     svg + "</g>\n</svg>\n"
 }
 
@@ -92,6 +96,7 @@ fn piece(screen: &Screen, row: u16, from: u16) -> String {
             .cell(row, column)
             .filter(|cell| !cell.contents().trim().is_empty())
     };
+
     let first = letter(from).map(colour);
     let mut column = from;
     while first.is_some() {
@@ -104,5 +109,6 @@ fn piece(screen: &Screen, row: u16, from: u16) -> String {
         }
         column += 1;
     }
+
     text
 }

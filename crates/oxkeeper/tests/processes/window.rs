@@ -35,12 +35,14 @@ impl Window {
         };
         let process = PtyProcess::new(command).unwrap();
         let terminal = process.get_file_handle().unwrap();
+
         let number = |count| NonZeroU16::new(count).unwrap();
         let shown = Arc::new(Mutex::new(vt100::Parser::new(
             number(rows),
             number(columns),
             0,
         )));
+
         let mut output = process.get_file_handle().unwrap();
         let parser = shown.clone();
         // The read fails when the program exits.
@@ -50,6 +52,7 @@ impl Window {
                 parser.lock().unwrap().process(&bytes[..count]);
             }
         });
+
         Window {
             process,
             terminal,

@@ -94,10 +94,12 @@ fn with_a_voter_missing_the_logged_command_completes_the_restore() {
         sh(&trio.data(id), RESTORE);
         trio.start_again(id);
     }
+
     eventually("both wait", || {
         (1..=2).all(|id| trio.log(id).contains("server 3 may hold more"))
     });
     assert_eq!((trio.mode(1), trio.mode(2)), (None, None));
+
     trio.wait_for_log(2, "`oxkeeper resolve --keep");
     sh(
         trio.dir(),
@@ -106,6 +108,7 @@ fn with_a_voter_missing_the_logged_command_completes_the_restore() {
             .find(|text| text.starts_with("oxkeeper resolve --keep"))
             .unwrap(),
     );
+
     trio.wait_for_leader(2);
     serve(&mut trio, &[3], "/c", &["/a", "/c"]);
 }
@@ -123,10 +126,12 @@ fn trust_empty_works_after_a_start_without_it() {
         "for n in 2 3; do rm data$n/version-2/log.*; cp data1/version-2/log.* data$n/version-2; \
          done",
     );
+
     (1..=3).for_each(|id| trio.start_again(id));
     eventually("the log names the setting", || {
         (1..=3).all(|id| trio.log(id).contains("snapshot.trust.empty=true"))
     });
+
     trio.stop();
     sh(
         trio.dir(),
@@ -160,6 +165,7 @@ fn unwritable_files_in_writable_directories_do_not_stop_the_start() {
         &scratch.0,
         "chmod 0 data/.oxkeeper.lock; chmod 777 . data data/version-2; ln \"$0\" . || cp \"$0\" .",
     );
+
     let mut command = Command::new(scratch.0.join("oxkeeper"));
     command.arg("server").arg(scratch.0.join("zoo.cfg"));
     if scratch.0.metadata().unwrap().uid() == 0 {
@@ -167,6 +173,7 @@ fn unwritable_files_in_writable_directories_do_not_stop_the_start() {
     }
     let server = Single::of(as_server(command));
     assert_eq!(nodes(&server.client()), ["/a"]);
+
     let second = try_sh(
         &scratch.0,
         "oxkeeper verify --accept-data-loss-after 0 data",

@@ -46,7 +46,7 @@ impl Link {
     pub(crate) fn accept(listener: &TcpListener) -> Link {
         listener.set_nonblocking(true).unwrap();
         let mut socket = None;
-        eventually("somebody dials", || {
+        eventually("a server connects", || {
             socket = listener.accept().ok();
             socket.is_some()
         });
@@ -141,10 +141,12 @@ impl Link {
                 let _ = self.buffer.split_to(at + mark.len());
                 return Some(skipped + at + mark.len());
             }
+
             let kept = self.buffer.len().min(mark.len());
             let gone = self.buffer.len() - kept;
             let _ = self.buffer.split_to(gone);
             skipped += gone;
+
             pace();
             if !self.fill() {
                 return None;
@@ -259,6 +261,7 @@ impl Candidate {
                 }
             })
         };
+
         Candidate {
             votes,
             stop,
@@ -294,12 +297,14 @@ fn be_elected(mut socket: TcpStream) -> io::Result<()> {
     }
     .write(&mut bytes);
     socket.write_all(&bytes)?;
+
     loop {
         let body = wire::read_frame(&mut socket)?;
         let heard = Notification::read(&body).unwrap().unwrap();
         if heard.state != PeerState::Looking {
             continue;
         }
+
         let is_ours = heard.leader == leader;
         let peer_epoch = if is_ours {
             heard.peer_epoch
@@ -308,6 +313,7 @@ fn be_elected(mut socket: TcpStream) -> io::Result<()> {
         };
         let zxid = Zxid::new(peer_epoch, 0);
         let state = PeerState::Looking;
+
         bytes.clear();
         Notification {
             state,
@@ -369,6 +375,7 @@ impl FullPort {
         listener.set_reuse_address(true).unwrap();
         listener.bind(&address.into()).unwrap();
         listener.listen(0).unwrap();
+
         let mut fillers = Vec::new();
         let mut hung = 0;
         // On loopback a connect completes at once, unless the backlog is full.
@@ -382,6 +389,7 @@ impl FullPort {
             );
             fillers.push(filler);
         }
+
         FullPort {
             listener: listener.into(),
             fillers,

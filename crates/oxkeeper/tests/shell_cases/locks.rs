@@ -34,6 +34,7 @@ fn the_program_stops_after_a_hangup_or_a_kill() {
                 Ok(())
             })
         };
+
         let mut owner = command
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
@@ -45,6 +46,7 @@ fn the_program_stops_after_a_hangup_or_a_kill() {
             .unwrap()
             .unwrap();
         assert!(!has_exited(&pid));
+
         signal(&owner, number);
         assert_eq!(wait(&mut owner).code(), code);
         eventually("the grandchild exits", || has_exited(&pid));

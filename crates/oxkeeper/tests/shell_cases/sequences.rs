@@ -40,6 +40,7 @@ fn import_keeps_every_counter_and_the_acls() {
         .client()
         .set_acl("/app/drained", &producers, -1)
         .unwrap();
+
     stage.ok(&["export", "-R", "/app", "app.json"]);
     assert!(
         stage
@@ -47,6 +48,7 @@ fn import_keeps_every_counter_and_the_acls() {
             .contains("sequence /copy/busy  (3 -> 9)\n")
     );
     stage.ok(&["import", "-R", "/copy", "app.json"]);
+
     assert_eq!(stage.ok(&["diff", "/app", "/copy"]), "");
     assert_eq!(
         (

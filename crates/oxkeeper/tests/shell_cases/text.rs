@@ -36,11 +36,13 @@ fn zkcli_keeps_zookeepers_meaning() {
             String::from_utf8(output.stderr).unwrap(),
         )
     };
+
     assert_eq!(zkcli("create / \"\""), (0, "Created \n".into()));
     for text in ["-", "@daily", "@@daily", "$'a'"] {
         assert_eq!(zkcli(&format!("set / {text}")).0, 0);
         assert_eq!(stage.data("/new"), text);
     }
+
     let (code, usage) = zkcli("help");
     assert!(
         code == 127
@@ -61,6 +63,7 @@ fn scripts_and_exports_are_read_in_any_common_encoding() {
         stage.script(&[], &script).ok();
         assert_eq!(stage.data("/app"), "café");
     }
+
     for (at, export) in encodings(&stage.ok(&["export", "-R", "/app", "-"]))
         .iter()
         .enumerate()
@@ -70,6 +73,7 @@ fn scripts_and_exports_are_read_in_any_common_encoding() {
             .ok();
         stage.ok(&["diff", "/app", &format!("/{at}")]);
     }
+
     assert!(
         stage
             .script(&[], b"set /app -\n")
@@ -87,6 +91,7 @@ fn tls_is_never_silently_off() {
         stage.save("client.cfg", content);
         stage.run(&[store, "--client-configuration", "client.cfg", "ls", "/"])
     };
+
     for content in encodings("zookeeper.client.secure=true\r\n# café\r\n") {
         assert!(with_file(&content).refused().contains("none.pem"));
     }
@@ -100,6 +105,7 @@ fn tls_is_never_silently_off() {
         let error = with_file(line.replace("KEY", "zookeeper.client.secure").as_bytes()).refused();
         assert!(error.contains("zookeeper.client.secure"), "{line}: {error}");
     }
+
     assert!(with_file(b"").err.contains("without TLS"));
     for variable in ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS"] {
         let output = stage
@@ -162,6 +168,7 @@ fn lost_output_is_a_failure() {
             "{words:?}"
         );
     }
+
     assert!(
         stage
             .script(&[], b"close\nexport /app file\n")

@@ -85,6 +85,7 @@ fn a_move_keeps_every_acknowledged_write() {
         let [from, to, later] = ["from", "to", "later"].map(|name| format!("/{name}{size}"));
         stage.save("tree.json", export(OPEN, &vec![OPEN; size]));
         stage.ok(&["import", "-R", &from, "tree.json"]);
+
         let client = stage.client();
         let node = format!("{from}/0");
         let is_over = AtomicBool::new(false);
@@ -100,11 +101,13 @@ fn a_move_keeps_every_acknowledged_write() {
             is_over.store(true, SeqCst);
             (moved, writer.join().unwrap())
         });
+
         assert!(
             moved.code == 0 || moved.err.contains("another client changed"),
             "{}",
             moved.err
         );
+
         let holder = if moved.code == 0 { &to } else { &from };
         stage.ok(&["mv", holder, &later]);
         assert_eq!(stage.data(&format!("{later}/0")), last.to_string());
@@ -239,6 +242,7 @@ fn progress_is_shown_on_terminals_only() {
             .exp_eof()
             .unwrap()
     };
+
     for (words, bar) in [
         (&["export", "-R", "/app", "app.json"][..], "Exporting ["),
         (&["import", "-R", "/new", "app.json"], "Importing ["),
@@ -248,6 +252,7 @@ fn progress_is_shown_on_terminals_only() {
     ] {
         assert!(shown(words).contains(bar), "{bar}");
     }
+
     assert_eq!(shown(&["--quiet", "diff", "/app", "/app"]), "");
     assert_eq!(
         stage

@@ -12,6 +12,7 @@ fn searches_skip_protected_nodes_and_fail_at_the_end() {
     let stage = Stage::new("shell-protected");
     stage.ok(&["create", "/app/z", "timeout=1"]);
     stage.ok(&["setAcl", "/app/config", "world:anyone:c"]);
+
     let report = "Insufficient permission : /app/config\n\
                   skipped 1 subtree(s) without READ permission; see 'help addauth'\n";
     for (command, output) in [
@@ -38,6 +39,7 @@ fn searches_skip_protected_nodes_and_fail_at_the_end() {
             "{command}"
         );
     }
+
     assert_eq!(
         stage.run(&["diff", "/app", "/app"]).refused(),
         "Insufficient permission : /app/config"

@@ -75,9 +75,11 @@ fn node_types_and_digests_survive_in_the_snapshot_and_the_log() {
         ..RecoverOptions::default()
     };
     options.tree.owner_rules.extended_types = true;
+
     let disk = Arc::new(OverlayDisk::new(Arc::new(RealDisk)));
     let recovered = recover_member(disk, &Dirs::new(Path::new(FIXTURE), None), &options).unwrap();
     assert_eq!(recovered.report.findings(), []);
+
     for source in ["snapshot", "log"] {
         let owner = |name| {
             recovered
