@@ -272,14 +272,7 @@ impl World {
             check.fail("Durability", format!("server {} {how}", h + 1));
         });
 
-        // Its peers cannot tell an impostor under its ID from a ZooKeeper server whose disk was
-        // then replaced.
-        let may_be_impersonated = check.has_faulty_peers || Others::of(options).faulty_peers;
-        let is_excused =
-            |reason: &String| may_be_impersonated && reason.contains("its data directory is empty");
-        if !host.is_damaged
-            && degraded::reason(&host.disk, &host.dirs).is_some_and(|reason| !is_excused(&reason))
-        {
+        if !host.is_damaged && degraded::reason(&host.disk, &host.dirs).is_some() {
             check.fail(
                 "recovery",
                 format!(

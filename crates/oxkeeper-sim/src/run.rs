@@ -105,10 +105,6 @@ impl World {
             }
         }
 
-        if self.accept_loss_of_impersonated_voter() {
-            return self.wait_until_served();
-        }
-
         let waiting: Vec<usize> = self
             .clients
             .iter()

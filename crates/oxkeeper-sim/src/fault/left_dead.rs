@@ -61,8 +61,7 @@ impl World {
         let policy = self.options.left_dead();
         let will_start_empty = self.has_impostors()
             && !(0..self.options.voters).all(|h| self.check.has_ever_started(h));
-        if policy == LeftDead::None || self.impersonated_empty_voter().is_some() || will_start_empty
-        {
+        if policy == LeftDead::None || will_start_empty {
             return;
         }
 
@@ -110,46 +109,6 @@ impl World {
 
     fn has_impostors(&self) -> bool {
         self.check.has_faulty_peers || Others::of(&self.options).faulty_peers
-    }
-
-    /// Peers that met an impostor under the ID of a voter that is still empty take it for a
-    /// replaced disk. It cannot vote until a leader has repaired it, so the quorum has no server to
-    /// spare for it.
-    fn impersonated_empty_voter(&self) -> Option<usize> {
-        self.hosts[..self.options.voters].iter().position(|host| {
-            self.has_impostors()
-                && degraded::reason(&host.disk, &host.dirs)
-                    .is_some_and(|reason| reason.contains("its data directory is empty"))
-        })
-    }
-
-    /// If corruption has also degraded others, no quorum may be left to repair such a voter. Then
-    /// this does what its log tells the operator, and returns true.
-    pub(crate) fn accept_loss_of_impersonated_voter(&mut self) -> bool {
-        let voters = self.hosts[..self.options.voters].iter();
-        let intact = voters
-            .filter(|host| !degraded::is_degraded(&host.disk, &host.dirs))
-            .map(|host| host.id)
-            .collect();
-        let has_quorum = can_serve(&self.options, &self.options.ensemble(), &intact);
-        let Some(h) = self.impersonated_empty_voter().filter(|_| !has_quorum) else {
-            return false;
-        };
-
-        self.crash(h, Crash::Killed);
-        let host = &self.hosts[h];
-        let options = settings::of_host(&self.options, &self.hosts[h])
-            .files
-            .recover;
-        let accepted = accept_loss_after(
-            Arc::new(host.disk.clone()),
-            &host.dirs,
-            &options,
-            Zxid::ZERO,
-        );
-
-        self.restart_after(h, 1_000);
-        accepted.is_ok() && self.impersonated_empty_voter() != Some(h)
     }
 
     /// A power loss sends no FIN, so the peers must close their links by timeout.
