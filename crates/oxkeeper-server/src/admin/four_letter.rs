@@ -29,7 +29,9 @@ pub fn answer(reporter: &Reporter, info: &ServerInfo, word: Word, mask: Option<i
             word.text()
         );
     }
+
     let mut response = answer_unlisted(reporter, info, word, mask);
+
     // The advice follows ZooKeeper's text, which scripts search for.
     if matches!(word, Word::Srvr | Word::Stat)
         && (!reporter.is_serving() || reporter.mode() == Mode::ReadOnly)
@@ -45,6 +47,7 @@ pub fn answer(reporter: &Reporter, info: &ServerInfo, word: Word, mask: Option<i
                 .map(|line| format!("Advice: {line}\n")),
         );
     }
+
     response
 }
 
@@ -62,6 +65,7 @@ pub(crate) fn answer_unlisted(
     if needs_server && !reporter.is_serving() {
         return NOT_SERVING.into();
     }
+
     let mut out = String::new();
     run(reporter, info, word, mask, &mut out).expect("writing to a string");
     out
@@ -173,6 +177,7 @@ fn conf(reporter: &Reporter, info: &ServerInfo, out: &mut String) -> std::fmt::R
     writeln!(out, "minSessionTimeout={}", info.session_timeout_min.0)?;
     writeln!(out, "maxSessionTimeout={}", info.session_timeout_max.0)?;
     writeln!(out, "clientPortListenBacklog={}", info.listen_backlog)?;
+
     let Some(ensemble) = &info.ensemble else {
         // A standalone server reports ID 0, although its session IDs contain a 1.
         return writeln!(out, "serverId=0");
@@ -183,6 +188,7 @@ fn conf(reporter: &Reporter, info: &ServerInfo, out: &mut String) -> std::fmt::R
         "initLimit={}\nsyncLimit={}",
         ensemble.init_limit, ensemble.sync_limit
     )?;
+
     let directory = ensemble.directory.get();
     writeln!(
         out,
@@ -196,6 +202,7 @@ fn conf(reporter: &Reporter, info: &ServerInfo, out: &mut String) -> std::fmt::R
     )?;
     // 0 for a voter, 1 for an observer.
     writeln!(out, "peerType={}", i32::from(directory.is_observer))?;
+
     writeln!(out, "membership: ")?;
     write!(out, "{}", String::from_utf8_lossy(&reporter.members_text()))
 }
@@ -223,6 +230,7 @@ fn connection(conn: &Connection, brief: bool, out: &mut String) -> std::fmt::Res
         " /{}[{interest}](queued={queued},recved={received},sent={sent}",
         socket_text(conn.peer)
     )?;
+
     if !brief && conn.session != 0 {
         let op = last_operation(conn.last_op);
         write!(
@@ -244,6 +252,7 @@ fn connection(conn: &Connection, brief: bool, out: &mut String) -> std::fmt::Res
             conn.latency_min, conn.latency_mean, conn.latency_max
         )?;
     }
+
     writeln!(out, ")")
 }
 
@@ -284,6 +293,7 @@ fn dump(reporter: &Reporter, info: &ServerInfo, out: &mut String) -> std::fmt::R
     let Some(all) = reporter.sessions() else {
         return write!(out, "{NOT_SERVING}");
     };
+
     let wall = |deadline: Millis| date(all.now.wall + deadline - all.now.monotonic);
     let sets = |out: &mut String, prefix: &str, buckets: &ExpiryBuckets, count: usize| {
         writeln!(out, "{prefix}Session Sets ({})/({count}):", buckets.len())?;
@@ -294,6 +304,7 @@ fn dump(reporter: &Reporter, info: &ServerInfo, out: &mut String) -> std::fmt::R
                 .try_for_each(|session| writeln!(out, "\t{session}"))
         })
     };
+
     writeln!(out, "SessionTracker dump:")?;
     let local = reporter.local_sessions();
     if let Some(local) = &local {
@@ -304,6 +315,7 @@ fn dump(reporter: &Reporter, info: &ServerInfo, out: &mut String) -> std::fmt::R
             local.iter().map(|(_, sessions)| sessions.len()).sum(),
         )?;
     }
+
     if matches!(all.core.mode, Mode::Follower | Mode::Observer) {
         // Only the leader tracks the expiry of global sessions
         // (`LearnerSessionTracker.dumpSessions`).
@@ -319,6 +331,7 @@ fn dump(reporter: &Reporter, info: &ServerInfo, out: &mut String) -> std::fmt::R
             all.core.sessions,
         )?;
     }
+
     writeln!(
         out,
         "ephemeral nodes dump:\nSessions with Ephemerals ({}):",
@@ -330,6 +343,7 @@ fn dump(reporter: &Reporter, info: &ServerInfo, out: &mut String) -> std::fmt::R
             .iter()
             .try_for_each(|path| writeln!(out, "\t{path}"))?;
     }
+
     // Only sessions expire here, not connections, so all connections are reported in one set.
     let connections = reporter.connections();
     writeln!(
@@ -364,6 +378,7 @@ fn status(
     if status.mode == Mode::ReadOnly {
         writeln!(out, "READ-ONLY mode; serving only read-only clients")?;
     }
+
     if clients {
         writeln!(out, "Clients:")?;
         reporter
@@ -372,6 +387,7 @@ fn status(
             .try_for_each(|conn| connection(conn, true, out))?;
         writeln!(out)?;
     }
+
     let latency = &status.latency;
     writeln!(
         out,
@@ -397,6 +413,7 @@ fn status(
         mode_name(status.mode)
     )?;
     writeln!(out, "Node count: {}", status.nodes)?;
+
     if status.mode == Mode::Leader {
         let sizes = &reporter.metrics.core.proposals;
         writeln!(
@@ -434,6 +451,7 @@ pub(crate) fn environment(reporter: &Reporter, info: &ServerInfo) -> Vec<(&'stat
     } else {
         std::env::consts::ARCH
     };
+
     vec![
         ("zookeeper.version", info.version.clone()),
         ("host.name", host.into()),

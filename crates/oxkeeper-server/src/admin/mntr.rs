@@ -45,6 +45,7 @@ pub(crate) fn values(reporter: &Reporter, info: &ServerInfo) -> Option<Vec<(Stri
     let scrape = Scrape::gather(reporter, info, Format::Mntr)?;
     let mut values = Vec::new();
     let is_null = reporter.metrics.admin.has_null_provider.load(Relaxed);
+
     for metric in scrape
         .reported()
         .filter(|metric| !is_null || WITH_NULL_PROVIDER.contains(&metric.name))
@@ -56,6 +57,7 @@ pub(crate) fn values(reporter: &Reporter, info: &ServerInfo) -> Option<Vec<(Stri
             });
         });
     }
+
     Some(values)
 }
 
@@ -68,6 +70,7 @@ fn flatten(value: Value, mut emit: impl FnMut(&str, Scalar)) {
         Value::Quantiles(summary) => (summary, &QUANTILES[..]),
         Value::Histogram(_) => unreachable!("histograms are reported to Prometheus only"),
     };
+
     emit("avg_", Scalar::Float(round_average(summary.average())));
     let parts = [
         ("min_", summary.min),

@@ -23,6 +23,7 @@ pub(crate) fn render(reporter: &Reporter, info: &ServerInfo, names: &[String]) -
     let scrape = Scrape::gather(reporter, info, Format::Prometheus)?;
     let windows = &reporter.metrics.windows;
     let now = reporter.serving.clock.monotonic();
+
     let mut out = String::new();
     for metric in scrape
         .reported()
@@ -36,6 +37,7 @@ pub(crate) fn render(reporter: &Reporter, info: &ServerInfo, names: &[String]) -
             values.sort_by_key(|(_, value)| std::cmp::Reverse(weight(value)));
             values.truncate(LABEL_VALUES_MAX);
         }
+
         let mut family = proto::MetricFamily::default();
         family.set_name(metric.name.into());
         family.set_help(metric.help.into());
@@ -46,12 +48,14 @@ pub(crate) fn render(reporter: &Reporter, info: &ServerInfo, names: &[String]) -
                 .map(|(key, value)| series(metric, key, value, windows, now))
                 .collect(),
         );
+
         if !family.get_metric().is_empty() {
             TextEncoder
                 .encode_utf8(&[family], &mut out)
                 .expect("the family has a name and a series");
         }
     }
+
     windows.prune(now);
     Some(out)
 }
@@ -87,6 +91,7 @@ fn series(
     let recent = |total: &SummaryView| {
         windows.recent(metric.name, key.as_deref().unwrap_or_default(), total, now)
     };
+
     let mut series = proto::Metric::default();
     match value {
         Value::Integer(number) => set_number(&mut series, metric, number as f64),
@@ -96,6 +101,7 @@ fn series(
         Value::Histogram(view) => series.set_histogram(histogram(&view)),
         Value::Text(_) => unreachable!("text metrics are reported by mntr only"),
     }
+
     if let Some(key) = key {
         let mut label = proto::LabelPair::default();
         label.set_name(metric.label.into());
@@ -132,6 +138,7 @@ fn summary(
         });
         quantile
     };
+
     let mut summary = proto::Summary::default();
     summary.set_sample_count(total.count);
     summary.set_sample_sum(total.sum as f64);
@@ -148,6 +155,7 @@ fn histogram(view: &HistogramView) -> proto::Histogram {
         bucket.set_cumulative_count(cumulative);
         bucket
     });
+
     let mut histogram = proto::Histogram::default();
     histogram.set_bucket(buckets.collect());
     histogram.set_sample_count(view.count());

@@ -182,12 +182,14 @@ impl Reporter {
         let mode = self.mode();
         let latency = self.metrics.latency();
         let metrics = &self.metrics;
+
         // A leader reports its epoch's first zxid, which no transaction has
         // (`Leader.startZkServer`), as do learners that get its snapshot. ZooKeeper also sets it on
         // the tree and sends it in responses, so other followers refuse a client that has seen it
         // until the next write. Here it appears only in reports.
         let began = metrics.peers.epoch_began.load(Relaxed);
         let state = self.serving.handover.read();
+
         Status {
             mode,
             latency,
@@ -216,6 +218,7 @@ impl Reporter {
                 owners,
             )
         };
+
         let mut ephemerals = Vec::new();
         for (owner, mut cursor) in owners {
             let mut paths = Vec::with_capacity(cursor.remaining());
@@ -231,6 +234,7 @@ impl Reporter {
             }
             ephemerals.push((owner, paths));
         }
+
         Some(Sessions {
             core,
             now: self.serving.clock.now(),
@@ -245,6 +249,7 @@ impl Reporter {
         let slots = self.watches().path_slot_count();
         let mut all = Vec::new();
         let mut slot = 0;
+
         while slot < slots {
             self.serving.yield_to_waiters();
             all.reserve(SLICE_ITEMS);
@@ -257,6 +262,7 @@ impl Reporter {
                 all.extend(entry.map(|(path, sessions)| (path.to_owned(), sessions)));
             }
         }
+
         all.sort_unstable();
         // A path that was watched anew may have moved to a later slot.
         all.dedup_by(|later, earlier| later.0 == earlier.0);
@@ -283,12 +289,14 @@ impl Reporter {
         let core = self.core()?;
         let status = self.status();
         let now = self.serving.clock.monotonic();
+
         // One lock at a time: a reading connection takes the state lock, its thread's statistics,
         // then the watches.
         let tree = tree_stats(&self.serving.handover.read().tree);
         let drop_chance = lock(&self.port.throttle).throttle.drop_chance();
         let watches = self.watches().count();
         let quota_refusals = lock(&self.metrics.core.quota_refusals).clone();
+
         Some(MetricsSnapshot {
             core,
             status,

@@ -92,6 +92,7 @@ impl ServerBuilder {
                 "the value of {key} begins or ends with whitespace, which zoo.cfg cannot hold"
             ));
         }
+
         let value = value
             .replace('\\', "\\\\")
             .replace('\n', "\\n")
@@ -160,6 +161,7 @@ impl ServerBuilder {
         if self.file.is_none() {
             self = self.with_defaults()?;
         }
+
         let mut server = Server::new(self);
         server.restart()?;
         Ok(server)
@@ -218,6 +220,7 @@ impl ServerBuilder {
         let entries =
             properties::parse(&[&*self.membership, &self.text].concat()).unwrap_or_default();
         let is_set = |key: &str| entries.iter().any(|entry| entry.key == key);
+
         if self.disk.is_none() && !is_set("dataDir") {
             if is_set("dataLogDir") {
                 return Err(invalid(
@@ -226,9 +229,11 @@ impl ServerBuilder {
             }
             self = self.in_memory();
         }
+
         if is_set("secureClientPort") && !is_set("secureClientPortAddress") {
             self = self.set("secureClientPortAddress", "127.0.0.1");
         }
+
         let members_have_ports = entries
             .iter()
             .any(|entry| entry.key.starts_with("server.") && entry.value.contains(';'));
@@ -239,10 +244,12 @@ impl ServerBuilder {
             let port = ReservedPort::new().map_err(StartError::Io)?;
             self = self.set("clientPort", port.port()).holding([port]);
         }
+
         if is_set("admin.enableServer") && !is_set("admin.serverPort") {
             let port = ReservedPort::new().map_err(StartError::Io)?;
             self = self.set("admin.serverPort", port.port()).holding([port]);
         }
+
         Ok(DEFAULTS
             .iter()
             .filter(|(key, _)| !is_set(key))
@@ -262,6 +269,7 @@ impl ServerBuilder {
             }
             None => ("the builder's configuration".to_owned(), String::new()),
         };
+
         let entries = properties::parse(&[&*text, &self.text].concat()).unwrap_or_default();
         let is_set = |key: &str| entries.iter().any(|entry| entry.key == key);
         if !is_set("dynamicConfigFile") {
@@ -271,6 +279,7 @@ impl ServerBuilder {
         if self.disk.is_some() && !is_set("dataDir") {
             text.push_str("dataDir=/in-memory\n");
         }
+
         let has_members = !self.membership.is_empty()
             || entries
                 .iter()
@@ -281,6 +290,7 @@ impl ServerBuilder {
                  call"
             )));
         }
+
         let inputs = Inputs {
             main: MainSource::File { path, text },
             ..Inputs::default()
@@ -304,11 +314,13 @@ impl ServerBuilder {
         });
         let config =
             config.map_err(|error| unusable_dir.map_or_else(|| invalid(error), Error::Config))?;
+
         if config.reconfig_enabled && config.ensemble.is_some() && self.file.is_none() {
             return Err(invalid(
                 "reconfigEnabled=true stores the membership next to zoo.cfg; use config_file",
             ));
         }
+
         config
             .warnings
             .iter()
@@ -322,6 +334,7 @@ impl ServerBuilder {
             HttpOptions::from_configuration(&config, &Default::default()).map_err(invalid)?;
         let settings =
             ServerSettings::from_configuration(&config, random::from_system()).map_err(invalid)?;
+
         if settings.client.client_address.is_none()
             && settings.client.secure_client_address.is_none()
         {
@@ -336,11 +349,13 @@ impl ServerBuilder {
         {
             file.check_writable().map_err(invalid)?;
         }
+
         let lock = self
             .disk
             .is_none()
             .then(|| startup::lock_resources(&settings))
             .transpose()?;
+
         let start = Instant::now();
         let has_timed_out = Cell::new(false);
         let is_interrupted = || {
@@ -361,6 +376,7 @@ impl ServerBuilder {
             }
             instance => instance?,
         };
+
         instance.log_slow_requests(config.slow_request_threshold);
         Ok(Launched {
             instance,

@@ -71,6 +71,7 @@ impl<'a> EnsembleBuilder<'a> {
         if self.voters == 0 {
             return Err(Error::Config("an ensemble needs at least one voter".into()));
         }
+
         let mut membership = String::new();
         let mut ports = Vec::new();
         for index in 0..self.voters.saturating_add(self.observers) {
@@ -88,6 +89,7 @@ impl<'a> EnsembleBuilder<'a> {
             );
             ports.push(own);
         }
+
         let mut ensemble = TestEnsemble {
             members: Vec::new(),
             voters: self.voters,
@@ -102,6 +104,7 @@ impl<'a> EnsembleBuilder<'a> {
                 .members
                 .push((self.configure)(id, builder).start()?);
         }
+
         ensemble.leader()?;
         ensemble
             .members
@@ -172,6 +175,7 @@ impl TestEnsemble {
                     voters: self.voters,
                 });
             }
+
             let mut others = self
                 .ids()
                 .zip(roles)
@@ -207,6 +211,7 @@ impl TestEnsemble {
         if !has_requested(self.member(id)?) {
             return self.member_mut(id)?.restart();
         }
+
         std::thread::scope(|scope| {
             let members = self
                 .members

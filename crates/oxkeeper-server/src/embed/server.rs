@@ -130,6 +130,7 @@ impl Server {
         if session == SessionId::NONE {
             return Ok(());
         }
+
         wait_for("the session to expire", || {
             self.wait_until_serving()?;
             let resume = Some((session, self.instance()?.session_passwords.issue(session)));
@@ -183,6 +184,7 @@ impl Server {
     /// port that you set to 0 may change.
     pub fn restart(&mut self) -> Result<(), Error> {
         self.end(Instance::stop);
+
         // A child process that another thread has just forked holds the old listener until its
         // `exec`.
         let mut retries = if self.client_address.or(self.secure_client_address).is_some() {

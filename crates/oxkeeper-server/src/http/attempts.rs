@@ -69,6 +69,7 @@ impl Attempt<'_> {
         } else {
             Some(check())
         };
+
         let failure = match result {
             Some(Ok(value)) => return Ok(value),
             Some(Err(Refusal { response, cause })) => {
@@ -81,6 +82,7 @@ impl Attempt<'_> {
                 "too many failed logins; try again in a minute",
             ),
         };
+
         app.backend
             .reporter
             .metrics
@@ -104,6 +106,7 @@ mod tests {
         let attempt = |host: usize, now, result: Result<(), ()>| {
             failures.limit(Ipv4Addr::from(host as u32).into(), now, || result)
         };
+
         for _ in 0..PER_ADDRESS_MAX {
             assert_eq!(
                 (attempt(0, start, Ok(())), attempt(0, start, Err(()))),
@@ -114,6 +117,7 @@ mod tests {
             (attempt(0, start, Ok(())), attempt(1, start, Ok(()))),
             (None, Some(Ok(())))
         );
+
         let admitted = (1..=TOTAL_MAX).filter_map(|host| attempt(host, start, Err(())));
         assert_eq!(admitted.count(), TOTAL_MAX - PER_ADDRESS_MAX);
         assert_eq!(attempt(0, start + WINDOW, Ok(())), Some(Ok(())));

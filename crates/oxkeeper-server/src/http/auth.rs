@@ -90,6 +90,7 @@ async fn check(
             "Auth info is missing for the command",
         )
     })?;
+
     let unavailable = |reason| Failure::new(StatusCode::SERVICE_UNAVAILABLE, reason);
     if !command.enabled {
         return Err(unavailable(format!(
@@ -97,6 +98,7 @@ async fn check(
             command.name
         )));
     }
+
     let acl = match app.on_worker(root_acl).await {
         None if needs_leader => {
             let cause = "it cannot check the ACL of / until it has synchronised with a leader";
@@ -108,6 +110,7 @@ async fn check(
         None => app.on_worker(recovered_root_acl).await,
         acl => acl,
     };
+
     let header = str::from_utf8(header.as_bytes()).unwrap_or_default();
     let (scheme, data) = header
         .split_once(' ')
@@ -121,6 +124,7 @@ async fn check(
         address: client_address(app, request).unwrap_or(Caller::of(request).address),
         user: matches!(scheme, "digest" | "sasl").then_some(user),
     };
+
     let check = || {
         let unauthenticated = || Failure::new(StatusCode::UNAUTHORIZED, "Not authenticated");
         let identity = authenticate(app, request, scheme, data);
@@ -132,6 +136,7 @@ async fn check(
             .ids()
             .iter()
             .for_each(|id| auth::add_id(presented, id.clone()));
+
         // A wrong `sasl` password gets 401, so 403 would confirm a right one. A wrong `digest`
         // password is just another identity.
         require_admin(app, acl.as_deref(), identity.ids()).map_err(|refusal| {
@@ -145,6 +150,7 @@ async fn check(
             }
         })
     };
+
     attempt.run(app, check).await
 }
 
@@ -161,6 +167,7 @@ fn authenticate(
     if data.is_some_and(|data| data.contains(' ')) {
         return Err("the Authorization header has more than two words".into());
     }
+
     let address = if scheme == "ip" {
         client_address(app, request)
     } else {
@@ -168,6 +175,7 @@ fn authenticate(
     };
     let mut identity =
         Identity::empty(address.ok_or("X-Forwarded-For does not end with an IP address")?);
+
     if scheme == "sasl" {
         let name = data
             .and_then(|data| data.split_once(':'))
@@ -184,6 +192,7 @@ fn authenticate(
             );
         }
     }
+
     if !identity.meets_enforcement(options) {
         return Err(format!("{scheme} is not in enforce.auth.schemes"));
     }
@@ -197,6 +206,7 @@ fn require_admin(app: &App, acl: Option<&[Acl]>, ids: &[Id]) -> Result<(), Refus
         response: Failure::new(StatusCode::FORBIDDEN, text),
         cause: cause.into(),
     };
+
     let Some(acl) = acl else {
         let cause = "this server has no data to check the ACL of / against, so it admits only the \
                      super user";
@@ -207,12 +217,14 @@ fn require_admin(app: &App, acl: Option<&[Acl]>, ids: &[Id]) -> Result<(), Refus
             Err(forbidden(&format!("Not authorized: {cause}"), cause))
         };
     };
+
     if !has_all_permissions(options, acl, ids) {
         return Err(forbidden(
             "Not authorized",
             "the identity does not have all permissions on /",
         ));
     }
+
     // With both off, ZooKeeper's AdminServer has no disruptive command for anonymous callers. Ours
     // must not add one.
     if !commands.snapshot_enabled && !commands.restore_enabled && !is_proven(options, acl, ids) {
@@ -220,6 +232,7 @@ fn require_admin(app: &App, acl: Option<&[Acl]>, ids: &[Id]) -> Result<(), Refus
                      x509, the super user or an identity that the ACL of / names";
         return Err(forbidden(&format!("Not authorized: {cause}"), cause));
     }
+
     Ok(())
 }
 
@@ -233,6 +246,7 @@ fn is_proven(options: &Options, acl: &[Acl], ids: &[Id]) -> bool {
         .collect();
     // An empty ACL would admit everyone.
     named.push(Acl::new(Perms(0), Id::anyone()));
+
     ids.iter()
         .any(|id| matches!(id.scheme.as_str(), "sasl" | "x509"))
         || auth::allowed(

@@ -99,6 +99,7 @@ pub(super) async fn serve(
 ) {
     let idle = app.options.idle_timeout;
     let metrics = &app.backend.reporter.metrics.admin;
+
     let mut first = [0];
     // An idle connection holds no buffers until its first byte arrives.
     if !matches!(timeout(idle, socket.peek(&mut first)).await, Ok(Ok(1)))
@@ -106,6 +107,7 @@ pub(super) async fn serve(
     {
         return;
     }
+
     let socket = Socket::new(socket, idle);
     let is_tls = endpoint.tls.is_some() && first[0] == TLS_HANDSHAKE;
     let caller = Caller {
@@ -114,6 +116,7 @@ pub(super) async fn serve(
         activity,
         is_tls,
     };
+
     match endpoint.tls.as_ref().filter(|_| is_tls) {
         Some(context) => {
             let handshake = timeout(idle, TlsAcceptor::from(context.server()).accept(socket)).await;
@@ -180,6 +183,7 @@ async fn serve_requests(
             ))
         })
     });
+
     let mut connection = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(app.options.idle_timeout)
@@ -196,6 +200,7 @@ async fn serve_requests(
                                    responses are unread");
         }
     };
+
     let http1::Parts { io, read_buf, .. } = connection.into_parts();
     let response =
         (result.is_err_and(|error| error.is_timeout()) && !read_buf.is_empty()).then(|| {

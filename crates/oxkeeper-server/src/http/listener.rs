@@ -90,6 +90,7 @@ fn bind(endpoint: &Endpoint) -> io::Result<(SocketAddr, TcpListener)> {
     if address.is_ipv6() {
         rustix::net::sockopt::set_ipv6_v6only(&socket, false)?;
     }
+
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     Ok((socket.local_addr()?, socket.listen(BACKLOG)?))
@@ -108,6 +109,7 @@ async fn accept(app: Arc<App>, endpoint: Arc<Endpoint>, listener: TcpListener, r
                 continue;
             }
         };
+
         open.retain(|(_, task)| !task.is_finished());
         if open.len() >= max
             && let Some(index) = (0..open.len()).min_by_key(|index| open[*index].0.eviction_order())
@@ -117,6 +119,7 @@ async fn accept(app: Arc<App>, endpoint: Arc<Endpoint>, listener: TcpListener, r
             // The descriptor is free once the task has ended.
             let _ = task.await;
         }
+
         let activity = Arc::new(Activity::new());
         let serve = connection::serve(
             app.clone(),

@@ -103,6 +103,7 @@ impl HttpServer {
             .max_blocking_threads(WORKERS + 1)
             .thread_name("http-worker")
             .build()?;
+
         if let Some(seconds) = options.quantile_window_s {
             backend.reporter.metrics.windows.set_length(seconds);
         }
@@ -114,6 +115,7 @@ impl HttpServer {
                 .restore_ms
                 .add(took.as_millis() as u64);
         }
+
         let backups = backup::Limits::new(&options, restore.is_some());
         let app = Arc::new(App {
             backend,
@@ -123,6 +125,7 @@ impl HttpServer {
             failures: attempts::Failures::default(),
             unsent: unsent::Unsent::default(),
         });
+
         let mut admin_port = None;
         {
             let _runtime = runtime.enter();
@@ -147,6 +150,7 @@ impl HttpServer {
                 listener::spawn(&app, endpoint, routes::prometheus(&app));
             }
         }
+
         let (stop, mut stopped) = mpsc::unbounded_channel();
         let supervisor = &app.backend.reporter.core.supervisor;
         let stop = Arc::new(stop);
@@ -161,6 +165,7 @@ impl HttpServer {
             }
         })?;
         supervisor.on_halt(&stop, |stop| drop(stop.send(Workers::Join)));
+
         Ok(HttpServer {
             stop,
             thread,

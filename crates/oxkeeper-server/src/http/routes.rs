@@ -67,6 +67,7 @@ async fn check_request(request: Request, next: Next) -> Response {
         .iter()
         .map(|(name, value)| name.as_str().len() + value.len())
         .sum();
+
     if request
         .uri()
         .path_and_query()

@@ -70,6 +70,7 @@ impl AsyncWrite for Socket {
             *stall = None;
             return written;
         }
+
         let timer = stall.get_or_insert_with(|| Box::pin(sleep(*idle)));
         timer
             .as_mut()

@@ -43,6 +43,7 @@ impl Unsent {
         {
             return body;
         }
+
         let bytes = to_bytes(body, usize::MAX)
             .await
             .expect("a body with an exact size is in memory");
@@ -50,6 +51,7 @@ impl Unsent {
         let response = Arc::new(Response { bytes, connection });
         unsent.retain(|response| response.strong_count() > 0);
         unsent.push_back(Arc::downgrade(&response));
+
         let mut total: usize = unsent
             .iter()
             .filter_map(Weak::upgrade)
@@ -63,6 +65,7 @@ impl Unsent {
                 oldest.connection.evicted.notify_one();
             }
         }
+
         Bytes::from_owner(Owner(response)).into()
     }
 }

@@ -28,7 +28,9 @@ impl Scratch {
             touched: take(&mut self.touched),
             ..Buffers::default()
         };
+
         let result = run(&mut buffers);
+
         let Buffers {
             read,
             write,
@@ -48,6 +50,7 @@ impl Scratch {
             submitted_bytes,
             touched,
         };
+
         result
     }
 }

@@ -33,6 +33,7 @@ impl Settings {
     /// Refuses the security settings that the result cannot carry.
     pub fn from_config(config: &Config, seed: u64) -> io::Result<Settings> {
         let config = Configuration::from(&config.upgrade()?);
+
         let unsupported = |text| Err(io::Error::new(io::ErrorKind::Unsupported, text));
         if config
             .ensemble
@@ -54,6 +55,7 @@ impl Settings {
                 "no client can log in with SASL: this program must call Settings::with_extensions"
             );
         }
+
         Ok(split(ServerSettings::basic(&config, seed)?).0)
     }
 

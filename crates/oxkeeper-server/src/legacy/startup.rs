@@ -144,6 +144,7 @@ fn run<R: CoreReplica + 'static>(
             "cannot raise the open file limit: {error}. Set it with ulimit -n or LimitNOFILE."
         );
     }
+
     let instance = launch(
         settings,
         http,

@@ -129,11 +129,13 @@ impl AuditQueue {
             waiting.bytes = bytes;
             waiting.entries.push((at, entry));
         }
+
         let sleeping = std::mem::take(&mut waiting.sleeping);
         drop(waiting);
         if sleeping {
             self.wake.notify_one();
         }
+
         if dropped > 0 && self.metrics.audit_lines_dropped.fetch_add(dropped, Relaxed) == 0 {
             tracing::warn!(
                 "the audit log cannot keep up and is dropping records; \
@@ -152,6 +154,7 @@ impl AuditQueue {
         let mut waiting = lock(&self.waiting);
         waiting.ending = true;
         self.wake.notify_all();
+
         let until = Instant::now() + FLUSH_TIMEOUT;
         while !waiting.ended {
             let patience = until.saturating_duration_since(Instant::now());
@@ -183,6 +186,7 @@ impl AuditQueue {
                 .wait(waiting)
                 .unwrap_or_else(PoisonError::into_inner);
         }
+
         waiting.sleeping = false;
         waiting.bytes = 0;
         Some(std::mem::take(&mut waiting.entries))
@@ -297,6 +301,7 @@ impl Lines {
         };
         self.begin(at, result, out);
         field("session", &record.session.to_string(), out);
+
         match &record.client {
             None => field("user", &self.os_user, out),
             Some(_) => {
@@ -310,6 +315,7 @@ impl Lines {
                     .for_each(|address| field("ip", address, out));
             }
         }
+
         field("operation", record.operation, out);
         record
             .znode
@@ -336,6 +342,7 @@ impl Lines {
             "failure"
         };
         self.begin(at, result, out);
+
         request
             .session
             .iter()
@@ -349,6 +356,7 @@ impl Lines {
             .find(|id| id.scheme == "ip")
             .iter()
             .for_each(|ip| field("ip", &ip.id, out));
+
         let (operation, key, argument) = match request.operation.clone() {
             AdminOperation::Limit { change } => ("limit", "change", change),
             AdminOperation::MoveLeader { target } => {
@@ -366,6 +374,7 @@ impl Lines {
                 percentage.map(|percentage| percentage.to_string()),
             ),
         };
+
         field("operation", operation, out);
         argument
             .iter()
@@ -465,12 +474,14 @@ mod tests {
             os_user: "zoo".into(),
             zone: TimeZone::UTC,
         };
+
         let mut text = String::new();
         lines.write(
             Millis(951_782_400_007),
             &Entry::Record(record("/a\n\tresult=success".into())),
             &mut text,
         );
+
         assert_eq!(
             text,
             "2000-02-29 00:00:00,007 ERROR o.a.z.a.Slf4jAuditLogger: \
@@ -483,6 +494,7 @@ mod tests {
         let queue = AuditQueue::new(Arc::default());
         let long = record("x".repeat(AUDIT_BYTES_MAX / 2));
         let mut records = vec![long.clone(), long.clone(), record("/small".into()), long];
+
         queue.put(Millis(0), &mut records);
         assert!(records.is_empty());
         assert_eq!(queue.metrics.audit_lines_dropped.load(Relaxed), 2);
@@ -493,8 +505,10 @@ mod tests {
             .map(|(_, entry)| size(entry))
             .collect();
         assert_eq!(names, [AUDIT_BYTES_MAX / 2, 6]);
+
         queue.put(Millis(0), &mut vec![record("/again".into())]);
         assert_eq!(queue.take().unwrap().len(), 1);
+
         lock(&queue.waiting).ending = true;
         assert!(queue.take().is_none());
         queue.end();

@@ -41,6 +41,7 @@ impl PathStats {
             requests: AtomicU64::new(0),
             current: Mutex::default(),
         });
+
         let weak = Arc::downgrade(&stats);
         let mut slots = VecDeque::new();
         let mut elapsed = Duration::ZERO;
@@ -59,6 +60,7 @@ impl PathStats {
                 }
             }
         })?;
+
         Ok(stats)
     }
 
@@ -70,12 +72,14 @@ impl PathStats {
         else {
             return;
         };
+
         let path = String::from_utf8_lossy(&path[..path.len().min(PATH_BYTES_MAX)]);
         let end = path
             .match_indices('/')
             .nth(self.options.depth_max.min(DEPTH_MAX))
             .map_or(path.len(), |(at, _)| at);
         let mut key = (op.is_write() || op == OpCode::Sync, path[..end].to_owned());
+
         let mut slot = lock(&self.current);
         if slot.len() >= PATHS_MAX && !slot.contains_key(&key) {
             key.1 = OVERFLOW.to_owned();
@@ -92,6 +96,7 @@ fn log(slots: &VecDeque<Slot>, paths_logged: usize) {
         }
         let mut totals = Vec::from_iter(totals);
         totals.sort_by_key(|(_, count)| Reverse(*count));
+
         tracing::info!("Here are the top {kind} paths:");
         totals
             .iter()
@@ -125,6 +130,7 @@ mod tests {
             requests: AtomicU64::new(0),
             current: Mutex::default(),
         };
+
         for n in 0..PATHS_MAX + 10 {
             let path = format!("/{n:x<1000}");
             stats.record(
@@ -132,6 +138,7 @@ mod tests {
                 &[&(path.len() as u32).to_be_bytes(), path.as_bytes(), &[0]].concat(),
             );
         }
+
         let slot = lock(&stats.current);
         assert_eq!(
             (slot.len(), slot[&(false, OVERFLOW.to_owned())]),

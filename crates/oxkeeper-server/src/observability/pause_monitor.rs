@@ -48,6 +48,7 @@ impl PauseMonitor {
             let Some(metrics) = metrics.upgrade() else {
                 return;
             };
+
             let stall = before.elapsed().saturating_sub(self.sleep);
             metrics.stall_ms.add(stall.as_millis() as u64);
             let level = self.level(stall);
@@ -56,6 +57,7 @@ impl PauseMonitor {
                 Level::Info => told += 1,
                 Level::Warn => warned += 1,
             }
+
             // ZooKeeper's message, which operators search for.
             let text = format!(
                 "Detected pause in JVM or host machine (eg GC): pause of approximately {} ms, \

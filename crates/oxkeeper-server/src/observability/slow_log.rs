@@ -39,6 +39,7 @@ impl Budget {
             self.second = second;
             self.lines = 0;
         }
+
         (self.lines < LINES_PER_SECOND).then(|| {
             self.lines += 1;
             std::mem::take(&mut self.suppressed) - 1
@@ -115,6 +116,7 @@ pub(crate) fn path_of(op: OpCode, body: &[u8]) -> Option<&[u8]> {
     let (op, body) = envelope.map_or((Some(op), body), |(op, body)| {
         (OpCode::from_number(op), body)
     });
+
     let start = match op {
         Some(OpCode::Reconfig | OpCode::SetWatches | OpCode::SetWatches2) => return None,
         Some(OpCode::Multi | OpCode::MultiRead) => MULTI_HEADER_BYTES,
@@ -158,6 +160,7 @@ impl fmt::Display for SlowRequest<'_> {
         if let Some(client) = self.client {
             write!(f, " client={client}")?;
         }
+
         let total = self.micros.iter().sum();
         let mut times = [(&"total", &total)]
             .into_iter()

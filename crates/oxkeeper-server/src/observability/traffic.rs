@@ -178,14 +178,17 @@ impl Sampler {
         } else {
             -1.0 / (-cost / self.interval).exp_m1()
         };
+
         let period = &mut self.period;
         (period.samples, period.requests) = (period.samples + 1, period.requests + weight);
         period.cost += weight * cost;
+
         // The load has risen within the period.
         if period.samples > 2 * SAMPLES_PER_SECOND {
             period.samples = SAMPLES_PER_SECOND;
             self.interval = period.cost / f64::from(SAMPLES_PER_SECOND);
         }
+
         self.draw();
         weight
     }
@@ -241,6 +244,7 @@ mod tests {
         let traffic = Traffic::default();
         let path = sample_path(format!("/a/{}", "x".repeat(300)).as_bytes());
         assert_eq!(&*path, b"/a");
+
         let sample = Sample {
             at: 0,
             client,
@@ -256,6 +260,7 @@ mod tests {
                 ..sample.clone()
             })
         });
+
         let (samples, seconds) = traffic.recent(10 * SECOND);
         assert_eq!(samples.len(), SAMPLES_MAX);
         assert!(

@@ -18,6 +18,7 @@ impl Peers {
         if let Some(status) = effects.status.take() {
             *lock(&member.status) = Some(status);
         }
+
         for action in effects.actions.drain(..) {
             match action {
                 Action::Store(store) => {

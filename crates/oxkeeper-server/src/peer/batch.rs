@@ -62,6 +62,7 @@ impl Batch {
             ]);
             start = *position;
         }
+
         parts.push(IoSlice::new(&self.encoded[start..]));
         parts
     }
@@ -75,6 +76,7 @@ impl Batch {
     ) -> io::Result<usize> {
         let mut left = &mut self.parts()[..];
         let mut sent = 0;
+
         while !left.is_empty() {
             let wanted = self.len() - sent;
             let result = match window.reserve(socket, wanted) {
@@ -94,6 +96,7 @@ impl Batch {
                 Err(error) => return Err(error),
             }
         }
+
         Ok(sent)
     }
 
@@ -103,6 +106,7 @@ impl Batch {
         let mut rest = Vec::with_capacity(self.len() - sent);
         IoSlice::advance_slices(&mut left, sent);
         left.iter().for_each(|part| rest.extend_from_slice(part));
+
         self.clear();
         rest
     }
@@ -131,6 +135,7 @@ mod tests {
         ];
         let mut plain = Vec::new();
         packets.iter().for_each(|packet| packet.write(&mut plain));
+
         for sent in 0..plain.len() {
             let mut batch = Batch::default();
             packets.iter().for_each(|packet| batch.push(packet));

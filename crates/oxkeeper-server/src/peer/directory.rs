@@ -95,6 +95,7 @@ impl Directory {
                 places.push(place);
             }
         }
+
         places
     }
 

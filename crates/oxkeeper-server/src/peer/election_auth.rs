@@ -59,6 +59,7 @@ impl Exchanges {
     ) -> io::Result<()> {
         let input = std::mem::take(&mut link.input);
         let link = Arc::new(link);
+
         if matches!(purpose, Purpose::Accepted(_)) {
             if self.incoming() >= INCOMING_MAX
                 && let Some(oldest) = self.incoming.pop_front().and_then(|link| link.upgrade())
@@ -72,6 +73,7 @@ impl Exchanges {
             }
             self.incoming.push_back(Arc::downgrade(&link));
         }
+
         let supervisor = &shared.core.supervisor;
         let shared = shared.clone();
         let finished = self.finished.clone();

@@ -101,6 +101,7 @@ impl ElectionLink {
             Ok(Some(error)) | Err(error) => return Some(Err(error)),
             Ok(None) => {}
         }
+
         match self.socket.peer_addr() {
             Ok(peer) if is_loop(self.socket.local_addr(), peer) => {
                 Some(Err(ErrorKind::ConnectionRefused.into()))
@@ -124,6 +125,7 @@ impl ElectionLink {
             end: None,
             more: true,
         };
+
         let mut chunk = [0; READ_BYTES];
         for _ in 0..READS_MAX {
             match (&self.socket).read(&mut chunk) {
@@ -147,15 +149,18 @@ impl ElectionLink {
                     received.end = Some(format!("read failed: {error}"));
                 }
             }
+
             if received.end.is_some() {
                 received.more = false;
                 break;
             }
+
             // The caller must identify the peer before more is decoded.
             if received.greeting.is_some() || received.lost.is_some() {
                 break;
             }
         }
+
         received
     }
 
@@ -227,6 +232,7 @@ impl ElectionLink {
                 }
             }
         };
+
         self.input.drain(..at);
         result
     }
@@ -255,6 +261,7 @@ impl ElectionLink {
                 Err(error) => break Err(error),
             }
         };
+
         self.unsent.drain(..sent);
         self.is_timed_out |= result.as_ref().is_err_and(is_timeout);
         result
@@ -282,6 +289,7 @@ mod tests {
         let own = socket.local_addr().unwrap();
         socket.connect(&own).unwrap();
         socket.set_nonblocking(true).unwrap();
+
         let stage = Stage::Dialling(ServerId(1));
         let link = ElectionLink::new(
             std::net::TcpStream::from(socket).into(),
@@ -289,6 +297,7 @@ mod tests {
             stage,
             None,
         );
+
         assert_eq!(
             link.dialled().unwrap().unwrap_err().kind(),
             ErrorKind::ConnectionRefused

@@ -109,6 +109,7 @@ impl Mesh {
         if to == self.me() {
             return;
         }
+
         let peer = self.peers.entry(to).or_default();
         peer.queued = Some(frame);
         match peer.link {
@@ -145,6 +146,7 @@ impl Mesh {
                 .expect("SASL exchanges take at most half of the limit");
             self.close(registry, oldest, "too many pending handshakes");
         }
+
         let deadline = Instant::now() + self.shared.options.greeting_timeout;
         self.register(
             registry,
@@ -163,6 +165,7 @@ impl Mesh {
             );
             return None;
         }
+
         entry.insert(link);
         Some(slot)
     }
@@ -172,6 +175,7 @@ impl Mesh {
         let Some(link) = self.links.get_mut(slot) else {
             return;
         };
+
         match link.stage {
             Stage::Dialling(server) => match link.dialled() {
                 None => {}
@@ -191,6 +195,7 @@ impl Mesh {
         let Some(link) = self.links.get_mut(slot) else {
             return;
         };
+
         let received = link.hear();
         if self.shared.auth.is_enabled() && (received.greeting.is_some() || received.lost.is_some())
         {
@@ -203,6 +208,7 @@ impl Mesh {
             }
             return;
         }
+
         self.on_received(registry, slot, received);
     }
 
@@ -210,15 +216,18 @@ impl Mesh {
         if received.more {
             self.again.push(slot);
         }
+
         if let Some(greeting) = received.greeting {
             return self.on_greeting(registry, slot, greeting);
         }
+
         if let Some((after, before)) = received.lost {
             if let Some(link) = self.deregister(registry, slot) {
                 lost_txns::answer(&self.shared, link.socket, link.address, after, before);
             }
             return;
         }
+
         if let Stage::Open(from) = self.links[slot].stage {
             self.on_messages(slot, from, received.notifications);
         }
@@ -234,6 +243,7 @@ impl Mesh {
             server = ServerId(self.next_observer_id);
             self.next_observer_id -= 1;
         }
+
         if server == self.me() {
             return self.close(
                 registry,
@@ -241,10 +251,12 @@ impl Mesh {
                 "the peer uses this server's id: two servers have the same myid",
             );
         }
+
         let directory = self.shared.directory.get();
         if let Err(why) = directory.check_certificate(server, &self.links[slot].socket) {
             return self.close(registry, slot, &why);
         }
+
         let non_members = self
             .peers
             .keys()
@@ -260,9 +272,11 @@ impl Mesh {
                 "too many connections from servers outside the membership",
             );
         }
+
         if server > self.me() {
             return self.open(registry, slot, server);
         }
+
         // The peer has no connection to this server, so any existing one is stale.
         let places = greeting
             .addresses
@@ -275,6 +289,7 @@ impl Mesh {
         if let Some(old) = old {
             self.forget(registry, old);
         }
+
         self.dial(registry, server);
     }
 
@@ -289,6 +304,7 @@ impl Mesh {
             link.address
         );
         self.tune(slot);
+
         let peer = self.peers.entry(server).or_default();
         let old = peer.link.replace(slot);
         let dial = peer.dial.take();
@@ -299,17 +315,20 @@ impl Mesh {
         if peer.queued.is_none() {
             peer.queued = peer.sent.clone();
         }
+
         for other in old
             .into_iter()
             .chain(dial.into_iter().flat_map(|dial| dial.links))
         {
             self.forget(registry, other);
         }
+
         self.out.push(to_core(Event::ElectionLink {
             peer: server,
             up: true,
         }));
         self.flush(registry, slot);
+
         if let Some(link) = self.links.get_mut(slot) {
             let rest = link.hear_rest();
             self.on_received(registry, slot, rest);
@@ -330,6 +349,7 @@ impl Mesh {
             .peers
             .get_mut(&server)
             .expect("an open connection has a peer");
+
         let sent = loop {
             match link.flush() {
                 Err(error) => break Err(error),
@@ -343,6 +363,7 @@ impl Mesh {
                 },
             }
         };
+
         if let Err(error) = sent {
             self.close(registry, slot, &format!("write failed: {error}"));
         }
@@ -356,13 +377,16 @@ impl Mesh {
         if peer.link.is_some() || peer.dial.is_some() || peer.dial_back_by.is_some() {
             return;
         }
+
         peer.redial_at = None;
         self.dials += 1;
         let number = self.dials;
+
         let mut places = self.shared.directory.get().election_places(server);
         if places.is_empty() {
             places = peer.greeted.clone();
         }
+
         let (literal, names): (Vec<_>, Vec<_>) = places
             .into_iter()
             .partition(|place| place.literal().is_some());
@@ -373,6 +397,7 @@ impl Mesh {
             names: names.len(),
             last_error,
         });
+
         for place in names {
             self.look_up(server, number, place);
         }
@@ -380,6 +405,7 @@ impl Mesh {
             let address = place.literal().expect("partitioned above");
             self.connect(registry, server, &place.host, address);
         }
+
         self.check_dial(server);
     }
 
@@ -398,6 +424,7 @@ impl Mesh {
                 })
             });
         };
+
         if let Err(error) = self.shared.core.supervisor.spawn("name-lookup", work) {
             let found = Err(format!("cannot start a thread for the DNS lookup: {error}"));
             self.shared.tell(|inbox| {
@@ -424,6 +451,7 @@ impl Mesh {
         if dial.number != resolved.dial {
             return;
         }
+
         dial.names -= 1;
         match resolved.found {
             Ok(addresses) => {
@@ -433,6 +461,7 @@ impl Mesh {
             }
             Err(why) => dial.last_error = why,
         }
+
         self.check_dial(server);
     }
 
@@ -447,6 +476,7 @@ impl Mesh {
                 ElectionLink::new(socket, address, Stage::Dialling(server), Some(deadline)),
             )
         });
+
         let peer = self.peers.get_mut(&server).expect("a dial is in progress");
         let dial = peer.dial.as_mut().expect("a dial is in progress");
         match registered {
@@ -468,6 +498,7 @@ impl Mesh {
         {
             return;
         }
+
         let dial = peer.dial.take().expect("checked above");
         if peer.failures == 0 {
             let places = self.shared.directory.get().election_places(server);
@@ -483,6 +514,7 @@ impl Mesh {
                 dial.last_error
             );
         }
+
         self.on_unreachable(server);
     }
 
@@ -498,10 +530,12 @@ impl Mesh {
                 up: false,
             }));
         }
+
         if !is_member {
             self.peers.remove(&server);
             return;
         }
+
         let pause = REDIAL_MIN
             .saturating_mul(1 << peer.failures.min(16))
             .min(REDIAL_MAX);
@@ -516,6 +550,7 @@ impl Mesh {
             .into_iter()
             .filter(|other| *other != slot)
             .for_each(|other| self.forget(registry, other));
+
         let mut greeting = Vec::new();
         let addresses = self
             .shared
@@ -527,10 +562,12 @@ impl Mesh {
             addresses,
         }
         .write(&mut greeting);
+
         if !self.shared.auth.initiates() {
             self.links[slot].put(&greeting);
             return self.on_introduced(registry, slot, server);
         }
+
         let link = self
             .deregister(registry, slot)
             .expect("it has just connected");
@@ -541,6 +578,7 @@ impl Mesh {
             .or(peer.greeted.first())
             .map(|place| place.host.clone())
             .unwrap_or_default();
+
         // The dial continues under a new number, so that late name lookups are ignored.
         self.dials += 1;
         peer.dial = Some(Dial {
@@ -549,6 +587,7 @@ impl Mesh {
             names: 0,
             last_error: String::new(),
         });
+
         let purpose = Purpose::Dialled {
             server,
             host,
@@ -596,12 +635,14 @@ impl Mesh {
                 if current.is_none() {
                     return;
                 }
+
                 let link = link.inspect_err(|error| {
                     tracing::warn!("Cannot open channel to {} at {error}", server.0)
                 });
                 let Some(slot) = link.ok().and_then(|link| self.register(registry, link)) else {
                     return self.on_unreachable(server);
                 };
+
                 self.links[slot].since = Instant::now();
                 self.on_introduced(registry, slot, server);
             }
@@ -613,6 +654,7 @@ impl Mesh {
         if server < self.shared.options.me {
             return self.open(registry, slot, server);
         }
+
         self.links[slot].stage = Stage::Parting(server);
         let peer = self.peers.get_mut(&server).expect("a dial is in progress");
         peer.dial_back_by = Some(Instant::now() + DIAL_BACK_WAIT);
@@ -659,6 +701,7 @@ impl Mesh {
             ..
         } = self.links[slot];
         self.forget(registry, slot);
+
         match stage {
             Stage::Dialling(server) => self.dial_failed(slot, server, &format!("{address}: {why}")),
             Stage::Nameless => tracing::info!("closed an election connection of {address}: {why}"),
@@ -672,6 +715,7 @@ impl Mesh {
                     return;
                 }
                 peer.link = None;
+
                 let text = format!(
                     "closed the election connection with server {} at {address}: {why}",
                     server.0
@@ -686,6 +730,7 @@ impl Mesh {
                 } else {
                     tracing::info!("{text}");
                 }
+
                 let waits = peer.queued.is_some() || is_timed_out;
                 self.out.push(to_core(Event::ElectionLink {
                     peer: server,
@@ -722,11 +767,13 @@ impl Mesh {
                 self.on_authenticated(registry, purpose, link);
             }
         }
+
         for slot in std::mem::take(&mut self.again) {
             if self.links.contains(slot) {
                 self.on_event(registry, slot);
             }
         }
+
         let due = |at: Option<Instant>| at.is_some_and(|at| at <= now);
         let late: Vec<usize> = self
             .links
@@ -737,6 +784,7 @@ impl Mesh {
         for slot in late {
             self.on_deadline(registry, slot, now);
         }
+
         let ids: Vec<ServerId> = self.peers.keys().copied().collect();
         for server in ids {
             let Some(peer) = self.peers.get_mut(&server) else {
@@ -749,6 +797,7 @@ impl Mesh {
                 self.dial(registry, server);
             }
         }
+
         self.send_statuses(registry);
     }
 
@@ -757,6 +806,7 @@ impl Mesh {
         if !self.again.is_empty() {
             return Some(Instant::now());
         }
+
         let links = self.links.iter().filter_map(|(_, link)| link.deadline);
         let peers = self
             .peers

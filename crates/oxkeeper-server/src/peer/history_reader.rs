@@ -39,12 +39,14 @@ fn report(
         tracing::warn!("cannot read the log after {after}; sending a snapshot instead: {error}");
         None
     });
+
     if let Some(txns) = &txns {
         let bytes = txns.iter().map(|(_, txn)| txn.len() + 64).sum();
         if let Some(link) = lock(&shared.links).get(&link) {
             link.allow(bytes);
         }
     }
+
     shared
         .core
         .enqueue(to_core(Event::HistoryRead { link, after, txns }));
@@ -60,16 +62,19 @@ fn read(shared: &PeerShared, after: Zxid) -> StorageResult<Option<Vec<(Zxid, Txn
     let bytes_max = (newest as f64 * shared.options.history_factor) as u64;
     // Both members hold all of them at once, and the leader also in encoded form.
     let mut room = shared.core.memory.lag_max() / 2;
+
     let through = Zxid(server.history.synced.load(Acquire));
     let mut log = LogReader::open(server.disk.clone(), &server.files.dirs.logs, after)?
         .with_snapshots(&snapshots);
     let mut txns = Vec::new();
     let mut bytes = 0;
     let mut first = true;
+
     while let Some(record) = log.read_next()? {
         if record.zxid > through {
             break;
         }
+
         if std::mem::take(&mut first) {
             if record.zxid == after {
                 continue;
@@ -78,6 +83,7 @@ fn read(shared: &PeerShared, after: Zxid) -> StorageResult<Option<Vec<(Zxid, Txn
                 return Ok(None);
             }
         }
+
         bytes += record.body.len() as u64;
         // Without a snapshot, or with a factor of 0, there is no limit
         // (`ZKDatabase.getProposalsFromTxnLog`).
@@ -90,6 +96,7 @@ fn read(shared: &PeerShared, after: Zxid) -> StorageResult<Option<Vec<(Zxid, Txn
         room = left;
         txns.push((record.zxid, TxnBytes::copy_from_slice(&record.body)));
     }
+
     Ok((!first).then_some(txns))
 }
 

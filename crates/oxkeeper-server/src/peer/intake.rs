@@ -90,9 +90,11 @@ impl Intake {
         if is_sole_reader && let Err(error) = self.authenticate() {
             return error.to_string();
         }
+
         loop {
             meter.sample().into_iter().for_each(&on_load);
             self.wait_for_the_disk();
+
             // On a learner, I/O threads read this socket too, so wait without holding the lock.
             if !is_sole_reader
                 && let Err(error) = self.link.socket.wait_readable()
@@ -100,6 +102,7 @@ impl Intake {
             {
                 return lock(&self.decoder).describe_error(&self.shared, &error);
             }
+
             let taken = self.take(&mut lock(&self.decoder), is_sole_reader);
             self.shared.core.help();
             if let Err(why) = taken {
@@ -154,9 +157,11 @@ impl Intake {
         if let Some(why) = &decoder.ended {
             return Err(why.clone());
         }
+
         self.taking.store(true, Release);
         let taken = decoder.take(&self.shared, &self.link, waits);
         self.taking.store(false, Release);
+
         decoder.ended = taken.as_ref().err().cloned();
         taken
     }
@@ -177,11 +182,13 @@ impl Guest for Intake {
         if is_closed || !decoder.is_steady() || self.is_disk_behind() {
             return None;
         }
+
         if self.take(&mut decoder, false).is_err() {
             // Otherwise the reader thread would wait for more input before it reports the error.
             self.link.shut_down();
             return None;
         }
+
         decoder.is_steady().then_some(if decoder.was_filled {
             Duration::ZERO
         } else {
@@ -197,6 +204,7 @@ impl Inlet for Intake {
         if arrived == 0 && !self.taking.load(Acquire) {
             return false;
         }
+
         let mut decoder = lock(&self.decoder);
         // Snapshots are left to the reader thread: they take long, and no client is served
         // meanwhile.
@@ -211,6 +219,7 @@ impl Inlet for Intake {
                 }
             }
         }
+
         true
     }
 }
@@ -252,6 +261,7 @@ impl FrameDecoder {
                     .max(missing + READ_BYTES_MIN),
             );
         }
+
         let room = (self.buffer.capacity() - self.buffer.len()).min(BUFFER_BYTES_MAX);
         self.was_filled = false;
         match link.socket.receive_into(&mut self.buffer, room, waits) {
@@ -295,6 +305,7 @@ impl FrameDecoder {
         if self.has_timeout == self.snapshot.is_some() {
             return Ok(());
         }
+
         self.has_timeout = self.snapshot.is_some();
         let pause = shared.options.snapshot_pause_max;
         let result = socket.set_read_timeout(
@@ -312,11 +323,13 @@ impl FrameDecoder {
                 Some(_) => self.take_snapshot(link, &stream)?,
                 None => self.take_packets(shared, link, &stream)?,
             };
+
             let rest = &stream[consumed..];
             self.buffer.extend_from_slice(rest);
             if self.snapshot.is_some() {
                 shared.core.enqueue_when_room(&mut self.events);
             }
+
             // After an incomplete packet, nothing more can be decoded.
             self.wanted = if self.snapshot.is_some() {
                 0
@@ -344,6 +357,7 @@ impl FrameDecoder {
                 PacketRead::Partial => break,
                 PacketRead::Whole { packet, consumed } => {
                     identify_learner(shared, link, &packet)?;
+
                     if let Some(status) =
                         oxkeeper_proto::status::of_handshake(&packet, &rest[..consumed])
                     {
@@ -353,6 +367,7 @@ impl FrameDecoder {
                         };
                         self.events.push(Event::Admission(event).into());
                     }
+
                     rest.advance(consumed);
                     link.stats.on_receive(&packet);
                     if let Some(pause) =
@@ -363,9 +378,11 @@ impl FrameDecoder {
                         self.events.push(Event::Tick.into());
                         continue;
                     }
+
                     if link.side != Side::Leader && !self.held.admit(&packet, &shared.core.memory) {
                         return Err(self.request_snapshot());
                     }
+
                     self.has_pinged |= matches!(packet, Packet::Ping { .. });
                     let snap = match packet {
                         Packet::Snap { zxid } if link.side != Side::Leader => Some(zxid),
@@ -376,6 +393,7 @@ impl FrameDecoder {
                         link: link.id,
                         packet,
                     }));
+
                     if let Some(zxid) = snap {
                         let room = shared.core.memory.second_tree_max();
                         self.snapshot = Some(SnapshotReceiver::begin_within(
@@ -389,6 +407,7 @@ impl FrameDecoder {
                 }
             }
         }
+
         Ok(stream.len() - rest.len())
     }
 
@@ -408,6 +427,7 @@ impl FrameDecoder {
     fn take_snapshot(&mut self, link: &PeerLink, bytes: &[u8]) -> Result<usize, String> {
         let mut snapshot = self.snapshot.take().expect("a snapshot is being received");
         let taken = snapshot.feed(bytes)?;
+
         if snapshot.is_whole() {
             self.held.tree_bytes = snapshot.tree_bytes();
             let snapshot = Box::new(snapshot.finish()?);
@@ -422,6 +442,7 @@ impl FrameDecoder {
         } else {
             self.snapshot = Some(snapshot);
         }
+
         Ok(taken)
     }
 }
@@ -437,6 +458,7 @@ fn supersedes(packet: &Packet, previous: &CoreMessage) -> bool {
     let (Packet::Ack { zxid: earlier }, Packet::Ack { zxid }) = (previous, packet) else {
         return false;
     };
+
     // Counter 0 acknowledges NEWLEADER or UPTODATE.
     earlier.counter() != 0 && earlier.next() == Some(*zxid)
 }
@@ -499,6 +521,7 @@ mod tests {
                 }),
             )
         };
+
         assert!(follows(ack(0x1_0000_0001), 0x1_0000_0002));
         assert!(!follows(ack(0x1_0000_0000), 0x1_0000_0001), "NEWLEADER");
         assert!(

@@ -49,6 +49,7 @@ pub(super) fn begin_at(
         *dial += 1;
         *dial
     };
+
     let limit = master.map_or(Duration::MAX, |master| {
         MASTER_CONNECT_LIMIT_MIN * (1 << master.failures.min(16))
     });
@@ -61,6 +62,7 @@ pub(super) fn begin_at(
         limit,
         number,
     };
+
     let unreachable = shared.clone();
     let spawned = shared
         .core
@@ -98,10 +100,12 @@ impl Dial {
         if !self.shared.core.supervisor.sleep(pause) {
             return;
         }
+
         let mut places = self.shared.directory.get().quorum_places(self.leader);
         places
             .iter_mut()
             .for_each(|place| place.port = self.observer_port.unwrap_or(place.port));
+
         let (found, connected) = channel();
         // All addresses are dialled in parallel and the first connection wins, because one of them
         // may drop packets.
@@ -120,6 +124,7 @@ impl Dial {
             }
         }
         drop(found);
+
         match connected.recv() {
             Ok((socket, address)) => self.connected(socket, address),
             Err(_) if self.is_wanted() => {
@@ -144,10 +149,12 @@ impl Dial {
     fn try_address(&self, place: &PeerAddress, found: &Sender<(TcpStream, SocketAddr)>) {
         let options = &self.shared.options;
         let end = Instant::now() + self.limit;
+
         for tries in 0..TRIES_MAX {
             if !self.is_wanted() {
                 return;
             }
+
             let log_in = |(socket, address)| {
                 self.shared.auth.initiate(
                     &socket,
@@ -181,6 +188,7 @@ impl Dial {
                     }
                 }
             }
+
             if !self
                 .shared
                 .core
@@ -200,6 +208,7 @@ impl Dial {
         if *wanted != self.number {
             return;
         }
+
         let link = shared.next_link();
         let side = Side::Learner(self.leader);
         let started = socket
@@ -212,6 +221,7 @@ impl Dial {
                 })
             });
         drop(wanted);
+
         if let Err(error) = started {
             tracing::warn!("cannot set up the connection with the leader at {address}: {error}");
             shared.core.enqueue(to_core(Event::LeaderUnreachable {

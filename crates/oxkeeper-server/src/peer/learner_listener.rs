@@ -47,6 +47,7 @@ impl Learners {
         if stage == Stage::Looking {
             return;
         }
+
         for early in std::mem::take(&mut self.early) {
             self.accepted(early.socket, early.address);
         }
@@ -84,6 +85,7 @@ impl Learners {
     pub(super) fn serve(&self, socket: TcpStream, address: SocketAddr) {
         let options = &self.shared.options;
         self.make_room();
+
         let tuned = socket
             .set_nonblocking(false)
             .and_then(|()| socket.set_nodelay(options.leader_no_delay));

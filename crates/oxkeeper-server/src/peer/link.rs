@@ -206,6 +206,7 @@ impl PeerLink {
                 }
                 _ => {}
             }
+
             if let Some((_, held)) = &mut queue.catching_up
                 && let Packet::Proposal { txn, .. } | Packet::Inform { txn, .. } = packet
             {
@@ -217,6 +218,7 @@ impl PeerLink {
             if self.side != Side::Leader && queue.held.hold(packet, ahead) {
                 return;
             }
+
             match status.filter(|_| is_handshake(packet)) {
                 Some(status) => {
                     write_handshake(packet, &status.for_peer(peer), queue.fresh.encoded())
@@ -264,6 +266,7 @@ impl PeerLink {
             queue.fresh.clear();
             return false;
         }
+
         let mut sent = 0;
         if queue.items.is_empty() && !queue.writing {
             let Queue { fresh, window, .. } = &mut *queue;
@@ -290,12 +293,14 @@ impl PeerLink {
                 }
             }
         }
+
         queue.defer_fresh(sent);
         let waiting = queue.unsent_bytes();
         let max = queue.limit(self.side);
         let lag = queue.catching_up.map_or(waiting as u64, |(_, held)| held);
         let lacks_memory = self.side == Side::Leader && queue.lacks_memory(memory);
         drop(queue);
+
         if lacks_memory {
             tracing::warn!(
                 "closing the connection with {}: it lags by {lag} bytes, and memory is short \
@@ -311,6 +316,7 @@ impl PeerLink {
             );
             self.shut_down();
         }
+
         self.wake.notify_one();
         true
     }
@@ -338,6 +344,7 @@ impl PeerLink {
         self.closed.store(true, Relaxed);
         self.flush();
         self.shut_down();
+
         match why {
             LinkEnd::RoleOver => {
                 tracing::info!(
@@ -399,6 +406,7 @@ impl PeerLink {
                 queue.writing = true;
                 return Some(item);
             }
+
             queue.image_taken = 0;
             queue = self
                 .wake
@@ -547,9 +555,11 @@ impl Queue {
         if self.fresh.is_empty() {
             return;
         }
+
         let mut rest = self.fresh.take_after(sent);
         self.waiting += rest.len();
         self.metrics.deferred(rest.len());
+
         match self.items.back_mut() {
             Some(Item::Bytes(last)) if last.len() + rest.len() <= COALESCED_BYTES_MAX => {
                 last.append(&mut rest)
@@ -612,12 +622,14 @@ mod tests {
         link.image_taken(LINK_BYTES_MAX);
         lock(&link.queue).waiting = 2 * LINK_BYTES_MAX - 100;
         send(&link);
+
         peer.set_nonblocking(true).unwrap();
         assert_eq!(
             peer.read(&mut [0; 1]).unwrap_err().kind(),
             ErrorKind::WouldBlock,
             "it is open"
         );
+
         peer.set_nonblocking(false).unwrap();
         lock(&link.queue).waiting = 2 * LINK_BYTES_MAX;
         send(&link);
@@ -768,12 +780,14 @@ mod tests {
             txn: vec![0; 1000].into(),
         });
         link.flush();
+
         peer.set_nonblocking(true).unwrap();
         assert_eq!(
             peer.read(&mut [0; 1]).unwrap_err().kind(),
             ErrorKind::WouldBlock,
             "still open"
         );
+
         peer.set_nonblocking(false).unwrap();
         link.put(&Packet::Commit { zxid: Zxid(1) });
         link.flush();

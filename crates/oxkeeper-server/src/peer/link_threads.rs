@@ -46,16 +46,19 @@ pub fn start(
         .map(MessageTracker::new);
     let link = Arc::new(link);
     let intake = Arc::new(Intake::new(shared, &link));
+
     lock(&shared.links).insert(id, link.clone());
     let supervisor = &shared.core.supervisor;
     // A halt shuts down only the links that were registered by then.
     if supervisor.is_halted() {
         link.shut_down();
     }
+
     if side != Side::Leader {
         shared.core.open_inlet(id, intake.clone());
     }
     announce();
+
     let writer = {
         let shared = shared.clone();
         let link = link.clone();
@@ -69,6 +72,7 @@ pub fn start(
         let read = move || finish(&shared, &link, &intake.read_or_visit());
         supervisor.spawn(format!("link-{}-in", id.0), read)
     };
+
     if let Err(error) = writer.and(reader) {
         tracing::error!("cannot start a thread for the connection with {address}: {error}");
         link.shut_down();
@@ -89,6 +93,7 @@ fn write_all(shared: &PeerShared, link: &PeerLink) {
                 written
             }
         };
+
         match &written {
             Err(error) if error.kind() == ErrorKind::WouldBlock => {
                 let pause = shared.options.snapshot_pause_max.as_millis();
@@ -107,6 +112,7 @@ fn write_all(shared: &PeerShared, link: &PeerLink) {
         }
         link.written(written.is_ok());
     }
+
     for item in link.unsent() {
         if let Item::Image { image, .. } = item {
             shared.core.enqueue(ReplicaEvent::ImageSent { image });
@@ -153,9 +159,11 @@ fn write_image(
             "the snapshot was abandoned, because memory is short or the state was replaced",
         )
     };
+
     // A learner that reads nothing for this long has failed. Only this thread blocks on writes.
     let timeout = Some(shared.options.snapshot_pause_max).filter(|pause| !pause.is_zero());
     link.socket.set_write_timeout(timeout)?;
+
     let mut cursor = {
         let state = server.handover.read();
         if server.history.generation() != generation || !state.tree.has_image(image) {
@@ -163,10 +171,12 @@ fn write_image(
         }
         state.tree.image_cursor(image)
     };
+
     let piece_bytes = server.files.image_piece_bytes;
     let mut piece = Vec::with_capacity(2 * piece_bytes);
     let mut progress = ImageProgress::More;
     let mut sent = 0;
+
     while progress != ImageProgress::Done {
         piece.clear();
         server.handover.raw_lock().yield_to_waiters();
@@ -183,12 +193,15 @@ fn write_image(
                 piece_bytes,
             );
         }
+
         write_paced(link, &piece, timeout, PeerLink::image_taken)?;
         sent += piece.len();
     }
+
     let mut signature = (SNAP_SIGNATURE.len() as u32).to_be_bytes().to_vec();
     signature.extend_from_slice(SNAP_SIGNATURE.as_bytes());
     (&link.socket).write_all(&signature)?;
+
     // From here on, Zab's timeouts apply.
     link.socket.set_write_timeout(None)?;
     link.image_sent();
@@ -205,6 +218,7 @@ fn finish(shared: &PeerShared, link: &PeerLink, why: &str) {
     if let Some(tracker) = &link.stats.tracker {
         tracker.log(link.peer());
     }
+
     if link.end() {
         tracing::info!("the connection with {} has ended: {why}", link.peer());
         shared

@@ -67,6 +67,7 @@ impl Listeners {
                 oxkeeper_machine::thread::sleep(BIND_PAUSE);
             }
         }
+
         Ok(listeners)
     }
 
@@ -105,6 +106,7 @@ impl Listeners {
             {
                 continue;
             }
+
             // The same choice as at start-up.
             let Some(&address) = found.iter().min_by_key(|address| address.is_ipv6()) else {
                 continue;
@@ -123,6 +125,7 @@ impl Listeners {
                 }
             }
         }
+
         if failed.is_empty() && addresses.iter().all(|own| !own.found.is_empty()) {
             self.0.retain(|(port, address), _| {
                 addresses
@@ -130,6 +133,7 @@ impl Listeners {
                     .any(|own| own.port == *port && own.found.contains(address))
             });
         }
+
         (has_moved, failed)
     }
 
@@ -155,6 +159,7 @@ impl Listeners {
         if self.has(&(port, address)) {
             return Ok(());
         }
+
         let listener = TcpListener::listen(address, BACKLOG).map_err(|error| {
             io::Error::new(
                 error.kind(),
@@ -211,6 +216,7 @@ mod tests {
                     .collect::<Vec<_>>(),
             )
         };
+
         assert_eq!(follow(&[]), (false, 0, vec![old]), "the lookup failed");
         assert_eq!(
             follow(&[new, old]),

@@ -43,6 +43,7 @@ pub fn fetch(shared: &Weak<PeerShared>, hole: &Hole) {
             if !degraded::has_hole(&*shared.server.disk, &shared.server.files.dirs) {
                 return;
             }
+
             match query(&shared, member, hole).map(|txns| fill_gap(&shared, hole, &txns)) {
                 Ok(Err(error)) => {
                     tracing::error!("cannot write the recovered transactions; retrying: {error}")
@@ -72,6 +73,7 @@ pub fn fetch(shared: &Weak<PeerShared>, hole: &Hole) {
                 }
             }
         }
+
         if !shared.core.supervisor.sleep(pause) {
             return;
         }
@@ -103,6 +105,7 @@ fn query_at(
     hole: &Hole,
 ) -> io::Result<Vec<bytes::Bytes>> {
     let (socket, _) = connect(shared.options.tls.as_ref(), place, Instant::now() + TIMEOUT)?;
+
     let mut request = Vec::new();
     write_lost(shared.options.me, hole.after, hole.before, &mut request);
     shared.auth.initiate(
@@ -112,10 +115,12 @@ fn query_at(
         &shared.directory.get().addresses(),
         Instant::now() + TIMEOUT,
     )?;
+
     socket.set_read_timeout(Some(TIMEOUT))?;
     let mut response = BufReader::new(&socket);
     let mut txns = Vec::new();
     let mut bytes = 0;
+
     loop {
         let mut length = [0; 4];
         response.read_exact(&mut length)?;
@@ -130,6 +135,7 @@ fn query_at(
                 format!("response too large: a record of {length} bytes, {bytes} in all"),
             ));
         }
+
         let mut txn = vec![0; length];
         response.read_exact(&mut txn)?;
         txns.push(txn.into());
@@ -155,11 +161,13 @@ pub fn answer(
     if (after, before) == oxkeeper_proto::internal::lease::RANGE {
         return super::lease_connections::accept(shared, socket, address);
     }
+
     if shared.is_answering.swap(true, SeqCst) {
         return tracing::info!(
             "refused a repair request from {address}: another one is in progress"
         );
     }
+
     let busy = shared.clone();
     let work = move || {
         match send(&busy, &socket, after, before) {
@@ -177,6 +185,7 @@ pub fn answer(
         }
         busy.is_answering.store(false, SeqCst);
     };
+
     if let Err(error) = shared.core.supervisor.spawn("send-txns", work) {
         tracing::warn!("cannot start a thread to read the log for {address}: {error}");
         shared.is_answering.store(false, SeqCst);
@@ -196,6 +205,7 @@ fn send(
         .set_nonblocking(false)
         .and_then(|()| socket.set_write_timeout(Some(TIMEOUT)))
         .map_err(describe)?;
+
     let mut out = BufWriter::new(socket);
     let mut sent = Ok(());
     let generation = server.history.generation();
@@ -212,6 +222,7 @@ fn send(
         },
     );
     sent.map_err(describe)?;
+
     // If the log was truncated meanwhile, the transactions may no longer be part of the history.
     let is_complete = reaches_end.map_err(|error| error.to_string())?
         && server.history.generation() == generation;

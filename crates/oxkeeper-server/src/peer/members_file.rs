@@ -80,6 +80,7 @@ impl MembershipStore for ConfigFiles {
         if active.version().0 > self.active.load(Relaxed) {
             self.write_active(&config, active)?;
         }
+
         let next = rewrite::proposed_file_name(&config);
         let Some(proposed) = proposed else {
             return remove_if_present(&next)
@@ -87,6 +88,7 @@ impl MembershipStore for ConfigFiles {
                 .map_err(at(&next));
         };
         self.replace(&next, rewrite::dynamic_file(proposed, true).as_bytes())?;
+
         // A restart reads the proposal only if zoo.cfg names a dynamic file. The first version of
         // an unchanged membership needs none.
         let changes_members = proposed.version().counter() != 0
@@ -107,6 +109,7 @@ impl MembershipStore for ConfigFiles {
             }
             Ok(()) => return Ok(()),
         };
+
         Err(io::Error::other(format!(
             "reconfigEnabled=true stores the membership in {config}, but {problem}. \
              Put the file in a writable, persistent directory, or set reconfigEnabled=false"
@@ -131,10 +134,12 @@ impl ConfigFiles {
     fn write_active(&self, config: &str, members: &Ensemble) -> io::Result<()> {
         let dynamic = rewrite::dynamic_file_name(config, members);
         self.replace(&dynamic, rewrite::dynamic_file(members, false).as_bytes())?;
+
         let (bytes, file) = read(config)?;
         if !file.has_dynamic_file().map_err(at(config))? {
             self.replace(&rewrite::backup_file_name(config), &bytes)?;
         }
+
         let lists_client_port = members
             .member(self.me)
             .is_some_and(|me| me.client.is_some() && !me.client_from_static);
@@ -144,6 +149,7 @@ impl ConfigFiles {
                 .pointing_to(&dynamic, lists_client_port)
                 .map_err(at(config))?,
         )?;
+
         self.active.store(members.version().0, Relaxed);
         tracing::info!("stored the membership in {dynamic}");
         Ok(())
@@ -155,6 +161,7 @@ impl ConfigFiles {
         let permissions = fs::metadata(&self.config_file)
             .map_err(at(&self.config_file.to_string_lossy()))?
             .permissions();
+
         let write = || {
             // One left by a crash may be read-only.
             remove_if_present(&temporary)?;
@@ -167,6 +174,7 @@ impl ConfigFiles {
             file.write_all(bytes)?;
             file.sync_all()
         };
+
         write().map_err(at(&temporary))?;
         fs::rename(&temporary, path)
             .and_then(|()| sync_parent(path))
@@ -307,6 +315,7 @@ mod tests {
                 .to_string()
                 .contains("is not writable")
         );
+
         fs::create_dir_all(&dir).unwrap();
         let settings = format!(
             "reconfigEnabled=true\ninitLimit=5\nsyncLimit=5\ndataDir={}\n",

@@ -33,6 +33,7 @@ impl ObserverPort {
         let Some(port) = shared.observer_port else {
             return;
         };
+
         let is_open = shared.is_serving_follower.load(Relaxed);
         let own = shared
             .directory
@@ -49,6 +50,7 @@ impl ObserverPort {
         } else if self.retry_at.is_none_or(|at| now < at) {
             return;
         }
+
         let is_retry = self.retry_at.take().is_some();
         for place in &wanted {
             if let Err(error) = self.open(shared, poll, place) {

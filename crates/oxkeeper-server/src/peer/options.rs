@@ -91,6 +91,7 @@ impl PeerOptions {
         let tick = u64::from(config.sessions.tick_time_ms);
         let ticks = |n: u32| Duration::from_millis(tick * u64::from(n));
         let election = &ensemble.election;
+
         Some(PeerOptions {
             me: ensemble.my_id,
             directory: Directory::new(
@@ -207,8 +208,10 @@ mod tests {
             ),
             ("a", vec!["a:2".to_owned()])
         );
+
         // The quorum port is dialled only at its address in the active membership.
         assert_eq!(both.directory.quorum_places(ServerId(3)).len(), 1);
+
         let files_only = options("", members, proposed);
         assert_eq!(
             (

@@ -18,6 +18,7 @@ impl OracleFile {
     pub(crate) fn is_granted(&mut self) -> bool {
         let result = read_oracle(&self.path);
         let answer = result.as_ref().copied().map_err(io::Error::kind);
+
         if self.last.replace(answer) != Some(answer) {
             let path = self.path.display();
             match result {
@@ -35,6 +36,7 @@ impl OracleFile {
                 }
             }
         }
+
         answer == Ok(true)
     }
 }

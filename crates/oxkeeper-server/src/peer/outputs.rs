@@ -65,6 +65,7 @@ fn warn_of_overridden_membership(shared: &PeerShared) {
     if shared.options.members_file.is_none() {
         return;
     }
+
     let state = shared.server.handover.read();
     let text = state
         .tree
@@ -82,6 +83,7 @@ fn warn_of_overridden_membership(shared: &PeerShared) {
     let Some(logged) = logged.filter(|logged| logged.version() != Zxid::ZERO) else {
         return;
     };
+
     let directory = &shared.options.directory;
     if ![&directory.members, &directory.proposed]
         .iter()
@@ -111,6 +113,7 @@ impl Peers {
                 .get_or_init(|| tls.context.clone());
         }
         warn_of_overridden_membership(&shared);
+
         Peers {
             observed: None,
             events: RoleEvents::new(shared.options.me, shared.first_membership),
@@ -139,11 +142,13 @@ impl Peers {
             file.store(&members, &self.shared.core.supervisor);
         }
         self.events.on_membership(&self.shared, &members.active);
+
         let me = members
             .active
             .member(self.shared.options.me)
             .filter(|me| !me.client_from_static);
         let client = me.and_then(|me| me.client.clone());
+
         let before = self.shared.directory.get();
         let now = self.shared.directory.get().with(&members);
         let moved = now.own != before.own;
@@ -151,6 +156,7 @@ impl Peers {
         if moved {
             self.shared.tell(|inbox| inbox.moved = true);
         }
+
         if client == self.client {
             return None;
         }
@@ -210,6 +216,7 @@ impl Peers {
                 PeerOutput::Tell(notice) => self.log_notice(notice),
             }
         }
+
         outputs.clear();
         self.events.link_end = None;
         self.handshakes.clear();
@@ -220,6 +227,7 @@ impl Peers {
     fn send(&mut self, run: &[PeerOutput]) {
         let links = lock(&self.shared.links);
         let mut senders = Vec::new();
+
         for output in run {
             let PeerOutput::Send { link, packet } = output else {
                 unreachable!("a run has only packets")
@@ -238,6 +246,7 @@ impl Peers {
                 });
             senders[at].1.iter_mut().for_each(|send| send(packet));
         }
+
         self.touched.extend(senders.iter().map(|(link, _)| link));
     }
 
@@ -308,8 +317,10 @@ impl Peers {
                 has_backlog |= link.flush_within(&self.shared.core.memory);
             }
         }
+
         self.flow_control
             .review(&self.shared, has_backlog, self.clock);
+
         if !self.frames.is_empty() || !self.questions.is_empty() {
             self.shared.tell(|inbox| {
                 inbox.frames.append(&mut self.frames);
@@ -331,6 +342,7 @@ impl Peers {
         } else {
             Duration::ZERO
         };
+
         let observer_port = self
             .shared
             .observer_port
@@ -345,6 +357,7 @@ impl Peers {
         } else if self.shared.observer_port.is_some() && self.observed.is_some() {
             tracing::warn!("no observer master is available; connecting to the leader");
         }
+
         self.shared.metrics.quorum.dialled.store(leader.0, Relaxed);
         learner_dial::begin_at(&self.shared, leader, master, pause);
     }
@@ -373,6 +386,7 @@ impl Peers {
         );
         self.shared
             .tell(|inbox| inbox.stage = Some(Stage::of(role)));
+
         let took = self.looking_since.elapsed().as_millis();
         let metrics = &self.shared.metrics.peers;
         if std::mem::replace(&mut self.looking, role == RoleChange::Looking)
@@ -380,6 +394,7 @@ impl Peers {
         {
             metrics.election_ms.add(took as u64);
         }
+
         match role {
             RoleChange::Looking => {
                 learner_dial::give_up(&self.shared);

@@ -42,6 +42,7 @@ impl OwnNames {
             None => {
                 let addresses = lock(&self.finished).take()?;
                 self.due = Some(next);
+
                 // A reconfiguration may have replaced the names meanwhile.
                 let is_current = addresses
                     .iter()
@@ -68,6 +69,7 @@ impl OwnNames {
         {
             return false;
         }
+
         let woken = shared.clone();
         let finished = self.finished.clone();
         let work = move || {

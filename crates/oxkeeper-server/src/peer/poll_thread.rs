@@ -73,6 +73,7 @@ impl PollThread {
             own_names,
             move_failure: None,
         };
+
         thread.watch_listeners()?;
         Ok(thread)
     }
@@ -104,6 +105,7 @@ impl PollThread {
         self.listeners
             .leave_others(&directory, &self.shared.options);
         self.retire_tokens();
+
         let failed = self.listeners.open_all(&directory, &self.shared.options);
         let watched = self.watch_listeners();
         for error in failed.iter().chain(watched.as_ref().err()) {
@@ -111,6 +113,7 @@ impl PollThread {
                 "cannot move to this server's address in the new membership: {error}; trying again"
             );
         }
+
         self.bind_again =
             (!failed.is_empty() || watched.is_err()).then(|| Instant::now() + BIND_PAUSE);
     }
@@ -122,6 +125,7 @@ impl PollThread {
             self.observer_port = ObserverPort::default();
         }
         self.retire_tokens();
+
         let failure = failed
             .into_iter()
             .chain(self.watch_listeners().err())
@@ -145,6 +149,7 @@ impl PollThread {
                 Err(error) => panic!("epoll failed: {error}"),
                 Ok(()) => {}
             }
+
             for event in &events {
                 match event.token {
                     WAKER => {}
@@ -156,6 +161,7 @@ impl PollThread {
             if self.take_inbox() {
                 return;
             }
+
             let now = Instant::now();
             if self.accept_again.is_some_and(|at| at <= now) {
                 self.accept_again = None;
@@ -169,6 +175,7 @@ impl PollThread {
             if let Some(addresses) = self.own_names.poll(&self.shared, now) {
                 self.follow_names(&addresses);
             }
+
             self.mesh.on_time(self.poll.registry(), now);
             self.learners.on_time(now);
             self.observer_port.update(&self.shared, &self.poll, now);
@@ -206,6 +213,7 @@ impl PollThread {
             moved,
             stopping,
         } = inbox;
+
         if moved {
             self.rebind();
         }
@@ -221,6 +229,7 @@ impl PollThread {
         for (to, frame) in questions {
             self.mesh.ask(self.poll.registry(), to, &frame);
         }
+
         stopping
     }
 
@@ -235,6 +244,7 @@ impl PollThread {
         let Some(listener) = self.listeners.get(&place) else {
             return;
         };
+
         while let Some((socket, address)) =
             accept_one(&self.shared, listener, port.name(), &mut self.accept_again)
         {

@@ -32,6 +32,7 @@ pub(crate) fn query(shared: &PeerShared, member: ServerId, query: &[u8]) -> io::
     if crate::util::lock::lock(&shared.server.history.member.opaque).contains(&member) {
         return Err(ErrorKind::Unsupported.into());
     }
+
     let mut response = Err(ErrorKind::NotFound.into());
     for place in shared.directory.get().election_places(member) {
         response = response.or_else(|_| query_at(shared, &place, query));
@@ -42,6 +43,7 @@ pub(crate) fn query(shared: &PeerShared, member: ServerId, query: &[u8]) -> io::
 fn query_at(shared: &PeerShared, place: &PeerAddress, query: &[u8]) -> io::Result<Vec<u8>> {
     let deadline = Instant::now() + TIMEOUT;
     let (socket, _) = connect(shared.options.tls.as_ref(), place, deadline)?;
+
     let mut greeting = Vec::new();
     let mut ready = [0; READY.len()];
     write_lost(shared.options.me, RANGE.0, RANGE.1, &mut greeting);
@@ -52,6 +54,7 @@ fn query_at(shared: &PeerShared, place: &PeerAddress, query: &[u8]) -> io::Resul
         &shared.directory.get().addresses(),
         deadline,
     )?;
+
     set_timeouts(&socket, TIMEOUT)?;
     match (&socket).read_exact(&mut ready) {
         Ok(()) if ready == READY => {
@@ -71,6 +74,7 @@ pub(super) fn respond(shared: &PeerShared, socket: TcpStream, address: SocketAdd
     let Some(service) = incidents.service() else {
         return;
     };
+
     let socket = std::sync::Arc::new(socket);
     let served = socket.clone();
     let exchange = move || {
@@ -83,6 +87,7 @@ pub(super) fn respond(shared: &PeerShared, socket: TcpStream, address: SocketAdd
             &service.respond_to_peer(&read_frame(&served, QUERY_BYTES_MAX)?),
         )
     };
+
     let work =
         move || exchange().unwrap_or_else(|error| tracing::debug!("query of {address}: {error}"));
     if !incidents.peer_queries.spawn(&shared.core.supervisor, work) {
@@ -107,11 +112,13 @@ pub(super) fn read_frame(mut socket: &TcpStream, bytes_max: usize) -> io::Result
     let mut body = Vec::new();
     socket.read_exact(&mut length)?;
     let length = u32::from_be_bytes(length) as usize;
+
     if length > bytes_max {
         return Err(io::Error::other(format!(
             "a message of {length} bytes exceeds the limit of {bytes_max}"
         )));
     }
+
     if socket.take(length as u64).read_to_end(&mut body)? < length {
         return Err(ErrorKind::UnexpectedEof.into());
     }

@@ -67,6 +67,7 @@ impl<'a> RestoreBarrier<'a> {
         if results.iter().any(Result::is_ok) {
             results.retain(Result::is_ok);
         }
+
         let [zxid, length, checksum] = pending.fingerprint;
         let encode = |id: HistoryId| {
             [
@@ -89,6 +90,7 @@ impl<'a> RestoreBarrier<'a> {
             .voters()
             .map(|voter| (voter.id, (voter.id == options.me).then_some(own)))
             .collect();
+
         Ok(RestoreBarrier {
             options,
             auth,
@@ -106,6 +108,7 @@ impl<'a> RestoreBarrier<'a> {
             .iter()
             .flat_map(|listener| (0..BACKLOG).map_while(|_| listener.accept().ok()));
         let mut results: Vec<_> = incoming.map(|(socket, _)| self.greet(socket)).collect();
+
         // Known voters are dialled again, in case they have restarted and forgotten this one.
         let higher = self.offers.keys().filter(|id| **id > self.options.me);
         results.extend(
@@ -113,6 +116,7 @@ impl<'a> RestoreBarrier<'a> {
                 .flat_map(|id| self.options.directory.quorum_places(*id))
                 .map(|place| self.dial(&place)),
         );
+
         for result in results {
             match result {
                 Ok(offer) => drop(
@@ -123,6 +127,7 @@ impl<'a> RestoreBarrier<'a> {
                 Err(error) => tracing::debug!("no restore offer from a peer: {error}"),
             }
         }
+
         self.offers
             .iter()
             .try_fold(Epoch(0), |highest, (id, offer)| match offer {
@@ -164,9 +169,11 @@ impl<'a> RestoreBarrier<'a> {
         let mut handshake = Handshake::new(&socket, Instant::now() + TIMEOUT);
         self.auth
             .accept(&mut handshake, &self.options.directory.addresses(), None)?;
+
         handshake.read_exact(&mut [0; PREFACE.len()])?;
         handshake.write_all(&self.encode())?;
         handshake.flush()?;
+
         // A full timeout, because the dialler considers its offer delivered once it has ours.
         handshake.deadline = Instant::now() + TIMEOUT;
         receive(&mut handshake)
@@ -181,6 +188,7 @@ impl<'a> RestoreBarrier<'a> {
             &self.options.directory.addresses(),
             Instant::now() + TIMEOUT,
         )?;
+
         (&socket).write_all(&PREFACE)?;
         let offer = receive(&mut Handshake::new(&socket, Instant::now() + TIMEOUT))?;
         (&socket).write_all(&self.encode()).map(|()| offer)

@@ -84,6 +84,7 @@ impl RoleEvents {
                 });
             }
         };
+
         if self.leader.replace((leader, epoch)).is_none() {
             let text = format!("server {} leads epoch {}", leader.0, epoch.0);
             let joined = Event::lasting(
@@ -128,6 +129,7 @@ impl RoleEvents {
                     .filter(|id| !voters.contains(id))
                     .map(|id| id.0),
             );
+
             let version = active.version();
             let voters = Vec::from_iter(voters.iter().map(|id| id.0));
             let text = format!(

@@ -56,6 +56,7 @@ impl SnapshotReceiver {
             zxid.0,
             from
         );
+
         let files = &server.files;
         let writer = SnapshotWriter::create(
             server.disk.clone(),
@@ -86,12 +87,14 @@ impl SnapshotReceiver {
             written.map_err(write_failed)?;
             self.bytes += taken as u64;
         }
+
         if self.loader.is_done() {
             let missing = SIGNATURE_BYTES - self.signature.len();
             let part = &bytes[taken..(taken + missing).min(bytes.len())];
             self.signature.extend_from_slice(part);
             taken += part.len();
         }
+
         Ok(taken)
     }
 
@@ -116,6 +119,7 @@ impl SnapshotReceiver {
                  {got:?}"
             ));
         }
+
         let loaded = self
             .loader
             .finish()
@@ -126,6 +130,7 @@ impl SnapshotReceiver {
                 loaded.acls_missing
             );
         }
+
         let mut tree = loaded.tree;
         tree.set_last_processed(self.zxid);
         let nodes = if tree.is_outline() {
@@ -138,6 +143,7 @@ impl SnapshotReceiver {
             self.bytes,
             self.zxid
         );
+
         Ok(ReceivedSnapshot {
             tree,
             writer: self.writer,

@@ -27,6 +27,7 @@ impl HttpOptions {
                 )
             })
             .collect();
+
         // Rebuilt from the entries, because comments and overridden lines can hold passwords too.
         let mut initial_configuration = String::new();
         for entry in
@@ -39,6 +40,7 @@ impl HttpOptions {
                 system_properties.insert(format!("zookeeper.{}", entry.key), value.to_owned());
             }
         }
+
         Ok(HttpOptions {
             admin: config.admin.enabled.then(|| admin(config)).transpose()?,
             prometheus: prometheus::endpoints(config)?,
@@ -68,6 +70,7 @@ fn admin(config: &Configuration) -> io::Result<Endpoint> {
              admin.serverAddress=127.0.0.1"
         );
     }
+
     Ok(Endpoint {
         name: "AdminServer",
         keys: "admin.serverAddress and admin.serverPort",

@@ -72,18 +72,21 @@ fn detect(mounts: &str, read: Read) -> Option<MemoryLimit> {
     let text = |path: &str| read(Path::new(path)).unwrap_or_default();
     let meminfo = text("/proc/meminfo");
     let groups = text("/proc/self/cgroup");
+
     let host_kib = meminfo
         .lines()
         .find_map(|line| line.strip_prefix("MemTotal:")?.split_whitespace().next());
     let host = host_kib
         .and_then(|kib| kib.parse::<u64>().ok())
         .map(|kib| (kib << 10, "the host"));
+
     let files = mounts
         .lines()
         .filter_map(|mount| limit_files(mount, &groups))
         .flatten();
     // Without a limit, version 2 has `max`, and version 1 a number above any host's memory.
     let cgroups = files.filter_map(|file| Some((parse_limit(&read(&file)?)?, "the cgroup")));
+
     let (bytes, source) = host
         .into_iter()
         .chain(cgroups)
@@ -110,6 +113,7 @@ fn limit_files(mount: &str, groups: &str) -> Option<Vec<PathBuf>> {
         ["cgroup", _, options] if has_memory(options) => (&["memory.limit_in_bytes"], false),
         _ => return None,
     };
+
     let group = groups.lines().find_map(|line| {
         let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
         (if is_v2 {
@@ -119,6 +123,7 @@ fn limit_files(mount: &str, groups: &str) -> Option<Vec<PathBuf>> {
         })
         .then_some(path)
     })?;
+
     let mut fields = paths
         .split(' ')
         .skip(3)

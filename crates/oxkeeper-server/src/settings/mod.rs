@@ -183,6 +183,7 @@ fn replica(config: &Configuration, seed: u64) -> Options {
     let storage = &config.storage;
     let tree = &config.tree;
     let keeps_files = keeps_files(config);
+
     Options {
         // A standalone server is server 1 regardless of myid (ZooKeeper's
         // `ZooKeeperServer.createSessionTracker`).
@@ -233,6 +234,7 @@ fn auth(security: &Security) -> AuthOptions {
     if security.session_requires_sasl && !enforced.iter().any(|s| s == "sasl") {
         enforced.push("sasl".into());
     }
+
     AuthOptions {
         digest_enabled: security.digest_enabled,
         digest_algorithm: digest_algorithm(&security.digest_algorithm),
@@ -271,6 +273,7 @@ fn client_ports(config: &Configuration) -> io::Result<ClientPortOptions> {
         .copied()
         .filter(|w| client.four_letter_words.allows(w.text()))
         .collect();
+
     Ok(ClientPortOptions {
         client_address: client
             .client_address
@@ -361,6 +364,7 @@ impl FileOptions {
             digest: config.tree.digest_enabled,
             last_processed: storage.serialize_last_processed_zxid,
         };
+
         FileOptions {
             dirs: Dirs::new(&storage.data_dir, separate_log_dir),
             log: LogOptions {

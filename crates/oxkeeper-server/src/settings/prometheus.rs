@@ -66,6 +66,7 @@ impl Keys {
         let mut options = Options::new("metricsProvider.ssl.");
         (options.key_store, options.trust_store) =
             (self.store("keyStore")?, self.store("trustStore")?);
+
         let mut flag = |key| {
             self.take(key, "true or false", parsed)
                 .map(|flag| flag.unwrap_or(true))
@@ -75,6 +76,7 @@ impl Keys {
             (false, true) if options.trust_store.is_some() => ClientAuth::Want,
             _ => ClientAuth::None,
         };
+
         for (key, list) in [
             ("ssl.enabledProtocols", &mut options.protocols),
             ("ssl.ciphersuites", &mut options.cipher_suites),
@@ -86,6 +88,7 @@ impl Keys {
                     .collect();
             }
         }
+
         match self.0.keys().find(|key| key.starts_with("ssl.")) {
             Some(key) => Err(refused(format!(
                 "metricsProvider.{} is not supported; remove it",
@@ -104,6 +107,7 @@ pub(super) fn endpoints(config: &Configuration) -> io::Result<Vec<Endpoint>> {
     if config.metrics.provider != MetricsProvider::Prometheus {
         return Ok(Vec::new());
     }
+
     let plain = |address| Endpoint {
         name: "Prometheus endpoint",
         keys: "metricsProvider.httpHost and metricsProvider.httpPort",
@@ -112,6 +116,7 @@ pub(super) fn endpoints(config: &Configuration) -> io::Result<Vec<Endpoint>> {
         tls: None,
         plaintext: true,
     };
+
     let mut keys = Keys::of(config);
     let http = config.metrics.prometheus_address.clone();
     keys.0
@@ -119,6 +124,7 @@ pub(super) fn endpoints(config: &Configuration) -> io::Result<Vec<Endpoint>> {
     let Some(port) = keys.take("httpsPort", "a port or -1", parsed)? else {
         return Ok(Vec::from_iter(http.map(plain)));
     };
+
     // The default HTTP port would bypass the client certificates.
     let mut http = http.filter(|_| keys.0.contains_key("httpPort"));
     let address = keys
@@ -135,6 +141,7 @@ pub(super) fn endpoints(config: &Configuration) -> io::Result<Vec<Endpoint>> {
         plaintext: http.take_if(|http| http.port() == port).is_some(),
         ..plain(address)
     };
+
     Ok(http.map(plain).into_iter().chain([https]).collect())
 }
 

@@ -24,6 +24,7 @@ impl ClientSasl {
         let sasl = load().map_err(|error| {
             io::Error::new(error.kind(), format!("cannot set up SASL: {error}"))
         })?;
+
         match (&sasl, config.security.knows_scheme("sasl")) {
             (None, true) => tracing::warn!(
                 "no client can log in with SASL: set java.security.auth.login.config to a JAAS \
@@ -52,6 +53,7 @@ fn from_section(config: &Configuration, section: &Section) -> io::Result<ClientS
             format!("cannot read java.security.krb5.conf={path}: {error}"),
         ));
     }
+
     let mut acceptor = Acceptor::from_section(section, Service::Client)?;
     match (
         &config.security.sasl_super_password,
@@ -66,6 +68,7 @@ fn from_section(config: &Configuration, section: &Section) -> io::Result<ClientS
         }
         (None, _) => {}
     }
+
     let names = NameMapper::from_properties(&config.properties)?;
     if let Some(warning) = names
         .warning()
@@ -73,6 +76,7 @@ fn from_section(config: &Configuration, section: &Section) -> io::Result<ClientS
     {
         tracing::warn!("{warning}");
     }
+
     Ok(ClientSasl {
         acceptor,
         names,

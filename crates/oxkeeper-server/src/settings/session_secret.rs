@@ -19,6 +19,7 @@ pub(super) fn passwords(config: &Configuration) -> io::Result<SessionPasswords> 
     else {
         return Ok(SessionPasswords::default());
     };
+
     let invalid = |cause: String| {
         let advice =
             "create it with `openssl rand -base64 32`, and give every server the same file";
@@ -29,6 +30,7 @@ pub(super) fn passwords(config: &Configuration) -> io::Result<SessionPasswords> 
     };
     let text = read_text(path).map_err(|error| invalid(error.to_string()))?;
     let text = text.ok_or_else(|| invalid("there is no such file".into()))?;
+
     let mut secrets = Vec::new();
     for (number, line) in (1..)
         .zip(text.lines().map(str::trim))
@@ -45,6 +47,7 @@ pub(super) fn passwords(config: &Configuration) -> io::Result<SessionPasswords> 
     if secrets.is_empty() {
         return Err(invalid("the file is empty".into()));
     }
+
     let (mode, mode_name) = match mode {
         SessionSecretMode::Accept => (SecretMode::Accept, "accept"),
         SessionSecretMode::Issue => (SecretMode::Issue, "issue"),
@@ -65,6 +68,7 @@ pub(super) fn passwords(config: &Configuration) -> io::Result<SessionPasswords> 
             path.display()
         );
     }
+
     let passwords = SessionPasswords::new(mode, &secrets);
     let fingerprints = passwords.fingerprints().join(", ");
     tracing::info!(

@@ -145,6 +145,7 @@ fn client_port_keys_are_applied() {
             s.client.large_requests_bytes_max.to_string()
         }),
     ];
+
     check_cases(cases, false);
 }
 
@@ -206,6 +207,7 @@ fn only_an_observer_can_skip_log_and_snapshots() {
             replica.snap_size_limit_bytes,
         )
     };
+
     let observer = MEMBERS.replace("1:2;0", "1:2:observer;0");
     let all = (true, 100_000, Some(4 << 30));
     assert_eq!(
@@ -286,6 +288,7 @@ fn tree_and_storage_keys_are_applied() {
             format!("{:?}", s.files.purge_interval)
         }),
     ];
+
     check_cases(cases, false);
 }
 
@@ -359,6 +362,7 @@ fn ensemble_keys_are_applied() {
             member(s).peers.multi_address.to_string()
         }),
     ];
+
     check_cases(cases, true);
 }
 

@@ -20,6 +20,7 @@ pub(crate) fn of_clients(config: &Configuration) -> io::Result<Option<Arc<Contex
     if client.secure_client_address.is_none() && !client.port_unification {
         return Ok(None);
     }
+
     let of = &security.client_tls;
     let setting = if client.port_unification {
         "client.portUnification=true"
@@ -28,6 +29,7 @@ pub(crate) fn of_clients(config: &Configuration) -> io::Result<Option<Arc<Contex
     };
     check(setting, "ssl.", of)?;
     check_scheme(setting, config)?;
+
     let mut options = options("ssl.", of);
     if !of.enabled_protocols.is_empty() {
         options.protocols.clone_from(&of.enabled_protocols);
@@ -36,6 +38,7 @@ pub(crate) fn of_clients(config: &Configuration) -> io::Result<Option<Arc<Contex
         // excluded.
         options.protocols = vec![of.protocol.clone()];
     }
+
     options.client_names = of.hostname_verification && of.client_hostname_verification;
     if options.client_names && of.allow_reverse_dns_lookup {
         tracing::warn!(
@@ -43,6 +46,7 @@ pub(crate) fn of_clients(config: &Configuration) -> io::Result<Option<Arc<Contex
              IP address"
         );
     }
+
     let reload = if client.reload_certificates {
         Reload::WhenChanged
     } else {
@@ -76,12 +80,14 @@ pub(crate) fn of_admin(config: &Configuration) -> io::Result<Option<Arc<Context>
         }
         _ => return Ok(None),
     };
+
     if admin.need_client_auth && !admin.force_https {
         tracing::warn!(
             "admin.needClientAuth does not apply to plain HTTP requests; set admin.forceHttps=true"
         );
     }
     check(setting, "ssl.quorum.", tls)?;
+
     let client_auth = if admin.need_client_auth {
         oxkeeper_tls::ClientAuth::Need
     } else {
@@ -94,6 +100,7 @@ pub(crate) fn of_admin(config: &Configuration) -> io::Result<Option<Arc<Context>
     if !tls.enabled_protocols.is_empty() {
         options.protocols.clone_from(&tls.enabled_protocols);
     }
+
     finish(
         setting,
         with_revocation(
@@ -117,6 +124,7 @@ pub(crate) fn of_admin_clients(config: &Configuration) -> io::Result<Option<Arc<
     if has_tls_port || !has_logins || tls.trust_store.location.is_none() {
         return Ok(None);
     }
+
     let setting = "admin.needClientAuth=true";
     check(setting, "ssl.", tls)?;
     let client_names = tls.hostname_verification && tls.client_hostname_verification;
@@ -125,6 +133,7 @@ pub(crate) fn of_admin_clients(config: &Configuration) -> io::Result<Option<Arc<
         client_names,
         ..options("ssl.", tls)
     };
+
     let context = with_revocation(
         config,
         tls,

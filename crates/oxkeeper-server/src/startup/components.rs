@@ -69,6 +69,7 @@ impl Context {
         let core = CoreQueue::supervised(&host.supervisor);
         let reserves = Reserves::new(host.disk.clone(), files.dirs.clone(), core.space.clone());
         let disk = reserves.disk_for(Writer::Snapshots);
+
         Context {
             server: Arc::new(ServerState::new(
                 state.clone(),
@@ -112,6 +113,7 @@ impl Context {
             self.core.memory.fixed_shares.get_or_init(|| shares);
         }
         lock(&self.server.watches).limits_mut().paths_max = features.budgets.session_watches_max;
+
         let Some(limit) = features.memory else { return };
         let mib = limit.bytes >> 20;
         let budget = limit.budget() >> 20;
@@ -143,6 +145,7 @@ impl Context {
             ..storage
         };
         self.supervisor().on_halt(&disk, DiskQueue::stop);
+
         let space = space_thread::start(
             self.server.clone(),
             storage.clone(),
@@ -150,6 +153,7 @@ impl Context {
             (reserves, margin),
             &mut persister,
         )?;
+
         let server_id = ensemble.map_or(0, |ensemble| ensemble.zab.me.0);
         let thread = DiskThread {
             core,
@@ -215,6 +219,7 @@ impl Context {
             disk,
             audit: audit.cloned(),
         };
+
         let core = EventLoop::new(share, replica, snapshots, peers);
         self.supervisor().spawn("core", move || core.run())
     }
@@ -313,6 +318,7 @@ impl Context {
             core,
             metrics,
         };
+
         // The thread itself keeps its channel open, so only a command can wake it.
         self.supervisor().on_halt(port, |port| {
             let link = Arc::new(ConnectionHandle::new(
@@ -327,6 +333,7 @@ impl Context {
                 mask: None,
             }));
         });
+
         self.supervisor()
             .spawn("admin", move || admin::run(reporter, info, commands))
             .map(drop)
@@ -344,6 +351,7 @@ pub(super) fn server_info(
     let client_options = &clients.port.options;
     let dirs = &context.storage.files.dirs;
     let absolute = |dir: &Path| std::path::absolute(dir).unwrap_or_else(|_| dir.to_path_buf());
+
     ServerInfo {
         secure_client_port: clients
             .secure_client_address

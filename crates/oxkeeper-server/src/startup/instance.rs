@@ -94,10 +94,12 @@ impl Instance {
         if supervisor.is_halted() {
             return;
         }
+
         self.incidents.on_stopping();
         if self.context.server.role() == Mode::Leader {
             self.leadership().transfer_before_stop();
         }
+
         self.context.server.stopping.store(true, Relaxed);
         if let Some(audit) = &self.audit {
             audit.tell(Clock::wall(), ServerEvent::Stopping);
@@ -105,11 +107,13 @@ impl Instance {
         if let Some(http) = &self.http {
             supervisor.join(http.stop(workers));
         }
+
         self.port.io.iter().for_each(|io| io.wake());
         self.io_threads
             .iter()
             .for_each(|thread| supervisor.join(*thread));
         self.port.sasl_workers.stop();
+
         if let Some((peers, thread)) = &self.peers {
             self.context
                 .core
@@ -117,16 +121,19 @@ impl Instance {
             peers.stop();
             supervisor.join(*thread);
         }
+
         self.context.core.enqueue(CoreMessage::Stop);
         supervisor.join(self.core_thread);
         // After a panic the core still exists, and would keep the snapshot thread waiting.
         if supervisor.is_halted() {
             return;
         }
+
         self.context.disk.stop();
         supervisor.join(self.disk_thread);
         // Its job channel closed when the core ended.
         supervisor.join(self.snapshot_thread);
+
         self.incidents.store_journal();
         if let Some(audit) = &self.audit {
             audit.end();

@@ -73,6 +73,7 @@ fn start_components<R: CoreReplica + 'static>(
     } else {
         None
     };
+
     let http = http.filter(|http| http.ports() > 0);
     let ServerSettings {
         replica: options,
@@ -106,15 +107,18 @@ fn start_components<R: CoreReplica + 'static>(
         history,
         admission,
     } = classified;
+
     let mut recovered = Recovered::default();
     recovered.durable = durable;
     recovered.admission = Some(admission);
     recovered.replayed = replayed;
     recovered.snapshot_wanted = snapshot_wanted;
+
     let mut settings = ReplicaSettings::new(options.clone());
     settings.zab = ensemble.as_ref().map(|of| of.zab.clone().into());
     features.configure_replica(&mut settings);
     let replica = build(settings, recovered, &state, clock.now());
+
     let ensemble = ensemble.as_ref();
     let role = if ensemble.is_some() {
         Mode::Looking
@@ -130,6 +134,7 @@ fn start_components<R: CoreReplica + 'static>(
         files,
         client_options.threads.max(1),
     );
+
     *created = Some(context.clone());
     *lock(&context.storage.history.member.stored) = Some(history);
     context.metrics.recovered(took, replay_time, replayed);
@@ -144,6 +149,7 @@ fn start_components<R: CoreReplica + 'static>(
         .map(|ensemble| PeerPorts::bind(&context, ensemble, &features))
         .transpose()?;
     let peers = peer_ports.as_ref().map(|ports| &ports.shared);
+
     let http_descriptors = http.as_ref().map_or(0, http::descriptors_needed);
     let (client_ports, commands) = ClientPorts::bind(
         &context,
@@ -177,6 +183,7 @@ fn start_components<R: CoreReplica + 'static>(
     if features.incident_commands {
         incidents.start()?;
     }
+
     let core_thread = context.start_core(
         replica,
         &client_ports.port,
@@ -187,11 +194,13 @@ fn start_components<R: CoreReplica + 'static>(
     context.start_pause_monitor(pause_monitor)?;
     context.start_scrubber()?;
     memory::start(&context, &features)?;
+
     let backend = || context.http_backend(&incidents, peers, audit.as_ref());
     let http = http
         .map(|options| HttpServer::start(options, backend(), restored))
         .transpose()?;
     context.start_admin(&client_ports.port, info, commands)?;
+
     // Before the I/O threads, so that this record precedes those of clients.
     if let Some(audit) = &audit {
         audit.tell(Clock::wall(), ServerEvent::Started);

@@ -58,6 +58,7 @@ impl ClientPorts {
             );
             io::Error::new(error.kind(), text)
         })?;
+
         let plain_mode = if options.port_unification {
             TlsMode::Either
         } else {
@@ -76,11 +77,13 @@ impl ClientPorts {
         port.sasl = sasl
             .inspect(|sasl| tracing::info!("clients can log in with SASL {}", sasl.mechanism()));
         let port = Arc::new(port);
+
         context.supervisor().on_halt(&port, |port| {
             port.serving.stopping.store(true, Relaxed);
             port.io.iter().for_each(IoHandle::wake);
             port.sasl_workers.stop();
         });
+
         // Keep the configured IP, so that a membership with the same address does not move the
         // port.
         let addresses = port.options.client_address.zip(client_address);
@@ -91,6 +94,7 @@ impl ClientPorts {
             let max = port.descriptors.connections_max(limit);
             tracing::info!("the open file limit of {limit} allows up to {max} client connections");
         }
+
         Ok((
             ClientPorts {
                 port,
@@ -133,6 +137,7 @@ pub(super) fn check_free(settings: &ServerSettings) -> Result<(), StartError> {
         .as_ref()
         .map(|ensemble| Listeners::bind(&ensemble.peers));
     let _peers = peers.transpose().map_err(StartError::PeerPort)?;
+
     let options = &settings.client;
     let bind =
         |address| listen(address, options).map_err(|error| StartError::Listen { address, error });
@@ -167,6 +172,7 @@ fn bind_listener(
     };
     let listener =
         listen(address, options).map_err(|error| StartError::Listen { address, error })?;
+
     let suffix = match mode {
         TlsMode::None => "",
         TlsMode::Either => ", with TLS and without",
@@ -205,12 +211,14 @@ impl PeerPorts {
         let listeners = Listeners::bind(&options).map_err(StartError::PeerPort)?;
         let poll = Poll::new(poll_thread::EVENTS_MAX)?;
         let waker = Waker::new(poll.registry(), poll_thread::WAKER)?;
+
         let mut shared = PeerShared::new(options, core, metrics, storage, waker);
         shared.first_membership = ensemble.zab.ensemble.version();
         shared.auth = features.peer_auth.clone();
         features.topology.configure_peers(&mut shared);
         let shared = Arc::new(shared);
         context.supervisor().on_halt(&shared, PeerShared::stop);
+
         let thread = PollThread::new(shared.clone(), poll, listeners)?;
         Ok(PeerPorts { shared, thread })
     }
@@ -223,6 +231,7 @@ impl PeerPorts {
             .core
             .supervisor
             .spawn("peers", move || thread.run())?;
+
         if let Some(hole) = hole {
             let peers = Arc::downgrade(&shared);
             shared

@@ -24,6 +24,7 @@ pub(super) fn finish(
     let dirs = &settings.files.dirs;
     let options = &settings.files.recover;
     let mut installed = install(&**disk, dirs, options.epochs)?;
+
     let pending = Pending::find(&**disk, dirs, options.tree).inspect_err(|_| {
         let path = dirs.snapshots.join(PENDING);
         tracing::error!(
@@ -37,6 +38,7 @@ pub(super) fn finish(
         pending.commit(disk.clone(), dirs, highest, options)?;
         installed = install(&**disk, dirs, options.epochs)?;
     }
+
     Ok(installed.map(|installed| {
         tracing::warn!(
             "restored the uploaded snapshot as zxid {}; {}",
@@ -58,6 +60,7 @@ fn wait_for_voters(
     let Some(ensemble) = &settings.ensemble else {
         return Ok(Some(pending.epoch));
     };
+
     let mut barrier = RestoreBarrier::bind(
         &ensemble.peers,
         &settings.features.peer_auth,
@@ -65,6 +68,7 @@ fn wait_for_voters(
         pending,
     )
     .map_err(StartError::PeerPort)?;
+
     let path = settings.files.dirs.snapshots.join(PENDING);
     let mut logged = String::new();
     while disk.exists(&path) {
@@ -83,6 +87,7 @@ fn wait_for_voters(
             }
             Err(_) => {}
         }
+
         if is_interrupted() {
             return Err(io::Error::other(
                 "stopped by a signal; the restore continues at the next start",
@@ -91,6 +96,7 @@ fn wait_for_voters(
         }
         thread::sleep(POLL_INTERVAL);
     }
+
     tracing::warn!("the restore was cancelled; starting with the previous data");
     Ok(None)
 }

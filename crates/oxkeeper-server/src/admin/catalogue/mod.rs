@@ -62,6 +62,7 @@ impl<'a> Scrape<'a> {
             .then(ProcessUsage::read)
             .flatten();
         let writes = lock(&metrics.pipeline.writes).clone();
+
         Some(Scrape {
             format,
             reporter,

@@ -30,6 +30,7 @@ fn row(metric: &Metric) -> String {
         Scope::Audited => " Only with `audit.enable`.",
         Scope::Linux => " Linux only.",
     };
+
     format!(
         "| `{}{label}` | {kind} | {}{scope} |\n",
         metric.name, metric.help
@@ -41,6 +42,7 @@ fn tables() -> String {
         .filter(|metric| !matches!(metric.source, Source::NotApplicable(_)))
         .collect();
     measured.sort_by_key(|metric| metric.name);
+
     let mut text = String::new();
     for (title, formats) in [
         ("Prometheus only", [true, false]),
@@ -53,6 +55,7 @@ fn tables() -> String {
         };
         text.extend(measured.iter().copied().filter(belongs).map(row));
     }
+
     text += "\n## Not applicable\n\n";
     for group in not_applicable::METRICS.chunk_by(|a, b| a.help == b.help) {
         let names: Vec<_> = group.iter().map(|metric| metric.name).collect();

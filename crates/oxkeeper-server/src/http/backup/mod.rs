@@ -72,6 +72,7 @@ async fn admit(
     rate_limited: &AtomicU64,
 ) -> Result<Transfer, Failure> {
     auth::authorise(app, request, &limit.command).await.result?;
+
     let caller = Caller::of(request).clone();
     let command = limit.command.name;
     if !app.backend.storage.files.snapshot.last_processed {
@@ -79,6 +80,7 @@ async fn admit(
             "{command} requires serializeLastProcessedZxid.enabled=true"
         )));
     }
+
     let too_many = |reason: &str| {
         rate_limited.fetch_add(1, Relaxed);
         Failure::new(StatusCode::TOO_MANY_REQUESTS, reason)
@@ -90,8 +92,10 @@ async fn admit(
             "rate limited by admin.rateLimiterIntervalInMS; retry in {seconds} s"
         )));
     }
+
     let permit = app.backups.permit.clone().try_acquire_owned();
     let permit = permit.map_err(|_| too_many("another snapshot or restore is in progress"))?;
+
     *last = Some(Instant::now());
     tracing::info!("{command} requested by {}", caller.address);
     // Counts twice, to outrank ordinary requests.

@@ -27,6 +27,7 @@ pub(in crate::http) async fn resolve(
     let app = app.clone();
     let caller = Caller::of(&request).clone();
     let decision = decision(&request.uri);
+
     // In a task of its own: once the request is stored, the restart must follow even if the client
     // has gone.
     let task = tokio::spawn(async move {
@@ -46,6 +47,7 @@ pub(in crate::http) async fn resolve(
         result
     });
     task.await.map_err(Failure::internal)??;
+
     Ok((
         [(header::CONNECTION, "close")],
         success("resolve", json!({})),
@@ -84,6 +86,7 @@ async fn run(app: &Arc<App>, decision: Decision, caller: Caller) -> Result<(), F
         .try_acquire_owned()
         .map_err(busy)?;
     tracing::info!("`resolve {decision}` requested by {}", caller.address);
+
     let Backend {
         reporter,
         storage,
@@ -101,6 +104,7 @@ async fn run(app: &Arc<App>, decision: Decision, caller: Caller) -> Result<(), F
                 &storage.files.recover,
             )
             .map_err(|error| error.to_string())?;
+
         if matches!(decision, Decision::Keep(_))
             && let Some(peer) = incidents.serving_peer()
         {
@@ -111,15 +115,18 @@ async fn run(app: &Arc<App>, decision: Decision, caller: Caller) -> Result<(), F
                 peer.0
             ));
         }
+
         // The check can take long enough for an election.
         admit()?;
         StoredRequest::new(decision, Clock::wall(), false)
             .store(&*storage.disk, &storage.files.dirs)
             .map_err(|error| error.to_string())
     };
+
     blocking(submit)
         .await
         .map_err(|reason| Failure::new(StatusCode::CONFLICT, reason))?;
+
     tokio::spawn(async move {
         let _permit = permit;
         let _ = timeout(RESPONSE_TIMEOUT, caller.activity.finished.notified()).await;

@@ -36,6 +36,7 @@ pub(in crate::http) async fn restore(
         &metrics.restore_rate_limited,
     )
     .await?;
+
     // In a task of its own: once the upload is kept, the restart must follow even if the client has
     // gone.
     let result = tokio::spawn(run(app.clone(), body, transfer))
@@ -48,6 +49,7 @@ pub(in crate::http) async fn restore(
             failure.reason.escape_debug()
         );
     })?;
+
     Ok((
         [(header::CONNECTION, "close")],
         success("restore", json!({ "last_zxid": zxid.0 })),
@@ -63,10 +65,12 @@ async fn run(app: Arc<App>, body: Body, transfer: Transfer) -> Result<Zxid, Fail
         ..
     } = &app.backend;
     let upload = receive(&app, body).await?;
+
     let record_bytes_max = storage.files.recover.record_bytes_max;
     let upload = blocking(move || upload.check_lengths(record_bytes_max).map(|()| upload))
         .await
         .map_err(invalid)?;
+
     let options = storage.files.recover.tree;
     // Clients are still being served, and their buffers may take the other half.
     let room = reporter.core.memory.second_tree_max() / 2;
@@ -77,6 +81,7 @@ async fn run(app: Arc<App>, body: Body, transfer: Transfer) -> Result<Zxid, Fail
     })
     .await
     .map_err(invalid)?;
+
     if info
         .ensemble
         .as_ref()
@@ -88,6 +93,7 @@ async fn run(app: Arc<App>, body: Body, transfer: Transfer) -> Result<Zxid, Fail
         );
         return Ok(zxid);
     }
+
     let dirs = storage.files.dirs.clone();
     let epoch = reporter
         .serving
@@ -104,9 +110,11 @@ async fn run(app: Arc<App>, body: Body, transfer: Transfer) -> Result<Zxid, Fail
     })
     .await
     .map_err(Failure::internal)?;
+
     // A write that this server accepted after the response would be lost.
     reporter.serving.stopping.store(true, Relaxed);
     reporter.port.io.iter().for_each(|io| io.wake());
+
     let supervisor = reporter.core.supervisor.clone();
     tokio::spawn(async move {
         let transfer = transfer;
@@ -130,6 +138,7 @@ async fn receive(app: &App, mut body: Body) -> Result<Upload, Failure> {
         let dirs = &storage.files.dirs;
         let dir = &storage.files.dirs.snapshots;
         let upload = Upload::create(storage.disk, dirs).map_err(Failure::internal)?;
+
         let unmeasured = |error| {
             Failure::internal(format!(
                 "cannot read the free space of {}: {error}",
@@ -141,11 +150,13 @@ async fn receive(app: &App, mut body: Body) -> Result<Upload, Failure> {
             Err(rustix::io::Errno::NOENT) => return Ok((upload, u64::MAX)),
             volume => volume.map_err(unmeasured)?,
         };
+
         // The snapshot is stored twice for a moment, and a full disk would stop the transaction
         // log.
         Ok::<_, Failure>((upload, volume.f_bavail.saturating_mul(volume.f_frsize) / 3))
     };
     let (mut upload, max) = blocking(create).await?;
+
     let mut received = 0;
     while body.size_hint().lower().saturating_add(received) <= max {
         let next = poll_fn(|context| Pin::new(&mut body).poll_frame(context));
@@ -165,11 +176,13 @@ async fn receive(app: &App, mut body: Body) -> Result<Upload, Failure> {
                 ));
             }
         };
+
         received += bytes.len() as u64;
         upload = blocking(move || upload.append(&bytes).map(|()| upload))
             .await
             .map_err(Failure::internal)?;
     }
+
     let reason = format!("the upload exceeds {max} bytes, a third of the free space in dataDir");
     Err(Failure::new(StatusCode::PAYLOAD_TOO_LARGE, reason))
 }
@@ -178,6 +191,7 @@ fn invalid(error: StorageError) -> Failure {
     let StorageError::Damaged(damage) = error else {
         return Failure::internal(error);
     };
+
     let offset = damage.offset;
     let expected = &damage.expected;
     let got = &damage.got;

@@ -45,9 +45,11 @@ pub(in crate::http) async fn snapshot(
         &metrics.snapshot_rate_limited,
     )
     .await?;
+
     let backend = app.backend.clone();
     let (written, transfer) = blocking(move || (write(&backend), transfer)).await;
     let snapshot = written?;
+
     let length = snapshot.length.to_string();
     let headers = [
         ("last_zxid", snapshot.zxid.to_string()),
@@ -59,6 +61,7 @@ pub(in crate::http) async fn snapshot(
     {
         return Ok((headers, success("snapshot", json!({}))).into_response());
     }
+
     let (sender, chunks) = channel(1);
     tokio::spawn(stream(snapshot, sender, app.options.idle_timeout, transfer));
     // With a length, the client notices a transfer that ends early.
@@ -78,6 +81,7 @@ fn write(backend: &Backend) -> Result<Snapshot, Failure> {
     if zxid < wanted {
         zxid = next_snapshot(backend)?;
     }
+
     let path = storage
         .files
         .dirs
@@ -116,6 +120,7 @@ fn next_snapshot(
         !matches!(reporter.mode(), Mode::Looking | Mode::ReadOnly)
             && !reporter.serving.is_stopping()
     };
+
     let before = storage.history.snapshots_finished.load(SeqCst);
     if has_leader() {
         reporter.core.enqueue(Event::SnapshotWanted);
@@ -131,6 +136,7 @@ fn next_snapshot(
             thread::sleep(POLL_INTERVAL);
         }
     }
+
     // Not ZooKeeper's 200, which would make `curl -f` save the error as a backup.
     Err(Failure {
         status: StatusCode::SERVICE_UNAVAILABLE,
@@ -155,6 +161,7 @@ async fn stream(
         let chunk = blocking(read)
             .await
             .inspect_err(|error| tracing::error!("cannot read the snapshot: {error}"));
+
         if sender.send_timeout(chunk, idle).await.is_err() {
             return tracing::warn!(
                 "the snapshot download by {} ended after {offset} bytes",

@@ -68,6 +68,7 @@ pub(crate) fn dump(app: &App, _: &Uri) -> Fields {
         .reporter
         .sessions()
         .ok_or_else(Failure::not_serving)?;
+
     let tracks_expiry = !matches!(sessions.core.mode, Mode::Follower | Mode::Observer);
     let mut buckets = BTreeMap::from_iter(sessions.core.expiry);
     for (deadline, local) in app.backend.reporter.local_sessions().into_iter().flatten() {
@@ -77,6 +78,7 @@ pub(crate) fn dump(app: &App, _: &Uri) -> Fields {
     let expiry: Value = buckets
         .map(|(deadline, sessions)| (deadline.0.to_string(), ids(sessions)))
         .collect();
+
     let ephemerals: Value = sessions
         .ephemerals
         .into_iter()

@@ -42,6 +42,7 @@ pub(crate) fn leader(app: &App, _: &Uri) -> Fields {
     let Some((zab, ensemble)) = zab(app)?.zip(app.backend.info.ensemble.as_ref()) else {
         return Err(Failure::in_body("server is not initialized"));
     };
+
     let leader = zab.leader.ok_or_else(Failure::not_serving)?;
     let hosts: Vec<String> = ensemble
         .directory
@@ -78,6 +79,7 @@ pub(crate) fn voting_view(app: &App, _: &Uri) -> Fields {
         });
         (member.id.0.to_string(), view)
     };
+
     Ok(
         json!({ "current_config": membership(app).iter().flat_map(Ensemble::voters).map(view).collect::<Value>() }),
     )
@@ -103,6 +105,7 @@ pub(crate) fn zab_state(app: &App, _: &Uri) -> Fields {
     let Some((zab, ensemble)) = zab(app)?.zip(info.ensemble.as_ref()) else {
         return Ok(json!({ "voting": false, "zabstate": "" }));
     };
+
     let phase = match zab.standing {
         Standing::Looking => "election",
         Standing::Leading(phase) | Standing::Following(phase) | Standing::Observing(phase) => {
@@ -113,6 +116,7 @@ pub(crate) fn zab_state(app: &App, _: &Uri) -> Fields {
             }
         }
     };
+
     let directory = ensemble.directory.get();
     let zxid = reporter.status().zxid;
     Ok(json!({
@@ -151,6 +155,7 @@ fn observer_links(app: &App) -> Result<Vec<(ServerId, Arc<PeerLink>)>, Failure> 
     let Some((zab, peers)) = zab(app)?.zip(app.backend.peers.as_ref()) else {
         return Ok(Vec::new());
     };
+
     let links = lock(&peers.links);
     let observers = zab
         .learners
@@ -177,6 +182,7 @@ pub(crate) fn observers(app: &App, _: &Uri) -> Fields {
             "last_zxid": stats.last_informed.load(Relaxed),
         })
     };
+
     let links = observer_links(app)?;
     Ok(
         json!({ "synced_observers": links.len(), "observers": links.iter().map(describe).collect::<Value>() }),

@@ -27,6 +27,7 @@ pub(super) async fn run(
         true => auth::authorise_without_leader(app, &request, &command).await,
         false => auth::authorise(app, &request, &command).await,
     };
+
     let query = request.uri.query().unwrap_or_default();
     if access.result.is_err() {
         app.backend.incidents.audit_refusal(
@@ -39,6 +40,7 @@ pub(super) async fn run(
         );
     }
     access.result?;
+
     let mut fields = call(app, &access.ids, name, query).await?;
     // If the client disconnects, the polling ends, and with it the scan.
     while let Some(scan) = fields["scan"].as_str() {
@@ -70,6 +72,7 @@ pub(in crate::http) async fn call(
     })
     .await
     .map_err(failure)?;
+
     let service = app.backend.incidents.clone();
     let reporter = &app.backend.reporter;
     let (sender, result) = oneshot::channel();
@@ -79,6 +82,7 @@ pub(in crate::http) async fn call(
         .incidents
         .http_queries
         .spawn(&reporter.core.supervisor, work);
+
     let busy = || {
         Error(
             ErrorKind::Unavailable,

@@ -103,6 +103,7 @@ pub(super) fn index(base: &str, method: &Method) -> Response {
     if !matches!(*method, Method::GET | Method::HEAD | Method::POST) {
         return wrong_method("", "GET");
     }
+
     let base = base.replace('&', "&amp;").replace('"', "&quot;");
     let listed = COMMANDS.iter().filter(|(_, action)| {
         !matches!(
@@ -119,6 +120,7 @@ pub(super) async fn run(app: &Arc<App>, name: &str, request: Request) -> Respons
     let Some(&(names, action)) = COMMANDS.iter().find(|(names, _)| names.contains(&name)) else {
         return Failure::in_body(format!("Unknown command: {name}")).response(name);
     };
+
     match (action, request.method()) {
         (Restore | Resolve | MoveLeader | Shed | IncidentChange, &Method::POST)
         | (Snapshot | Incident, &Method::GET)
@@ -128,6 +130,7 @@ pub(super) async fn run(app: &Arc<App>, name: &str, request: Request) -> Respons
         }
         _ => return wrong_method(name, "GET"),
     }
+
     let result = match action {
         // A leader with `leaderServes=no` admits no clients, but runs commands.
         Serving(_)

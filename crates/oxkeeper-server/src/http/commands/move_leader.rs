@@ -22,6 +22,7 @@ pub(super) async fn run(app: &Arc<App>, request: Request) -> Result<Response, Fa
         enabled: app.options.move_leader_enabled,
     };
     let access = auth::authorise(app, &request, &command).await;
+
     let ids: Vec<_> = parameter(&request.uri, "id")
         .map(|id| id.parse::<i64>())
         .collect();
@@ -33,6 +34,7 @@ pub(super) async fn run(app: &Arc<App>, request: Request) -> Result<Response, Fa
             "id must be one server ID, as in move_leader?id=2",
         ));
     };
+
     let authorised = access.result.clone();
     let record = move |app: &App, result: Result<(), TransferError>| {
         app.backend
@@ -50,6 +52,7 @@ pub(super) async fn run(app: &Arc<App>, request: Request) -> Result<Response, Fa
         );
     };
     authorised.inspect_err(|_| record(app, Err(TransferError::NotAuthorised)))?;
+
     tracing::info!(
         "leader transfer to server {id} requested by {}",
         Caller::of(&request).address

@@ -74,6 +74,7 @@ pub(crate) fn set_trace_mask(_: &App, uri: &Uri) -> Fields {
     let mask: i64 = text
         .parse()
         .map_err(|_| Failure::in_body(format!("{USAGE}, got {text}")))?;
+
     TRACE_MASK.store(mask, Relaxed);
     Ok(json!({ "tracemask": mask }))
 }
@@ -133,6 +134,7 @@ pub(crate) fn stats(app: &App, uri: &Uri) -> Fields {
         };
         ["last", "min", "max"].into_iter().map(field).collect()
     };
+
     let mut fields = json!({
         "version": info.version,
         "read_only": status.mode == Mode::ReadOnly,
@@ -150,6 +152,7 @@ pub(crate) fn stats(app: &App, uri: &Uri) -> Fields {
             "provider_null": false,
         },
     });
+
     let latencies = ["min_latency", "avg_latency", "max_latency"];
     let counts = [
         "auth_failed_count",
@@ -164,6 +167,7 @@ pub(crate) fn stats(app: &App, uri: &Uri) -> Fields {
     {
         fields["server_stats"][name] = metrics[name].clone();
     }
+
     if metrics["server_state"] == "leader" {
         fields["proposal_stats"] = sizes("proposal");
     }

@@ -38,6 +38,7 @@ pub(super) async fn run(app: &Arc<App>, request: Request) -> Result<Response, Fa
         );
     };
     access.result.clone().inspect_err(|_| audit(None))?;
+
     let body = timeout(app.options.idle_timeout, to_bytes(body, BODY_BYTES_MAX)).await;
     let percentage = body.ok().and_then(|body| percentage(&body.ok()?));
     // Before the work, which goes on even if the client disconnects.
@@ -48,6 +49,7 @@ pub(super) async fn run(app: &Arc<App>, request: Request) -> Result<Response, Fa
             r#"the body must be {"percentage": N}, with N from 0 to 100"#,
         )
     })?;
+
     let count = app.on_worker(move |app| shed(app, percentage)).await;
     let address = Caller::of(&request).address;
     tracing::info!("Shed {count} connections ({percentage}%) at the request of {address}");
@@ -74,6 +76,7 @@ fn shed(app: &App, percentage: u64) -> usize {
         .filter(|_| rng.next_f64() < percentage as f64 / 100.0)
         .cloned()
         .collect();
+
     for link in &chosen {
         link.outbox
             .put(|waiting| waiting.notices.push(Notice::Done));

@@ -25,6 +25,7 @@ pub(super) async fn set(console: &Console, viewer: Viewer, query: Query, body: B
     let body = console
         .read_body(body, write::request_bytes_max(console))
         .await?;
+
     let user = viewer.clone();
     let (request, review) = console
         .on_worker(move |_| prepare(&user, &query, &body))
@@ -42,11 +43,13 @@ fn prepare(viewer: &Viewer, query: &Query, body: &[u8]) -> Result<(Vec<u8>, Valu
     let version = write::version(query)?;
     let options = &viewer.server.options;
     let old = current_acl(viewer, &path, version, &query.text("czxid"))?;
+
     let entries: Vec<Value> =
         serde_json::from_slice(body).map_err(|_| bad_request("the ACL must be a JSON array"))?;
     if entries.is_empty() {
         return Err(bad_request("an ACL needs at least one entry"));
     }
+
     let parse = |(at, entry)| {
         parse(viewer, entry, &old).map_err(|why| bad_request(format!("entry {}: {why}", at + 1)))
     };
@@ -63,6 +66,7 @@ fn prepare(viewer: &Viewer, query: &Query, body: &[u8]) -> Result<(Vec<u8>, Valu
         .into_iter()
         .filter(|perms| grants(&old, *perms) && !grants(&acl, *perms));
     let review = json!({ "acl": to_json(&acl), "lost": lost.map(|perms| perms.0).sum::<i32>() });
+
     let mut request = Vec::new();
     let mut writer = Writer::new(&mut request);
     writer.string(&path);
@@ -91,6 +95,7 @@ fn parse(viewer: &Viewer, entry: &Value, old: &[Acl]) -> std::result::Result<Acl
     ) else {
         return Err("expected a scheme, an id, and perms from 0 to 31");
     };
+
     let entry = Acl::new(Perms(perms as i32), Id::new(scheme, id));
     if scheme == "digest" {
         let hash = id.split_once(':').map_or("", |(_, hash)| hash);
@@ -100,6 +105,7 @@ fn parse(viewer: &Viewer, entry: &Value, old: &[Acl]) -> std::result::Result<Acl
                  the entry",
             );
         }
+
         // The server accepts any text as a hash, so a typed password would be stored in the clear
         // and match nothing.
         let is_hash = BASE64_STANDARD
@@ -112,6 +118,7 @@ fn parse(viewer: &Viewer, entry: &Value, old: &[Acl]) -> std::result::Result<Acl
             );
         }
     }
+
     if auth::fixup_acl(
         &viewer.server.options,
         &viewer.ids,
@@ -121,6 +128,7 @@ fn parse(viewer: &Viewer, entry: &Value, old: &[Acl]) -> std::result::Result<Acl
     {
         return Ok(entry);
     }
+
     Err(match scheme {
         "world" => "the only identity of this scheme is world:anyone",
         "auth" => "auth stands for your own identities, and you are not logged in",

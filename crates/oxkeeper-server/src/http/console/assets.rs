@@ -51,6 +51,7 @@ pub(super) fn respond(head: &Parts) -> Response {
         )
             .into_response();
     }
+
     let wanted = head
         .uri
         .path()
@@ -59,6 +60,7 @@ pub(super) fn respond(head: &Parts) -> Response {
     let Some(&(name, text)) = FILES.iter().find(|(name, _)| *name == wanted) else {
         return (StatusCode::NOT_FOUND, "unknown file\n").into_response();
     };
+
     let content_type = match name.rsplit('.').next() {
         Some("js") => "text/javascript; charset=utf-8",
         Some("css") => "text/css; charset=utf-8",

@@ -60,6 +60,7 @@ pub(super) fn preview(viewer: &Viewer, query: &Query) -> Result {
         ephemerals += usize::from(matches!(node.owner(), Owner::Session(_)));
         check_permissions(viewer, node).map(|()| true)
     })?;
+
     let nodes = viewer
         .readable(&viewer.state()?.tree, &top)?
         .subtree_nodes();
@@ -82,6 +83,7 @@ impl Target {
         if !state.tree.contains(&self.path) {
             return Ok(Vec::new());
         }
+
         let top = self.viewer.readable(&state.tree, &self.path)?;
         if top.stat().czxid.to_string() != self.czxid {
             return Err(Failure::new(
@@ -89,6 +91,7 @@ impl Target {
                 format!("another client has created {} again", self.path),
             ));
         }
+
         let mut paths = Vec::new();
         let mut bytes = 0;
         let mut next = Some(self.first_leaf(top));
@@ -100,6 +103,7 @@ impl Target {
                 break;
             }
             paths.push(path);
+
             let sibling = || {
                 node.and_later_siblings()
                     .nth(1)
@@ -111,6 +115,7 @@ impl Target {
                 sibling().or_else(|| node.ancestors().next())
             };
         }
+
         Ok(paths)
     }
 
@@ -158,6 +163,7 @@ pub(super) async fn run(console: &Console, viewer: Viewer, query: Query) -> Resu
         .await
         .err();
     session.close().await;
+
     let remaining = console.on_worker(move |_| target.remaining()).await;
     Ok(
         json!({ "deleted": deleted, "remaining": remaining, "error": error.map(|failure| failure.reason) }),
@@ -181,6 +187,7 @@ async fn delete_batches(
         if paths.is_empty() {
             break;
         }
+
         let (op, request) = encode(&paths);
         match session.submit(op, request).await? {
             ErrorCode::Ok => {
@@ -206,6 +213,7 @@ fn encode(paths: &[String]) -> (OpCode, Vec<u8>) {
             version: -1,
         })
         .collect();
+
     if let [only] = &deletes[..] {
         only.write(&mut writer);
         return (OpCode::Delete, request);

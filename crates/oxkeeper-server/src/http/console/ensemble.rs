@@ -38,6 +38,7 @@ fn report(app: &App, own: Value, [srvr, dirs, consoles]: [&Responses; 3]) -> Res
         .core()
         .ok_or_else(|| unavailable("the server is shutting down or stalled"))?
         .zab;
+
     let mut members = vec![own];
     if let Some((zab, ensemble)) = zab.as_ref().zip(info.ensemble.as_ref()) {
         members[0]["voter"] = zab.voters.contains(&zab.me).into();
@@ -69,6 +70,7 @@ fn report(app: &App, own: Value, [srvr, dirs, consoles]: [&Responses; 3]) -> Res
         add_lag(app, zab, &mut members);
     }
     members.sort_by_key(|member| member["id"].as_i64());
+
     let (sessions, ephemerals, data_bytes, digest_mismatches) = {
         let tree = &reporter.serving.handover.read().tree;
         (
@@ -84,6 +86,7 @@ fn report(app: &App, own: Value, [srvr, dirs, consoles]: [&Responses; 3]) -> Res
     let requests = HistogramView::of(
         ops.flat_map(|op| metrics.io.iter().map(|io| io.requests.duration.of(*op))),
     );
+
     Ok(json!({
         "me": app.backend.incidents.own_id(),
         "time": Clock::wall().0,
@@ -116,6 +119,7 @@ fn own_status(app: &App) -> Value {
             .as_ref()
             .map(|address| address.host().to_owned()))
         .unwrap_or_default();
+
     json!({
         "id": app.backend.incidents.own_id(),
         "address": app.backend.incidents.own_port().map_or(host.clone(), |(port, _)| PeerAddress { host, port }.to_string()),
@@ -148,6 +152,7 @@ fn other_status(id: ServerId, zab: &ZabReport, srvr: &Responses) -> Value {
             json!({ "role": known.unwrap_or(if zab.is_established_leader() && zab.voters.contains(&id) { "unreachable" } else { "unknown" }) })
         }
     };
+
     member["id"] = id.0.into();
     member["voter"] = zab.voters.contains(&id).into();
     member["at"] = response.map(|response| response.at).into();
@@ -163,6 +168,7 @@ fn role_in_consensus(zab: &ZabReport, id: ServerId) -> Option<&'static str> {
     if follows && zab.leader == Some(id) {
         return Some("leader");
     }
+
     let learner = zab.learners.iter().find(|learner| learner.server == id)?;
     Some(match (learner.synced, learner.observer) {
         (false, _) => "syncing",
@@ -213,6 +219,7 @@ fn add_lag(app: &App, zab: &ZabReport, members: &mut [Value]) {
         .filter(|member| member["role"] == "leader")
         .filter_map(zxid)
         .max();
+
     let learners = lock(&app.backend.reporter.metrics.quorum.learners);
     for member in members
         .iter_mut()

@@ -24,6 +24,7 @@ pub(super) fn export(viewer: &Viewer, query: &Query) -> Result {
         );
         Failure::new(StatusCode::PAYLOAD_TOO_LARGE, reason)
     };
+
     let mut nodes = Vec::new();
     let mut bytes = 0;
     let mut ephemerals = 0;
@@ -33,6 +34,7 @@ pub(super) fn export(viewer: &Viewer, query: &Query) -> Result {
             return Ok(false);
         }
         viewer.require_read(node)?;
+
         let kind = match node.owner() {
             Owner::None => Kind::Persistent,
             Owner::Container => Kind::Container,
@@ -42,6 +44,7 @@ pub(super) fn export(viewer: &Viewer, query: &Query) -> Result {
                 return Ok(false);
             }
         };
+
         let data = node.data().unwrap_or_default();
         let acl = viewer.visible_acl(node);
         let path = below(&top, &path).to_owned();
@@ -54,6 +57,7 @@ pub(super) fn export(viewer: &Viewer, query: &Query) -> Result {
         if bytes > BYTES_MAX || nodes.len() == NODES_MAX {
             return Err(too_large());
         }
+
         let entry = Entry {
             path,
             data: data.to_vec(),
@@ -64,6 +68,7 @@ pub(super) fn export(viewer: &Viewer, query: &Query) -> Result {
         nodes.push((entry, node.stat()));
         Ok(true)
     })?;
+
     if nodes.is_empty() {
         return Err(bad_request(
             "an ephemeral node cannot be exported, because only its client can create it",
@@ -92,6 +97,7 @@ fn encode(top: &str, nodes: &[(Entry, Stat)]) -> io::Result<Vec<u8>> {
         .iter()
         .try_for_each(|(entry, stat)| writer.write_with_stat(entry, stat))?;
     writer.finish()?;
+
     let length = BYTES_MAX - unused.len();
     file.truncate(length);
     Ok(file)

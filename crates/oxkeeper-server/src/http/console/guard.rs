@@ -52,6 +52,7 @@ pub(super) fn check_host(console: &Console, headers: &HeaderMap) -> Result<()> {
                 .any(|own| matches(&own.host))
         })
         || matches(&rustix::system::uname().nodename().to_string_lossy());
+
     if is_known {
         Ok(())
     } else {
@@ -72,6 +73,7 @@ pub(super) fn check_origin(headers: &HeaderMap) -> Result<()> {
                 .eq_ignore_ascii_case(authority.as_bytes()),
         )
     };
+
     if headers
         .get(header::ORIGIN)
         .is_some_and(|origin| is_own(origin) != Some(true))

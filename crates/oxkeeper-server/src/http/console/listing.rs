@@ -22,6 +22,7 @@ pub(super) fn children(viewer: &Viewer, query: &Query) -> Result {
         "newest" => true,
         _ => return Err(bad_request("order must be name or newest")),
     };
+
     // Without READ permission a child's czxid is secret, so it sorts last.
     let created = |child: Node| {
         if is_newest_first && viewer.may(Perms::READ, child) {
@@ -76,6 +77,7 @@ pub(super) fn children(viewer: &Viewer, query: &Query) -> Result {
             .filter(|child| created(*child) == *czxid);
         rows.extend(child.map(|child| json!({ "name": name, "stat": summary(viewer, child) })));
     })?;
+
     let next = page
         .get(PAGE)
         .map(|(czxid, name)| format!("{czxid}/{name}"));
@@ -101,6 +103,7 @@ fn natural_order(a: &str, b: &str) -> Ordering {
             return ordering;
         }
     }
+
     left.len().cmp(&right.len()).then_with(|| a.cmp(b))
 }
 

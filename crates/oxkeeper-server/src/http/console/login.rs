@@ -49,6 +49,7 @@ impl Logins {
         let mut secret = [0; 24];
         getrandom::fill(&mut secret).map_err(Failure::internal)?;
         let token = BASE64_STANDARD.encode(secret);
+
         let mut logins = lock(&self.by_token);
         if logins.len() >= LOGINS_MAX {
             let oldest = logins.values().map(|login| login.expires).min();
@@ -85,6 +86,7 @@ fn connection_viewer(console: &Console, head: &Parts) -> Result<Viewer> {
         .ok_or_else(|| bad_request("X-Forwarded-For must end with an IP address"))?;
     let mut identity = Identity::new(address);
     let options = &server.options.auth;
+
     // A certificate that only the AdminServer trusts still lets its holder log in with a password.
     let name = certified_subject(&console.app, Caller::of(head))
         .ok()
@@ -92,6 +94,7 @@ fn connection_viewer(console: &Console, head: &Parts) -> Result<Viewer> {
     if let Some(subject) = &name {
         identity.add_certificate(options, subject);
     }
+
     Ok(Viewer {
         server,
         name,
@@ -120,6 +123,7 @@ pub(super) fn identify(console: &Console, head: &Parts) -> Result<Viewer> {
         viewer.name = Some(login.user);
         viewer.ids.extend(login.ids);
     }
+
     if is_admitted && auth::meets_enforcement(&viewer.server.options.auth, &viewer.ids) {
         Ok(viewer)
     } else {
@@ -139,6 +143,7 @@ pub(super) async fn log_in(console: &Console, head: &Parts, body: Body) -> Resul
     let (Some(user), Some(password)) = (form["user"].as_str(), form["password"].as_str()) else {
         return Err(bad_request("user and password are required"));
     };
+
     let root_acl = console.on_worker(root_acl).await;
     let check = || {
         let refusal = |cause: &str| Refusal {
@@ -161,6 +166,7 @@ pub(super) async fn log_in(console: &Console, head: &Parts, body: Body) -> Resul
         }
         Ok(login)
     };
+
     let login = Attempt {
         target: "console",
         address,
@@ -192,6 +198,7 @@ fn verify(
                 .iter()
                 .any(|acl| acl.iter().any(|entry| entry.id == *id))
     };
+
     let mut identity = Identity::empty(address);
     identity.add_auth(
         options,
@@ -204,10 +211,12 @@ fn verify(
         .reporter
         .port
         .verify_sasl_password(user, password);
+
     let is_verified = sasl_name.is_some() || identity.ids().iter().any(is_named);
     if let Some(name) = sasl_name {
         identity.add_sasl(options, &name);
     }
+
     Login {
         user: user.to_owned(),
         ids: identity.ids().to_vec(),
@@ -241,6 +250,7 @@ mod tests {
                 .unwrap()
         };
         let tokens: Vec<String> = (0..=LOGINS_MAX).map(add).collect();
+
         assert!(logins.get(&tokens[0], start).is_none());
         assert!(logins.get(&tokens[1], start + LIFETIME).is_some());
         assert!(

@@ -56,6 +56,7 @@ impl Cached {
         if let Some((_, responses)) = last.as_ref().filter(|(at, _)| at.elapsed() < self.age_max) {
             return responses.clone();
         }
+
         // A silent member must not occupy the HTTP workers.
         let app = console.app.clone();
         let query = self.query.clone();
@@ -67,6 +68,7 @@ impl Cached {
         } else {
             Responses::new()
         });
+
         *last = Some((Instant::now(), responses.clone()));
         responses
     }
@@ -89,6 +91,7 @@ fn run(app: &App, query: &Query) -> Responses {
             },
         ))
     };
+
     app.backend
         .incidents
         .query_others(query, || {})

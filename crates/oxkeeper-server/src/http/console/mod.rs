@@ -54,6 +54,7 @@ pub(super) fn routes(app: &Arc<App>) -> Router<Arc<App>> {
     let Some(options) = app.options.console.clone() else {
         return Router::new();
     };
+
     let console = Arc::new(Console {
         app: app.clone(),
         options,
@@ -62,6 +63,7 @@ pub(super) fn routes(app: &Arc<App>) -> Router<Arc<App>> {
         workers: Semaphore::new(super::WORKERS - 1),
         writes: write::Writes::default(),
     });
+
     let handler = any(move |request: Request| respond(console.clone(), request));
     Router::new()
         .route("/ui", handler.clone())
@@ -90,18 +92,21 @@ async fn respond(console: Arc<Console>, request: Request) -> Response {
                 .into_response()
         }
     };
+
     guard::add_headers(response.headers_mut());
     response
 }
 
 async fn api(console: &Arc<Console>, name: &str, head: &Parts, body: Body) -> Result {
     guard::check_origin(&head.headers)?;
+
     let route = (head.method.as_str(), name);
     match route {
         ("POST", "login") => return login::log_in(console, head, body).await,
         ("DELETE", "login") => return Ok(login::log_out(console, head)),
         _ => {}
     }
+
     let viewer = login::identify(console, head)?;
     let query = Query(head.uri.clone());
     let read = match route {
@@ -131,6 +136,7 @@ async fn api(console: &Arc<Console>, name: &str, head: &Parts, body: Body) -> Re
             ));
         }
     };
+
     console.on_worker(move |_| read(&viewer, &query)).await
 }
 
@@ -157,6 +163,7 @@ impl Console {
         if body.size_hint().lower() > bytes_max as u64 {
             return Err(too_large());
         }
+
         match timeout(
             self.app.options.idle_timeout,
             axum::body::to_bytes(body, bytes_max),

@@ -46,6 +46,7 @@ pub(super) fn node(viewer: &Viewer, query: &Query) -> Result {
         "quota": quota,
         "may": { "write": may_write, "create": may_create, "admin": is_admin, "delete": may_delete && !path::is_special(&path) },
     });
+
     match owner {
         Owner::Session(session) => fields["owner"] = session.to_string().into(),
         Owner::Ttl { ttl_ms } => fields["ttl"] = ttl_ms.into(),
@@ -77,6 +78,7 @@ fn quota(viewer: &Viewer, tree: &Tree, path: &str) -> Option<Value> {
             .readable(tree, &format!("{}{prefix}/{name}", path::QUOTA))
             .ok()?;
     }
+
     let limits = limits?;
     let usage = usage?;
     Some(json!({

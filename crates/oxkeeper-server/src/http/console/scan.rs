@@ -30,6 +30,7 @@ pub(super) fn scan(
         }
         longest = longest.max(locked.elapsed());
         drop(state);
+
         if !has_more || start.elapsed() >= limit {
             return Ok(longest);
         }
@@ -78,11 +79,13 @@ mod tests {
             address: [127, 0, 0, 1].into(),
             ids: Vec::new(),
         };
+
         let written = AtomicBool::new(false);
         let write = || {
             let _lock = state.write();
             written.store(true, SeqCst);
         };
+
         std::thread::scope(|scope| {
             let mut writer = None;
             let mut saw_write = false;

@@ -42,11 +42,13 @@ fn visit_slots(
         slot += 1;
         slot <= slots && visit(tree, slot - 1)
     })?;
+
     if generation != viewer.server.history.generation() {
         return Err(unavailable(
             "the server resynchronised with the leader; start again",
         ));
     }
+
     let next = (slot < slots).then(|| json!({ "slot": slot, "generation": generation }));
     Ok(json!({ "next": next, "slots": slots, "longestLockMicros": longest.as_micros() as u64 }))
 }
@@ -65,14 +67,17 @@ pub(super) fn search(viewer: &Viewer, query: &Query) -> Result {
         "data" => (false, true),
         _ => return Err(bad_request("in must be path or data")),
     };
+
     viewer.readable(&viewer.state()?.tree, &top)?;
     let slots = viewer.state()?.tree.slot_count();
     let mut pattern = Pattern::new(&text);
     let mut rows = Vec::new();
+
     let mut response = visit_slots(viewer, query, slots, |tree, slot| {
         let Some(node) = tree.node_in_slot(slot) else {
             return true;
         };
+
         let data = node
             .data()
             .filter(|_| in_data && viewer.may(Perms::READ, node))
@@ -80,6 +85,7 @@ pub(super) fn search(viewer: &Viewer, query: &Query) -> Result {
         let found = pattern.find(data);
         let matches = found.is_some()
             || in_paths && pattern.ends_in(node.name(), node.ancestors().map(|n| n.name()));
+
         if matches
             && tree
                 .node(&top)
@@ -92,6 +98,7 @@ pub(super) fn search(viewer: &Viewer, query: &Query) -> Result {
         }
         rows.len() < HITS_MAX
     })?;
+
     response["rows"] = rows.into();
     Ok(response)
 }
@@ -132,6 +139,7 @@ impl<'a> Pattern<'a> {
         let [first, middle @ .., last] = &self.segments[..] else {
             return self.find(name.as_bytes()).is_some();
         };
+
         let same = |part: Option<&[u8]>, wanted: &[u8]| {
             part.is_some_and(|part| part.eq_ignore_ascii_case(wanted))
         };
@@ -198,6 +206,7 @@ pub(super) fn top(viewer: &Viewer, query: &Query) -> Result {
         "watchers" => rank_watches(viewer, query, &mut ranking),
         _ => Err(bad_request("by must be bytes, children, mtime or watchers")),
     }?;
+
     response["rows"] = ranking
         .0
         .iter()

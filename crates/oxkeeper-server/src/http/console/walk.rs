@@ -35,6 +35,7 @@ impl Cursor {
         let Some(start) = start else {
             return Ok(self.marks.pop().is_some());
         };
+
         let mut bytes = 0;
         for (visited, child) in start.and_later_siblings().enumerate() {
             if visited == STEP_NODES || bytes >= STEP_BYTES {
@@ -79,6 +80,7 @@ pub(super) fn subtree(
     if !visit(viewer.readable(&viewer.state()?.tree, top)?)? {
         return Ok(());
     }
+
     let mut path = top.to_owned();
     let mut cursor = Cursor::default();
     let mut pending = Vec::new();
@@ -92,6 +94,7 @@ pub(super) fn subtree(
         if tree.contains(&path) && cursor.step(viewer.readable(tree, &path)?, visit_child)? {
             return Ok(true);
         }
+
         let Some(next) = pending.pop() else {
             return Ok(false);
         };
@@ -161,6 +164,7 @@ mod tests {
                 };
                 cursor.step(tree.node("/").unwrap(), visit).unwrap()
             };
+
             assert!(step(&mut cursor, &tree) && step(&mut cursor, &tree));
             // `/zookeeper` is the first child.
             for path in replaced.iter().map(|n| format!("/{}", n - 1)) {
@@ -174,6 +178,7 @@ mod tests {
                 );
                 create(&mut tree, path);
             }
+
             while step(&mut cursor, &tree) {}
             assert_eq!(seen.len(), 4 * STEP_NODES + 1);
         }

@@ -78,6 +78,7 @@ pub(super) async fn run(
         Method::POST => OpCode::Create,
         _ => OpCode::Delete,
     };
+
     let data = console.read_body(body, request_bytes_max(console)).await?;
     let user = viewer.clone();
     let request = console
@@ -113,6 +114,7 @@ fn encode(viewer: &Viewer, op: OpCode, query: &Query, data: &[u8]) -> Result<Vec
     if op != OpCode::Delete {
         writer.buffer(Some(data));
     }
+
     let tree = &viewer.state()?.tree;
     if op == OpCode::Create {
         // An open ACL, the shell's default, would leave an unprotected node in a protected subtree.
@@ -181,6 +183,7 @@ pub(super) struct Session<'a> {
 impl<'a> Session<'a> {
     pub(crate) async fn open(console: &'a Console, viewer: &'a Viewer) -> Result<Session<'a>> {
         check_backlog(viewer)?;
+
         let conn = ConnId(console.writes.next_connection.fetch_add(1, Relaxed));
         let link = Arc::new(ConnectionHandle::new(
             conn,
@@ -196,6 +199,7 @@ impl<'a> Session<'a> {
             xid: CONSOLE_XIDS.start,
             is_usable: true,
         };
+
         let request = ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: Zxid::ZERO,
@@ -205,6 +209,7 @@ impl<'a> Session<'a> {
             read_only: None,
         };
         session.send(CoreMessage::Opened(session.link.clone(), request));
+
         let deadline = Instant::now() + TIMEOUT;
         while Instant::now() < deadline {
             sleep(POLL).await;
@@ -223,6 +228,7 @@ impl<'a> Session<'a> {
                 _ => break,
             }
         }
+
         Err(unavailable(
             "the server cannot reach a quorum; the change was not made",
         ))
@@ -236,6 +242,7 @@ impl<'a> Session<'a> {
             return Err(Failure::new(StatusCode::PAYLOAD_TOO_LARGE, reason));
         }
         check_backlog(self.viewer)?;
+
         let code = self.call(op, request).await;
         self.is_usable = code.is_some();
         code.ok_or_else(|| {
@@ -265,15 +272,18 @@ impl<'a> Session<'a> {
             body: body.into(),
             auth,
         })));
+
         let mut frame = Vec::new();
         let mut is_open = true;
         while frame.is_empty() && is_open && Instant::now() < deadline {
             sleep(POLL).await;
             is_open = self.link.outbox.drain(&mut frame).notices.is_empty();
         }
+
         let (_length, response) = frame.split_first_chunk::<4>()?;
         let mut reader = Reader::unbounded(response);
         let mut error = ReplyHeader::read(&mut reader).ok()?.error;
+
         if op == OpCode::Multi && error == 0 {
             let failure = |result| {
                 if let MultiResult::Error(code @ ..0) = result {

@@ -67,6 +67,7 @@ impl FailoverMetrics {
                 );
             }
         };
+
         let index = RESULTS
             .iter()
             .position(|known| *known == result)

@@ -126,6 +126,7 @@ mod tests {
         for (index, op) in OpCode::ALL.iter().enumerate() {
             (0..index).for_each(|_| batch.add(*op));
         }
+
         histograms.add_batch(250, &batch);
         for (count, op) in (0..).zip(OpCode::ALL) {
             let view = HistogramView::of([histograms.of(*op)]);

@@ -58,12 +58,14 @@ impl Summary {
         if times == 0 {
             return;
         }
+
         let bump = |figure: &AtomicU64, by: u64| {
             figure.store(figure.load(Relaxed).wrapping_add(by), Relaxed)
         };
         bump(&self.count, times);
         bump(&self.sum, value.wrapping_mul(times));
         bump(&self.buckets[bucket(value)], times);
+
         if value < self.min.load(Relaxed) {
             self.min.store(value, Relaxed);
         }
@@ -158,6 +160,7 @@ impl SummaryView {
         self.max = self.max.max(other.max);
         self.count += other.count;
         self.sum += other.sum;
+
         self.buckets.resize(BUCKETS, 0);
         for (mine, theirs) in self.buckets.iter_mut().zip(&other.buckets) {
             *mine += theirs;

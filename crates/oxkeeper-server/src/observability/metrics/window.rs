@@ -42,6 +42,7 @@ impl QuantileWindows {
     ) -> SummaryView {
         let mut all = lock(&self.0);
         let checkpoints = all.entry((name, key.to_owned())).or_default();
+
         // A lower count means that the summary was reset.
         if checkpoints
             .back()
@@ -49,6 +50,7 @@ impl QuantileWindows {
         {
             *checkpoints = [(now, SummaryView::empty())].into();
         }
+
         while checkpoints.len() > 1 && now - checkpoints[0].0 > self.length() {
             checkpoints.pop_front();
         }
@@ -58,6 +60,7 @@ impl QuantileWindows {
         {
             checkpoints.push_back((now, total.clone()));
         }
+
         total.since(&checkpoints[0].1)
     }
 
@@ -82,14 +85,17 @@ mod tests {
         let summary = Summary::default();
         let at_minute =
             |minute: i64| windows.recent("x", "", &summary.view(), Millis(minute * 60_000));
+
         summary.add_many(512, 100);
         (0..=10).for_each(|minute| assert_eq!(at_minute(minute).quantile(0.5), 512));
         assert_eq!(at_minute(11).count, 0);
         summary.add(3);
         assert_eq!(at_minute(12).quantile(0.99), 3);
+
         summary.reset();
         summary.add(512);
         assert_eq!(at_minute(13).count, 1);
+
         windows.prune(Millis(3_600_000));
         assert!(lock(&windows.0).is_empty());
     }

@@ -24,6 +24,7 @@ pub(super) fn put_notification(
     frame: &[u8],
 ) {
     link.put(&with_status(shared, to, frame));
+
     if link.deadline.is_none()
         && let Frame::Whole { body, .. } = next_frame(frame)
         && let Ok(Some(
@@ -58,6 +59,7 @@ impl Mesh {
         let Stage::Open(server) = link.stage else {
             return self.close(registry, slot, "handshake timed out");
         };
+
         let limit = self.shared.options.silence_limit();
         let Some(vote) = link.unprobed.take() else {
             link.is_timed_out = true;
@@ -67,6 +69,7 @@ impl Mesh {
                 &format!("no response for {} ms", limit.as_millis()),
             );
         };
+
         link.deadline = Some(now + limit / 2);
         let mut probe = Vec::new();
         if let Some(status) = self
@@ -97,6 +100,7 @@ impl Mesh {
             .write_frame(&mut probe);
             link.put(&with_status(&self.shared, server, &probe));
         }
+
         self.flush(registry, slot);
     }
 }

@@ -18,6 +18,7 @@ pub(super) fn with_status(shared: &PeerShared, to: ServerId, frame: &[u8]) -> Ve
     let Some(status) = shared.server.history.member.status_for(to) else {
         return frame.to_vec();
     };
+
     let mut extended = Vec::new();
     status::add_to_frame(frame, &status, &mut extended);
     extended
@@ -29,6 +30,7 @@ impl Mesh {
         let statuses = std::mem::take(&mut link.statuses);
         let exchange = link.exchange.take();
         link.reports_status |= exchange.is_some() || statuses.iter().any(Option::is_some);
+
         for (notification, status) in votes.into_iter().zip(statuses) {
             let status = status.map(|status| AdmissionEvent::VoteStatus {
                 peer,
@@ -41,6 +43,7 @@ impl Mesh {
                 notification,
             }));
         }
+
         if let Some((status, wants_response)) = exchange {
             let event = AdmissionEvent::Status {
                 peer,
