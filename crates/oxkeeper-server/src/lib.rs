@@ -16,53 +16,55 @@
 //! # }
 //! ```
 //!
-//! # Internals
+//! | To | Use |
+//! |---|---|
+//! | Set ports, directories or any zoo.cfg key | [`ServerBuilder`] |
+//! | Stop, kill and restart the members of an ensemble | [`TestEnsemble`], [`EnsembleBuilder`] |
+//! | Handle a failed call, or a server that has stopped by itself | [`Error`], [`Failure`] |
 //!
-//! The modules below are the server's I/O layer: sockets, threads, clocks and files around the
-//! replica, which makes the decisions.
-//!
-//! A module imports only from the rows below it. `cargo xtask tidy` enforces this.
-//!
-//! | module | job | threads |
-//! |---|---|---|
-//! | `embed` | [`Server`] and [`TestEnsemble`] | |
-//! | [`startup`] | starts and stops the components | |
-//! | [`settings`] | turns the configuration into each component's options | |
-//! | [`http`] | the AdminServer and the Prometheus port | `http`, `http-worker` |
-//! | [`admin`] | four-letter words and the metrics catalogue | `admin` |
-//! | [`core`](crate::core) | drives the replica | `core`, `memory` |
-//! | [`client`] | client connections | `io-N`, `sasl-N` |
-//! | [`peer`] | election and quorum ports | `peers`, `link-N-in`, `link-N-out` |
-//! | [`persistence`] | recovery, transaction log, snapshots | `disk`, `metadata`, `snapshot`, `scrub`, `space` |
-//! | [`shared`] | state and queues that connect the threads | |
-//! | [`observability`] | counters, audit log, pause monitor | `audit`, `stall-watch` |
-//! | [`util`] | clock, locking and logging helpers | |
+//! The crate's modules are the server's I/O layer, which embedding does not need. They are hidden
+//! here, and `docs/ARCHITECTURE.md` in the repository describes them.
 
 #![forbid(unsafe_code)]
 
+#[doc(hidden)]
 pub mod admin;
+#[doc(hidden)]
 pub mod client;
+#[doc(hidden)]
 pub mod core;
 mod embed;
+#[doc(hidden)]
 pub mod http;
 #[doc(hidden)]
 pub mod internal;
 mod legacy;
+#[doc(hidden)]
 pub mod observability;
+#[doc(hidden)]
 pub mod peer;
+#[doc(hidden)]
 pub mod persistence;
+#[doc(hidden)]
 pub mod settings;
+#[doc(hidden)]
 pub mod shared;
+#[doc(hidden)]
 pub mod startup;
+#[doc(hidden)]
 pub mod util;
 
 #[doc(hidden)]
 pub use legacy::*;
 
+#[doc(hidden)]
 pub use client::sasl::ClientSasl;
 pub use embed::{EnsembleBuilder, Error, Role, Server, ServerBuilder, TestEnsemble};
 pub use oxkeeper_client;
 pub use oxkeeper_storage as storage;
+#[doc(inline)]
+pub use startup::StartError;
+#[doc(inline)]
 pub use util::supervisor::{Failure, FailureKind};
 
 pub use oxkeeper_types::release::{COMPATIBLE_WITH, full_version as version_text};

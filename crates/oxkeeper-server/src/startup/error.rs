@@ -7,15 +7,19 @@ use std::net::SocketAddr;
 /// Why a server did not start. The message includes the next step.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
+    /// The data directory cannot be locked or recovered.
     #[error("{0}")]
     Storage(#[from] StorageError),
+    /// A client port cannot be bound.
     #[error("cannot listen on {address}: {error}{}", bind_advice(.error))]
     Listen {
         address: SocketAddr,
         error: io::Error,
     },
+    /// The election port or the quorum port cannot be bound.
     #[error("{0}{advice}", advice = bind_advice(.0))]
     PeerPort(io::Error),
+    /// Any other failure, such as a lack of threads or file descriptors.
     #[error("{0}")]
     Io(#[from] io::Error),
 }
