@@ -33,8 +33,11 @@ impl Failures {
         let mut failures = lock(&self.0);
         failures.retain(|(_, at)| now - *at < WINDOW);
         let from_address = failures.iter().filter(|(from, _)| *from == address).count();
-        (from_address < PER_ADDRESS_MAX && failures.len() < TOTAL_MAX)
-            .then(|| check().inspect_err(|_| failures.push((address, now))))
+        if from_address >= PER_ADDRESS_MAX || failures.len() >= TOTAL_MAX {
+            return None;
+        }
+
+        Some(check().inspect_err(|_| failures.push((address, now))))
     }
 }
 

@@ -128,9 +128,9 @@ async fn check(
     let check = || {
         let unauthenticated = || Failure::new(StatusCode::UNAUTHORIZED, "Not authenticated");
         let identity = authenticate(app, request, scheme, data);
-        let identity = identity.map_err(|cause| Refusal {
+        let identity = identity.map_err(|error| Refusal {
             response: unauthenticated(),
-            cause,
+            cause: error.to_string(),
         })?;
         identity
             .ids()
@@ -154,18 +154,40 @@ async fn check(
     attempt.run(app, check).await
 }
 
+/// Why a caller has no identity. It is logged, and never sent to the caller.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum LoginError {
+    #[error("the Authorization header has more than two words")]
+    TooManyWords,
+    #[error("the Authorization header is malformed, or its scheme is not enabled")]
+    Malformed,
+    #[error("X-Forwarded-For does not end with an IP address")]
+    BadForwardedAddress,
+    #[error("unknown user or wrong password")]
+    WrongPassword,
+    #[error(
+        "x509 needs admin.needClientAuth=true, a client trust store (ssl.trustStore.location) and \
+         authProvider.x509"
+    )]
+    NoTrustStore,
+    #[error(transparent)]
+    Certificate(oxkeeper_tls::IdentityError),
+    #[error("{0} is not in enforce.auth.schemes")]
+    SchemeNotAllowed(String),
+}
+
 /// The header is `digest USER:PASSWORD`, `sasl USER:PASSWORD`, `ip` or `x509`.
 fn authenticate(
     app: &App,
     request: &Parts,
     scheme: &str,
     data: Option<&str>,
-) -> Result<Identity, String> {
+) -> Result<Identity, LoginError> {
     let port = &app.backend.reporter.port;
     let caller = Caller::of(request);
     let options = &port.serving.options.auth;
     if data.is_some_and(|data| data.contains(' ')) {
-        return Err("the Authorization header has more than two words".into());
+        return Err(LoginError::TooManyWords);
     }
 
     let address = if scheme == "ip" {
@@ -173,28 +195,25 @@ fn authenticate(
     } else {
         Some(caller.address)
     };
-    let mut identity =
-        Identity::empty(address.ok_or("X-Forwarded-For does not end with an IP address")?);
+    let mut identity = Identity::empty(address.ok_or(LoginError::BadForwardedAddress)?);
 
     if scheme == "sasl" {
         let name = data
             .and_then(|data| data.split_once(':'))
             .and_then(|(user, password)| port.verify_sasl_password(user, password));
-        identity.add_sasl(options, &name.ok_or("unknown user or wrong password")?);
+        identity.add_sasl(options, &name.ok_or(LoginError::WrongPassword)?);
     } else {
         if scheme == "x509" {
             identity.add_certificate(options, &certified_subject(app, caller)?);
         }
         let verdict = identity.add_auth(options, Some(scheme), data.map(str::as_bytes));
         if verdict != AuthVerdict::Accepted || identity.ids().is_empty() {
-            return Err(
-                "the Authorization header is malformed, or its scheme is not enabled".into(),
-            );
+            return Err(LoginError::Malformed);
         }
     }
 
     if !identity.meets_enforcement(options) {
-        return Err(format!("{scheme} is not in enforce.auth.schemes"));
+        return Err(LoginError::SchemeNotAllowed(scheme.to_owned()));
     }
     Ok(identity)
 }
@@ -288,7 +307,7 @@ fn recovered_root_acl(app: &App) -> Option<Vec<Acl>> {
 }
 
 /// The caller's `x509` identity, if the client port would accept its certificate now.
-pub(super) fn certified_subject(app: &App, caller: &Caller) -> Result<String, String> {
+pub(super) fn certified_subject(app: &App, caller: &Caller) -> Result<String, LoginError> {
     let context = app
         .backend
         .reporter
@@ -297,13 +316,10 @@ pub(super) fn certified_subject(app: &App, caller: &Caller) -> Result<String, St
         .tls
         .as_ref()
         .or(app.options.client_trust.as_ref());
-    let context = context.ok_or(
-        "x509 needs admin.needClientAuth=true, a client trust store (ssl.trustStore.location) and \
-         authProvider.x509",
-    )?;
+    let context = context.ok_or(LoginError::NoTrustStore)?;
     context
         .verify_client(&caller.chain, caller.address)
-        .map_err(|error| error.to_string())
+        .map_err(LoginError::Certificate)
 }
 
 /// A proxy appends the address that it saw to `X-Forwarded-For`. All earlier ones come from the

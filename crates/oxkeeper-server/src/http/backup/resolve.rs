@@ -95,7 +95,8 @@ async fn run(app: &Arc<App>, decision: Decision, caller: Caller) -> Result<(), F
     } = app.backend.clone();
     let core = reporter.core.clone();
     let submit = move || {
-        let admit = || resolve::admit(decision, &reporter.serving, &reporter.core);
+        let admit =
+            || resolve::admit(decision, &reporter.serving, &reporter.core).map_err(conflict);
         admit()?;
         decision
             .validate(
@@ -103,29 +104,27 @@ async fn run(app: &Arc<App>, decision: Decision, caller: Caller) -> Result<(), F
                 &storage.files.dirs,
                 &storage.files.recover,
             )
-            .map_err(|error| error.to_string())?;
+            .map_err(conflict)?;
 
         if matches!(decision, Decision::Keep(_))
             && let Some(peer) = incidents.serving_peer()
         {
-            return Err(format!(
+            return Err(conflict(format!(
                 "server {} is serving with a quorum, which would lose the writes that this server \
                  does not have. Nothing was changed. If this server does not join it, use \
                  discard=true",
                 peer.0
-            ));
+            )));
         }
 
         // The check can take long enough for an election.
         admit()?;
         StoredRequest::new(decision, Clock::wall(), false)
             .store(&*storage.disk, &storage.files.dirs)
-            .map_err(|error| error.to_string())
+            .map_err(conflict)
     };
 
-    blocking(submit)
-        .await
-        .map_err(|reason| Failure::new(StatusCode::CONFLICT, reason))?;
+    blocking(submit).await?;
 
     tokio::spawn(async move {
         let _permit = permit;
@@ -133,4 +132,8 @@ async fn run(app: &Arc<App>, decision: Decision, caller: Caller) -> Result<(), F
         resolve::restart(decision, &core);
     });
     Ok(())
+}
+
+fn conflict(reason: impl ToString) -> Failure {
+    Failure::new(StatusCode::CONFLICT, reason)
 }

@@ -109,9 +109,11 @@ pub(crate) fn watches_by_path(app: &App, _: &Uri) -> Fields {
 
 pub(crate) fn watch_summary(app: &App, _: &Uri) -> Fields {
     let all = app.backend.reporter.watches().summary();
-    Ok(
-        json!({ "num_connections": all.connections, "num_paths": all.paths, "num_total_watches": all.watches }),
-    )
+    Ok(json!({
+        "num_connections": all.connections,
+        "num_paths": all.paths,
+        "num_total_watches": all.watches,
+    }))
 }
 
 fn ids(sessions: &[SessionId]) -> Value {

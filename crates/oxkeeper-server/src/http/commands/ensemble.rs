@@ -49,11 +49,13 @@ pub(crate) fn leader(app: &App, _: &Uri) -> Fields {
         .get()
         .quorum_places(leader)
         .into_iter()
-        .map(|place| place.host)
+        .map(|endpoint| endpoint.host)
         .collect();
-    Ok(
-        json!({ "is_leader": leader == zab.me, "leader_id": leader.0, "leader_ip": hosts.join("|") }),
-    )
+    Ok(json!({
+        "is_leader": leader == zab.me,
+        "leader_id": leader.0,
+        "leader_ip": hosts.join("|"),
+    }))
 }
 
 pub(crate) fn voting_view(app: &App, _: &Uri) -> Fields {
@@ -80,9 +82,12 @@ pub(crate) fn voting_view(app: &App, _: &Uri) -> Fields {
         (member.id.0.to_string(), view)
     };
 
-    Ok(
-        json!({ "current_config": membership(app).iter().flat_map(Ensemble::voters).map(view).collect::<Value>() }),
-    )
+    let voters: Value = membership(app)
+        .iter()
+        .flat_map(Ensemble::voters)
+        .map(view)
+        .collect();
+    Ok(json!({ "current_config": voters }))
 }
 
 /// For this server, falls back to `clientPort` if its member line has no client address.
@@ -124,7 +129,8 @@ pub(crate) fn zab_state(app: &App, _: &Uri) -> Fields {
         "is_leader": matches!(zab.standing, Standing::Leading(_)),
         "quorum_address": addresses(&directory.own_places(false)),
         "election_address": addresses(&directory.own_places(true)),
-        "client_address": membership(app).and_then(|members| client_address(app, members.member(zab.me)?)),
+        "client_address": membership(app)
+            .and_then(|members| client_address(app, members.member(zab.me)?)),
         "voting": zab.voters.contains(&zab.me) && !zab.is_wounded,
         "last_zxid": zxid.to_string(),
         "zab_epoch": zxid.epoch().0,
@@ -134,9 +140,10 @@ pub(crate) fn zab_state(app: &App, _: &Uri) -> Fields {
 }
 
 /// The getters of ZooKeeper's `MultipleAddresses`. A server's own addresses all count as reachable.
-fn addresses(places: &[PeerAddress]) -> Value {
-    let all: Vec<String> = places.iter().map(ToString::to_string).collect();
-    let ports: BTreeSet<u16> = places.iter().map(|place| place.port).collect();
+fn addresses(endpoints: &[PeerAddress]) -> Value {
+    let all: Vec<String> = endpoints.iter().map(ToString::to_string).collect();
+    let hosts: BTreeSet<_> = endpoints.iter().map(|endpoint| &endpoint.host).collect();
+    let ports: BTreeSet<u16> = endpoints.iter().map(|endpoint| endpoint.port).collect();
     json!({
         "empty": all.is_empty(),
         "one": all.first(),
@@ -145,7 +152,7 @@ fn addresses(places: &[PeerAddress]) -> Value {
         "all_addresses": all,
         "all_reachable_addresses": all,
         "all_reachable_addresses_or_all": all,
-        "all_host_strings": places.iter().map(|place| &place.host).collect::<BTreeSet<_>>(),
+        "all_host_strings": hosts,
         "all_ports": ports,
         "wildcard_addresses": ports.iter().map(|port| format!("0.0.0.0:{port}")).collect::<Value>(),
     })
@@ -184,9 +191,10 @@ pub(crate) fn observers(app: &App, _: &Uri) -> Fields {
     };
 
     let links = observer_links(app)?;
-    Ok(
-        json!({ "synced_observers": links.len(), "observers": links.iter().map(describe).collect::<Value>() }),
-    )
+    Ok(json!({
+        "synced_observers": links.len(),
+        "observers": links.iter().map(describe).collect::<Value>(),
+    }))
 }
 
 pub(crate) fn reset_observers(app: &App, _: &Uri) -> Fields {

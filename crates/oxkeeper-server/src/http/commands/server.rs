@@ -82,7 +82,11 @@ pub(crate) fn set_trace_mask(_: &App, uri: &Uri) -> Fields {
 pub(crate) fn hash(app: &App, _: &Uri) -> Fields {
     let digests = app.backend.reporter.digests().into_iter();
     let entries = digests.map(|(zxid, digest)| {
-        json!({ "zxid": zxid.0, "digest": digest as i64, "digest_version": oxkeeper_proto::txn::DIGEST_VERSION })
+        json!({
+            "zxid": zxid.0,
+            "digest": digest as i64,
+            "digest_version": oxkeeper_proto::txn::DIGEST_VERSION,
+        })
     });
     Ok(json!({ "digests": entries.collect::<Value>() }))
 }

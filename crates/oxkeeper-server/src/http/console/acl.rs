@@ -51,7 +51,8 @@ fn prepare(viewer: &Viewer, query: &Query, body: &[u8]) -> Result<(Vec<u8>, Valu
     }
 
     let parse = |(at, entry)| {
-        parse(viewer, entry, &old).map_err(|why| bad_request(format!("entry {}: {why}", at + 1)))
+        parse(viewer, entry, &old)
+            .map_err(|error| bad_request(format!("entry {}: {error}", at + 1)))
     };
     let acl = entries
         .iter()
@@ -87,23 +88,47 @@ fn current_acl(viewer: &Viewer, path: &str, version: i32, czxid: &str) -> Result
     Ok(node.acl().clone())
 }
 
-fn parse(viewer: &Viewer, entry: &Value, old: &[Acl]) -> std::result::Result<Acl, &'static str> {
+/// Why an entry of the new ACL is refused.
+#[derive(Debug, thiserror::Error)]
+enum EntryError {
+    #[error("expected a scheme, an id, and perms from 0 to 31")]
+    Malformed,
+    #[error(
+        "the digest is masked and would match no password; enter the real hash or remove \
+         the entry"
+    )]
+    MaskedDigest,
+    #[error(
+        "expected digest:USER:HASH, where HASH is the Base64 digest of USER:PASSWORD, not \
+         the password"
+    )]
+    NotADigest,
+    #[error("the only identity of this scheme is world:anyone")]
+    NotAnyone,
+    #[error("auth stands for your own identities, and you are not logged in")]
+    NotLoggedIn,
+    #[error("expected an address or a network, such as ip:10.0.0.0/8")]
+    NotAnAddress,
+    #[error("the ID is malformed, or this scheme is not enabled on the server")]
+    RejectedId,
+    #[error("the server does not know this scheme or does not accept this ID")]
+    UnknownScheme,
+}
+
+fn parse(viewer: &Viewer, entry: &Value, old: &[Acl]) -> std::result::Result<Acl, EntryError> {
     let (Some(scheme), Some(id), Some(perms @ 0..=31)) = (
         entry["scheme"].as_str(),
         entry["id"].as_str(),
         entry["perms"].as_i64(),
     ) else {
-        return Err("expected a scheme, an id, and perms from 0 to 31");
+        return Err(EntryError::Malformed);
     };
 
     let entry = Acl::new(Perms(perms as i32), Id::new(scheme, id));
     if scheme == "digest" {
         let hash = id.split_once(':').map_or("", |(_, hash)| hash);
         if hash == "x" {
-            return Err(
-                "the digest is masked and would match no password; enter the real hash or remove \
-                 the entry",
-            );
+            return Err(EntryError::MaskedDigest);
         }
 
         // The server accepts any text as a hash, so a typed password would be stored in the clear
@@ -112,10 +137,7 @@ fn parse(viewer: &Viewer, entry: &Value, old: &[Acl]) -> std::result::Result<Acl
             .decode(hash)
             .is_ok_and(|bytes| matches!(bytes.len(), 20 | 28 | 32 | 48 | 64));
         if !is_hash && !old.iter().any(|known| known.id == entry.id) {
-            return Err(
-                "expected digest:USER:HASH, where HASH is the Base64 digest of USER:PASSWORD, not \
-                 the password",
-            );
+            return Err(EntryError::NotADigest);
         }
     }
 
@@ -130,10 +152,10 @@ fn parse(viewer: &Viewer, entry: &Value, old: &[Acl]) -> std::result::Result<Acl
     }
 
     Err(match scheme {
-        "world" => "the only identity of this scheme is world:anyone",
-        "auth" => "auth stands for your own identities, and you are not logged in",
-        "ip" => "expected an address or a network, such as ip:10.0.0.0/8",
-        "x509" | "sasl" => "the ID is malformed, or this scheme is not enabled on the server",
-        _ => "the server does not know this scheme or does not accept this ID",
+        "world" => EntryError::NotAnyone,
+        "auth" => EntryError::NotLoggedIn,
+        "ip" => EntryError::NotAnAddress,
+        "x509" | "sasl" => EntryError::RejectedId,
+        _ => EntryError::UnknownScheme,
     })
 }

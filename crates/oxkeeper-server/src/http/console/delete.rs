@@ -165,9 +165,11 @@ pub(super) async fn run(console: &Console, viewer: Viewer, query: Query) -> Resu
     session.close().await;
 
     let remaining = console.on_worker(move |_| target.remaining()).await;
-    Ok(
-        json!({ "deleted": deleted, "remaining": remaining, "error": error.map(|failure| failure.reason) }),
-    )
+    Ok(json!({
+        "deleted": deleted,
+        "remaining": remaining,
+        "error": error.map(|failure| failure.reason),
+    }))
 }
 
 async fn delete_batches(

@@ -58,7 +58,7 @@ fn report(app: &App, own: Value, [srvr, dirs, consoles]: [&Responses; 3]) -> Res
                 .backend
                 .incidents
                 .client_address(*id)
-                .map(|(place, _)| place.to_string());
+                .map(|(endpoint, _)| endpoint.to_string());
             let mut member = other_status(*id, zab, srvr);
             member["address"] = client_address
                 .unwrap_or_else(|| addresses[0].host.clone())
@@ -101,7 +101,11 @@ fn report(app: &App, own: Value, [srvr, dirs, consoles]: [&Responses; 3]) -> Res
         "digestMismatches": digest_mismatches,
         "disks": directories(app).filter_map(disk).collect::<Value>(),
         "certificates": certificates(app),
-        "latency": { "bounds": BOUNDS, "requests": requests.buckets, "fsync": HistogramView::of([&metrics.disk.fsync]).buckets },
+        "latency": {
+            "bounds": BOUNDS,
+            "requests": requests.buckets,
+            "fsync": HistogramView::of([&metrics.disk.fsync]).buckets,
+        },
     }))
 }
 
@@ -120,9 +124,14 @@ fn own_status(app: &App) -> Value {
             .map(|address| address.host().to_owned()))
         .unwrap_or_default();
 
+    let address = match app.backend.incidents.own_port() {
+        Some((port, _)) => PeerAddress { host, port }.to_string(),
+        None => host,
+    };
+
     json!({
         "id": app.backend.incidents.own_id(),
-        "address": app.backend.incidents.own_port().map_or(host.clone(), |(port, _)| PeerAddress { host, port }.to_string()),
+        "address": address,
         "voter": true,
         "role": mode_name(status.mode),
         "version": product(&info.version),
@@ -149,7 +158,13 @@ fn other_status(id: ServerId, zab: &ZabReport, srvr: &Responses) -> Value {
             json!({ "role": known.unwrap_or("unreachable"), "error": error.to_string() })
         }
         None => {
-            json!({ "role": known.unwrap_or(if zab.is_established_leader() && zab.voters.contains(&id) { "unreachable" } else { "unknown" }) })
+            let should_be_connected = zab.is_established_leader() && zab.voters.contains(&id);
+            let fallback = if should_be_connected {
+                "unreachable"
+            } else {
+                "unknown"
+            };
+            json!({ "role": known.unwrap_or(fallback) })
         }
     };
 
@@ -193,7 +208,8 @@ fn parse_srvr(text: &str, own_connections: u64) -> Option<Value> {
         "version": field(text, "Zookeeper version").map(product),
         "zxid": field(text, "Zxid").filter(|zxid| parse_hex(zxid).is_some()),
         // Without the connection of this query.
-        "connections": number(text, "Connections").map(|count| count.saturating_sub(own_connections)),
+        "connections": number(text, "Connections")
+            .map(|count| count.saturating_sub(own_connections)),
         "received": number(text, "Received"),
         "nodes": number(text, "Node count"),
     }))
@@ -252,9 +268,11 @@ fn disk(directory: &Path) -> Option<Value> {
     let volume = rustix::fs::statvfs(directory).ok()?;
     let bytes = |blocks: u64| blocks.saturating_mul(volume.f_frsize);
     let used = bytes(volume.f_blocks.saturating_sub(volume.f_bfree));
-    Some(
-        json!({ "path": directory.parent()?.to_string_lossy(), "used": used, "free": bytes(volume.f_bavail) }),
-    )
+    Some(json!({
+        "path": directory.parent()?.to_string_lossy(),
+        "used": used,
+        "free": bytes(volume.f_bavail),
+    }))
 }
 
 fn certificates(app: &App) -> Value {
@@ -291,7 +309,8 @@ mod tests {
                     Mode: leader\n\
                     Node count: 5\n";
         let expected = json!({
-            "role": "leader", "version": "ZooKeeper 3.8.4", "zxid": "0x200000001", "connections": 2, "received": 9, "nodes": 5,
+            "role": "leader", "version": "ZooKeeper 3.8.4", "zxid": "0x200000001",
+            "connections": 2, "received": 9, "nodes": 5,
         });
         assert_eq!(parse_srvr(text, 1), Some(expected));
         assert_eq!(

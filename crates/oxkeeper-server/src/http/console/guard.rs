@@ -74,13 +74,13 @@ pub(super) fn check_origin(headers: &HeaderMap) -> Result<()> {
         )
     };
 
-    if headers
+    let has_foreign_origin = headers
         .get(header::ORIGIN)
-        .is_some_and(|origin| is_own(origin) != Some(true))
-        || headers
-            .get("sec-fetch-site")
-            .is_some_and(|site| site != "same-origin" && site != "none")
-    {
+        .is_some_and(|origin| is_own(origin) != Some(true));
+    let is_cross_site = headers
+        .get("sec-fetch-site")
+        .is_some_and(|site| site != "same-origin" && site != "none");
+    if has_foreign_origin || is_cross_site {
         return Err(forbidden(
             "requests from other sites are refused; a proxy must pass the Host header unchanged",
         ));

@@ -153,9 +153,9 @@ pub(super) async fn log_in(console: &Console, head: &Parts, body: Body) -> Resul
         let login = verify(console, root_acl, user, password, address);
         let has_users =
             !console.options.users.is_empty() || console.app.backend.reporter.port.sasl.is_some();
-        if !login.is_verified
-            && (has_users || login.ids.is_empty() || !allows_anonymous(console, head))
-        {
+        let admits_unverified =
+            || !has_users && !login.ids.is_empty() && allows_anonymous(console, head);
+        if !login.is_verified && !admits_unverified() {
             return Err(refusal("unknown user or wrong password"));
         }
         if !auth::meets_enforcement(

@@ -44,7 +44,12 @@ pub(super) fn node(viewer: &Viewer, query: &Query) -> Result {
         "watchers": watchers,
         "acl": acl::to_json(&acl),
         "quota": quota,
-        "may": { "write": may_write, "create": may_create, "admin": is_admin, "delete": may_delete && !path::is_special(&path) },
+        "may": {
+            "write": may_write,
+            "create": may_create,
+            "admin": is_admin,
+            "delete": may_delete && !path::is_special(&path),
+        },
     });
 
     match owner {
@@ -83,8 +88,16 @@ fn quota(viewer: &Viewer, tree: &Tree, path: &str) -> Option<Value> {
     let usage = usage?;
     Some(json!({
         "path": prefix,
-        "count": { "used": usage.count(), "soft": limits.count(), "hard": limits.count_hard_limit() },
-        "bytes": { "used": usage.bytes(), "soft": limits.bytes(), "hard": limits.bytes_hard_limit() },
+        "count": {
+            "used": usage.count(),
+            "soft": limits.count(),
+            "hard": limits.count_hard_limit(),
+        },
+        "bytes": {
+            "used": usage.bytes(),
+            "soft": limits.bytes(),
+            "hard": limits.bytes_hard_limit(),
+        },
     }))
 }
 
