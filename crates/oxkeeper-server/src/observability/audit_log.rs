@@ -157,8 +157,8 @@ impl AuditQueue {
 
         let until = Instant::now() + FLUSH_TIMEOUT;
         while !waiting.ended {
-            let patience = until.saturating_duration_since(Instant::now());
-            if patience.is_zero() {
+            let timeout = until.saturating_duration_since(Instant::now());
+            if timeout.is_zero() {
                 let seconds = FLUSH_TIMEOUT.as_secs();
                 return tracing::warn!(
                     "the audit log was not flushed within {seconds} s; its last records may be lost"
@@ -166,7 +166,7 @@ impl AuditQueue {
             }
             waiting = self
                 .wake
-                .wait_timeout(waiting, patience)
+                .wait_timeout(waiting, timeout)
                 .unwrap_or_else(PoisonError::into_inner);
         }
     }
@@ -305,26 +305,22 @@ impl Lines {
         match &record.client {
             None => field("user", &self.os_user, out),
             Some(_) => {
-                record
-                    .users(&self.auth)
-                    .iter()
-                    .for_each(|users| field("user", users, out));
-                record
-                    .address()
-                    .into_iter()
-                    .for_each(|address| field("ip", address, out));
+                if let Some(users) = &record.users(&self.auth) {
+                    field("user", users, out);
+                }
+                if let Some(address) = record.address() {
+                    field("ip", address, out);
+                }
             }
         }
 
         field("operation", record.operation, out);
-        record
-            .znode
-            .iter()
-            .for_each(|znode| field("znode", znode, out));
-        record
-            .znode_type
-            .iter()
-            .for_each(|mode| field("znode_type", type_name(*mode), out));
+        if let Some(znode) = &record.znode {
+            field("znode", znode, out);
+        }
+        if let Some(mode) = &record.znode_type {
+            field("znode_type", type_name(*mode), out);
+        }
         if let Some(acl) = &record.acl {
             // Concatenated without a separator (`ZKUtil.aclToString`).
             let acl = acl
@@ -343,19 +339,15 @@ impl Lines {
         };
         self.begin(at, result, out);
 
-        request
-            .session
-            .iter()
-            .for_each(|session| field("session", &session.to_string(), out));
-        joined_user_names(&self.auth, &request.auth)
-            .iter()
-            .for_each(|users| field("user", users, out));
-        request
-            .auth
-            .iter()
-            .find(|id| id.scheme == "ip")
-            .iter()
-            .for_each(|ip| field("ip", &ip.id, out));
+        if let Some(session) = request.session {
+            field("session", &session.to_string(), out);
+        }
+        if let Some(users) = &joined_user_names(&self.auth, &request.auth) {
+            field("user", users, out);
+        }
+        if let Some(ip) = request.auth.iter().find(|id| id.scheme == "ip") {
+            field("ip", &ip.id, out);
+        }
 
         let (operation, key, argument) = match request.operation.clone() {
             AdminOperation::Limit { change } => ("limit", "change", change),
@@ -376,9 +368,9 @@ impl Lines {
         };
 
         field("operation", operation, out);
-        argument
-            .iter()
-            .for_each(|argument| field(key, argument, out));
+        if let Some(argument) = &argument {
+            field(key, argument, out);
+        }
         end(result, out);
     }
 

@@ -69,16 +69,15 @@ pub(crate) struct Event {
 
 impl Event {
     pub(crate) fn now(kind: Kind, text: impl Into<String>) -> Event {
-        let (duration_ms, leader, epoch, member, is_rollover) = Default::default();
         Event {
             time_ms: Clock::wall().0,
             kind,
-            duration_ms,
+            duration_ms: None,
             text: text.into(),
-            leader,
-            epoch,
-            member,
-            is_rollover,
+            leader: None,
+            epoch: None,
+            member: None,
+            is_rollover: false,
         }
     }
 

@@ -38,8 +38,8 @@ impl PauseMonitor {
 
     /// Runs until the metrics are dropped.
     pub(crate) fn monitor(&self, metrics: &Weak<Metrics>, supervisor: &Supervisor) {
-        let mut told = 0_u64;
-        let mut warned = 0_u64;
+        let mut infos = 0_u64;
+        let mut warnings = 0_u64;
         loop {
             let before = Instant::now();
             if !supervisor.sleep(self.sleep) {
@@ -54,14 +54,14 @@ impl PauseMonitor {
             let level = self.level(stall);
             match level {
                 Level::Nothing => continue,
-                Level::Info => told += 1,
-                Level::Warn => warned += 1,
+                Level::Info => infos += 1,
+                Level::Warn => warnings += 1,
             }
 
             // ZooKeeper's message, which operators search for.
             let text = format!(
                 "Detected pause in JVM or host machine (eg GC): pause of approximately {} ms, \
-                 total pause: info level: {told}, warn level: {warned}",
+                 total pause: info level: {infos}, warn level: {warnings}",
                 stall.as_millis()
             );
             if level == Level::Warn {

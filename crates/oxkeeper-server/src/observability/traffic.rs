@@ -171,6 +171,8 @@ impl Sampler {
         (self.countdown < 0).then(|| self.take(cost as f64))
     }
 
+    /// Counts a sample. Its weight is the inverse of its chance to be picked, which is
+    /// `1 - exp(-cost / interval)`.
     #[cold]
     fn take(&mut self, cost: f64) -> f64 {
         let weight = if self.interval == 0.0 {
@@ -180,7 +182,8 @@ impl Sampler {
         };
 
         let period = &mut self.period;
-        (period.samples, period.requests) = (period.samples + 1, period.requests + weight);
+        period.samples += 1;
+        period.requests += weight;
         period.cost += weight * cost;
 
         // The load has risen within the period.

@@ -116,12 +116,12 @@ fn limit_files(mount: &str, groups: &str) -> Option<Vec<PathBuf>> {
 
     let group = groups.lines().find_map(|line| {
         let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
-        (if is_v2 {
+        let is_mounted_here = if is_v2 {
             controllers.is_empty()
         } else {
             has_memory(controllers)
-        })
-        .then_some(path)
+        };
+        is_mounted_here.then_some(path)
     })?;
 
     let mut fields = paths

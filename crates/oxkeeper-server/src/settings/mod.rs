@@ -77,6 +77,7 @@ impl ServerSettings {
     }
 
     /// For the simulator: the bytes that a second tree and the saved nodes of snapshots may take.
+    /// Not API.
     #[doc(hidden)]
     pub fn set_memory_shares(&mut self, second_tree: u64, saved: u64) {
         self.features.fixed_shares =
@@ -85,7 +86,7 @@ impl ServerSettings {
 
     /// For a server that has its process to itself, so that all resident memory counts against its
     /// limit. `purge` returns the allocator's free pages to the system, and `on_resize` receives
-    /// each new limit in bytes.
+    /// each new limit in bytes. Not API.
     #[doc(hidden)]
     pub fn with_own_heap(mut self, purge: fn(), on_resize: fn(u64)) -> ServerSettings {
         self.features.heap = Some(features::Heap { purge, on_resize });
@@ -313,7 +314,7 @@ fn client_ports(config: &Configuration) -> io::Result<ClientPortOptions> {
     })
 }
 
-/// `globalOutstandingLimit` is divided among the followers (OP016, ZooKeeper's
+/// `globalOutstandingLimit` is divided among the followers (ZooKeeper's
 /// `getGlobalOutstandingLimit`).
 fn outstanding_max(config: &Configuration) -> usize {
     let voters = config
@@ -340,7 +341,7 @@ fn throttle(config: &ConnectionThrottle) -> ThrottleOptions {
     }
 }
 
-/// With `syncEnabled=false` an observer writes no log and no snapshots (OP006), unless a
+/// With `syncEnabled=false` an observer writes no log and no snapshots, unless a
 /// reconfiguration could make it a voter.
 fn keeps_files(config: &Configuration) -> bool {
     let skips = |of: &EnsembleConfig| {

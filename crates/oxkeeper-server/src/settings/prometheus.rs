@@ -64,8 +64,8 @@ impl Keys {
 
     fn tls(mut self) -> io::Result<Options> {
         let mut options = Options::new("metricsProvider.ssl.");
-        (options.key_store, options.trust_store) =
-            (self.store("keyStore")?, self.store("trustStore")?);
+        options.key_store = self.store("keyStore")?;
+        options.trust_store = self.store("trustStore")?;
 
         let mut flag = |key| {
             self.take(key, "true or false", parsed)

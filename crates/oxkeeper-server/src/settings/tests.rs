@@ -482,7 +482,7 @@ fn tls_settings_are_applied_or_refused() {
         "{error}"
     );
 
-    for (line, why) in [
+    for (line, reason) in [
         (
             "ssl.crl.location=/missing.crl",
             "ssl.crl.location: /missing.crl: No such file",
@@ -503,7 +503,7 @@ fn tls_settings_are_applied_or_refused() {
     ] {
         let error = clients(line).unwrap_err();
         assert!(
-            error.starts_with("secureClientPort: ") && error.contains(why),
+            error.starts_with("secureClientPort: ") && error.contains(reason),
             "{line}: {error}"
         );
     }

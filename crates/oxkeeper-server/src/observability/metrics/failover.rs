@@ -37,9 +37,9 @@ impl FailoverMetrics {
                 "timeout"
             }
             FailoverEvent::Closed { held, reason } => {
-                let (result, why) = describe(reason);
+                let (result, cause) = describe(reason);
                 tracing::warn!(
-                    "leader change: closed the client connections after {} ms: {why}",
+                    "leader change: closed the client connections after {} ms: {cause}",
                     held.0
                 );
                 result

@@ -59,8 +59,8 @@ impl Summary {
             return;
         }
 
-        let bump = |figure: &AtomicU64, by: u64| {
-            figure.store(figure.load(Relaxed).wrapping_add(by), Relaxed)
+        let bump = |counter: &AtomicU64, by: u64| {
+            counter.store(counter.load(Relaxed).wrapping_add(by), Relaxed)
         };
         bump(&self.count, times);
         bump(&self.sum, value.wrapping_mul(times));
@@ -84,11 +84,11 @@ impl Summary {
     }
 
     pub fn reset(&self) {
-        for figure in [&self.count, &self.sum, &self.max]
+        for counter in [&self.count, &self.sum, &self.max]
             .into_iter()
             .chain(self.buckets.iter())
         {
-            figure.store(0, Relaxed);
+            counter.store(0, Relaxed);
         }
         self.min.store(u64::MAX, Relaxed);
     }
