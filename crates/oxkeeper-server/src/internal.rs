@@ -1,3 +1,4 @@
 //! Shared with the other Oxkeeper crates, which pin this one's version. Not API.
 
+pub use crate::admin::incident::{StoredEventsError, stored_events};
 pub use crate::shared::core_message::{CoreMessage, RoundHandler};

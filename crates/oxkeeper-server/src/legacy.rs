@@ -1,8 +1,10 @@
 //! Released paths and names, kept so that existing programs compile. New code must not use them.
 #![allow(deprecated)]
 
+pub(crate) mod admin;
 pub(crate) mod core_events;
 pub(crate) mod core_loop_adapters;
+pub(crate) mod peer;
 pub(crate) mod scratch;
 pub(crate) mod settings;
 pub(crate) mod startup;
@@ -49,10 +51,26 @@ moved_module!(
 
 moved_module!(duty, "use shared::combiner", crate::shared::combiner::{Combiner as Duty, *});
 moved_module!(handover, "use shared::state", crate::shared::state::{SharedState as Handover, *});
-moved_module!(history, "use shared::history", crate::shared::history::{StorageContext as ServerSide, *});
-moved_module!(options, "use shared::options", crate::shared::options::{ClientPortOptions as EdgeOptions, *});
+
+moved_module!(
+    history,
+    "use shared::history",
+    crate::shared::history::{StorageContext as ServerSide, *}
+);
+
+moved_module!(
+    options,
+    "use shared::options",
+    crate::shared::options::{ClientPortOptions as EdgeOptions, *}
+);
+
 moved_module!(seed, "use util::random", crate::util::random::{Rng as Dice, *});
-moved_module!(serving, "use shared::server_state", crate::shared::server_state::{ServerState as Serving, *});
+
+moved_module!(
+    serving,
+    "use shared::server_state",
+    crate::shared::server_state::{ServerState as Serving, *}
+);
 
 impl<S> SharedState<S> {
     #[doc(hidden)]

@@ -1,4 +1,4 @@
-//! The four-letter words, in the formats of ZooKeeper's `server.command` package (OB001-OB026).
+//! The four-letter words, in the formats of ZooKeeper's `server.command` package.
 
 use super::text::{average, date, mode_name};
 use super::{ServerInfo, mntr};
@@ -16,13 +16,22 @@ use oxkeeper_types::{Millis, OpCode};
 use std::fmt::Write;
 use std::path::Path;
 
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::legacy::admin::answer;
+
 const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests\n";
 
 /// Starts at ZooKeeper's default. `gtmk` and `stmk` read and set it, but it has no effect.
 pub(crate) static TRACE_MASK: AtomicI64 = AtomicI64::new(306);
 
 /// The complete response to a four-letter word.
-pub fn answer(reporter: &Reporter, info: &ServerInfo, word: Word, mask: Option<i64>) -> String {
+pub(crate) fn respond(
+    reporter: &Reporter,
+    info: &ServerInfo,
+    word: Word,
+    mask: Option<i64>,
+) -> String {
     if !info.four_letter_words.contains(&word) {
         return format!(
             "{} is not executed because it is not in the whitelist.\n",
@@ -30,14 +39,14 @@ pub fn answer(reporter: &Reporter, info: &ServerInfo, word: Word, mask: Option<i
         );
     }
 
-    let mut response = answer_unlisted(reporter, info, word, mask);
+    let mut response = respond_unrestricted(reporter, info, word, mask);
 
     // The advice follows ZooKeeper's text, which scripts search for.
     if matches!(word, Word::Srvr | Word::Stat)
         && (!reporter.is_serving() || reporter.mode() == Mode::ReadOnly)
     {
-        if let Err(why @ NotServing::DedicatedLeader) = reporter.serving.admission() {
-            response += &format!("Advice: {why}\n");
+        if let Err(reason @ NotServing::DedicatedLeader) = reporter.serving.admission() {
+            response += &format!("Advice: {reason}\n");
         }
         let advice = lock(&reporter.serving.history.member.advice);
         response.extend(
@@ -52,7 +61,7 @@ pub fn answer(reporter: &Reporter, info: &ServerInfo, word: Word, mask: Option<i
 }
 
 /// Ignores the allowlist, which restricts the client port only.
-pub(crate) fn answer_unlisted(
+pub(crate) fn respond_unrestricted(
     reporter: &Reporter,
     info: &ServerInfo,
     word: Word,

@@ -10,7 +10,8 @@ pub mod report;
 pub(crate) mod text;
 
 #[doc(hidden)]
-pub use incident::stored_events;
+#[allow(deprecated)]
+pub use crate::legacy::admin::stored_events;
 
 use crate::admin::report::Reporter;
 use crate::client::port::Command;
@@ -24,8 +25,8 @@ pub fn run(reporter: Reporter, info: ServerInfo, commands: Receiver<Command>) {
     while let Ok(command) = commands.recv()
         && !reporter.core.supervisor.is_halted()
     {
-        let response = four_letter::answer(&reporter, &info, command.word, command.mask);
-        reporter.answer(command, &response);
+        let response = four_letter::respond(&reporter, &info, command.word, command.mask);
+        reporter.respond(command, &response);
     }
 }
 

@@ -351,7 +351,7 @@ impl Reporter {
     }
 
     /// Sends the response to a command.
-    pub fn answer(&self, command: Command, text: &str) {
+    pub(crate) fn respond(&self, command: Command, text: &str) {
         self.port.answer(command, text);
     }
 }

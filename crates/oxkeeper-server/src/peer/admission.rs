@@ -1,4 +1,5 @@
-//! Carries out the effects of the replica's admission. It runs as part of the core.
+//! Carries out the effects of the replica's admission, which compares the members' statuses to
+//! decide whose history wins. It runs as part of the core.
 
 use super::outputs::Peers;
 use super::shared::StatusRequest;
@@ -47,6 +48,7 @@ impl Peers {
         }
     }
 
+    /// Queues a request for the election connection with `peer`, and wakes the thread that owns it.
     pub(super) fn request(&self, peer: ServerId, request: StatusRequest) {
         let mut requests = lock(&self.shared.status_requests);
         if !requests.contains(&(peer, request)) {
@@ -56,7 +58,8 @@ impl Peers {
         self.shared.tell(|_| {});
     }
 
-    /// The server has no leader, so nothing replaces its files meanwhile.
+    /// Approves this server's restored files up to `last`, and requests a restart to vote with
+    /// them. The server has no leader, so nothing replaces its files meanwhile.
     fn resume(&self, last: Zxid) {
         let server = &self.shared.server;
         let supervisor = &self.shared.core.supervisor;

@@ -52,6 +52,7 @@ impl Batch {
         self.encoded.shrink_to(KEPT_BYTES_MAX);
     }
 
+    /// The batch in wire order: runs of encoded bytes, with the payloads between them.
     fn parts(&self) -> Vec<IoSlice<'_>> {
         let mut parts = Vec::with_capacity(2 * self.payloads.len() + 1);
         let mut start = 0;

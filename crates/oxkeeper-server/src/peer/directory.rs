@@ -78,25 +78,25 @@ impl Directory {
         self.members.contains_key(&server) || self.proposed.contains_key(&server)
     }
 
-    /// A member's election addresses: the active ones, then any other proposed ones (EL020,
+    /// A member's election addresses: the active ones, then any other proposed ones (as in
     /// ZooKeeper's `QuorumCnxManager.connectOne`). Empty for a non-member.
     pub fn election_places(&self, server: ServerId) -> Vec<PeerAddress> {
-        let mut places = Vec::new();
+        let mut endpoints = Vec::new();
         for address in [&self.members, &self.proposed]
             .into_iter()
             .filter_map(|list| list.get(&server))
             .flatten()
         {
-            let place = PeerAddress {
+            let endpoint = PeerAddress {
                 host: address.host.clone(),
                 port: address.election_port,
             };
-            if !places.contains(&place) {
-                places.push(place);
+            if !endpoints.contains(&endpoint) {
+                endpoints.push(endpoint);
             }
         }
 
-        places
+        endpoints
     }
 
     /// A member's quorum addresses. Empty for a non-member.
@@ -126,7 +126,7 @@ impl Directory {
         &self,
         server: ServerId,
         socket: &TcpStream,
-    ) -> Result<(), String> {
+    ) -> Result<(), WrongCertificate> {
         if !self.is_member(server) {
             return Ok(());
         }
@@ -134,11 +134,11 @@ impl Directory {
         let hosts: Vec<String> = self
             .election_places(server)
             .into_iter()
-            .map(|place| place.host)
+            .map(|endpoint| endpoint.host)
             .collect();
         socket
             .check_client_hosts(&hosts)
-            .map_err(|error| format!("{error}, nor for the host of server {}", server.0))
+            .map_err(|error| WrongCertificate { server, error })
     }
 
     /// The addresses of each active and proposed member.
@@ -150,7 +150,7 @@ impl Directory {
             .collect()
     }
 
-    /// The addresses for this server's greeting: one (EL002), or all with `multi_address` (EL003).
+    /// The addresses for this server's greeting: the first, or all with `multi_address`.
     pub fn own_texts(&self, multi_address: bool) -> Vec<String> {
         let count = if multi_address { self.own.len() } else { 1 };
         self.own_places(true)
@@ -159,6 +159,14 @@ impl Directory {
             .map(ToString::to_string)
             .collect()
     }
+}
+
+/// A peer claims the ID of a member for whose host its certificate is not valid.
+#[derive(Debug, thiserror::Error)]
+#[error("{error}, nor for the host of server {}", .server.0)]
+pub(super) struct WrongCertificate {
+    server: ServerId,
+    error: std::io::Error,
 }
 
 /// The current directory, shared between threads.

@@ -24,6 +24,7 @@ const INCOMING_MAX: usize = ELECTION_HANDSHAKES_MAX / 2;
 /// mesh stops waiting for it.
 const SILENCE: Duration = Duration::from_millis(500);
 
+/// How a connection came about, and so how the mesh continues after the exchange.
 pub(super) enum Purpose {
     /// With the greeting or the repair request that the peer sent.
     Accepted(Heard),
@@ -46,11 +47,13 @@ pub(super) struct Exchanges {
 }
 
 impl Exchanges {
+    /// The number of accepted connections that have not returned to the mesh yet.
     pub(crate) fn incoming(&mut self) -> usize {
         self.incoming.retain(|link| link.strong_count() > 0);
         self.incoming.len()
     }
 
+    /// Runs the exchange on a new thread, which wakes the poll loop when it has finished.
     pub(crate) fn start(
         &mut self,
         shared: &Arc<PeerShared>,
@@ -103,6 +106,7 @@ impl Exchanges {
     }
 }
 
+/// Blocks until SASL has ended. `input` was read with the greeting. Returns the input that is left.
 fn exchange(
     shared: &PeerShared,
     link: &ElectionLink,

@@ -5,6 +5,7 @@ use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::time::Instant;
 use oxkeeper_proto::election::{Greeting, GreetingRead, Notification, next_frame};
 use oxkeeper_proto::frame::Frame;
+use oxkeeper_proto::jute::DecodeError;
 use oxkeeper_proto::status;
 use oxkeeper_types::history::MemberStatus;
 use oxkeeper_types::{ServerId, Zxid};
@@ -29,8 +30,8 @@ pub enum Stage {
     Nameless,
     /// Notifications flow in both directions.
     Open(ServerId),
-    /// Sending the greeting to a member with a larger ID, after which the connection is closed
-    /// (EL014).
+    /// Sending the greeting to a member with a larger ID, after which the connection is closed.
+    /// That member then dials back.
     Parting(ServerId),
 }
 
@@ -70,6 +71,17 @@ pub struct Heard {
     pub end: Option<String>,
     /// The turn ended before the socket was empty.
     pub more: bool,
+}
+
+/// Input that ends the connection.
+#[derive(Debug, thiserror::Error)]
+enum Malformed {
+    #[error("malformed handshake: {0}")]
+    Greeting(DecodeError),
+    #[error("invalid message length of {0} bytes")]
+    Length(i32),
+    #[error("malformed message of {bytes} bytes: {error}")]
+    Message { bytes: usize, error: DecodeError },
 }
 
 impl ElectionLink {
@@ -135,8 +147,8 @@ impl ElectionLink {
                         self.deadline = None;
                     }
                     self.input.extend_from_slice(&chunk[..n]);
-                    if let Err(why) = self.decode(&mut received) {
-                        received.end = Some(why);
+                    if let Err(error) = self.decode(&mut received) {
+                        received.end = Some(error.to_string());
                     }
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {
@@ -173,13 +185,15 @@ impl ElectionLink {
             end: None,
             more: false,
         };
-        if let Err(why) = self.decode(&mut received) {
-            received.end = Some(why);
+        if let Err(error) = self.decode(&mut received) {
+            received.end = Some(error.to_string());
         }
         received
     }
 
-    fn decode(&mut self, received: &mut Heard) -> Result<(), String> {
+    /// Consumes the complete messages in `input`. Until the peer is identified, that is only its
+    /// greeting or repair request.
+    fn decode(&mut self, received: &mut Heard) -> Result<(), Malformed> {
         let mut at = 0;
         let result = loop {
             let rest = &self.input[at..];
@@ -194,15 +208,14 @@ impl ElectionLink {
                         received.lost = Some((after, before));
                     }
                     Ok(GreetingRead::Partial) => {}
-                    Err(fault) => break Err(format!("malformed handshake: {fault}")),
+                    Err(error) => break Err(Malformed::Greeting(error)),
                 }
                 break Ok(());
             }
+
             match next_frame(rest) {
                 Frame::Partial { .. } => break Ok(()),
-                Frame::BadLength(length) => {
-                    break Err(format!("invalid message length of {length} bytes"));
-                }
+                Frame::BadLength(length) => break Err(Malformed::Length(length)),
                 Frame::Whole { body, consumed } => {
                     at += consumed;
                     if let Some((status, wants_response)) = status::read_frame(body) {
@@ -213,6 +226,7 @@ impl ElectionLink {
                         self.exchange = Some((status, wants_response || was_requested));
                         continue;
                     }
+
                     match Notification::read(body) {
                         Ok(Some(notification)) => {
                             received.notifications.push(notification);
@@ -222,11 +236,11 @@ impl ElectionLink {
                             "skipped a message from {}: unknown state or length",
                             self.address
                         ),
-                        Err(fault) => {
-                            break Err(format!(
-                                "malformed message of {} bytes: {fault}",
-                                body.len()
-                            ));
+                        Err(error) => {
+                            break Err(Malformed::Message {
+                                bytes: body.len(),
+                                error,
+                            });
                         }
                     }
                 }

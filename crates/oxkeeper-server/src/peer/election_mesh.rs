@@ -1,9 +1,9 @@
-//! The election connections: one for each pair of servers, opened by the one with the larger ID
-//! (EL014-EL017).
+//! The election connections: one for each pair of servers, opened by the one with the larger ID,
+//! as in ZooKeeper.
 //!
 //! Sending to a member without a connection dials it at once. A server with a smaller ID only sends
 //! its greeting, closes the connection and is dialled back. Each member's queue holds only the
-//! newest message, and the last one sent is repeated on a new connection (EL031). Zab is notified
+//! newest message, and the last one sent is repeated on a new connection. Zab is notified
 //! at once when a connection opens or closes, and when a dial to a previously connected server
 //! fails.
 //!
@@ -51,17 +51,20 @@ struct Peer {
     dial: Option<Dial>,
     /// The peer has been sent a greeting, and should dial back by this time.
     dial_back_by: Option<Instant>,
+    /// Failed dials since the last open connection.
     failures: u32,
     /// The peer has been connected before.
     was_connected: bool,
     redial_at: Option<Instant>,
-    /// The addresses in its greeting, used if it is not in the membership (EL007).
-    greeted: Vec<PeerAddress>,
+    /// The addresses in its greeting, used if it is not in the membership.
+    greeting_addresses: Vec<PeerAddress>,
 }
 
 /// A dial in progress, to all of a member's addresses in parallel. The first connection wins.
 struct Dial {
+    /// Identifies the dial, so that a late result of an earlier one is ignored.
     number: u64,
+    /// The slots of the connections that are being established.
     links: Vec<usize>,
     /// Pending name lookups.
     names: usize,
@@ -70,15 +73,17 @@ struct Dial {
 
 pub struct Mesh {
     shared: Arc<PeerShared>,
+    /// All connections. A connection's slot is also its poll token.
     links: Slab<ElectionLink>,
     peers: BTreeMap<ServerId, Peer>,
-    /// The next ID to assign to an observer that has none (EL009).
+    /// The next ID to assign to an observer that has none.
     next_observer_id: i64,
+    /// The number of the latest dial.
     dials: u64,
     /// Events for the core, submitted once per wake-up.
     out: Vec<CoreMessage>,
     /// Links with input left over from their last turn.
-    again: Vec<usize>,
+    unread: Vec<usize>,
     exchanges: Exchanges,
 }
 
@@ -91,7 +96,7 @@ impl Mesh {
             next_observer_id: -1,
             dials: 0,
             out: Vec::new(),
-            again: Vec::new(),
+            unread: Vec::new(),
             exchanges: Exchanges::default(),
         }
     }
@@ -191,6 +196,7 @@ impl Mesh {
         }
     }
 
+    /// Reads for one turn. With SASL, a greeting has no effect until the peer has authenticated.
     fn read(&mut self, registry: &Registry, slot: usize) {
         let Some(link) = self.links.get_mut(slot) else {
             return;
@@ -212,9 +218,10 @@ impl Mesh {
         self.on_received(registry, slot, received);
     }
 
+    /// Acts on what one turn of reading has decoded.
     fn on_received(&mut self, registry: &Registry, slot: usize, received: Heard) {
         if received.more {
-            self.again.push(slot);
+            self.unread.push(slot);
         }
 
         if let Some(greeting) = received.greeting {
@@ -223,7 +230,7 @@ impl Mesh {
 
         if let Some((after, before)) = received.lost {
             if let Some(link) = self.deregister(registry, slot) {
-                lost_txns::answer(&self.shared, link.socket, link.address, after, before);
+                lost_txns::serve_request(&self.shared, link.socket, link.address, after, before);
             }
             return;
         }
@@ -231,12 +238,13 @@ impl Mesh {
         if let Stage::Open(from) = self.links[slot].stage {
             self.on_messages(slot, from, received.notifications);
         }
-        if let Some(why) = received.end.filter(|_| self.links.contains(slot)) {
-            self.close(registry, slot, &why);
+        if let Some(reason) = received.end.filter(|_| self.links.contains(slot)) {
+            self.close(registry, slot, &reason);
         }
     }
 
-    /// Handles a peer's greeting.
+    /// Keeps an accepted connection if the peer has the larger ID. Otherwise closes it and dials
+    /// back.
     fn on_greeting(&mut self, registry: &Registry, slot: usize, greeting: Greeting) {
         let mut server = greeting.server;
         if server == OBSERVER_WITHOUT_ID {
@@ -253,8 +261,8 @@ impl Mesh {
         }
 
         let directory = self.shared.directory.get();
-        if let Err(why) = directory.check_certificate(server, &self.links[slot].socket) {
-            return self.close(registry, slot, &why);
+        if let Err(reason) = directory.check_certificate(server, &self.links[slot].socket) {
+            return self.close(registry, slot, &reason.to_string());
         }
 
         let non_members = self
@@ -262,10 +270,8 @@ impl Mesh {
             .keys()
             .filter(|id| !directory.is_member(**id))
             .count();
-        if !directory.is_member(server)
-            && !self.peers.contains_key(&server)
-            && non_members >= ELECTION_STRANGERS_MAX
-        {
+        let is_new_non_member = !directory.is_member(server) && !self.peers.contains_key(&server);
+        if is_new_non_member && non_members >= ELECTION_STRANGERS_MAX {
             return self.close(
                 registry,
                 slot,
@@ -278,16 +284,18 @@ impl Mesh {
         }
 
         // The peer has no connection to this server, so any existing one is stale.
-        let places = greeting
+        let endpoints = greeting
             .addresses
             .iter()
             .filter_map(|text| PeerAddress::parse(text));
         let peer = self.peers.entry(server).or_default();
-        peer.greeted = places.filter(|place| !place.is_wildcard()).collect();
+        peer.greeting_addresses = endpoints
+            .filter(|endpoint| !endpoint.is_wildcard())
+            .collect();
         let old = peer.link.take();
-        self.forget(registry, slot);
+        self.discard(registry, slot);
         if let Some(old) = old {
-            self.forget(registry, old);
+            self.discard(registry, old);
         }
 
         self.dial(registry, server);
@@ -303,7 +311,7 @@ impl Mesh {
             server.0,
             link.address
         );
-        self.tune(slot);
+        self.set_socket_options(slot);
 
         let peer = self.peers.entry(server).or_default();
         let old = peer.link.replace(slot);
@@ -312,6 +320,8 @@ impl Mesh {
         peer.redial_at = None;
         peer.dial_back_by = None;
         peer.was_connected = true;
+
+        // The last message may have been lost with the previous connection.
         if peer.queued.is_none() {
             peer.queued = peer.sent.clone();
         }
@@ -320,7 +330,7 @@ impl Mesh {
             .into_iter()
             .chain(dial.into_iter().flat_map(|dial| dial.links))
         {
-            self.forget(registry, other);
+            self.discard(registry, other);
         }
 
         self.out.push(to_core(Event::ElectionLink {
@@ -333,7 +343,7 @@ impl Mesh {
             let rest = link.hear_rest();
             self.on_received(registry, slot, rest);
             // Input that arrived with the greeting raises no further event.
-            self.again.push(slot);
+            self.unread.push(slot);
         }
     }
 
@@ -382,14 +392,14 @@ impl Mesh {
         self.dials += 1;
         let number = self.dials;
 
-        let mut places = self.shared.directory.get().election_places(server);
-        if places.is_empty() {
-            places = peer.greeted.clone();
+        let mut endpoints = self.shared.directory.get().election_places(server);
+        if endpoints.is_empty() {
+            endpoints = peer.greeting_addresses.clone();
         }
 
-        let (literal, names): (Vec<_>, Vec<_>) = places
+        let (literal, names): (Vec<_>, Vec<_>) = endpoints
             .into_iter()
-            .partition(|place| place.literal().is_some());
+            .partition(|endpoint| endpoint.literal().is_some());
         let last_error = "no address is known".to_string();
         peer.dial = Some(Dial {
             number,
@@ -398,28 +408,30 @@ impl Mesh {
             last_error,
         });
 
-        for place in names {
-            self.look_up(server, number, place);
+        for endpoint in names {
+            self.look_up(server, number, endpoint);
         }
-        for place in &literal {
-            let address = place.literal().expect("partitioned above");
-            self.connect(registry, server, &place.host, address);
+        for endpoint in &literal {
+            let address = endpoint.literal().expect("partitioned above");
+            self.connect(registry, server, &endpoint.host, address);
         }
 
-        self.check_dial(server);
+        self.fail_dial_if_exhausted(server);
     }
 
     /// Resolves on a new thread, because lookups block.
-    fn look_up(&self, server: ServerId, dial: u64, place: PeerAddress) {
+    fn look_up(&self, server: ServerId, dial: u64, endpoint: PeerAddress) {
         let shared = self.shared.clone();
-        let host = place.host.clone();
+        let host = endpoint.host.clone();
         let work = move || {
-            let found = place.look_up().map_err(|error| format!("{place}: {error}"));
+            let found = endpoint
+                .look_up()
+                .map_err(|error| format!("{endpoint}: {error}"));
             shared.tell(|inbox| {
                 inbox.resolved.push(Resolved {
                     server,
                     dial,
-                    host: place.host,
+                    host: endpoint.host,
                     found,
                 })
             });
@@ -459,12 +471,13 @@ impl Mesh {
                     .into_iter()
                     .for_each(|address| self.connect(registry, server, &resolved.host, address));
             }
-            Err(why) => dial.last_error = why,
+            Err(reason) => dial.last_error = reason,
         }
 
-        self.check_dial(server);
+        self.fail_dial_if_exhausted(server);
     }
 
+    /// Adds a connection attempt to the dial in progress.
     fn connect(&mut self, registry: &Registry, server: ServerId, host: &str, address: SocketAddr) {
         let deadline = Instant::now() + self.shared.options.election_connect_timeout;
         let socket = TcpStream::begin_connect(address);
@@ -487,7 +500,7 @@ impl Mesh {
     }
 
     /// Fails a dial that has no pending lookups or connections left.
-    fn check_dial(&mut self, server: ServerId) {
+    fn fail_dial_if_exhausted(&mut self, server: ServerId) {
         let Some(peer) = self.peers.get_mut(&server) else {
             return;
         };
@@ -501,16 +514,16 @@ impl Mesh {
 
         let dial = peer.dial.take().expect("checked above");
         if peer.failures == 0 {
-            let places = self.shared.directory.get().election_places(server);
-            let places = if places.is_empty() {
-                &peer.greeted
+            let endpoints = self.shared.directory.get().election_places(server);
+            let endpoints = if endpoints.is_empty() {
+                &peer.greeting_addresses
             } else {
-                &places
+                &endpoints
             };
             tracing::warn!(
                 "Cannot open channel to {} at election address {}: {}",
                 server.0,
-                list(places),
+                list(endpoints),
                 dial.last_error
             );
         }
@@ -543,13 +556,15 @@ impl Mesh {
         peer.redial_at = peer.queued.is_some().then(|| Instant::now() + pause);
     }
 
+    /// One attempt of a dial has succeeded. Drops the others and sends the greeting, followed by
+    /// SASL if that is configured.
     fn on_connected(&mut self, registry: &Registry, slot: usize, server: ServerId) {
         let peer = self.peers.get_mut(&server).expect("a dial is in progress");
         let dial = peer.dial.take().expect("a dialling link belongs to a dial");
         dial.links
             .into_iter()
             .filter(|other| *other != slot)
-            .for_each(|other| self.forget(registry, other));
+            .for_each(|other| self.discard(registry, other));
 
         let mut greeting = Vec::new();
         let addresses = self
@@ -568,15 +583,27 @@ impl Mesh {
             return self.on_introduced(registry, slot, server);
         }
 
+        self.authenticate_dialled(registry, slot, server, greeting);
+    }
+
+    /// Hands a dialled connection to a thread that sends the greeting and runs SASL. It comes back
+    /// through [`Mesh::on_authenticated`].
+    fn authenticate_dialled(
+        &mut self,
+        registry: &Registry,
+        slot: usize,
+        server: ServerId,
+        greeting: Vec<u8>,
+    ) {
         let link = self
             .deregister(registry, slot)
             .expect("it has just connected");
         let peer = self.peers.get_mut(&server).expect("a dial is in progress");
-        let places = self.shared.directory.get().election_places(server);
-        let host = places
+        let endpoints = self.shared.directory.get().election_places(server);
+        let host = endpoints
             .first()
-            .or(peer.greeted.first())
-            .map(|place| place.host.clone())
+            .or(peer.greeting_addresses.first())
+            .map(|endpoint| endpoint.host.clone())
             .unwrap_or_default();
 
         // The dial continues under a new number, so that late name lookups are ignored.
@@ -621,9 +648,8 @@ impl Mesh {
                     .greeting
                     .as_ref()
                     .and_then(|greeting| self.peers.get(&greeting.server)?.link);
-                if open.is_none_or(|open| self.links[open].since <= link.since)
-                    && let Some(slot) = self.register(registry, link)
-                {
+                let is_newest = open.is_none_or(|open| self.links[open].since <= link.since);
+                if is_newest && let Some(slot) = self.register(registry, link) {
                     self.on_received(registry, slot, received);
                 }
             }
@@ -661,22 +687,23 @@ impl Mesh {
         self.finish_greeting(registry, slot);
     }
 
-    fn on_dial_error(&mut self, registry: &Registry, slot: usize, server: ServerId, why: &str) {
+    fn on_dial_error(&mut self, registry: &Registry, slot: usize, server: ServerId, reason: &str) {
         let address = self.links[slot].address;
-        self.forget(registry, slot);
-        self.dial_failed(slot, server, &format!("{address}: {why}"));
+        self.discard(registry, slot);
+        self.dial_failed(slot, server, &format!("{address}: {reason}"));
     }
 
-    fn dial_failed(&mut self, slot: usize, server: ServerId, why: &str) {
+    /// Records the failure of one attempt, whose link has already been removed.
+    fn dial_failed(&mut self, slot: usize, server: ServerId, reason: &str) {
         if let Some(dial) = self
             .peers
             .get_mut(&server)
             .and_then(|peer| peer.dial.as_mut())
         {
             dial.links.retain(|other| *other != slot);
-            dial.last_error = why.to_owned();
+            dial.last_error = reason.to_owned();
         }
-        self.check_dial(server);
+        self.fail_dial_if_exhausted(server);
     }
 
     /// Flushes the greeting to a member with a larger ID, then closes the connection.
@@ -686,25 +713,29 @@ impl Mesh {
         };
         match link.flush() {
             Ok(()) if !link.is_flushed() => {}
-            Ok(()) | Err(_) => self.forget(registry, slot),
+            Ok(()) | Err(_) => self.discard(registry, slot),
         }
     }
 
     // ---- closing
 
     /// Closes a link that ended unexpectedly, and logs the reason.
-    fn close(&mut self, registry: &Registry, slot: usize, why: &str) {
+    fn close(&mut self, registry: &Registry, slot: usize, reason: &str) {
         let ElectionLink {
             stage,
             address,
             is_timed_out,
             ..
         } = self.links[slot];
-        self.forget(registry, slot);
+        self.discard(registry, slot);
 
         match stage {
-            Stage::Dialling(server) => self.dial_failed(slot, server, &format!("{address}: {why}")),
-            Stage::Nameless => tracing::info!("closed an election connection of {address}: {why}"),
+            Stage::Dialling(server) => {
+                self.dial_failed(slot, server, &format!("{address}: {reason}"))
+            }
+            Stage::Nameless => {
+                tracing::info!("closed an election connection of {address}: {reason}")
+            }
             Stage::Parting(_) => {}
             Stage::Open(server) => {
                 let peer = self
@@ -717,7 +748,7 @@ impl Mesh {
                 peer.link = None;
 
                 let text = format!(
-                    "closed the election connection with server {} at {address}: {why}",
+                    "closed the election connection with server {} at {address}: {reason}",
                     server.0
                 );
                 if is_timed_out {
@@ -731,21 +762,22 @@ impl Mesh {
                     tracing::info!("{text}");
                 }
 
-                let waits = peer.queued.is_some() || is_timed_out;
+                let must_redial = peer.queued.is_some() || is_timed_out;
                 self.out.push(to_core(Event::ElectionLink {
                     peer: server,
                     up: false,
                 }));
                 if !self.is_member(server) {
                     self.peers.remove(&server);
-                } else if waits {
+                } else if must_redial {
                     self.dial(registry, server);
                 }
             }
         }
     }
 
-    fn forget(&mut self, registry: &Registry, slot: usize) {
+    /// Closes a link without logging it or notifying Zab.
+    fn discard(&mut self, registry: &Registry, slot: usize) {
         drop(self.deregister(registry, slot));
     }
 
@@ -768,7 +800,7 @@ impl Mesh {
             }
         }
 
-        for slot in std::mem::take(&mut self.again) {
+        for slot in std::mem::take(&mut self.unread) {
             if self.links.contains(slot) {
                 self.on_event(registry, slot);
             }
@@ -803,7 +835,7 @@ impl Mesh {
 
     /// When [`Mesh::on_time`] must next run.
     pub fn next_time(&self) -> Option<Instant> {
-        if !self.again.is_empty() {
+        if !self.unread.is_empty() {
             return Some(Instant::now());
         }
 

@@ -33,6 +33,8 @@ impl FlowControl {
         self.next_review
     }
 
+    /// Sets the strictest pause that is needed, and announces it to the learners.
+    ///
     /// Call this after each flush. `has_backlog` is whether that left anything queued.
     pub(crate) fn review(&mut self, shared: &PeerShared, has_backlog: bool, clock: Clock) {
         let mut needed = shared
@@ -66,6 +68,8 @@ impl FlowControl {
         links.values().for_each(|link| link.announce_pause(pause));
     }
 
+    /// Returns `needed`, unless that would tighten a pause within [`RESUME_MIN`] of easing it.
+    /// Schedules the next review.
     fn decide(&mut self, current: WritePause, needed: WritePause, now: Millis) -> WritePause {
         if needed > current && now < self.resumed_until {
             self.next_review = Some(self.resumed_until);

@@ -1,4 +1,4 @@
-//! Reads the log for a learner that is too far behind for Zab's in-memory window (QP064).
+//! Reads the log for a learner that is too far behind for Zab's in-memory window.
 
 use super::catch_up::held_bytes;
 use super::shared::PeerShared;
@@ -29,6 +29,7 @@ pub fn begin(shared: &Arc<PeerShared>, link: LinkId, after: Zxid) {
     }
 }
 
+/// Sends the result to the core, after making room for it in the link's send queue.
 fn report(
     shared: &PeerShared,
     link: LinkId,
@@ -58,7 +59,7 @@ fn report(
 fn read(shared: &PeerShared, after: Zxid) -> StorageResult<Option<Vec<(Zxid, TxnBytes)>>> {
     let server = &shared.server;
     let snapshots = list_snapshots(&*server.disk, &server.files.dirs.snapshots)?;
-    let newest = snapshots.first().map_or(0, |snapshot| snapshot.length);
+    let newest = snapshots.is_first().map_or(0, |snapshot| snapshot.length);
     let bytes_max = (newest as f64 * shared.options.history_factor) as u64;
     // Both members hold all of them at once, and the leader also in encoded form.
     let mut room = shared.core.memory.lag_max() / 2;
@@ -68,14 +69,14 @@ fn read(shared: &PeerShared, after: Zxid) -> StorageResult<Option<Vec<(Zxid, Txn
         .with_snapshots(&snapshots);
     let mut txns = Vec::new();
     let mut bytes = 0;
-    let mut first = true;
+    let mut is_first = true;
 
     while let Some(record) = log.read_next()? {
         if record.zxid > through {
             break;
         }
 
-        if std::mem::take(&mut first) {
+        if std::mem::take(&mut is_first) {
             if record.zxid == after {
                 continue;
             }
@@ -97,7 +98,7 @@ fn read(shared: &PeerShared, after: Zxid) -> StorageResult<Option<Vec<(Zxid, Txn
         txns.push((record.zxid, TxnBytes::copy_from_slice(&record.body)));
     }
 
-    Ok((!first).then_some(txns))
+    Ok((!is_first).then_some(txns))
 }
 
 /// Whether `first` is the first transaction ever, of a standalone server or of the first leader.

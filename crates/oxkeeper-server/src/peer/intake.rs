@@ -9,10 +9,11 @@
 
 use super::auth::log_accepted;
 use super::catch_up::HeldTxns;
+use super::directory::WrongCertificate;
 use super::handshake::Handshake;
 use super::link::{PeerLink, Side};
 use super::shared::PeerShared;
-use super::snapshot_receiver::SnapshotReceiver;
+use super::snapshot_receiver::{SnapshotError, SnapshotReceiver};
 use crate::shared::core_message::CoreMessage;
 use crate::shared::core_queue::{Inlet, to_core};
 use crate::shared::hosting::{Guest, LoadMeter};
@@ -24,6 +25,7 @@ use oxkeeper_machine::sync::atomic::Ordering::{Acquire, Release};
 use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_proto::internal::{FLOW_CONTROL, WritePause};
+use oxkeeper_proto::jute::DecodeError;
 use oxkeeper_proto::quorum::{Packet, PacketRead, PacketReader};
 use oxkeeper_replica::Event;
 use oxkeeper_replica::admission_io::AdmissionEvent;
@@ -73,7 +75,7 @@ impl Intake {
         self.read_until_end(|_| {})
     }
 
-    /// Like [`Intake::read_all`], but lets the host read when it can.
+    /// Like [`Intake::read_all`], but lets the host (the first I/O thread) read when it can.
     pub(super) fn read_or_visit(self: &Arc<Intake>) -> String {
         // Decryption is worth a thread, and buffers input for which no event comes.
         let is_plain = self.link.socket.protection() == Protection::None;
@@ -84,6 +86,8 @@ impl Intake {
         })
     }
 
+    /// Returns the reason for the end. `on_load` gets each new measurement of this thread's load,
+    /// in percent.
     fn read_until_end(&self, on_load: impl Fn(u32)) -> String {
         let mut meter = LoadMeter::new();
         let is_sole_reader = self.link.side == Side::Leader;
@@ -100,13 +104,15 @@ impl Intake {
                 && let Err(error) = self.link.socket.wait_readable()
                 && error.kind() != ErrorKind::Interrupted
             {
-                return lock(&self.decoder).describe_error(&self.shared, &error);
+                return lock(&self.decoder)
+                    .classify_error(&self.shared, error)
+                    .to_string();
             }
 
             let taken = self.take(&mut lock(&self.decoder), is_sole_reader);
             self.shared.core.help();
-            if let Err(why) = taken {
-                return why;
+            if let Err(reason) = taken {
+                return reason.to_string();
             }
         }
     }
@@ -153,17 +159,16 @@ impl Intake {
     }
 
     /// Reads once and returns the number of bytes. An error ends the link.
-    fn take(&self, decoder: &mut FrameDecoder, waits: bool) -> Result<usize, String> {
-        if let Some(why) = &decoder.ended {
-            return Err(why.clone());
+    fn take(&self, decoder: &mut FrameDecoder, may_block: bool) -> Result<usize, Arc<EndReason>> {
+        if let Some(reason) = &decoder.ended {
+            return Err(reason.clone());
         }
 
         self.taking.store(true, Release);
-        let taken = decoder.take(&self.shared, &self.link, waits);
+        let taken = decoder.take(&self.shared, &self.link, may_block);
         self.taking.store(false, Release);
 
-        decoder.ended = taken.as_ref().err().cloned();
-        taken
+        taken.map_err(|reason| decoder.ended.insert(Arc::new(reason)).clone())
     }
 }
 
@@ -176,7 +181,8 @@ impl Guest for Intake {
         registry.deregister(&self.link.socket)
     }
 
-    /// The reader thread handles errors, back-pressure and snapshots.
+    /// Reads once, on the host. Returns the time until the next call, or `None` to give the link
+    /// back to the reader thread, which handles errors, back-pressure and snapshots.
     fn run(&self, is_closed: bool, _: &mut Vec<CoreMessage>) -> Option<Duration> {
         let mut decoder = lock(&self.decoder);
         if is_closed || !decoder.is_steady() || self.is_disk_behind() {
@@ -198,6 +204,9 @@ impl Guest for Intake {
 }
 
 impl Inlet for Intake {
+    /// Queues the packets that have reached the socket. Returns false if there was no input, and no
+    /// other thread was in the middle of a read.
+    ///
     /// Never blocks on the socket. An incomplete packet does not count as arrived.
     fn take_arrived(&self) -> bool {
         let mut arrived = self.link.socket.arrived();
@@ -244,12 +253,18 @@ struct FrameDecoder {
     held: HeldTxns,
     /// The socket has a read timeout.
     has_timeout: bool,
-    /// Why the link has ended.
-    ended: Option<String>,
+    /// Why the link has ended. The reader thread reports it, whichever thread has found it.
+    ended: Option<Arc<EndReason>>,
 }
 
 impl FrameDecoder {
-    fn take(&mut self, shared: &PeerShared, link: &PeerLink, waits: bool) -> Result<usize, String> {
+    /// Reads once, and submits the complete packets to the core. Returns the number of bytes read.
+    fn take(
+        &mut self,
+        shared: &PeerShared,
+        link: &PeerLink,
+        may_block: bool,
+    ) -> Result<usize, EndReason> {
         if self.buffer.capacity() - self.buffer.len() < READ_BYTES_MIN {
             let missing = self
                 .wanted
@@ -264,8 +279,8 @@ impl FrameDecoder {
 
         let room = (self.buffer.capacity() - self.buffer.len()).min(BUFFER_BYTES_MAX);
         self.was_filled = false;
-        match link.socket.receive_into(&mut self.buffer, room, waits) {
-            Ok(0) => Err("closed by the peer".into()),
+        match link.socket.receive_into(&mut self.buffer, room, may_block) {
+            Ok(0) => Err(EndReason::Closed),
             Ok(n) => {
                 let decoded = self
                     .decode(shared, link)
@@ -280,8 +295,8 @@ impl FrameDecoder {
                 Ok(0)
             }
             // Another thread has read the input.
-            Err(error) if error.kind() == ErrorKind::WouldBlock && !waits => Ok(0),
-            Err(error) => Err(self.describe_error(shared, &error)),
+            Err(error) if error.kind() == ErrorKind::WouldBlock && !may_block => Ok(0),
+            Err(error) => Err(self.classify_error(shared, error)),
         }
     }
 
@@ -290,18 +305,18 @@ impl FrameDecoder {
         self.has_pinged && self.snapshot.is_none() && self.ended.is_none()
     }
 
-    /// Describes a read error.
-    fn describe_error(&self, shared: &PeerShared, error: &io::Error) -> String {
+    /// `WouldBlock` during a snapshot means that the read timeout has expired.
+    fn classify_error(&self, shared: &PeerShared, error: io::Error) -> EndReason {
         if self.snapshot.is_some() && error.kind() == ErrorKind::WouldBlock {
-            let pause = shared.options.snapshot_pause_max.as_millis();
-            return format!("received nothing for {pause} ms in the middle of a snapshot");
+            return EndReason::SnapshotStalled(shared.options.snapshot_pause_max);
         }
-        format!("read failed: {error}")
+
+        EndReason::Read(error)
     }
 
-    /// Zab's timeouts see only packets, so a snapshot stream gets a timeout of `initLimit` per read
-    /// (QP006).
-    fn update_timeout(&mut self, shared: &PeerShared, socket: &TcpStream) -> Result<(), String> {
+    /// Zab's timeouts see only packets, so a snapshot stream gets a timeout of `initLimit` per
+    /// read, as in ZooKeeper.
+    fn update_timeout(&mut self, shared: &PeerShared, socket: &TcpStream) -> Result<(), EndReason> {
         if self.has_timeout == self.snapshot.is_some() {
             return Ok(());
         }
@@ -313,10 +328,11 @@ impl FrameDecoder {
                 .then_some(pause)
                 .filter(|pause| !pause.is_zero()),
         );
-        result.map_err(|error| format!("cannot set the read timeout: {error}"))
+        result.map_err(EndReason::SetTimeout)
     }
 
-    fn decode(&mut self, shared: &PeerShared, link: &PeerLink) -> Result<(), String> {
+    /// Turns the buffer into events, and keeps the start of an incomplete packet in it.
+    fn decode(&mut self, shared: &PeerShared, link: &PeerLink) -> Result<(), EndReason> {
         while self.buffer.len() >= self.wanted.max(1) {
             let stream = self.buffer.split().freeze();
             let consumed = match self.snapshot {
@@ -334,7 +350,7 @@ impl FrameDecoder {
             self.wanted = if self.snapshot.is_some() {
                 0
             } else {
-                wanted(rest)
+                packet_bytes_min(rest)
             };
             if consumed == 0 {
                 break;
@@ -349,11 +365,11 @@ impl FrameDecoder {
         shared: &PeerShared,
         link: &PeerLink,
         stream: &Bytes,
-    ) -> Result<usize, String> {
+    ) -> Result<usize, EndReason> {
         let mut rest = stream.clone();
         while !rest.is_empty() {
             let read = self.reader.read(&rest, shared.options.packet_bytes_max);
-            match read.map_err(|fault| describe_malformed(&fault.to_string()))? {
+            match read.map_err(EndReason::Malformed)? {
                 PacketRead::Partial => break,
                 PacketRead::Whole { packet, consumed } => {
                     identify_learner(shared, link, &packet)?;
@@ -370,6 +386,8 @@ impl FrameDecoder {
 
                     rest.advance(consumed);
                     link.stats.on_receive(&packet);
+
+                    // A pause is not for Zab. The tick makes the core review its flow control.
                     if let Some(pause) =
                         WritePause::decode(&packet).filter(|_| link.side != Side::Leader)
                     {
@@ -394,14 +412,16 @@ impl FrameDecoder {
                         packet,
                     }));
 
+                    // What follows a SNAP is a raw stream, not packets.
                     if let Some(zxid) = snap {
                         let room = shared.core.memory.second_tree_max();
-                        self.snapshot = Some(SnapshotReceiver::begin_within(
+                        let receiver = SnapshotReceiver::begin_within(
                             &shared.server,
                             link.address,
                             zxid,
                             room,
-                        )?);
+                        );
+                        self.snapshot = Some(receiver.map_err(Box::new)?);
                         break;
                     }
                 }
@@ -411,26 +431,26 @@ impl FrameDecoder {
         Ok(stream.len() - rest.len())
     }
 
-    /// Returns why the link ends.
+    /// Gives up a synchronisation whose transactions do not fit into memory.
     #[cold]
-    fn request_snapshot(&mut self) -> String {
+    fn request_snapshot(&mut self) -> EndReason {
         tracing::warn!(
             "there is no memory for the transactions that this server has missed; requesting a \
              snapshot instead. If this repeats, raise the memory limit or reduce the writes"
         );
         self.events
             .push(Event::RequestSnapshot { abstain: false }.into());
-        "memory is short".into()
+        EndReason::OutOfMemory
     }
 
     /// Feeds the snapshot receiver, and returns how many bytes belonged to the snapshot.
-    fn take_snapshot(&mut self, link: &PeerLink, bytes: &[u8]) -> Result<usize, String> {
+    fn take_snapshot(&mut self, link: &PeerLink, bytes: &[u8]) -> Result<usize, EndReason> {
         let mut snapshot = self.snapshot.take().expect("a snapshot is being received");
-        let taken = snapshot.feed(bytes)?;
+        let taken = snapshot.consume(bytes).map_err(Box::new)?;
 
         if snapshot.is_whole() {
             self.held.tree_bytes = snapshot.tree_bytes();
-            let snapshot = Box::new(snapshot.finish()?);
+            let snapshot = Box::new(snapshot.complete().map_err(Box::new)?);
             if oxkeeper_tree::content_proof::is_pristine(&snapshot.tree) {
                 self.events
                     .push(Event::Admission(AdmissionEvent::EmptySnapshot { link: link.id }).into());
@@ -463,17 +483,40 @@ fn supersedes(packet: &Packet, previous: &CoreMessage) -> bool {
     earlier.counter() != 0 && earlier.next() == Some(*zxid)
 }
 
-fn describe_malformed(fault: &str) -> String {
-    let advice = if fault.contains("Unreasonable length") {
-        "; use the same jute.maxbuffer on all servers"
-    } else {
-        ""
-    };
-    format!("malformed packet: {fault}{advice}")
+/// Why no more is read from a link.
+#[derive(Debug, thiserror::Error)]
+enum EndReason {
+    #[error("closed by the peer")]
+    Closed,
+    #[error("read failed: {0}")]
+    Read(io::Error),
+    #[error("cannot set the read timeout: {0}")]
+    SetTimeout(io::Error),
+    #[error("malformed packet: {0}{advice}", advice = decode_advice(.0))]
+    Malformed(DecodeError),
+    #[error(transparent)]
+    Certificate(#[from] WrongCertificate),
+    #[error(transparent)]
+    Snapshot(#[from] Box<SnapshotError>),
+    #[error("received nothing for {} ms in the middle of a snapshot", .0.as_millis())]
+    SnapshotStalled(Duration),
+    #[error("memory is short")]
+    OutOfMemory,
+}
+
+fn decode_advice(error: &DecodeError) -> &'static str {
+    match error {
+        DecodeError::UnreasonableLength { .. } => "; use the same jute.maxbuffer on all servers",
+        _ => "",
+    }
 }
 
 /// Checks the certificate of a learner that introduces itself, and names the link after it.
-fn identify_learner(shared: &PeerShared, link: &PeerLink, packet: &Packet) -> Result<(), String> {
+fn identify_learner(
+    shared: &PeerShared,
+    link: &PeerLink,
+    packet: &Packet,
+) -> Result<(), EndReason> {
     if let Packet::FollowerInfo { info, .. } | Packet::ObserverInfo { info, .. } = packet {
         if let Some(server) = info.server {
             shared
@@ -495,7 +538,7 @@ fn identify_learner(shared: &PeerShared, link: &PeerLink, packet: &Packet) -> Re
 }
 
 /// The minimum length of the packet that begins with `start`.
-fn wanted(start: &[u8]) -> usize {
+fn packet_bytes_min(start: &[u8]) -> usize {
     let Some(length) = start.get(LENGTH_AT..LENGTH_AT + 4) else {
         return LENGTH_AT + 4;
     };

@@ -1,4 +1,4 @@
-//! Connects to the leader's quorum port, with retries and an overall deadline (QP031). A role
+//! Connects to the leader's quorum port, with retries and an overall deadline. A role
 //! change cancels the dial.
 
 use super::address::{PeerAddress, list};
@@ -37,7 +37,8 @@ pub fn begin(shared: &Arc<PeerShared>, leader: ServerId, pause: Duration) {
     begin_at(shared, leader, None, pause);
 }
 
-/// With `master`, `leader` is a follower.
+/// Cancels any earlier dial, and starts one after `pause`. With `master`, `leader` is the follower
+/// that serves as the observer master.
 pub(super) fn begin_at(
     shared: &Arc<PeerShared>,
     leader: ServerId,
@@ -63,14 +64,13 @@ pub(super) fn begin_at(
         number,
     };
 
-    let unreachable = shared.clone();
     let spawned = shared
         .core
         .supervisor
         .spawn(format!("dial-{}", leader.0), move || dial.run(pause));
     if let Err(error) = spawned {
         tracing::error!("cannot start a thread to connect to the leader: {error}");
-        unreachable
+        shared
             .core
             .enqueue(to_core(Event::LeaderUnreachable { leader }));
     }
@@ -92,28 +92,30 @@ struct Dial {
 }
 
 impl Dial {
+    /// False once a later dial or [`give_up`] has cancelled this one.
     fn is_wanted(&self) -> bool {
         *lock(&self.shared.dial) == self.number
     }
 
+    /// Reports `LeaderConnected` or `LeaderUnreachable` to the core, unless the dial is cancelled.
     fn run(self, pause: Duration) {
         if !self.shared.core.supervisor.sleep(pause) {
             return;
         }
 
-        let mut places = self.shared.directory.get().quorum_places(self.leader);
-        places
+        let mut endpoints = self.shared.directory.get().quorum_places(self.leader);
+        endpoints
             .iter_mut()
-            .for_each(|place| place.port = self.observer_port.unwrap_or(place.port));
+            .for_each(|endpoint| endpoint.port = self.observer_port.unwrap_or(endpoint.port));
 
         let (found, connected) = channel();
         // All addresses are dialled in parallel and the first connection wins, because one of them
         // may drop packets.
-        for place in &places {
+        for endpoint in &endpoints {
             let dial = self.clone();
-            let place = place.clone();
+            let endpoint = endpoint.clone();
             let found = found.clone();
-            let work = move || dial.try_address(&place, &found);
+            let work = move || dial.try_address(&endpoint, &found);
             if let Err(error) = self
                 .shared
                 .core
@@ -123,19 +125,22 @@ impl Dial {
                 tracing::warn!("cannot start a thread for one of the leader's addresses: {error}");
             }
         }
+
+        // `recv` fails once every thread has given up and dropped its sender.
         drop(found);
 
         match connected.recv() {
             Ok((socket, address)) => self.connected(socket, address),
             Err(_) if self.is_wanted() => {
-                let (role, port) = self.observer_port.map_or(("leader", "quorum port"), |_| {
-                    ("follower", "observerMasterPort")
-                });
+                let (role, port) = match self.observer_port {
+                    Some(_) => ("follower", "observerMasterPort"),
+                    None => ("leader", "quorum port"),
+                };
                 tracing::warn!(
                     "cannot connect to {role} {} at {}; restarting the election. If this repeats, \
                      check its {port} and certificate",
                     self.leader.0,
-                    list(&places)
+                    list(&endpoints)
                 );
                 self.shared.core.enqueue(to_core(Event::LeaderUnreachable {
                     leader: self.leader,
@@ -146,7 +151,7 @@ impl Dial {
     }
 
     /// Makes all attempts for one address, and sends the socket to `found` on success.
-    fn try_address(&self, place: &PeerAddress, found: &Sender<(TcpStream, SocketAddr)>) {
+    fn try_address(&self, endpoint: &PeerAddress, found: &Sender<(TcpStream, SocketAddr)>) {
         let options = &self.shared.options;
         let end = Instant::now() + self.limit;
 
@@ -159,13 +164,13 @@ impl Dial {
                 self.shared.auth.initiate(
                     &socket,
                     &[],
-                    &place.host,
+                    &endpoint.host,
                     &self.shared.directory.get().addresses(),
                     end,
                 )?;
                 Ok((socket, address))
             };
-            match connect(options.tls.as_ref(), place, end).and_then(log_in) {
+            match connect(options.tls.as_ref(), endpoint, end).and_then(log_in) {
                 Ok(connected) => {
                     // If another address was faster, the receiver is gone and this socket is
                     // closed.
@@ -180,7 +185,7 @@ impl Dial {
                         "leader"
                     };
                     tracing::info!(
-                        "no connection to the {role} at {place}, try {} of {TRIES_MAX}: {error}",
+                        "no connection to the {role} at {endpoint}, try {} of {TRIES_MAX}: {error}",
                         tries + 1
                     );
                     if tries + 1 == TRIES_MAX || left <= options.leader_retry_delay {

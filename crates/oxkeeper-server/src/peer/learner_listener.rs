@@ -55,13 +55,16 @@ impl Learners {
 
     /// Handles a new connection on the quorum port.
     pub fn accepted(&mut self, socket: TcpStream, address: SocketAddr) {
+        // The target of a leader transfer is about to lead, so it holds learners as in an election.
         let is_next_leader =
             self.stage == Stage::Learning && self.shared.core.transfer.is_target.load(SeqCst);
-        match if is_next_leader {
+        let stage = if is_next_leader {
             Stage::Looking
         } else {
             self.stage
-        } {
+        };
+
+        match stage {
             Stage::Leading => self.serve(socket, address),
             Stage::Learning => {
                 tracing::info!(
@@ -82,6 +85,7 @@ impl Learners {
         }
     }
 
+    /// Starts a link with a learner, as its leader or observer master.
     pub(super) fn serve(&self, socket: TcpStream, address: SocketAddr) {
         let options = &self.shared.options;
         self.make_room();

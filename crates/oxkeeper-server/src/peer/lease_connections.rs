@@ -95,6 +95,7 @@ impl Peers {
     }
 }
 
+/// Replaces the unsent request to `member`, and starts that member's thread if it has none.
 fn submit(shared: &Arc<PeerShared>, member: ServerId, messages: Vec<LeaseMessage>) {
     // ZooKeeper would log an error for each connection.
     if lock(&shared.server.history.member.opaque).contains(&member) {
@@ -123,6 +124,7 @@ fn submit(shared: &Arc<PeerShared>, member: ServerId, messages: Vec<LeaseMessage
     }
 }
 
+/// The thread for one member. After a failure, the next request dials again.
 fn send_requests(shared: &PeerShared, member: ServerId) {
     let mut socket = None;
 
@@ -157,18 +159,20 @@ fn exchange(
 
 fn dial(shared: &PeerShared, member: ServerId) -> io::Result<TcpStream> {
     let mut dialled = Err(ErrorKind::NotFound.into());
-    for place in shared.directory.get().election_places(member) {
-        dialled = dialled.or_else(|_| dial_at(shared, &place));
+    for endpoint in shared.directory.get().election_places(member) {
+        dialled = dialled.or_else(|_| dial_at(shared, &endpoint));
     }
     dialled
 }
 
-fn dial_at(shared: &PeerShared, place: &PeerAddress) -> io::Result<TcpStream> {
-    let (socket, address) = connect(None, place, Instant::now() + DIAL_TIMEOUT)?;
+/// The greeting is a request for lost transactions with the reserved range [`RANGE`]. A member that
+/// supports lease connections responds with [`READY`].
+fn dial_at(shared: &PeerShared, endpoint: &PeerAddress) -> io::Result<TcpStream> {
+    let (socket, address) = connect(None, endpoint, Instant::now() + DIAL_TIMEOUT)?;
     socket.set_nodelay(true)?;
 
     // TLS takes further round trips, which the dial's short timeout must not include.
-    let socket = secure(shared.options.tls.as_ref(), socket, &place.host, address)?;
+    let socket = secure(shared.options.tls.as_ref(), socket, &endpoint.host, address)?;
     socket.finish_handshake(TIMEOUT)?;
 
     let mut greeting = Vec::new();
@@ -177,7 +181,7 @@ fn dial_at(shared: &PeerShared, place: &PeerAddress) -> io::Result<TcpStream> {
     shared.auth.initiate(
         &socket,
         &greeting,
-        &place.host,
+        &endpoint.host,
         &directory.addresses(),
         Instant::now() + TIMEOUT,
     )?;
@@ -217,6 +221,7 @@ pub(super) fn accept(shared: &Arc<PeerShared>, socket: TcpStream, address: Socke
     }
 }
 
+/// Passes each request to the core and sends its response, until the connection fails or is idle.
 fn serve(
     shared: &PeerShared,
     connection: u64,

@@ -157,6 +157,7 @@ impl PeerLink {
         (queue.items.len(), queue.unsent_bytes())
     }
 
+    /// Whether the learner has yet to identify itself.
     pub fn is_nameless(&self) -> bool {
         self.unidentified.load(Relaxed)
     }
@@ -267,6 +268,7 @@ impl PeerLink {
             return false;
         }
 
+        // A direct write must not overtake what the writer thread still has to send.
         let mut sent = 0;
         if queue.items.is_empty() && !queue.writing {
             let Queue { fresh, window, .. } = &mut *queue;
@@ -340,12 +342,12 @@ impl PeerLink {
     }
 
     /// Flushes without blocking, and closes. The core gets no `LinkClosed`.
-    pub fn close(&self, why: &LinkEnd) {
+    pub fn close(&self, reason: &LinkEnd) {
         self.closed.store(true, Relaxed);
         self.flush();
         self.shut_down();
 
-        match why {
+        match reason {
             LinkEnd::RoleOver => {
                 tracing::info!(
                     "closed the connection with {}: this server changed its role",
@@ -381,8 +383,8 @@ impl PeerLink {
                  requesting a snapshot instead",
                 self.peer()
             ),
-            LinkEnd::Misbehaved(how) => {
-                tracing::warn!("closed the connection with {}: {how}", self.peer())
+            LinkEnd::Misbehaved(violation) => {
+                tracing::warn!("closed the connection with {}: {violation}", self.peer())
             }
         }
     }
@@ -488,6 +490,8 @@ impl Queue {
                 .is_some_and(|at| now - at < PROGRESS_TIMEOUT)
     }
 
+    /// The strictest of three pauses: for the memory of a follower that is catching up, for the
+    /// queue's limit, and for this server's memory. Observers cause none.
     fn needed_pause(&self, memory: &MemoryState, now: Instant) -> WritePause {
         let for_learner = match self.catching_up {
             Some((since, held)) if self.is_follower => {
@@ -516,12 +520,14 @@ impl Queue {
         for_link.max(pause_for(live, memory_max))
     }
 
+    /// The unsent bytes beyond which the link is closed.
+    ///
     /// Uncommitted proposals are no sign of lag: the quorum may be waiting for this very follower.
     fn limit(&self, side: Side) -> usize {
-        let live = if side == Side::Leader
+        let is_lagging = side == Side::Leader
             && self.waiting > LAG_BYTES_MAX
-            && !self.is_progressing_follower(Instant::now())
-        {
+            && !self.is_progressing_follower(Instant::now());
+        let live = if is_lagging {
             LINK_BYTES_MAX.min(LAG_BYTES_MAX + self.uncommitted.iter().sum::<usize>())
         } else {
             LINK_BYTES_MAX
@@ -529,16 +535,22 @@ impl Queue {
         live + self.allowance + self.image_taken
     }
 
+    /// Whether the queued committed data exceeds the memory for lagging learners, or a learner that
+    /// is catching up would have to hold more than twice that much.
     fn lacks_memory(&self, memory: &MemoryState) -> bool {
         let excess =
             (self.waiting.saturating_sub(self.allowance) as u64).saturating_sub(memory.lag_max());
-        excess > 0 && excess > self.uncommitted.iter().sum::<usize>() as u64
+        let is_queue_too_large =
+            excess > 0 && excess > self.uncommitted.iter().sum::<usize>() as u64;
+
+        is_queue_too_large
             || self
                 .catching_up
                 .is_some_and(|(_, held)| held / 2 > memory.lag_max())
     }
 
-    /// Earlier requests may still be in `fresh`, whose flush wakes the writer again.
+    /// Takes the oldest held requests, unless earlier ones may still be in `fresh`, whose flush
+    /// wakes the writer again.
     fn release_held(&mut self) -> Option<Item> {
         if !self.fresh.is_empty() {
             return None;

@@ -20,12 +20,11 @@ pub(crate) struct LinkStats {
 
 impl LinkStats {
     pub(crate) fn new() -> LinkStats {
-        let (sent, received, requests) = Default::default();
         LinkStats {
             established: Clock::wall(),
-            sent,
-            received,
-            requests,
+            sent: AtomicU64::default(),
+            received: AtomicU64::default(),
+            requests: AtomicU64::default(),
             last_informed: AtomicI64::new(-1),
             tracker: None,
         }
@@ -46,7 +45,8 @@ impl LinkStats {
         if let Some(tracker) = &self.tracker {
             tracker.record(Direction::Received, packet);
         }
-        if matches!(packet, Packet::Request { request, .. } if OpCode::from_number(request.op).is_some())
+        if let Packet::Request { request, .. } = packet
+            && OpCode::from_number(request.op).is_some()
         {
             self.requests.fetch_add(1, Relaxed);
         }

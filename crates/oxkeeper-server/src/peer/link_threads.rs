@@ -83,6 +83,8 @@ pub fn start(
 
 // ---- the writer thread
 
+/// Sends queued items until the link ends. Every snapshot is reported as `ImageSent`, even a failed
+/// or unsent one, so that the core releases its image.
 fn write_all(shared: &PeerShared, link: &PeerLink) {
     while let Some(item) = link.next_item() {
         let written = match item {
@@ -154,7 +156,7 @@ fn write_image(
     generation: u64,
 ) -> io::Result<()> {
     let server = &shared.server;
-    let gone = || {
+    let abandoned = || {
         io::Error::other(
             "the snapshot was abandoned, because memory is short or the state was replaced",
         )
@@ -167,7 +169,7 @@ fn write_image(
     let mut cursor = {
         let state = server.handover.read();
         if server.history.generation() != generation || !state.tree.has_image(image) {
-            return Err(gone());
+            return Err(abandoned());
         }
         state.tree.image_cursor(image)
     };
@@ -177,13 +179,14 @@ fn write_image(
     let mut progress = ImageProgress::More;
     let mut sent = 0;
 
+    // Each piece is copied under the read lock and sent without it, so writes continue.
     while progress != ImageProgress::Done {
         piece.clear();
         server.handover.raw_lock().yield_to_waiters();
         {
             let state = server.handover.read();
             if server.history.generation() != generation || !state.tree.has_image(image) {
-                return Err(gone());
+                return Err(abandoned());
             }
             progress = read_piece(
                 &shared.core,
@@ -212,7 +215,7 @@ fn write_image(
 // ---- the reader thread
 
 /// Unregisters a link that has ended, and notifies the core unless the core closed it.
-fn finish(shared: &PeerShared, link: &PeerLink, why: &str) {
+fn finish(shared: &PeerShared, link: &PeerLink, reason: &str) {
     lock(&shared.links).remove(&link.id);
     shared.core.close_inlet(link.id);
     if let Some(tracker) = &link.stats.tracker {
@@ -220,7 +223,7 @@ fn finish(shared: &PeerShared, link: &PeerLink, why: &str) {
     }
 
     if link.end() {
-        tracing::info!("the connection with {} has ended: {why}", link.peer());
+        tracing::info!("the connection with {} has ended: {reason}", link.peer());
         shared
             .core
             .enqueue(to_core(Event::LinkClosed { link: link.id }));

@@ -12,7 +12,7 @@ use std::net::SocketAddr;
 
 pub(super) const BACKLOG: i32 = 128;
 
-/// The pause between attempts to bind a port that is in use (EL018).
+/// The pause between attempts to bind a port that is in use, as in ZooKeeper.
 pub const BIND_PAUSE: Duration = Duration::from_secs(1);
 
 /// One of the two peer ports.
@@ -39,52 +39,57 @@ impl Listeners {
     /// `QuorumCnxManager.Listener` and `Leader.createServerSocket`).
     pub fn bind(options: &PeerOptions) -> io::Result<Listeners> {
         let mut listeners = Listeners(BTreeMap::new());
-        for port in [Port::Election, Port::Quorum] {
-            let mut tries = 0;
-            loop {
-                let mut failed = listeners.open(port, &options.directory, options);
-                tries += 1;
-                let is_closed = !listeners.0.keys().any(|(of, _)| *of == port);
-                let may_retry = is_closed
-                    || failed
-                        .iter()
-                        .any(|error| error.kind() == ErrorKind::AddrInUse);
-                if failed.is_empty()
-                    || !may_retry
-                    || options.bind_retries_max.is_some_and(|max| tries >= max)
-                {
-                    if is_closed {
-                        return Err(failed.swap_remove(0));
-                    }
-                    failed.iter().for_each(|error| {
-                        tracing::warn!("{error}; continuing with the other addresses")
-                    });
-                    break;
-                }
-                failed
-                    .iter()
-                    .for_each(|error| tracing::warn!("{error}; trying again"));
-                oxkeeper_machine::thread::sleep(BIND_PAUSE);
-            }
-        }
-
+        listeners.open_with_retries(Port::Election, options)?;
+        listeners.open_with_retries(Port::Quorum, options)?;
         Ok(listeners)
+    }
+
+    /// Retries while the port has no listener or one of its addresses is in use. Fails only if it
+    /// has no listener in the end.
+    fn open_with_retries(&mut self, port: Port, options: &PeerOptions) -> io::Result<()> {
+        let mut tries = 0;
+        loop {
+            let mut failed = self.open(port, &options.directory, options);
+            tries += 1;
+
+            let is_closed = !self.0.keys().any(|(of, _)| *of == port);
+            let is_in_use = failed
+                .iter()
+                .any(|error| error.kind() == ErrorKind::AddrInUse);
+            let needs_retry = !failed.is_empty() && (is_closed || is_in_use);
+            let has_tries_left = options.bind_retries_max.is_none_or(|max| tries < max);
+            if needs_retry && has_tries_left {
+                for error in &failed {
+                    tracing::warn!("{error}; trying again");
+                }
+                oxkeeper_machine::thread::sleep(BIND_PAUSE);
+                continue;
+            }
+
+            if is_closed {
+                return Err(failed.swap_remove(0));
+            }
+            for error in &failed {
+                tracing::warn!("{error}; continuing with the other addresses");
+            }
+            return Ok(());
+        }
     }
 
     /// Closes the listeners whose addresses are no longer this server's, since they may conflict
     /// with new ones.
     pub fn leave_others(&mut self, directory: &Directory, options: &PeerOptions) {
         let wanted = |port: Port| {
-            let places = directory.own_places(port == Port::Election).into_iter();
-            places.filter_map(move |place| {
-                Some((port, listen_address(&place, options.listen_on_all).ok()?))
+            let endpoints = directory.own_places(port == Port::Election).into_iter();
+            endpoints.filter_map(move |endpoint| {
+                Some((port, listen_address(&endpoint, options.listen_on_all).ok()?))
             })
         };
         let wanted: Vec<(Port, SocketAddr)> = [Port::Election, Port::Quorum]
             .into_iter()
             .flat_map(wanted)
             .collect();
-        self.0.retain(|place, _| wanted.contains(place));
+        self.0.retain(|key, _| wanted.contains(key));
     }
 
     /// Opens the missing listeners of both ports, and returns the failures.
@@ -101,8 +106,14 @@ impl Listeners {
     pub(super) fn follow(&mut self, addresses: &[OwnAddress]) -> (bool, Vec<io::Error>) {
         let mut has_moved = false;
         let mut failed = Vec::new();
-        for OwnAddress { port, place, found } in addresses {
-            if place.literal().is_some() || found.iter().any(|address| self.has(&(*port, *address)))
+        for OwnAddress {
+            port,
+            endpoint,
+            found,
+        } in addresses
+        {
+            if endpoint.literal().is_some()
+                || found.iter().any(|address| self.has(&(*port, *address)))
             {
                 continue;
             }
@@ -114,14 +125,14 @@ impl Listeners {
             match self.open_at(*port, address) {
                 Ok(()) => {
                     tracing::warn!(
-                        "this server's address {place} now resolves to {address}; moving the {} \
+                        "this server's address {endpoint} now resolves to {address}; moving the {} \
                          port",
                         port.name()
                     );
                     has_moved = true;
                 }
                 Err(error) => {
-                    failed.push(io::Error::new(error.kind(), format!("{place}: {error}")))
+                    failed.push(io::Error::new(error.kind(), format!("{endpoint}: {error}")))
                 }
             }
         }
@@ -139,20 +150,20 @@ impl Listeners {
 
     /// Opens the missing listeners of one port, and returns the failures.
     fn open(&mut self, port: Port, directory: &Directory, options: &PeerOptions) -> Vec<io::Error> {
-        let places = directory.own_places(port == Port::Election);
-        places
+        let endpoints = directory.own_places(port == Port::Election);
+        endpoints
             .iter()
-            .filter_map(|place| self.open_one(port, place, options).err())
+            .filter_map(|endpoint| self.open_one(port, endpoint, options).err())
             .collect()
     }
 
     fn open_one(
         &mut self,
         port: Port,
-        place: &PeerAddress,
+        endpoint: &PeerAddress,
         options: &PeerOptions,
     ) -> io::Result<()> {
-        self.open_at(port, listen_address(place, options.listen_on_all)?)
+        self.open_at(port, listen_address(endpoint, options.listen_on_all)?)
     }
 
     fn open_at(&mut self, port: Port, address: SocketAddr) -> io::Result<()> {
@@ -177,12 +188,12 @@ impl Listeners {
         self.0.iter()
     }
 
-    pub fn get(&self, place: &(Port, SocketAddr)) -> Option<&TcpListener> {
-        self.0.get(place)
+    pub fn get(&self, key: &(Port, SocketAddr)) -> Option<&TcpListener> {
+        self.0.get(key)
     }
 
-    pub fn has(&self, place: &(Port, SocketAddr)) -> bool {
-        self.0.contains_key(place)
+    pub fn has(&self, key: &(Port, SocketAddr)) -> bool {
+        self.0.contains_key(key)
     }
 }
 
@@ -198,13 +209,13 @@ mod tests {
         let mut listeners = Listeners(BTreeMap::new());
         listeners.open_at(Port::Election, old).unwrap();
         let mut follow = |found: &[SocketAddr]| {
-            let place = PeerAddress {
+            let endpoint = PeerAddress {
                 host: "zk1".into(),
                 port: 0,
             };
             let (has_moved, failed) = listeners.follow(&[OwnAddress {
                 port: Port::Election,
-                place,
+                endpoint,
                 found: found.to_vec(),
             }]);
             (

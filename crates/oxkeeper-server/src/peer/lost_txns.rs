@@ -16,12 +16,16 @@ use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_peer::dial::connect;
 use oxkeeper_proto::election::write_lost;
 use oxkeeper_proto::frame;
-use oxkeeper_storage::StorageResult;
 use oxkeeper_storage::recovery::degraded;
 use oxkeeper_storage::recovery::gap::{HOLE_BYTES_MAX, Hole, txns_between};
+use oxkeeper_storage::{StorageError, StorageResult};
 use oxkeeper_types::{ServerId, Zxid};
 use std::io::{self, BufReader, BufWriter, ErrorKind, Read, Write};
 use std::net::SocketAddr;
+
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::legacy::peer::answer;
 
 /// The backoff between rounds of requests.
 const PAUSE_MIN: Duration = Duration::from_millis(500);
@@ -65,9 +69,9 @@ pub fn fetch(shared: &Weak<PeerShared>, hole: &Hole) {
                         .supervisor
                         .fail(FailureKind::RestartRequired, message);
                 }
-                Err(why) => {
+                Err(error) => {
                     tracing::info!(
-                        "cannot fetch the missing transactions from server {}: {why}",
+                        "cannot fetch the missing transactions from server {}: {error}",
                         member.0
                     )
                 }
@@ -81,6 +85,7 @@ pub fn fetch(shared: &Weak<PeerShared>, hole: &Hole) {
     }
 }
 
+/// Returns false if `txns` do not fill the gap, or a leader has replaced the files meanwhile.
 fn fill_gap(shared: &PeerShared, hole: &Hole, txns: &[bytes::Bytes]) -> StorageResult<bool> {
     let server = &shared.server;
     let _owned = server.history.own_files();
@@ -90,8 +95,8 @@ fn fill_gap(shared: &PeerShared, hole: &Hole, txns: &[bytes::Bytes]) -> StorageR
 
 fn query(shared: &PeerShared, member: ServerId, hole: &Hole) -> io::Result<Vec<bytes::Bytes>> {
     let mut last = ErrorKind::NotFound.into();
-    for place in shared.directory.get().election_places(member) {
-        match query_at(shared, &place, hole) {
+    for endpoint in shared.directory.get().election_places(member) {
+        match query_at(shared, &endpoint, hole) {
             Err(error) => last = error,
             txns => return txns,
         }
@@ -99,19 +104,24 @@ fn query(shared: &PeerShared, member: ServerId, hole: &Hole) -> io::Result<Vec<b
     Err(last)
 }
 
+/// The response has one frame for each transaction, and an empty frame at its end.
 fn query_at(
     shared: &PeerShared,
-    place: &PeerAddress,
+    endpoint: &PeerAddress,
     hole: &Hole,
 ) -> io::Result<Vec<bytes::Bytes>> {
-    let (socket, _) = connect(shared.options.tls.as_ref(), place, Instant::now() + TIMEOUT)?;
+    let (socket, _) = connect(
+        shared.options.tls.as_ref(),
+        endpoint,
+        Instant::now() + TIMEOUT,
+    )?;
 
     let mut request = Vec::new();
     write_lost(shared.options.me, hole.after, hole.before, &mut request);
     shared.auth.initiate(
         &socket,
         &request,
-        &place.host,
+        &endpoint.host,
         &shared.directory.get().addresses(),
         Instant::now() + TIMEOUT,
     )?;
@@ -142,8 +152,9 @@ fn query_at(
     }
 }
 
-/// Sends the logged transactions between two zxids, on a new thread.
-pub fn answer(
+/// Sends the logged transactions between two zxids, on a new thread. Incident queries and lease
+/// connections begin with the same request, and are recognised by their reserved ranges.
+pub(crate) fn serve_request(
     shared: &Arc<PeerShared>,
     socket: TcpStream,
     address: SocketAddr,
@@ -192,19 +203,17 @@ pub fn answer(
     }
 }
 
-/// Returns whether the log held the whole range.
+/// Returns whether the log held the whole range. Only then does the final empty frame follow.
 fn send(
     shared: &PeerShared,
     socket: &TcpStream,
     after: Zxid,
     before: Zxid,
-) -> Result<bool, String> {
+) -> Result<bool, SendError> {
     let server = &shared.server;
-    let describe = |error: io::Error| error.to_string();
-    socket
-        .set_nonblocking(false)
-        .and_then(|()| socket.set_write_timeout(Some(TIMEOUT)))
-        .map_err(describe)?;
+
+    socket.set_nonblocking(false)?;
+    socket.set_write_timeout(Some(TIMEOUT))?;
 
     let mut out = BufWriter::new(socket);
     let mut sent = Ok(());
@@ -221,15 +230,21 @@ fn send(
             sent.is_ok()
         },
     );
-    sent.map_err(describe)?;
+    sent?;
 
     // If the log was truncated meanwhile, the transactions may no longer be part of the history.
-    let is_complete = reaches_end.map_err(|error| error.to_string())?
-        && server.history.generation() == generation;
+    let is_complete = reaches_end? && server.history.generation() == generation;
     if is_complete {
-        out.write_all(&[0; 4])
-            .and_then(|()| out.flush())
-            .map_err(describe)?;
+        out.write_all(&[0; 4])?;
+        out.flush()?;
     }
     Ok(is_complete)
+}
+
+#[derive(Debug, thiserror::Error)]
+enum SendError {
+    #[error(transparent)]
+    Socket(#[from] io::Error),
+    #[error(transparent)]
+    Log(#[from] StorageError),
 }

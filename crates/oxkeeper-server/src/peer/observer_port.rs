@@ -28,7 +28,8 @@ impl ObserverPort {
         self.listeners.values()
     }
 
-    /// Follows this server's role and addresses.
+    /// Replaces the listeners if this server's role or addresses have changed, and retries a failed
+    /// bind when that is due.
     pub(crate) fn update(&mut self, shared: &PeerShared, poll: &Poll, now: Instant) {
         let Some(port) = shared.observer_port else {
             return;
@@ -41,7 +42,9 @@ impl ObserverPort {
             .own_places(false)
             .into_iter()
             .filter(|_| is_open);
-        let wanted: Vec<PeerAddress> = own.map(|place| PeerAddress { port, ..place }).collect();
+        let wanted: Vec<PeerAddress> = own
+            .map(|endpoint| PeerAddress { port, ..endpoint })
+            .collect();
         if wanted != self.wanted {
             *self = ObserverPort {
                 wanted: wanted.clone(),
@@ -52,12 +55,12 @@ impl ObserverPort {
         }
 
         let is_retry = self.retry_at.take().is_some();
-        for place in &wanted {
-            if let Err(error) = self.open(shared, poll, place) {
+        for endpoint in &wanted {
+            if let Err(error) = self.open(shared, poll, endpoint) {
                 self.retry_at = Some(now + BIND_PAUSE);
                 if !is_retry {
                     tracing::error!(
-                        "cannot listen on observerMasterPort {place}: {error}. This follower \
+                        "cannot listen on observerMasterPort {endpoint}: {error}. This follower \
                          serves no observers there until the port is available"
                     );
                 }
@@ -65,8 +68,8 @@ impl ObserverPort {
         }
     }
 
-    fn open(&mut self, shared: &PeerShared, poll: &Poll, place: &PeerAddress) -> io::Result<()> {
-        let address = listen_address(place, shared.options.listen_on_all)?;
+    fn open(&mut self, shared: &PeerShared, poll: &Poll, endpoint: &PeerAddress) -> io::Result<()> {
+        let address = listen_address(endpoint, shared.options.listen_on_all)?;
         if let Entry::Vacant(entry) = self.listeners.entry(address) {
             let listener = TcpListener::listen(address, BACKLOG)?;
             poll.registry().register(&listener, TOKEN)?;

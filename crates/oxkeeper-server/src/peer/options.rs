@@ -135,7 +135,7 @@ impl PeerOptions {
     }
 }
 
-/// A transaction adds a header to its request, so it can exceed the request limit (QP004).
+/// A transaction adds a header to its request, so it can exceed the request limit.
 fn packet_bytes_max(config: &Configuration) -> usize {
     let requests = config.client.request_bytes_max as usize;
     requests + config.client.request_extra_bytes as usize

@@ -17,9 +17,9 @@ impl OracleFile {
 
     pub(crate) fn is_granted(&mut self) -> bool {
         let result = read_oracle(&self.path);
-        let answer = result.as_ref().copied().map_err(io::Error::kind);
+        let outcome = result.as_ref().copied().map_err(io::Error::kind);
 
-        if self.last.replace(answer) != Some(answer) {
+        if self.last.replace(outcome) != Some(outcome) {
             let path = self.path.display();
             match result {
                 Ok(true) => tracing::warn!(
@@ -37,7 +37,7 @@ impl OracleFile {
             }
         }
 
-        answer == Ok(true)
+        outcome == Ok(true)
     }
 }
 

@@ -21,7 +21,7 @@ use oxkeeper_replica::output::PeerOutput;
 use oxkeeper_types::ensemble::{Ensemble, HostPort, MemberRules};
 use oxkeeper_types::history::MemberStatus;
 use oxkeeper_types::{Millis, ServerId, Zxid, path};
-use oxkeeper_zab::{LinkId, Members, Notice, RoleChange};
+use oxkeeper_zab::{LinkEnd, LinkId, Members, Notice, RoleChange};
 use std::collections::BTreeMap;
 
 pub struct Peers {
@@ -150,9 +150,9 @@ impl Peers {
         let client = me.and_then(|me| me.client.clone());
 
         let before = self.shared.directory.get();
-        let now = self.shared.directory.get().with(&members);
-        let moved = now.own != before.own;
-        self.shared.directory.set(now);
+        let after = self.shared.directory.get().with(&members);
+        let moved = after.own != before.own;
+        self.shared.directory.set(after);
         if moved {
             self.shared.tell(|inbox| inbox.moved = true);
         }
@@ -167,6 +167,7 @@ impl Peers {
     /// Executes `outputs` in order, then flushes each link once. The links in `last` are flushed
     /// after the others.
     pub fn carry_out(&mut self, outputs: &mut Vec<PeerOutput>, last: &[LinkId]) {
+        // Consecutive packets form one run. Every other output is a run of its own.
         for run in outputs
             .chunk_by(|a, b| matches!((a, b), (PeerOutput::Send { .. }, PeerOutput::Send { .. })))
         {
@@ -181,18 +182,10 @@ impl Peers {
                 } => drop(self.questions.insert(to, frame(notification))),
                 PeerOutput::DialLeader { leader } => self.dial(leader),
                 PeerOutput::Send { .. } => self.send(run),
-                PeerOutput::CloseLink { link, ref why } => {
-                    self.events.on_link_closed(why);
-                    if let Some(open) = lock(&self.shared.links).remove(&link) {
-                        let start = Instant::now();
-                        open.close(why);
-                        self.shared
-                            .metrics
-                            .quorum
-                            .socket_close_ms
-                            .add(start.elapsed().as_millis() as u64);
-                    }
-                }
+                PeerOutput::CloseLink {
+                    link,
+                    why: ref reason,
+                } => self.close_link(link, reason),
                 PeerOutput::SendImage { link, image } => {
                     match lock(&self.shared.links).get(&link) {
                         Some(open) => {
@@ -223,9 +216,21 @@ impl Peers {
         self.flush(last);
     }
 
+    fn close_link(&mut self, link: LinkId, reason: &LinkEnd) {
+        self.events.on_link_closed(reason);
+
+        if let Some(open) = lock(&self.shared.links).remove(&link) {
+            let start = Instant::now();
+            open.close(reason);
+            let took = start.elapsed().as_millis() as u64;
+            self.shared.metrics.quorum.socket_close_ms.add(took);
+        }
+    }
+
     /// Locks each link once for a run of packets.
     fn send(&mut self, run: &[PeerOutput]) {
         let links = lock(&self.shared.links);
+        // One for each link in the run, holding that link's queue lock; `None` if it has closed.
         let mut senders = Vec::new();
 
         for output in run {
@@ -281,7 +286,8 @@ impl Peers {
         }
     }
 
-    /// Leaves out learners that are not members: a backup, or a server that a reconfig has removed.
+    /// Records a lost learner in the journal, unless it is not a member: a backup, or a server that
+    /// a reconfig has removed.
     pub(crate) fn record_loss(&self, event: Event) {
         if event.member.is_some_and(|id| {
             self.shared
@@ -306,6 +312,8 @@ impl Peers {
         self.flow_control.next_deadline()
     }
 
+    /// Flushes the links that have new packets, reviews the write pause, and hands the election
+    /// messages to the `peers` thread.
     fn flush(&mut self, last: &[LinkId]) {
         let mut has_backlog = false;
         if !self.touched.is_empty() {
@@ -329,13 +337,14 @@ impl Peers {
         }
     }
 
+    /// If this server observes another leader than `leader`, then `leader` is an observer master.
     fn dial(&mut self, leader: ServerId) {
         let options = &self.shared.options;
-        let again = self.shared.directory.get().is_observer
+        let is_observer_redial = self.shared.directory.get().is_observer
             && std::mem::replace(&mut self.dialled_before, true);
         // Jitter keeps observers from all dialling at once (ZooKeeper's
         // `Observer.waitForReconnectDelay`).
-        let pause = if again {
+        let pause = if is_observer_redial {
             options
                 .observer_reconnect_delay
                 .mul_f64(self.rng.next_f64())
@@ -366,6 +375,7 @@ impl Peers {
         self.shared.observer_port.is_some() && self.shared.is_serving_follower.load(Relaxed)
     }
 
+    /// Publishes a new role to the peer threads, the metrics and the log.
     fn enter(&mut self, role: RoleChange) {
         self.events.on_role(&self.shared, role);
         if matches!(
@@ -389,9 +399,8 @@ impl Peers {
 
         let took = self.looking_since.elapsed().as_millis();
         let metrics = &self.shared.metrics.peers;
-        if std::mem::replace(&mut self.looking, role == RoleChange::Looking)
-            && role != RoleChange::Looking
-        {
+        let was_looking = std::mem::replace(&mut self.looking, role == RoleChange::Looking);
+        if was_looking && !self.looking {
             metrics.election_ms.add(took as u64);
         }
 

@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 /// failed.
 pub(super) struct OwnAddress {
     pub port: Port,
-    pub place: PeerAddress,
+    pub endpoint: PeerAddress,
     pub found: Vec<SocketAddr>,
 }
 
@@ -46,12 +46,13 @@ impl OwnNames {
                 // A reconfiguration may have replaced the names meanwhile.
                 let is_current = addresses
                     .iter()
-                    .map(|own| (own.port, own.place.clone()))
-                    .eq(own_places(shared));
+                    .map(|own| (own.port, own.endpoint.clone()))
+                    .eq(own_endpoints(shared));
                 is_current.then_some(addresses)
             }
             Some(due) if due <= now => {
-                self.due = (!self.start(shared)).then_some(next);
+                let has_started = self.start(shared);
+                self.due = if has_started { None } else { Some(next) };
                 None
             }
             Some(_) => None,
@@ -61,11 +62,13 @@ impl OwnNames {
     /// Resolves on a new thread, because lookups block. Returns false if there is nothing to
     /// resolve, or no thread.
     fn start(&self, shared: &Arc<PeerShared>) -> bool {
-        let places = own_places(shared);
-        let is_fixed = places.iter().all(|(_, place)| place.literal().is_some());
+        let endpoints = own_endpoints(shared);
+        let is_fixed = endpoints
+            .iter()
+            .all(|(_, endpoint)| endpoint.literal().is_some());
         if is_fixed
             || shared.options.listen_on_all
-            || places.iter().any(|(_, place)| place.is_wildcard())
+            || endpoints.iter().any(|(_, endpoint)| endpoint.is_wildcard())
         {
             return false;
         }
@@ -73,12 +76,12 @@ impl OwnNames {
         let woken = shared.clone();
         let finished = self.finished.clone();
         let work = move || {
-            let resolve = |(port, place): (Port, PeerAddress)| OwnAddress {
+            let resolve = |(port, endpoint): (Port, PeerAddress)| OwnAddress {
                 port,
-                found: place.look_up().unwrap_or_default(),
-                place,
+                found: endpoint.look_up().unwrap_or_default(),
+                endpoint,
             };
-            let addresses = places.into_iter().map(resolve).collect();
+            let addresses = endpoints.into_iter().map(resolve).collect();
             *lock(&finished) = Some(addresses);
             woken.tell(|_| {});
         };
@@ -86,13 +89,13 @@ impl OwnNames {
     }
 }
 
-fn own_places(shared: &PeerShared) -> Vec<(Port, PeerAddress)> {
+fn own_endpoints(shared: &PeerShared) -> Vec<(Port, PeerAddress)> {
     let directory = shared.directory.get();
     let of_port = |port| {
         directory
             .own_places(port == Port::Election)
             .into_iter()
-            .map(move |place| (port, place))
+            .map(move |endpoint| (port, endpoint))
     };
     [Port::Election, Port::Quorum]
         .into_iter()

@@ -55,21 +55,17 @@ impl PollThread {
     ) -> io::Result<PollThread> {
         let mesh = Mesh::new(shared.clone());
         let learners = Learners::new(shared.clone());
-        let tokens = Vec::new();
-        let accept_again = None;
-        let bind_again = None;
-        let observer_port = ObserverPort::default();
         let own_names = OwnNames::new(&shared);
         let mut thread = PollThread {
             shared,
             poll,
             listeners,
-            tokens,
+            tokens: Vec::new(),
             mesh,
             learners,
-            observer_port,
-            accept_again,
-            bind_again,
+            observer_port: ObserverPort::default(),
+            accept_again: None,
+            bind_again: None,
             own_names,
             move_failure: None,
         };
@@ -81,19 +77,19 @@ impl PollThread {
     /// Forgets the listeners that have been closed.
     fn retire_tokens(&mut self) {
         for token in &mut self.tokens {
-            *token = token.filter(|place| self.listeners.has(place));
+            *token = token.filter(|key| self.listeners.has(key));
         }
     }
 
     /// Registers the listeners that are not polled yet.
     fn watch_listeners(&mut self) -> io::Result<()> {
-        for (place, listener) in self.listeners.iter() {
-            if !self.tokens.contains(&Some(*place)) {
+        for (key, listener) in self.listeners.iter() {
+            if !self.tokens.contains(&Some(*key)) {
                 self.poll
                     .registry()
                     .register(listener, LISTENERS + self.tokens.len())?;
-                self.tokens.push(Some(*place));
-                tracing::info!("{:?} port: listening at {}", place.0, place.1);
+                self.tokens.push(Some(*key));
+                tracing::info!("{:?} port: listening at {}", key.0, key.1);
             }
         }
         Ok(())
@@ -122,6 +118,7 @@ impl PollThread {
     fn follow_names(&mut self, addresses: &[OwnAddress]) {
         let (has_moved, failed) = self.listeners.follow(addresses);
         if has_moved {
+            // This closes its listeners. The next update opens them at the new address.
             self.observer_port = ObserverPort::default();
         }
         self.retire_tokens();
@@ -162,25 +159,29 @@ impl PollThread {
                 return;
             }
 
-            let now = Instant::now();
-            if self.accept_again.is_some_and(|at| at <= now) {
-                self.accept_again = None;
-                let places: Vec<_> = self.listeners.iter().map(|(place, _)| *place).collect();
-                places.into_iter().for_each(|place| self.accept(place));
-                self.accept_observers();
-            }
-            if self.bind_again.is_some_and(|at| at <= now) {
-                self.rebind();
-            }
-            if let Some(addresses) = self.own_names.poll(&self.shared, now) {
-                self.follow_names(&addresses);
-            }
-
-            self.mesh.on_time(self.poll.registry(), now);
-            self.learners.on_time(now);
-            self.observer_port.update(&self.shared, &self.poll, now);
+            self.on_time(Instant::now());
             self.mesh.report();
         }
+    }
+
+    /// Runs the retries, lookups and timeouts that are due.
+    fn on_time(&mut self, now: Instant) {
+        if self.accept_again.is_some_and(|at| at <= now) {
+            self.accept_again = None;
+            let keys: Vec<_> = self.listeners.iter().map(|(key, _)| *key).collect();
+            keys.into_iter().for_each(|key| self.accept(key));
+            self.accept_observers();
+        }
+        if self.bind_again.is_some_and(|at| at <= now) {
+            self.rebind();
+        }
+        if let Some(addresses) = self.own_names.poll(&self.shared, now) {
+            self.follow_names(&addresses);
+        }
+
+        self.mesh.on_time(self.poll.registry(), now);
+        self.learners.on_time(now);
+        self.observer_port.update(&self.shared, &self.poll, now);
     }
 
     fn poll_timeout(&self) -> Duration {
@@ -202,7 +203,7 @@ impl PollThread {
         .min(POLL_TIMEOUT_MAX)
     }
 
-    /// Returns true if the server is stopping.
+    /// Does the work that other threads have queued. Returns true if the server is stopping.
     fn take_inbox(&mut self) -> bool {
         let inbox = std::mem::take(&mut *lock(&self.shared.inbox));
         let PollInbox {
@@ -234,14 +235,14 @@ impl PollThread {
     }
 
     fn accept_on(&mut self, token: usize) {
-        if let Some(place) = self.tokens[token] {
-            self.accept(place);
+        if let Some(key) = self.tokens[token] {
+            self.accept(key);
         }
     }
 
-    fn accept(&mut self, place: (Port, SocketAddr)) {
-        let (port, _) = place;
-        let Some(listener) = self.listeners.get(&place) else {
+    fn accept(&mut self, key: (Port, SocketAddr)) {
+        let (port, _) = key;
+        let Some(listener) = self.listeners.get(&key) else {
             return;
         };
 

@@ -34,15 +34,15 @@ pub(crate) fn query(shared: &PeerShared, member: ServerId, query: &[u8]) -> io::
     }
 
     let mut response = Err(ErrorKind::NotFound.into());
-    for place in shared.directory.get().election_places(member) {
-        response = response.or_else(|_| query_at(shared, &place, query));
+    for endpoint in shared.directory.get().election_places(member) {
+        response = response.or_else(|_| query_at(shared, &endpoint, query));
     }
     response
 }
 
-fn query_at(shared: &PeerShared, place: &PeerAddress, query: &[u8]) -> io::Result<Vec<u8>> {
+fn query_at(shared: &PeerShared, endpoint: &PeerAddress, query: &[u8]) -> io::Result<Vec<u8>> {
     let deadline = Instant::now() + TIMEOUT;
-    let (socket, _) = connect(shared.options.tls.as_ref(), place, deadline)?;
+    let (socket, _) = connect(shared.options.tls.as_ref(), endpoint, deadline)?;
 
     let mut greeting = Vec::new();
     let mut ready = [0; READY.len()];
@@ -50,7 +50,7 @@ fn query_at(shared: &PeerShared, place: &PeerAddress, query: &[u8]) -> io::Resul
     shared.auth.initiate(
         &socket,
         &greeting,
-        &place.host,
+        &endpoint.host,
         &shared.directory.get().addresses(),
         deadline,
     )?;

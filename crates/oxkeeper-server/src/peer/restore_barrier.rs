@@ -32,6 +32,18 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 type Offer = [i64; 8];
 const NO_HISTORY: [i64; 2] = [0, -1];
 
+/// The first voter that holds up the restore.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub(crate) enum Waiting {
+    #[error("server {} has received a different snapshot", (.0).0)]
+    DifferentSnapshot(ServerId),
+    #[error(
+        "server {} has not received the snapshot, is unreachable or runs an older version",
+        (.0).0
+    )]
+    NoOffer(ServerId),
+}
+
 pub(crate) struct RestoreBarrier<'a> {
     options: &'a PeerOptions,
     auth: &'a PeerAuth,
@@ -48,12 +60,13 @@ impl<'a> RestoreBarrier<'a> {
         members: &Ensemble,
         pending: &Pending,
     ) -> io::Result<RestoreBarrier<'a>> {
-        let listen = |place: &PeerAddress| {
-            let bound = TcpListener::listen(listen_address(place, options.listen_on_all)?, BACKLOG);
+        let listen = |endpoint: &PeerAddress| {
+            let bound =
+                TcpListener::listen(listen_address(endpoint, options.listen_on_all)?, BACKLOG);
             bound.map_err(|e| {
                 io::Error::new(
                     e.kind(),
-                    format!("cannot listen on the quorum port {place}: {e}"),
+                    format!("cannot listen on the quorum port {endpoint}: {e}"),
                 )
             })
         };
@@ -102,7 +115,7 @@ impl<'a> RestoreBarrier<'a> {
 
     /// One round of exchanges. Returns the highest epoch of all voters, or the reason to keep
     /// waiting.
-    pub(crate) fn poll(&mut self) -> Result<Epoch, String> {
+    pub(crate) fn poll(&mut self) -> Result<Epoch, Waiting> {
         let incoming = self
             .listeners
             .iter()
@@ -114,33 +127,37 @@ impl<'a> RestoreBarrier<'a> {
         results.extend(
             higher
                 .flat_map(|id| self.options.directory.quorum_places(*id))
-                .map(|place| self.dial(&place)),
+                .map(|endpoint| self.dial(&endpoint)),
         );
 
         for result in results {
             match result {
-                Ok(offer) => drop(
-                    self.offers
-                        .entry(ServerId(offer[1]))
-                        .and_modify(|known| *known = Some(offer)),
-                ),
+                Ok(offer @ [_, sender, ..]) => {
+                    if let Some(known) = self.offers.get_mut(&ServerId(sender)) {
+                        *known = Some(offer);
+                    }
+                }
                 Err(error) => tracing::debug!("no restore offer from a peer: {error}"),
             }
         }
 
-        self.offers
-            .iter()
-            .try_fold(Epoch(0), |highest, (id, offer)| match offer {
-                Some([_, _, epoch, _, _, fingerprint @ ..]) if fingerprint[..] == self.own[5..] => {
-                    Ok(highest.max(Epoch(*epoch)))
-                }
-                Some(_) => Err(format!("server {} has received a different snapshot", id.0)),
-                None => Err(format!(
-                    "server {} has not received the snapshot, is unreachable or runs an older \
-                     version",
-                    id.0
-                )),
-            })
+        self.highest_epoch()
+    }
+
+    /// Succeeds once every voter has offered the same snapshot as this one.
+    fn highest_epoch(&self) -> Result<Epoch, Waiting> {
+        let [_, _, _, _, _, own_fingerprint @ ..] = self.own;
+
+        let mut highest = Epoch(0);
+        for (&voter, offer) in &self.offers {
+            let [_, _, epoch, _, _, fingerprint @ ..] = offer.ok_or(Waiting::NoOffer(voter))?;
+            if fingerprint != own_fingerprint {
+                return Err(Waiting::DifferentSnapshot(voter));
+            }
+            highest = highest.max(Epoch(epoch));
+        }
+
+        Ok(highest)
     }
 
     /// The latest history of any voter. Voters differ if one has lost its files.
@@ -160,6 +177,7 @@ impl<'a> RestoreBarrier<'a> {
         })
     }
 
+    /// The accepting side of an exchange. Returns the dialler's offer.
     fn greet(&self, socket: TcpStream) -> io::Result<Offer> {
         socket.set_nonblocking(false)?;
         let socket = self.options.protect_accepted(
@@ -179,12 +197,17 @@ impl<'a> RestoreBarrier<'a> {
         receive(&mut handshake)
     }
 
-    fn dial(&self, place: &PeerAddress) -> io::Result<Offer> {
-        let (socket, _) = connect(self.options.tls.as_ref(), place, Instant::now() + TIMEOUT)?;
+    /// The dialling side of an exchange. Returns the other voter's offer.
+    fn dial(&self, endpoint: &PeerAddress) -> io::Result<Offer> {
+        let (socket, _) = connect(
+            self.options.tls.as_ref(),
+            endpoint,
+            Instant::now() + TIMEOUT,
+        )?;
         self.auth.initiate(
             &socket,
             &[],
-            &place.host,
+            &endpoint.host,
             &self.options.directory.addresses(),
             Instant::now() + TIMEOUT,
         )?;

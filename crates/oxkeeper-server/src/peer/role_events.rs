@@ -33,15 +33,15 @@ impl RoleEvents {
         }
     }
 
-    pub(crate) fn on_link_closed(&mut self, why: &LinkEnd) {
-        if !matches!(why, LinkEnd::RoleOver | LinkEnd::Replaced) {
-            self.link_end = Some(why.clone());
+    pub(crate) fn on_link_closed(&mut self, reason: &LinkEnd) {
+        if !matches!(reason, LinkEnd::RoleOver | LinkEnd::Replaced) {
+            self.link_end = Some(reason.clone());
         }
     }
 
     pub(crate) fn on_role(&mut self, shared: &PeerShared, role: RoleChange) {
-        let (leader, epoch) = match role {
-            RoleChange::Leading { epoch } => (self.me, epoch),
+        match role {
+            RoleChange::Leading { epoch } => self.on_serving(shared, self.me, epoch),
             RoleChange::Following {
                 leader,
                 serving: true,
@@ -49,42 +49,44 @@ impl RoleEvents {
             | RoleChange::Observing {
                 leader,
                 serving: true,
-            } => (
-                leader,
-                lock(&shared.server.history.member.status)
+            } => {
+                let epoch = lock(&shared.server.history.member.status)
                     .as_ref()
-                    .map_or(Epoch(0), |status| status.current_epoch),
-            ),
-            _ => {
-                let Some((leader, epoch)) = self.leader.take() else {
-                    return;
-                };
-                self.stopped_serving = Instant::now();
-                // ZooKeeper gives up one zxid earlier.
-                let last = Zxid(shared.server.history.synced.load(Relaxed));
-                let is_rollover = last.epoch() == epoch && last.counter() >= u32::MAX - 1;
-                let rollover = || {
-                    format!(
-                        "epoch {} used up its zxids, which forces an election (rollover)",
-                        epoch.0
-                    )
-                };
-                let lost = Event::now(
-                    Kind::LeaderLost,
-                    if is_rollover {
-                        rollover()
-                    } else {
-                        self.cause(leader)
-                    },
-                );
-                return shared.core.incidents.journal.record(Event {
-                    leader: Some(leader.0),
-                    is_rollover,
-                    ..lost
-                });
+                    .map_or(Epoch(0), |status| status.current_epoch);
+                self.on_serving(shared, leader, epoch);
             }
+            _ => self.on_not_serving(shared),
+        }
+    }
+
+    /// Records the loss of the leader, if this server was serving.
+    fn on_not_serving(&mut self, shared: &PeerShared) {
+        let Some((leader, epoch)) = self.leader.take() else {
+            return;
+        };
+        self.stopped_serving = Instant::now();
+
+        // ZooKeeper gives up one zxid earlier.
+        let last = Zxid(shared.server.history.synced.load(Relaxed));
+        let is_rollover = last.epoch() == epoch && last.counter() >= u32::MAX - 1;
+        let text = if is_rollover {
+            format!(
+                "epoch {} used up its zxids, which forces an election (rollover)",
+                epoch.0
+            )
+        } else {
+            self.cause(leader)
         };
 
+        shared.core.incidents.journal.record(Event {
+            leader: Some(leader.0),
+            is_rollover,
+            ..Event::now(Kind::LeaderLost, text)
+        });
+    }
+
+    /// Records the election and the length of the outage, unless this server was serving already.
+    fn on_serving(&mut self, shared: &PeerShared, leader: ServerId, epoch: Epoch) {
         if self.leader.replace((leader, epoch)).is_none() {
             let text = format!("server {} leads epoch {}", leader.0, epoch.0);
             let joined = Event::lasting(
@@ -106,8 +108,8 @@ impl RoleEvents {
             Some(LinkEnd::DiskSilent) => {
                 format!("the disk of server {me} did not respond for syncLimit ticks")
             }
-            Some(LinkEnd::Misbehaved(why)) => {
-                format!("a peer of server {me} violated the protocol: {why}")
+            Some(LinkEnd::Misbehaved(reason)) => {
+                format!("a peer of server {me} violated the protocol: {reason}")
             }
             _ if leader == me => format!("leader {me} lost its quorum or stepped down"),
             Some(LinkEnd::Silent | LinkEnd::Unheard) => {

@@ -64,6 +64,7 @@ pub(super) enum StatusRequest {
 /// Work that other threads queue for the `peers` thread.
 #[derive(Default)]
 pub struct PollInbox {
+    /// The newest notification for each member, encoded.
     pub frames: BTreeMap<ServerId, Vec<u8>>,
     /// See [`super::election_mesh::Mesh::ask`].
     pub questions: BTreeMap<ServerId, Vec<u8>>,

@@ -10,7 +10,7 @@ pub use crate::shared::history::ReceivedSnapshot;
 use crate::shared::history::StorageContext;
 use oxkeeper_proto::quorum::SNAP_SIGNATURE;
 use oxkeeper_storage::snapshot::SnapshotWriter;
-use oxkeeper_tree::ImageLoader;
+use oxkeeper_tree::{ImageLoader, LoadError};
 use oxkeeper_types::Zxid;
 use std::net::SocketAddr;
 
@@ -22,34 +22,41 @@ pub struct SnapshotReceiver {
     bytes: u64,
 }
 
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SnapshotError {
+    #[error("a snapshot at {0}: expected a zxid from 0")]
+    NegativeZxid(Zxid),
+    #[error("the leader's snapshot cannot be written")]
+    Write,
+    #[error("the leader's snapshot cannot be loaded: {0}")]
+    Load(LoadError),
+    #[error("the leader's snapshot is malformed: {0}")]
+    Malformed(LoadError),
+    #[error("Missing signature after the leader's snapshot: expected {SNAP_SIGNATURE}, got {0:?}")]
+    Signature(String),
+}
+
 /// The signature is a jute string.
 const SIGNATURE_BYTES: usize = 4 + SNAP_SIGNATURE.len();
 
 /// Nothing has been acknowledged yet, so closing the connection is enough. But the fault is local,
 /// and the operator must see it.
-fn write_failed(error: impl std::fmt::Display) -> String {
+fn write_failed(error: impl std::fmt::Display) -> SnapshotError {
     tracing::error!("this server cannot join the ensemble until it can write a snapshot: {error}");
-    "the leader's snapshot cannot be written".to_owned()
+    SnapshotError::Write
 }
 
 impl SnapshotReceiver {
-    /// `from`: the leader's address, for the log.
-    pub fn begin(
-        server: &StorageContext,
-        from: SocketAddr,
-        zxid: Zxid,
-    ) -> Result<SnapshotReceiver, String> {
-        SnapshotReceiver::begin_within(server, from, zxid, u64::MAX)
-    }
-
-    pub(super) fn begin_within(
+    /// `from` is the leader's address, for the log. A tree that exceeds `memory_max` becomes an
+    /// outline.
+    pub(crate) fn begin_within(
         server: &StorageContext,
         from: SocketAddr,
         zxid: Zxid,
         memory_max: u64,
-    ) -> Result<SnapshotReceiver, String> {
+    ) -> Result<SnapshotReceiver, SnapshotError> {
         if zxid < Zxid::ZERO {
-            return Err(format!("a snapshot at {zxid}: expected a zxid from 0"));
+            return Err(SnapshotError::NegativeZxid(zxid));
         }
         tracing::info!(
             "Getting a snapshot from leader 0x{:x}, from {}",
@@ -76,13 +83,10 @@ impl SnapshotReceiver {
     }
 
     /// Consumes bytes of the stream, and returns how many belonged to the snapshot.
-    pub fn feed(&mut self, bytes: &[u8]) -> Result<usize, String> {
+    pub(crate) fn consume(&mut self, bytes: &[u8]) -> Result<usize, SnapshotError> {
         let mut taken = 0;
         if !self.loader.is_done() {
-            taken = self
-                .loader
-                .feed(bytes)
-                .map_err(|fault| format!("the leader's snapshot cannot be loaded: {fault}"))?;
+            taken = self.loader.feed(bytes).map_err(SnapshotError::Load)?;
             let written = self.writer.write(&bytes[..taken]);
             written.map_err(write_failed)?;
             self.bytes += taken as u64;
@@ -108,22 +112,16 @@ impl SnapshotReceiver {
     }
 
     /// Checks the end of the stream.
-    pub fn finish(self) -> Result<ReceivedSnapshot, String> {
+    pub(crate) fn complete(self) -> Result<ReceivedSnapshot, SnapshotError> {
         let (length, text) = self.signature.split_at(4);
         if length != (SNAP_SIGNATURE.len() as u32).to_be_bytes()
             || text != SNAP_SIGNATURE.as_bytes()
         {
             let got = String::from_utf8_lossy(text);
-            return Err(format!(
-                "Missing signature behind the leader's snapshot: expected {SNAP_SIGNATURE}, got \
-                 {got:?}"
-            ));
+            return Err(SnapshotError::Signature(got.into_owned()));
         }
 
-        let loaded = self
-            .loader
-            .finish()
-            .map_err(|fault| format!("the leader's snapshot is malformed: {fault}"))?;
+        let loaded = self.loader.finish().map_err(SnapshotError::Malformed)?;
         if loaded.acls_missing > 0 && !loaded.tree.is_outline() {
             tracing::warn!(
                 "{} nodes in the leader's snapshot refer to a missing ACL",

@@ -60,6 +60,8 @@ pub(crate) fn launch<R: CoreReplica + 'static>(
     result
 }
 
+/// Sets `created` as soon as there is a context, so that the caller can join its threads after a
+/// failure.
 fn start_components<R: CoreReplica + 'static>(
     settings: ServerSettings,
     http: Option<HttpOptions>,
@@ -86,22 +88,17 @@ fn start_components<R: CoreReplica + 'static>(
     } = settings;
 
     let clock = Clock::default();
-    let (
-        Loaded {
-            state,
-            persister,
-            replayed,
-            snapshot_wanted,
-            durable,
-            hole,
-            took,
-        },
-        classified,
-    ) = recovery::load_and_classify(
-        host.disk.clone(),
-        &files,
-        ensemble.as_ref().map(|of| of.zab.me),
-    )?;
+    let me = ensemble.as_ref().map(|of| of.zab.me);
+    let (loaded, classified) = recovery::load_and_classify(host.disk.clone(), &files, me)?;
+    let Loaded {
+        state,
+        persister,
+        replayed,
+        snapshot_wanted,
+        durable,
+        hole,
+        took,
+    } = loaded;
     let Classified {
         replay_time,
         history,

@@ -70,20 +70,20 @@ fn wait_for_voters(
     .map_err(StartError::PeerPort)?;
 
     let path = settings.files.dirs.snapshots.join(PENDING);
-    let mut logged = String::new();
+    let mut logged = None;
     while disk.exists(&path) {
         match barrier.poll() {
             Ok(highest) => {
                 pending.parent = barrier.parent();
                 return Ok(Some(highest));
             }
-            Err(reason) if reason != logged => {
+            Err(reason) if logged != Some(reason) => {
                 tracing::warn!(
                     "the restore is waiting: {reason}. Send the same snapshot to every voter, or \
                      cancel by deleting {} on all that have it",
                     path.display()
                 );
-                logged = reason;
+                logged = Some(reason);
             }
             Err(_) => {}
         }

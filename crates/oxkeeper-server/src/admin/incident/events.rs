@@ -10,6 +10,7 @@ use oxkeeper_export::internal::{EventRow, encode, encode_result};
 use oxkeeper_incident::records::RecordFile;
 use oxkeeper_incident::time::{Since, time_text};
 use serde_json::Value;
+use std::path::PathBuf;
 
 impl Service {
     pub(super) fn events(
@@ -18,7 +19,8 @@ impl Service {
         parameters: &mut Parameters,
         notes: &mut Notes,
     ) -> Result {
-        let since = start_time(parameters.since()?)?;
+        let since = start_time(parameters.since()?)
+            .map_err(|error| Error(ErrorKind::Invalid, error.to_string()))?;
         let limit = parameters.number("limit", 100, 1..=100_000)?;
         parameters.finish()?;
 
@@ -27,23 +29,40 @@ impl Service {
     }
 }
 
+/// Why the stored events cannot be listed.
+#[derive(Debug, thiserror::Error)]
+pub enum StoredEventsError {
+    #[error("since: events need a time, such as 2h, not a zxid")]
+    SinceZxid,
+    #[error("cannot read {path}: {error}")]
+    Read {
+        path: PathBuf,
+        error: std::io::Error,
+    },
+    #[error(
+        "{path} has no events: Oxkeeper has not run on this directory, or has \
+         incidentCommands=false"
+    )]
+    Empty { path: PathBuf },
+}
+
 /// The result of `events` from the file of one server, which need not be running.
 pub fn stored_events(
     file: &RecordFile,
     server: i64,
     since: Option<Since>,
     limit: usize,
-) -> std::result::Result<Value, String> {
-    let since = start_time(since).map_err(|Error(_, text)| text)?;
-    let path = file.path().display();
+) -> std::result::Result<Value, StoredEventsError> {
+    let since = start_time(since)?;
+    let path = || file.path().to_owned();
     let events: Vec<Event> = file
         .read(|_| true)
-        .map_err(|error| format!("cannot read {path}: {error}"))?;
+        .map_err(|error| StoredEventsError::Read {
+            path: path(),
+            error,
+        })?;
     if events.is_empty() {
-        return Err(format!(
-            "{path} has no events: Oxkeeper has not run on this directory, or has \
-             incidentCommands=false"
-        ));
+        return Err(StoredEventsError::Empty { path: path() });
     }
 
     let mut notes = Notes::default();
@@ -59,12 +78,9 @@ pub fn stored_events(
     Ok(notes.attach(fields))
 }
 
-fn start_time(since: Option<Since>) -> Result<Option<i64>> {
+fn start_time(since: Option<Since>) -> std::result::Result<Option<i64>, StoredEventsError> {
     match since {
-        Some(Since::Zxid(_)) => Err(Error(
-            ErrorKind::Invalid,
-            "since: events need a time, such as 2h, not a zxid".into(),
-        )),
+        Some(Since::Zxid(_)) => Err(StoredEventsError::SinceZxid),
         Some(Since::Time(time)) => Ok(Some(time)),
         None => Ok(None),
     }

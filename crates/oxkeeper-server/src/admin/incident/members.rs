@@ -69,7 +69,7 @@ impl Query {
 impl Service {
     pub(super) fn local_response(&self, query: &Query) -> Value {
         let word =
-            |word| four_letter::answer_unlisted(&self.reporter, &self.info, word, None).into();
+            |word| four_letter::respond_unrestricted(&self.reporter, &self.info, word, None).into();
         match query {
             Query::Srvr => word(FourLetterWord::Srvr),
             Query::Dirs => word(FourLetterWord::Dirs),

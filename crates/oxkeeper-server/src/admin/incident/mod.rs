@@ -19,7 +19,7 @@ mod status;
 mod timeline;
 mod top;
 
-pub use events::stored_events;
+pub use events::{StoredEventsError, stored_events};
 
 use super::ServerInfo;
 use super::report::Reporter;

@@ -40,7 +40,7 @@ pub(super) fn put_notification(
 }
 
 impl Mesh {
-    pub(super) fn tune(&self, slot: usize) {
+    pub(super) fn set_socket_options(&self, slot: usize) {
         let socket = &self.links[slot].socket;
         let limit = self.shared.options.silence_limit();
         if let Err(error) = socket
@@ -51,7 +51,8 @@ impl Mesh {
         }
     }
 
-    /// Handles the deadline of a link in any stage.
+    /// Handles the deadline of a link in any stage. An open link is probed at its first deadline,
+    /// and closed at its second.
     pub(super) fn on_deadline(&mut self, registry: &Registry, slot: usize, now: Instant) {
         let Some(link) = self.links.get_mut(slot) else {
             return;

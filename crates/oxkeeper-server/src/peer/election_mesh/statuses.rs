@@ -1,4 +1,5 @@
-//! Carries the members' statuses on the election port.
+//! Carries the members' statuses on the election port. A status describes a member's history, and
+//! travels at the end of a notification or in a frame of its own.
 
 use super::Mesh;
 use crate::peer::shared::{PeerShared, StatusRequest};
@@ -25,6 +26,7 @@ pub(super) fn with_status(shared: &PeerShared, to: ServerId, frame: &[u8]) -> Ve
 }
 
 impl Mesh {
+    /// Queues the received votes for the core, each after the status that came with it.
     pub(super) fn on_messages(&mut self, slot: usize, peer: ServerId, votes: Vec<Notification>) {
         let link = &mut self.links[slot];
         let statuses = std::mem::take(&mut link.statuses);
@@ -54,6 +56,7 @@ impl Mesh {
         }
     }
 
+    /// Carries out the core's requests to send a status, to disconnect or to redial.
     pub(super) fn send_statuses(&mut self, registry: &Registry) {
         let requests = std::mem::take(&mut *lock(&self.shared.status_requests));
         for (server, request) in requests {
@@ -64,8 +67,9 @@ impl Mesh {
                 {
                     let mut frame = Vec::new();
                     let own = self.shared.server.history.member.status_for(server);
-                    own.iter()
-                        .for_each(|status| status::write_frame(status, wants_response, &mut frame));
+                    if let Some(status) = &own {
+                        status::write_frame(status, wants_response, &mut frame);
+                    }
                     self.links[slot].put(&frame);
                     self.flush(registry, slot);
                 }
@@ -80,7 +84,7 @@ impl Mesh {
                 }
                 (StatusRequest::Redial, Some(slot)) => {
                     self.peers.entry(server).and_modify(|peer| peer.link = None);
-                    self.forget(registry, slot);
+                    self.discard(registry, slot);
                     self.dial(registry, server);
                 }
                 _ => {}
