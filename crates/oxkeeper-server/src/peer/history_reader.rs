@@ -59,7 +59,7 @@ fn report(
 fn read(shared: &PeerShared, after: Zxid) -> StorageResult<Option<Vec<(Zxid, TxnBytes)>>> {
     let server = &shared.server;
     let snapshots = list_snapshots(&*server.disk, &server.files.dirs.snapshots)?;
-    let newest = snapshots.is_first().map_or(0, |snapshot| snapshot.length);
+    let newest = snapshots.first().map_or(0, |snapshot| snapshot.length);
     let bytes_max = (newest as f64 * shared.options.history_factor) as u64;
     // Both members hold all of them at once, and the leader also in encoded form.
     let mut room = shared.core.memory.lag_max() / 2;
