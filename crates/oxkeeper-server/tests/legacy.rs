@@ -211,3 +211,17 @@ const _: fn() = || {
     is_shareable::<(Settings, Extensions, PeerTls, address::Resolved)>();
     let _ = (address::is_loop, address::listen_address);
 };
+
+#[test]
+fn released_admin_and_peer_functions_keep_their_signatures() {
+    use oxkeeper_server::admin::{self, four_letter, report::Reporter};
+    use oxkeeper_server::peer::{lost_txns, snapshot_receiver::SnapshotReceiver};
+
+    let _: fn(_, _, _, _) -> String = four_letter::answer;
+    let _: fn(_, _, _) = Reporter::answer;
+    let _: fn(_, _, _, _) -> Result<_, String> = admin::stored_events;
+    let _: fn(_, _, _, _, _) = lost_txns::answer;
+    let _: fn(_, _, _) -> Result<_, String> = SnapshotReceiver::begin;
+    let _: fn(_, _) -> Result<usize, String> = SnapshotReceiver::feed;
+    let _: fn(_) -> Result<_, String> = SnapshotReceiver::finish;
+}

@@ -4,7 +4,7 @@ use crate::server;
 use oxkeeper_config::read_text;
 use oxkeeper_incident::records::RecordFile;
 use oxkeeper_incident::time::Since;
-use oxkeeper_server::admin::stored_events;
+use oxkeeper_server::internal::stored_events;
 use oxkeeper_storage::RealDisk;
 use oxkeeper_tools::place::ServerFiles;
 use std::num::NonZeroUsize;
@@ -48,7 +48,8 @@ impl EventsArguments {
             .flatten()
             .and_then(|text| text.trim().parse().ok());
         let file = RecordFile::events(Arc::new(RealDisk), &place.dirs);
-        let result = stored_events(&file, id.unwrap_or(0), self.since, self.limit.get())?;
+        let result = stored_events(&file, id.unwrap_or(0), self.since, self.limit.get())
+            .map_err(|error| error.to_string())?;
         Ok(oxkeeper_cli::print_events(&result, self.json))
     }
 }

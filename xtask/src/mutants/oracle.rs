@@ -19,8 +19,8 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         like: "CF115",
         edits: &[(
             "server/src/peer/oracle.rs",
-            "answer == Ok(true)",
-            "answer != Ok(false)",
+            "outcome == Ok(true)",
+            "outcome != Ok(false)",
         )],
     },
 ];
