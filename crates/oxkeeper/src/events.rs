@@ -4,7 +4,7 @@ use crate::{Error, server};
 use oxkeeper_config::read_text;
 use oxkeeper_incident::records::RecordFile;
 use oxkeeper_incident::time::Since;
-use oxkeeper_server::admin::stored_events;
+use oxkeeper_server::internal::stored_events;
 use oxkeeper_storage::RealDisk;
 use oxkeeper_tools::place::ServerFiles;
 use std::num::NonZeroUsize;

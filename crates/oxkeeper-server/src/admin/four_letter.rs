@@ -1,4 +1,4 @@
-//! The four-letter words, in the formats of ZooKeeper's `server.command` package (OB001-OB026).
+//! The four-letter words, in the formats of ZooKeeper's `server.command` package.
 
 use super::text::{average, date, mode_name};
 use super::{ServerInfo, mntr};
@@ -16,26 +16,37 @@ use oxkeeper_types::{Millis, OpCode};
 use std::fmt::Write;
 use std::path::Path;
 
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::legacy::admin::answer;
+
 const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests\n";
 
 /// Starts at ZooKeeper's default. `gtmk` and `stmk` read and set it, but it has no effect.
 pub(crate) static TRACE_MASK: AtomicI64 = AtomicI64::new(306);
 
 /// The complete response to a four-letter word.
-pub fn answer(reporter: &Reporter, info: &ServerInfo, word: Word, mask: Option<i64>) -> String {
+pub(crate) fn respond(
+    reporter: &Reporter,
+    info: &ServerInfo,
+    word: Word,
+    mask: Option<i64>,
+) -> String {
     if !info.four_letter_words.contains(&word) {
         return format!(
             "{} is not executed because it is not in the whitelist.\n",
             word.text()
         );
     }
-    let mut response = answer_unlisted(reporter, info, word, mask);
+
+    let mut response = respond_unrestricted(reporter, info, word, mask);
+
     // The advice follows ZooKeeper's text, which scripts search for.
     if matches!(word, Word::Srvr | Word::Stat)
         && (!reporter.is_serving() || reporter.mode() == Mode::ReadOnly)
     {
-        if let Err(why @ NotServing::DedicatedLeader) = reporter.serving.admission() {
-            response += &format!("Advice: {why}\n");
+        if let Err(reason @ NotServing::DedicatedLeader) = reporter.serving.admission() {
+            response += &format!("Advice: {reason}\n");
         }
         let advice = lock(&reporter.serving.history.member.advice);
         response.extend(
@@ -45,11 +56,12 @@ pub fn answer(reporter: &Reporter, info: &ServerInfo, word: Word, mask: Option<i
                 .map(|line| format!("Advice: {line}\n")),
         );
     }
+
     response
 }
 
 /// Ignores the allowlist, which restricts the client port only.
-pub(crate) fn answer_unlisted(
+pub(crate) fn respond_unrestricted(
     reporter: &Reporter,
     info: &ServerInfo,
     word: Word,
@@ -62,6 +74,7 @@ pub(crate) fn answer_unlisted(
     if needs_server && !reporter.is_serving() {
         return NOT_SERVING.into();
     }
+
     let mut out = String::new();
     run(reporter, info, word, mask, &mut out).expect("writing to a string");
     out
@@ -173,6 +186,7 @@ fn conf(reporter: &Reporter, info: &ServerInfo, out: &mut String) -> std::fmt::R
     writeln!(out, "minSessionTimeout={}", info.session_timeout_min.0)?;
     writeln!(out, "maxSessionTimeout={}", info.session_timeout_max.0)?;
     writeln!(out, "clientPortListenBacklog={}", info.listen_backlog)?;
+
     let Some(ensemble) = &info.ensemble else {
         // A standalone server reports ID 0, although its session IDs contain a 1.
         return writeln!(out, "serverId=0");
@@ -183,6 +197,7 @@ fn conf(reporter: &Reporter, info: &ServerInfo, out: &mut String) -> std::fmt::R
         "initLimit={}\nsyncLimit={}",
         ensemble.init_limit, ensemble.sync_limit
     )?;
+
     let directory = ensemble.directory.get();
     writeln!(
         out,
@@ -196,6 +211,7 @@ fn conf(reporter: &Reporter, info: &ServerInfo, out: &mut String) -> std::fmt::R
     )?;
     // 0 for a voter, 1 for an observer.
     writeln!(out, "peerType={}", i32::from(directory.is_observer))?;
+
     writeln!(out, "membership: ")?;
     write!(out, "{}", String::from_utf8_lossy(&reporter.members_text()))
 }
@@ -223,6 +239,7 @@ fn connection(conn: &Connection, brief: bool, out: &mut String) -> std::fmt::Res
         " /{}[{interest}](queued={queued},recved={received},sent={sent}",
         socket_text(conn.peer)
     )?;
+
     if !brief && conn.session != 0 {
         let op = last_operation(conn.last_op);
         write!(
@@ -244,6 +261,7 @@ fn connection(conn: &Connection, brief: bool, out: &mut String) -> std::fmt::Res
             conn.latency_min, conn.latency_mean, conn.latency_max
         )?;
     }
+
     writeln!(out, ")")
 }
 
@@ -284,6 +302,7 @@ fn dump(reporter: &Reporter, info: &ServerInfo, out: &mut String) -> std::fmt::R
     let Some(all) = reporter.sessions() else {
         return write!(out, "{NOT_SERVING}");
     };
+
     let wall = |deadline: Millis| date(all.now.wall + deadline - all.now.monotonic);
     let sets = |out: &mut String, prefix: &str, buckets: &ExpiryBuckets, count: usize| {
         writeln!(out, "{prefix}Session Sets ({})/({count}):", buckets.len())?;
@@ -294,6 +313,7 @@ fn dump(reporter: &Reporter, info: &ServerInfo, out: &mut String) -> std::fmt::R
                 .try_for_each(|session| writeln!(out, "\t{session}"))
         })
     };
+
     writeln!(out, "SessionTracker dump:")?;
     let local = reporter.local_sessions();
     if let Some(local) = &local {
@@ -304,6 +324,7 @@ fn dump(reporter: &Reporter, info: &ServerInfo, out: &mut String) -> std::fmt::R
             local.iter().map(|(_, sessions)| sessions.len()).sum(),
         )?;
     }
+
     if matches!(all.core.mode, Mode::Follower | Mode::Observer) {
         // Only the leader tracks the expiry of global sessions
         // (`LearnerSessionTracker.dumpSessions`).
@@ -319,6 +340,7 @@ fn dump(reporter: &Reporter, info: &ServerInfo, out: &mut String) -> std::fmt::R
             all.core.sessions,
         )?;
     }
+
     writeln!(
         out,
         "ephemeral nodes dump:\nSessions with Ephemerals ({}):",
@@ -330,6 +352,7 @@ fn dump(reporter: &Reporter, info: &ServerInfo, out: &mut String) -> std::fmt::R
             .iter()
             .try_for_each(|path| writeln!(out, "\t{path}"))?;
     }
+
     // Only sessions expire here, not connections, so all connections are reported in one set.
     let connections = reporter.connections();
     writeln!(
@@ -364,6 +387,7 @@ fn status(
     if status.mode == Mode::ReadOnly {
         writeln!(out, "READ-ONLY mode; serving only read-only clients")?;
     }
+
     if clients {
         writeln!(out, "Clients:")?;
         reporter
@@ -372,6 +396,7 @@ fn status(
             .try_for_each(|conn| connection(conn, true, out))?;
         writeln!(out)?;
     }
+
     let latency = &status.latency;
     writeln!(
         out,
@@ -397,6 +422,7 @@ fn status(
         mode_name(status.mode)
     )?;
     writeln!(out, "Node count: {}", status.nodes)?;
+
     if status.mode == Mode::Leader {
         let sizes = &reporter.metrics.core.proposals;
         writeln!(
@@ -434,6 +460,7 @@ pub(crate) fn environment(reporter: &Reporter, info: &ServerInfo) -> Vec<(&'stat
     } else {
         std::env::consts::ARCH
     };
+
     vec![
         ("zookeeper.version", info.version.clone()),
         ("host.name", host.into()),

@@ -90,6 +90,7 @@ async fn check(
             "Auth info is missing for the command",
         )
     })?;
+
     let unavailable = |reason| Failure::new(StatusCode::SERVICE_UNAVAILABLE, reason);
     if !command.enabled {
         return Err(unavailable(format!(
@@ -97,6 +98,7 @@ async fn check(
             command.name
         )));
     }
+
     let acl = match app.on_worker(root_acl).await {
         None if needs_leader => {
             let cause = "it cannot check the ACL of / until it has synchronised with a leader";
@@ -108,6 +110,7 @@ async fn check(
         None => app.on_worker(recovered_root_acl).await,
         acl => acl,
     };
+
     let header = str::from_utf8(header.as_bytes()).unwrap_or_default();
     let (scheme, data) = header
         .split_once(' ')
@@ -121,17 +124,19 @@ async fn check(
         address: client_address(app, request).unwrap_or(Caller::of(request).address),
         user: matches!(scheme, "digest" | "sasl").then_some(user),
     };
+
     let check = || {
         let unauthenticated = || Failure::new(StatusCode::UNAUTHORIZED, "Not authenticated");
         let identity = authenticate(app, request, scheme, data);
-        let identity = identity.map_err(|cause| Refusal {
+        let identity = identity.map_err(|error| Refusal {
             response: unauthenticated(),
-            cause,
+            cause: error.to_string(),
         })?;
         identity
             .ids()
             .iter()
             .for_each(|id| auth::add_id(presented, id.clone()));
+
         // A wrong `sasl` password gets 401, so 403 would confirm a right one. A wrong `digest`
         // password is just another identity.
         require_admin(app, acl.as_deref(), identity.ids()).map_err(|refusal| {
@@ -145,7 +150,30 @@ async fn check(
             }
         })
     };
+
     attempt.run(app, check).await
+}
+
+/// Why a caller has no identity. It is logged, and never sent to the caller.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum LoginError {
+    #[error("the Authorization header has more than two words")]
+    TooManyWords,
+    #[error("the Authorization header is malformed, or its scheme is not enabled")]
+    Malformed,
+    #[error("X-Forwarded-For does not end with an IP address")]
+    BadForwardedAddress,
+    #[error("unknown user or wrong password")]
+    WrongPassword,
+    #[error(
+        "x509 needs admin.needClientAuth=true, a client trust store (ssl.trustStore.location) and \
+         authProvider.x509"
+    )]
+    NoTrustStore,
+    #[error(transparent)]
+    Certificate(oxkeeper_tls::IdentityError),
+    #[error("{0} is not in enforce.auth.schemes")]
+    SchemeNotAllowed(String),
 }
 
 /// The header is `digest USER:PASSWORD`, `sasl USER:PASSWORD`, `ip` or `x509`.
@@ -154,38 +182,38 @@ fn authenticate(
     request: &Parts,
     scheme: &str,
     data: Option<&str>,
-) -> Result<Identity, String> {
+) -> Result<Identity, LoginError> {
     let port = &app.backend.reporter.port;
     let caller = Caller::of(request);
     let options = &port.serving.options.auth;
     if data.is_some_and(|data| data.contains(' ')) {
-        return Err("the Authorization header has more than two words".into());
+        return Err(LoginError::TooManyWords);
     }
+
     let address = if scheme == "ip" {
         client_address(app, request)
     } else {
         Some(caller.address)
     };
-    let mut identity =
-        Identity::empty(address.ok_or("X-Forwarded-For does not end with an IP address")?);
+    let mut identity = Identity::empty(address.ok_or(LoginError::BadForwardedAddress)?);
+
     if scheme == "sasl" {
         let name = data
             .and_then(|data| data.split_once(':'))
             .and_then(|(user, password)| port.verify_sasl_password(user, password));
-        identity.add_sasl(options, &name.ok_or("unknown user or wrong password")?);
+        identity.add_sasl(options, &name.ok_or(LoginError::WrongPassword)?);
     } else {
         if scheme == "x509" {
             identity.add_certificate(options, &certified_subject(app, caller)?);
         }
         let verdict = identity.add_auth(options, Some(scheme), data.map(str::as_bytes));
         if verdict != AuthVerdict::Accepted || identity.ids().is_empty() {
-            return Err(
-                "the Authorization header is malformed, or its scheme is not enabled".into(),
-            );
+            return Err(LoginError::Malformed);
         }
     }
+
     if !identity.meets_enforcement(options) {
-        return Err(format!("{scheme} is not in enforce.auth.schemes"));
+        return Err(LoginError::SchemeNotAllowed(scheme.to_owned()));
     }
     Ok(identity)
 }
@@ -197,6 +225,7 @@ fn require_admin(app: &App, acl: Option<&[Acl]>, ids: &[Id]) -> Result<(), Refus
         response: Failure::new(StatusCode::FORBIDDEN, text),
         cause: cause.into(),
     };
+
     let Some(acl) = acl else {
         let cause = "this server has no data to check the ACL of / against, so it admits only the \
                      super user";
@@ -207,12 +236,14 @@ fn require_admin(app: &App, acl: Option<&[Acl]>, ids: &[Id]) -> Result<(), Refus
             Err(forbidden(&format!("Not authorized: {cause}"), cause))
         };
     };
+
     if !has_all_permissions(options, acl, ids) {
         return Err(forbidden(
             "Not authorized",
             "the identity does not have all permissions on /",
         ));
     }
+
     // With both off, ZooKeeper's AdminServer has no disruptive command for anonymous callers. Ours
     // must not add one.
     if !commands.snapshot_enabled && !commands.restore_enabled && !is_proven(options, acl, ids) {
@@ -220,6 +251,7 @@ fn require_admin(app: &App, acl: Option<&[Acl]>, ids: &[Id]) -> Result<(), Refus
                      x509, the super user or an identity that the ACL of / names";
         return Err(forbidden(&format!("Not authorized: {cause}"), cause));
     }
+
     Ok(())
 }
 
@@ -233,6 +265,7 @@ fn is_proven(options: &Options, acl: &[Acl], ids: &[Id]) -> bool {
         .collect();
     // An empty ACL would admit everyone.
     named.push(Acl::new(Perms(0), Id::anyone()));
+
     ids.iter()
         .any(|id| matches!(id.scheme.as_str(), "sasl" | "x509"))
         || auth::allowed(
@@ -274,7 +307,7 @@ fn recovered_root_acl(app: &App) -> Option<Vec<Acl>> {
 }
 
 /// The caller's `x509` identity, if the client port would accept its certificate now.
-pub(super) fn certified_subject(app: &App, caller: &Caller) -> Result<String, String> {
+pub(super) fn certified_subject(app: &App, caller: &Caller) -> Result<String, LoginError> {
     let context = app
         .backend
         .reporter
@@ -283,13 +316,10 @@ pub(super) fn certified_subject(app: &App, caller: &Caller) -> Result<String, St
         .tls
         .as_ref()
         .or(app.options.client_trust.as_ref());
-    let context = context.ok_or(
-        "x509 needs admin.needClientAuth=true, a client trust store (ssl.trustStore.location) and \
-         authProvider.x509",
-    )?;
+    let context = context.ok_or(LoginError::NoTrustStore)?;
     context
         .verify_client(&caller.chain, caller.address)
-        .map_err(|error| error.to_string())
+        .map_err(LoginError::Certificate)
 }
 
 /// A proxy appends the address that it saw to `X-Forwarded-For`. All earlier ones come from the

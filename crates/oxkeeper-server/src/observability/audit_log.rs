@@ -129,11 +129,13 @@ impl AuditQueue {
             waiting.bytes = bytes;
             waiting.entries.push((at, entry));
         }
+
         let sleeping = std::mem::take(&mut waiting.sleeping);
         drop(waiting);
         if sleeping {
             self.wake.notify_one();
         }
+
         if dropped > 0 && self.metrics.audit_lines_dropped.fetch_add(dropped, Relaxed) == 0 {
             tracing::warn!(
                 "the audit log cannot keep up and is dropping records; \
@@ -152,10 +154,11 @@ impl AuditQueue {
         let mut waiting = lock(&self.waiting);
         waiting.ending = true;
         self.wake.notify_all();
+
         let until = Instant::now() + FLUSH_TIMEOUT;
         while !waiting.ended {
-            let patience = until.saturating_duration_since(Instant::now());
-            if patience.is_zero() {
+            let timeout = until.saturating_duration_since(Instant::now());
+            if timeout.is_zero() {
                 let seconds = FLUSH_TIMEOUT.as_secs();
                 return tracing::warn!(
                     "the audit log was not flushed within {seconds} s; its last records may be lost"
@@ -163,7 +166,7 @@ impl AuditQueue {
             }
             waiting = self
                 .wake
-                .wait_timeout(waiting, patience)
+                .wait_timeout(waiting, timeout)
                 .unwrap_or_else(PoisonError::into_inner);
         }
     }
@@ -183,6 +186,7 @@ impl AuditQueue {
                 .wait(waiting)
                 .unwrap_or_else(PoisonError::into_inner);
         }
+
         waiting.sleeping = false;
         waiting.bytes = 0;
         Some(std::mem::take(&mut waiting.entries))
@@ -297,28 +301,26 @@ impl Lines {
         };
         self.begin(at, result, out);
         field("session", &record.session.to_string(), out);
+
         match &record.client {
             None => field("user", &self.os_user, out),
             Some(_) => {
-                record
-                    .users(&self.auth)
-                    .iter()
-                    .for_each(|users| field("user", users, out));
-                record
-                    .address()
-                    .into_iter()
-                    .for_each(|address| field("ip", address, out));
+                if let Some(users) = &record.users(&self.auth) {
+                    field("user", users, out);
+                }
+                if let Some(address) = record.address() {
+                    field("ip", address, out);
+                }
             }
         }
+
         field("operation", record.operation, out);
-        record
-            .znode
-            .iter()
-            .for_each(|znode| field("znode", znode, out));
-        record
-            .znode_type
-            .iter()
-            .for_each(|mode| field("znode_type", type_name(*mode), out));
+        if let Some(znode) = &record.znode {
+            field("znode", znode, out);
+        }
+        if let Some(mode) = &record.znode_type {
+            field("znode_type", type_name(*mode), out);
+        }
         if let Some(acl) = &record.acl {
             // Concatenated without a separator (`ZKUtil.aclToString`).
             let acl = acl
@@ -336,19 +338,17 @@ impl Lines {
             "failure"
         };
         self.begin(at, result, out);
-        request
-            .session
-            .iter()
-            .for_each(|session| field("session", &session.to_string(), out));
-        joined_user_names(&self.auth, &request.auth)
-            .iter()
-            .for_each(|users| field("user", users, out));
-        request
-            .auth
-            .iter()
-            .find(|id| id.scheme == "ip")
-            .iter()
-            .for_each(|ip| field("ip", &ip.id, out));
+
+        if let Some(session) = request.session {
+            field("session", &session.to_string(), out);
+        }
+        if let Some(users) = &joined_user_names(&self.auth, &request.auth) {
+            field("user", users, out);
+        }
+        if let Some(ip) = request.auth.iter().find(|id| id.scheme == "ip") {
+            field("ip", &ip.id, out);
+        }
+
         let (operation, key, argument) = match request.operation.clone() {
             AdminOperation::Limit { change } => ("limit", "change", change),
             AdminOperation::MoveLeader { target } => {
@@ -366,10 +366,11 @@ impl Lines {
                 percentage.map(|percentage| percentage.to_string()),
             ),
         };
+
         field("operation", operation, out);
-        argument
-            .iter()
-            .for_each(|argument| field(key, argument, out));
+        if let Some(argument) = &argument {
+            field(key, argument, out);
+        }
         end(result, out);
     }
 
@@ -465,12 +466,14 @@ mod tests {
             os_user: "zoo".into(),
             zone: TimeZone::UTC,
         };
+
         let mut text = String::new();
         lines.write(
             Millis(951_782_400_007),
             &Entry::Record(record("/a\n\tresult=success".into())),
             &mut text,
         );
+
         assert_eq!(
             text,
             "2000-02-29 00:00:00,007 ERROR o.a.z.a.Slf4jAuditLogger: \
@@ -483,6 +486,7 @@ mod tests {
         let queue = AuditQueue::new(Arc::default());
         let long = record("x".repeat(AUDIT_BYTES_MAX / 2));
         let mut records = vec![long.clone(), long.clone(), record("/small".into()), long];
+
         queue.put(Millis(0), &mut records);
         assert!(records.is_empty());
         assert_eq!(queue.metrics.audit_lines_dropped.load(Relaxed), 2);
@@ -493,8 +497,10 @@ mod tests {
             .map(|(_, entry)| size(entry))
             .collect();
         assert_eq!(names, [AUDIT_BYTES_MAX / 2, 6]);
+
         queue.put(Millis(0), &mut vec![record("/again".into())]);
         assert_eq!(queue.take().unwrap().len(), 1);
+
         lock(&queue.waiting).ending = true;
         assert!(queue.take().is_none());
         queue.end();

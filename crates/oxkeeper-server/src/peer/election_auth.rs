@@ -24,6 +24,7 @@ const INCOMING_MAX: usize = ELECTION_HANDSHAKES_MAX / 2;
 /// mesh stops waiting for it.
 const SILENCE: Duration = Duration::from_millis(500);
 
+/// How a connection came about, and so how the mesh continues after the exchange.
 pub(super) enum Purpose {
     /// With the greeting or the repair request that the peer sent.
     Accepted(Heard),
@@ -46,11 +47,13 @@ pub(super) struct Exchanges {
 }
 
 impl Exchanges {
+    /// The number of accepted connections that have not returned to the mesh yet.
     pub(crate) fn incoming(&mut self) -> usize {
         self.incoming.retain(|link| link.strong_count() > 0);
         self.incoming.len()
     }
 
+    /// Runs the exchange on a new thread, which wakes the poll loop when it has finished.
     pub(crate) fn start(
         &mut self,
         shared: &Arc<PeerShared>,
@@ -59,6 +62,7 @@ impl Exchanges {
     ) -> io::Result<()> {
         let input = std::mem::take(&mut link.input);
         let link = Arc::new(link);
+
         if matches!(purpose, Purpose::Accepted(_)) {
             if self.incoming() >= INCOMING_MAX
                 && let Some(oldest) = self.incoming.pop_front().and_then(|link| link.upgrade())
@@ -72,6 +76,7 @@ impl Exchanges {
             }
             self.incoming.push_back(Arc::downgrade(&link));
         }
+
         let supervisor = &shared.core.supervisor;
         let shared = shared.clone();
         let finished = self.finished.clone();
@@ -101,6 +106,7 @@ impl Exchanges {
     }
 }
 
+/// Blocks until SASL has ended. `input` was read with the greeting. Returns the input that is left.
 fn exchange(
     shared: &PeerShared,
     link: &ElectionLink,

@@ -5,6 +5,7 @@ use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::time::Instant;
 use oxkeeper_proto::election::{Greeting, GreetingRead, Notification, next_frame};
 use oxkeeper_proto::frame::Frame;
+use oxkeeper_proto::jute::DecodeError;
 use oxkeeper_proto::status;
 use oxkeeper_types::history::MemberStatus;
 use oxkeeper_types::{ServerId, Zxid};
@@ -29,8 +30,8 @@ pub enum Stage {
     Nameless,
     /// Notifications flow in both directions.
     Open(ServerId),
-    /// Sending the greeting to a member with a larger ID, after which the connection is closed
-    /// (EL014).
+    /// Sending the greeting to a member with a larger ID, after which the connection is closed.
+    /// That member then dials back.
     Parting(ServerId),
 }
 
@@ -72,6 +73,17 @@ pub struct Heard {
     pub more: bool,
 }
 
+/// Input that ends the connection.
+#[derive(Debug, thiserror::Error)]
+enum Malformed {
+    #[error("malformed handshake: {0}")]
+    Greeting(DecodeError),
+    #[error("invalid message length of {0} bytes")]
+    Length(i32),
+    #[error("malformed message of {bytes} bytes: {error}")]
+    Message { bytes: usize, error: DecodeError },
+}
+
 impl ElectionLink {
     pub fn new(
         socket: TcpStream,
@@ -101,6 +113,7 @@ impl ElectionLink {
             Ok(Some(error)) | Err(error) => return Some(Err(error)),
             Ok(None) => {}
         }
+
         match self.socket.peer_addr() {
             Ok(peer) if is_loop(self.socket.local_addr(), peer) => {
                 Some(Err(ErrorKind::ConnectionRefused.into()))
@@ -124,6 +137,7 @@ impl ElectionLink {
             end: None,
             more: true,
         };
+
         let mut chunk = [0; READ_BYTES];
         for _ in 0..READS_MAX {
             match (&self.socket).read(&mut chunk) {
@@ -133,8 +147,8 @@ impl ElectionLink {
                         self.deadline = None;
                     }
                     self.input.extend_from_slice(&chunk[..n]);
-                    if let Err(why) = self.decode(&mut received) {
-                        received.end = Some(why);
+                    if let Err(error) = self.decode(&mut received) {
+                        received.end = Some(error.to_string());
                     }
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {
@@ -147,15 +161,18 @@ impl ElectionLink {
                     received.end = Some(format!("read failed: {error}"));
                 }
             }
+
             if received.end.is_some() {
                 received.more = false;
                 break;
             }
+
             // The caller must identify the peer before more is decoded.
             if received.greeting.is_some() || received.lost.is_some() {
                 break;
             }
         }
+
         received
     }
 
@@ -168,13 +185,15 @@ impl ElectionLink {
             end: None,
             more: false,
         };
-        if let Err(why) = self.decode(&mut received) {
-            received.end = Some(why);
+        if let Err(error) = self.decode(&mut received) {
+            received.end = Some(error.to_string());
         }
         received
     }
 
-    fn decode(&mut self, received: &mut Heard) -> Result<(), String> {
+    /// Consumes the complete messages in `input`. Until the peer is identified, that is only its
+    /// greeting or repair request.
+    fn decode(&mut self, received: &mut Heard) -> Result<(), Malformed> {
         let mut at = 0;
         let result = loop {
             let rest = &self.input[at..];
@@ -189,15 +208,14 @@ impl ElectionLink {
                         received.lost = Some((after, before));
                     }
                     Ok(GreetingRead::Partial) => {}
-                    Err(fault) => break Err(format!("malformed handshake: {fault}")),
+                    Err(error) => break Err(Malformed::Greeting(error)),
                 }
                 break Ok(());
             }
+
             match next_frame(rest) {
                 Frame::Partial { .. } => break Ok(()),
-                Frame::BadLength(length) => {
-                    break Err(format!("invalid message length of {length} bytes"));
-                }
+                Frame::BadLength(length) => break Err(Malformed::Length(length)),
                 Frame::Whole { body, consumed } => {
                     at += consumed;
                     if let Some((status, wants_response)) = status::read_frame(body) {
@@ -208,6 +226,7 @@ impl ElectionLink {
                         self.exchange = Some((status, wants_response || was_requested));
                         continue;
                     }
+
                     match Notification::read(body) {
                         Ok(Some(notification)) => {
                             received.notifications.push(notification);
@@ -217,16 +236,17 @@ impl ElectionLink {
                             "skipped a message from {}: unknown state or length",
                             self.address
                         ),
-                        Err(fault) => {
-                            break Err(format!(
-                                "malformed message of {} bytes: {fault}",
-                                body.len()
-                            ));
+                        Err(error) => {
+                            break Err(Malformed::Message {
+                                bytes: body.len(),
+                                error,
+                            });
                         }
                     }
                 }
             }
         };
+
         self.input.drain(..at);
         result
     }
@@ -255,6 +275,7 @@ impl ElectionLink {
                 Err(error) => break Err(error),
             }
         };
+
         self.unsent.drain(..sent);
         self.is_timed_out |= result.as_ref().is_err_and(is_timeout);
         result
@@ -282,6 +303,7 @@ mod tests {
         let own = socket.local_addr().unwrap();
         socket.connect(&own).unwrap();
         socket.set_nonblocking(true).unwrap();
+
         let stage = Stage::Dialling(ServerId(1));
         let link = ElectionLink::new(
             std::net::TcpStream::from(socket).into(),
@@ -289,6 +311,7 @@ mod tests {
             stage,
             None,
         );
+
         assert_eq!(
             link.dialled().unwrap().unwrap_err().kind(),
             ErrorKind::ConnectionRefused

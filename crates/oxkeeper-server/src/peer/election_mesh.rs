@@ -1,9 +1,9 @@
-//! The election connections: one for each pair of servers, opened by the one with the larger ID
-//! (EL014-EL017).
+//! The election connections: one for each pair of servers, opened by the one with the larger ID,
+//! as in ZooKeeper.
 //!
 //! Sending to a member without a connection dials it at once. A server with a smaller ID only sends
 //! its greeting, closes the connection and is dialled back. Each member's queue holds only the
-//! newest message, and the last one sent is repeated on a new connection (EL031). Zab is notified
+//! newest message, and the last one sent is repeated on a new connection. Zab is notified
 //! at once when a connection opens or closes, and when a dial to a previously connected server
 //! fails.
 //!
@@ -51,17 +51,20 @@ struct Peer {
     dial: Option<Dial>,
     /// The peer has been sent a greeting, and should dial back by this time.
     dial_back_by: Option<Instant>,
+    /// Failed dials since the last open connection.
     failures: u32,
     /// The peer has been connected before.
     was_connected: bool,
     redial_at: Option<Instant>,
-    /// The addresses in its greeting, used if it is not in the membership (EL007).
-    greeted: Vec<PeerAddress>,
+    /// The addresses in its greeting, used if it is not in the membership.
+    greeting_addresses: Vec<PeerAddress>,
 }
 
 /// A dial in progress, to all of a member's addresses in parallel. The first connection wins.
 struct Dial {
+    /// Identifies the dial, so that a late result of an earlier one is ignored.
     number: u64,
+    /// The slots of the connections that are being established.
     links: Vec<usize>,
     /// Pending name lookups.
     names: usize,
@@ -70,15 +73,17 @@ struct Dial {
 
 pub struct Mesh {
     shared: Arc<PeerShared>,
+    /// All connections. A connection's slot is also its poll token.
     links: Slab<ElectionLink>,
     peers: BTreeMap<ServerId, Peer>,
-    /// The next ID to assign to an observer that has none (EL009).
+    /// The next ID to assign to an observer that has none.
     next_observer_id: i64,
+    /// The number of the latest dial.
     dials: u64,
     /// Events for the core, submitted once per wake-up.
     out: Vec<CoreMessage>,
     /// Links with input left over from their last turn.
-    again: Vec<usize>,
+    unread: Vec<usize>,
     exchanges: Exchanges,
 }
 
@@ -91,7 +96,7 @@ impl Mesh {
             next_observer_id: -1,
             dials: 0,
             out: Vec::new(),
-            again: Vec::new(),
+            unread: Vec::new(),
             exchanges: Exchanges::default(),
         }
     }
@@ -109,6 +114,7 @@ impl Mesh {
         if to == self.me() {
             return;
         }
+
         let peer = self.peers.entry(to).or_default();
         peer.queued = Some(frame);
         match peer.link {
@@ -145,6 +151,7 @@ impl Mesh {
                 .expect("SASL exchanges take at most half of the limit");
             self.close(registry, oldest, "too many pending handshakes");
         }
+
         let deadline = Instant::now() + self.shared.options.greeting_timeout;
         self.register(
             registry,
@@ -163,6 +170,7 @@ impl Mesh {
             );
             return None;
         }
+
         entry.insert(link);
         Some(slot)
     }
@@ -172,6 +180,7 @@ impl Mesh {
         let Some(link) = self.links.get_mut(slot) else {
             return;
         };
+
         match link.stage {
             Stage::Dialling(server) => match link.dialled() {
                 None => {}
@@ -187,10 +196,12 @@ impl Mesh {
         }
     }
 
+    /// Reads for one turn. With SASL, a greeting has no effect until the peer has authenticated.
     fn read(&mut self, registry: &Registry, slot: usize) {
         let Some(link) = self.links.get_mut(slot) else {
             return;
         };
+
         let received = link.hear();
         if self.shared.auth.is_enabled() && (received.greeting.is_some() || received.lost.is_some())
         {
@@ -203,37 +214,44 @@ impl Mesh {
             }
             return;
         }
+
         self.on_received(registry, slot, received);
     }
 
+    /// Acts on what one turn of reading has decoded.
     fn on_received(&mut self, registry: &Registry, slot: usize, received: Heard) {
         if received.more {
-            self.again.push(slot);
+            self.unread.push(slot);
         }
+
         if let Some(greeting) = received.greeting {
             return self.on_greeting(registry, slot, greeting);
         }
+
         if let Some((after, before)) = received.lost {
             if let Some(link) = self.deregister(registry, slot) {
-                lost_txns::answer(&self.shared, link.socket, link.address, after, before);
+                lost_txns::serve_request(&self.shared, link.socket, link.address, after, before);
             }
             return;
         }
+
         if let Stage::Open(from) = self.links[slot].stage {
             self.on_messages(slot, from, received.notifications);
         }
-        if let Some(why) = received.end.filter(|_| self.links.contains(slot)) {
-            self.close(registry, slot, &why);
+        if let Some(reason) = received.end.filter(|_| self.links.contains(slot)) {
+            self.close(registry, slot, &reason);
         }
     }
 
-    /// Handles a peer's greeting.
+    /// Keeps an accepted connection if the peer has the larger ID. Otherwise closes it and dials
+    /// back.
     fn on_greeting(&mut self, registry: &Registry, slot: usize, greeting: Greeting) {
         let mut server = greeting.server;
         if server == OBSERVER_WITHOUT_ID {
             server = ServerId(self.next_observer_id);
             self.next_observer_id -= 1;
         }
+
         if server == self.me() {
             return self.close(
                 registry,
@@ -241,40 +259,45 @@ impl Mesh {
                 "the peer uses this server's id: two servers have the same myid",
             );
         }
+
         let directory = self.shared.directory.get();
-        if let Err(why) = directory.check_certificate(server, &self.links[slot].socket) {
-            return self.close(registry, slot, &why);
+        if let Err(reason) = directory.check_certificate(server, &self.links[slot].socket) {
+            return self.close(registry, slot, &reason.to_string());
         }
+
         let non_members = self
             .peers
             .keys()
             .filter(|id| !directory.is_member(**id))
             .count();
-        if !directory.is_member(server)
-            && !self.peers.contains_key(&server)
-            && non_members >= ELECTION_STRANGERS_MAX
-        {
+        let is_new_non_member = !directory.is_member(server) && !self.peers.contains_key(&server);
+        if is_new_non_member && non_members >= ELECTION_STRANGERS_MAX {
             return self.close(
                 registry,
                 slot,
                 "too many connections from servers outside the membership",
             );
         }
+
         if server > self.me() {
             return self.open(registry, slot, server);
         }
+
         // The peer has no connection to this server, so any existing one is stale.
-        let places = greeting
+        let endpoints = greeting
             .addresses
             .iter()
             .filter_map(|text| PeerAddress::parse(text));
         let peer = self.peers.entry(server).or_default();
-        peer.greeted = places.filter(|place| !place.is_wildcard()).collect();
+        peer.greeting_addresses = endpoints
+            .filter(|endpoint| !endpoint.is_wildcard())
+            .collect();
         let old = peer.link.take();
-        self.forget(registry, slot);
+        self.discard(registry, slot);
         if let Some(old) = old {
-            self.forget(registry, old);
+            self.discard(registry, old);
         }
+
         self.dial(registry, server);
     }
 
@@ -288,7 +311,8 @@ impl Mesh {
             server.0,
             link.address
         );
-        self.tune(slot);
+        self.set_socket_options(slot);
+
         let peer = self.peers.entry(server).or_default();
         let old = peer.link.replace(slot);
         let dial = peer.dial.take();
@@ -296,25 +320,30 @@ impl Mesh {
         peer.redial_at = None;
         peer.dial_back_by = None;
         peer.was_connected = true;
+
+        // The last message may have been lost with the previous connection.
         if peer.queued.is_none() {
             peer.queued = peer.sent.clone();
         }
+
         for other in old
             .into_iter()
             .chain(dial.into_iter().flat_map(|dial| dial.links))
         {
-            self.forget(registry, other);
+            self.discard(registry, other);
         }
+
         self.out.push(to_core(Event::ElectionLink {
             peer: server,
             up: true,
         }));
         self.flush(registry, slot);
+
         if let Some(link) = self.links.get_mut(slot) {
             let rest = link.hear_rest();
             self.on_received(registry, slot, rest);
             // Input that arrived with the greeting raises no further event.
-            self.again.push(slot);
+            self.unread.push(slot);
         }
     }
 
@@ -330,6 +359,7 @@ impl Mesh {
             .peers
             .get_mut(&server)
             .expect("an open connection has a peer");
+
         let sent = loop {
             match link.flush() {
                 Err(error) => break Err(error),
@@ -343,6 +373,7 @@ impl Mesh {
                 },
             }
         };
+
         if let Err(error) = sent {
             self.close(registry, slot, &format!("write failed: {error}"));
         }
@@ -356,16 +387,19 @@ impl Mesh {
         if peer.link.is_some() || peer.dial.is_some() || peer.dial_back_by.is_some() {
             return;
         }
+
         peer.redial_at = None;
         self.dials += 1;
         let number = self.dials;
-        let mut places = self.shared.directory.get().election_places(server);
-        if places.is_empty() {
-            places = peer.greeted.clone();
+
+        let mut endpoints = self.shared.directory.get().election_places(server);
+        if endpoints.is_empty() {
+            endpoints = peer.greeting_addresses.clone();
         }
-        let (literal, names): (Vec<_>, Vec<_>) = places
+
+        let (literal, names): (Vec<_>, Vec<_>) = endpoints
             .into_iter()
-            .partition(|place| place.literal().is_some());
+            .partition(|endpoint| endpoint.literal().is_some());
         let last_error = "no address is known".to_string();
         peer.dial = Some(Dial {
             number,
@@ -373,31 +407,36 @@ impl Mesh {
             names: names.len(),
             last_error,
         });
-        for place in names {
-            self.look_up(server, number, place);
+
+        for endpoint in names {
+            self.look_up(server, number, endpoint);
         }
-        for place in &literal {
-            let address = place.literal().expect("partitioned above");
-            self.connect(registry, server, &place.host, address);
+        for endpoint in &literal {
+            let address = endpoint.literal().expect("partitioned above");
+            self.connect(registry, server, &endpoint.host, address);
         }
-        self.check_dial(server);
+
+        self.fail_dial_if_exhausted(server);
     }
 
     /// Resolves on a new thread, because lookups block.
-    fn look_up(&self, server: ServerId, dial: u64, place: PeerAddress) {
+    fn look_up(&self, server: ServerId, dial: u64, endpoint: PeerAddress) {
         let shared = self.shared.clone();
-        let host = place.host.clone();
+        let host = endpoint.host.clone();
         let work = move || {
-            let found = place.look_up().map_err(|error| format!("{place}: {error}"));
+            let found = endpoint
+                .look_up()
+                .map_err(|error| format!("{endpoint}: {error}"));
             shared.tell(|inbox| {
                 inbox.resolved.push(Resolved {
                     server,
                     dial,
-                    host: place.host,
+                    host: endpoint.host,
                     found,
                 })
             });
         };
+
         if let Err(error) = self.shared.core.supervisor.spawn("name-lookup", work) {
             let found = Err(format!("cannot start a thread for the DNS lookup: {error}"));
             self.shared.tell(|inbox| {
@@ -424,6 +463,7 @@ impl Mesh {
         if dial.number != resolved.dial {
             return;
         }
+
         dial.names -= 1;
         match resolved.found {
             Ok(addresses) => {
@@ -431,11 +471,13 @@ impl Mesh {
                     .into_iter()
                     .for_each(|address| self.connect(registry, server, &resolved.host, address));
             }
-            Err(why) => dial.last_error = why,
+            Err(reason) => dial.last_error = reason,
         }
-        self.check_dial(server);
+
+        self.fail_dial_if_exhausted(server);
     }
 
+    /// Adds a connection attempt to the dial in progress.
     fn connect(&mut self, registry: &Registry, server: ServerId, host: &str, address: SocketAddr) {
         let deadline = Instant::now() + self.shared.options.election_connect_timeout;
         let socket = TcpStream::begin_connect(address);
@@ -447,6 +489,7 @@ impl Mesh {
                 ElectionLink::new(socket, address, Stage::Dialling(server), Some(deadline)),
             )
         });
+
         let peer = self.peers.get_mut(&server).expect("a dial is in progress");
         let dial = peer.dial.as_mut().expect("a dial is in progress");
         match registered {
@@ -457,7 +500,7 @@ impl Mesh {
     }
 
     /// Fails a dial that has no pending lookups or connections left.
-    fn check_dial(&mut self, server: ServerId) {
+    fn fail_dial_if_exhausted(&mut self, server: ServerId) {
         let Some(peer) = self.peers.get_mut(&server) else {
             return;
         };
@@ -468,21 +511,23 @@ impl Mesh {
         {
             return;
         }
+
         let dial = peer.dial.take().expect("checked above");
         if peer.failures == 0 {
-            let places = self.shared.directory.get().election_places(server);
-            let places = if places.is_empty() {
-                &peer.greeted
+            let endpoints = self.shared.directory.get().election_places(server);
+            let endpoints = if endpoints.is_empty() {
+                &peer.greeting_addresses
             } else {
-                &places
+                &endpoints
             };
             tracing::warn!(
                 "Cannot open channel to {} at election address {}: {}",
                 server.0,
-                list(places),
+                list(endpoints),
                 dial.last_error
             );
         }
+
         self.on_unreachable(server);
     }
 
@@ -498,10 +543,12 @@ impl Mesh {
                 up: false,
             }));
         }
+
         if !is_member {
             self.peers.remove(&server);
             return;
         }
+
         let pause = REDIAL_MIN
             .saturating_mul(1 << peer.failures.min(16))
             .min(REDIAL_MAX);
@@ -509,13 +556,16 @@ impl Mesh {
         peer.redial_at = peer.queued.is_some().then(|| Instant::now() + pause);
     }
 
+    /// One attempt of a dial has succeeded. Drops the others and sends the greeting, followed by
+    /// SASL if that is configured.
     fn on_connected(&mut self, registry: &Registry, slot: usize, server: ServerId) {
         let peer = self.peers.get_mut(&server).expect("a dial is in progress");
         let dial = peer.dial.take().expect("a dialling link belongs to a dial");
         dial.links
             .into_iter()
             .filter(|other| *other != slot)
-            .for_each(|other| self.forget(registry, other));
+            .for_each(|other| self.discard(registry, other));
+
         let mut greeting = Vec::new();
         let addresses = self
             .shared
@@ -527,20 +577,35 @@ impl Mesh {
             addresses,
         }
         .write(&mut greeting);
+
         if !self.shared.auth.initiates() {
             self.links[slot].put(&greeting);
             return self.on_introduced(registry, slot, server);
         }
+
+        self.authenticate_dialled(registry, slot, server, greeting);
+    }
+
+    /// Hands a dialled connection to a thread that sends the greeting and runs SASL. It comes back
+    /// through [`Mesh::on_authenticated`].
+    fn authenticate_dialled(
+        &mut self,
+        registry: &Registry,
+        slot: usize,
+        server: ServerId,
+        greeting: Vec<u8>,
+    ) {
         let link = self
             .deregister(registry, slot)
             .expect("it has just connected");
         let peer = self.peers.get_mut(&server).expect("a dial is in progress");
-        let places = self.shared.directory.get().election_places(server);
-        let host = places
+        let endpoints = self.shared.directory.get().election_places(server);
+        let host = endpoints
             .first()
-            .or(peer.greeted.first())
-            .map(|place| place.host.clone())
+            .or(peer.greeting_addresses.first())
+            .map(|endpoint| endpoint.host.clone())
             .unwrap_or_default();
+
         // The dial continues under a new number, so that late name lookups are ignored.
         self.dials += 1;
         peer.dial = Some(Dial {
@@ -549,6 +614,7 @@ impl Mesh {
             names: 0,
             last_error: String::new(),
         });
+
         let purpose = Purpose::Dialled {
             server,
             host,
@@ -582,9 +648,8 @@ impl Mesh {
                     .greeting
                     .as_ref()
                     .and_then(|greeting| self.peers.get(&greeting.server)?.link);
-                if open.is_none_or(|open| self.links[open].since <= link.since)
-                    && let Some(slot) = self.register(registry, link)
-                {
+                let is_newest = open.is_none_or(|open| self.links[open].since <= link.since);
+                if is_newest && let Some(slot) = self.register(registry, link) {
                     self.on_received(registry, slot, received);
                 }
             }
@@ -596,12 +661,14 @@ impl Mesh {
                 if current.is_none() {
                     return;
                 }
+
                 let link = link.inspect_err(|error| {
                     tracing::warn!("Cannot open channel to {} at {error}", server.0)
                 });
                 let Some(slot) = link.ok().and_then(|link| self.register(registry, link)) else {
                     return self.on_unreachable(server);
                 };
+
                 self.links[slot].since = Instant::now();
                 self.on_introduced(registry, slot, server);
             }
@@ -613,28 +680,30 @@ impl Mesh {
         if server < self.shared.options.me {
             return self.open(registry, slot, server);
         }
+
         self.links[slot].stage = Stage::Parting(server);
         let peer = self.peers.get_mut(&server).expect("a dial is in progress");
         peer.dial_back_by = Some(Instant::now() + DIAL_BACK_WAIT);
         self.finish_greeting(registry, slot);
     }
 
-    fn on_dial_error(&mut self, registry: &Registry, slot: usize, server: ServerId, why: &str) {
+    fn on_dial_error(&mut self, registry: &Registry, slot: usize, server: ServerId, reason: &str) {
         let address = self.links[slot].address;
-        self.forget(registry, slot);
-        self.dial_failed(slot, server, &format!("{address}: {why}"));
+        self.discard(registry, slot);
+        self.dial_failed(slot, server, &format!("{address}: {reason}"));
     }
 
-    fn dial_failed(&mut self, slot: usize, server: ServerId, why: &str) {
+    /// Records the failure of one attempt, whose link has already been removed.
+    fn dial_failed(&mut self, slot: usize, server: ServerId, reason: &str) {
         if let Some(dial) = self
             .peers
             .get_mut(&server)
             .and_then(|peer| peer.dial.as_mut())
         {
             dial.links.retain(|other| *other != slot);
-            dial.last_error = why.to_owned();
+            dial.last_error = reason.to_owned();
         }
-        self.check_dial(server);
+        self.fail_dial_if_exhausted(server);
     }
 
     /// Flushes the greeting to a member with a larger ID, then closes the connection.
@@ -644,24 +713,29 @@ impl Mesh {
         };
         match link.flush() {
             Ok(()) if !link.is_flushed() => {}
-            Ok(()) | Err(_) => self.forget(registry, slot),
+            Ok(()) | Err(_) => self.discard(registry, slot),
         }
     }
 
     // ---- closing
 
     /// Closes a link that ended unexpectedly, and logs the reason.
-    fn close(&mut self, registry: &Registry, slot: usize, why: &str) {
+    fn close(&mut self, registry: &Registry, slot: usize, reason: &str) {
         let ElectionLink {
             stage,
             address,
             is_timed_out,
             ..
         } = self.links[slot];
-        self.forget(registry, slot);
+        self.discard(registry, slot);
+
         match stage {
-            Stage::Dialling(server) => self.dial_failed(slot, server, &format!("{address}: {why}")),
-            Stage::Nameless => tracing::info!("closed an election connection of {address}: {why}"),
+            Stage::Dialling(server) => {
+                self.dial_failed(slot, server, &format!("{address}: {reason}"))
+            }
+            Stage::Nameless => {
+                tracing::info!("closed an election connection of {address}: {reason}")
+            }
             Stage::Parting(_) => {}
             Stage::Open(server) => {
                 let peer = self
@@ -672,8 +746,9 @@ impl Mesh {
                     return;
                 }
                 peer.link = None;
+
                 let text = format!(
-                    "closed the election connection with server {} at {address}: {why}",
+                    "closed the election connection with server {} at {address}: {reason}",
                     server.0
                 );
                 if is_timed_out {
@@ -686,21 +761,23 @@ impl Mesh {
                 } else {
                     tracing::info!("{text}");
                 }
-                let waits = peer.queued.is_some() || is_timed_out;
+
+                let must_redial = peer.queued.is_some() || is_timed_out;
                 self.out.push(to_core(Event::ElectionLink {
                     peer: server,
                     up: false,
                 }));
                 if !self.is_member(server) {
                     self.peers.remove(&server);
-                } else if waits {
+                } else if must_redial {
                     self.dial(registry, server);
                 }
             }
         }
     }
 
-    fn forget(&mut self, registry: &Registry, slot: usize) {
+    /// Closes a link without logging it or notifying Zab.
+    fn discard(&mut self, registry: &Registry, slot: usize) {
         drop(self.deregister(registry, slot));
     }
 
@@ -722,11 +799,13 @@ impl Mesh {
                 self.on_authenticated(registry, purpose, link);
             }
         }
-        for slot in std::mem::take(&mut self.again) {
+
+        for slot in std::mem::take(&mut self.unread) {
             if self.links.contains(slot) {
                 self.on_event(registry, slot);
             }
         }
+
         let due = |at: Option<Instant>| at.is_some_and(|at| at <= now);
         let late: Vec<usize> = self
             .links
@@ -737,6 +816,7 @@ impl Mesh {
         for slot in late {
             self.on_deadline(registry, slot, now);
         }
+
         let ids: Vec<ServerId> = self.peers.keys().copied().collect();
         for server in ids {
             let Some(peer) = self.peers.get_mut(&server) else {
@@ -749,14 +829,16 @@ impl Mesh {
                 self.dial(registry, server);
             }
         }
+
         self.send_statuses(registry);
     }
 
     /// When [`Mesh::on_time`] must next run.
     pub fn next_time(&self) -> Option<Instant> {
-        if !self.again.is_empty() {
+        if !self.unread.is_empty() {
             return Some(Instant::now());
         }
+
         let links = self.links.iter().filter_map(|(_, link)| link.deadline);
         let peers = self
             .peers

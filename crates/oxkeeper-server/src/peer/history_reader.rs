@@ -1,4 +1,4 @@
-//! Reads the log for a learner that is too far behind for Zab's in-memory window (QP064).
+//! Reads the log for a learner that is too far behind for Zab's in-memory window.
 
 use super::catch_up::held_bytes;
 use super::shared::PeerShared;
@@ -29,6 +29,7 @@ pub fn begin(shared: &Arc<PeerShared>, link: LinkId, after: Zxid) {
     }
 }
 
+/// Sends the result to the core, after making room for it in the link's send queue.
 fn report(
     shared: &PeerShared,
     link: LinkId,
@@ -39,12 +40,14 @@ fn report(
         tracing::warn!("cannot read the log after {after}; sending a snapshot instead: {error}");
         None
     });
+
     if let Some(txns) = &txns {
         let bytes = txns.iter().map(|(_, txn)| txn.len() + 64).sum();
         if let Some(link) = lock(&shared.links).get(&link) {
             link.allow(bytes);
         }
     }
+
     shared
         .core
         .enqueue(to_core(Event::HistoryRead { link, after, txns }));
@@ -60,17 +63,20 @@ fn read(shared: &PeerShared, after: Zxid) -> StorageResult<Option<Vec<(Zxid, Txn
     let bytes_max = (newest as f64 * shared.options.history_factor) as u64;
     // Both members hold all of them at once, and the leader also in encoded form.
     let mut room = shared.core.memory.lag_max() / 2;
+
     let through = Zxid(server.history.synced.load(Acquire));
     let mut log = LogReader::open(server.disk.clone(), &server.files.dirs.logs, after)?
         .with_snapshots(&snapshots);
     let mut txns = Vec::new();
     let mut bytes = 0;
-    let mut first = true;
+    let mut is_first = true;
+
     while let Some(record) = log.read_next()? {
         if record.zxid > through {
             break;
         }
-        if std::mem::take(&mut first) {
+
+        if std::mem::take(&mut is_first) {
             if record.zxid == after {
                 continue;
             }
@@ -78,6 +84,7 @@ fn read(shared: &PeerShared, after: Zxid) -> StorageResult<Option<Vec<(Zxid, Txn
                 return Ok(None);
             }
         }
+
         bytes += record.body.len() as u64;
         // Without a snapshot, or with a factor of 0, there is no limit
         // (`ZKDatabase.getProposalsFromTxnLog`).
@@ -90,7 +97,8 @@ fn read(shared: &PeerShared, after: Zxid) -> StorageResult<Option<Vec<(Zxid, Txn
         room = left;
         txns.push((record.zxid, TxnBytes::copy_from_slice(&record.body)));
     }
-    Ok((!first).then_some(txns))
+
+    Ok((!is_first).then_some(txns))
 }
 
 /// Whether `first` is the first transaction ever, of a standalone server or of the first leader.

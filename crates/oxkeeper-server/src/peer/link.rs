@@ -157,6 +157,7 @@ impl PeerLink {
         (queue.items.len(), queue.unsent_bytes())
     }
 
+    /// Whether the learner has yet to identify itself.
     pub fn is_nameless(&self) -> bool {
         self.unidentified.load(Relaxed)
     }
@@ -206,6 +207,7 @@ impl PeerLink {
                 }
                 _ => {}
             }
+
             if let Some((_, held)) = &mut queue.catching_up
                 && let Packet::Proposal { txn, .. } | Packet::Inform { txn, .. } = packet
             {
@@ -217,6 +219,7 @@ impl PeerLink {
             if self.side != Side::Leader && queue.held.hold(packet, ahead) {
                 return;
             }
+
             match status.filter(|_| is_handshake(packet)) {
                 Some(status) => {
                     write_handshake(packet, &status.for_peer(peer), queue.fresh.encoded())
@@ -264,6 +267,8 @@ impl PeerLink {
             queue.fresh.clear();
             return false;
         }
+
+        // A direct write must not overtake what the writer thread still has to send.
         let mut sent = 0;
         if queue.items.is_empty() && !queue.writing {
             let Queue { fresh, window, .. } = &mut *queue;
@@ -290,12 +295,14 @@ impl PeerLink {
                 }
             }
         }
+
         queue.defer_fresh(sent);
         let waiting = queue.unsent_bytes();
         let max = queue.limit(self.side);
         let lag = queue.catching_up.map_or(waiting as u64, |(_, held)| held);
         let lacks_memory = self.side == Side::Leader && queue.lacks_memory(memory);
         drop(queue);
+
         if lacks_memory {
             tracing::warn!(
                 "closing the connection with {}: it lags by {lag} bytes, and memory is short \
@@ -311,6 +318,7 @@ impl PeerLink {
             );
             self.shut_down();
         }
+
         self.wake.notify_one();
         true
     }
@@ -334,11 +342,12 @@ impl PeerLink {
     }
 
     /// Flushes without blocking, and closes. The core gets no `LinkClosed`.
-    pub fn close(&self, why: &LinkEnd) {
+    pub fn close(&self, reason: &LinkEnd) {
         self.closed.store(true, Relaxed);
         self.flush();
         self.shut_down();
-        match why {
+
+        match reason {
             LinkEnd::RoleOver => {
                 tracing::info!(
                     "closed the connection with {}: this server changed its role",
@@ -374,8 +383,8 @@ impl PeerLink {
                  requesting a snapshot instead",
                 self.peer()
             ),
-            LinkEnd::Misbehaved(how) => {
-                tracing::warn!("closed the connection with {}: {how}", self.peer())
+            LinkEnd::Misbehaved(violation) => {
+                tracing::warn!("closed the connection with {}: {violation}", self.peer())
             }
         }
     }
@@ -399,6 +408,7 @@ impl PeerLink {
                 queue.writing = true;
                 return Some(item);
             }
+
             queue.image_taken = 0;
             queue = self
                 .wake
@@ -480,6 +490,8 @@ impl Queue {
                 .is_some_and(|at| now - at < PROGRESS_TIMEOUT)
     }
 
+    /// The strictest of three pauses: for the memory of a follower that is catching up, for the
+    /// queue's limit, and for this server's memory. Observers cause none.
     fn needed_pause(&self, memory: &MemoryState, now: Instant) -> WritePause {
         let for_learner = match self.catching_up {
             Some((since, held)) if self.is_follower => {
@@ -508,12 +520,14 @@ impl Queue {
         for_link.max(pause_for(live, memory_max))
     }
 
+    /// The unsent bytes beyond which the link is closed.
+    ///
     /// Uncommitted proposals are no sign of lag: the quorum may be waiting for this very follower.
     fn limit(&self, side: Side) -> usize {
-        let live = if side == Side::Leader
+        let is_lagging = side == Side::Leader
             && self.waiting > LAG_BYTES_MAX
-            && !self.is_progressing_follower(Instant::now())
-        {
+            && !self.is_progressing_follower(Instant::now());
+        let live = if is_lagging {
             LINK_BYTES_MAX.min(LAG_BYTES_MAX + self.uncommitted.iter().sum::<usize>())
         } else {
             LINK_BYTES_MAX
@@ -521,16 +535,22 @@ impl Queue {
         live + self.allowance + self.image_taken
     }
 
+    /// Whether the queued committed data exceeds the memory for lagging learners, or a learner that
+    /// is catching up would have to hold more than twice that much.
     fn lacks_memory(&self, memory: &MemoryState) -> bool {
         let excess =
             (self.waiting.saturating_sub(self.allowance) as u64).saturating_sub(memory.lag_max());
-        excess > 0 && excess > self.uncommitted.iter().sum::<usize>() as u64
+        let is_queue_too_large =
+            excess > 0 && excess > self.uncommitted.iter().sum::<usize>() as u64;
+
+        is_queue_too_large
             || self
                 .catching_up
                 .is_some_and(|(_, held)| held / 2 > memory.lag_max())
     }
 
-    /// Earlier requests may still be in `fresh`, whose flush wakes the writer again.
+    /// Takes the oldest held requests, unless earlier ones may still be in `fresh`, whose flush
+    /// wakes the writer again.
     fn release_held(&mut self) -> Option<Item> {
         if !self.fresh.is_empty() {
             return None;
@@ -547,9 +567,11 @@ impl Queue {
         if self.fresh.is_empty() {
             return;
         }
+
         let mut rest = self.fresh.take_after(sent);
         self.waiting += rest.len();
         self.metrics.deferred(rest.len());
+
         match self.items.back_mut() {
             Some(Item::Bytes(last)) if last.len() + rest.len() <= COALESCED_BYTES_MAX => {
                 last.append(&mut rest)
@@ -612,12 +634,14 @@ mod tests {
         link.image_taken(LINK_BYTES_MAX);
         lock(&link.queue).waiting = 2 * LINK_BYTES_MAX - 100;
         send(&link);
+
         peer.set_nonblocking(true).unwrap();
         assert_eq!(
             peer.read(&mut [0; 1]).unwrap_err().kind(),
             ErrorKind::WouldBlock,
             "it is open"
         );
+
         peer.set_nonblocking(false).unwrap();
         lock(&link.queue).waiting = 2 * LINK_BYTES_MAX;
         send(&link);
@@ -768,12 +792,14 @@ mod tests {
             txn: vec![0; 1000].into(),
         });
         link.flush();
+
         peer.set_nonblocking(true).unwrap();
         assert_eq!(
             peer.read(&mut [0; 1]).unwrap_err().kind(),
             ErrorKind::WouldBlock,
             "still open"
         );
+
         peer.set_nonblocking(false).unwrap();
         link.put(&Packet::Commit { zxid: Zxid(1) });
         link.flush();

@@ -46,16 +46,19 @@ pub fn start(
         .map(MessageTracker::new);
     let link = Arc::new(link);
     let intake = Arc::new(Intake::new(shared, &link));
+
     lock(&shared.links).insert(id, link.clone());
     let supervisor = &shared.core.supervisor;
     // A halt shuts down only the links that were registered by then.
     if supervisor.is_halted() {
         link.shut_down();
     }
+
     if side != Side::Leader {
         shared.core.open_inlet(id, intake.clone());
     }
     announce();
+
     let writer = {
         let shared = shared.clone();
         let link = link.clone();
@@ -69,6 +72,7 @@ pub fn start(
         let read = move || finish(&shared, &link, &intake.read_or_visit());
         supervisor.spawn(format!("link-{}-in", id.0), read)
     };
+
     if let Err(error) = writer.and(reader) {
         tracing::error!("cannot start a thread for the connection with {address}: {error}");
         link.shut_down();
@@ -79,6 +83,8 @@ pub fn start(
 
 // ---- the writer thread
 
+/// Sends queued items until the link ends. Every snapshot is reported as `ImageSent`, even a failed
+/// or unsent one, so that the core releases its image.
 fn write_all(shared: &PeerShared, link: &PeerLink) {
     while let Some(item) = link.next_item() {
         let written = match item {
@@ -89,6 +95,7 @@ fn write_all(shared: &PeerShared, link: &PeerLink) {
                 written
             }
         };
+
         match &written {
             Err(error) if error.kind() == ErrorKind::WouldBlock => {
                 let pause = shared.options.snapshot_pause_max.as_millis();
@@ -107,6 +114,7 @@ fn write_all(shared: &PeerShared, link: &PeerLink) {
         }
         link.written(written.is_ok());
     }
+
     for item in link.unsent() {
         if let Item::Image { image, .. } = item {
             shared.core.enqueue(ReplicaEvent::ImageSent { image });
@@ -148,32 +156,37 @@ fn write_image(
     generation: u64,
 ) -> io::Result<()> {
     let server = &shared.server;
-    let gone = || {
+    let abandoned = || {
         io::Error::other(
             "the snapshot was abandoned, because memory is short or the state was replaced",
         )
     };
+
     // A learner that reads nothing for this long has failed. Only this thread blocks on writes.
     let timeout = Some(shared.options.snapshot_pause_max).filter(|pause| !pause.is_zero());
     link.socket.set_write_timeout(timeout)?;
+
     let mut cursor = {
         let state = server.handover.read();
         if server.history.generation() != generation || !state.tree.has_image(image) {
-            return Err(gone());
+            return Err(abandoned());
         }
         state.tree.image_cursor(image)
     };
+
     let piece_bytes = server.files.image_piece_bytes;
     let mut piece = Vec::with_capacity(2 * piece_bytes);
     let mut progress = ImageProgress::More;
     let mut sent = 0;
+
+    // Each piece is copied under the read lock and sent without it, so writes continue.
     while progress != ImageProgress::Done {
         piece.clear();
         server.handover.raw_lock().yield_to_waiters();
         {
             let state = server.handover.read();
             if server.history.generation() != generation || !state.tree.has_image(image) {
-                return Err(gone());
+                return Err(abandoned());
             }
             progress = read_piece(
                 &shared.core,
@@ -183,12 +196,15 @@ fn write_image(
                 piece_bytes,
             );
         }
+
         write_paced(link, &piece, timeout, PeerLink::image_taken)?;
         sent += piece.len();
     }
+
     let mut signature = (SNAP_SIGNATURE.len() as u32).to_be_bytes().to_vec();
     signature.extend_from_slice(SNAP_SIGNATURE.as_bytes());
     (&link.socket).write_all(&signature)?;
+
     // From here on, Zab's timeouts apply.
     link.socket.set_write_timeout(None)?;
     link.image_sent();
@@ -199,14 +215,15 @@ fn write_image(
 // ---- the reader thread
 
 /// Unregisters a link that has ended, and notifies the core unless the core closed it.
-fn finish(shared: &PeerShared, link: &PeerLink, why: &str) {
+fn finish(shared: &PeerShared, link: &PeerLink, reason: &str) {
     lock(&shared.links).remove(&link.id);
     shared.core.close_inlet(link.id);
     if let Some(tracker) = &link.stats.tracker {
         tracker.log(link.peer());
     }
+
     if link.end() {
-        tracing::info!("the connection with {} has ended: {why}", link.peer());
+        tracing::info!("the connection with {} has ended: {reason}", link.peer());
         shared
             .core
             .enqueue(to_core(Event::LinkClosed { link: link.id }));

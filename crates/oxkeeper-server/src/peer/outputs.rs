@@ -21,7 +21,7 @@ use oxkeeper_replica::output::PeerOutput;
 use oxkeeper_types::ensemble::{Ensemble, HostPort, MemberRules};
 use oxkeeper_types::history::MemberStatus;
 use oxkeeper_types::{Millis, ServerId, Zxid, path};
-use oxkeeper_zab::{LinkId, Members, Notice, RoleChange};
+use oxkeeper_zab::{LinkEnd, LinkId, Members, Notice, RoleChange};
 use std::collections::BTreeMap;
 
 pub struct Peers {
@@ -65,6 +65,7 @@ fn warn_of_overridden_membership(shared: &PeerShared) {
     if shared.options.members_file.is_none() {
         return;
     }
+
     let state = shared.server.handover.read();
     let text = state
         .tree
@@ -82,6 +83,7 @@ fn warn_of_overridden_membership(shared: &PeerShared) {
     let Some(logged) = logged.filter(|logged| logged.version() != Zxid::ZERO) else {
         return;
     };
+
     let directory = &shared.options.directory;
     if ![&directory.members, &directory.proposed]
         .iter()
@@ -111,6 +113,7 @@ impl Peers {
                 .get_or_init(|| tls.context.clone());
         }
         warn_of_overridden_membership(&shared);
+
         Peers {
             observed: None,
             events: RoleEvents::new(shared.options.me, shared.first_membership),
@@ -139,18 +142,21 @@ impl Peers {
             file.store(&members, &self.shared.core.supervisor);
         }
         self.events.on_membership(&self.shared, &members.active);
+
         let me = members
             .active
             .member(self.shared.options.me)
             .filter(|me| !me.client_from_static);
         let client = me.and_then(|me| me.client.clone());
+
         let before = self.shared.directory.get();
-        let now = self.shared.directory.get().with(&members);
-        let moved = now.own != before.own;
-        self.shared.directory.set(now);
+        let after = self.shared.directory.get().with(&members);
+        let moved = after.own != before.own;
+        self.shared.directory.set(after);
         if moved {
             self.shared.tell(|inbox| inbox.moved = true);
         }
+
         if client == self.client {
             return None;
         }
@@ -161,6 +167,7 @@ impl Peers {
     /// Executes `outputs` in order, then flushes each link once. The links in `last` are flushed
     /// after the others.
     pub fn carry_out(&mut self, outputs: &mut Vec<PeerOutput>, last: &[LinkId]) {
+        // Consecutive packets form one run. Every other output is a run of its own.
         for run in outputs
             .chunk_by(|a, b| matches!((a, b), (PeerOutput::Send { .. }, PeerOutput::Send { .. })))
         {
@@ -175,18 +182,10 @@ impl Peers {
                 } => drop(self.questions.insert(to, frame(notification))),
                 PeerOutput::DialLeader { leader } => self.dial(leader),
                 PeerOutput::Send { .. } => self.send(run),
-                PeerOutput::CloseLink { link, ref why } => {
-                    self.events.on_link_closed(why);
-                    if let Some(open) = lock(&self.shared.links).remove(&link) {
-                        let start = Instant::now();
-                        open.close(why);
-                        self.shared
-                            .metrics
-                            .quorum
-                            .socket_close_ms
-                            .add(start.elapsed().as_millis() as u64);
-                    }
-                }
+                PeerOutput::CloseLink {
+                    link,
+                    why: ref reason,
+                } => self.close_link(link, reason),
                 PeerOutput::SendImage { link, image } => {
                     match lock(&self.shared.links).get(&link) {
                         Some(open) => {
@@ -210,16 +209,30 @@ impl Peers {
                 PeerOutput::Tell(notice) => self.log_notice(notice),
             }
         }
+
         outputs.clear();
         self.events.link_end = None;
         self.handshakes.clear();
         self.flush(last);
     }
 
+    fn close_link(&mut self, link: LinkId, reason: &LinkEnd) {
+        self.events.on_link_closed(reason);
+
+        if let Some(open) = lock(&self.shared.links).remove(&link) {
+            let start = Instant::now();
+            open.close(reason);
+            let took = start.elapsed().as_millis() as u64;
+            self.shared.metrics.quorum.socket_close_ms.add(took);
+        }
+    }
+
     /// Locks each link once for a run of packets.
     fn send(&mut self, run: &[PeerOutput]) {
         let links = lock(&self.shared.links);
+        // One for each link in the run, holding that link's queue lock; `None` if it has closed.
         let mut senders = Vec::new();
+
         for output in run {
             let PeerOutput::Send { link, packet } = output else {
                 unreachable!("a run has only packets")
@@ -238,6 +251,7 @@ impl Peers {
                 });
             senders[at].1.iter_mut().for_each(|send| send(packet));
         }
+
         self.touched.extend(senders.iter().map(|(link, _)| link));
     }
 
@@ -272,7 +286,8 @@ impl Peers {
         }
     }
 
-    /// Leaves out learners that are not members: a backup, or a server that a reconfig has removed.
+    /// Records a lost learner in the journal, unless it is not a member: a backup, or a server that
+    /// a reconfig has removed.
     pub(crate) fn record_loss(&self, event: Event) {
         if event.member.is_some_and(|id| {
             self.shared
@@ -297,6 +312,8 @@ impl Peers {
         self.flow_control.next_deadline()
     }
 
+    /// Flushes the links that have new packets, reviews the write pause, and hands the election
+    /// messages to the `peers` thread.
     fn flush(&mut self, last: &[LinkId]) {
         let mut has_backlog = false;
         if !self.touched.is_empty() {
@@ -308,8 +325,10 @@ impl Peers {
                 has_backlog |= link.flush_within(&self.shared.core.memory);
             }
         }
+
         self.flow_control
             .review(&self.shared, has_backlog, self.clock);
+
         if !self.frames.is_empty() || !self.questions.is_empty() {
             self.shared.tell(|inbox| {
                 inbox.frames.append(&mut self.frames);
@@ -318,19 +337,21 @@ impl Peers {
         }
     }
 
+    /// If this server observes another leader than `leader`, then `leader` is an observer master.
     fn dial(&mut self, leader: ServerId) {
         let options = &self.shared.options;
-        let again = self.shared.directory.get().is_observer
+        let is_observer_redial = self.shared.directory.get().is_observer
             && std::mem::replace(&mut self.dialled_before, true);
         // Jitter keeps observers from all dialling at once (ZooKeeper's
         // `Observer.waitForReconnectDelay`).
-        let pause = if again {
+        let pause = if is_observer_redial {
             options
                 .observer_reconnect_delay
                 .mul_f64(self.rng.next_f64())
         } else {
             Duration::ZERO
         };
+
         let observer_port = self
             .shared
             .observer_port
@@ -345,6 +366,7 @@ impl Peers {
         } else if self.shared.observer_port.is_some() && self.observed.is_some() {
             tracing::warn!("no observer master is available; connecting to the leader");
         }
+
         self.shared.metrics.quorum.dialled.store(leader.0, Relaxed);
         learner_dial::begin_at(&self.shared, leader, master, pause);
     }
@@ -353,6 +375,7 @@ impl Peers {
         self.shared.observer_port.is_some() && self.shared.is_serving_follower.load(Relaxed)
     }
 
+    /// Publishes a new role to the peer threads, the metrics and the log.
     fn enter(&mut self, role: RoleChange) {
         self.events.on_role(&self.shared, role);
         if matches!(
@@ -373,13 +396,14 @@ impl Peers {
         );
         self.shared
             .tell(|inbox| inbox.stage = Some(Stage::of(role)));
+
         let took = self.looking_since.elapsed().as_millis();
         let metrics = &self.shared.metrics.peers;
-        if std::mem::replace(&mut self.looking, role == RoleChange::Looking)
-            && role != RoleChange::Looking
-        {
+        let was_looking = std::mem::replace(&mut self.looking, role == RoleChange::Looking);
+        if was_looking && !self.looking {
             metrics.election_ms.add(took as u64);
         }
+
         match role {
             RoleChange::Looking => {
                 learner_dial::give_up(&self.shared);

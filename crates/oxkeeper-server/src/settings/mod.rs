@@ -77,6 +77,7 @@ impl ServerSettings {
     }
 
     /// For the simulator: the bytes that a second tree and the saved nodes of snapshots may take.
+    /// Not API.
     #[doc(hidden)]
     pub fn set_memory_shares(&mut self, second_tree: u64, saved: u64) {
         self.features.fixed_shares =
@@ -85,7 +86,7 @@ impl ServerSettings {
 
     /// For a server that has its process to itself, so that all resident memory counts against its
     /// limit. `purge` returns the allocator's free pages to the system, and `on_resize` receives
-    /// each new limit in bytes.
+    /// each new limit in bytes. Not API.
     #[doc(hidden)]
     pub fn with_own_heap(mut self, purge: fn(), on_resize: fn(u64)) -> ServerSettings {
         self.features.heap = Some(features::Heap { purge, on_resize });
@@ -183,6 +184,7 @@ fn replica(config: &Configuration, seed: u64) -> Options {
     let storage = &config.storage;
     let tree = &config.tree;
     let keeps_files = keeps_files(config);
+
     Options {
         // A standalone server is server 1 regardless of myid (ZooKeeper's
         // `ZooKeeperServer.createSessionTracker`).
@@ -233,6 +235,7 @@ fn auth(security: &Security) -> AuthOptions {
     if security.session_requires_sasl && !enforced.iter().any(|s| s == "sasl") {
         enforced.push("sasl".into());
     }
+
     AuthOptions {
         digest_enabled: security.digest_enabled,
         digest_algorithm: digest_algorithm(&security.digest_algorithm),
@@ -271,6 +274,7 @@ fn client_ports(config: &Configuration) -> io::Result<ClientPortOptions> {
         .copied()
         .filter(|w| client.four_letter_words.allows(w.text()))
         .collect();
+
     Ok(ClientPortOptions {
         client_address: client
             .client_address
@@ -310,7 +314,7 @@ fn client_ports(config: &Configuration) -> io::Result<ClientPortOptions> {
     })
 }
 
-/// `globalOutstandingLimit` is divided among the followers (OP016, ZooKeeper's
+/// `globalOutstandingLimit` is divided among the followers (ZooKeeper's
 /// `getGlobalOutstandingLimit`).
 fn outstanding_max(config: &Configuration) -> usize {
     let voters = config
@@ -337,7 +341,7 @@ fn throttle(config: &ConnectionThrottle) -> ThrottleOptions {
     }
 }
 
-/// With `syncEnabled=false` an observer writes no log and no snapshots (OP006), unless a
+/// With `syncEnabled=false` an observer writes no log and no snapshots, unless a
 /// reconfiguration could make it a voter.
 fn keeps_files(config: &Configuration) -> bool {
     let skips = |of: &EnsembleConfig| {
@@ -361,6 +365,7 @@ impl FileOptions {
             digest: config.tree.digest_enabled,
             last_processed: storage.serialize_last_processed_zxid,
         };
+
         FileOptions {
             dirs: Dirs::new(&storage.data_dir, separate_log_dir),
             log: LogOptions {

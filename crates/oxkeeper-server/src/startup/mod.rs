@@ -60,6 +60,8 @@ pub(crate) fn launch<R: CoreReplica + 'static>(
     result
 }
 
+/// Sets `created` as soon as there is a context, so that the caller can join its threads after a
+/// failure.
 fn start_components<R: CoreReplica + 'static>(
     settings: ServerSettings,
     http: Option<HttpOptions>,
@@ -73,6 +75,7 @@ fn start_components<R: CoreReplica + 'static>(
     } else {
         None
     };
+
     let http = http.filter(|http| http.ports() > 0);
     let ServerSettings {
         replica: options,
@@ -85,36 +88,34 @@ fn start_components<R: CoreReplica + 'static>(
     } = settings;
 
     let clock = Clock::default();
-    let (
-        Loaded {
-            state,
-            persister,
-            replayed,
-            snapshot_wanted,
-            durable,
-            hole,
-            took,
-        },
-        classified,
-    ) = recovery::load_and_classify(
-        host.disk.clone(),
-        &files,
-        ensemble.as_ref().map(|of| of.zab.me),
-    )?;
+    let me = ensemble.as_ref().map(|of| of.zab.me);
+    let (loaded, classified) = recovery::load_and_classify(host.disk.clone(), &files, me)?;
+    let Loaded {
+        state,
+        persister,
+        replayed,
+        snapshot_wanted,
+        durable,
+        hole,
+        took,
+    } = loaded;
     let Classified {
         replay_time,
         history,
         admission,
     } = classified;
+
     let mut recovered = Recovered::default();
     recovered.durable = durable;
     recovered.admission = Some(admission);
     recovered.replayed = replayed;
     recovered.snapshot_wanted = snapshot_wanted;
+
     let mut settings = ReplicaSettings::new(options.clone());
     settings.zab = ensemble.as_ref().map(|of| of.zab.clone().into());
     features.configure_replica(&mut settings);
     let replica = build(settings, recovered, &state, clock.now());
+
     let ensemble = ensemble.as_ref();
     let role = if ensemble.is_some() {
         Mode::Looking
@@ -130,6 +131,7 @@ fn start_components<R: CoreReplica + 'static>(
         files,
         client_options.threads.max(1),
     );
+
     *created = Some(context.clone());
     *lock(&context.storage.history.member.stored) = Some(history);
     context.metrics.recovered(took, replay_time, replayed);
@@ -144,6 +146,7 @@ fn start_components<R: CoreReplica + 'static>(
         .map(|ensemble| PeerPorts::bind(&context, ensemble, &features))
         .transpose()?;
     let peers = peer_ports.as_ref().map(|ports| &ports.shared);
+
     let http_descriptors = http.as_ref().map_or(0, http::descriptors_needed);
     let (client_ports, commands) = ClientPorts::bind(
         &context,
@@ -177,6 +180,7 @@ fn start_components<R: CoreReplica + 'static>(
     if features.incident_commands {
         incidents.start()?;
     }
+
     let core_thread = context.start_core(
         replica,
         &client_ports.port,
@@ -187,11 +191,13 @@ fn start_components<R: CoreReplica + 'static>(
     context.start_pause_monitor(pause_monitor)?;
     context.start_scrubber()?;
     memory::start(&context, &features)?;
+
     let backend = || context.http_backend(&incidents, peers, audit.as_ref());
     let http = http
         .map(|options| HttpServer::start(options, backend(), restored))
         .transpose()?;
     context.start_admin(&client_ports.port, info, commands)?;
+
     // Before the I/O threads, so that this record precedes those of clients.
     if let Some(audit) = &audit {
         audit.tell(Clock::wall(), ServerEvent::Started);

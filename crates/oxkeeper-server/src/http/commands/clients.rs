@@ -68,6 +68,7 @@ pub(crate) fn dump(app: &App, _: &Uri) -> Fields {
         .reporter
         .sessions()
         .ok_or_else(Failure::not_serving)?;
+
     let tracks_expiry = !matches!(sessions.core.mode, Mode::Follower | Mode::Observer);
     let mut buckets = BTreeMap::from_iter(sessions.core.expiry);
     for (deadline, local) in app.backend.reporter.local_sessions().into_iter().flatten() {
@@ -77,6 +78,7 @@ pub(crate) fn dump(app: &App, _: &Uri) -> Fields {
     let expiry: Value = buckets
         .map(|(deadline, sessions)| (deadline.0.to_string(), ids(sessions)))
         .collect();
+
     let ephemerals: Value = sessions
         .ephemerals
         .into_iter()
@@ -107,9 +109,11 @@ pub(crate) fn watches_by_path(app: &App, _: &Uri) -> Fields {
 
 pub(crate) fn watch_summary(app: &App, _: &Uri) -> Fields {
     let all = app.backend.reporter.watches().summary();
-    Ok(
-        json!({ "num_connections": all.connections, "num_paths": all.paths, "num_total_watches": all.watches }),
-    )
+    Ok(json!({
+        "num_connections": all.connections,
+        "num_paths": all.paths,
+        "num_total_watches": all.watches,
+    }))
 }
 
 fn ids(sessions: &[SessionId]) -> Value {

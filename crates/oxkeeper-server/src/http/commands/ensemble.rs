@@ -42,17 +42,20 @@ pub(crate) fn leader(app: &App, _: &Uri) -> Fields {
     let Some((zab, ensemble)) = zab(app)?.zip(app.backend.info.ensemble.as_ref()) else {
         return Err(Failure::in_body("server is not initialized"));
     };
+
     let leader = zab.leader.ok_or_else(Failure::not_serving)?;
     let hosts: Vec<String> = ensemble
         .directory
         .get()
         .quorum_places(leader)
         .into_iter()
-        .map(|place| place.host)
+        .map(|endpoint| endpoint.host)
         .collect();
-    Ok(
-        json!({ "is_leader": leader == zab.me, "leader_id": leader.0, "leader_ip": hosts.join("|") }),
-    )
+    Ok(json!({
+        "is_leader": leader == zab.me,
+        "leader_id": leader.0,
+        "leader_ip": hosts.join("|"),
+    }))
 }
 
 pub(crate) fn voting_view(app: &App, _: &Uri) -> Fields {
@@ -78,9 +81,13 @@ pub(crate) fn voting_view(app: &App, _: &Uri) -> Fields {
         });
         (member.id.0.to_string(), view)
     };
-    Ok(
-        json!({ "current_config": membership(app).iter().flat_map(Ensemble::voters).map(view).collect::<Value>() }),
-    )
+
+    let voters: Value = membership(app)
+        .iter()
+        .flat_map(Ensemble::voters)
+        .map(view)
+        .collect();
+    Ok(json!({ "current_config": voters }))
 }
 
 /// For this server, falls back to `clientPort` if its member line has no client address.
@@ -103,6 +110,7 @@ pub(crate) fn zab_state(app: &App, _: &Uri) -> Fields {
     let Some((zab, ensemble)) = zab(app)?.zip(info.ensemble.as_ref()) else {
         return Ok(json!({ "voting": false, "zabstate": "" }));
     };
+
     let phase = match zab.standing {
         Standing::Looking => "election",
         Standing::Leading(phase) | Standing::Following(phase) | Standing::Observing(phase) => {
@@ -113,6 +121,7 @@ pub(crate) fn zab_state(app: &App, _: &Uri) -> Fields {
             }
         }
     };
+
     let directory = ensemble.directory.get();
     let zxid = reporter.status().zxid;
     Ok(json!({
@@ -120,7 +129,8 @@ pub(crate) fn zab_state(app: &App, _: &Uri) -> Fields {
         "is_leader": matches!(zab.standing, Standing::Leading(_)),
         "quorum_address": addresses(&directory.own_places(false)),
         "election_address": addresses(&directory.own_places(true)),
-        "client_address": membership(app).and_then(|members| client_address(app, members.member(zab.me)?)),
+        "client_address": membership(app)
+            .and_then(|members| client_address(app, members.member(zab.me)?)),
         "voting": zab.voters.contains(&zab.me) && !zab.is_wounded,
         "last_zxid": zxid.to_string(),
         "zab_epoch": zxid.epoch().0,
@@ -130,9 +140,10 @@ pub(crate) fn zab_state(app: &App, _: &Uri) -> Fields {
 }
 
 /// The getters of ZooKeeper's `MultipleAddresses`. A server's own addresses all count as reachable.
-fn addresses(places: &[PeerAddress]) -> Value {
-    let all: Vec<String> = places.iter().map(ToString::to_string).collect();
-    let ports: BTreeSet<u16> = places.iter().map(|place| place.port).collect();
+fn addresses(endpoints: &[PeerAddress]) -> Value {
+    let all: Vec<String> = endpoints.iter().map(ToString::to_string).collect();
+    let hosts: BTreeSet<_> = endpoints.iter().map(|endpoint| &endpoint.host).collect();
+    let ports: BTreeSet<u16> = endpoints.iter().map(|endpoint| endpoint.port).collect();
     json!({
         "empty": all.is_empty(),
         "one": all.first(),
@@ -141,7 +152,7 @@ fn addresses(places: &[PeerAddress]) -> Value {
         "all_addresses": all,
         "all_reachable_addresses": all,
         "all_reachable_addresses_or_all": all,
-        "all_host_strings": places.iter().map(|place| &place.host).collect::<BTreeSet<_>>(),
+        "all_host_strings": hosts,
         "all_ports": ports,
         "wildcard_addresses": ports.iter().map(|port| format!("0.0.0.0:{port}")).collect::<Value>(),
     })
@@ -151,6 +162,7 @@ fn observer_links(app: &App) -> Result<Vec<(ServerId, Arc<PeerLink>)>, Failure> 
     let Some((zab, peers)) = zab(app)?.zip(app.backend.peers.as_ref()) else {
         return Ok(Vec::new());
     };
+
     let links = lock(&peers.links);
     let observers = zab
         .learners
@@ -177,10 +189,12 @@ pub(crate) fn observers(app: &App, _: &Uri) -> Fields {
             "last_zxid": stats.last_informed.load(Relaxed),
         })
     };
+
     let links = observer_links(app)?;
-    Ok(
-        json!({ "synced_observers": links.len(), "observers": links.iter().map(describe).collect::<Value>() }),
-    )
+    Ok(json!({
+        "synced_observers": links.len(),
+        "observers": links.iter().map(describe).collect::<Value>(),
+    }))
 }
 
 pub(crate) fn reset_observers(app: &App, _: &Uri) -> Fields {

@@ -74,6 +74,7 @@ pub(crate) fn set_trace_mask(_: &App, uri: &Uri) -> Fields {
     let mask: i64 = text
         .parse()
         .map_err(|_| Failure::in_body(format!("{USAGE}, got {text}")))?;
+
     TRACE_MASK.store(mask, Relaxed);
     Ok(json!({ "tracemask": mask }))
 }
@@ -81,7 +82,11 @@ pub(crate) fn set_trace_mask(_: &App, uri: &Uri) -> Fields {
 pub(crate) fn hash(app: &App, _: &Uri) -> Fields {
     let digests = app.backend.reporter.digests().into_iter();
     let entries = digests.map(|(zxid, digest)| {
-        json!({ "zxid": zxid.0, "digest": digest as i64, "digest_version": oxkeeper_proto::txn::DIGEST_VERSION })
+        json!({
+            "zxid": zxid.0,
+            "digest": digest as i64,
+            "digest_version": oxkeeper_proto::txn::DIGEST_VERSION,
+        })
     });
     Ok(json!({ "digests": entries.collect::<Value>() }))
 }
@@ -133,6 +138,7 @@ pub(crate) fn stats(app: &App, uri: &Uri) -> Fields {
         };
         ["last", "min", "max"].into_iter().map(field).collect()
     };
+
     let mut fields = json!({
         "version": info.version,
         "read_only": status.mode == Mode::ReadOnly,
@@ -150,6 +156,7 @@ pub(crate) fn stats(app: &App, uri: &Uri) -> Fields {
             "provider_null": false,
         },
     });
+
     let latencies = ["min_latency", "avg_latency", "max_latency"];
     let counts = [
         "auth_failed_count",
@@ -164,6 +171,7 @@ pub(crate) fn stats(app: &App, uri: &Uri) -> Fields {
     {
         fields["server_stats"][name] = metrics[name].clone();
     }
+
     if metrics["server_state"] == "leader" {
         fields["proposal_stats"] = sizes("proposal");
     }

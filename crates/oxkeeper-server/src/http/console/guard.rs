@@ -52,6 +52,7 @@ pub(super) fn check_host(console: &Console, headers: &HeaderMap) -> Result<()> {
                 .any(|own| matches(&own.host))
         })
         || matches(&rustix::system::uname().nodename().to_string_lossy());
+
     if is_known {
         Ok(())
     } else {
@@ -72,13 +73,14 @@ pub(super) fn check_origin(headers: &HeaderMap) -> Result<()> {
                 .eq_ignore_ascii_case(authority.as_bytes()),
         )
     };
-    if headers
+
+    let has_foreign_origin = headers
         .get(header::ORIGIN)
-        .is_some_and(|origin| is_own(origin) != Some(true))
-        || headers
-            .get("sec-fetch-site")
-            .is_some_and(|site| site != "same-origin" && site != "none")
-    {
+        .is_some_and(|origin| is_own(origin) != Some(true));
+    let is_cross_site = headers
+        .get("sec-fetch-site")
+        .is_some_and(|site| site != "same-origin" && site != "none");
+    if has_foreign_origin || is_cross_site {
         return Err(forbidden(
             "requests from other sites are refused; a proxy must pass the Host header unchanged",
         ));

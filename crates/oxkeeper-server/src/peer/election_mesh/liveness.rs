@@ -24,6 +24,7 @@ pub(super) fn put_notification(
     frame: &[u8],
 ) {
     link.put(&with_status(shared, to, frame));
+
     if link.deadline.is_none()
         && let Frame::Whole { body, .. } = next_frame(frame)
         && let Ok(Some(
@@ -39,7 +40,7 @@ pub(super) fn put_notification(
 }
 
 impl Mesh {
-    pub(super) fn tune(&self, slot: usize) {
+    pub(super) fn set_socket_options(&self, slot: usize) {
         let socket = &self.links[slot].socket;
         let limit = self.shared.options.silence_limit();
         if let Err(error) = socket
@@ -50,7 +51,8 @@ impl Mesh {
         }
     }
 
-    /// Handles the deadline of a link in any stage.
+    /// Handles the deadline of a link in any stage. An open link is probed at its first deadline,
+    /// and closed at its second.
     pub(super) fn on_deadline(&mut self, registry: &Registry, slot: usize, now: Instant) {
         let Some(link) = self.links.get_mut(slot) else {
             return;
@@ -58,6 +60,7 @@ impl Mesh {
         let Stage::Open(server) = link.stage else {
             return self.close(registry, slot, "handshake timed out");
         };
+
         let limit = self.shared.options.silence_limit();
         let Some(vote) = link.unprobed.take() else {
             link.is_timed_out = true;
@@ -67,6 +70,7 @@ impl Mesh {
                 &format!("no response for {} ms", limit.as_millis()),
             );
         };
+
         link.deadline = Some(now + limit / 2);
         let mut probe = Vec::new();
         if let Some(status) = self
@@ -97,6 +101,7 @@ impl Mesh {
             .write_frame(&mut probe);
             link.put(&with_status(&self.shared, server, &probe));
         }
+
         self.flush(registry, slot);
     }
 }
