@@ -46,9 +46,8 @@ pub(crate) struct Core {
     /// The history cannot be truncated as a leader requested, or is wrong. Only a snapshot can
     /// synchronise it.
     pub needs_snapshot: bool,
-    /// The same for the current leader only, and whether the history is disowned. See
-    /// [`crate::Event::ExpectSnapshot`].
-    pub expected_snapshot: Option<bool>,
+    /// The same for the current leader only.
+    pub expected_snapshot: Option<ExpectedSnapshot>,
     pub participation: Participation,
     /// The highest zxid known to be committed since the process started. Invariant:
     /// `committed <= history.last_logged()`. It decreases only from ⟨e, 0⟩, which names a ZooKeeper
@@ -67,6 +66,15 @@ pub(crate) struct Core {
     pub leaves_early: bool,
     /// See [`crate::Zab::limit_suspicion_time`].
     pub suspicion_limit: Option<Millis>,
+}
+
+/// What a learner reports in ACKEPOCH after [`crate::Event::ExpectSnapshot`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ExpectedSnapshot {
+    /// Its real history, which the leader compares with its own.
+    ReportingHistory,
+    /// An empty history, which is never ahead of the leader's and so always counts.
+    DisowningHistory,
 }
 
 impl Core {
@@ -184,7 +192,7 @@ impl Core {
     /// The current epoch to report in ACKEPOCH. `None` keeps the leader from counting this server.
     pub(crate) fn claimed_epoch(&self) -> Option<Epoch> {
         match self.expected_snapshot {
-            Some(true) => Some(Epoch(0)),
+            Some(ExpectedSnapshot::DisowningHistory) => Some(Epoch(0)),
             _ => Some(self.epochs.current()).filter(|_| !self.health.is_degraded()),
         }
     }
@@ -193,12 +201,13 @@ impl Core {
     /// writes, so a leader must compare it with its own before it counts this server.
     pub(crate) fn unusable_last(&self) -> Option<Zxid> {
         match self.expected_snapshot {
-            Some(true) => Some(Zxid::ZERO),
+            Some(ExpectedSnapshot::DisowningHistory) => Some(Zxid::ZERO),
             _ => (self.usable_last() == Zxid::NONE && !self.health.is_degraded())
                 .then(|| self.history.last_logged()),
         }
     }
 
+    /// Adds a transaction to the history, and requests its write to the log.
     pub(crate) fn append(&mut self, zxid: Zxid, txn: TxnBytes, out: &mut Vec<Output>) {
         self.history.append(zxid, txn.clone());
         self.disk.append(self.generation, zxid);
@@ -219,20 +228,25 @@ impl Core {
             "delivering {through} again: {} was committed before",
             self.committed
         );
+
         self.history.offer(through);
         self.committed = through;
+        // ⟨e, 0⟩ is the start of an epoch, not a transaction.
         if through.counter() != 0 {
             self.committed_txn = through;
         }
+
         out.push(Output::Commit { through });
     }
 
+    /// Removes the transactions after `zxid` from the history, and requests the same of the log.
     pub(crate) fn truncate(&mut self, zxid: Zxid, out: &mut Vec<Output>) {
         assert!(
             zxid >= self.committed,
             "truncating at {zxid} takes back {}, which is committed",
             self.committed
         );
+
         self.history.truncate(zxid);
         self.disk.replace(self.generation, zxid);
         out.push(Output::Persist(Persist::TruncateLog { zxid }));
@@ -245,9 +259,12 @@ impl Core {
             "a snapshot at {zxid} takes back {}, which is committed",
             self.committed_txn
         );
+
+        // Given the assertion, this lowers `committed` only from ⟨e, 0⟩.
         self.committed = self.committed.min(zxid);
         self.needs_snapshot = false;
         self.expected_snapshot = None;
+
         self.history.reset(zxid);
         self.disk.replace(self.generation, zxid);
         out.push(Output::Persist(Persist::InstallSnapshot { zxid }));
@@ -269,7 +286,7 @@ impl Core {
     /// see [`crate::degraded`].
     pub(crate) fn clear_degraded(&mut self, out: &mut Vec<Output>) {
         if self.health.begin_repair() {
-            self.disk.healed(self.generation);
+            self.disk.clear_degraded(self.generation);
             out.push(Output::Persist(Persist::Healed));
         }
     }
@@ -296,6 +313,7 @@ impl Core {
         if !self.settings.reconfig_enabled {
             return;
         }
+
         let known = self
             .election
             .last_seen()
@@ -313,6 +331,7 @@ impl Core {
         else {
             return;
         };
+
         let active = self.election.ensemble().clone();
         let newer = (ensemble.version() > active.version()).then_some(ensemble);
         self.election.reconfigure(active, newer);
@@ -359,8 +378,8 @@ pub(crate) enum Verdict {
 }
 
 impl From<Misbehaved> for LinkEnd {
-    fn from(how: Misbehaved) -> LinkEnd {
-        LinkEnd::Misbehaved(how.to_string())
+    fn from(violation: Misbehaved) -> LinkEnd {
+        LinkEnd::Misbehaved(violation.to_string())
     }
 }
 
@@ -368,7 +387,7 @@ impl From<Result<(), LinkEnd>> for Verdict {
     fn from(result: Result<(), LinkEnd>) -> Verdict {
         match result {
             Ok(()) => Verdict::Stay,
-            Err(why) => Verdict::Over(why),
+            Err(reason) => Verdict::Over(reason),
         }
     }
 }

@@ -82,6 +82,7 @@ mod tests {
             f.step(Event::LeaderConnected { link: LinkId(9) }),
             ["9 FOLLOWERINFO 1"]
         );
+
         f.packet(
             9,
             Packet::LeaderInfo {
@@ -94,12 +95,14 @@ mod tests {
             ["9 ACKEPOCH -1 -1"],
             "neither an epoch nor a history"
         );
+
         f.packet(9, Packet::Snap { zxid: z(1, 5) });
         assert_eq!(
             f.step(Event::SnapshotReceived { link: LinkId(9) }),
             ["install 1.5"]
         );
         f.disk();
+
         f
     }
 
@@ -119,6 +122,7 @@ mod tests {
         f.packet(9, proposal(2, 1));
         assert_eq!(f.packet(9, new_leader(2)), ["current 2"]);
         assert_eq!(f.disk(), ["9 ACK 2.0"]);
+
         let lines = f.packet(9, up_to_date());
         let at = |wanted: &str| {
             lines
@@ -134,6 +138,7 @@ mod tests {
         let mut f = with_snapshot();
         f.closed(9);
         assert!(f.zab.report().is_wounded);
+
         f.find_leader(3);
         f.step(Event::LeaderConnected { link: LinkId(10) });
         f.packet(
@@ -155,6 +160,7 @@ mod tests {
         );
         let mut out = Outputs::default();
         zab.handle(Millis(0), Event::Start, &mut out);
+
         for (round, state, leader) in [
             (1, PeerState::Looking, 3),
             (1, PeerState::Looking, 1),
@@ -183,6 +189,7 @@ mod tests {
             }
             zab.handle(Millis(60_000), Event::Tick, &mut out);
         }
+
         assert_eq!(zab.report().leader, None);
         let sent: Vec<&Notification> = out
             .ordered

@@ -25,7 +25,7 @@ enum Request {
     Replace(Zxid),
     AcceptedEpoch(Epoch),
     CurrentEpoch(Epoch),
-    Healed,
+    ClearDegraded,
 }
 
 #[derive(Clone, Default, Debug)]
@@ -62,8 +62,9 @@ impl Disk {
             .push_back((generation, Request::CurrentEpoch(epoch)));
     }
 
-    pub(crate) fn healed(&mut self, generation: RoleGeneration) {
-        self.outstanding.push_back((generation, Request::Healed));
+    pub(crate) fn clear_degraded(&mut self, generation: RoleGeneration) {
+        self.outstanding
+            .push_back((generation, Request::ClearDegraded));
     }
 
     /// Updates the hang timer at the end of a step.
@@ -123,6 +124,7 @@ impl Disk {
                      order"
                 );
             };
+
             if requested_by == generation {
                 each(zxid);
             }
@@ -138,13 +140,14 @@ impl Disk {
         let expected = match completion {
             Persisted::AcceptedEpoch(epoch) => Request::AcceptedEpoch(epoch),
             Persisted::CurrentEpoch(epoch) => Request::CurrentEpoch(epoch),
-            Persisted::Healed => Request::Healed,
+            Persisted::Healed => Request::ClearDegraded,
             Persisted::Log { .. }
             | Persisted::Truncated { .. }
             | Persisted::CannotTruncate { .. } => {
-                unreachable!("not about a mark: {completion:?}")
+                unreachable!("neither an epoch nor the degraded marker: {completion:?}")
             }
         };
+
         match self.complete() {
             Some((generation, request)) if request == expected => generation,
             other => {

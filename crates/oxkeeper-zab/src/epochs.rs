@@ -88,8 +88,12 @@ impl Epochs {
     /// repeating a claim gains nothing.
     pub(crate) fn plausible_max(&self) -> Epoch {
         let accepted = self.accepted().0;
-        let kept = (EPOCH_MAX.0 - EPOCHS_KEPT).max(accepted + 1);
-        Epoch((accepted + EPOCH_LEAP_MAX).min(kept).min(EPOCH_MAX.0 - 1))
+        let largest_leap = accepted + EPOCH_LEAP_MAX;
+        // Within the reserved epochs, a peer may be ahead by only one.
+        let below_reserve = (EPOCH_MAX.0 - EPOCHS_KEPT).max(accepted + 1);
+
+        // The leader needs an epoch above the claim, so the last one cannot be claimed.
+        Epoch(largest_leap.min(below_reserve).min(EPOCH_MAX.0 - 1))
     }
 
     /// Whether to accept `epoch` from a leader. A server that was down for long may be far behind,

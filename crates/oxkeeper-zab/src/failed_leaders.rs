@@ -37,6 +37,7 @@ impl FailedLeaders {
             .iter()
             .position(|(server, _)| *server == leader);
         let count = known.map_or(0, |at| self.failures.remove(at).1);
+
         self.failures.push((leader, count.saturating_add(1)));
         self.last_attempt = now - self.elected_at;
     }
@@ -51,6 +52,7 @@ impl FailedLeaders {
         if !core.quorums().is_voter(core.me()) || core.health.is_degraded() {
             return excluded;
         }
+
         for (server, _) in self
             .failures
             .iter()
@@ -64,6 +66,7 @@ impl FailedLeaders {
                 excluded.insert(*server);
             }
         }
+
         excluded
     }
 
@@ -117,6 +120,7 @@ mod tests {
                 notification,
             });
         }
+
         bench.pass(200);
         bench.zab.report().leader.map(|leader| leader.0)
     }
@@ -159,6 +163,7 @@ mod tests {
                     _ => None,
                 })
         };
+
         assert_eq!([next_vote(), next_vote()], [Some(true), Some(false)]);
     }
 }

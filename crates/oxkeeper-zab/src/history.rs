@@ -34,6 +34,7 @@ pub(crate) struct History {
 }
 
 impl History {
+    /// The history that recovery found: `recent` leads from `after` to `last_logged`.
     pub(crate) fn found(
         last_logged: Zxid,
         after: Zxid,
@@ -52,6 +53,7 @@ impl History {
             last, last_logged,
             "the end of the log in memory and the last zxid logged"
         );
+
         let bytes = recent.iter().map(|(_, txn)| txn.len()).sum();
         let entries = recent.into();
         History {
@@ -92,6 +94,7 @@ impl History {
             zxid.follows(last),
             "appending {zxid} after {last} leaves a gap"
         );
+
         self.bytes += txn.len();
         self.entries.push_back((zxid, txn));
     }
@@ -108,6 +111,8 @@ impl History {
     }
 
     /// Drops old entries that exceed the limits. Runs at the end of a step.
+    ///
+    /// Without `limits_count`, only the size in bytes is limited.
     pub(crate) fn trim(&mut self, limits_count: bool) {
         let count_max = if limits_count {
             self.offered_max
@@ -115,12 +120,14 @@ impl History {
             usize::MAX
         };
         let settled = std::mem::replace(&mut self.settled, self.offered);
+
         while (self.entries.len() > count_max || self.bytes > self.bytes_max)
             && self.entries[0].0 <= settled
         {
             if self.bytes < self.retained_bytes {
                 break;
             }
+
             self.after = self.entries[0].0;
             self.bytes -= self.entries[0].1.len();
             self.entries.pop_front();
@@ -157,9 +164,11 @@ impl History {
             .sum::<usize>();
         self.entries
             .truncate(self.entries.partition_point(|(zxid, _)| *zxid <= last));
+        // If `last` is not in the window, the window starts again from there.
         if self.last_logged() != last {
             self.reset(last);
         }
+
         self.offered = self.offered.min(last);
         self.settled = self.settled.min(last);
     }
@@ -211,6 +220,7 @@ mod tests {
             (h.last_logged(), h.entries_after(Zxid(0)).count()),
             (Zxid(0x1_0000_0003), 3)
         );
+
         let mut h = History::found(
             Zxid(9),
             Zxid(7),
@@ -237,11 +247,13 @@ mod tests {
         (2..=100).for_each(|n| h.append(Zxid(n), txn.clone()));
         h.trim(true);
         assert_eq!(h.outstanding(), 100);
+
         h.truncate(Zxid(90));
         h.offer(Zxid(90));
         h.trim(true);
         h.trim(true);
         assert_eq!((h.after(), h.bytes), (Zxid(90 - 32), BYTES_MAX));
+
         h.reset(Zxid(200));
         assert_eq!(h.bytes, 0);
     }

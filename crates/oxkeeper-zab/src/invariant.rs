@@ -19,6 +19,7 @@ use crate::core::Core;
 pub(crate) fn check(core: &Core) {
     let committed = core.committed;
     let last = core.history.last_logged();
+
     assert!(
         committed <= last.max(oxkeeper_types::Zxid::ZERO),
         "{committed} is committed, the log ends at {last}"

@@ -7,6 +7,7 @@ use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::{Millis, ServerId};
 
 use crate::input::LinkId;
+use crate::misbehaved::unexpected;
 use crate::output::{LinkEnd, Output};
 
 #[derive(Clone, Debug)]
@@ -36,14 +37,13 @@ pub(crate) struct Early {
 
 impl Looking {
     pub(crate) fn new(since: Millis, begins: Millis) -> Looking {
-        let (early, strays, leaders) = Default::default();
         Looking {
             since,
             begins: Some(begins),
             exclusion_ends: None,
-            early,
-            strays,
-            leaders,
+            early: BTreeMap::new(),
+            strays: BTreeSet::new(),
+            leaders: BTreeMap::new(),
         }
     }
 
@@ -54,26 +54,60 @@ impl Looking {
             self.strays.remove(&from);
             return;
         }
+
         self.strays.insert(from);
-        let says_so = |early: &Early| early.hello.as_ref().and_then(introduced_as) == Some(from);
+        let is_from_stray =
+            |early: &Early| early.hello.as_ref().and_then(introduced_as) == Some(from);
         let links: Vec<LinkId> = self
             .early
             .iter()
-            .filter(|(_, early)| says_so(early))
+            .filter(|(_, early)| is_from_stray(early))
             .map(|(link, _)| *link)
             .collect();
+
         for link in links {
-            self.early.remove(&link);
-            out.push(Output::CloseLink {
-                link,
-                why: LinkEnd::RoleOver,
-            });
+            self.close(link, LinkEnd::RoleOver, out);
         }
+    }
+
+    /// Holds an early learner's first packet until the election ends.
+    pub(crate) fn on_packet(&mut self, link: LinkId, packet: Packet, out: &mut Vec<Output>) {
+        let Some(early) = self.early.get_mut(&link) else {
+            return;
+        };
+
+        if early.hello.is_some() {
+            let violation = unexpected("no packet before the leader's response", &packet);
+            self.close(link, violation.into(), out);
+        } else if introduced_as(&packet).is_some_and(|server| self.strays.contains(&server)) {
+            self.close(link, LinkEnd::RoleOver, out);
+        } else {
+            early.hello = Some(packet);
+        }
+    }
+
+    /// Closes the links of the early learners that connected at `cutoff` or before.
+    pub(crate) fn close_expired(&mut self, cutoff: Millis, out: &mut Vec<Output>) {
+        let expired: Vec<LinkId> = self
+            .early
+            .iter()
+            .filter(|(_, early)| early.since <= cutoff)
+            .map(|(link, _)| *link)
+            .collect();
+
+        for link in expired {
+            self.close(link, LinkEnd::Silent, out);
+        }
+    }
+
+    fn close(&mut self, link: LinkId, reason: LinkEnd, out: &mut Vec<Output>) {
+        self.early.remove(&link);
+        out.push(Output::CloseLink { link, why: reason });
     }
 }
 
 /// The server ID in a FOLLOWERINFO.
-pub(crate) fn introduced_as(hello: &Packet) -> Option<ServerId> {
+fn introduced_as(hello: &Packet) -> Option<ServerId> {
     match hello {
         Packet::FollowerInfo { info, .. } => info.server,
         _ => None,

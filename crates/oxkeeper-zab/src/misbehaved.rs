@@ -54,7 +54,7 @@ pub(crate) enum Misbehaved {
     /// ACK of something that was never proposed.
     AckAhead { proposed: Zxid, got: Zxid },
     /// More PING responses than PINGs.
-    PingUnasked,
+    UnsolicitedPing,
 }
 
 impl fmt::Display for Misbehaved {
@@ -173,7 +173,7 @@ impl fmt::Display for Misbehaved {
                     "expected ACK of at most {proposed}, the last proposal, got {got}"
                 )
             }
-            Misbehaved::PingUnasked => f.write_str("expected no unsolicited PING, got one"),
+            Misbehaved::UnsolicitedPing => f.write_str("expected no unsolicited PING, got one"),
         }
     }
 }

@@ -108,7 +108,7 @@ impl ZabSettings {
         }
     }
 
-    /// The configuration that counts beside the active one, if reconfiguration is enabled.
+    /// The configuration that counts alongside the active one, if reconfiguration is enabled.
     pub(crate) fn last_seen(&self) -> Option<Ensemble> {
         self.last_seen.clone().filter(|_| self.reconfig_enabled)
     }

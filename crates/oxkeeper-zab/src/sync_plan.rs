@@ -39,7 +39,17 @@ pub(crate) struct Means {
     pub across_epochs: bool,
 }
 
-/// Chooses from what is in memory.
+/// Chooses from the window: the committed transactions that are in memory.
+///
+/// For example, with a window of ⟨1, 4⟩, ⟨1, 5⟩ and ⟨3, 1⟩:
+///
+/// | The learner's last zxid | Plan |
+/// |---|---|
+/// | ⟨1, 1⟩ | Read the log, which may reach back that far |
+/// | ⟨1, 4⟩ | DIFF |
+/// | ⟨1, 6⟩ | TRUNC to ⟨1, 5⟩ if it [`TRUNCATES_ACROSS_EPOCHS`], otherwise SNAP |
+/// | ⟨2, 1⟩ | SNAP, because we cannot know where its epoch 1 ends |
+/// | ⟨3, 2⟩ | TRUNC to ⟨3, 1⟩ |
 pub(crate) fn choose(history: &History, learner_last: Zxid, means: Means) -> SyncPlan {
     let offered = history.offered();
     if means.force_snapshot || learner_last < Zxid::ZERO {
@@ -50,24 +60,28 @@ pub(crate) fn choose(history: &History, learner_last: Zxid, means: Means) -> Syn
             after: learner_last,
         };
     }
+
     if learner_last == Zxid::ZERO {
         // An empty history may lack initial state that did not come from transactions
         // (ZOOKEEPER-4352, BG018).
         return SyncPlan::Snap;
     }
+
     // ZooKeeper reports ⟨epoch, 0⟩ after an election, or after a SNAP from a leader without
     // transactions. No log holds that zxid.
     let is_epoch_start = learner_last.counter() == 0;
     if learner_last > offered {
-        return if is_epoch_start || !is_in_logs(offered) {
+        return if is_epoch_start || !is_transaction(offered) {
             SyncPlan::Snap
         } else {
             SyncPlan::Trunc { to: offered }
         };
     }
+
     if learner_last >= history.after() {
-        return inside(history, learner_last, means);
+        return choose_within_window(history, learner_last, means);
     }
+
     if means.log {
         SyncPlan::ReadLog
     } else {
@@ -76,7 +90,8 @@ pub(crate) fn choose(history: &History, learner_last: Zxid, means: Means) -> Syn
 }
 
 /// The learner's last zxid falls into the span of what is in memory.
-fn inside(history: &History, learner_last: Zxid, means: Means) -> SyncPlan {
+fn choose_within_window(history: &History, learner_last: Zxid, means: Means) -> SyncPlan {
+    // Our last zxid that is not above the learner's.
     let mut previous = history.after();
     for (zxid, _) in history.offered_entries() {
         if *zxid > learner_last {
@@ -84,20 +99,25 @@ fn inside(history: &History, learner_last: Zxid, means: Means) -> SyncPlan {
         }
         previous = *zxid;
     }
-    let next = history
-        .entries_after(learner_last)
-        .next()
-        .map(|(zxid, _)| *zxid);
+
+    // A shared zxid means that the learner's history is a prefix of ours. So does ⟨e, 0⟩, which
+    // stands for the history with which epoch e began.
     if previous == learner_last || learner_last.counter() == 0 {
         return SyncPlan::Diff {
             after: learner_last,
         };
     }
+
     // The learner has a transaction that was never committed. It has all earlier ones of its epoch,
     // so it has `previous` if that is one. ZooKeeper does not use this (QP071).
     let has_previous = means.across_epochs && previous.epoch() == learner_last.epoch();
+    // ZooKeeper's condition: our history continues in the learner's epoch.
+    let next = history
+        .entries_after(learner_last)
+        .next()
+        .map(|(zxid, _)| *zxid);
     let is_same_epoch = next.is_some_and(|next| next.epoch() == learner_last.epoch());
-    if (is_same_epoch || has_previous) && is_in_logs(previous) {
+    if (is_same_epoch || has_previous) && is_transaction(previous) {
         SyncPlan::Trunc { to: previous }
     } else {
         SyncPlan::Snap
@@ -106,7 +126,7 @@ fn inside(history: &History, learner_last: Zxid, means: Means) -> SyncPlan {
 
 /// Whether a log can be truncated to `zxid`. Zero and ⟨e, 0⟩ are not transactions, and ZooKeeper
 /// keeps the next transaction if it truncates there (BG029).
-fn is_in_logs(zxid: Zxid) -> bool {
+fn is_transaction(zxid: Zxid) -> bool {
     zxid.counter() > 0
 }
 
@@ -130,6 +150,7 @@ pub(crate) fn choose_with_log(
     if plan != SyncPlan::ReadLog {
         return plan;
     }
+
     let mut last = learner_last;
     for (zxid, _) in older.unwrap_or_default() {
         if !zxid.follows(last) {
@@ -142,6 +163,7 @@ pub(crate) fn choose_with_log(
             };
         }
     }
+
     SyncPlan::Snap
 }
 

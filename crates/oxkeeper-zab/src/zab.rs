@@ -31,7 +31,7 @@ use crate::follower::Follower;
 use crate::input::{Event, LinkId, Participation};
 use crate::invariant;
 use crate::leader::Leader;
-use crate::looking::{Early, Looking, introduced_as};
+use crate::looking::{Early, Looking};
 use crate::observer::{Master, Rotation};
 use crate::options::{Durable, ZabSettings};
 use crate::output::{LinkEnd, Members, Notice, Output, Outputs, RoleChange};
@@ -224,6 +224,7 @@ impl Zab {
         if !self.depends_on_oracle() {
             self.forget_oracle();
         }
+
         self.report_members(out);
         self.core.disk.keep_time(now);
         self.core
@@ -231,6 +232,7 @@ impl Zab {
             .trim(self.keeps_history_until.is_none_or(|until| now >= until));
     }
 
+    /// Outputs the memberships if either has changed, so that they get stored.
     fn report_members(&mut self, out: &mut Vec<Output>) {
         let versions = self.core.member_versions();
         if versions != self.members_reported {
@@ -249,6 +251,7 @@ impl Zab {
             self.oracle_deadline(),
             self.redial_deadline(),
         ];
+
         let role = others.into_iter().flatten().fold(role, Millis::min);
         self.core
             .disk_silent_at()
@@ -322,6 +325,8 @@ impl Zab {
     }
 
     /// Whether a truncation or a snapshot installation is pending. No election begins meanwhile.
+    /// Not API.
+    #[doc(hidden)]
     pub fn is_replacing(&self) -> bool {
         self.core.disk.is_replacing()
     }
@@ -373,6 +378,7 @@ impl Zab {
             ),
         };
         let is_established = matches!(&self.role, Role::Leading(leader) if leader.is_established());
+
         ZabReport {
             me: core.me(),
             standing,
@@ -408,10 +414,11 @@ impl Zab {
 
 /// Roles.
 impl Zab {
+    /// Carries out a role's verdict on whether it continues.
     fn settle(&mut self, now: Millis, verdict: Verdict, out: &mut Vec<Output>) {
         match verdict {
             Verdict::Stay => {}
-            Verdict::Over(why) => self.end_role(now, why, out),
+            Verdict::Over(reason) => self.end_role(now, reason, out),
             Verdict::Succeeded(leader) => {
                 self.close_links(&LinkEnd::RoleOver, out);
                 self.leave_role(now, out);
@@ -421,20 +428,21 @@ impl Zab {
     }
 
     /// Closes the role's links and starts an election (QP045).
-    fn end_role(&mut self, now: Millis, why: LinkEnd, out: &mut Vec<Output>) {
-        self.close_links(&why, out);
+    fn end_role(&mut self, now: Millis, reason: LinkEnd, out: &mut Vec<Output>) {
+        self.close_links(&reason, out);
         self.look(now, out);
     }
 
-    fn close_links(&mut self, why: &LinkEnd, out: &mut Vec<Output>) {
+    fn close_links(&mut self, reason: &LinkEnd, out: &mut Vec<Output>) {
         let links: Vec<LinkId> = match &self.role {
             Role::Looking(looking) => looking.early.keys().copied().collect(),
             Role::Leading(leader) => leader.links().collect(),
             Role::Following(follower) => follower.link().into_iter().collect(),
         };
+
         out.extend(links.into_iter().map(|link| Output::CloseLink {
             link,
-            why: why.clone(),
+            why: reason.clone(),
         }));
     }
 
@@ -446,22 +454,35 @@ impl Zab {
     /// Joins a designated leader without an election (ZooKeeper's `QuorumPeer.updateServerState`),
     /// if this server is ready.
     fn follow_successor(&mut self, now: Millis, leader: ServerId, out: &mut Vec<Output>) {
-        let can_be = self.core.quorums().is_voter(leader) && !self.core.health.is_degraded();
-        if !can_be || !self.is_ready_to_look() {
+        let may_skip_election =
+            self.core.quorums().is_voter(leader) && !self.core.health.is_degraded();
+        if !may_skip_election || !self.is_ready_to_look() {
             return self.begin_election(now, out);
         }
+
         let last = self.core.history.last_logged();
         let epoch = self.core.epochs.current();
         let elected = self.core.election.appoint(leader, last, epoch);
         self.on_elected(now, Some(elected), out);
     }
 
+    /// Becomes LOOKING, without starting the election yet. The caller has closed the links.
     fn leave_role(&mut self, now: Millis, out: &mut Vec<Output>) {
         self.leave_observer_masters(now, out);
         self.forget_oracle();
+        // From here on, the completions of the old role's disk requests cause no ACKs.
         self.core.generation = RoleGeneration(self.core.generation.0 + 1);
         self.core.election.leave();
         self.core.expected_snapshot = None;
+
+        self.record_outcome(now);
+        self.role = Role::Looking(Looking::new(now, now + self.election_pause()));
+        out.push(Output::Role(RoleChange::Looking));
+    }
+
+    /// Records how far the ending role got. A candidate has failed only if it never proposed an
+    /// epoch.
+    fn record_outcome(&mut self, now: Millis) {
         let failed = &mut self.failed_leaders;
         match &self.role {
             Role::Leading(leader) if leader.is_established() => failed.on_success(),
@@ -474,6 +495,7 @@ impl Zab {
             }
             _ => {}
         }
+
         let has_served = match &self.role {
             Role::Looking(_) => false,
             Role::Leading(_) => true,
@@ -484,15 +506,19 @@ impl Zab {
         } else {
             self.failed_attempts.saturating_add(1)
         };
-        let pause = match self.core.election.observes() {
+    }
+
+    /// How long to wait before the next election.
+    fn election_pause(&self) -> Millis {
+        if self.core.election.observes() {
+            self.core.observer_pause()
+        } else if self.failed_attempts > FAILED_ATTEMPTS_MAX {
             // A leader that cannot be followed, such as one below our accepted epoch, is found
             // again at once. Avoid a busy loop.
-            false if self.failed_attempts > FAILED_ATTEMPTS_MAX => self.core.settings.finalize_wait,
-            false => Millis(0),
-            true => self.core.observer_pause(),
-        };
-        self.role = Role::Looking(Looking::new(now, now + pause));
-        out.push(Output::Role(RoleChange::Looking));
+            self.core.settings.finalize_wait
+        } else {
+            Millis(0)
+        }
     }
 
     /// The vote is unknown while the history is being replaced or the degraded marker removed. A
@@ -509,41 +535,52 @@ impl Zab {
         let Role::Looking(looking) = &mut self.role else {
             return;
         };
-        if looking.begins.is_some_and(|begins| begins <= now) && is_ready {
-            looking.begins = None;
-            let is_retry = looking.exclusion_ends.is_some();
-            let excluded = if is_retry {
-                BTreeSet::new()
-            } else {
-                self.failed_leaders.excluded(&self.core)
-            };
-            let ends = now + self.failed_leaders.exclusion_time(&self.core);
-            looking.exclusion_ends = (!excluded.is_empty()).then_some(ends);
-            let abstains = excluded.contains(&self.core.me());
-            self.core.election.exclude(excluded);
-            match self.core.participation {
-                Participation::Candidate if !self.core.health.is_degraded() && !abstains => {
-                    let last = self.core.history.last_logged();
-                    let epoch = self.core.epochs.current();
-                    self.core.election.look(now, last, epoch, out);
-                }
-                Participation::Supporter => self.core.election.look_as_supporter(now, out),
-                _ => self.core.election.look_without_vote(now, out),
-            }
-            // An ensemble of one has decided already.
-            let elected = self.core.election.on_tick(now, out);
-            self.on_elected(now, elected, out);
+        let is_due = looking.begins.is_some_and(|begins| begins <= now);
+        if !is_due || !is_ready {
+            return;
         }
+        looking.begins = None;
+
+        // The first attempt excludes the candidates that have failed repeatedly. If it elects no
+        // leader in time, the second admits them all.
+        let is_retry = looking.exclusion_ends.is_some();
+        let excluded = if is_retry {
+            BTreeSet::new()
+        } else {
+            self.failed_leaders.excluded(&self.core)
+        };
+        let ends = now + self.failed_leaders.exclusion_time(&self.core);
+        looking.exclusion_ends = (!excluded.is_empty()).then_some(ends);
+        let abstains = excluded.contains(&self.core.me());
+        self.core.election.exclude(excluded);
+
+        match self.core.participation {
+            Participation::Candidate if !self.core.health.is_degraded() && !abstains => {
+                let last = self.core.history.last_logged();
+                let epoch = self.core.epochs.current();
+                self.core.election.look(now, last, epoch, out);
+            }
+            Participation::Supporter => self.core.election.look_as_supporter(now, out),
+            _ => self.core.election.look_without_vote(now, out),
+        }
+
+        // An ensemble of one has decided already.
+        let elected = self.core.election.on_tick(now, out);
+        self.on_elected(now, elected, out);
     }
 
+    /// Takes up the role that the election has assigned, if it has ended. A leader takes over the
+    /// learners that connected early, and any other server closes their links.
     fn on_elected(&mut self, now: Millis, elected: Option<Elected>, out: &mut Vec<Output>) {
         let Some(elected) = elected else { return };
         let Role::Looking(looking) = &mut self.role else {
-            unreachable!("only a server that looks elects")
+            unreachable!("an election ended on a server that is not LOOKING")
         };
+
         self.election_time = Some(now - looking.since);
         self.failed_leaders.on_elected(now);
         self.core.election.reset_outages(now);
+
         let early = std::mem::take(&mut looking.early);
         if elected.state == PeerState::Leading {
             assert!(
@@ -563,6 +600,7 @@ impl Zab {
                 why: LinkEnd::RoleOver,
             };
             out.extend(early.into_keys().map(close));
+
             let observer = elected.state == PeerState::Observing;
             let source = self.choose_source(now, elected.leader, observer);
             self.role =
@@ -580,22 +618,11 @@ impl Zab {
         if self.redial_deadline().is_some_and(|at| at <= now) {
             self.core.election.redial(now, out);
         }
+
         match &mut self.role {
             Role::Looking(looking) => {
-                let limit = now - self.core.init_time();
-                let silent: Vec<LinkId> = looking
-                    .early
-                    .iter()
-                    .filter(|(_, early)| early.since <= limit)
-                    .map(|(link, _)| *link)
-                    .collect();
-                for link in silent {
-                    looking.early.remove(&link);
-                    out.push(Output::CloseLink {
-                        link,
-                        why: LinkEnd::Silent,
-                    });
-                }
+                looking.close_expired(now - self.core.init_time(), out);
+
                 if looking.exclusion_ends.is_some_and(|ends| ends <= now) {
                     looking.begins = Some(now);
                 }
@@ -627,12 +654,16 @@ impl Zab {
             Role::Following(follower) => follower.serves_as_observer(),
             Role::Looking(_) => false,
         };
+
         if keeps_role {
-            return self
-                .core
+            // Backdate the wait, so that it reaches `syncLimit` again in half a tick.
+            let next_check = now + self.core.half_tick();
+            self.core
                 .disk
-                .wait_since(now + self.core.half_tick() - self.core.sync_time());
+                .wait_since(next_check - self.core.sync_time());
+            return;
         }
+
         self.core.disk.note_silent();
         out.push(Output::Tell(Notice::DiskSilent));
         self.end_role(now, LinkEnd::DiskSilent, out);
@@ -664,28 +695,7 @@ impl Zab {
     /// Packets from links that this server has already closed are dropped.
     fn on_packet(&mut self, now: Millis, link: LinkId, packet: Packet, out: &mut Vec<Output>) {
         match &mut self.role {
-            Role::Looking(looking) => {
-                let Some(early) = looking.early.get_mut(&link) else {
-                    return;
-                };
-                if early.hello.is_some() {
-                    looking.early.remove(&link);
-                    let why =
-                        crate::misbehaved::unexpected("nothing, before we have answered", &packet)
-                            .into();
-                    out.push(Output::CloseLink { link, why });
-                    return;
-                }
-                if introduced_as(&packet).is_some_and(|server| looking.strays.contains(&server)) {
-                    looking.early.remove(&link);
-                    out.push(Output::CloseLink {
-                        link,
-                        why: LinkEnd::RoleOver,
-                    });
-                    return;
-                }
-                early.hello = Some(packet);
-            }
+            Role::Looking(looking) => looking.on_packet(link, packet, out),
             Role::Leading(leader) if leader.has_link(link) => {
                 let verdict = leader.on_packet(&mut self.core, now, link, packet, out);
                 self.settle(now, verdict, out);

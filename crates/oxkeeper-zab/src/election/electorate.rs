@@ -37,9 +37,9 @@ pub(super) struct Electorate {
 pub(super) enum News {
     /// It is not newer, or cannot be read.
     Nothing,
-    /// Newer, with the same members: taken over, nothing changes for the election (EL053).
+    /// Newer, with the same members: adopted, nothing changes for the election (EL053).
     Version,
-    /// Newer and different: taken over, the election starts again (EL052).
+    /// Newer and different: adopted, the election starts again (EL052).
     Members,
 }
 
@@ -72,6 +72,7 @@ impl Electorate {
             .chain(last_seen.iter().flat_map(Ensemble::voters))
             .map(|m| m.id)
             .collect();
+
         Electorate {
             me,
             active,
@@ -139,6 +140,7 @@ impl Electorate {
         if self.quorums.weight(vote.leader) == Weight(0) {
             return false;
         }
+
         let current_cannot_win =
             self.is_voter(current.leader) && !self.quorums.counts(current.leader);
         current_cannot_win || vote.is_above(current)
@@ -147,14 +149,16 @@ impl Electorate {
     /// Whether a response is useful to the sender of `n`: it carries a vote or a newer membership.
     /// A LOOKING server responds to a non-voter without adopting its round, so responding again
     /// would loop.
-    pub(super) fn is_heard(&self, n: &Notification) -> bool {
+    pub(super) fn merits_response(&self, n: &Notification) -> bool {
         let theirs = || {
             n.config
                 .as_deref()
                 .and_then(|text| Ensemble::from_text(text, RULES).ok())
         };
+
         self.is_voter(self.me)
-            || self.active.version() > theirs().map_or(Zxid::ZERO, |list| list.version())
+            || self.active.version()
+                > theirs().map_or(Zxid::ZERO, |membership| membership.version())
     }
 
     /// Adopts a newer membership, as ZooKeeper's `WorkerReceiver` and `QuorumPeer.processReconfig`
@@ -169,6 +173,8 @@ impl Electorate {
         if newer.version() <= self.active.version() || newer.version() < self.outdated_before {
             return News::Nothing;
         }
+
+        // Compare the two texts without their versions.
         let mut same_version = newer.clone();
         same_version.set_version(self.active.version());
         let news = if same_version.to_string() == self.text {
@@ -176,6 +182,8 @@ impl Electorate {
         } else {
             News::Members
         };
+
+        // A proposed membership survives unless the adopted one supersedes it.
         let last_seen = self
             .last_seen
             .take()

@@ -20,6 +20,10 @@ pub(super) struct Found {
 
 /// Handles a notification from a settled server. `round` and `in_round` are this server's round and
 /// its ballots.
+///
+/// `settled` holds the ballots of settled servers from any round. For example, server 1 of three
+/// restarts in round 1, while 2 follows 3 since round 7. The notification of 2 is no quorum. That
+/// of 3 completes one and reports LEADING, so 1 follows 3 and adopts round 7.
 pub(super) fn on_settled(
     electorate: &Electorate,
     round: i64,
@@ -34,6 +38,7 @@ pub(super) fn on_settled(
         round: n.round,
         supporters,
     };
+
     if n.round == round {
         // ZooKeeper drops the version here, so the epochs of one round's settled ballots are not
         // compared.
@@ -48,6 +53,7 @@ pub(super) fn on_settled(
             return Some(found(supporters));
         }
     }
+
     settled.cast(from, ballot);
     established(electorate, round, settled, &ballot).map(found)
 }
@@ -63,6 +69,7 @@ fn established(
 ) -> Option<AckSet> {
     let leader = ballot.vote.leader;
     let supporters = tally.supporters(ballot, electorate.quorums());
+
     let is_established = if leader == electorate.me() {
         ballot.round == round && supporters.elects()
     } else {
@@ -71,5 +78,6 @@ fn established(
             electorate.quorums().oracle_pair().is_some() && supporters.contains(leader);
         tally.reports_leading(leader) && (supporters.has_quorum_in_any() || may_be_alone)
     };
+
     is_established.then_some(supporters)
 }

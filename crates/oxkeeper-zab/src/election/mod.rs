@@ -1,10 +1,8 @@
 //! Fast leader election (ZooKeeper's `FastLeaderElection`). It only nominates a leader; discovery
 //! provides safety. The I/O layer queues, resends and drops the notifications.
 //!
-//! Owns the round, the vote, and the answers that others need while this server is not looking.
-//! Must not know connections (the I/O layer keeps, repeats and drops messages), epochs beyond the
-//! one in the vote, or what a leader does once elected. Before it: recovery, or a role that failed.
-//! After it: discovery.
+//! This module owns the round and the vote. Once a leader is elected, this server is *settled*, and
+//! reports that leader to the servers that are still LOOKING.
 //!
 //! A LOOKING server takes these steps, each of which may repeat:
 //!
@@ -82,9 +80,19 @@ enum Phase {
     Settled(Settled),
 }
 
+impl Phase {
+    fn looking_mut(&mut self) -> &mut Looking {
+        match self {
+            Phase::Looking(looking) => looking,
+            Phase::Idle | Phase::Settled(_) => unreachable!("only called while looking"),
+        }
+    }
+}
+
 #[derive(Clone, Debug)]
 struct Looking {
-    /// A vote for this server, even if it is not eligible.
+    /// A vote for this server, even if the membership gives it no vote. [`Vote::NOBODY`] if it only
+    /// supports others, and [`Vote::ABSTAIN`] if it must not be counted.
     own: Vote,
     /// The vote with which this server starts a round.
     initial: Vote,
@@ -94,8 +102,8 @@ struct Looking {
     in_round: Tally,
     /// The ballots of FOLLOWING and LEADING servers, from any round (`outofelection`).
     settled: Tally,
-    patience: FinalizeWait,
-    repeat: BackOff,
+    wait: FinalizeWait,
+    resend: BackOff,
 }
 
 #[derive(Clone, Debug)]
@@ -224,15 +232,19 @@ impl Election {
         n: Notification,
         out: &mut Vec<Output>,
     ) -> Option<Elected> {
-        if from == self.electorate.me() || n.round > ROUND_MAX || n.peer_epoch > EPOCH_MAX {
-            // An impostor or an impossible value. A bogus round would spread to every LOOKING
-            // server.
+        // A bogus round would spread to every LOOKING server.
+        let is_impossible = n.round > ROUND_MAX || n.peer_epoch > EPOCH_MAX;
+        let is_impostor = from == self.electorate.me();
+        if is_impostor || is_impossible {
             return None;
         }
+
         self.outages.on_notification(from);
         if self.is_looking() && self.learn_ensemble(now, &n, out) == News::Members {
+            // The election has restarted with the new members.
             return None;
         }
+
         if !self.electorate.is_voter(from) {
             // A settled non-voter's notification is itself a response.
             if n.state == PeerState::Looking {
@@ -240,56 +252,84 @@ impl Election {
             }
             return None;
         }
-        match &mut self.phase {
+
+        match self.phase {
             Phase::Idle => None,
-            Phase::Settled(settled) => {
-                // A LOOKING vote supports this outcome only in the same round. Settled servers keep
-                // the round in which they found their leader.
-                let is_of_round = n.round == self.round || n.state != PeerState::Looking;
-                if n.leader == settled.vote.leader && is_of_round {
-                    settled.supporters.insert(from);
-                } else {
-                    settled.supporters.remove(&from);
-                }
-                if n.state == PeerState::Looking && self.electorate.is_heard(&n) {
-                    let state = settled.state;
-                    let vote = settled.vote;
-                    self.send(from, state, vote, out);
-                }
+            Phase::Settled(_) => {
+                self.receive_while_settled(from, &n, out);
                 None
             }
-            Phase::Looking(looking) => {
-                looking.repeat.heard(now);
-                // The sender may know this server from before it lost its data or its candidacy.
-                let declines = n.leader == self.electorate.me() && looking.own.leader != n.leader;
-                let votes_never = n.state == PeerState::Looking && n.zxid == Zxid::NONE;
-                if votes_never {
-                    looking.patience.heard(from);
-                }
-                if n.state == PeerState::Looking
-                    && n.round < self.round
-                    && self.electorate.is_heard(&n)
-                {
-                    // EL039: notify a lagging server of the current round.
-                    let proposal = looking.proposal;
-                    self.send(from, PeerState::Looking, proposal, out);
-                }
-                if votes_never {
-                    // The election need not wait for this server.
-                    return self.count(now);
-                }
-                if !self.electorate.is_voter(n.leader) {
-                    return None;
-                }
-                if declines || self.excluded.contains(&n.leader) {
-                    return self.withdraw_vote(now, from);
-                }
-                match n.state {
-                    PeerState::Looking => self.on_vote(now, from, &n, out),
-                    PeerState::Following | PeerState::Leading => self.on_settled(from, &n),
-                    PeerState::Observing => None,
-                }
-            }
+            Phase::Looking(_) => self.receive_while_looking(now, from, &n, out),
+        }
+    }
+
+    /// Records whether a voter still supports the elected leader, and reports that leader to a
+    /// LOOKING one.
+    fn receive_while_settled(&mut self, from: ServerId, n: &Notification, out: &mut Vec<Output>) {
+        let Phase::Settled(settled) = &mut self.phase else {
+            unreachable!("only called while settled")
+        };
+        let sender_is_looking = n.state == PeerState::Looking;
+
+        // A LOOKING vote supports this outcome only in the same round. Settled servers keep the
+        // round in which they found their leader.
+        let is_current = n.round == self.round || !sender_is_looking;
+        if n.leader == settled.vote.leader && is_current {
+            settled.supporters.insert(from);
+        } else {
+            settled.supporters.remove(&from);
+        }
+
+        if sender_is_looking && self.electorate.merits_response(n) {
+            let state = settled.state;
+            let vote = settled.vote;
+            self.send(from, state, vote, out);
+        }
+    }
+
+    /// Counts a voter's notification in this server's election, if it names an eligible candidate.
+    fn receive_while_looking(
+        &mut self,
+        now: Millis,
+        from: ServerId,
+        n: &Notification,
+        out: &mut Vec<Output>,
+    ) -> Option<Elected> {
+        let looking = self.phase.looking_mut();
+        looking.resend.heard(now);
+
+        let sender_is_looking = n.state == PeerState::Looking;
+        let sender_abstains = sender_is_looking && n.zxid == Zxid::NONE;
+        if sender_abstains {
+            // No better vote will come from it, so the finalize wait need not wait for one.
+            looking.wait.heard(from);
+        }
+
+        // The sender may know this server from before it lost its data or its candidacy.
+        let declines_nomination =
+            n.leader == self.electorate.me() && looking.own.leader != n.leader;
+
+        // Our notification brings a lagging server into the current round.
+        let sender_lags = sender_is_looking && n.round < self.round;
+        if sender_lags && self.electorate.merits_response(n) {
+            let proposal = looking.proposal;
+            self.send(from, PeerState::Looking, proposal, out);
+        }
+
+        if sender_abstains {
+            return self.try_decide(now);
+        }
+        if !self.electorate.is_voter(n.leader) {
+            return None;
+        }
+        if declines_nomination || self.excluded.contains(&n.leader) {
+            return self.withdraw_vote(now, from);
+        }
+
+        match n.state {
+            PeerState::Looking => self.on_vote(now, from, n, out),
+            PeerState::Following | PeerState::Leading => self.on_settled(from, n),
+            PeerState::Observing => None,
         }
     }
 
@@ -310,18 +350,22 @@ impl Election {
                 self.outages.on_down(peer, now + self.finalize_wait);
             }
         }
-        self.count(now)
+
+        self.try_decide(now)
     }
 
+    /// Decides if the finalize wait is over. Without a quorum, resends our vote when that is due.
     pub fn on_tick(&mut self, now: Millis, out: &mut Vec<Output>) -> Option<Elected> {
         let Phase::Looking(looking) = &mut self.phase else {
             return None;
         };
-        if looking.patience.until().is_some() {
-            return self.count(now);
+
+        if looking.wait.until().is_some() {
+            return self.try_decide(now);
         }
-        if looking.repeat.due() <= now {
-            looking.repeat.repeated(now);
+
+        if looking.resend.due() <= now {
+            looking.resend.repeated(now);
             self.notify_all(out);
         }
         None
@@ -330,17 +374,15 @@ impl Election {
     /// When [`Election::on_tick`] is next due. `None` unless looking.
     pub fn next_deadline(&self) -> Option<Millis> {
         match &self.phase {
-            Phase::Looking(looking) => {
-                Some(looking.patience.until().unwrap_or(looking.repeat.due()))
-            }
+            Phase::Looking(looking) => Some(looking.wait.until().unwrap_or(looking.resend.due())),
             Phase::Idle | Phase::Settled(_) => None,
         }
     }
 
     /// Probes the selected voters. Settled ones respond with their leader, and LOOKING ones do not
     /// count the probe as a vote.
-    pub fn ask(&self, whom: impl Fn(ServerId) -> bool, out: &mut Vec<Output>) {
-        for to in self.electorate.others().filter(|voter| whom(*voter)) {
+    pub fn ask(&self, is_selected: impl Fn(ServerId) -> bool, out: &mut Vec<Output>) {
+        for to in self.electorate.others().filter(|voter| is_selected(*voter)) {
             out.push(Output::Ask {
                 to,
                 notification: self.notification(PeerState::Looking, Vote::ABSTAIN),
@@ -378,6 +420,7 @@ impl Election {
         for voter in self.quorums().voters() {
             supporters.add(voter);
         }
+
         self.decide(
             Vote {
                 leader,
@@ -445,9 +488,14 @@ impl Election {
             .filter(|seen| seen.version() > self.ensemble().version())
     }
 
+    /// The proposed membership if there is one, otherwise the active one.
+    pub(crate) fn newest_ensemble(&self) -> &Ensemble {
+        self.proposed().unwrap_or(self.ensemble())
+    }
+
     /// Whether only the proposed membership makes `server` a voter. It may not know that yet.
     pub fn is_to_vote(&self, server: ServerId) -> bool {
-        let votes = |list: &Ensemble| list.voters().any(|member| member.id == server);
+        let votes = |membership: &Ensemble| membership.voters().any(|member| member.id == server);
         self.proposed().is_some_and(votes) && !votes(self.ensemble())
     }
 
@@ -468,12 +516,14 @@ impl Election {
 
 /// While looking.
 impl Election {
+    /// Forgets all ballots and casts the first vote of a new round. See [`Looking::own`] for `own`.
     fn start_round(&mut self, now: Millis, own: Vote, out: &mut Vec<Output>) {
         let initial = if self.electorate.i_vote() {
             own
         } else {
             Vote::NOBODY
         };
+
         // No server joins the round of a supporter's empty vote, but all respond to one from an
         // earlier round.
         let next = self
@@ -481,15 +531,17 @@ impl Election {
             .checked_add(1)
             .expect("a later round than ROUND_MAX is ignored");
         self.round = if own == Vote::NOBODY { 0 } else { next };
+
         self.phase = Phase::Looking(Looking {
             own,
             initial,
             proposal: initial,
             in_round: Tally::default(),
             settled: Tally::default(),
-            patience: FinalizeWait::default(),
-            repeat: BackOff::new(now, self.notification_min, self.notification_max),
+            wait: FinalizeWait::default(),
+            resend: BackOff::new(now, self.notification_min, self.notification_max),
         });
+
         self.propose(initial, out);
         // Our vote alone may be a quorum. The decision is left to a tick, which may be due at once.
         self.update_wait(now);
@@ -497,25 +549,31 @@ impl Election {
 
     /// Adopts `vote`, counts it and notifies every voter.
     fn propose(&mut self, vote: Vote, out: &mut Vec<Output>) {
-        let Phase::Looking(looking) = &mut self.phase else {
-            unreachable!("only called while looking")
-        };
+        let looking = self.phase.looking_mut();
         looking.proposal = vote;
-        looking.patience.stop();
+        looking.wait.stop();
+
         // A server with an untrusted database (EL036) and an observer (EL035) do not count their
         // own vote.
-        if vote.zxid != Zxid::NONE
-            && vote != Vote::NOBODY
-            && self.electorate.is_voter(self.electorate.me())
-        {
+        let names_candidate = vote.zxid != Zxid::NONE && vote != Vote::NOBODY;
+        if names_candidate && self.electorate.is_voter(self.electorate.me()) {
             looking
                 .in_round
                 .cast(self.electorate.me(), Ballot::looking(vote, self.round));
         }
+
         self.notify_all(out);
     }
 
-    /// Handles the vote of another LOOKING server (EL036 to EL040).
+    /// Handles the vote of another LOOKING server.
+    ///
+    /// | Its round | Its vote | This server |
+    /// |---|---|---|
+    /// | Earlier | Any | Ignores it |
+    /// | Ours | Better | Adopts and counts it |
+    /// | Ours | Equal | Counts it |
+    /// | Ours | Worse | Counts it, and responds with its own |
+    /// | Later | Any | Joins that round and counts it, unless it is about to decide |
     fn on_vote(
         &mut self,
         now: Millis,
@@ -523,37 +581,27 @@ impl Election {
         n: &Notification,
         out: &mut Vec<Output>,
     ) -> Option<Elected> {
-        let Phase::Looking(looking) = &mut self.phase else {
-            unreachable!("only called while looking")
-        };
-        // It has left the leader that it reported before, and must not complete that leader's
-        // quorum.
+        let looking = self.phase.looking_mut();
+        // The sender has left the leader that it reported before, and must not complete that
+        // leader's quorum.
         looking.settled.withdraw(from);
-        if looking.initial.zxid == Zxid::NONE {
+
+        let we_abstain = looking.initial.zxid == Zxid::NONE;
+        if we_abstain || n.round < self.round {
             return None;
         }
+
         let vote = Vote::of(n);
-        let better = self.electorate.prefers(&vote, &looking.proposal);
-        if n.round < self.round
-            || (n.round > self.round && looking.patience.until().is_some() && !better)
-        {
-            // Ignore an older round, and during the finalize wait also a newer one without a better
-            // vote. Its sender will find the leader as a late joiner; joining its round would
-            // abandon the quorum that is about to decide.
-            return None;
-        }
+        let is_better = self.electorate.prefers(&vote, &looking.proposal);
         if n.round > self.round {
-            let initial = looking.initial;
-            looking.in_round.clear();
-            looking.patience = FinalizeWait::default();
-            self.round = n.round;
-            let best = if self.electorate.prefers(&vote, &initial) {
-                vote
-            } else {
-                initial
-            };
-            self.propose(best, out);
-        } else if better {
+            // Only a better vote is worth abandoning a quorum for. Otherwise the sender will find
+            // the leader as a late joiner.
+            let is_about_to_decide = looking.wait.until().is_some();
+            if is_about_to_decide && !is_better {
+                return None;
+            }
+            self.join_round(n.round, vote, out);
+        } else if is_better {
             self.propose(vote, out);
         } else if self.electorate.prefers(&looking.proposal, &vote) {
             // The sender may have missed our vote while it was still following. Respond at once
@@ -562,50 +610,70 @@ impl Election {
             let proposal = looking.proposal;
             self.send(from, PeerState::Looking, proposal, out);
         }
-        let Phase::Looking(looking) = &mut self.phase else {
-            unreachable!("still looking")
-        };
+
+        let looking = self.phase.looking_mut();
         looking.in_round.cast(from, Ballot::looking(vote, n.round));
-        looking.patience.heard(from);
-        self.count(now)
+        looking.wait.heard(from);
+        self.try_decide(now)
+    }
+
+    /// Moves to a later round, in which another server has cast `vote`.
+    ///
+    /// Ballots count only in their own round. So `vote` competes with our initial vote, not with
+    /// one adopted since, whose candidate may be gone.
+    fn join_round(&mut self, round: i64, vote: Vote, out: &mut Vec<Output>) {
+        let looking = self.phase.looking_mut();
+        looking.in_round.clear();
+        looking.wait = FinalizeWait::default();
+        self.round = round;
+
+        let best = if self.electorate.prefers(&vote, &looking.initial) {
+            vote
+        } else {
+            looking.initial
+        };
+        self.propose(best, out);
     }
 
     /// `voter` now supports an excluded candidate, so its earlier vote no longer counts.
     fn withdraw_vote(&mut self, now: Millis, voter: ServerId) -> Option<Elected> {
-        let Phase::Looking(looking) = &mut self.phase else {
-            unreachable!("only called while looking")
-        };
+        let looking = self.phase.looking_mut();
         looking.in_round.withdraw(voter);
         looking.settled.withdraw(voter);
-        self.count(now)
+        self.try_decide(now)
     }
 
-    /// Handles a notification from a FOLLOWING or LEADING server.
+    /// Handles a notification from a FOLLOWING or LEADING server, and joins its leader once a
+    /// quorum reports the same one.
     fn on_settled(&mut self, from: ServerId, n: &Notification) -> Option<Elected> {
-        let Phase::Looking(looking) = &mut self.phase else {
-            unreachable!("only called while looking")
-        };
+        let looking = self.phase.looking_mut();
         if n.round == self.round {
-            looking.patience.heard(from);
+            looking.wait.heard(from);
         }
+
         let Looking {
             in_round, settled, ..
         } = looking;
         let found =
             late_joiner::on_settled(&self.electorate, self.round, in_round, settled, from, n)?;
+
         self.round = found.round;
         Some(self.decide(found.vote, found.supporters))
     }
 
     /// Decides if a quorum shares our vote and the finalize wait is over (EL041).
-    fn count(&mut self, now: Millis) -> Option<Elected> {
+    fn try_decide(&mut self, now: Millis) -> Option<Elected> {
         self.update_wait(now);
+
         let Phase::Looking(looking) = &self.phase else {
             return None;
         };
-        if looking.patience.until().is_none_or(|until| until > now) {
+        // The wait runs only while a quorum shares our vote, so its end implies that quorum.
+        let is_wait_over = looking.wait.until().is_some_and(|until| until <= now);
+        if !is_wait_over {
             return None;
         }
+
         let proposal = looking.proposal;
         let supporters = looking.in_round.supporters(
             &Ballot::looking(proposal, self.round),
@@ -614,35 +682,34 @@ impl Election {
         Some(self.decide(proposal, supporters))
     }
 
-    /// Starts, cancels or shortens the finalize wait.
+    /// Starts, cancels or shortens the finalize wait, in which a better vote may still arrive. It
+    /// runs only while a quorum shares our vote.
     pub(crate) fn update_wait(&mut self, now: Millis) {
         let Phase::Looking(looking) = &mut self.phase else {
             return;
         };
+
         let ballot = Ballot::looking(looking.proposal, self.round);
-        if !looking
+        let supporters = looking
             .in_round
-            .supporters(&ballot, self.electorate.quorums())
-            .elects()
-        {
-            looking.patience.stop();
+            .supporters(&ballot, self.electorate.quorums());
+        if !supporters.elects() {
+            looking.wait.stop();
             return;
         }
-        looking.patience.wait(now + self.finalize_wait);
+
+        looking.wait.start(now + self.finalize_wait);
+
         // A non-voter is not notified of changed votes, so it always waits in full.
-        let told = self.electorate.i_vote();
-        if told
-            && looking.patience.can_end_early(
-                ballot.vote.leader,
-                self.electorate.others(),
-                &self.links,
-            )
-        {
-            looking.patience.end_now(now);
+        let sees_all_votes = self.electorate.i_vote();
+        let candidate = ballot.vote.leader;
+        let others = self.electorate.others();
+        if sees_all_votes && looking.wait.can_end_early(candidate, others, &self.links) {
+            looking.wait.end_now(now);
         }
     }
 
-    /// The end of the round (EL045).
+    /// Ends the election with `vote` as the winner.
     fn decide(&mut self, vote: Vote, supporters: AckSet) -> Elected {
         let state = if vote.leader == self.electorate.me() {
             PeerState::Leading
@@ -672,11 +739,13 @@ impl Election {
         let Some(text) = n.config.as_deref().filter(|_| self.reconfig_enabled) else {
             return News::Nothing;
         };
+
         let news = self.electorate.learn(text);
         if news == News::Members {
             // ZooKeeper resets its round here; ours only increases.
             self.start_round(now, own, out);
         }
+
         news
     }
 }
@@ -711,6 +780,7 @@ impl Election {
         if vote == Vote::ABSTAIN && self.electorate.i_vote() {
             vote.leader = self.electorate.me();
         }
+
         Notification {
             state,
             leader: vote.leader,

@@ -43,7 +43,7 @@ impl FinalizeWait {
     }
 
     /// Starts the wait, unless it is already running.
-    pub(super) fn wait(&mut self, until: Millis) {
+    pub(super) fn start(&mut self, until: Millis) {
         self.until.get_or_insert(until);
     }
 

@@ -38,7 +38,8 @@ impl Vote {
         }
     }
 
-    /// EL037. The caller handles weights.
+    /// Whether this candidate has the newer history, or the same history and the higher ID. The
+    /// caller handles weights.
     pub(super) fn is_above(&self, other: &Vote) -> bool {
         (self.peer_epoch, self.zxid, self.leader) > (other.peer_epoch, other.zxid, other.leader)
     }
@@ -83,6 +84,7 @@ impl Ballot {
         if self.state == PeerState::Looking || other.state == PeerState::Looking {
             return self.vote == other.vote && self.round == other.round;
         }
+
         let one_is_old = (self.version > 0) != (other.version > 0);
         self.vote.leader == other.vote.leader
             && (one_is_old || self.vote.peer_epoch == other.vote.peer_epoch)

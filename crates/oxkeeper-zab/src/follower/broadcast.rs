@@ -33,16 +33,21 @@ impl Broadcast {
             ready,
             mut backlog,
         } = synced;
+
         let (proposals, committed) = backlog.take_all();
         let mut pending = VecDeque::with_capacity(proposals.len());
         for (zxid, txn) in proposals {
             core.append_proposed(zxid, txn, out);
             pending.push_back(zxid);
         }
+
+        // Every proposal that this server may have acknowledged before a data loss is now queued
+        // for the disk, which completes requests in order.
         core.clear_degraded(out);
         if let Some(through) = pending.drain(..committed).next_back() {
             core.deliver(through, out);
         }
+
         Broadcast {
             link,
             epoch,
@@ -77,15 +82,18 @@ impl Broadcast {
                 self.pending.push_back(zxid);
             }
             Packet::Commit { zxid } | Packet::CommitAndActivate { zxid, .. } => {
+                // A leader commits in the order of its proposals.
                 let oldest = self.pending.front().copied();
                 if oldest != Some(zxid) {
                     return Err(Misbehaved::CommitMismatch { oldest, got: zxid });
                 }
+
                 self.pending.pop_front();
                 core.deliver(zxid, out);
             }
             other => return Err(unexpected("PROPOSAL, COMMIT or PING", &other)),
         }
+
         Ok(())
     }
 
@@ -99,6 +107,7 @@ impl Broadcast {
     pub(crate) fn invariants(&self, core: &Core) {
         let first = self.pending.front();
         let last = self.pending.back();
+
         assert!(
             last.is_none_or(|last| *last == core.history.last_logged()),
             "the last proposal is {last:?}, the log ends at {}",

@@ -29,10 +29,12 @@ pub(super) struct Discovery {
 #[derive(Clone, Debug)]
 struct Response {
     epoch: Epoch,
+    /// `None`, which is sent as -1, if the leader must not count this promise.
     current_epoch: Option<Epoch>,
 }
 
 impl Discovery {
+    /// Introduces this server to the leader, with the last epoch that it has promised.
     pub(crate) fn begin(
         core: &Core,
         link: LinkId,
@@ -56,6 +58,7 @@ impl Discovery {
                 info,
             }
         };
+
         send(link, hello, out);
         Discovery {
             link,
@@ -73,6 +76,10 @@ impl Discovery {
 
     /// Handles LEADERINFO (QP035). A repeated promise carries epoch -1, so that two leaders cannot
     /// both count it. So does that of a degraded server.
+    ///
+    /// For example, two candidates both choose epoch 5. This server promises it to the first and
+    /// then connects to the second. It may follow the second too, but only the first counts its
+    /// promise. Quorums overlap, so at most one of them gathers a quorum for epoch 5.
     pub(crate) fn on_packet(
         &mut self,
         core: &mut Core,
@@ -94,6 +101,7 @@ impl Discovery {
                 got: protocol_version,
             });
         }
+
         let accepted = core.epochs.accepted();
         if epoch < accepted {
             return Err(Misbehaved::EpochBehind {
@@ -107,6 +115,7 @@ impl Discovery {
                 got: epoch,
             });
         }
+
         let is_new = epoch > accepted;
         self.response = Some(Response {
             epoch,
@@ -115,10 +124,14 @@ impl Discovery {
         if is_new {
             core.store_accepted_epoch(epoch, out);
         }
+
         Ok(())
     }
 
     /// Sends ACKEPOCH if the promise is on disk.
+    ///
+    /// If it were sent earlier, this server could crash, forget it and promise the same epoch
+    /// again.
     pub(crate) fn finish(
         &mut self,
         core: &Core,
@@ -129,6 +142,7 @@ impl Discovery {
         if !core.epochs.has_accepted(response.epoch) {
             return None;
         }
+
         let last_zxid = core.usable_last();
         let kept = core.unusable_last();
         send(
@@ -140,6 +154,7 @@ impl Discovery {
             }),
             out,
         );
+
         Some(Sync::begin(self.link, response.epoch, observer))
     }
 }

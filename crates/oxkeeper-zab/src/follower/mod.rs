@@ -25,7 +25,7 @@ use crate::report;
 
 use broadcast::Broadcast;
 use discovery::Discovery;
-use suspicion::Suspicion;
+use suspicion::{Suspicion, VoterState};
 use sync::{Sync, Synced};
 
 #[derive(Clone, Debug)]
@@ -90,6 +90,7 @@ impl Follower {
             switch: None,
             phase: Phase::Dialling,
         };
+
         out.push(Output::Role(follower.role_change(false)));
         out.push(Output::DialLeader { leader: source });
         follower
@@ -156,6 +157,7 @@ impl Follower {
             Phase::Sync(_) => report::Phase::Synchronisation,
             Phase::Broadcast(_) | Phase::Inform(_) => report::Phase::Broadcast,
         };
+
         if self.observer {
             report::Standing::Observing(phase)
         } else {
@@ -178,10 +180,12 @@ impl Follower {
             });
             return;
         }
+
         self.heard = now;
         self.phase = Phase::Discovery(Discovery::begin(core, link, self.observer, out));
     }
 
+    /// Passes a packet from the leader to the current phase. An error ends the role.
     pub(crate) fn on_packet(
         &mut self,
         core: &mut Core,
@@ -191,12 +195,14 @@ impl Follower {
     ) -> Result<(), LinkEnd> {
         self.heard = now;
         self.suspicion.reset();
-        let activates = match &packet {
+
+        let designated_leader = match &packet {
             Packet::CommitAndActivate { leader, .. } | Packet::InformAndActivate { leader, .. } => {
                 Some(*leader)
             }
             _ => None,
         };
+
         match &mut self.phase {
             Phase::Dialling => unreachable!("a packet without a link"),
             // The replica responds to PINGs, from UPTODATE on.
@@ -214,7 +220,8 @@ impl Follower {
             Phase::Broadcast(broadcast) => broadcast.on_packet(core, packet, out)?,
             Phase::Inform(inform) => inform.on_packet(core, packet, out)?,
         }
-        if let Some(leader) = activates {
+
+        if let Some(leader) = designated_leader {
             self.on_new_members(core, now, leader);
         }
         Ok(())
@@ -232,6 +239,8 @@ impl Follower {
         let Phase::Sync(sync) = &mut self.phase else {
             return;
         };
+
+        // An earlier role's write does not show that this role's history is durable.
         let is_ours = requested_by == core.generation;
         if is_ours && sync.on_epoch_durable(core, out) {
             self.heard = now;
@@ -272,11 +281,13 @@ impl Follower {
                 self.phase
             )
         };
+
         self.heard = now;
         for packet in sync.on_state_replaced(last) {
             if matches!(packet, Packet::Ping { .. }) {
                 continue;
             }
+
             let Phase::Sync(sync) = &mut self.phase else {
                 return Err(unexpected("nothing before the ACK of NEWLEADER", &packet).into());
             };
@@ -284,9 +295,12 @@ impl Follower {
                 self.serve(core, now, synced, out);
             }
         }
+
         Ok(())
     }
 
+    /// Ends the role if a switch is due or the leader has timed out. Otherwise probes the voters if
+    /// that is due.
     pub(crate) fn on_tick(&mut self, core: &Core, now: Millis, out: &mut Vec<Output>) -> Verdict {
         if let Some(RoleSwitch { leader, .. }) = self.switch.filter(|switch| switch.at <= now) {
             return leader.map_or(Verdict::Over(LinkEnd::RoleOver), Verdict::Succeeded);
@@ -294,23 +308,28 @@ impl Follower {
         if self.silent_at(core).is_some_and(|at| at <= now) {
             return Verdict::Over(LinkEnd::Silent);
         }
+
         if self.next_probe_at(core).is_some_and(|at| at <= now) {
             self.suspicion.probed(now);
             core.election.ask(|voter| voter != self.leader, out);
         }
+
         Verdict::Stay
     }
 
     /// When [`Follower::on_tick`] is next due.
     pub(crate) fn next_deadline(&self, core: &Core) -> Millis {
-        let parts = self.switch.map(|switch| switch.at);
-        let next = [parts, self.silent_at(core), self.next_probe_at(core)]
+        let switch_at = self.switch.map(|switch| switch.at);
+        let next = [switch_at, self.silent_at(core), self.next_probe_at(core)]
             .into_iter()
             .flatten()
             .min();
         next.unwrap_or(Millis(i64::MAX))
     }
 
+    /// When to query the other voters about a silent leader: after the usual suspicion time or the
+    /// limit that the replica has set, whichever is shorter.
+    ///
     /// Learners synchronise independently, so probing makes sense only in broadcast.
     fn next_probe_at(&self, core: &Core) -> Option<Millis> {
         let usual = (core.leaves_early || self.observer).then(|| core.suspicion_time());
@@ -341,7 +360,8 @@ impl Follower {
         leader == self.leader && matches!(self.phase, Phase::Dialling | Phase::Discovery(_))
     }
 
-    /// Handles a voter's election notification.
+    /// Handles a voter's election notification, which names `leader`. Ends the role if a quorum has
+    /// lost our leader.
     pub(crate) fn on_peer_state(
         &mut self,
         core: &Core,
@@ -350,11 +370,16 @@ impl Follower {
         is_looking: bool,
         leader: ServerId,
     ) -> Verdict {
-        let is_with_leader = !is_looking && leader == self.leader;
-        let is_unheard = self
-            .suspicion
-            .on_peer_state(core, now, from, is_looking, is_with_leader);
-        if is_unheard && self.serves() {
+        let state = if is_looking {
+            VoterState::Looking
+        } else if leader == self.leader {
+            VoterState::WithOurLeader
+        } else {
+            VoterState::WithOtherLeader
+        };
+        self.suspicion.record(core, now, from, state);
+
+        if self.suspicion.is_confirmed(core) && self.serves() {
             Verdict::Over(LinkEnd::Unheard)
         } else {
             Verdict::Stay
@@ -366,7 +391,7 @@ impl Follower {
     pub(crate) fn silent_at(&self, core: &Core) -> Option<Millis> {
         match &self.phase {
             Phase::Dialling | Phase::Discovery(_) => Some(self.heard + core.init_time()),
-            Phase::Sync(sync) => sync.patience(core).map(|patience| self.heard + patience),
+            Phase::Sync(sync) => sync.timeout(core).map(|timeout| self.heard + timeout),
             Phase::Broadcast(_) | Phase::Inform(_) => Some(self.heard + core.sync_time()),
         }
     }
@@ -384,9 +409,9 @@ impl Follower {
     /// `QuorumPeer.processReconfig`).
     fn on_new_members(&mut self, core: &mut Core, now: Millis, leader: ServerId) {
         core.activate_configuration(core.committed);
-        if core.settings.reconfig_enabled
-            && (leader != self.leader || core.election.observes() != self.observer)
-        {
+
+        let changes_role = leader != self.leader || core.election.observes() != self.observer;
+        if core.settings.reconfig_enabled && changes_role {
             let pause = if leader == core.me() {
                 RESPONSE_TIME
             } else {
@@ -401,16 +426,18 @@ impl Follower {
 
     /// Activates the membership from NEWLEADER. Returns true if that ends this role.
     fn accept_members(&mut self, core: &mut Core, now: Millis, epoch: Epoch) -> bool {
+        // The epoch is established, which commits every membership up to its start.
         core.activate_configuration(core.committed.max(Zxid::new(epoch, 0)));
         if !core.settings.reconfig_enabled {
             return false;
         }
-        let leads = core.quorums().is_voter(self.leader);
-        let keeps_role = leads && core.election.observes() == self.observer;
+
+        let leader_votes = core.quorums().is_voter(self.leader);
+        let keeps_role = leader_votes && core.election.observes() == self.observer;
         if !keeps_role {
             self.switch = Some(RoleSwitch {
                 at: now,
-                leader: Some(self.leader).filter(|_| leads),
+                leader: Some(self.leader).filter(|_| leader_votes),
             });
         }
         !keeps_role
@@ -423,17 +450,20 @@ impl Follower {
         if self.accept_members(core, now, synced.epoch) {
             return;
         }
+
         let activated = synced.backlog.activated();
         self.epoch_began = synced
             .backlog
             .follows_snapshot()
             .then_some(Zxid::new(synced.epoch, 0));
         out.push(Output::Role(self.role_change(true)));
+
         self.phase = if self.observer {
             Phase::Inform(Inform::begin(core, synced, out))
         } else {
             Phase::Broadcast(Broadcast::begin(core, synced, out))
         };
+
         if let Some(leader) = activated {
             self.on_new_members(core, now, leader);
         }
@@ -464,6 +494,7 @@ pub(crate) fn check_follows(zxid: Zxid, last: Zxid, epoch: Epoch) -> Result<(), 
     if !zxid.follows(last) || zxid.counter() == 0 {
         return Err(Misbehaved::Gap { last, got: zxid });
     }
+
     if zxid.epoch() > epoch {
         Err(Misbehaved::LaterEpoch {
             agreed: epoch,

@@ -30,6 +30,15 @@ pub(super) struct Suspicion {
     looking: BTreeMap<ServerId, Millis>,
 }
 
+/// What a voter's notification shows.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum VoterState {
+    /// It is in an election, or probes.
+    Looking,
+    WithOurLeader,
+    WithOtherLeader,
+}
+
 impl Suspicion {
     /// When the next probe is due. The first is due at `suspect_at`.
     pub(super) fn next_probe_at(&self, core: &Core, suspect_at: Millis) -> Millis {
@@ -52,37 +61,43 @@ impl Suspicion {
         self.probed.is_some()
     }
 
-    /// Returns whether a quorum has lost the leader. Never true before the first probe: a process
-    /// that was paused may still have unread packets from the leader.
-    pub(super) fn on_peer_state(
-        &mut self,
-        core: &Core,
-        now: Millis,
-        from: ServerId,
-        is_looking: bool,
-        is_with_leader: bool,
-    ) -> bool {
-        if is_looking {
+    /// Records what a voter's notification shows.
+    ///
+    /// For example, a follower probes us, and 1 ms later responds to our own probe that it still
+    /// follows. It keeps counting as having lost the leader, because its probe is recent.
+    pub(super) fn record(&mut self, core: &Core, now: Millis, from: ServerId, state: VoterState) {
+        if state == VoterState::Looking {
             self.looking.insert(from, now);
-        } else if !core.probers.contains(&from)
-            || self
-                .looking
-                .get(&from)
-                .is_some_and(|at| now >= *at + PROBE_OUTRANKS)
-        {
+        } else if !self.has_recent_probe(core, now, from) {
             self.looking.remove(&from);
         }
-        if is_with_leader && !self.looking.contains_key(&from) {
+
+        if state == VoterState::WithOurLeader && !self.looking.contains_key(&from) {
             self.without.remove(&from);
         } else {
             self.without.insert(from);
         }
-        let is_without = |voter| voter == core.me() || self.without.contains(&voter);
+    }
+
+    fn has_recent_probe(&self, core: &Core, now: Millis, voter: ServerId) -> bool {
+        core.probers.contains(&voter)
+            && self
+                .looking
+                .get(&voter)
+                .is_some_and(|at| now < *at + PROBE_OUTRANKS)
+    }
+
+    /// Whether a quorum has lost the leader, and this server may leave it. Never true before the
+    /// first probe: a process that was paused may still have unread packets from the leader.
+    pub(super) fn is_confirmed(&self, core: &Core) -> bool {
+        // A LOOKING voter that has sent no probe may run ZooKeeper.
         let may_leave = core.election.observes()
             || self
                 .looking
                 .keys()
                 .all(|voter| core.probers.contains(voter));
-        self.probed.is_some() && may_leave && core.quorums().contains_where(is_without)
+        let has_lost_leader = |voter| voter == core.me() || self.without.contains(&voter);
+
+        self.has_probed() && may_leave && core.quorums().contains_where(has_lost_leader)
     }
 }

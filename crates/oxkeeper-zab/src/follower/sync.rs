@@ -5,6 +5,16 @@
 //! of NEWLEADER (QP040, ZOOKEEPER-4643, ZOOKEEPER-4646, ZOOKEEPER-4785). Uncommitted proposals are
 //! held until UPTODATE and then acknowledged individually (ZOOKEEPER-3911, ZOOKEEPER-4394,
 //! ZOOKEEPER-4685).
+//!
+//! For example, a follower whose log ends at ⟨1, 3⟩ joins the leader of epoch 2:
+//!
+//! | The leader sends | The follower |
+//! |---|---|
+//! | DIFF | Keeps its log |
+//! | PROPOSAL and COMMIT ⟨1, 4⟩ | Holds it in the [`Backlog`], as committed |
+//! | PROPOSAL ⟨2, 1⟩ | Holds it too |
+//! | NEWLEADER | Logs ⟨1, 4⟩, stores currentEpoch 2, and sends ACK ⟨2, 0⟩ once both are durable |
+//! | UPTODATE | Sends ACK ⟨2, 0⟩ again, logs ⟨2, 1⟩ and starts to serve |
 
 use std::collections::VecDeque;
 
@@ -44,9 +54,11 @@ struct Replacing {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Source {
+    /// The local log, which is being truncated.
     OwnLog,
     /// A snapshot that is still being read.
     Stream,
+    /// A complete snapshot, which is being installed.
     Snapshot,
 }
 
@@ -69,6 +81,7 @@ enum Acceptance {
 /// Proposals that are not in the log yet.
 #[derive(Clone, Debug)]
 pub(crate) struct Backlog {
+    /// The zxid that the next proposal must follow.
     last: Zxid,
     /// The snapshot's zxid. A ZooKeeper leader starts forwarding before it takes the snapshot
     /// (`LearnerHandler.syncFollower`, then `run`), so the first proposals may already be in it.
@@ -112,7 +125,7 @@ impl Sync {
 
     /// How long the leader may be silent; `None` while the I/O layer watches the stream of a
     /// snapshot, and while the leader waits for this server to store it.
-    pub(crate) fn patience(&self, core: &Core) -> Option<Millis> {
+    pub(crate) fn timeout(&self, core: &Core) -> Option<Millis> {
         match &self.step {
             Step::Replacing(Replacing {
                 source: Source::Stream | Source::Snapshot,
@@ -127,6 +140,7 @@ impl Sync {
         }
     }
 
+    /// Handles a packet from the leader. Returns the outcome once UPTODATE has arrived.
     pub(crate) fn on_packet(
         &mut self,
         core: &mut Core,
@@ -136,53 +150,43 @@ impl Sync {
         match &mut self.step {
             Step::Plan => self.on_plan(core, &packet, out)?,
             Step::Replacing(replacing) => replacing.hold(packet)?,
-            Step::Receiving(receiving) => match packet {
-                Packet::NewLeader { epoch, config }
-                    if receiving.acceptance == Acceptance::Before =>
-                {
+            Step::Receiving(receiving) => match (receiving.acceptance, packet) {
+                (Acceptance::Before, Packet::NewLeader { epoch, config }) => {
                     if epoch != self.epoch {
                         return Err(Misbehaved::OtherEpoch {
                             agreed: self.epoch,
                             got: epoch,
                         });
                     }
+
                     if let Some(text) = config {
                         core.accept_configuration(&text);
                     }
                     receiving.accept(core, epoch, out);
                 }
-                Packet::UpToDate { .. } if receiving.acceptance == Acceptance::Acked => {
-                    send(
-                        self.link,
-                        Packet::Ack {
-                            zxid: Zxid::new(self.epoch, 0),
-                        },
-                        out,
-                    );
-                    let backlog = receiving.backlog.clone();
-                    let link = self.link;
-                    let epoch = self.epoch;
+                (Acceptance::Acked, Packet::UpToDate { .. }) => {
+                    send_epoch_ack(self.link, self.epoch, out);
                     return Ok(Some(Synced {
-                        link,
-                        epoch,
+                        link: self.link,
+                        epoch: self.epoch,
                         ready: core.history.last_logged(),
-                        backlog,
+                        backlog: receiving.backlog.clone(),
                     }));
                 }
-                packet => {
-                    if let Some(zxid) =
-                        receiving
-                            .backlog
-                            .on_packet(packet, self.epoch, self.observer)?
-                    {
+                (_, packet) => {
+                    let backlog = &mut receiving.backlog;
+                    if let Some(zxid) = backlog.on_packet(packet, self.epoch, self.observer)? {
                         out.push(Output::Tell(Notice::PassedOver { zxid }));
                     }
                 }
             },
         }
+
         Ok(None)
     }
 
+    /// Handles the leader's choice of DIFF, TRUNC or SNAP. A learner that has reported no usable
+    /// history ([`Zxid::NONE`]) accepts only SNAP.
     fn on_plan(
         &mut self,
         core: &mut Core,
@@ -203,7 +207,8 @@ impl Sync {
                 }
                 // Compared with `committed`: after a snapshot named ⟨e, 0⟩ there is no log to
                 // truncate.
-                check_keeps(core.committed, zxid)?;
+                check_keeps_committed(core.committed, zxid)?;
+
                 core.truncate(zxid, out);
                 Step::Replacing(Replacing {
                     announced: zxid,
@@ -212,13 +217,14 @@ impl Sync {
                 })
             }
             &Packet::Snap { zxid } => {
-                check_keeps(core.committed_txn, zxid)?;
+                check_keeps_committed(core.committed_txn, zxid)?;
                 if zxid.epoch() > self.epoch {
                     return Err(Misbehaved::LaterEpoch {
                         agreed: self.epoch,
                         got: zxid,
                     });
                 }
+
                 Step::Replacing(Replacing {
                     announced: zxid,
                     source: Source::Stream,
@@ -227,6 +233,7 @@ impl Sync {
             }
             other => return Err(unexpected("DIFF, TRUNC or SNAP", other)),
         };
+
         Ok(())
     }
 
@@ -241,7 +248,8 @@ impl Sync {
         }
     }
 
-    /// Returns the packets that were held.
+    /// The truncation or installation is durable, and the history ends at `last`. Returns the
+    /// packets that were held.
     pub(crate) fn on_state_replaced(&mut self, last: Zxid) -> Vec<Packet> {
         let Step::Replacing(replacing) = &mut self.step else {
             unreachable!("nothing is being replaced: {:?}", self.step)
@@ -250,6 +258,7 @@ impl Sync {
             last, replacing.announced,
             "the disk replaced the history as requested"
         );
+
         let held = std::mem::take(&mut replacing.held);
         let in_snapshot = if replacing.source == Source::Snapshot {
             last
@@ -266,24 +275,22 @@ impl Sync {
         let Step::Receiving(receiving) = &mut self.step else {
             return false;
         };
+
+        // The ACK counts towards a quorum, so it also waits for a pending removal of the degraded
+        // marker.
         let is_done = core.epochs.has_current(self.epoch) && !core.health.is_repairing();
         if receiving.acceptance != Acceptance::Writing || !is_done {
             return false;
         }
+
         receiving.acceptance = Acceptance::Acked;
-        send(
-            self.link,
-            Packet::Ack {
-                zxid: Zxid::new(self.epoch, 0),
-            },
-            out,
-        );
+        send_epoch_ack(self.link, self.epoch, out);
         true
     }
 }
 
 /// Agreement: a leader's history must contain every committed transaction.
-fn check_keeps(committed: Zxid, zxid: Zxid) -> Result<(), Misbehaved> {
+fn check_keeps_committed(committed: Zxid, zxid: Zxid) -> Result<(), Misbehaved> {
     if zxid < committed {
         Err(Misbehaved::Uncommit {
             committed,
@@ -292,6 +299,12 @@ fn check_keeps(committed: Zxid, zxid: Zxid) -> Result<(), Misbehaved> {
     } else {
         Ok(())
     }
+}
+
+/// NEWLEADER and UPTODATE are both acknowledged with ⟨epoch, 0⟩.
+fn send_epoch_ack(link: LinkId, epoch: Epoch, out: &mut Vec<Output>) {
+    let zxid = Zxid::new(epoch, 0);
+    send(link, Packet::Ack { zxid }, out);
 }
 
 impl Replacing {
@@ -309,7 +322,7 @@ impl Replacing {
                 Ok(())
             }
             other => Err(unexpected(
-                "a proposal, a COMMIT or NEWLEADER behind the history that was announced",
+                "a proposal, a COMMIT or NEWLEADER after TRUNC or SNAP",
                 &other,
             )),
         }
@@ -333,14 +346,21 @@ impl Receiving {
     }
 
     /// NEWLEADER: logs the committed transactions, then stores the epoch.
+    ///
+    /// Votes compare currentEpoch before the zxid. In the opposite order, a crash in between would
+    /// leave a server that can win an election although it lacks committed transactions.
     fn accept(&mut self, core: &mut Core, epoch: Epoch, out: &mut Vec<Output>) {
         for (zxid, txn) in self.backlog.take_committed() {
             core.append_proposed(zxid, txn, out);
         }
         core.store_current_epoch(epoch, out);
+
+        // A degraded server may have acknowledged the outstanding proposals before its loss. If
+        // there are any, it stays degraded until it logs them after UPTODATE.
         if self.backlog.proposals.is_empty() {
             core.clear_degraded(out);
         }
+
         self.acceptance = Acceptance::Writing;
     }
 }
@@ -372,6 +392,7 @@ impl Backlog {
         }
     }
 
+    /// Queues a proposal, unless the snapshot has it. Returns its zxid if it is a skipped write.
     fn on_proposal(
         &mut self,
         zxid: Zxid,
@@ -385,6 +406,7 @@ impl Backlog {
             self.repeated = zxid;
             return Ok(Some(zxid));
         }
+
         check_follows(zxid, self.last, epoch)?;
         self.last = zxid;
         self.proposals.push_back((zxid, txn));
@@ -402,10 +424,12 @@ impl Backlog {
         Ok(passed_over)
     }
 
+    /// Extends the committed prefix by one. Commits must arrive in the order of their proposals.
     fn on_commit(&mut self, zxid: Zxid) -> Result<(), Misbehaved> {
         if zxid <= self.in_snapshot {
             return Ok(());
         }
+
         match self.proposals.get(self.committed) {
             Some((oldest, _)) if *oldest == zxid => self.committed += 1,
             _ if zxid == self.repeated => {}
@@ -416,6 +440,7 @@ impl Backlog {
                 });
             }
         }
+
         Ok(())
     }
 

@@ -236,10 +236,7 @@ fn second_sync_during_replacement_is_refused() {
             if installing && matches!(announced, Packet::Snap { .. }) {
                 f.step(Event::SnapshotReceived { link: LinkId(9) });
             }
-            assert_over(
-                &f.packet(9, other.clone()),
-                "behind the history that was announced",
-            );
+            assert_over(&f.packet(9, other.clone()), "after TRUNC or SNAP");
             // The late stream is ignored.
             assert!(
                 f.step(Event::SnapshotReceived { link: LinkId(9) })

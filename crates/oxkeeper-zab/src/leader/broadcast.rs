@@ -11,7 +11,7 @@ use oxkeeper_types::ensemble::{Ensemble, Role};
 use oxkeeper_types::persist::TxnBytes;
 use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
 
-use super::confirm::{Confirm, Next};
+use super::confirm::{Confirm, Next, Round};
 use super::learner::{Learner, Progress, State};
 use super::{Leader, Phase};
 use crate::core::{Core, Verdict, send};
@@ -37,7 +37,8 @@ pub(super) struct Broadcast {
 #[derive(Clone, Copy, Debug)]
 struct Successor {
     leader: ServerId,
-    is_told: bool,
+    /// A liveness check has passed, so this server steps down at the next.
+    is_due: bool,
 }
 
 impl Broadcast {
@@ -65,32 +66,32 @@ impl Leader {
         epoch: Epoch,
         out: &mut Vec<Output>,
     ) {
-        let own_acked = Zxid::ZERO;
-        let confirm = Confirm::default();
-        let scratch = Vec::new();
-        let pacing = PingPacing::default();
         self.phase = Phase::Broadcast(Broadcast {
             epoch,
-            own_acked,
-            confirm,
+            own_acked: Zxid::ZERO,
+            confirm: Confirm::default(),
             successor: None,
-            scratch,
-            pacing,
+            scratch: Vec::new(),
+            pacing: PingPacing::default(),
         });
         core.election.set_peer_epoch(epoch);
+
         // This commits all proposals of earlier epochs.
         let settled = Zxid::new(epoch, 0);
         if let Some(leader) = self.next_leader(core, settled) {
             self.activate(core, settled, leader);
         }
+
         out.push(Output::Role(RoleChange::Leading { epoch }));
         core.deliver(core.history.last_logged(), out);
         self.update_led_at(core, now);
+
         let synced = |link: &LinkId| matches!(self.learners[link].state, State::Synced);
         let links: Vec<LinkId> = self.learners.keys().copied().filter(synced).collect();
         for link in links {
             self.send_up_to_date(link, now, out);
         }
+
         if self.led_at + core.settings.tick < now {
             // The synchronisation took long, so the lease needs newer evidence at once.
             self.next_check = now;
@@ -104,6 +105,7 @@ impl Leader {
         learner.enter(State::Broadcast(Progress::default()), now);
     }
 
+    /// Logs a transaction and sends it to the followers. Observers get it when it commits.
     pub(crate) fn propose(
         &mut self,
         core: &mut Core,
@@ -121,8 +123,10 @@ impl Leader {
             expected,
             "the zxid of a proposal is the next one"
         );
+
         core.append(zxid, txn.clone(), out);
         core.note_reconfiguration(&txn);
+
         for (link, learner) in self
             .learners
             .iter_mut()
@@ -153,10 +157,12 @@ impl Leader {
         let Some(last) = zxids.last() else {
             return Verdict::Stay;
         };
+
         broadcast.own_acked = *last;
         self.commit_acked(core, out)
     }
 
+    /// Records a follower's ACK, and commits what now has a quorum.
     pub(super) fn on_ack(
         &mut self,
         core: &mut Core,
@@ -172,10 +178,12 @@ impl Leader {
         if zxid.counter() == 0 {
             core.snapshot_limits.reset(learner.id);
         }
+
         // Counter 0 acknowledges UPTODATE. An observer's ACK is ignored (QP084).
         if zxid.counter() == 0 || learner.observer {
             return Ok(Verdict::Stay);
         }
+
         let proposed = core.history.last_logged();
         if zxid > proposed {
             return Err(Misbehaved::AckAhead {
@@ -183,6 +191,7 @@ impl Leader {
                 got: zxid,
             });
         }
+
         learner.on_ack(zxid, now);
         if zxid <= core.committed {
             return Ok(Verdict::Stay);
@@ -198,27 +207,33 @@ impl Leader {
                 self.check_confirmation(core, out);
                 return Verdict::Stay;
             };
+
             // Stop at a reconfiguration: only the new membership counts for later proposals.
-            let list = core
+            let reconfiguration = core
                 .election
                 .proposed()
                 .map(Ensemble::version)
-                .filter(|list| *list <= through);
-            match self.commit(core, list.unwrap_or(through), out) {
-                Verdict::Stay if list.is_some() => {}
+                .filter(|reconfiguration| *reconfiguration <= through);
+            match self.commit(core, reconfiguration.unwrap_or(through), out) {
+                Verdict::Stay if reconfiguration.is_some() => {}
                 verdict => return verdict,
             }
         }
     }
 
     /// The highest uncommitted zxid that is durable on a quorum.
+    ///
+    /// An ACK covers all earlier proposals. If five voters have acknowledged up to 9, 8, 6, 4 and
+    /// 4, then three of them have 6, which is the result.
     fn acked_by_quorum(&mut self, core: &Core) -> Option<Zxid> {
         let Phase::Broadcast(broadcast) = &mut self.phase else {
             return None;
         };
+        // The proposals after the reconfiguration are left to the successor.
         if broadcast.successor.is_some() {
             return None;
         }
+
         let committed = core.committed;
         let acks = &mut broadcast.scratch;
         acks.clear();
@@ -230,6 +245,7 @@ impl Leader {
         );
         acks.retain(|(acked, _)| *acked > committed);
         acks.sort_unstable_by(|a, b| b.cmp(a));
+
         let quorums = core.quorums();
         let has_quorum = |through: Zxid| {
             quorums.contains_where(|server| {
@@ -249,11 +265,15 @@ impl Leader {
         let Phase::Broadcast(broadcast) = &mut self.phase else {
             unreachable!("only in broadcast")
         };
+
+        // A quorum has acknowledged `through`, which confirms the rounds that were requested before
+        // it was proposed.
         let (confirmed, next) = broadcast.confirm.committed(through);
         let epoch = broadcast.epoch;
         if let Some(number) = confirmed {
             out.push(Output::LeadershipConfirmed { number });
         }
+
         let committed = core.committed;
         for (zxid, txn) in core
             .history
@@ -272,9 +292,10 @@ impl Leader {
                     commit_packet(learner.observer, *zxid, txn, activates),
                     out,
                 );
+                // An observer sends no ACKs, so only PINGs show that it is alive during a burst.
                 if is_ping_due
-                    && let (true, State::Broadcast(progress)) =
-                        (learner.observer, &mut learner.state)
+                    && learner.observer
+                    && let State::Broadcast(progress) = &mut learner.state
                 {
                     progress.ping_sent(None);
                     send(
@@ -288,14 +309,17 @@ impl Leader {
                 }
             }
         }
+
         core.deliver(through, out);
         if let Some(leader) = next_leader {
             self.activate(core, through, leader);
         }
+
         if next == Next::Ping {
             self.begin_confirmation(core, out);
         }
         self.check_confirmation(core, out);
+
         // The counter is exhausted and everything is committed, so start a new epoch. ZooKeeper
         // drops the outstanding proposals instead (`XidRolloverException`).
         if next_zxid(core, epoch).is_none() && core.history.outstanding() == 0 {
@@ -337,7 +361,7 @@ impl Leader {
         {
             broadcast.successor = Some(Successor {
                 leader,
-                is_told: false,
+                is_due: false,
             });
         }
     }
@@ -347,42 +371,33 @@ impl Leader {
     /// `Leader.getDesignatedLeader`).
     fn next_leader(&self, core: &Core, settled: Zxid) -> Option<ServerId> {
         let me = core.me();
-        let list = core
+        let proposed = core
             .election
             .proposed()
-            .filter(|list| list.version() <= settled)?;
+            .filter(|proposed| proposed.version() <= settled)?;
         let is_voter = |server: ServerId| {
-            list.member(server)
+            proposed
+                .member(server)
                 .is_some_and(|member| member.role == Role::Participant)
         };
-        let places = |ensemble: &Ensemble| {
-            let addresses = ensemble
-                .member(me)
-                .map_or(&[][..], |member| &member.addresses);
-            addresses
-                .iter()
-                .map(|address| (address.host.clone(), address.quorum_port))
-                .collect::<Vec<_>>()
-        };
-        if is_voter(me) && places(list) == places(core.election.ensemble()) {
+
+        let keeps_address =
+            quorum_addresses(proposed, me).eq(quorum_addresses(core.election.ensemble(), me));
+        if is_voter(me) && keeps_address {
             return Some(me);
         }
-        let has_history =
-            |learner: &&Learner| matches!(learner.state, State::Synced | State::Broadcast(_));
-        let voters = self
+
+        let most_advanced = self
             .learners
             .values()
-            .filter(has_history)
-            .filter(|learner| is_voter(learner.id));
-        Some(
-            voters
-                .max_by_key(|learner| (learner.acked, learner.id))
-                .map_or(me, |learner| learner.id),
-        )
+            .filter(|learner| matches!(learner.state, State::Synced | State::Broadcast(_)))
+            .filter(|learner| is_voter(learner.id))
+            .max_by_key(|learner| (learner.acked, learner.id));
+        Some(most_advanced.map_or(me, |learner| learner.id))
     }
 
     /// The successor, from the second call on. The delay lets COMMITANDACTIVATE reach the learners.
-    pub(super) fn leaves_for(&mut self) -> Option<ServerId> {
+    pub(super) fn poll_successor(&mut self) -> Option<ServerId> {
         let Phase::Broadcast(Broadcast {
             successor: Some(successor),
             ..
@@ -390,16 +405,19 @@ impl Leader {
         else {
             return None;
         };
-        std::mem::replace(&mut successor.is_told, true).then_some(successor.leader)
+        std::mem::replace(&mut successor.is_due, true).then_some(successor.leader)
     }
 }
 
 /// Confirmation of leadership, see [`super::confirm`].
 impl Leader {
+    /// Starts a confirmation round. If one is open, the request waits for the next, because the
+    /// open one sent its PINGs before the request arrived.
     pub(crate) fn confirm_leadership(&mut self, core: &mut Core, out: &mut Vec<Output>) {
         let Phase::Broadcast(broadcast) = &mut self.phase else {
-            panic!("confirmation was asked of a leader that is not established");
+            panic!("a leader that is not established cannot confirm its leadership");
         };
+
         if broadcast.confirm.takes_new_number() {
             core.confirm_number += 1;
         }
@@ -413,6 +431,8 @@ impl Leader {
         }
     }
 
+    /// Sends a PING to each learner, and marks it as the round's so that responses to earlier ones
+    /// do not count.
     fn begin_confirmation(&mut self, core: &Core, out: &mut Vec<Output>) {
         self.send_pings(core, None, out);
         for learner in self.learners.values_mut() {
@@ -422,6 +442,7 @@ impl Leader {
         }
     }
 
+    /// Completes the open round if a quorum has responded, and starts the waiting one.
     pub(super) fn check_confirmation(&mut self, core: &Core, out: &mut Vec<Output>) {
         loop {
             let Phase::Broadcast(broadcast) = &mut self.phase else {
@@ -430,18 +451,18 @@ impl Leader {
             let Some(round) = broadcast.confirm.open() else {
                 return;
             };
+
             let has_confirmed = |server: ServerId| {
                 server == core.me()
-                    || self.learners.values().any(|learner| match &learner.state {
-                        State::Broadcast(progress) if learner.id == server && !learner.observer => {
-                            progress.answered_round() || learner.acked > round.proposed
-                        }
-                        _ => false,
-                    })
+                    || self
+                        .learners
+                        .values()
+                        .any(|learner| learner.id == server && confirms(learner, round))
             };
             if !core.quorums().contains_where(has_confirmed) {
                 return;
             }
+
             out.push(Output::LeadershipConfirmed {
                 number: round.number,
             });
@@ -457,6 +478,7 @@ impl Leader {
         let Phase::Broadcast(Broadcast { epoch, .. }) = self.phase else {
             return;
         };
+
         let zxid = core.history.last_logged().max(Zxid::new(epoch, 0));
         for (link, learner) in &mut self.learners {
             if let State::Broadcast(progress) = &mut learner.state {
@@ -472,4 +494,24 @@ impl Leader {
             }
         }
     }
+}
+
+/// Whether `learner` is a follower that has responded to a PING or proposal sent after the round's
+/// requests.
+fn confirms(learner: &Learner, round: Round) -> bool {
+    match &learner.state {
+        State::Broadcast(progress) if !learner.observer => {
+            progress.has_responded_in_round() || learner.acked > round.proposed
+        }
+        _ => false,
+    }
+}
+
+/// The hosts and ports on which `server` accepts learners.
+fn quorum_addresses(ensemble: &Ensemble, server: ServerId) -> impl Iterator<Item = (&str, u16)> {
+    ensemble
+        .member(server)
+        .into_iter()
+        .flat_map(|member| &member.addresses)
+        .map(|address| (address.host.as_str(), address.quorum_port))
 }

@@ -32,13 +32,15 @@ pub(super) enum Next {
 }
 
 impl Confirm {
-    /// `number` is used if the request creates a round.
+    /// Adds a request that arrived when `proposed` was the last proposal. `number` is used if it
+    /// creates a round.
     pub(crate) fn request(&mut self, number: u64, proposed: Zxid) -> Next {
         let round = Round { number, proposed };
         if self.open.is_none() {
             self.open = Some(round);
             return Next::Ping;
         }
+
         match &mut self.waiting {
             Some(waiting) => waiting.proposed = proposed,
             None => self.waiting = Some(round),
@@ -61,6 +63,7 @@ impl Confirm {
             self.open.is_some(),
             "a round was confirmed that was not open"
         );
+
         self.open = self.waiting.take();
         if self.open.is_some() {
             Next::Ping
@@ -70,11 +73,15 @@ impl Confirm {
     }
 
     /// Returns the highest round that a commit up to `through` confirms.
+    ///
+    /// For example, the open round was requested after proposal 5 and the waiting one after 7. The
+    /// commit of 6 confirms the first and opens the second. The commit of 8 confirms both.
     pub(crate) fn committed(&mut self, through: Zxid) -> (Option<u64>, Next) {
         let is_implied = |round: &Round| through > round.proposed;
         let Some(open) = self.open.filter(is_implied) else {
             return (None, Next::Wait);
         };
+
         match self.waiting {
             Some(waiting) if is_implied(&waiting) => {
                 self.open = None;

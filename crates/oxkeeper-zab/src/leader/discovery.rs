@@ -3,8 +3,13 @@
 //! Invariant: the new epoch exceeds the accepted epoch of every server in a quorum. The election
 //! has already chosen the newest history, so this phase only verifies it (section 4.2 of the paper,
 //! QP037).
+//!
+//! For example, a leader of three has accepted epoch 4, and a follower reports 6. They are a
+//! quorum, so the leader stores 7 as its accepted epoch and then sends it in LEADERINFO. Once the
+//! follower's ACKEPOCH has arrived, a quorum refuses every earlier epoch, and no earlier leader can
+//! commit a new proposal.
 
-use oxkeeper_types::{Epoch, Millis, Zxid};
+use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
 
 use crate::core::Core;
 use crate::epochs::EPOCH_MAX;
@@ -30,29 +35,8 @@ impl Discovery {
     pub(crate) fn begin(core: &Core, now: Millis) -> Discovery {
         let mut heard = core.quorums().count();
         heard.add(core.me());
-        // The membership may be newer than the data if that was erased. Versions are zxids and must
-        // keep growing.
-        let of_list = core
-            .election
-            .proposed()
-            .unwrap_or(core.election.ensemble())
-            .version()
-            .epoch();
-        let of_list = Some(of_list)
-            .filter(|epoch| core.epochs.may_be_offered(Epoch(epoch.0 + 1)))
-            .unwrap_or_default();
-        let next = Epoch(
-            core.epochs
-                .accepted()
-                .max(core.promised_elsewhere)
-                .max(of_list)
-                .0
-                + 1,
-        );
-        let next = core
-            .quorums()
-            .waiver()
-            .map_or(next, |waiver| waiver.epoch(next));
+
+        let next = lowest_new_epoch(core);
         Discovery {
             since: now,
             step: Step::Gather { next, heard },
@@ -71,23 +55,18 @@ impl Discovery {
         matches!(self.step, Step::Gather { next, .. } if next > EPOCH_MAX)
     }
 
-    /// Records a learner's accepted epoch. Call [`Discovery::agree`] next.
-    pub(crate) fn on_introduced(
-        &mut self,
-        id: oxkeeper_types::ServerId,
-        observer: bool,
-        accepted: Epoch,
-    ) {
+    /// Records a learner's accepted epoch. Call [`Discovery::choose_epoch`] next.
+    pub(crate) fn on_introduced(&mut self, id: ServerId, is_voter: bool, accepted: Epoch) {
         if let Step::Gather { next, heard } = &mut self.step {
             *next = Epoch(next.0.max(accepted.0 + 1));
-            if !observer {
+            if is_voter {
                 heard.add(id);
             }
         }
     }
 
     /// Once a quorum has reported, chooses the epoch and stores our own promise (QP033).
-    pub(crate) fn agree(&mut self, core: &mut Core, now: Millis, out: &mut Vec<Output>) {
+    pub(crate) fn choose_epoch(&mut self, core: &mut Core, now: Millis, out: &mut Vec<Output>) {
         if let Step::Gather { next, heard } = &self.step
             && heard.has_quorum()
             && *next <= EPOCH_MAX
@@ -103,13 +82,15 @@ impl Discovery {
     }
 
     /// The epoch for LEADERINFO, once our own promise is durable (QP048).
+    ///
+    /// If it were offered earlier, this server could crash and choose the same epoch again.
     pub(crate) fn promised(&self, core: &Core) -> Option<Epoch> {
         self.epoch()
             .filter(|epoch| core.epochs.has_accepted(*epoch))
     }
 
     /// Counts the promise of a voter, which may be this server.
-    pub(crate) fn on_promise(&mut self, id: oxkeeper_types::ServerId) {
+    pub(crate) fn on_promise(&mut self, id: ServerId) {
         if let Step::Promise { acked, .. } = &mut self.step {
             acked.add(id);
         }
@@ -126,7 +107,27 @@ impl Discovery {
     }
 }
 
-/// Whether a voter's history is newer than ours.
+/// Whether a voter's history is newer than ours. Each is given as currentEpoch and last zxid, and
+/// the epoch takes precedence.
 pub(super) fn is_ahead(theirs: (Epoch, Zxid), ours: (Epoch, Zxid)) -> bool {
     theirs > ours
+}
+
+/// The epoch to propose, unless a learner reports that it has accepted this one or a later one.
+fn lowest_new_epoch(core: &Core) -> Epoch {
+    let mut highest_used = core.epochs.accepted().max(core.promised_elsewhere);
+
+    // The membership may be newer than the data if that was erased. Versions are zxids and must
+    // keep growing, unless that takes an epoch so high that learners would refuse it.
+    let membership_epoch = core.election.newest_ensemble().version().epoch();
+    if core.epochs.may_be_offered(Epoch(membership_epoch.0 + 1)) {
+        highest_used = highest_used.max(membership_epoch);
+    }
+
+    let next = Epoch(highest_used.0 + 1);
+    match core.quorums().waiver() {
+        // An oracle lets this voter lead alone, in an epoch that the other one cannot choose.
+        Some(waiver) => waiver.epoch(next),
+        None => next,
+    }
 }

@@ -19,7 +19,7 @@ pub(super) struct Learner {
     /// When LEADERINFO was sent.
     pub offered_at: Millis,
     /// The learner still followed this leader at this time. It counts from a packet of ours,
-    /// because the learner's can be delayed for any time.
+    /// because the learner's can be delayed for any time. `None` until ACKEPOCH.
     pub followed_at: Option<Millis>,
     /// The highest ACK, which covers all earlier proposals. ZooKeeper 3.8 acknowledges outstanding
     /// proposals before NEWLEADER and does not repeat that. Such ACKs count from UPTODATE on
@@ -59,11 +59,11 @@ pub(super) enum Sending {
     SnapshotSent,
 }
 
-/// A learner in the broadcast phase. Invariant: `pings_answered <= pings_sent`.
+/// A learner in the broadcast phase. Invariant: `ping_responses <= pings_sent`.
 #[derive(Clone, Default, Debug)]
 pub(super) struct Progress {
     pings_sent: u64,
-    pings_answered: u64,
+    ping_responses: u64,
     /// The PING that belongs to the open confirmation round.
     round_ping: u64,
     /// The number and send time of each periodic PING that has no response yet.
@@ -104,7 +104,11 @@ impl Learner {
 
     /// A follower that owes no ACK has acknowledged its history with NEWLEADER.
     pub(crate) fn has_acknowledged(&self, zxid: Zxid) -> bool {
-        matches!(&self.state, State::Broadcast(progress) if self.acked >= zxid || progress.awaited_since.is_none())
+        let State::Broadcast(progress) = &self.state else {
+            return false;
+        };
+
+        self.acked >= zxid || progress.awaited_since.is_none()
     }
 
     pub(crate) fn awaits_snapshot(&self) -> bool {
@@ -123,9 +127,15 @@ impl Learner {
     /// ZooKeeper: from any packet, because its PINGs wait behind proposals, and throughout its
     /// synchronisation, in which it sends nothing.
     pub(crate) fn evidence(&self, now: Millis) -> Option<Millis> {
-        let at = self.followed_at.filter(|_| !self.observer)?;
-        let heard = if self.is_synced() { self.heard } else { now };
-        Some(if self.has_leases { at } else { heard })
+        let followed_at = self.followed_at.filter(|_| !self.observer)?;
+
+        if self.has_leases {
+            Some(followed_at)
+        } else if self.is_synced() {
+            Some(self.heard)
+        } else {
+            Some(now)
+        }
     }
 
     pub(crate) fn enter(&mut self, state: State, now: Millis) {
@@ -160,6 +170,8 @@ impl Learner {
         }
     }
 
+    /// Records an ACK. A new one restarts the timeout for the proposals that are still
+    /// unacknowledged.
     pub(crate) fn on_ack(&mut self, zxid: Zxid, now: Millis) {
         if zxid <= self.acked {
             return;
@@ -173,6 +185,7 @@ impl Learner {
 }
 
 impl Progress {
+    /// Counts a PING. `at` is set for a periodic one.
     pub(crate) fn ping_sent(&mut self, at: Option<Millis>) {
         self.pings_sent += 1;
         self.timed_pings.extend(at.map(|at| (self.pings_sent, at)));
@@ -180,18 +193,20 @@ impl Progress {
 
     /// Returns when the PING was sent, if it was a periodic one.
     pub(crate) fn on_ping(&mut self) -> Result<Option<Millis>, Misbehaved> {
-        if self.pings_answered == self.pings_sent {
-            return Err(Misbehaved::PingUnasked);
+        if self.ping_responses == self.pings_sent {
+            return Err(Misbehaved::UnsolicitedPing);
         }
-        self.pings_answered += 1;
+
+        self.ping_responses += 1;
         let is_timed = self
             .timed_pings
             .front()
-            .is_some_and(|(number, _)| *number == self.pings_answered);
-        Ok(is_timed
-            .then(|| self.timed_pings.pop_front())
-            .flatten()
-            .map(|(_, sent)| sent))
+            .is_some_and(|(number, _)| *number == self.ping_responses);
+        if !is_timed {
+            return Ok(None);
+        }
+
+        Ok(self.timed_pings.pop_front().map(|(_, sent)| sent))
     }
 
     /// Marks the last PING as the one for a new confirmation round.
@@ -201,7 +216,7 @@ impl Progress {
 
     /// Each PING gets one response, in order, so counting identifies them. For a learner that
     /// joined after the round began, any response counts.
-    pub(crate) fn answered_round(&self) -> bool {
-        self.pings_answered >= self.round_ping.max(1)
+    pub(crate) fn has_responded_in_round(&self) -> bool {
+        self.ping_responses >= self.round_ping.max(1)
     }
 }

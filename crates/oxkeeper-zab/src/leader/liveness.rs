@@ -10,11 +10,12 @@
 use oxkeeper_types::{Millis, ServerId};
 
 use super::learner::Learner;
-use super::{Leader, Phase, counts};
+use super::{Leader, Phase, counts_for_epoch};
 use crate::core::{Core, Verdict};
 use crate::input::LinkId;
 use crate::output::{LinkEnd, Output};
 
+/// How long `learner` may take for its current step of the handshake.
 fn init_time(core: &Core, learner: &Learner) -> Millis {
     if learner.awaits_snapshot() {
         core.snapshot_time(learner.id)
@@ -23,7 +24,16 @@ fn init_time(core: &Core, learner: &Learner) -> Millis {
     }
 }
 
+/// A learner that times out on a snapshot may only have a slow disk, so its next attempt gets twice
+/// as long.
+fn extend_snapshot_time(core: &mut Core, learner: &Learner) {
+    if learner.awaits_snapshot() {
+        core.snapshot_limits.double(learner.id);
+    }
+}
+
 impl Leader {
+    /// Steps down if the phase has timed out, and runs the liveness check if it is due.
     pub(crate) fn on_tick(
         &mut self,
         core: &mut Core,
@@ -31,64 +41,77 @@ impl Leader {
         out: &mut Vec<Output>,
     ) -> Verdict {
         if self.phase_ends(core).is_some_and(|end| now >= end) {
-            self.learners
-                .values()
-                .filter(|l| l.awaits_snapshot())
-                .for_each(|l| core.snapshot_limits.double(l.id));
+            for learner in self.learners.values() {
+                extend_snapshot_time(core, learner);
+            }
             return Verdict::Over(LinkEnd::Silent);
         }
         if now < self.next_check {
             return Verdict::Stay;
         }
+
         self.next_check = now + core.half_tick();
-        if let Some(leader) = self.leaves_for() {
+        if let Some(leader) = self.poll_successor() {
             return Verdict::Succeeded(leader);
         }
+
+        // The quorum is checked after each loss, and otherwise once per tick.
         self.is_half_tick = !self.is_half_tick;
-        let init = core.init_time();
-        let sync = core.sync_time();
-        let unidentified = self
-            .unidentified
-            .iter()
-            .filter(|(_, since)| now >= **since + init)
-            .map(|(link, _)| *link);
-        let learners = self
-            .learners
-            .iter()
-            .filter(|(_, l)| l.is_late(now, init_time(core, l), sync))
-            .map(|(link, _)| *link);
-        let late: Vec<LinkId> = unidentified.chain(learners).collect();
-        for link in &late {
-            if let Some(learner) = self
-                .learners
-                .get(link)
-                .filter(|learner| learner.awaits_snapshot())
-            {
-                core.snapshot_limits.double(learner.id);
-            }
-            self.close(*link, LinkEnd::Silent, out);
-        }
-        if !late.is_empty() || !self.is_half_tick {
+        let has_closed_links = self.close_late_links(core, now, out);
+        if has_closed_links || !self.is_half_tick {
             match self.after_loss(core, now, out) {
                 Verdict::Stay => {}
                 verdict => return verdict,
             }
         }
+
         if !self.is_established() && now >= self.next_probe {
             self.next_probe = now + core.probe_interval();
             // A voter that elected us may have switched to another candidate without notifying us.
             core.election
                 .ask(|voter| !self.has_joined(core, voter), out);
         }
+
         self.update_led_at(core, now);
         self.send_pings(core, Some(now), out);
         Verdict::Stay
     }
 
+    /// Closes the links that have timed out. Returns whether there were any.
+    fn close_late_links(&mut self, core: &mut Core, now: Millis, out: &mut Vec<Output>) -> bool {
+        let unidentified = self
+            .unidentified
+            .iter()
+            .filter(|(_, since)| now >= **since + core.init_time())
+            .map(|(link, _)| *link);
+        let learners = self
+            .learners
+            .iter()
+            .filter(|(_, l)| l.is_late(now, init_time(core, l), core.sync_time()))
+            .map(|(link, _)| *link);
+        let late: Vec<LinkId> = unidentified.chain(learners).collect();
+
+        for link in &late {
+            if let Some(learner) = self.learners.get(link) {
+                extend_snapshot_time(core, learner);
+            }
+            self.close(*link, LinkEnd::Silent, out);
+        }
+
+        !late.is_empty()
+    }
+
+    /// No later epoch was established before this time. `None` until our own epoch is established.
     pub(crate) fn led_at(&self) -> Option<Millis> {
         self.is_established().then_some(self.led_at)
     }
 
+    /// A synchronising learner, which gets no PINGs, reports that it still followed at least
+    /// `after` LEADERINFO was sent.
+    ///
+    /// For example, LEADERINFO left at 1000 on our clock, and the learner reports 300. It cannot
+    /// have received that packet before 1000, so it still followed at 1300, however late its report
+    /// arrives.
     pub(crate) fn on_still_follows(
         &mut self,
         core: &Core,
@@ -96,18 +119,24 @@ impl Leader {
         link: LinkId,
         after: Millis,
     ) {
-        let Some(learner) = self
-            .learners
-            .get_mut(&link)
-            .filter(|learner| learner.followed_at.is_some())
-        else {
+        let Some(learner) = self.learners.get_mut(&link) else {
             return;
         };
-        let at = learner.offered_at + after.clamp(Millis(0), now - learner.offered_at);
+        let has_acked_epoch = learner.followed_at.is_some();
+        if !has_acked_epoch {
+            return;
+        }
+
+        // Whatever the learner reports, the evidence must not lie in the future.
+        let since_offer = after.clamp(Millis(0), now - learner.offered_at);
+        let at = learner.offered_at + since_offer;
         learner.followed_at = learner.followed_at.max(Some(at));
+
         self.update_led_at(core, now);
     }
 
+    /// A lease report shows that `server` still followed at `at`, on our clock. It is ignored
+    /// before that learner's ACKEPOCH.
     pub(crate) fn on_followed(&mut self, core: &Core, now: Millis, server: ServerId, at: Millis) {
         for learner in self
             .learners
@@ -119,11 +148,17 @@ impl Leader {
         self.update_led_at(core, now);
     }
 
+    /// Advances `led_at` as far as the evidence allows, presuming nothing.
     pub(super) fn update_led_at(&mut self, core: &Core, now: Millis) {
         self.led_at = self.find_led_at(core, now, |_, _| false);
     }
 
     /// The latest time at which a quorum still followed this server.
+    ///
+    /// This server counts as of `now`, and so do the followers that are `presumed`.
+    ///
+    /// For example, at time 100 the four followers of an ensemble of five last followed at 95, 80,
+    /// 60 and 20. This server and the first two are a quorum, so the result is 80.
     pub(crate) fn find_led_at(
         &self,
         core: &Core,
@@ -131,22 +166,22 @@ impl Leader {
         presumed: impl Fn(ServerId, LinkId) -> bool,
     ) -> Millis {
         let followers = self.learners.iter().filter_map(|(link, learner)| {
-            let at = learner.evidence(now)?;
-            Some((
-                learner.id,
-                if presumed(learner.id, *link) { now } else { at },
-            ))
+            let proven = learner.evidence(now)?;
+            let at = if presumed(learner.id, *link) {
+                now
+            } else {
+                proven
+            };
+            Some((learner.id, at))
         });
-        let times: Vec<_> = followers.chain([(core.me(), now)]).collect();
+        let evidence: Vec<_> = followers.chain([(core.me(), now)]).collect();
 
-        let has_quorum = |since: &Millis| {
-            core.quorums()
-                .contains_where(|voter| times.iter().any(|(id, at)| *id == voter && at >= since))
-        };
-        times
+        // Evidence about the past stays true after its learner has left, so the result never
+        // decreases.
+        evidence
             .iter()
             .map(|(_, at)| *at)
-            .filter(has_quorum)
+            .filter(|at| quorum_followed_at(core, &evidence, *at))
             .fold(self.led_at, Millis::max)
     }
 
@@ -164,14 +199,10 @@ impl Leader {
                 let voters = self
                     .learners
                     .values()
-                    .filter(|l| counts(core, l.id, l.observer));
-                Some(
-                    establishing.since
-                        + voters
-                            .map(|l| core.snapshot_time(l.id))
-                            .max()
-                            .unwrap_or(core.init_time()),
-                )
+                    .filter(|l| counts_for_epoch(core, l.id, l.observer));
+                // A voter that has timed out on a snapshot before gets a multiple of `initLimit`.
+                let longest = voters.map(|l| core.snapshot_time(l.id)).max();
+                Some(establishing.since + longest.unwrap_or(core.init_time()))
             }
             Phase::Broadcast(_) => None,
         }
@@ -186,6 +217,7 @@ impl Leader {
         if self.awaits_oracle(core) {
             return true;
         }
+
         if self.is_established() {
             core.quorums()
                 .contains_where(|server| self.has_joined(core, server))
@@ -201,10 +233,10 @@ impl Leader {
 
     /// Whether the other voters could serve without this one, or this one does not serve yet.
     pub(crate) fn is_replaceable(&self, core: &Core) -> bool {
-        let others = core
+        let others_are_quorum = core
             .quorums()
             .contains_where(|server| server != core.me() && self.has_joined(core, server));
-        others
+        others_are_quorum
             || !self.is_established()
             || core
                 .oracle_partner()
@@ -226,15 +258,17 @@ impl Leader {
             .any(|learner| learner.id == server && learner.acked_as_voter().is_some())
     }
 
+    /// Whether `server` is this one, or is connected as a learner that counts in the current phase.
     fn has_joined(&self, core: &Core, server: ServerId) -> bool {
-        // In broadcast observers acknowledge nothing, whatever they are to be.
+        // In broadcast observers acknowledge nothing, even if a proposed membership promotes them.
         let counts = |observer: bool| {
             if self.is_established() {
                 !observer
             } else {
-                counts(core, server, observer)
+                counts_for_epoch(core, server, observer)
             }
         };
+
         server == core.me()
             || self
                 .learners
@@ -253,6 +287,7 @@ impl Leader {
         if !self.is_established() && !self.has_quorum(core) {
             return Verdict::Over(LinkEnd::RoleOver);
         }
+
         if is_looking {
             self.on_voter_looking(core, now, voter)
         } else {
@@ -269,12 +304,17 @@ impl Leader {
         let Some(max) = core.settings.epoch_wait_max else {
             return Verdict::Stay;
         };
-        if discovery.epoch().is_none()
-            && core.quorums().is_voter_of_all(voter)
-            && now > discovery.since + max
-        {
+
+        let is_overdue = discovery.epoch().is_none() && now > discovery.since + max;
+        if is_overdue && core.quorums().is_voter_of_all(voter) {
             return Verdict::Over(LinkEnd::RoleOver);
         }
         Verdict::Stay
     }
+}
+
+/// Whether a quorum has evidence from `time` or later.
+fn quorum_followed_at(core: &Core, evidence: &[(ServerId, Millis)], time: Millis) -> bool {
+    core.quorums()
+        .contains_where(|voter| evidence.iter().any(|(id, at)| *id == voter && *at >= time))
 }

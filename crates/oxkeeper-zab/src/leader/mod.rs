@@ -40,7 +40,7 @@ pub(crate) struct Leader {
     phase: Phase,
     /// Our current epoch and last zxid at the election. A voter that is ahead of them ends the
     /// role.
-    summary: (Epoch, Zxid),
+    initial_history: (Epoch, Zxid),
     /// Connections that have not sent their first packet, with their start times.
     unidentified: BTreeMap<LinkId, Millis>,
     learners: BTreeMap<LinkId, Learner>,
@@ -67,14 +67,16 @@ impl Leader {
     /// A new leader's whole log is the initial history, which commits when the epoch is
     /// established.
     pub(crate) fn begin(core: &mut Core, now: Millis, out: &mut Vec<Output>) -> Leader {
-        let summary = (core.epochs.current(), core.history.last_logged());
-        core.history.offer(summary.1);
+        let initial_history = (core.epochs.current(), core.history.last_logged());
+        core.history.offer(initial_history.1);
         out.push(Output::Role(RoleChange::Preparing { epoch: None }));
+
         let mut discovery = Discovery::begin(core, now);
-        discovery.agree(core, now, out);
+        discovery.choose_epoch(core, now, out);
+
         Leader {
             phase: Phase::Discovery(discovery),
-            summary,
+            initial_history,
             unidentified: BTreeMap::new(),
             learners: BTreeMap::new(),
             anonymous: -1,
@@ -180,13 +182,14 @@ impl Leader {
         if self.learners.remove(&link).is_none() {
             return Verdict::Stay;
         }
+
         self.after_loss(core, now, out)
     }
 
-    fn close(&mut self, link: LinkId, why: LinkEnd, out: &mut Vec<Output>) {
+    fn close(&mut self, link: LinkId, reason: LinkEnd, out: &mut Vec<Output>) {
         self.unidentified.remove(&link);
         self.learners.remove(&link);
-        out.push(Output::CloseLink { link, why });
+        out.push(Output::CloseLink { link, why: reason });
     }
 
     /// After a learner has left, the quorum may be lost or a sync slot free.
@@ -198,10 +201,12 @@ impl Leader {
             };
             return successor.map_or(Verdict::Over(LinkEnd::RoleOver), Verdict::Succeeded);
         }
+
         self.synchronise_waiting(core, now, out);
         Verdict::Stay
     }
 
+    /// Handles a packet on any link. A protocol violation closes only that link.
     pub(crate) fn on_packet(
         &mut self,
         core: &mut Core,
@@ -215,16 +220,18 @@ impl Leader {
         } else {
             self.on_learner_packet(core, now, link, &packet, out)
         };
+
         match handled {
             Ok(verdict) => verdict,
-            Err(how) => {
-                self.close(link, how.into(), out);
+            Err(violation) => {
+                self.close(link, violation.into(), out);
                 self.after_loss(core, now, out)
             }
         }
     }
 
-    /// Handles FOLLOWERINFO or OBSERVERINFO (QP026 to QP029).
+    /// Handles a learner's first packet, FOLLOWERINFO or OBSERVERINFO, which carries its ID and the
+    /// last epoch that it has promised.
     fn on_introduction(
         &mut self,
         core: &mut Core,
@@ -244,68 +251,64 @@ impl Leader {
             } => (true, *accepted_epoch, *info),
             other => return Err(unexpected("FOLLOWERINFO or OBSERVERINFO", other)),
         };
+
         let id = self.check_introduction(core, accepted, info)?;
-        let is_listed = |list: &Ensemble| list.member(id).is_some();
-        let is_member =
-            is_listed(core.election.ensemble()) || core.election.proposed().is_some_and(is_listed);
-        // A removed server must be able to synchronise before a reconfiguration can add it again.
-        let may_join =
-            core.settings.reconfig_enabled && id.0 >= 0 && accepted <= core.epochs.plausible_max();
-        let epoch_counts = is_member || may_join;
+
+        // Only a server that is a member, or may become one, can raise the ensemble's epoch.
+        let is_member = is_member(core, id);
+        let epoch_counts = is_member || may_become_member(core, id, accepted);
         if epoch_counts {
-            let at_most = core.epochs.plausible_max();
-            if accepted > at_most {
-                return Err(Misbehaved::EpochFar {
-                    at_most,
-                    got: accepted,
-                });
-            }
-            core.promised_elsewhere = core.promised_elsewhere.max(accepted);
+            record_accepted_epoch(core, accepted)?;
         }
+
         if matches!(&self.phase, Phase::Discovery(discovery) if discovery.has_no_epoch()) {
             return Err(Misbehaved::EpochsUsedUp {
                 accepted: core.epochs.accepted(),
             });
         }
-        if self.epoch().is_some_and(|epoch| accepted > epoch) && epoch_counts {
+        if epoch_counts && self.epoch().is_some_and(|epoch| accepted > epoch) {
             // It accepted the higher epoch of a failed candidate and can never follow this one.
-            // Step down rather than lock a member out, as ZooKeeper does.
+            // ZooKeeper locks such a member out. We step down, so that the next epoch is higher.
             return Ok(Verdict::Over(LinkEnd::RoleOver));
         }
-        let counts = counts(core, id, observer);
-        self.unidentified.remove(&link);
-        let earlier: Vec<LinkId> = self
-            .learners
-            .iter()
-            .filter(|(_, l)| l.id == id)
-            .map(|(link, _)| *link)
-            .collect();
-        for earlier in earlier {
-            self.close(earlier, LinkEnd::Replaced, out);
-        }
-        let truncates_across_epochs = info.protocol_version & crate::TRUNCATES_ACROSS_EPOCHS != 0;
-        let has_leases = info.protocol_version & LEASES != 0;
-        self.learners.insert(
-            link,
-            Learner {
-                truncates_across_epochs,
-                has_leases,
-                ..Learner::new(id, observer, now)
-            },
-        );
+
+        let learner = Learner {
+            truncates_across_epochs: info.protocol_version & crate::TRUNCATES_ACROSS_EPOCHS != 0,
+            has_leases: info.protocol_version & LEASES != 0,
+            ..Learner::new(id, observer, now)
+        };
+        self.register(link, learner, out);
+
         if let Phase::Discovery(discovery) = &mut self.phase {
-            discovery.on_introduced(
-                id,
-                !counts || !is_member,
-                if epoch_counts { accepted } else { Epoch(0) },
-            );
-            discovery.agree(core, now, out);
+            let is_voter = is_member && counts_for_epoch(core, id, observer);
+            let accepted = if epoch_counts { accepted } else { Epoch(0) };
+            discovery.on_introduced(id, is_voter, accepted);
+            discovery.choose_epoch(core, now, out);
         }
+
         self.send_leader_info(core, now, out);
         self.synchronise_waiting(core, now, out);
         Ok(Verdict::Stay)
     }
 
+    /// Makes `link` the learner's only connection. An older one may not have timed out yet.
+    fn register(&mut self, link: LinkId, learner: Learner, out: &mut Vec<Output>) {
+        self.unidentified.remove(&link);
+
+        let earlier: Vec<LinkId> = self
+            .learners
+            .iter()
+            .filter(|(_, other)| other.id == learner.id)
+            .map(|(link, _)| *link)
+            .collect();
+        for earlier in earlier {
+            self.close(earlier, LinkEnd::Replaced, out);
+        }
+
+        self.learners.insert(link, learner);
+    }
+
+    /// Validates a learner's first packet. Returns its ID, or a new negative one if it sent none.
     fn check_introduction(
         &mut self,
         core: &Core,
@@ -317,12 +320,9 @@ impl Leader {
                 got: info.protocol_version,
             });
         }
+
         // A learner may already have activated the membership that is still proposed here.
-        let ours = core
-            .election
-            .proposed()
-            .unwrap_or(core.election.ensemble())
-            .version();
+        let ours = core.election.newest_ensemble().version();
         if info.config_version > ours {
             return Err(Misbehaved::ConfigAhead {
                 ours,
@@ -332,6 +332,7 @@ impl Leader {
         if accepted < Epoch(0) {
             return Err(Misbehaved::BadEpoch { got: accepted });
         }
+
         let id = info.server.unwrap_or_else(|| {
             let id = ServerId(self.anonymous);
             self.anonymous -= 1;
@@ -351,6 +352,7 @@ impl Leader {
             Phase::Sync(_) | Phase::Broadcast(_) => self.epoch(),
         };
         let Some(epoch) = promised else { return };
+
         for (link, learner) in self
             .learners
             .iter_mut()
@@ -369,6 +371,8 @@ impl Leader {
         }
     }
 
+    /// Handles a packet after the introduction. The learner's state determines which ones are
+    /// valid.
     fn on_learner_packet(
         &mut self,
         core: &mut Core,
@@ -382,6 +386,7 @@ impl Leader {
             .get_mut(&link)
             .expect("a packet comes from a known link");
         learner.heard = now;
+
         match (&mut learner.state, packet) {
             (State::EpochSent, Packet::AckEpoch(ack)) => {
                 self.on_ack_epoch(core, now, link, *ack, out)
@@ -396,6 +401,8 @@ impl Leader {
                 self.on_ack(core, now, link, *zxid, out)
             }
             (State::Broadcast(progress), Packet::Ping { .. }) => {
+                // The response may have been delayed, so it is evidence only for the time at which
+                // our PING was sent.
                 if let Some(sent) = progress.on_ping()? {
                     learner.followed_at = learner.followed_at.max(Some(sent));
                     self.update_led_at(core, now);
@@ -404,7 +411,7 @@ impl Leader {
                 Ok(Verdict::Stay)
             }
             (State::Broadcast(_), other) => Err(unexpected("ACK or PING", other)),
-            (_, other) => Err(unexpected("nothing, before we have answered", other)),
+            (_, other) => Err(unexpected("no packet before the leader's response", other)),
         }
     }
 
@@ -425,6 +432,7 @@ impl Leader {
                 ack,
             )?;
         }
+
         let learner = self.learners.get_mut(&link).expect("a learner");
         learner.enter(
             State::EpochAcked {
@@ -432,22 +440,27 @@ impl Leader {
             },
             now,
         );
+        // ACKEPOCH responds to LEADERINFO, so the learner followed us when that was sent.
         learner.followed_at = learner.followed_at.or(Some(learner.offered_at));
         let id = learner.id;
         let observer = learner.observer;
+
         if let Phase::Discovery(discovery) = &mut self.phase
-            && let Some(current) = ack
-                .current_epoch
-                .filter(|_| counts(core, id, observer) && core.quorums().is_voter(id))
+            && let Some(current) = ack.current_epoch
+            && counts_for_epoch(core, id, observer)
+            && core.quorums().is_voter(id)
         {
+            // Each committed transaction is on a quorum, which overlaps the one that promises. If
+            // none of these voters is ahead of us, our history therefore has them all.
             let end = ack.end_of_history();
-            if discovery::is_ahead((current, end.unwrap_or(Zxid::NONE)), self.summary) {
+            if discovery::is_ahead((current, end.unwrap_or(Zxid::NONE)), self.initial_history) {
                 return Ok(Verdict::Over(LinkEnd::RoleOver));
             }
             if end.is_some() {
                 discovery.on_promise(id);
             }
         }
+
         self.advance(core, now, out);
         self.synchronise_waiting(core, now, out);
         Ok(Verdict::Stay)
@@ -472,14 +485,16 @@ impl Leader {
                 got: zxid.epoch(),
             });
         }
+
         let learner = self.learners.get_mut(&link).expect("a learner");
         learner.enter(State::Synced, now);
         let id = learner.id;
         let observer = learner.observer;
+
         match &mut self.phase {
             Phase::Discovery(_) => unreachable!("NEWLEADER is sent in synchronisation"),
             Phase::Sync(establishing) => {
-                if counts(core, id, observer) {
+                if counts_for_epoch(core, id, observer) {
                     establishing.acked.add(id);
                 }
                 self.advance(core, now, out);
@@ -494,11 +509,13 @@ impl Leader {
                 }
             }
         }
+
         self.synchronise_waiting(core, now, out);
         Ok(Verdict::Stay)
     }
 
-    /// One of our epoch writes is durable.
+    /// One of our epoch writes is durable. Like any voter, this server counts only from then on:
+    /// with acceptedEpoch in discovery, and with currentEpoch in synchronisation.
     pub(crate) fn on_epoch_durable(&mut self, core: &mut Core, now: Millis, out: &mut Vec<Output>) {
         match &mut self.phase {
             Phase::Discovery(discovery) => {
@@ -514,6 +531,7 @@ impl Leader {
             }
             Phase::Broadcast(_) => {}
         }
+
         self.advance(core, now, out);
     }
 
@@ -536,15 +554,19 @@ impl Leader {
         }
     }
 
+    /// A quorum has promised `epoch`: stores it as currentEpoch, and sends our history to the
+    /// learners that are waiting.
     fn begin_sync(&mut self, core: &mut Core, now: Millis, epoch: Epoch, out: &mut Vec<Output>) {
         name_first_configuration(core, epoch);
         core.store_current_epoch(epoch, out);
+
         let acked = core.quorums().count();
         self.phase = Phase::Sync(Establishing {
             epoch,
             since: now,
             acked,
         });
+
         out.push(Output::Role(RoleChange::Preparing { epoch: Some(epoch) }));
         self.synchronise_waiting(core, now, out);
     }
@@ -556,12 +578,13 @@ impl Leader {
             // Primary integrity: nothing is proposed before a quorum has the initial history.
             assert_eq!(
                 last,
-                self.summary.1,
+                self.initial_history.1,
                 "the log grew in phase {:?}",
                 self.standing()
             );
             return;
         };
+
         let epoch = broadcast.epoch;
         assert!(
             core.epochs.has_current(epoch) && core.epochs.accepted() == epoch,
@@ -583,8 +606,35 @@ impl Leader {
 /// Whether a learner counts in discovery and synchronisation. An observer does if the proposed
 /// membership promotes it: it may not know that yet, and the epoch could not be established without
 /// it.
-fn counts(core: &Core, learner: ServerId, observer: bool) -> bool {
+fn counts_for_epoch(core: &Core, learner: ServerId, observer: bool) -> bool {
     !observer || core.election.is_to_vote(learner)
+}
+
+/// Whether the active or the proposed membership lists `server`.
+fn is_member(core: &Core, server: ServerId) -> bool {
+    let is_listed = |membership: &Ensemble| membership.member(server).is_some();
+    is_listed(core.election.ensemble()) || core.election.proposed().is_some_and(is_listed)
+}
+
+/// A removed server must be able to synchronise before a reconfiguration can add it again.
+/// Anonymous learners, whose IDs are negative, cannot be added.
+fn may_become_member(core: &Core, server: ServerId, accepted: Epoch) -> bool {
+    core.settings.reconfig_enabled && server.0 >= 0 && accepted <= core.epochs.plausible_max()
+}
+
+/// Remembers a learner's accepted epoch beyond this role, so that the next epoch that this server
+/// chooses exceeds it.
+fn record_accepted_epoch(core: &mut Core, accepted: Epoch) -> Result<(), Misbehaved> {
+    let at_most = core.epochs.plausible_max();
+    if accepted > at_most {
+        return Err(Misbehaved::EpochFar {
+            at_most,
+            got: accepted,
+        });
+    }
+
+    core.promised_elsewhere = core.promised_elsewhere.max(accepted);
+    Ok(())
 }
 
 /// A server that promises an epoch for the first time cannot have a history from it or a later one.
@@ -593,6 +643,7 @@ fn check_history(promised: Epoch, ack: AckEpoch) -> Result<(), Misbehaved> {
     let Some(current) = ack.current_epoch else {
         return Ok(());
     };
+
     let newest = ack
         .end_of_history()
         .map_or(current, |end| end.epoch().max(current));
@@ -615,6 +666,7 @@ fn name_first_configuration(core: &mut Core, epoch: Epoch) {
             .election
             .last_seen()
             .is_none_or(|seen: &Ensemble| seen.version() == Zxid::ZERO);
+
     if is_first {
         let mut named = active.clone();
         named.set_version(Zxid::new(epoch, 0));

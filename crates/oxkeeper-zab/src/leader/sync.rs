@@ -50,6 +50,7 @@ impl Leader {
         if matches!(self.phase, Phase::Discovery(_)) {
             return;
         }
+
         let waiting: Vec<(LinkId, Zxid)> = self
             .learners
             .iter()
@@ -58,12 +59,11 @@ impl Leader {
                 _ => None,
             })
             .collect();
+
         for (link, last) in waiting {
-            let force_snapshot = core.settings.force_snapshot_sync;
-            let log = core.settings.sync_from_disk;
             let means = Means {
-                force_snapshot,
-                log,
+                force_snapshot: core.settings.force_snapshot_sync,
+                log: core.settings.sync_from_disk,
                 across_epochs: self.learners[&link].truncates_across_epochs,
             };
             let plan = sync_plan::choose(&core.history, last, means);
@@ -96,18 +96,21 @@ impl Leader {
         let State::Reading { last } = learner.state else {
             return;
         };
+
         let plan = sync_plan::choose_with_log(
             &core.history,
             last,
             txns,
             core.settings.force_snapshot_sync,
         );
+
         // If the snapshot has to wait for a slot, the log is not read again.
         let last = if plan == SyncPlan::Snap {
             Zxid::NONE
         } else {
             last
         };
+
         self.carry_out(
             core,
             now,
@@ -137,12 +140,16 @@ impl Leader {
         ) {
             return;
         }
+
+        // The transactions after the snapshot come from the window in memory, so that must reach
+        // back to it.
         let after = core.history.after();
         let offered = core.history.offered();
         assert!(
             after <= zxid && zxid <= offered,
             "the tree is frozen at {zxid}; {after} to {offered} is in memory"
         );
+
         self.forward_from(core, now, link, zxid, Sending::Snapshot, out);
     }
 
@@ -155,6 +162,8 @@ impl Leader {
         }
     }
 
+    /// Starts a plan, or leaves the learner waiting if no slot is free. Reading the log continues
+    /// in [`Leader::on_history_read`], and a snapshot in [`Leader::on_image_frozen`].
     fn carry_out(&mut self, core: &Core, now: Millis, planned: Planned, out: &mut Vec<Output>) {
         let Planned {
             link,
@@ -171,6 +180,7 @@ impl Leader {
             learner.enter(State::EpochAcked { last }, now);
             return;
         }
+
         match plan {
             SyncPlan::ReadLog => {
                 learner.enter(State::Reading { last }, now);
@@ -221,7 +231,10 @@ impl Leader {
             .learners
             .get_mut(&link)
             .expect("a learner that gets its history");
+
         let offered = core.history.offered();
+        // Entries after `offered` are outstanding proposals. An observer gets those as INFORM once
+        // they commit.
         for (zxid, txn) in core.history.entries_after(after) {
             if *zxid <= offered {
                 send_committed(link, *zxid, txn, out);
@@ -236,11 +249,8 @@ impl Leader {
                 );
             }
         }
-        let ensemble = core
-            .election
-            .last_seen()
-            .filter(|seen| seen.version() > core.election.ensemble().version());
-        let config = Some(ensemble.unwrap_or(core.election.ensemble()).to_string());
+
+        let config = Some(core.election.newest_ensemble().to_string());
         send(link, Packet::NewLeader { epoch, config }, out);
         learner.enter(State::Syncing(sending), now);
     }
@@ -251,6 +261,8 @@ impl Leader {
         if !self.learners[&link].observer {
             return true;
         }
+
+        // Snapshots and the other plans have separate limits.
         let wants_snapshot = plan == SyncPlan::Snap;
         let others = self.learners.iter().filter(|(other, _)| **other != link);
         let in_flight = others.filter(|(_, learner)| match learner.state {
@@ -259,6 +271,7 @@ impl Leader {
             State::Syncing(sending) => (sending != Sending::Transactions) == wants_snapshot,
             _ => false,
         });
+
         let max = if wants_snapshot {
             core.settings.snapshot_syncs_max
         } else {

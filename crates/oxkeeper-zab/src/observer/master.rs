@@ -75,12 +75,10 @@ impl State {
 
 impl Master {
     pub(crate) fn new(core: &Core, now: Millis, epoch: Epoch) -> Master {
-        let observers = BTreeMap::new();
-        let relayed = core.committed;
         Master {
             epoch,
-            observers,
-            relayed,
+            observers: BTreeMap::new(),
+            relayed: core.committed,
             activation: None,
             next_ping: now,
             pacing: PingPacing::default(),
@@ -104,6 +102,7 @@ impl Master {
                 acked: Zxid::ZERO,
             }
         };
+
         self.observers
             .iter()
             .filter(|(_, observer)| observer.state != State::Connected)
@@ -165,8 +164,8 @@ impl Master {
         packet: &Packet,
         out: &mut Vec<Output>,
     ) {
-        if let Err(how) = self.try_packet(core, now, link, packet, out) {
-            self.close(link, how.into(), out);
+        if let Err(violation) = self.try_packet(core, now, link, packet, out) {
+            self.close(link, violation.into(), out);
         }
     }
 
@@ -181,6 +180,7 @@ impl Master {
         let Some(State::ReadingLog { last }) = self.state(link) else {
             return;
         };
+
         let plan = sync_plan::choose_with_log(&core.history, last, txns, false);
         // If the snapshot has to wait for a slot, the log is not read again.
         let last = if plan == SyncPlan::Snap {
@@ -188,6 +188,7 @@ impl Master {
         } else {
             last
         };
+
         let state = self.synchronise(core, link, last, plan, txns.unwrap_or_default(), out);
         self.enter(link, state, now);
     }
@@ -218,6 +219,7 @@ impl Master {
         if self.relayed < core.committed {
             self.relay_commits(core, out);
         }
+
         let ready = |(&link, observer): (&LinkId, &Observer)| match observer.state {
             State::Ahead { last, seen } if seen <= core.committed => Some((link, last)),
             State::Queued { last } => Some((link, last)),
@@ -229,18 +231,14 @@ impl Master {
                 log: core.settings.sync_from_disk,
                 across_epochs: false,
             };
-            let state = self.synchronise(
-                core,
-                link,
-                last,
-                sync_plan::choose(&core.history, last, means),
-                &[],
-                out,
-            );
+            let plan = sync_plan::choose(&core.history, last, means);
+            let state = self.synchronise(core, link, last, plan, &[], out);
             self.enter(link, state, now);
         }
     }
 
+    /// Sends the new commits to every observer whose history has been queued. One that has yet to
+    /// acknowledge NEWLEADER would otherwise miss them.
     fn relay_commits(&mut self, core: &Core, out: &mut Vec<Output>) {
         for (zxid, txn) in committed_after(core, self.relayed).cloned() {
             let is_ping_due = self.pacing.is_due_after(txn.len());
@@ -248,6 +246,7 @@ impl Master {
                 Some((at, leader)) if at == zxid => Packet::InformAndActivate { zxid, leader, txn },
                 _ => Packet::Inform { zxid, txn },
             };
+
             for (link, observer) in self
                 .observers
                 .iter()
@@ -266,6 +265,7 @@ impl Master {
                 }
             }
         }
+
         self.relayed = core.committed;
     }
 
@@ -275,6 +275,7 @@ impl Master {
         if now < self.next_ping {
             return;
         }
+
         self.next_ping = now + Millis(core.half_tick().0 / 4);
         for (link, _) in self
             .observers
@@ -292,6 +293,7 @@ impl Master {
         }
     }
 
+    /// Advances an observer's handshake. Any valid packet restarts its timeout.
     fn try_packet(
         &mut self,
         core: &mut Core,
@@ -303,6 +305,7 @@ impl Master {
         let Some(&Observer { id, state, .. }) = self.observers.get(&link) else {
             return Ok(());
         };
+
         let next = match (state, packet) {
             (State::Connected, Packet::ObserverInfo { info, .. }) => {
                 self.register(core, link, info, out)?;
@@ -349,10 +352,12 @@ impl Master {
                 ));
             }
         };
+
         self.enter(link, next, now);
         Ok(())
     }
 
+    /// Validates OBSERVERINFO, records the observer's ID and closes its older connection.
     fn register(
         &mut self,
         core: &Core,
@@ -375,6 +380,7 @@ impl Master {
         if info.server == Some(core.me()) {
             return Err(Misbehaved::OurId { id: core.me() });
         }
+
         // Observers outside the membership may share a negative ID.
         let is_same = |observer: &Observer| {
             observer.id == info.server && observer.id.is_some_and(|id| id.0 >= 0)
@@ -386,6 +392,7 @@ impl Master {
         {
             self.close(earlier, LinkEnd::Replaced, out);
         }
+
         self.observers
             .entry(link)
             .and_modify(|observer| observer.id = info.server);
@@ -403,10 +410,11 @@ impl Master {
         older: &[(Zxid, TxnBytes)],
         out: &mut Vec<Output>,
     ) -> State {
+        if !self.has_slot(core, link, plan == SyncPlan::Snap) {
+            return State::Queued { last };
+        }
+
         let (first, after) = match plan {
-            _ if !self.has_slot(core, link, plan == SyncPlan::Snap) => {
-                return State::Queued { last };
-            }
             SyncPlan::ReadLog => {
                 out.push(Output::ReadHistory { link, after: last });
                 return State::ReadingLog { last };
@@ -423,11 +431,14 @@ impl Master {
                 after,
             ),
         };
+
         send(link, first, out);
         self.send_history(core, link, after, older, out);
         State::DiffSent
     }
 
+    /// Sends the commits after `after`, and then NEWLEADER. `older` supplies only those that
+    /// precede the window in memory, because the log on disk also has uncommitted proposals.
     fn send_history(
         &self,
         core: &Core,
@@ -443,6 +454,7 @@ impl Master {
             send(link, Packet::Proposal { zxid, txn }, out);
             send(link, Packet::Commit { zxid }, out);
         }
+
         send(
             link,
             Packet::NewLeader {
@@ -453,12 +465,14 @@ impl Master {
         );
     }
 
+    /// Whether another synchronisation of this kind may start. Snapshots have their own limit.
     fn has_slot(&self, core: &Core, link: LinkId, is_snapshot: bool) -> bool {
         let competes = |(other, observer): &(&LinkId, &Observer)| match observer.state {
             State::Freezing | State::SendingSnapshot | State::SnapshotSent => is_snapshot,
             State::ReadingLog { .. } | State::DiffSent => !is_snapshot && **other != link,
             _ => false,
         };
+
         let max = if is_snapshot {
             core.settings.snapshot_syncs_max
         } else {
@@ -472,6 +486,7 @@ impl Master {
         if now < self.next_check {
             return;
         }
+
         self.next_check = now + core.half_tick();
         self.observers.retain(|&link, observer| {
             let installing = observer
@@ -490,6 +505,7 @@ impl Master {
             if now < observer.since + limit {
                 return true;
             }
+
             if let Some(id) = installing {
                 core.snapshot_limits.double(id);
             }
@@ -506,14 +522,15 @@ impl Master {
     }
 
     fn enter(&mut self, link: LinkId, state: State, now: Millis) {
-        self.observers
-            .entry(link)
-            .and_modify(|observer| (observer.state, observer.since) = (state, now));
+        if let Some(observer) = self.observers.get_mut(&link) {
+            observer.state = state;
+            observer.since = now;
+        }
     }
 
-    fn close(&mut self, link: LinkId, why: LinkEnd, out: &mut Vec<Output>) {
+    fn close(&mut self, link: LinkId, reason: LinkEnd, out: &mut Vec<Output>) {
         self.observers.remove(&link);
-        out.push(Output::CloseLink { link, why });
+        out.push(Output::CloseLink { link, why: reason });
     }
 }
 

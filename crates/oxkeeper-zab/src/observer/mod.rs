@@ -35,16 +35,19 @@ impl Inform {
             mut backlog,
             ..
         } = synced;
+
         let mut last = None;
         // Uncommitted proposals are dropped; they arrive again as INFORM.
         for (zxid, txn) in backlog.take_committed() {
             core.append_proposed(zxid, txn, out);
             last = Some(zxid);
         }
+
         core.clear_degraded(out);
         if let Some(through) = last {
             core.deliver(through, out);
         }
+
         Inform { link, epoch }
     }
 
@@ -69,6 +72,7 @@ impl Inform {
                     out.push(Output::Tell(Notice::PassedOver { zxid }));
                     return Ok(());
                 }
+
                 check_follows(zxid, last, self.epoch)?;
                 core.append_proposed(zxid, txn, out);
                 core.deliver(zxid, out);

@@ -30,34 +30,28 @@ pub(crate) struct Rotation {
 }
 
 impl Rotation {
+    /// The server to dial next: a follower, or `leader` as the last resort.
     pub(crate) fn next(&mut self, core: &Core, now: Millis, leader: ServerId) -> ServerId {
         self.attempt_began = now;
+
         let voters = core.election.ensemble().voters().map(|voter| voter.id);
         let rank = |id: ServerId| (mixed(mixed(core.settings.seed) ^ id.0 as u64), id);
         let mut followers: Vec<(u64, ServerId)> =
             voters.filter(|id| *id != leader).map(rank).collect();
-        if followers
-            .iter()
-            .any(|(_, id)| core.election.is_connected(*id))
-        {
-            followers.retain(|(_, id)| core.election.is_connected(*id));
-        }
+        prefer(&mut followers, |id| core.election.is_connected(id));
+
         let is_exhausted = self.attempts >= followers.len() && self.wasted >= core.init_time();
-        if self.served_under.is_some_and(|former| former != leader)
-            && self.attempts < SUPPORTER_ATTEMPTS * followers.len()
-            && followers
-                .iter()
-                .any(|(_, id)| core.election.is_supporter(*id))
-        {
-            followers.retain(|(_, id)| core.election.is_supporter(*id));
+        let needs_leader = is_exhausted || core.election.is_to_vote(core.me());
+
+        let is_new_leader = self.served_under.is_some_and(|former| former != leader);
+        if is_new_leader && self.attempts < SUPPORTER_ATTEMPTS * followers.len() {
+            prefer(&mut followers, |id| core.election.is_supporter(id));
         }
+
         followers.sort_unstable();
-        match followers
-            .iter()
-            .find(|(rank, _)| *rank > self.position)
-            .or(followers.first())
-        {
-            Some(&(rank, follower)) if !is_exhausted && !core.election.is_to_vote(core.me()) => {
+        let next_in_rank = followers.iter().find(|(rank, _)| *rank > self.position);
+        match next_in_rank.or(followers.first()) {
+            Some(&(rank, follower)) if !needs_leader => {
                 self.position = rank;
                 self.attempts += 1;
                 follower
@@ -78,5 +72,12 @@ impl Rotation {
         } else {
             self.wasted = self.wasted + (now - self.attempt_began).max(core.half_tick());
         }
+    }
+}
+
+/// Keeps only the preferred followers, if there are any.
+fn prefer(followers: &mut Vec<(u64, ServerId)>, is_preferred: impl Fn(ServerId) -> bool) {
+    if followers.iter().any(|(_, id)| is_preferred(*id)) {
+        followers.retain(|(_, id)| is_preferred(*id));
     }
 }

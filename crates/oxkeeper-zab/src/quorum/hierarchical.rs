@@ -22,6 +22,7 @@ impl Hierarchical {
                 u128::from(hierarchy.weight_of[server].0);
         }
         weight_of_group.retain(|_, weight| *weight > 0);
+
         Hierarchical {
             voters,
             hierarchy: hierarchy.clone(),
@@ -48,6 +49,7 @@ impl Hierarchical {
             *agreeing.entry(self.hierarchy.group_of[server]).or_default() +=
                 u128::from(self.weight(*server).0);
         }
+
         let groups = self
             .weight_of_group
             .iter()

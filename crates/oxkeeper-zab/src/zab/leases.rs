@@ -17,7 +17,7 @@ impl Zab {
     }
 
     /// Like [`Zab::led_at`], if this server and the followers that are `presumed` count as of
-    /// `now`.
+    /// `now`. Not API.
     #[doc(hidden)]
     pub fn led_at_presuming(
         &self,
@@ -27,13 +27,14 @@ impl Zab {
         let Role::Leading(leader) = &self.role else {
             return None;
         };
+
         leader
             .is_established()
             .then(|| leader.find_led_at(&self.core, now, presumed))
     }
 
     /// A learner suspects a silent leader after this time at the latest, even if it does not
-    /// otherwise leave early.
+    /// otherwise leave early. Not API.
     #[doc(hidden)]
     pub fn limit_suspicion_time(&mut self, limit: Option<Millis>) {
         self.core.suspicion_limit = limit;

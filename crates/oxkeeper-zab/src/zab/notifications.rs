@@ -4,8 +4,34 @@ use oxkeeper_proto::election::{Notification, PeerState};
 use oxkeeper_types::{Millis, ServerId, Zxid};
 
 use super::{Role, Zab};
-use crate::core::Verdict;
+use crate::core::{Core, Verdict};
+use crate::follower::Follower;
+use crate::looking::Looking;
 use crate::output::{LinkEnd, Output};
+
+/// What a notification shows about the server that sent it.
+#[derive(Clone, Copy)]
+struct Sender {
+    id: ServerId,
+    state: PeerState,
+    /// Its leader, or its candidate while it is LOOKING.
+    leader: ServerId,
+    round: i64,
+    /// Whether it was a voter when the notification arrived.
+    is_voter: bool,
+    zxid: Zxid,
+}
+
+impl Sender {
+    fn is_looking(self) -> bool {
+        self.state == PeerState::Looking
+    }
+
+    /// A probe is a voter's LOOKING notification without a vote. ZooKeeper sends no probes.
+    fn is_probing(self) -> bool {
+        self.is_voter && self.is_looking() && self.zxid == Zxid::NONE
+    }
+}
 
 impl Zab {
     /// Whether this server's election cannot replace `leader`, because too many voters still follow
@@ -14,12 +40,14 @@ impl Zab {
         let Role::Looking(looking) = &self.role else {
             return false;
         };
+
         let is_followed = looking.leaders.values().any(|theirs| *theirs == leader);
         let may_vote = |voter| {
             let is_taken =
                 looking.leaders.get(&voter) == Some(&leader) || (voter == leader && is_followed);
             voter == self.core.me() || !(is_taken || self.core.election.is_refused(voter))
         };
+
         let may_lead_alone = self.core.quorums().oracle_pair().is_some() && !is_followed;
         !may_lead_alone && !self.core.quorums().elects_where(may_vote)
     }
@@ -30,6 +58,8 @@ impl Zab {
         self.core.leaves_early = leaves_early;
     }
 
+    /// An election connection came up or went down. A peer that reconnects may run ZooKeeper by
+    /// then, so its earlier probes are forgotten.
     pub(super) fn on_election_link(
         &mut self,
         now: Millis,
@@ -44,6 +74,7 @@ impl Zab {
             // leaving already.
             self.core.election.ask(|voter| voter == peer, out);
         }
+
         let elected = self.core.election.on_link(now, peer, is_up, out);
         self.on_elected(now, elected, out);
 
@@ -72,6 +103,8 @@ impl Zab {
         }
     }
 
+    /// Passes a notification to the election, and then to the role, which the election may just
+    /// have changed.
     pub(super) fn on_notification(
         &mut self,
         now: Millis,
@@ -79,72 +112,94 @@ impl Zab {
         notification: Notification,
         out: &mut Vec<Output>,
     ) {
-        let Notification {
-            state,
-            leader,
-            round,
-            zxid,
-            ..
-        } = notification;
-        let is_looking = state == PeerState::Looking;
-        let is_voter = self.core.quorums().is_voter(from);
-        let is_probe = is_voter && is_looking && zxid == Zxid::NONE;
-        if is_probe {
+        let sender = Sender {
+            id: from,
+            state: notification.state,
+            leader: notification.leader,
+            round: notification.round,
+            is_voter: self.core.quorums().is_voter(from),
+            zxid: notification.zxid,
+        };
+        if sender.is_probing() {
             self.core.probers.insert(from);
         }
+
         let elected = self
             .core
             .election
             .on_notification(now, from, notification, out);
         self.on_elected(now, elected, out);
-        match &mut self.role {
-            Role::Leading(leader) => {
-                let verdict = leader.on_peer_state(&self.core, now, from, is_looking);
-                self.settle(now, verdict, out);
-            }
+
+        let core = &self.core;
+        let verdict = match &mut self.role {
+            Role::Leading(leader) => leader.on_peer_state(core, now, from, sender.is_looking()),
+            Role::Following(follower) => receive_as_learner(follower, core, now, sender, out),
             Role::Looking(looking) => {
-                let follows_us =
-                    state == PeerState::Following && leader == self.core.me() && is_voter;
-                let is_astray =
-                    round != self.core.election.round() || self.core.health.is_degraded();
-                looking.on_peer_state(from, follows_us && is_astray, out);
-                let previous = match is_voter && !is_looking {
-                    true => looking.leaders.insert(from, leader),
-                    false => looking.leaders.remove(&from),
-                };
-                // A follower suspects its leader. It leaves early only if it knows that this server
-                // is not ZooKeeper. Its probe and its state arrive in either order.
-                let is_new_follower =
-                    is_voter && !is_looking && previous.is_none() && leader != from;
-                if is_probe && previous.is_some_and(|theirs| theirs != from)
-                    || is_new_follower
-                        && leader != self.core.me()
-                        && self.core.probers.contains(&from)
-                {
-                    self.core.election.ask(|voter| voter == from, out);
-                }
+                receive_while_looking(looking, core, sender, out);
+                Verdict::Stay
             }
-            // The candidate has moved on to a later round, in which it needs this server's vote.
-            Role::Following(follower)
-                if is_looking
-                    && !is_probe
-                    && round > self.core.election.round()
-                    && follower.is_joining(from) =>
-            {
-                self.end_role(now, LinkEnd::RoleOver, out);
-            }
-            Role::Following(follower) if self.core.quorums().is_voter(from) => {
-                let verdict = follower.on_peer_state(&self.core, now, from, is_looking, leader);
-                if matches!(verdict, Verdict::Over(_)) && !self.core.election.observes() {
-                    // Its earlier probes may have been lost, and the others follow it only if they
-                    // have seen one.
-                    self.core
-                        .election
-                        .ask(|voter| self.core.probers.contains(&voter), out);
-                }
-                self.settle(now, verdict, out);
-            }
-            Role::Following(_) => {}
-        }
+        };
+        self.settle(now, verdict, out);
     }
+}
+
+/// Tracks which leader the sender has, and helps it to leave one that it should not wait for.
+fn receive_while_looking(
+    looking: &mut Looking,
+    core: &Core,
+    sender: Sender,
+    out: &mut Vec<Output>,
+) {
+    // A voter waits in vain if it follows us from another round, or while we cannot lead.
+    let follows_us =
+        sender.is_voter && sender.state == PeerState::Following && sender.leader == core.me();
+    let is_astray = sender.round != core.election.round() || core.health.is_degraded();
+    looking.on_peer_state(sender.id, follows_us && is_astray, out);
+
+    let has_leader = sender.is_voter && !sender.is_looking();
+    let previous_leader = if has_leader {
+        looking.leaders.insert(sender.id, sender.leader)
+    } else {
+        looking.leaders.remove(&sender.id)
+    };
+
+    // A follower that probes suspects its leader. It leaves early only if it knows that this server
+    // is not ZooKeeper, which our own probe shows. Its probe and its state arrive in either order.
+    let was_follower = previous_leader.is_some_and(|leader| leader != sender.id);
+    let follows_another = has_leader && sender.leader != sender.id && sender.leader != core.me();
+    let is_probe_after_state = sender.is_probing() && was_follower;
+    let is_state_after_probe =
+        follows_another && previous_leader.is_none() && core.probers.contains(&sender.id);
+    if is_probe_after_state || is_state_after_probe {
+        core.election.ask(|voter| voter == sender.id, out);
+    }
+}
+
+/// Decides whether the sender's state is a reason to leave our leader.
+fn receive_as_learner(
+    follower: &mut Follower,
+    core: &Core,
+    now: Millis,
+    sender: Sender,
+    out: &mut Vec<Output>,
+) -> Verdict {
+    let votes_in_later_round =
+        sender.is_looking() && !sender.is_probing() && sender.round > core.election.round();
+    if votes_in_later_round && follower.is_joining(sender.id) {
+        // Our candidate has moved on, and needs this server's vote in its new round.
+        return Verdict::Over(LinkEnd::RoleOver);
+    }
+    if !core.quorums().is_voter(sender.id) {
+        return Verdict::Stay;
+    }
+
+    let verdict = follower.on_peer_state(core, now, sender.id, sender.is_looking(), sender.leader);
+    if matches!(verdict, Verdict::Over(_)) && !core.election.observes() {
+        // Our earlier probes may have been lost, and the others leave too only if they have seen
+        // one.
+        core.election
+            .ask(|voter| core.probers.contains(&voter), out);
+    }
+
+    verdict
 }

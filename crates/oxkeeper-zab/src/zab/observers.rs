@@ -55,6 +55,7 @@ impl Zab {
         else {
             return;
         };
+
         if let Some(master) = &mut self.master {
             master.advance(&self.core, now, out);
         } else if follower.standing() == Standing::Following(Phase::Broadcast)
@@ -68,13 +69,15 @@ impl Zab {
     }
 
     /// Changes the sizes that [`crate::ZabSettings`] gave at the start. It does not turn observer
-    /// masters on or off.
+    /// masters on or off. Not API.
+    #[doc(hidden)]
     pub fn limit_history(&mut self, bytes: usize, observer_master_bytes: Option<usize>) {
         self.core.history.limit(bytes);
 
         let Some(retained_bytes) = self.observer_master_bytes.and(observer_master_bytes) else {
             return;
         };
+
         self.observer_master_bytes = Some(retained_bytes);
         if self.master.is_some() {
             self.core
@@ -87,7 +90,10 @@ impl Zab {
         if let Some(master) = self.master.take() {
             master.stop(out);
         }
-        if let (Some(_), Role::Following(follower)) = (self.observer_master_bytes, &self.role) {
+
+        if self.observer_master_bytes.is_some()
+            && let Role::Following(follower) = &self.role
+        {
             self.rotation
                 .on_end(&self.core, now, follower.leader(), follower.serves());
         }

@@ -27,6 +27,7 @@ impl Zab {
         let Some(partner) = self.core.oracle_partner() else {
             return false;
         };
+
         match &self.role {
             Role::Looking(_) => true,
             Role::Leading(leader) if leader.is_established() => !leader.has_follower(partner),
@@ -35,6 +36,7 @@ impl Zab {
         }
     }
 
+    /// Sets or revokes the waiver, and lets the role act on the changed quorum rule at once.
     pub(super) fn on_oracle_response(
         &mut self,
         now: Millis,
@@ -48,6 +50,7 @@ impl Zab {
         else {
             return;
         };
+
         self.core.oracle_responded = Some(now);
         let is_early =
             matches!(&self.role, Role::Looking(looking) if now < looking.since + ELECTION_GRACE);
@@ -58,6 +61,7 @@ impl Zab {
         if waiver == self.core.quorums().waiver() {
             return;
         }
+
         self.core.election.quorums_mut().set_waiver(waiver);
         match &mut self.role {
             Role::Leading(leader) if waiver.is_some() => {
@@ -71,6 +75,7 @@ impl Zab {
             Role::Looking(_) => self.core.election.update_wait(now),
             _ => {}
         }
+
         self.on_tick(now, out);
         self.finish_step(now, out);
     }

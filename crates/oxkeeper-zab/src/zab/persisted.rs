@@ -21,6 +21,7 @@ impl Zab {
         }
     }
 
+    /// An append, an epoch or the removal of the degraded marker is durable.
     pub(super) fn on_persisted(
         &mut self,
         now: Millis,
@@ -34,6 +35,7 @@ impl Zab {
                 logged.clear();
                 core.disk
                     .logged(through, core.generation, |zxid| logged.push(zxid));
+
                 match &mut self.role {
                     Role::Looking(_) => {}
                     Role::Leading(leader) => {
@@ -48,39 +50,45 @@ impl Zab {
             Persisted::CurrentEpoch(epoch) => core.epochs.current_done(epoch),
             Persisted::Healed => core.health.finish_repair(),
             Persisted::Truncated { .. } | Persisted::CannotTruncate { .. } => {
-                unreachable!("handled in step")
+                unreachable!("truncations are routed by `on_event`")
             }
         }
+
         let requested_by = core.disk.mark_done(persisted);
         match &mut self.role {
             Role::Looking(_) => {}
             Role::Leading(leader) => leader.on_epoch_durable(core, now, out),
             Role::Following(follower) => follower.on_epoch_durable(core, now, requested_by, out),
         }
+
         // An election may have waited for the removal of the degraded marker.
         self.begin_election(now, out);
     }
 
+    /// A truncation or snapshot installation is durable. `last` is below the requested zxid if the
+    /// log did not have that transaction.
     pub(super) fn on_state_replaced(&mut self, now: Millis, last: Zxid, out: &mut Vec<Output>) {
-        let (requested_by, asked) = self.core.disk.replaced(last);
-        if asked != last {
+        let (requested_by, requested) = self.core.disk.replaced(last);
+        if requested != last {
             self.core.history.truncate(last);
         }
+
         if requested_by != self.core.generation {
             // The role that requested this has ended, and the election was waiting for it.
             self.begin_election(now, out);
             return;
         }
+
         let Role::Following(follower) = &mut self.role else {
-            panic!("the state was replaced by one through {last}, which no role has asked for");
+            panic!("the state was replaced by one through {last}, which no role has requested");
         };
-        let result = if asked == last {
+        let result = if requested == last {
             follower.on_state_replaced(&mut self.core, now, last, out)
         } else {
             // The log ends earlier than the leader assumes, so it must plan the synchronisation
             // again.
             Err(Misbehaved::TruncAway {
-                wanted: asked,
+                wanted: requested,
                 got: last,
             }
             .into())
@@ -95,6 +103,7 @@ impl Zab {
         let requested_by = self.core.disk.not_replaced();
         self.core.history.reset(last);
         self.core.needs_snapshot = true;
+
         if requested_by == self.core.generation {
             self.end_role(now, LinkEnd::CannotTruncate, out);
         } else {

@@ -3,11 +3,14 @@
 use oxkeeper_types::{Millis, Zxid};
 
 use super::{Role, Zab};
+use crate::core::ExpectedSnapshot;
 use crate::degraded::Health;
 use crate::input::Participation;
 use crate::output::{LinkEnd, Output};
 
 impl Zab {
+    /// Restarts a running election under the new participation. A leader that is not established
+    /// yet steps down if it may no longer be a candidate.
     pub(super) fn participate(
         &mut self,
         now: Millis,
@@ -15,6 +18,7 @@ impl Zab {
         out: &mut Vec<Output>,
     ) {
         self.core.participation = participation;
+
         match &mut self.role {
             Role::Looking(looking) if self.core.election.is_looking() => {
                 looking.begins = Some(now);
@@ -30,15 +34,21 @@ impl Zab {
         }
     }
 
+    /// Requests a snapshot from the current leader, unless its LEADERINFO has already arrived.
     pub(super) fn expect_snapshot(&mut self, disown: bool) {
         let Role::Following(follower) = &self.role else {
             return;
         };
+
         if follower.epoch().is_none() {
             // The leader's history need not contain what was committed in this one.
             self.core.committed = Zxid::ZERO;
             self.core.committed_txn = Zxid::ZERO;
-            self.core.expected_snapshot = Some(disown);
+            self.core.expected_snapshot = Some(if disown {
+                ExpectedSnapshot::DisowningHistory
+            } else {
+                ExpectedSnapshot::ReportingHistory
+            });
         }
     }
 
@@ -52,6 +62,7 @@ impl Zab {
         if self.core.health.is_repairing() || self.core.disk.is_replacing() {
             return false;
         }
+
         // The leader's history need not contain what was committed in this one.
         self.core.committed = Zxid::ZERO;
         self.core.committed_txn = Zxid::ZERO;
@@ -59,6 +70,7 @@ impl Zab {
         if abstain {
             self.core.health = Health::Degraded;
         }
+
         self.end_role(now, LinkEnd::RoleOver, out);
         true
     }

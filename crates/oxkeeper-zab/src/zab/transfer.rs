@@ -25,7 +25,8 @@ impl Zab {
     }
 
     /// Whether a committed reconfiguration has changed this server's role or leader, and the old
-    /// role has yet to end.
+    /// role has yet to end. Not API.
+    #[doc(hidden)]
     pub fn is_role_ending(&self) -> bool {
         match &self.role {
             Role::Looking(_) => false,
@@ -64,9 +65,11 @@ impl Zab {
         }
     }
 
+    /// Leaves the role and schedules no election, because the server is about to stop.
     pub(super) fn on_retire(&mut self, now: Millis, out: &mut Vec<Output>) {
         self.close_links(&LinkEnd::RoleOver, out);
         self.leave_role(now, out);
+
         if let Role::Looking(looking) = &mut self.role {
             looking.begins = None;
         }
