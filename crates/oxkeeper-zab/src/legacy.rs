@@ -121,6 +121,7 @@ mod tests {
         let options = ZabOptions::new(ServerId(1), members(&[1, 2], &[], Zxid::ZERO));
         let mut zab = Zab::new(options, durable(3), Millis(0));
         let mut out = Vec::new();
+
         zab.enable_oracle();
         zab.start(Millis(0), &mut out);
         assert!(zab.needs_oracle() && !zab.is_wounded());
@@ -129,6 +130,7 @@ mod tests {
         zab.retire(Millis(1200), &mut out);
         zab.switch_leader(Millis(1200), ServerId(2), &mut out);
         zab.abandon_switch(Millis(1200), &mut out);
+
         let roles = out.iter().filter_map(|output| {
             if let Output::Role(role) = output {
                 Some(*role)

@@ -71,6 +71,7 @@ pub(crate) fn members_txn(members: &Ensemble) -> Bytes {
         zxid: members.version(),
         time: 0,
     };
+
     let mut bytes = Vec::new();
     TxnEntry {
         header,
@@ -189,6 +190,7 @@ impl Bench {
             from: ServerId(voter),
             notification,
         });
+
         let states = out.iter().filter_map(|output| match output {
             Output::Notify { to, notification } if *to == ServerId(voter) => {
                 Some(notification.state)
@@ -200,11 +202,7 @@ impl Bench {
 
     /// Completes the oldest disk request.
     pub(crate) fn disk_once(&mut self) -> Vec<String> {
-        match self
-            .disk
-            .pop_front()
-            .expect("something was asked of the disk")
-        {
+        match self.disk.pop_front().expect("a disk request is pending") {
             Persist::Append { zxid, .. } => {
                 self.step(Event::Persisted(Persisted::Log { through: zxid }))
             }
@@ -244,6 +242,7 @@ impl Bench {
     pub(crate) fn elect(&mut self, leader: i64) -> Vec<String> {
         let report = self.zab.report();
         let is_us = report.me == ServerId(leader);
+
         let mut lines = Vec::new();
         for voter in report
             .voters
@@ -272,6 +271,7 @@ impl Bench {
                 notification,
             }));
         }
+
         self.now += 200;
         if self.zab.report().leader.is_none() {
             lines.extend(self.step(Event::Tick));
@@ -503,7 +503,7 @@ fn describe(output: &Output) -> Option<String> {
         Output::Commit { through } => format!("commit {}", short(*through)),
         Output::FreezeImage { link } => format!("freeze for {}", link.0),
         Output::ReadHistory { link, after } => {
-            format!("read behind {} for {}", short(*after), link.0)
+            format!("read after {} for {}", short(*after), link.0)
         }
         Output::Role(RoleChange::Looking) => "looking".into(),
         Output::Role(RoleChange::Preparing { epoch: None }) => "preparing".into(),

@@ -53,6 +53,7 @@ fn fault(world: &mut World) {
     let n = world.nodes.len() as u64;
     let a = world.rng.below(n) as usize;
     let b = world.rng.below(n) as usize;
+
     match world.rng.below(9) {
         0 => world.crash(a),
         1 | 2 => (0..n as usize).for_each(|at| world.start(at)),
@@ -67,12 +68,12 @@ fn fault(world: &mut World) {
             (0..n as usize).for_each(|other| world.cut(a, other, notice));
         }
         6 => world.corrupt(a),
-        _ => world.heal(),
+        _ => world.end_partitions(),
     }
 }
 
 fn recover(world: &mut World, seed: u64) {
-    world.heal();
+    world.end_partitions();
     (0..world.nodes.len()).for_each(|at| world.start(at));
     let calm = world.now + 3000;
     while world.now < calm {
@@ -85,6 +86,7 @@ fn recover(world: &mut World, seed: u64) {
         "seed {seed}: one leader once faults have ended; epochs {:?}",
         world.epochs()
     );
+
     let before = world.check.committed.len();
     let asked = world.nodes[leaders[0]].confirmed_count;
     for _ in 0..20 {
@@ -93,6 +95,7 @@ fn recover(world: &mut World, seed: u64) {
         world.run_until(world.now + 5);
     }
     world.run_until(world.now + 200);
+
     assert_eq!(
         world.check.committed.len(),
         before + 20,
@@ -123,11 +126,13 @@ fn nothing_committed_is_lost_under_random_faults() {
         run(seed.parse().expect("a number"));
         return;
     }
+
     let seeds: u64 = std::env::var("ZAB_SEEDS").map_or(1000, |n| n.parse().expect("a number"));
     let mut committed = 0;
     let mut epochs = 0;
     let mut confirmed = 0;
     let mut ways = BTreeMap::new();
+
     for seed in 0..seeds {
         let result = std::panic::catch_unwind(|| run(seed));
         let world =
@@ -143,6 +148,7 @@ fn nothing_committed_is_lost_under_random_faults() {
             .map(|node| node.confirmed_count)
             .sum::<u64>();
     }
+
     println!(
         "{seeds} seeds: {epochs} epochs, {committed} transactions, {confirmed} confirmations, by \
          {ways:?}"
@@ -168,10 +174,12 @@ fn two_degraded_of_three_elect_no_leader() {
     (0..10).for_each(|_| world.propose(leader));
     world.run_until(1200);
     assert_eq!(world.check.committed.len(), 10);
+
     // Given two degraded servers and an intact one
     (0..3).for_each(|at| world.crash(at));
     (0..2).for_each(|at| world.nodes[at].corrupt(0, oxkeeper_types::Epoch(0)));
     (0..3).for_each(|at| world.start(at));
+
     // Then no leader is elected: the third may lack writes that the two acknowledged
     world.run_until(10_000);
     assert!(world.leaders().is_empty());
@@ -192,12 +200,14 @@ fn degraded_server_is_repaired_by_intact_quorum() {
     let leader = world.leaders()[0];
     (0..10).for_each(|_| world.propose(leader));
     world.run_until(1200);
+
     (0..3).for_each(|at| world.crash(at));
     world.nodes[0].corrupt(0, oxkeeper_types::Epoch(0));
     world.start(0);
     world.start(1);
     world.run_until(6000);
     assert!(world.leaders().is_empty() && world.nodes[0].is_degraded());
+
     world.start(2);
     world.run_until(9000);
     assert_eq!(world.leaders().len(), 1);

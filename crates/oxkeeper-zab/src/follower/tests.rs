@@ -26,10 +26,10 @@ fn meet_next_leader(f: &mut Bench, epoch: i64) -> Vec<String> {
     f.disk()
 }
 
-fn assert_over(lines: &[String], why: &str) {
+fn assert_over(lines: &[String], reason: &str) {
     assert!(
-        lines[0].starts_with("close 9: ") && lines[0].contains(why),
-        "{why}: {lines:?}"
+        lines[0].starts_with("close 9: ") && lines[0].contains(reason),
+        "{reason}: {lines:?}"
     );
     assert_eq!(lines[1], "looking", "{lines:?}");
 }
@@ -147,8 +147,10 @@ fn committed_history_then_the_epoch_then_the_ack_of_newleader() {
     ] {
         assert!(f.packet(9, packet).is_empty());
     }
+
     // Given a proposal that has no COMMIT yet
     assert!(f.packet(9, proposal(2, 1)).is_empty());
+
     let lines = f.packet(9, new_leader(2));
     assert_eq!(
         lines,
@@ -165,8 +167,10 @@ fn committed_history_then_the_epoch_then_the_ack_of_newleader() {
         "the log is there, the epoch is not"
     );
     assert_eq!(f.disk_once(), ["9 ACK 2.0"]);
+
     // A COMMIT between the ACK and UPTODATE finds its proposal (BG008).
     assert!(f.packet(9, commit(2, 1)).is_empty() && f.packet(9, proposal(2, 2)).is_empty());
+
     let lines = f.packet(9, up_to_date());
     let expected = ["9 ACK 2.0", "commit 1.5", "following 3 true"];
     assert_eq!(lines[..3], expected);
@@ -180,6 +184,7 @@ fn committed_history_then_the_epoch_then_the_ack_of_newleader() {
             "commit 2.1"
         ]
     );
+
     // Then each of these is acknowledged for itself; what came before NEWLEADER is not.
     assert_eq!(f.disk(), ["9 ACK 2.1", "9 ACK 2.2"]);
 }
@@ -188,6 +193,7 @@ fn committed_history_then_the_epoch_then_the_ack_of_newleader() {
 fn snapshot_holds_later_packets_until_installed() {
     let mut f = Bench::discovered(1, 3);
     assert!(f.packet(9, Packet::Snap { zxid: z(1, 8) }).is_empty());
+
     // A ZooKeeper leader begins to forward before it takes the snapshot's zxid: 1.7 and 1.8 are in
     // it.
     for packet in [
@@ -201,8 +207,10 @@ fn snapshot_holds_later_packets_until_installed() {
     ] {
         assert!(f.packet(9, packet).is_empty());
     }
+
     // While the I/O layer reads, it is the one that watches the link.
     assert!(f.pass(1_000_000).is_empty());
+
     assert_eq!(
         f.step(Event::SnapshotReceived { link: LinkId(9) }),
         ["install 1.8"]
@@ -226,6 +234,7 @@ fn second_sync_during_replacement_is_refused() {
         Packet::Trunc { zxid: z(1, 1) },
         Packet::Diff { zxid: z(1, 8) },
     ];
+
     for announced in &first {
         for (other, installing) in then
             .iter()
@@ -253,11 +262,14 @@ fn zxid_beyond_leader_epoch_is_refused() {
         &f.packet(9, Packet::Snap { zxid: z(3, 1) }),
         "up to the leader's epoch 2",
     );
+
     let mut f = Bench::discovered(1, 3);
     f.packet(9, Packet::Diff { zxid: z(1, 3) });
     assert_over(&f.packet(9, proposal(3, 1)), "up to the leader's epoch 2");
+
     let mut f = Bench::following(1, 3);
     assert_over(&f.packet(9, proposal(3, 1)), "up to the leader's epoch 2");
+
     let mut o = Bench::following(4, 3);
     assert_over(
         &o.packet(
@@ -347,6 +359,7 @@ fn impossible_truncation_requests_snapshot() {
         if link_breaks {
             f.closed(9);
         }
+
         f.forget_disk();
         let over = f.step(Event::Persisted(Persisted::CannotTruncate {
             last: z(1, 5),
@@ -354,11 +367,13 @@ fn impossible_truncation_requests_snapshot() {
         if !link_breaks {
             assert_eq!(over[..2], ["close 9: CannotTruncate", "looking"]);
         }
+
         // It votes with what it has,
         assert_eq!(
             (f.zab.last_logged(), f.zab.report().election_round),
             (z(1, 5), round + 1)
         );
+
         // and requests a snapshot from the next leader.
         assert_eq!(meet_next_leader(&mut f, 3), ["9 ACKEPOCH 1 -1 kept 1.5"]);
         f.packet(9, Packet::Snap { zxid: z(2, 1) });
@@ -366,6 +381,7 @@ fn impossible_truncation_requests_snapshot() {
             f.step(Event::SnapshotReceived { link: LinkId(9) }),
             ["install 2.1"]
         );
+
         f.closed(9);
         f.disk();
         assert_eq!(
@@ -428,9 +444,11 @@ fn snapshot_may_precede_committed_epoch_start() {
             f.packet(9, Packet::UpToDate { zxid: z(3, 0) })
                 .contains(&"commit 3.0".to_string())
         );
+
         f.closed(9);
         meet_next_leader(&mut f, 4);
         let lines = f.packet(9, Packet::Snap { zxid: next });
+
         if keeps {
             assert_eq!(
                 f.step(Event::SnapshotReceived { link: LinkId(9) }),
@@ -501,6 +519,7 @@ fn with_newleader_config(reconfig_enabled: bool, config: &str) -> Bench {
         ..ZabSettings::new(ServerId(1), ensemble())
     };
     let mut f = Bench::with(settings, durable(3));
+
     f.elect(3);
     f.step(Event::LeaderConnected { link: LinkId(9) });
     f.packet(9, leader_info(2));
@@ -537,6 +556,7 @@ fn leader_membership_is_ignored_without_reconfig() {
     let larger = format!("{}\nserver.7=h7:1:2:participant", ensemble())
         .replace("version=0", "version=100000000");
     let mut f = with_newleader_config(false, &larger);
+
     let voters = f.zab.report().voters;
     assert_eq!(voters, [1, 2, 3].map(ServerId).into());
     f.disk();
@@ -548,6 +568,7 @@ fn leader_membership_is_ignored_without_reconfig() {
         (f.zab.ensemble(), f.zab.report().voters),
         (&ensemble(), voters)
     );
+
     // With it, a quorum is one of both lists.
     assert_eq!(
         with_newleader_config(true, &larger).zab.report().voters,
@@ -654,6 +675,7 @@ fn follower_leaves_leader_that_quorum_suspects() {
         notify(&mut f, 2, PeerState::Looking, 2).is_empty(),
         "server 2 may run ZooKeeper"
     );
+
     let state = PeerState::Looking;
     let leader = ServerId(i64::MIN);
     let zxid = oxkeeper_types::Zxid::NONE;
@@ -667,6 +689,7 @@ fn follower_leaves_leader_that_quorum_suspects() {
         version: 2,
         config: None,
     };
+
     assert_eq!(
         f.step(Event::Notification {
             from: ServerId(2),
@@ -729,6 +752,7 @@ fn a_voter_in_an_election_probes_a_follower_whose_probe_precedes_its_state() {
             .filter(|output| matches!(output, crate::Output::Ask { to, .. } if *to == from))
             .count()
     };
+
     assert_eq!(probes(PeerState::Looking, 2, oxkeeper_types::Zxid::NONE), 0);
     assert_eq!(
         [0; 2].map(|_| probes(PeerState::Following, 3, z(1, 3))),
@@ -756,6 +780,7 @@ fn a_learner_leaves_a_candidate_that_has_joined_a_later_round() {
         };
         f.step(Event::Notification { from, notification })
     };
+
     assert!(vote(3, round).is_empty(), "it is still counting");
     assert!(vote(2, round + 1).is_empty());
     assert_eq!(vote(3, round + 1), ["looking"]);
@@ -832,13 +857,16 @@ fn hung_disk_ends_follower_role() {
             touched: None,
         },
     );
+
     assert_eq!(
         f.pass(1)[..3],
         ["tell DiskSilent", "close 9: DiskSilent", "looking"]
     );
+
     let round = f.zab.report().election_round;
     f.pass(100_000);
     assert_eq!(f.zab.report().election_round, round);
+
     assert_eq!(f.disk_once(), ["tell DiskAnswers"]);
     f.pass(1_000);
     assert!(f.zab.report().election_round > round);
@@ -854,6 +882,7 @@ fn observer_serves_while_its_disk_hangs() {
             txn: txn(),
         },
     );
+
     for _ in 0..60 {
         f.packet(
             9,
@@ -886,6 +915,7 @@ fn failed_write_with_reused_zxid_is_skipped() {
     let told = |bench: &mut Bench, packet, at| {
         bench.packet(9, packet) == [format!("tell PassedOver {{ zxid: {at:?} }}")]
     };
+
     for packet in [Packet::Diff { zxid: z(1, 5) }].into_iter().chain(sent) {
         let lines = f.packet(9, packet);
         assert!(
@@ -895,6 +925,7 @@ fn failed_write_with_reused_zxid_is_skipped() {
         times_told += lines.len();
     }
     assert_eq!(times_told, 1);
+
     let lines = f.packet(9, new_leader(2));
     assert_eq!(
         lines,
@@ -908,14 +939,17 @@ fn failed_write_with_reused_zxid_is_skipped() {
     );
     f.disk();
     f.packet(9, up_to_date());
+
     assert!(told(&mut f, refusal(2, 0), z(2, 0)));
     assert_eq!(f.packet(9, proposal(2, 1)), ["append 2.1", "proposed 2.1"]);
     assert!(told(&mut f, refusal(2, 1), z(2, 1)) && told(&mut f, refusal(2, 1), z(2, 1)));
     assert_eq!(f.packet(9, commit(2, 1)), ["commit 2.1"]);
     assert_eq!(f.packet(9, proposal(2, 2)), ["append 2.2", "proposed 2.2"]);
     assert_eq!(f.disk(), ["9 ACK 2.1", "9 ACK 2.2"]);
+
     // Any other transaction with a reused zxid is a violation.
     assert_over(&f.packet(9, proposal(2, 2)), "follows");
+
     let mut o = Bench::following(4, 3);
     let inform = |counter, txn| Packet::Inform {
         zxid: z(2, counter),
@@ -940,6 +974,7 @@ fn observers_pause_randomly_before_election() {
     // have just started do not pause.
     let round = |bench: &Bench| bench.zab.report().election_round;
     assert_eq!(round(&Bench::new(4, durable(3))), 1);
+
     let mut pauses = std::collections::BTreeSet::new();
     for seed in 0..50 {
         let settings = ZabSettings {
@@ -948,6 +983,7 @@ fn observers_pause_randomly_before_election() {
         };
         let mut o = Bench::following_with(settings, 3);
         let before = round(&o);
+
         assert_eq!(o.closed(9), ["looking"]);
         let pause = if round(&o) > before {
             0
@@ -963,11 +999,13 @@ fn observers_pause_randomly_before_election() {
         assert_eq!(round(&o), before + 1);
         pauses.insert(pause / 20);
     }
+
     assert!(
         pauses.len() >= 8,
         "fifty observers come back in {} of ten parts of the delay",
         pauses.len()
     );
+
     let mut f = Bench::following(1, 3);
     let before = round(&f);
     f.closed(9);
@@ -996,6 +1034,7 @@ fn an_observer_is_informed_and_acknowledges_the_handshake_only() {
         ["append 1.4", "proposed 1.4", "current 2"]
     );
     assert_eq!(o.disk(), ["9 ACK 2.0"]);
+
     let inform = |counter| Packet::Inform {
         zxid: z(2, counter),
         txn: txn(),
@@ -1004,9 +1043,11 @@ fn an_observer_is_informed_and_acknowledges_the_handshake_only() {
         o.packet(9, inform(1)).is_empty(),
         "before UPTODATE it is kept"
     );
+
     let lines = o.packet(9, up_to_date());
     assert_eq!(lines[..3], ["9 ACK 2.0", "commit 1.4", "observing 3 true"]);
     assert_eq!(lines[3..], ["append 2.1", "proposed 2.1", "commit 2.1"]);
+
     assert_eq!(
         o.packet(9, inform(2)),
         ["append 2.2", "proposed 2.2", "commit 2.2"]

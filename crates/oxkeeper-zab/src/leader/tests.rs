@@ -91,11 +91,13 @@ fn snapshot_request_counts_if_leader_is_ahead() {
         (1, None, "waits"),
         (0, None, "waits"),
     ];
+
     for (current, kept, outcome) in rows {
         let mut l = Bench::new(1, durable(3));
         l.elect(1);
         l.join(2, 2, 2);
         l.disk();
+
         let lines = l.ack_epoch_for_snapshot(2, current, kept);
         let expected: &[&str] = match outcome {
             "agreed" => &["current 3", "preparing 3", "freeze for 2"],
@@ -103,6 +105,7 @@ fn snapshot_request_counts_if_leader_is_ahead() {
             _ => &[],
         };
         assert_eq!(lines, expected, "{current} {kept:?}");
+
         if outcome == "agreed" {
             // The promise is no acknowledgement of a history: that takes the snapshot and
             // NEWLEADER.
@@ -139,12 +142,14 @@ fn implausible_epoch_only_closes_link() {
             "{lines:?}"
         );
         assert_eq!(lines.len(), 1, "the leader leads on");
+
         // Nor does it count in the next discovery, or come into it.
         l.closed(2);
         l.elect(1);
         assert!(l.join(3, 3, epoch)[0].starts_with("close 3: Misbehaved"));
         assert_eq!(l.join(2, 2, 2), ["accepted 3"]);
     }
+
     // Repeating the claim does not raise the bound.
     let mut l = Bench::new(1, durable(3));
     l.elect(1);
@@ -168,6 +173,7 @@ fn history_from_new_epoch_closes_link() {
         l.join(2, 2, 1);
         l.join(3, 3, 1);
         l.disk();
+
         let lines = l.ack_epoch(3, Some(current), last);
         assert!(
             lines[0].starts_with("close 3: Misbehaved")
@@ -255,6 +261,7 @@ fn a_leader_that_its_voters_have_left_looks_again_at_once() {
     // All three have elected server 1 in round 1.
     let mut l = Bench::new(1, durable(3));
     l.elect(1);
+
     assert!(
         notify(&mut l, 2, PeerState::Looking, 3, 1).is_empty(),
         "3 is a quorum with us"
@@ -267,6 +274,7 @@ fn a_leader_that_its_voters_have_left_looks_again_at_once() {
         notify(&mut l, 3, PeerState::Looking, 3, 1).is_empty(),
         "2 is a quorum with us"
     );
+
     // A vote for us counts in our round only; following counts whatever the round.
     assert!(notify(&mut l, 2, PeerState::Following, 1, 7).is_empty());
     assert_eq!(notify(&mut l, 2, PeerState::Looking, 1, 2), ["looking"]);
@@ -283,6 +291,7 @@ fn connected_voter_counts_despite_its_votes() {
             l.disk();
             l.ack_epoch(2, Some(1), z(1, 3));
         }
+
         assert!(notify(&mut l, 3, PeerState::Looking, 3, 5).is_empty());
         assert!(
             notify(&mut l, 2, PeerState::Looking, 3, 5).is_empty(),
@@ -290,6 +299,7 @@ fn connected_voter_counts_despite_its_votes() {
         );
         assert_eq!(l.closed(2), ["looking"]);
     }
+
     // A voter that has not changed its vote may reconnect.
     let mut l = Bench::new(1, durable(3));
     l.elect(1);
@@ -316,6 +326,7 @@ fn a_voter_that_follows_us_in_another_round_is_sent_to_look_again() {
             l.elect(1);
             notify(&mut l, 2, PeerState::Looking, 3, 1);
             assert_eq!(notify(&mut l, 3, PeerState::Looking, 3, 1), ["looking"]);
+
             if says_first {
                 assert!(notify(&mut l, 2, PeerState::Following, 1, round).is_empty());
                 assert_eq!(l.join(5, 2, 1), ["close 5: RoleOver"]);
@@ -326,6 +337,7 @@ fn a_voter_that_follows_us_in_another_round_is_sent_to_look_again() {
                     ["close 5: RoleOver"]
                 );
             }
+
             // In our round it is early, and waited for.
             notify(&mut l, 2, PeerState::Looking, 2, 2);
             assert!(l.join(6, 2, 1).is_empty());
@@ -356,13 +368,14 @@ fn invalid_learner_info_is_refused() {
             "expected FOLLOWERINFO or OBSERVERINFO, got ACK",
         ),
     ];
-    for (packet, why) in rows {
+
+    for (packet, reason) in rows {
         let mut l = Bench::established(3);
         l.step(Event::LearnerConnected { link: LinkId(3) });
         let lines = l.packet(3, packet);
         assert!(
-            lines[0].starts_with("close 3: Misbehaved") && lines[0].contains(why),
-            "{why}: {lines:?}"
+            lines[0].starts_with("close 3: Misbehaved") && lines[0].contains(reason),
+            "{reason}: {lines:?}"
         );
         assert_eq!(lines.len(), 1, "the leader leads on");
     }

@@ -86,7 +86,7 @@ fn the_size_limit_decides_between_memory_and_the_log() {
 
     let mut m = master_with(1, |settings| settings.commit_log_count = 1);
     m.join(4, 4, 1);
-    assert_eq!(m.ack_epoch(4, Some(1), z(1, 1)), ["read behind 1.1 for 4"]);
+    assert_eq!(m.ack_epoch(4, Some(1), z(1, 1)), ["read after 1.1 for 4"]);
     let txns = Some(vec![(z(1, 2), txn()), (z(1, 3), txn())]);
     assert_eq!(
         m.step(Event::HistoryRead {
@@ -136,6 +136,7 @@ fn pings_follow_the_leader_and_a_silent_observer_is_closed() {
 fn a_reconfiguration_is_relayed_with_its_leader() {
     let mut m = master_with(0, |settings| settings.reconfig_enabled = true);
     m.sync(4, 4, z(1, 3));
+
     let zxid = z(2, 1);
     m.packet(
         9,
@@ -151,6 +152,7 @@ fn a_reconfiguration_is_relayed_with_its_leader() {
             leader: ServerId(2),
         },
     );
+
     assert!(
         lines.contains(&"4 INFORMANDACTIVATE 2.1 2".into()),
         "{lines:?}"
@@ -195,6 +197,7 @@ fn refused_dial(o: &mut Bench, leader: i64, follower: i64) -> i64 {
             notification,
         }));
     }
+
     let dialled = lines
         .iter()
         .find_map(|line| line.strip_prefix("dial "))
@@ -232,6 +235,7 @@ fn after_a_change_of_leader_an_observer_first_dials_the_followers_that_it_heard(
             1,
         );
         o.zab.observer_master_bytes = Some(0);
+
         // The former leader, server 3, has vanished without closing its connection.
         for peer in 1..=3 {
             o.step(Event::ElectionLink {
@@ -240,6 +244,7 @@ fn after_a_change_of_leader_an_observer_first_dials_the_followers_that_it_heard(
             });
         }
         o.closed(9);
+
         let dialled: Vec<i64> = (0..5).map(|_| refused_dial(&mut o, 2, 1)).collect();
         assert_eq!(dialled, [1, 1, 1, 1, 3], "seed {seed}");
     }
@@ -260,6 +265,7 @@ fn a_burst_of_commits_contains_pings() {
         };
         outputs.iter().filter(is_ping).count()
     };
+
     let mut leader = Bench::established(3);
     let mut master = master();
     for bench in [&mut leader, &mut master] {
@@ -270,12 +276,14 @@ fn a_burst_of_commits_contains_pings() {
         leader.step(Event::Propose { zxid, txn: large() });
         master.packet(9, Packet::Proposal { zxid, txn: large() });
     }
+
     leader.disk();
     let acked = Event::Packet {
         link: LinkId(2),
         packet: Packet::Ack { zxid: z(2, 10) },
     };
     assert_eq!(pings(leader.outputs(acked)), 5);
+
     let committed = |counter| Event::Packet {
         link: LinkId(9),
         packet: commit(2, counter),

@@ -38,6 +38,7 @@ impl Plan {
                 if *role > 1 { "participant" } else { "observer" }
             );
         }
+
         if let Some(groups) = &self.groups {
             let mut lists: BTreeMap<u8, Vec<String>> = BTreeMap::new();
             for id in self.voters() {
@@ -48,6 +49,7 @@ impl Plan {
                 text += &format!("group.{group}={}\n", list.join(":"));
             }
         }
+
         ensemble(&text)
     }
 
@@ -59,6 +61,7 @@ impl Plan {
             let (yes, no): (Vec<usize>, Vec<usize>) = self.voters().into_iter().partition(agrees);
             return yes.len() > no.len();
         };
+
         let mut agreeing = 0;
         let mut others = 0;
         for group in 0..=u8::MAX {
@@ -77,6 +80,7 @@ impl Plan {
                 _ => others += 1,
             }
         }
+
         agreeing > others
     }
 }
@@ -117,7 +121,8 @@ proptest! {
             let counted = votes(&plan) || (both && votes(&seen));
             prop_assert_eq!(acks.add(*server), counted);
             prop_assert_eq!(acks.contains(*server), counted);
-            prop_assert_eq!(quorums.is_voter_of_all(*server), votes(&plan) && (!both || votes(&seen)));
+            let votes_in_all = votes(&plan) && (!both || votes(&seen));
+            prop_assert_eq!(quorums.is_voter_of_all(*server), votes_in_all);
         }
         prop_assert_eq!(acks.has_quorum(), expected);
         prop_assert!(acks.servers().is_subset(&quorums.voters()));

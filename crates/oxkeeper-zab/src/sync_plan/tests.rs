@@ -126,6 +126,7 @@ fn plans_match_zookeeper_cases() {
         ),
         ("no trusted database", Zxid::NONE, ALL, SyncPlan::Snap),
     ];
+
     for (name, learner_last, means, expected) in rows {
         assert_eq!(choose(&history(), learner_last, means), expected, "{name}");
     }
@@ -151,6 +152,7 @@ fn an_empty_window_gives_no_diff_to_a_peer_that_lacks_the_snapshot() {
     let mut at_zero = History::found(Zxid::ZERO, Zxid::ZERO, Vec::new(), 500);
     // The snapshot of a ZooKeeper leader that had proposed nothing yet: no log has its zxid.
     let at_epoch = History::found(z(1, 0), z(1, 0), Vec::new(), 500);
+
     assert_eq!(choose(&at_epoch, z(1, 1), ALL), SyncPlan::Snap);
     assert_eq!(choose(&restored, Zxid::ZERO, ALL), SyncPlan::Snap);
     assert_eq!(
@@ -158,12 +160,14 @@ fn an_empty_window_gives_no_diff_to_a_peer_that_lacks_the_snapshot() {
         SyncPlan::Diff { after: z(5, 9) }
     );
     assert_eq!(choose(&restored, z(5, 8), ALL), SyncPlan::ReadLog);
+
     // And the first start of an ensemble: every log is empty.
     assert_eq!(
         choose(&at_zero, Zxid::ZERO, ALL),
         SyncPlan::Diff { after: Zxid::ZERO }
     );
     assert_eq!(choose(&at_zero, z(1, 3), ALL), SyncPlan::Snap);
+
     // A first transaction in memory does not make "no transaction" a common history.
     at_zero.append(z(1, 1), Bytes::new());
     at_zero.offer(z(1, 1));
@@ -180,6 +184,7 @@ fn the_log_on_disk_is_used_if_it_reaches_memory_without_a_gap() {
     };
     let plan =
         |older: Option<&[(Zxid, TxnBytes)]>| choose_with_log(&history(), z(1, 1), older, false);
+
     assert_eq!(
         plan(Some(&txns(&[z(1, 2)]))),
         SyncPlan::Diff { after: z(1, 1) }

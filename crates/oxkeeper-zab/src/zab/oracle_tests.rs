@@ -82,6 +82,7 @@ fn a_returning_voter_and_an_observer_join_a_lone_leader() {
             version: 2,
             config: None,
         };
+
         assert_eq!(
             b.step(Event::Notification {
                 from: leader,

@@ -16,6 +16,7 @@ fn slow_snapshot(b: &mut Bench, server: i64, heartbeat: impl Fn(&mut Bench)) -> 
     b.ack_epoch(link.0, Some(0), Zxid::ZERO);
     b.disk();
     let epoch = b.zab.report().epoch.unwrap().0;
+
     b.step(Event::ImageFrozen {
         link,
         zxid: z(1, 3),
@@ -25,6 +26,7 @@ fn slow_snapshot(b: &mut Bench, server: i64, heartbeat: impl Fn(&mut Bench)) -> 
         b.pass(1000);
         heartbeat(b);
     }
+
     let serves = b.ack(link.0, z(epoch, 0)).contains(&"30 UPTODATE".into());
     b.ack(link.0, z(epoch, 0));
     serves

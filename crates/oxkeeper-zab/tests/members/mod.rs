@@ -29,6 +29,7 @@ impl Changing {
             world.write_list(at(*id), voters);
             world.start(at(*id));
         }
+
         let mut changing = Changing {
             world,
             voters: voters.to_vec(),
@@ -44,6 +45,7 @@ impl Changing {
         let world = &mut self.world;
         let end = world.now + 5000;
         let mut asked = 0;
+
         while world.now < end {
             world.run_until(world.now + 20);
             let leaders = world.leaders();
@@ -51,6 +53,7 @@ impl Changing {
                 leaders.iter().for_each(|leader| world.propose(*leader));
                 asked += leaders.len();
             }
+
             let all = world.check.committed.clone();
             let follows = |id: &i64| {
                 let may = leaders
@@ -62,8 +65,9 @@ impl Changing {
                 return;
             }
         }
+
         let states: Vec<_> = up.iter().map(|id| world.report(at(*id))).collect();
-        panic!("{}: {up:?} should serve; they say {states:?}", self.name);
+        panic!("{}: {up:?} should serve; they report {states:?}", self.name);
     }
 
     /// Rolls out the next membership. New members start first and removed ones stop first. A sole
@@ -72,6 +76,7 @@ impl Changing {
         for gone in self.voters.clone().iter().filter(|id| !next.contains(id)) {
             self.world.crash(at(*gone));
         }
+
         let (old, new): (Vec<i64>, Vec<i64>) = next.iter().partition(|id| self.voters.contains(id));
         let order = if self.voters.len() == 1 {
             [old, new]
@@ -88,6 +93,7 @@ impl Changing {
                 self.serves(&up);
             }
         }
+
         self.voters = next.to_vec();
     }
 
@@ -103,6 +109,7 @@ impl Changing {
     fn survives_kills(&mut self) {
         let voters = self.voters.clone();
         let spare = (voters.len() - 1) / 2;
+
         for begin in 0..voters.len() {
             let dead: Vec<i64> = voters
                 .iter()
@@ -118,6 +125,7 @@ impl Changing {
                 .copied()
                 .collect();
             self.serves(&left);
+
             dead.iter().for_each(|id| self.world.start(at(*id)));
             self.serves(&voters);
         }
@@ -172,7 +180,7 @@ fn nothing_is_lost_where_members_change_amid_faults() {
             let mut next = changing.voters.clone();
             let pick = changing.world.rng.below(5) as i64 + 1;
             match next.iter().position(|id| *id == pick) {
-                Some(place) if next.len() > 2 => drop(next.remove(place)),
+                Some(index) if next.len() > 2 => drop(next.remove(index)),
                 Some(_) => continue,
                 None => next.push(pick),
             }
@@ -188,6 +196,7 @@ impl Changing {
         for gone in self.voters.clone().iter().filter(|id| !next.contains(id)) {
             self.world.crash(at(*gone));
         }
+
         for id in next {
             self.restart(*id, next);
             for _ in 0..self.world.rng.below(6) {
@@ -198,6 +207,7 @@ impl Changing {
                     .leaders()
                     .into_iter()
                     .for_each(|leader| self.world.propose(leader));
+
                 let a = self.pick(next);
                 let b = self.pick(next);
                 match self.world.rng.below(4) {
@@ -207,8 +217,9 @@ impl Changing {
                     _ => self.world.start(a),
                 }
             }
-            self.world.heal();
+            self.world.end_partitions();
         }
+
         next.iter().for_each(|id| self.world.start(at(*id)));
         self.voters = next.to_vec();
         self.serves(next);

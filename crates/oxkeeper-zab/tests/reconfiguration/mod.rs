@@ -20,6 +20,7 @@ fn run(seed: u64) -> World {
         reconfigures: true,
     };
     let mut world = World::new(seed, options);
+
     let pause = 10 + world.rng.below(60);
     fail_for_a_while(&mut world, |world, leader| {
         if world.rng.one_in(pause) {
@@ -28,6 +29,7 @@ fn run(seed: u64) -> World {
             world.reconfigure(leader, &changes);
         }
     });
+
     recover(&mut world, seed);
     world
 }
@@ -51,6 +53,7 @@ fn nothing_committed_is_lost_while_members_change_amid_faults() {
         run(seed.parse().expect("a number"));
         return;
     }
+
     let seeds: u64 = std::env::var("ZAB_SEEDS").map_or(1000, |n| n.parse().expect("a number"));
     let mut ways: BTreeMap<&str, u64> = BTreeMap::new();
     for seed in 0..seeds {
@@ -62,6 +65,7 @@ fn nothing_committed_is_lost_while_members_change_amid_faults() {
             .iter()
             .for_each(|(way, n)| *ways.entry(way).or_default() += n);
     }
+
     println!("{seeds} seeds: {ways:?}");
     assert!(
         seeds < 100 || ways["list"] > 5 * seeds,

@@ -26,18 +26,19 @@ impl Check {
             match self.committed.get(at) {
                 Some(txn) => assert_eq!(
                     delivered, txn,
-                    "{server:?} delivers something else at place {at}"
+                    "{server:?} delivers something else at index {at}"
                 ),
                 None => {
                     let last = self.committed.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
                     assert!(
                         delivered.0.follows(last),
-                        "{server:?} delivers {delivered:?} behind {last}"
+                        "{server:?} delivers {delivered:?} after {last}"
                     );
                     self.committed.push(*delivered);
                 }
             }
         }
+
         assert!(applied.last().is_none_or(|(zxid, _)| *zxid == through));
         *checked = applied.len();
     }

@@ -145,6 +145,7 @@ impl World {
                 lines.push((format!("group.{}", group + 1), ids.join(":")));
             }
         }
+
         let entries = lines.iter().map(|(k, v)| (k.as_str(), v.as_str()));
         let ensemble =
             Ensemble::from_entries(entries, MemberRules::default()).expect("an ensemble");
@@ -258,10 +259,12 @@ impl World {
         if self.nodes[at].zab.is_none() {
             return;
         }
+
         let survives = self.rng.below(4) as usize;
         let list_survives = self.rng.one_in(2);
         self.nodes[at].crash(survives, list_survives);
         self.last_notified.retain(|(from, _), _| *from != at);
+
         let links: Vec<LinkId> = self.links_of(|link| link.learner == at || link.leader == at);
         for link in links {
             self.break_link(link, Some(at));
@@ -362,7 +365,7 @@ impl World {
         }
     }
 
-    pub(crate) fn heal(&mut self) {
+    pub(crate) fn end_partitions(&mut self) {
         for (a, b) in std::mem::take(&mut self.cut) {
             // What was lost is lost: such a connection is never used again.
             for id in self
@@ -419,6 +422,7 @@ impl World {
         let Some(zxid) = zab.next_zxid() else {
             return false;
         };
+
         let mut roles: BTreeMap<i64, Role> = zab
             .ensemble()
             .members()
@@ -435,6 +439,7 @@ impl World {
         if !zab.has_synced(&node::members_of(payload, zxid)) {
             return false;
         }
+
         self.nodes[at].line.push_back((zxid, payload));
         self.step(
             at,
@@ -521,6 +526,7 @@ impl World {
         if node.zab.is_none() || !dials {
             return;
         }
+
         self.nodes[from].dials = None;
         let target = self
             .index(leader)
@@ -529,6 +535,7 @@ impl World {
             self.step(from, Event::LeaderUnreachable { leader });
             return;
         };
+
         let link = LinkId(self.next_link);
         self.next_link += 1;
         self.links.insert(
@@ -540,6 +547,7 @@ impl World {
                 busy: [0, 0],
             },
         );
+
         self.step(to, Event::LearnerConnected { link });
         self.step(from, Event::LeaderConnected { link });
     }
@@ -555,9 +563,10 @@ impl World {
         {
             return;
         }
+
         match message {
             Message::Packet(packet) => {
-                let answer = match &packet {
+                let response = match &packet {
                     Packet::Ping { zxid, .. } if side == 0 && self.nodes[to].is_serving => {
                         Some(Packet::Ping {
                             zxid: *zxid,
@@ -567,10 +576,11 @@ impl World {
                     _ => None,
                 };
                 self.step(to, Event::Packet { link: id, packet });
-                // The replica's answer, if the link is still its leader's.
+
+                // The replica's response, if the link is still its leader's.
                 let zab = self.nodes[to].zab.as_ref();
                 if let Some(packet) =
-                    answer.filter(|_| zab.is_some_and(|zab| zab.leader_link() == Some(id)))
+                    response.filter(|_| zab.is_some_and(|zab| zab.leader_link() == Some(id)))
                 {
                     self.send(to, id, Message::Packet(packet));
                 }
@@ -628,7 +638,7 @@ impl World {
     }
 
     fn carry_out(&mut self, at: usize, out: Vec<Output>) {
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         for output in out {
             match output {
                 Output::Notify { to, notification } => {
@@ -657,7 +667,7 @@ impl World {
                     );
                 }
                 Output::Send { link, packet } => self.send(at, link, Message::Packet(packet)),
-                Output::CloseLink { link, why } => self.close(at, link, why),
+                Output::CloseLink { link, why: reason } => self.close(at, link, reason),
                 Output::Persist(oxkeeper_types::persist::Persist::InstallSnapshot { .. }) => {
                     let (_, txns) = self.nodes[at]
                         .received
@@ -678,7 +688,7 @@ impl World {
                 Output::FreezeImage { link } => {
                     let txns = self.nodes[at].applied.clone();
                     let zxid = txns.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
-                    answers.push((Event::ImageFrozen { link, zxid }, Some((link, txns))));
+                    responses.push((Event::ImageFrozen { link, zxid }, Some((link, txns))));
                 }
                 Output::ReadHistory { link, after } => {
                     *self.ways.entry("log").or_default() += 1;
@@ -687,7 +697,7 @@ impl World {
                     } else {
                         self.nodes[at].read_log(after)
                     };
-                    answers.push((Event::HistoryRead { link, after, txns }, None));
+                    responses.push((Event::HistoryRead { link, after, txns }, None));
                 }
                 Output::Role(change) => self.on_role(at, change),
                 Output::Tell(_) => {}
@@ -695,7 +705,8 @@ impl World {
                 Output::LeadershipConfirmed { number } => self.nodes[at].confirmed(number),
             }
         }
-        for (input, image) in answers {
+
+        for (input, image) in responses {
             if let Some((link, txns)) = image {
                 self.send(at, link, Message::Image(txns));
                 self.step(at, input);
@@ -704,6 +715,7 @@ impl World {
             }
             self.step(at, input);
         }
+
         if let Some(zab) = self.nodes[at].zab.as_ref() {
             let due = zab.next_deadline().0;
             if due < i64::MAX / 2 && self.nodes[at].next_tick != due.max(self.now) {
@@ -758,6 +770,7 @@ impl World {
         if let Some(way) = way {
             *self.ways.entry(way).or_default() += 1;
         }
+
         let Some(link) = self.links.get(&id) else {
             return;
         };
@@ -767,6 +780,7 @@ impl World {
         if !is_open || self.is_cut(link.learner, link.leader) {
             return;
         }
+
         let time = self.now + 1 + self.rng.below(4) as i64;
         let link = self.links.get_mut(&id).expect("looked up above");
         link.busy[side] = link.busy[side].max(time);
@@ -782,25 +796,29 @@ impl World {
     }
 
     /// Our end is gone at once; what was sent before arrives, then the other end hears of it.
-    fn close(&mut self, at: usize, id: LinkId, why: LinkEnd) {
+    fn close(&mut self, at: usize, id: LinkId, reason: LinkEnd) {
+        let is_violation =
+            |words: &str| matches!(&reason, LinkEnd::Misbehaved(text) if text.contains(words));
         // A correct leader is refused only by a learner that promised a higher epoch to a failed
         // candidate.
-        let is_promise =
-            matches!(&why, LinkEnd::Misbehaved(text) if text.contains("in LEADERINFO"));
-        // A learner may have heard that a list is committed before its next leader has.
-        let is_list = self.options.reconfigures
-            && matches!(&why, LinkEnd::Misbehaved(text) if text.contains("the learner is ahead of the leader"));
-        let is_proper = is_promise || is_list || !matches!(why, LinkEnd::Misbehaved(_));
+        let is_promise = is_violation("in LEADERINFO");
+        // A learner may have heard that a membership is committed before its next leader has.
+        let is_newer_membership =
+            self.options.reconfigures && is_violation("the learner is ahead of the leader");
+        let is_proper =
+            is_promise || is_newer_membership || !matches!(reason, LinkEnd::Misbehaved(_));
         assert!(
             is_proper,
-            "a server misbehaved, says {:?}: {why:?}",
+            "a server misbehaved, according to {:?}: {reason:?}",
             self.nodes[at].id
         );
+
         let Some(link) = self.links.get_mut(&id) else {
             return;
         };
         let ours = usize::from(link.leader == at);
         link.open[ours] = false;
+
         let other = if ours == 0 { link.leader } else { link.learner };
         let time = link.busy[1 - ours].max(self.now) + 1;
         if link.open[1 - ours] && !self.is_cut(at, other) {

@@ -48,6 +48,7 @@ pub(crate) fn encode(zxid: Zxid, payload: u64) -> TxnBytes {
     if payload & LIST == 0 {
         return Bytes::copy_from_slice(&payload.to_be_bytes());
     }
+
     let data = Some(members_of(payload, zxid).to_string().into());
     let txn = Body::SetData {
         op: OpCode::Reconfig,
@@ -61,6 +62,7 @@ pub(crate) fn encode(zxid: Zxid, payload: u64) -> TxnBytes {
         zxid,
         time: 0,
     };
+
     let mut bytes = Vec::new();
     TxnEntry {
         header,
@@ -101,7 +103,7 @@ struct OnDisk {
     snapshot: Vec<Txn>,
     log: Vec<Txn>,
     /// Recovery found corruption that has not been repaired.
-    is_wounded: bool,
+    is_degraded: bool,
 }
 
 pub(crate) struct Node {
@@ -168,7 +170,7 @@ impl Node {
 
     pub(crate) fn start(&mut self, settings: ZabSettings, now: Millis) {
         self.recover_tree();
-        if self.disk.is_wounded {
+        if self.disk.is_degraded {
             self.applied.clear();
             let durable = Durable {
                 accepted_epoch: self.disk.accepted,
@@ -181,6 +183,7 @@ impl Node {
             self.zab = Some(Zab::with_settings(settings, durable, now));
             return;
         }
+
         let last = self.applied.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
         let keep = self
             .disk
@@ -223,31 +226,32 @@ impl Node {
     /// Leaves only a prefix of a stopped server's log, and an accepted epoch of at most `accepted`.
     pub(crate) fn corrupt(&mut self, log_left: usize, accepted: Epoch) {
         assert!(self.zab.is_none(), "it is read at the next start");
-        self.disk.is_wounded = true;
+        self.disk.is_degraded = true;
         self.disk.log.truncate(log_left);
         self.disk.accepted = self.disk.accepted.min(accepted);
         self.disk.current = Epoch(0);
     }
 
     pub(crate) fn is_degraded(&self) -> bool {
-        self.disk.is_wounded
+        self.disk.is_degraded
     }
 
     /// Completes up to `batch` disk requests.
     pub(crate) fn work(&mut self, batch: usize) -> Vec<Event> {
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         let mut logged = None;
         for _ in 0..batch {
             let Some(request) = self.requests.pop_front() else {
                 break;
             };
             if !matches!(request, DiskRequest::Persist(Persist::Append { .. })) {
-                answers.extend(
+                responses.extend(
                     logged
                         .take()
                         .map(|through| Event::Persisted(Persisted::Log { through })),
                 );
             }
+
             match request {
                 DiskRequest::Persist(Persist::Append { zxid, txn }) => {
                     let last = self
@@ -257,7 +261,7 @@ impl Node {
                         .chain(&self.disk.log)
                         .next_back()
                         .map_or(Zxid::ZERO, |t| t.0);
-                    assert!(zxid > last, "appending {zxid} behind {last}");
+                    assert!(zxid > last, "appending {zxid} after {last}");
                     self.disk.log.push((zxid, decode(&txn)));
                     logged = Some(zxid);
                 }
@@ -275,7 +279,7 @@ impl Node {
                         .or(self.disk.snapshot.last())
                         .expect("not empty")
                         .0;
-                    answers.push(Event::Persisted(Persisted::CannotTruncate { last }));
+                    responses.push(Event::Persisted(Persisted::CannotTruncate { last }));
                 }
                 DiskRequest::Persist(Persist::TruncateLog { zxid }) => {
                     self.disk.log.retain(|(z, _)| *z <= zxid);
@@ -289,22 +293,22 @@ impl Node {
                     assert_eq!(
                         is_there,
                         Some(zxid),
-                        "a log is cut at a transaction that is in it"
+                        "a log is truncated at a transaction that is in it"
                     );
                     self.recover_tree();
-                    answers.push(Event::StateReplaced { last: zxid });
+                    responses.push(Event::StateReplaced { last: zxid });
                 }
                 DiskRequest::Persist(Persist::AcceptedEpoch(epoch)) => {
                     self.disk.accepted = epoch;
-                    answers.push(Event::Persisted(Persisted::AcceptedEpoch(epoch)));
+                    responses.push(Event::Persisted(Persisted::AcceptedEpoch(epoch)));
                 }
                 DiskRequest::Persist(Persist::CurrentEpoch(epoch)) => {
                     self.disk.current = epoch;
-                    answers.push(Event::Persisted(Persisted::CurrentEpoch(epoch)));
+                    responses.push(Event::Persisted(Persisted::CurrentEpoch(epoch)));
                 }
                 DiskRequest::Persist(Persist::Healed) => {
-                    self.disk.is_wounded = false;
-                    answers.push(Event::Persisted(Persisted::Healed));
+                    self.disk.is_degraded = false;
+                    responses.push(Event::Persisted(Persisted::Healed));
                 }
                 DiskRequest::Persist(Persist::RollLog) => {}
                 DiskRequest::Persist(Persist::InstallSnapshot { .. }) => {
@@ -315,12 +319,13 @@ impl Node {
                     self.disk.snapshot = txns;
                     self.recover_tree();
                     let last = self.applied.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
-                    answers.push(Event::StateReplaced { last });
+                    responses.push(Event::StateReplaced { last });
                 }
             }
         }
-        answers.extend(logged.map(|through| Event::Persisted(Persisted::Log { through })));
-        answers
+
+        responses.extend(logged.map(|through| Event::Persisted(Persisted::Log { through })));
+        responses
     }
 
     /// The files get the active list a moment later.

@@ -26,17 +26,20 @@ fn of_five_fresh_servers_started_in_order_the_third_leads() {
         world = world.with_history(id, 0, Zxid::ZERO);
     }
     let began = world.now;
+
     start_in_order(&mut world, [1]);
     assert_eq!(leaders(&world), [0]);
     start_in_order(&mut world, [2]);
     assert_eq!(leaders(&world), [0, 0]);
     assert_eq!(world.servers[&1].elector.vote().leader, ServerId(2));
+
     start_in_order(&mut world, [3]);
     assert_eq!(leaders(&world), [3, 3, 3]);
     start_in_order(&mut world, [4]);
     assert_eq!(leaders(&world), [3, 3, 3, 3]);
     start_in_order(&mut world, [5]);
     assert_eq!(leaders(&world), [3, 3, 3, 3, 3]);
+
     assert_eq!(
         world.now, began,
         "with links known no election waits for a timer"

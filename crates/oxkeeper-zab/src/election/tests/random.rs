@@ -36,7 +36,7 @@ impl Random {
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Kind {
     Ours,
-    TheReferences,
+    ZooKeeper,
     Mixed,
 }
 
@@ -57,15 +57,17 @@ impl Run {
         let voters = [3, 5, 7][random.below(3) as usize];
         let ensemble = members(voters, voters, "");
         let quorums = Arc::new(Quorums::of(&ensemble));
+
         let mut world = World::new(ensemble);
         world.reports_links = !random.chance(3);
         for id in 1..=voters {
             let epoch = random.below(3) as i64;
             world = world.with_history(id, epoch, zxid(epoch, random.below(3) as u32));
-            if kind == Kind::TheReferences || (kind == Kind::Mixed && random.chance(2)) {
+            if kind == Kind::ZooKeeper || (kind == Kind::Mixed && random.chance(2)) {
                 world.as_zookeeper(id);
             }
         }
+
         let kills = random.chance(3);
         Run {
             seed,
@@ -82,6 +84,7 @@ impl Run {
         let voters: Vec<i64> = self.world.servers.keys().copied().collect();
         let mut late: Vec<i64> = voters.clone();
         let lossy = self.random.chance(3);
+
         for step in 0..STEPS_MAX {
             let wild = step < 300;
             if !late.is_empty() && (self.random.chance(10) || !wild) {
@@ -94,12 +97,14 @@ impl Run {
             if wild && self.kills && self.random.chance(40) {
                 late.extend(self.kill_random_server());
             }
+
             self.deliver_something(wild && lossy);
             self.check();
             if late.is_empty() && self.is_stable() {
                 return;
             }
         }
+
         panic!(
             "seed {}: no agreement: {:?}",
             self.seed,
@@ -150,6 +155,7 @@ impl Run {
                 .unwrap_or(server.settled_at + ROLE_TRIED)
                 .max(world.now)
         };
+
         let Some(id) = up.into_iter().min_by_key(|id| due(&self.world, *id)) else {
             return;
         };
@@ -158,6 +164,7 @@ impl Run {
             self.world.tick(id);
             return;
         };
+
         let works = self.world.leader_of(leader) == Some(leader);
         if works && (leader != id || self.quorums.contains(&self.world.behind(id))) {
             let now = self.world.now;
@@ -180,12 +187,14 @@ impl Run {
             if self.world.leader_of(leader) != Some(leader) {
                 continue;
             }
+
             let round = self.world.servers[&leader].elector.round();
             let mut behind = self.world.behind(leader);
             behind.retain(|id| self.world.servers[&id.0].elector.round() == round);
             if !self.quorums.contains(&behind) {
                 continue;
             }
+
             // Servers keep their histories in this test, so this holds however often they start
             // anew.
             let known = *self.leader_of_round.entry(round).or_insert(leader);
@@ -194,6 +203,7 @@ impl Run {
                 "seed {}: {known} and {leader} lead in round {round}",
                 self.seed
             );
+
             let rank = |id: i64| {
                 (
                     self.world.servers[&id].epoch,
@@ -229,7 +239,7 @@ fn our_servers_agree_whatever_happens_to_messages() {
 
 #[test]
 fn zookeeper_models_agree() {
-    all_agree(Kind::TheReferences);
+    all_agree(Kind::ZooKeeper);
 }
 
 #[test]

@@ -54,6 +54,7 @@ fn looking_votes_agree_in_everything_and_settled_ones_in_leader_and_epoch() {
     let z = zxid(1, 1);
     let other = zxid(1, 2);
     let looking = ballot(Looking, 2, 4, z, 1);
+
     assert!(looking.agrees_with(&ballot(Following, 0, 4, z, 1)));
     for different in [
         ballot(Looking, 2, 5, z, 1),
@@ -65,6 +66,7 @@ fn looking_votes_agree_in_everything_and_settled_ones_in_leader_and_epoch() {
             "{different:?}"
         );
     }
+
     assert!(ballot(Following, 2, 4, z, 1).agrees_with(&ballot(Leading, 1, 9, other, 1)));
     assert!(!ballot(Following, 2, 4, z, 1).agrees_with(&ballot(Leading, 1, 4, z, 2)));
     assert!(
@@ -83,7 +85,7 @@ fn better_vote_is_adopted_and_broadcast() {
     assert_eq!(
         one.told(),
         (vec![2], Some((Looking, 3, 1))),
-        "a worse one is counted, and answered with ours"
+        "a worse one is counted, and gets ours in response"
     );
     assert_eq!(one.hear(2, note(Looking, 3, zxid(1, 5), 1, 1)), None);
     assert_eq!(one.told(), (vec![], None), "an equal one is only counted");
@@ -125,6 +127,7 @@ fn a_later_round_is_joined_with_the_better_of_its_vote_and_our_own() {
 fn impossible_round_is_ignored() {
     let mut one = One::of(1, members(3, 3, ""));
     one.told();
+
     for (round, epoch) in [
         (i64::MAX, 9),
         ((1 << 62) + 1, 9),
@@ -137,8 +140,10 @@ fn impossible_round_is_ignored() {
         );
     }
     assert_eq!((one.told(), one.election.round()), ((vec![], None), 1));
+
     // A notification with our own ID is ignored too.
     assert_eq!(one.hear(1, note(Looking, 3, zxid(9, 9), 1, 9)), None);
+
     one.hear(3, note(Looking, 3, zxid(1, 5), 1 << 62, 1));
     one.look(zxid(1, 5), 1);
     assert_eq!(
@@ -167,10 +172,12 @@ fn a_quorum_of_equal_votes_waits_for_something_better() {
     assert_eq!(one.hear(2, note(Looking, 4, zxid(1, 5), 1, 1)), None);
     assert_eq!(one.election.next_deadline(), Some(Millis(1200)));
     assert_eq!(one.tick_at(Millis(1199)), None);
+
     // Something better ends the wait; with a quorum for that another one begins.
     assert_eq!(one.hear(5, note(Looking, 5, zxid(1, 5), 1, 1)), None);
     assert_eq!(one.hear(1, note(Looking, 5, zxid(1, 5), 1, 1)), None);
     assert_eq!(one.election.next_deadline(), Some(Millis(1399)));
+
     let elected = one.tick_at(Millis(1399)).unwrap();
     assert_eq!(
         (elected.leader, elected.round, elected.state),
@@ -216,6 +223,7 @@ fn link_events_cannot_replace_quorum() {
     for peer in [1, 2, 4, 5] {
         assert_eq!(one.link(peer, false), None);
     }
+
     assert_eq!(
         one.hear(1, note(Looking, 3, zxid(1, 5), 1, 1)),
         None,
@@ -226,6 +234,7 @@ fn link_events_cannot_replace_quorum() {
         None,
         "and a third who thinks otherwise"
     );
+
     assert_eq!(
         one.hear(2, note(Looking, 3, zxid(1, 5), 1, 1))
             .unwrap()
@@ -266,6 +275,7 @@ fn notifications_are_resent_with_backoff() {
     settings.notification_max = Millis(1000);
     let mut one = One::new(settings, zxid(1, 5), 1);
     one.told();
+
     let mut at = vec![];
     for _ in 0..5 {
         let due = one.election.next_deadline().unwrap();
@@ -276,6 +286,7 @@ fn notifications_are_resent_with_backoff() {
         assert_eq!(one.told(), (vec![2, 3], Some((Looking, 1, 1))));
     }
     assert_eq!(at, [200, 400, 800, 1000, 1000]);
+
     one.now = one.now + Millis(10);
     one.hear(2, note(Looking, 1, zxid(1, 5), 0, 1));
     assert_eq!(
@@ -283,6 +294,7 @@ fn notifications_are_resent_with_backoff() {
         Some(one.now + Millis(1000)),
         "what is heard begins the silence anew"
     );
+
     one.look(zxid(1, 5), 1);
     assert_eq!(one.election.next_deadline(), Some(one.now + Millis(200)));
 }
@@ -298,6 +310,7 @@ fn settled_server_responds_with_leader_and_round() {
         4
     );
     one.told();
+
     one.hear(2, note(Looking, 2, zxid(1, 5), 9, 1));
     assert_eq!(one.told(), (vec![2], Some((Following, 3, 4))));
     one.hear(2, note(Following, 3, zxid(1, 5), 4, 1));
@@ -306,10 +319,12 @@ fn settled_server_responds_with_leader_and_round() {
         (vec![], None),
         "a settled server gets no response"
     );
+
     one.election.set_peer_epoch(Epoch(2));
     one.hear(4, note(Looking, i64::MIN, Zxid(i64::MIN), 1, i64::MIN));
     assert_eq!(one.sent[0].1.peer_epoch, Epoch(2));
     assert_eq!(one.told(), (vec![4], Some((Following, 3, 4))));
+
     one.election.settle(Leading);
     one.hear(2, note(Looking, 2, zxid(1, 5), 9, 1));
     assert_eq!(one.told(), (vec![2], Some((Leading, 3, 4))));
@@ -501,6 +516,7 @@ fn unversioned_membership_rejects_outdated_versions() {
         ..ZabSettings::new(ServerId(1), members(3, 3, ""))
     };
     let mut one = One::new(settings, zxid(1, 5), 1);
+
     for (version, taken) in [("version=1f", false), ("version=20", true)] {
         let config = Some(members(2, 2, version).to_string());
         one.hear(
@@ -535,6 +551,7 @@ fn a_vote_counts_without_its_configuration_if_that_cannot_be_read() {
             config: Some(text.into()),
             ..note(Looking, 3, zxid(1, 5), 1, 1)
         };
+
         assert_eq!(one.hear(3, vote()), None, "2 may have a better one");
         assert_eq!(
             one.hear(2, vote()).map(|elected| elected.leader),
@@ -571,12 +588,14 @@ fn while_a_newer_configuration_is_pending_a_quorum_of_both_is_needed() {
         [1, 2],
         "without reconfiguration there is no pending one"
     );
+
     settings.reconfig_enabled = true;
     let mut one = One::new(settings, zxid(1, 5), 1);
     assert_eq!(one.told().0, [1, 2, 4, 5]);
     for peer in [4, 5] {
         one.link(peer, false);
     }
+
     assert_eq!(
         one.hear(2, note(Looking, 3, zxid(1, 5), 1, 1)),
         None,

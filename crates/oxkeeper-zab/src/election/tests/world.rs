@@ -121,6 +121,7 @@ impl World {
             newest: BTreeMap::new(),
             ensemble,
         };
+
         for id in world
             .ensemble
             .members()
@@ -141,6 +142,7 @@ impl World {
             };
             world.servers.insert(id, server);
         }
+
         world
     }
 
@@ -253,7 +255,7 @@ impl World {
             .iter()
             .filter_map(|id| self.servers[id].elector.next_deadline())
             .min();
-        self.now = due.expect("somebody waits").max(self.now);
+        self.now = due.expect("a server has a deadline").max(self.now);
         for id in self.up() {
             if self.servers[&id]
                 .elector
@@ -322,11 +324,13 @@ impl World {
         let mut out = Vec::new();
         let server = self.servers.get_mut(&id).unwrap();
         assert!(server.up, "server {id} is down");
+
         let looked = server.elector.is_looking();
         act(&mut *server.elector, self.now, &mut out);
         if looked && !server.elector.is_looking() {
             server.settled_at = self.now;
         }
+
         for output in out {
             let Output::Notify {
                 to: ServerId(to),

@@ -105,6 +105,7 @@ impl ZooKeeperModel {
         if n.round < self.clock {
             return;
         }
+
         if n.round > self.clock {
             self.clock = n.round;
             self.received.clear();
@@ -118,6 +119,7 @@ impl ZooKeeperModel {
             self.proposal = vote;
             self.notify_all(out);
         }
+
         self.received.insert(from, Ballot::looking(vote, n.round));
         let ours = Ballot::looking(self.proposal, self.clock);
         if self.is_quorum(&self.received, &ours) {
@@ -140,6 +142,7 @@ impl ZooKeeperModel {
                 return self.settle(ballot.vote);
             }
         }
+
         self.out_of_election.insert(from, ballot);
         if self.is_quorum(&self.out_of_election, &ballot)
             && self.leads(&self.out_of_election, &ballot)

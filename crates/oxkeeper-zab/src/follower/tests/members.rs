@@ -31,6 +31,7 @@ fn reconfigure(f: &mut Bench, list: &Ensemble, leader: i64) -> Vec<String> {
 fn proposed_membership_joins_quorum() {
     let mut f = learner(1);
     let list = members(&[1, 2, 5], &[], z(2, 1));
+
     let lines = f.packet(
         9,
         Packet::Proposal {
@@ -43,6 +44,7 @@ fn proposed_membership_joins_quorum() {
         "{lines:?}"
     );
     assert_eq!(f.zab.report().voters, [1, 2, 3, 5].map(ServerId).into());
+
     let lines = f.packet(
         9,
         Packet::CommitAndActivate {
@@ -63,14 +65,16 @@ fn designated_leader_needs_no_election() {
     assert_eq!(
         lines,
         ["close 9: RoleOver", "looking", "preparing"],
-        "what was committed is answered before"
+        "committed writes get their responses first"
     );
+
     // It leads where a quorum by the new list comes.
     f.join(2, 2, 2);
     f.disk();
     f.ack_epoch(2, Some(2), z(2, 1));
     f.disk();
     assert!(f.ack(2, z(3, 0)).contains(&"leading 3".to_string()));
+
     let mut f = learner(1);
     reconfigure(&mut f, &list, 2);
     assert!(f.pass(1).is_empty(), "it may not have heard yet");
@@ -123,6 +127,7 @@ fn newleader_discards_unknown_membership() {
     f.disk();
     f.closed(9);
     assert_eq!(f.zab.report().voters.len(), 5);
+
     // 6 and 7 never started, so no quorum satisfies both memberships. Server 3 leads with only the
     // old one.
     f.find_leader(3);
@@ -138,6 +143,7 @@ fn newleader_discards_unknown_membership() {
             config: Some(ensemble().to_string()),
         },
     );
+
     assert_eq!(f.zab.report().voters.len(), 3);
 }
 
@@ -149,6 +155,7 @@ fn reconfig_during_sync_activates_at_uptodate() {
     f.packet(9, Packet::Diff { zxid: z(1, 3) });
     f.packet(9, new_leader(2));
     f.disk();
+
     f.packet(9, proposal(2, 1));
     let list = members(&[1, 2, 5], &[], z(2, 2));
     f.packet(
@@ -173,6 +180,7 @@ fn reconfig_during_sync_activates_at_uptodate() {
             leader: ServerId(5),
         },
     );
+
     let lines = f.packet(9, up_to_date());
     assert!(lines.contains(&"members 2.2".to_string()), "{lines:?}");
     assert!(f.pass(20).contains(&"following 5 false".to_string()));

@@ -12,10 +12,12 @@ fn commit_needs_durable_quorum() {
         ["2 COMMIT 2.1", "commit 2.1"],
         "QP052, our own ACK comes with our log"
     );
+
     // The other way round, and with two followers without the leader.
     l.propose();
     assert!(l.disk().is_empty());
     assert_eq!(l.ack(2, z(2, 2)), ["2 COMMIT 2.2", "commit 2.2"]);
+
     l.sync(3, 3, z(2, 2));
     l.propose();
     l.ack(2, z(2, 3));
@@ -75,6 +77,7 @@ fn leader_steps_down_until_hung_disk_recovers() {
     let mut l = Bench::established(3);
     l.join(3, 3, 1);
     let limit = i64::from(settings().sync_limit) * settings().tick.0;
+
     l.propose();
     for n in 1.. {
         let next = z(2, n + 1);
@@ -103,6 +106,7 @@ fn leader_steps_down_until_hung_disk_recovers() {
         );
         break;
     }
+
     assert_eq!(l.responses(2), [], "it stays out of elections");
     let round = l.zab.report().election_round;
     l.pass(100 * limit);
@@ -110,10 +114,12 @@ fn leader_steps_down_until_hung_disk_recovers() {
         (l.zab.report().election_round, l.zab.next_deadline()),
         (round, Millis(i64::MAX))
     );
+
     assert_eq!(l.disk_once(), ["tell DiskAnswers"]);
     assert_eq!(l.zab.report().election_round, round + 1);
     l.disk();
     assert_eq!(l.zab.last_logged(), z(2, 10), "nothing of it is lost");
+
     // A disk that keeps completing requests does not end the role.
     l.elect(1);
 }
@@ -158,6 +164,7 @@ fn hierarchical_quorums_count_weights_in_groups() {
             config_version: Zxid::ZERO,
         },
     };
+
     for id in 2..=5 {
         l.step(Event::LearnerConnected { link: LinkId(id) });
         l.packet(id, voter(id as i64));
@@ -167,6 +174,7 @@ fn hierarchical_quorums_count_weights_in_groups() {
         l.ack_epoch(id, Some(1), z(1, 1));
     }
     l.disk();
+
     for id in [2, 3, 4] {
         l.ack(id, z(2, 0));
         assert!(
@@ -176,6 +184,7 @@ fn hierarchical_quorums_count_weights_in_groups() {
     }
     l.ack(5, z(2, 0));
     assert!(l.zab.report().is_established_leader());
+
     l.propose();
     l.disk();
     assert!(
@@ -202,10 +211,12 @@ fn the_end_of_the_counter_rolls_the_epoch_and_loses_no_write() {
     l.ack_epoch(2, Some(1), Zxid::ZERO);
     l.disk();
     l.ack(2, z(2, 0));
+
     l.zab.skip_counter_to(z(2, 0xffff_fffc));
     l.propose();
     l.propose();
     assert_eq!(l.zab.next_zxid(), None);
+
     l.disk();
     assert_eq!(
         l.ack(2, z(2, 0xffff_fffd)).last().map(String::as_str),
@@ -239,6 +250,7 @@ fn an_epoch_may_begin_near_its_end() {
     l.ack_epoch(2, Some(1), Zxid::ZERO);
     l.disk();
     l.ack(2, z(2, 0));
+
     assert_eq!(l.zab.next_zxid(), Some(z(2, 0xffff_fffe)));
     l.propose();
     assert_eq!(l.zab.next_zxid(), None);

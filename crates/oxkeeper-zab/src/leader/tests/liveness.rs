@@ -91,7 +91,7 @@ fn only_later_pings_confirm_leadership() {
     l.pass(1000);
     assert_eq!(l.step(Event::ConfirmLeadership), ["2 PING 2.0"]);
     assert_eq!(l.zab.confirm_number(), 1);
-    assert!(l.pong(2).is_empty(), "that answers the PING before");
+    assert!(l.pong(2).is_empty(), "that responds to the earlier PING");
     assert_eq!(l.pong(2), ["confirmed 1"]);
 }
 
@@ -118,10 +118,12 @@ fn a_commit_of_a_later_proposal_confirms_before_it_is_applied() {
         ["2 COMMIT 2.1", "commit 2.1"],
         "proposed before the request"
     );
+
     l.propose();
     l.step(Event::ConfirmLeadership);
     l.propose();
     l.disk();
+
     // The first round is confirmed by 2.2, the second one by 2.3.
     assert_eq!(
         l.ack(2, z(2, 2)),

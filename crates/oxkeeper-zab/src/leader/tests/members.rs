@@ -15,6 +15,7 @@ fn leader() -> Bench {
     let mut l = Bench::established_with(settings, 3);
     l.sync(3, 3, z(1, 3));
     l.sync(4, 4, z(1, 3));
+
     l.step(Event::LearnerConnected { link: LinkId(5) });
     let Packet::FollowerInfo {
         accepted_epoch,
@@ -50,6 +51,7 @@ fn propose(l: &mut Bench, list: &Ensemble) -> Vec<String> {
 #[test]
 fn reconfig_needs_old_and_new_quorum() {
     let mut l = leader();
+
     // 4 joins as a voter, 3 leaves.
     let list = members(&[1, 2, 4], &[], z(2, 1));
     let lines = propose(&mut l, &list);
@@ -63,6 +65,7 @@ fn reconfig_needs_old_and_new_quorum() {
             "members 2.0, proposed 2.1"
         ]
     );
+
     assert_eq!(l.disk(), [""; 0]);
     assert!(
         l.ack(3, z(2, 1)).is_empty(),
@@ -80,6 +83,7 @@ fn reconfig_needs_old_and_new_quorum() {
             "members 2.1"
         ]
     );
+
     // Only the new list counts.
     l.propose();
     l.disk();
@@ -120,6 +124,7 @@ fn removed_leader_designates_most_advanced_voter() {
     l.propose();
     l.disk();
     l.ack(2, z(2, 1));
+
     let lines = l.ack(5, z(2, 2));
     assert!(
         lines.contains(&"2 COMMITANDACTIVATE 2.1 5".to_string()),
@@ -127,8 +132,9 @@ fn removed_leader_designates_most_advanced_voter() {
     );
     assert!(
         l.ack(3, z(2, 2)).is_empty(),
-        "what comes behind is for the next leader to commit"
+        "later proposals are for the next leader to commit"
     );
+
     assert!(l.closed(5).is_empty(), "2 and 3 are a quorum");
     assert_eq!(
         l.closed(3),
@@ -207,6 +213,7 @@ fn an_observer_that_the_proposed_membership_promotes_counts_for_a_new_epoch() {
         from: ServerId(4),
         notification,
     });
+
     l.elect(1);
     l.join(2, 2, 1);
     l.disk();
@@ -215,6 +222,7 @@ fn an_observer_that_the_proposed_membership_promotes_counts_for_a_new_epoch() {
         None,
         "the proposed membership has no quorum"
     );
+
     l.join(4, 4, 1);
     l.disk();
     assert_eq!(l.zab.report().epoch, Some(Epoch(2)));

@@ -8,12 +8,14 @@ fn newleader_needs_a_quorum_with_the_leader_s_own_epoch_on_disk() {
     l.elect(1);
     l.join(2, 2, 1);
     l.disk();
+
     let lines = l.ack_epoch(2, Some(1), z(1, 2));
     assert_eq!(lines[..3], ["current 2", "preparing 2", "2 DIFF 1.3"]);
     assert_eq!(
         lines[3..],
         ["2 PROPOSAL 1.3", "2 COMMIT 1.3", "2 NEWLEADER 2"]
     );
+
     // QP049: the follower's ACK is there before our own epoch is on disk.
     assert!(l.ack(2, z(2, 0)).is_empty());
     assert_eq!(l.zab.next_zxid(), None);
@@ -58,7 +60,7 @@ fn a_follower_of_3_8_may_acknowledge_proposals_before_newleader() {
 
 #[test]
 fn an_acknowledgement_from_before_newleader_confirms_leadership_like_a_later_one() {
-    // Of five, so that neither a commit nor the first follower's answer is enough.
+    // Of five, so that neither a commit nor the first follower's response is enough.
     let five: Vec<(String, String)> = (1..=5)
         .map(|id| (format!("server.{id}"), format!("h{id}:1:2")))
         .collect();
@@ -72,6 +74,7 @@ fn an_acknowledgement_from_before_newleader_confirms_leadership_like_a_later_one
             config_version: Zxid::ZERO,
         },
     };
+
     let mut l = Bench::with(ZabSettings::new(ServerId(1), five), durable(3));
     l.elect(1);
     let join = |l: &mut Bench, id: u64| {
@@ -88,9 +91,11 @@ fn an_acknowledgement_from_before_newleader_confirms_leadership_like_a_later_one
     for id in [2, 3] {
         l.ack(id, z(2, 0));
     }
+
     l.step(Event::ConfirmLeadership);
     l.propose();
     l.pong(2);
+
     join(&mut l, 4);
     l.ack_epoch(4, Some(1), z(1, 3));
     l.ack(4, z(2, 1));
@@ -104,6 +109,7 @@ fn late_learners_get_what_they_lack_and_then_everything_live() {
     l.disk();
     l.ack(2, z(2, 1));
     l.propose();
+
     // A follower: committed pairs, then outstanding proposals (QP074).
     l.join(3, 3, 1);
     let lines = l.ack_epoch(3, Some(1), z(1, 2));
@@ -116,6 +122,7 @@ fn late_learners_get_what_they_lack_and_then_everything_live() {
     ];
     assert_eq!(lines[..5], pairs);
     assert_eq!(lines[5..], ["3 PROPOSAL 2.2", "3 NEWLEADER 2"]);
+
     // An observer: pairs only (QP073), INFORM from then on.
     l.join(4, 4, 1);
     let lines = l.ack_epoch(4, Some(1), z(2, 0));
@@ -128,6 +135,7 @@ fn late_learners_get_what_they_lack_and_then_everything_live() {
             "4 NEWLEADER 2"
         ]
     );
+
     l.disk();
     let lines = l.ack(2, z(2, 2));
     assert_eq!(
@@ -166,8 +174,9 @@ fn learner_in_log_gap_gets_trunc_and_diff() {
     l.elect(1);
     l.join(2, 2, 2);
     l.disk();
+
     let lines = l.ack_epoch(2, Some(2), z(2, 2));
-    let cut = [
+    let expected = [
         "2 TRUNC 1.3",
         "2 PROPOSAL 2.3",
         "2 COMMIT 2.3",
@@ -175,7 +184,7 @@ fn learner_in_log_gap_gets_trunc_and_diff() {
         "2 COMMIT 2.4",
         "2 NEWLEADER 3",
     ];
-    assert_eq!(lines[lines.len() - cut.len()..], cut);
+    assert_eq!(lines[lines.len() - expected.len()..], expected);
 }
 
 #[test]
@@ -183,6 +192,7 @@ fn a_snapshot_is_followed_by_what_was_committed_since_it_was_frozen() {
     let mut l = Bench::established(3);
     l.join(3, 3, 1);
     assert_eq!(l.ack_epoch(3, Some(1), Zxid::ZERO), ["freeze for 3"]);
+
     // While the tree is frozen, two more are proposed and one is committed.
     l.propose();
     l.propose();
@@ -192,6 +202,7 @@ fn a_snapshot_is_followed_by_what_was_committed_since_it_was_frozen() {
         ["2 COMMIT 2.1", "commit 2.1"],
         "link 3 hears nothing yet"
     );
+
     let lines = l.step(Event::ImageFrozen {
         link: LinkId(3),
         zxid: z(1, 3),
@@ -225,6 +236,7 @@ fn init_limit_starts_after_snapshot_is_sent() {
         }
         lines.contains(&"close 3: Silent".to_string())
     };
+
     assert!(!pass(&mut l, 60), "the snapshot is on its way");
     l.step(Event::ImageSent { link: LinkId(3) });
     assert!(!pass(&mut l, 19));
@@ -243,8 +255,10 @@ fn diff_from_disk_has_only_commits() {
     l.elect(1);
     l.join(2, 2, 1);
     l.disk();
+
     let lines = l.ack_epoch(2, Some(1), z(1, 2));
-    assert_eq!(lines[2..], ["read behind 1.2 for 2"]);
+    assert_eq!(lines[2..], ["read after 1.2 for 2"]);
+
     let mut txns = log(3, 6);
     txns.push((z(1, 7), txn()));
     let lines = l.step(Event::HistoryRead {
@@ -252,6 +266,7 @@ fn diff_from_disk_has_only_commits() {
         after: z(1, 2),
         txns: Some(txns),
     });
+
     let sent: Vec<&str> = lines
         .iter()
         .map(String::as_str)
@@ -304,12 +319,13 @@ fn an_observer_that_waits_for_a_snapshot_slot_does_not_reread_the_log() {
     l.join(2, 2, 1);
     l.disk();
     l.ack_epoch(2, Some(1), z(1, 6));
+
     for (link, expected) in [(4, &["freeze for 4"][..]), (5, &[])] {
         l.step(Event::LearnerConnected { link: LinkId(link) });
         l.packet(link, hello(link as i64, 1));
         assert_eq!(
             l.ack_epoch(link, Some(1), z(1, 2)),
-            [format!("read behind 1.2 for {link}")]
+            [format!("read after 1.2 for {link}")]
         );
         assert_eq!(
             l.step(Event::HistoryRead {
@@ -320,6 +336,7 @@ fn an_observer_that_waits_for_a_snapshot_slot_does_not_reread_the_log() {
             expected
         );
     }
+
     assert_eq!(l.closed(4), ["freeze for 5"]);
 }
 
@@ -338,6 +355,7 @@ fn only_observers_wait_for_sync_slot() {
         l.step(Event::LearnerConnected { link: LinkId(link) });
         l.packet(link, hello(link as i64, 1));
     }
+
     assert_eq!(
         l.ack_epoch(4, Some(1), z(1, 3)),
         ["4 DIFF 1.3", "4 NEWLEADER 2"]
@@ -353,6 +371,7 @@ fn only_observers_wait_for_sync_slot() {
         l.ack(4, z(2, 0)),
         ["4 UPTODATE", "5 DIFF 1.3", "5 NEWLEADER 2"]
     );
+
     // A slot is also freed when its observer disconnects.
     l.step(Event::LearnerConnected { link: LinkId(6) });
     l.packet(6, hello(6, 1));
@@ -366,6 +385,7 @@ fn newleader_config(settings: ZabSettings) -> String {
     l.elect(1);
     l.join(2, 2, 0);
     l.disk();
+
     let ack = oxkeeper_proto::quorum::AckEpoch {
         current_epoch: Some(Epoch(0)),
         last_zxid: Zxid::ZERO,
@@ -376,6 +396,7 @@ fn newleader_config(settings: ZabSettings) -> String {
         packet: Packet::AckEpoch(ack),
     };
     let out = l.outputs(input);
+
     let config = out.iter().find_map(|output| match output {
         crate::Output::Send {
             packet: Packet::NewLeader { config, .. },
