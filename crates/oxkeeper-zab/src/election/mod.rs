@@ -9,7 +9,7 @@
 //! 1. [`Election::look`]: the next round; propose ourselves, notify every voter.
 //! 2. A better vote of the same round is adopted and broadcast. A later round is joined; an earlier
 //!    one gets a response.
-//! 3. A quorum votes as we do: wait for something better, see [`patience`].
+//! 3. A quorum votes as we do: wait for something better, see [`finalize_wait`].
 //! 4. Alternatively, a quorum follows a server that reports LEADING, see [`late_joiner`].
 //!
 //! A server counts its own vote directly instead of sending it to itself. During step 3, ZooKeeper
@@ -17,10 +17,10 @@
 //! and accepts an established leader.
 
 mod electorate;
+mod finalize_wait;
 mod late_joiner;
 mod notify;
 mod outages;
-mod patience;
 mod tally;
 #[cfg(test)]
 mod tests;
@@ -40,9 +40,9 @@ use crate::options::ZabSettings;
 use crate::output::Output;
 use crate::quorum::{AckSet, Quorums};
 use electorate::{Electorate, News};
+use finalize_wait::{FinalizeWait, Links};
 use notify::BackOff;
 use outages::Outages;
-use patience::{FinalizeWait, Links};
 use tally::Tally;
 use vote::Ballot;
 

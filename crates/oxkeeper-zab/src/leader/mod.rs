@@ -7,6 +7,7 @@ mod broadcast;
 mod confirm;
 mod discovery;
 mod learner;
+mod lease;
 mod liveness;
 mod sync;
 #[cfg(test)]
