@@ -39,7 +39,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         like: "",
         edits: &[(
             "zab/src/leader/broadcast.rs",
-            "list.unwrap_or(through)",
+            "reconfiguration.unwrap_or(through)",
             "through",
         )],
     },
@@ -106,7 +106,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         like: "",
         edits: &[(
             "zab/src/leader/broadcast.rs",
-            "is_voter(me) && places(list) == places(core.election.ensemble())",
+            "is_voter(me) && keeps_address",
             "true",
         )],
     },

@@ -59,7 +59,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         what: "a server votes with a history that is being replaced",
         like: "BG015",
         edits: &[(
-            "zab/src/zab.rs",
+            "zab/src/zab/roles.rs",
             "!self.core.disk.is_replacing() && !self.core.disk.is_silent()",
             "!self.core.disk.is_silent()",
         )],
