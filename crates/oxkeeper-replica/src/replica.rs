@@ -147,9 +147,11 @@ impl Replica {
         if let Some(ensemble) = &mut self.ensemble {
             ensemble.before_apply(&mut state.tree, now, &mut self.service, effects);
         }
+
         let first_delivery = effects.io.deliveries.len();
         self.service.apply_batch(state, watches, now, effects);
         let has_memory_changed = self.service.space.measure(&state.tree);
+
         let cx = &mut Step::new(&state.tree, now, effects);
         if let Some(ensemble) = &mut self.ensemble {
             if has_memory_changed {
@@ -160,6 +162,7 @@ impl Replica {
             }
             ensemble.advance_failover(cx, &mut self.service, state, watches);
         }
+
         for request in self
             .service
             .clients
@@ -167,11 +170,13 @@ impl Replica {
         {
             self.on_request(cx, request);
         }
+
         let tree = &mut state.tree;
         self.service.snapshots.thaw_released(tree, now.monotonic);
         if let Some(ensemble) = &mut self.ensemble {
             ensemble.after_apply(tree, now, &mut self.service, effects);
         }
+
         if self.can_start_snapshot() {
             self.service.snapshots.start(tree, &mut effects.io);
         }
@@ -192,6 +197,7 @@ impl Replica {
                 .min(reaper.next_deadline()),
             Some(ensemble) => ensemble.next_deadline(&self.service),
         };
+
         [clients.next_deadline(), snapshots.next_deadline()]
             .into_iter()
             .flatten()
@@ -214,6 +220,7 @@ impl Replica {
         let sessions = clients.sessions().global();
         let mut counters = snapshots.count(writes.count(clients.counters()));
         counters.containers_reaped = reaper.reaped();
+
         Report {
             counters,
             in_flight: flight.len(),
@@ -380,6 +387,7 @@ impl Replica {
         if let Some(ensemble) = &mut self.ensemble {
             ensemble.on_tick(cx, &mut self.service);
         }
+
         for event in self.service.clients.take_released() {
             if !self
                 .ensemble
@@ -389,6 +397,7 @@ impl Replica {
                 self.route(cx, event);
             }
         }
+
         let reaps = self.service.clients.expires_global();
         for session in self.service.clients.expire(cx) {
             self.propose_own(
@@ -399,6 +408,7 @@ impl Replica {
         if let Some(ensemble) = self.ensemble.as_mut().filter(|_| reaps) {
             ensemble.request_reports(cx, &mut self.service);
         }
+
         if reaps {
             for path in self.service.reaper.due(
                 cx.tree,
@@ -427,6 +437,7 @@ impl Replica {
             .tree
             .last_processed()
             .max(epoch_began.unwrap_or(Zxid::ZERO));
+
         let upstream = self.upstream();
         let Service {
             clients,
@@ -469,6 +480,7 @@ impl Replica {
             let Some(result) = result else { return };
             command::set_result(&mut request, target, result, cx.signals);
         }
+
         self.on_request(cx, request);
     }
 
@@ -497,6 +509,7 @@ impl Replica {
             self.service.clients.on_disconnected(request.conn);
             return cx.out.close(request.conn, CloseReason::NotServing);
         }
+
         if self.service.clients.is_local(request.session) {
             let upstream = self.upstream();
             let Some((next, upgrade)) =
@@ -582,6 +595,7 @@ impl Replica {
         if let Some(ensemble) = &mut self.ensemble {
             return ensemble.propose(cx, &mut self.service, origin, request);
         }
+
         let zxid = self.service.flight.next_zxid();
         let txn = self.service.prepare(cx, None, zxid, origin, request);
         let bytes = txn.len();

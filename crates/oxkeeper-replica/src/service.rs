@@ -73,16 +73,19 @@ impl Service {
             members,
             ..*request
         };
+
         let is_local_session = self.clients.sessions().is_presumed_local(request.session);
         let prepared = self
             .writes
             .prepare(cx, &self.settings, request, zxid, is_local_session);
+
         if request.op == OpCode::Multi && prepared.refused == Some(ErrorCode::MarshallingError) {
             cx.signals.unloggable_multi = Some((request.session, request.body.len()));
         }
         if request.op == OpCode::CloseSession {
             self.clients.sessions_mut().set_closing(request.session);
         }
+
         self.enqueue(Proposed { prepared, origin })
     }
 
@@ -180,6 +183,7 @@ impl Service {
         // Without a leader this is the uncommitted tail of the log, which no client may see.
         let is_visible = !matches!(self.clients.mode(), Mode::Looking | Mode::ReadOnly);
         let is_watched = |path: &str| !is_visible || watches.may_fire(path);
+
         let mut applied =
             self.writes
                 .apply(tree, &self.settings, &proposed.prepared, is_watched, out);
@@ -189,6 +193,7 @@ impl Service {
                 "{entry:?} was prepared and cannot be applied: {applied:?}"
             );
         }
+
         self.clients.on_applied(entry, &mut applied, now, out);
         if is_visible {
             self.writes.trigger(watches, &self.settings, out);

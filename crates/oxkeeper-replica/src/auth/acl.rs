@@ -21,6 +21,7 @@ pub fn allowed(options: &Options, acl: Option<&[Acl]>, perms: Perms, caller: &[I
     if options.skip_acl || acl.is_empty() {
         return true;
     }
+
     // Fast path: `world:anyone` does not depend on the caller.
     if acl
         .iter()
@@ -31,6 +32,7 @@ pub fn allowed(options: &Options, acl: Option<&[Acl]>, perms: Perms, caller: &[I
     if caller.iter().any(|id| id.scheme == SUPER) {
         return true;
     }
+
     let mut granted = acl
         .iter()
         .filter(|entry| entry.perms.grants_any(perms))
@@ -38,6 +40,7 @@ pub fn allowed(options: &Options, acl: Option<&[Acl]>, perms: Perms, caller: &[I
     if caller.len().min(acl.len()) <= SCAN_MAX {
         return granted.any(|wanted| matches_caller(&options.auth, wanted, caller));
     }
+
     // Digest is the only scheme in which a client can add many identities, and it matches by
     // equality.
     let (digests, others): (BTreeSet<&Id>, BTreeSet<&Id>) =
@@ -102,6 +105,7 @@ impl<'a> ValidAcl<'a> {
                 identities,
             });
         }
+
         let scheme = |id: &Id| Scheme::known(&options.auth, &id.scheme);
         if entries.iter().any(is_auth) {
             identities.extend(
@@ -110,6 +114,7 @@ impl<'a> ValidAcl<'a> {
                     .filter(|id| scheme(id).is_some_and(Scheme::is_authenticated)),
             );
         }
+
         let is_valid = |entry: &Acl| {
             is_anyone(&entry.id)
                 || (is_auth(entry) && !identities.is_empty())
@@ -118,6 +123,7 @@ impl<'a> ValidAcl<'a> {
         if !entries.iter().all(is_valid) {
             return Err(ErrorCode::InvalidAcl);
         }
+
         if entries.len() > 1 {
             let mut seen = BTreeSet::new();
             entries = entries
@@ -126,6 +132,7 @@ impl<'a> ValidAcl<'a> {
                 .cloned()
                 .collect();
         }
+
         Ok(ValidAcl {
             entries,
             identities,
@@ -138,11 +145,13 @@ impl<'a> ValidAcl<'a> {
         if self.identities.is_empty() {
             return Ok(self.entries);
         }
+
         let each: usize = self.identities.iter().map(|id| entry_bytes(id)).sum();
         let bytes = each.saturating_mul(self.entries.iter().filter(|entry| is_auth(entry)).count());
         *budget = budget
             .checked_sub(bytes)
             .ok_or(ErrorCode::MarshallingError)?;
+
         let mut expanded = Vec::with_capacity(self.entries.len());
         for entry in self.entries {
             if is_auth(&entry) {
@@ -155,6 +164,7 @@ impl<'a> ValidAcl<'a> {
                 expanded.push(entry);
             }
         }
+
         Ok(expanded)
     }
 }

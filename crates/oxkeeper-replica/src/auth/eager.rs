@@ -37,6 +37,7 @@ impl State {
         {
             return Some(code);
         }
+
         let node = self.tree.node(&target.path)?;
         let acl = self.tree.acl_of(&node).map(|list| &**list);
         (!auth::allowed(options, acl, target.perms, caller)).then_some(ErrorCode::NoAuth)
@@ -90,6 +91,7 @@ fn parent(path: Cow<'_, str>) -> Option<Cow<'_, str>> {
     if path.contains('\0') || path::is_special(&path) {
         return None;
     }
+
     let end = slash.max(1);
     Some(match path {
         Cow::Borrowed(text) => Cow::Borrowed(&text[..end]),
@@ -132,6 +134,7 @@ mod tests {
                 ephemeral: false,
                 parent_cversion: 1,
             };
+
             tree.apply(
                 &TxnEntry {
                     header,
@@ -141,6 +144,7 @@ mod tests {
                 &mut Vec::new(),
             );
         }
+
         State { tree }
     }
 
@@ -195,6 +199,7 @@ mod tests {
             }
         };
         let open = || Some(open_acl());
+
         for (caller, refused) in [(&stranger, Some(ErrorCode::NoAuth)), (&owner, None)] {
             assert_eq!(
                 check(caller, OpCode::Create, create("/mine/x", open())),
@@ -213,9 +218,11 @@ mod tests {
                 check(caller, OpCode::SetAcl, set_acl("/mine", open())),
                 refused
             );
+
             // The parent decides, not the node.
             assert_eq!(check(caller, OpCode::Delete, delete("/mine")), None);
             assert_eq!(check(caller, OpCode::SetData, set("/open")), None);
+
             // Invalid ACLs are caught too.
             for none in [None, Some(Vec::new())] {
                 assert_eq!(
@@ -244,6 +251,7 @@ mod tests {
                 .write(w)
             }
         };
+
         for path in ["", "x", "/nowhere/x", "/mine/\0", "/zookeeper"] {
             assert_eq!(
                 check(&stranger, OpCode::Create, create(path)),
@@ -251,6 +259,7 @@ mod tests {
                 "{path:?}"
             );
         }
+
         for op in [
             OpCode::CreateContainer,
             OpCode::CreateTtl,
@@ -260,6 +269,7 @@ mod tests {
         ] {
             assert_eq!(check(&stranger, op, create("/mine/x")), None, "{op:?}");
         }
+
         assert_eq!(
             check(&stranger, OpCode::SetData, |w| w.int(-1)),
             None,

@@ -59,6 +59,7 @@ fn parse_v6(text: &str) -> Option<[u8; 16]> {
     if more.is_some() {
         return None;
     }
+
     let groups = |half: &str| {
         if half.is_empty() {
             0
@@ -67,6 +68,7 @@ fn parse_v6(text: &str) -> Option<[u8; 16]> {
         }
     };
     let mut bytes = [0; 16];
+
     match after {
         None => {
             if groups(before) != 8 {
@@ -83,6 +85,7 @@ fn parse_v6(text: &str) -> Option<[u8; 16]> {
             write_groups(after, &mut bytes[16 - 2 * count..])?;
         }
     }
+
     Some(bytes)
 }
 
@@ -106,6 +109,7 @@ fn parse_prefix(text: &str) -> Option<(Address, usize)> {
         None => (Address::parse(text)?, None),
         Some((address, bits)) => (Address::parse(address)?, Some(bits.parse::<i32>().ok()?)),
     };
+
     let most = address.length * 8;
     let bits = bits.map_or(Some(most), |bits| {
         usize::try_from(bits).ok().filter(|bits| *bits <= most)
@@ -124,5 +128,6 @@ pub(super) fn matches(caller: &str, wanted: &str) -> bool {
     let Some(caller) = Address::parse(caller) else {
         return false;
     };
+
     caller.length == wanted.length && caller.masked(bits) == wanted.masked(bits)
 }

@@ -92,12 +92,14 @@ mod tests {
         let member = users(99..120);
         let stranger = users(100..120);
         let by_address = [users(100..120), vec![Id::new("ip", "10.1.2.3")]].concat();
+
         for _ in 0..3 {
             assert!(memo.allowed(&options, Some(&acl), Perms::READ, &member));
             assert!(memo.allowed(&options, Some(&acl), Perms::READ, &by_address));
             assert!(!memo.allowed(&options, Some(&acl), Perms::WRITE, &member));
             assert!(!memo.allowed(&options, Some(&acl), Perms::READ, &stranger));
         }
+
         assert_eq!(memo.verdicts.borrow().len(), 4);
     }
 
@@ -106,6 +108,7 @@ mod tests {
         let memo = AclMemo::default();
         let options = Options::default();
         let caller = users(0..1);
+
         for first in [0, 1, 0, 1] {
             let acl = readable_by(users(first..first + 100));
             assert_eq!(

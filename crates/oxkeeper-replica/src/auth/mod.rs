@@ -57,12 +57,14 @@ pub fn authenticate(
     let Some(scheme) = scheme.and_then(|name| Scheme::known(options, name)) else {
         return AuthVerdict::Failed;
     };
+
     match scheme {
         Scheme::Digest => {
             // ZooKeeper's provider throws on null data, which counts as a failure.
             let Some(auth) = auth else {
                 return AuthVerdict::Failed;
             };
+
             let id = Id::new(
                 "digest",
                 digest_id(options.digest_algorithm, &String::from_utf8_lossy(auth)),
@@ -72,6 +74,7 @@ pub fn authenticate(
             {
                 return AuthVerdict::Failed;
             }
+
             if options.super_digest.as_ref() == Some(&id.id) {
                 add_id(ids, Id::new(SUPER, ""));
             }
@@ -161,6 +164,7 @@ pub fn public_user_name<'a>(options: &AuthOptions, id: &'a Id) -> &'a str {
     let Some(scheme) = Scheme::known(options, &id.scheme) else {
         return "";
     };
+
     let name = scheme.user_name(&id.id);
     let is_whole =
         |suffix| digest_id(options.digest_algorithm, &format!("{name}{suffix}")) == id.id;

@@ -52,6 +52,7 @@ impl SessionIds {
     ) -> SessionIds {
         let salt =
             ((wall.0 as u64 ^ seed).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (64 - SALT_BITS)) as i64;
+
         let mut ids = SessionIds {
             next: first_session_id(wall, server, rules),
             salt,

@@ -129,6 +129,7 @@ fn split_unquoted(name: &str) -> Option<Vec<&str>> {
     let mut start = 0;
     let mut quoted = false;
     let mut escaped = false;
+
     for (at, c) in name.char_indices() {
         match c {
             _ if escaped => escaped = false,
@@ -141,6 +142,7 @@ fn split_unquoted(name: &str) -> Option<Vec<&str>> {
             _ => {}
         }
     }
+
     parts.push(&name[start..]);
     (!quoted && !escaped).then_some(parts)
 }
@@ -159,6 +161,7 @@ fn is_valid_attribute_type(kind: &str) -> bool {
     {
         return true;
     }
+
     let oid = match kind.get(..4) {
         Some(prefix) if prefix.eq_ignore_ascii_case("oid.") => &kind[4..],
         _ => kind,
@@ -177,6 +180,7 @@ fn is_valid_attribute_value(value: &str) -> bool {
         // The closing quote must be the last character.
         return rest.len() == find_closing_quote(rest).map_or(usize::MAX, |at| at + 1);
     }
+
     let mut chars = value.chars();
     while let Some(c) = chars.next() {
         match c {
@@ -193,6 +197,7 @@ fn is_valid_attribute_value(value: &str) -> bool {
             _ => {}
         }
     }
+
     true
 }
 
@@ -201,6 +206,7 @@ fn is_der_value(hex: &str) -> bool {
     if !hex.len().is_multiple_of(2) || !hex.bytes().all(|b| b.is_ascii_hexdigit()) {
         return false;
     }
+
     let byte = |at: usize| {
         hex.get(2 * at..2 * at + 2)
             .and_then(|b| usize::from_str_radix(b, 16).ok())
@@ -213,6 +219,7 @@ fn is_der_value(hex: &str) -> bool {
         let length = (2..2 + digits.min(4)).try_fold(0, |sum, at| Some((sum << 8) | byte(at)?));
         (2 + digits, length.filter(|_| (1..=4).contains(&digits)))
     };
+
     length == (hex.len() / 2).checked_sub(head)
 }
 

@@ -114,12 +114,14 @@ mod tests {
         let accepts = |server: usize, issuer: usize| {
             steps[server].accepts(SESSION, &steps[issuer].issue(SESSION))
         };
+
         for step in 1..steps.len() {
             assert!(
                 accepts(step, step) && accepts(step, step - 1) && accepts(step - 1, step),
                 "step {step}"
             );
         }
+
         assert!(!accepts(3, 0) && !accepts(6, 3));
         assert_eq!(
             steps[4].fingerprints(),

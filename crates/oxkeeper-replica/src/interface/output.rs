@@ -230,6 +230,7 @@ impl Outputs {
         if self.withholds(conn) {
             return;
         }
+
         let start = self.frames.len();
         frame::append(&mut self.frames, write);
         self.deliveries.push(Delivery {
@@ -300,6 +301,7 @@ mod tests {
         let moved = ConnId(1);
         let other = ConnId(2);
         let mut out = Outputs::default();
+
         out.send(moved, true, |b| b.push(1));
         out.controls.push(Control::Close {
             conn: moved,
@@ -311,6 +313,7 @@ mod tests {
         });
         out.send(moved, true, |b| b.push(2));
         out.send(other, true, |b| b.push(3));
+
         let conns: Vec<ConnId> = out
             .deliveries
             .iter()

@@ -66,11 +66,13 @@ impl KeeperRead {
         let reading = Reading::new(state, state.tree.current_view(), context, splices);
         reading.respond(request, out, |w| {
             reading.require_room(PATH_WORK * request.body.len())?;
+
             let mut job = Job::new(self);
             let mut completed = Vec::new();
             if !job.run(&reading, request.body, w, &mut completed)? {
                 return Err(Refusal::TooLarge);
             }
+
             completed
                 .iter()
                 .for_each(|(path, bytes)| reading.count(path, *bytes));
@@ -148,6 +150,7 @@ impl Job {
     ) -> Result<bool, Refusal> {
         let r = &mut Reader::unbounded(body);
         r.take(self.offset)?;
+
         loop {
             let part = match self.lone {
                 Some(op) => Some(Read::read(op.number(), r)?),
@@ -157,6 +160,7 @@ impl Job {
                 write_parts_end(w);
                 return Ok(true);
             };
+
             match self.answer(reading, &read, w) {
                 Ok(None) => return Ok(false),
                 Ok(Some(bytes)) => completed.push((read.path, bytes)),
@@ -164,6 +168,7 @@ impl Job {
                 // Unlike ZooKeeper's, a failed part keeps its type and has no body.
                 Err(code) => write_part_header(read.op, code.number(), w),
             }
+
             let length = r.position() - std::mem::replace(&mut self.offset, r.position());
             if !reading.spend(ITEM_WORK + PATH_WORK * length) || self.lone.is_some() {
                 return Ok(self.lone.is_some());
@@ -194,6 +199,7 @@ impl Job {
                 if !self.limits.add(reading.options, bytes + STAT_BYTES, false) {
                     return Err(OVER_LIMIT);
                 }
+
                 write_part_header(read.op, 0, w);
                 if op == OpCode::GetData {
                     reading.spend(reading.write_data(node.data(), node.shared_data(), w));
@@ -206,9 +212,11 @@ impl Job {
                 List::new(node, self.limits.is_repeated(read.op, node))
             }
         };
+
         if list.advance(reading, read, (&mut self.limits, self.lone.is_none()), w)? {
             return Ok(Some(list.bytes));
         }
+
         self.list = Some(list);
         Ok(None)
     }
@@ -275,6 +283,7 @@ impl List {
                     return Ok(false);
                 }
             }
+
             let (next, is_wanted) = match self.pass {
                 Pass::Check => {
                     if has_header {
@@ -293,6 +302,7 @@ impl List {
                 Pass::Stats => (Pass::Data, read.with_data),
                 Pass::Data => return Ok(true),
             };
+
             self.pass = next;
             w.count(if is_wanted { self.count } else { 0 });
             if is_wanted && self.count > 0 {
@@ -312,10 +322,12 @@ impl List {
         // The name counts even if it is not listed, so that the limits also bound the work of
         // repeated empty lists.
         let mut bytes = 4 + child.name().len();
+
         // Even leaving a child out would reveal its type.
         if read.filter != ChildFilter::All || read.with_stats || read.with_data {
             reading.check_acl(child.acl(), Perms::READ)?;
         }
+
         if is_listed {
             let data = child
                 .data()
@@ -325,6 +337,7 @@ impl List {
             self.bytes += child.name().len() + data;
             bytes += data + if read.with_stats { STAT_BYTES } else { 0 };
         }
+
         limits.allow(if self.is_repeated { 0 } else { bytes });
         if limits.add(reading.options, bytes, self.is_repeated) {
             Ok(())

@@ -95,6 +95,7 @@ impl Asked {
         if self.op == OpCode::Multi && succeeded {
             return self.parts(session, applied, out);
         }
+
         // A request that cannot be decoded is recorded without details.
         let mut details = self.details().unwrap_or_default();
         if let Some(lone) = self.extended().filter(|request| request.is_lone) {
@@ -106,6 +107,7 @@ impl Asked {
             details.path = Some(create.path.to_string());
             details.mode = CreateMode::from_flag(create.flags);
         }
+
         out.push(AuditRecord {
             session,
             client: Some(self.auth),
@@ -124,6 +126,7 @@ impl Asked {
             path: Some(path.to_owned()),
             ..Details::default()
         };
+
         Ok(match self.op {
             OpCode::Create | OpCode::Create2 | OpCode::CreateContainer => {
                 let request = CreateRequest::read(&mut r)?;
@@ -160,6 +163,7 @@ impl Asked {
             let Some(operation) = operation(part.op) else {
                 continue;
             };
+
             let znode_type = match op {
                 Write::Standard(MultiOp::Create { request, .. })
                 | Write::CreateIfNotExists(request)
@@ -259,6 +263,7 @@ mod tests {
             flags: 99,
         }
         .write(&mut Writer::new(&mut body));
+
         let mut out = Vec::new();
         for body in [body, vec![1]] {
             let refusal = applied(OpCode::Error, ErrorCode::BadArguments, None);
@@ -269,6 +274,7 @@ mod tests {
                 &mut out,
             );
         }
+
         let recorded: Vec<_> = out
             .iter()
             .map(|r| (r.operation, r.znode.as_deref(), r.znode_type, r.succeeded))

@@ -9,6 +9,7 @@ pub fn bucket(value: u64) -> usize {
     if value < 8 {
         return value as usize;
     }
+
     let power = 63 - value.leading_zeros() as usize;
     let eighth = (value >> (power - 3)) as usize & 7;
     (8 + (power - 3) * 8 + eighth).min(BUCKETS - 1)
@@ -19,6 +20,7 @@ pub fn bucket_floor(bucket: usize) -> u64 {
     if bucket < 8 {
         return bucket as u64;
     }
+
     let power = (bucket - 8) / 8 + 3;
     let eighth = (bucket - 8) % 8;
     (8 + eighth as u64) << (power - 3)
@@ -88,6 +90,7 @@ mod tests {
             (one.buckets(), one.counts.len()),
             (vec![0, 0, 1, 0, 2, 1], 4)
         );
+
         [7, 4, 0].into_iter().for_each(|value| other.add(value));
         one.merge(&other);
         one.merge(&Distribution::default());

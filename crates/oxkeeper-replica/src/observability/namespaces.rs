@@ -95,6 +95,7 @@ impl Namespaces {
         let Some(namespace) = path::top_namespace(path) else {
             return;
         };
+
         let value = (path::utf16_length(path) + bytes) as u64;
         if let Some((stats, sizes)) = self.stats.get_mut(namespace) {
             sizes.add(value);
@@ -130,6 +131,7 @@ mod tests {
         all.read("/a", 0);
         all.read("/", 5);
         all.read(&format!("/{}", "n".repeat(NAME_BYTES_MAX + 1)), 5);
+
         assert_eq!(
             all.iter().collect::<Vec<_>>(),
             [(

@@ -162,6 +162,7 @@ impl Flight {
             "{zxid} does not follow {}",
             self.last_prepared
         );
+
         self.last_prepared = zxid;
         self.txns.push_back(proposed);
     }
@@ -333,6 +334,7 @@ impl Flight {
         if sync.after > self.applied {
             return false;
         }
+
         // A later proposal that is committed was acknowledged by a quorum after the sync arrived,
         // which also confirms the leadership.
         let overtaken = self
@@ -367,10 +369,12 @@ impl Flight {
         if self.sync_is_due() {
             return self.syncs.pop_front().map(|sync| Due::Sync(sync.origin));
         }
+
         let zxid = self.txns.front()?.prepared.entry.header.zxid;
         if zxid > self.released {
             return None;
         }
+
         self.applied = zxid;
         self.txns.pop_front().map(Due::Txn)
     }

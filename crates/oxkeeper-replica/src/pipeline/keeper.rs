@@ -23,6 +23,7 @@ pub(crate) fn prepare(
     let has_version = |check: &CheckVersionRequest, stat: &Stat| {
         check.version == -1 || check.version == stat.version
     };
+
     let path = match part {
         Write::Standard(op) => return prep.part(cx, op),
         Write::CheckNotExists(check) => {
@@ -53,6 +54,7 @@ pub(crate) fn prepare(
         Write::CreateIfNotExists(create) => return create_if_not_exists(prep, cx, create),
         _ => return Err(ErrorCode::Unimplemented),
     };
+
     Ok(Txn::Check {
         path: path.into_owned(),
         version: -1,
@@ -73,6 +75,7 @@ fn create_if_not_exists(
     if !exists {
         return prep.create(cx, op, create);
     }
+
     // Keeper needs CREATE on the parent even now. But ClickHouse sends this for every ancestor of a
     // path, so a protected root would stop it, although it works there without the extensions.
     Ok(Txn::Check {
@@ -114,12 +117,14 @@ pub(crate) fn write_reply(xid: Xid, request: &Writes, applied: &Applied, out: &m
     if error != ErrorCode::Ok {
         return;
     }
+
     for (part, record) in request.parts.iter().zip(&applied.multi) {
         let result = multi_result(record);
         if part.extension().is_none() || matches!(result, MultiResult::Error(_)) {
             write_multi_result(&result, w);
             continue;
         }
+
         if !request.is_lone {
             write_part_header(part.op(), 0, w);
         }
@@ -127,6 +132,7 @@ pub(crate) fn write_reply(xid: Xid, request: &Writes, applied: &Applied, out: &m
             w.string(&create.path);
         }
     }
+
     if !request.is_lone {
         write_parts_end(w);
     }

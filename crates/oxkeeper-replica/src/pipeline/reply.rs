@@ -34,6 +34,7 @@ pub(crate) fn send_reply(
         out.close(conn, CloseReason::SessionMoved);
         return false;
     }
+
     out.send(conn, true, |b| match &extended {
         Some(request) if applied.op == OpCode::Multi => {
             keeper::write_reply(xid, request, applied, b)
@@ -128,6 +129,7 @@ pub fn write_reply(
     if error != ErrorCode::Ok {
         return;
     }
+
     match applied.op {
         OpCode::Create => w.string(path(applied)),
         OpCode::Create2 | OpCode::CreateContainer | OpCode::CreateTtl => {

@@ -24,6 +24,7 @@ pub fn route(number: i32) -> Route {
     let Some(op) = OpCode::from_number(number) else {
         return Route::Refuse;
     };
+
     match op {
         OpCode::Auth => Route::Auth,
         OpCode::Sasl => Route::Sasl,

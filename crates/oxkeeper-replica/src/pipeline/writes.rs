@@ -88,6 +88,7 @@ impl Writes {
         let mut prepared = self
             .prep
             .prepare(cx.tree, options, request, zxid, cx.now.wall);
+
         self.counters.prepared += 1;
         self.counters.refused += u64::from(prepared.refused.is_some());
         cx.out.quotas_exceeded.append(&mut prepared.quotas_exceeded);
@@ -118,6 +119,7 @@ impl Writes {
     ) -> Applied {
         let header = prepared.entry.header;
         let ttl_before = tree.ttl_turnover();
+
         self.changes.clear();
         self.change_count = 0;
         let applied = tree.apply_with(
@@ -138,12 +140,14 @@ impl Writes {
                 actual,
             });
         }
+
         self.prep.applied(header.zxid);
         self.counters.applied += 1;
         self.stats.namespaces.wrote(&prepared.entry.txn, &applied);
         let (ttl_added, ttl_removed) = tree.ttl_turnover();
         self.stats.ttl_nodes_created += ttl_added - ttl_before.0;
         self.stats.ttl_nodes_deleted += ttl_removed - ttl_before.1;
+
         if options.audit && applied.op == OpCode::CloseSession {
             audit::session_ended(
                 header.session,
@@ -151,6 +155,7 @@ impl Writes {
                 &mut out.audited,
             );
         }
+
         applied
     }
 

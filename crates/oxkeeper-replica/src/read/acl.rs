@@ -12,6 +12,7 @@ impl<W: WatchAccess> Reading<'_, W> {
     pub(super) fn get_acl(&self, r: &mut Reader, w: &mut Writer) -> Result<(), Refusal> {
         let request = PathRequest::read(r)?;
         let node = self.node_with(&request.path, Perms(Perms::READ.0 | Perms::ADMIN.0))?;
+
         let acl: &[Acl] = self.state.tree.acl_of(&node).map_or(&[], |list| list);
         if self.check(&node, Perms::ADMIN).is_ok() {
             w.acl_list(acl);

@@ -46,10 +46,12 @@ impl Listing {
                     ITEM_WORK * visited + encoded_now + reading.write_shared(&encoded.bytes, w)
                 }
             };
+
             if !reading.spend(work) && self.cursor.remaining() > 0 {
                 return false;
             }
         }
+
         self.stat.iter().for_each(|stat| w.stat(stat));
         true
     }
@@ -67,6 +69,7 @@ impl<W: WatchAccess> Reading<'_, W> {
         if !listing.advance(self, w) {
             return Err(Refusal::TooLarge);
         }
+
         self.watch_children(&request)?;
         self.count(&request.path, listing.length);
         Ok(())
@@ -88,6 +91,7 @@ impl<W: WatchAccess> Reading<'_, W> {
     ) -> Result<(), Refusal> {
         let request = PathRequest::read(r)?;
         self.node_with(&request.path, Perms::READ)?;
+
         // ZooKeeper stores the root under both "" and "/", and counts it when it is queried by the
         // former.
         let root_itself = usize::from(request.path.is_empty());

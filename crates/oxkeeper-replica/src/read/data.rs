@@ -14,6 +14,7 @@ impl<W: WatchAccess> Reading<'_, W> {
         if request.path.contains('\0') {
             return Err(ErrorCode::BadArguments.into());
         }
+
         let node = self.state.tree.node(&request.path);
         if let Some(node) = &node {
             self.check(node, Perms::READ)?;
@@ -21,6 +22,7 @@ impl<W: WatchAccess> Reading<'_, W> {
         if request.watch {
             self.register(&request.path, WatchKind::Data)?;
         }
+
         w.stat(&node.ok_or(ErrorCode::NoNode)?.stat());
         self.count(&request.path, 0);
         Ok(())
@@ -32,6 +34,7 @@ impl<W: WatchAccess> Reading<'_, W> {
         if request.watch {
             self.register(&request.path, WatchKind::Data)?;
         }
+
         self.write_data(node.data(), node.shared_data(), w);
         w.stat(&node.stat());
         self.count(&request.path, node.data().map_or(0, <[u8]>::len));

@@ -167,6 +167,7 @@ impl State {
         if request.op == OpCode::Ping {
             request.xid = XID_PING;
         }
+
         reading.respond(request, out, |w| {
             restored.and_then(|()| reading.answer(request.op, request.body, w))
         })
@@ -200,6 +201,7 @@ fn write_refusal(
         Refusal::WritesInMultiRead => (malformed(DecodeError::MixedMulti { at: 0 }), true),
         Refusal::TooLarge => unreachable!("{:?} is sliced instead", request.op),
     };
+
     frame::append(out, |out| {
         ReplyHeader {
             xid: request.xid,
@@ -273,6 +275,7 @@ impl<'a, W: WatchAccess> Reading<'a, W> {
         if self.spliced_bytes.get() > 0 {
             answered = answered.and_then(|()| self.correct_length(&mut out[start..]));
         }
+
         let Err(refusal) = answered else {
             return Some((
                 ReadDone {
@@ -282,6 +285,7 @@ impl<'a, W: WatchAccess> Reading<'a, W> {
                 self.work.get(),
             ));
         };
+
         out.truncate(start);
         if let Some(splices) = &self.splices {
             splices.borrow_mut().truncate(start);

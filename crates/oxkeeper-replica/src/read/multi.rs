@@ -93,6 +93,7 @@ impl MultiRead {
                         .map_or_else(Refusal::from, |_| Refusal::WritesInMultiRead));
                 }
             };
+
             if self.listing.is_none()
                 && let Some(bytes) = self.begin(reading, &op, w)?
             {
@@ -107,11 +108,13 @@ impl MultiRead {
                 }
                 completed.push((op, listing.length));
             }
+
             self.offset += r.position();
             if !reading.spend(ITEM_WORK + PATH_WORK * r.position()) {
                 return Ok(false);
             }
         }
+
         write_multi_results(&[], w);
         Ok(true)
     }
@@ -130,12 +133,14 @@ impl MultiRead {
                 return Ok(None);
             }
         };
+
         let is_repeated = self.limits.is_repeated(op.op().number(), node);
         write_multi_result_header(op.op(), w);
         if let MultiOp::GetChildren(_) = op {
             self.listing = Some((Listing::begin(node, false, w), is_repeated));
             return Ok(None);
         }
+
         let bytes = node.data().map_or(0, <[u8]>::len);
         self.add_bytes(reading, bytes, is_repeated)?;
         reading.spend(reading.write_data(node.data(), node.shared_data(), w));
@@ -164,6 +169,7 @@ impl<W: WatchAccess> Reading<'_, W> {
         if !MultiRead::default().advance(self, body, w, &mut completed)? {
             return Err(Refusal::TooLarge);
         }
+
         self.count_all(completed);
         Ok(())
     }

@@ -28,6 +28,7 @@ impl Ephemerals {
         let prefix = request
             .prefix
             .filter(|prefix| !matches!(prefix.trim_matches(|c| c <= ' '), "" | "/"));
+
         let cursor = reading.state.tree.ephemerals_cursor(reading.caller.session);
         w.count(0);
         Ok(Ephemerals {
@@ -50,6 +51,7 @@ impl Ephemerals {
                 break;
             }
         }
+
         self.cursor.remaining() == 0
     }
 
@@ -66,6 +68,7 @@ impl<W: WatchAccess> Reading<'_, W> {
         if !list.advance(self, w) {
             return Err(Refusal::TooLarge);
         }
+
         list.write_count(&mut w.out[start..]);
         Ok(())
     }

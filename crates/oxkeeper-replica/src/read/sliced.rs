@@ -168,15 +168,18 @@ impl SlicedRead {
         let Some(view) = view.filter(|_| !state.tree.is_outline()) else {
             return Slice::ViewLost;
         };
+
         let mut chunk = Vec::new();
         let mut splices = Splices::default();
         let reading = Reading::new(state, view, context, shares.then_some(&mut splices));
         let job = self.job.as_mut().map_err(|refusal| *refusal);
         let advanced =
             job.and_then(|job| job.advance(&reading, &self.body, &mut Writer::new(&mut chunk)));
+
         self.bytes += chunk.len() + splices.bytes();
         self.chunks.push(chunk);
         self.splices.push(splices);
+
         match (advanced, i32::try_from(HEADER_BYTES + self.bytes)) {
             (Err(refusal), _) => self.refuse(refusal),
             (_, Err(_)) => self.refuse(ErrorCode::MarshallingError.into()),
@@ -203,6 +206,7 @@ impl SlicedRead {
             Ok(Job::Watches(_)) => (length, header_at) = (HEADER_BYTES as i32, chunks.len()),
             _ => {}
         }
+
         let mut header = length.to_be_bytes().to_vec();
         ReplyHeader {
             xid: self.xid,
@@ -212,6 +216,7 @@ impl SlicedRead {
         .write(&mut Writer::new(&mut header));
         chunks.insert(header_at, header);
         self.splices.insert(header_at, Splices::default());
+
         Slice::Done(
             ReadDone {
                 error: ErrorCode::Ok,

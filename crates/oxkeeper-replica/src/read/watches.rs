@@ -57,11 +57,13 @@ impl Restore {
             persistent,
             recursive,
         };
+
         while let Some(left) = self.left.get_mut(self.list) {
             if *left == 0 {
                 (self.list, self.offset) = (self.list + 1, self.offset + 4);
                 continue;
             }
+
             let mut r = Reader::unbounded(&body[self.offset..]);
             lists(&mut part)[self.list].push(r.required_string()?);
             *left -= 1;
@@ -70,6 +72,7 @@ impl Restore {
                 break;
             }
         }
+
         reading.restore(&part, out);
         Ok(self.list == self.left.len())
     }
@@ -93,6 +96,7 @@ fn read_set_watches(op: OpCode, body: &[u8]) -> Result<SetWatches2Request<'_>, D
     if op == OpCode::SetWatches2 {
         return SetWatches2Request::read(r);
     }
+
     let SetWatchesRequest {
         relative_zxid,
         data,
@@ -126,6 +130,7 @@ impl<W: WatchAccess> Reading<'_, W> {
                 .into());
             }
         };
+
         // ZooKeeper accepts a null path. No event can match it, so nothing is stored.
         if let Some(path) = request.path {
             self.register(&path, kind)?;

@@ -64,6 +64,7 @@ impl Reaper {
             self.next_check = now + options.container_check_interval;
             self.next_delete = now;
         }
+
         let pause = Millis(60_000 / i64::from(options.containers_per_minute_max.max(1)));
         let mut due = Vec::new();
         while now >= self.next_delete
@@ -72,6 +73,7 @@ impl Reaper {
             due.push(path);
             self.next_delete = self.next_delete + pause;
         }
+
         self.reaped += due.len() as u64;
         due
     }

@@ -44,11 +44,13 @@ pub(crate) fn new_members(
         return Err(ErrorCode::ReconfigDisabled);
     }
     session_check?;
+
     let zab = zab.ok_or(ErrorCode::Unimplemented)?;
     let active = zab.ensemble();
     if zab.proposed_ensemble().is_some() {
         return Err(ErrorCode::ReconfigInProgress);
     }
+
     let request = ReconfigRequest::read(&mut Reader::unbounded(body))
         .map_err(|_| ErrorCode::MarshallingError)?;
     let is_expected =
@@ -58,6 +60,7 @@ pub(crate) fn new_members(
     if !is_expected || zxid <= active.version() {
         return Err(ErrorCode::BadVersion);
     }
+
     let is_authorised = prep.may_reconfigure(tree, options, auth);
     if !is_authorised && body.len() > UNAUTHORISED_BYTES_MAX {
         return Err(ErrorCode::NoAuth);
@@ -65,6 +68,7 @@ pub(crate) fn new_members(
     if body.len() > MEMBERSHIP_BYTES_MAX {
         return Err(ErrorCode::BadArguments);
     }
+
     let rules = MemberRules {
         multi_address: options.multi_address,
     };
@@ -80,6 +84,7 @@ pub(crate) fn new_members(
     if !is_authorised {
         return Err(ErrorCode::NoAuth);
     }
+
     members.set_version(zxid);
     let text = members.to_string();
     if members.voters().count() < voters_min(options)
@@ -92,6 +97,7 @@ pub(crate) fn new_members(
     if !zab.has_synced(&members) {
         return Err(ErrorCode::NewConfigNoQuorum);
     }
+
     Ok(text)
 }
 
@@ -117,11 +123,13 @@ pub(crate) fn reconcile_with_tree(mut zab: ZabSettings, tree: &Tree) -> ZabSetti
     let Some(list) = in_tree.filter(|_| zab.reconfig_enabled) else {
         return zab;
     };
+
     let active = zab.ensemble.version();
     if active == Zxid::ZERO {
         zab.outdated_before = list.version();
         return zab;
     }
+
     let newest = zab
         .last_seen
         .as_ref()
@@ -149,6 +157,7 @@ fn parse_membership(
 ) -> Result<Ensemble, ErrorCode> {
     let members = Ensemble::from_text(&list.replace(',', "\n"), rules)
         .map_err(|_| ErrorCode::BadArguments)?;
+
     let voters = members.voters().count();
     let observers = members.observers().count();
     let is_empty = voters == 0 && !options.standalone_enabled;
@@ -169,6 +178,7 @@ fn apply_change(
     if active.hierarchy().is_some() {
         return Err(ErrorCode::BadArguments);
     }
+
     let id = |text: &str| {
         text.parse()
             .map(ServerId)
@@ -178,6 +188,7 @@ fn apply_change(
     for leaving in parts(leaving, ',') {
         members.remove(&id(leaving)?);
     }
+
     for joining in parts(joining, ',') {
         let [name, address] = parts(Some(joining), '=').collect::<Vec<_>>()[..] else {
             return Err(ErrorCode::BadArguments);
@@ -189,6 +200,7 @@ fn apply_change(
         }
         members.insert(id, member);
     }
+
     Ok(Ensemble::of_majority(members.into_values(), Zxid::ZERO))
 }
 
@@ -222,6 +234,7 @@ mod tests {
                 zab.outdated_before,
             )
         };
+
         assert_eq!(known("version=1f", true), (Some(Zxid(0x20)), Zxid::ZERO));
         assert_eq!(known("version=20", true), (None, Zxid::ZERO));
         assert_eq!(known("", true), (None, Zxid(0x20)));
@@ -241,6 +254,7 @@ mod tests {
             )?;
             Ok(members.voters().count())
         };
+
         assert_eq!(leave(majority), Ok(2));
         assert_eq!(
             leave(&format!("{majority}\ngroup.1=1:2:3\nweight.1=2")),

@@ -59,6 +59,7 @@ impl Snapshots {
         for _ in 0..replayed {
             is_due |= policy.logged(0);
         }
+
         let percent = LOG_PERCENT.start + options.seed % (LOG_PERCENT.end - LOG_PERCENT.start);
         let log_percent = if is_proportional { percent } else { 0 };
         Snapshots {
@@ -95,6 +96,7 @@ impl Snapshots {
         if !self.policy.logged(bytes) {
             return;
         }
+
         let image_bytes = tree.image_bytes();
         if image_bytes < LARGE_TREE_BYTES
             || (self.log_bytes - self.covered_bytes) * 100 >= image_bytes * self.log_percent
@@ -158,6 +160,7 @@ impl Snapshots {
         if !self.has_released() {
             return;
         }
+
         self.written
             .drain(..)
             .for_each(|mark| tree.free_written(mark));
@@ -167,6 +170,7 @@ impl Snapshots {
                 tree.thaw(image);
             }
         }
+
         self.is_free_due = false;
         self.free_at = tree.free_thawed().then_some(now + Millis(1));
     }
@@ -198,6 +202,7 @@ mod tests {
             txn,
             digest: None,
         });
+
         (
             Snapshots::new(
                 &Options {

@@ -148,6 +148,7 @@ impl Space {
         let Some(budget) = self.memory_budget else {
             return false;
         };
+
         let needed = tree.memory().needed();
         self.is_above_ceiling = needed >= memory_ceiling(budget);
         std::mem::replace(&mut self.is_memory_full, needed >= budget) != self.is_memory_full
@@ -189,6 +190,7 @@ impl Space {
                 request.xid.0
             ));
         };
+
         self.peers
             .entry(link)
             .and_modify(|peer| peer.received = shortage);
@@ -205,6 +207,7 @@ impl Space {
         if own == Shortage::None && self.peers.values().all(|peer| *peer == Peer::default()) {
             return None;
         }
+
         let zab = consensus.zab();
         let now = cx.now.monotonic;
         self.short_since = (own != Shortage::None).then(|| short_since.unwrap_or(now));
@@ -215,6 +218,7 @@ impl Space {
             self.report(link, own, cx.out);
             return None;
         };
+
         let ZabReport {
             me, mut learners, ..
         } = zab.report();

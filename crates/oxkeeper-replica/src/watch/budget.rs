@@ -103,6 +103,7 @@ mod tests {
         let mut table = WatchTable::new();
         table.limits_mut().bytes_max = Some(1 << 20);
         let [(first, code), (second, _)] = [1, 2].map(|conn| fill(&mut table, conn));
+
         assert_eq!(
             (code, (first + second / 2) / second),
             (ErrorCode::NotReadOnly, 4)
@@ -118,6 +119,7 @@ mod tests {
             "it already watches this path"
         );
         assert!(table.admit_restored(10, 100).is_ok() && table.admit_restored(first, 0).is_err());
+
         [1, 2]
             .into_iter()
             .for_each(|conn| table.close(ConnId(conn)));

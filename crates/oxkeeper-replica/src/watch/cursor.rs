@@ -64,6 +64,7 @@ mod tests {
         table.add(ConnId(1), "/a", WatchKind::Data);
         table.add(ConnId(1), "/b", WatchKind::Data);
         table.add(ConnId(2), "/b", WatchKind::Child);
+
         assert_eq!(
             ["/a", "/b", "/c"].map(|path| table.watcher_count(path)),
             [1, 2, 0]
@@ -73,6 +74,7 @@ mod tests {
             [2, 1, 0]
         );
         assert!(table.watched_paths(ConnId(2)).eq(["/b"]));
+
         table.close(ConnId(1));
         assert!(
             (0..=table.path_slot_count())

@@ -133,6 +133,7 @@ impl Effect {
                 Modes::CHILD_ONCE,
             ),
         };
+
         Effect {
             event,
             triggers,

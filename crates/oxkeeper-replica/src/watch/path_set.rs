@@ -62,6 +62,7 @@ impl PathSet {
             block.number == number && block.bits & bit != 0
         });
         let mut entry = found.unwrap_or_else(|_| panic!("{path:?} is not in the set"));
+
         self.len -= 1;
         entry.get_mut().bits &= !bit;
         if entry.get().bits == 0 {

@@ -122,6 +122,7 @@ impl Paths {
         let length = u32::try_from(path.len()).ok().filter(|&n| n != FREE);
         let length =
             length.unwrap_or_else(|| panic!("a path of {} bytes in one request", path.len()));
+
         // Store the empty path (an alias of the root) at offset 0, because the end of the string
         // may be truncated.
         let start = if path.is_empty() {
@@ -135,6 +136,7 @@ impl Paths {
             word: word.0,
         };
         self.bytes.push_str(path);
+
         let id = match self.first_free {
             FREE => {
                 assert!(
@@ -151,6 +153,7 @@ impl Paths {
                 PathId(free)
             }
         };
+
         self.table
             .insert_unique(hash.spread(), Key { hash, id }, |key| key.hash.spread());
         id
@@ -162,6 +165,7 @@ impl Paths {
         found
             .unwrap_or_else(|_| panic!("path {id:?} is not in the table"))
             .remove();
+
         let entry = self.entries[id.0 as usize];
         let end = entry.start as usize + entry.length as usize;
         if end == self.bytes.len() {
@@ -169,6 +173,7 @@ impl Paths {
         } else {
             self.hole_bytes += entry.length as usize;
         }
+
         self.entries[id.0 as usize] = Entry {
             start: 0,
             length: FREE,
@@ -192,10 +197,12 @@ impl Paths {
             }
             return;
         }
+
         if self.table.capacity() > 4096 && self.table.len() * 8 < self.table.capacity() {
             self.table
                 .shrink_to(self.table.len() * 2, |key| key.hash.spread());
         }
+
         // Compaction visits free entries too, so the holes must pay for those as well.
         if self.hole_bytes > HOLE_BYTES_MIN.max(self.entries.len())
             && self.hole_bytes > self.bytes.len() / 4

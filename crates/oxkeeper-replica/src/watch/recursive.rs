@@ -31,6 +31,7 @@ impl Recursive {
         self.lengths
             .range((path.len(), 0)..=(path.len(), u32::MAX))
             .next()?;
+
         let hash = paths.hash(path);
         let root = self.roots.find(hash.spread(), |root| {
             root.hash == hash && paths.text(root.id) == path
@@ -65,6 +66,7 @@ impl Recursive {
                 paths.text(id)
             );
         };
+
         root.get_mut().watchers.set(slot, Modes::NONE);
         if root.get().watchers.len() == 0 {
             root.remove();

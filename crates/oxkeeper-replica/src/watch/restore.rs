@@ -35,6 +35,7 @@ pub fn restore(
             table.add(caller.conn, path, kind);
         }
     };
+
     for path in &request.data {
         let missed = match tree.node(path) {
             None => Some(EventType::NodeDeleted),
@@ -45,6 +46,7 @@ pub fn restore(
         };
         fire_or_register(path, missed, WatchKind::Data);
     }
+
     for path in &request.exist {
         let missed = tree
             .node(path)
@@ -52,6 +54,7 @@ pub fn restore(
             .map(|_| EventType::NodeCreated);
         fire_or_register(path, missed, WatchKind::Data);
     }
+
     for path in &request.child {
         let missed = match tree.node(path) {
             None => Some(EventType::NodeDeleted),
@@ -62,11 +65,13 @@ pub fn restore(
         };
         fire_or_register(path, missed, WatchKind::Child);
     }
+
     for path in &request.persistent {
         fire_or_register(path, None, WatchKind::Persistent);
     }
     for path in &request.recursive {
         fire_or_register(path, None, WatchKind::PersistentRecursive);
     }
+
     fired
 }

@@ -57,6 +57,7 @@ impl WatchTable {
                 (conn.session, conn.id, paths)
             })
             .collect();
+
         all.sort_by_key(|(session, conn, _)| (*session, *conn));
         all.into_iter()
             .map(|(session, _, paths)| (session, paths))
@@ -81,6 +82,7 @@ impl WatchTable {
             conn.filter(|_| word.modes().any(Modes::DATA))
                 .map(|conn| conn.session)
         };
+
         let word = self.paths.word(path);
         let sessions: Vec<SessionId> = match word.as_list() {
             Some(list) => self.lists[list as usize]

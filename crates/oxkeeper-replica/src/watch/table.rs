@@ -142,6 +142,7 @@ impl WatchTable {
             before, None,
             "{conn:?} of session {session} is opened twice"
         );
+
         let paths = PathSet::default();
         let new = Conn {
             id: conn,
@@ -167,6 +168,7 @@ impl WatchTable {
         let Some(slot) = self.slots.remove(&conn) else {
             return;
         };
+
         let mut paths: Vec<PathId> = std::mem::take(&mut self.conn(slot).paths).iter().collect();
         // Memory order saves most cache misses.
         paths.sort_unstable_by_key(|path| path.0);
@@ -176,6 +178,7 @@ impl WatchTable {
             self.counts.child -= before.any(Modes::CHILD) as usize;
             self.update_path(slot, path, before, Modes::NONE);
         }
+
         let gone = self.conns[slot.0 as usize].take();
         self.counts.listed -= gone.is_some_and(|gone| gone.is_listed) as usize;
         self.free_slots.push(slot);
@@ -193,6 +196,7 @@ impl WatchTable {
             self.close(conn);
             return true;
         };
+
         let paths: Vec<PathId> = self.conn(slot).paths.iter().take(paths_max).collect();
         for path in paths {
             let before = self.modes(slot, path);
@@ -204,6 +208,7 @@ impl WatchTable {
                 &mut self.counts,
             );
         }
+
         false
     }
 
@@ -214,6 +219,7 @@ impl WatchTable {
         let Some(&slot) = self.slots.get(&conn) else {
             return false;
         };
+
         let hash = self.paths.hash(path);
         let (id, before, after) = match self.paths.find(hash, path) {
             None => {
@@ -234,6 +240,7 @@ impl WatchTable {
                 (id, before, after)
             }
         };
+
         let WatchTable { conns, counts, .. } = self;
         let entry = open_conn(conns, slot);
         entry.update_modes(id, before, after, counts);
@@ -241,6 +248,7 @@ impl WatchTable {
             entry.is_listed = true;
             counts.listed += 1;
         }
+
         true
     }
 
@@ -260,15 +268,18 @@ impl WatchTable {
         if after == before {
             return false;
         }
+
         self.update_path(slot, id, before, after);
         let WatchTable { conns, counts, .. } = self;
         let entry = open_conn(conns, slot);
         entry.update_modes(id, before, after, counts);
+
         let left_data = before.any(Modes::DATA) && !after.any(Modes::DATA);
         if left_data && entry.data_paths == 0 && entry.is_listed {
             entry.is_listed = false;
             counts.listed -= 1;
         }
+
         true
     }
 
@@ -305,6 +316,7 @@ impl WatchTable {
             (true, false) => self.recursive.remove(&self.paths, path, slot),
             _ => {}
         }
+
         let had_data = self.has_data(path);
         let word = self.paths.word(path);
         let (list, has_data) = match word.as_list() {
@@ -326,6 +338,7 @@ impl WatchTable {
             self.fold_list(path, list);
             has_data
         });
+
         self.counts.data_paths += has_data as usize;
         self.counts.data_paths -= had_data as usize;
     }
@@ -356,12 +369,14 @@ impl WatchTable {
         if list.len() > 1 {
             return;
         }
+
         let last = std::mem::take(list).iter().next();
         self.free_lists.push(number);
         match last {
             Some(word) => self.paths.set_word(path, word),
             None => self.paths.remove(path),
         }
+
         if self.free_lists.len() == self.lists.len() {
             (self.lists, self.free_lists) = Default::default();
         }

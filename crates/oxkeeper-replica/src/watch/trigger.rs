@@ -139,11 +139,13 @@ impl WatchTable {
         if found.is_none() && !reaches_ancestors {
             return;
         }
+
         self.round += 2;
         let mut event = Event::new(may_read, change, effect, self.round, out);
         if let Some(path) = found {
             self.fire_at(path, &mut event);
         }
+
         if reaches_ancestors {
             let WatchTable {
                 conns,
@@ -163,6 +165,7 @@ impl WatchTable {
                 at = up;
             }
         }
+
         for watchers in [event.data_watchers, event.child_watchers]
             .into_iter()
             .filter(|count| *count > 0)
@@ -189,17 +192,20 @@ impl WatchTable {
             counts,
             ..
         } = self;
+
         let has_data = match word.as_list() {
             None => {
                 if !word.modes().any(effect.triggers) {
                     return;
                 }
+
                 let conn = open_conn(conns, word.slot());
                 event.notify(conn, word.modes());
                 let left = word.modes().without(effect.removes);
                 if left == word.modes() {
                     return;
                 }
+
                 conn.update_modes(path, word.modes(), left, counts);
                 match left {
                     Modes::NONE => paths.remove(path),
@@ -212,6 +218,7 @@ impl WatchTable {
                 if !list.has(effect.triggers) {
                     return;
                 }
+
                 list.sweep(effect.triggers, effect.removes, |word, left| {
                     let conn = open_conn(conns, word.slot());
                     event.notify(conn, word.modes());
@@ -224,6 +231,7 @@ impl WatchTable {
                 has_data
             }
         };
+
         self.counts.data_paths += has_data as usize;
         self.counts.data_paths -= had_data as usize;
     }
@@ -302,6 +310,7 @@ impl<'a> Event<'a> {
         if !may_read {
             return;
         }
+
         let Event {
             change,
             effect,

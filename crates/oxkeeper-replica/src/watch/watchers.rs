@@ -113,6 +113,7 @@ impl Watchers {
             if !word.modes().any(modes) {
                 continue;
             }
+
             let left = word.modes().without(removed);
             visit(word, left);
             if left != word.modes() {
@@ -122,6 +123,7 @@ impl Watchers {
                 }
             }
         }
+
         if let Some(at) = first_gap
             && self.len > 0
         {
@@ -134,6 +136,7 @@ impl Watchers {
         let change = |part: Modes| modes.any(part) as i32 - word.modes().any(part) as i32;
         self.data = self.data.wrapping_add_signed(change(Modes::DATA));
         self.child = self.child.wrapping_add_signed(change(Modes::CHILD));
+
         if modes == Modes::NONE {
             self.len -= 1;
             self.words[at] = Word::GAP;
@@ -148,6 +151,7 @@ impl Watchers {
         self.len += 1;
         self.data += word.modes().any(Modes::DATA) as u32;
         self.child += word.modes().any(Modes::CHILD) as u32;
+
         match &mut self.index {
             Some(index) => {
                 let words = &self.words;
@@ -196,6 +200,7 @@ impl Watchers {
             self.index = None;
             return;
         }
+
         let mut index = HashTable::with_capacity(self.words.len());
         for (at, word) in self.words.iter().enumerate() {
             index.insert_unique(spread(word.slot().0), at as u32, |&at| {
@@ -221,6 +226,7 @@ mod tests {
             for slot in 1..others {
                 list.set(Slot(slot), Modes::DATA_ONCE);
             }
+
             list.sweep(Modes::DATA, Modes::DATA_ONCE, |_, _| ());
             assert_eq!(
                 (list.len(), list.modes(Slot(0))),

@@ -34,6 +34,7 @@ pub(super) fn create_mode(
     if mode.is_ttl() && !cx.options.owner_rules.extended_types {
         return Err(ErrorCode::Unimplemented);
     }
+
     match (mode.is_ttl(), ttl_ms) {
         (false, None) => Ok(mode),
         (true, Some(ttl_ms)) if (1..=TTL_MS_MAX).contains(&ttl_ms) => Ok(mode),
@@ -128,11 +129,13 @@ impl Prep {
         if self.is_local_session && mode.is_ephemeral() {
             return Err(ErrorCode::EphemeralOnLocalSession);
         }
+
         let slash = parent_of(&new.path)?.len();
         let acl = ValidAcl::new(cx.options, cx.request.auth, new.acl.take())?;
         let parent = self.overlay.find(cx.tree, &new.path[..slash]);
         let parent_stat = self.overlay.stat(&parent).ok_or(ErrorCode::NoNode)?;
         cx.check_allowed(self.overlay.acl(&parent), Perms::CREATE)?;
+
         let path = final_path(std::mem::take(&mut new.path), mode, parent_stat.cversion);
         check_path(&path)?;
         let lookup = self.overlay.find(cx.tree, &path);
@@ -142,6 +145,7 @@ impl Prep {
         if let Some(Owner::Session(_)) = self.overlay.owner(&parent) {
             return Err(ErrorCode::NoChildrenForEphemerals);
         }
+
         if cx.options.enforce_quota {
             let growth = Growth {
                 nodes: 1,
@@ -155,6 +159,7 @@ impl Prep {
         {
             return Err(ErrorCode::QuotaExceeded);
         }
+
         let acl = cx.expand(acl)?;
         cx.check_fits(&path, new.data.as_ref().map_or(0, Bytes::len), &acl)?;
 
@@ -169,6 +174,7 @@ impl Prep {
                     state.stat.pzxid = cx.zxid;
                 }
             });
+
         let owner = new.owner(cx, mode);
         // Decode the owner as the tree will: with 3.5.3 TTL emulation, a session ID with the top
         // bit set means a TTL.
@@ -194,6 +200,7 @@ impl Prep {
             digest: 0,
         };
         self.overlay.create(cx.tree, &path, &lookup, cx.zxid, state);
+
         Ok(new.into_txn(path, acl, mode.is_ephemeral(), cversion))
     }
 }
@@ -203,6 +210,7 @@ pub(super) fn final_path(path: Cow<'_, str>, mode: CreateMode, parent_cversion: 
     if !mode.is_sequential() {
         return path.into_owned();
     }
+
     let mut path = match path {
         Cow::Owned(path) => path,
         Cow::Borrowed(text) => {

@@ -219,6 +219,7 @@ impl Prep {
             "{:?} is not a write: it has no transaction",
             request.op
         );
+
         let expansion_budget =
             Cell::new(size::expansion_budget(request.body.len()).min(options.record_bytes_max));
         let context = Context {
@@ -239,6 +240,7 @@ impl Prep {
                 Some(code),
             ),
         };
+
         // ZooKeeper's error transactions have no digest, because the failure occurs before it is
         // set.
         let digested = txn.op() != OpCode::Error && !session::is_bare_close(options, &txn);
@@ -246,6 +248,7 @@ impl Prep {
             version: DIGEST_VERSION,
             tree_digest: self.overlay.digest(tree),
         });
+
         let header = context.header();
         let content_crcs = std::mem::take(&mut self.content_crcs);
         let quotas_exceeded = std::mem::take(&mut self.quotas_exceeded);
@@ -278,6 +281,7 @@ impl Prep {
         if let Some(code) = null_path::refusal(cx) {
             return Err(code);
         }
+
         let mut r = Reader::unbounded(cx.request.body);
         let txn = match cx.request.op {
             op @ (OpCode::Create | OpCode::Create2 | OpCode::CreateContainer) => {
@@ -305,6 +309,7 @@ impl Prep {
             OpCode::CloseSession => self.close_session(cx),
             op => unreachable!("{op:?} is not a write"),
         };
+
         Ok((txn, None))
     }
 
@@ -328,6 +333,7 @@ impl Prep {
         if acl::is_open_acl(acl) {
             return Some(self.open_acl.clone());
         }
+
         if *self.last_acl != *acl {
             self.last_acl = acl.into();
         }
@@ -339,6 +345,7 @@ impl Prep {
         if !cx.tree.options().digest_enabled {
             return ContentCrc(0);
         }
+
         let crc = oxkeeper_tree::content_crc(path, data);
         self.content_crcs.push(crc);
         crc
@@ -352,6 +359,7 @@ fn next_version(current: i32, expected: i32) -> Result<i32, ErrorCode> {
     if expected != -1 && expected != current {
         return Err(ErrorCode::BadVersion);
     }
+
     Ok(match current.wrapping_add(1) {
         -1 => 0,
         next => next,

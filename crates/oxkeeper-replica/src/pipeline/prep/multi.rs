@@ -19,6 +19,7 @@ impl Prep {
         let ops = Writes::of_multi(cx.request.body).map_err(malformed)?.parts;
         let count = ops.len();
         let mut txns = Vec::with_capacity(count);
+
         self.overlay.begin(cx.tree);
         for op in ops {
             match keeper::prepare(self, cx, op) {
@@ -42,6 +43,7 @@ impl Prep {
                             code: ErrorCode::RuntimeInconsistency.number(),
                         },
                     );
+
                     // A failed multi is logged too, including the operations before the failure.
                     let multi = Txn::Multi(txns);
                     cx.check_multi_fits(&multi)?;
@@ -49,12 +51,14 @@ impl Prep {
                 }
             }
         }
+
         let multi = Txn::Multi(txns);
         if let Err(code) = cx.check_multi_fits(&multi) {
             self.overlay.roll_back();
             self.content_crcs.clear();
             return Err(code);
         }
+
         self.overlay.keep();
         Ok((multi, None))
     }
@@ -88,6 +92,7 @@ impl Prep {
         if mode.is_some_and(CreateMode::is_ttl) {
             return self.create_ttl(cx, r);
         }
+
         let op = if mode == Some(CreateMode::Container) {
             OpCode::CreateContainer
         } else {

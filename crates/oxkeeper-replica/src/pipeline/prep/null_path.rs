@@ -23,6 +23,7 @@ pub(super) fn refusal(cx: &Context<'_>) -> Option<ErrorCode> {
     if !has_path || r.int() != Ok(-1) {
         return None;
     }
+
     let checked = read_rest(cx.request.op, &mut r)
         .map_err(malformed)
         .and_then(|create| check_in_order(cx, create));
@@ -63,6 +64,7 @@ fn check_in_order(cx: &Context<'_>, create: CreateNumbers) -> Result<ErrorCode, 
         create_mode(cx, flags, ttl_ms)?;
     }
     cx.request.session_check?;
+
     match cx.request.op {
         OpCode::SetData | OpCode::SetAcl => Ok(ErrorCode::BadArguments),
         _ => Ok(ErrorCode::MarshallingError),

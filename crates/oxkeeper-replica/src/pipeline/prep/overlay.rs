@@ -221,6 +221,7 @@ impl Overlay {
             None => lookup.node.map(|node| from_tree(tree, &node)),
         }
         .unwrap_or_else(|| panic!("{path} is changed by {zxid} but does not exist"));
+
         change(&mut state);
         self.put(
             tree,
@@ -301,12 +302,14 @@ impl Overlay {
             state.digest = node_digest_of(state.content_crc, &state.stat) as u32;
             self.digest = self.digest.wrapping_add(state.digest.into());
         }
+
         let zxid = record.zxid;
         let (slot, before) = match lookup.slot {
             Some(slot) => (slot, self.slots[slot as usize].record.replace(record)),
             None => (self.insert(normalized(path), lookup.hash, record), None),
         };
         self.relist(slot);
+
         if before.as_ref().is_none_or(|r| r.zxid != zxid) {
             let last = self.log.back().map_or(zxid, |(last, _)| *last);
             assert!(last <= zxid, "{path} is changed by {zxid} after {last}");
@@ -342,6 +345,7 @@ impl Overlay {
                 u32::try_from(self.slots.len() - 1).expect("pending paths are counted in 32 bits")
             }
         };
+
         let slots = &self.slots;
         self.index
             .insert_unique(hash, slot, |i| slots[*i as usize].hash);
@@ -361,6 +365,7 @@ impl Overlay {
                 self.slots[slot as usize].path
             ),
         }
+
         let entry = &mut self.slots[slot as usize];
         // Release the buffer of an unusually long path.
         if entry.path.capacity() > 1024 {
@@ -385,6 +390,7 @@ impl Overlay {
         if wanted == entry.listed.map(|(session, _)| session) {
             return;
         }
+
         if let Some((session, at)) = self.slots[slot as usize].listed.take() {
             let list = self
                 .ephemerals
@@ -401,6 +407,7 @@ impl Overlay {
                 None => {}
             }
         }
+
         if let Some(session) = wanted {
             let list = self.ephemerals.entry(session).or_default();
             self.slots[slot as usize].listed = Some((session, list.len()));
@@ -428,6 +435,7 @@ impl Overlay {
                 paths.push(path);
             }
         }
+
         let unchanged = paths.len();
         let pending = self.ephemerals.get(&session).map_or(&[][..], Vec::as_slice);
         paths.extend(
@@ -436,6 +444,7 @@ impl Overlay {
                 .map(|slot| self.slots[*slot as usize].path.clone()),
         );
         paths[unchanged..].sort_unstable();
+
         for siblings in paths.chunk_by(|a, b| path::parent(a) == path::parent(b)) {
             let parent = path::parent(&siblings[0]).expect("the root is not ephemeral");
             self.remove_children(tree, parent, &self.find(tree, parent), zxid, siblings.len());
@@ -443,11 +452,13 @@ impl Overlay {
         paths[unchanged..]
             .iter()
             .for_each(|path| self.delete(tree, path, &self.find_record(path), zxid));
+
         if unchanged > 0 {
             self.digest = self.digest.wrapping_sub(removed);
             self.closed.insert(session);
             self.closes.push_back((zxid, session));
         }
+
         paths
     }
 
@@ -490,6 +501,7 @@ impl Overlay {
                 }
             }
         }
+
         self.log.truncate(log);
         self.digest = digest;
     }
@@ -501,6 +513,7 @@ impl Overlay {
             self.savepoint.is_none(),
             "{through} is applied in the middle of a transaction"
         );
+
         while let Some((zxid, slot)) = self
             .log
             .front()
@@ -516,6 +529,7 @@ impl Overlay {
                 self.remove(slot);
             }
         }
+
         while let Some((_, session)) = self
             .closes
             .front()
@@ -525,6 +539,7 @@ impl Overlay {
             self.closes.pop_front();
             self.closed.remove(&session);
         }
+
         assert!(
             !self.log.is_empty() || self.index.is_empty(),
             "{} records without a transaction",

@@ -28,6 +28,7 @@ pub(super) fn check(
     let Some(usage) = &quota.usage else {
         return Ok(());
     };
+
     for (kind, grown, used, soft_limit, hard_limit) in [
         (
             QuotaKind::Count,
@@ -51,6 +52,7 @@ pub(super) fn check(
         if grown == 0 || limit <= -1 || used <= limit {
             continue;
         }
+
         let namespace = path::top_namespace(path).unwrap_or_default().to_owned();
         exceeded.push(QuotaExceeded {
             prefix: quota.prefix.clone(),
@@ -64,5 +66,6 @@ pub(super) fn check(
             return Err(ErrorCode::QuotaExceeded);
         }
     }
+
     Ok(())
 }

@@ -48,6 +48,7 @@ impl Context<'_> {
         let Txn::Multi(parts) = multi else {
             unreachable!("{multi:?} is not a multi")
         };
+
         let bound: usize = parts
             .iter()
             .map(|part| PART_OVERHEAD_BYTES + part_bytes(part))
@@ -55,6 +56,7 @@ impl Context<'_> {
         if self.within(OVERHEAD_BYTES + bound).is_ok() {
             return Ok(());
         }
+
         // The estimate is conservative, so near the limit measure the actual encoding.
         let header = self.header();
         let mut encoded = Vec::with_capacity(bound);

@@ -32,12 +32,14 @@ impl Prep {
             return Err(ErrorCode::NoNode);
         }
         cx.check_allowed(self.overlay.acl(&parent), Perms::DELETE)?;
+
         let lookup = self.overlay.find(cx.tree, &r.path);
         let stat = self.overlay.stat(&lookup).ok_or(ErrorCode::NoNode)?;
         next_version(stat.version, r.version)?;
         if self.overlay.children(&lookup) > 0 {
             return Err(ErrorCode::NotEmpty);
         }
+
         self.overlay
             .remove_children(cx.tree, parent_path, &parent, cx.zxid, 1);
         self.overlay.delete(cx.tree, &r.path, &lookup, cx.zxid);
@@ -63,6 +65,7 @@ impl Prep {
         if !matches!(owner, Owner::Container | Owner::Ttl { .. }) {
             return Err(ErrorCode::BadVersion);
         }
+
         let parent = self.overlay.find(cx.tree, parent_path);
         self.overlay
             .remove_children(cx.tree, parent_path, &parent, cx.zxid, 1);
@@ -83,6 +86,7 @@ impl Prep {
         let lookup = self.overlay.find(cx.tree, &r.path);
         let stat = self.overlay.stat(&lookup).ok_or(ErrorCode::NoNode)?;
         cx.check_allowed(self.overlay.acl(&lookup), Perms::WRITE)?;
+
         if cx.options.enforce_quota {
             let length = r.data.map_or(0, <[u8]>::len);
             let growth = Growth {
@@ -92,6 +96,7 @@ impl Prep {
             quota::check(cx.tree, &r.path, growth, &mut self.quotas_exceeded)?;
         }
         let version = next_version(stat.version, r.version)?;
+
         self.put_data(cx, &r.path, &lookup, r.data, version);
         let data = cx.share(r.data);
         Ok(Txn::SetData {
@@ -110,11 +115,13 @@ impl Prep {
         }
         cx.request.session_check?;
         let members = cx.request.members?;
+
         let lookup = self.overlay.find(cx.tree, path::CONFIG);
         if !self.overlay.exists(&lookup) {
             return Err(ErrorCode::NoNode);
         }
         cx.check_allowed(self.overlay.acl(&lookup), Perms::WRITE)?;
+
         let data = Some(Bytes::copy_from_slice(members.as_bytes()));
         self.put_data(cx, path::CONFIG, &lookup, data.as_deref(), -1);
         Ok(Txn::SetData {
@@ -152,13 +159,16 @@ impl Prep {
         cx.request.session_check?;
         check_path(&r.path)?;
         let acl = ValidAcl::new(cx.options, cx.request.auth, r.acl)?;
+
         let lookup = self.overlay.find(cx.tree, &r.path);
         let stat = self.overlay.stat(&lookup).ok_or(ErrorCode::NoNode)?;
         cx.check_allowed(self.overlay.acl(&lookup), Perms::ADMIN)?;
         let version = next_version(stat.aversion, r.version)?;
+
         let acl = cx.expand(acl)?;
         cx.check_fits(&r.path, 0, &acl)?;
         let shared = self.shared_acl(&acl);
+
         self.overlay
             .update(cx.tree, &r.path, &lookup, cx.zxid, |state| {
                 state.stat.aversion = version;
@@ -188,6 +198,7 @@ impl Prep {
         if let Some(perms) = perms {
             cx.check_allowed(self.overlay.acl(&lookup), perms)?;
         }
+
         let num_children = self.overlay.children(&lookup) as i32;
         Ok(Some(Stat {
             czxid: stat.czxid,
@@ -216,9 +227,11 @@ impl Prep {
     ) -> Result<Txn, ErrorCode> {
         cx.request.session_check?;
         check_path(&r.path)?;
+
         let lookup = self.overlay.find(cx.tree, &r.path);
         let stat = self.overlay.stat(&lookup).ok_or(ErrorCode::NoNode)?;
         cx.check_allowed(self.overlay.acl(&lookup), Perms::READ)?;
+
         let version = next_version(stat.version, r.version)?;
         Ok(Txn::Check {
             path: r.path.into_owned(),

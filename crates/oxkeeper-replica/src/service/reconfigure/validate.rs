@@ -21,6 +21,7 @@ pub(super) fn can_start(proposed: &Ensemble, active: &Ensemble, options: &Option
         .members()
         .values()
         .any(|member| member.secure_client.is_some());
+
     let mut owners: BTreeMap<HostPort, BTreeSet<ServerId>> = BTreeMap::new();
     for member in proposed.members().values() {
         // Wildcard and loopback addresses mean a different machine on each server.
@@ -30,12 +31,14 @@ pub(super) fn can_start(proposed: &Ensemble, active: &Ensemble, options: &Option
             owners.entry(address).or_default().insert(member.id);
         }
     }
+
     proposed.members().values().all(|member| {
         let before = active.member(member.id);
         let line = member.to_string();
         if before.is_some_and(|before| before.to_string() == line) {
             return true;
         }
+
         // The leader cannot see other servers' key stores. A TLS port that is already listed shows
         // that they exist.
         let has_key_store = before.map_or(lists_tls_ports, |before| before.secure_client.is_some());
