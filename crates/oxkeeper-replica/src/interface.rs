@@ -1,10 +1,10 @@
 //! What passes between the replica and the I/O layer: settings, events and effects.
 
 pub mod admission_io;
+pub(crate) mod denial;
 pub mod input;
 pub(crate) mod leadership;
-#[doc(hidden)]
-pub mod lease_io;
+pub(crate) mod lease_io;
 pub mod options;
 pub mod output;
 pub(crate) mod step;

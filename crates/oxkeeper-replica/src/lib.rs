@@ -24,6 +24,8 @@ mod clients;
 mod consensus;
 mod ensemble;
 mod interface;
+#[doc(hidden)]
+pub mod internal;
 pub mod keeper;
 mod legacy;
 mod observability;
@@ -36,8 +38,6 @@ pub mod state;
 pub mod watch;
 
 pub use ensemble::transfer;
-#[doc(hidden)]
-pub use interface::lease_io;
 pub use interface::{admission_io, input, options, output};
 pub use observability::{audit, distribution, namespaces, report};
 pub use service::space;

@@ -69,7 +69,8 @@ pub enum FailoverEvent {
     LeaseEnded,
     LeaseRenewed,
     /// These connections were closed after half of their session timeout without evidence of a
-    /// quorum.
+    /// quorum. Not API.
+    #[doc(hidden)]
     Evicted {
         connections: usize,
     },

@@ -1,6 +1,7 @@
 //! Every effect that a server can produce.
 
 use crate::interface::admission_io::AdmissionEffects;
+use crate::interface::denial::Denial;
 use crate::interface::leadership::{FailoverEvent, FinishedCommand, TransferEvent, TransferResult};
 use crate::interface::lease_io::LeaseEffects;
 use crate::observability::audit::AuditRecord;
@@ -56,25 +57,19 @@ pub struct Signals {
     pub lease_end: Option<Millis>,
     /// Set from the commit of a reconfiguration until the end of the role that it supersedes.
     /// Meanwhile the I/O layer sends responses, but otherwise acts as in [`Mode::Looking`], so that
-    /// the new membership is never served in the old role.
+    /// the new membership is never served in the old role. Not API.
+    #[doc(hidden)]
     pub is_role_ending: bool,
     pub admission: AdmissionEffects,
+    /// Changed leases, and messages for the lease connections. Not API.
     #[doc(hidden)]
     pub leases: LeaseEffects,
+    /// The pipelined reads that were served. Not API.
     #[doc(hidden)]
     pub reads: ReadEffects,
-    /// The connections whose retries the I/O layer should pace.
+    /// The connections whose retries the I/O layer should pace. Not API.
     #[doc(hidden)]
     pub denials: BTreeMap<ConnId, Denial>,
-}
-
-/// How a write has failed for lack of memory or disk space.
-#[doc(hidden)]
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Denial {
-    Refused,
-    /// With a [`Control::Close`].
-    Disconnected,
 }
 
 /// Work for the disk, the sockets and the logs. Released programs build it with struct literals:

@@ -54,7 +54,8 @@ impl KeeperRead {
         self.serve_shared(state, context, request, out, None)
     }
 
-    /// Like [`State::read_shared`].
+    /// Like [`State::read_shared`]. Not API.
+    #[doc(hidden)]
     pub fn serve_shared(
         self,
         state: &State,

@@ -12,8 +12,7 @@ mod acl;
 mod children;
 mod data;
 mod multi;
-#[doc(hidden)]
-pub mod pipelined;
+pub(crate) mod pipelined;
 mod session;
 mod sliced;
 mod watches;
@@ -148,8 +147,9 @@ impl State {
     }
 
     /// Like [`State::read_within`]. Given the `splices` of `out`, it adds large values and listings
-    /// there without a copy.
+    /// there without a copy. Not API.
     #[inline]
+    #[doc(hidden)]
     pub fn read_shared(
         &self,
         context: ReadContext<impl WatchAccess>,

@@ -140,7 +140,8 @@ impl SlicedRead {
     }
 
     /// Like [`SlicedRead::advance`], but the chunks leave out large values and listings; see
-    /// [`SlicedRead::take_splices`].
+    /// [`SlicedRead::take_splices`]. Not API.
+    #[doc(hidden)]
     pub fn advance_shared(
         &mut self,
         state: &State,
@@ -149,7 +150,8 @@ impl SlicedRead {
         self.run_slice(state, context, true)
     }
 
-    /// The shared buffers of each chunk of [`Slice::Done`].
+    /// The shared buffers of each chunk of [`Slice::Done`]. Not API.
+    #[doc(hidden)]
     pub fn take_splices(&mut self) -> Vec<Splices> {
         std::mem::take(&mut self.splices)
     }

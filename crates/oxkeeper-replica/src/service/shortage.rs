@@ -5,8 +5,9 @@
 //! linearizable. That error takes precedence.
 
 use super::Service;
+use crate::interface::denial::Denial;
 use crate::interface::input::Submitted;
-use crate::interface::output::{CloseReason, Denial};
+use crate::interface::output::CloseReason;
 use crate::interface::step::Step;
 use crate::pipeline::flight::{ClientSync, NO_SPACE};
 use crate::pipeline::prep::{Failure, Prep, PrepRequest};

@@ -1,7 +1,7 @@
 //! The I/O layer's part of session leases: it enforces them, and carries the lease connections.
 
 use super::{Cluster, Queued};
-use oxkeeper_replica::lease_io::{LeaseEffects, LeaseEvent, Permit, ServerLease, UNLIMITED};
+use oxkeeper_replica::internal::{LeaseEffects, LeaseEvent, Permit, ServerLease, UNLIMITED};
 use oxkeeper_replica::{Effects, Event, Mode};
 use oxkeeper_types::ConnId;
 

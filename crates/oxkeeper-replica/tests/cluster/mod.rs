@@ -10,7 +10,7 @@ use oxkeeper_proto::frame::{self, Frame};
 use oxkeeper_proto::internal::SESSION_LEASES;
 use oxkeeper_proto::jute::{Reader, Writer};
 use oxkeeper_proto::quorum::{LEARNER_PROTOCOL, LearnerInfo, Packet};
-use oxkeeper_replica::lease_io::LeaseEvent;
+use oxkeeper_replica::internal::LeaseEvent;
 use oxkeeper_replica::pipeline::route::{Route, route};
 use oxkeeper_replica::state::Caller;
 use oxkeeper_replica::transfer::is_transfer_packet;

@@ -3,7 +3,7 @@
 use super::failover::keeping;
 use super::leases::{ROUNDING, TICK, is_alive, time_to_expiry, wait};
 use super::*;
-use oxkeeper_replica::lease_io::LeaseEvent;
+use oxkeeper_replica::internal::LeaseEvent;
 
 const TIMEOUTS: [i64; 3] = [2 * TICK, 6 * TICK, 20 * TICK];
 const LONG_SYNC_LIMIT: u32 = 2000;

@@ -1,0 +1,5 @@
+//! Shared with the other Oxkeeper crates, which pin this one's version. Not API.
+
+pub use crate::interface::denial::Denial;
+pub use crate::interface::lease_io::{LeaseEffects, LeaseEvent, Permit, ServerLease, UNLIMITED};
+pub use crate::read::pipelined::{PipelinedRead, ReadEffects, Response, ServedRead};
