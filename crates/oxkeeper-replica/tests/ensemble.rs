@@ -92,6 +92,7 @@ fn follower_write_is_visible_everywhere_after_sync() {
     let (mut c, leader) = serving(3, 1);
     let others = followers(&c, leader);
     let conn = c.client(others[0]);
+
     let (error, zxid) = create(&mut c, others[0], conn, "/a", 0);
     assert_eq!(
         (error, zxid >> 32),
@@ -103,6 +104,7 @@ fn follower_write_is_visible_everywhere_after_sync() {
         0,
         "a client reads its own writes"
     );
+
     for id in others.into_iter().skip(1).chain([leader]) {
         let conn = c.client(id);
         assert_eq!(sync(&mut c, id, conn), 0);
@@ -140,6 +142,7 @@ fn follower_responds_to_pipelined_requests_in_order() {
     let (mut c, leader) = serving(3, 0);
     let follower = followers(&c, leader)[0];
     let conn = c.client(follower);
+
     for (xid, path) in [(1, "/a"), (2, "/a"), (3, "/b")] {
         let request = CreateRequest {
             path: path.into(),
@@ -159,7 +162,8 @@ fn follower_responds_to_pipelined_requests_in_order() {
         }
         .write(w)
     });
-    c.run_until("all answers", |c| c.got(follower, conn).len() == 5);
+
+    c.run_until("all responses", |c| c.got(follower, conn).len() == 5);
     let xids: Vec<(i32, i32)> = c
         .take(follower, conn)
         .iter()
@@ -182,6 +186,7 @@ fn learner_sync_is_ordered_among_commits() {
         let others = [others[0], others[1]];
         let conns: Vec<ConnId> = (0..3).map(|_| c.client(here)).collect();
         c.sent.clear();
+
         let requests: [(usize, i32); 5] =
             [(0, CREATE), (1, SYNC), (2, CREATE), (0, SYNC), (1, CREATE)];
         for (n, (conn, op)) in requests.into_iter().enumerate() {
@@ -196,6 +201,7 @@ fn learner_sync_is_ordered_among_commits() {
                 .write(w),
             });
         }
+
         let proposed = |c: &Cluster| -> Vec<Zxid> {
             let to = |to: i64| to == others[0];
             c.sent
@@ -208,7 +214,8 @@ fn learner_sync_is_ordered_among_commits() {
         };
         c.run_until("three proposals", |c| proposed(c).len() == 3);
         let zxids = proposed(&c);
-        let answers = |c: &Cluster| -> Vec<Option<Zxid>> {
+
+        let responses = |c: &Cluster| -> Vec<Option<Zxid>> {
             let to_learner = c
                 .sent
                 .iter()
@@ -222,10 +229,11 @@ fn learner_sync_is_ordered_among_commits() {
                 .collect()
         };
         assert_eq!(
-            answers(&c),
+            responses(&c),
             [],
-            "nothing is committed, and nobody has confirmed that it leads"
+            "nothing is committed, and no quorum has confirmed the leader"
         );
+
         // ACKs are cumulative, so this acknowledges all three.
         for from in others {
             let link = c.link(leader, from);
@@ -237,9 +245,10 @@ fn learner_sync_is_ordered_among_commits() {
                 }),
             );
         }
+
         let [a, b, d] = [0, 1, 2].map(|n| Some(zxids[n]));
-        assert_eq!(answers(&c), [a, None, b, None, d], "to server {here}");
-        c.run_until("all answers", |c| {
+        assert_eq!(responses(&c), [a, None, b, None, d], "to server {here}");
+        c.run_until("all responses", |c| {
             conns
                 .iter()
                 .map(|conn| c.got(here, *conn).len())
@@ -260,6 +269,7 @@ fn learner_sync_waits_for_confirmation_when_idle() {
     let conn = c.client(here);
     c.run_until("silence", Cluster::is_idle);
     c.sent.clear();
+
     c.send(here, conn, 1, SYNC, |w| w.string("/"));
     let pings = |c: &Cluster| {
         c.sent
@@ -267,13 +277,14 @@ fn learner_sync_waits_for_confirmation_when_idle() {
             .filter(|(from, _, packet)| *from == leader && matches!(packet, Packet::Ping { .. }))
             .count()
     };
-    c.run_until("the leader's question", |c| pings(c) > 0);
+    c.run_until("the leader's ping", |c| pings(c) > 0);
     let synced = |c: &Cluster| {
         c.sent
             .iter()
             .any(|(_, to, packet)| *to == here && matches!(packet, Packet::Sync { .. }))
     };
-    assert!(!synced(&c), "no quorum has answered yet");
+    assert!(!synced(&c), "no quorum has responded yet");
+
     let link = c.link(leader, other);
     c.input(
         leader,
@@ -286,7 +297,7 @@ fn learner_sync_waits_for_confirmation_when_idle() {
         }),
     );
     assert!(synced(&c), "this one and the leader are a quorum");
-    c.run_until("the answer", |c| c.got(here, conn).len() == 1);
+    c.run_until("the response", |c| c.got(here, conn).len() == 1);
 }
 
 /// A learner trusts a positive REVALIDATE, so none may follow a closeSession, even an uncommitted
@@ -301,7 +312,7 @@ fn closing_session_fails_revalidation() {
     c.sent.clear();
     c.send(here, old, 1, CLOSE, |_| {});
     let new = c.open(there, session, password);
-    c.run_until("both answers", |c| {
+    c.run_until("both responses", |c| {
         !c.got(here, old).is_empty() && !c.got(there, new).is_empty()
     });
     let valid = c.sent.iter().find_map(|(_, to, packet)| match packet {
@@ -321,6 +332,7 @@ fn every_forwarded_request_gets_a_transaction() {
     let session = c.servers[&here].conns[&conn].session;
     c.run_until("silence", Cluster::is_idle);
     c.sent.clear();
+
     let link = c.link(leader, here);
     let nonsense = |n: u8| Bytes::from(vec![n; 3]);
     // check (13), deleteContainer (20), a read and an unknown op; then a malformed multi and two
@@ -358,6 +370,7 @@ fn every_forwarded_request_gets_a_transaction() {
             }),
         );
     }
+
     let proposed: Vec<(SessionId, i32)> = c
         .sent
         .iter()
@@ -396,10 +409,12 @@ fn a_session_moves_between_servers_and_its_old_connection_is_refused() {
     };
     let (old, session, password) = c.session(here);
     assert_eq!(create(&mut c, here, old, "/e", EPHEMERAL).0, 0);
+
     let new = c.open(there, session, password);
     c.run_until("the session", |c| !c.got(there, new).is_empty());
     assert_eq!(c.take(there, new), [Got::Connected { session, password }]);
     assert_eq!(create(&mut c, there, new, "/f", EPHEMERAL).0, 0);
+
     c.send(here, old, 9, SET, |w| {
         SetDataRequest {
             path: "/e".into(),
@@ -426,7 +441,7 @@ fn old_connection_is_not_forwarded_after_reconnect() {
     assert_eq!(
         c.take(here, old),
         [Got::Closed],
-        "before the leader answers"
+        "before the leader responds"
     );
     c.send(here, old, 1, SET, |_| {});
     c.run_until("silence", Cluster::is_idle);
@@ -510,6 +525,7 @@ fn forwarded_sync_renews_its_session() {
             .0
     };
     let before = deadline(&c);
+
     c.now.monotonic = before - Millis(1);
     let request = Forwarded {
         session,
@@ -531,6 +547,7 @@ fn new_leader_keeps_acknowledged_writes_and_sessions() {
     let follower = followers(&c, leader)[0];
     let (conn, session, password) = c.session(follower);
     assert_eq!(create(&mut c, follower, conn, "/a", EPHEMERAL).0, 0);
+
     let before = c.now.monotonic;
     c.kill(leader);
     c.run_until("the connection's end", |c| {
@@ -544,6 +561,7 @@ fn new_leader_keeps_acknowledged_writes_and_sessions() {
         "no timer had to run out: {:?}",
         c.now.monotonic - before
     );
+
     let conn = c.open(follower, session, password);
     c.run_until("the session", |c| !c.got(follower, conn).is_empty());
     assert_eq!(
@@ -568,6 +586,7 @@ fn a_new_leader_gives_each_session_its_full_timeout() {
         let then = c.now.monotonic + Millis(ms);
         c.run_until("time", |c| c.now.monotonic >= then);
     };
+
     // 8 s of its 10 are over when another leader takes over.
     pass(&mut c, 8000);
     c.kill(leader);
@@ -577,6 +596,7 @@ fn a_new_leader_gives_each_session_its_full_timeout() {
     let is_there = |c: &Cluster| c.servers[&there].state.tree.node("/silent").is_some();
     pass(&mut c, 9000);
     assert!(is_there(&c), "its time has begun anew");
+
     pass(&mut c, 3000);
     assert!(!is_there(&c), "and ends");
 }
@@ -590,11 +610,13 @@ fn idle_new_leader_reports_last_zxid_of_previous_epoch() {
     let (error, last) = create(&mut c, follower, conn, "/a", 0);
     assert_eq!(error, 0);
     assert_eq!(sync(&mut c, follower, conn), 0);
+
     c.kill(leader);
     c.run_until("a new leader", |c| {
         c.leader().is_some_and(|id| id != leader)
     });
     let leader = c.leader().expect("there is one");
+
     let conn = c.open(leader, session, password);
     c.run_until("the session", |c| {
         c.servers[&leader].conns[&conn].session == session
@@ -618,7 +640,7 @@ fn idle_new_leader_accepts_any_zxid_of_earlier_epochs() {
     for (seen, is_taken) in [(Zxid(0x1_0000_0001), false), (Zxid(9), true)] {
         c.last_zxid_seen = seen;
         let conn = c.open(leader, SessionId::NONE, [0; 16]);
-        c.run_until("an answer", |c| !c.got(leader, conn).is_empty());
+        c.run_until("a response", |c| !c.got(leader, conn).is_empty());
         assert_eq!(c.take(leader, conn) != [Got::Closed], is_taken, "{seen}");
     }
 }
@@ -635,11 +657,13 @@ fn late_server_receives_the_whole_tree() {
     for n in 0..1000 {
         assert_eq!(create(&mut c, 1, conn, &format!("/n{n}"), 0).0, 0);
     }
+
     c.start(3);
     all_serve(&mut c);
     let late = c.client(3);
     assert_eq!(sync(&mut c, 3, late), 0);
     assert_eq!(exists(&mut c, 3, late, "/n999", false), 0);
+
     let digests: Vec<u64> = c.servers.values().map(|s| s.state.tree.digest()).collect();
     assert!(
         digests.iter().all(|digest| *digest == digests[0]),
@@ -657,6 +681,7 @@ fn learner_snapshot_waits_for_the_apply_backlog() {
     });
     let leader = c.leader().expect("one leads");
     let conn = c.client(leader);
+
     c.behind = Some(leader);
     // Far more than a leader keeps in memory for learners (`commitLogCount`, 500), and than it
     // applies at once.
@@ -670,6 +695,7 @@ fn learner_snapshot_waits_for_the_apply_backlog() {
         };
         c.send(leader, conn, n, CREATE, |w| request.write(w));
     }
+
     let committed = |c: &Cluster| {
         c.servers[&leader]
             .replica
@@ -680,6 +706,7 @@ fn learner_snapshot_waits_for_the_apply_backlog() {
     };
     let before = committed(&c);
     c.run_until("a commit of all", |c| committed(c).0 - before.0 == 2000);
+
     c.start(3);
     let is_waited_for = |c: &Cluster| {
         c.servers[&leader]
@@ -694,6 +721,7 @@ fn learner_snapshot_waits_for_the_apply_backlog() {
     c.run_until("a learner that waits for the snapshot", |c| {
         c.is_idle() && is_waited_for(c)
     });
+
     let closed = c.links_closed;
     c.behind = None;
     c.apply(leader);
@@ -715,6 +743,7 @@ fn config_node_holds_the_membership() {
             }
             .write(w)
         });
+
         assert_eq!(error, 0);
         let text = String::from_utf8_lossy(&body).into_owned();
         assert!(
@@ -735,6 +764,7 @@ fn without_a_quorum_read_only_clients_are_served_after_a_grace() {
         c.options.read_only_enabled = true;
         c.options.tick = Millis(tick);
         c.start(1);
+
         let before = c.now.monotonic;
         c.run_until("read-only service", |c| c.mode(1) == Mode::ReadOnly);
         assert_eq!(
@@ -742,6 +772,7 @@ fn without_a_quorum_read_only_clients_are_served_after_a_grace() {
             Millis(grace),
             "the longer of 2 s and a tick of {tick} ms"
         );
+
         let refused = c.open(1, SessionId::NONE, [0; 16]);
         assert_eq!(
             c.got(1, refused),
@@ -750,6 +781,7 @@ fn without_a_quorum_read_only_clients_are_served_after_a_grace() {
         );
         let reader = c.open_for(1, SessionId::NONE, [0; 16], true);
         assert!(matches!(c.take(1, reader)[..], [Got::Connected { .. }]));
+
         c.start(2);
         c.run_until("a leader", |c| {
             c.mode(1) == Mode::Follower && c.mode(2) == Mode::Leader
@@ -785,8 +817,10 @@ fn read_only_server_neither_resumes_nor_expires_global_sessions() {
         .expect("one leads");
     let alone = followers(&c, leader)[0];
     let (_, session, password) = c.session(alone);
+
     (1..=3).filter(|id| *id != alone).for_each(|id| c.kill(id));
     c.run_until("read-only service", |c| c.mode(alone) == Mode::ReadOnly);
+
     let resumed = c.open_for(alone, session, password, true);
     assert_eq!(
         c.got(alone, resumed),
@@ -807,11 +841,13 @@ fn member_reuses_no_session_id_after_clock_steps_back() {
         .iter()
         .map(|conn| c.servers[&follower].conns[conn].session)
         .collect();
+
     // It restarts with an empty disk, and learns of its sessions only from the leader.
     c.kill(follower);
     c.now.wall = Millis(c.now.wall.0 - 3_600_000);
     c.start(follower);
     all_serve(&mut c);
+
     let conn = c.client(follower);
     let after = c.servers[&follower].conns[&conn].session;
     assert!(

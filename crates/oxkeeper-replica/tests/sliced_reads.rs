@@ -110,11 +110,13 @@ fn compare(op: OpCode, churns: bool, write: impl FnOnce(&mut Writer)) -> usize {
         op,
         body: &body,
     };
+
     let (mut server, conn) = populated();
     let atomic = with_context(&mut server, conn, usize::MAX, |state, cx| {
         state.read_within(cx, request, &mut expected)
     });
     let watches = server.watches.borrow().count();
+
     for work_max in [1, 300, 1500] {
         let (mut server, conn) = populated();
         let mut out = Vec::new();
@@ -125,12 +127,14 @@ fn compare(op: OpCode, churns: bool, write: impl FnOnce(&mut Writer)) -> usize {
             attempt.is_none() && out.is_empty() && server.watches.borrow().count() == 0,
             "a refusal has no effect"
         );
+
         let mut read = with_context(&mut server, conn, work_max, |state, cx| {
             SlicedRead::begin(state, cx, request)
         });
         let view = server.state.tree.view_id();
         let has_watches = server.watches.borrow().count() == watches;
         server.state.tree.keep_views(&[view]);
+
         for step in 0.. {
             if churns {
                 churn(&mut server, conn, step);
@@ -150,6 +154,7 @@ fn compare(op: OpCode, churns: bool, write: impl FnOnce(&mut Writer)) -> usize {
                 Slice::ViewLost => panic!("the view was kept"),
             }
         }
+
         assert!(if churns {
             has_watches
         } else {
@@ -227,6 +232,7 @@ fn set_watches_restores_every_list() {
         persistent: paths(50..52),
         recursive: paths(3..4),
     };
+
     assert!(compare(OpCode::SetWatches2, false, |w| request.write(w)) > 20);
     let truncated = |w: &mut Writer| {
         request.write(w);

@@ -69,9 +69,11 @@ fn write_response_waits_for_disk_sync() {
     let mut s = server();
     let conn = s.client();
     s.auto_sync = false;
+
     send_create(&mut s, conn, 1, "/a");
     assert_eq!(s.got(conn), []);
     assert!(s.state.tree.node("/a").is_none(), "nor can anybody see it");
+
     s.sync_disk();
     assert!(matches!(
         s.got(conn)[..],
@@ -81,6 +83,7 @@ fn write_response_waits_for_disk_sync() {
             ..
         }]
     ));
+
     let late = s.client();
     assert_eq!(s.got(late), [], "a session is a transaction, too");
     s.sync_disk();
@@ -92,11 +95,13 @@ fn replies_come_in_the_order_of_the_requests_and_a_refused_write_takes_a_zxid() 
     let mut s = server();
     let conn = s.client();
     s.auto_sync = false;
+
     for (xid, path) in [(1, "/a"), (2, "/a"), (3, "/b")] {
         send_create(&mut s, conn, xid, path);
     }
     s.send(conn, 4, SYNC, |w| w.string("/anywhere"));
     s.sync_disk();
+
     let seen: Vec<_> = s
         .got(conn)
         .into_iter()
@@ -116,6 +121,7 @@ fn watch_event_precedes_the_write_response() {
     let conn = s.client();
     create(&mut s, conn, "/a", 0);
     exists(&mut s, conn, "/a", true);
+
     s.send(conn, 5, SET, |w| {
         SetDataRequest {
             path: "/a".into(),
@@ -124,6 +130,7 @@ fn watch_event_precedes_the_write_response() {
         }
         .write(w)
     });
+
     match &s.got(conn)[..] {
         [
             Got::Event {
@@ -151,6 +158,7 @@ fn session_close_deletes_ephemerals_and_disconnects() {
     let other = s.client();
     create(&mut s, owner, "/e", 1);
     exists(&mut s, other, "/e", true);
+
     s.send(owner, 9, CLOSE, |_| {});
     assert!(matches!(
         s.got(owner)[..],
@@ -195,11 +203,13 @@ fn only_idle_sessions_expire() {
     let silent = s.client();
     let heard = s.client();
     create(&mut s, silent, "/e", 1);
+
     for _ in 0..6 {
         s.advance(2000);
         let session = s.session(heard);
         s.input(oxkeeper_replica::Event::Touched(vec![session]));
     }
+
     assert_eq!(s.got(silent).last(), Some(&Got::Closed));
     assert_eq!(s.got(heard), []);
     assert!(s.state.tree.node("/e").is_none());
@@ -242,6 +252,7 @@ fn a_session_moves_to_a_new_connection_with_its_password() {
         panic!("not connected")
     };
     create(&mut s, first, "/e", 1);
+
     let second = s.open(session, password, 4000);
     assert_eq!(
         s.got(second),
@@ -271,6 +282,7 @@ fn resumed_connection_gets_its_response_but_waits_for_the_sessions_write() {
     else {
         panic!("not connected")
     };
+
     s.auto_sync = false;
     send_create(&mut s, first, 1, "/mine");
     let second = s.open(session, password, 10_000);
@@ -282,8 +294,10 @@ fn resumed_connection_gets_its_response_but_waits_for_the_sessions_write() {
             timeout_ms: 10_000
         }]
     );
+
     s.advance(30_000);
     assert_eq!(s.session(second), SessionId::NONE, "its requests wait");
+
     s.sync_disk();
     assert_eq!((s.session(second), s.got(second)), (session, Vec::new()));
     assert_eq!(exists(&mut s, second, "/mine", false), 0);
@@ -323,11 +337,13 @@ fn a_sync_that_is_refused_overtakes_no_write() {
     let mut s = server();
     let conn = s.client();
     s.auto_sync = false;
+
     send_create(&mut s, conn, 1, "/before");
     s.advance(60_000);
     send_create(&mut s, conn, 2, "/after");
     s.send(conn, 3, SYNC, |w| w.string("/"));
     assert_eq!(s.got(conn), [], "nothing is on disk yet");
+
     s.sync_disk();
     let expired = Got::Reply {
         xid: 3,
@@ -352,6 +368,7 @@ fn closing_or_unknown_session_cannot_be_resumed() {
     else {
         panic!("not connected")
     };
+
     s.auto_sync = false;
     s.send(conn, 1, CLOSE, |_| {});
     let refused = Got::Connected {
@@ -361,6 +378,7 @@ fn closing_or_unknown_session_cannot_be_resumed() {
     };
     let closing = s.open(session, password, 10_000);
     assert_eq!(s.got(closing), [refused.clone(), Got::Closed]);
+
     s.sync_disk();
     let closed = s.open(session, password, 10_000);
     assert_eq!(s.got(closed), [refused, Got::Closed]);
@@ -446,6 +464,7 @@ fn the_reaper_keeps_a_pause_between_its_deletes() {
             .filter(|p| s.state.tree.node(p).is_some())
             .count()
     };
+
     s.advance(60_000);
     assert_eq!(left(&s), 2);
     s.advance(999);
@@ -479,6 +498,7 @@ fn ttl_restarts_on_set_data_but_not_on_child_changes() {
     let (mut s, conn) = with_reaper(Options::default());
     create_ttl(&mut s, conn, "/written", 90_000);
     create_ttl(&mut s, conn, "/parent", 90_000);
+
     s.advance(60_000);
     s.call(conn, SET, |w| {
         SetDataRequest {
@@ -489,6 +509,7 @@ fn ttl_restarts_on_set_data_but_not_on_child_changes() {
         .write(w)
     });
     use_container(&mut s, conn, "/parent");
+
     s.advance(60_000);
     let left = |s: &Server| ["/written", "/parent"].map(|p| s.state.tree.node(p).is_some());
     assert_eq!(left(&s), [true, false]);
@@ -525,6 +546,7 @@ fn malformed_read_fails_without_disconnecting() {
             .0,
         0
     );
+
     assert_eq!(exists(&mut s, conn, "/a\0", false), -8);
     for path in ["a", "/a/", "//"] {
         assert_eq!(exists(&mut s, conn, path, false), -101, "{path}");
@@ -557,12 +579,14 @@ fn get_acl_masks_hashes_without_admin() {
         flags: 0,
     };
     assert_eq!(s.call(conn, CREATE, |w| request.write(w)).0, 0);
+
     let got = |s: &mut Server| {
         let (error, _, body) = s.call(conn, GET_ACL, |w| w.string("/a"));
         assert_eq!(error, 0);
         read_acl_list(&mut Reader::unbounded(&body)).unwrap()
     };
     assert_eq!(got(&mut s), Some(list("ann:x")));
+
     s.set_auth(conn, vec![Id::new("digest", "ann:hash")]);
     assert_eq!(got(&mut s), Some(list("ann:hash")));
 }
@@ -579,6 +603,7 @@ fn exists_needs_read_permission() {
         flags: 0,
     };
     assert_eq!(s.call(conn, CREATE, |w| request.write(w)).0, 0);
+
     assert_eq!(
         (
             exists(&mut s, conn, "/a", false),
@@ -586,6 +611,7 @@ fn exists_needs_read_permission() {
         ),
         (-102, -101)
     );
+
     s.set_auth(conn, vec![Id::new("digest", "ann:hash")]);
     assert_eq!(exists(&mut s, conn, "/a", false), 0);
 }
@@ -598,6 +624,7 @@ fn get_ephemerals_filters_by_string_prefix() {
     for (conn, path) in [(conn, "/ab"), (conn, "/b"), (other, "/ac")] {
         assert_eq!(create(&mut s, conn, path, 1), 0);
     }
+
     for (prefix, expected) in [
         ("", &["/ab", "/b"][..]),
         (" ", &["/ab", "/b"]),
@@ -622,6 +649,7 @@ fn set_watches_events_precede_its_response() {
     let conn = s.client();
     create(&mut s, conn, "/a", 0);
     s.got(conn);
+
     s.send(conn, -8, SET_WATCHES, |w| {
         w.long(0);
         w.int(1);
@@ -629,6 +657,7 @@ fn set_watches_events_precede_its_response() {
         w.int(0);
         w.int(0);
     });
+
     let [
         Got::Event {
             zxid: -1,
@@ -700,6 +729,7 @@ fn null_path_sets_no_watch_and_ends_multi_read() {
             "{op}: there is no such type"
         );
     }
+
     let (error, _, body) = s.call(conn, 22, |w| {
         w.int(GET);
         w.boolean(false);

@@ -39,6 +39,7 @@ fn fill(name: &str, conns: u64, paths: u64, shared: bool) -> WatchTable {
     let before = resident_bytes();
     let mut table = table(conns);
     let mut text = String::new();
+
     let start = Instant::now();
     for conn in 0..conns {
         for n in 0..paths {
@@ -49,6 +50,7 @@ fn fill(name: &str, conns: u64, paths: u64, shared: bool) -> WatchTable {
         }
     }
     let elapsed = start.elapsed();
+
     let megabytes = resident_bytes().saturating_sub(before) as f64 / 1e6;
     println!(
         "{name}: {} watches, {megabytes:.1} MB, {:.0} ns per add",
@@ -104,25 +106,28 @@ fn a_million_paths_with_one_watcher_each() {
         nanos(start.elapsed(), 1_000_000)
     );
     drop(table);
+
     let mut table = fill(
         "100 connections x 10,000 paths of their own",
         100,
         10_000,
         false,
     );
+
     let missed = changes(
         1_000_000,
         |n| format!("/services/group-{:03}/none-{n:010}", n % 100),
         ChangeKind::DataChanged,
     );
-    fire("nobody watches these paths", &mut table, &missed);
+    fire("unwatched paths", &mut table, &missed);
     table.add(ConnId(0), "/elsewhere", PersistentRecursive);
     fire(
-        "nobody does, and there is a recursive watch",
+        "unwatched paths, with a recursive watch elsewhere",
         &mut table,
         &missed,
     );
     drop(missed);
+
     fire(
         "all",
         &mut table,
@@ -159,6 +164,7 @@ fn one_path_with_a_hundred_thousand_watchers() {
     let mut table = fill("100,000 connections x 1 path", 100_000, 1, true);
     let shape = |n: u64| format!("/services/group-{:03}/node-{n:010}", n % 100);
     fire("all", &mut table, &changes(1, shape, ChangeKind::Deleted));
+
     for conn in 0..100_000 {
         table.add(ConnId(conn), "/again", Persistent);
     }
@@ -170,6 +176,7 @@ fn one_path_with_a_hundred_thousand_watchers() {
         "close: {:.0} ns per connection",
         nanos(start.elapsed(), 100_000)
     );
+
     open(&mut table, ConnId(11));
     table.close(ConnId(11));
     fire(

@@ -107,6 +107,7 @@ fn unknown_schemes_fail() {
         try_auth(&options, "ip", b"x"),
         (AuthVerdict::Accepted, vec![Id::new("ip", "10.1.2.3")])
     );
+
     options.auth.digest_enabled = false;
     assert_eq!(try_auth(&options, "digest", b"a:b").0, AuthVerdict::Failed);
 }
@@ -119,6 +120,7 @@ fn client_of_another_ensemble_is_closed_without_response() {
         AuthVerdict::Failed,
         "the scheme is not known"
     );
+
     options.auth.ensemble_enabled = true;
     for name in [&b""[..], b"any"] {
         assert_eq!(
@@ -127,6 +129,7 @@ fn client_of_another_ensemble_is_closed_without_response() {
             "no ensemble name is configured"
         );
     }
+
     options.auth.ensemble_names = vec!["one".into(), "two".into()];
     assert_eq!(
         try_auth(&options, "ensemble", b"two"),
@@ -147,6 +150,7 @@ fn certificates_and_sasl_names_become_ids() {
     let mut options = options();
     options.auth.x509_super_user = Some("CN=root".into());
     options.auth.sasl_super_users = vec!["admin".into()];
+
     let mut ids = vec![];
     add_x509_ids(&options.auth, "CN=a", &mut ids);
     add_sasl_ids(&options.auth, "bob", &mut ids);
@@ -155,12 +159,14 @@ fn certificates_and_sasl_names_become_ids() {
         authenticate(&options.auth, Some("x509"), None, peer(), &mut ids),
         AuthVerdict::Accepted
     );
+
     let mut ids = vec![];
     add_x509_ids(&options.auth, "CN=root", &mut ids);
     assert_eq!(
         ids,
         [Id::new("super", "CN=root"), Id::new("x509", "CN=root")]
     );
+
     let mut ids = vec![];
     add_sasl_ids(&options.auth, "admin", &mut ids);
     assert_eq!(ids, [Id::new("sasl", "admin"), Id::new("super", "")]);
@@ -295,6 +301,7 @@ fn x509_ids_are_distinguished_names() {
     ] {
         assert!(Scheme::X509.is_valid(id), "{id:?}");
     }
+
     for id in [
         "CN=a,",
         "XX=a",
@@ -343,6 +350,7 @@ fn acl_grants_by_permission_scheme_and_id() {
         Perms::ALL,
     ];
     assert_eq!(bits.map(|perms| perms.0), [1, 2, 4, 8, 16, 31]);
+
     let options = options();
     let guarded = [
         Acl::new(Perms::READ, Id::anyone()),
@@ -352,6 +360,7 @@ fn acl_grants_by_permission_scheme_and_id() {
         ),
     ];
     let anonymous = [ip_id(peer())];
+
     assert!(allowed(&options, Some(&guarded), Perms::READ, &anonymous));
     assert!(!allowed(&options, Some(&guarded), Perms::WRITE, &anonymous));
     assert!(allowed(
@@ -427,6 +436,7 @@ fn fixup_deduplicates_and_expands_auth_entries() {
         Id::new("super", ""),
     ];
     let fix = |list: Vec<Acl>| fixup_acl(&options, &caller, Some(list));
+
     assert_eq!(fix(open_acl()), Ok(open_acl()));
     assert_eq!(
         fix(vec![acl("digest", "u:p"), acl("digest", "u:p")]),
@@ -455,6 +465,7 @@ fn invalid_acls_are_rejected() {
         fixup_acl(&options, &caller, Some(vec![])),
         Err(ErrorCode::InvalidAcl)
     );
+
     for (scheme, id) in [
         ("world", "bob"),
         ("auth", ""),
@@ -542,11 +553,13 @@ fn session_ids_skip_known_sessions_of_the_same_server() {
     let jumps = |from: SessionId, to: SessionId| {
         (from.0 + 1..from.0 + (2 << 32)).contains(&to.0) && to.0 >> 32 > from.0 >> 32
     };
+
     let skipped = ids(&[ahead, of(4, 0xff_ffff_ffff_ffff), SessionId(-1), of(3, 7)]).take();
     assert!(
         jumps(ahead, skipped),
         "{skipped}: IDs just after {ahead} may belong to ended sessions"
     );
+
     let later = SessionIds::new(
         now + Millis(1),
         0,
@@ -564,11 +577,13 @@ fn session_ids_skip_known_sessions_of_the_same_server() {
         first,
         "the last id of the range has none above it"
     );
+
     let mut passed = ids(&[]);
     passed.pass(first);
     let next = passed.take();
     assert!(jumps(first, next));
     assert_eq!(passed.take(), SessionId(next.0 + 1));
+
     // A server above 127 has negative ids.
     let mut high = SessionIds::new(
         now,
@@ -594,6 +609,7 @@ fn passwords_match_zookeeper() {
         "only 48 bits count"
     );
     assert_eq!(password(-5), 0xd47144b5e45e45c49c3b7fdcd66257ba);
+
     assert!(is_session_password(
         SessionId(7),
         &session_password(SessionId(7))
@@ -623,6 +639,7 @@ fn the_identities_of_a_connection_are_bounded() {
             &mut ids,
         )
     };
+
     assert_eq!(add(&"u".repeat(500_000)), AuthVerdict::Failed);
     let accepted = (0..1000)
         .take_while(|n| add(&format!("user{n:03}")) == AuthVerdict::Accepted)

@@ -122,6 +122,7 @@ impl World {
             &mut changes,
         );
         assert!(!applied.is_refused(), "{applied:?}");
+
         let mut out = Outputs::default();
         self.fired = self.table.trigger(&self.options, &changes, &mut out);
         assert_eq!(self.fired.events as usize, out.deliveries.len());
@@ -168,6 +169,7 @@ impl World {
         let options = &self.options;
         let may_read =
             |acl: Option<&[Acl]>, ids: &[Id]| auth::allowed(options, acl, Perms::READ, ids);
+
         let mut out = Vec::new();
         let fired = restore(
             &self.tree,
@@ -177,6 +179,7 @@ impl World {
             &may_read,
             &mut out,
         );
+
         let events = events(&out);
         assert_eq!(
             (fired.events, fired.bytes),

@@ -180,7 +180,7 @@ impl Cluster {
     }
 
     /// Optionally starts it degraded.
-    pub(crate) fn start_as(&mut self, id: i64, is_wounded: bool) {
+    pub(crate) fn start_as(&mut self, id: i64, is_degraded: bool) {
         let options = Options {
             server: ServerId(id),
             ..self.options.clone()
@@ -193,23 +193,26 @@ impl Cluster {
         let mut state = State {
             tree: Tree::new(tree),
         };
-        let last_logged = if is_wounded { Zxid::NONE } else { Zxid::ZERO };
+        let last_logged = if is_degraded { Zxid::NONE } else { Zxid::ZERO };
         state.tree.set_last_processed(last_logged);
+
         let mut zab = ZabSettings::new(ServerId(id), self.ensemble.clone());
         zab.tick = options.tick;
         zab.reconfig_enabled = options.reconfig_enabled;
         zab.sync_limit = self.sync_limit;
         zab.observer_master_bytes = self.observer_masters.then_some(0);
+
         let durable = Durable {
             accepted_epoch: Epoch(0),
             current_epoch: Epoch(0),
             last_logged,
-            is_wounded,
+            is_wounded: is_degraded,
             recent: Vec::new(),
             recent_after: last_logged,
         };
         let mut recovered = Recovered::default();
         recovered.durable = Some(durable);
+
         let mut settings = ReplicaSettings::new(options);
         settings.zab = Some(zab);
         settings.local_sessions = self.local_sessions.is_some();
@@ -226,11 +229,13 @@ impl Cluster {
             received: None,
             announced: None,
         };
+
         let mut out = Effects::default();
         server
             .replica
             .handle(&server.state, self.now, Event::Start, &mut out);
         self.servers.insert(id, server);
+
         for other in self.up_servers().into_iter().filter(|other| *other != id) {
             for (at, peer) in [(id, other), (other, id)] {
                 let link = ZabEvent::ElectionLink {
@@ -382,6 +387,7 @@ impl Cluster {
         if let (Queued::Event(Event::Persisted(_)), Some(stalled)) = (&event, &mut self.stalled) {
             return stalled.push((id, event));
         }
+
         match event {
             Queued::Event(input) => {
                 if let Event::Peer(ZabEvent::Packet {
@@ -468,11 +474,13 @@ impl Cluster {
             .signals
             .finished_commands
             .extend(signals.finished_commands);
+
         for delivery in &out.deliveries {
             if let Some(conn) = server.conns.get_mut(&delivery.conn) {
                 conn.receive(&out.frames[delivery.range.clone()]);
             }
         }
+
         let mut through = None;
         for persist in out.persist {
             let done = match persist {
@@ -495,6 +503,7 @@ impl Cluster {
                 Persist::CurrentEpoch(epoch) => Persisted::CurrentEpoch(epoch),
                 Persist::Healed => Persisted::Healed,
             };
+
             if let Some(through) = through.take() {
                 self.events.push_back((
                     id,
@@ -510,9 +519,11 @@ impl Cluster {
                 Queued::Event(Event::Persisted(Persisted::Log { through })),
             ));
         }
+
         for control in out.controls {
             self.control(id, control);
         }
+
         // As the I/O layer does.
         out.peers.sort_by_key(
             |peer| matches!(peer, PeerOutput::Send { link, .. } if out.last.contains(link)),
@@ -547,6 +558,21 @@ impl Cluster {
         }
     }
 
+    /// The bits of the protocol version that remain in a handshake from `id` to `recipient`.
+    fn capability_mask(&self, id: i64, recipient: Option<i64>) -> i32 {
+        let is_involved = |server: &i64| *server == id || Some(*server) == recipient;
+
+        if self.legacy.contains(&id) {
+            LEARNER_PROTOCOL
+        } else if recipient.is_some_and(|to| self.legacy.contains(&to)) {
+            !(LEASES | SESSION_LEASES.bits())
+        } else if self.previous_release.iter().any(is_involved) {
+            !SESSION_LEASES.bits()
+        } else {
+            !0
+        }
+    }
+
     fn peer(&mut self, id: i64, output: PeerOutput) {
         let me = ServerId(id);
         let recipient = match &output {
@@ -556,6 +582,7 @@ impl Cluster {
             PeerOutput::Send { link, .. } => self.links.get(link).map(|(other, _)| *other),
             _ => None,
         };
+
         match output {
             _ if recipient.is_some_and(|to| self.partitioned.contains(&(id, to))) => {}
             PeerOutput::DialLeader { leader } if self.refused.contains(&(id, leader.0)) => {
@@ -578,6 +605,7 @@ impl Cluster {
                 self.links.insert(there, (id, here));
                 self.owners.insert(here, id);
                 self.owners.insert(there, leader.0);
+
                 let connected = Event::Peer(ZabEvent::LearnerConnected { link: there });
                 self.events.push_back((leader.0, Queued::Event(connected)));
                 let connected = Event::Peer(ZabEvent::LeaderConnected { link: here });
@@ -608,21 +636,9 @@ impl Cluster {
                     protocol_version, ..
                 } = &mut packet
                 {
-                    *protocol_version &= match () {
-                        () if self.legacy.contains(&id) => LEARNER_PROTOCOL,
-                        () if recipient.is_some_and(|to| self.legacy.contains(&to)) => {
-                            !(LEASES | SESSION_LEASES.bits())
-                        }
-                        () if self
-                            .previous_release
-                            .iter()
-                            .any(|old| *old == id || Some(*old) == recipient) =>
-                        {
-                            !SESSION_LEASES.bits()
-                        }
-                        () => !0,
-                    };
+                    *protocol_version &= self.capability_mask(id, recipient);
                 }
+
                 let is_withheld = self.legacy.contains(&id) && is_transfer_packet(&packet);
                 if let Some((other, there)) = self.links.get(&link).filter(|_| !is_withheld) {
                     self.sent.push((id, *other, packet.clone()));
@@ -690,6 +706,7 @@ impl Cluster {
             .expect("it runs")
             .conns
             .insert(conn, client);
+
         let request = ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: self.last_zxid_seen,
@@ -727,6 +744,7 @@ impl Cluster {
     ) {
         let mut bytes = Vec::new();
         body(&mut Writer::new(&mut bytes));
+
         let server = self.servers.get_mut(&id).expect("it runs");
         let session = server.conns[&conn].session;
         match route(op) {
@@ -763,7 +781,7 @@ impl Cluster {
                 );
                 server.conns.get_mut(&conn).expect("known").receive(&out);
             }
-            other => panic!("{other:?} is the edge's"),
+            other => panic!("{other:?} is handled by the I/O layer"),
         }
     }
 
@@ -777,8 +795,8 @@ impl Cluster {
     ) -> (i32, i64, Vec<u8>) {
         self.take(id, conn);
         self.send(id, conn, 77, op, body);
-        let answered = |got: &Got| matches!(got, Got::Frame { xid: 77, .. } | Got::Closed);
-        self.run_until("a reply", |c| c.got(id, conn).iter().any(answered));
+        let is_response = |got: &Got| matches!(got, Got::Frame { xid: 77, .. } | Got::Closed);
+        self.run_until("a reply", |c| c.got(id, conn).iter().any(is_response));
         match self.take(id, conn).pop() {
             Some(Got::Frame {
                 zxid, error, body, ..
@@ -846,6 +864,7 @@ impl Conn {
                 });
                 continue;
             }
+
             let header = ReplyHeader::read(&mut r).expect("a reply");
             let body = r.remaining().to_vec();
             self.got.push(Got::Frame {

@@ -79,6 +79,7 @@ impl Server {
             monotonic: Millis(1_000_000),
             wall: Millis(1_700_000_000_000),
         };
+
         Server {
             replica: Replica::with_settings(
                 ReplicaSettings::new(options.clone()),
@@ -144,11 +145,13 @@ impl Server {
                 self.unsynced = Some(zxid);
             }
         }
+
         for delivery in &out.deliveries {
             if let Some(conn) = self.conns.get_mut(&delivery.conn) {
                 conn.receive(&out.frames[delivery.range.clone()]);
             }
         }
+
         for control in out.controls {
             match control {
                 Control::Established { conn, session, .. } => {
@@ -207,6 +210,7 @@ impl Server {
                 got: Vec::new(),
             },
         );
+
         let request = ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: Zxid::ZERO,
@@ -255,6 +259,7 @@ impl Server {
     pub(crate) fn send(&mut self, conn: ConnId, xid: i32, op: i32, body: impl FnOnce(&mut Writer)) {
         let mut bytes = Vec::new();
         body(&mut Writer::new(&mut bytes));
+
         let c = &self.conns[&conn];
         match route(op) {
             Route::Submit(op) => {
@@ -289,7 +294,7 @@ impl Server {
                 );
                 self.conns.get_mut(&conn).unwrap().receive(&out);
             }
-            other => panic!("{other:?} is the edge's"),
+            other => panic!("{other:?} is handled by the I/O layer"),
         }
     }
 
@@ -339,6 +344,7 @@ impl Conn {
                 });
                 continue;
             }
+
             let header = ReplyHeader::read(&mut r).unwrap();
             self.got.push(if header.xid == Xid(-1) {
                 let event = WatcherEvent::read(&mut r).unwrap();

@@ -164,6 +164,7 @@ impl World {
         zab.tick = options.tick;
         zab.commit_log_count = usize::from(script.below(4));
         zab.reconfig_enabled = script.below(2) == 0;
+
         let durable = Durable {
             accepted_epoch: Epoch(1),
             current_epoch: Epoch(1),
@@ -179,11 +180,13 @@ impl World {
         let state = State {
             tree: tree(&options),
         };
+
         let mut recovered = Recovered::default();
         recovered.durable = Some(durable);
         let mut settings = ReplicaSettings::new(options);
         settings.zab = Some(zab);
         let replica = Replica::with_settings(settings, recovered, &state, now);
+
         let mut world = World {
             replica,
             state,
@@ -201,6 +204,7 @@ impl World {
             clients: Vec::new(),
             xid: 0,
         };
+
         let mut out = Effects::default();
         world
             .replica
@@ -260,6 +264,7 @@ impl World {
             });
             self.disk.push_back((request, tree));
         }
+
         for control in out.controls {
             match control {
                 Control::Established { conn, session, .. } => {
@@ -279,6 +284,7 @@ impl World {
                 Control::Serve { .. } => {}
             }
         }
+
         for peer in out.peers {
             match peer {
                 PeerOutput::CloseLink { link, .. } => self.forget(link),
@@ -384,6 +390,7 @@ impl World {
                 config.to_string()
             }),
         };
+
         let from = script.server();
         self.peer(ZabEvent::Notification { from, notification });
     }
@@ -393,6 +400,7 @@ impl World {
         let zab = self.zab();
         let us = script.below(2) == 0 && zab.me == ServerId(1);
         let leader = if us { zab.me } else { ServerId(3) };
+
         for from in [2, 3].map(ServerId) {
             let state = match (us, from == leader) {
                 (true, _) => PeerState::Looking,
@@ -417,6 +425,7 @@ impl World {
             };
             self.peer(ZabEvent::Notification { from, notification });
         }
+
         self.pass(200);
     }
 
@@ -451,6 +460,7 @@ impl World {
             },
         );
         self.work(usize::MAX);
+
         let last = self.zab().last_logged;
         match script.below(4) {
             0 => {
@@ -473,6 +483,7 @@ impl World {
         if script.below(3) == 0 {
             return;
         }
+
         self.work(usize::MAX);
         self.packet(
             link,
@@ -504,6 +515,7 @@ impl World {
     fn learner_connects(&mut self, script: &mut Script) {
         let link = self.open();
         self.peer(ZabEvent::LearnerConnected { link });
+
         let info = LearnerInfo {
             server: (script.below(16) != 0).then(|| script.server()),
             protocol_version: script.number(i64::from(LEARNER_PROTOCOL)) as i32,
@@ -522,6 +534,7 @@ impl World {
                 info,
             }
         };
+
         self.packet(link, hello);
     }
 
@@ -530,6 +543,7 @@ impl World {
         let Some(link) = self.some_link(script) else {
             return;
         };
+
         self.work(usize::MAX);
         let zab = self.zab();
         let current_epoch = (script.below(8) != 0).then(|| script.epoch(zab.current_epoch));
@@ -547,6 +561,7 @@ impl World {
                 kept,
             }),
         );
+
         self.work(usize::MAX);
         let epoch = self.next_epoch();
         if script.below(8) == 0 {
@@ -601,6 +616,7 @@ impl World {
         } else {
             Zxid::new(epoch, 1)
         };
+
         match script.below(22) {
             0..=3 => {
                 let zxid = script.zxid(next);
@@ -698,6 +714,7 @@ impl World {
             1 => path_body("/a"),
             _ => (0..length).map(|_| script.byte()).collect(),
         };
+
         let session = self.session(script);
         let xid = Xid(script.number(i64::from(self.xid)) as i32);
         Packet::Request {
@@ -724,6 +741,7 @@ impl World {
             .choose(&["/a", "/b", "/a/b", "/", "", "a", "/zookeeper"])
             .to_string();
         let data = Some(Bytes::from_static(b"x"));
+
         let txn = match script.below(8) {
             0 | 1 => Txn::Create {
                 op: OpCode::Create,
@@ -760,6 +778,7 @@ impl World {
                     .into();
             }
         };
+
         let mut bytes = Vec::new();
         TxnEntry {
             header,

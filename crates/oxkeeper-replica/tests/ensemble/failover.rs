@@ -77,7 +77,8 @@ fn each_write_happens_once_wherever_the_crash_falls() {
     for (local_sessions, observer_masters) in [(None, false), (Some(true), false), (None, true)] {
         for events in 0..70 {
             let (mut c, leader) = keeping(3, 1, |c, _| {
-                (c.local_sessions, c.observer_masters) = (local_sessions, observer_masters)
+                c.local_sessions = local_sessions;
+                c.observer_masters = observer_masters;
             });
             let clients: Vec<_> = followers(&c, leader)
                 .into_iter()
@@ -87,6 +88,7 @@ fn each_write_happens_once_wherever_the_crash_falls() {
             watchers
                 .iter()
                 .for_each(|&(id, conn)| assert_eq!(exists(&mut c, id, conn, "/", true), 0));
+
             for &(id, conn) in &clients {
                 write(&mut c, id, conn, 1);
                 c.send(id, conn, 2, SYNC, |w| w.string("/"));
@@ -103,6 +105,7 @@ fn each_write_happens_once_wherever_the_crash_falls() {
                     .write(w)
                 });
             }
+
             deliver(&mut c, events);
             c.kill(leader);
             for &(id, conn) in &clients {
@@ -113,6 +116,7 @@ fn each_write_happens_once_wherever_the_crash_falls() {
                     "after {events} events"
                 );
             }
+
             watchers.iter().for_each(|&(id, conn)| {
                 assert_eq!(xids(&mut c, id, conn, 1), [-1], "one watch event")
             });
@@ -127,13 +131,16 @@ fn handshakes_and_closes_in_flight_complete() {
         for events in 0..40 {
             let (mut c, leader) = keeping(3, 0, |c, _| c.local_sessions = local_sessions);
             let id = followers(&c, leader)[events % 2];
-            let ((_, session, password), closing) = (c.session(id), c.client(id));
+            let (_, session, password) = c.session(id);
+            let closing = c.client(id);
             let resumed = c.open(id, session, password);
             let new = c.open(id, SessionId::NONE, [0; 16]);
             write(&mut c, id, closing, 1);
             c.send(id, closing, 2, CLOSE, |_| {});
+
             deliver(&mut c, events / 2);
             c.kill(leader);
+
             c.run_until("the close", |c| c.got(id, closing).contains(&Got::Closed));
             let got = c.got(id, closing);
             assert!(
@@ -174,14 +181,17 @@ fn write_on_an_abandoned_connection_is_not_replayed() {
         let new = if moves_to_leader { leader } else { other };
         let (stale, session, password) = c.session(old);
         c.run_until("delivery", Cluster::is_idle);
+
         c.frozen = Some(old);
         let current = c.open(new, session, password);
         c.run_until("the handshake", |c| {
             !c.got(new, current).is_empty() && c.is_idle()
         });
+
         c.frozen = None;
         c.kill(leader);
         write(&mut c, old, stale, 1);
+
         assert_eq!(writes(&mut c, old), 0);
         assert_eq!(c.got(old, stale), [Got::Closed]);
         if !moves_to_leader {
@@ -211,6 +221,7 @@ fn connections_survive_the_loss_of_the_next_leader() {
         let (mut c, leader) = keeping(5, 0, |_, _| {});
         let conn = c.client(1);
         write(&mut c, 1, conn, 1);
+
         c.kill(leader);
         let is_chosen = |c: &Cluster| {
             c.servers[&1]
@@ -228,6 +239,7 @@ fn connections_survive_the_loss_of_the_next_leader() {
             .leader
             .unwrap()
             .0;
+
         deliver(&mut c, events);
         c.kill(candidate);
         assert_eq!(xids(&mut c, 1, conn, 1), [1], "after {events} events");
@@ -258,6 +270,7 @@ fn follower_resumes_under_the_same_leader_but_an_observer_does_not() {
         let (mut c, leader) = keeping(3, 1, |_, _| {});
         let conn = c.client(1);
         let observed = c.client(4);
+
         write(&mut c, 1, conn, 1);
         deliver(&mut c, events);
         c.cut(1, leader);
@@ -266,6 +279,7 @@ fn follower_resumes_under_the_same_leader_but_an_observer_does_not() {
             (xids(&mut c, 1, conn, 2), writes(&mut c, 1)),
             (vec![1, 2], 2)
         );
+
         c.cut(4, leader);
         assert_eq!(
             close_reason(&mut c, 4, observed),
@@ -322,10 +336,12 @@ fn hold_ends_early_if_the_leader_can_be_neither_reached_nor_replaced() {
         },
         |c| [2, 3].into_iter().for_each(|id| c.kill(id)),
     ];
+
     for (n, fault) in faults.into_iter().enumerate() {
         let (mut c, _) = keeping(3, 0, |_, _| {});
         let conn = c.client(1);
         c.run_until("delivery", Cluster::is_idle);
+
         fault(&mut c);
         let lost_at = c.now.monotonic;
         assert_eq!(close_reason(&mut c, 1, conn), DisconnectReason::Timeout);
@@ -338,10 +354,12 @@ fn membership_that_changes_without_a_transaction_closes_connections() {
     let (mut c, leader) = keeping(3, 0, |c, _| c.options.reconfig_enabled = true);
     let conn = c.client(1);
     c.run_until("delivery", Cluster::is_idle);
+
     c.kill(leader);
     c.run_until("the election", |c| {
         c.mode(1) == Mode::Looking && c.mode(2) == Mode::Looking
     });
+
     // Server 2 learns of a membership whose transaction no log has.
     let mut next = cluster::ensemble(3, 1);
     next.set_version(Zxid(c.servers[&2].state.tree.last_processed().0 + 1));
@@ -362,6 +380,7 @@ fn membership_that_changes_without_a_transaction_closes_connections() {
         2,
         Event::Peer(ZabEvent::Notification { from, notification }),
     );
+
     assert_eq!(close_reason(&mut c, 1, conn), DisconnectReason::Uncertain);
     c.run_until("the new leader", |c| c.mode(1) == Mode::Follower);
     assert_eq!(
@@ -436,10 +455,12 @@ fn connections_close_if_a_leader_logs_no_moves_or_the_key_is_off() {
         (0, 2, Unsupported),
     ] {
         let (mut c, leader) = keeping(3, 0, |c, id| {
-            (c.keep_connections, c.legacy) = (id != off, vec![legacy])
+            c.keep_connections = id != off;
+            c.legacy = vec![legacy];
         });
         let conn = c.client(1);
         c.run_until("delivery", Cluster::is_idle);
+
         c.kill(leader);
         assert_eq!(close_reason(&mut c, 1, conn), expected);
         c.run_until("a leader", |c| c.mode(1) == Mode::Follower);
@@ -550,6 +571,7 @@ fn a_leader_that_is_elected_again_has_forgotten_its_truncated_writes() {
     let (conn, session, password) = c.session(leader);
     let others = followers(&c, leader);
     c.checkpoint(leader);
+
     // Applying the write would also retire its prepared change.
     c.behind = Some(leader);
     c.partition(&[leader], &others);
@@ -564,6 +586,7 @@ fn a_leader_that_is_elected_again_has_forgotten_its_truncated_writes() {
     c.run_until("a successor", |c| {
         others.iter().any(|id| c.mode(*id) == Mode::Leader)
     });
+
     c.partitioned.clear();
     c.run_until("the truncation", |c| {
         c.is_idle()
@@ -576,8 +599,10 @@ fn a_leader_that_is_elected_again_has_forgotten_its_truncated_writes() {
     c.run_until("the old leader to follow", |c| {
         c.mode(leader) == Mode::Follower
     });
+
     c.kill(c.leader().unwrap());
     c.run_until("its second term", |c| c.mode(leader) == Mode::Leader);
+
     // A new session would be a transaction, which hides the fault.
     let conn = c.open(leader, session, password);
     c.run_until("the session", |c| {

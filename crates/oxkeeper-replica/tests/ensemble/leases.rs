@@ -96,12 +96,14 @@ fn clients_of_a_minority_have_a_full_timeout_to_move() {
             let majority: Vec<i64> = (1..=voters).filter(|id| !minority.contains(id)).collect();
             let (conn, session, _) = c.session(id);
             wait(&mut c, 700);
+
             c.partition(minority, &majority);
             let told = ping_until_closed(&mut c, (id, conn, session), majority[0]);
             assert!(
                 (4 * TICK..=6 * TICK).contains(&told),
                 "{minority:?}: told after {told} ms"
             );
+
             let left = time_to_expiry(&mut c, majority[0], session);
             let max = timeout + 4 * TICK;
             assert!(
@@ -218,11 +220,13 @@ fn new_leader_waits_for_earlier_leases_until_every_member_has_joined() {
         let mut c = previous_release(3, 1, 4 * TICK);
         let (_, session, _) = c.session(3);
         c.run_until("delivery", Cluster::is_idle);
+
         c.kill(3);
         c.run_until("the next leader", |c| c.leader().is_some());
         if returns {
             c.start(3);
         }
+
         let left = time_to_expiry(&mut c, 1, session);
         let least = if returns {
             4 * TICK
@@ -239,7 +243,8 @@ fn new_leader_waits_for_earlier_leases_until_every_member_has_joined() {
 #[test]
 fn dead_session_expires_although_its_follower_keeps_reconnecting() {
     let mut c = previous_release(3, 0, 5 * TICK);
-    let ((_, dead, _), (conn, live, _)) = (c.session(1), c.session(1));
+    let (_, dead, _) = c.session(1);
+    let (conn, live, _) = c.session(1);
     for elapsed in 1..=12 {
         c.input(1, Event::Touched(vec![live]));
         // The report of this activity is lost with the link.
@@ -261,6 +266,7 @@ fn no_voter_leaves_early_for_an_election_with_zookeeper() {
     let mut c = ensemble(3, 0, 10 * TICK);
     c.partition(&[1], &[2, 3]);
     wait(&mut c, 2 * TICK);
+
     // Server 2 votes, and has never sent a probe.
     let from = ServerId(2);
     let peer_epoch = Epoch(1);
@@ -281,6 +287,7 @@ fn no_voter_leaves_early_for_an_election_with_zookeeper() {
         }),
     );
     assert_eq!(c.mode(1), Mode::Follower);
+
     c.input(
         1,
         Event::Peer(ZabEvent::Notification {
@@ -315,6 +322,7 @@ fn followers_leave_together_although_the_probes_of_one_were_lost() {
     c.partition(&[3], &[1, 2]);
     c.partitioned.extend([(1, 2), (2, 1)]);
     wait(&mut c, 3 * TICK / 2);
+
     // Only the first probes are lost. Then server 2 probes alone.
     c.partitioned.truncate(4);
     let from = ServerId(2);
@@ -336,6 +344,7 @@ fn followers_leave_together_although_the_probes_of_one_were_lost() {
             notification: probe,
         }),
     );
+
     c.run_until("delivery", Cluster::is_idle);
     assert_eq!((c.mode(1), c.mode(2)), (Mode::Looking, Mode::Looking));
     c.run_until("the next leader", |c| c.mode(1) == Mode::Follower);
@@ -357,7 +366,8 @@ fn a_paused_leader_is_not_deposed_early_unless_connections_would_be_kept() {
     // The server that has the feature off, and the one that runs ZooKeeper.
     for (off, legacy) in [(1, 0), (3, 0), (0, 3)] {
         let (mut c, leader) = keeping(3, 0, |c, id| {
-            (c.keep_connections, c.legacy) = (id != off, vec![legacy])
+            c.keep_connections = id != off;
+            c.legacy = vec![legacy];
         });
         let conn = c.client(1);
         c.run_until("delivery", Cluster::is_idle);

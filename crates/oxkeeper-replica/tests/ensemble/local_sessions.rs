@@ -55,6 +55,7 @@ fn opening_closing_and_expiring_take_no_transaction() {
     on_each_server(true, |c, id| {
         let [closed, silent, active] = [(); 3].map(|()| c.session(id));
         let opened = c.now.monotonic;
+
         c.send(id, closed.0, 1, CLOSE, |_| {});
         assert!(matches!(
             c.got(id, closed.0),
@@ -67,10 +68,12 @@ fn opening_closing_and_expiring_take_no_transaction() {
                 Got::Closed
             ]
         ));
+
         c.run_until("the timeout", |c| {
             c.now.monotonic - opened >= Millis(10_000)
         });
         assert_eq!(c.got(id, silent.0), []);
+
         c.input(id, Event::Touched(vec![active.1]));
         c.run_until("expiry", |c| c.got(id, silent.0) == [Got::Closed]);
         let alive = [closed, silent, active]
@@ -130,8 +133,8 @@ fn an_ephemeral_in_a_multi_upgrades_the_session() {
 #[test]
 fn without_upgrading_ephemerals_are_rejected() {
     on_each_server(false, |c, id| {
-        let ((conn, session, _), code) =
-            (c.session(id), ErrorCode::EphemeralOnLocalSession.number());
+        let (conn, session, _) = c.session(id);
+        let code = ErrorCode::EphemeralOnLocalSession.number();
         assert_eq!(create(c, id, conn, "/e", EPHEMERAL).0, code);
         assert_eq!(
             multi_with_ephemeral(c, id, conn),
@@ -149,12 +152,14 @@ fn pipelined_requests_keep_their_order_through_an_upgrade_or_a_close() {
     for flags in [0, EPHEMERAL] {
         on_each_server(true, |c, id| {
             let conn = c.client(id);
+
             c.send(id, conn, 1, CREATE, |w| node("/a", 0).write(w));
             c.send(id, conn, 2, CREATE, |w| node("/a/b", flags).write(w));
             c.send(id, conn, 3, SYNC, |w| w.string("/"));
             c.send(id, conn, 4, CLOSE, |_| {});
             c.send(id, conn, 5, CREATE, |w| node("/late", 0).write(w));
             c.run_until("idle", Cluster::is_idle);
+
             let got = c.take(id, conn);
             let succeeded = |(got, n): (&Got, i32)| matches!(got, Got::Frame { xid, error: 0, .. } if *xid == n);
             assert!(
@@ -212,12 +217,14 @@ fn local_sessions_survive_a_leader_transfer_at_any_point() {
         let operator = c.client(2);
         let clients = [1, 2, 3, 4].map(|id| (id, c.session(id)));
         c.sent.clear();
+
         c.send(2, operator, 1, SYNC, |w| w.string("move-leader 1"));
         c.run_until("part of the transfer", |c| c.sent.len() >= packets);
         for (id, (conn, ..)) in clients {
             c.send(id, conn, 1, CREATE, |w| node(&format!("/{id}"), 0).write(w));
         }
         c.run_until("the new leader", |c| c.leader() == Some(1));
+
         for (id, (conn, session, _)) in clients {
             c.run_until("the response", |c| !c.got(id, conn).is_empty());
             assert!(

@@ -10,6 +10,7 @@ fn concurrent_syncs_share_quorum_confirmations() {
     let clients = [1, 2, 3].map(|id| (id, c.client(id)));
     c.run_until("idle", Cluster::is_idle);
     c.sent.clear();
+
     for (id, conn) in clients {
         (1..=100).for_each(|xid| c.send(id, conn, xid, SYNC, |w| w.string("/")));
     }
@@ -18,6 +19,7 @@ fn concurrent_syncs_share_quorum_confirmations() {
             .iter()
             .all(|(id, conn)| c.got(*id, *conn).len() == 100)
     });
+
     let pings = c
         .sent
         .iter()

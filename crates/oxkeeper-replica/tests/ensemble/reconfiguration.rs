@@ -59,6 +59,7 @@ fn reconfig(
         new_members,
         config_version: version,
     };
+
     let (error, _, body) = c.call(at, conn, RECONFIG, |w| request.write(w));
     (error, body)
 }
@@ -92,6 +93,7 @@ fn added_voter_counts_towards_the_quorum() {
     let (mut c, leader) = with_newcomer(3);
     let follower = (1..=3).find(|id| *id != leader).unwrap();
     let conn = c.client(follower);
+
     let (error, body) = reconfig(
         &mut c,
         follower,
@@ -111,18 +113,20 @@ fn added_voter_counts_towards_the_quorum() {
         ),
         (-1, true)
     );
-    c.run_until("the list everywhere", |c| {
+
+    c.run_until("the membership everywhere", |c| {
         (1..=4).all(|id| list_of(c, id).to_string() == text)
     });
     assert!(
         (1..=4).all(|id| c.mode(id) != Mode::Looking),
-        "nobody had to leave"
+        "no server lost its role"
     );
     assert!(
         c.servers
             .values()
             .all(|server| server.replica.report().counters.digest_mismatches == 0)
     );
+
     // Three of four are a quorum only with the new server.
     c.kill(follower);
     assert_eq!(write(&mut c, 4, "/a"), 0);
@@ -138,6 +142,7 @@ fn added_voter_counts_towards_the_quorum() {
 fn removed_leader_responds_before_it_is_replaced() {
     let (mut c, leader) = with_newcomer(3);
     let conn = c.client(leader);
+
     let (error, _) = reconfig(
         &mut c,
         leader,
@@ -146,6 +151,7 @@ fn removed_leader_responds_before_it_is_replaced() {
         -1,
     );
     assert_eq!(error, 0);
+
     c.run_until("another leader", |c| {
         c.leader().is_some_and(|next| next != leader)
     });
@@ -155,7 +161,7 @@ fn removed_leader_responds_before_it_is_replaced() {
     assert_eq!(
         c.mode(leader),
         Mode::Follower,
-        "in no list, and without a vote"
+        "not a member, and without a vote"
     );
     assert_eq!(write(&mut c, leader, "/a"), 0);
     assert!(list_of(&c, 4).member(ServerId(leader)).is_none());
@@ -172,6 +178,7 @@ fn the_quorum_system_changes_to_weights_and_back() {
         if returns_to_majority {
             assert_eq!(reconfig(&mut c, leader, conn, ["", "", &majority], -1).0, 0);
         }
+
         (1..=3).filter(|id| *id != leader).for_each(|id| c.kill(id));
         if returns_to_majority {
             c.run_until("no quorum", |c| c.mode(leader) == Mode::Looking);
@@ -224,6 +231,7 @@ fn invalid_reconfig_is_refused_in_zookeeper_order() {
     let one = line(1, "participant");
     let three = [1, 2, 3].map(|id| line(id, "participant")).join(",");
     let with = |more: &str| format!("{three},{more}");
+
     let rows: [([&str; 3], i64, ErrorCode); 13] = [
         (["", "x", ""], 5, ErrorCode::BadVersion),
         (["", "x", ""], version.0, ErrorCode::MarshallingError),
@@ -263,6 +271,7 @@ fn invalid_reconfig_is_refused_in_zookeeper_order() {
         (["", "77", ""], -1, ErrorCode::Ok),
         (["", "", &with(&line(4, "observer"))], -1, ErrorCode::Ok),
     ];
+
     for (asked, version, code) in rows {
         assert_eq!(
             reconfig(&mut c, leader, conn, asked, version).0,
@@ -271,6 +280,7 @@ fn invalid_reconfig_is_refused_in_zookeeper_order() {
         );
     }
     c.run_until("the newcomer's role", |c| c.mode(4) == Mode::Observer);
+
     // Both are sent before one is committed.
     c.take(leader, conn);
     for xid in [1, 2] {
@@ -283,7 +293,7 @@ fn invalid_reconfig_is_refused_in_zookeeper_order() {
         };
         c.send(leader, conn, xid, RECONFIG, |w| request.write(w));
     }
-    c.run_until("both answers", |c| c.got(leader, conn).len() == 2);
+    c.run_until("both responses", |c| c.got(leader, conn).len() == 2);
     let errors = c.take(leader, conn).into_iter().map(|got| match got {
         Got::Frame { error, .. } => error,
         other => panic!("{other:?}"),
@@ -305,6 +315,7 @@ fn members_that_cannot_be_stored_or_started_are_refused() {
     let (mut c, leader) = with_newcomer(3);
     let conn = c.client(leader);
     let before = list_of(&c, leader);
+
     for joining in [
         "server.-4=h:1:2:observer;3",
         "server.5=h:1:2:observer;3;4",
@@ -321,6 +332,7 @@ fn members_that_cannot_be_stored_or_started_are_refused() {
         let (error, _) = reconfig(&mut c, leader, conn, [joining, "", ""], -1);
         assert_eq!(error, ErrorCode::BadArguments.number(), "{joining:.60}");
     }
+
     assert_eq!(list_of(&c, leader), before);
     assert_eq!(
         reconfig(&mut c, leader, conn, [&observers(10..255), "", ""], -1).0,
@@ -335,6 +347,7 @@ fn an_unauthorised_request_gets_only_a_bounded_syntax_check() {
     (1..=3).for_each(|id| c.start(id));
     c.run_until("service", |c| (1..=3).all(|id| c.mode(id) != Mode::Looking));
     let conn = c.client(1);
+
     assert_eq!(
         reconfig(&mut c, 1, conn, ["some thing", "", ""], -1).0,
         ErrorCode::BadArguments.number()

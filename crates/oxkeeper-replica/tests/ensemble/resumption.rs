@@ -16,6 +16,7 @@ fn resumed_connection_gets_its_response_but_waits_for_the_sessions_write() {
         (false, None, true, &voters),
         (true, Some(false), false, &same),
     ];
+
     for (logs_moves, local_sessions, is_zookeeper, moves) in modes {
         for &(from, to) in moves {
             let case = format!("{logs_moves} {local_sessions:?} {is_zookeeper}, {from} to {to}");
@@ -28,13 +29,16 @@ fn resumed_connection_gets_its_response_but_waits_for_the_sessions_write() {
             let (old, session, password) = c.session(from);
             assert_eq!(create(&mut c, from, old, "/a", 0).0, 0);
             c.run_until("delivery", Cluster::is_idle);
+
             c.stall_disks();
             write(&mut c, from, old, 1);
             c.run_until("the proposal", Cluster::is_idle);
+
             let new = c.open(to, session, password);
             let start = c.now.monotonic;
             c.run_until("the response", |c| !c.got(to, new).is_empty());
             assert!(c.now.monotonic - start <= Millis(200), "{case}");
+
             c.run_until("two session timeouts", |c| {
                 c.now.monotonic - start >= Millis(4000)
             });
@@ -43,6 +47,7 @@ fn resumed_connection_gets_its_response_but_waits_for_the_sessions_write() {
                 SessionId::NONE,
                 "{case}: established too early"
             );
+
             c.resume_disks();
             c.run_until(&case, |c| c.servers[&to].conns[&new].session == session);
             assert_eq!(
@@ -68,9 +73,11 @@ fn leader_without_a_quorum_lets_no_resumed_connection_read() {
         let (mut c, leader) = keeping(3, 1, |c, _| c.keep_connections = logs_moves);
         let (_, session, password) = c.session(1);
         c.run_until("delivery", Cluster::is_idle);
+
         c.partitioned.extend([(1, leader), (2, leader)]);
         let conn = c.open(to, session, password);
         c.run_until("the response", |c| !c.got(to, conn).is_empty());
+
         assert_eq!(
             c.got(to, conn),
             [Got::Connected { session, password }],
@@ -93,12 +100,14 @@ fn handshake_that_has_its_response_is_not_replayed_and_yields_to_a_newer_one() {
         c.stall_disks();
         let conn = c.open(id, session, password);
         c.run_until("the response", |c| !c.got(id, conn).is_empty());
+
         if is_leader_killed {
             c.kill(leader);
         } else {
             c.open(id, session, password);
         }
         c.resume_disks();
+
         c.run_until("the close", |c| c.got(id, conn).contains(&Got::Closed));
         assert_eq!(
             c.servers[&id].conns[&conn].session,

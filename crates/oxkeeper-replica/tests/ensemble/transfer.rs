@@ -78,6 +78,7 @@ fn connections_watches_and_order_survive_on_every_server() {
         for (id, conn) in clients {
             assert_eq!(exists(&mut c, id, conn, "/later", true), NO_NODE);
         }
+
         transfer_until(&mut c, via, operator, target, PAUSE);
         write(&mut c, via, operator, 2);
         // The learners have not received the pause yet, so they forward the first write and hold
@@ -89,6 +90,7 @@ fn connections_watches_and_order_survive_on_every_server() {
             c.run_until("delivery", Cluster::is_idle);
         }
         let newcomer = c.open(target, SessionId::NONE, [0; 16]);
+
         for (id, conn) in clients {
             assert_eq!(
                 responses(&mut c, id, conn, 3),
@@ -99,6 +101,7 @@ fn connections_watches_and_order_survive_on_every_server() {
             responses(&mut c, via, operator, 2)[..],
             [(1, _), (2, 2)]
         ));
+
         assert_eq!(
             (c.leader(), create(&mut c, via, operator, "/later", 0).0),
             (Some(target), 0)
@@ -139,6 +142,7 @@ fn refusals_change_nothing() {
     };
     c.kill(down);
     c.behind = Some(lagging);
+
     for via in [leader, follower] {
         let conn = c.client(via);
         for (target, reason) in [
@@ -218,6 +222,7 @@ fn malformed_or_misplaced_messages_close_only_the_link() {
                 request,
                 auth: Arc::new([]),
             };
+
             let closed = c.links_closed;
             c.input(
                 at,
@@ -295,6 +300,7 @@ fn continuous_writes_through_an_observer_master_do_not_cancel_a_transfer() {
     let operator = c.client(3);
     let writer = c.client(4);
     transfer_until(&mut c, 3, operator, master, PAUSE);
+
     // At each tick, the master has yet to apply the last write that it relayed.
     c.behind = Some(master);
     for xid in 1..200 {
@@ -306,6 +312,7 @@ fn continuous_writes_through_an_observer_master_do_not_cancel_a_transfer() {
         let now = c.now.monotonic;
         c.run_until("a tick", |c| c.now.monotonic > now);
     }
+
     c.behind = None;
     assert_eq!(
         (result(&mut c, 3, operator), c.leader()),
@@ -327,7 +334,9 @@ fn continuous_writes_through_an_observer_master_do_not_cancel_a_transfer() {
 #[test]
 fn a_cancelled_transfer_relays_the_requests_of_observers_in_order() {
     let (mut c, master, target) = with_observer_master();
-    let (operator, writer, (_, session, password)) = (c.client(3), c.client(4), c.session(3));
+    let operator = c.client(3);
+    let writer = c.client(4);
+    let (_, session, password) = c.session(3);
     transfer_until(&mut c, 3, operator, target, PAUSE);
     c.frozen = Some(target);
     write(&mut c, 4, writer, 1);
@@ -355,6 +364,7 @@ fn too_many_held_requests_of_learners_cancel_the_transfer_and_are_all_committed(
         transfer_until(&mut c, via, operator, target, PAUSE);
         c.frozen = Some(target);
         c.run_until("the drain", |c| senders(c, DRAINED).any(|from| from == via));
+
         let data = vec![0; 1_000_000];
         for xid in 1..=9 {
             assert_eq!(senders(&c, RESUME).count(), 0, "below the limit");
@@ -367,6 +377,7 @@ fn too_many_held_requests_of_learners_cancel_the_transfer_and_are_all_committed(
             let now = c.now.monotonic;
             c.run_until("a tick", |c| c.now.monotonic > now);
         }
+
         assert_eq!(
             result(&mut c, via, operator),
             Err(TransferError::Overloaded)
@@ -401,7 +412,8 @@ fn a_target_of_weight_zero_is_refused() {
 fn a_transfer_is_refused_until_a_pending_reconfiguration_is_committed() {
     for via in [1, 3] {
         let mut c = configured(1, |c| {
-            (c.options.reconfig_enabled, c.options.skip_acl) = (true, true)
+            c.options.reconfig_enabled = true;
+            c.options.skip_acl = true;
         });
         let admin = c.client(3);
         let operator = c.client(via);
@@ -412,6 +424,7 @@ fn a_transfer_is_refused_until_a_pending_reconfiguration_is_committed() {
             config_version: -1,
         };
         c.send(3, admin, 1, OpCode::Reconfig.number(), |w| request.write(w));
+
         let leader = c.servers.get_mut(&3).unwrap();
         let mut effects = oxkeeper_replica::Effects::default();
         let stop = oxkeeper_replica::Event::TransferLeadership(TransferGoal::Shutdown);
@@ -423,6 +436,7 @@ fn a_transfer_is_refused_until_a_pending_reconfiguration_is_committed() {
             Some(Err(TransferError::Reconfiguring))
         );
         assert!(move_leader(&mut c, via, operator, 2).contains("membership change"));
+
         assert_eq!(responses(&mut c, 3, admin, 1), [(1, 1)]);
         assert_eq!(move_leader(&mut c, via, operator, 2), "ok");
         assert_eq!(
@@ -440,6 +454,7 @@ fn a_paused_leader_refuses_the_request_of_a_peer_that_has_not_joined() {
     let target = followers(&c, leader)[0];
     let operator = c.client(leader);
     transfer_until(&mut c, leader, operator, target, PAUSE);
+
     let link = LinkId(9999);
     let closed = c.links_closed;
     c.input(leader, Event::Peer(ZabEvent::LearnerConnected { link }));
@@ -459,6 +474,7 @@ fn a_paused_leader_refuses_the_request_of_a_peer_that_has_not_joined() {
             },
         }),
     );
+
     assert_eq!(
         (c.servers[&leader].replica.held_inputs(), c.links_closed),
         (0, closed + 1)
@@ -471,13 +487,20 @@ fn a_held_request_counts_as_session_activity() {
     let [target, other] = followers(&c, leader)[..] else {
         panic!("two followers")
     };
-    let ((conn, session, _), operator) = (c.session(other), c.client(leader));
+    let (conn, session, _) = c.session(other);
+    let operator = c.client(leader);
     let is_reported = |c: &Cluster| {
-        let lists = |packet: &Packet| matches!(packet, Packet::Ping { touched: Some(all), .. } if all.iter().any(|one| one.session == session));
+        let lists = |packet: &Packet| match packet {
+            Packet::Ping {
+                touched: Some(all), ..
+            } => all.iter().any(|one| one.session == session),
+            _ => false,
+        };
         c.sent
             .iter()
             .any(|(from, _, packet)| *from == other && lists(packet))
     };
+
     let start = c.now.monotonic;
     c.run_until("the report of the handshake", |c| {
         c.now.monotonic > start + Millis(2000)
@@ -487,6 +510,7 @@ fn a_held_request_counts_as_session_activity() {
     c.run_until("the drain", |c| {
         senders(c, DRAINED).any(|from| from == other)
     });
+
     write(&mut c, other, conn, 1);
     assert!(!is_reported(&c));
     c.run_until("the report", is_reported);

@@ -93,6 +93,7 @@ impl Server {
             if prepared.entry.txn != (Txn::CloseSession { paths: None }) {
                 assert_eq!(entry, prepared.entry);
             }
+
             let applied = self
                 .tree
                 .apply_hinted(&entry, &prepared.content_crcs, &mut Vec::new());
@@ -101,6 +102,7 @@ impl Server {
                 assert_eq!(applied.digest, DigestCheck::Match, "{entry:?}");
                 assert_eq!(digest.tree_digest, self.tree.digest());
             }
+
             self.prep.applied(entry.header.zxid);
         }
     }

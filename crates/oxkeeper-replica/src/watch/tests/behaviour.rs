@@ -50,6 +50,7 @@ fn delete_notifies_each_watching_connection_once() {
     world.add(ANN, "/p", Child);
     world.add(BOB, "/p/c", Child);
     world.add(CYN, "/p", Data);
+
     let received = world.delete("/p/c");
     let expected = [
         world.e(ANN, NodeDeleted, "/p/c"),
@@ -153,8 +154,10 @@ fn overlapping_watches_of_one_connection_give_one_event() {
     world.add(ANN, "/a/b", Persistent);
     world.add(ANN, "/a/b", Data);
     world.add(ANN, "/a/b", Child);
+
     let received = world.delete("/a/b");
     assert_eq!(received, [world.e(ANN, NodeDeleted, "/a/b")]);
+
     world.add(ANN, "/a/b", Child);
     let received = world.create("/a/b");
     assert_eq!(received, [world.e(ANN, NodeCreated, "/a/b")]);
@@ -172,6 +175,7 @@ fn modes_on_one_path_coexist() {
     world.add(ANN, "/a", Persistent);
     world.add(ANN, "/a", PersistentRecursive);
     world.add(ANN, "/a", Data);
+
     let received = world.create("/a/b");
     assert_eq!(
         received,
@@ -180,6 +184,7 @@ fn modes_on_one_path_coexist() {
             world.e(ANN, NodeChildrenChanged, "/a")
         ]
     );
+
     assert_eq!(world.set("/a").len(), 1);
     for kind in [
         WatcherType::Persistent,
@@ -224,6 +229,7 @@ fn session_close_fires_events_for_its_ephemerals() {
     world.apply(SessionId(7), create("/p/e", open_acl(), true));
     world.add(ANN, "/p/e", Data);
     world.add(ANN, "/p", Child);
+
     let received = world.apply(
         SessionId(7),
         Txn::CloseSession {
@@ -247,6 +253,7 @@ fn events_require_read_permission() {
         world.add(conn, "/p", Child);
         world.add(conn, "/", PersistentRecursive);
     }
+
     let received = world.txn(create("/p/c", only("10.0.0.2"), false));
     let expected = [
         world.e(BOB, NodeCreated, "/p/c"),
@@ -266,6 +273,7 @@ fn events_require_read_permission() {
         !world.table.contains(ANN, "/p/c", WatcherType::Data),
         "the watch is consumed anyway"
     );
+
     let received = world.set("/p/c");
     assert_eq!(received, [world.e(BOB, NodeDataChanged, "/p/c")]);
     let received = world.delete("/p/c");
@@ -316,6 +324,7 @@ fn removing_a_missing_watch_fails() {
             "{kind:?}"
         );
     }
+
     world.add(BOB, "/a", Persistent);
     world.add(BOB, "/a", Data);
     world.add(ANN, "/b", Data);
@@ -370,11 +379,13 @@ fn each_type_removes_its_own_modes() {
             ],
         ),
     ];
+
     for (removed, left) in cases {
         let mut world = World::with(&["/a", "/a/b"]);
         for kind in all {
             world.add(ANN, "/a", kind);
         }
+
         assert!(world.table.remove(ANN, "/a", removed), "{removed:?}");
         assert!(
             !world.table.remove(ANN, "/a", removed),
@@ -388,6 +399,7 @@ fn each_type_removes_its_own_modes() {
                 "{kind:?} after {removed:?}"
             );
         }
+
         let below = world.set("/a/b").len();
         assert_eq!(
             below,
@@ -416,13 +428,16 @@ fn watches_end_with_their_connection() {
             world.add(conn, "/a", kind);
         }
     }
+
     world.table.close(ANN);
     assert_eq!(world.table.count(), 2);
     let received = world.set("/a");
     assert_eq!(received, [world.e(BOB, NodeDataChanged, "/a")]);
+
     world.table.close(BOB);
     assert_eq!((world.table.count(), world.set("/a")), (0, vec![]));
     world.table.close(BOB);
+
     let next = ConnId(99);
     world.table.open(next, session(ANN), ids(&[]));
     assert!(
@@ -455,6 +470,7 @@ fn watchers_are_notified_in_registration_order() {
     for &conn in &conns {
         world.table.open(conn, session(conn), ids(&[]));
     }
+
     // Grow from one watcher through a short list to an indexed one, then remove some.
     for &conn in conns.iter().rev() {
         world.add(conn, "/a", if conn.0 % 2 == 0 { Persistent } else { Data });
@@ -462,6 +478,7 @@ fn watchers_are_notified_in_registration_order() {
     for &conn in conns.iter().filter(|conn| conn.0 % 3 == 0) {
         world.table.remove(conn, "/a", WatcherType::Any);
     }
+
     let notified: Vec<u64> = world
         .set("/a")
         .iter()
@@ -469,6 +486,7 @@ fn watchers_are_notified_in_registration_order() {
         .collect();
     let expected: Vec<u64> = (100..300).rev().filter(|conn| conn % 3 != 0).collect();
     assert_eq!(notified, expected);
+
     let notified: Vec<u64> = world
         .set("/a")
         .iter()
@@ -495,10 +513,12 @@ fn watchers_share_one_encoded_event() {
         zxid: Zxid(zxid),
         acl: None,
     };
+
     let mut out = Outputs::default();
     let fired = world.table.trigger(&world.options, &[change(5)], &mut out);
     assert_eq!((out.frames.len(), out.deliveries.len()), (34, 3));
     assert_eq!((fired.events, fired.bytes), (3, 90));
+
     assert_eq!(
         world.table.trigger(&world.options, &[change(6)], &mut out),
         Fired::default()
@@ -514,6 +534,7 @@ fn watcher_counts_match_zookeeper() {
     world.add(BOB, "/a", Child);
     world.add(BOB, "/", PersistentRecursive);
     world.add(CYN, "/", PersistentRecursive);
+
     world.delete("/a");
     let deleted = Woken {
         times: 2,
@@ -522,6 +543,7 @@ fn watcher_counts_match_zookeeper() {
         watchers_min: 2,
     };
     assert_eq!((world.fired.deleted, world.fired.events), (deleted, 3));
+
     let mut sum = world.fired;
     world.create("/a");
     sum += world.fired;

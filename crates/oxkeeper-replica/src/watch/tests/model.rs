@@ -52,9 +52,12 @@ fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         1 => (0..CONNS).prop_map(Step::Open),
         1 => (0..CONNS).prop_map(Step::Close),
-        6 => (range(), 0..4usize).prop_map(|((first, count, path), kind)| Step::Add { first, count, path, kind }),
-        3 => (range(), 0..5usize).prop_map(|((first, count, path), kind)| Step::Remove { first, count, path, kind }),
-        4 => prop::collection::vec((0..4usize, 0..PATHS.len(), any::<bool>()), 1..4).prop_map(Step::Trigger),
+        6 => (range(), 0..4usize)
+            .prop_map(|((first, count, path), kind)| Step::Add { first, count, path, kind }),
+        3 => (range(), 0..5usize)
+            .prop_map(|((first, count, path), kind)| Step::Remove { first, count, path, kind }),
+        4 => prop::collection::vec((0..4usize, 0..PATHS.len(), any::<bool>()), 1..4)
+            .prop_map(Step::Trigger),
     ]
 }
 
@@ -120,6 +123,7 @@ impl Model {
             }
         });
         let woken: Vec<_> = woken.copied().collect();
+
         for watch in woken.iter().filter(|w| matches!(w.2, Data | Child)) {
             self.watches.remove(watch);
         }
@@ -138,6 +142,7 @@ fn check_same(table: &WatchTable, model: &Model) {
         watches: data.len(),
     };
     assert_eq!(table.summary(), expected);
+
     let mut by_session: BTreeMap<SessionId, Vec<&str>> =
         model.listed.iter().map(|c| (session(*c), vec![])).collect();
     let mut by_path: BTreeMap<&str, BTreeSet<SessionId>> = BTreeMap::new();
@@ -155,6 +160,7 @@ fn check_same(table: &WatchTable, model: &Model) {
         .map(|(path, all)| (path, BTreeSet::from_iter(all)))
         .collect();
     assert_eq!(listed, by_path.into_iter().collect::<Vec<_>>());
+
     for conn in (0..CONNS).map(ConnId) {
         for path in PATHS {
             for by in WatcherType::ALL {
@@ -189,6 +195,7 @@ fn run(steps: &[Step]) {
         table.open(conn, session(conn), auth(conn));
         model.open.insert(conn);
     }
+
     for (zxid, step) in steps.iter().enumerate() {
         match step {
             Step::Open(n) if model.open.insert(ConnId(*n)) => {
@@ -242,10 +249,12 @@ fn run(steps: &[Step]) {
                 let changes: Vec<Change> = list.iter().map(change).collect();
                 let mut out = Outputs::default();
                 table.trigger_with(&may_read, &changes, &mut out);
+
                 let mut notified: BTreeMap<ConnId, Vec<Received>> = BTreeMap::new();
                 for received in received(&out) {
                     notified.entry(received.0).or_default().push(received);
                 }
+
                 let mut expected: BTreeMap<ConnId, Vec<Received>> = BTreeMap::new();
                 for change in &changes {
                     for conn in model.fire(change.kind, &change.path) {
@@ -260,11 +269,16 @@ fn run(steps: &[Step]) {
             }
         }
     }
+
     check_same(&table, &model);
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 300,
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
     #[test]
     fn table_matches_the_model(steps in prop::collection::vec(step(), 1..120)) {
         run(&steps);
@@ -284,6 +298,7 @@ fn table_survives_heavy_path_churn() {
             .wrapping_add(1442695040888963407);
         (random >> 33) % n
     };
+
     for phase in 0..6 {
         for _ in 0..20_000 {
             let path = format!("/phase/{}/{}", next(20_000), "x".repeat(next(9) as usize));
@@ -303,6 +318,7 @@ fn table_survives_heavy_path_churn() {
                 model.remove(&path);
             }
         }
+
         let data: Vec<&str> = model
             .iter()
             .filter(|(_, kind)| **kind != Child)
@@ -316,6 +332,7 @@ fn table_survives_heavy_path_churn() {
                 .collect::<Vec<_>>(),
             data
         );
+
         if phase == 3 {
             table.close(ANN);
             model.clear();

@@ -27,11 +27,13 @@ fn data_watch_replays_missed_events() {
     let mut world = World::with(&["/same", "/changed"]);
     let seen = world.zxid();
     world.set("/changed");
+
     let paths = ["/gone", "/changed", "/same"].map(Into::into).to_vec();
     let events = world.restore(SetWatches2Request {
         data: paths,
         ..request(seen)
     });
+
     assert_eq!(
         events,
         [
@@ -91,6 +93,7 @@ fn child_watch_replays_missed_events() {
     world.create("/more/x");
     world.delete("/less/x");
     world.set("/same");
+
     let paths = ["/gone", "/more", "/less", "/same"]
         .map(Into::into)
         .to_vec();
@@ -98,6 +101,7 @@ fn child_watch_replays_missed_events() {
         child: paths,
         ..request(seen)
     });
+
     let expected = [
         missed(NodeDeleted, "/gone"),
         missed(NodeChildrenChanged, "/more"),
@@ -127,6 +131,7 @@ fn persistent_watches_come_back_without_events() {
         recursive: both(),
         ..request(Zxid(0))
     });
+
     assert_eq!(events, []);
     for path in ["/a", "/missing"] {
         assert!(is_watched(&world, path, WatcherType::Persistent), "{path}");
@@ -135,6 +140,7 @@ fn persistent_watches_come_back_without_events() {
             "{path}"
         );
     }
+
     let received = world.create("/a/b");
     assert_eq!(
         received,
@@ -151,6 +157,7 @@ fn last_seen_zxid_is_not_replayed() {
     world.create("/a/b");
     let seen = world.zxid();
     let a = || vec!["/a".into()];
+
     assert_eq!(
         world.restore(SetWatches2Request {
             data: a(),
@@ -159,6 +166,7 @@ fn last_seen_zxid_is_not_replayed() {
         }),
         []
     );
+
     let earlier = Zxid(seen.0 - 1);
     let events = world.restore(SetWatches2Request {
         data: a(),
@@ -200,6 +208,7 @@ fn several_requests_add_up() {
             []
         );
     }
+
     assert_eq!(
         (
             world.table.count(),
@@ -222,6 +231,7 @@ fn unreadable_node_reveals_no_changes() {
         child: secret(),
         ..request(Zxid(0))
     };
+
     assert_eq!(world.restore(lists), []);
     for kind in [WatcherType::Data, WatcherType::Children] {
         assert!(
@@ -229,6 +239,7 @@ fn unreadable_node_reveals_no_changes() {
             "{kind:?}: whether it was changed must not show here either"
         );
     }
+
     world.txn(set_acl("/secret", open_acl()));
     let lists = SetWatches2Request {
         data: secret(),

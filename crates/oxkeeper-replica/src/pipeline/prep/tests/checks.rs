@@ -14,6 +14,7 @@ fn refusal(server: &mut Server, op: OpCode, write: impl FnOnce(&mut Writer)) -> 
     let code = prepared
         .refused
         .unwrap_or_else(|| panic!("not refused: {prepared:?}"));
+
     assert_eq!(
         prepared.entry.txn,
         Txn::Error {
@@ -52,6 +53,7 @@ fn create_checks_flag_then_ttl_then_session_then_path_then_acl_then_parent() {
             "{flag}"
         );
     }
+
     s.options.owner_rules = OwnerRules::default();
     assert_eq!(
         refusal(&mut s, OpCode::CreateTtl, create_ttl("x", 5, 0)),
@@ -61,6 +63,7 @@ fn create_checks_flag_then_ttl_then_session_then_path_then_acl_then_parent() {
         refusal(&mut s, OpCode::Create, create_flag("x", 6)),
         Unimplemented
     );
+
     s.options.owner_rules.extended_types = true;
     for ttl in [0, -1, TTL_MS_MAX + 1] {
         assert_eq!(
@@ -85,6 +88,7 @@ fn create_checks_flag_then_ttl_then_session_then_path_then_acl_then_parent() {
         refusal(&mut s, OpCode::Create, with_acl("x", None, 0)),
         SessionExpired
     );
+
     s.session_check = Ok(());
     for path in ["x", "", "/a\0b"] {
         assert_eq!(
@@ -112,6 +116,7 @@ fn create_checks_permission_then_path_then_existence_then_an_ephemeral_parent() 
     let mut s = Server::new();
     s.given("/a");
     s.given_ephemeral("/e");
+
     for path in ["/a", "/e"] {
         s.given_acl(path, Perms(Perms::ALL.0 & !Perms::CREATE.0));
         assert_eq!(
@@ -124,6 +129,7 @@ fn create_checks_permission_then_path_then_existence_then_an_ephemeral_parent() 
             BadArguments
         );
     }
+
     for path in ["/a/", "//a", "/a/.", "/a/..", "//"] {
         assert_eq!(
             refusal(&mut s, OpCode::Create, create(path)),
@@ -153,11 +159,13 @@ fn delete_checks_session_then_special_paths_then_parent_then_permission_then_nod
     let mut s = Server::new();
     s.given("/a");
     s.given("/a/b");
+
     s.session_check = Err(SessionMoved);
     assert_eq!(
         refusal(&mut s, OpCode::Delete, delete("/", -1)),
         SessionMoved
     );
+
     s.session_check = Ok(());
     for path in [
         "/",
@@ -175,11 +183,13 @@ fn delete_checks_session_then_special_paths_then_parent_then_permission_then_nod
         );
     }
     assert_eq!(refusal(&mut s, OpCode::Delete, delete("/no/x", -1)), NoNode);
+
     s.given_acl("/a", Perms(Perms::ALL.0 & !Perms::DELETE.0));
     assert_eq!(
         refusal(&mut s, OpCode::Delete, delete("/a/none", -1)),
         NoAuth
     );
+
     s.given_acl("/a", Perms::ALL);
     for path in ["/a/none", "/a/", "//"] {
         assert_eq!(
@@ -198,11 +208,13 @@ fn delete_checks_session_then_special_paths_then_parent_then_permission_then_nod
 fn set_data_checks_session_then_path_then_node_then_permission_then_version() {
     let mut s = Server::new();
     s.given("/a");
+
     s.session_check = Err(SessionExpired);
     assert_eq!(
         refusal(&mut s, OpCode::SetData, set_data("x", b"", -1)),
         SessionExpired
     );
+
     s.session_check = Ok(());
     for path in ["x", "", "/a/", "/a\0"] {
         assert_eq!(
@@ -223,16 +235,19 @@ fn set_data_checks_session_then_path_then_node_then_permission_then_version() {
         ),
         NoAuth
     );
+
     s.given_acl("/a", Perms(Perms::ALL.0 & !Perms::WRITE.0));
     assert_eq!(
         refusal(&mut s, OpCode::SetData, set_data("/a", b"", 5)),
         NoAuth
     );
+
     s.given_acl("/a", Perms::ALL);
     assert_eq!(
         refusal(&mut s, OpCode::SetData, set_data("/a", b"", 5)),
         BadVersion
     );
+
     assert_eq!(
         s.run(OpCode::SetData, set_data("/a", b"xy", 0)).refused,
         None
@@ -249,11 +264,13 @@ fn set_data_checks_session_then_path_then_node_then_permission_then_version() {
 fn set_acl_checks_session_then_path_then_list_then_node_then_permission_then_version() {
     let mut s = Server::new();
     s.given("/a");
+
     s.session_check = Err(SessionExpired);
     assert_eq!(
         refusal(&mut s, OpCode::SetAcl, set_acl("x", None, -1)),
         SessionExpired
     );
+
     s.session_check = Ok(());
     assert_eq!(
         refusal(&mut s, OpCode::SetAcl, set_acl("x", None, -1)),
@@ -283,6 +300,7 @@ fn set_acl_checks_session_then_path_then_list_then_node_then_permission_then_ver
         refusal(&mut s, OpCode::SetAcl, set_acl("/a", Some(open_acl()), 7)),
         BadVersion
     );
+
     assert_eq!(
         s.run(OpCode::SetAcl, set_acl("/a", Some(open_acl()), 0))
             .refused,
@@ -322,6 +340,7 @@ fn kinds_of_create_by_operation_and_flag() {
     s.run(OpCode::CreateTtl, create_ttl("/ttl", 5, TTL_MS_MAX));
     let numbered = s.run(OpCode::CreateTtl, create_ttl("/ttl-", 6, 1));
     s.run(OpCode::Create, create_flag("/e", 1));
+
     assert_eq!(owner(&s, "/c"), oxkeeper_types::Owner::Container);
     assert_eq!(
         s.tree.node("/c").unwrap().stat_persisted().ephemeral_owner,
@@ -353,6 +372,7 @@ fn delete_container_deletes_only_containers_and_ttl_nodes() {
     s.run(OpCode::CreateContainer, create_flag("/c", 4));
     s.run(OpCode::CreateTtl, create_ttl("/t", 5, 1));
     s.given("/c/x");
+
     // Neither the session nor the ACL is checked.
     s.session_check = Err(SessionExpired);
     s.auth.clear();
@@ -377,6 +397,7 @@ fn delete_container_deletes_only_containers_and_ttl_nodes() {
         BadVersion
     );
     assert_eq!(s.run(OpCode::DeleteContainer, path("/t")).refused, None);
+
     s.session_check = Ok(());
     s.run(OpCode::Delete, delete("/c/x", -1));
     assert_eq!(s.run(OpCode::DeleteContainer, path("/c")).refused, None);
@@ -422,6 +443,7 @@ fn a_malformed_body_takes_a_zxid_of_its_own() {
             if op == OpCode::CreateSession && body.len() >= 4 {
                 continue;
             }
+
             let before = s.zxid;
             let prepared = s.prepare_body(op, Bytes::copy_from_slice(body));
             assert_eq!(prepared.refused, Some(MarshallingError), "{op:?} {body:?}");
@@ -467,9 +489,11 @@ fn hard_quotas_reject_and_soft_quotas_are_reported() {
         OpCode::Create,
         data("/zookeeper/quota/q/zookeeper_stats", b"count=1,bytes=4"),
     );
+
     // Quotas are not checked without `enforceQuota`.
     s.given("/q/1");
     s.run(OpCode::SetData, set_data("/q/1", b"123456", -1));
+
     s.options.enforce_quota = true;
     assert_eq!(
         refusal(&mut s, OpCode::Create, data("/q/2", b"1")),
@@ -481,12 +505,14 @@ fn hard_quotas_reject_and_soft_quotas_are_reported() {
         (None, vec![]),
         "a hard limit replaces the soft one"
     );
+
     let hard = s.run(OpCode::Create, data("/q/3", b""));
     assert_eq!(hard.refused, Some(QuotaExceeded));
     assert_eq!(
         texts(&hard),
         ["Quota exceeded: /q [current count=4, hardCountLimit=3]"]
     );
+
     // The quota is checked before the version, and only growth counts.
     assert_eq!(
         refusal(&mut s, OpCode::SetData, set_data("/q/1", b"1234567", 99)),
@@ -496,6 +522,7 @@ fn hard_quotas_reject_and_soft_quotas_are_reported() {
         refusal(&mut s, OpCode::SetData, set_data("/q/1", b"abcdef", 99)),
         BadVersion
     );
+
     s.run(
         OpCode::SetData,
         set_data(
@@ -585,6 +612,7 @@ fn null_path_fails_at_the_first_use_of_the_path() {
     ] {
         assert_eq!(refusal(&mut s, op, null_path(body)), expected, "{op:?}");
     }
+
     s.options.owner_rules.extended_types = false;
     assert_eq!(
         refusal(
@@ -594,6 +622,7 @@ fn null_path_fails_at_the_first_use_of_the_path() {
         ),
         Unimplemented
     );
+
     s.session_check = Err(SessionExpired);
     assert_eq!(
         refusal(&mut s, OpCode::SetData, null_path(set_data("/a", b"x", -1))),
@@ -603,6 +632,7 @@ fn null_path_fails_at_the_first_use_of_the_path() {
         refusal(&mut s, OpCode::Delete, null_path(delete("/a", -1))),
         SessionExpired
     );
+
     // A request that is truncated after the path cannot be decoded.
     let cut = |w: &mut Writer| {
         w.int(-1);
@@ -630,9 +660,11 @@ fn unparsable_quota_limits_reject_writes() {
     };
     let limits = "/zookeeper/quota/q/zookeeper_limits";
     s.run(OpCode::Create, node(limits, None));
+
     // Quotas are not checked without `enforceQuota`.
     s.given("/q/2");
     s.options.enforce_quota = true;
+
     for text in [
         None,
         Some(&b"nonsense"[..]),
@@ -664,6 +696,7 @@ fn unparsable_quota_limits_reject_writes() {
             Some(NoNode),
             "deletes are not checked"
         );
+
         let create = CreateRequest {
             path: "/q/3".into(),
             data: None,
@@ -680,6 +713,7 @@ fn unparsable_quota_limits_reject_writes() {
             "a multi as a whole"
         );
     }
+
     for text in [&b""[..], b",;", b"count==1", b"=3", b"bytes=-1=;other=2"] {
         s.run(OpCode::SetData, move |w| {
             SetDataRequest {

@@ -60,6 +60,7 @@ fn later_parts_see_earlier_ones() {
         drop_("/a/s-0000000000"),
         make("/a/e", 1),
     ];
+
     let done = s.prepare(OpCode::Multi, multi(ops));
     let Txn::Multi(parts) = &done.entry.txn else {
         panic!("{done:?}")
@@ -73,6 +74,7 @@ fn later_parts_see_earlier_ones() {
         }
     );
     assert_eq!(done.content_crcs.len(), 5);
+
     s.apply_all();
     let stat = s.stat("/a");
     assert_eq!(
@@ -95,6 +97,7 @@ fn failed_operation_sets_the_results_of_the_others() {
             drop_("/a"),
         ]),
     );
+
     assert_eq!(codes(&s, &failed), [0, -101, -2, -2]);
     assert_eq!(failed.refused, Some(ErrorCode::NoNode));
     let Txn::Multi(parts) = &failed.entry.txn else {
@@ -111,6 +114,7 @@ fn failed_operation_sets_the_results_of_the_others() {
     );
     assert!(failed.content_crcs.is_empty());
     assert_eq!(s.prep.pending(), 0);
+
     s.apply_all();
     assert!(!s.tree.contains("/a"));
 }
@@ -123,6 +127,7 @@ fn failed_multi_preserves_earlier_pending_changes() {
     s.prepare(OpCode::Create, create_flag("/p/s-", 2));
     s.prepare(OpCode::SetData, set_data("/p", b"pending", 0));
     let digest = s.prep.overlay.digest(&s.tree);
+
     let ops = vec![
         make("/p/s-", 2),
         put("/p", 1),
@@ -135,6 +140,7 @@ fn failed_multi_preserves_earlier_pending_changes() {
     let failed = s.prepare(OpCode::Multi, multi(ops));
     assert_eq!(codes(&s, &failed), [0, 0, 0, 0, 0, 0, -103]);
     assert_eq!(s.prep.overlay.digest(&s.tree), digest);
+
     let next = s.prepare(OpCode::Create, create_flag("/p/s-", 2));
     assert_eq!(
         path_of(&next),
@@ -145,6 +151,7 @@ fn failed_multi_preserves_earlier_pending_changes() {
         s.prepare(OpCode::SetData, set_data("/p", b"x", 1)).refused,
         None
     );
+
     let closed = s.prepare(OpCode::CloseSession, nothing);
     assert_eq!(
         closed.entry.txn,
@@ -185,6 +192,7 @@ fn create_ttl_follows_its_flag_inside_a_multi() {
             ttl_ms,
         })
     };
+
     let done = s.run(OpCode::Multi, multi(vec![ttl(5, 1), ttl(0, 1), ttl(4, -1)]));
     let Txn::Multi(parts) = &done.entry.txn else {
         panic!("{done:?}")
@@ -194,6 +202,7 @@ fn create_ttl_follows_its_flag_inside_a_multi() {
         ops,
         [OpCode::CreateTtl, OpCode::Create, OpCode::CreateContainer]
     );
+
     for (ops, expected) in [
         (vec![ttl(9, 1), ttl(1, 1)], &[-8, -2][..]),
         (vec![ttl(6, 0)], &[-8]),
@@ -229,6 +238,7 @@ fn bad_flags_and_reads_fail_the_whole_multi() {
         path: "/".into(),
         watch: false,
     });
+
     for ops in [
         vec![make("/a", 9)],
         vec![make("/a", 5)],

@@ -9,6 +9,7 @@ fn sequential_names_count_the_creates_of_the_parent() {
     let name = |s: &mut Server, path: &str| {
         path_of(&s.prepare(OpCode::Create, create_flag(path, 2))).to_owned()
     };
+
     assert_eq!(name(&mut s, "/q/n-"), "/q/n-0000000000");
     assert_eq!(name(&mut s, "/q/"), "/q/0000000001");
     s.apply(1);
@@ -19,6 +20,7 @@ fn sequential_names_count_the_creates_of_the_parent() {
         "/q/n-0000000003",
         "a delete does not count"
     );
+
     s.prepare(OpCode::Create, create("/q/plain"));
     s.apply_all();
     assert_eq!(
@@ -26,6 +28,7 @@ fn sequential_names_count_the_creates_of_the_parent() {
         "/q/n-0000000005",
         "a plain create does"
     );
+
     // A fresh root has one child, but it was not created by a transaction.
     assert_eq!(name(&mut s, "/"), "/0000000001");
     assert_eq!(
@@ -50,6 +53,7 @@ fn pending_creates_and_deletes_are_seen() {
     let mut s = Server::new();
     s.prepare(OpCode::Create, create("/a"));
     s.prepare(OpCode::Create, create("/a/b"));
+
     assert_eq!(
         s.prepare(OpCode::Create, create("/a")).refused,
         Some(ErrorCode::NodeExists)
@@ -58,6 +62,7 @@ fn pending_creates_and_deletes_are_seen() {
         s.prepare(OpCode::Delete, delete("/a", -1)).refused,
         Some(ErrorCode::NotEmpty)
     );
+
     assert_eq!(s.prepare(OpCode::Delete, delete("/a/b", -1)).refused, None);
     assert_eq!(
         s.prepare(OpCode::SetData, set_data("/a/b", b"", -1))
@@ -70,6 +75,7 @@ fn pending_creates_and_deletes_are_seen() {
         Some(ErrorCode::NoNode)
     );
     assert_eq!(s.prepare(OpCode::Create, create("/a")).refused, None);
+
     s.apply_all();
     assert!(s.tree.contains("/a") && !s.tree.contains("/a/b"));
 }
@@ -86,6 +92,7 @@ fn pending_versions_and_acls_are_seen() {
         s.prepare(OpCode::SetData, set_data("/a", b"2", 0)).refused,
         Some(ErrorCode::BadVersion)
     );
+
     let read_only = Some(vec![Acl::new(
         Perms(Perms::READ.0 | Perms::ADMIN.0),
         Id::anyone(),
@@ -103,6 +110,7 @@ fn pending_versions_and_acls_are_seen() {
         s.prepare(OpCode::Create, create("/a/b")).refused,
         Some(ErrorCode::NoAuth)
     );
+
     assert_eq!(
         s.prepare(OpCode::SetAcl, set_acl("/a", Some(open_acl()), 1))
             .refused,
@@ -113,6 +121,7 @@ fn pending_versions_and_acls_are_seen() {
         s.prepare(OpCode::SetData, set_data("/a", b"2", 1)).refused,
         None
     );
+
     s.apply_all();
     assert_eq!(s.stat("/a").version, 2);
 }
@@ -134,21 +143,25 @@ fn close_session_deletes_pending_ephemerals() {
     for path in ["/p/in-tree", "/p/deleted", "/p/changing-hands"] {
         s.given_ephemeral(path);
     }
+
     s.prepare(OpCode::Delete, delete("/p/deleted", -1));
     s.prepare(OpCode::Delete, delete("/p/changing-hands", -1));
     s.prepare(OpCode::Create, create_flag("/p/pending-b", 1));
     s.prepare(OpCode::Create, create_flag("/p/pending-a", 1));
     s.prepare(OpCode::Create, create_flag("/p/short", 1));
     s.prepare(OpCode::Delete, delete("/p/short", -1));
+
     s.session = BOB;
     s.prepare(OpCode::Create, create_flag("/p/changing-hands", 1));
     s.prepare(OpCode::Create, create_flag("/p/bob", 1));
+
     s.session = ALICE;
     let closed = s.prepare(OpCode::CloseSession, nothing);
     let paths = ["/p/in-tree", "/p/pending-a", "/p/pending-b"]
         .map(str::to_owned)
         .to_vec();
     assert_eq!(closed.entry.txn, Txn::CloseSession { paths: Some(paths) });
+
     let again = s.prepare(OpCode::CloseSession, nothing);
     assert_eq!(
         again.entry.txn,
@@ -156,6 +169,7 @@ fn close_session_deletes_pending_ephemerals() {
             paths: Some(vec![])
         }
     );
+
     s.session = BOB;
     s.prepare(OpCode::CloseSession, nothing);
     assert_eq!(
@@ -296,6 +310,7 @@ fn without_digests_nothing_is_hashed() {
 fn versions_wrap_and_skip_minus_one() {
     let mut s = Server::new();
     s.given("/a");
+
     // A client would need billions of writes to get here, so inject the version as if from another
     // server's log.
     for (version, third) in [(i32::MAX - 1, i32::MIN + 1), (-3, 1)] {
@@ -311,6 +326,7 @@ fn versions_wrap_and_skip_minus_one() {
         s.waiting.clear();
         assert!(!s.tree.apply(&entry, &mut Vec::new()).is_refused());
         s.prep.applied(entry.header.zxid);
+
         for _ in 0..3 {
             s.run(OpCode::SetData, set_data("/a", b"y", -1));
         }

@@ -77,7 +77,8 @@ fn simple_step() -> impl Strategy<Value = Step> {
         4 => (path(), version()).prop_map(|(path, version)| Step::Delete { path, version }),
         3 => (path(), prop::option::of(data), version())
             .prop_map(|(path, data, version)| Step::SetData { path, data, version }),
-        1 => (path(), 0..6u8, version()).prop_map(|(path, acl, version)| Step::SetAcl { path, acl, version }),
+        1 => (path(), 0..6u8, version())
+            .prop_map(|(path, acl, version)| Step::SetAcl { path, acl, version }),
         1 => (path(), version()).prop_map(|(path, version)| Step::Check { path, version }),
     ]
 }
@@ -89,7 +90,8 @@ fn step() -> impl Strategy<Value = Step> {
         .filter(|op| op.is_write())
         .collect::<Vec<_>>();
     prop_oneof![
-        16 => simple_step().prop_filter("check is valid only in a multi", |s| !matches!(s, Step::Check { .. })),
+        16 => simple_step()
+            .prop_filter("check is valid only in a multi", |s| !matches!(s, Step::Check { .. })),
         5 => prop::collection::vec(simple_step(), 0..6).prop_map(Step::Multi),
         1 => path().prop_map(|path| Step::DeleteContainer { path }),
         1 => Just(Step::CloseSession),
@@ -259,6 +261,7 @@ fn outcomes(steps: &[Step], at_once: bool) -> (Vec<TxnEntry>, u64) {
         if at_once && matches!(step, Step::Apply(_)) {
             continue;
         }
+
         let before = server.zxid;
         run(&mut server, step);
         if server.zxid != before {
@@ -268,8 +271,10 @@ fn outcomes(steps: &[Step], at_once: bool) -> (Vec<TxnEntry>, u64) {
             server.apply_all();
         }
     }
+
     server.apply_all();
     assert_eq!(server.tree.digest_mismatches(), 0);
+
     // The order of a session's ephemerals differs: those of the tree come first.
     for entry in &mut entries {
         if let Txn::CloseSession { paths: Some(paths) } = &mut entry.txn {
@@ -280,10 +285,16 @@ fn outcomes(steps: &[Step], at_once: bool) -> (Vec<TxnEntry>, u64) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 400,
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
 
     #[test]
-    fn outcome_is_the_same_with_pending_or_applied_predecessors(steps in prop::collection::vec(step(), 1..60)) {
+    fn outcome_is_the_same_with_pending_or_applied_predecessors(
+        steps in prop::collection::vec(step(), 1..60)
+    ) {
         prop_assert_eq!(outcomes(&steps, false), outcomes(&steps, true));
     }
 }

@@ -42,6 +42,7 @@ fn oversized_expanded_acl_is_rejected() {
             .write(w)
         }
     };
+
     let refused = s.run(OpCode::Create, create(auth_acl()));
     assert_eq!(refused.refused, Some(ErrorCode::MarshallingError));
     assert!(!s.tree.contains("/a"));
@@ -49,6 +50,7 @@ fn oversized_expanded_acl_is_rejected() {
         s.run(OpCode::Create, create(Some(open_acl()))).refused,
         None
     );
+
     let set = s.run(OpCode::SetAcl, |w| {
         SetAclRequest {
             path: "/a".into(),
@@ -59,6 +61,7 @@ fn oversized_expanded_acl_is_rejected() {
     });
     assert_eq!(set.refused, Some(ErrorCode::MarshallingError));
     assert_eq!(s.stat("/a").aversion, 0);
+
     s.auth.truncate(3);
     let set = s.run(OpCode::SetAcl, |w| {
         SetAclRequest {
@@ -81,6 +84,7 @@ fn oversized_multi_is_rejected_as_a_whole() {
         };
         names[..count].iter().map(|name| make(name)).collect()
     };
+
     let mut last_fitting = 0;
     for count in 1..=30 {
         let mut s = server();
@@ -92,9 +96,11 @@ fn oversized_multi_is_rejected_as_a_whole() {
             s.given(&names[0]);
             continue;
         }
+
         assert!(length(&done) <= MAX, "{} bytes", length(&done));
         last_fitting = length(&done);
     }
+
     let step = 90;
     assert!(
         last_fitting + step > MAX,
@@ -109,6 +115,7 @@ fn a_session_with_too_many_ephemerals_is_closed_without_their_list() {
         s.given_ephemeral(&format!("/ephemeral-{n:020}"));
     }
     assert_eq!(s.tree.ephemerals_count(), 100);
+
     let closed = s.run(OpCode::CloseSession, |_| {});
     assert_eq!(closed.entry.txn, Txn::CloseSession { paths: None });
     assert_eq!(
@@ -116,6 +123,7 @@ fn a_session_with_too_many_ephemerals_is_closed_without_their_list() {
         "a reader would misparse a digest as the path list"
     );
     assert_eq!(s.tree.ephemerals_count(), 0);
+
     s.given_ephemeral("/one");
     let closed = s.run(OpCode::CloseSession, |_| {});
     assert_eq!(
@@ -176,6 +184,7 @@ fn the_operations_of_a_multi_share_one_expansion_budget() {
             };
             count
         ];
+
         assert_eq!(
             s.run(OpCode::Multi, |w| write_multi(&ops, w)).refused,
             refused,
