@@ -75,6 +75,11 @@ pub(crate) struct Space {
     short_since: Option<Millis>,
 }
 
+/// A peer has reported an unknown kind of shortage.
+#[derive(Debug, thiserror::Error)]
+#[error("disk space report {0}: expected 0 or 1")]
+pub(crate) struct InvalidReport(i32);
+
 /// The last report in each direction.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 struct Peer {
@@ -82,12 +87,46 @@ struct Peer {
     sent: Shortage,
 }
 
+/// A leader transfer that is planned because the leader is short.
 #[derive(Debug)]
 struct Handover {
     due: Millis,
     /// A follower that acknowledges a later proposal has already reported a shortage that it
     /// shares. `None` after an attempt.
     short_at: Option<Zxid>,
+}
+
+impl Handover {
+    /// Whether the delay has passed, or a quorum of `successors` has shown that it has room by
+    /// acknowledging a proposal after `short_at`.
+    fn is_due(&self, now: Millis, zab: &Zab, successors: &[LearnerReport]) -> bool {
+        if now >= self.due {
+            return true;
+        }
+
+        let later = self
+            .short_at
+            .and_then(Zxid::next)
+            .filter(|zxid| *zxid <= zab.last_logged());
+        later.is_some_and(|zxid| {
+            form_quorum(zab, successors, |learner| {
+                zab.has_acknowledged(learner.link, zxid)
+            })
+        })
+    }
+}
+
+/// Whether the `followers` for which `is_ready` holds are a quorum.
+fn form_quorum(
+    zab: &Zab,
+    followers: &[LearnerReport],
+    is_ready: impl Fn(&LearnerReport) -> bool,
+) -> bool {
+    zab.quorum_rules().contains_where(|voter| {
+        followers
+            .iter()
+            .any(|follower| follower.server == voter && is_ready(follower))
+    })
 }
 
 impl Space {
@@ -151,17 +190,20 @@ impl Space {
 
         let needed = tree.memory().needed();
         self.is_above_ceiling = needed >= memory_ceiling(budget);
-        std::mem::replace(&mut self.is_memory_full, needed >= budget) != self.is_memory_full
+        let was_full = std::mem::replace(&mut self.is_memory_full, needed >= budget);
+        was_full != self.is_memory_full
     }
 
     /// For which shortage this server's clients are refused.
     #[inline]
     pub(crate) fn refusal(&self, is_standalone: bool, is_primary: bool) -> Shortage {
-        match () {
-            () if is_standalone => self.own(),
+        if is_standalone {
+            self.own()
+        } else if is_primary && self.is_above_ceiling {
             // Unlike a disk, memory cannot wait for room.
-            () if is_primary && self.is_above_ceiling => self.decided.max(Shortage::Memory),
-            () => self.decided,
+            self.decided.max(Shortage::Memory)
+        } else {
+            self.decided
         }
     }
 
@@ -183,13 +225,12 @@ impl Space {
         is_space_packet(packet) && self.peers.contains_key(&link)
     }
 
-    pub(crate) fn on_report(&mut self, link: LinkId, request: &Forwarded) -> Result<(), String> {
-        let Some(shortage) = Shortage::decode(request) else {
-            return Err(format!(
-                "disk space report {}: expected 0 or 1",
-                request.xid.0
-            ));
-        };
+    pub(crate) fn on_report(
+        &mut self,
+        link: LinkId,
+        request: &Forwarded,
+    ) -> Result<(), InvalidReport> {
+        let shortage = Shortage::decode(request).ok_or(InvalidReport(request.xid.0))?;
 
         self.peers
             .entry(link)
@@ -200,11 +241,14 @@ impl Space {
     /// Decides what is refused, and sends the reports that have changed. Returns the followers that
     /// could take over, if it is time for a short leader to hand over.
     pub(crate) fn review(&mut self, cx: &mut Step, consensus: &Consensus) -> Option<Vec<ServerId>> {
+        // Each review starts afresh. The timers are put back only if they still apply.
         self.decided = Shortage::None;
         let own = self.own();
         let handover = self.handover.take();
         let short_since = self.short_since.take();
-        if own == Shortage::None && self.peers.values().all(|peer| *peer == Peer::default()) {
+        let all_have_room =
+            own == Shortage::None && self.peers.values().all(|peer| *peer == Peer::default());
+        if all_have_room {
             return None;
         }
 
@@ -212,7 +256,9 @@ impl Space {
         let now = cx.now.monotonic;
         self.short_since = (own != Shortage::None).then(|| short_since.unwrap_or(now));
         self.peers.retain(|link, _| zab.has_link(*link));
+
         let Some(leading_since) = consensus.leading_since() else {
+            // A learner adopts its leader's decision, and reports its own shortage.
             let link = zab.leader_link().filter(|_| consensus.is_synced())?;
             self.decided = self.reported_by(link);
             self.report(link, own, cx.out);
@@ -223,25 +269,8 @@ impl Space {
             me, mut learners, ..
         } = zab.report();
         learners.retain(|learner| learner.synced);
-        let followers = learners.iter().filter(|learner| !learner.observer);
-        let mut voters = BTreeMap::from_iter(
-            followers.map(|learner| (learner.server, self.reported_by(learner.link))),
-        );
-        voters.insert(me, own);
-        let is_new = now < leading_since + JOIN_GRACE;
-        let has_quorum = |level: &Shortage| {
-            zab.quorum_rules().contains_where(|voter| {
-                voters
-                    .get(&voter)
-                    .map_or(is_new, |reported| reported <= level)
-            })
-        };
-        // A quorum that is merely catching up is no reason to refuse.
-        let worst = voters.values().copied().max().unwrap_or(own);
-        self.decided = [Shortage::None, Shortage::Memory]
-            .into_iter()
-            .find(has_quorum)
-            .unwrap_or(worst);
+        let is_new_leader = now < leading_since + JOIN_GRACE;
+        self.decided = self.quorum_shortage(zab, me, &learners, is_new_leader);
         if self.is_taking_turns(leading_since, now) {
             self.decided = self.decided.max(own);
         }
@@ -249,45 +278,74 @@ impl Space {
             self.report(learner.link, self.refusal(false, true), cx.out);
         }
 
-        learners
+        let mut successors = learners;
+        successors
             .retain(|learner| !learner.observer && self.reported_by(learner.link) <= self.decided);
-        let form_quorum = |is_ready: &dyn Fn(&LearnerReport) -> bool| {
-            zab.quorum_rules()
-                .contains_where(|voter| learners.iter().any(|l| l.server == voter && is_ready(l)))
-        };
-        let is_barely_full = own == Shortage::Memory
-            && self
-                .memory_budget
-                .is_some_and(|budget| cx.tree.memory().needed() < handover_threshold(budget));
-        if own <= self.decided || is_barely_full || !form_quorum(&|_| true) {
+        if !self.should_hand_over(cx.tree, zab, &successors) {
             return None;
         }
+
         let handover = handover.unwrap_or(Handover {
             due: now + TRANSFER_DELAY,
             short_at: Some(zab.last_logged()),
         });
-        let later = handover
-            .short_at
-            .and_then(Zxid::next)
-            .filter(|zxid| *zxid <= zab.last_logged());
-        let is_due = now >= handover.due
-            || later.is_some_and(|zxid| {
-                form_quorum(&|learner| zab.has_acknowledged(learner.link, zxid))
-            });
-        self.handover = Some(if is_due {
-            Handover {
-                due: now + TRANSFER_RETRY,
-                short_at: None,
-            }
-        } else {
-            handover
-        });
-        if is_due {
-            self.handed_over_at = Some(now);
+        if !handover.is_due(now, zab, &successors) {
+            self.handover = Some(handover);
+            return None;
         }
-        let mut candidates = Vec::from_iter(learners.iter().map(|learner| learner.server));
+
+        self.handover = Some(Handover {
+            due: now + TRANSFER_RETRY,
+            short_at: None,
+        });
+        self.handed_over_at = Some(now);
+        let mut candidates = Vec::from_iter(successors.iter().map(|learner| learner.server));
         candidates.sort_unstable();
-        is_due.then_some(candidates)
+        Some(candidates)
+    }
+
+    /// The mildest shortage that some quorum of voters does not exceed. For three voters that
+    /// report `None`, `Memory` and `Disk`, that is `Memory`.
+    fn quorum_shortage(
+        &self,
+        zab: &Zab,
+        me: ServerId,
+        synced: &[LearnerReport],
+        is_new_leader: bool,
+    ) -> Shortage {
+        let own = self.own();
+        let followers = synced.iter().filter(|learner| !learner.observer);
+        let mut voters = BTreeMap::from_iter(
+            followers.map(|learner| (learner.server, self.reported_by(learner.link))),
+        );
+        voters.insert(me, own);
+
+        let has_quorum = |level: &Shortage| {
+            zab.quorum_rules().contains_where(|voter| {
+                voters
+                    .get(&voter)
+                    .map_or(is_new_leader, |reported| reported <= level)
+            })
+        };
+
+        // A quorum that is merely catching up is no reason to refuse.
+        let worst = voters.values().copied().max().unwrap_or(own);
+        [Shortage::None, Shortage::Memory]
+            .into_iter()
+            .find(has_quorum)
+            .unwrap_or(worst)
+    }
+
+    /// Whether this leader has clearly less room than `successors`, and they form a quorum without
+    /// it.
+    fn should_hand_over(&self, tree: &Tree, zab: &Zab, successors: &[LearnerReport]) -> bool {
+        let own = self.own();
+        let is_barely_full = own == Shortage::Memory
+            && self
+                .memory_budget
+                .is_some_and(|budget| tree.memory().needed() < handover_threshold(budget));
+
+        own > self.decided && !is_barely_full && form_quorum(zab, successors, |_| true)
     }
 
     /// Whether the leadership has come back because the members fill up in turn, so that handing
@@ -299,6 +357,7 @@ impl Space {
         has_come_back && self.short_since.is_some_and(|since| since >= leading_since)
     }
 
+    /// This member's own shortage. A full disk takes precedence.
     #[inline]
     fn own(&self) -> Shortage {
         match (self.disk_room, self.is_memory_full) {
@@ -314,6 +373,7 @@ impl Space {
             .map_or(Shortage::None, |peer| peer.received)
     }
 
+    /// Sends `shortage` to a peer that has the capability, unless that was the last report to it.
     fn report(&mut self, link: LinkId, shortage: Shortage, out: &mut Outputs) {
         if let Some(peer) = self
             .peers

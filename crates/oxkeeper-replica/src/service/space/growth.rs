@@ -60,9 +60,10 @@ impl Growth {
         }
     }
 
-    /// For the disk any update counts, because it is the log that fills it.
+    /// Whether the write uses more of what is short. For the disk any update counts, because it is
+    /// the log that fills it.
     pub(crate) fn needs_more(&self, shortage: Shortage) -> bool {
-        self.creates || self.added_bytes > 0 || self.updates && shortage == Shortage::Disk
+        self.creates || self.added_bytes > 0 || (self.updates && shortage == Shortage::Disk)
     }
 
     fn add_request(&mut self, tree: &Tree, op: OpCode, body: &[u8]) -> Result<(), DecodeError> {

@@ -32,8 +32,8 @@ pub(super) enum Baseline {
 }
 
 impl Space {
-    /// Charges an accepted write to the reserves. `last_prepared` is the newest transaction in
-    /// flight.
+    /// Decides on a write and, if it is accepted, charges it to the reserves. `last_prepared` is
+    /// the newest transaction in flight.
     pub(crate) fn ration(
         &mut self,
         cx: &Step,
@@ -90,6 +90,8 @@ impl Space {
         }
     }
 
+    /// How a write without room fails: `Retry` if it is small and seems to belong to a lock or an
+    /// election, and `Refuse` otherwise.
     fn denial(&self, tree: &Tree, request: &PrepRequest, growth: &Growth) -> Verdict {
         let session = request.session;
         let charged = self
@@ -114,6 +116,8 @@ impl Space {
         }
     }
 
+    /// The tree's growth since the [`Baseline`]. It is 0 until the writes that were in flight at
+    /// the first call are applied, which sets the baseline.
     fn memory_reserve_used(&mut self, tree: &Tree, last_prepared: Zxid) -> u64 {
         let needed = tree.memory().needed();
         let earlier = match self.baseline {

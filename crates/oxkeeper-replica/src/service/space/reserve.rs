@@ -71,7 +71,8 @@ impl Reserve {
                 .and_modify(|account| account.parent_bytes = 0);
         }
 
-        // Shares do not stop a writer that keeps opening sessions.
+        // Shares do not stop a writer that keeps opening sessions, so a part of the reserve is kept
+        // for the higher priorities.
         let withheld = match priority {
             Priority::Data => self.size / 4,
             Priority::Parent => self.size / 8,
