@@ -260,7 +260,7 @@ impl Replica {
         self.service.is_short()
     }
 
-    /// Why they are.
+    /// The shortage for which this server's clients are refused writes that add data.
     pub fn shortage(&self) -> Shortage {
         self.service.shortage()
     }
@@ -271,12 +271,14 @@ impl Replica {
         self.service.snapshots.can_start() && self.ensemble.as_ref().is_none_or(Ensemble::is_synced)
     }
 
+    /// Where a learner forwards its requests.
     fn upstream(&self) -> Option<Upstream> {
         self.ensemble.as_ref()?.upstream()
     }
 
     fn on_event(&mut self, cx: &mut Step, event: Event) {
-        // Here, because a hold may replay or drop these events.
+        // Pipelined reads track connections before routing, because a change of leader may hold
+        // these events and then replay or drop them.
         match event {
             Event::Connect { conn, .. } => self.service.clients.reads.open(conn),
             Event::Disconnected { conn } => self.service.clients.reads.close(conn),
@@ -325,15 +327,15 @@ impl Replica {
             }
             (Event::DiskRoom(room), ensemble) => {
                 service.space.set_disk_room(room, ensemble.is_none());
-                ensemble
-                    .iter_mut()
-                    .for_each(|ensemble| ensemble.review_space(cx, service));
+                if let Some(ensemble) = ensemble {
+                    ensemble.review_space(cx, service);
+                }
             }
             (Event::MemoryBudget(budget), ensemble) => {
                 service.space.set_memory_budget(budget, cx.tree);
-                ensemble
-                    .iter_mut()
-                    .for_each(|ensemble| ensemble.review_space(cx, service));
+                if let Some(ensemble) = ensemble {
+                    ensemble.review_space(cx, service);
+                }
             }
             (Event::ImageWritten(mark), _) => service.snapshots.on_written(mark),
             (Event::DiskReserve(bytes), _) => service.space.set_disk_reserve(bytes),
@@ -382,53 +384,61 @@ impl Replica {
         }
     }
 
+    /// Runs the timers, replays held events, and expires sessions, containers and TTL nodes.
     fn on_tick(&mut self, cx: &mut Step) {
         self.service.snapshots.on_tick();
         if let Some(ensemble) = &mut self.ensemble {
             ensemble.on_tick(cx, &mut self.service);
         }
 
+        // These events were held during a change of leader, in which their sender may have ceased
+        // to be a learner of this server.
         for event in self.service.clients.take_released() {
-            if !self
+            let is_stale = self
                 .ensemble
                 .as_ref()
-                .is_some_and(|ensemble| ensemble.is_from_non_learner(&event))
-            {
+                .is_some_and(|ensemble| ensemble.is_from_non_learner(&event));
+            if !is_stale {
                 self.route(cx, event);
             }
         }
 
-        let reaps = self.service.clients.expires_global();
+        let expires_global = self.service.clients.expires_global();
         for session in self.service.clients.expire(cx) {
             self.propose_own(
                 cx,
                 OwnWrite::new(session, OpCode::CloseSession, Bytes::new()),
             );
         }
-        if let Some(ensemble) = self.ensemble.as_mut().filter(|_| reaps) {
+
+        // The rest is up to the leader or a standalone server.
+        if !expires_global {
+            return;
+        }
+        if let Some(ensemble) = &mut self.ensemble {
             ensemble.request_reports(cx, &mut self.service);
         }
+        self.reap(cx);
+    }
 
-        if reaps {
-            for path in self.service.reaper.due(
-                cx.tree,
-                &self.service.settings,
-                cx.now.monotonic,
-                cx.now.wall,
-            ) {
-                let mut body = Vec::new();
-                Writer::new(&mut body).string(&path);
-                self.propose_own(
-                    cx,
-                    OwnWrite::new(SessionId::NONE, OpCode::DeleteContainer, body.into()),
-                );
-            }
+    /// Proposes to delete the empty containers and expired TTL nodes that are due.
+    fn reap(&mut self, cx: &mut Step) {
+        let Service {
+            reaper, settings, ..
+        } = &mut self.service;
+        for path in reaper.due(cx.tree, settings, cx.now.monotonic, cx.now.wall) {
+            let mut body = Vec::new();
+            Writer::new(&mut body).string(&path);
+            let delete = OwnWrite::new(SessionId::NONE, OpCode::DeleteContainer, body.into());
+            self.propose_own(cx, delete);
         }
     }
 
+    /// Handles a connect request, and starts what the connection must wait for: the transaction
+    /// that creates or moves the session, or a confirmation of the leadership.
     fn on_connect(&mut self, cx: &mut Step, conn: ConnId, request: &ConnectRequest) {
-        // A leader has everything from before its epoch, whatever zxids a server without a quorum
-        // may have shown.
+        // A client that has seen a zxid after `last` is refused. A leader has everything from
+        // before its epoch, whatever zxids a server without a quorum may have shown.
         let epoch_began = self
             .ensemble
             .as_ref()
@@ -445,10 +455,9 @@ impl Replica {
             flight,
             ..
         } = &mut self.service;
-        match (
-            clients.on_connect(cx, settings, (conn, request), (last, flight), upstream),
-            &mut self.ensemble,
-        ) {
+        let admission = clients.on_connect(cx, settings, (conn, request), (last, flight), upstream);
+
+        match (admission, &mut self.ensemble) {
             (Some(Admission::CreateSession(write)), _) => self.propose_own(cx, write),
             (Some(Admission::MoveRecord { session, origin }), Some(ensemble)) => {
                 ensemble.record_move(cx, &mut self.service, session, origin);
@@ -477,6 +486,7 @@ impl Replica {
                 ),
                 Err(error) => Some(Err(error)),
             };
+            // Without a result the transfer has started, and the response waits for its end.
             let Some(result) = result else { return };
             command::set_result(&mut request, target, result, cx.signals);
         }
@@ -484,6 +494,8 @@ impl Replica {
         self.on_request(cx, request);
     }
 
+    /// Starts a leader transfer. Returns its result if that is known at once. `command` is the
+    /// client's request for it, if any.
     pub(crate) fn request_transfer(
         &mut self,
         now: Now,
@@ -497,9 +509,11 @@ impl Replica {
         }
     }
 
+    /// Handles a write or sync of this server's client. On a learner, `clients` forwards it.
+    /// Otherwise a write is proposed, and a sync is queued after the writes in flight.
     fn on_request(&mut self, cx: &mut Step, mut request: Submitted) {
-        // Another leader would take it for a malformed multi. Later writes of the connection must
-        // not overtake it.
+        // A leader without ClickHouse Keeper's extensions would take their envelope for a malformed
+        // multi. The connection is closed, so that its later writes do not overtake this one.
         if is_envelope(request.op, &request.body)
             && self
                 .ensemble
@@ -510,6 +524,7 @@ impl Replica {
             return cx.out.close(request.conn, CloseReason::NotServing);
         }
 
+        // A local session may have to be upgraded to a global one first.
         if self.service.clients.is_local(request.session) {
             let upstream = self.upstream();
             let Some((next, upgrade)) =
@@ -524,12 +539,13 @@ impl Replica {
         }
 
         let lacks_space = if self.service.is_short() {
-            self.service.lacks_space_for(cx, &request)
+            match self.service.lacks_space_for(cx, &request) {
+                Some(lacks_space) => lacks_space,
+                // The connection was closed in place of a response.
+                None => return,
+            }
         } else {
-            Some(false)
-        };
-        let Some(lacks_space) = lacks_space else {
-            return;
+            false
         };
 
         let upstream = self.upstream();
@@ -551,23 +567,21 @@ impl Replica {
                     ref auth,
                     ..
                 } = request;
-                self.propose(
-                    cx,
-                    origin,
-                    &PrepRequest {
-                        xid,
-                        auth,
-                        session_check,
-                        ..PrepRequest::own(session, op, body)
-                    },
-                );
+                let write = PrepRequest {
+                    xid,
+                    auth,
+                    session_check,
+                    ..PrepRequest::own(session, op, body)
+                };
+                self.propose(cx, origin, &write);
             }
             Some(Accepted::Sync(sync)) => self.order_sync(cx, sync),
             None => {}
         }
     }
 
-    /// A refused sync keeps its place too, because the client may be waiting for an earlier write.
+    /// Responds to a sync after everything that precedes it. A refused sync keeps its place too,
+    /// because the client may be waiting for an earlier write.
     fn order_sync(&mut self, cx: &mut Step, sync: ClientSync) {
         match &mut self.ensemble {
             Some(ensemble) => ensemble.on_client_sync(cx, &mut self.service, sync),
@@ -578,6 +592,7 @@ impl Replica {
         }
     }
 
+    /// Proposes a write that the server itself has initiated.
     fn propose_own(
         &mut self,
         cx: &mut Step,
@@ -591,6 +606,7 @@ impl Replica {
         self.propose(cx, origin, &PrepRequest::own(session, op, &body));
     }
 
+    /// Prepares a write and passes it to Zab or, on a standalone server, straight to the log.
     fn propose(&mut self, cx: &mut Step, origin: Origin, request: &PrepRequest<'_>) {
         if let Some(ensemble) = &mut self.ensemble {
             return ensemble.propose(cx, &mut self.service, origin, request);

@@ -56,6 +56,7 @@ impl Service {
         origin: Origin,
         request: &PrepRequest<'_>,
     ) -> TxnBytes {
+        // Validating a new membership needs Zab's state, which prep does not have.
         let members = (request.op == OpCode::Reconfig).then(|| {
             reconfigure::new_members(
                 &self.settings,
@@ -66,9 +67,11 @@ impl Service {
                 request,
             )
         });
-        let members = members.as_ref().map_or(request.members, |members| {
-            members.as_deref().map_err(|code| *code)
-        });
+        let members = match &members {
+            Some(Ok(text)) => Ok(text.as_str()),
+            Some(Err(code)) => Err(*code),
+            None => request.members,
+        };
         let request = &PrepRequest {
             members,
             ..*request
@@ -116,6 +119,7 @@ impl Service {
         let mut budget = APPLY_WORK_MAX;
 
         for _ in 0..self.settings.apply_batch_max {
+            // A pipelined read must not see its connection's next write, so it is served first.
             if !self.clients.reads.is_empty() {
                 let step = &mut ReadStep {
                     state,
@@ -169,7 +173,8 @@ impl Service {
         }
     }
 
-    /// A transaction's watch events precede its response.
+    /// Applies one transaction, and sends its watch events and then its response. While connections
+    /// are held for a change of leader, both are deferred until [`Service::resume`].
     fn apply(
         &mut self,
         tree: &mut Tree,

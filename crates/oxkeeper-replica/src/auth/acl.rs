@@ -146,8 +146,9 @@ impl<'a> ValidAcl<'a> {
             return Ok(self.entries);
         }
 
-        let each: usize = self.identities.iter().map(|id| entry_bytes(id)).sum();
-        let bytes = each.saturating_mul(self.entries.iter().filter(|entry| is_auth(entry)).count());
+        let bytes_per_entry: usize = self.identities.iter().map(|id| entry_bytes(id)).sum();
+        let bytes = bytes_per_entry
+            .saturating_mul(self.entries.iter().filter(|entry| is_auth(entry)).count());
         *budget = budget
             .checked_sub(bytes)
             .ok_or(ErrorCode::MarshallingError)?;
@@ -173,7 +174,7 @@ pub(crate) fn is_auth(entry: &Acl) -> bool {
     entry.id.scheme == "auth"
 }
 
-/// The encoded size of an ACL entry for `id`.
+/// The encoded size of an ACL entry for `id`: the permissions and two length-prefixed strings.
 pub(crate) fn entry_bytes(id: &Id) -> usize {
     12 + id.scheme.len() + id.id.len()
 }

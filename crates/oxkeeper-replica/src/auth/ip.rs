@@ -89,6 +89,7 @@ fn parse_v6(text: &str) -> Option<[u8; 16]> {
     Some(bytes)
 }
 
+/// Parses colon-separated hex groups into the start of `out`, two bytes each.
 fn write_groups(half: &str, out: &mut [u8]) -> Option<()> {
     if half.is_empty() {
         return Some(());
@@ -110,9 +111,9 @@ fn parse_prefix(text: &str) -> Option<(Address, usize)> {
         Some((address, bits)) => (Address::parse(address)?, Some(bits.parse::<i32>().ok()?)),
     };
 
-    let most = address.length * 8;
-    let bits = bits.map_or(Some(most), |bits| {
-        usize::try_from(bits).ok().filter(|bits| *bits <= most)
+    let bits_max = address.length * 8;
+    let bits = bits.map_or(Some(bits_max), |bits| {
+        usize::try_from(bits).ok().filter(|bits| *bits <= bits_max)
     })?;
     Some((address, bits))
 }
@@ -121,6 +122,7 @@ pub(super) fn is_valid(id: &str) -> bool {
     parse_prefix(id).is_some()
 }
 
+/// Whether the address `caller` lies in the network `wanted`.
 pub(super) fn matches(caller: &str, wanted: &str) -> bool {
     let Some((wanted, bits)) = parse_prefix(wanted) else {
         return false;

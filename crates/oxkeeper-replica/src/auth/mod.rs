@@ -69,9 +69,9 @@ pub fn authenticate(
                 "digest",
                 digest_id(options.digest_algorithm, &String::from_utf8_lossy(auth)),
             );
-            if !ids.contains(&id)
-                && ids.iter().chain([&id]).map(entry_bytes).sum::<usize>() > IDENTITY_BYTES_MAX
-            {
+            let exceeds_limit = !ids.contains(&id)
+                && ids.iter().chain([&id]).map(entry_bytes).sum::<usize>() > IDENTITY_BYTES_MAX;
+            if exceeds_limit {
                 return AuthVerdict::Failed;
             }
 
@@ -166,9 +166,9 @@ pub fn public_user_name<'a>(options: &AuthOptions, id: &'a Id) -> &'a str {
     };
 
     let name = scheme.user_name(&id.id);
-    let is_whole =
+    let is_credential_with =
         |suffix| digest_id(options.digest_algorithm, &format!("{name}{suffix}")) == id.id;
-    let is_secret = scheme == Scheme::Digest && ["", ":"].into_iter().any(is_whole);
+    let is_secret = scheme == Scheme::Digest && ["", ":"].into_iter().any(is_credential_with);
     if is_secret { "(hidden)" } else { name }
 }
 

@@ -43,6 +43,7 @@ pub struct SessionIds {
 }
 
 impl SessionIds {
+    /// `known` lists the recovered sessions, whose IDs must not be issued again.
     pub fn new(
         wall: Millis,
         seed: u64,
@@ -99,6 +100,7 @@ pub(super) fn first_session_id(wall: Millis, server: ServerId, rules: OwnerRules
          marks TTL nodes",
         server.0
     );
+    // The low 40 bits of the time, between the server ID and a 16-bit counter.
     let time = (((wall.0 as u64) << 24) >> 8) as i64;
     skip_reserved(time | (server.0 << SERVER_SHIFT))
 }

@@ -172,6 +172,8 @@ fn is_valid_attribute_type(kind: &str) -> bool {
             .all(|arc| !arc.is_empty() && arc.bytes().all(|b| b.is_ascii_digit()))
 }
 
+/// A value is `#` with hex-encoded DER, a quoted string, or text whose special characters are
+/// escaped.
 fn is_valid_attribute_value(value: &str) -> bool {
     if let Some(hex) = value.strip_prefix('#') {
         return is_der_value(hex);
@@ -211,6 +213,8 @@ fn is_der_value(hex: &str) -> bool {
         hex.get(2 * at..2 * at + 2)
             .and_then(|b| usize::from_str_radix(b, 16).ok())
     };
+    // The byte after the tag is the length itself or, with its top bit set, the number of length
+    // bytes that follow.
     let Some(first) = byte(1) else { return false };
     let (head, length) = if first < 0x80 {
         (2, Some(first))

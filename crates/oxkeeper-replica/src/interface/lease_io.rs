@@ -36,7 +36,7 @@ pub struct LeaseEffects {
     /// For each member's lease connection. A newer request replaces one that has not been sent.
     pub requests: BTreeMap<ServerId, Vec<LeaseMessage>>,
     pub responses: Vec<(u64, Option<LeaseMessage>)>,
-    /// The network has just healed, so TCP may delay the existing election connections for long.
+    /// The network has just recovered, so TCP may delay the existing election connections for long.
     pub redial_elections: bool,
 }
 

@@ -235,6 +235,8 @@ impl Outputs {
         });
     }
 
+    /// Whether the connection is being closed in place of a response, so that no later one may be
+    /// sent.
     #[inline]
     pub(crate) fn withholds(&self, conn: ConnId) -> bool {
         self.controls.iter().any(|control| match control {

@@ -129,7 +129,8 @@ impl Job {
         Ok(is_complete)
     }
 
-    /// As in ZooKeeper, the watch flags inside a multiRead are ignored.
+    /// Sets the watch of a lone list. As in ZooKeeper, the watch flags inside a multiRead are
+    /// ignored.
     fn watch(&self, reading: &Reading<impl WatchAccess>, body: &[u8]) -> Result<(), Refusal> {
         let Some(op) = self.lone else { return Ok(()) };
         let read = Read::read(op.number(), &mut Reader::unbounded(body))?;
@@ -140,6 +141,7 @@ impl Job {
         Ok(())
     }
 
+    /// Writes parts until the work limit is reached, and returns whether the response is complete.
     /// `completed` receives the parts that succeeded and the sizes of their results, for the
     /// metrics.
     fn run<'b>(
@@ -162,7 +164,7 @@ impl Job {
                 return Ok(true);
             };
 
-            match self.answer(reading, &read, w) {
+            match self.advance_part(reading, &read, w) {
                 Ok(None) => return Ok(false),
                 Ok(Some(bytes)) => completed.push((read.path, bytes)),
                 Err(code) if code == OVER_LIMIT || self.lone.is_some() => return Err(code.into()),
@@ -170,16 +172,20 @@ impl Job {
                 Err(code) => write_part_header(read.op, code.number(), w),
             }
 
-            let length = r.position() - std::mem::replace(&mut self.offset, r.position());
-            if !reading.spend(ITEM_WORK + PATH_WORK * length) || self.lone.is_some() {
-                return Ok(self.lone.is_some());
+            let has_room = reading.spend(ITEM_WORK + PATH_WORK * (r.position() - self.offset));
+            self.offset = r.position();
+            if self.lone.is_some() {
+                return Ok(true);
+            }
+            if !has_room {
+                return Ok(false);
             }
         }
     }
 
     /// Continues one part. Returns its size once it is complete. An error precedes all of the
     /// part's output.
-    fn answer(
+    fn advance_part(
         &mut self,
         reading: &Reading<impl WatchAccess>,
         read: &Read,
@@ -214,7 +220,7 @@ impl Job {
             }
         };
 
-        if list.advance(reading, read, (&mut self.limits, self.lone.is_none()), w)? {
+        if list.advance(reading, read, &mut self.limits, self.lone.is_none(), w)? {
             return Ok(Some(list.bytes));
         }
 
@@ -260,12 +266,13 @@ impl List {
         }
     }
 
-    /// Returns whether the list is complete.
+    /// Continues the passes until the work limit is reached. Returns whether the list is complete.
     fn advance(
         &mut self,
         reading: &Reading<impl WatchAccess>,
         read: &Read,
-        (limits, has_header): (&mut ResponseLimits, bool),
+        limits: &mut ResponseLimits,
+        has_header: bool,
         w: &mut Writer,
     ) -> Result<bool, ErrorCode> {
         loop {
@@ -285,6 +292,7 @@ impl List {
                 }
             }
 
+            // This pass is complete. Write what separates it from the next one.
             let (next, is_wanted) = match self.pass {
                 Pass::Check => {
                     if has_header {
@@ -304,6 +312,8 @@ impl List {
                 Pass::Data => return Ok(true),
             };
 
+            // An array that was not requested is empty: the cursor stays at its end, so that pass
+            // visits no child.
             self.pass = next;
             w.count(if is_wanted { self.count } else { 0 });
             if is_wanted && self.count > 0 {
@@ -312,6 +322,7 @@ impl List {
         }
     }
 
+    /// Does [`Pass::Check`] for one child.
     fn check(
         &mut self,
         reading: &Reading<impl WatchAccess>,

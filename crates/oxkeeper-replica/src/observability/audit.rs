@@ -93,7 +93,7 @@ impl Asked {
         let mut operation = operation(self.op).expect("only audited operations are kept");
         let succeeded = refused.is_none() && applied.error == ErrorCode::Ok;
         if self.op == OpCode::Multi && succeeded {
-            return self.parts(session, applied, out);
+            return self.record_parts(session, applied, out);
         }
 
         // A request that cannot be decoded is recorded without details.
@@ -122,7 +122,7 @@ impl Asked {
     /// Decodes the audited fields of the request.
     fn details(&self) -> Result<Details, DecodeError> {
         let mut r = Reader::unbounded(&self.body);
-        let of = |path: &str| Details {
+        let with_path = |path: &str| Details {
             path: Some(path.to_owned()),
             ..Details::default()
         };
@@ -132,23 +132,23 @@ impl Asked {
                 let request = CreateRequest::read(&mut r)?;
                 Details {
                     mode: CreateMode::from_flag(request.flags),
-                    ..of(&request.path)
+                    ..with_path(&request.path)
                 }
             }
             OpCode::CreateTtl => {
                 let request = CreateTtlRequest::read(&mut r)?;
                 Details {
                     mode: CreateMode::from_flag(request.flags),
-                    ..of(&request.path)
+                    ..with_path(&request.path)
                 }
             }
-            OpCode::Delete => of(&DeleteRequest::read(&mut r)?.path),
-            OpCode::SetData => of(&SetDataRequest::read(&mut r)?.path),
+            OpCode::Delete => with_path(&DeleteRequest::read(&mut r)?.path),
+            OpCode::SetData => with_path(&SetDataRequest::read(&mut r)?.path),
             OpCode::SetAcl => {
                 let request = SetAclRequest::read(&mut r)?;
                 Details {
                     acl: request.acl,
-                    ..of(&request.path)
+                    ..with_path(&request.path)
                 }
             }
             _ => Details::default(),
@@ -157,7 +157,7 @@ impl Asked {
 
     /// Appends a record for each write of a multi. As in ZooKeeper, the node type is given only if
     /// the created path equals the requested one, and never for a TTL node.
-    fn parts(self, session: SessionId, applied: Applied, out: &mut Vec<AuditRecord>) {
+    fn record_parts(self, session: SessionId, applied: Applied, out: &mut Vec<AuditRecord>) {
         let ops = Writes::of_multi(&self.body).unwrap_or_default().parts;
         for (op, part) in ops.into_iter().zip(applied.multi) {
             let Some(operation) = operation(part.op) else {

@@ -41,12 +41,14 @@ impl Distribution {
 
     #[inline]
     fn add_to(&mut self, bucket: usize, count: u64) {
+        // A bucket below `first` wraps around, so one comparison checks both ends.
         if bucket.wrapping_sub(self.first) >= self.counts.len() {
             self.widen(bucket);
         }
         self.counts[bucket - self.first] += count;
     }
 
+    /// Extends the stored range to include `bucket`.
     #[cold]
     fn widen(&mut self, bucket: usize) {
         let mut all = self.buckets();
@@ -61,6 +63,7 @@ impl Distribution {
 
     /// Adds the values of `other`.
     pub fn merge(&mut self, other: &Distribution) {
+        // Widen to the highest bucket first, instead of once for each bucket.
         if let Some(last) = other.counts.len().checked_sub(1) {
             self.add_to(other.first + last, 0);
         }

@@ -51,7 +51,7 @@ impl Report {
     pub(crate) fn sorted(namespaces: &Namespaces) -> Vec<(Box<str>, NamespaceFigures)> {
         let mut all: Vec<_> = namespaces
             .iter()
-            .map(|(name, figures)| (name.into(), *figures))
+            .map(|(name, stats)| (name.into(), *stats))
             .collect();
         all.sort_unstable_by(|(a, _): &(Box<str>, _), (b, _)| a.cmp(b));
         all

@@ -1,5 +1,8 @@
 //! The transactions between prep (on a learner, the proposal) and apply, in zxid order, and the
 //! syncs that wait between them.
+//!
+//! A deposed leader would complete a sync with stale data. A sync therefore also waits for a
+//! numbered *confirmation round*, in which a quorum shows that it still follows this leader.
 
 use super::prep::Prepared;
 use crate::interface::input::Submitted;
@@ -240,13 +243,13 @@ impl Flight {
     /// The learners whose clients wait for the transactions that a commit through `zxid` newly
     /// commits.
     pub fn asked_by(&self, zxid: Zxid) -> impl Iterator<Item = LinkId> {
-        let of = |proposed: &Proposed| proposed.prepared.entry.header.zxid;
+        let zxid_of = |proposed: &Proposed| proposed.prepared.entry.header.zxid;
         let from = self
             .txns
-            .partition_point(|proposed| of(proposed) <= self.released);
+            .partition_point(|proposed| zxid_of(proposed) <= self.released);
         self.txns
             .range(from..)
-            .take_while(move |proposed| of(proposed) <= zxid)
+            .take_while(move |proposed| zxid_of(proposed) <= zxid)
             .filter_map(|proposed| match proposed.origin {
                 Origin::Learner(link) => Some(link),
                 _ => None,

@@ -20,6 +20,7 @@ pub(crate) fn prepare(
     cx: &Context<'_>,
     part: Write<'_>,
 ) -> Result<Txn, ErrorCode> {
+    // -1 is a wildcard, here and in each field of an expected stat.
     let has_version = |check: &CheckVersionRequest, stat: &Stat| {
         check.version == -1 || check.version == stat.version
     };
@@ -45,7 +46,7 @@ pub(crate) fn prepare(
             let is_equal = fields(&expected)
                 .into_iter()
                 .zip(fields(&stat))
-                .all(|(a, b)| a == -1 || a == b);
+                .all(|(expected, actual)| expected == -1 || expected == actual);
             if !has_version(&check, &stat) || !is_equal {
                 return Err(ErrorCode::BadVersion);
             }

@@ -84,6 +84,7 @@ pub(crate) fn send_failure(request: &Submitted, zxid: Zxid, failure: Failure, ou
         Failure::Part { code, index, count } => (code, index, count),
     };
 
+    // As in any failed multi, the parts before the failure report 0.
     let mut results = vec![MultiResult::Error(0); index];
     results.push(MultiResult::Error(code.number()));
     results.resize(

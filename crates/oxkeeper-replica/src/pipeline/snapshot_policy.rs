@@ -45,14 +45,14 @@ impl SnapshotPolicy {
     fn restart(&mut self) {
         self.count = 0;
         self.bytes = 0;
-        self.count_due = self.count_limit / 2 + self.below(self.count_limit / 2);
+        self.count_due = self.count_limit / 2 + self.random_below(self.count_limit / 2);
         self.bytes_due = self
             .bytes_limit
-            .map(|limit| limit / 2 + self.below(limit / 2));
+            .map(|limit| limit / 2 + self.random_below(limit / 2));
     }
 
     /// A number below `n` (xorshift; only spreads servers apart).
-    fn below(&mut self, n: u64) -> u64 {
+    fn random_below(&mut self, n: u64) -> u64 {
         self.random ^= self.random << 13;
         self.random ^= self.random >> 7;
         self.random ^= self.random << 17;

@@ -30,17 +30,17 @@ pub(crate) struct Writes {
 
 impl Writes {
     pub(crate) fn new(seed: u64, session_ephemerals_max: Option<usize>) -> Writes {
-        let (encoded, transactions, changes, change_count, counters, stats) = Default::default();
         let mut prep = Prep::new(seed);
         prep.session_ephemerals_max = session_ephemerals_max;
+
         Writes {
             prep,
-            encoded,
-            transactions,
-            changes,
-            change_count,
-            counters,
-            stats,
+            encoded: Vec::new(),
+            transactions: Arena::default(),
+            changes: Vec::new(),
+            change_count: 0,
+            counters: Counters::default(),
+            stats: WriteStats::default(),
         }
     }
 
@@ -56,6 +56,7 @@ impl Writes {
         &self.stats
     }
 
+    /// Fills in this component's part of `counters`.
     pub(crate) fn count(&self, counters: Counters) -> Counters {
         let Counters {
             prepared,
@@ -107,7 +108,8 @@ impl Writes {
         self.transactions.copy(&self.encoded)
     }
 
-    /// Keeps the changes to the paths that `is_watched` accepts.
+    /// Applies a committed transaction to the tree and updates the statistics. It keeps the changes
+    /// to the paths that `is_watched` accepts, for [`Writes::trigger`].
     #[inline]
     pub(crate) fn apply(
         &mut self,
@@ -118,7 +120,7 @@ impl Writes {
         out: &mut Outputs,
     ) -> Applied {
         let header = prepared.entry.header;
-        let ttl_before = tree.ttl_turnover();
+        let (added_before, removed_before) = tree.ttl_turnover();
 
         self.changes.clear();
         self.change_count = 0;
@@ -145,8 +147,8 @@ impl Writes {
         self.counters.applied += 1;
         self.stats.namespaces.wrote(&prepared.entry.txn, &applied);
         let (ttl_added, ttl_removed) = tree.ttl_turnover();
-        self.stats.ttl_nodes_created += ttl_added - ttl_before.0;
-        self.stats.ttl_nodes_deleted += ttl_removed - ttl_before.1;
+        self.stats.ttl_nodes_created += ttl_added - added_before;
+        self.stats.ttl_nodes_deleted += ttl_removed - removed_before;
 
         if options.audit && applied.op == OpCode::CloseSession {
             audit::session_ended(

@@ -31,7 +31,7 @@ impl Listing {
         }
     }
 
-    /// Returns whether the list is complete.
+    /// Writes names until the work limit is reached. Returns whether the list is complete.
     pub(crate) fn advance(&mut self, reading: &Reading<impl WatchAccess>, w: &mut Writer) -> bool {
         while let Some(names) = reading.view.next_names(&mut self.cursor) {
             let work = match names {
@@ -41,6 +41,9 @@ impl Listing {
                     ITEM_WORK + name.len()
                 }
                 Names::Many { encoded, visited } => {
+                    // The tree caches the encoded names of each segment of a large directory. Only
+                    // the read that fills the cache visits the children, and is charged for
+                    // encoding them.
                     let encoded_now = if visited > 1 { encoded.bytes.len() } else { 0 };
                     self.length += encoded.utf16_length;
                     ITEM_WORK * visited + encoded_now + reading.write_shared(&encoded.bytes, w)
@@ -52,7 +55,9 @@ impl Listing {
             }
         }
 
-        self.stat.iter().for_each(|stat| w.stat(stat));
+        if let Some(stat) = &self.stat {
+            w.stat(stat);
+        }
         true
     }
 }
@@ -70,6 +75,7 @@ impl<W: WatchAccess> Reading<'_, W> {
             return Err(Refusal::TooLarge);
         }
 
+        // Only now, because a read that is too large must have no effect.
         self.watch_children(&request)?;
         self.count(&request.path, listing.length);
         Ok(())

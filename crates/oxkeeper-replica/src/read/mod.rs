@@ -158,6 +158,7 @@ impl State {
         splices: Option<&mut Splices>,
     ) -> Option<(ReadDone, usize)> {
         let reading = Reading::new(self, self.tree.current_view(), context, splices);
+        // The events that a setWatches has missed precede its response.
         let restored = match request.op {
             OpCode::SetWatches | OpCode::SetWatches2 => {
                 reading.restore_watches(request.op, request.body, out)
@@ -169,7 +170,7 @@ impl State {
         }
 
         reading.respond(request, out, |w| {
-            restored.and_then(|()| reading.answer(request.op, request.body, w))
+            restored.and_then(|()| reading.write_body(request.op, request.body, w))
         })
     }
 }
@@ -181,9 +182,9 @@ fn write_refusal(
     refusal: Refusal,
     out: &mut Vec<u8>,
 ) -> ReadDone {
-    let malformed = |why| ReadDone {
+    let malformed = |error| ReadDone {
         error: ErrorCode::MarshallingError,
-        malformed: Some(why),
+        malformed: Some(error),
     };
     let (done, empty_results) = match refusal {
         Refusal::Code(error) => (
@@ -194,9 +195,9 @@ fn write_refusal(
             false,
         ),
         // ZooKeeper has already begun the result list when it finds a null path in a multiRead.
-        Refusal::Malformed(why) => (
-            malformed(why),
-            request.op == OpCode::MultiRead && matches!(why, DecodeError::Null { .. }),
+        Refusal::Malformed(error) => (
+            malformed(error),
+            request.op == OpCode::MultiRead && matches!(error, DecodeError::Null { .. }),
         ),
         Refusal::WritesInMultiRead => (malformed(DecodeError::MixedMulti { at: 0 }), true),
         Refusal::TooLarge => unreachable!("{:?} is sliced instead", request.op),
@@ -250,18 +251,18 @@ impl<'a, W: WatchAccess> Reading<'a, W> {
         }
     }
 
-    /// Appends the response whose body `answer` writes, or its error. Returns what
+    /// Appends the response whose body `write_body` writes, or its error. Returns what
     /// [`State::read_within`] does.
     #[inline]
     pub(crate) fn respond(
         &self,
         request: ReadRequest,
         out: &mut Vec<u8>,
-        answer: impl FnOnce(&mut Writer) -> Result<(), Refusal>,
+        write_body: impl FnOnce(&mut Writer) -> Result<(), Refusal>,
     ) -> Option<(ReadDone, usize)> {
         let start = out.len();
         let zxid = self.state.tree.last_processed();
-        let mut answered = Ok(());
+        let mut result = Ok(());
         frame::append(out, |out| {
             let mut w = Writer::new(out);
             ReplyHeader {
@@ -270,13 +271,13 @@ impl<'a, W: WatchAccess> Reading<'a, W> {
                 error: 0,
             }
             .write(&mut w);
-            answered = answer(&mut w);
+            result = write_body(&mut w);
         });
         if self.spliced_bytes.get() > 0 {
-            answered = answered.and_then(|()| self.correct_length(&mut out[start..]));
+            result = result.and_then(|()| self.correct_length(&mut out[start..]));
         }
 
-        let Err(refusal) = answered else {
+        let Err(refusal) = result else {
             return Some((
                 ReadDone {
                     error: ErrorCode::Ok,
@@ -286,12 +287,15 @@ impl<'a, W: WatchAccess> Reading<'a, W> {
             ));
         };
 
+        // Discard the partial response.
         out.truncate(start);
         if let Some(splices) = &self.splices {
             splices.borrow_mut().truncate(start);
         }
-        (!matches!(refusal, Refusal::TooLarge))
-            .then(|| (write_refusal(request, zxid, refusal, out), self.work.get()))
+        match refusal {
+            Refusal::TooLarge => None,
+            _ => Some((write_refusal(request, zxid, refusal, out), self.work.get())),
+        }
     }
 
     /// Includes the shared buffers in the frame's length.
@@ -323,7 +327,8 @@ impl<'a, W: WatchAccess> Reading<'a, W> {
         self.write_shared(&shared, w)
     }
 
-    /// Returns the number of bytes that it copied.
+    /// Splices a shared buffer into the output if that is possible and worthwhile, and copies it
+    /// otherwise. Returns the number of bytes that it copied.
     fn write_shared(&self, buffer: &SharedBytes, w: &mut Writer) -> usize {
         let Some(splices) = self
             .splices
@@ -361,7 +366,7 @@ impl<'a, W: WatchAccess> Reading<'a, W> {
         }
     }
 
-    fn answer(&self, op: OpCode, body: &[u8], w: &mut Writer) -> Result<(), Refusal> {
+    fn write_body(&self, op: OpCode, body: &[u8], w: &mut Writer) -> Result<(), Refusal> {
         let r = &mut Reader::unbounded(body);
         match op {
             OpCode::Ping | OpCode::SetWatches | OpCode::SetWatches2 => Ok(()),
@@ -388,14 +393,14 @@ impl<'a, W: WatchAccess> Reading<'a, W> {
         Ok(node)
     }
 
-    /// The same in the view, for READ.
+    /// The node at `path` in this read's view, if the caller may read it.
     pub(crate) fn readable(&self, path: &str) -> Result<ViewNode<'a>, ErrorCode> {
         let node = self.view.node(path).ok_or(ErrorCode::NoNode)?;
         self.check_acl(node.acl(), Perms::READ)?;
         Ok(node)
     }
 
-    /// For the metrics by namespace.
+    /// Records a read of `bytes` in the metrics of the path's namespace.
     pub(crate) fn count(&self, path: &str, bytes: usize) {
         self.reads.borrow_mut().read(path, bytes);
     }

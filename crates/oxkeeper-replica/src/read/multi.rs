@@ -74,7 +74,7 @@ pub(super) struct MultiRead {
 pub(super) type Completed<'b> = Vec<(MultiOp<'b>, usize)>;
 
 impl MultiRead {
-    /// Returns whether the response is complete.
+    /// Writes results until the work limit is reached. Returns whether the response is complete.
     pub(crate) fn advance<'b>(
         &mut self,
         reading: &Reading<impl WatchAccess>,
@@ -94,6 +94,8 @@ impl MultiRead {
                 }
             };
 
+            // `begin` completes a getData or an error at once. A getChildren leaves a listing,
+            // which may span slices: `offset` stays at its operation until it is complete.
             if self.listing.is_none()
                 && let Some(bytes) = self.begin(reading, &op, w)?
             {
@@ -115,6 +117,7 @@ impl MultiRead {
             }
         }
 
+        // An empty list is just the end marker.
         write_multi_results(&[], w);
         Ok(true)
     }

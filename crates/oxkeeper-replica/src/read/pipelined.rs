@@ -150,6 +150,7 @@ impl PipelinedRead {
                 let Some(mut children) = node().map(|node| node.children()) else {
                     return Some(0);
                 };
+                // Assume that all names are as long as the first.
                 let count = children.remaining();
                 Some(
                     view.next(&mut children)
@@ -212,35 +213,32 @@ impl PipelinedRead {
         effects: &mut ReadEffects,
     ) -> (ServedRead, usize) {
         let complete = self.try_serve(state, options, watches, &mut effects.namespaces);
-        let (response, work) =
-            complete.unwrap_or_else(|| {
-                let read =
-                    self.with_context(options, watches, &mut effects.namespaces, |context| {
-                        match self.keeper {
-                            Some(keeper) => {
-                                SlicedRead::begin_keeper(state, context, self.request(), keeper)
-                            }
-                            None => SlicedRead::begin(state, context, self.request()),
-                        }
-                    });
-                let view = state.tree.view_id();
-                (
-                    Response::Sliced {
-                        read: Box::new(read),
-                        view,
-                    },
-                    usize::MAX,
-                )
-            });
+        let (response, work) = complete.unwrap_or_else(|| {
+            let read = self.begin_sliced(state, options, watches, &mut effects.namespaces);
+            let view = state.tree.view_id();
+            (Response::Sliced { read, view }, usize::MAX)
+        });
 
-        (
-            ServedRead {
-                read: self,
-                zxid: state.tree.last_processed(),
-                response,
-            },
-            work,
-        )
+        let served = ServedRead {
+            read: self,
+            zxid: state.tree.last_processed(),
+            response,
+        };
+        (served, work)
+    }
+
+    fn begin_sliced(
+        &self,
+        state: &State,
+        options: &Options,
+        watches: &impl WatchAccess,
+        reads: &mut Namespaces,
+    ) -> Box<SlicedRead> {
+        let read = self.with_context(options, watches, reads, |context| match self.keeper {
+            Some(keeper) => SlicedRead::begin_keeper(state, context, self.request(), keeper),
+            None => SlicedRead::begin(state, context, self.request()),
+        });
+        Box::new(read)
     }
 }
 
@@ -271,6 +269,7 @@ impl ServedRead {
             })
         };
 
+        // The code may be `Ok`: a successful checkWatches or removeWatches has no body either.
         if let Some(code) = status {
             let mut frame = Vec::new();
             let done = write_refusal(request, self.zxid, code.into(), &mut frame);

@@ -58,6 +58,8 @@ pub enum Slice {
 }
 
 impl SlicedRead {
+    /// Begins a read for which [`State::read_within`] had no room. The first slice reports any
+    /// error.
     pub fn begin(
         state: &State,
         context: ReadContext<impl WatchAccess>,
@@ -156,11 +158,12 @@ impl SlicedRead {
         std::mem::take(&mut self.splices)
     }
 
+    /// Produces the next chunk. With `share_buffers`, large values are spliced instead of copied.
     fn run_slice(
         &mut self,
         state: &State,
         context: ReadContext<impl WatchAccess>,
-        shares: bool,
+        share_buffers: bool,
     ) -> Slice {
         let view = if self.reads_current_tree() {
             Some(state.tree.current_view())
@@ -173,7 +176,7 @@ impl SlicedRead {
 
         let mut chunk = Vec::new();
         let mut splices = Splices::default();
-        let reading = Reading::new(state, view, context, shares.then_some(&mut splices));
+        let reading = Reading::new(state, view, context, share_buffers.then_some(&mut splices));
         let job = self.job.as_mut().map_err(|refusal| *refusal);
         let advanced =
             job.and_then(|job| job.advance(&reading, &self.body, &mut Writer::new(&mut chunk)));
@@ -182,6 +185,7 @@ impl SlicedRead {
         self.chunks.push(chunk);
         self.splices.push(splices);
 
+        // A frame's length must fit in an `i32`.
         match (advanced, i32::try_from(HEADER_BYTES + self.bytes)) {
             (Err(refusal), _) => self.refuse(refusal),
             (_, Err(_)) => self.refuse(ErrorCode::MarshallingError.into()),
@@ -190,6 +194,7 @@ impl SlicedRead {
         }
     }
 
+    /// Ends the read with an error response in place of the output so far.
     fn refuse(&mut self, refusal: Refusal) -> Slice {
         self.splices = vec![Splices::default()];
         let mut out = Vec::new();
@@ -199,13 +204,17 @@ impl SlicedRead {
         )
     }
 
+    /// Inserts the frame's length and the response header among the chunks.
     fn finish(&mut self, mut length: i32) -> Slice {
         let mut chunks = std::mem::take(&mut self.chunks);
         let mut header_at = 0;
         match &self.job {
             Ok(Job::Ephemerals(list)) => list.write_count(&mut chunks[0]),
             // Its output consists of event frames, which precede an empty response.
-            Ok(Job::Watches(_)) => (length, header_at) = (HEADER_BYTES as i32, chunks.len()),
+            Ok(Job::Watches(_)) => {
+                length = HEADER_BYTES as i32;
+                header_at = chunks.len();
+            }
             _ => {}
         }
 

@@ -48,19 +48,21 @@ impl Restore {
         body: &[u8],
         out: &mut Vec<u8>,
     ) -> Result<bool, DecodeError> {
-        let [data, exist, child, persistent, recursive] = Default::default();
+        // The paths that fit in this slice form a request of their own.
         let mut part = SetWatches2Request {
             relative_zxid: self.relative_zxid,
-            data,
-            exist,
-            child,
-            persistent,
-            recursive,
+            data: Vec::new(),
+            exist: Vec::new(),
+            child: Vec::new(),
+            persistent: Vec::new(),
+            recursive: Vec::new(),
         };
 
         while let Some(left) = self.left.get_mut(self.list) {
             if *left == 0 {
-                (self.list, self.offset) = (self.list + 1, self.offset + 4);
+                // Skip the next list's count.
+                self.list += 1;
+                self.offset += 4;
                 continue;
             }
 
@@ -179,6 +181,8 @@ impl<W: WatchAccess> Reading<'_, W> {
         Ok(())
     }
 
+    /// Decodes a setWatches, and checks that the table has memory for all of it.
+    ///
     /// A client ignores the error of a setWatches, so the I/O layer must close its connection
     /// instead of responding.
     fn admit_restore<'b>(

@@ -87,11 +87,10 @@ pub(crate) fn new_members(
 
     members.set_version(zxid);
     let text = members.to_string();
-    if members.voters().count() < voters_min(options)
-        || text.len() > MEMBERSHIP_BYTES_MAX
-        || text.len() + TXN_OVERHEAD_BYTES > options.record_bytes_max
-        || !validate::can_start(&members, active, options)
-    {
+    let has_enough_voters = members.voters().count() >= voters_min(options);
+    let fits = text.len() <= MEMBERSHIP_BYTES_MAX
+        && text.len() + TXN_OVERHEAD_BYTES <= options.record_bytes_max;
+    if !has_enough_voters || !fits || !validate::can_start(&members, active, options) {
         return Err(ErrorCode::BadArguments);
     }
     if !zab.has_synced(&members) {
@@ -179,21 +178,22 @@ fn apply_change(
         return Err(ErrorCode::BadArguments);
     }
 
-    let id = |text: &str| {
+    let parse_id = |text: &str| {
         text.parse()
             .map(ServerId)
             .map_err(|_| ErrorCode::MarshallingError)
     };
     let mut members = active.members().clone();
     for leaving in parts(leaving, ',') {
-        members.remove(&id(leaving)?);
+        members.remove(&parse_id(leaving)?);
     }
 
     for joining in parts(joining, ',') {
+        // Each entry is `server.ID=ADDRESS`.
         let [name, address] = parts(Some(joining), '=').collect::<Vec<_>>()[..] else {
             return Err(ErrorCode::BadArguments);
         };
-        let id = id(name.rsplit('.').next().unwrap_or(name))?;
+        let id = parse_id(name.rsplit('.').next().unwrap_or(name))?;
         let member = Member::parse(id, address, rules).map_err(|_| ErrorCode::BadArguments)?;
         if member.client.is_none() {
             return Err(ErrorCode::BadArguments);

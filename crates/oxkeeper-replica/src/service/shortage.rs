@@ -59,6 +59,7 @@ impl Service {
             return Some(NO_SPACE);
         }
 
+        // A write that fails anyway is proposed as usual, and gets its ordinary error.
         let prep = self.writes.prep_mut();
         prep.is_local_session = self.clients.sessions().is_presumed_local(request.session);
         prep.dry_run(cx.tree, &self.settings, request)
@@ -76,6 +77,7 @@ impl Service {
         }
     }
 
+    /// Closes a connection in place of a response to its write, unless it is already closed.
     fn close_denied(&mut self, cx: &mut Step, conn: ConnId) {
         if self.clients.sessions().session_of(conn).is_none() {
             return;
@@ -86,7 +88,7 @@ impl Service {
         cx.signals.denials.insert(conn, Denial::Disconnected);
     }
 
-    /// Also responds to a refused write.
+    /// Responds to a sync, or to a refused write that has kept its place like one.
     pub(crate) fn respond_to_sync(&mut self, cx: &mut Step, sync: &ClientSync) {
         let request = &sync.request;
         if request.op == OpCode::Sync {
@@ -110,7 +112,7 @@ impl Service {
             .respond_with_failure(request, failure, cx.tree.last_processed(), cx.out);
     }
 
-    /// Ignores the writes in flight.
+    /// The error that the write would get without a shortage, ignoring the writes in flight.
     fn ordinary_error(&self, tree: &Tree, request: &PrepRequest) -> Option<Failure> {
         let mut prep = Prep::new(self.settings.seed);
         prep.is_local_session = self.clients.is_local(request.session);

@@ -83,6 +83,7 @@ impl Snapshots {
         self.last
     }
 
+    /// Fills in this component's part of `counters`.
     pub(crate) fn count(&self, counters: Counters) -> Counters {
         Counters {
             snapshots_started: self.started,
@@ -91,6 +92,7 @@ impl Snapshots {
         }
     }
 
+    /// Counts a logged transaction, and requests a snapshot if one is due.
     pub(crate) fn on_logged(&mut self, bytes: usize, tree: &Tree, out: &mut Outputs) {
         self.log_bytes += bytes as u64 + RECORD_OVERHEAD_BYTES;
         if !self.policy.logged(bytes) {
@@ -98,9 +100,9 @@ impl Snapshots {
         }
 
         let image_bytes = tree.image_bytes();
-        if image_bytes < LARGE_TREE_BYTES
-            || (self.log_bytes - self.covered_bytes) * 100 >= image_bytes * self.log_percent
-        {
+        let uncovered_bytes = self.log_bytes - self.covered_bytes;
+        let has_log_grown = uncovered_bytes * 100 >= image_bytes * self.log_percent;
+        if image_bytes < LARGE_TREE_BYTES || has_log_grown {
             self.request(out);
         } else {
             // Log files stay as small as ever, because catching up a learner reads one from its
@@ -109,7 +111,8 @@ impl Snapshots {
         }
     }
 
-    /// Rolls the log, so that recovery from the snapshot does not need the old file.
+    /// Makes a snapshot due, or counts it as skipped if one is already due or being written. It
+    /// rolls the log either way, so that recovery from the snapshot does not need the old file.
     pub(crate) fn request(&mut self, out: &mut Outputs) {
         out.persist.push(Persist::RollLog);
         self.skipped += u64::from(self.is_due || self.writing.is_some());
@@ -123,7 +126,10 @@ impl Snapshots {
     pub(crate) fn start(&mut self, tree: &mut Tree, out: &mut Outputs) {
         let image = tree.freeze();
         let zxid = tree.last_processed();
-        (self.is_due, self.writing, self.covered_bytes) = (false, Some(image), self.log_bytes);
+
+        self.is_due = false;
+        self.writing = Some(image);
+        self.covered_bytes = self.log_bytes;
         self.started += 1;
         out.controls.push(Control::Snapshot { image, zxid });
     }
@@ -133,7 +139,9 @@ impl Snapshots {
         self.released.extend(self.writing.take());
         self.last = zxid.or(self.last);
         let covered = std::mem::take(&mut self.covered_bytes);
-        self.log_bytes -= zxid.map_or(0, |_| covered);
+        if zxid.is_some() {
+            self.log_bytes -= covered;
+        }
     }
 
     pub(crate) fn release(&mut self, image: ImageId) {
@@ -152,10 +160,13 @@ impl Snapshots {
         self.is_free_due |= self.free_at.take().is_some();
     }
 
+    /// Whether [`Snapshots::thaw_released`] has work to do.
     pub(crate) fn has_released(&self) -> bool {
         !self.released.is_empty() || !self.written.is_empty() || self.is_free_due
     }
 
+    /// Frees the old node versions that the tree has saved for images. The tree frees a limited
+    /// number at a time, so this sets a timer if more remain.
     pub(crate) fn thaw_released(&mut self, tree: &mut Tree, now: Millis) {
         if !self.has_released() {
             return;

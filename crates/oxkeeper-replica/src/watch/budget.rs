@@ -52,15 +52,18 @@ impl WatchTable {
         let paths = self.watched_path_count(conn) + 1;
         // Its other paths are assumed to be as long as this one, unless the table has less text.
         let text_bytes = ((paths - 1) * path.len()).min(self.paths.text_bytes()) + path.len();
-        let code = match () {
-            () if self.limits.paths_max.is_some_and(|max| paths > max) => ErrorCode::QuotaExceeded,
-            () if (cost(paths, text_bytes) / SHARE_FACTOR).max(cost(1, path.len()))
-                > self.room() =>
-            {
-                ErrorCode::NotReadOnly
-            }
-            () => return Ok(()),
+        let room_needed = (cost(paths, text_bytes) / SHARE_FACTOR).max(cost(1, path.len()));
+
+        let code = if self.limits.paths_max.is_some_and(|max| paths > max) {
+            ErrorCode::QuotaExceeded
+        } else if room_needed > self.room() {
+            // As for a write without space: every client knows this code.
+            ErrorCode::NotReadOnly
+        } else {
+            return Ok(());
         };
+
+        // Another watch on a path that the connection already watches adds no entry.
         if self.find(conn, path).is_some() {
             Ok(())
         } else {

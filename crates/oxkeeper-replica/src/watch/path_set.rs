@@ -20,6 +20,7 @@ pub(super) struct PathSet {
     len: usize,
 }
 
+/// The number of the path's block, and its bit in that block.
 fn locate(path: PathId) -> (u32, u32) {
     (path.0 / u32::BITS, 1 << (path.0 % u32::BITS))
 }
@@ -36,6 +37,7 @@ impl PathSet {
     /// In no particular order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = PathId> + '_ {
         self.blocks.iter().flat_map(|&Block { number, bits }| {
+            // Each step clears the lowest set bit.
             let rests = std::iter::successors(Some(bits), |bits| {
                 Some(bits & (bits - 1)).filter(|rest| *rest != 0)
             });

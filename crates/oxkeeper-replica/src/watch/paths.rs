@@ -207,17 +207,23 @@ impl Paths {
         if self.hole_bytes > HOLE_BYTES_MIN.max(self.entries.len())
             && self.hole_bytes > self.bytes.len() / 4
         {
-            let mut bytes = String::with_capacity(self.bytes.len() - self.hole_bytes);
-            for entry in self.entries.iter_mut().filter(|entry| entry.length != FREE) {
-                let start = bytes.len() as u64;
-                bytes.push_str(
-                    &self.bytes[entry.start as usize..entry.start as usize + entry.length as usize],
-                );
-                entry.start = start;
-            }
-            self.bytes = bytes;
-            self.hole_bytes = 0;
+            self.compact();
         }
+    }
+
+    /// Copies the paths in use into a new string without holes.
+    fn compact(&mut self) {
+        let mut bytes = String::with_capacity(self.bytes.len() - self.hole_bytes);
+        for entry in self.entries.iter_mut().filter(|entry| entry.length != FREE) {
+            let start = bytes.len() as u64;
+            bytes.push_str(
+                &self.bytes[entry.start as usize..entry.start as usize + entry.length as usize],
+            );
+            entry.start = start;
+        }
+
+        self.bytes = bytes;
+        self.hole_bytes = 0;
     }
 }
 

@@ -27,6 +27,7 @@ impl Recursive {
         self.roots.is_empty()
     }
 
+    /// The recursive watchers of exactly this path.
     pub(crate) fn at(&self, paths: &Paths, path: &str) -> Option<&Watchers> {
         self.lengths
             .range((path.len(), 0)..=(path.len(), u32::MAX))

@@ -2,6 +2,9 @@
 //!
 //! Each watch is stored twice: with its path as a [`Word`], for firing, and in its connection's set
 //! of paths, for closing. Either entry leads to the other in constant time.
+//!
+//! ZooKeeper keeps data watches and child watches in separate managers, and its reports count them
+//! separately. Here a watch is "in the data manager" if it has one of [`Modes::DATA`].
 
 use super::budget::WatchLimits;
 use super::kinds::{Modes, WatchKind, WatcherType};
@@ -319,28 +322,35 @@ impl WatchTable {
 
         let had_data = self.has_data(path);
         let word = self.paths.word(path);
-        let (list, has_data) = match word.as_list() {
-            Some(list) => (list, None),
-            None if word.slot() != slot => (self.make_list(path, word), None),
+        let has_data = match word.as_list() {
+            Some(list) => self.update_list(path, list, slot, after),
+            // A second connection begins to watch the path.
+            None if word.slot() != slot => {
+                let list = self.make_list(path, word);
+                self.update_list(path, list, slot, after)
+            }
             None if after == Modes::NONE => {
                 self.paths.remove(path);
-                self.counts.data_paths -= had_data as usize;
-                return;
+                false
             }
             None => {
                 self.paths.set_word(path, Word::new(slot, after));
-                (0, Some(after.any(Modes::DATA)))
+                after.any(Modes::DATA)
             }
         };
-        let has_data = has_data.unwrap_or_else(|| {
-            self.lists[list as usize].set(slot, after);
-            let has_data = self.lists[list as usize].has(Modes::DATA);
-            self.fold_list(path, list);
-            has_data
-        });
 
         self.counts.data_paths += has_data as usize;
         self.counts.data_paths -= had_data as usize;
+    }
+
+    /// Sets one watcher's modes in the path's list. Returns whether the path still has a watch in
+    /// the data manager.
+    #[inline]
+    fn update_list(&mut self, path: PathId, list: u32, slot: Slot, modes: Modes) -> bool {
+        self.lists[list as usize].set(slot, modes);
+        let has_data = self.lists[list as usize].has(Modes::DATA);
+        self.fold_list(path, list);
+        has_data
     }
 
     /// Whether the path has a watch in the data manager.
@@ -378,7 +388,8 @@ impl WatchTable {
         }
 
         if self.free_lists.len() == self.lists.len() {
-            (self.lists, self.free_lists) = Default::default();
+            self.lists = Vec::new();
+            self.free_lists = Vec::new();
         }
     }
 }

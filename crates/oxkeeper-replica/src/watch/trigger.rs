@@ -132,6 +132,7 @@ impl WatchTable {
                 || self.paths.find(self.paths.hash(path), path).is_some())
     }
 
+    /// Triggers the watches for one change, and adds them to `fired`.
     fn fire(&mut self, may_read: MayRead, change: &Change, out: &mut Outputs, fired: &mut Fired) {
         let effect = Effect::of(change.kind);
         let found = self.paths.find(self.paths.hash(&change.path), &change.path);
@@ -140,6 +141,8 @@ impl WatchTable {
             return;
         }
 
+        // Each change has two marks for `Conn::seen`: `round` means notified, and `round + 1` also
+        // counted as a data watcher.
         self.round += 2;
         let mut event = Event::new(may_read, change, effect, self.round, out);
         if let Some(path) = found {
@@ -154,15 +157,15 @@ impl WatchTable {
                 ..
             } = self;
             let mut at: &str = &change.path;
-            while let Some(up) = path::parent(at) {
+            while let Some(ancestor) = path::parent(at) {
                 for word in recursive
-                    .at(paths, up)
+                    .at(paths, ancestor)
                     .into_iter()
                     .flat_map(|watchers| watchers.iter())
                 {
                     event.notify_recursive(open_conn(conns, word.slot()));
                 }
-                at = up;
+                at = ancestor;
             }
         }
 
@@ -193,6 +196,7 @@ impl WatchTable {
             ..
         } = self;
 
+        // The word is the path's only watcher, or the number of its list of watchers.
         let has_data = match word.as_list() {
             None => {
                 if !word.modes().any(effect.triggers) {
@@ -201,17 +205,17 @@ impl WatchTable {
 
                 let conn = open_conn(conns, word.slot());
                 event.notify(conn, word.modes());
-                let left = word.modes().without(effect.removes);
-                if left == word.modes() {
+                let remaining = word.modes().without(effect.removes);
+                if remaining == word.modes() {
                     return;
                 }
 
-                conn.update_modes(path, word.modes(), left, counts);
-                match left {
+                conn.update_modes(path, word.modes(), remaining, counts);
+                match remaining {
                     Modes::NONE => paths.remove(path),
-                    left => paths.set_word(path, Word::new(word.slot(), left)),
+                    remaining => paths.set_word(path, Word::new(word.slot(), remaining)),
                 }
-                left.any(Modes::DATA)
+                remaining.any(Modes::DATA)
             }
             Some(number) => {
                 let list = &mut lists[number as usize];
@@ -219,11 +223,11 @@ impl WatchTable {
                     return;
                 }
 
-                list.sweep(effect.triggers, effect.removes, |word, left| {
+                list.sweep(effect.triggers, effect.removes, |word, remaining| {
                     let conn = open_conn(conns, word.slot());
                     event.notify(conn, word.modes());
-                    if left != word.modes() {
-                        conn.update_modes(path, word.modes(), left, counts);
+                    if remaining != word.modes() {
+                        conn.update_modes(path, word.modes(), remaining, counts);
                     }
                 });
                 let has_data = list.has(Modes::DATA);
@@ -260,16 +264,14 @@ impl<'a> Event<'a> {
         round: u64,
         out: &'a mut Outputs,
     ) -> Event<'a> {
-        let frame = None;
-        let verdict = None;
         Event {
             may_read,
             change,
             effect,
             round,
             out,
-            frame,
-            verdict,
+            frame: None,
+            verdict: None,
             data_watchers: 0,
             child_watchers: 0,
             delivered: 0,
@@ -290,13 +292,15 @@ impl<'a> Event<'a> {
     /// Notifies a recursive watcher of an ancestor, unless it has already received this event.
     fn notify_recursive(&mut self, conn: &mut Conn) {
         let already_notified = conn.seen >= self.round;
-        self.data_watchers += (conn.seen != self.round + 1) as u64;
+        let already_counted = conn.seen == self.round + 1;
+        self.data_watchers += u64::from(!already_counted);
         conn.seen = self.round + 1;
         if !already_notified {
             self.deliver(conn);
         }
     }
 
+    /// Queues the event if the connection may read the node. All recipients share one frame.
     fn deliver(&mut self, conn: &Conn) {
         let ids: *const [Id] = &*conn.auth;
         let may_read = match self.verdict {

@@ -72,8 +72,9 @@ impl Watchers {
         self.len as usize
     }
 
+    /// Whether any watcher is in the same manager, data or child, as one of `modes`.
     pub(crate) fn has(&self, modes: Modes) -> bool {
-        modes.any(Modes::DATA) && self.data > 0 || modes.any(Modes::CHILD) && self.child > 0
+        (modes.any(Modes::DATA) && self.data > 0) || (modes.any(Modes::CHILD) && self.child > 0)
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = Word> + '_ {
@@ -114,11 +115,11 @@ impl Watchers {
                 continue;
             }
 
-            let left = word.modes().without(removed);
-            visit(word, left);
-            if left != word.modes() {
-                self.replace(at, left);
-                if left == Modes::NONE && first_gap.is_none() {
+            let remaining = word.modes().without(removed);
+            visit(word, remaining);
+            if remaining != word.modes() {
+                self.replace(at, remaining);
+                if remaining == Modes::NONE && first_gap.is_none() {
                     first_gap = Some(at);
                 }
             }
@@ -131,6 +132,7 @@ impl Watchers {
         }
     }
 
+    /// Changes the modes of the watcher at `at`. Without modes it becomes a gap.
     fn replace(&mut self, at: usize, modes: Modes) {
         let word = self.words[at];
         let change = |part: Modes| modes.any(part) as i32 - word.modes().any(part) as i32;
@@ -165,11 +167,11 @@ impl Watchers {
     }
 
     fn position(&self, slot: Slot) -> Option<usize> {
-        let is_it = |word: Word| word != Word::GAP && word.slot() == slot;
+        let is_match = |word: Word| word != Word::GAP && word.slot() == slot;
         match &self.index {
-            None => self.words.iter().position(|&word| is_it(word)),
+            None => self.words.iter().position(|&word| is_match(word)),
             Some(index) => index
-                .find(spread(slot.0), |&at| is_it(self.words[at as usize]))
+                .find(spread(slot.0), |&at| is_match(self.words[at as usize]))
                 .map(|&at| at as usize),
         }
     }
@@ -191,6 +193,7 @@ impl Watchers {
         }
     }
 
+    /// Removes all gaps, and builds a new index unless the list has become short.
     fn rebuild(&mut self) {
         self.words.retain(|&word| word != Word::GAP);
         if self.words.capacity() > 4 * self.words.len() {

@@ -123,6 +123,8 @@ impl Prep {
         )
     }
 
+    /// Validates a create in ZooKeeper's order, and records the new node and its parent's change in
+    /// the overlay.
     fn create_node(&mut self, cx: &Context<'_>, mut new: Creation<'_>) -> Result<Txn, ErrorCode> {
         let mode = create_mode(cx, new.flags, new.ttl_ms)?;
         cx.request.session_check?;
@@ -163,6 +165,7 @@ impl Prep {
         let acl = cx.expand(acl)?;
         cx.check_fits(&path, new.data.as_ref().map_or(0, Bytes::len), &acl)?;
 
+        // Nothing may fail from here on, because only a multi rolls the overlay back.
         let cversion = parent_stat.cversion.wrapping_add(1);
         self.overlay
             .update(cx.tree, &path[..slash], &parent, cx.zxid, |state| {

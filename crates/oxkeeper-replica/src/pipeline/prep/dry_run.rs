@@ -1,13 +1,11 @@
 //! Finds the error that a write would get, without making a transaction of it.
 
-use super::{Context, Prep, PrepRequest, malformed, size};
-use crate::auth::AclMemo;
+use super::{Context, Prep, PrepRequest, malformed};
 use crate::interface::options::Options;
 use crate::pipeline::keeper;
 use oxkeeper_proto::client::keeper::Writes;
 use oxkeeper_tree::Tree;
 use oxkeeper_types::{ErrorCode, Millis, OpCode, Zxid};
-use std::cell::Cell;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Failure {
@@ -27,31 +25,21 @@ impl From<ErrorCode> for Failure {
 }
 
 impl Prep {
-    /// Leaves the pending changes as they are. The request is no closeSession, which cannot be
-    /// rolled back.
+    /// Validates a write and rolls its changes back. The request must not be a closeSession, which
+    /// cannot be rolled back.
     pub(crate) fn dry_run(
         &mut self,
         tree: &Tree,
         options: &Options,
         request: &PrepRequest,
     ) -> Result<(), Failure> {
-        let context = Context {
-            tree,
-            options,
-            request,
-            zxid: Zxid(i64::MAX),
-            wall: Millis(0),
-            acl_memo: AclMemo::default(),
-            expansion_budget: Cell::new(
-                size::expansion_budget(request.body.len()).min(options.record_bytes_max),
-            ),
-        };
+        // The overlay requires a zxid that is not below any pending one.
+        let context = Context::new(tree, options, request, Zxid(i64::MAX), Millis(0));
 
         self.overlay.begin(tree);
         let result = self.try_parts(&context);
 
-        self.overlay.roll_back();
-        self.content_crcs.clear();
+        self.roll_back();
         self.quotas_exceeded.clear();
         result
     }

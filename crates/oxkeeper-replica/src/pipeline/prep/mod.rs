@@ -142,6 +142,26 @@ pub(crate) struct Context<'a> {
 }
 
 impl<'a> Context<'a> {
+    #[inline]
+    fn new(
+        tree: &'a Tree,
+        options: &'a Options,
+        request: &'a PrepRequest<'a>,
+        zxid: Zxid,
+        wall: Millis,
+    ) -> Context<'a> {
+        let budget = size::expansion_budget(request.body.len()).min(options.record_bytes_max);
+        Context {
+            tree,
+            options,
+            request,
+            zxid,
+            wall,
+            acl_memo: AclMemo::default(),
+            expansion_budget: Cell::new(budget),
+        }
+    }
+
     /// A slice of the request's body that keeps the body alive instead of copying.
     fn share(&self, data: Option<&[u8]>) -> Option<Bytes> {
         data.map(|d| self.request.body.slice_ref(d))
@@ -220,17 +240,7 @@ impl Prep {
             request.op
         );
 
-        let expansion_budget =
-            Cell::new(size::expansion_budget(request.body.len()).min(options.record_bytes_max));
-        let context = Context {
-            tree,
-            options,
-            request,
-            zxid,
-            wall,
-            acl_memo: AclMemo::default(),
-            expansion_budget,
-        };
+        let context = Context::new(tree, options, request, zxid, wall);
         let (txn, refused) = match self.transaction(&context) {
             Ok(done) => done,
             Err(code) => (
@@ -276,6 +286,8 @@ impl Prep {
             )
     }
 
+    /// Decodes and validates the request, and records its changes in the overlay. A multi with a
+    /// failed part is still a transaction, so it returns `Ok` with the error of that part.
     #[inline(always)]
     fn transaction(&mut self, cx: &Context<'_>) -> Result<(Txn, Option<ErrorCode>), ErrorCode> {
         if let Some(code) = null_path::refusal(cx) {
@@ -329,6 +341,14 @@ impl Prep {
         self.overlay.len()
     }
 
+    /// Undoes what was prepared since the overlay's savepoint.
+    fn roll_back(&mut self) {
+        self.overlay.roll_back();
+        self.content_crcs.clear();
+    }
+
+    /// A reference-counted copy of `acl`. It does not allocate for the open ACL or the most recent
+    /// one.
     fn shared_acl(&mut self, acl: &[Acl]) -> Option<AclList> {
         if acl::is_open_acl(acl) {
             return Some(self.open_acl.clone());

@@ -27,13 +27,11 @@ impl Prep {
                 // In ZooKeeper this is an exception that fails the whole request, not just this
                 // operation.
                 Err(ErrorCode::MarshallingError) => {
-                    self.overlay.roll_back();
-                    self.content_crcs.clear();
+                    self.roll_back();
                     return Err(ErrorCode::MarshallingError);
                 }
                 Err(code) => {
-                    self.overlay.roll_back();
-                    self.content_crcs.clear();
+                    self.roll_back();
                     txns.push(Txn::Error {
                         code: code.number(),
                     });
@@ -54,8 +52,7 @@ impl Prep {
 
         let multi = Txn::Multi(txns);
         if let Err(code) = cx.check_multi_fits(&multi) {
-            self.overlay.roll_back();
-            self.content_crcs.clear();
+            self.roll_back();
             return Err(code);
         }
 
@@ -63,6 +60,7 @@ impl Prep {
         Ok((multi, None))
     }
 
+    /// Prepares one of ZooKeeper's operations within a multi.
     pub(crate) fn part(&mut self, cx: &Context<'_>, op: MultiOp<'_>) -> Result<Txn, ErrorCode> {
         match op {
             MultiOp::Create { op, request } => self.create(cx, op, request),
@@ -78,9 +76,7 @@ impl Prep {
             }
         }
     }
-}
 
-impl Prep {
     /// In a multi, the flag determines the kind of create. A createTTL without a TTL flag becomes a
     /// create or createContainer, and its TTL is ignored (ZooKeeper's `Op.create`).
     fn create_ttl_or_other(

@@ -20,6 +20,7 @@ pub(super) fn refusal(cx: &Context<'_>) -> Option<ErrorCode> {
             | OpCode::CloseSession
             | OpCode::DeleteContainer
     );
+    // The path comes first, and a length of -1 encodes null.
     if !has_path || r.int() != Ok(-1) {
         return None;
     }
@@ -33,6 +34,8 @@ pub(super) fn refusal(cx: &Context<'_>) -> Option<ErrorCode> {
 /// Flags and ttl of a create.
 type CreateNumbers = Option<(i32, Option<i64>)>;
 
+/// Decodes the fields after the path, because a malformed body takes precedence over all other
+/// errors.
 fn read_rest(op: OpCode, r: &mut Reader<'_>) -> Result<CreateNumbers, DecodeError> {
     match op {
         OpCode::Delete => r.int().map(|_| None),

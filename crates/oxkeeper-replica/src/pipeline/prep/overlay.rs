@@ -129,20 +129,25 @@ impl Overlay {
         }
     }
 
+    /// Looks up a path as it will be once all pending transactions are applied.
     pub(crate) fn find<'t>(&self, tree: &'t Tree, path: &str) -> Lookup<'t> {
         let lookup = self.find_record(path);
-        let is_open = |node: &Node| !matches!(node.owner(), Owner::Session(owner) if self.closed.contains(&owner));
+        let survives_closes = |node: &Node| match node.owner() {
+            Owner::Session(owner) => !self.closed.contains(&owner),
+            _ => true,
+        };
         let node = if lookup.slot.is_some() {
             None
         } else {
             tree.node(path)
         };
         Lookup {
-            node: node.filter(|node| self.closes.is_empty() || is_open(node)),
+            node: node.filter(|node| self.closes.is_empty() || survives_closes(node)),
             ..lookup
         }
     }
 
+    /// Looks only at the pending records, not at the tree.
     fn find_record(&self, path: &str) -> Lookup<'static> {
         let path = normalized(path);
         let hash = self.hasher.hash_one(path);
@@ -289,6 +294,7 @@ impl Overlay {
 
     /// Replaces the path's record, or allocates a slot for its first one, and updates the digest.
     fn put(&mut self, tree: &Tree, path: &str, lookup: &Lookup<'_>, mut record: Record) {
+        // The tree's digest is the wrapping sum of its nodes' digests.
         let old = match lookup.slot {
             Some(slot) => self.state(slot).map_or(0, |state| state.digest),
             None => lookup.node.map_or(0, |node| node.digest()),
@@ -310,6 +316,7 @@ impl Overlay {
         };
         self.relist(slot);
 
+        // A transaction is logged once per path, however often it changes that path.
         if before.as_ref().is_none_or(|r| r.zxid != zxid) {
             let last = self.log.back().map_or(zxid, |(last, _)| *last);
             assert!(last <= zxid, "{path} is changed by {zxid} after {last}");
@@ -320,6 +327,7 @@ impl Overlay {
         }
     }
 
+    /// Stores a path's first record, and returns its slot.
     fn insert(&mut self, path: &str, hash: u64, record: Record) -> u32 {
         let slot = match self.free.pop() {
             Some(slot) => {
@@ -401,6 +409,7 @@ impl Overlay {
                 slot,
                 "list of session {session} at {at}"
             );
+            // `swap_remove` has moved the list's last slot to `at`, unless this one was the last.
             match list.get(at) {
                 Some(moved) => self.slots[*moved as usize].listed = Some((session, at)),
                 None if list.is_empty() => drop(self.ephemerals.remove(&session)),
@@ -424,14 +433,14 @@ impl Overlay {
         zxid: Zxid,
     ) -> Vec<String> {
         let mut paths = Vec::new();
-        let mut removed = 0u64;
+        let mut removed_digest = 0u64;
         // An earlier pending close has already deleted the nodes in the tree.
         for (path, node) in tree
             .ephemeral_nodes(session)
             .take_while(|_| !self.closed.contains(&session))
         {
             if self.find_record(&path).slot.is_none() {
-                removed = removed.wrapping_add(node.digest().into());
+                removed_digest = removed_digest.wrapping_add(node.digest().into());
                 paths.push(path);
             }
         }
@@ -453,8 +462,9 @@ impl Overlay {
             .iter()
             .for_each(|path| self.delete(tree, path, &self.find_record(path), zxid));
 
+        // The unchanged nodes get no records: `find` hides them while the session is in `closed`.
         if unchanged > 0 {
-            self.digest = self.digest.wrapping_sub(removed);
+            self.digest = self.digest.wrapping_sub(removed_digest);
             self.closed.insert(session);
             self.closes.push_back((zxid, session));
         }
@@ -464,13 +474,16 @@ impl Overlay {
 
     /// Whether the session has `count` ephemeral nodes or more after all pending transactions.
     pub(crate) fn owns_at_least(&self, tree: &Tree, session: SessionId, count: usize) -> bool {
-        let both =
+        // This overcounts the tree's nodes that have a pending record. Finding those takes a scan,
+        // which is needed only if the bound reaches `count`.
+        let upper_bound =
             tree.ephemerals_count_of(session) + self.ephemerals.get(&session).map_or(0, Vec::len);
         let is_superseded = |slot: &&u32| {
             tree.node(&self.slots[**slot as usize].path)
                 .is_some_and(|node| node.owner() == Owner::Session(session))
         };
-        both >= count && both - self.index.iter().filter(is_superseded).count() >= count
+        upper_bound >= count
+            && upper_bound - self.index.iter().filter(is_superseded).count() >= count
     }
 
     /// Sets a savepoint, which [`Overlay::keep`] or [`Overlay::roll_back`] ends.

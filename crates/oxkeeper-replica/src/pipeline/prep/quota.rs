@@ -29,7 +29,7 @@ pub(super) fn check(
         return Ok(());
     };
 
-    for (kind, grown, used, soft_limit, hard_limit) in [
+    let dimensions = [
         (
             QuotaKind::Count,
             growth.nodes,
@@ -44,8 +44,9 @@ pub(super) fn check(
             limits.bytes(),
             limits.bytes_hard_limit(),
         ),
-    ] {
-        // A hard limit replaces the soft one.
+    ];
+    for (kind, grown, used, soft_limit, hard_limit) in dimensions {
+        // A hard limit replaces the soft one. A negative limit is unset.
         let is_hard = hard_limit > -1;
         let limit = if is_hard { hard_limit } else { soft_limit };
         let used = used.saturating_add(grown);

@@ -84,7 +84,7 @@ fn acl_bytes(acl: &[Acl]) -> usize {
 }
 
 fn part_bytes(part: &Txn) -> usize {
-    let of = |data: &Option<bytes::Bytes>| data.as_ref().map_or(0, |d| d.len());
+    let length = |data: &Option<bytes::Bytes>| data.as_ref().map_or(0, |d| d.len());
     match part {
         Txn::Create {
             path, data, acl, ..
@@ -94,8 +94,8 @@ fn part_bytes(part: &Txn) -> usize {
         }
         | Txn::CreateTtl {
             path, data, acl, ..
-        } => path.len() + of(data) + acl_bytes(acl) + 16,
-        Txn::SetData { path, data, .. } => path.len() + of(data),
+        } => path.len() + length(data) + acl_bytes(acl) + 16,
+        Txn::SetData { path, data, .. } => path.len() + length(data),
         Txn::SetAcl { path, acl, .. } => path.len() + acl_bytes(acl),
         Txn::Delete { path, .. } | Txn::Check { path, .. } => path.len(),
         Txn::Error { .. } => 0,

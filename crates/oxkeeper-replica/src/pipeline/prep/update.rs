@@ -108,7 +108,7 @@ impl Prep {
     }
 
     /// Writes the new membership, already validated by the replica, to the config node. Checks
-    /// follow the order in CW258. The data version stays -1.
+    /// run in this order: `reconfigEnabled`, session, membership, ACL. The data version stays -1.
     pub(super) fn reconfigure(&mut self, cx: &Context<'_>) -> Result<Txn, ErrorCode> {
         if !cx.options.reconfig_enabled {
             return Err(ErrorCode::ReconfigDisabled);
@@ -206,6 +206,8 @@ impl Prep {
             ctime: stat.ctime,
             mtime: stat.mtime,
             version: stat.version,
+            // The stored counter has only the creates. Clients see creates plus deletes, and the
+            // deletes are the creates minus the children.
             cversion: stat.cversion.wrapping_mul(2).wrapping_sub(num_children),
             aversion: stat.aversion,
             ephemeral_owner: if let Some(Owner::Session(session)) = self.overlay.owner(&lookup) {

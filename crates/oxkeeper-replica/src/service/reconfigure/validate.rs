@@ -42,12 +42,14 @@ pub(super) fn can_start(proposed: &Ensemble, active: &Ensemble, options: &Option
         // The leader cannot see other servers' key stores. A TLS port that is already listed shows
         // that they exist.
         let has_key_store = before.map_or(lists_tls_ports, |before| before.secure_client.is_some());
+        let has_own_addresses =
+            listeners(member).all(|address| owners.get(&address).is_none_or(|ids| ids.len() == 1));
+
         (0..=id_max).contains(&member.id.0)
             && is_storable(member.id, &line)
             && (member.secure_client.is_none() || has_key_store)
             && has_usable_ports(member)
-            && listeners(member)
-                .all(|address| owners.get(&address).is_none_or(|ids| ids.len() == 1))
+            && has_own_addresses
     })
 }
 
@@ -78,16 +80,19 @@ fn has_usable_ports(member: &Member) -> bool {
         .iter()
         .chain(&member.secure_client)
         .filter(|client| client.port() != 0);
-    member
+    let has_fixed_peer_ports = member
         .addresses
         .iter()
-        .all(|address| address.quorum_port != 0 && address.election_port != 0)
-        && clients.all(|client| {
-            listeners(member)
-                .filter(|other| collide(client, other))
-                .count()
-                == 1
-        })
+        .all(|address| address.quorum_port != 0 && address.election_port != 0);
+    // Each client address is among the listeners, so it collides with itself.
+    let is_unique = |client| {
+        listeners(member)
+            .filter(|other| collide(client, other))
+            .count()
+            == 1
+    };
+
+    has_fixed_peer_ports && clients.all(is_unique)
 }
 
 fn listeners(member: &Member) -> impl Iterator<Item = HostPort> {
