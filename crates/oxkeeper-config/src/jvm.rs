@@ -8,39 +8,17 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use crate::file::{ReadFile, read_text};
 use crate::login_config;
 use crate::report::{At, ConfigError};
-use crate::sources::ReadFile;
+
+pub use crate::jvm_option::{JvmOption, Variable};
 
 /// The variables that `zkServer.sh` puts on a server's command line, in order.
 pub const SERVER: [&str; 2] = ["SERVER_JVMFLAGS", "JVMFLAGS"];
 
 /// The variables that `zkCli.sh` puts on a client's command line, in order.
 pub const CLIENT: [&str; 2] = ["CLIENT_JVMFLAGS", "JVMFLAGS"];
-
-/// Looks up an environment variable.
-pub type Variable<'a> = dyn Fn(&str) -> Option<String> + 'a;
-
-/// One JVM option, such as `-Xmx1g` or `-Dkey=value`.
-#[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
-pub struct JvmOption {
-    /// The variable or file that holds it, or "command line".
-    pub source: String,
-    /// May contain a password.
-    pub text: String,
-}
-
-impl JvmOption {
-    /// The key and value of a `-D` option.
-    pub fn property(&self) -> Option<(&str, &str)> {
-        let property = self
-            .text
-            .strip_prefix("-D")
-            .filter(|rest| !rest.is_empty())?;
-        Some(property.split_once('=').unwrap_or((property, "")))
-    }
-}
 
 /// A variable of this process. Unlike `std::env::var`, it does not lose a value that is not UTF-8.
 pub fn process_variable(name: &str) -> Option<String> {
@@ -54,7 +32,7 @@ pub fn properties(
     command_line: &[(String, String)],
     variable: &Variable,
 ) -> Result<BTreeMap<String, String>, ConfigError> {
-    let options = options(script, command_line, variable, &mut crate::read_text)?;
+    let options = options(script, command_line, variable, &mut read_text)?;
     Ok(options
         .iter()
         .filter_map(JvmOption::property)
@@ -78,13 +56,14 @@ pub fn options(
     for name in script {
         all.extend(split_unquoted(name, &value(name))?);
     }
-    all.extend(from(
+    all.extend(options_from(
         "command line",
         command_line
             .iter()
             .map(|(key, value)| format!("-D{key}={value}")),
     ));
     all.extend(split_quoted("_JAVA_OPTIONS", &value("_JAVA_OPTIONS"))?);
+
     let all = expand(
         all,
         "@",
@@ -92,18 +71,20 @@ pub fn options(
         read_file,
     )?;
     let mut all = expand(all, "-XX:VMOptionsFile=", split_quoted, read_file)?;
+
     match login_config::implied_option(&all, variable, read_file) {
         Ok(option) => all.extend(option),
         // A client that does not log in only has fewer rights.
         Err(_) if script == CLIENT => {}
         Err(error) => return Err(error),
     }
+
     Ok(all)
 }
 
 type Options = Result<Vec<JvmOption>, ConfigError>;
 
-fn from(source: &str, words: impl IntoIterator<Item = String>) -> Vec<JvmOption> {
+fn options_from(source: &str, words: impl IntoIterator<Item = String>) -> Vec<JvmOption> {
     words
         .into_iter()
         .filter(|text| !text.is_empty())
@@ -137,6 +118,7 @@ fn expand(
             expanded.push(option);
             continue;
         };
+
         let unreadable = |reason| ConfigError::File {
             path: path.into(),
             reason,
@@ -151,6 +133,7 @@ fn expand(
             &text.ok_or_else(|| unreadable("there is no such file".into()))?,
         )?);
     }
+
     Ok(expanded)
 }
 
@@ -167,7 +150,11 @@ fn split_unquoted(source: &str, text: &str) -> Options {
             "an option starts with a literal quote; remove the quotes from the value",
         ));
     }
-    Ok(from(source, text.split_whitespace().map(str::to_owned)))
+
+    Ok(options_from(
+        source,
+        text.split_whitespace().map(str::to_owned),
+    ))
 }
 
 /// The JVM's own syntax: quotes group, and there are no escapes.
@@ -183,11 +170,13 @@ fn split_quoted(source: &str, text: &str) -> Options {
             _ => word.push(c),
         }
     }
+
     if quote.is_some() {
         return Err(syntax_error(source, "unmatched quote; close or remove it"));
     }
+
     words.push(word);
-    Ok(from(source, words))
+    Ok(options_from(source, words))
 }
 
 /// The launcher's syntax adds comments and, inside quotes, escapes. A line end closes an open
@@ -221,8 +210,9 @@ fn split_argfile(source: &str, text: &str) -> Vec<JvmOption> {
             _ => word.push(c),
         }
     }
+
     words.push(word);
-    from(source, words)
+    options_from(source, words)
 }
 
 #[cfg(test)]

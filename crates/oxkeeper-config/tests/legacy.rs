@@ -1,7 +1,7 @@
 //! The adapters for released items.
 #![allow(deprecated)]
 
-use oxkeeper_config::{Config, Inputs, MainSource, ServerConfig};
+use oxkeeper_config::{Config, Configuration, Inputs, MainSource, ServerConfig};
 use std::path::Path;
 use std::time::Duration;
 
@@ -71,6 +71,46 @@ fn config_carries_every_setting() {
 }
 
 #[test]
+fn each_setting_survives_the_round_trips() {
+    let load = |inputs: &Inputs| Configuration::load(inputs, &|_| None, &mut myid).unwrap();
+
+    for line in [
+        "tickTime=7",
+        "admin.console.enabled=true",
+        "admin.console.enabled=true\nadmin.enableServer=false",
+        "admin.shed.enabled=false",
+        "admin.moveLeader.enabled=false",
+        "pathStats.enabled=true",
+        "messageTracker.Enabled=true",
+        "slowRequestThresholdMs=7",
+        "oraclePath=/o",
+        "keepConnectionsOnLeaderLoss=false",
+        "incidentCommands=false",
+        "keeperExtensions=true",
+        "snapCount=7",
+        "snapSizeLimitInKb=7",
+        "sessionSecretFile=/s",
+        "ssl.crl.location=/crl",
+        "ssl.quorum.crl.location=/crl",
+        "kerberos.canonicalizeHostNames=true",
+        "fips-mode=true",
+        "ssl.protocol=TLSv1.3",
+        "memoryLimitInMb=64",
+    ] {
+        let inputs = inputs(line, &[]);
+        let expected = format!("{:?}", load(&inputs));
+
+        let converted = Configuration::from(&ServerConfig::from(load(&inputs)));
+        assert_eq!(format!("{converted:?}"), expected, "{line}");
+
+        let bare = Config::load(&inputs, &mut myid).unwrap();
+        let mut upgraded = Configuration::from(&bare.upgrade().unwrap());
+        upgraded.properties.clear();
+        assert_eq!(format!("{upgraded:?}"), expected, "{line}");
+    }
+}
+
+#[test]
 fn system_property_cannot_set_a_file_only_key() {
     let config = Config::load(
         &inputs("", &[("zookeeper.oraclePath", "/o"), ("oraclePath", "/o")]),
@@ -90,4 +130,26 @@ fn from_args_reads_the_short_form() {
         ),
         (2000, Duration::from_secs(1))
     );
+}
+
+#[test]
+fn file_helpers_report_errors_as_text() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("missing");
+
+    assert_eq!(
+        oxkeeper_config::read_digest_credentials(&path),
+        Err(format!("--auth-file {}: no such file", path.display()))
+    );
+    assert_eq!(
+        oxkeeper_config::resolve_data_dir("/d"),
+        Ok::<_, String>("/d".into())
+    );
+}
+
+#[test]
+fn variants_of_place_can_be_imported() {
+    use oxkeeper_config::options::{Place::ZooCfg, find};
+
+    assert_eq!(find("tickTime").unwrap().place, ZooCfg);
 }

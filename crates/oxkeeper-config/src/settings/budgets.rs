@@ -1,8 +1,8 @@
 //! The limits on memory, disk space and single sessions.
 
 use super::positive;
-use crate::ConfigError;
 use crate::reader::Reader;
+use crate::report::ConfigError;
 use crate::sources::Found;
 
 const MIB: u64 = 1 << 20;
@@ -35,6 +35,7 @@ impl Budgets {
             );
             return Err(ConfigError::Conflict { at, text });
         }
+
         Ok(Budgets {
             memory_bytes,
             disk_margin_bytes: r.scaled_size("diskMarginInMb", MIB)?,

@@ -1,8 +1,8 @@
 //! `pathStats.*` and `messageTracker.*`. The keys are validated even if the feature is off.
 
 use super::checked;
-use crate::ConfigError;
 use crate::reader::Reader;
+use crate::report::ConfigError;
 use std::time::Duration;
 
 /// Settings for logging the most requested paths.
@@ -31,6 +31,7 @@ impl PathStats {
             delay: minutes(r.int("pathStats.delay")?),
             sample_rate: r.float("pathStats.sampleRate")?,
         };
+
         Ok(enabled.then_some(stats))
     }
 }
