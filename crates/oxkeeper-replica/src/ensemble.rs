@@ -638,7 +638,7 @@ impl Ensemble {
             }
             Packet::Request { request, .. } if service.space.accepts(link, packet) => {
                 if let Err(why) = service.space.on_report(link, request) {
-                    self.reject(cx, service, link, why);
+                    self.reject(cx, service, link, why.to_string());
                 }
                 self.review_space(cx, service);
                 return true;

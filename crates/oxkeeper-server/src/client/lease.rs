@@ -5,7 +5,7 @@ use super::connection::Connection;
 use super::port::ClientPort;
 use super::requests::is_held;
 use oxkeeper_machine::sync::atomic::Ordering::{Relaxed, SeqCst};
-use oxkeeper_replica::lease_io::{LeaseEvent, Permit};
+use oxkeeper_replica::internal::{LeaseEvent, Permit};
 use oxkeeper_replica::{Event, Mode};
 use oxkeeper_types::Millis;
 

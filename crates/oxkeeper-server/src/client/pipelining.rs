@@ -14,8 +14,8 @@ use crate::shared::memory::Window;
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
 use oxkeeper_proto::client::{MultiOp, read_multi_op};
 use oxkeeper_proto::jute::Reader;
+use oxkeeper_replica::internal::PipelinedRead;
 use oxkeeper_replica::read::ReadRequest;
-use oxkeeper_replica::read::pipelined::PipelinedRead;
 use oxkeeper_replica::{Event, Mode};
 use oxkeeper_types::{Millis, OpCode};
 

@@ -21,7 +21,7 @@ use oxkeeper_proto::client::ConnectRequest;
 use oxkeeper_proto::extension::command::IncidentQuery;
 use oxkeeper_proto::frame::FourLetterWord;
 use oxkeeper_proto::internal::WritePause;
-use oxkeeper_replica::lease_io::Permit;
+use oxkeeper_replica::internal::Permit;
 use oxkeeper_replica::namespaces::Namespaces;
 use oxkeeper_replica::output::Mode;
 use oxkeeper_replica::read::{ReadDone, ReadRequest};

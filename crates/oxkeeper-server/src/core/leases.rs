@@ -5,7 +5,7 @@ use crate::shared::connection::handle::ConnectionHandle;
 use crate::shared::server_state::ServerState;
 use oxkeeper_machine::sync::atomic::Ordering::SeqCst;
 use oxkeeper_replica::Signals;
-use oxkeeper_replica::lease_io::ServerLease;
+use oxkeeper_replica::internal::ServerLease;
 use oxkeeper_types::Millis;
 
 /// Stores the new leases, and wakes the connections whose requests may have waited for them.

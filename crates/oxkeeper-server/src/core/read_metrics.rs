@@ -8,7 +8,7 @@ use crate::observability::traffic::{Sample, Sampler, sample_path};
 use crate::shared::connection::handle::ConnectionHandle;
 use crate::util::clock::millis_between;
 use crate::util::lock::lock;
-use oxkeeper_replica::read::pipelined::{Response, ServedRead};
+use oxkeeper_replica::internal::{Response, ServedRead};
 use oxkeeper_replica::{Mode, Submitted};
 use oxkeeper_types::OpCode;
 

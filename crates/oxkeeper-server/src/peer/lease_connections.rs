@@ -18,7 +18,7 @@ use oxkeeper_peer::dial::{connect, secure};
 use oxkeeper_proto::election::write_lost;
 use oxkeeper_proto::internal::lease::{LeaseMessage, RANGE, READY, decode_all, encode_all};
 use oxkeeper_replica::Event;
-use oxkeeper_replica::lease_io::{LeaseEffects, LeaseEvent};
+use oxkeeper_replica::internal::{LeaseEffects, LeaseEvent};
 use oxkeeper_types::ServerId;
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Read, Write};

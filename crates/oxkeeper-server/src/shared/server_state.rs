@@ -10,7 +10,7 @@ use oxkeeper_machine::sync::atomic::{
     Ordering::{Acquire, Relaxed, Release, SeqCst},
 };
 use oxkeeper_machine::sync::{Arc, Mutex};
-use oxkeeper_replica::lease_io::{ServerLease, UNLIMITED};
+use oxkeeper_replica::internal::{ServerLease, UNLIMITED};
 use oxkeeper_replica::output::Mode;
 use oxkeeper_replica::state::WatchAccess;
 use oxkeeper_replica::{Options, State, WatchTable};

@@ -17,7 +17,7 @@ use oxkeeper_machine::thread::Member;
 use oxkeeper_machine::time::Duration;
 use oxkeeper_replica::Event;
 use oxkeeper_replica::auth::SessionPasswords;
-use oxkeeper_replica::lease_io::LeaseEvent;
+use oxkeeper_replica::internal::LeaseEvent;
 use oxkeeper_replica::output::Mode;
 use std::net::SocketAddr;
 

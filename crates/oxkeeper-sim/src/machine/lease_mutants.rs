@@ -4,7 +4,7 @@ use super::lease_tap::lease_message;
 use crate::mutants::Mutant;
 use oxkeeper_proto::extension::message::Message;
 use oxkeeper_proto::internal::lease::{Grant, LeaseMessage, Report};
-use oxkeeper_replica::lease_io::{LeaseEvent, ServerLease};
+use oxkeeper_replica::internal::{LeaseEvent, ServerLease};
 use oxkeeper_replica::output::Mode;
 use oxkeeper_replica::{CloseReason, Control, Effects, Event, State};
 use oxkeeper_types::{Millis, ServerId};

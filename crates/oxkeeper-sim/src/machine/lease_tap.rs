@@ -6,7 +6,7 @@ use oxkeeper_proto::extension::capability::LEASES;
 use oxkeeper_proto::extension::message::{Message, is_transfer_packet};
 use oxkeeper_proto::internal::lease::LeaseMessage;
 use oxkeeper_proto::quorum::Packet;
-use oxkeeper_replica::lease_io::LeaseEvent;
+use oxkeeper_replica::internal::LeaseEvent;
 use oxkeeper_replica::{Event, FailoverEvent};
 use oxkeeper_types::{Millis, ServerId};
 use oxkeeper_zab::{Event as ZabEvent, LinkId};

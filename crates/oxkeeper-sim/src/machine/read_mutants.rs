@@ -1,8 +1,8 @@
 //! The built-in mutants of pipelined reads.
 
 use crate::mutants::Mutant;
+use oxkeeper_replica::internal::{PipelinedRead, Response};
 use oxkeeper_replica::namespaces::Namespaces;
-use oxkeeper_replica::read::pipelined::{PipelinedRead, Response};
 use oxkeeper_replica::{Effects, Options, State, WatchTable};
 use oxkeeper_types::OpCode;
 use std::cell::RefCell;

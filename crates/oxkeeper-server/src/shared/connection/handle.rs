@@ -11,7 +11,7 @@ use oxkeeper_machine::sync::atomic::{
 };
 use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_replica::CloseReason;
-use oxkeeper_replica::lease_io::UNLIMITED;
+use oxkeeper_replica::internal::UNLIMITED;
 use oxkeeper_types::{ConnId, Millis, SessionId};
 use std::net::SocketAddr;
 
