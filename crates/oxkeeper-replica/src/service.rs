@@ -56,6 +56,7 @@ impl Service {
         origin: Origin,
         request: &PrepRequest<'_>,
     ) -> TxnBytes {
+        // Validating a new membership needs Zab's state, which prep does not have.
         let members = (request.op == OpCode::Reconfig).then(|| {
             reconfigure::new_members(
                 &self.settings,
@@ -66,23 +67,28 @@ impl Service {
                 request,
             )
         });
-        let members = members.as_ref().map_or(request.members, |members| {
-            members.as_deref().map_err(|code| *code)
-        });
+        let members = match &members {
+            Some(Ok(text)) => Ok(text.as_str()),
+            Some(Err(code)) => Err(*code),
+            None => request.members,
+        };
         let request = &PrepRequest {
             members,
             ..*request
         };
+
         let is_local_session = self.clients.sessions().is_presumed_local(request.session);
         let prepared = self
             .writes
             .prepare(cx, &self.settings, request, zxid, is_local_session);
+
         if request.op == OpCode::Multi && prepared.refused == Some(ErrorCode::MarshallingError) {
             cx.signals.unloggable_multi = Some((request.session, request.body.len()));
         }
         if request.op == OpCode::CloseSession {
             self.clients.sessions_mut().set_closing(request.session);
         }
+
         self.enqueue(Proposed { prepared, origin })
     }
 
@@ -113,6 +119,7 @@ impl Service {
         let mut budget = APPLY_WORK_MAX;
 
         for _ in 0..self.settings.apply_batch_max {
+            // A pipelined read must not see its connection's next write, so it is served first.
             if !self.clients.reads.is_empty() {
                 let step = &mut ReadStep {
                     state,
@@ -166,7 +173,8 @@ impl Service {
         }
     }
 
-    /// A transaction's watch events precede its response.
+    /// Applies one transaction, and sends its watch events and then its response. While connections
+    /// are held for a change of leader, both are deferred until [`Service::resume`].
     fn apply(
         &mut self,
         tree: &mut Tree,
@@ -180,6 +188,7 @@ impl Service {
         // Without a leader this is the uncommitted tail of the log, which no client may see.
         let is_visible = !matches!(self.clients.mode(), Mode::Looking | Mode::ReadOnly);
         let is_watched = |path: &str| !is_visible || watches.may_fire(path);
+
         let mut applied =
             self.writes
                 .apply(tree, &self.settings, &proposed.prepared, is_watched, out);
@@ -189,6 +198,7 @@ impl Service {
                 "{entry:?} was prepared and cannot be applied: {applied:?}"
             );
         }
+
         self.clients.on_applied(entry, &mut applied, now, out);
         if is_visible {
             self.writes.trigger(watches, &self.settings, out);

@@ -59,6 +59,7 @@ fn parse_v6(text: &str) -> Option<[u8; 16]> {
     if more.is_some() {
         return None;
     }
+
     let groups = |half: &str| {
         if half.is_empty() {
             0
@@ -67,6 +68,7 @@ fn parse_v6(text: &str) -> Option<[u8; 16]> {
         }
     };
     let mut bytes = [0; 16];
+
     match after {
         None => {
             if groups(before) != 8 {
@@ -83,9 +85,11 @@ fn parse_v6(text: &str) -> Option<[u8; 16]> {
             write_groups(after, &mut bytes[16 - 2 * count..])?;
         }
     }
+
     Some(bytes)
 }
 
+/// Parses colon-separated hex groups into the start of `out`, two bytes each.
 fn write_groups(half: &str, out: &mut [u8]) -> Option<()> {
     if half.is_empty() {
         return Some(());
@@ -106,9 +110,10 @@ fn parse_prefix(text: &str) -> Option<(Address, usize)> {
         None => (Address::parse(text)?, None),
         Some((address, bits)) => (Address::parse(address)?, Some(bits.parse::<i32>().ok()?)),
     };
-    let most = address.length * 8;
-    let bits = bits.map_or(Some(most), |bits| {
-        usize::try_from(bits).ok().filter(|bits| *bits <= most)
+
+    let bits_max = address.length * 8;
+    let bits = bits.map_or(Some(bits_max), |bits| {
+        usize::try_from(bits).ok().filter(|bits| *bits <= bits_max)
     })?;
     Some((address, bits))
 }
@@ -117,6 +122,7 @@ pub(super) fn is_valid(id: &str) -> bool {
     parse_prefix(id).is_some()
 }
 
+/// Whether the address `caller` lies in the network `wanted`.
 pub(super) fn matches(caller: &str, wanted: &str) -> bool {
     let Some((wanted, bits)) = parse_prefix(wanted) else {
         return false;
@@ -124,5 +130,6 @@ pub(super) fn matches(caller: &str, wanted: &str) -> bool {
     let Some(caller) = Address::parse(caller) else {
         return false;
     };
+
     caller.length == wanted.length && caller.masked(bits) == wanted.masked(bits)
 }

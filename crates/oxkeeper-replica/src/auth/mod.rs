@@ -57,21 +57,24 @@ pub fn authenticate(
     let Some(scheme) = scheme.and_then(|name| Scheme::known(options, name)) else {
         return AuthVerdict::Failed;
     };
+
     match scheme {
         Scheme::Digest => {
             // ZooKeeper's provider throws on null data, which counts as a failure.
             let Some(auth) = auth else {
                 return AuthVerdict::Failed;
             };
+
             let id = Id::new(
                 "digest",
                 digest_id(options.digest_algorithm, &String::from_utf8_lossy(auth)),
             );
-            if !ids.contains(&id)
-                && ids.iter().chain([&id]).map(entry_bytes).sum::<usize>() > IDENTITY_BYTES_MAX
-            {
+            let exceeds_limit = !ids.contains(&id)
+                && ids.iter().chain([&id]).map(entry_bytes).sum::<usize>() > IDENTITY_BYTES_MAX;
+            if exceeds_limit {
                 return AuthVerdict::Failed;
             }
+
             if options.super_digest.as_ref() == Some(&id.id) {
                 add_id(ids, Id::new(SUPER, ""));
             }
@@ -161,10 +164,11 @@ pub fn public_user_name<'a>(options: &AuthOptions, id: &'a Id) -> &'a str {
     let Some(scheme) = Scheme::known(options, &id.scheme) else {
         return "";
     };
+
     let name = scheme.user_name(&id.id);
-    let is_whole =
+    let is_credential_with =
         |suffix| digest_id(options.digest_algorithm, &format!("{name}{suffix}")) == id.id;
-    let is_secret = scheme == Scheme::Digest && ["", ":"].into_iter().any(is_whole);
+    let is_secret = scheme == Scheme::Digest && ["", ":"].into_iter().any(is_credential_with);
     if is_secret { "(hidden)" } else { name }
 }
 

@@ -1,6 +1,7 @@
 //! Every effect that a server can produce.
 
 use crate::interface::admission_io::AdmissionEffects;
+use crate::interface::denial::Denial;
 use crate::interface::leadership::{FailoverEvent, FinishedCommand, TransferEvent, TransferResult};
 use crate::interface::lease_io::LeaseEffects;
 use crate::observability::audit::AuditRecord;
@@ -56,25 +57,19 @@ pub struct Signals {
     pub lease_end: Option<Millis>,
     /// Set from the commit of a reconfiguration until the end of the role that it supersedes.
     /// Meanwhile the I/O layer sends responses, but otherwise acts as in [`Mode::Looking`], so that
-    /// the new membership is never served in the old role.
+    /// the new membership is never served in the old role. Not API.
+    #[doc(hidden)]
     pub is_role_ending: bool,
     pub admission: AdmissionEffects,
+    /// Changed leases, and messages for the lease connections. Not API.
     #[doc(hidden)]
     pub leases: LeaseEffects,
+    /// The pipelined reads that were served. Not API.
     #[doc(hidden)]
     pub reads: ReadEffects,
-    /// The connections whose retries the I/O layer should pace.
+    /// The connections whose retries the I/O layer should pace. Not API.
     #[doc(hidden)]
     pub denials: BTreeMap<ConnId, Denial>,
-}
-
-/// How a write has failed for lack of memory or disk space.
-#[doc(hidden)]
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Denial {
-    Refused,
-    /// With a [`Control::Close`].
-    Disconnected,
 }
 
 /// Work for the disk, the sockets and the logs. Released programs build it with struct literals:
@@ -230,6 +225,7 @@ impl Outputs {
         if self.withholds(conn) {
             return;
         }
+
         let start = self.frames.len();
         frame::append(&mut self.frames, write);
         self.deliveries.push(Delivery {
@@ -239,6 +235,8 @@ impl Outputs {
         });
     }
 
+    /// Whether the connection is being closed in place of a response, so that no later one may be
+    /// sent.
     #[inline]
     pub(crate) fn withholds(&self, conn: ConnId) -> bool {
         self.controls.iter().any(|control| match control {
@@ -300,6 +298,7 @@ mod tests {
         let moved = ConnId(1);
         let other = ConnId(2);
         let mut out = Outputs::default();
+
         out.send(moved, true, |b| b.push(1));
         out.controls.push(Control::Close {
             conn: moved,
@@ -311,6 +310,7 @@ mod tests {
         });
         out.send(moved, true, |b| b.push(2));
         out.send(other, true, |b| b.push(3));
+
         let conns: Vec<ConnId> = out
             .deliveries
             .iter()

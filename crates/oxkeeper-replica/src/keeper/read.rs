@@ -54,7 +54,8 @@ impl KeeperRead {
         self.serve_shared(state, context, request, out, None)
     }
 
-    /// Like [`State::read_shared`].
+    /// Like [`State::read_shared`]. Not API.
+    #[doc(hidden)]
     pub fn serve_shared(
         self,
         state: &State,
@@ -66,11 +67,13 @@ impl KeeperRead {
         let reading = Reading::new(state, state.tree.current_view(), context, splices);
         reading.respond(request, out, |w| {
             reading.require_room(PATH_WORK * request.body.len())?;
+
             let mut job = Job::new(self);
             let mut completed = Vec::new();
             if !job.run(&reading, request.body, w, &mut completed)? {
                 return Err(Refusal::TooLarge);
             }
+
             completed
                 .iter()
                 .for_each(|(path, bytes)| reading.count(path, *bytes));
@@ -126,7 +129,8 @@ impl Job {
         Ok(is_complete)
     }
 
-    /// As in ZooKeeper, the watch flags inside a multiRead are ignored.
+    /// Sets the watch of a lone list. As in ZooKeeper, the watch flags inside a multiRead are
+    /// ignored.
     fn watch(&self, reading: &Reading<impl WatchAccess>, body: &[u8]) -> Result<(), Refusal> {
         let Some(op) = self.lone else { return Ok(()) };
         let read = Read::read(op.number(), &mut Reader::unbounded(body))?;
@@ -137,6 +141,7 @@ impl Job {
         Ok(())
     }
 
+    /// Writes parts until the work limit is reached, and returns whether the response is complete.
     /// `completed` receives the parts that succeeded and the sizes of their results, for the
     /// metrics.
     fn run<'b>(
@@ -148,6 +153,7 @@ impl Job {
     ) -> Result<bool, Refusal> {
         let r = &mut Reader::unbounded(body);
         r.take(self.offset)?;
+
         loop {
             let part = match self.lone {
                 Some(op) => Some(Read::read(op.number(), r)?),
@@ -157,23 +163,29 @@ impl Job {
                 write_parts_end(w);
                 return Ok(true);
             };
-            match self.answer(reading, &read, w) {
+
+            match self.advance_part(reading, &read, w) {
                 Ok(None) => return Ok(false),
                 Ok(Some(bytes)) => completed.push((read.path, bytes)),
                 Err(code) if code == OVER_LIMIT || self.lone.is_some() => return Err(code.into()),
                 // Unlike ZooKeeper's, a failed part keeps its type and has no body.
                 Err(code) => write_part_header(read.op, code.number(), w),
             }
-            let length = r.position() - std::mem::replace(&mut self.offset, r.position());
-            if !reading.spend(ITEM_WORK + PATH_WORK * length) || self.lone.is_some() {
-                return Ok(self.lone.is_some());
+
+            let has_room = reading.spend(ITEM_WORK + PATH_WORK * (r.position() - self.offset));
+            self.offset = r.position();
+            if self.lone.is_some() {
+                return Ok(true);
+            }
+            if !has_room {
+                return Ok(false);
             }
         }
     }
 
     /// Continues one part. Returns its size once it is complete. An error precedes all of the
     /// part's output.
-    fn answer(
+    fn advance_part(
         &mut self,
         reading: &Reading<impl WatchAccess>,
         read: &Read,
@@ -194,6 +206,7 @@ impl Job {
                 if !self.limits.add(reading.options, bytes + STAT_BYTES, false) {
                     return Err(OVER_LIMIT);
                 }
+
                 write_part_header(read.op, 0, w);
                 if op == OpCode::GetData {
                     reading.spend(reading.write_data(node.data(), node.shared_data(), w));
@@ -206,9 +219,11 @@ impl Job {
                 List::new(node, self.limits.is_repeated(read.op, node))
             }
         };
-        if list.advance(reading, read, (&mut self.limits, self.lone.is_none()), w)? {
+
+        if list.advance(reading, read, &mut self.limits, self.lone.is_none(), w)? {
             return Ok(Some(list.bytes));
         }
+
         self.list = Some(list);
         Ok(None)
     }
@@ -251,12 +266,13 @@ impl List {
         }
     }
 
-    /// Returns whether the list is complete.
+    /// Continues the passes until the work limit is reached. Returns whether the list is complete.
     fn advance(
         &mut self,
         reading: &Reading<impl WatchAccess>,
         read: &Read,
-        (limits, has_header): (&mut ResponseLimits, bool),
+        limits: &mut ResponseLimits,
+        has_header: bool,
         w: &mut Writer,
     ) -> Result<bool, ErrorCode> {
         loop {
@@ -275,6 +291,8 @@ impl List {
                     return Ok(false);
                 }
             }
+
+            // This pass is complete. Write what separates it from the next one.
             let (next, is_wanted) = match self.pass {
                 Pass::Check => {
                     if has_header {
@@ -293,6 +311,9 @@ impl List {
                 Pass::Stats => (Pass::Data, read.with_data),
                 Pass::Data => return Ok(true),
             };
+
+            // An array that was not requested is empty: the cursor stays at its end, so that pass
+            // visits no child.
             self.pass = next;
             w.count(if is_wanted { self.count } else { 0 });
             if is_wanted && self.count > 0 {
@@ -301,6 +322,7 @@ impl List {
         }
     }
 
+    /// Does [`Pass::Check`] for one child.
     fn check(
         &mut self,
         reading: &Reading<impl WatchAccess>,
@@ -312,10 +334,12 @@ impl List {
         // The name counts even if it is not listed, so that the limits also bound the work of
         // repeated empty lists.
         let mut bytes = 4 + child.name().len();
+
         // Even leaving a child out would reveal its type.
         if read.filter != ChildFilter::All || read.with_stats || read.with_data {
             reading.check_acl(child.acl(), Perms::READ)?;
         }
+
         if is_listed {
             let data = child
                 .data()
@@ -325,6 +349,7 @@ impl List {
             self.bytes += child.name().len() + data;
             bytes += data + if read.with_stats { STAT_BYTES } else { 0 };
         }
+
         limits.allow(if self.is_repeated { 0 } else { bytes });
         if limits.add(reading.options, bytes, self.is_repeated) {
             Ok(())

@@ -93,8 +93,9 @@ impl Asked {
         let mut operation = operation(self.op).expect("only audited operations are kept");
         let succeeded = refused.is_none() && applied.error == ErrorCode::Ok;
         if self.op == OpCode::Multi && succeeded {
-            return self.parts(session, applied, out);
+            return self.record_parts(session, applied, out);
         }
+
         // A request that cannot be decoded is recorded without details.
         let mut details = self.details().unwrap_or_default();
         if let Some(lone) = self.extended().filter(|request| request.is_lone) {
@@ -106,6 +107,7 @@ impl Asked {
             details.path = Some(create.path.to_string());
             details.mode = CreateMode::from_flag(create.flags);
         }
+
         out.push(AuditRecord {
             session,
             client: Some(self.auth),
@@ -120,32 +122,33 @@ impl Asked {
     /// Decodes the audited fields of the request.
     fn details(&self) -> Result<Details, DecodeError> {
         let mut r = Reader::unbounded(&self.body);
-        let of = |path: &str| Details {
+        let with_path = |path: &str| Details {
             path: Some(path.to_owned()),
             ..Details::default()
         };
+
         Ok(match self.op {
             OpCode::Create | OpCode::Create2 | OpCode::CreateContainer => {
                 let request = CreateRequest::read(&mut r)?;
                 Details {
                     mode: CreateMode::from_flag(request.flags),
-                    ..of(&request.path)
+                    ..with_path(&request.path)
                 }
             }
             OpCode::CreateTtl => {
                 let request = CreateTtlRequest::read(&mut r)?;
                 Details {
                     mode: CreateMode::from_flag(request.flags),
-                    ..of(&request.path)
+                    ..with_path(&request.path)
                 }
             }
-            OpCode::Delete => of(&DeleteRequest::read(&mut r)?.path),
-            OpCode::SetData => of(&SetDataRequest::read(&mut r)?.path),
+            OpCode::Delete => with_path(&DeleteRequest::read(&mut r)?.path),
+            OpCode::SetData => with_path(&SetDataRequest::read(&mut r)?.path),
             OpCode::SetAcl => {
                 let request = SetAclRequest::read(&mut r)?;
                 Details {
                     acl: request.acl,
-                    ..of(&request.path)
+                    ..with_path(&request.path)
                 }
             }
             _ => Details::default(),
@@ -154,12 +157,13 @@ impl Asked {
 
     /// Appends a record for each write of a multi. As in ZooKeeper, the node type is given only if
     /// the created path equals the requested one, and never for a TTL node.
-    fn parts(self, session: SessionId, applied: Applied, out: &mut Vec<AuditRecord>) {
+    fn record_parts(self, session: SessionId, applied: Applied, out: &mut Vec<AuditRecord>) {
         let ops = Writes::of_multi(&self.body).unwrap_or_default().parts;
         for (op, part) in ops.into_iter().zip(applied.multi) {
             let Some(operation) = operation(part.op) else {
                 continue;
             };
+
             let znode_type = match op {
                 Write::Standard(MultiOp::Create { request, .. })
                 | Write::CreateIfNotExists(request)
@@ -259,6 +263,7 @@ mod tests {
             flags: 99,
         }
         .write(&mut Writer::new(&mut body));
+
         let mut out = Vec::new();
         for body in [body, vec![1]] {
             let refusal = applied(OpCode::Error, ErrorCode::BadArguments, None);
@@ -269,6 +274,7 @@ mod tests {
                 &mut out,
             );
         }
+
         let recorded: Vec<_> = out
             .iter()
             .map(|r| (r.operation, r.znode.as_deref(), r.znode_type, r.succeeded))

@@ -1,5 +1,8 @@
 //! The transactions between prep (on a learner, the proposal) and apply, in zxid order, and the
 //! syncs that wait between them.
+//!
+//! A deposed leader would complete a sync with stale data. A sync therefore also waits for a
+//! numbered *confirmation round*, in which a quorum shows that it still follows this leader.
 
 use super::prep::Prepared;
 use crate::interface::input::Submitted;
@@ -162,6 +165,7 @@ impl Flight {
             "{zxid} does not follow {}",
             self.last_prepared
         );
+
         self.last_prepared = zxid;
         self.txns.push_back(proposed);
     }
@@ -239,13 +243,13 @@ impl Flight {
     /// The learners whose clients wait for the transactions that a commit through `zxid` newly
     /// commits.
     pub fn asked_by(&self, zxid: Zxid) -> impl Iterator<Item = LinkId> {
-        let of = |proposed: &Proposed| proposed.prepared.entry.header.zxid;
+        let zxid_of = |proposed: &Proposed| proposed.prepared.entry.header.zxid;
         let from = self
             .txns
-            .partition_point(|proposed| of(proposed) <= self.released);
+            .partition_point(|proposed| zxid_of(proposed) <= self.released);
         self.txns
             .range(from..)
-            .take_while(move |proposed| of(proposed) <= zxid)
+            .take_while(move |proposed| zxid_of(proposed) <= zxid)
             .filter_map(|proposed| match proposed.origin {
                 Origin::Learner(link) => Some(link),
                 _ => None,
@@ -333,6 +337,7 @@ impl Flight {
         if sync.after > self.applied {
             return false;
         }
+
         // A later proposal that is committed was acknowledged by a quorum after the sync arrived,
         // which also confirms the leadership.
         let overtaken = self
@@ -367,10 +372,12 @@ impl Flight {
         if self.sync_is_due() {
             return self.syncs.pop_front().map(|sync| Due::Sync(sync.origin));
         }
+
         let zxid = self.txns.front()?.prepared.entry.header.zxid;
         if zxid > self.released {
             return None;
         }
+
         self.applied = zxid;
         self.txns.pop_front().map(Due::Txn)
     }

@@ -20,9 +20,11 @@ pub(crate) fn prepare(
     cx: &Context<'_>,
     part: Write<'_>,
 ) -> Result<Txn, ErrorCode> {
+    // -1 is a wildcard, here and in each field of an expected stat.
     let has_version = |check: &CheckVersionRequest, stat: &Stat| {
         check.version == -1 || check.version == stat.version
     };
+
     let path = match part {
         Write::Standard(op) => return prep.part(cx, op),
         Write::CheckNotExists(check) => {
@@ -44,7 +46,7 @@ pub(crate) fn prepare(
             let is_equal = fields(&expected)
                 .into_iter()
                 .zip(fields(&stat))
-                .all(|(a, b)| a == -1 || a == b);
+                .all(|(expected, actual)| expected == -1 || expected == actual);
             if !has_version(&check, &stat) || !is_equal {
                 return Err(ErrorCode::BadVersion);
             }
@@ -53,6 +55,7 @@ pub(crate) fn prepare(
         Write::CreateIfNotExists(create) => return create_if_not_exists(prep, cx, create),
         _ => return Err(ErrorCode::Unimplemented),
     };
+
     Ok(Txn::Check {
         path: path.into_owned(),
         version: -1,
@@ -73,6 +76,7 @@ fn create_if_not_exists(
     if !exists {
         return prep.create(cx, op, create);
     }
+
     // Keeper needs CREATE on the parent even now. But ClickHouse sends this for every ancestor of a
     // path, so a protected root would stop it, although it works there without the extensions.
     Ok(Txn::Check {
@@ -114,12 +118,14 @@ pub(crate) fn write_reply(xid: Xid, request: &Writes, applied: &Applied, out: &m
     if error != ErrorCode::Ok {
         return;
     }
+
     for (part, record) in request.parts.iter().zip(&applied.multi) {
         let result = multi_result(record);
         if part.extension().is_none() || matches!(result, MultiResult::Error(_)) {
             write_multi_result(&result, w);
             continue;
         }
+
         if !request.is_lone {
             write_part_header(part.op(), 0, w);
         }
@@ -127,6 +133,7 @@ pub(crate) fn write_reply(xid: Xid, request: &Writes, applied: &Applied, out: &m
             w.string(&create.path);
         }
     }
+
     if !request.is_lone {
         write_parts_end(w);
     }

@@ -34,6 +34,7 @@ pub(crate) fn send_reply(
         out.close(conn, CloseReason::SessionMoved);
         return false;
     }
+
     out.send(conn, true, |b| match &extended {
         Some(request) if applied.op == OpCode::Multi => {
             keeper::write_reply(xid, request, applied, b)
@@ -83,6 +84,7 @@ pub(crate) fn send_failure(request: &Submitted, zxid: Zxid, failure: Failure, ou
         Failure::Part { code, index, count } => (code, index, count),
     };
 
+    // As in any failed multi, the parts before the failure report 0.
     let mut results = vec![MultiResult::Error(0); index];
     results.push(MultiResult::Error(code.number()));
     results.resize(
@@ -128,6 +130,7 @@ pub fn write_reply(
     if error != ErrorCode::Ok {
         return;
     }
+
     match applied.op {
         OpCode::Create => w.string(path(applied)),
         OpCode::Create2 | OpCode::CreateContainer | OpCode::CreateTtl => {

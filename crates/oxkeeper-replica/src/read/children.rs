@@ -31,7 +31,7 @@ impl Listing {
         }
     }
 
-    /// Returns whether the list is complete.
+    /// Writes names until the work limit is reached. Returns whether the list is complete.
     pub(crate) fn advance(&mut self, reading: &Reading<impl WatchAccess>, w: &mut Writer) -> bool {
         while let Some(names) = reading.view.next_names(&mut self.cursor) {
             let work = match names {
@@ -41,16 +41,23 @@ impl Listing {
                     ITEM_WORK + name.len()
                 }
                 Names::Many { encoded, visited } => {
+                    // The tree caches the encoded names of each segment of a large directory. Only
+                    // the read that fills the cache visits the children, and is charged for
+                    // encoding them.
                     let encoded_now = if visited > 1 { encoded.bytes.len() } else { 0 };
                     self.length += encoded.utf16_length;
                     ITEM_WORK * visited + encoded_now + reading.write_shared(&encoded.bytes, w)
                 }
             };
+
             if !reading.spend(work) && self.cursor.remaining() > 0 {
                 return false;
             }
         }
-        self.stat.iter().for_each(|stat| w.stat(stat));
+
+        if let Some(stat) = &self.stat {
+            w.stat(stat);
+        }
         true
     }
 }
@@ -67,6 +74,8 @@ impl<W: WatchAccess> Reading<'_, W> {
         if !listing.advance(self, w) {
             return Err(Refusal::TooLarge);
         }
+
+        // Only now, because a read that is too large must have no effect.
         self.watch_children(&request)?;
         self.count(&request.path, listing.length);
         Ok(())
@@ -88,6 +97,7 @@ impl<W: WatchAccess> Reading<'_, W> {
     ) -> Result<(), Refusal> {
         let request = PathRequest::read(r)?;
         self.node_with(&request.path, Perms::READ)?;
+
         // ZooKeeper stores the root under both "" and "/", and counts it when it is queried by the
         // former.
         let root_itself = usize::from(request.path.is_empty());

@@ -58,6 +58,8 @@ pub enum Slice {
 }
 
 impl SlicedRead {
+    /// Begins a read for which [`State::read_within`] had no room. The first slice reports any
+    /// error.
     pub fn begin(
         state: &State,
         context: ReadContext<impl WatchAccess>,
@@ -140,7 +142,8 @@ impl SlicedRead {
     }
 
     /// Like [`SlicedRead::advance`], but the chunks leave out large values and listings; see
-    /// [`SlicedRead::take_splices`].
+    /// [`SlicedRead::take_splices`]. Not API.
+    #[doc(hidden)]
     pub fn advance_shared(
         &mut self,
         state: &State,
@@ -149,16 +152,18 @@ impl SlicedRead {
         self.run_slice(state, context, true)
     }
 
-    /// The shared buffers of each chunk of [`Slice::Done`].
+    /// The shared buffers of each chunk of [`Slice::Done`]. Not API.
+    #[doc(hidden)]
     pub fn take_splices(&mut self) -> Vec<Splices> {
         std::mem::take(&mut self.splices)
     }
 
+    /// Produces the next chunk. With `share_buffers`, large values are spliced instead of copied.
     fn run_slice(
         &mut self,
         state: &State,
         context: ReadContext<impl WatchAccess>,
-        shares: bool,
+        share_buffers: bool,
     ) -> Slice {
         let view = if self.reads_current_tree() {
             Some(state.tree.current_view())
@@ -168,15 +173,19 @@ impl SlicedRead {
         let Some(view) = view.filter(|_| !state.tree.is_outline()) else {
             return Slice::ViewLost;
         };
+
         let mut chunk = Vec::new();
         let mut splices = Splices::default();
-        let reading = Reading::new(state, view, context, shares.then_some(&mut splices));
+        let reading = Reading::new(state, view, context, share_buffers.then_some(&mut splices));
         let job = self.job.as_mut().map_err(|refusal| *refusal);
         let advanced =
             job.and_then(|job| job.advance(&reading, &self.body, &mut Writer::new(&mut chunk)));
+
         self.bytes += chunk.len() + splices.bytes();
         self.chunks.push(chunk);
         self.splices.push(splices);
+
+        // A frame's length must fit in an `i32`.
         match (advanced, i32::try_from(HEADER_BYTES + self.bytes)) {
             (Err(refusal), _) => self.refuse(refusal),
             (_, Err(_)) => self.refuse(ErrorCode::MarshallingError.into()),
@@ -185,6 +194,7 @@ impl SlicedRead {
         }
     }
 
+    /// Ends the read with an error response in place of the output so far.
     fn refuse(&mut self, refusal: Refusal) -> Slice {
         self.splices = vec![Splices::default()];
         let mut out = Vec::new();
@@ -194,15 +204,20 @@ impl SlicedRead {
         )
     }
 
+    /// Inserts the frame's length and the response header among the chunks.
     fn finish(&mut self, mut length: i32) -> Slice {
         let mut chunks = std::mem::take(&mut self.chunks);
         let mut header_at = 0;
         match &self.job {
             Ok(Job::Ephemerals(list)) => list.write_count(&mut chunks[0]),
             // Its output consists of event frames, which precede an empty response.
-            Ok(Job::Watches(_)) => (length, header_at) = (HEADER_BYTES as i32, chunks.len()),
+            Ok(Job::Watches(_)) => {
+                length = HEADER_BYTES as i32;
+                header_at = chunks.len();
+            }
             _ => {}
         }
+
         let mut header = length.to_be_bytes().to_vec();
         ReplyHeader {
             xid: self.xid,
@@ -212,6 +227,7 @@ impl SlicedRead {
         .write(&mut Writer::new(&mut header));
         chunks.insert(header_at, header);
         self.splices.insert(header_at, Splices::default());
+
         Slice::Done(
             ReadDone {
                 error: ErrorCode::Ok,

@@ -48,20 +48,24 @@ impl Restore {
         body: &[u8],
         out: &mut Vec<u8>,
     ) -> Result<bool, DecodeError> {
-        let [data, exist, child, persistent, recursive] = Default::default();
+        // The paths that fit in this slice form a request of their own.
         let mut part = SetWatches2Request {
             relative_zxid: self.relative_zxid,
-            data,
-            exist,
-            child,
-            persistent,
-            recursive,
+            data: Vec::new(),
+            exist: Vec::new(),
+            child: Vec::new(),
+            persistent: Vec::new(),
+            recursive: Vec::new(),
         };
+
         while let Some(left) = self.left.get_mut(self.list) {
             if *left == 0 {
-                (self.list, self.offset) = (self.list + 1, self.offset + 4);
+                // Skip the next list's count.
+                self.list += 1;
+                self.offset += 4;
                 continue;
             }
+
             let mut r = Reader::unbounded(&body[self.offset..]);
             lists(&mut part)[self.list].push(r.required_string()?);
             *left -= 1;
@@ -70,6 +74,7 @@ impl Restore {
                 break;
             }
         }
+
         reading.restore(&part, out);
         Ok(self.list == self.left.len())
     }
@@ -93,6 +98,7 @@ fn read_set_watches(op: OpCode, body: &[u8]) -> Result<SetWatches2Request<'_>, D
     if op == OpCode::SetWatches2 {
         return SetWatches2Request::read(r);
     }
+
     let SetWatchesRequest {
         relative_zxid,
         data,
@@ -126,6 +132,7 @@ impl<W: WatchAccess> Reading<'_, W> {
                 .into());
             }
         };
+
         // ZooKeeper accepts a null path. No event can match it, so nothing is stored.
         if let Some(path) = request.path {
             self.register(&path, kind)?;
@@ -174,6 +181,8 @@ impl<W: WatchAccess> Reading<'_, W> {
         Ok(())
     }
 
+    /// Decodes a setWatches, and checks that the table has memory for all of it.
+    ///
     /// A client ignores the error of a setWatches, so the I/O layer must close its connection
     /// instead of responding.
     fn admit_restore<'b>(

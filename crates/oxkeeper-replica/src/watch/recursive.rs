@@ -27,10 +27,12 @@ impl Recursive {
         self.roots.is_empty()
     }
 
+    /// The recursive watchers of exactly this path.
     pub(crate) fn at(&self, paths: &Paths, path: &str) -> Option<&Watchers> {
         self.lengths
             .range((path.len(), 0)..=(path.len(), u32::MAX))
             .next()?;
+
         let hash = paths.hash(path);
         let root = self.roots.find(hash.spread(), |root| {
             root.hash == hash && paths.text(root.id) == path
@@ -65,6 +67,7 @@ impl Recursive {
                 paths.text(id)
             );
         };
+
         root.get_mut().watchers.set(slot, Modes::NONE);
         if root.get().watchers.len() == 0 {
             root.remove();

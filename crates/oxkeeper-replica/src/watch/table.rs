@@ -2,6 +2,9 @@
 //!
 //! Each watch is stored twice: with its path as a [`Word`], for firing, and in its connection's set
 //! of paths, for closing. Either entry leads to the other in constant time.
+//!
+//! ZooKeeper keeps data watches and child watches in separate managers, and its reports count them
+//! separately. Here a watch is "in the data manager" if it has one of [`Modes::DATA`].
 
 use super::budget::WatchLimits;
 use super::kinds::{Modes, WatchKind, WatcherType};
@@ -142,6 +145,7 @@ impl WatchTable {
             before, None,
             "{conn:?} of session {session} is opened twice"
         );
+
         let paths = PathSet::default();
         let new = Conn {
             id: conn,
@@ -167,6 +171,7 @@ impl WatchTable {
         let Some(slot) = self.slots.remove(&conn) else {
             return;
         };
+
         let mut paths: Vec<PathId> = std::mem::take(&mut self.conn(slot).paths).iter().collect();
         // Memory order saves most cache misses.
         paths.sort_unstable_by_key(|path| path.0);
@@ -176,6 +181,7 @@ impl WatchTable {
             self.counts.child -= before.any(Modes::CHILD) as usize;
             self.update_path(slot, path, before, Modes::NONE);
         }
+
         let gone = self.conns[slot.0 as usize].take();
         self.counts.listed -= gone.is_some_and(|gone| gone.is_listed) as usize;
         self.free_slots.push(slot);
@@ -193,6 +199,7 @@ impl WatchTable {
             self.close(conn);
             return true;
         };
+
         let paths: Vec<PathId> = self.conn(slot).paths.iter().take(paths_max).collect();
         for path in paths {
             let before = self.modes(slot, path);
@@ -204,6 +211,7 @@ impl WatchTable {
                 &mut self.counts,
             );
         }
+
         false
     }
 
@@ -214,6 +222,7 @@ impl WatchTable {
         let Some(&slot) = self.slots.get(&conn) else {
             return false;
         };
+
         let hash = self.paths.hash(path);
         let (id, before, after) = match self.paths.find(hash, path) {
             None => {
@@ -234,6 +243,7 @@ impl WatchTable {
                 (id, before, after)
             }
         };
+
         let WatchTable { conns, counts, .. } = self;
         let entry = open_conn(conns, slot);
         entry.update_modes(id, before, after, counts);
@@ -241,6 +251,7 @@ impl WatchTable {
             entry.is_listed = true;
             counts.listed += 1;
         }
+
         true
     }
 
@@ -260,15 +271,18 @@ impl WatchTable {
         if after == before {
             return false;
         }
+
         self.update_path(slot, id, before, after);
         let WatchTable { conns, counts, .. } = self;
         let entry = open_conn(conns, slot);
         entry.update_modes(id, before, after, counts);
+
         let left_data = before.any(Modes::DATA) && !after.any(Modes::DATA);
         if left_data && entry.data_paths == 0 && entry.is_listed {
             entry.is_listed = false;
             counts.listed -= 1;
         }
+
         true
     }
 
@@ -305,29 +319,38 @@ impl WatchTable {
             (true, false) => self.recursive.remove(&self.paths, path, slot),
             _ => {}
         }
+
         let had_data = self.has_data(path);
         let word = self.paths.word(path);
-        let (list, has_data) = match word.as_list() {
-            Some(list) => (list, None),
-            None if word.slot() != slot => (self.make_list(path, word), None),
+        let has_data = match word.as_list() {
+            Some(list) => self.update_list(path, list, slot, after),
+            // A second connection begins to watch the path.
+            None if word.slot() != slot => {
+                let list = self.make_list(path, word);
+                self.update_list(path, list, slot, after)
+            }
             None if after == Modes::NONE => {
                 self.paths.remove(path);
-                self.counts.data_paths -= had_data as usize;
-                return;
+                false
             }
             None => {
                 self.paths.set_word(path, Word::new(slot, after));
-                (0, Some(after.any(Modes::DATA)))
+                after.any(Modes::DATA)
             }
         };
-        let has_data = has_data.unwrap_or_else(|| {
-            self.lists[list as usize].set(slot, after);
-            let has_data = self.lists[list as usize].has(Modes::DATA);
-            self.fold_list(path, list);
-            has_data
-        });
+
         self.counts.data_paths += has_data as usize;
         self.counts.data_paths -= had_data as usize;
+    }
+
+    /// Sets one watcher's modes in the path's list. Returns whether the path still has a watch in
+    /// the data manager.
+    #[inline]
+    fn update_list(&mut self, path: PathId, list: u32, slot: Slot, modes: Modes) -> bool {
+        self.lists[list as usize].set(slot, modes);
+        let has_data = self.lists[list as usize].has(Modes::DATA);
+        self.fold_list(path, list);
+        has_data
     }
 
     /// Whether the path has a watch in the data manager.
@@ -356,14 +379,17 @@ impl WatchTable {
         if list.len() > 1 {
             return;
         }
+
         let last = std::mem::take(list).iter().next();
         self.free_lists.push(number);
         match last {
             Some(word) => self.paths.set_word(path, word),
             None => self.paths.remove(path),
         }
+
         if self.free_lists.len() == self.lists.len() {
-            (self.lists, self.free_lists) = Default::default();
+            self.lists = Vec::new();
+            self.free_lists = Vec::new();
         }
     }
 }

@@ -72,8 +72,9 @@ impl Watchers {
         self.len as usize
     }
 
+    /// Whether any watcher is in the same manager, data or child, as one of `modes`.
     pub(crate) fn has(&self, modes: Modes) -> bool {
-        modes.any(Modes::DATA) && self.data > 0 || modes.any(Modes::CHILD) && self.child > 0
+        (modes.any(Modes::DATA) && self.data > 0) || (modes.any(Modes::CHILD) && self.child > 0)
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = Word> + '_ {
@@ -113,15 +114,17 @@ impl Watchers {
             if !word.modes().any(modes) {
                 continue;
             }
-            let left = word.modes().without(removed);
-            visit(word, left);
-            if left != word.modes() {
-                self.replace(at, left);
-                if left == Modes::NONE && first_gap.is_none() {
+
+            let remaining = word.modes().without(removed);
+            visit(word, remaining);
+            if remaining != word.modes() {
+                self.replace(at, remaining);
+                if remaining == Modes::NONE && first_gap.is_none() {
                     first_gap = Some(at);
                 }
             }
         }
+
         if let Some(at) = first_gap
             && self.len > 0
         {
@@ -129,11 +132,13 @@ impl Watchers {
         }
     }
 
+    /// Changes the modes of the watcher at `at`. Without modes it becomes a gap.
     fn replace(&mut self, at: usize, modes: Modes) {
         let word = self.words[at];
         let change = |part: Modes| modes.any(part) as i32 - word.modes().any(part) as i32;
         self.data = self.data.wrapping_add_signed(change(Modes::DATA));
         self.child = self.child.wrapping_add_signed(change(Modes::CHILD));
+
         if modes == Modes::NONE {
             self.len -= 1;
             self.words[at] = Word::GAP;
@@ -148,6 +153,7 @@ impl Watchers {
         self.len += 1;
         self.data += word.modes().any(Modes::DATA) as u32;
         self.child += word.modes().any(Modes::CHILD) as u32;
+
         match &mut self.index {
             Some(index) => {
                 let words = &self.words;
@@ -161,11 +167,11 @@ impl Watchers {
     }
 
     fn position(&self, slot: Slot) -> Option<usize> {
-        let is_it = |word: Word| word != Word::GAP && word.slot() == slot;
+        let is_match = |word: Word| word != Word::GAP && word.slot() == slot;
         match &self.index {
-            None => self.words.iter().position(|&word| is_it(word)),
+            None => self.words.iter().position(|&word| is_match(word)),
             Some(index) => index
-                .find(spread(slot.0), |&at| is_it(self.words[at as usize]))
+                .find(spread(slot.0), |&at| is_match(self.words[at as usize]))
                 .map(|&at| at as usize),
         }
     }
@@ -187,6 +193,7 @@ impl Watchers {
         }
     }
 
+    /// Removes all gaps, and builds a new index unless the list has become short.
     fn rebuild(&mut self) {
         self.words.retain(|&word| word != Word::GAP);
         if self.words.capacity() > 4 * self.words.len() {
@@ -196,6 +203,7 @@ impl Watchers {
             self.index = None;
             return;
         }
+
         let mut index = HashTable::with_capacity(self.words.len());
         for (at, word) in self.words.iter().enumerate() {
             index.insert_unique(spread(word.slot().0), at as u32, |&at| {
@@ -221,6 +229,7 @@ mod tests {
             for slot in 1..others {
                 list.set(Slot(slot), Modes::DATA_ONCE);
             }
+
             list.sweep(Modes::DATA, Modes::DATA_ONCE, |_, _| ());
             assert_eq!(
                 (list.len(), list.modes(Slot(0))),

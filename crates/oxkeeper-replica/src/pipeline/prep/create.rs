@@ -34,6 +34,7 @@ pub(super) fn create_mode(
     if mode.is_ttl() && !cx.options.owner_rules.extended_types {
         return Err(ErrorCode::Unimplemented);
     }
+
     match (mode.is_ttl(), ttl_ms) {
         (false, None) => Ok(mode),
         (true, Some(ttl_ms)) if (1..=TTL_MS_MAX).contains(&ttl_ms) => Ok(mode),
@@ -122,17 +123,21 @@ impl Prep {
         )
     }
 
+    /// Validates a create in ZooKeeper's order, and records the new node and its parent's change in
+    /// the overlay.
     fn create_node(&mut self, cx: &Context<'_>, mut new: Creation<'_>) -> Result<Txn, ErrorCode> {
         let mode = create_mode(cx, new.flags, new.ttl_ms)?;
         cx.request.session_check?;
         if self.is_local_session && mode.is_ephemeral() {
             return Err(ErrorCode::EphemeralOnLocalSession);
         }
+
         let slash = parent_of(&new.path)?.len();
         let acl = ValidAcl::new(cx.options, cx.request.auth, new.acl.take())?;
         let parent = self.overlay.find(cx.tree, &new.path[..slash]);
         let parent_stat = self.overlay.stat(&parent).ok_or(ErrorCode::NoNode)?;
         cx.check_allowed(self.overlay.acl(&parent), Perms::CREATE)?;
+
         let path = final_path(std::mem::take(&mut new.path), mode, parent_stat.cversion);
         check_path(&path)?;
         let lookup = self.overlay.find(cx.tree, &path);
@@ -142,6 +147,7 @@ impl Prep {
         if let Some(Owner::Session(_)) = self.overlay.owner(&parent) {
             return Err(ErrorCode::NoChildrenForEphemerals);
         }
+
         if cx.options.enforce_quota {
             let growth = Growth {
                 nodes: 1,
@@ -155,9 +161,11 @@ impl Prep {
         {
             return Err(ErrorCode::QuotaExceeded);
         }
+
         let acl = cx.expand(acl)?;
         cx.check_fits(&path, new.data.as_ref().map_or(0, Bytes::len), &acl)?;
 
+        // Nothing may fail from here on, because only a multi rolls the overlay back.
         let cversion = parent_stat.cversion.wrapping_add(1);
         self.overlay
             .update(cx.tree, &path[..slash], &parent, cx.zxid, |state| {
@@ -169,6 +177,7 @@ impl Prep {
                     state.stat.pzxid = cx.zxid;
                 }
             });
+
         let owner = new.owner(cx, mode);
         // Decode the owner as the tree will: with 3.5.3 TTL emulation, a session ID with the top
         // bit set means a TTL.
@@ -194,6 +203,7 @@ impl Prep {
             digest: 0,
         };
         self.overlay.create(cx.tree, &path, &lookup, cx.zxid, state);
+
         Ok(new.into_txn(path, acl, mode.is_ephemeral(), cversion))
     }
 }
@@ -203,6 +213,7 @@ pub(super) fn final_path(path: Cow<'_, str>, mode: CreateMode, parent_cversion: 
     if !mode.is_sequential() {
         return path.into_owned();
     }
+
     let mut path = match path {
         Cow::Owned(path) => path,
         Cow::Borrowed(text) => {

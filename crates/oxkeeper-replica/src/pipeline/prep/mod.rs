@@ -142,6 +142,26 @@ pub(crate) struct Context<'a> {
 }
 
 impl<'a> Context<'a> {
+    #[inline]
+    fn new(
+        tree: &'a Tree,
+        options: &'a Options,
+        request: &'a PrepRequest<'a>,
+        zxid: Zxid,
+        wall: Millis,
+    ) -> Context<'a> {
+        let budget = size::expansion_budget(request.body.len()).min(options.record_bytes_max);
+        Context {
+            tree,
+            options,
+            request,
+            zxid,
+            wall,
+            acl_memo: AclMemo::default(),
+            expansion_budget: Cell::new(budget),
+        }
+    }
+
     /// A slice of the request's body that keeps the body alive instead of copying.
     fn share(&self, data: Option<&[u8]>) -> Option<Bytes> {
         data.map(|d| self.request.body.slice_ref(d))
@@ -219,17 +239,8 @@ impl Prep {
             "{:?} is not a write: it has no transaction",
             request.op
         );
-        let expansion_budget =
-            Cell::new(size::expansion_budget(request.body.len()).min(options.record_bytes_max));
-        let context = Context {
-            tree,
-            options,
-            request,
-            zxid,
-            wall,
-            acl_memo: AclMemo::default(),
-            expansion_budget,
-        };
+
+        let context = Context::new(tree, options, request, zxid, wall);
         let (txn, refused) = match self.transaction(&context) {
             Ok(done) => done,
             Err(code) => (
@@ -239,6 +250,7 @@ impl Prep {
                 Some(code),
             ),
         };
+
         // ZooKeeper's error transactions have no digest, because the failure occurs before it is
         // set.
         let digested = txn.op() != OpCode::Error && !session::is_bare_close(options, &txn);
@@ -246,6 +258,7 @@ impl Prep {
             version: DIGEST_VERSION,
             tree_digest: self.overlay.digest(tree),
         });
+
         let header = context.header();
         let content_crcs = std::mem::take(&mut self.content_crcs);
         let quotas_exceeded = std::mem::take(&mut self.quotas_exceeded);
@@ -273,11 +286,14 @@ impl Prep {
             )
     }
 
+    /// Decodes and validates the request, and records its changes in the overlay. A multi with a
+    /// failed part is still a transaction, so it returns `Ok` with the error of that part.
     #[inline(always)]
     fn transaction(&mut self, cx: &Context<'_>) -> Result<(Txn, Option<ErrorCode>), ErrorCode> {
         if let Some(code) = null_path::refusal(cx) {
             return Err(code);
         }
+
         let mut r = Reader::unbounded(cx.request.body);
         let txn = match cx.request.op {
             op @ (OpCode::Create | OpCode::Create2 | OpCode::CreateContainer) => {
@@ -305,6 +321,7 @@ impl Prep {
             OpCode::CloseSession => self.close_session(cx),
             op => unreachable!("{op:?} is not a write"),
         };
+
         Ok((txn, None))
     }
 
@@ -324,10 +341,19 @@ impl Prep {
         self.overlay.len()
     }
 
+    /// Undoes what was prepared since the overlay's savepoint.
+    fn roll_back(&mut self) {
+        self.overlay.roll_back();
+        self.content_crcs.clear();
+    }
+
+    /// A reference-counted copy of `acl`. It does not allocate for the open ACL or the most recent
+    /// one.
     fn shared_acl(&mut self, acl: &[Acl]) -> Option<AclList> {
         if acl::is_open_acl(acl) {
             return Some(self.open_acl.clone());
         }
+
         if *self.last_acl != *acl {
             self.last_acl = acl.into();
         }
@@ -339,6 +365,7 @@ impl Prep {
         if !cx.tree.options().digest_enabled {
             return ContentCrc(0);
         }
+
         let crc = oxkeeper_tree::content_crc(path, data);
         self.content_crcs.push(crc);
         crc
@@ -352,6 +379,7 @@ fn next_version(current: i32, expected: i32) -> Result<i32, ErrorCode> {
     if expected != -1 && expected != current {
         return Err(ErrorCode::BadVersion);
     }
+
     Ok(match current.wrapping_add(1) {
         -1 => 0,
         next => next,

@@ -19,6 +19,7 @@ impl Prep {
         let ops = Writes::of_multi(cx.request.body).map_err(malformed)?.parts;
         let count = ops.len();
         let mut txns = Vec::with_capacity(count);
+
         self.overlay.begin(cx.tree);
         for op in ops {
             match keeper::prepare(self, cx, op) {
@@ -26,13 +27,11 @@ impl Prep {
                 // In ZooKeeper this is an exception that fails the whole request, not just this
                 // operation.
                 Err(ErrorCode::MarshallingError) => {
-                    self.overlay.roll_back();
-                    self.content_crcs.clear();
+                    self.roll_back();
                     return Err(ErrorCode::MarshallingError);
                 }
                 Err(code) => {
-                    self.overlay.roll_back();
-                    self.content_crcs.clear();
+                    self.roll_back();
                     txns.push(Txn::Error {
                         code: code.number(),
                     });
@@ -42,6 +41,7 @@ impl Prep {
                             code: ErrorCode::RuntimeInconsistency.number(),
                         },
                     );
+
                     // A failed multi is logged too, including the operations before the failure.
                     let multi = Txn::Multi(txns);
                     cx.check_multi_fits(&multi)?;
@@ -49,16 +49,18 @@ impl Prep {
                 }
             }
         }
+
         let multi = Txn::Multi(txns);
         if let Err(code) = cx.check_multi_fits(&multi) {
-            self.overlay.roll_back();
-            self.content_crcs.clear();
+            self.roll_back();
             return Err(code);
         }
+
         self.overlay.keep();
         Ok((multi, None))
     }
 
+    /// Prepares one of ZooKeeper's operations within a multi.
     pub(crate) fn part(&mut self, cx: &Context<'_>, op: MultiOp<'_>) -> Result<Txn, ErrorCode> {
         match op {
             MultiOp::Create { op, request } => self.create(cx, op, request),
@@ -74,9 +76,7 @@ impl Prep {
             }
         }
     }
-}
 
-impl Prep {
     /// In a multi, the flag determines the kind of create. A createTTL without a TTL flag becomes a
     /// create or createContainer, and its TTL is ignored (ZooKeeper's `Op.create`).
     fn create_ttl_or_other(
@@ -88,6 +88,7 @@ impl Prep {
         if mode.is_some_and(CreateMode::is_ttl) {
             return self.create_ttl(cx, r);
         }
+
         let op = if mode == Some(CreateMode::Container) {
             OpCode::CreateContainer
         } else {

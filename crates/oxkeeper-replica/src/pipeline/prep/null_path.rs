@@ -20,9 +20,11 @@ pub(super) fn refusal(cx: &Context<'_>) -> Option<ErrorCode> {
             | OpCode::CloseSession
             | OpCode::DeleteContainer
     );
+    // The path comes first, and a length of -1 encodes null.
     if !has_path || r.int() != Ok(-1) {
         return None;
     }
+
     let checked = read_rest(cx.request.op, &mut r)
         .map_err(malformed)
         .and_then(|create| check_in_order(cx, create));
@@ -32,6 +34,8 @@ pub(super) fn refusal(cx: &Context<'_>) -> Option<ErrorCode> {
 /// Flags and ttl of a create.
 type CreateNumbers = Option<(i32, Option<i64>)>;
 
+/// Decodes the fields after the path, because a malformed body takes precedence over all other
+/// errors.
 fn read_rest(op: OpCode, r: &mut Reader<'_>) -> Result<CreateNumbers, DecodeError> {
     match op {
         OpCode::Delete => r.int().map(|_| None),
@@ -63,6 +67,7 @@ fn check_in_order(cx: &Context<'_>, create: CreateNumbers) -> Result<ErrorCode, 
         create_mode(cx, flags, ttl_ms)?;
     }
     cx.request.session_check?;
+
     match cx.request.op {
         OpCode::SetData | OpCode::SetAcl => Ok(ErrorCode::BadArguments),
         _ => Ok(ErrorCode::MarshallingError),

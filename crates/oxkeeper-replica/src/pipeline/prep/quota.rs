@@ -28,7 +28,8 @@ pub(super) fn check(
     let Some(usage) = &quota.usage else {
         return Ok(());
     };
-    for (kind, grown, used, soft_limit, hard_limit) in [
+
+    let dimensions = [
         (
             QuotaKind::Count,
             growth.nodes,
@@ -43,14 +44,16 @@ pub(super) fn check(
             limits.bytes(),
             limits.bytes_hard_limit(),
         ),
-    ] {
-        // A hard limit replaces the soft one.
+    ];
+    for (kind, grown, used, soft_limit, hard_limit) in dimensions {
+        // A hard limit replaces the soft one. A negative limit is unset.
         let is_hard = hard_limit > -1;
         let limit = if is_hard { hard_limit } else { soft_limit };
         let used = used.saturating_add(grown);
         if grown == 0 || limit <= -1 || used <= limit {
             continue;
         }
+
         let namespace = path::top_namespace(path).unwrap_or_default().to_owned();
         exceeded.push(QuotaExceeded {
             prefix: quota.prefix.clone(),
@@ -64,5 +67,6 @@ pub(super) fn check(
             return Err(ErrorCode::QuotaExceeded);
         }
     }
+
     Ok(())
 }

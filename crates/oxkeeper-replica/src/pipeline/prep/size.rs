@@ -48,6 +48,7 @@ impl Context<'_> {
         let Txn::Multi(parts) = multi else {
             unreachable!("{multi:?} is not a multi")
         };
+
         let bound: usize = parts
             .iter()
             .map(|part| PART_OVERHEAD_BYTES + part_bytes(part))
@@ -55,6 +56,7 @@ impl Context<'_> {
         if self.within(OVERHEAD_BYTES + bound).is_ok() {
             return Ok(());
         }
+
         // The estimate is conservative, so near the limit measure the actual encoding.
         let header = self.header();
         let mut encoded = Vec::with_capacity(bound);
@@ -82,7 +84,7 @@ fn acl_bytes(acl: &[Acl]) -> usize {
 }
 
 fn part_bytes(part: &Txn) -> usize {
-    let of = |data: &Option<bytes::Bytes>| data.as_ref().map_or(0, |d| d.len());
+    let length = |data: &Option<bytes::Bytes>| data.as_ref().map_or(0, |d| d.len());
     match part {
         Txn::Create {
             path, data, acl, ..
@@ -92,8 +94,8 @@ fn part_bytes(part: &Txn) -> usize {
         }
         | Txn::CreateTtl {
             path, data, acl, ..
-        } => path.len() + of(data) + acl_bytes(acl) + 16,
-        Txn::SetData { path, data, .. } => path.len() + of(data),
+        } => path.len() + length(data) + acl_bytes(acl) + 16,
+        Txn::SetData { path, data, .. } => path.len() + length(data),
         Txn::SetAcl { path, acl, .. } => path.len() + acl_bytes(acl),
         Txn::Delete { path, .. } | Txn::Check { path, .. } => path.len(),
         Txn::Error { .. } => 0,
