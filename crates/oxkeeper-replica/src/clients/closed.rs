@@ -22,6 +22,7 @@ impl ClosedSessions {
         if self.sessions.insert(session) {
             self.by_age.push_back((now, session));
         }
+
         while self.by_age.len() > KEPT_SESSIONS && now - self.by_age[0].0 > KEPT_TIME {
             self.sessions.remove(&self.by_age[0].1);
             self.by_age.pop_front();
@@ -42,6 +43,7 @@ mod tests {
         let mut closed = ClosedSessions::default();
         (0..=KEPT_SESSIONS).for_each(|id| closed.insert(SessionId(id as i64), Millis(0)));
         assert!(closed.contains(SessionId(0)));
+
         closed.insert(SessionId(-1), KEPT_TIME + Millis(1));
         assert_eq!(
             [0, 1, 2].map(|id| closed.contains(SessionId(id))),

@@ -31,6 +31,18 @@ pub(crate) struct Handshake {
     pub read_only: Option<bool>,
 }
 
+impl Handshake {
+    /// The origin of a transaction whose commit completes this handshake.
+    pub(super) fn origin(self, session: SessionId) -> Origin {
+        Origin::Handshake {
+            conn: self.conn,
+            session,
+            timeout: self.timeout,
+            read_only: self.read_only,
+        }
+    }
+}
+
 impl Forwarded {
     pub(crate) fn is_empty(&self) -> bool {
         self.writes.is_empty() && self.syncs.is_empty() && self.revalidations.is_empty()
@@ -45,11 +57,15 @@ impl Forwarded {
     }
 
     /// Removes the request that became this transaction, and returns its origin.
+    ///
+    /// Only the session's oldest request can match. Any other transaction came from elsewhere: the
+    /// leader's expiry, say, or a write from the session's previous connection.
     pub(crate) fn claim(&mut self, entry: &TxnEntry) -> Origin {
         let session = entry.header.session;
         let Some(waiting) = self.writes.get_mut(&session) else {
             return Origin::Elsewhere;
         };
+
         let is_creation = matches!(entry.txn, Txn::CreateSession { .. });
         let is_match = |origin: &mut Origin| match origin {
             Origin::Client { xid, .. } => !is_creation && xid.0 == entry.header.cxid,
@@ -58,6 +74,7 @@ impl Forwarded {
                 unreachable!("only our own clients' requests are queued")
             }
         };
+
         let origin = waiting
             .front_mut()
             .is_some_and(is_match)
@@ -107,10 +124,13 @@ impl Forwarded {
         if waiting.is_empty() {
             self.revalidations.remove(&session);
         }
+
         self.resuming.remove(&handshake?.conn);
         handshake
     }
 
+    /// Forgets the connection's handshake. Its entry stays in the queue, because the leader will
+    /// still respond to it.
     pub(crate) fn disconnected(&mut self, conn: ConnId) {
         let Some(session) = self.resuming.remove(&conn) else {
             return;
@@ -154,6 +174,7 @@ impl Forwarded {
             }),
             _ => None,
         };
+
         let mut creations: Vec<_> = self
             .writes
             .values()

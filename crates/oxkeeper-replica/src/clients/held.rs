@@ -46,10 +46,9 @@ impl Held {
 
     /// Puts clients' inputs ahead of everything else.
     pub(super) fn push_front(&mut self, inputs: Vec<Event>) {
-        inputs
-            .into_iter()
-            .rev()
-            .for_each(|input| self.inputs.push_front(input));
+        for input in inputs.into_iter().rev() {
+            self.inputs.push_front(input);
+        }
     }
 
     /// Returns false if the connection was known to be closed.
@@ -57,6 +56,7 @@ impl Held {
         self.closed.insert(conn)
     }
 
+    /// Removes all inputs, and returns them without the handshakes of closed connections.
     pub(super) fn take(&mut self) -> VecDeque<Event> {
         let Held {
             mut inputs, closed, ..
@@ -82,6 +82,7 @@ fn held_size(packet: &Packet) -> usize {
     let Packet::Request { request, auth } = packet else {
         return size_of::<Event>();
     };
+
     let ids = auth
         .iter()
         .map(|id| size_of::<Id>() + id.scheme.len() + id.id.len());

@@ -41,8 +41,8 @@ impl Clients {
 
         // Any other handshake gets its response only after a quorum has confirmed the leader.
         let responds_at_once = resumed.is_some() && self.is_primary() && !self.keeps_connections;
-        if self.lease.evicts(now, timeout) || (responds_at_once && !self.lease.covers(now, timeout))
-        {
+        let would_respond_unleased = responds_at_once && !self.lease.covers(now, timeout);
+        if self.lease.evicts(now, timeout) || would_respond_unleased {
             // The client is alive, and may know no other server.
             if let Some(session) = resumed {
                 self.sessions.touch_global(session, now);
@@ -55,7 +55,8 @@ impl Clients {
         true
     }
 
-    /// On a learner with a new link. The leader knows nothing of the leases from earlier ones.
+    /// On a learner with a new link: ends every connection's lease, because the leader knows
+    /// nothing of those from earlier links. Each one's next request waits for a report.
     pub(crate) fn begin_reporting(&mut self, cx: &mut Step) {
         self.sessions.unconfirmed.get_or_insert_default().restart();
 
@@ -105,6 +106,7 @@ impl Clients {
             self.on_disconnected(conn);
             cx.out.close(conn, CloseReason::NotServing);
         }
+
         if !evicted.is_empty() {
             cx.signals.failover_events.push(FailoverEvent::Evicted {
                 connections: evicted.len(),
@@ -113,7 +115,8 @@ impl Clients {
     }
 }
 
-/// The leader is about to create or renew the session, which covers this much without any report.
+/// Gives a connection its first lease. The leader is about to create or renew the session, which
+/// covers this much without any report.
 pub(super) fn start_lease(cx: &mut Step, conn: ConnId, timeout: Millis) {
     cx.signals
         .leases

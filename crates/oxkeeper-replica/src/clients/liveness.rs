@@ -13,6 +13,7 @@ use oxkeeper_types::{Millis, OpCode, SessionId};
 use std::collections::BTreeSet;
 
 impl Clients {
+    /// Renews a session. A learner also notes the activity for its next PING response and report.
     pub(crate) fn touch(&mut self, session: SessionId, now: Now) {
         self.sessions.touch(session, now.monotonic);
         if !self.is_primary()
@@ -47,17 +48,20 @@ impl Clients {
             self.close_overdue(cx.now, cx.out);
             return Vec::new();
         }
+
         self.touch_unobserved(cx.tree, cx.now);
         let local = self.sessions.expire_local(cx.now.monotonic);
-        local.iter().for_each(|session| {
+        for session in &local {
             self.sessions
-                .end(*session, CloseReason::SessionExpired, cx.out)
-        });
+                .end(*session, CloseReason::SessionExpired, cx.out);
+        }
+
         let global = if self.is_primary() && self.has_long_lease {
             self.sessions.expire_global(cx.now.monotonic)
         } else {
             Vec::new()
         };
+
         self.counters.sessions_expired += (local.len() + global.len()) as u64;
         cx.signals.sessions_expired += local.len() + global.len();
         global
@@ -74,28 +78,32 @@ impl Clients {
         if self.is_holding() {
             return None;
         }
+
         let close = OwnWrite::new(session, OpCode::CloseSession, Bytes::new());
-        match self.forwards_to(upstream) {
-            _ if self.is_local(session) => {
-                self.sessions
-                    .end(session, CloseReason::SessionExpired, cx.out)
-            }
-            // Every leader accepts a closeSession from any of its learners.
-            Some(upstream) if is_replicated(cx.tree, session) => {
-                self.forward_own(upstream, close, cx.out)
-            }
-            _ => {
-                return (self.is_primary() && self.sessions.open(session).is_some())
-                    .then_some(close);
-            }
+        let upstream = self.forwards_to(upstream);
+        if self.is_local(session) {
+            self.sessions
+                .end(session, CloseReason::SessionExpired, cx.out);
+            return None;
         }
-        None
+
+        // Every leader accepts a closeSession from any of its learners.
+        if let Some(upstream) = upstream
+            && is_replicated(cx.tree, session)
+        {
+            self.forward_own(upstream, close, cx.out);
+            return None;
+        }
+
+        let must_propose = self.is_primary() && self.sessions.open(session).is_some();
+        must_propose.then_some(close)
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Millis> {
         if self.is_holding() {
             return self.next_suspension_deadline();
         }
+
         let global = self
             .sessions
             .next_global_deadline()
@@ -117,8 +125,8 @@ impl Clients {
         self.has_long_lease
     }
 
-    /// Without a lease, clients must move to another server. A leader cannot know who was active
-    /// meanwhile.
+    /// When the lease ends, closes all connections so that their clients move. When a leader's
+    /// lease returns, renews all sessions, because it cannot know which were active meanwhile.
     pub(crate) fn set_has_long_lease(&mut self, cx: &mut Step, has_long_lease: bool) {
         self.has_long_lease = has_long_lease;
         if !has_long_lease {
@@ -131,10 +139,9 @@ impl Clients {
                 cx.out.close(conn, CloseReason::NotServing);
             }
         } else if self.is_primary() {
-            cx.tree
-                .sessions()
-                .iter()
-                .for_each(|(session, _)| self.touch(session, cx.now));
+            for (session, _) in cx.tree.sessions().iter() {
+                self.touch(session, cx.now);
+            }
         }
     }
 
@@ -142,6 +149,7 @@ impl Clients {
         &self.sessions.long_leases
     }
 
+    /// Any change may let a postponed session expire, so these become due again.
     pub(crate) fn long_leases_mut(&mut self) -> &mut LongLeases {
         self.sessions.review_postponed();
         &mut self.sessions.long_leases
@@ -155,18 +163,17 @@ impl Clients {
             .inherit(tree.sessions().iter().map(|(session, _)| session), end);
     }
 
-    /// Renews the sessions whose activity this server cannot have seen.
+    /// Renews the sessions whose activity this server cannot have seen: those of connections that
+    /// wait to be established, and those of a silent learner whose long lease has just ended.
     fn touch_unobserved(&mut self, tree: &Tree, now: Now) {
         self.touch_waiting(now);
+
         for session in self.sessions.long_leases.take_ended(now.monotonic) {
             if self.is_primary() {
                 self.touch(session, now);
-            } else {
-                self.touched.extend(
-                    tree.sessions()
-                        .get(session)
-                        .map(|timeout| (session, timeout)),
-                );
+            } else if let Some(timeout) = tree.sessions().get(session) {
+                // An observer master has the leader renew it.
+                self.touched.insert(session, timeout);
             }
         }
     }

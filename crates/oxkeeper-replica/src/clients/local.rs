@@ -136,8 +136,10 @@ impl LocalRequests {
             .as_mut()
             .filter(|probe| probe.session == header.session)
         {
+            // The leader got as far as the invalid path, so the unknown session passed its check.
             probe.accepted = Some(applied.error == ErrorCode::BadArguments);
         }
+
         if self.denied.remove(&(header.session, header.cxid)) {
             // A ZooKeeper leader reports SessionExpired and leaves the real reason to the learner.
             let errors = applied
@@ -156,6 +158,7 @@ impl LocalRequests {
 pub(super) fn creates_ephemeral(op: OpCode, body: &[u8]) -> bool {
     let is_ephemeral = |flags| CreateMode::from_flag(flags).is_some_and(CreateMode::is_ephemeral);
     let mut reader = Reader::unbounded(body);
+
     match op {
         OpCode::Create | OpCode::Create2 => {
             CreateRequest::read(&mut reader).is_ok_and(|r| is_ephemeral(r.flags))

@@ -120,13 +120,14 @@ pub(crate) struct Clients {
     role_mode: Mode,
     /// Differs from `role_mode` during a suspension and in read-only mode.
     mode: Mode,
-    /// `keepConnectionsOnLeaderLoss`: unanswered requests are retained, and a leader logs session
+    /// `keepConnectionsOnLeaderLoss`: outstanding requests are retained, and a leader logs session
     /// moves.
     keeps_connections: bool,
     suspension: Option<Suspension>,
     sessions: Sessions,
     ids: SessionIds,
     passwords: SessionPasswords,
+    /// `localSessionsUpgradingEnabled`
     upgrades_local: bool,
     local: LocalRequests,
     forwarded: Forwarded,
@@ -138,6 +139,7 @@ pub(crate) struct Clients {
     /// On a learner: the sessions that were active since the last PING response, with their
     /// timeouts.
     touched: BTreeMap<SessionId, Millis>,
+    /// A leader transfer holds writes, syncs and handshakes.
     is_paused: bool,
     held: Held,
     is_audited: bool,
@@ -162,6 +164,7 @@ impl Clients {
         if is_standalone {
             sessions.restart(tree.sessions().iter(), now.monotonic);
         }
+
         Clients {
             role,
             role_mode: mode,
@@ -232,10 +235,14 @@ impl Clients {
 
     // Roles
 
+    /// Follows a change of role. Losing the leader closes all connections, unless they have been
+    /// suspended first. A new primary gives every session a full timeout.
     pub(crate) fn on_role(&mut self, cx: &mut Step, role: RoleChange) {
-        if self.mode == Mode::ReadOnly || (role == RoleChange::Looking && !self.is_suspended()) {
+        let has_lost_leader_without_hold = role == RoleChange::Looking && !self.is_suspended();
+        if self.mode == Mode::ReadOnly || has_lost_leader_without_hold {
             self.disconnect_all(cx.out);
         }
+
         self.role = match role {
             RoleChange::Looking | RoleChange::Preparing { .. } => Role::Electing,
             RoleChange::Leading { .. } => Role::Primary,
@@ -247,7 +254,9 @@ impl Clients {
             RoleChange::Observing { serving: true, .. } => Mode::Observer,
             _ => Mode::Looking,
         };
+
         if role == RoleChange::Looking {
+            // All of this concerns the links of the role that has ended.
             self.relay = Relay::default();
             self.sessions.long_leases = LongLeases::default();
             self.has_long_lease = true;
@@ -257,6 +266,7 @@ impl Clients {
             self.sessions
                 .restart(cx.tree.sessions().iter(), cx.now.monotonic);
         }
+
         self.serve_role(cx.out);
     }
 
@@ -274,9 +284,11 @@ impl Clients {
 
     /// Stops serving: closes all connections and forgets their requests.
     pub(crate) fn disconnect_all(&mut self, out: &mut Outputs) {
-        if self.suspension.take().is_none() && self.mode == Mode::Looking {
+        let was_suspended = self.suspension.take().is_some();
+        if !was_suspended && self.mode == Mode::Looking {
             return;
         }
+
         let mut conns = self.sessions.clear();
         conns.extend(
             std::mem::take(&mut self.forwarded)
@@ -286,17 +298,21 @@ impl Clients {
         for input in self.held.take() {
             match input {
                 Event::Connect { conn, .. } => conns.push(conn),
+                // A learner's request does not depend on this server's connections.
                 Event::Peer(_) => self.held.push(input),
                 _ => {}
             }
         }
+
         conns.sort_unstable();
         conns.dedup();
-        conns
-            .into_iter()
-            .for_each(|conn| out.close(conn, CloseReason::NotServing));
+        for conn in conns {
+            out.close(conn, CloseReason::NotServing);
+        }
+
         self.touched.clear();
-        (self.local, self.resumptions) = Default::default();
+        self.local = LocalRequests::default();
+        self.resumptions = Resumptions::default();
         self.serve(Mode::Looking, out);
     }
 
@@ -322,25 +338,28 @@ impl Clients {
         if let Event::Submit(request) = &input {
             self.touch(request.session, now);
         }
+
         let is_client = matches!(
             input,
             Event::Submit(_) | Event::Connect { .. } | Event::Disconnected { .. }
         );
-        if is_client && (self.is_holding() || !self.held.is_empty()) {
-            match &input {
-                Event::Connect { conn, request } => {
-                    self.limit_wait(*conn, Millis(request.timeout_ms.into()), now)
-                }
-                Event::Disconnected { conn } => {
-                    self.held.cancel_handshake(*conn);
-                    self.cancel_wait(*conn);
-                }
-                _ => {}
-            }
-            self.hold(input);
-            return None;
+        let must_wait = is_client && (self.is_holding() || !self.held.is_empty());
+        if !must_wait {
+            return Some(input);
         }
-        Some(input)
+
+        match &input {
+            Event::Connect { conn, request } => {
+                self.limit_wait(*conn, Millis(request.timeout_ms.into()), now)
+            }
+            Event::Disconnected { conn } => {
+                self.held.cancel_handshake(*conn);
+                self.cancel_wait(*conn);
+            }
+            _ => {}
+        }
+        self.hold(input);
+        None
     }
 
     pub(crate) fn hold(&mut self, input: Event) {

@@ -1,11 +1,14 @@
 //! Gives each [`PipelinedRead`] its place among its connection's writes and syncs.
 //!
 //! A read is *due* once all earlier requests have their responses. It is served as late as
-//! possible: just before the connection's next write is applied or its next sync is answered, or
-//! else when nothing is left to apply. So it also sees every commit that arrived before it.
+//! possible: just before the connection's next write is applied or its next sync gets its response,
+//! or else when nothing is left to apply. So it also sees every commit that arrived before it.
 //!
 //! During a suspension, a read is still evaluated before the next write is applied. Its response
 //! and its watch are deferred with that write, and it waits again if the write is truncated.
+//!
+//! For example, a connection sends write 1, read 2 and write 3. The read's `after` is 1, so it is
+//! due with the first response. If both writes commit in one batch, it is served between them.
 
 use super::{Clients, Deferred};
 use crate::interface::options::Options;
@@ -104,13 +107,13 @@ impl WaitingReads {
     /// Removes the connection's oldest waiting read, if it is due after `further` more responses.
     fn pop(&mut self, conn: ConnId, further: u64) -> Option<PipelinedRead> {
         let queue = self.queues.get_mut(&conn)?;
-        queue
-            .waiting
-            .front()
-            .filter(|read| read.after <= queue.responses + further)?;
+        if queue.waiting.front()?.after > queue.responses + further {
+            return None;
+        }
 
         let read = queue.waiting.pop_front();
         if queue.waiting.is_empty() {
+            // Frees the buffer, which an idle connection would keep.
             queue.waiting = VecDeque::new();
         }
         self.count -= 1;
@@ -154,6 +157,7 @@ impl Clients {
         let Some(queue) = self.reads.queues.get_mut(&conn) else {
             return true;
         };
+
         if queue.has_due() {
             if self.may_read(conn, out) {
                 self.sessions.disconnected(conn);
@@ -231,7 +235,7 @@ impl Clients {
     ) {
         let Some(earlier) = self
             .sessions
-            .unanswered_before(conn, Xid(entry.header.cxid))
+            .outstanding_before(conn, Xid(entry.header.cxid))
         else {
             return;
         };
@@ -282,7 +286,7 @@ impl Clients {
 
             // The response to this sync was lost with the leader. The commit of a later write
             // confirms it.
-            let Some(request) = self.sessions.pop_unanswered_sync(conn) else {
+            let Some(request) = self.sessions.pop_outstanding_sync(conn) else {
                 return;
             };
             if self.admit_response(conn, step.out) {

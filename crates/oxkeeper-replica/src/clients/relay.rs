@@ -25,6 +25,14 @@ pub(super) enum Sender {
     Observer(LinkId),
 }
 
+/// An observer's write that went to the leader as [`MOVED`].
+#[derive(Debug)]
+struct ReplacedWrite {
+    session: SessionId,
+    xid: Xid,
+    observer: LinkId,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Relay {
     /// The leader responds to each kind in order.
@@ -37,7 +45,7 @@ pub(super) struct Relay {
     /// move.
     unconfirmed: BTreeSet<SessionId>,
     /// Observers' writes that were replaced and have no transaction yet.
-    replaced: VecDeque<(SessionId, Xid, LinkId)>,
+    replaced: VecDeque<ReplacedWrite>,
     /// An observer that must not see the last proposal as the response to its request.
     misinformed: Option<LinkId>,
 }
@@ -47,14 +55,9 @@ impl Relay {
     /// been replaced.
     pub(crate) fn record(&mut self, sender: Sender, packet: &mut Packet) -> Option<SessionId> {
         if let Packet::Revalidate(Revalidate::Ask { session, .. }) = packet {
-            if self.owners.insert(*session, sender).is_none() {
-                self.unconfirmed.insert(*session);
-            }
-            match self.revalidations.back_mut() {
-                Some((last, count)) if *last == sender => *count += 1,
-                _ => self.revalidations.push_back((sender, 1)),
-            }
+            self.record_revalidation(sender, *session);
         }
+
         let Packet::Request { request, .. } = packet else {
             return None;
         };
@@ -65,17 +68,15 @@ impl Relay {
                 self.unconfirmed.remove(&request.session);
             }
             OpCode::CloseSession => {}
-            _ if self.unconfirmed.contains(&request.session) => {}
-            _ if self
-                .owners
-                .get(&request.session)
-                .is_some_and(|owner| *owner != sender) =>
-            {
+            _ if self.has_moved_from(sender, request.session) => {
                 request.op = OpCode::Delete.number();
                 request.body = Bytes::from_static(MOVED);
-                if let Sender::Observer(link) = sender {
-                    self.replaced
-                        .push_back((request.session, request.xid, link));
+                if let Sender::Observer(observer) = sender {
+                    self.replaced.push_back(ReplacedWrite {
+                        session: request.session,
+                        xid: request.xid,
+                        observer,
+                    });
                 }
                 return Some(request.session);
             }
@@ -84,21 +85,44 @@ impl Relay {
         None
     }
 
+    fn record_revalidation(&mut self, sender: Sender, session: SessionId) {
+        if self.owners.insert(session, sender).is_none() {
+            self.unconfirmed.insert(session);
+        }
+
+        match self.revalidations.back_mut() {
+            Some((last, count)) if *last == sender => *count += 1,
+            _ => self.revalidations.push_back((sender, 1)),
+        }
+    }
+
+    /// Whether the session is known to be global, and to have another owner than `sender`.
+    fn has_moved_from(&self, sender: Sender, session: SessionId) -> bool {
+        !self.unconfirmed.contains(&session)
+            && self
+                .owners
+                .get(&session)
+                .is_some_and(|owner| *owner != sender)
+    }
+
+    /// Forgets a session that closes, and checks how a replaced write has failed. A ZooKeeper
+    /// leader reports the invalid path, an error that the client's own write did not cause.
     pub(crate) fn on_proposal(&mut self, TxnEntry { header, txn, .. }: &TxnEntry) {
         match *txn {
             Txn::CloseSession { .. } => drop(self.owners.remove(&header.session)),
             Txn::Error { code } => {
-                let at = self
-                    .replaced
-                    .iter()
-                    .position(|(id, xid, _)| (*id, xid.0) == (header.session, header.cxid));
+                let at = self.replaced.iter().position(|write| {
+                    write.session == header.session && write.xid.0 == header.cxid
+                });
                 let is_accurate = [
                     ErrorCode::SessionMoved.number(),
                     ErrorCode::SessionExpired.number(),
                 ]
                 .contains(&code);
                 let replaced = at.and_then(|at| self.replaced.remove(at));
-                self.misinformed = replaced.filter(|_| !is_accurate).map(|(_, _, link)| link);
+                self.misinformed = replaced
+                    .filter(|_| !is_accurate)
+                    .map(|write| write.observer);
             }
             _ => {}
         }
@@ -155,6 +179,7 @@ impl Clients {
             Packet::Request { request, .. } if OpCode::from_number(request.op).is_none() => {
                 return false;
             }
+            // One of our own clients has had the session, so it is known to be global.
             Packet::Revalidate(Revalidate::Ask { session, .. })
                 if self.sessions.global().get(*session).is_some() =>
             {
@@ -174,6 +199,8 @@ impl Clients {
             }
             _ => return false,
         }
+
+        // From now on, the observer may serve the session under its long lease.
         match packet {
             Packet::Revalidate(Revalidate::Ask { session, .. }) => {
                 self.sessions.long_leases.hold(observer, *session)
@@ -183,6 +210,7 @@ impl Clients {
             }
             _ => {}
         }
+
         let mut packet = packet.clone();
         self.relay.record(Sender::Observer(observer), &mut packet);
         out.send_packet(leader, packet);
@@ -222,12 +250,14 @@ impl Clients {
         {
             self.sessions.long_leases.forget(*session);
         }
+
         // The old connection could otherwise outlive the relay's record through a leader transfer.
         if let Packet::Revalidate(Revalidate::Answer { session, .. }) = packet
             && self.observer_of(*session).is_some()
         {
             self.sessions.close_moved(&[*session], out);
         }
+
         let Some(Sender::Observer(link)) = sender else {
             return None;
         };

@@ -2,7 +2,7 @@
 
 use super::forwarded::Handshake;
 use super::relay::Sender;
-use super::sessions::Unanswered;
+use super::sessions::Outstanding;
 use super::{Accepted, Clients, OwnWrite, Role, SYNC_BODY, Upstream, is_replicated, local};
 use crate::interface::input::{Now, Submitted};
 use crate::interface::output::{CloseReason, Mode, Outputs};
@@ -41,28 +41,38 @@ impl Clients {
         // On failure the connection was superseded and closed, or will close after the response to
         // its closeSession.
         self.sessions.check(session, conn).ok()?;
+
         let is_write = !matches!(op, OpCode::Sync | OpCode::CloseSession);
         let is_ephemeral = local::creates_ephemeral(op, &request.body);
-        let needs_upgrade = match (is_write, is_ephemeral && self.upgrades_local) {
-            (true, false) => self
-                .leader_accepts_local_writes(upstream, cx.out)
-                .map(|accepts| !accepts),
-            (_, upgrades) => Some(upgrades),
+        let needs_upgrade = if is_ephemeral && self.upgrades_local {
+            Some(true)
+        } else if is_write {
+            // A leader without local sessions rejects the writes of a session that it does not
+            // know.
+            self.leader_accepts_local_writes(upstream, cx.out)
+                .map(|accepts| !accepts)
+        } else {
+            Some(false)
         };
+
+        // A request waits if it needs the probe's result, or would overtake one that does.
         let Some(needs_upgrade) = needs_upgrade.filter(|_| !self.local.has_waiting()) else {
             self.local.wait_for_probe(request);
             return None;
         };
+
         if op == OpCode::CloseSession {
             self.sessions.set_local_closing(session);
             let request = self.local.on_close(request)?;
             self.close_local(cx, &request);
             return None;
         }
+
         if !needs_upgrade {
             self.local.on_submitted(&request, is_ephemeral);
             return Some((request, None));
         }
+
         let timeout = self.sessions.upgrade(session, cx.now.monotonic);
         super::leased::start_lease(cx, conn, timeout);
         let upgrade = OwnWrite::create_session(session, timeout);
@@ -73,7 +83,9 @@ impl Clients {
         Some((request, None))
     }
 
-    /// `None` while the probe is in flight.
+    /// Whether the leader accepts writes of sessions that it does not know. The first call on a
+    /// link sends a probe, a setData with an invalid path, and the result is `None` until that
+    /// returns.
     fn leader_accepts_local_writes(
         &mut self,
         upstream: Option<Upstream>,
@@ -82,9 +94,11 @@ impl Clients {
         let Some(upstream) = upstream else {
             return Some(true);
         };
+
         if let Some(probe) = self.local.probe(upstream.link) {
             return probe.accepted;
         }
+
         let session = self.ids.take();
         let mut body = Vec::new();
         SetDataRequest {
@@ -141,6 +155,8 @@ impl Clients {
         None
     }
 
+    /// On the primary: decides whether a request is ordered as a write or as a sync. A write that
+    /// fails its session check still gets a transaction, which carries the error.
     #[inline]
     fn accept(&mut self, cx: &mut Step, request: Submitted, lacks_space: bool) -> Option<Accepted> {
         self.sessions
@@ -164,6 +180,7 @@ impl Clients {
                 });
             }
         };
+
         self.retain(&request, true);
         Some(Accepted::Sync(ClientSync { request, refused }))
     }
@@ -172,7 +189,7 @@ impl Clients {
     #[inline]
     fn retain(&mut self, request: &Submitted, is_sync: bool) {
         if self.keeps_connections {
-            self.sessions.push_unanswered(Unanswered {
+            self.sessions.push_outstanding(Outstanding {
                 request: request.clone(),
                 is_sync,
             });
@@ -217,6 +234,7 @@ impl Clients {
             .then(|| upstream.expect("a serving learner has a leader"))
     }
 
+    /// On a learner: sends a request to the leader, and remembers it until its transaction or SYNC.
     fn forward(
         &mut self,
         cx: &mut Step,
@@ -235,11 +253,13 @@ impl Clients {
         if self.sessions.check(session, conn).is_err() {
             return cx.out.close(conn, CloseReason::SessionMoved);
         }
+
         // A write that the leader would refuse travels as a sync, which keeps its place and takes
         // no space in the log.
-        let (op, body) = match lacks_space {
-            true => (OpCode::Sync, SYNC_BODY),
-            false => (op, request.body.clone()),
+        let (op, body) = if lacks_space {
+            (OpCode::Sync, SYNC_BODY)
+        } else {
+            (op, request.body.clone())
         };
         self.retain(&request, op == OpCode::Sync);
         let auth = request.auth.clone();
@@ -248,6 +268,7 @@ impl Clients {
         } else {
             self.forwarded.push_write(session, self.origin_of(&request));
         }
+
         let request = quorum::Forwarded {
             session,
             xid,
@@ -257,14 +278,10 @@ impl Clients {
         self.send_to_leader(upstream, Packet::Request { request, auth }, cx.out);
     }
 
-    pub(super) fn forward_own(
-        &mut self,
-        upstream: Upstream,
-        OwnWrite {
+    pub(super) fn forward_own(&mut self, upstream: Upstream, write: OwnWrite, out: &mut Outputs) {
+        let OwnWrite {
             session, op, body, ..
-        }: OwnWrite,
-        out: &mut Outputs,
-    ) {
+        } = write;
         let request = quorum::Forwarded {
             session,
             xid: Xid(0),
@@ -281,6 +298,8 @@ impl Clients {
         );
     }
 
+    /// On an observer master, a write whose session has moved to an observer is replaced by one
+    /// that fails, and its connection is closed.
     pub(super) fn send_to_leader(
         &mut self,
         upstream: Upstream,
@@ -328,6 +347,9 @@ impl Clients {
             }
             self.local.on_applied(header, applied);
         }
+
+        // A move record makes the older connection stale. During a suspension it is closed at once,
+        // so that its session is not claimed and its requests are not replayed.
         if is_move_record(entry)
             && self.sessions.on_move_record(header.session, header.zxid)
             && self.is_suspended()
@@ -346,26 +368,31 @@ impl Clients {
         applied: &Applied,
         out: &mut Outputs,
     ) {
-        let recipient = match self.role {
+        // The primary kept the origin when it prepared the write. A learner has to look it up.
+        let (origin, refused) = match self.role {
             Role::Learner => (self.forwarded.claim(&prepared.entry), refusal_of(applied)),
             _ => (
                 std::mem::replace(origin, Origin::Elsewhere),
                 prepared.refused,
             ),
         };
-        self.send_response(now, &prepared.entry, recipient, applied, out);
+        self.send_response(now, &prepared.entry, origin, refused, applied, out);
     }
 
+    /// Responds to `origin` if it is one of this server's clients. Whatever the origin, the
+    /// transaction may end its session, or the wait of a connection that has resumed it.
     #[inline]
     pub(super) fn send_response(
         &mut self,
         now: Now,
         entry: &TxnEntry,
-        (origin, refused): (Origin, Option<ErrorCode>),
+        origin: Origin,
+        refused: Option<ErrorCode>,
         applied: &Applied,
         out: &mut Outputs,
     ) {
         let session = entry.header.session;
+        // A closeSession that no client of this server has sent counts as an expiry.
         let mut reason = CloseReason::SessionExpired;
         match origin {
             Origin::Elsewhere | Origin::Learner(_) => {}
@@ -378,27 +405,12 @@ impl Clients {
                 timeout,
                 read_only,
             } => {
-                let is_connected = self.sessions.session_of(conn) == Some(session);
-                if is_connected || self.is_primary() {
-                    self.sessions.assign(
-                        session,
-                        timeout,
-                        is_connected.then_some(Speaker::Conn(conn)),
-                        now.monotonic,
-                    );
-                }
-                if is_connected {
-                    self.sessions.record_activity(session, now.monotonic);
-                    self.establish(
-                        session,
-                        Handshake {
-                            conn,
-                            timeout,
-                            read_only,
-                        },
-                        out,
-                    );
-                }
+                let handshake = Handshake {
+                    conn,
+                    timeout,
+                    read_only,
+                };
+                self.on_session_created(session, handshake, now, out);
             }
             Origin::Client { conn, xid, asked } => {
                 reason = CloseReason::SessionClosed;
@@ -414,10 +426,34 @@ impl Clients {
                 }
             }
         }
+
         if let Txn::CloseSession { .. } = entry.txn {
             self.sessions.end(session, reason, out);
         }
         self.on_session_write(session, entry.header.zxid, now, out);
+    }
+
+    /// The createSession of one of this server's handshakes has committed.
+    fn on_session_created(
+        &mut self,
+        session: SessionId,
+        handshake: Handshake,
+        now: Now,
+        out: &mut Outputs,
+    ) {
+        let Handshake { conn, timeout, .. } = handshake;
+        let is_connected = self.sessions.session_of(conn) == Some(session);
+
+        // The primary tracks the session even if its client has left, so that it expires.
+        if is_connected || self.is_primary() {
+            let owner = is_connected.then_some(Speaker::Conn(conn));
+            self.sessions.assign(session, timeout, owner, now.monotonic);
+        }
+
+        if is_connected {
+            self.sessions.record_activity(session, now.monotonic);
+            self.establish(session, handshake, out);
+        }
     }
 
     pub(crate) fn respond_to_sync(
@@ -448,7 +484,7 @@ impl Clients {
     #[inline]
     fn on_responded(&mut self, conn: ConnId) {
         if self.keeps_connections {
-            self.sessions.pop_unanswered(conn);
+            self.sessions.pop_outstanding(conn);
         }
     }
 }

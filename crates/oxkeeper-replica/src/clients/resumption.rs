@@ -3,6 +3,10 @@
 //! A resumed session gets its handshake response, but its requests wait until its earlier writes
 //! are applied. The response does not wait with them, because a client that hears nothing during a
 //! disk stall gives up its session.
+//!
+//! For example, a client sends a create, loses its connection, reconnects and checks whether the
+//! node exists. If that read overtook the create, the client would conclude that the write had
+//! failed.
 
 use super::Clients;
 use super::forwarded::Handshake;
@@ -59,6 +63,7 @@ impl Clients {
             self.resumptions.waiting.remove(&session);
             return self.establish(session, handshake, out);
         }
+
         self.respond_to_handshake(session, handshake, out);
         self.resumptions.waiting.insert(
             session,
@@ -99,10 +104,8 @@ impl Clients {
         {
             self.resumptions.rounds.pop_first();
             let wait = self.resumptions.waiting.get_mut(&session);
-            if wait
-                .and_then(|wait| wait.round.take_if(|round| *round <= confirmed))
-                .is_some()
-            {
+            let completed = wait.and_then(|wait| wait.round.take_if(|round| *round <= confirmed));
+            if completed.is_some() {
                 self.end_wait_if_due(session, now, out);
             }
         }
@@ -124,6 +127,7 @@ impl Clients {
         }
     }
 
+    /// Establishes the waiting connection, unless it has closed or been superseded.
     fn end_wait(&mut self, session: SessionId, now: Now, out: &mut Outputs) {
         let Some(Wait { handshake, .. }) = self.resumptions.waiting.remove(&session) else {
             return;
@@ -139,6 +143,7 @@ impl Clients {
         self.resumptions
             .waiting
             .retain(|_, wait| self.sessions.session_of(wait.handshake.conn).is_some());
+
         for session in Vec::from_iter(self.resumptions.waiting.keys().copied()) {
             self.touch(session, now);
         }

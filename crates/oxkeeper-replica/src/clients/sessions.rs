@@ -17,7 +17,7 @@ use oxkeeper_types::{ConnId, ErrorCode, Millis, SessionId, Xid, Zxid};
 use oxkeeper_zab::LinkId;
 use std::collections::VecDeque;
 
-/// An empty queue of unanswered requests frees its memory above this capacity.
+/// An empty queue of outstanding requests frees its memory above this capacity.
 const QUEUE_CAPACITY_KEPT: usize = 256;
 
 #[derive(Debug)]
@@ -29,7 +29,7 @@ struct Connection {
     /// the leader changes.
     is_stale: bool,
     /// Oldest first. Empty unless connections are kept when the leader is lost.
-    unanswered: VecDeque<Unanswered>,
+    outstanding: VecDeque<Outstanding>,
     /// The changes of leader that the oldest of them has waited through.
     replays: u8,
 }
@@ -40,14 +40,14 @@ impl Connection {
             session,
             resumed_at,
             is_stale: false,
-            unanswered: VecDeque::new(),
+            outstanding: VecDeque::new(),
             replays: 0,
         }
     }
 }
 
 #[derive(Debug)]
-pub(super) struct Unanswered {
+pub(super) struct Outstanding {
     pub request: Submitted,
     /// It gets no transaction.
     pub is_sync: bool,
@@ -230,16 +230,22 @@ impl Sessions {
             let Some(&live) = self.open(session) else {
                 continue;
             };
+
             self.long_leases.hold(link, session);
-            match live.speaker {
-                Some(Speaker::Learner(owner)) if !is_gone(owner) => {}
-                None | Some(Speaker::Learner(_)) if live.timeout == timeout => {
-                    self.global.set_owner(session, link)
-                }
-                None | Some(Speaker::Learner(_)) => {
-                    self.assign(session, timeout, Some(Speaker::Learner(link)), now)
-                }
-                _ => {}
+            let is_claimable = match live.speaker {
+                None => true,
+                Some(Speaker::Learner(owner)) => is_gone(owner),
+                // The session's newest connection was to the leader itself.
+                Some(Speaker::Conn(_) | Speaker::Ended) => false,
+            };
+            if !is_claimable {
+                continue;
+            }
+
+            if live.timeout == timeout {
+                self.global.set_owner(session, link);
+            } else {
+                self.assign(session, timeout, Some(Speaker::Learner(link)), now);
             }
         }
     }
@@ -258,11 +264,9 @@ impl Sessions {
 
     /// The time that each connected global session has left, as far as this server knows.
     pub(crate) fn remaining(&self, now: Millis) -> Vec<(SessionId, Millis)> {
-        let remaining = |c: Connected| {
-            Some((
-                c.session,
-                (self.global.get(c.session)?.deadline - now).clamp(Millis(0), c.timeout),
-            ))
+        let remaining = |connected: Connected| {
+            let left = self.global.get(connected.session)?.deadline - now;
+            Some((connected.session, left.clamp(Millis(0), connected.timeout)))
         };
         self.connected().into_iter().filter_map(remaining).collect()
     }
@@ -291,6 +295,7 @@ impl Sessions {
         if !self.is_local(session) {
             self.record_activity(session, now);
         }
+
         self.supersede(session, conn, out);
         self.connections
             .insert(conn, Connection::new(session, resumed_at));
@@ -321,12 +326,18 @@ impl Sessions {
     }
 
     /// Sees the move record `zxid`. Returns true if it makes a connection stale.
+    ///
+    /// A connection that resumed the session at zxid 8 ignores record 8, which is its own. Record 9
+    /// shows that the client has connected again since.
     pub(super) fn on_move_record(&mut self, session: SessionId, zxid: Zxid) -> bool {
         let conn = self.global.get(session).and_then(Live::conn);
-        let older = conn
-            .and_then(|conn| self.connections.get_mut(&conn))
-            .filter(|old| old.resumed_at < zxid);
-        older.map(|old| old.is_stale = true).is_some()
+        let Some(old) = conn.and_then(|conn| self.connections.get_mut(&conn)) else {
+            return false;
+        };
+
+        let has_moved_on = old.resumed_at < zxid;
+        old.is_stale |= has_moved_on;
+        has_moved_on
     }
 
     pub(super) fn set_stale(&mut self, conn: ConnId) {
@@ -344,9 +355,10 @@ impl Sessions {
             .map(|(conn, connection)| (*conn, connection.session))
             .collect();
         stale.sort_unstable();
-        stale
-            .into_iter()
-            .for_each(|(conn, session)| self.evict(session, conn, out));
+
+        for (conn, session) in stale {
+            self.evict(session, conn, out);
+        }
     }
 
     fn evict(&mut self, session: SessionId, conn: ConnId, out: &mut Outputs) {
@@ -414,93 +426,101 @@ impl Sessions {
     }
 
     #[inline]
-    pub(super) fn push_unanswered(&mut self, unanswered: Unanswered) {
-        if let Some(connection) = self.connections.get_mut(&unanswered.request.conn) {
-            connection.unanswered.push_back(unanswered);
+    pub(super) fn push_outstanding(&mut self, outstanding: Outstanding) {
+        if let Some(connection) = self.connections.get_mut(&outstanding.request.conn) {
+            connection.outstanding.push_back(outstanding);
         }
     }
 
     /// Forgets the connection's oldest request, which has its response.
     #[inline]
-    pub(super) fn pop_unanswered(&mut self, conn: ConnId) {
+    pub(super) fn pop_outstanding(&mut self, conn: ConnId) {
         let Some(Connection {
-            unanswered,
+            outstanding,
             replays,
             ..
         }) = self.connections.get_mut(&conn)
         else {
             return;
         };
+
         *replays = 0;
-        unanswered.pop_front();
-        if unanswered.is_empty() {
-            unanswered.shrink_to(QUEUE_CAPACITY_KEPT);
+        outstanding.pop_front();
+        if outstanding.is_empty() {
+            outstanding.shrink_to(QUEUE_CAPACITY_KEPT);
         }
     }
 
-    /// How many of the connection's unanswered requests precede the write `xid`.
-    pub(super) fn unanswered_before(&self, conn: ConnId, xid: Xid) -> Option<usize> {
-        let unanswered = &self.connections.get(&conn)?.unanswered;
-        unanswered
+    /// How many of the connection's outstanding requests precede the write `xid`.
+    pub(super) fn outstanding_before(&self, conn: ConnId, xid: Xid) -> Option<usize> {
+        let outstanding = &self.connections.get(&conn)?.outstanding;
+        outstanding
             .iter()
             .position(|write| !write.is_sync && write.request.xid == xid)
     }
 
     /// Removes the connection's oldest request if it is a sync.
-    pub(super) fn pop_unanswered_sync(&mut self, conn: ConnId) -> Option<Submitted> {
-        let unanswered = &mut self.connections.get_mut(&conn)?.unanswered;
-        unanswered.front().filter(|oldest| oldest.is_sync)?;
-        unanswered.pop_front().map(|sync| sync.request)
+    pub(super) fn pop_outstanding_sync(&mut self, conn: ConnId) -> Option<Submitted> {
+        let outstanding = &mut self.connections.get_mut(&conn)?.outstanding;
+        outstanding.front().filter(|oldest| oldest.is_sync)?;
+        outstanding.pop_front().map(|sync| sync.request)
     }
 
-    /// Counts a replay for each connection with an unanswered request. Returns those that have had
+    /// Counts a replay for each connection with an outstanding request. Returns those that have had
     /// more than `max`.
     pub(super) fn count_replays(&mut self, max: u8) -> Vec<ConnId> {
-        let exceeds = |(conn, connection): (&ConnId, &mut Connection)| {
-            connection.replays = if connection.unanswered.is_empty() {
-                0
+        let mut exceeded = Vec::new();
+        for (&conn, connection) in &mut self.connections {
+            if connection.outstanding.is_empty() {
+                connection.replays = 0;
             } else {
-                connection.replays + 1
-            };
-            (connection.replays > max).then_some(*conn)
-        };
-        let mut exceeded = Vec::from_iter(self.connections.iter_mut().filter_map(exceeds));
+                connection.replays += 1;
+            }
+            if connection.replays > max {
+                exceeded.push(conn);
+            }
+        }
+
         exceeded.sort_unstable();
         exceeded
     }
 
     /// By connection, and oldest first within each.
-    pub(super) fn take_unanswered(&mut self) -> Vec<Submitted> {
+    pub(super) fn take_outstanding(&mut self) -> Vec<Submitted> {
         let all = self
             .connections
             .values_mut()
-            .flat_map(|connection| connection.unanswered.drain(..));
-        let mut requests: Vec<_> = all.map(|unanswered| unanswered.request).collect();
+            .flat_map(|connection| connection.outstanding.drain(..));
+        let mut requests: Vec<_> = all.map(|outstanding| outstanding.request).collect();
         requests.sort_by_key(|request| request.conn);
         requests
     }
 
-    pub(super) fn unanswered_bytes(&self) -> usize {
+    pub(super) fn outstanding_bytes(&self) -> usize {
         let all = self
             .connections
             .values()
-            .flat_map(|connection| &connection.unanswered);
-        all.map(|unanswered| unanswered.request.body.len()).sum()
+            .flat_map(|connection| &connection.outstanding);
+        all.map(|outstanding| outstanding.request.body.len()).sum()
     }
 
     /// Undoes the closes and upgrades of local sessions that were in flight, because their requests
     /// are replayed.
     pub(super) fn rewind_local(&mut self, tree: &Tree, now: Millis) {
-        for (&conn, &Connection { session, .. }) in
-            self.connections.iter().filter(|_| self.has_local)
-        {
-            let is_lost_upgrade = !tree.sessions().contains(session);
-            let upgraded = is_lost_upgrade
-                .then(|| self.global.remove(session))
-                .flatten();
-            if let Some(live) =
-                upgraded.or_else(|| self.local.get(session).filter(|live| live.closing).copied())
-            {
+        if !self.has_local {
+            return;
+        }
+
+        for (&conn, &Connection { session, .. }) in &self.connections {
+            // A session that is global here but missing from the tree has lost its createSession.
+            let upgraded = if tree.sessions().contains(session) {
+                None
+            } else {
+                self.global.remove(session)
+            };
+            let closing = self.local.get(session).filter(|live| live.closing).copied();
+
+            if let Some(live) = upgraded.or(closing) {
                 self.local
                     .track(session, live.timeout, Some(Speaker::Conn(conn)), now);
             }
@@ -522,6 +542,7 @@ impl Sessions {
             })
     }
 
+    /// The global sessions that have a connection to this server.
     pub(crate) fn connected(&self) -> Vec<Connected> {
         let connected = |(&conn, &Connection { session, .. })| {
             let live = self
@@ -560,7 +581,8 @@ impl Sessions {
     /// Forgets all sessions and returns their connections. Local sessions end, as in ZooKeeper when
     /// a server stops serving.
     pub(super) fn clear(&mut self) -> Vec<ConnId> {
-        (self.global, self.local) = (empty_tracker(self.tick), empty_tracker(self.tick));
+        self.global = empty_tracker(self.tick);
+        self.local = empty_tracker(self.tick);
         self.closed = ClosedSessions::default();
         self.connections.drain().map(|(conn, _)| conn).collect()
     }

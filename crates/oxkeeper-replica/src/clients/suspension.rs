@@ -4,6 +4,10 @@
 //! as usual, including uncommitted ones, but their watch events and responses are deferred until
 //! the next leader has committed them. Requests that the history does not hold by then are
 //! submitted again.
+//!
+//! For example, a connection has writes 1 and 2 in flight when the leader fails, and then sends
+//! write 3. The next leader's history has only write 1. The client gets the deferred response to 1,
+//! and then 2 is replayed ahead of the held 3.
 
 use super::forwarded::{Forwarded, Handshake};
 use super::{Clients, OwnWrite, Upstream};
@@ -31,10 +35,20 @@ pub(super) struct Suspension {
     visible: Zxid,
     /// In zxid order.
     deferred: Vec<Deferred>,
-    /// When each connection is closed, and whether it waits for its handshake.
-    deadlines: BTreeSet<(Millis, ConnId, bool)>,
+    deadlines: BTreeSet<Deadline>,
+    /// How many connections were closed at their deadline.
     timed_out: usize,
+    /// The size of the requests and transactions that are kept.
     bytes: usize,
+}
+
+/// When a suspended connection is closed. The earliest sorts first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct Deadline {
+    at: Millis,
+    conn: ConnId,
+    /// The connection waits for its handshake, so it may have no session yet.
+    is_handshake: bool,
 }
 
 /// An applied transaction that no client has seen.
@@ -68,18 +82,12 @@ impl Clients {
                 .collect(),
             cx.out,
         );
+
         if self.is_primary() {
-            // From here on, a former leader finds its clients' transactions as a learner does.
-            for Proposed { prepared, origin } in in_flight {
-                if matches!(origin, Origin::Client { .. } | Origin::Handshake { .. })
-                    && !is_move_record(&prepared.entry)
-                {
-                    self.forwarded
-                        .push_write(prepared.entry.header.session, origin.clone());
-                }
-            }
+            self.treat_as_forwarded(in_flight);
             self.sessions.restart(std::iter::empty(), now);
         }
+
         self.held.push_front(
             self.local
                 .take_unsent()
@@ -87,12 +95,15 @@ impl Clients {
                 .map(Event::Submit)
                 .collect(),
         );
-        let deadline = |(conn, timeout): (ConnId, Millis)| {
-            (now + Millis(timeout.0 / TIMEOUT_DIVISOR), conn, false)
+
+        let deadline = |(conn, timeout): (ConnId, Millis)| Deadline {
+            at: now + Millis(timeout.0 / TIMEOUT_DIVISOR),
+            conn,
+            is_handshake: false,
         };
         let deadlines = self.sessions.timeouts().map(deadline).collect();
         let visible = cx.tree.last_processed();
-        let bytes = self.sessions.unanswered_bytes();
+        let bytes = self.sessions.outstanding_bytes();
         self.suspension = Some(Suspension {
             visible,
             deferred: Vec::new(),
@@ -103,7 +114,21 @@ impl Clients {
         for (_, Handshake { conn, timeout, .. }) in self.handshakes(&self.forwarded) {
             self.limit_wait(conn, timeout, cx.now);
         }
+
         self.serve(Mode::Looking, cx.out);
+    }
+
+    /// On a former leader: from here on, it finds its clients' transactions as a learner does. A
+    /// handshake with a move record is already among the revalidations.
+    fn treat_as_forwarded<'a>(&mut self, in_flight: impl Iterator<Item = &'a Proposed>) {
+        for Proposed { prepared, origin } in in_flight {
+            let is_from_own_client =
+                matches!(origin, Origin::Client { .. } | Origin::Handshake { .. });
+            if is_from_own_client && !is_move_record(&prepared.entry) {
+                self.forwarded
+                    .push_write(prepared.entry.header.session, origin.clone());
+            }
+        }
     }
 
     /// The handshakes that wait for the leader, each with the session that it resumes, if any.
@@ -121,11 +146,11 @@ impl Clients {
     /// Sets the deadline of a connection that waits for its handshake.
     pub(super) fn limit_wait(&mut self, conn: ConnId, timeout: Millis, now: Now) {
         if let Some(suspension) = &mut self.suspension {
-            suspension.deadlines.insert((
-                now.monotonic + Millis(timeout.0 / TIMEOUT_DIVISOR),
+            suspension.deadlines.insert(Deadline {
+                at: now.monotonic + Millis(timeout.0 / TIMEOUT_DIVISOR),
                 conn,
-                true,
-            ));
+                is_handshake: true,
+            });
         }
     }
 
@@ -159,6 +184,7 @@ impl Clients {
         else {
             return true;
         };
+
         deferred.retain(|deferred| deferred.proposed.prepared.entry.header.zxid <= last);
         self.reads.truncate(last);
         *visible <= last
@@ -169,7 +195,7 @@ impl Clients {
             .as_ref()?
             .deadlines
             .first()
-            .map(|(deadline, ..)| *deadline)
+            .map(|deadline| deadline.at)
     }
 
     /// Closes the connections that cannot wait any longer.
@@ -177,15 +203,15 @@ impl Clients {
         let Some(suspension) = &mut self.suspension else {
             return;
         };
-        while let Some(&(_, conn, is_handshake)) = suspension
-            .deadlines
-            .first()
-            .filter(|due| due.0 <= now.monotonic)
+
+        while let Some(&deadline) = suspension.deadlines.first()
+            && deadline.at <= now.monotonic
         {
             suspension.deadlines.pop_first();
-            if (is_handshake || self.sessions.session_of(conn).is_some())
-                && self.held.cancel_handshake(conn)
-            {
+
+            let conn = deadline.conn;
+            let may_be_open = deadline.is_handshake || self.sessions.session_of(conn).is_some();
+            if may_be_open && self.held.cancel_handshake(conn) {
                 self.sessions.disconnected(conn);
                 out.close(conn, CloseReason::NotServing);
                 suspension.timed_out += 1;
@@ -240,48 +266,52 @@ impl Clients {
         let entry = &proposed.prepared.entry;
         let origin = self.forwarded.claim(entry);
         let refused = super::requests::refusal_of(&applied);
-        self.send_response(now, entry, (origin, refused), &applied, out);
+        self.send_response(now, entry, origin, refused, &applied, out);
     }
 
     /// Serves again. Handshakes and requests without a response are replayed ahead of the held
     /// inputs.
     pub(crate) fn resume(&mut self, cx: &mut Step) {
+        // Reads that are still deferred wait again.
         self.reads.truncate(Zxid::ZERO);
         self.sessions.close_stale(cx.out);
         for conn in self.sessions.count_replays(REPLAYS_MAX) {
             self.sessions.disconnected(conn);
             cx.out.close(conn, CloseReason::NotServing);
         }
+
         let forwarded = std::mem::take(&mut self.forwarded);
         let mut inputs = Vec::new();
-        for (
-            session,
-            Handshake {
-                conn,
-                timeout,
-                read_only,
-            },
-        ) in self.handshakes(&forwarded)
-        {
-            let request = ConnectRequest {
-                protocol_version: 0,
-                last_zxid_seen: Zxid::ZERO,
-                timeout_ms: timeout_ms(timeout),
-                session,
-                password: self.passwords.issue(session).to_vec(),
-                read_only,
-            };
-            inputs.push(Event::Connect { conn, request });
+        for (session, handshake) in self.handshakes(&forwarded) {
+            inputs.push(self.connect_event(session, handshake));
         }
         inputs.extend(
             self.sessions
-                .take_unanswered()
+                .take_outstanding()
                 .into_iter()
                 .map(Event::Submit),
         );
         self.held.push_front(inputs);
+
         self.sessions.rewind_local(cx.tree, cx.now.monotonic);
         self.end_all_waits(cx.now, cx.out);
         self.serve_role(cx.out);
+    }
+
+    /// Rebuilds a connect request for a replay. The original has passed the checks of its password
+    /// and zxid.
+    fn connect_event(&self, session: SessionId, handshake: Handshake) -> Event {
+        let request = ConnectRequest {
+            protocol_version: 0,
+            last_zxid_seen: Zxid::ZERO,
+            timeout_ms: timeout_ms(handshake.timeout),
+            session,
+            password: self.passwords.issue(session).to_vec(),
+            read_only: handshake.read_only,
+        };
+        Event::Connect {
+            conn: handshake.conn,
+            request,
+        }
     }
 }

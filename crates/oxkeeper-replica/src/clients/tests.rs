@@ -43,6 +43,7 @@ impl Follower {
             now,
         );
         clients.keep_connections();
+
         let mut follower = Follower { clients, tree, now };
         follower.enter(FOLLOWING);
         follower.connect(1);
@@ -57,6 +58,7 @@ impl Follower {
             &mut self.clients,
             &mut Step::new(&self.tree, self.now, &mut effects),
         );
+
         let responses = effects
             .io
             .deliveries
@@ -79,6 +81,7 @@ impl Follower {
             } => "revalidate".to_owned(),
             other => panic!("{other:?}"),
         });
+
         responses.chain(controls).chain(packets).collect()
     }
 
@@ -131,6 +134,7 @@ impl Follower {
             origin: Origin::Elsewhere,
         };
         let mut applied = self.tree.apply(&proposed.prepared.entry, &mut Vec::new());
+
         self.run(|clients, cx| {
             clients.on_applied(&proposed.prepared.entry, &mut applied, cx.now, cx.out);
             match clients.is_suspended() {
@@ -240,6 +244,7 @@ fn revalidation_of_closed_connection_keeps_its_place() {
     follower.connect(2);
     follower.connect(3);
     follower.clients.on_disconnected(ConnId(2));
+
     assert!(follower.revalidated(true).is_empty());
     assert_eq!(
         follower.revalidated(false),
@@ -251,6 +256,7 @@ fn revalidation_of_closed_connection_keeps_its_place() {
 fn election_closes_connections_and_forgets_forwarded_requests() {
     let mut follower = Follower::new();
     follower.submit(1, 1);
+
     assert_eq!(
         follower.enter(RoleChange::Looking),
         ["close 1 NotServing", "serve Looking"]
@@ -265,6 +271,7 @@ fn pause_releases_inputs_in_order() {
     follower.clients.set_paused(true);
     assert!(follower.is_held(Event::Submit(write(1, 1))) && !follower.is_held(Event::Tick));
     assert!(follower.clients.take_released().is_empty());
+
     follower.clients.set_paused(false);
     assert!(
         follower.is_held(Event::Disconnected { conn: ConnId(1) }),
@@ -277,9 +284,11 @@ fn pause_releases_inputs_in_order() {
 fn suspension_defers_responses_and_replays_the_rest_in_order() {
     let mut follower = Follower::new();
     (1..=3).for_each(|xid| drop(follower.submit(1, xid)));
+
     assert_eq!(follower.suspend(), ["serve Looking"]);
     assert!(follower.is_held(Event::Submit(write(1, 4))));
     assert!(follower.commit(1).is_empty() && follower.enter(FOLLOWING).is_empty());
+
     assert_eq!(follower.resume(), ["respond 1", "serve Follower"]);
     assert_eq!(follower.released(), ["submit 2", "submit 3", "submit 4"]);
 }
@@ -310,9 +319,11 @@ fn sync_before_a_committed_write_gets_its_response_first() {
             )
         });
     }
+
     follower.suspend();
     follower.commit(2);
     follower.enter(FOLLOWING);
+
     assert_eq!(
         follower.resume(),
         ["respond 1", "respond 1", "serve Follower"]
@@ -327,8 +338,10 @@ fn truncated_write_is_replayed_unless_clients_may_have_seen_it() {
     follower.submit(1, 1);
     follower.suspend();
     follower.commit(1);
+
     assert!(follower.clients.truncate(Zxid(1)));
     assert!(!follower.clients.truncate(Zxid(0)));
+
     follower.enter(FOLLOWING);
     assert_eq!(follower.resume(), ["serve Follower"]);
     assert_eq!(follower.released(), ["submit 1"]);
@@ -339,6 +352,7 @@ fn moved_session_loses_its_connection_and_its_write_in_a_suspension() {
     for is_moved_first in [true, false] {
         let mut follower = Follower::new();
         follower.submit(1, 1);
+
         let outputs = match is_moved_first {
             true => [follower.commit(MOVE_XID.0), follower.suspend()].concat(),
             false => [follower.suspend(), follower.commit(MOVE_XID.0)].concat(),
@@ -347,6 +361,7 @@ fn moved_session_loses_its_connection_and_its_write_in_a_suspension() {
             outputs.contains(&"close 1 SessionMoved".to_owned()),
             "{outputs:?}"
         );
+
         follower.enter(FOLLOWING);
         follower.resume();
         assert!(follower.released().is_empty());
@@ -360,6 +375,7 @@ fn own_move_record_does_not_make_a_connection_stale() {
     follower
         .run(|clients, cx| clients.on_revalidated(cx, SESSION, true, &mut Flight::new(Zxid(1))));
     follower.commit(MOVE_XID.0);
+
     assert_eq!(follower.suspend(), ["serve Looking"]);
 }
 
@@ -371,12 +387,14 @@ fn handshake_in_flight_is_replayed_or_closed() {
     follower.enter(FOLLOWING);
     follower.resume();
     assert_eq!(follower.released(), ["connect 2"]);
+
     follower.connect(2);
     follower.suspend();
     assert!(follower.is_held(Event::Connect {
         conn: ConnId(3),
         request: resume()
     }));
+
     let outputs = follower.run(|clients, cx| clients.disconnect_all(cx.out));
     assert_eq!(
         outputs,
@@ -395,12 +413,14 @@ fn abandoned_or_overdue_handshake_is_not_replayed() {
         request: resume()
     }));
     assert!(follower.is_held(Event::Disconnected { conn: ConnId(3) }));
+
     follower.now.monotonic = Millis(2250);
     assert!(follower.is_held(Event::Connect {
         conn: ConnId(4),
         request: resume()
     }));
     assert_eq!(follower.run(Clients::expire), ["close 2 NotServing"]);
+
     follower.enter(FOLLOWING);
     follower.resume();
     assert_eq!(follower.released(), ["disconnected 3", "connect 4"]);
@@ -412,8 +432,10 @@ fn waiting_connection_that_closes_in_a_suspension_is_not_established() {
     follower.submit(1, 5);
     follower.connect(2);
     assert_eq!(follower.revalidated(true), ["respond 2"]);
+
     follower.suspend();
     assert!(follower.is_held(Event::Disconnected { conn: ConnId(2) }));
+
     follower.enter(FOLLOWING);
     assert!(!follower.resume().contains(&"establish 2".into()));
     assert_eq!(follower.released(), ["disconnected 2"]);
@@ -424,8 +446,10 @@ fn suspended_connection_closes_after_a_quarter_of_its_timeout() {
     let mut follower = Follower::new();
     follower.suspend();
     assert_eq!(follower.clients.next_deadline(), Some(Millis(2250)));
+
     follower.now.monotonic = Millis(2249);
     assert!(follower.run(Clients::expire).is_empty());
+
     follower.now.monotonic = Millis(2250);
     assert_eq!(follower.run(Clients::expire), ["close 1 NotServing"]);
 }
@@ -441,6 +465,7 @@ fn new_leader_keeps_held_sessions_and_expires_them_only_after_the_pause() {
         follower.clients.sessions_mut().check(SESSION, ConnId(1)),
         Ok(())
     );
+
     follower.now.monotonic = Millis(60_000);
     follower.run(|clients, cx| {
         assert_eq!(
@@ -448,6 +473,7 @@ fn new_leader_keeps_held_sessions_and_expires_them_only_after_the_pause() {
             (None, vec![])
         )
     });
+
     follower.clients.set_paused(false);
     follower.run(|clients, cx| assert_eq!(clients.expire(cx), [SESSION]));
 }

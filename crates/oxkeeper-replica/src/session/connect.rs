@@ -39,6 +39,7 @@ pub(crate) fn decide(
             server: last,
         };
     }
+
     let wanted = Millis(i64::from(request.timeout_ms));
     let timeout = wanted
         .max(options.session_timeout_min)
@@ -46,6 +47,7 @@ pub(crate) fn decide(
     if request.session == SessionId::NONE {
         return Verdict::New { timeout };
     }
+
     let session = request.session;
     if !passwords.accepts(session, &request.password) {
         return Verdict::Refuse;

@@ -34,8 +34,9 @@ impl Holder {
         let served_until =
             active_at + at_most(timing.idle_time(timeout) + Millis(TOUCH_DELAY_MS_MAX));
 
-        (self.reported_at < served_until)
-            .then(|| self.heard_at.min(active_at + renewal_max(timeout)))
+        // A report from after the end of the lease would have listed any further activity.
+        let may_have_served_unreported = self.reported_at < served_until;
+        may_have_served_unreported.then(|| self.heard_at.min(active_at + renewal_max(timeout)))
     }
 }
 
@@ -99,6 +100,7 @@ impl Holders {
             .holders
             .values()
             .filter_map(|holder| holder.renewal(session, live.timeout, self.timing));
+        // The election counts as a renewal, because it follows every grant of an earlier leader.
         let renewed_at = renewals.fold(self.elected_at, Millis::max);
 
         live.deadline

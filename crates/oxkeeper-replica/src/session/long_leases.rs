@@ -52,6 +52,8 @@ impl LongLeases {
             .and_modify(|holder| holder.end = now);
     }
 
+    /// Records a lease until `end` for the learner on `link`, which has reported all activity
+    /// before `reported`. Neither time moves back.
     pub(crate) fn renew(
         &mut self,
         link: LinkId,
@@ -68,8 +70,9 @@ impl LongLeases {
             sessions: HashSet::default(),
         };
         let holder = self.holders.entry(Some(link)).or_insert_with(new);
-        (holder.end, holder.reported) =
-            (holder.end.max(end), holder.reported.max(reported.min(now)));
+
+        holder.end = holder.end.max(end);
+        holder.reported = holder.reported.max(reported.min(now));
     }
 
     pub(crate) fn on_observer_joined(&mut self, master: LinkId) {
@@ -97,7 +100,8 @@ impl LongLeases {
         self.holders.contains_key(&Some(link))
     }
 
-    /// Does nothing for a learner without a lease, such as ZooKeeper.
+    /// Records that the learner may serve the session. Does nothing for one without a long lease,
+    /// such as ZooKeeper.
     pub(crate) fn hold(&mut self, link: LinkId, session: SessionId) {
         if let Some(holder) = self.holders.get_mut(&Some(link)) {
             holder.sessions.insert(session);
@@ -114,6 +118,7 @@ impl LongLeases {
         else {
             return;
         };
+
         for holder in self
             .holders
             .values_mut()
@@ -133,6 +138,9 @@ impl LongLeases {
     /// Whether the client of a session that is due at `deadline` may still get responses. It gives
     /// up after two thirds of its timeout and a response may take a quarter, so only the last
     /// twelfth needs no report.
+    ///
+    /// Take a session of 12 s that is due at 12 s. Once its holder has reported up to 11 s without
+    /// any activity, it may expire.
     pub(crate) fn protects(&self, session: SessionId, deadline: Millis, timeout: Millis) -> bool {
         let needed = deadline - Millis(timeout.0 / 12);
         self.holders

@@ -83,6 +83,7 @@ impl Tracker {
             buckets: BTreeMap::new(),
             postponed_through: None,
         };
+
         for (session, timeout) in known {
             tracker.track(session, timeout, None, now);
         }
@@ -123,6 +124,7 @@ impl Tracker {
             former,
             closing: false,
         };
+
         if let Some(before) = self.sessions.insert(session, live) {
             self.leave_bucket(session, before.deadline);
         }
@@ -152,6 +154,7 @@ impl Tracker {
         else {
             return;
         };
+
         let deadline = self.bucket(now + remaining.min(live.timeout));
         self.move_deadline(session, live.deadline, deadline.max(live.deadline));
     }
@@ -186,6 +189,7 @@ impl Tracker {
         let Some(live) = self.sessions.get_mut(&session) else {
             return;
         };
+
         if live.speaker == Some(Speaker::Conn(conn)) {
             live.speaker = Some(Speaker::Ended);
         }
@@ -204,6 +208,7 @@ impl Tracker {
         let Some(live) = self.sessions.get_mut(&session).filter(|live| !live.closing) else {
             return Err(ErrorCode::SessionExpired);
         };
+
         if live.speaker.is_none() && matches!(speaker, Speaker::Learner(_)) {
             live.speaker = Some(speaker);
         }
@@ -242,6 +247,8 @@ impl Tracker {
             }
             self.postponed_through = Some(deadline);
         }
+
+        // A session that is already closing needs no second closeSession.
         due.retain(|session| {
             let live = self
                 .sessions
@@ -265,6 +272,7 @@ impl Tracker {
         self.postponed_through = None;
     }
 
+    /// The earliest deadline that has not been postponed.
     fn next_bucket(&self) -> Option<Millis> {
         let after = self
             .postponed_through
@@ -284,6 +292,7 @@ impl Tracker {
         })
     }
 
+    /// The first multiple of the tick after `at`.
     fn bucket(&self, at: Millis) -> Millis {
         Millis((at.0 / self.tick.0 + 1) * self.tick.0)
     }
@@ -316,7 +325,7 @@ mod tests {
         assert_eq!(t.next_deadline(), Some(Millis(5000 + TOUCH_DELAY_MS_MAX)));
         assert_eq!(t.expire(Millis(5000 + TOUCH_DELAY_MS_MAX - 1)), []);
         assert_eq!(t.expire(Millis(5000 + TOUCH_DELAY_MS_MAX)), [S]);
-        assert_eq!(t.expire(Millis(60000)), [], "it comes out once");
+        assert_eq!(t.expire(Millis(60000)), [], "a session expires only once");
     }
 
     #[test]
@@ -347,7 +356,7 @@ mod tests {
         assert_eq!(
             t.get(S).unwrap().speaker,
             Some(Speaker::Conn(ConnId(2))),
-            "the old connection's end is no concern of the new one"
+            "closing the old connection must not affect the new one"
         );
     }
 

@@ -63,6 +63,9 @@ impl Unconfirmed {
     }
 
     /// Returns the activity that the leader knows once it has the report `number`.
+    ///
+    /// Say report 4 listed activity at 100 ms, and the session was active again at 130 ms. The
+    /// grant for report 4 confirms 100 ms, and 130 ms remains for the grant for report 5.
     pub(crate) fn confirm(&mut self, number: i64) -> Vec<(SessionId, Millis)> {
         let mut confirmed = Vec::new();
 

@@ -38,6 +38,8 @@ impl Sessions {
         }
     }
 
+    /// On the leader: a learner has listed its activity up to `sent_at`, which may show that a
+    /// postponed session was idle.
     pub(crate) fn on_report(&mut self, holder: HolderId, sent_at: Millis, now: Millis) {
         if let Some(holders) = &mut self.holders {
             holders.on_report(holder, sent_at, now);
@@ -45,6 +47,7 @@ impl Sessions {
         }
     }
 
+    /// On the leader: a learner has stopped cleanly, so it delays no expiry.
     pub(crate) fn release_holder(&mut self, holder: HolderId) {
         if let Some(holders) = &mut self.holders {
             holders.release(holder);
@@ -52,6 +55,7 @@ impl Sessions {
         }
     }
 
+    /// Lets the sessions expire that are due by `horizon`, which never moves back.
     pub(crate) fn set_expiry_horizon(&mut self, horizon: Millis) {
         if let Some(holders) = self
             .holders
@@ -73,6 +77,11 @@ impl Sessions {
         }
     }
 
+    /// Returns the sessions that expire now. One whose deadline has passed is postponed while:
+    ///
+    /// - the holder of a long lease has yet to report on it,
+    /// - its client may still trust a response that was sent under a session lease, or
+    /// - it is due after the horizon, so that this leader may have lost its quorum by then.
     pub(crate) fn expire_global(&mut self, now: Millis) -> Vec<SessionId> {
         if self
             .postponed_until
@@ -94,7 +103,9 @@ impl Sessions {
             let Some(holders) = &self.holders else {
                 return false;
             };
+
             let due = holders.expiry_time(session, live);
+            // Only this wait needs a timer. The other two end with a report or new evidence.
             if due > now {
                 self.postponed_until =
                     Some(self.postponed_until.map_or(due, |other| other.min(due)));
