@@ -43,6 +43,10 @@ impl Consensus {
         &mut self.zab
     }
 
+    pub(crate) fn role(&self) -> RoleChange {
+        self.role
+    }
+
     pub(crate) fn set_role(&mut self, role: RoleChange, now: Millis) {
         self.role = role;
         self.role_since = now;
@@ -106,16 +110,21 @@ impl Consensus {
                 {
                     *protocol_version |= leaders_version & (LEASES | SESSION_LEASES).bits();
                 }
-                *protocol_version |= match leader_accepts_envelopes(self) {
-                    _ if !self.is_learner() => flags.bits(),
-                    Some(true) => (FAILOVER | KEEPER_WRITES).bits(),
-                    _ => FAILOVER.bits(),
+
+                let offered = if !self.is_learner() {
+                    flags
+                } else if leader_accepts_envelopes(self) == Some(true) {
+                    FAILOVER | KEEPER_WRITES
+                } else {
+                    FAILOVER
                 };
+                *protocol_version |= offered.bits();
             }
             _ => {}
         }
     }
 
+    /// Records the capabilities of the peer on `link`, and forgets those of closed links.
     pub(crate) fn on_handshake(&mut self, link: LinkId, protocol_version: i32) {
         self.versions
             .retain(|link, _| self.zab.has_link(*link) || self.zab.has_observer_link(*link));
@@ -149,8 +158,11 @@ pub(crate) fn leader_accepts_envelopes(consensus: &Consensus) -> Option<bool> {
     }
 }
 
-/// A learner without the capability forwards any multi as its client wrote it, and ZooKeeper
-/// rejects this one.
+/// Replaces the body of a multi that a client has made to look like an envelope, the multi in which
+/// a learner wraps one of Keeper's writes.
+///
+/// A learner without the capability makes no envelopes, but forwards any multi as its client wrote
+/// it. ZooKeeper rejects such a multi, so it must fail here too.
 #[inline]
 pub(crate) fn disarm_imitation(consensus: &Consensus, link: LinkId, packet: &mut Packet) {
     if let Packet::Request { request, .. } = packet

@@ -36,18 +36,31 @@ use crate::service::Service;
 use crate::session::Speaker;
 use oxkeeper_proto::extension::capability::{FAILOVER, TRANSFER};
 use oxkeeper_proto::extension::message::{Message, is_transfer_packet};
+use oxkeeper_proto::jute::DecodeError;
 use oxkeeper_proto::quorum::{Forwarded, Packet, Revalidate};
 use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
 use oxkeeper_tree::{ImageId, Tree};
 use oxkeeper_types::persist::TxnBytes;
 use oxkeeper_types::{ErrorCode, Id, Millis, OpCode, SessionId, Xid, Zxid};
 use oxkeeper_zab::{Durable, Event, LinkEnd, LinkId, Output, RoleChange, Zab, ZabSettings};
-use sessions::WaitingHandshake;
+use sessions::{NO_ROUND, WaitingHandshake};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The time without a leader after which read-only clients are served, or one tick if that is
 /// longer (ZooKeeper's `QuorumPeer`).
 const READ_ONLY_GRACE: Millis = Millis(2000);
+
+/// Why a learner refuses to log a transaction from its leader.
+#[derive(Debug, thiserror::Error)]
+enum InvalidProposal {
+    #[error(
+        "transaction {zxid} cannot be read ({source}): if the leader is of a newer release, \
+         upgrade this server; if not, its bytes are damaged"
+    )]
+    Unreadable { zxid: Zxid, source: DecodeError },
+    #[error("the proposal for transaction {expected} contains transaction {found}")]
+    WrongZxid { expected: Zxid, found: Zxid },
+}
 
 #[derive(Debug)]
 pub(crate) struct Ensemble {
@@ -87,6 +100,7 @@ impl Ensemble {
         let failover = Failover::new(keep_connections, &settings);
         let long_lease = LongLease::new(&settings);
         let zab = Zab::with_settings(settings, durable, now);
+
         Ensemble {
             admission: admission.map(|setup| Box::new(Admission::new(setup, &zab))),
             transfer,
@@ -139,6 +153,7 @@ impl Ensemble {
         let handshake = self.handshakes.front().map(|h| h.due);
         let transfer = self.transfer.next_deadline();
         let admission = self.admission.as_ref().and_then(|a| a.deadline());
+
         [
             self.read_only_at(service),
             transfer,
@@ -165,6 +180,7 @@ impl Ensemble {
             && is_idle
             && !self.zab().is_degraded()
             && !self.zab().is_replacing();
+
         self.consensus
             .looking_since()
             .filter(|_| is_possible)
@@ -172,11 +188,12 @@ impl Ensemble {
     }
 
     pub(crate) fn on_tick(&mut self, cx: &mut Step, service: &mut Service) {
-        self.admission
-            .iter_mut()
-            .for_each(|admission| admission.on_tick(cx.now.monotonic));
+        if let Some(admission) = &mut self.admission {
+            admission.on_tick(cx.now.monotonic);
+        }
         self.drive(cx, service, Event::Tick);
         self.on_lease_tick(cx, service);
+
         if let Err(reason) =
             self.failover
                 .check(cx.now.monotonic, &self.consensus, &service.clients)
@@ -184,14 +201,17 @@ impl Ensemble {
             self.disconnect(cx, service, reason);
         }
         self.respond_to_waiting_handshakes(cx, service);
+
         if self
             .read_only_at(service)
             .is_some_and(|at| cx.now.monotonic >= at)
         {
+            // Read-only mode needs no quorum, so no lease limits it.
             cx.signals.lease_end = Some(UNLIMITED);
             service.clients.set_lease(cx, ServerLease::UNLIMITED);
             service.clients.serve(Mode::ReadOnly, cx.out);
         }
+
         if let Some(action) =
             self.transfer
                 .on_tick(cx, &self.consensus, &mut service.clients, &service.flight)
@@ -211,25 +231,30 @@ impl Ensemble {
             .handle(cx.now.monotonic, event, &mut self.outputs);
         cx.signals.query_oracle |= std::mem::take(&mut self.outputs.query_oracle);
         cx.signals.is_role_ending = self.zab().is_role_ending();
+
+        // Dispatching needs `self`, so the buffer is taken out, and put back to keep its capacity.
         let mut ordered = std::mem::take(&mut self.outputs.ordered);
         ordered
             .drain(..)
             .for_each(|output| self.dispatch(cx, service, output));
         self.outputs.ordered = ordered;
+
         if std::mem::take(&mut self.outputs.repair_started) {
             cx.signals.repair_started = true;
-            self.admission.iter_mut().for_each(|admission| {
-                admission.on_repair_started(self.consensus.zab().is_degraded())
-            });
+            if let Some(admission) = &mut self.admission {
+                admission.on_repair_started(self.consensus.zab().is_degraded());
+            }
             self.disconnect(cx, service, DisconnectReason::Snapshot);
         }
         self.advance_admission(cx, service);
     }
 
+    /// Turns one of Zab's outputs into packets, disk requests or progress of the writes in flight.
     fn dispatch(&mut self, cx: &mut Step, service: &mut Service, output: Output) {
         if let Some(admission) = &mut self.admission {
             admission.on_output(cx, self.consensus.zab(), &output);
         }
+
         let out = &mut *cx.out;
         let flight = &mut service.flight;
         match output {
@@ -263,6 +288,8 @@ impl Ensemble {
             }
             Output::Commit { through } => {
                 if self.consensus.is_leading() {
+                    // A learner that responds to a client is notified last, so that the client's
+                    // next read is unlikely to reach another server before the commit does.
                     flight
                         .asked_by(through)
                         .for_each(|link| out.send_last_to(link));
@@ -288,43 +315,53 @@ impl Ensemble {
         }
     }
 
-    /// Skips earlier proposals, which a snapshot already contained.
+    /// Takes the decoded transaction that Zab has just logged. It skips earlier proposals, which a
+    /// snapshot already contained.
     fn take_proposal(&mut self, zxid: Zxid) -> TxnEntry {
         let entry = std::iter::from_fn(|| self.proposals.pop_front())
             .find(|entry| entry.header.zxid == zxid);
         entry.unwrap_or_else(|| panic!("{zxid} was logged without a proposal"))
     }
 
+    /// Passes a role change to each component.
     fn enter(&mut self, cx: &mut Step, service: &mut Service, role: RoleChange) {
         self.consensus.set_role(role, cx.now.monotonic);
         cx.out.peers.push(PeerOutput::Role {
             role,
             epoch_began: self.zab().epoch_began(),
         });
-        let parts = (&*service.settings, &mut service.clients, &service.flight);
+
+        // Failover comes first: without its hold, the loss of a leader closes the connections
+        // below.
         if let Err(reason) = self.failover.on_role(
             cx,
             &self.consensus,
-            parts,
-            role,
+            &service.settings,
+            &mut service.clients,
+            &service.flight,
             self.long_lease.hold_limit(),
         ) {
             self.disconnect(cx, service, reason);
         }
+
+        // Only a server that would hold its connections leaves a silent leader before `syncLimit`.
         // Otherwise a leader's short pause would disconnect clients that ZooKeeper keeps.
         self.consensus
             .zab_mut()
             .set_leaves_early(self.failover.would_hold());
+
         self.transfer
             .on_role(cx, &self.consensus, &mut service.clients);
         service.clients.on_role(cx, role);
         self.enter_lease_role(cx, service);
+
         self.is_config_due |= self.is_synced();
-        if let Some(accepts) =
-            leader_accepts_envelopes(&self.consensus).filter(|_| self.is_synced())
+        if self.is_synced()
+            && let Some(accepts) = leader_accepts_envelopes(&self.consensus)
         {
             cx.signals.keeper_writes = Some(accepts);
         }
+
         if role == RoleChange::Looking {
             self.freezes.clear();
             self.handshakes.clear();
@@ -353,6 +390,7 @@ impl Ensemble {
         zxid
     }
 
+    /// On the leader: turns a write into the next transaction, and broadcasts it.
     pub(crate) fn propose(
         &mut self,
         cx: &mut Step,
@@ -368,6 +406,7 @@ impl Ensemble {
             }
             return;
         };
+
         let txn = service.prepare(cx, Some(self.zab()), zxid, origin, request);
         self.broadcast(cx, service, zxid, txn);
     }
@@ -381,7 +420,7 @@ impl Ensemble {
         xid: Xid,
         code: ErrorCode,
     ) {
-        self.propose_error(cx, service, Origin::Elsewhere, (session, xid), code);
+        self.propose_error(cx, service, Origin::Elsewhere, session, xid, code);
     }
 
     /// Logs that the session has a new connection, so that every later leader's history shows which
@@ -397,7 +436,8 @@ impl Ensemble {
             cx,
             service,
             origin,
-            (session, MOVE_XID),
+            session,
+            MOVE_XID,
             ErrorCode::SessionMoved,
         );
         if is_logged {
@@ -405,23 +445,26 @@ impl Ensemble {
                 cx.now.monotonic,
                 session,
                 service.flight.last_prepared(),
-                0,
+                NO_ROUND,
             );
         }
         is_logged
     }
 
+    /// Proposes a transaction that changes nothing. Returns false if the epoch has no zxid left.
     fn propose_error(
         &mut self,
         cx: &mut Step,
         service: &mut Service,
         origin: Origin,
-        (session, xid): (SessionId, Xid),
+        session: SessionId,
+        xid: Xid,
         code: ErrorCode,
     ) -> bool {
         let Some(zxid) = self.next_zxid(cx, service) else {
             return false;
         };
+
         let prepared = Prepared::refusal(
             TxnHeader {
                 session,
@@ -442,9 +485,11 @@ impl Ensemble {
         service.on_logged(bytes, cx.tree, cx.out);
     }
 
-    /// Returns the confirmation round that a sync must wait for. Without zxids the sync is dropped:
-    /// an earlier write may have got no transaction, and the sync's response would be taken for
-    /// that write's.
+    /// Asks a quorum to confirm that this server still leads, and returns the round that a sync
+    /// must wait for.
+    ///
+    /// If the epoch has no zxid left, the sync is dropped: an earlier write may have got no
+    /// transaction, and the sync's response would be taken for that write's.
     fn confirm_leadership(&mut self, cx: &mut Step, service: &mut Service) -> Option<u64> {
         self.next_zxid(cx, service)?;
         self.drive(cx, service, Event::ConfirmLeadership);
@@ -462,7 +507,8 @@ impl Ensemble {
         }
     }
 
-    /// Every request gets a transaction or a SYNC, because the learner waits for one.
+    /// On the leader: orders a forwarded request. Every request gets a transaction or a SYNC, even
+    /// if it fails, because the learner waits for one.
     fn on_learner_request(
         &mut self,
         cx: &mut Step,
@@ -479,6 +525,7 @@ impl Ensemble {
         } = request;
         let sessions = service.clients.sessions_mut();
         sessions.touch_global(session, cx.now.monotonic);
+
         let op = match OpCode::from_number(op) {
             Some(OpCode::Sync) => {
                 let Some(round) = self.confirm_leadership(cx, service) else {
@@ -487,6 +534,7 @@ impl Ensemble {
                 service.flight.push_learner_sync(link, round);
                 return send_syncs(service.flight.released(), &mut service.flight, cx.out);
             }
+            // An observer master sends this in place of a write from a stale connection.
             Some(OpCode::Delete) if body == MOVED => {
                 return self.propose_refusal(cx, service, session, xid, ErrorCode::SessionMoved);
             }
@@ -505,11 +553,12 @@ impl Ensemble {
                 );
                 OpCode::CreateSession
             }
-            // Only the leader deletes containers (BG035), and a check outside a multi has no
+            // Only the leader deletes containers, and a check outside a multi has no
             // transaction (ZOOKEEPER-2623).
             Some(op) if op.is_write() && op != OpCode::DeleteContainer => op,
             _ => return self.propose_refusal(cx, service, session, xid, ErrorCode::Unimplemented),
         };
+
         let session_check = sessions.check_forwarded(session, link);
         let request = PrepRequest {
             xid,
@@ -523,11 +572,14 @@ impl Ensemble {
         {
             return self.propose_refusal(cx, service, session, xid, code);
         }
+
         self.propose(cx, service, Origin::Learner(link), &request);
     }
 
     // Packets
 
+    /// Handles an event from the peer connections. A packet goes to the first of these that takes
+    /// it: Oxkeeper's extensions, an observer master's relay, the request path, and Zab.
     pub(crate) fn on_peer(&mut self, cx: &mut Step, service: &mut Service, mut input: Event) {
         if !self.is_admitted(cx, service, &mut input) {
             return;
@@ -535,24 +587,29 @@ impl Ensemble {
         let Event::Packet { link, mut packet } = input else {
             return self.drive(cx, service, input);
         };
+
         disarm_imitation(&self.consensus, link, &mut packet);
         if self.on_extension(cx, service, link, &packet) {
             return;
         }
+
         let from_leader = self.zab().leader_link() == Some(link);
         if from_leader {
             self.failover.on_leader_packet(cx.now.monotonic);
-            if let Err(why) = self.decode_proposal(cx, service, &packet) {
-                return self.reject(cx, service, link, why);
+            if let Err(error) = self.decode_proposal(cx, service, &packet) {
+                return self.reject(cx, service, link, error.to_string());
             }
         }
+
         if self.zab().is_observer_master() && self.relay(cx, service, link, &packet) {
             return;
         }
+
         let clients = &mut service.clients;
         match packet {
             Packet::Ping { zxid, ref touched } => {
                 if !from_leader {
+                    // A learner's response lists the sessions that were active there.
                     let sessions = clients.sessions_mut();
                     touched
                         .iter()
@@ -560,13 +617,8 @@ impl Ensemble {
                         .for_each(|touch| sessions.touch_global(touch.session, cx.now.monotonic));
                 } else if self.is_synced() {
                     // Before UPTODATE, a ZooKeeper leader expects only acknowledgements.
-                    cx.out.send_packet(
-                        link,
-                        Packet::Ping {
-                            zxid,
-                            touched: Some(clients.take_touched(cx.tree, cx.now)),
-                        },
-                    );
+                    let touched = Some(clients.take_touched(cx.tree, cx.now));
+                    cx.out.send_packet(link, Packet::Ping { zxid, touched });
                     self.long_lease.request_renewal(cx, clients, link);
                 }
                 self.drive(cx, service, Event::Packet { link, packet });
@@ -574,6 +626,7 @@ impl Ensemble {
             Packet::Revalidate(Revalidate::Answer { session, valid }) if from_leader => {
                 clients.on_revalidated(cx, session, valid, &mut service.flight);
             }
+            // The response to a hold's barrier belongs to no client.
             Packet::Sync { .. } if from_leader && self.failover.on_sync() => {}
             Packet::Sync { .. } if from_leader => match clients.take_forwarded_sync() {
                 Some(request) => service.flight.push_answered_sync(request),
@@ -589,11 +642,8 @@ impl Ensemble {
                 self.on_revalidate(cx, service, link, session, Millis(timeout_ms.into()));
             }
             Packet::Request { .. } | Packet::Revalidate(_) | Packet::Sync { .. } => {
-                let why = format!(
-                    "{} from a peer that is in no position to send it",
-                    packet.name()
-                );
-                self.reject(cx, service, link, why);
+                let reason = format!("{} from a peer whose role does not allow it", packet.name());
+                self.reject(cx, service, link, reason);
             }
             packet => self.drive(cx, service, Event::Packet { link, packet }),
         }
@@ -608,43 +658,58 @@ impl Ensemble {
         link: LinkId,
         packet: &Packet,
     ) -> bool {
-        let version = match packet {
+        match packet {
             Packet::FollowerInfo { info, .. } | Packet::ObserverInfo { info, .. } => {
-                info.protocol_version
+                self.on_peer_handshake(cx, service, link, packet, info.protocol_version);
+                false
             }
             Packet::LeaderInfo {
                 protocol_version, ..
-            } => *protocol_version,
+            } => {
+                self.on_peer_handshake(cx, service, link, packet, *protocol_version);
+                false
+            }
             // A snapshot fires no watches and does not show which requests it contains.
             Packet::Snap { .. } if self.zab().leader_link() == Some(link) => {
                 self.disconnect(cx, service, DisconnectReason::Snapshot);
-                return false;
+                false
             }
             Packet::Request { request, .. }
                 if is_transfer_packet(packet)
                     && self.consensus.supports(link, TRANSFER | FAILOVER) =>
             {
-                if !Message::decode(request)
-                    .is_some_and(|message| self.on_message(cx, service, link, message))
-                {
-                    let why = format!(
+                let is_accepted = Message::decode(request)
+                    .is_some_and(|message| self.on_message(cx, service, link, message));
+                if !is_accepted {
+                    let reason = format!(
                         "malformed or unexpected leader transfer message of type {}",
                         request.xid.0
                     );
-                    self.reject(cx, service, link, why);
+                    self.reject(cx, service, link, reason);
                 }
                 self.transfer.wake(cx.now, &service.clients);
-                return true;
+                true
             }
             Packet::Request { request, .. } if service.space.accepts(link, packet) => {
-                if let Err(why) = service.space.on_report(link, request) {
-                    self.reject(cx, service, link, why);
+                if let Err(error) = service.space.on_report(link, request) {
+                    self.reject(cx, service, link, error.to_string());
                 }
                 self.review_space(cx, service);
-                return true;
+                true
             }
-            _ => return false,
-        };
+            _ => false,
+        }
+    }
+
+    /// Notes the capability flags in the `version` of a peer's first packet.
+    fn on_peer_handshake(
+        &mut self,
+        cx: &mut Step,
+        service: &mut Service,
+        link: LinkId,
+        packet: &Packet,
+        version: i32,
+    ) {
         self.consensus.on_handshake(link, version);
         self.long_lease
             .on_leader_info(cx.now.monotonic, &self.consensus, link);
@@ -652,7 +717,6 @@ impl Ensemble {
             self.begin_reporting(cx, service, link, *epoch);
         }
         service.space.on_handshake(self.zab(), link, version);
-        false
     }
 
     /// Decodes a proposed transaction before Zab logs it, so that an invalid one only costs the
@@ -662,28 +726,31 @@ impl Ensemble {
         cx: &mut Step,
         service: &mut Service,
         packet: &Packet,
-    ) -> Result<(), String> {
+    ) -> Result<(), InvalidProposal> {
         let (Packet::Proposal { zxid, txn }
         | Packet::Inform { zxid, txn }
         | Packet::InformAndActivate { zxid, txn, .. }) = packet
         else {
             return Ok(());
         };
-        let entry = TxnEntry::read(txn).map_err(|fault| {
-            format!(
-                "transaction {zxid} cannot be read ({fault}): if the leader is of a newer \
-                 release, upgrade this server; if not, its bytes are damaged"
-            )
+
+        let entry = TxnEntry::read(txn).map_err(|source| InvalidProposal::Unreadable {
+            zxid: *zxid,
+            source,
         })?;
         if entry.header.zxid != *zxid {
-            return Err(format!(
-                "expected transaction {zxid} in the proposal of it, got transaction {}",
-                entry.header.zxid
-            ));
+            return Err(InvalidProposal::WrongZxid {
+                expected: *zxid,
+                found: entry.header.zxid,
+            });
         }
+
         if let Txn::CreateSession { .. } = entry.txn {
             service.clients.note_session_id(entry.header.session);
         }
+
+        // An observer master replaces a stale write with one that fails. Under ZooKeeper it fails
+        // with the wrong error, which must not reach the observer's client.
         let misinformed = self
             .zab()
             .is_observer_master()
@@ -691,9 +758,9 @@ impl Ensemble {
             .flatten();
         self.proposals.push_back(entry);
         if let Some(observer) = misinformed {
-            let why = "it sent a write of a session that has moved, which this leader cannot \
-                       report; it will reconnect";
-            self.reject(cx, service, observer, why.into());
+            let reason = "it sent a write of a session that has moved, which this leader cannot \
+                          report; it will reconnect";
+            self.reject(cx, service, observer, reason.into());
         }
         Ok(())
     }
@@ -722,10 +789,10 @@ impl Ensemble {
     }
 
     /// Closes the link of a peer that has violated the protocol.
-    fn reject(&mut self, cx: &mut Step, service: &mut Service, link: LinkId, why: String) {
+    fn reject(&mut self, cx: &mut Step, service: &mut Service, link: LinkId, reason: String) {
         cx.out.peers.push(PeerOutput::CloseLink {
             link,
-            why: LinkEnd::Misbehaved(why),
+            why: LinkEnd::Misbehaved(reason),
         });
         self.drive(cx, service, Event::LinkClosed { link });
     }
@@ -767,21 +834,27 @@ impl Ensemble {
         effects: &mut Effects,
     ) {
         self.transfer.wake(now, &service.clients);
+
         if let Some(mut replacement) = self.replacement.take() {
             replacement.succeed(tree);
             *tree = *replacement;
             tree.sessions()
                 .iter()
                 .for_each(|(session, _)| service.clients.note_session_id(session));
+
             let last = tree.last_processed();
             service.flight = Flight::new(last);
             self.is_config_due = true;
+
             let cx = &mut Step::new(tree, now, effects);
+            // Held connections cannot continue if their clients have seen more than the new tree
+            // has.
             if !service.clients.truncate(last) {
                 self.disconnect(cx, service, DisconnectReason::Snapshot);
             }
             self.drive(cx, service, Event::StateReplaced { last });
         }
+
         if std::mem::take(&mut self.is_config_due) {
             let config = self.zab().ensemble();
             tree.write_config(&config.to_string(), config.version(), now.wall);
@@ -801,12 +874,15 @@ impl Ensemble {
         if service.flight.has_due() {
             return;
         }
+
         if std::mem::take(&mut self.is_drop_due) {
             tree.reduce_to_outline();
         }
+
         for link in std::mem::take(&mut self.freezes) {
             let image = tree.freeze();
             let zxid = tree.last_processed();
+
             // If the learner has left, the I/O layer discards both and reports the image as sent.
             effects.io.send_packet(link, Packet::Snap { zxid });
             effects.io.peers.push(PeerOutput::SendImage { link, image });

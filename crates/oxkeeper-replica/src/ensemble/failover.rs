@@ -4,6 +4,17 @@
 //! This module decides when a hold begins, whether it is still safe, and when it ends.
 //! `clients::suspension` keeps the requests and responses meanwhile. A planned transfer uses the
 //! same hold.
+//!
+//! A *hold* is the time in which the connections are open but not served. It passes through the
+//! [`Stage`]s in order, and starts again from the first if the next leader is lost too. Closing the
+//! connections is always safe, so every doubt ends the hold with a [`DisconnectReason`].
+//!
+//! # Moved sessions
+//!
+//! At its end, a hold replays the requests that have no response. That is wrong for a client that
+//! has meanwhile resumed its session elsewhere, and has seen that its write did not happen. Leaders
+//! therefore log a *move record* for each resumption, which makes this server close the old
+//! connection. A hold survives only if no move can be missing from the log.
 
 use crate::clients::Clients;
 use crate::consensus::Consensus;
@@ -35,6 +46,7 @@ const HOLD_BYTES_MAX: usize = 64 << 20;
 #[derive(Clone, Copy, Debug)]
 struct Position {
     epoch: Epoch,
+    /// The leader of that epoch, which may be this server.
     leader: Option<ServerId>,
     is_observer: bool,
 }
@@ -43,7 +55,7 @@ struct Position {
 struct Hold {
     since: Millis,
     deadline: Millis,
-    /// Where the unanswered requests were sent. The history or the old leader accounts for every
+    /// Where the outstanding requests were sent. The history or the old leader accounts for every
     /// move in that epoch.
     left: Position,
     stage: Stage,
@@ -51,7 +63,7 @@ struct Hold {
     members: Zxid,
     /// When to check that this server is not the only one to have lost the leader.
     check_at: Option<Millis>,
-    /// Its attempts to join that leader again.
+    /// How often this server has tried to join the lost leader again.
     rejoins: u32,
 }
 
@@ -59,40 +71,101 @@ impl Hold {
     /// Whether this server can neither replace its leader nor reach it, so that its clients are
     /// better off elsewhere.
     fn is_futile(&self, zab: &Zab) -> bool {
-        let (Some(former), report) = (self.left.leader, zab.report()) else {
+        let Some(former) = self.left.leader else {
             return false;
         };
-        match report.leader {
-            None => self.rejoins > 0 || zab.cannot_replace(former),
-            Some(leader) if leader != former || leader == report.me || report.epoch.is_some() => {
-                false
-            }
-            Some(_) => self.rejoins > 1 || zab.leader_link().is_none(),
+        let report = zab.report();
+
+        let Some(leader) = report.leader else {
+            // An election is running. If an earlier one led back to the former leader, the other
+            // voters still follow it.
+            return self.rejoins > 0 || zab.cannot_replace(former);
+        };
+
+        // A learner knows the epoch as soon as its leader has responded.
+        let is_waiting_for_former =
+            leader == former && leader != report.me && report.epoch.is_none();
+        let is_unreachable = self.rejoins > 1 || zab.leader_link().is_none();
+        is_waiting_for_former && is_unreachable
+    }
+
+    /// Checks that no session can have moved unnoticed since the hold began.
+    ///
+    /// Take a hold that began in epoch 5, and a new leader of epoch 7. If `logged_after` is 5 or
+    /// less, any leader of epoch 6 logged its moves, and this server has received them. If it is 6,
+    /// a session may have moved in epoch 6 without a record.
+    fn check_moves_are_known(
+        &self,
+        consensus: &Consensus,
+        joined: Position,
+        logged_after: Option<Epoch>,
+    ) -> Result<(), DisconnectReason> {
+        // A leader that logs no moves still remembers those of its own epoch. That suffices if no
+        // epoch lies in between, and it takes our list of connected sessions.
+        let is_next_epoch = joined.epoch.0 == self.left.epoch.0 + 1;
+        let takes_sessions = consensus
+            .zab()
+            .leader_link()
+            .is_none_or(|link| consensus.supports(link, TRANSFER));
+
+        match logged_after {
+            Some(after) if after <= self.left.epoch => Ok(()),
+            Some(_) => Err(DisconnectReason::Uncertain),
+            None if is_next_epoch && takes_sessions => Ok(()),
+            None => Err(DisconnectReason::Unsupported),
         }
+    }
+
+    /// Whether an observer master may still deliver the old requests to this leader, so that a
+    /// replay could execute them twice. A follower's old link is closed when its new one opens.
+    fn may_duplicate_requests(&self, joined: Position) -> bool {
+        joined.epoch == self.left.epoch && (joined.is_observer || self.left.is_observer)
+    }
+
+    /// Whether the membership has changed without a transaction, as when a leader completes a
+    /// change from its `.next` file. That fires no watch, and the request would be replayed.
+    fn has_missed_reconfiguration(&self, zab: &Zab, clients: &Clients, flight: &Flight) -> bool {
+        // A membership's version is the zxid of its transaction.
+        let members = zab.ensemble().version();
+        let is_in_flight = flight
+            .transactions()
+            .any(|proposed| proposed.prepared.entry.header.zxid == members);
+
+        members != self.members && !is_in_flight && !clients.has_deferred(members)
     }
 }
 
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Stage {
+    /// The server has no leader, or is still synchronising.
     Electing,
     /// A learner has synchronised, and has yet to apply what it received.
     Synced,
-    /// A learner waits for the response to its barrier.
+    /// A learner has claimed its sessions, and waits for the response to its *barrier*: a sync that
+    /// follows everything that the leader has proposed.
     Claimed,
-    /// The outcome of every unanswered request is committed, and is known once it is applied.
+    /// The outcome of every outstanding request is committed, and is known once it is applied.
     Settled,
+}
+
+/// A range of epochs whose established leaders all logged session moves.
+#[derive(Clone, Copy, Debug)]
+struct LoggedEpochs {
+    after: Epoch,
+    through: Epoch,
 }
 
 #[derive(Debug)]
 pub(crate) struct Failover {
+    /// `keepConnectionsOnLeaderLoss`
     is_enabled: bool,
     /// `None` while not synchronised.
     position: Option<Position>,
     /// Set if the current leader logs session moves. So did the leaders of all established epochs
     /// after this one.
     logged_after: Option<Epoch>,
-    /// The last `logged_after`, and the epoch of the leader to which it applied.
-    last_known: Option<(Epoch, Epoch)>,
+    /// From the last announcement. It outlasts a role, so that this server can repeat it as leader.
+    last_known: Option<LoggedEpochs>,
     /// The role is about to end in a transfer that has closed all stale connections and left no
     /// request in flight.
     is_drained: bool,
@@ -107,19 +180,16 @@ pub(crate) struct Failover {
 
 impl Failover {
     pub(crate) fn new(is_enabled: bool, settings: &ZabSettings) -> Failover {
-        let (position, logged_after, last_known, is_drained, awaits_barrier, heard_at, hold) =
-            Default::default();
-        let silence_max = Millis(settings.tick.0 * i64::from(settings.sync_limit));
         Failover {
             is_enabled,
-            position,
-            logged_after,
-            last_known,
-            is_drained,
-            awaits_barrier,
-            silence_max,
-            heard_at,
-            hold,
+            position: None,
+            logged_after: None,
+            last_known: None,
+            is_drained: false,
+            awaits_barrier: false,
+            silence_max: Millis(settings.tick.0 * i64::from(settings.sync_limit)),
+            heard_at: None,
+            hold: None,
         }
     }
 
@@ -142,35 +212,34 @@ impl Failover {
         self.is_drained = is_drained;
     }
 
-    /// Sees each role change before the clients do. An error means that the hold must end. None
-    /// lasts beyond `hold_limit`.
+    /// Sees each role change before the clients do. An error means that the hold must end. A hold
+    /// that begins now ends by `hold_limit`.
     pub(crate) fn on_role(
         &mut self,
         cx: &mut Step,
         consensus: &Consensus,
-        (options, clients, flight): (&Options, &mut Clients, &Flight),
-        role: RoleChange,
+        options: &Options,
+        clients: &mut Clients,
+        flight: &Flight,
         hold_limit: Millis,
     ) -> Result<(), DisconnectReason> {
+        let role = consensus.role();
         let report = consensus.zab().report();
+
         match (role, report.epoch) {
             (RoleChange::Looking, _) => {
                 self.on_leader_lost(cx, consensus, options, clients, flight, hold_limit)
             }
+            // This server is elected, and has yet to choose its epoch.
             (RoleChange::Preparing { epoch: None }, _) => {
-                // An established epoch is the currentEpoch of a quorum, so none is newer than a
-                // leader's own.
-                let known = self
-                    .last_known
-                    .filter(|(_, through)| *through >= report.current_epoch);
                 self.logged_after = self
                     .is_enabled
-                    .then(|| known.map_or(report.current_epoch, |(after, _)| after));
+                    .then(|| self.epoch_to_announce(report.current_epoch));
             }
             (RoleChange::Preparing { epoch: Some(epoch) }, _) => {
-                self.logged_after
-                    .into_iter()
-                    .for_each(|after| self.on_announcement(epoch, after));
+                if let Some(after) = self.logged_after {
+                    self.on_announcement(epoch, after);
+                }
             }
             (_, Some(epoch)) if consensus.is_synced() => {
                 let position = Position {
@@ -182,15 +251,31 @@ impl Failover {
                 return self.on_synced(consensus, position, options, clients, flight);
             }
             (RoleChange::Following { leader, .. } | RoleChange::Observing { leader, .. }, _) => {
-                self.hold
-                    .iter_mut()
-                    .for_each(|hold| hold.rejoins += u32::from(hold.left.leader == Some(leader)));
+                if let Some(hold) = &mut self.hold
+                    && hold.left.leader == Some(leader)
+                {
+                    hold.rejoins += 1;
+                }
             }
             _ => {}
         }
         Ok(())
     }
 
+    /// On an elected leader: the earliest epoch after which all leaders are known to log moves.
+    ///
+    /// An established epoch is the currentEpoch of a quorum, so none lies between this server's
+    /// `current_epoch` and the one that it is about to lead. It can therefore always name
+    /// `current_epoch`, or extend a known range that reaches that far.
+    fn epoch_to_announce(&self, current_epoch: Epoch) -> Epoch {
+        match self.last_known {
+            Some(known) if known.through >= current_epoch => known.after,
+            _ => current_epoch,
+        }
+    }
+
+    /// Begins a hold if this server was serving and may keep its connections. Otherwise
+    /// [`Clients::on_role`] closes them next.
     fn on_leader_lost(
         &mut self,
         cx: &mut Step,
@@ -206,63 +291,79 @@ impl Failover {
         let left = self.position.take();
         let heard_at = self.heard_at.take();
         let now = cx.now.monotonic;
+
         if let Some(hold) = &mut self.hold {
+            // The next leader is lost too. The hold keeps its original deadline.
             hold.stage = Stage::Electing;
             return;
         }
         let Some(left) = left else { return };
+
         // Like ZooKeeper, a server lets its clients go within `syncLimit` of losing the leader, or
         // of the leader losing its quorum.
         let limit = heard_at.map_or(hold_limit, |heard| hold_limit.min(heard + self.silence_max));
         let deadline = limit.min(now + hold_max(options));
-        let reason = match () {
-            () if !is_drained && !self.is_enabled => DisconnectReason::Disabled,
-            () if !is_drained && !are_moves_logged => DisconnectReason::Unsupported,
-            () if deadline <= now => DisconnectReason::Timeout,
-            () => {
-                // The voters follow the old leader until a transfer reaches them.
-                let check_at = (!is_drained).then_some(now + NOTICE_TIME);
-                let members = consensus.zab().ensemble().version();
-                self.hold = Some(Hold {
-                    since: now,
-                    deadline,
-                    left,
-                    stage: Stage::Electing,
-                    members,
-                    check_at,
-                    rejoins: 0,
-                });
-                clients.suspend(cx, flight.transactions());
-                return cx.signals.failover_events.push(FailoverEvent::Began);
-            }
+
+        // A drained transfer leaves no request to replay, so it needs no move records.
+        let refusal = if !is_drained && !self.is_enabled {
+            Some(DisconnectReason::Disabled)
+        } else if !is_drained && !are_moves_logged {
+            Some(DisconnectReason::Unsupported)
+        } else if deadline <= now {
+            Some(DisconnectReason::Timeout)
+        } else {
+            None
         };
-        cx.signals.failover_events.push(FailoverEvent::Closed {
-            held: Millis(0),
-            reason,
+        if let Some(reason) = refusal {
+            cx.signals.failover_events.push(FailoverEvent::Closed {
+                held: Millis(0),
+                reason,
+            });
+            return;
+        }
+
+        // The voters follow the old leader until a transfer reaches them, which would make the hold
+        // look futile.
+        let check_at = (!is_drained).then_some(now + NOTICE_TIME);
+        let members = consensus.zab().ensemble().version();
+        self.hold = Some(Hold {
+            since: now,
+            deadline,
+            left,
+            stage: Stage::Electing,
+            members,
+            check_at,
+            rejoins: 0,
         });
+        clients.suspend(cx, flight.transactions());
+        cx.signals.failover_events.push(FailoverEvent::Began);
     }
 
-    /// Precedes NEWLEADER, from a leader or an observer master.
+    /// On a leader or an observer master: tells a learner, just before NEWLEADER, since when moves
+    /// have been logged.
     pub(crate) fn announce(&self, consensus: &Consensus, link: LinkId, out: &mut Outputs) {
-        if let Some(after) = self
-            .logged_after
-            .filter(|_| consensus.supports(link, FAILOVER))
+        if let Some(after) = self.logged_after
+            && consensus.supports(link, FAILOVER)
         {
             Message::LogsMoves { after }.send(link, out);
         }
     }
 
-    /// A quorum has promised `epoch` to the current leader by now, so no other server can lead in
-    /// it.
+    /// Records that all leaders after the epoch `after` have logged moves, up to the current one. A
+    /// quorum has promised `epoch` to that leader by now, so no other server can lead in it.
     pub(crate) fn on_announcement(&mut self, epoch: Epoch, after: Epoch) {
         self.logged_after = Some(after);
-        self.last_known = Some((after, epoch));
+        self.last_known = Some(LoggedEpochs {
+            after,
+            through: epoch,
+        });
     }
 
+    /// Decides whether the held connections can continue in the role that this server has `joined`.
     fn on_synced(
         &mut self,
         consensus: &Consensus,
-        now: Position,
+        joined: Position,
         options: &Options,
         clients: &Clients,
         flight: &Flight,
@@ -270,31 +371,20 @@ impl Failover {
         let Some(hold) = &mut self.hold else {
             return Ok(());
         };
+
         let leader = consensus.zab().leader_link();
         if leader.is_none() && !options.leader_serves {
             return Err(DisconnectReason::NotServing);
         }
-        // A leader that logs no moves still remembers those of its own epoch.
-        let is_next = now.epoch.0 == hold.left.epoch.0 + 1;
-        let takes_sessions = leader.is_none_or(|link| consensus.supports(link, TRANSFER));
-        match self.logged_after {
-            Some(after) if after > hold.left.epoch => return Err(DisconnectReason::Uncertain),
-            None if !(is_next && takes_sessions) => return Err(DisconnectReason::Unsupported),
-            _ => {}
-        }
-        // An observer master may still deliver the old requests to this leader.
-        if now.epoch == hold.left.epoch && (now.is_observer || hold.left.is_observer) {
+
+        hold.check_moves_are_known(consensus, joined, self.logged_after)?;
+        if hold.may_duplicate_requests(joined)
+            || hold.has_missed_reconfiguration(consensus.zab(), clients, flight)
+        {
             return Err(DisconnectReason::Uncertain);
         }
-        // A leader can complete a change from its `.next` file. That fires no watch, and the
-        // request would be replayed.
-        let members = consensus.zab().ensemble().version();
-        let is_in_flight = flight
-            .transactions()
-            .any(|proposed| proposed.prepared.entry.header.zxid == members);
-        if members != hold.members && !is_in_flight && !clients.has_deferred(members) {
-            return Err(DisconnectReason::Uncertain);
-        }
+
+        // A new leader needs no barrier: what its own history lacks can never commit.
         hold.stage = if leader.is_none() {
             Stage::Settled
         } else {
@@ -306,7 +396,7 @@ impl Failover {
     /// Returns true if the leader's SYNC responds to the barrier rather than to a client.
     pub(crate) fn on_sync(&mut self) -> bool {
         let is_barrier = std::mem::take(&mut self.awaits_barrier);
-        if let Some(hold) = self.hold.as_mut().filter(|_| is_barrier) {
+        if is_barrier && let Some(hold) = &mut self.hold {
             hold.stage = Stage::Settled;
         }
         is_barrier
@@ -335,39 +425,52 @@ impl Failover {
                 .push(FailoverEvent::Kept { held, timed_out });
             return true;
         }
-        if let Some(hold) = self
-            .hold
-            .as_mut()
-            .filter(|hold| hold.stage == Stage::Synced)
+
+        if let Some(hold) = &mut self.hold
+            && hold.stage == Stage::Synced
         {
-            let upstream = consensus
-                .upstream()
-                .expect("a synchronised learner has a leader");
-            let list = if self.logged_after.is_some() {
-                Message::Claim
-            } else {
-                Message::Connected
-            };
-            // The last reports of activity may have been lost with the link. A new leader renews
-            // every session anyway.
-            let is_same_epoch = self
-                .position
-                .is_some_and(|now| now.epoch == hold.left.epoch);
-            if is_same_epoch && consensus.has_only_long_leases(upstream.link) {
-                for chunk in clients
-                    .sessions()
-                    .remaining(cx.now.monotonic)
-                    .chunks(SESSIONS_PER_MESSAGE)
-                {
-                    Message::Remaining(chunk.to_vec()).send(upstream.link, cx.out);
-                }
-            }
-            extension::send_sessions(list, clients, upstream.link, cx.out);
-            clients.send_barrier(upstream, cx.out);
             hold.stage = Stage::Claimed;
-            self.awaits_barrier = true;
+            let left = hold.left;
+            self.claim_sessions(cx, consensus, clients, left);
         }
         false
+    }
+
+    /// On a learner: lists the sessions that are still connected here, and then sends the barrier.
+    /// Once that returns, each write from before the hold has committed or never will.
+    fn claim_sessions(
+        &mut self,
+        cx: &mut Step,
+        consensus: &Consensus,
+        clients: &mut Clients,
+        left: Position,
+    ) {
+        let upstream = consensus
+            .upstream()
+            .expect("a synchronised learner has a leader");
+
+        // The last reports of activity may have been lost with the link. A new leader renews every
+        // session anyway.
+        let is_same_epoch = self
+            .position
+            .is_some_and(|joined| joined.epoch == left.epoch);
+        if is_same_epoch && consensus.has_only_long_leases(upstream.link) {
+            let remaining = clients.sessions().remaining(cx.now.monotonic);
+            for chunk in remaining.chunks(SESSIONS_PER_MESSAGE) {
+                Message::Remaining(chunk.to_vec()).send(upstream.link, cx.out);
+            }
+        }
+
+        // A leader that logs no moves takes the list as part of the transfer protocol.
+        let list = if self.logged_after.is_some() {
+            Message::Claim
+        } else {
+            Message::Connected
+        };
+        extension::send_sessions(list, clients, upstream.link, cx.out);
+
+        clients.send_barrier(upstream, cx.out);
+        self.awaits_barrier = true;
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Millis> {
@@ -377,7 +480,7 @@ impl Failover {
         })
     }
 
-    /// Checks the limits of the hold.
+    /// Returns an error if the hold has exceeded its time or memory limit, or is futile.
     pub(crate) fn check(
         &mut self,
         now: Millis,
@@ -387,13 +490,17 @@ impl Failover {
         let Some(hold) = &mut self.hold else {
             return Ok(());
         };
-        let is_futile =
-            hold.check_at.take_if(|at| now >= *at).is_some() && hold.is_futile(consensus.zab());
-        match () {
-            () if now >= hold.deadline || is_futile => Err(DisconnectReason::Timeout),
-            () if clients.suspended_bytes() > HOLD_BYTES_MAX => Err(DisconnectReason::Overflow),
-            () => Ok(()),
+
+        let is_check_due = hold.check_at.take_if(|at| now >= *at).is_some();
+        let is_futile = is_check_due && hold.is_futile(consensus.zab());
+        if now >= hold.deadline || is_futile {
+            return Err(DisconnectReason::Timeout);
         }
+
+        if clients.suspended_bytes() > HOLD_BYTES_MAX {
+            return Err(DisconnectReason::Overflow);
+        }
+        Ok(())
     }
 
     /// Ends the hold, if there is one, and closes its connections.
@@ -408,7 +515,9 @@ impl Failover {
             held: cx.now.monotonic - hold.since,
             reason,
         });
+
         clients.disconnect_all(cx.out);
+
         // The hold can time out between becoming the leader and the next apply. A leader must know
         // every session.
         if clients.is_primary() {

@@ -15,7 +15,8 @@ use oxkeeper_proto::extension::message::Message;
 use oxkeeper_zab::{Event as ZabEvent, LinkId};
 
 impl Ensemble {
-    /// Returns false if the peer is in no position to send the message.
+    /// Passes an extension message to failover, leases or transfer. Returns false if the peer's
+    /// role does not allow the message.
     pub(super) fn on_message(
         &mut self,
         cx: &mut Step,
@@ -26,22 +27,21 @@ impl Ensemble {
         let zab = self.consensus.zab();
         match (message, zab.leader_link()) {
             (Message::LogsMoves { after }, Some(leader)) if leader == link => {
+                // The announcement belongs between LEADERINFO and the end of synchronisation.
                 let Some(epoch) = zab.report().epoch.filter(|_| !self.is_synced()) else {
                     return false;
                 };
                 self.failover.on_announcement(epoch, after);
             }
+            // This server is an observer master.
             (Message::Claim(listed), Some(leader)) if zab.serves_observer(link) => {
                 service.clients.relay_claim(link, &listed);
                 Message::Claim(listed).send(leader, cx.out);
             }
             (Message::Claim(listed), None) if self.consensus.serves_learner(link) => {
-                service
-                    .clients
-                    .sessions_mut()
-                    .claim(link, &listed, cx.now.monotonic, |owner| {
-                        !zab.has_link(owner)
-                    });
+                let is_gone = |owner| !zab.has_link(owner);
+                let sessions = service.clients.sessions_mut();
+                sessions.claim(link, &listed, cx.now.monotonic, is_gone);
             }
             (Message::Lease(message), _) => {
                 self.on_session_lease_message(cx, service, link, message)
@@ -59,9 +59,9 @@ impl Ensemble {
                 else {
                     return false;
                 };
-                action
-                    .into_iter()
-                    .for_each(|action| self.perform(cx, service, action));
+                if let Some(action) = action {
+                    self.perform(cx, service, action);
+                }
             }
         }
         true
@@ -78,8 +78,9 @@ impl Ensemble {
         self.transfer.on_disconnect(cx, &mut service.clients);
     }
 
-    /// Runs under the write lock, so that the deferred watch events precede every read of the new
-    /// state.
+    /// Moves a hold on once all commits are applied, and serves the clients again if it is over.
+    /// This runs under the write lock, so that the deferred watch events precede every read of the
+    /// new state.
     pub(crate) fn advance_failover(
         &mut self,
         cx: &mut Step,
@@ -106,6 +107,7 @@ impl Ensemble {
         if !self.transfer.is_active(&service.clients) || input.is_out_of_band() {
             return Some(input);
         }
+
         self.transfer.wake(now, &service.clients);
         if self.is_from_non_learner(&input) {
             return Some(input);
@@ -114,8 +116,8 @@ impl Ensemble {
             .admit(now, self.consensus.zab(), &mut service.clients, input)
     }
 
-    /// Only a synchronised learner's packets are held, and they are dropped if it has left before
-    /// the replay.
+    /// Whether this is a packet of a peer that is not one of this server's synchronised learners.
+    /// Such a packet is never held, and a held one is dropped if its sender has left.
     pub(crate) fn is_from_non_learner(&self, input: &Event) -> bool {
         let &Event::Peer(ZabEvent::Packet { link, .. }) = input else {
             return false;
@@ -136,6 +138,7 @@ impl Ensemble {
             .request(now, &self.consensus, goal, command, out)
     }
 
+    /// Carries out a decision of the transfer's state machine.
     pub(super) fn perform(&mut self, cx: &mut Step, service: &mut Service, action: Action) {
         match action {
             Action::Switch { leader, is_drained } => {
@@ -165,11 +168,15 @@ impl Ensemble {
         let Some(candidates) = service.space.review(cx, &self.consensus) else {
             return;
         };
-        let consensus = &self.consensus;
-        candidates.into_iter().rev().any(|to| {
-            self.transfer
-                .begin(cx.now, consensus, TransferGoal::Server(to), None, cx.out)
-                .is_ok()
-        });
+
+        for target in candidates.into_iter().rev() {
+            let goal = TransferGoal::Server(target);
+            let started = self
+                .transfer
+                .begin(cx.now, &self.consensus, goal, None, cx.out);
+            if started.is_ok() {
+                break;
+            }
+        }
     }
 }

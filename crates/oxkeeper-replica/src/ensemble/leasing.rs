@@ -1,4 +1,8 @@
 //! Connects session leases to the roles, the quorum links and the lease connections.
+//!
+//! A learner sends *reports* of its sessions' activity, and the leader confirms each with a
+//! *grant*. Both use the quorum link, and also a *lease connection* to the election port if that
+//! link is slow. [`super::lease`] has the timeline of an outage.
 
 use super::Ensemble;
 use crate::ensemble::extension::SendMessage;
@@ -6,6 +10,7 @@ use crate::ensemble::lease::LeaseRole;
 use crate::ensemble::lease::grantor::{self, Grantor};
 use crate::ensemble::lease::reporter::{Reporter, Route};
 use crate::interface::lease_io::{LeaseEvent, ServerLease, eviction_time};
+use crate::interface::options::Options;
 use crate::interface::step::Step;
 use crate::service::Service;
 use crate::session::timing::{Timing, at_most};
@@ -33,21 +38,17 @@ impl Ensemble {
         let report = self.zab().report();
         let is_joining = self.zab().leader_link() == Some(link) && !self.is_synced();
 
-        if let Some(leader) = report
-            .leader
-            .filter(|_| is_joining && self.consensus.supports(link, SESSION_LEASES))
+        if let Some(leader) = report.leader
+            && is_joining
+            && self.consensus.supports(link, SESSION_LEASES)
         {
             let timing = Timing::new(service.settings.tick);
-            self.lease_role = LeaseRole::Reporter(Reporter::new(
-                cx,
-                timing,
-                report.me,
-                Route {
-                    leader,
-                    epoch,
-                    link,
-                },
-            ));
+            let route = Route {
+                leader,
+                epoch,
+                link,
+            };
+            self.lease_role = LeaseRole::Reporter(Reporter::new(cx, timing, report.me, route));
         }
     }
 
@@ -57,21 +58,19 @@ impl Ensemble {
         self.consensus.zab_mut().limit_suspicion_time(None);
         self.long_lease.on_role(cx, &self.consensus, clients);
 
-        match &mut self.lease_role {
-            _ if !self.consensus.is_synced() => self.lease_role = LeaseRole::None,
-            LeaseRole::Reporter(reporter) => {
-                reporter.on_synced(cx, clients, self.long_lease.is_in_use())
-            }
-            _ if self.consensus.is_leading() => {
-                clients.sessions_mut().unconfirmed = None;
-                let mut grantor = Grantor::new(cx.now.monotonic, service.settings.tick, clients);
-                grantor.on_timer(cx, &self.consensus, clients);
-                self.lease_role = LeaseRole::Grantor(grantor);
-            }
-            _ => {
-                clients.sessions_mut().unconfirmed = None;
-                clients.set_lease(cx, ServerLease::UNLIMITED);
-            }
+        if !self.consensus.is_synced() {
+            self.lease_role = LeaseRole::None;
+        } else if let LeaseRole::Reporter(reporter) = &mut self.lease_role {
+            reporter.on_synced(cx, clients, self.long_lease.is_in_use());
+        } else if self.consensus.is_leading() {
+            clients.sessions_mut().unconfirmed = None;
+            let mut grantor = Grantor::new(cx.now.monotonic, service.settings.tick, clients);
+            grantor.on_timer(cx, &self.consensus, clients);
+            self.lease_role = LeaseRole::Grantor(grantor);
+        } else {
+            // The leader grants no session leases.
+            clients.sessions_mut().unconfirmed = None;
+            clients.set_lease(cx, ServerLease::UNLIMITED);
         }
     }
 
@@ -100,6 +99,7 @@ impl Ensemble {
             }
             LeaseRole::Grantor(grantor) => grantor.on_timer(cx, &self.consensus, clients),
         }
+
         if self.is_unconfirmed(cx, service) {
             self.on_unconfirmed(cx, service);
         }
@@ -110,6 +110,8 @@ impl Ensemble {
         self.is_synced() && cx.now.monotonic >= service.clients.lease().base
     }
 
+    /// Runs once per reporting interval while the lease is not renewed. It sends away the clients
+    /// that cannot wait, and looks for a working leader.
     fn on_unconfirmed(&mut self, cx: &mut Step, service: &mut Service) {
         let Service {
             settings, clients, ..
@@ -124,8 +126,16 @@ impl Ensemble {
             return self.drive(cx, service, Event::LeaderLost);
         }
 
-        // The next leader must be there before the shortest session's client gives up. A server
-        // that would close its connections for the election waits until it has to close one anyway.
+        self.hasten_suspicion(cx, settings);
+        self.inquire_about_later_epoch(cx);
+    }
+
+    /// Limits how long Zab waits for a silent leader before it probes the other voters.
+    ///
+    /// The next leader must be there before the shortest session's client gives up. A server that
+    /// would close its connections for the election waits until it has to close one anyway. With a
+    /// session of 12 s and a grace period of 1 s, the limits are 4 s and 7 s.
+    fn hasten_suspicion(&mut self, cx: &Step, settings: &Options) {
         let shortest = cx
             .tree
             .sessions()
@@ -140,22 +150,25 @@ impl Ensemble {
         self.consensus
             .zab_mut()
             .limit_suspicion_time(Some(limit.max(SUSPICION_MIN)));
+    }
 
-        // After an outage, TCP's backoff hides a change of leader for up to as long again.
+    /// Asks the other voters, on lease connections, whether they serve in a later epoch. After an
+    /// outage, TCP's backoff hides a change of leader for up to as long again.
+    fn inquire_about_later_epoch(&self, cx: &mut Step) {
         let report = self.zab().report();
         let Some(epoch) = report.epoch else { return };
-        for &voter in report
-            .voters
-            .iter()
-            .filter(|voter| **voter != report.me && Some(**voter) != report.leader)
-        {
-            cx.signals
-                .leases
-                .requests
-                .insert(voter, vec![LeaseMessage::Inquiry(epoch)]);
+
+        for &voter in &report.voters {
+            if voter != report.me && Some(voter) != report.leader {
+                cx.signals
+                    .leases
+                    .requests
+                    .insert(voter, vec![LeaseMessage::Inquiry(epoch)]);
+            }
         }
     }
 
+    /// Handles an event from the I/O layer, which enforces leases and owns the lease connections.
     pub(crate) fn on_lease_event(
         &mut self,
         cx: &mut Step,
@@ -173,6 +186,7 @@ impl Ensemble {
                 connection,
                 messages,
             } => {
+                // Only the last message has a response. Any before it list activity.
                 let mut response = None;
                 for message in messages {
                     response = self.serve_lease_request(cx, service, message);
@@ -231,6 +245,7 @@ impl Ensemble {
         }
     }
 
+    /// On an observer master: passes a grant on to the observer whose report it confirms.
     fn relay_grant(&self, cx: &mut Step, grant: Grant) {
         for observer in self.zab().report().learners {
             if observer.server == grant.holder.server
@@ -241,6 +256,7 @@ impl Ensemble {
         }
     }
 
+    /// On a learner: applies a grant from either route. It also shows that the leader is alive.
     fn on_session_grant(&mut self, cx: &mut Step, service: &mut Service, grant: &Grant) {
         let LeaseRole::Reporter(reporter) = &mut self.lease_role else {
             return;
@@ -265,7 +281,7 @@ impl Ensemble {
         self.drive(cx, service, Event::LeaderResponded);
     }
 
-    /// Returns the response, if the message has one.
+    /// Handles another member's message from either route. Returns the response, if it has one.
     fn serve_lease_request(
         &mut self,
         cx: &mut Step,
@@ -298,7 +314,13 @@ impl Ensemble {
         None
     }
 
-    /// A leader that is still synchronising responds too, so that its followers learn its clock.
+    /// Returns the grant for a report. A leader that is still synchronising responds too, so that
+    /// its followers learn its clock.
+    ///
+    /// The grant confirms a time on the learner's clock before which no later leader was
+    /// established: when the report was sent, less the age of this leader's evidence of a quorum.
+    /// For a report sent at 9000 and evidence that is 160 ms old, or 170 ms with drift, that
+    /// is 8830.
     fn confirm_report(
         &mut self,
         cx: &mut Step,
@@ -307,10 +329,13 @@ impl Ensemble {
     ) -> Option<Grant> {
         let now = cx.now.monotonic;
         let own = self.zab().report();
-        if !matches!(own.standing, Standing::Leading(_)) || own.epoch != Some(report.epoch) {
+        let leads_that_epoch =
+            matches!(own.standing, Standing::Leading(_)) && own.epoch == Some(report.epoch);
+        if !leads_that_epoch {
             return None;
         }
 
+        // The report is itself evidence that its sender followed this leader.
         let Report { holder, number, .. } = *report;
         let followed_at = report.followed_at.min(now);
         self.drive(

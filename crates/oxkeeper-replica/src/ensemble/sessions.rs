@@ -1,7 +1,7 @@
 //! Connects session resumption and leases to the quorum packets.
 
 use super::Ensemble;
-use crate::clients::Handshake;
+use crate::clients::{Clients, Handshake};
 use crate::ensemble::extension::SendMessage;
 use crate::interface::output::CloseReason;
 use crate::interface::step::Step;
@@ -19,8 +19,11 @@ use std::collections::BTreeSet;
 /// How long a handshake waits for a commit before it gets its response ahead of it.
 const HANDSHAKE_WAIT: Millis = Millis(200);
 
+/// In place of a round of leadership confirmation, for a response that waits only for commits.
+pub(super) const NO_ROUND: u64 = 0;
+
 /// On the leader: a handshake that waits for the commit of `zxid` and for confirmation round
-/// `round`, unless that is 0.
+/// `round`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct WaitingHandshake {
     pub due: Millis,
@@ -30,8 +33,11 @@ pub(super) struct WaitingHandshake {
 }
 
 impl Ensemble {
-    /// Responses keep their order, because observer masters match them by it. Without zxids the
-    /// request is dropped.
+    /// On the leader: a client wants to resume its session on the learner at `link`, which becomes
+    /// the owner if the session is alive.
+    ///
+    /// Responses keep their order, because observer masters match them by it. If the epoch has no
+    /// zxid left, the leader steps down and the request is dropped.
     pub(super) fn on_revalidate(
         &mut self,
         cx: &mut Step,
@@ -49,12 +55,15 @@ impl Ensemble {
                 cx.now.monotonic,
             );
         }
+
         let response = Revalidate::Answer { session, valid };
         let round = if self.failover.logs_moves() && valid {
+            // The commit of the move record follows all earlier writes of the session.
             self.record_move(cx, service, session, Origin::Elsewhere)
-                .then_some(0)
+                .then_some(NO_ROUND)
         } else if self.failover.logs_moves() {
-            self.next_zxid(cx, service).map(|_| 0)
+            // A refusal logs nothing, but must not overtake the responses that wait.
+            self.next_zxid(cx, service).map(|_| NO_ROUND)
         } else if self.consensus.supports(link, LEASES) {
             // An observer does not know which of the session's writes are proposed, and a later
             // leader may have some.
@@ -64,8 +73,10 @@ impl Ensemble {
                 self.note_waiting_handshake(cx.now.monotonic, session, last, *round)
             })
         } else {
+            // A learner without leases gets its response at once, as from ZooKeeper.
             return cx.out.send_packet(link, Packet::Revalidate(response));
         };
+
         if let Some(round) = round {
             service.flight.push_revalidation(link, response, round);
             super::send_syncs(service.flight.released(), &mut service.flight, cx.out);
@@ -84,6 +95,7 @@ impl Ensemble {
             service.clients.on_disconnected(handshake.conn);
             return cx.out.close(handshake.conn, CloseReason::NotServing);
         };
+
         let round = Some(round).filter(|round| !service.flight.is_confirmed(*round));
         service.clients.establish_in_order(
             session,
@@ -109,11 +121,14 @@ impl Ensemble {
         });
     }
 
-    /// While the disks stall, resuming clients must neither time out nor lose their sessions.
+    /// Renews the sessions of handshakes that have waited for [`HANDSHAKE_WAIT`], and lets them
+    /// have their responses early. This repeats until the wait ends, so that resuming clients
+    /// neither time out nor lose their sessions while the disks stall.
     pub(super) fn respond_to_waiting_handshakes(&mut self, cx: &mut Step, service: &mut Service) {
         let now = cx.now.monotonic;
         let clients = &mut service.clients;
-        let mut done = BTreeSet::new();
+        let mut renewed = BTreeSet::new();
+
         while let Some(&WaitingHandshake {
             session,
             zxid,
@@ -125,11 +140,13 @@ impl Ensemble {
             let Some(live) = clients.sessions().open(session).copied() else {
                 continue;
             };
-            if (zxid <= service.flight.released() && service.flight.is_confirmed(round))
-                || !done.insert(session)
-            {
+
+            let is_complete =
+                zxid <= service.flight.released() && service.flight.is_confirmed(round);
+            if is_complete || !renewed.insert(session) {
                 continue;
             }
+
             clients.touch(session, cx.now);
             match live.speaker {
                 // The client would trust a response for longer than a later leader keeps its
@@ -144,6 +161,7 @@ impl Ensemble {
                 }
                 _ => clients.on_session_alive(session, usize::MAX, cx.out),
             }
+
             self.note_waiting_handshake(now, session, zxid, round);
         }
     }
@@ -156,8 +174,8 @@ impl Ensemble {
         }
     }
 
-    /// Handles the messages that [`LEASES`] announces. Returns false if the peer is in no position
-    /// to send this one.
+    /// Handles the messages that [`LEASES`] announces. Returns false if the peer's role does not
+    /// allow this one.
     pub(super) fn on_lease_message(
         &mut self,
         cx: &mut Step,
@@ -168,31 +186,12 @@ impl Ensemble {
         let zab = self.consensus.zab();
         let clients = &mut service.clients;
         let from_leader = zab.leader_link() == Some(link);
+
         match message {
             Message::Renew { sent, reported }
                 if self.consensus.serves_learner(link) || zab.serves_observer(link) =>
             {
-                if let Some(leader) = zab
-                    .leader_link()
-                    .filter(|_| !clients.long_leases().has_holder(link))
-                {
-                    self.long_lease.begin_renewing(cx, leader);
-                    let observer = zab
-                        .report()
-                        .learners
-                        .into_iter()
-                        .find(|observer| observer.link == link);
-                    observer
-                        .into_iter()
-                        .for_each(|observer| Message::Joined(observer.server).send(leader, cx.out));
-                }
-                self.long_lease.review(cx, &self.consensus, clients);
-                self.long_lease
-                    .grant(cx, clients, link, zab.learner_of(link), (sent, reported));
-                // Such a learner requests a long lease only for its observers.
-                if self.consensus.supports(link, SESSION_LEASES) {
-                    clients.long_leases_mut().on_observer_joined(link);
-                }
+                self.on_renew(cx, clients, link, sent, reported);
             }
             Message::Joined(observer) if self.consensus.serves_learner(link) => {
                 clients.long_leases_mut().on_observer_joined(link);
@@ -207,6 +206,7 @@ impl Ensemble {
                     .take_over(link, &listed, cx.now.monotonic);
             }
             Message::SessionAlive { .. } if from_leader && clients.relays_mixed_revalidations() => {
+                // The leader's count does not show which sender's handshakes it has ordered.
             }
             Message::SessionAlive { session, count } if from_leader => {
                 match clients.observer_of(session) {
@@ -226,5 +226,37 @@ impl Ensemble {
             _ => return !zab.has_link(link) && !zab.has_observer_link(link),
         }
         true
+    }
+
+    /// On a leader or an observer master: grants a long lease to the learner on `link`.
+    fn on_renew(
+        &mut self,
+        cx: &mut Step,
+        clients: &mut Clients,
+        link: LinkId,
+        sent: Millis,
+        reported: Millis,
+    ) {
+        let zab = self.consensus.zab();
+
+        // An observer master passes on its own long lease, so it must hold one from the leader.
+        if let Some(leader) = zab.leader_link()
+            && !clients.long_leases().has_holder(link)
+        {
+            self.long_lease.begin_renewing(cx, leader);
+            let observers = zab.report().learners;
+            if let Some(observer) = observers.iter().find(|observer| observer.link == link) {
+                Message::Joined(observer.server).send(leader, cx.out);
+            }
+        }
+
+        self.long_lease.review(cx, &self.consensus, clients);
+        self.long_lease
+            .grant(cx, clients, link, zab.learner_of(link), sent, reported);
+
+        // A learner with session leases requests a long lease only for its observers.
+        if self.consensus.supports(link, SESSION_LEASES) {
+            clients.long_leases_mut().on_observer_joined(link);
+        }
     }
 }

@@ -1,4 +1,7 @@
 //! The leader's side of session leases: its own lease, and how far session expiry may proceed.
+//!
+//! Both rest on *evidence of a quorum*: the latest time at which a quorum is known to have followed
+//! this leader. No later leader was established before that time.
 
 use crate::clients::Clients;
 use crate::consensus::Consensus;
@@ -25,7 +28,8 @@ pub(crate) struct Grantor {
     gap_max: Millis,
     /// After an outage, expiry waits until then for the reports of the other learners.
     paused_until: Option<Millis>,
-    /// See [`oxkeeper_proto::internal::lease::Grant::is_enforced`].
+    /// False while a member without leases, such as ZooKeeper, follows this leader. Grants pass it
+    /// on, and all servers then serve until `syncLimit`.
     pub is_enforced: bool,
 }
 
@@ -49,6 +53,7 @@ impl Grantor {
         self.next_review_at
     }
 
+    /// Runs once per reporting interval, whether or not reports arrive.
     pub(crate) fn on_timer(&mut self, cx: &mut Step, consensus: &Consensus, clients: &mut Clients) {
         let now = cx.now.monotonic;
         self.next_review_at = now + self.timing.interval;
@@ -59,7 +64,7 @@ impl Grantor {
             .report()
             .learners
             .into_iter()
-            .filter(|l| zab.ensemble().member(l.server).is_some());
+            .filter(|learner| zab.ensemble().member(learner.server).is_some());
         self.is_enforced = members.all(|member| consensus.supports(member.link, LEASES));
 
         if now >= self.next_prune_at {
@@ -69,28 +74,44 @@ impl Grantor {
         self.review(cx, consensus, clients);
     }
 
-    /// Applies the newest evidence of a quorum.
+    /// Renews the leader's own lease and lets expiry proceed, as far as the newest evidence allows.
     pub(crate) fn review(&mut self, cx: &mut Step, consensus: &Consensus, clients: &mut Clients) {
         let now = cx.now.monotonic;
         let Some(confirmed_at) = confirmed_at(consensus, now, None) else {
             return;
         };
-        let lease = ServerLease {
-            base: confirmed_at + self.timing.grace,
-        };
-        clients.set_lease(
-            cx,
-            if self.is_enforced {
-                lease
-            } else {
-                ServerLease::UNLIMITED
-            },
-        );
 
+        let lease = if self.is_enforced {
+            ServerLease {
+                base: confirmed_at + self.timing.grace,
+            }
+        } else {
+            ServerLease::UNLIMITED
+        };
+        clients.set_lease(cx, lease);
+
+        self.advance_expiry_horizon(now, consensus, clients);
+    }
+
+    /// Lets sessions expire that are due at most one grace period after the evidence. A leader
+    /// without a quorum thus expires nothing, because their clients may be active out of its sight.
+    ///
+    /// Say the grace period is 1 s, and the network fails from 10 s to 15 s. The horizon stays at
+    /// 11 s. The first follower to return may complete a quorum, while another has yet to report
+    /// five seconds of activity. So the horizon moves again only at 16 s.
+    fn advance_expiry_horizon(
+        &mut self,
+        now: Millis,
+        consensus: &Consensus,
+        clients: &mut Clients,
+    ) {
+        // Unlike for a lease, no follower is presumed to be current.
         let Some(led_at) = consensus.zab().led_at_presuming(now, |_, _| false) else {
             return;
         };
-        if led_at - self.led_at > self.gap_max {
+
+        let had_outage = led_at - self.led_at > self.gap_max;
+        if had_outage {
             self.paused_until.get_or_insert(now + self.timing.grace);
         }
         self.led_at = led_at.max(self.led_at);

@@ -4,6 +4,14 @@
 //! Release 0.1.2 has no other lease, so its members may serve for that long. They are granted what
 //! remains of their leader's or observer master's long lease, and [`crate::session::long_leases`]
 //! keeps their sessions meanwhile.
+//!
+//! The end of the lease has one of three sources:
+//!
+//! | Server | Its lease ends |
+//! |---|---|
+//! | The leader | One length after its evidence of a quorum |
+//! | A learner with session leases | One length after the time that its last grant confirms |
+//! | A learner whose leader or observer runs 0.1.2 | As the response to its `Renew` states |
 
 use crate::clients::Clients;
 use crate::consensus::Consensus;
@@ -19,6 +27,14 @@ use oxkeeper_types::limits::TOUCH_DELAY_MS_MAX;
 use oxkeeper_types::{Epoch, Millis, ServerId};
 use oxkeeper_zab::{LinkId, Standing, ZabSettings};
 use std::collections::{BTreeSet, VecDeque};
+
+/// A follower's synchronisation with a leader of release 0.1.2.
+#[derive(Clone, Copy, Debug)]
+struct Joining {
+    link: LinkId,
+    /// When LEADERINFO arrived.
+    since: Millis,
+}
 
 #[derive(Debug)]
 pub(crate) struct LongLease {
@@ -42,8 +58,7 @@ pub(crate) struct LongLease {
     next_renewal: Millis,
     /// On an observer: when the requests that have no grant yet were sent.
     pending: Option<VecDeque<Millis>>,
-    /// On a follower that is synchronising: its link, and when LEADERINFO arrived.
-    joining: Option<(LinkId, Millis)>,
+    joining: Option<Joining>,
     /// On a new leader: the members that may still hold a lease of an earlier one.
     absent: Option<BTreeSet<ServerId>>,
     /// The leader that last transferred its role, and its epoch.
@@ -98,30 +113,30 @@ impl LongLease {
         self.predecessor = report.leader.zip(report.epoch);
     }
 
-    /// The leader may need this follower for its own lease, however long the synchronisation takes.
+    /// On a follower that joins a leader of release 0.1.2: starts to send
+    /// [`Message::StillFollowing`]. That leader may need this follower for its own lease, however
+    /// long the synchronisation takes.
     pub(crate) fn on_leader_info(&mut self, now: Millis, consensus: &Consensus, link: LinkId) {
         let zab = consensus.zab();
         let is_voter = zab.leader_link() == Some(link)
             && matches!(zab.report().standing, Standing::Following(_));
         if is_voter && !consensus.is_synced() && consensus.has_only_long_leases(link) {
-            (self.joining, self.next_renewal) = (Some((link, now)), now + Millis(self.tick.0 / 2));
+            self.joining = Some(Joining { link, since: now });
+            self.next_renewal = now + Millis(self.tick.0 / 2);
         }
     }
 
     /// Sees each role change after the clients, and before the I/O layer does.
     pub(crate) fn on_role(&mut self, cx: &mut Step, consensus: &Consensus, clients: &mut Clients) {
-        let zab = consensus.zab();
-        let now = cx.now.monotonic;
-        (
-            self.end,
-            self.clock_offset,
-            self.absent,
-            self.pending,
-            self.joining,
-        ) = Default::default();
+        self.end = None;
+        self.clock_offset = None;
+        self.absent = None;
+        self.pending = None;
+        self.joining = None;
         self.inherited_end = None;
         self.is_renewing = false;
-        self.next_renewal = now;
+        self.next_renewal = cx.now.monotonic;
+
         if !consensus.is_synced() {
             return;
         }
@@ -129,22 +144,37 @@ impl LongLease {
         cx.signals.lease_end = Some(UNLIMITED);
         self.is_leading = consensus.is_leading();
         if self.is_leading {
-            self.inherited_end = Some(now + at_most(self.length));
-            self.absent = self
-                .members_settled_at
-                .is_none_or(|at| at <= now)
-                .then(|| self.other_members(consensus));
-            if self.is_in_use
-                || zab
-                    .report()
-                    .learners
-                    .iter()
-                    .any(|l| consensus.has_only_long_leases(l.link))
-            {
-                self.inherit(cx, clients);
-            }
-            return self.review(cx, consensus, clients);
+            self.start_as_leader(cx, consensus, clients);
+        } else {
+            self.start_as_learner(cx, consensus, clients);
         }
+    }
+
+    /// An earlier leader's leases last at most one length from now. They end sooner if every member
+    /// joins this leader.
+    fn start_as_leader(&mut self, cx: &mut Step, consensus: &Consensus, clients: &mut Clients) {
+        let now = cx.now.monotonic;
+        self.inherited_end = Some(now + at_most(self.length));
+
+        // A server that was just removed may hold a lease too, and will never join.
+        let are_members_settled = self.members_settled_at.is_none_or(|at| at <= now);
+        self.absent = are_members_settled.then(|| self.other_members(consensus));
+
+        let learners = consensus.zab().report().learners;
+        let has_old_learner = learners
+            .iter()
+            .any(|learner| consensus.has_only_long_leases(learner.link));
+        if self.is_in_use || has_old_learner {
+            self.inherit(cx, clients);
+        }
+
+        self.review(cx, consensus, clients);
+    }
+
+    /// Takes a provisional lease, unless the leader is one that grants none, such as ZooKeeper.
+    fn start_as_learner(&mut self, cx: &mut Step, consensus: &Consensus, clients: &mut Clients) {
+        let zab = consensus.zab();
+        let now = cx.now.monotonic;
 
         let Some(link) = zab
             .leader_link()
@@ -153,16 +183,18 @@ impl LongLease {
             self.is_in_use = false;
             return;
         };
+
         // The first grant replaces this. It precedes the response to any handshake or barrier.
         self.set_end(cx, clients, now + self.length);
         if consensus.has_only_long_leases(link) {
-            self.pending = matches!(zab.report().standing, Standing::Observing(_))
-                .then(|| VecDeque::from([now]));
+            let is_observer = matches!(zab.report().standing, Standing::Observing(_));
+            self.pending = is_observer.then(|| VecDeque::from([now]));
             self.begin_renewing(cx, link);
         }
     }
 
-    /// On a learner whose leader, or one of whose observers, runs release 0.1.2.
+    /// Starts to request long leases, on a learner whose leader, or one of whose observers, runs
+    /// release 0.1.2.
     pub(crate) fn begin_renewing(&mut self, cx: &mut Step, link: LinkId) {
         self.is_in_use = true;
         if !std::mem::replace(&mut self.is_renewing, true) {
@@ -174,7 +206,8 @@ impl LongLease {
         }
     }
 
-    /// On a new leader: a missing member may hold a long lease of an earlier one.
+    /// On a new leader: keeps all sessions while a missing member may hold a long lease of an
+    /// earlier leader. Only the first call in a role has an effect.
     fn inherit(&mut self, cx: &Step, clients: &mut Clients) {
         if let Some(end) = self
             .inherited_end
@@ -210,6 +243,8 @@ impl LongLease {
         }
     }
 
+    /// The members that may hold a lease of an earlier leader. The leader of the previous epoch
+    /// does not if it transferred its role.
     fn other_members(&self, consensus: &Consensus) -> BTreeSet<ServerId> {
         let zab = consensus.zab();
         let report = consensus.zab().report();
@@ -219,44 +254,62 @@ impl LongLease {
                 .epoch
                 .is_some_and(|ours| self.predecessor == Some((id, Epoch(ours.0 - 1))))
         };
+
         let members = memberships.flat_map(|membership| membership.members().keys().copied());
         members
             .filter(|id| *id != report.me && !has_transferred(*id))
             .collect()
     }
 
-    /// An observer has joined through a master, so the leader does not see it.
-    pub(crate) fn on_joined(&mut self, observer: ServerId) {
+    /// On a new leader: a member has left the earlier leaders. It may be an observer behind a
+    /// master, which Zab does not list.
+    pub(crate) fn on_joined(&mut self, member: ServerId) {
         if let Some(absent) = &mut self.absent {
-            absent.remove(&observer);
+            absent.remove(&member);
         }
     }
 
-    /// Runs on each tick, and before a lease is granted.
+    /// Brings the lease up to date. Runs on each tick, and before a lease is granted.
     pub(crate) fn review(&mut self, cx: &mut Step, consensus: &Consensus, clients: &mut Clients) {
         let zab = consensus.zab();
         let now = cx.now.monotonic;
-        if let Some((link, since)) = self.joining.filter(|_| now >= self.next_renewal) {
+
+        if let Some(Joining { link, since }) = self.joining
+            && now >= self.next_renewal
+        {
             self.next_renewal = now + Millis((self.tick.0 / 2).max(1));
             Message::StillFollowing(at_least(now - since)).send(link, cx.out);
         }
+
+        // Only a leader has evidence of its own. A learner sets the same end again, to notice when
+        // it has passed.
         if let Some(end) = zab.led_at().map(|at| at + self.length).or(self.end) {
             self.set_end(cx, clients, end);
         }
-        if let Some(absent) = &mut self.absent {
-            let learners = zab.report().learners;
-            absent.retain(|member| {
-                !learners
-                    .iter()
-                    .any(|learner| learner.synced && learner.server == *member)
-            });
-        }
-        if self.absent.take_if(|absent| absent.is_empty()).is_some() {
-            self.inherited_end = None;
-            clients.long_leases_mut().end_inherited(now);
-        }
+
+        self.review_absent_members(now, consensus, clients);
         if consensus.is_leading() {
             self.is_in_use = !clients.long_leases().is_empty();
+        }
+    }
+
+    /// On a new leader: stops waiting for earlier leases once every member has joined, because a
+    /// server gives up its lease with its role.
+    fn review_absent_members(&mut self, now: Millis, consensus: &Consensus, clients: &mut Clients) {
+        let Some(absent) = &mut self.absent else {
+            return;
+        };
+
+        for learner in consensus.zab().report().learners {
+            if learner.synced {
+                absent.remove(&learner.server);
+            }
+        }
+
+        if absent.is_empty() {
+            self.absent = None;
+            self.inherited_end = None;
+            clients.long_leases_mut().end_inherited(now);
         }
     }
 
@@ -271,9 +324,15 @@ impl LongLease {
         else {
             return false;
         };
-        now - first >= Millis(self.length.0 / 2) && last - first >= Millis(self.tick.0 / 2)
+
+        let is_grant_overdue = now - first >= Millis(self.length.0 / 2);
+        // Each later request was prompted by a PING.
+        let has_had_pings = last - first >= Millis(self.tick.0 / 2);
+        is_grant_overdue && has_had_pings
     }
 
+    /// Publishes the end of the lease to the I/O layer, and stops or resumes serving if the lease
+    /// has run out or returned.
     fn set_end(&mut self, cx: &mut Step, clients: &mut Clients, end: Millis) {
         let now = cx.now.monotonic;
         let end = if end <= now && self.is_lagging(now) {
@@ -284,6 +343,7 @@ impl LongLease {
         if self.end.replace(end) != Some(end) {
             cx.signals.lease_end = Some(end);
         }
+
         let has_long_lease = now < end;
         if has_long_lease != clients.has_long_lease() {
             clients.set_has_long_lease(cx, has_long_lease);
@@ -307,7 +367,11 @@ impl LongLease {
         if !self.is_renewing || now < self.next_renewal {
             return;
         }
+
         self.next_renewal = now + Millis(self.tick.0 / 8);
+
+        // All activity before this time has been reported, including that of our observers. The
+        // grantor needs it on its own clock.
         let reported = clients
             .long_leases()
             .reported()
@@ -315,9 +379,10 @@ impl LongLease {
         let reported = self.clock_offset.map_or(Millis(i64::MIN), |offset| {
             Millis(reported.0.saturating_add(offset.0))
         });
-        self.pending
-            .iter_mut()
-            .for_each(|pending| pending.push_back(now));
+
+        if let Some(pending) = &mut self.pending {
+            pending.push_back(now);
+        }
         Message::Renew {
             sent: now,
             reported,
@@ -326,22 +391,31 @@ impl LongLease {
     }
 
     /// On a leader or an observer master: responds to the learner's [`Message::Renew`].
+    ///
+    /// The learner gets what remains of this server's lease, counted from when it `sent` the
+    /// request. With 9 s left, a request sent at 100 s on the learner's clock is granted until
+    /// 109 s, however long either message takes. Its sessions are kept a little longer, in case its
+    /// clock is slow.
     pub(crate) fn grant(
         &mut self,
         cx: &mut Step,
         clients: &mut Clients,
         link: LinkId,
         server: Option<ServerId>,
-        (sent, reported): (Millis, Millis),
+        sent: Millis,
+        reported: Millis,
     ) {
-        let (Some(end), now) = (self.end, cx.now.monotonic) else {
+        let now = cx.now.monotonic;
+        let Some(end) = self.end else {
             return;
         };
+
         let drift = at_most(self.length) - self.length;
         self.inherit(cx, clients);
         clients
             .long_leases_mut()
             .renew(link, server, now, end + drift, reported);
+
         Message::Grant {
             end: Millis(sent.0.saturating_add((end - now).0)),
             sent: now,
@@ -357,13 +431,19 @@ impl LongLease {
         end: Millis,
         sent: Millis,
     ) {
-        let (Some(previous), now) = (self.end, cx.now.monotonic) else {
+        let now = cx.now.monotonic;
+        let Some(previous) = self.end else {
             return;
         };
-        // If the previous lease has ended, the grantor may have forgotten its sessions.
+
+        // If the previous lease has ended, the grantor may have forgotten its sessions. Setting
+        // that end again closes their connections before the new lease begins.
         self.set_end(cx, clients, previous);
         self.set_end(cx, clients, end.clamp(now, now + self.length));
-        self.pending.as_mut().and_then(VecDeque::pop_front);
+
+        if let Some(pending) = &mut self.pending {
+            pending.pop_front();
+        }
         self.clock_offset = Some(Millis(sent.0.saturating_sub(now.0)));
     }
 }

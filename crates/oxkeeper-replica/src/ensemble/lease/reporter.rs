@@ -1,4 +1,9 @@
 //! A learner's side of session leases: when it reports, by which route, and what a grant gives it.
+//!
+//! A *report* lists the sessions that were active here, and shows that this learner still follows
+//! the leader. The leader responds with a *grant*, which confirms a time on this server's clock.
+//! The server's lease runs from that time, not from the grant's arrival, so a delay cannot extend
+//! it.
 
 use crate::clients::Clients;
 use crate::ensemble::extension::SendMessage;
@@ -24,12 +29,28 @@ pub(crate) struct Route {
     pub link: LinkId,
 }
 
+/// A report whose grant has not returned on the quorum link.
+#[derive(Debug)]
+struct SentReport {
+    number: i64,
+    sent_at: Millis,
+}
+
+/// Relates the leader's clock to ours.
+#[derive(Clone, Copy, Debug)]
+struct GrantTimes {
+    /// On the leader's clock.
+    sent_at: Millis,
+    /// On this server's clock.
+    arrived_at: Millis,
+}
+
 #[derive(Debug)]
 pub(crate) struct Reporter {
     timing: Timing,
     id: HolderId,
     route: Route,
-    /// Before that, reports only show the leader that this follower is still there.
+    /// Until it is synchronised, reports only show the leader that this follower is still there.
     is_synced: bool,
     next_number: i64,
     /// Grants for earlier reports are outdated.
@@ -37,10 +58,9 @@ pub(crate) struct Reporter {
     next_report_at: Millis,
     /// A request waits for the next report.
     is_wanted: bool,
-    /// The number and send time of each report whose grant has not returned on the link.
-    on_link: VecDeque<(i64, Millis)>,
-    /// The leader's clock when it sent the last grant, and ours when that arrived.
-    last_grant: Option<(Millis, Millis)>,
+    /// Oldest first.
+    on_link: VecDeque<SentReport>,
+    last_grant: Option<GrantTimes>,
 }
 
 impl Reporter {
@@ -91,21 +111,23 @@ impl Reporter {
         self.is_wanted = true;
     }
 
-    /// Waiting requests share one report for each round trip.
+    /// When the next report is due. A waiting request makes it due at once, unless one is in
+    /// flight, so waiting requests share one report for each round trip.
     pub(crate) fn next_deadline(&self) -> Millis {
         if self.is_wanted && self.on_link.is_empty() {
+            // The time of the last report, which has passed.
             self.next_report_at - self.timing.interval
         } else {
             self.next_report_at
         }
     }
 
+    /// Sends the unconfirmed activity and a report. `knows_long_leases` warns the leader that a
+    /// member of release 0.1.2 may still be serving under an earlier one.
     pub(crate) fn report(&mut self, cx: &mut Step, clients: &mut Clients, knows_long_leases: bool) {
         let now = cx.now.monotonic;
         let number = self.next_number;
-        let followed_at = self
-            .last_grant
-            .map_or(LONG_AGO, |(sent, arrived)| sent + at_least(now - arrived));
+        let followed_at = self.leader_clock_at_least(now);
         let report = Report {
             holder: self.id,
             epoch: self.route.epoch,
@@ -121,29 +143,49 @@ impl Reporter {
         self.next_report_at = now + self.timing.interval;
         self.is_wanted = false;
 
+        // On the quorum link, reports and grants can queue behind proposals. A copy then takes the
+        // lease connection, which goes to the leader's election port.
         let is_link_slow = self
             .on_link
             .front()
-            .is_some_and(|(_, sent)| now >= *sent + self.timing.interval);
+            .is_some_and(|oldest| now >= oldest.sent_at + self.timing.interval);
         if is_link_slow {
             cx.signals
                 .leases
                 .requests
                 .insert(self.route.leader, messages.clone());
         }
+
         if self.on_link.len() < REPORTS_ON_LINK_MAX {
-            self.on_link.push_back((number, now));
+            self.on_link.push_back(SentReport {
+                number,
+                sent_at: now,
+            });
             self.send_on_link(cx, messages);
         }
     }
 
-    /// Spares the leader the assumption that this server went on serving after its last report.
+    /// A time that the leader's clock has certainly reached, and at which this learner therefore
+    /// still followed it, however long the report travels.
+    ///
+    /// If the last grant left at 5000 on the leader's clock and arrived 320 ms ago, this is 5300: a
+    /// sixteenth is deducted for drift, and the grant's own travel time counts as zero.
+    fn leader_clock_at_least(&self, now: Millis) -> Millis {
+        match self.last_grant {
+            Some(grant) => grant.sent_at + at_least(now - grant.arrived_at),
+            None => LONG_AGO,
+        }
+    }
+
+    /// On a clean stop: sends the last activity, so that the leader need not assume that this
+    /// server went on serving after its last report.
     pub(crate) fn release(self, cx: &mut Step, clients: &mut Clients) {
         let mut messages = self.list_activity(cx.now.monotonic, clients);
         messages.push(LeaseMessage::Release(self.id));
         self.send_on_link(cx, messages);
     }
 
+    /// The messages that list the unconfirmed activity for the next report.
     fn list_activity(&self, now: Millis, clients: &mut Clients) -> Vec<LeaseMessage> {
         let unconfirmed = clients
             .sessions_mut()
@@ -169,7 +211,7 @@ impl Reporter {
 
     /// The link has returned the grant for the report `number`.
     pub(crate) fn on_link_response(&mut self, number: i64) {
-        self.on_link.retain(|(waiting, _)| *waiting > number);
+        self.on_link.retain(|report| report.number > number);
     }
 
     /// Returns the confirmed time if the grant has renewed the lease.
@@ -180,31 +222,32 @@ impl Reporter {
         grant: &Grant,
     ) -> Option<Millis> {
         let now = cx.now.monotonic;
-        if grant.holder != self.id
-            || !(self.awaited_number..self.next_number).contains(&grant.number)
-        {
+
+        // With two routes, a grant can arrive twice or after a newer one.
+        let is_awaited = (self.awaited_number..self.next_number).contains(&grant.number);
+        if grant.holder != self.id || !is_awaited {
             return None;
         }
 
         self.awaited_number = grant.number + 1;
-        self.last_grant = Some((grant.sent_at, now));
+        self.last_grant = Some(GrantTimes {
+            sent_at: grant.sent_at,
+            arrived_at: now,
+        });
         if !self.is_synced {
             return None;
         }
 
         let confirmed_at = grant.confirmed_at.min(now);
-        let lease = ServerLease {
-            base: confirmed_at + self.timing.grace,
+        let lease = if grant.is_enforced {
+            ServerLease {
+                base: confirmed_at + self.timing.grace,
+            }
+        } else {
+            ServerLease::UNLIMITED
         };
         clients.confirm_activity(cx, grant.number, self.timing);
-        clients.set_lease(
-            cx,
-            if grant.is_enforced {
-                lease
-            } else {
-                ServerLease::UNLIMITED
-            },
-        );
+        clients.set_lease(cx, lease);
 
         Some(confirmed_at)
     }

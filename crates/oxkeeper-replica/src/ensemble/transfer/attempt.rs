@@ -30,11 +30,30 @@ pub(super) struct Attempt {
     deadline: Millis,
 }
 
+/// The phase whose end [`Attempt::decide`] considers.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Stage {
+    /// Writes continue while the learners respond and the target catches up.
+    Probe,
+    /// Writes are paused. `is_flight_empty` is true once the leader itself has none in flight.
+    Drain { is_flight_empty: bool },
+}
+
+/// The result of a phase that has succeeded.
+#[derive(Debug)]
+pub(super) struct Ready {
+    pub target: ServerId,
+    /// The learners that still take part.
+    pub links: Vec<LinkId>,
+}
+
+/// What one learner has reported in this attempt.
 #[derive(Debug, Default)]
 struct Progress {
     is_alive: bool,
     /// The zxid at which the learner last had nothing in flight.
     drained: Option<Zxid>,
+    /// The sessions that have a connection to the learner.
     sessions: BTreeSet<SessionId>,
 }
 
@@ -42,7 +61,8 @@ impl Attempt {
     /// Validates the goal and probes the learners that support transfers.
     pub(crate) fn start(
         number: i64,
-        (goal, requester): (TransferGoal, Option<LinkId>),
+        goal: TransferGoal,
+        requester: Option<LinkId>,
         deadline: Millis,
         consensus: &Consensus,
         out: &mut Outputs,
@@ -52,6 +72,7 @@ impl Attempt {
         } else {
             None
         };
+
         let zab = consensus.zab();
         let synced = zab
             .report()
@@ -71,15 +92,17 @@ impl Attempt {
             learners,
             deadline,
         };
+
         let (me, capable) = attempt.validate(zab)?;
-        if !capable.iter().any(|learner| attempt.can_lead(zab, learner))
-            || !attempt.has_quorum(zab, me, &capable)
-        {
+        // The synchronised learners would do, so any shortfall is of those that support transfers.
+        let has_candidate = capable.iter().any(|learner| attempt.can_lead(zab, learner));
+        if !has_candidate || !attempt.has_quorum(zab, me, &capable) {
             return Err(TransferError::Unsupported);
         }
-        capable
-            .iter()
-            .for_each(|learner| Message::Probe { attempt: number }.send(learner.link, out));
+
+        for learner in &capable {
+            Message::Probe { attempt: number }.send(learner.link, out);
+        }
         Ok(attempt)
     }
 
@@ -100,6 +123,8 @@ impl Attempt {
             .is_none_or(|progress| progress.drained.is_some())
     }
 
+    /// Whether the next leader would have a quorum of these learners and this server, which does
+    /// not count if it is stopping.
     fn has_quorum(&self, zab: &Zab, me: ServerId, learners: &[LearnerReport]) -> bool {
         let stays = |server| server == me && self.goal != TransferGoal::Shutdown;
         let follows = |server| {
@@ -113,29 +138,21 @@ impl Attempt {
 
     /// This server and the learners that take part, or the reason why the transfer cannot succeed.
     fn validate(&self, zab: &Zab) -> Result<(ServerId, Vec<LearnerReport>), TransferError> {
-        let require = |holds: bool, error| if holds { Ok(()) } else { Err(error) };
+        if zab.is_reconfiguring() {
+            return Err(TransferError::Reconfiguring);
+        }
+
         let report = zab.report();
         let mut learners = report.learners;
-        require(!zab.is_reconfiguring(), TransferError::Reconfiguring)?;
         if let Some(target) = self.target {
-            require(
-                zab.ensemble().member(target).is_some(),
-                TransferError::UnknownServer,
-            )?;
-            require(zab.quorum_rules().is_voter(target), TransferError::Observer)?;
-            require(zab.quorum_rules().counts(target), TransferError::ZeroWeight)?;
-            let learner = learners
-                .iter()
-                .find(|learner| learner.server == target)
-                .ok_or(TransferError::Down)?;
-            require(!learner.observer, TransferError::Observer)?;
-            require(learner.synced, TransferError::Lagging)?;
+            validate_target(zab, target, &learners)?;
         }
+
         learners.retain(|learner| learner.synced);
-        require(
-            self.has_quorum(zab, report.me, &learners),
-            TransferError::NoQuorum,
-        )?;
+        if !self.has_quorum(zab, report.me, &learners) {
+            return Err(TransferError::NoQuorum);
+        }
+
         learners.retain(|learner| self.learners.contains_key(&learner.link));
         Ok((report.me, learners))
     }
@@ -145,11 +162,10 @@ impl Attempt {
         is_wanted && !learner.observer && zab.quorum_rules().counts(learner.server)
     }
 
+    /// Records a learner's response to the probe, or the zxid at which it has `drained`.
     pub(crate) fn on_response(&mut self, link: LinkId, number: i64, drained: Option<Zxid>) {
-        if let Some(progress) = self
-            .learners
-            .get_mut(&link)
-            .filter(|_| self.number == number)
+        if number == self.number
+            && let Some(progress) = self.learners.get_mut(&link)
         {
             progress.is_alive = true;
             progress.drained = drained;
@@ -168,43 +184,62 @@ impl Attempt {
         &mut self,
         zab: &Zab,
         now: Millis,
-        is_draining: bool,
-        is_flight_empty: bool,
-    ) -> Result<Option<(ServerId, Vec<LinkId>)>, TransferError> {
-        let last = if is_draining {
-            zab.last_logged()
-        } else {
-            self.probed_at
+        stage: Stage,
+    ) -> Result<Option<Ready>, TransferError> {
+        // The log keeps growing during the probe, so the target only has to reach a fixed point.
+        let last = match stage {
+            Stage::Probe => self.probed_at,
+            Stage::Drain { .. } => zab.last_logged(),
         };
         let (me, learners) = self.validate(zab)?;
-        let (ready, late): (Vec<_>, Vec<_>) = learners.into_iter().partition(|learner| {
-            let progress = &self.learners[&learner.link];
-            if is_draining {
-                progress.drained.is_some_and(|applied| applied >= last)
-            } else {
-                progress.is_alive
-            }
-        });
-        let candidates = ready
-            .iter()
-            .filter(|l| self.can_lead(zab, l) && zab.has_acknowledged(l.link, last));
-        let is_drained = !is_draining || is_flight_empty;
-        // Rolling restarts usually begin with the highest ID, so that server is the least likely to
-        // stop next.
-        let target = match candidates.map(|learner| learner.server).max() {
-            Some(target) if is_drained && self.has_quorum(zab, me, &ready) => Ok(target),
+        let (ready, late): (Vec<_>, Vec<_>) = learners
+            .into_iter()
+            .partition(|learner| self.is_ready(learner.link, stage, last));
+
+        let is_leader_ready = match stage {
+            Stage::Probe => true,
+            Stage::Drain { is_flight_empty } => is_flight_empty,
+        };
+        let target = match self.choose_target(zab, &ready, last) {
+            Some(target) if is_leader_ready && self.has_quorum(zab, me, &ready) => Ok(target),
             Some(_) => Err(TransferError::NoQuorum),
             None => Err(TransferError::Lagging),
         };
-        if now < self.deadline && (target.is_err() || !late.is_empty()) {
+
+        let are_all_ready = target.is_ok() && late.is_empty();
+        if !are_all_ready && now < self.deadline {
             return Ok(None);
         }
+
+        // Late learners drop out, and find the new leader by election.
         let target = target?;
-        let ready: Vec<_> = ready.iter().map(|learner| learner.link).collect();
-        self.learners.retain(|link, _| ready.contains(link));
-        Ok(Some((target, ready)))
+        let links: Vec<_> = ready.iter().map(|learner| learner.link).collect();
+        self.learners.retain(|link, _| links.contains(link));
+        Ok(Some(Ready { target, links }))
     }
 
+    /// Whether the learner has completed the stage. One that drained at zxid 7 is no longer ready
+    /// once another learner's last write makes `last` 8. It reports again when it has applied that.
+    fn is_ready(&self, link: LinkId, stage: Stage, last: Zxid) -> bool {
+        let progress = &self.learners[&link];
+        match stage {
+            Stage::Probe => progress.is_alive,
+            Stage::Drain { .. } => progress.drained.is_some_and(|applied| applied >= last),
+        }
+    }
+
+    /// The highest ID among the candidates that have acknowledged `last`. Rolling restarts usually
+    /// begin with the highest ID, so that server is the least likely to stop next.
+    fn choose_target(&self, zab: &Zab, ready: &[LearnerReport], last: Zxid) -> Option<ServerId> {
+        ready
+            .iter()
+            .filter(|learner| self.can_lead(zab, learner))
+            .filter(|learner| zab.has_acknowledged(learner.link, last))
+            .map(|learner| learner.server)
+            .max()
+    }
+
+    /// Starts the drain, which fixes the target.
     pub(crate) fn pause(
         &mut self,
         target: ServerId,
@@ -212,21 +247,23 @@ impl Attempt {
         deadline: Millis,
         out: &mut Outputs,
     ) {
-        ready.iter().for_each(|link| {
+        for link in ready {
             Message::Pause {
                 attempt: self.number,
                 target,
             }
-            .send(*link, out)
-        });
+            .send(*link, out);
+        }
+
         self.target = Some(target);
         self.deadline = deadline;
     }
 
+    /// Cancels the drain on the learners.
     pub(crate) fn resume(&self, out: &mut Outputs) {
-        self.learners
-            .keys()
-            .for_each(|link| Message::Resume.send(*link, out));
+        for link in self.learners.keys() {
+            Message::Resume.send(*link, out);
+        }
     }
 
     /// Reports the failure to the learner that requested the transfer. Returns false if it was
@@ -239,8 +276,10 @@ impl Attempt {
         true
     }
 
-    /// Only this leader knows which connection owns each session, so all other connections are
-    /// closed before it leaves.
+    /// Tells the learners to follow `target`.
+    ///
+    /// A session that has moved may still have its old connection. Only this leader knows which one
+    /// is the owner, so it has all others closed first.
     pub(crate) fn order_switch(&self, target: ServerId, clients: &mut Clients, out: &mut Outputs) {
         let sessions = clients.sessions_mut();
         let is_elsewhere = |session: SessionId, here: Speaker| {
@@ -250,21 +289,47 @@ impl Attempt {
                 .and_then(|live| live.speaker)
                 .is_some_and(|owner| owner != here)
         };
+
         for (&link, progress) in &self.learners {
             let connected = progress.sessions.iter().copied();
             let moved: Vec<_> = connected
                 .filter(|session| is_elsewhere(*session, Speaker::Learner(link)))
                 .collect();
-            moved
-                .chunks(SESSIONS_PER_MESSAGE)
-                .for_each(|chunk| Message::Moved(chunk.to_vec()).send(link, out));
+            for chunk in moved.chunks(SESSIONS_PER_MESSAGE) {
+                Message::Moved(chunk.to_vec()).send(link, out);
+            }
             Message::Switch { target }.send(link, out);
         }
+
         let own = sessions.connected().into_iter();
         let moved: Vec<_> = own
             .filter(|c| is_elsewhere(c.session, Speaker::Conn(c.conn)))
             .map(|c| c.session)
             .collect();
         sessions.close_moved(&moved, out);
+    }
+}
+
+/// Checks that the membership allows `target` to lead, and that it is a synchronised follower.
+fn validate_target(
+    zab: &Zab,
+    target: ServerId,
+    learners: &[LearnerReport],
+) -> Result<(), TransferError> {
+    if zab.ensemble().member(target).is_none() {
+        return Err(TransferError::UnknownServer);
+    }
+    if !zab.quorum_rules().is_voter(target) {
+        return Err(TransferError::Observer);
+    }
+    if !zab.quorum_rules().counts(target) {
+        return Err(TransferError::ZeroWeight);
+    }
+
+    match learners.iter().find(|learner| learner.server == target) {
+        None => Err(TransferError::Down),
+        Some(learner) if learner.observer => Err(TransferError::Observer),
+        Some(learner) if !learner.synced => Err(TransferError::Lagging),
+        Some(_) => Ok(()),
     }
 }

@@ -11,6 +11,7 @@ use oxkeeper_proto::jute::Writer;
 use oxkeeper_tree::Tree;
 use oxkeeper_types::{Perms, ServerId};
 
+/// Checks that the client is still connected, and has every permission on the root node.
 pub(crate) fn authorise(
     tree: &Tree,
     options: &Options,
@@ -21,6 +22,7 @@ pub(crate) fn authorise(
         .sessions()
         .session_of(command.conn)
         .ok_or(TransferError::Interrupted)?;
+
     let grants = |permission| {
         tree.node("/")
             .is_some_and(|root| auth::allowed(options, Some(root.acl()), permission, &command.auth))
@@ -52,6 +54,7 @@ pub(crate) fn set_result(
     let result = result.map(drop);
     Writer::new(&mut body).string(&MoveLeader::result_text(result));
     command.body = body.into();
+
     let session = command.session;
     let auth = command.auth.clone();
     signals.finished_commands.push(FinishedCommand {

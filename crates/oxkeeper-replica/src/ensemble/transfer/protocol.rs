@@ -1,7 +1,19 @@
 //! One server's state machine for leader transfers. It only reads Zab's state; its owner performs
 //! the [`Action`]s.
+//!
+//! ```text
+//! Old leader                         Learner
+//! Probing    ------- Probe ------->  Idle
+//!            <------ Alive --------
+//! Draining   ------- Pause ------->  Paused
+//!            <- Connected, Drained -
+//! Switching  --- Moved, Switch --->  Switching
+//! ```
+//!
+//! Each server returns to `Idle` once it is synchronised in its new role. A leader that cancels the
+//! drain sends `Resume` instead of `Switch`.
 
-use super::attempt::Attempt;
+use super::attempt::{Attempt, Ready, Stage};
 use super::{TransferError, TransferEvent, TransferGoal, TransferResult, command};
 use crate::clients::Clients;
 use crate::consensus::Consensus;
@@ -26,10 +38,8 @@ const WAIT_MAX: Millis = Millis(10_000);
 #[derive(Debug)]
 pub(crate) enum Action {
     /// Join this leader without an election.
-    Switch {
-        leader: ServerId,
-        is_drained: bool,
-    },
+    Switch { leader: ServerId, is_drained: bool },
+    /// Elect a leader, unless the target has been reached by now.
     AbandonSwitch,
     /// Leave the ensemble for good.
     Retire,
@@ -38,7 +48,7 @@ pub(crate) enum Action {
     RelayHeld,
 }
 
-/// The sender was in no position to send the message.
+/// The sender's role or the current phase does not allow the message.
 pub(crate) struct Unexpected;
 
 #[derive(Debug, Default)]
@@ -103,6 +113,7 @@ impl Transfer {
         previous
     }
 
+    /// Whether inputs must pass through [`Transfer::admit`]. That includes a failover's hold.
     #[inline]
     pub(crate) fn is_active(&self, clients: &Clients) -> bool {
         !matches!(self.phase, Phase::Idle)
@@ -145,7 +156,9 @@ impl Transfer {
             clients.hold(input);
             return None;
         }
+
         match (input, &mut self.waiter) {
+            // A request must not overtake the command that waits on the same connection.
             (Event::Submit(request), Some(Waiter { requests, .. }))
                 if requests
                     .first()
@@ -172,9 +185,11 @@ impl Transfer {
             Phase::Idle => zab.is_observer_master() && clients.held().has_learner_packets(),
             Phase::Probing(_) | Phase::Switching { .. } => false,
         };
-        is_holding
-            && matches!(packet, Packet::Request { .. } | Packet::Revalidate(_))
-            && !is_transfer_packet(packet)
+
+        // Transfer messages travel as requests too, and must get through.
+        let is_for_client = matches!(packet, Packet::Request { .. } | Packet::Revalidate(_))
+            && !is_transfer_packet(packet);
+        is_holding && is_for_client
     }
 
     // Requests and results
@@ -189,12 +204,20 @@ impl Transfer {
         out: &mut Outputs,
     ) -> Option<TransferResult> {
         let zab = consensus.zab();
+        if self.waiter.is_some() || self.is_paused() {
+            return Some(Err(TransferError::InProgress));
+        }
+        if !consensus.is_synced() {
+            return Some(Err(TransferError::NoLeader));
+        }
+        if let TransferGoal::Server(target) = goal
+            && zab.report().leader == Some(target)
+        {
+            return Some(Ok(target));
+        }
+
+        // The leader runs the transfer, so a learner forwards the request.
         let started = match (goal, zab.leader_link()) {
-            _ if self.waiter.is_some() || self.is_paused() => Err(TransferError::InProgress),
-            _ if !consensus.is_synced() => Err(TransferError::NoLeader),
-            (TransferGoal::Server(target), _) if zab.report().leader == Some(target) => {
-                return Some(Ok(target));
-            }
             (_, None) => self.begin(now, consensus, goal, None, out),
             (TransferGoal::Server(target), Some(link)) if consensus.supports(link, TRANSFER) => {
                 Message::Request { target }.send(link, out);
@@ -203,19 +226,20 @@ impl Transfer {
             (TransferGoal::Server(_), Some(_)) => Err(TransferError::LeaderUnsupported),
             (TransferGoal::Shutdown, Some(_)) => Err(TransferError::Interrupted),
         };
-        if started.is_ok() {
-            let deadline = now.monotonic + WAIT_MAX;
-            let requests = command.into_iter().cloned().collect();
-            self.waiter = Some(Waiter {
-                goal,
-                deadline,
-                has_role_changed: false,
-                requests,
-            });
+        if let Err(error) = started {
+            return Some(Err(error));
         }
-        started.err().map(Err)
+
+        self.waiter = Some(Waiter {
+            goal,
+            deadline: now.monotonic + WAIT_MAX,
+            has_role_changed: false,
+            requests: command.into_iter().cloned().collect(),
+        });
+        None
     }
 
+    /// Delivers the result, if a request to this server waits for this goal.
     fn finish(
         &mut self,
         cx: &mut Step,
@@ -226,6 +250,7 @@ impl Transfer {
         let Some(mut waiter) = self.waiter.take_if(|waiter| waiter.goal == goal) else {
             return;
         };
+
         match (waiter.requests.first_mut(), goal) {
             (Some(request), TransferGoal::Server(target)) => {
                 command::set_result(request, target, result, cx.signals)
@@ -235,14 +260,17 @@ impl Transfer {
                 .transfer_events
                 .push(TransferEvent::Finished(result)),
         }
-        waiter
-            .requests
-            .into_iter()
-            .for_each(|request| clients.hold(Event::Submit(request)));
+
+        // The command and the requests after it are replayed in order, like any held input.
+        for request in waiter.requests {
+            clients.hold(Event::Submit(request));
+        }
     }
 
     // Ticks
 
+    /// Advances the current phase. The owner performs the action, and then calls
+    /// [`Transfer::end_tick`].
     pub(crate) fn on_tick(
         &mut self,
         cx: &mut Step,
@@ -280,6 +308,7 @@ impl Transfer {
         else {
             return;
         };
+
         let has_new_leader = has_role_changed && consensus.is_synced();
         if has_new_leader || cx.now.monotonic >= deadline {
             let leader = consensus.zab().report().leader;
@@ -291,6 +320,7 @@ impl Transfer {
 
     // Messages
 
+    /// Handles a learner's message on the leader, or the leader's on a learner.
     pub(crate) fn on_message(
         &mut self,
         cx: &mut Step,
@@ -303,10 +333,12 @@ impl Transfer {
         let zab = consensus.zab();
         let from_learner = consensus.serves_learner(link);
         let from_leader = zab.leader_link() == Some(link);
+
         // The link is closed already, or a new membership is about to end this role.
         if !zab.has_link(link) || (from_leader && !consensus.is_synced()) {
             return Ok(None);
         }
+
         let is_paused = from_leader && matches!(self.phase, Phase::Paused { .. });
         match message {
             Message::Request { target } if from_learner => {
@@ -361,6 +393,7 @@ impl Transfer {
 
     // The old leader
 
+    /// Starts the probe. `requester` is the learner that forwarded the request, if any.
     pub(crate) fn begin(
         &mut self,
         now: Now,
@@ -372,9 +405,10 @@ impl Transfer {
         if !matches!(self.phase, Phase::Idle) {
             return Err(TransferError::InProgress);
         }
+
         self.attempts += 1;
         let deadline = now.monotonic + self.phase_time;
-        let attempt = Attempt::start(self.attempts, (goal, requester), deadline, consensus, out)?;
+        let attempt = Attempt::start(self.attempts, goal, requester, deadline, consensus, out)?;
         self.phase = Phase::Probing(attempt);
         Ok(())
     }
@@ -398,9 +432,9 @@ impl Transfer {
             .sessions_mut()
             .claim(link, connected, now.monotonic, |_| false);
         if let Phase::Draining(attempt) = &mut self.phase {
-            connected
-                .iter()
-                .for_each(|(session, _)| attempt.on_connected(link, *session));
+            for &(session, _) in connected {
+                attempt.on_connected(link, session);
+            }
         }
     }
 
@@ -412,63 +446,113 @@ impl Transfer {
         clients: &mut Clients,
         flight: &Flight,
     ) -> Option<Action> {
-        let is_draining = self.is_paused();
-        let (Phase::Probing(attempt) | Phase::Draining(attempt)) = &mut self.phase else {
-            return None;
+        let is_flight_empty = flight.is_empty();
+        let (attempt, stage) = match &mut self.phase {
+            Phase::Probing(attempt) => (attempt, Stage::Probe),
+            Phase::Draining(attempt) => (attempt, Stage::Drain { is_flight_empty }),
+            _ => return None,
         };
-        let decision = match clients.held().is_overloaded() {
-            true => Err(TransferError::Overloaded),
-            false => attempt
-                .decide(zab, cx.now.monotonic, is_draining, flight.is_empty())
-                .transpose()?,
+
+        let decision = if clients.held().is_overloaded() {
+            Err(TransferError::Overloaded)
+        } else {
+            attempt.decide(zab, cx.now.monotonic, stage)
         };
-        let (Phase::Probing(mut attempt) | Phase::Draining(mut attempt)) =
+        // Without a decision, the phase continues.
+        let decision = decision.transpose()?;
+
+        let (Phase::Probing(attempt) | Phase::Draining(attempt)) =
             self.set_phase(Phase::Idle, clients)
         else {
             unreachable!("matched above")
         };
-        match decision {
-            Err(error) => {
-                if is_draining {
-                    attempt.resume(cx.out);
-                    self.resume(cx, clients, TransferEvent::Cancelled);
-                }
-                if !attempt.refuse(error, cx.out) {
-                    self.finish(cx, clients, attempt.goal(), Err(error));
-                }
+        match (decision, stage) {
+            (Err(error), _) => {
+                self.cancel(cx, clients, &attempt, stage, error);
+                None
             }
-            Ok((target, ready)) if !is_draining => {
-                attempt.pause(target, &ready, cx.now.monotonic + self.phase_time, cx.out);
-                self.set_phase(Phase::Draining(attempt), clients);
-                cx.signals
-                    .transfer_events
-                    .push(TransferEvent::Paused { target });
+            (Ok(ready), Stage::Probe) => {
+                self.begin_drain(cx, clients, attempt, ready);
+                None
             }
-            Ok((target, _)) => {
-                attempt.order_switch(target, clients, cx.out);
-                if attempt.goal() != TransferGoal::Shutdown {
-                    return Some(self.switch(cx, clients, flight, target));
-                }
-                self.finish(cx, clients, TransferGoal::Shutdown, Ok(target));
-                return Some(Action::Retire);
+            (Ok(ready), Stage::Drain { .. }) => {
+                Some(self.hand_over(cx, clients, flight, &attempt, ready.target))
             }
         }
-        None
+    }
+
+    /// Lets writes continue under this leader, and reports the error where the request came from.
+    fn cancel(
+        &mut self,
+        cx: &mut Step,
+        clients: &mut Clients,
+        attempt: &Attempt,
+        stage: Stage,
+        error: TransferError,
+    ) {
+        if let Stage::Drain { .. } = stage {
+            attempt.resume(cx.out);
+            self.resume(cx, clients, TransferEvent::Cancelled);
+        }
+
+        let was_forwarded = attempt.refuse(error, cx.out);
+        if !was_forwarded {
+            self.finish(cx, clients, attempt.goal(), Err(error));
+        }
+    }
+
+    /// Pauses writes here and on the learners that have responded to the probe.
+    fn begin_drain(
+        &mut self,
+        cx: &mut Step,
+        clients: &mut Clients,
+        mut attempt: Attempt,
+        ready: Ready,
+    ) {
+        let Ready { target, links } = ready;
+        attempt.pause(target, &links, cx.now.monotonic + self.phase_time, cx.out);
+        self.set_phase(Phase::Draining(attempt), clients);
+        cx.signals
+            .transfer_events
+            .push(TransferEvent::Paused { target });
+    }
+
+    /// Sends the learners to `target`. This server follows it too, unless it is stopping.
+    fn hand_over(
+        &mut self,
+        cx: &mut Step,
+        clients: &mut Clients,
+        flight: &Flight,
+        attempt: &Attempt,
+        target: ServerId,
+    ) -> Action {
+        attempt.order_switch(target, clients, cx.out);
+
+        if attempt.goal() == TransferGoal::Shutdown {
+            self.finish(cx, clients, TransferGoal::Shutdown, Ok(target));
+            Action::Retire
+        } else {
+            self.switch(cx, clients, flight, target)
+        }
     }
 
     // Every participant
 
-    /// Repeats the report whenever other learners' last writes have moved the zxid.
+    /// On a paused learner: tells the leader once nothing is in flight here. It repeats the report
+    /// whenever other learners' last writes have moved the zxid.
     fn report_drained(&mut self, cx: &mut Step, zab: &Zab, clients: &Clients, flight: &Flight) {
         let Phase::Paused { attempt, reported } = &mut self.phase else {
             return;
         };
+
         let applied = cx.tree.last_processed();
         if !is_drained(clients, flight) || *reported == Some(applied) {
             return;
         }
+
         let link = zab.leader_link().expect("losing the leader ends the pause");
-        if reported.replace(applied).is_none() {
+        let is_first_report = reported.replace(applied).is_none();
+        if is_first_report {
             send_sessions(Message::Connected, clients, link, cx.out);
         }
         Message::Drained {
@@ -478,6 +562,7 @@ impl Transfer {
         .send(link, cx.out);
     }
 
+    /// Leaves the current role for one under `leader`, which gets one phase's time to respond.
     fn switch(
         &mut self,
         cx: &mut Step,
@@ -502,6 +587,7 @@ impl Transfer {
 
     /// Sees each role change after `failover` has decided whether the connections stay open.
     pub(crate) fn on_role(&mut self, cx: &mut Step, consensus: &Consensus, clients: &mut Clients) {
+        // A stopping leader that is still waiting has no leadership left to transfer.
         self.finish(
             cx,
             clients,
@@ -511,8 +597,10 @@ impl Transfer {
         if let Some(waiter) = &mut self.waiter {
             waiter.has_role_changed = true;
         }
+
         match self.phase {
             Phase::Idle | Phase::Probing(_) => self.phase = Phase::Idle,
+            // The role has ended before the switch, so this is now an ordinary failover.
             Phase::Draining(_) | Phase::Paused { .. } => {
                 self.phase = Phase::Switching {
                     abandon_at: None,
@@ -524,6 +612,7 @@ impl Transfer {
             }
             Phase::Switching { .. } => {}
         }
+
         if !clients.is_suspended() {
             self.on_disconnect(cx, clients);
         }
