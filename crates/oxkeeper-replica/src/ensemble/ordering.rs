@@ -1,0 +1,219 @@
+//! On the leader: puts the requests of its clients and learners in order. A write becomes a
+//! proposal, and a sync waits until a quorum has confirmed the leadership.
+
+use super::sessions::NO_ROUND;
+use super::{Ensemble, send_syncs};
+use crate::clients::MOVED;
+use crate::interface::output::CloseReason;
+use crate::interface::step::Step;
+use crate::pipeline::flight::{ClientSync, MOVE_XID, Origin, Proposed};
+use crate::pipeline::prep::{PrepRequest, Prepared};
+use crate::service::Service;
+use crate::session::Speaker;
+use oxkeeper_proto::quorum::Forwarded;
+use oxkeeper_proto::txn::TxnHeader;
+use oxkeeper_types::persist::TxnBytes;
+use oxkeeper_types::{ErrorCode, Id, Millis, OpCode, SessionId, Xid, Zxid};
+use oxkeeper_zab::{Event, LinkId};
+
+impl Ensemble {
+    /// `None` once the epoch's counter is exhausted. The leader then steps down, and clients retry
+    /// under the next one.
+    pub(super) fn next_zxid(&mut self, cx: &mut Step, service: &mut Service) -> Option<Zxid> {
+        let zxid = self.zab().next_zxid();
+        if zxid.is_none() {
+            self.drive(cx, service, Event::Tick);
+        }
+        zxid
+    }
+
+    /// On the leader: turns a write into the next transaction, and broadcasts it.
+    pub(crate) fn propose(
+        &mut self,
+        cx: &mut Step,
+        service: &mut Service,
+        origin: Origin,
+        request: &PrepRequest<'_>,
+    ) {
+        let Some(zxid) = self.next_zxid(cx, service) else {
+            // A hold replays requests, but finds a new session's handshake only by its transaction.
+            if let Origin::Handshake { conn, .. } = origin {
+                service.clients.on_disconnected(conn);
+                cx.out.close(conn, CloseReason::NotServing);
+            }
+            return;
+        };
+
+        let txn = service.prepare(cx, Some(self.zab()), zxid, origin, request);
+        self.broadcast(cx, service, zxid, txn);
+    }
+
+    /// Proposes an error transaction in place of a learner's request.
+    fn propose_refusal(
+        &mut self,
+        cx: &mut Step,
+        service: &mut Service,
+        session: SessionId,
+        xid: Xid,
+        code: ErrorCode,
+    ) {
+        self.propose_error(cx, service, Origin::Elsewhere, session, xid, code);
+    }
+
+    /// Logs that the session has a new connection, so that every later leader's history shows which
+    /// ones are stale. Returns false if the epoch has no zxid left.
+    pub(crate) fn record_move(
+        &mut self,
+        cx: &mut Step,
+        service: &mut Service,
+        session: SessionId,
+        origin: Origin,
+    ) -> bool {
+        let is_logged = self.propose_error(
+            cx,
+            service,
+            origin,
+            session,
+            MOVE_XID,
+            ErrorCode::SessionMoved,
+        );
+        if is_logged {
+            self.note_waiting_handshake(
+                cx.now.monotonic,
+                session,
+                service.flight.last_prepared(),
+                NO_ROUND,
+            );
+        }
+        is_logged
+    }
+
+    /// Proposes a transaction that changes nothing. Returns false if the epoch has no zxid left.
+    fn propose_error(
+        &mut self,
+        cx: &mut Step,
+        service: &mut Service,
+        origin: Origin,
+        session: SessionId,
+        xid: Xid,
+        code: ErrorCode,
+    ) -> bool {
+        let Some(zxid) = self.next_zxid(cx, service) else {
+            return false;
+        };
+
+        let prepared = Prepared::refusal(
+            TxnHeader {
+                session,
+                cxid: xid.0,
+                zxid,
+                time: cx.now.wall.0,
+            },
+            code,
+        );
+        let txn = service.enqueue(Proposed { prepared, origin });
+        self.broadcast(cx, service, zxid, txn);
+        true
+    }
+
+    fn broadcast(&mut self, cx: &mut Step, service: &mut Service, zxid: Zxid, txn: TxnBytes) {
+        let bytes = txn.len();
+        self.drive(cx, service, Event::Propose { zxid, txn });
+        service.on_logged(bytes, cx.tree, cx.out);
+    }
+
+    /// Asks a quorum to confirm that this server still leads, and returns the round that a sync
+    /// must wait for.
+    ///
+    /// If the epoch has no zxid left, the sync is dropped: an earlier write may have got no
+    /// transaction, and the sync's response would be taken for that write's.
+    pub(super) fn confirm_leadership(
+        &mut self,
+        cx: &mut Step,
+        service: &mut Service,
+    ) -> Option<u64> {
+        self.next_zxid(cx, service)?;
+        self.drive(cx, service, Event::ConfirmLeadership);
+        Some(self.zab().confirm_number())
+    }
+
+    pub(crate) fn on_client_sync(
+        &mut self,
+        cx: &mut Step,
+        service: &mut Service,
+        sync: ClientSync,
+    ) {
+        if let Some(round) = self.confirm_leadership(cx, service) {
+            service.flight.push_sync(sync, round);
+        }
+    }
+
+    /// On the leader: orders a forwarded request. Every request gets a transaction or a SYNC, even
+    /// if it fails, because the learner waits for one.
+    pub(super) fn on_learner_request(
+        &mut self,
+        cx: &mut Step,
+        service: &mut Service,
+        link: LinkId,
+        request: Forwarded,
+        auth: &[Id],
+    ) {
+        let Forwarded {
+            session,
+            xid,
+            op,
+            ref body,
+        } = request;
+        let sessions = service.clients.sessions_mut();
+        sessions.touch_global(session, cx.now.monotonic);
+
+        let op = match OpCode::from_number(op) {
+            Some(OpCode::Sync) => {
+                let Some(round) = self.confirm_leadership(cx, service) else {
+                    return;
+                };
+                service.flight.push_learner_sync(link, round);
+                return send_syncs(service.flight.released(), &mut service.flight, cx.out);
+            }
+            // An observer master sends this in place of a write from a stale connection.
+            Some(OpCode::Delete) if body == MOVED => {
+                return self.propose_refusal(cx, service, session, xid, ErrorCode::SessionMoved);
+            }
+            Some(OpCode::CreateSession) => {
+                // The learner has clamped the timeout.
+                let timeout = Millis(
+                    body.first_chunk()
+                        .map_or(0, |ms| i32::from_be_bytes(*ms))
+                        .into(),
+                );
+                sessions.assign(
+                    session,
+                    timeout,
+                    Some(Speaker::Learner(link)),
+                    cx.now.monotonic,
+                );
+                OpCode::CreateSession
+            }
+            // Only the leader deletes containers, and a check outside a multi has no
+            // transaction (ZOOKEEPER-2623).
+            Some(op) if op.is_write() && op != OpCode::DeleteContainer => op,
+            _ => return self.propose_refusal(cx, service, session, xid, ErrorCode::Unimplemented),
+        };
+
+        let session_check = sessions.check_forwarded(session, link);
+        let request = PrepRequest {
+            xid,
+            auth,
+            session_check,
+            ..PrepRequest::own(session, op, body)
+        };
+        if session_check.is_ok()
+            && service.is_short()
+            && let Some(code) = service.refusal_of_forwarded(cx, &request)
+        {
+            return self.propose_refusal(cx, service, session, xid, code);
+        }
+
+        self.propose(cx, service, Origin::Learner(link), &request);
+    }
+}
