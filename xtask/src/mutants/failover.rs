@@ -29,8 +29,8 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         like: "",
         edits: &[(
             "replica/src/clients/suspension.rs",
-            "self.sessions.take_unanswered()",
-            "self.sessions.take_unanswered().into_iter().skip(1).collect::<Vec<_>>()",
+            "self.sessions.take_outstanding()",
+            "self.sessions.take_outstanding().into_iter().skip(1).collect::<Vec<_>>()",
         )],
     },
     Mutant {
@@ -89,7 +89,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         like: "",
         edits: &[(
             "replica/src/clients/suspension.rs",
-            "(now + Millis(«timeout.0 / TIMEOUT_DIVISOR»)",
+            "at: now + Millis(«timeout.0 / TIMEOUT_DIVISOR»)",
             "600_000",
         )],
     },
@@ -100,7 +100,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         like: "",
         edits: &[(
             "replica/src/ensemble/failover.rs",
-            "members != hold.members",
+            "members != self.members",
             "false",
         )],
     },

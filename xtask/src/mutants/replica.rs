@@ -114,7 +114,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         like: "seed 439",
         edits: &[(
             "replica/src/clients/handshake.rs",
-            "self.sessions.supersede(session, handshake.conn, cx.out);",
+            "self.sessions.supersede(session, handshake.conn, out);",
             "",
         )],
     },
@@ -161,7 +161,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         like: "",
         edits: &[
             (
-                "replica/src/ensemble.rs",
+                "replica/src/ensemble/packets.rs",
                 "sessions.touch_global(touch.session, cx.now.monotonic)",
                 "()",
             ),

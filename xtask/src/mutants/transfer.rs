@@ -35,7 +35,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
             ),
             (
                 "replica/src/ensemble/transfer/attempt.rs",
-                "!is_draining || is_flight_empty",
+                "Stage::Drain { is_flight_empty } => «is_flight_empty»",
                 "true",
             ),
         ],
