@@ -7,8 +7,8 @@
 use super::ledger::{checkpoints_of, position_of};
 use super::verdict::Servers;
 use oxkeeper_tree::Tree;
-use oxkeeper_types::history::MemberStatus;
 use oxkeeper_types::history::audit::{Audit, Digests, agrees, audit};
+use oxkeeper_types::history::{MemberStatus, Position};
 use oxkeeper_types::{Epoch, Millis, ServerId};
 use std::collections::BTreeMap;
 
@@ -42,23 +42,96 @@ pub(super) struct Panel<'a> {
     pub has_snapshot: bool,
 }
 
+/// An audit that is waiting for the voters' statuses.
+#[derive(Debug)]
+struct Round {
+    began: Millis,
+    /// The voters that have sent a status since then.
+    reported: Servers,
+}
+
+impl Round {
+    /// Whether clients have been refused for long enough.
+    fn is_late(&self, now: Millis) -> bool {
+        now - self.began > WITHHOLD_MAX
+    }
+
+    /// Whether the audit goes on without this voter, because no comparable digest is expected from
+    /// it.
+    fn skips(&self, now: Millis, id: ServerId, status: &MemberStatus, digests: &Digests) -> bool {
+        let is_overdue = now - self.began > RESPONSE_MAX && !self.reported.contains(&id);
+        if is_overdue && digests.leader != Some(id) {
+            return true;
+        }
+
+        let has_no_data = status.is_empty && status.position.zxid.counter() == 0;
+        if status.is_degraded || has_no_data {
+            return true;
+        }
+
+        // A voter that cannot join, as with wrong server lines, never reaches a comparable zxid.
+        self.is_late(now) && !status.is_serving && agrees(digests.own, status).is_none()
+    }
+
+    /// Sorts the voters into those that report digests and those that cannot.
+    fn collect_digests<'a>(
+        &self,
+        now: Millis,
+        panel: &Panel<'a>,
+        own: &'a [Position],
+        has_mismatch: bool,
+    ) -> Digests<'a> {
+        let mut digests = Digests {
+            me: panel.me,
+            own,
+            reports: BTreeMap::new(),
+            silent: Servers::new(),
+            leader: panel.leader,
+            has_mismatch,
+        };
+
+        for (&id, &status) in &panel.voters {
+            match status {
+                Some(status) if self.skips(now, id, status, &digests) => {}
+                Some(status) if status.position.digest != 0 => {
+                    // A status from before the audit is not a response.
+                    let response = self.reported.contains(&id).then_some(status);
+                    digests.reports.insert(id, response);
+                }
+                _ => {
+                    digests.silent.insert(id);
+                }
+            }
+        }
+
+        digests
+    }
+}
+
+/// Schedules the audits, and decides whether new clients are refused meanwhile.
 #[derive(Debug, Default)]
 pub(super) struct Auditor {
+    /// A digest has differed, and no audit has taken that up yet.
     is_suspicious: bool,
     /// A transaction's digest has differed in this role.
     has_mismatch: bool,
     /// Clients are refused at most once per role, in case the mismatches are ZooKeeper's and never
     /// end.
     has_withheld: bool,
+    /// New clients are being refused.
     pub is_withheld: bool,
-    /// When the current audit began, and the voters that have reported since.
-    current: Option<(Millis, Servers)>,
+    current: Option<Round>,
+    /// The end of the pause after the last audit.
     not_before: Option<Millis>,
+    /// The last epoch in which a quorum agreed on another digest.
     outvoted_in: Option<Epoch>,
+    /// [`Outcome::BeyondRepair`] was reported, so clients are refused between audits too.
     is_beyond_repair: bool,
 }
 
 impl Auditor {
+    /// Requests an audit. The first request of a role that `withholds` also refuses new clients,
+    /// and skips the pause between audits.
     pub(crate) fn suspect(&mut self, withholds: bool) {
         self.is_suspicious = true;
         if withholds && !std::mem::replace(&mut self.has_withheld, true) {
@@ -74,9 +147,9 @@ impl Auditor {
     }
 
     pub(crate) fn on_status(&mut self, peer: ServerId) {
-        self.current
-            .iter_mut()
-            .for_each(|(_, reported)| _ = reported.insert(peer));
+        if let Some(round) = &mut self.current {
+            round.reported.insert(peer);
+        }
     }
 
     pub(crate) fn on_role(&mut self, is_serving: bool) {
@@ -93,54 +166,41 @@ impl Auditor {
         self.current.is_some()
     }
 
-    pub(crate) fn next_deadline(&self) -> Option<Millis> {
-        self.not_before
-            .filter(|_| self.current.is_none() && (self.is_suspicious || self.is_withheld))
+    fn needs_audit(&self) -> bool {
+        self.is_suspicious || self.is_withheld
     }
 
+    /// When an audit that is waiting for the pause to end can begin.
+    pub(crate) fn next_deadline(&self) -> Option<Millis> {
+        self.not_before
+            .filter(|_| self.current.is_none() && self.needs_audit())
+    }
+
+    /// Begins an audit if one is due, and concludes it once enough voters have reported. Returns an
+    /// outcome only if this server must act.
     pub(crate) fn review(&mut self, now: Millis, tree: &Tree, panel: &Panel) -> Option<Outcome> {
-        if (self.is_suspicious || self.is_withheld) && self.not_before.is_none_or(|at| at <= now) {
+        if self.needs_audit() && self.not_before.is_none_or(|at| at <= now) {
             self.is_suspicious = false;
-            self.current.get_or_insert_with(|| (now, Servers::new()));
+            self.current.get_or_insert_with(|| Round {
+                began: now,
+                reported: Servers::new(),
+            });
         }
-        let (began, reported) = self.current.as_ref()?;
-        let is_late = now - *began > WITHHOLD_MAX;
-        let is_overdue = now - *began > RESPONSE_MAX;
+
+        let round = self.current.as_ref()?;
         let own: Vec<_> = checkpoints_of(tree).chain([position_of(tree)]).collect();
-        let mut digests = Digests {
-            me: panel.me,
-            own: &own,
-            reports: BTreeMap::new(),
-            silent: Servers::new(),
-            leader: panel.leader,
-            has_mismatch: self.has_mismatch,
-        };
-        for (&id, status) in &panel.voters {
-            match status {
-                Some(_) if is_overdue && !reported.contains(&id) && panel.leader != Some(id) => {}
-                Some(status)
-                    if status.is_degraded
-                        || (status.is_empty && status.position.zxid.counter() == 0) => {}
-                // A voter that cannot join, as with wrong server lines, never reaches a comparable
-                // zxid.
-                Some(status) if is_late && !status.is_serving && agrees(&own, status).is_none() => {
-                }
-                Some(status) if status.position.digest != 0 => {
-                    digests
-                        .reports
-                        .insert(id, reported.contains(&id).then_some(*status));
-                }
-                _ => _ = digests.silent.insert(id),
-            }
-        }
+        let digests = round.collect_digests(now, panel, &own, self.has_mismatch);
+
         let outcome = match audit(&digests, panel.is_quorum) {
             Audit::Pending => {
-                self.is_withheld &= !is_late || self.is_beyond_repair;
+                if round.is_late(now) && !self.is_beyond_repair {
+                    self.is_withheld = false;
+                }
                 return None;
             }
             Audit::Outvoted if self.outvoted_in == Some(panel.epoch) && panel.has_snapshot => {
-                (!std::mem::replace(&mut self.is_beyond_repair, true))
-                    .then_some(Outcome::BeyondRepair)
+                let was_reported = std::mem::replace(&mut self.is_beyond_repair, true);
+                (!was_reported).then_some(Outcome::BeyondRepair)
             }
             Audit::Outvoted => {
                 self.outvoted_in = Some(panel.epoch);
@@ -153,10 +213,12 @@ impl Auditor {
                 None
             }
         };
+
         self.conclude(now);
         outcome
     }
 
+    /// Ends the current audit, if any, and begins the pause before the next.
     pub(crate) fn conclude(&mut self, now: Millis) {
         self.is_withheld = self.is_beyond_repair;
         self.is_suspicious = false;

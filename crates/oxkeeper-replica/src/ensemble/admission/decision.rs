@@ -12,6 +12,7 @@ use oxkeeper_types::internal::describe;
 use oxkeeper_zab::Zab;
 
 impl Admission {
+    /// Withdraws the operator's choice of this server's history if it has lapsed.
     pub(super) fn review_decision(&mut self, cx: &mut Step, zab: &Zab) {
         if !self.ledger.record.is_chosen {
             return;

@@ -28,7 +28,9 @@ impl Judged {
         }
     }
 
+    /// Whether judging this evidence would give the same verdict again.
     pub(crate) fn matches(&self, quorums: &Quorums, evidence: &Evidence) -> bool {
+        // Every field is named, so that a new one cannot be left out of the comparison.
         let Evidence {
             voters: _,
             is_quorum: _,

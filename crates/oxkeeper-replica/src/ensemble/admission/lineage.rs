@@ -1,8 +1,23 @@
 //! Compares the histories of two members. As long as no operator touches their files, every pair is
 //! [`Relation::Shared`].
+//!
+//! A *term* is one leadership or standalone run. Its random token shows where two histories parted,
+//! which zxids cannot. Each side is then valued by what it is known to have committed since. For
+//! example, with zxids written as `epoch:counter`:
+//!
+//! ```text
+//! common term ... 1:5 -+- 1:6 ... 1:9          A
+//!                      +- new term, 2:1        B
+//! ```
+//!
+//! - If A's *tail*, 1:6 to 1:9, is not known to be committed, this is an ordinary failover. The
+//!   histories are shared, and Zab prefers B.
+//! - If the tail is committed and changed a node, B's leader should have had it. A is ahead despite
+//!   its older epoch, provided that 2:1 only opened a session.
+//! - If both that committed tail and 2:1 changed a node, they have forked.
 
 use oxkeeper_types::history::tail::last_common;
-use oxkeeper_types::history::{MemberStatus, Term, TermKind};
+use oxkeeper_types::history::{Identity, MemberStatus, Term, TermKind};
 use oxkeeper_types::{Epoch, Zxid};
 use std::cmp::Ordering;
 
@@ -47,10 +62,13 @@ struct Branch<'a> {
 }
 
 impl<'a> Branch<'a> {
+    /// The side of `member`, or `None` if the two have no term in common.
     fn of(member: &'a MemberStatus, other: &MemberStatus) -> Option<Branch<'a>> {
         let (own, theirs) = last_common(&member.terms, &other.terms)?;
         let terms = &member.terms[own + 1..];
         let others = &other.terms[theirs + 1..];
+
+        // On each side, the common term ends where the next begins, or else with the log.
         let end =
             |terms: &[Term], last: Zxid| terms.first().map_or(last, |term| term.after.min(last));
         let shared = end(terms, member.last_logged).min(end(others, other.last_logged));
@@ -80,10 +98,12 @@ impl<'a> Branch<'a> {
             .skip(1)
             .map(|term| term.after)
             .chain([self.member.last_logged]);
+
         // A learner logs a leader's transactions before it stores that leader's term.
         let has_writes = |(term, end): &(&Term, Zxid)| {
             *end > term.after && (term.kind == TermKind::Standalone || end.epoch() == term.epoch)
         };
+
         self.terms
             .iter()
             .zip(ends)
@@ -91,19 +111,32 @@ impl<'a> Branch<'a> {
             .map(|(term, _)| term.kind)
     }
 
+    /// Whether the member knows of a commit on this side after the histories parted.
     fn is_committed(&self) -> bool {
         self.has_parted && self.member.committed > self.shared
     }
 
+    /// What would be lost if this side were given up.
     fn surplus(&self) -> Surplus {
-        match (self.is_committed(), self.writers().next().is_some()) {
-            (false, false) if self.faces_standalone && self.member.last_logged > self.shared => {
+        let is_committed = self.is_committed();
+        let has_written_term = self.writers().next().is_some();
+
+        if !is_committed && !has_written_term {
+            // An election would have kept a committed tail, but a standalone run asks no quorum.
+            let has_tail = self.member.last_logged > self.shared;
+            return if has_tail && self.faces_standalone {
                 Surplus::LiveSessions
-            }
-            (false, false) => Surplus::None,
-            _ if self.member.last_change > self.shared => Surplus::Changes,
-            (true, _) => Surplus::LiveSessions,
-            (false, true) => Surplus::Sessions,
+            } else {
+                Surplus::None
+            };
+        }
+
+        if self.member.last_change > self.shared {
+            Surplus::Changes
+        } else if is_committed {
+            Surplus::LiveSessions
+        } else {
+            Surplus::Sessions
         }
     }
 }
@@ -139,6 +172,7 @@ pub(super) fn faces_standalone(member: &MemberStatus, other: &MemberStatus) -> b
 
 /// How `a` relates to `b`. Swapping them swaps [`Relation::Ahead`] and [`Relation::Behind`].
 pub(super) fn relation(a: &MemberStatus, b: &MemberStatus) -> Relation {
+    // A degraded member reports no terms, so only its identity can set it apart.
     if a.is_degraded || b.is_degraded {
         return if is_other_cluster(a, b) {
             Relation::Forked
@@ -146,30 +180,41 @@ pub(super) fn relation(a: &MemberStatus, b: &MemberStatus) -> Relation {
             Relation::Shared
         };
     }
-    // Two transactions under one zxid.
-    if a.oldest_node
-        .zip(b.oldest_node)
-        .is_some_and(|(a, b)| a.0 == b.0 && a.1 != b.1)
-    {
+
+    if oldest_nodes_conflict(a, b) {
         return Relation::Forked;
     }
-    let Some((of_a, of_b)) = Branch::of(a, b).zip(Branch::of(b, a)) else {
-        return without_common_term(a, b);
-    };
-    let of_a = of_a.surplus();
-    let of_b = of_b.surplus();
-    let order = (of_a, rank(a)).cmp(&(of_b, rank(b)));
-    match of_a.min(of_b) {
+
+    match Branch::of(a, b).zip(Branch::of(b, a)) {
+        Some((of_a, of_b)) => with_common_term(&of_a, &of_b),
+        None => without_common_term(a, b),
+    }
+}
+
+/// Whether their oldest nodes were created under one zxid at different times, and therefore by
+/// different transactions.
+fn oldest_nodes_conflict(a: &MemberStatus, b: &MemberStatus) -> bool {
+    a.oldest_node
+        .zip(b.oldest_node)
+        .is_some_and(|((zxid_a, time_a), (zxid_b, time_b))| zxid_a == zxid_b && time_a != time_b)
+}
+
+/// The side with more to lose wins, unless both have changed nodes.
+fn with_common_term(a: &Branch, b: &Branch) -> Relation {
+    let surplus_a = a.surplus();
+    let surplus_b = b.surplus();
+    let zab_order = rank(a.member).cmp(&rank(b.member));
+    let order = surplus_a.cmp(&surplus_b).then(zab_order);
+
+    let losing_surplus = surplus_a.min(surplus_b);
+    match losing_surplus {
         Surplus::Changes => Relation::Forked,
-        Surplus::None if order == rank(a).cmp(&rank(b)) => Relation::Shared,
-        _ => decided_by(
-            order.then(
-                a.terms
-                    .last()
-                    .map(|term| term.token)
-                    .cmp(&b.terms.last().map(|term| term.token)),
-            ),
-        ),
+        Surplus::None if order == zab_order => Relation::Shared,
+        _ => {
+            // The tokens break a tie in the same way on every member.
+            let last_token = |side: &Branch| side.member.terms.last().map(|term| term.token);
+            decided_by(order.then(last_token(a).cmp(&last_token(b))))
+        }
     }
 }
 
@@ -185,51 +230,84 @@ fn decided_by(order: Ordering) -> Relation {
 /// many terms behind.
 fn without_common_term(a: &MemberStatus, b: &MemberStatus) -> Relation {
     let either = |test: fn(&MemberStatus, &MemberStatus) -> bool| test(a, b) || test(b, a);
-    let id = |member: &MemberStatus| member.identity.map(|identity| identity.id);
-    let has_same_id = id(a).is_some() && id(a) == id(b);
-    if either(|blank, _| blank.last_logged <= Zxid::ZERO && blank.current_epoch == Epoch(0)) {
+
+    if is_blank(a) || is_blank(b) {
         return Relation::Shared;
     }
     if either(|restored, other| is_restore_of(restored, other) && !other.is_empty) {
         return Relation::Forked;
     }
+
+    // A tree that never had a user's node is behind an unrelated one that had, whatever its epoch.
+    let id = |member: &MemberStatus| member.identity.map(|identity| identity.id);
+    let has_same_id = id(a).is_some() && id(a) == id(b);
     if a.is_empty != b.is_empty && !has_same_id {
         return if either(may_have_dropped) {
             Relation::Shared
+        } else if a.is_empty {
+            Relation::Behind
         } else {
-            decided_by(b.is_empty.cmp(&a.is_empty))
+            Relation::Ahead
         };
     }
-    let (Some(of_a), Some(of_b)) = (a.confirmed(), b.confirmed()) else {
-        let is_stranger = |ahead: &MemberStatus, known: &MemberStatus| {
-            // An empty learner logs its leader's history before it applies it.
-            let is_catching_up =
-                ahead.oldest_node.is_none() && ahead.position.zxid < ahead.last_logged;
-            let has_other_nodes = ahead.oldest_node != known.oldest_node && !is_catching_up;
-            known.confirmed().is_some() && rank(ahead) >= rank(known) && has_other_nodes
-        };
-        return if either(is_stranger) {
-            Relation::Forked
-        } else {
-            Relation::Shared
-        };
-    };
-    // Two copies of one tree get different identities if each is started by itself.
-    let is_same =
-        |digest: u64, member: &MemberStatus| digest != 0 && digest == member.position.digest;
-    match () {
-        () if has_same_id => Relation::Shared,
-        () if a.is_empty || is_same(a.position.digest, b) => {
-            decided_by((rank(a), of_a.id).cmp(&(rank(b), of_b.id)))
-        }
-        () if of_a.id.generation.max(of_b.id.generation) > 0 => Relation::Forked,
-        () => match (
-            is_same(of_a.origin.digest, b),
-            is_same(of_b.origin.digest, a),
-        ) {
-            (false, false) => Relation::Forked,
-            (extends_b, extends_a) => decided_by(extends_b.cmp(&extends_a)),
-        },
+
+    match (a.confirmed(), b.confirmed()) {
+        (Some(_), Some(_)) if has_same_id => Relation::Shared,
+        (Some(of_a), Some(of_b)) => with_different_identities(a, of_a, b, of_b),
+        _ if either(is_foreign_to) => Relation::Forked,
+        _ => Relation::Shared,
+    }
+}
+
+/// Whether the member has neither a transaction nor an epoch, which is a prefix of every history.
+fn is_blank(member: &MemberStatus) -> bool {
+    member.last_logged <= Zxid::ZERO && member.current_epoch == Epoch(0)
+}
+
+/// Whether `unknown`, which has no confirmed identity, could win an election against `known`, which
+/// has one, although its nodes suggest another ensemble's data.
+fn is_foreign_to(unknown: &MemberStatus, known: &MemberStatus) -> bool {
+    // An empty learner logs its leader's history before it applies it.
+    let is_catching_up =
+        unknown.oldest_node.is_none() && unknown.position.zxid < unknown.last_logged;
+    let has_other_nodes = unknown.oldest_node != known.oldest_node && !is_catching_up;
+
+    known.confirmed().is_some() && rank(unknown) >= rank(known) && has_other_nodes
+}
+
+/// Compares members whose confirmed identities differ. Both are empty, or neither is.
+///
+/// That need not be a fork: two copies of one tree get different identities if each is started by
+/// itself.
+fn with_different_identities(
+    a: &MemberStatus,
+    of_a: Identity,
+    b: &MemberStatus,
+    of_b: Identity,
+) -> Relation {
+    // The digest is 0 with `digest.enabled=false`.
+    let has_digest =
+        |member: &MemberStatus, digest: u64| digest != 0 && digest == member.position.digest;
+
+    // Neither has a node to lose, but one identity must replace the other.
+    let have_same_nodes = a.is_empty || has_digest(b, a.position.digest);
+    if have_same_nodes {
+        return decided_by((rank(a), of_a.id).cmp(&(rank(b), of_b.id)));
+    }
+
+    let is_either_restored = of_a.id.generation > 0 || of_b.id.generation > 0;
+    if is_either_restored {
+        return Relation::Forked;
+    }
+
+    // One extends the other if it began with the tree that the other still has.
+    let a_extends_b = has_digest(b, of_a.origin.digest);
+    let b_extends_a = has_digest(a, of_b.origin.digest);
+    match (a_extends_b, b_extends_a) {
+        (true, true) => Relation::Shared,
+        (true, false) => Relation::Ahead,
+        (false, true) => Relation::Behind,
+        (false, false) => Relation::Forked,
     }
 }
 
@@ -240,14 +318,17 @@ fn may_have_dropped(empty: &MemberStatus, other: &MemberStatus) -> bool {
     let began_in_zookeeper = empty
         .identity
         .is_none_or(|identity| identity.origin.zxid.epoch() > Epoch(0));
+
     // A later leader writes only after it has committed the history that it found.
     let is_committed = |(created, _): (Zxid, i64)| {
         created <= other.committed || created.epoch() < other.last_logged.epoch()
     };
     let is_tail = other.identity.is_none() && !other.oldest_node.is_some_and(is_committed);
+
     empty.is_empty && began_in_zookeeper && is_tail && empty.current_epoch > other.current_epoch
 }
 
+/// Whether both have data, and their confirmed identities name different ensembles.
 pub(super) fn is_other_cluster(a: &MemberStatus, b: &MemberStatus) -> bool {
     let differs = a
         .confirmed()
@@ -256,6 +337,8 @@ pub(super) fn is_other_cluster(a: &MemberStatus, b: &MemberStatus) -> bool {
     differs && !a.is_empty && !b.is_empty
 }
 
+/// Whether `restored` comes from a restore that `other` has missed. If `other` has no confirmed
+/// identity, it is enough that its log ends before the restored state.
 fn is_restore_of(restored: &MemberStatus, other: &MemberStatus) -> bool {
     restored
         .confirmed()
@@ -278,10 +361,12 @@ pub(super) fn leads(leader: &MemberStatus, follower: &MemberStatus) -> bool {
 pub(super) fn may_join(member: &MemberStatus, serving: &MemberStatus) -> bool {
     match (Branch::of(member, serving), relation(serving, member)) {
         (Some(branch), _) => {
+            // No quorum has acknowledged what a standalone server wrote.
             let is_standalone =
                 !branch.is_committed() && branch.writers().all(|kind| kind == TermKind::Standalone);
             branch.surplus() < Surplus::Changes || is_standalone
         }
+        // Without terms, a later epoch may stand for commits that the serving quorum lacks.
         (None, Relation::Shared) => {
             member.is_degraded || member.current_epoch <= serving.current_epoch
         }
@@ -296,8 +381,9 @@ pub(super) fn shared_until(member: &MemberStatus, holder: &MemberStatus) -> Opti
         status
             .terms
             .last()
-            .is_some_and(|t| t.epoch >= status.last_logged.epoch())
+            .is_some_and(|term| term.epoch >= status.last_logged.epoch())
     };
+
     Branch::of(member, holder)
         .filter(|_| is_described(member) && is_described(holder))
         .map(|branch| branch.shared)
