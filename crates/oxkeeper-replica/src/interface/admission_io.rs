@@ -17,6 +17,7 @@ pub struct Record {
     pub terms: Vec<Term>,
     /// The epoch to which `identity` and `terms` belong.
     pub epoch: Epoch,
+    /// A transaction that is known to be committed. Later ones may be committed too.
     pub committed: Zxid,
     /// Another program may have written the transactions after this zxid, so `terms` proves nothing
     /// about them.
@@ -24,6 +25,8 @@ pub struct Record {
     pub is_trusted: bool,
     pub is_chosen: bool,
     /// With `is_chosen`: the wall clock at that decision, unless an older release stored it.
+    /// Not API.
+    #[doc(hidden)]
     pub chosen_at: Option<Millis>,
 }
 
@@ -47,6 +50,7 @@ pub struct AdmissionSetup {
     pub config_file: String,
 }
 
+/// What the I/O layer has received from a peer, or completed on disk.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum AdmissionEvent {
@@ -93,6 +97,7 @@ impl AdmissionEffects {
     }
 }
 
+/// What the I/O layer must do.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Action {
@@ -115,9 +120,11 @@ pub enum Action {
     Info(String),
 }
 
+/// The kind of event that an [`Action::Report`] records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Finding {
+    /// The members' histories disagree or are in doubt, which may need the operator.
     OtherHistory,
     /// This server's data is replaced, because it differs from its quorum's.
     Divergence,
@@ -135,6 +142,7 @@ pub struct Store {
     pub when: When,
 }
 
+/// How a [`Store`] is ordered among Zab's disk requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum When {
@@ -152,6 +160,7 @@ pub enum When {
 pub struct Retention {
     /// What the terms show. [`Tail::Conflicting`] at [`Zxid::NONE`] keeps everything.
     pub tail: Tail,
+    /// See [`Record::unverified_after`].
     pub unverified_after: Option<Zxid>,
     /// By the terms, the leader has all of this server's transactions.
     pub is_prefix: bool,

@@ -17,7 +17,8 @@ impl Retention {
     }
 
     /// The same for a snapshot that may be an outline. `compare` takes the place of
-    /// [`unproven_after`].
+    /// [`unproven_after`]. Not API.
+    #[doc(hidden)]
     pub fn kept_after_with(
         &self,
         old: &Tree,
@@ -25,6 +26,7 @@ impl Retention {
         new_last: Zxid,
         compare: impl FnOnce(&Tree) -> Option<Zxid>,
     ) -> Option<Zxid> {
+        // `None` keeps nothing, and `Zxid::NONE` keeps everything.
         let shared = match (self.tail, snapshot) {
             // Content outranks the terms. An uncommitted tail may have deleted a node, so only a
             // prefix can be refuted.
@@ -33,15 +35,17 @@ impl Retention {
             }
             (Tail::Expendable, _) => None,
             (Tail::After(shared) | Tail::Conflicting(shared), _) => Some(shared.min(new_last)),
+            // A truncation brings no content that could prove the tail redundant.
             (Tail::Unknown, None) => Some(new_last),
+            // A new leader has terms, and they do not vouch for any of these files.
             (Tail::Unknown, Some(_)) if self.leader_has_terms && !self.has_same_leader => {
                 Some(Zxid::NONE)
             }
             (Tail::Unknown, Some(new)) => compare(new),
         };
-        shared
-            .into_iter()
-            .chain(self.unverified_after.map(|after| after.min(new_last)))
-            .min()
+
+        // The terms prove nothing about what another program may have written.
+        let unverified = self.unverified_after.map(|after| after.min(new_last));
+        shared.into_iter().chain(unverified).min()
     }
 }
