@@ -13,7 +13,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         like: "",
         edits: &[(
             VERDICT,
-            "readable == *evidence.voters || !may_lose(winner)",
+            "are_all_readable || !self.may_lack_commits(*id)",
             "true",
         )],
     },
@@ -27,11 +27,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         name: "loss-not-reported",
         what: "a leader that may lack acknowledged writes does not report it",
         like: "",
-        edits: &[(
-            VERDICT,
-            "by_trusted.is_empty() && may_lose(winner)",
-            "false",
-        )],
+        edits: &[(VERDICT, "self.may_lack_commits(winner)", "false")],
     },
     Mutant {
         name: "longer-fork-wins",
@@ -39,8 +35,8 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         like: "",
         edits: &[(
             VERDICT,
-            "!others.any(|other| are_forked(best, other))",
-            "true",
+            "all_supporters.any(|other| self.are_forked(best, other))",
+            "false",
         )],
     },
     Mutant {
@@ -102,11 +98,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         name: "lost-history-claimed",
         what: "a supporter reports the history that has lost, so its leader steps down",
         like: "",
-        edits: &[(
-            JOINING,
-            "has_lost && !leader.is_serving && (own.is_degraded || outranks)",
-            "false",
-        )],
+        edits: &[(JOINING, "has_lost && would_obstruct", "false")],
     },
     Mutant {
         name: "failed-election-ratifies",

@@ -18,14 +18,15 @@ impl Ensemble {
         let Some(admission) = &mut self.admission else {
             return;
         };
+
         let result = admission.on_event(cx, self.consensus.zab(), event);
-        self.obey(cx, service, result);
+        self.enforce_admission(cx, service, result);
     }
 
     pub(crate) fn on_digest_mismatch(&mut self, cx: &mut Step, service: &mut Service) {
-        self.admission
-            .iter_mut()
-            .for_each(|admission| admission.on_digest_mismatch());
+        if let Some(admission) = &mut self.admission {
+            admission.on_digest_mismatch();
+        }
         self.advance_admission(cx, service);
     }
 
@@ -40,16 +41,25 @@ impl Ensemble {
         let Some(admission) = &mut self.admission else {
             return true;
         };
+
         let result = admission.admit(cx, self.consensus.zab(), input);
-        self.obey(cx, service, result)
+        self.enforce_admission(cx, service, result)
     }
 
+    /// Passes admission's own events to Zab, and then closes the link if `result` demands it.
+    /// Returns whether the input was admitted.
     #[inline]
-    fn obey(&mut self, cx: &mut Step, service: &mut Service, result: Result<(), Refusal>) -> bool {
+    fn enforce_admission(
+        &mut self,
+        cx: &mut Step,
+        service: &mut Service,
+        result: Result<(), Refusal>,
+    ) -> bool {
         self.advance_admission(cx, service);
-        if let Err(Refusal::Close(link, why)) = result {
+
+        if let Err(Refusal::Close(link, reason)) = result {
             cx.signals.admission.actions.push(Action::Info(format!(
-                "refused a connection on the quorum port: {why}"
+                "refused a connection on the quorum port: {reason}"
             )));
             cx.out.peers.push(PeerOutput::CloseLink {
                 link,
@@ -57,20 +67,19 @@ impl Ensemble {
             });
             self.drive(cx, service, Event::LinkClosed { link });
         }
+
         result.is_ok()
     }
 
+    /// Lets admission review its evidence if that is due, and passes the resulting events to Zab.
     #[inline]
     pub(super) fn advance_admission(&mut self, cx: &mut Step, service: &mut Service) {
-        if let Some(admission) = self
-            .admission
-            .as_mut()
-            .filter(|admission| admission.has_work())
+        if let Some(admission) = &mut self.admission
+            && admission.has_work()
         {
-            admission
-                .take_events(cx, self.consensus.zab())
-                .into_iter()
-                .for_each(|event| self.drive(cx, service, event));
+            for event in admission.take_events(cx, self.consensus.zab()) {
+                self.drive(cx, service, event);
+            }
         }
     }
 }

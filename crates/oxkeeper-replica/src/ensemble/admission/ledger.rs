@@ -23,6 +23,7 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug)]
 struct Offer {
     epoch: Epoch,
+    /// This server is that leader.
     is_own: bool,
     identity: Option<Identity>,
     /// A leader of release 0.1.1 may continue under another identity once it is established.
@@ -34,7 +35,7 @@ struct Offer {
 }
 
 /// The peers that hold this server's history.
-pub(super) struct Company<'a> {
+pub(super) struct Cohort<'a> {
     pub me: ServerId,
     pub statuses: BTreeMap<ServerId, &'a MemberStatus>,
     /// Those that have connected since this server was elected.
@@ -42,7 +43,7 @@ pub(super) struct Company<'a> {
     pub is_quorum: &'a dyn Fn(&Servers) -> bool,
 }
 
-impl Company<'_> {
+impl Cohort<'_> {
     /// Whether this server and the peers that pass `test` are a quorum.
     fn has_quorum(&self, test: impl Fn(ServerId, &MemberStatus) -> bool) -> bool {
         let peers = self
@@ -89,6 +90,10 @@ pub(super) fn checkpoints_of(tree: &Tree) -> impl Iterator<Item = Position> {
         .map(|(zxid, digest)| Position { zxid, digest })
 }
 
+fn keep_last<T>(items: &mut Vec<T>, count: usize) {
+    items.drain(..items.len().saturating_sub(count));
+}
+
 impl Ledger {
     pub(crate) fn new(setup: &AdmissionSetup, current_epoch: Epoch) -> Ledger {
         Ledger {
@@ -106,16 +111,19 @@ impl Ledger {
         }
     }
 
-    fn draw(&mut self) -> u64 {
+    /// The next pseudorandom number, for a term's token or a new identity.
+    fn next_random(&mut self) -> u64 {
         self.seed = mix(self.seed, 0);
         self.seed
     }
 
-    /// `last_logged` is `None` on a degraded server.
+    /// What this server reports about its data. `last_logged` is `None` on a degraded server.
     pub(crate) fn status(&self, tree: &Tree, last_logged: Option<Zxid>) -> MemberStatus {
         let record = &self.record;
         let applied = tree.last_processed();
         let mut status = MemberStatus::new(record.directory, position_of(tree));
+
+        // Rolled-back files do not vouch for an identity, so it must keep no server out.
         let is_rolled_back = self.rolled_back_to.is_some() && last_logged.is_none();
         status.identity = self.stored_identity.map(|id| Identity {
             confirmed: id.confirmed && !is_rolled_back,
@@ -127,18 +135,23 @@ impl Ledger {
         status.is_chosen = record.is_chosen;
         status.has_served = self.has_served;
         status.directories.clone_from(&record.directories);
+
         let Some(last) = last_logged else {
             status.is_degraded = true;
             status.is_empty = self.has_no_files;
             status.last_logged = self.rolled_back_to.unwrap_or(Zxid::NONE);
             return status;
         };
-        status.is_empty = last <= applied && is_pristine(tree);
-        status.last_change = if last > applied {
+
+        // A transaction that is logged but not yet applied may change any node.
+        let has_unapplied = last > applied;
+        status.is_empty = !has_unapplied && is_pristine(tree);
+        status.last_change = if has_unapplied {
             last
         } else {
             tree.last_change().min(last)
         };
+
         status.last_logged = last;
         status.committed = self.committed.min(last);
         status.last_write_time = self.logged_write_time.or(tree.last_write_time());
@@ -149,9 +162,8 @@ impl Ledger {
             .filter(|_| !tree.is_outline());
         status.terms.clone_from(&record.terms);
         status.checkpoints = checkpoints_of(tree).collect();
-        status
-            .checkpoints
-            .drain(..status.checkpoints.len().saturating_sub(CHECKPOINTS_MAX));
+        keep_last(&mut status.checkpoints, CHECKPOINTS_MAX);
+
         status
     }
 
@@ -162,34 +174,41 @@ impl Ledger {
         }
     }
 
+    /// Passes the record to the disk. With a `marker`, the server is first marked as degraded for
+    /// that reason.
     pub(crate) fn store(
         &mut self,
         when: When,
         marker: Option<String>,
         effects: &mut AdmissionEffects,
     ) {
-        if when != When::Soon || marker.is_some() || self.record != self.written {
-            self.written = self.record.clone();
-            effects.actions.push(Action::Store(Box::new(Store {
-                record: self.record.clone(),
-                marker,
-                when,
-            })));
+        let is_redundant = when == When::Soon && marker.is_none() && self.record == self.written;
+        if is_redundant {
+            return;
         }
+
+        self.written = self.record.clone();
+        effects.actions.push(Action::Store(Box::new(Store {
+            record: self.record.clone(),
+            marker,
+            when,
+        })));
     }
 
     /// Completes `own` for the LEADERINFO that offers `epoch`.
-    pub(crate) fn announce(&mut self, own: &mut MemberStatus, epoch: Epoch, company: &Company) {
+    pub(crate) fn announce(&mut self, own: &mut MemberStatus, epoch: Epoch, cohort: &Cohort) {
         if own.is_serving {
             own.identity = self.record.identity;
         } else {
-            let offer = self.own_offer(own, epoch, company);
+            let offer = self.own_offer(own, epoch, cohort);
             own.identity = offer.identity;
             own.terms = offer.terms;
         }
     }
 
-    fn own_offer(&mut self, own: &MemberStatus, epoch: Epoch, company: &Company) -> Offer {
+    /// What this server announces as the leader of `epoch`: its terms with a new one, and an
+    /// identity. It is made once per epoch, because all learners must store the same token.
+    fn own_offer(&mut self, own: &MemberStatus, epoch: Epoch, cohort: &Cohort) -> Offer {
         if let Some(offer) = self
             .offer
             .as_ref()
@@ -197,38 +216,47 @@ impl Ledger {
         {
             return offer.clone();
         }
+
+        let kind = self.kind_of_new_term(own, cohort);
+        let mut terms = self.record.terms.clone();
+        terms.push(Term {
+            epoch,
+            token: self.next_random(),
+            after: own.last_logged,
+            kind,
+        });
+        keep_last(&mut terms, TERMS_MAX);
+
+        let offer = Offer {
+            epoch,
+            is_own: true,
+            identity: self.choose_identity(own.position, cohort),
+            next: None,
+            terms,
+            retention: Retention::default(),
+            replaces: false,
+        };
+        self.offer.insert(offer).clone()
+    }
+
+    /// A failover lets learners delete what this leader lacks without keeping a copy. It therefore
+    /// needs a quorum of processes that have served before, whose files cannot have been swapped,
+    /// and that hold no more than this server.
+    fn kind_of_new_term(&self, own: &MemberStatus, cohort: &Cohort) -> TermKind {
         let is_witness = |id, status: &MemberStatus| {
-            company.learners.contains(&id)
+            cohort.learners.contains(&id)
                 && status.has_served
                 && !status.is_degraded
                 && status.last_logged <= own.last_logged
         };
-        let kind = match self.record.unverified_after {
-            Some(_) => TermKind::Unverified,
-            None if self.has_served && company.has_quorum(is_witness) => TermKind::Failover,
-            None => TermKind::Restart,
-        };
-        let mut terms = self.record.terms.clone();
-        terms.push(Term {
-            epoch,
-            token: self.draw(),
-            after: own.last_logged,
-            kind,
-        });
-        terms.drain(..terms.len().saturating_sub(TERMS_MAX));
-        let identity = self.choose_identity(own.position, company);
-        let retention = Retention::default();
-        self.offer
-            .insert(Offer {
-                epoch,
-                is_own: true,
-                identity,
-                next: None,
-                terms,
-                retention,
-                replaces: false,
-            })
-            .clone()
+
+        if self.record.unverified_after.is_some() {
+            TermKind::Unverified
+        } else if self.has_served && cohort.has_quorum(is_witness) {
+            TermKind::Failover
+        } else {
+            TermKind::Restart
+        }
     }
 
     /// Records a leader's LEADERINFO. With `replaces`, its snapshot replaces a history that it does
@@ -243,10 +271,14 @@ impl Ledger {
         let terms = leader
             .map(|leader| leader.terms.clone())
             .unwrap_or_default();
-        let tail = match () {
-            () if own.is_empty && !own.is_degraded => Tail::Expendable,
-            () if replaces || own.is_degraded => Tail::Conflicting(Zxid::NONE),
-            () => tail(&own.terms, own.last_logged, &terms),
+
+        let tail = if own.is_empty && !own.is_degraded {
+            Tail::Expendable
+        } else if replaces || own.is_degraded {
+            // The terms do not show what these files share with the leader, so all are kept.
+            Tail::Conflicting(Zxid::NONE)
+        } else {
+            tail(&own.terms, own.last_logged, &terms)
         };
         let retention = Retention {
             tail,
@@ -257,6 +289,7 @@ impl Ledger {
             leader_has_terms: !terms.is_empty(),
             has_same_leader: epoch == self.current_epoch,
         };
+
         // The leader will take over a confirmed identity if it has none.
         let keeps_own =
             |offered: &Identity| !offered.confirmed && own.confirmed().is_some() && !replaces;
@@ -264,6 +297,7 @@ impl Ledger {
             .and_then(|leader| leader.identity)
             .filter(|offered| !keeps_own(offered));
         let next = leader.and_then(|leader| leader.next);
+
         self.offer = Some(Offer {
             epoch,
             is_own: false,
@@ -289,37 +323,42 @@ impl Ledger {
             .as_ref()
             .map(|offer| (offer.retention, offer.replaces))
             .unwrap_or_default();
-        (self.committed, self.record.committed) =
-            (self.committed.min(last), self.record.committed.min(last));
+
+        self.committed = self.committed.min(last);
+        self.record.committed = self.record.committed.min(last);
         self.logged_write_time = None;
+
         if replaces {
             // After a crash, the leader's data must not look like the history that it has replaced.
-            (
-                self.record.identity,
-                self.record.terms,
-                self.record.is_chosen,
-            ) = Default::default();
+            self.record.identity = None;
+            self.record.terms = Vec::new();
+            self.record.is_chosen = false;
             self.committed = Zxid::ZERO;
             self.record.committed = Zxid::ZERO;
             self.stored_identity = None;
         }
+
         if let Some(own) = &mut self.rolled_back_to {
             *own = last.min(*own);
             self.record.identity = None;
         }
+
         self.store(When::BeforeReplacement(retention), None, effects);
     }
 
+    /// Adopts the terms and identity that were offered for `epoch`, and stores them before the
+    /// epoch itself.
     pub(crate) fn on_current_epoch(
         &mut self,
         own: &MemberStatus,
         epoch: Epoch,
-        company: &Company,
+        cohort: &Cohort,
         effects: &mut AdmissionEffects,
     ) {
         // A leader that is a quorum by itself sends no LEADERINFO.
         let offer = self.offer.clone().filter(|offer| offer.epoch == epoch);
-        let offer = offer.unwrap_or_else(|| self.own_offer(own, epoch, company));
+        let offer = offer.unwrap_or_else(|| self.own_offer(own, epoch, cohort));
+
         self.record.identity = offer.identity.or(self.record.identity);
         self.record.terms = offer.terms;
         self.record.epoch = epoch;
@@ -328,51 +367,48 @@ impl Ledger {
         self.store(When::BeforeEpoch(epoch), None, effects);
     }
 
+    /// This server now holds a serving quorum's history. That settles any doubt about its files,
+    /// and ends the operator's choice.
     pub(crate) fn on_serving(&mut self) {
-        let Record {
-            identity,
-            unverified_after,
-            is_trusted,
-            is_chosen,
-            ..
-        } = &mut self.record;
-        *identity = self
-            .offer
-            .as_ref()
-            .and_then(|offer| offer.next)
-            .or(*identity);
+        let next = self.offer.as_ref().and_then(|offer| offer.next);
+        self.record.identity = next.or(self.record.identity);
+
         self.has_served = true;
-        *unverified_after = None;
-        *is_trusted = true;
-        *is_chosen = false;
+        self.record.unverified_after = None;
+        self.record.is_trusted = true;
+        self.record.is_chosen = false;
     }
 
     /// For a leader. Any identity that a quorum has stored is known to it or to one of its peers,
     /// so it prefers theirs.
-    fn choose_identity(&mut self, origin: Position, company: &Company) -> Option<Identity> {
+    fn choose_identity(&mut self, origin: Position, cohort: &Cohort) -> Option<Identity> {
         let own = self.record.identity;
-        let followers = company
+        let followers = cohort
             .statuses
             .iter()
-            .filter(|(id, status)| company.learners.contains(id) || status.is_serving);
+            .filter(|(id, status)| cohort.learners.contains(id) || status.is_serving);
         let confirmed = own
             .into_iter()
             .chain(followers.filter_map(|(_, status)| status.identity))
             .find(|id| id.confirmed);
-        let proposed = company.statuses.values().find_map(|status| status.identity);
-        confirmed
-            .or(own)
-            .or(proposed.map(|identity| Identity {
+        if let Some(identity) = confirmed.or(own) {
+            return Some(identity);
+        }
+
+        // Any other identity of a peer is only a proposal, which a quorum has yet to store.
+        if let Some(proposed) = cohort.statuses.values().find_map(|status| status.identity) {
+            return Some(Identity {
                 confirmed: false,
-                ..identity
-            }))
-            .or_else(|| {
-                company.has_quorum(|_, _| true).then(|| Identity {
-                    id: HistoryId::new(self.draw()),
-                    origin,
-                    confirmed: false,
-                })
-            })
+                ..proposed
+            });
+        }
+
+        // Only a quorum without an identity shows that none has been confirmed.
+        cohort.has_quorum(|_, _| true).then(|| Identity {
+            id: HistoryId::new(self.next_random()),
+            origin,
+            confirmed: false,
+        })
     }
 
     /// While serving under `leader`: takes the next step towards a confirmed identity, and returns
@@ -381,7 +417,7 @@ impl Ledger {
         &mut self,
         tree: &Tree,
         leader: ServerId,
-        company: &Company,
+        cohort: &Cohort,
         effects: &mut AdmissionEffects,
     ) -> Vec<ServerId> {
         if self
@@ -391,32 +427,53 @@ impl Ledger {
         {
             return Vec::new();
         }
-        if leader != company.me {
-            let status = company.statuses.get(&leader);
-            // A status from before the election may hold a proposal that has since been replaced.
-            let current = status
-                .filter(|status| status.is_serving && status.current_epoch == self.current_epoch);
-            self.record.identity = current
-                .and_then(|status| status.identity)
-                .or(self.record.identity);
-            return status
-                .and(self.record.identity)
-                .filter(|own| !own.confirmed)
-                .map(|_| leader)
-                .into_iter()
-                .collect();
+
+        if leader == cohort.me {
+            self.propose_identity(tree, cohort, effects)
+        } else {
+            self.adopt_identity(leader, cohort)
         }
-        self.record.identity = self.choose_identity(position_of(tree), company);
+    }
+
+    /// A learner takes its leader's identity. Returns the leader while that is unconfirmed, to
+    /// query it again.
+    fn adopt_identity(&mut self, leader: ServerId, cohort: &Cohort) -> Vec<ServerId> {
+        let Some(status) = cohort.statuses.get(&leader) else {
+            return Vec::new();
+        };
+
+        // A status from before the election may hold a proposal that has since been replaced.
+        let is_current = status.is_serving && status.current_epoch == self.current_epoch;
+        if is_current {
+            self.record.identity = status.identity.or(self.record.identity);
+        }
+
+        match self.record.identity {
+            Some(identity) if !identity.confirmed => vec![leader],
+            _ => Vec::new(),
+        }
+    }
+
+    /// A leader proposes an identity, and confirms it once a quorum has stored it in this epoch.
+    /// Returns the peers to query, which learn of the identity from that request.
+    fn propose_identity(
+        &mut self,
+        tree: &Tree,
+        cohort: &Cohort,
+        effects: &mut AdmissionEffects,
+    ) -> Vec<ServerId> {
+        self.record.identity = self.choose_identity(position_of(tree), cohort);
         let Some(proposal) = self.record.identity else {
             return Vec::new();
         };
+
         let holds_it = |_, status: &MemberStatus| {
             status.current_epoch == self.current_epoch
                 && status
                     .identity
                     .is_some_and(|theirs| theirs.id == proposal.id)
         };
-        if self.stored_identity == Some(proposal) && company.has_quorum(holds_it) {
+        if self.stored_identity == Some(proposal) && cohort.has_quorum(holds_it) {
             let text = format!(
                 "a quorum has stored the identity of this ensemble's history: {}",
                 proposal.id
@@ -427,6 +484,7 @@ impl Ledger {
                 ..proposal
             });
         }
-        company.statuses.keys().copied().collect()
+
+        cohort.statuses.keys().copied().collect()
     }
 }

@@ -185,6 +185,7 @@ impl Member {
             origin,
             confirmed: !self.is_rolled_back || self.is_corrupt(),
         });
+
         status.current_epoch = self.current;
         status.committed = process.committed;
         status.is_empty = self.log.is_empty();
@@ -192,12 +193,14 @@ impl Member {
             .log
             .first()
             .map(|(zxid, write)| (*zxid, i64::from(*write)));
+
         status.is_trusted = self.is_trusted;
         status.is_chosen = self.is_chosen;
         status.is_degraded = self.is_rolled_back;
         status.is_serving = process.is_serving;
         status.has_served = process.has_served;
         status.is_doubtful = process.is_doubtful;
+
         for &(epoch, token, after, kind) in self.terms.iter().filter(|_| !self.is_rolled_back) {
             status.terms.push(Term {
                 epoch,
@@ -206,15 +209,21 @@ impl Member {
                 kind: TermKind::from_number(kind.into()).unwrap(),
             });
         }
+
         if self.is_corrupt() {
             status.last_logged = Zxid::NONE;
             status.is_empty = false;
         }
+
         match mutant {
             Some(Mutant::DoubtfulMemberVotes) => return status,
-            Some(Mutant::ForkGoesUnnoticed) => (status.identity, status.oldest_node) = (None, None),
+            Some(Mutant::ForkGoesUnnoticed) => {
+                status.identity = None;
+                status.oldest_node = None;
+            }
             _ => {}
         }
+
         status.directories.clone_from(&self.directories);
         status
     }
@@ -266,6 +275,7 @@ impl World {
             ))
         };
         let alone: Vec<u64> = self.members.iter().enumerate().map(unnamed).collect();
+
         let with_memory = self.members.iter().zip(&alone).map(|(member, own)| {
             let memory = member.directories.iter().map(|(peer, directory)| {
                 hash((
@@ -275,6 +285,7 @@ impl World {
             });
             hash((own, memory.fold(0, u64::wrapping_add)))
         });
+
         let counts = (self.elections, self.writes, self.operator_actions);
         hash((
             with_memory.fold(0, u64::wrapping_add),
@@ -332,6 +343,7 @@ impl Model {
             }),
             ..Member::default()
         };
+
         let members = (0..self.bounds.voters).map(member).collect();
         World {
             members,
@@ -400,6 +412,7 @@ impl Model {
             self.judge(statuses.iter().filter(|(id, _)| [voter, of].contains(id)))
                 .part(of)
         };
+
         let claim = |of: &ServerId| (statuses[of].current_epoch, statuses[of].last_logged);
         let vote = |voter: ServerId| {
             let candidates = statuses
@@ -410,6 +423,7 @@ impl Model {
                 .max_by_key(|of| (claim(of), *of == id(preferred), *of))
                 .filter(|_| part(voter, voter) != Abstainer)
         };
+
         statuses
             .keys()
             .copied()
@@ -445,12 +459,14 @@ impl Model {
             .iter()
             .map(|peer| (*peer, world.members[peer.0 as usize].directory))
             .collect();
+
         if !world
             .leader
             .is_some_and(|leader| serving.contains(&id(leader)) && self.is_quorum(&serving))
         {
             world.leader = None;
         }
+
         for (index, member) in world.members.iter_mut().enumerate() {
             let Some(process) = &mut member.process else {
                 continue;
@@ -462,7 +478,11 @@ impl Model {
                 member.directories.extend(directories.iter().copied());
             }
         }
-        if let Some(member) = verdict.resumes.map(|id| &mut world.members[id.0 as usize]) {
+
+        if let Some(member) = verdict
+            .resumes()
+            .map(|id| &mut world.members[id.0 as usize])
+        {
             member.is_rolled_back = false;
             member.is_trusted = true;
             member.process = Some(Process::default());
@@ -487,6 +507,7 @@ impl Model {
         let Some(plan) = plan(verdict, (id(index), &own), leader, false) else {
             return Ok(false);
         };
+
         let dropped = member.writes() & !theirs.writes();
         let is_unrelated =
             !member.is_touched && !member.log.is_empty() && member.writes() & theirs.writes() == 0;
@@ -497,10 +518,12 @@ impl Model {
         {
             return Err("a forked history was replaced without the operator");
         }
+
         let is_snapshot = plan.needs_snapshot || member.is_rolled_back;
         if is_snapshot || tail(&own.terms, own.last_logged, &leader.1.terms) != Tail::Expendable {
             member.copies |= dropped;
         }
+
         // DIFF if the leader knows the last zxid; otherwise TRUNC or SNAP, which both end with the
         // leader's log.
         let known = theirs
@@ -514,6 +537,7 @@ impl Model {
         member
             .log
             .extend(&theirs.log[known.map_or(0, |at| at + 1)..]);
+
         member.accepted = theirs.current;
         member.current = theirs.current;
         member.cluster = theirs.cluster;
@@ -543,6 +567,7 @@ impl Model {
         else {
             return Ok(false);
         };
+
         let members = || quorum.iter().map(|voter| &world.members[voter.0 as usize]);
         let epoch = Epoch(members().map(|member| member.accepted.0).max().unwrap() + 1);
         let kind = if quorum.iter().all(|voter| statuses[voter].has_served) {
@@ -550,10 +575,11 @@ impl Model {
         } else {
             TermKind::Restart
         };
+
         // Without a witness, nothing shows that there was more.
         let is_blind = members().all(|member| member.is_touched || member.log.is_empty());
         let held = world.members[leader.0 as usize].writes();
-        if !verdict.may_lose && !is_blind && world.promised & !held != 0 {
+        if !verdict.may_lose() && !is_blind && world.promised & !held != 0 {
             return Err("a leader silently lacks an acknowledged write");
         }
         if self.must_elect(world)
@@ -565,6 +591,7 @@ impl Model {
         if !statuses[&leader].is_chosen {
             self.check_unattended_election(world, winner, &quorum, &verdict)?;
         }
+
         let is_shared =
             |voter: &&ServerId| relation(&statuses[&leader], &statuses[voter]) == Relation::Shared;
         let inherited = quorum
@@ -572,11 +599,10 @@ impl Model {
             .filter(is_shared)
             .find_map(|voter| statuses[voter].confirmed())
             .map(|it| it.id.cluster);
-        (world.elections, world.overruled) = (
-            world.elections + 1,
-            world.overruled | (world.committed & !held),
-        );
-        world.has_parted |= verdict.may_lose || is_blind;
+        world.elections += 1;
+        world.overruled |= world.committed & !held;
+        world.has_parted |= verdict.may_lose() || is_blind;
+
         quorum
             .iter()
             .for_each(|voter| world.members[voter.0 as usize].accepted = epoch);
@@ -589,19 +615,23 @@ impl Model {
         let mut offer = statuses[&leader].clone();
         offer.terms = elected.status(None).terms;
         elected.current = epoch;
+
         if fails {
             elected.process = None;
             world.promised &= held;
             return Ok(true);
         }
+
         for voter in quorum.iter().filter(|voter| **voter != leader) {
             self.synchronise(world, voter.0 as usize, (leader, &offer), &verdict)?;
         }
         quorum
             .iter()
             .for_each(|voter| Model::serve(world, voter.0 as usize));
-        (world.leader, world.promised, world.committed) =
-            (Some(leader.0 as usize), held, world.committed | held);
+
+        world.leader = Some(leader.0 as usize);
+        world.promised = held;
+        world.committed |= held;
         Ok(true)
     }
 
@@ -613,7 +643,7 @@ impl Model {
         quorum: &Servers,
         verdict: &Verdict,
     ) -> Checked<()> {
-        if verdict.may_lose && world.running(|member| !member.is_corrupt()) != self.voters {
+        if verdict.may_lose() && world.running(|member| !member.is_corrupt()) != self.voters {
             return Err("a loss was accepted although a voter may hold more");
         }
 
@@ -687,12 +717,14 @@ impl Model {
             } else {
                 world.committed
             };
+
         // Copies without their hidden files that have served by themselves are another ensemble.
         let clusters: BTreeSet<_> = world
             .members
             .iter()
             .filter_map(|it| it.cluster.filter(|_| !it.log.is_empty()))
             .collect();
+
         world
             .members
             .iter()
@@ -715,6 +747,7 @@ impl Model {
         .clone();
         let fresh = 100 + u64::from(world.operator_actions);
         let member = &mut world.members[index];
+
         let blank = Member {
             directory: fresh,
             is_touched: true,
@@ -733,13 +766,17 @@ impl Model {
             current: Epoch(2),
             ..blank.clone()
         };
+
         match operation {
             Wipe => *member = blank,
             MoveWithoutHiddenFiles | CopyMember(_) | Keep if source.is_corrupt() => return false,
             MoveWithoutHiddenFiles | CopyMember(_) => *member = files(&source),
             RollBack if member.log.len() < 2 => return false,
             RollBack => {
-                (_, member.is_rolled_back, member.is_touched) = (member.log.pop(), true, true);
+                member.log.pop();
+                member.is_rolled_back = true;
+                member.is_touched = true;
+
                 // Recovery forgets the terms that begin after the log's end.
                 let last = member.last();
                 member.terms.retain(|(_, _, after, _)| *after <= last);
@@ -785,9 +822,12 @@ impl Model {
             }
             CopyForeignFiles => *member = foreign,
             Keep => {
-                (member.is_chosen, member.is_trusted, member.is_rolled_back) = (true, true, false)
+                member.is_chosen = true;
+                member.is_trusted = true;
+                member.is_rolled_back = false;
             }
         }
+
         world.committed &= world
             .members
             .iter()
@@ -815,9 +855,11 @@ impl Model {
                 !is_up(index) && before.operator_actions < bounds.operator_actions
             }
         };
+
         let Some(mut world) = is_enabled.then(|| before.clone()) else {
             return Ok(None);
         };
+
         let is_possible = match (step, before.leader) {
             (Step::Crash(index), _) => world.members[index].process.take().is_some(),
             (Step::Start(index), _) => world.members[index]
@@ -836,6 +878,7 @@ impl Model {
                 let epoch = before.members[leader].current;
                 let write = 1 << world.writes;
                 let zxid = Zxid(last.max(Zxid::new(epoch, 0)).0 + 1);
+
                 if matches!(step, Step::LoseProposal) {
                     world.members[leader].log.push((zxid, write));
                     world.members[leader].process = None;
@@ -846,14 +889,15 @@ impl Model {
                         world.members[index].log.push((zxid, write));
                         Model::serve(&mut world, index);
                     }
-                    (world.committed, world.promised) =
-                        (world.committed | write, world.promised | write);
+                    world.committed |= write;
+                    world.promised |= write;
                 }
                 true
             }
             (Step::Operate(operation, index), _) => self.operate(&mut world, operation, index),
             _ => false,
         };
+
         Ok(is_possible.then(|| {
             self.settle(&mut world);
             world
@@ -870,6 +914,7 @@ impl Model {
         {
             return Err("a committed write was erased");
         }
+
         if let Some(leader) = world.leader {
             let agrees =
                 |member: &Member| !member.is_serving() || member.log == world.members[leader].log;
@@ -879,6 +924,7 @@ impl Model {
                 Err("serving members disagree")
             };
         }
+
         let statuses = self.statuses(world);
         let is_undisturbed =
             world.operator_actions == 0 && self.is_quorum(&statuses.keys().copied().collect());
@@ -886,6 +932,7 @@ impl Model {
             !world.has_parted && self.is_quorum(&world.running(|member| !member.is_touched));
         let chosen = statuses.values().filter(|status| status.is_chosen).count();
         let is_decided = chosen == 1 && statuses.len() == self.bounds.voters;
+
         if (is_undisturbed
             || is_decided
             || (chosen == 0 && (is_untouched || self.must_elect(world))))
@@ -925,9 +972,9 @@ impl Model {
         while let Some((world, path)) = queue.pop_front() {
             for (number, step) in steps.iter().enumerate() {
                 let path = || [&path[..], &[number as u8]].concat();
-                let failure = |why| {
+                let failure = |reason| {
                     format!(
-                        "{why}: {:?}",
+                        "{reason}: {:?}",
                         Vec::from_iter(path().iter().map(|n| steps[*n as usize]))
                     )
                 };
@@ -973,6 +1020,7 @@ fn ensembles_are_safe_and_live() {
     } else {
         &larger
     };
+
     for &(voters, elections, writes, operator_actions) in bounds {
         explore(
             Bounds {

@@ -34,6 +34,7 @@ fn member(number: u64, last: Zxid) -> MemberStatus {
         zxid: Zxid::ZERO,
         digest: 1,
     };
+
     status.identity = Some(Identity {
         id: HistoryId::new(7),
         origin,
@@ -213,6 +214,7 @@ fn a_tail_on_a_quorum_outranks_a_clone_in_a_later_epoch() {
         judged(3, &statuses, &[]).0,
         [Candidate, Candidate, Abstainer]
     );
+
     // On one of three it was never committed.
     assert_eq!(
         judged(
@@ -256,13 +258,16 @@ fn a_fork_with_a_common_supporter_stops_unless_one_side_has_served() {
         )
     };
     let mut statuses = [side(1, 2), side(2, 3), member(3, zxid(1, 5))];
+
     let (parts, verdict) = judged(3, &statuses, &[]);
-    assert!(verdict.is_fork && parts == [Abstainer; 3]);
+    assert!(verdict.is_fork() && parts == [Abstainer; 3]);
+
     statuses[0].has_served = true;
     assert_eq!(
         judged(3, &statuses, &[]).0,
         [Candidate, Abstainer, Candidate]
     );
+
     statuses[1].is_chosen = true;
     assert_eq!(
         judged(3, &statuses, &[]).0,
@@ -286,7 +291,7 @@ fn an_emptied_member_waits_only_for_a_voter_that_may_hold_more() {
     );
     // Every quorum of four has one of the two.
     let (parts, verdict) = judged(4, &statuses, &[]);
-    assert!(!verdict.may_lose && parts == [Candidate, Supporter, Candidate]);
+    assert!(!verdict.may_lose() && parts == [Candidate, Supporter, Candidate]);
 }
 
 #[test]
@@ -334,18 +339,21 @@ fn an_uncommitted_first_node_loses_to_a_later_epoch_of_zookeeper() {
         status.current_epoch = last.epoch();
         status
     };
+
     let stale = migrated(1, zxid(1, 9), false);
     let mut later = migrated(2, zxid(2, 4), true);
     assert_eq!(
         judged(3, &[stale.clone(), later.clone()], &[]).1,
         Verdict::default()
     );
+
     later.identity = Some(Identity {
         id: HistoryId::new(8),
         origin: later.position,
         confirmed: true,
     });
     assert_eq!(relation(&stale, &later), Relation::Shared);
+
     let mut committed = migrated(1, zxid(2, 1), false);
     let empty = migrated(2, zxid(7, 4), true);
     committed.oldest_node = Some((zxid(1, 2), 100));
@@ -354,6 +362,7 @@ fn an_uncommitted_first_node_loses_to_a_later_epoch_of_zookeeper() {
         Relation::Ahead,
         "a node that a later leader has built on"
     );
+
     later.identity = member(2, zxid(2, 4)).identity;
     assert_eq!(
         relation(&stale, &later),
@@ -372,6 +381,7 @@ fn zab_at(last: Zxid) -> Zab {
         },
     )
     .unwrap();
+
     let epoch = last.epoch();
     let durable = Durable {
         accepted_epoch: epoch,
@@ -381,6 +391,7 @@ fn zab_at(last: Zxid) -> Zab {
         recent: Vec::new(),
         recent_after: last,
     };
+
     Zab::with_settings(ZabSettings::new(ServerId(2), members), durable, Millis(0))
 }
 
