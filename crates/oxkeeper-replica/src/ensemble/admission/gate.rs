@@ -4,10 +4,11 @@
 //! Refusing is always safe, because Zab sees only a lost message or a closed connection. A peer
 //! without a status is *opaque*: it runs ZooKeeper or release 0.1.0.
 
+use super::Admission;
 use super::joining::{self, Plan};
 use super::lineage::{Relation, is_other_cluster, may_join, relation};
+use super::review::POLL_MAX;
 use super::verdict::OPAQUE_DIRECTORY;
-use super::{Admission, POLL_MAX};
 use crate::interface::admission_io::{Action, AdmissionEvent, Finding};
 use crate::interface::step::Step;
 use oxkeeper_proto::election::{Notification, PeerState};
