@@ -1,7 +1,6 @@
 //! Dispatches the observations of a server to the checkers.
 
 use crate::check::Checks;
-use crate::foreign::plan::Others;
 use crate::host::{DurableNow, Running};
 use crate::machine::{self, Observation};
 use crate::points;
@@ -240,7 +239,6 @@ impl World {
             check,
             trace,
             now,
-            options,
             ..
         } = self;
         let host = &mut hosts[h];

@@ -8,19 +8,15 @@ use crate::foreign::plan::Others;
 use crate::members::Members;
 use crate::network::Kind;
 use crate::random::Random;
-use crate::settings;
 use crate::swarm::RunOptions;
 use crate::trace::Actor;
 use crate::world::{Crash, World};
 use oxkeeper_replica::output::Mode;
 use oxkeeper_storage::fault_disk::Loss;
-use oxkeeper_storage::recovery::accept_loss::accept_loss_after;
-use oxkeeper_storage::recovery::degraded;
+use oxkeeper_types::ServerId;
 use oxkeeper_types::ensemble::Ensemble;
-use oxkeeper_types::{ServerId, Zxid};
 use oxkeeper_zab::quorum::Quorums;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 /// Which voters stay down after the faults.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
