@@ -290,7 +290,7 @@ impl Clients {
                 return;
             };
             if self.admit_response(conn, step.out) {
-                send_sync_reply(&ClientSync::answered(request), write.previous, step.out);
+                send_sync_reply(&ClientSync::confirmed(request), write.previous, step.out);
             }
         }
     }

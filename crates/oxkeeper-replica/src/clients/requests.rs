@@ -422,7 +422,7 @@ impl Clients {
                 }
                 self.on_responded(conn);
                 if let Some(asked) = asked.filter(|_| self.is_audited) {
-                    asked.answered(session, applied.clone(), refused, &mut out.audited);
+                    asked.complete(session, applied.clone(), refused, &mut out.audited);
                 }
             }
         }

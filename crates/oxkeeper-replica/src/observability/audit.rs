@@ -83,7 +83,7 @@ impl Asked {
 
     /// Appends the records for the completed request. `refused` is the error that prep returned, if
     /// any.
-    pub(crate) fn answered(
+    pub(crate) fn complete(
         self,
         session: SessionId,
         applied: Applied,
@@ -267,7 +267,7 @@ mod tests {
         let mut out = Vec::new();
         for body in [body, vec![1]] {
             let refusal = applied(OpCode::Error, ErrorCode::BadArguments, None);
-            asked(OpCode::Create, body).unwrap().answered(
+            asked(OpCode::Create, body).unwrap().complete(
                 SessionId(5),
                 refusal,
                 Some(ErrorCode::BadArguments),

@@ -72,7 +72,7 @@ pub struct ClientSync {
 impl ClientSync {
     /// A sync that the leader has confirmed. Any other request was forwarded as a sync for lack of
     /// space.
-    pub(crate) fn answered(request: Submitted) -> ClientSync {
+    pub(crate) fn confirmed(request: Submitted) -> ClientSync {
         let refused = (request.op != oxkeeper_types::OpCode::Sync).then_some(NO_SPACE);
         ClientSync { request, refused }
     }
@@ -182,7 +182,7 @@ impl Flight {
     /// Queues a client's sync after the committed transactions, once the leader has responded to
     /// it.
     pub fn push_answered_sync(&mut self, request: Submitted) {
-        let sync = ClientSync::answered(request);
+        let sync = ClientSync::confirmed(request);
         self.syncs.push_back(WaitingSync {
             origin: sync,
             after: self.released,

@@ -107,9 +107,9 @@ mod tests {
 
     #[test]
     fn timeouts_are_clamped() {
-        for (asked, got) in [(-1, 6000), (0, 6000), (10_000, 10_000), (i32::MAX, 60_000)] {
+        for (requested, got) in [(-1, 6000), (0, 6000), (10_000, 10_000), (i32::MAX, 60_000)] {
             check(
-                request(SessionId::NONE, b"", asked),
+                request(SessionId::NONE, b"", requested),
                 Verdict::New {
                     timeout: Millis(got),
                 },
