@@ -433,7 +433,8 @@ impl Tree {
         id
     }
 
-    /// Removes a childless node and releases its ACL.
+    /// Removes a childless node and releases its ACL. The caller updates the parent's pzxid and the
+    /// quota usage.
     pub(crate) fn unlink(&mut self, id: NodeId, path: &str) -> Record {
         assert_ne!(id, NodeId::ROOT, "the root cannot be removed");
         assert_eq!(

@@ -42,7 +42,8 @@ impl KeeperRead {
         is_extended.then_some(KeeperRead { list })
     }
 
-    /// Like [`State::read_within`]. If it has no room, continue with
+    /// Appends the response, and returns its outcome and the work done. `None` if it exceeds
+    /// [`ReadContext::work_max`]: it has then had no effect, so start again with
     /// [`crate::read::SlicedRead::begin_keeper`].
     pub fn serve(
         self,
@@ -54,7 +55,8 @@ impl KeeperRead {
         self.serve_shared(state, context, request, out, None)
     }
 
-    /// Like [`State::read_shared`]. Not API.
+    /// Like [`KeeperRead::serve`]. Given the `splices` of `out`, it adds large values there without
+    /// a copy. Not API.
     #[doc(hidden)]
     pub fn serve_shared(
         self,

@@ -250,8 +250,9 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Writes what was appended and makes it durable. That takes one sync, and one more for the
-    /// name of a new file.
+    /// Writes what was appended and makes it durable, unless `forceSync` is off. That takes one
+    /// sync, and one more for the name of a new file. Then it updates `.lastSynced` if that is due,
+    /// and closes a file that has outgrown its limit.
     pub fn sync(&mut self) -> StorageResult<()> {
         self.write_out(self.options.force_sync)?;
 

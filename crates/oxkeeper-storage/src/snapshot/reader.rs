@@ -263,7 +263,7 @@ fn read_to_tail_end(source: &mut dyn Read, have: &[u8]) -> io::Result<Vec<u8>> {
 }
 
 /// ZooKeeper's cheap check for a complete snapshot (DK050): the end of an uncompressed file, or the
-/// start of a compressed one.
+/// start of a compressed one. A truncated compressed file therefore passes.
 pub fn looks_valid(disk: &dyn Disk, file: &SnapshotFile) -> StorageResult<bool> {
     let handle = disk
         .open_read(&file.path)

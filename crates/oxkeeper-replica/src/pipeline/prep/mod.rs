@@ -252,7 +252,8 @@ impl Prep {
         };
 
         // ZooKeeper's error transactions have no digest, because the failure occurs before it is
-        // set.
+        // set. Nor does a closeSession whose path list was too long to include, because a reader
+        // would parse the digest as that list.
         let digested = txn.op() != OpCode::Error && !session::is_bare_close(options, &txn);
         let digest = (tree.options().digest_enabled && digested).then(|| TxnDigest {
             version: DIGEST_VERSION,

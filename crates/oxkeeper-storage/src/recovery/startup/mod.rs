@@ -287,6 +287,8 @@ pub fn prepare_dirs(disk: &dyn Disk, dirs: &Dirs, options: &RecoverOptions) -> S
 
         disk.create_dir_all(dir)
             .map_err(|e| StorageError::io("create directory", dir, e))?;
+
+        // Makes two new names durable: `version-2`, and the configured directory that holds it.
         for parent in dir
             .ancestors()
             .skip(1)
