@@ -44,7 +44,7 @@ pub use service::space;
 
 pub use interface::input::{Event, Now, Submitted};
 pub use interface::leadership::{DisconnectReason, FailoverEvent};
-pub use interface::options::{Options, Recovered, ReplicaSettings};
+pub use interface::options::{Options, RecoveredState, ReplicaSettings};
 pub use interface::output::{CloseReason, Control, Effects, Mode, Outputs, PeerOutput, Signals};
 #[allow(deprecated)]
 pub use legacy::{input::Input, setup::Setup};

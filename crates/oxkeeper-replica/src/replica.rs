@@ -8,7 +8,7 @@ use crate::clients::{Accepted, Admission, Clients, OwnWrite, Upstream};
 use crate::ensemble::Ensemble;
 use crate::ensemble::transfer::{TransferError, TransferGoal, TransferResult, command};
 use crate::interface::input::{Event, Now, Submitted};
-use crate::interface::options::{Options, Recovered, ReplicaSettings};
+use crate::interface::options::{Options, RecoveredState, ReplicaSettings};
 use crate::interface::output::{CloseReason, Effects, Outputs, Signals};
 use crate::interface::step::Step;
 use crate::observability::report::{Report, WriteStats};
@@ -45,10 +45,10 @@ pub struct Replica {
 
 impl Replica {
     /// A replica on a recovered state, in which the whole log is applied. It is an ensemble member
-    /// if both [`ReplicaSettings::zab`] and [`Recovered::durable`] are set.
+    /// if both [`ReplicaSettings::zab`] and [`RecoveredState::durable`] are set.
     pub fn with_settings(
         settings: ReplicaSettings,
-        recovered: Recovered,
+        recovered: RecoveredState,
         state: &State,
         now: Now,
     ) -> Replica {

@@ -4,8 +4,8 @@
 use oxkeeper_proto::client::ConnectRequest;
 use oxkeeper_replica::transfer::{TransferError, TransferGoal};
 use oxkeeper_replica::{
-    Control, Effects, Event, Input, Now, Options, Outputs, Recovered, Replica, ReplicaSettings,
-    Setup, State, Submitted, WatchTable,
+    Control, Effects, Event, Input, Now, Options, Outputs, RecoveredState, Replica,
+    ReplicaSettings, Setup, State, Submitted, WatchTable,
 };
 use oxkeeper_tree::{Tree, TreeOptions};
 use oxkeeper_types::ensemble::{Ensemble, MemberRules};
@@ -92,7 +92,7 @@ fn setup_carries_settings_and_recovered_state() {
     settings.zab = Some(zab);
     settings.snap_count = 7;
     settings.local_sessions = true;
-    let mut recovered = Recovered::default();
+    let mut recovered = RecoveredState::default();
     recovered.durable = Some(Durable {
         accepted_epoch: Epoch(3),
         current_epoch: Epoch(3),

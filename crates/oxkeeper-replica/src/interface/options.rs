@@ -66,7 +66,7 @@ impl DerefMut for ReplicaSettings {
 /// What recovery found on disk, besides the tree. The default suits a new standalone server.
 #[derive(Debug, Default)]
 #[non_exhaustive]
-pub struct Recovered {
+pub struct RecoveredState {
     /// `None` for a standalone server.
     pub durable: Option<Durable>,
     /// Without it, an ensemble member takes every peer to hold its own history, as ZooKeeper does.

@@ -1,12 +1,12 @@
-//! The released mixture of [`ReplicaSettings`] and [`Recovered`].
+//! The released mixture of [`ReplicaSettings`] and [`RecoveredState`].
 
 use crate::auth::SessionPasswords;
 use crate::interface::admission_io::AdmissionSetup;
-use crate::{Now, Options, Recovered, Replica, ReplicaSettings, State};
+use crate::{Now, Options, RecoveredState, Replica, ReplicaSettings, State};
 use oxkeeper_zab::{Durable, Features, ZabOptions, ZabSettings};
 
 #[doc(hidden)]
-#[deprecated(note = "use `ReplicaSettings` and `Recovered`")]
+#[deprecated(note = "use `ReplicaSettings` and `RecoveredState`")]
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Setup {
@@ -34,7 +34,7 @@ impl Setup {
 
     /// The form that released programs receive. Not API.
     #[doc(hidden)]
-    pub fn join(settings: ReplicaSettings, recovered: Recovered) -> Setup {
+    pub fn join(settings: ReplicaSettings, recovered: RecoveredState) -> Setup {
         let (zab, features) = settings.zab.map(ZabSettings::split).unzip();
 
         Setup {
@@ -69,7 +69,7 @@ impl Replica {
             keep_connections: setup.keep_connections,
             session_ephemerals_max: setup.session_ephemerals_max,
         };
-        let recovered = Recovered {
+        let recovered = RecoveredState {
             durable,
             admission: setup.admission,
             replayed: setup.replayed,

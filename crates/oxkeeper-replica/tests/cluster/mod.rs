@@ -15,8 +15,8 @@ use oxkeeper_replica::pipeline::route::{Route, route};
 use oxkeeper_replica::state::Caller;
 use oxkeeper_replica::transfer::is_transfer_packet;
 use oxkeeper_replica::{
-    Control, Effects, Event, Mode, Now, Options, PeerOutput, Recovered, Replica, ReplicaSettings,
-    Signals, State, Submitted, WatchTable,
+    Control, Effects, Event, Mode, Now, Options, PeerOutput, RecoveredState, Replica,
+    ReplicaSettings, Signals, State, Submitted, WatchTable,
 };
 use oxkeeper_tree::{ImageId, ImageLoader, ImageProgress, Tree, TreeOptions};
 use oxkeeper_types::ensemble::{Ensemble, Member, MemberRules};
@@ -210,7 +210,7 @@ impl Cluster {
             recent: Vec::new(),
             recent_after: last_logged,
         };
-        let mut recovered = Recovered::default();
+        let mut recovered = RecoveredState::default();
         recovered.durable = Some(durable);
 
         let mut settings = ReplicaSettings::new(options);

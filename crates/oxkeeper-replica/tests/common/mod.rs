@@ -12,8 +12,8 @@ use oxkeeper_replica::namespaces::Namespaces;
 use oxkeeper_replica::pipeline::route::{Route, route};
 use oxkeeper_replica::state::Caller;
 use oxkeeper_replica::{
-    Control, Effects, Event, Now, Options, Recovered, Replica, ReplicaSettings, State, Submitted,
-    WatchTable,
+    Control, Effects, Event, Now, Options, RecoveredState, Replica, ReplicaSettings, State,
+    Submitted, WatchTable,
 };
 use oxkeeper_tree::{Tree, TreeOptions};
 use oxkeeper_types::persist::{Persist, Persisted};
@@ -83,7 +83,7 @@ impl Server {
         Server {
             replica: Replica::with_settings(
                 ReplicaSettings::new(options.clone()),
-                Recovered::default(),
+                RecoveredState::default(),
                 &state,
                 now,
             ),
@@ -237,7 +237,7 @@ impl Server {
         self.conns.clear();
         self.replica = Replica::with_settings(
             ReplicaSettings::new(self.options.clone()),
-            Recovered::default(),
+            RecoveredState::default(),
             &self.state,
             self.now,
         );

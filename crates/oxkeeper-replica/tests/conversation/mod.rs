@@ -13,8 +13,8 @@ use oxkeeper_proto::quorum::{
 };
 use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
 use oxkeeper_replica::{
-    Control, Effects, Event, Now, Options, PeerOutput, Recovered, Replica, ReplicaSettings, State,
-    Submitted, WatchTable,
+    Control, Effects, Event, Now, Options, PeerOutput, RecoveredState, Replica, ReplicaSettings,
+    State, Submitted, WatchTable,
 };
 use oxkeeper_tree::{Tree, TreeOptions};
 use oxkeeper_types::ensemble::{Ensemble, Member, MemberRules};
@@ -181,7 +181,7 @@ impl World {
             tree: tree(&options),
         };
 
-        let mut recovered = Recovered::default();
+        let mut recovered = RecoveredState::default();
         recovered.durable = Some(durable);
         let mut settings = ReplicaSettings::new(options);
         settings.zab = Some(zab);

@@ -676,7 +676,7 @@ mod tests {
     use oxkeeper_machine::sync::mpsc::channel;
     use oxkeeper_machine::time::Duration;
     use oxkeeper_proto::client::ConnectRequest;
-    use oxkeeper_replica::{Options, Recovered, ReplicaSettings};
+    use oxkeeper_replica::{Options, RecoveredState, ReplicaSettings};
     use oxkeeper_tree::{Tree, TreeOptions};
     use oxkeeper_types::SessionId;
     use oxkeeper_types::limits::TOUCH_DELAY_MS_MAX;
@@ -691,7 +691,7 @@ mod tests {
         };
         let replica = Replica::with_settings(
             ReplicaSettings::new(options.clone()),
-            Recovered::default(),
+            RecoveredState::default(),
             &state,
             clock.now(),
         );

@@ -11,7 +11,7 @@ use oxkeeper_config::{Configuration, Inputs, MainSource, properties, read_text};
 use oxkeeper_machine::net::ReservedPort;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::time::Instant;
-use oxkeeper_replica::{Now, Recovered, Replica, ReplicaSettings, State};
+use oxkeeper_replica::{Now, RecoveredState, Replica, ReplicaSettings, State};
 use oxkeeper_storage::fault_disk::FaultDisk;
 use oxkeeper_storage::{DirLock, Disk, RealDisk};
 use std::cell::Cell;
@@ -193,7 +193,7 @@ impl ServerBuilder {
         settings: ServerSettings,
         http: Option<HttpOptions>,
         is_interrupted: &dyn Fn() -> bool,
-        build: impl FnOnce(ReplicaSettings, Recovered, &State, Now) -> R,
+        build: impl FnOnce(ReplicaSettings, RecoveredState, &State, Now) -> R,
     ) -> Result<Server, StartError> {
         let instance = startup::launch(settings, http, &self.host(is_interrupted), build)?;
         let mut server = Server::new(self);

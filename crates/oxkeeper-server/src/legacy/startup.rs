@@ -18,7 +18,7 @@ use crate::{Server, ServerBuilder};
 use oxkeeper_machine::sync::{Arc, Weak};
 use oxkeeper_machine::time::Duration;
 use oxkeeper_machine::{descriptors, process};
-use oxkeeper_replica::{Now, Recovered, Replica, ReplicaSettings, Setup, State};
+use oxkeeper_replica::{Now, RecoveredState, Replica, ReplicaSettings, Setup, State};
 use oxkeeper_storage::{DirLock, Disk};
 use std::net::SocketAddr;
 
@@ -137,7 +137,7 @@ fn run<R: CoreReplica + 'static>(
     http: Option<HttpOptions>,
     disk: Arc<dyn Disk>,
     is_interrupted: &dyn Fn() -> bool,
-    build: impl FnOnce(ReplicaSettings, Recovered, &State, Now) -> R,
+    build: impl FnOnce(ReplicaSettings, RecoveredState, &State, Now) -> R,
 ) -> Result<Running, StartError> {
     if let Err(error) = descriptors::raise_limit() {
         tracing::warn!(

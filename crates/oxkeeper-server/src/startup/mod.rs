@@ -29,7 +29,7 @@ use crate::util::supervisor::Supervisor;
 use components::{Context, server_info};
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_replica::output::Mode;
-use oxkeeper_replica::{Now, Recovered, ReplicaSettings, State};
+use oxkeeper_replica::{Now, RecoveredState, ReplicaSettings, State};
 use oxkeeper_storage::{DirLock, Disk};
 use ports::{ClientPorts, PeerPorts};
 
@@ -50,7 +50,7 @@ pub(crate) fn launch<R: CoreReplica + 'static>(
     settings: ServerSettings,
     http: Option<HttpOptions>,
     host: &Host<'_>,
-    build: impl FnOnce(ReplicaSettings, Recovered, &State, Now) -> R,
+    build: impl FnOnce(ReplicaSettings, RecoveredState, &State, Now) -> R,
 ) -> Result<Instance, StartError> {
     let mut created = None;
     let result = start_components(settings, http, host, build, &mut created);
@@ -66,7 +66,7 @@ fn start_components<R: CoreReplica + 'static>(
     settings: ServerSettings,
     http: Option<HttpOptions>,
     host: &Host<'_>,
-    build: impl FnOnce(ReplicaSettings, Recovered, &State, Now) -> R,
+    build: impl FnOnce(ReplicaSettings, RecoveredState, &State, Now) -> R,
     created: &mut Option<Context>,
 ) -> Result<Instance, StartError> {
     crate::persistence::resolve::finish(&host.disk, &settings.files);
@@ -105,7 +105,7 @@ fn start_components<R: CoreReplica + 'static>(
         admission,
     } = classified;
 
-    let mut recovered = Recovered::default();
+    let mut recovered = RecoveredState::default();
     recovered.durable = durable;
     recovered.admission = Some(admission);
     recovered.replayed = replayed;

@@ -21,7 +21,8 @@ use oxkeeper_replica::report::{Report, WriteStats};
 use oxkeeper_replica::session::ExpiryBuckets;
 use oxkeeper_replica::transfer::TransferEvent;
 use oxkeeper_replica::{
-    Control, Effects, Event, Now, Outputs, Recovered, Replica, ReplicaSettings, State, WatchTable,
+    Control, Effects, Event, Now, Outputs, RecoveredState, Replica, ReplicaSettings, State,
+    WatchTable,
 };
 use oxkeeper_server::core::replica::CoreReplica;
 use oxkeeper_types::persist::{Persist, Persisted};
@@ -111,7 +112,7 @@ fn observe(machine: usize, seen: Observation) {
 impl Watched {
     pub fn new(
         mut settings: ReplicaSettings,
-        recovered: Recovered,
+        recovered: RecoveredState,
         state: &State,
         now: Now,
         machine: usize,
