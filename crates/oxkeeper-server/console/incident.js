@@ -8,7 +8,7 @@ import { code, notice, sessionLink } from "./widgets.js";
 /** A report's notes, under a warning if it is partial. @param {Findings<unknown>} report */
 export function notesOf({ notes, partial }) {
   const lines = notes.map((note) => h("p", {}, printable(sentence(note))));
-  if (partial) return h("div.partial", { role: "status" }, notice("warn", "This answer is partial", lines));
+  if (partial) return h("div.partial", { role: "status" }, notice("warn", "This result is partial", lines));
   return notes.length > 0 && h("div.muted", {}, lines);
 }
 

@@ -495,7 +495,7 @@ test("the page follows a failover, a lost quorum and the loss of its own server"
   await see("2 of 3 voters");
   await inspect("failover");
   await follow("Events");
-  await see("This answer is partial");
+  await see("This result is partial");
   await see("election", region("Newest first"));
   await inspectLayouts("events");
   await follow("Ensemble");
