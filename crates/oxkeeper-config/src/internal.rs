@@ -2,3 +2,4 @@
 
 pub use crate::data_dir::{DataDirError, resolve_data_dir};
 pub use crate::file::{AuthFileError, read_digest_credentials};
+pub use crate::rollback::{Obstacle, rollback_obstacles};

@@ -34,15 +34,24 @@ pub fn parse(text: &str) -> Result<Vec<Entry>, MalformedEscape> {
 
 /// Every entry, including those that a later one overrides.
 pub(crate) fn parse_all(text: &str) -> Result<Vec<Entry>, MalformedEscape> {
+    let mut entries = parse_untrimmed(text)?;
+
+    // ZooKeeper trims both (`QuorumPeerConfig.parseProperties`). If two keys are equal only after
+    // that, its choice is arbitrary.
+    for entry in &mut entries {
+        entry.key = entry.key.trim().to_string();
+        entry.value = entry.value.trim().to_string();
+    }
+    Ok(entries)
+}
+
+/// Every entry, with the spaces that `Properties.load` keeps.
+pub(crate) fn parse_untrimmed(text: &str) -> Result<Vec<Entry>, MalformedEscape> {
     let mut entries: Vec<Entry> = Vec::new();
     for (line, line_last, logical) in logical_lines(text) {
         let (key, value) = split(&logical);
         let key = unescape(key).ok_or(MalformedEscape { line })?;
         let value = unescape(value).ok_or(MalformedEscape { line })?;
-        // ZooKeeper trims both (`QuorumPeerConfig.parseProperties`). If two keys are equal only
-        // after that, its choice is arbitrary.
-        let key = key.trim().to_string();
-        let value = value.trim().to_string();
         entries.push(Entry {
             key,
             value,

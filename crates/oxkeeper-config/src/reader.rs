@@ -440,7 +440,7 @@ fn needs_java(row: &OptionDef, value: &str) -> bool {
 }
 
 /// ZooKeeper's provider classes that have a built-in implementation.
-const BUILT_IN_PROVIDERS: &[&str] = &[
+pub(crate) const BUILT_IN_PROVIDERS: &[&str] = &[
     "DigestAuthenticationProvider",
     "IPAuthenticationProvider",
     "EnsembleAuthenticationProvider",

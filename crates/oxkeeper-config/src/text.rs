@@ -6,7 +6,7 @@
 use std::fmt;
 use std::io::{self, BufRead, ErrorKind};
 
-const UTF8_BOM: &[u8] = b"\xef\xbb\xbf";
+pub(crate) const UTF8_BOM: &[u8] = b"\xef\xbb\xbf";
 
 /// How a text was stored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -276,7 +276,7 @@ pub(super) const ROWS: &[OptionDef] = &[
     .jvm(),
     g(
         "intBufferStartingSizeBytes",
-        int(Unit::Bytes, MIN_INT, 1024),
+        int(Unit::Bytes, 32, 1024),
         "Initial size of serialisation buffers.",
     )
     .jvm(),

@@ -151,6 +151,11 @@ impl OptionDef {
         self.kind == Kind::Secret
     }
 
+    /// Whether ZooKeeper lacks this key. The reference page and `check --rollback` share one mark.
+    pub(crate) fn is_oxkeeper_only(&self) -> bool {
+        self.doc.contains("Difference: Oxkeeper only")
+    }
+
     /// What is allowed, for messages.
     pub fn allowed(&self) -> String {
         match self.kind {

@@ -195,7 +195,7 @@ pub(super) const ROWS: &[OptionDef] = &[
     .jvm(),
     g(
         "commitProcessor.maxCommitBatchSize",
-        int(Unit::Count, MIN_INT, 1),
+        int(Unit::Count, 1, 1),
         "Commits between reads.",
     )
     .jvm(),

@@ -1,13 +1,17 @@
 //! Checks that the data directory opens, by running the server's recovery on an overlay that keeps
 //! all writes in memory.
 
-use super::report::Section;
+use super::report::{Section, Target};
 use oxkeeper_server::shared::options::FileOptions;
 use oxkeeper_server::storage::findings::{Finding, Weight};
 use oxkeeper_server::storage::frozen_view::freeze;
 use oxkeeper_server::storage::internal::pending_warning;
+use oxkeeper_server::storage::names::DEGRADED_MARKER;
 use oxkeeper_server::storage::recovery::resolve::quoted_path;
-use oxkeeper_server::storage::{RealDisk, RecoverOptions, StorageError, recover_member};
+use oxkeeper_server::storage::recovery::restore::PENDING;
+use oxkeeper_server::storage::{
+    Disk, RealDisk, RecoverOptions, Recovered, StorageError, recover_member, snapshot,
+};
 use oxkeeper_types::Zxid;
 use std::path::Path;
 use std::sync::Arc;
@@ -25,18 +29,26 @@ struct Outcome {
     needs_peers: bool,
     digest_mismatch: Option<Zxid>,
     repairs: Vec<Finding>,
+    rollback_blockers: Vec<String>,
 }
 
 /// Returns the memory that the tree needs, if it opens.
-pub(crate) fn check(files: &FileOptions, config: &Path, out: &mut Section) -> Option<u64> {
-    let mut outcome = recover(files);
+pub(crate) fn check(
+    files: &FileOptions,
+    config: &Path,
+    target: Target,
+    out: &mut Section,
+) -> Option<u64> {
+    let mut outcome = recover(files, target);
     for _ in 0..RETRIES {
-        let is_intact = outcome
-            .as_ref()
-            .is_ok_and(|outcome| outcome.repairs.is_empty() && !outcome.needs_peers);
+        let is_intact = outcome.as_ref().is_ok_and(|outcome| {
+            outcome.repairs.is_empty()
+                && outcome.rollback_blockers.is_empty()
+                && !outcome.needs_peers
+        });
         if !is_intact {
             std::thread::sleep(RETRY_PAUSE);
-            outcome = recover(files);
+            outcome = recover(files, target);
         }
     }
 
@@ -47,6 +59,7 @@ pub(crate) fn check(files: &FileOptions, config: &Path, out: &mut Section) -> Op
         needs_peers,
         digest_mismatch,
         repairs,
+        rollback_blockers,
     } = match outcome {
         Ok(outcome) => outcome,
         Err(error) => {
@@ -60,8 +73,18 @@ pub(crate) fn check(files: &FileOptions, config: &Path, out: &mut Section) -> Op
         out.warn(format!("a start would log: {}", repair.text));
     }
 
+    for blocker in rollback_blockers {
+        out.fail(blocker);
+    }
+
     let dir = files.dirs.snapshots.display();
-    if needs_peers {
+    let is_marked = files.dirs.snapshots.join(DEGRADED_MARKER).exists();
+    if target == Target::ZooKeeper && (needs_peers || is_marked) {
+        out.fail(format!(
+            "{dir} has lost data, and ZooKeeper could vote with what is left. Run Oxkeeper until \
+             the other servers have repaired it"
+        ));
+    } else if needs_peers {
         out.fail(format!(
             "{dir} is damaged: the server could not vote until the others repair it. Start it \
              while they serve; `oxkeeper verify` reports on each file"
@@ -81,6 +104,9 @@ pub(crate) fn check(files: &FileOptions, config: &Path, out: &mut Section) -> Op
     }
 
     match pending_warning(&RealDisk, &files.dirs, &quoted_path(config)) {
+        Ok(Some(pending)) if files.recover.epochs && target == Target::ZooKeeper => {
+            out.fail(format!("{pending}. Only Oxkeeper can apply it"))
+        }
         Ok(Some(pending)) if files.recover.epochs => {
             out.fail(format!("{pending}. To apply it, start the server anyway"))
         }
@@ -91,19 +117,21 @@ pub(crate) fn check(files: &FileOptions, config: &Path, out: &mut Section) -> Op
     Some(memory_needed)
 }
 
-fn recover(files: &FileOptions) -> Result<Outcome, StorageError> {
+fn recover(files: &FileOptions, target: Target) -> Result<Outcome, StorageError> {
     // ZooKeeper takes no lock, so assume that a server is running and owns any temporary files.
     let options = RecoverOptions {
         in_service: true,
         ..files.recover.clone()
     };
-    let recovered = recover_member(
-        Arc::new(freeze(Arc::new(RealDisk), &files.dirs)?),
-        &files.dirs,
-        &options,
-    )?;
+    let disk = Arc::new(freeze(Arc::new(RealDisk), &files.dirs)?);
+    let recovered = recover_member(disk.clone(), &files.dirs, &options)?;
+    let rollback_blockers = match target {
+        Target::Oxkeeper => Vec::new(),
+        Target::ZooKeeper => rollback_blockers(&*disk, files, &recovered)?,
+    };
 
     Ok(Outcome {
+        rollback_blockers,
         last: recovered.last,
         nodes: recovered.tree.node_count(),
         memory_needed: recovered.tree.memory().needed(),
@@ -116,4 +144,61 @@ fn recover(files: &FileOptions) -> Result<Outcome, StorageError> {
             .filter(|finding| finding.weight > Weight::Usual)
             .collect(),
     })
+}
+
+/// What Oxkeeper's start repairs, completes or tolerates, and ZooKeeper's does not.
+fn rollback_blockers(
+    disk: &dyn Disk,
+    files: &FileOptions,
+    recovered: &Recovered,
+) -> Result<Vec<String>, StorageError> {
+    const REPAIR: &str = "start Oxkeeper, wait until it serves, stop it and check again";
+    let report = &recovered.report;
+    let mut blockers = Vec::new();
+
+    if let Some(cut) = &report.log.cut {
+        blockers.push(format!(
+            "{} ends in a torn record, on which ZooKeeper may fail; {REPAIR}",
+            cut.path.display()
+        ));
+    }
+    if recovered.last.0 > 0 {
+        for (name, _) in &report.epochs_derived {
+            blockers.push(format!(
+                "{name} is missing or stale, on which ZooKeeper may fail; {REPAIR}"
+            ));
+        }
+    }
+    if files.dirs.snapshots.join(PENDING).exists() {
+        blockers.push(format!(
+            "ZooKeeper would ignore the unfinished restore in {PENDING}; {REPAIR}"
+        ));
+    }
+    if let Some((path, bytes)) = &report.too_long {
+        blockers.push(format!(
+            "ZooKeeper cannot load node {path} with its {bytes} bytes; raise -Djute.maxbuffer"
+        ));
+    }
+
+    if let Some(file) = &report.snapshot {
+        // ZooKeeper expects the trailers that its settings would write. It tolerates the end of
+        // the file, but not one trailer in the place of the other.
+        let trailers = snapshot::verify(disk, file)?;
+        let expected = &files.recover.snapshot;
+        let has_digest = trailers.digest.is_some();
+        let is_misread = if has_digest {
+            !expected.digest && expected.last_processed
+        } else {
+            expected.digest && trailers.last_processed.is_some()
+        };
+        if is_misread {
+            blockers.push(format!(
+                "ZooKeeper can load {} only with digest.enabled={has_digest}; set that, or wait \
+                 for the next snapshot",
+                file.path.display()
+            ));
+        }
+    }
+
+    Ok(blockers)
 }

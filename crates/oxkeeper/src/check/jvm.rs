@@ -1,12 +1,17 @@
 //! Reports JVM options that Oxkeeper ignores, and properties that a migration could lose. Values
 //! are left out: they may be passwords.
 
-use super::report::Section;
+use super::report::{Section, Target};
 use oxkeeper_config::jvm::{self, JvmOption};
 use oxkeeper_config::{Configuration, options, read_text};
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(crate) fn check(config: &Configuration, properties: &[String], out: &mut Section) {
+pub(crate) fn check(
+    config: &Configuration,
+    properties: &[String],
+    target: Target,
+    out: &mut Section,
+) {
     let properties: Vec<_> = properties
         .iter()
         .map(|word| crate::server::property(word))
@@ -28,11 +33,13 @@ pub(crate) fn check(config: &Configuration, properties: &[String], out: &mut Sec
             .or_default()
             .push(name(&option.text));
     }
+
+    let remark = match target {
+        Target::Oxkeeper => "ignored because there is no JVM",
+        Target::ZooKeeper => "check that your JVM accepts these options, which Oxkeeper ignores",
+    };
     for (source, names) in ignored {
-        out.warn(format!(
-            "{source}: ignored because there is no JVM: {}",
-            names.join(" ")
-        ));
+        out.warn(format!("{source}: {remark}: {}", names.join(" ")));
     }
 
     check_running_server(config, &given, out);

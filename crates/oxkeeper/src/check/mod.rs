@@ -1,4 +1,5 @@
-//! `oxkeeper check`: a read-only preflight for starting Oxkeeper with a given configuration.
+//! `oxkeeper check`: a read-only preflight for starting Oxkeeper with a given configuration, or
+//! with `--rollback` for starting ZooKeeper.
 //!
 //! It runs the server's own configuration, TLS and recovery code, but writes no file, takes no lock
 //! and binds no port, so it is safe while ZooKeeper or Oxkeeper runs on the same files.
@@ -9,12 +10,13 @@ mod host;
 mod jvm;
 mod peer_ports;
 mod report;
+mod rollback;
 mod sasl;
 mod settings;
 
 use clap::Args;
 use oxkeeper_server::shared::options::FileOptions;
-use report::Report;
+use report::{Report, Target};
 use std::io::{self, ErrorKind, Write};
 use std::process::ExitCode;
 
@@ -26,6 +28,10 @@ servers form a quorum. It is safe while a server is running, but needs enough
 memory to load the data. Run it with the user, environment and working directory
 that the server will have.
 
+With --rollback, it reports what would keep ZooKeeper 3.9.6 from starting on the
+same files, and what clients or the operator would lose. It does not check
+limits, memory or free space, because a JVM has other needs.
+
 Exit status: 0 go (possibly with warnings), 1 no-go.
 
 Example:
@@ -34,6 +40,9 @@ pub(crate) struct CheckArguments {
     /// Set a system property, as for `oxkeeper server`
     #[arg(short = 'D', value_name = "KEY=VALUE")]
     properties: Vec<String>,
+    /// Check whether ZooKeeper can take this server back
+    #[arg(long)]
+    rollback: bool,
     /// Print the findings as JSON
     #[arg(long)]
     json: bool,
@@ -77,9 +86,34 @@ fn check_all(arguments: &CheckArguments, report: &mut Report) {
         sasl::check(&config, &mut report.section("sasl"));
     }
 
+    let target = if arguments.rollback {
+        Target::ZooKeeper
+    } else {
+        Target::Oxkeeper
+    };
+    if target == Target::ZooKeeper {
+        // The warnings so far describe how Oxkeeper would run.
+        report.keep_only_failures();
+        rollback::check_settings(
+            &config,
+            &arguments.config,
+            &arguments.properties,
+            &mut report.section("config"),
+        );
+        if let Some(settings) = &settings {
+            rollback::check_tls(&config, settings, &mut report.section("tls"));
+            rollback::check_sasl(&config, &mut report.section("sasl"));
+        }
+    }
+
     let files =
         FileOptions::from_configuration(&config, oxkeeper_server::util::random::from_system());
-    jvm::check(&config, &arguments.properties, &mut report.section("jvm"));
+    jvm::check(
+        &config,
+        &arguments.properties,
+        target,
+        &mut report.section("jvm"),
+    );
     host::check_permissions(
         &config,
         &files.dirs,
@@ -89,19 +123,23 @@ fn check_all(arguments: &CheckArguments, report: &mut Report) {
     let memory_needed = data::check(
         &files,
         arguments.config.as_ref(),
+        target,
         &mut report.section("data"),
     );
-    host::check_file_limit(&config, &mut report.section("limits"));
-    host::check_memory(
-        &config,
-        memory_needed.unwrap_or(0),
-        &mut report.section("memory"),
-    );
-    host::check_free_space(
-        &files,
-        config.budgets.disk_margin_bytes,
-        &mut report.section("disk"),
-    );
+
+    if target == Target::Oxkeeper {
+        host::check_file_limit(&config, &mut report.section("limits"));
+        host::check_memory(
+            &config,
+            memory_needed.unwrap_or(0),
+            &mut report.section("memory"),
+        );
+        host::check_free_space(
+            &files,
+            config.budgets.disk_margin_bytes,
+            &mut report.section("disk"),
+        );
+    }
 
     // Last, because its result goes stale soonest.
     ensemble::check(&config, settings.as_ref(), &mut report.section("ensemble"));

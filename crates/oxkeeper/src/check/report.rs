@@ -2,6 +2,13 @@
 
 use serde_json::json;
 
+/// The server that is to start on the checked files.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Target {
+    Oxkeeper,
+    ZooKeeper,
+}
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Status {
     Ok,
@@ -34,6 +41,10 @@ impl Report {
             report: self,
             check,
         }
+    }
+
+    pub(crate) fn keep_only_failures(&mut self) {
+        self.0.retain(|finding| finding.status == Status::Fail);
     }
 
     pub(crate) fn has_passed(&self) -> bool {

@@ -1,0 +1,155 @@
+//! Reads the configuration's files as Java does, and compares the result with Oxkeeper's.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use super::obstacle::Obstacle;
+use crate::config::Configuration;
+use crate::options::{self, KeySource};
+use crate::properties;
+use crate::report::At;
+use crate::sources::Sources;
+use crate::text::{self, Encoding, UTF8_BOM};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Format {
+    ZooCfg,
+    Membership,
+    MyId,
+    JvmOptions,
+}
+
+pub(super) fn check(config: &Configuration, sources: &Sources) -> Vec<Obstacle> {
+    let mut files = BTreeMap::from([(PathBuf::from(&sources.main_name), Format::ZooCfg)]);
+    if config.my_id.is_some() {
+        files.insert(config.storage.data_dir.join("myid"), Format::MyId);
+    }
+    if let Some(found) = sources
+        .entry("dynamicConfigFile")
+        .filter(|found| !found.value.is_empty())
+    {
+        files.insert(found.value.into(), Format::Membership);
+    }
+
+    // An option's source is the name of a variable or of a file.
+    for option in &sources.jvm_options {
+        if Path::new(&option.source).is_file() {
+            files
+                .entry(PathBuf::from(&option.source))
+                .or_insert(Format::JvmOptions);
+        }
+    }
+
+    let check = |(path, format): (PathBuf, Format)| {
+        check_file(config, &path, format).unwrap_or_else(|error| {
+            vec![Obstacle::Blocker(format!(
+                "{}: cannot check its encoding: {error}",
+                path.display()
+            ))]
+        })
+    };
+    files.into_iter().flat_map(check).collect()
+}
+
+fn check_file(config: &Configuration, path: &Path, format: Format) -> io::Result<Vec<Obstacle>> {
+    // A pipe cannot be read a second time.
+    if !path.metadata()?.is_file() {
+        return Err(io::Error::other("it is not a regular file"));
+    }
+
+    let bytes = std::fs::read(path)?;
+    let (text, encoding) = text::decode(&bytes)?;
+    let latin1: String = bytes.iter().copied().map(char::from).collect();
+    let has_bom = bytes.starts_with(UTF8_BOM) || text.contains('\u{feff}');
+    let first_line = latin1.split(['\r', '\n']).next().unwrap_or_default();
+
+    let problem = match format {
+        _ if matches!(encoding, Encoding::Utf16Le | Encoding::Utf16Be) => {
+            "ZooKeeper cannot read UTF-16; save the file as ASCII"
+        }
+        // In zoo.cfg, a mark before a comment only makes an unknown key.
+        Format::Membership | Format::MyId | Format::JvmOptions if has_bom => {
+            "ZooKeeper cannot read a byte order mark; save the file without one"
+        }
+        Format::MyId if first_line.parse::<i64>().is_err() => {
+            "ZooKeeper does not start with spaces around the ID; remove them"
+        }
+        Format::MyId | Format::JvmOptions => return Ok(Vec::new()),
+        Format::ZooCfg | Format::Membership => match compare(config, path, &text, &latin1) {
+            Some(obstacles) => return Ok(obstacles),
+            None => "ZooKeeper finds a malformed \\u escape; save the file as ASCII",
+        },
+    };
+    Ok(vec![Obstacle::Blocker(format!(
+        "{}: {problem}",
+        path.display()
+    ))])
+}
+
+/// Compares two decodings of a properties file. `None` if one of them does not parse.
+fn compare(config: &Configuration, path: &Path, text: &str, latin1: &str) -> Option<Vec<Obstacle>> {
+    let java_entries = properties::parse_untrimmed(latin1).ok()?;
+    let java_values: BTreeMap<_, _> = java_entries
+        .iter()
+        .map(|entry| (java_trim(&entry.key), entry.value.as_str()))
+        .collect();
+
+    let mut obstacles = Vec::new();
+    for entry in properties::parse(text).ok()? {
+        let Some(row) = options::find(&entry.key).filter(|row| !row.is_oxkeeper_only()) else {
+            continue;
+        };
+
+        // The server may already use ZooKeeper's spelling of a directory (`resolve_data_dir`).
+        let ours = match row.name {
+            "dataDir" => config.storage.data_dir.to_string_lossy(),
+            "dataLogDir" if !entry.value.is_empty() => {
+                config.storage.data_log_dir.to_string_lossy()
+            }
+            _ => entry.value.as_str().into(),
+        };
+        let problem = match java_values.get(entry.key.as_str()) {
+            None => Some(
+                "ZooKeeper misses this key because of a byte order mark or another invisible \
+                 character; remove it",
+            ),
+            Some(value) if java_trim(value) != ours => Some(
+                "ZooKeeper reads this file as Latin-1 and gets another value; remove invisible \
+                 characters, and write others that are not ASCII as \\uXXXX",
+            ),
+            Some(value) if row.place == KeySource::Members => check_member_line(value),
+            Some(_) => None,
+        };
+
+        let at = At {
+            source: path.display().to_string(),
+            line: Some(entry.line),
+        };
+        obstacles.extend(problem.map(|text| Obstacle::blocker(text).about(&at, &entry.key)));
+    }
+
+    Some(obstacles)
+}
+
+/// `String.trim`, which knows no Unicode spaces.
+fn java_trim(text: &str) -> &str {
+    text.trim_matches(|c| c <= ' ')
+}
+
+fn check_member_line(value: &str) -> Option<&'static str> {
+    // ZooKeeper trims only the role.
+    let has_spaces = value
+        .to_ascii_lowercase()
+        .split([':', ';', '|'])
+        .filter(|part| !matches!(java_trim(part), "participant" | "observer"))
+        .any(|part| part.contains(char::is_whitespace));
+
+    if has_spaces {
+        Some("ZooKeeper does not accept spaces in or after this value; remove them")
+    } else if value.trim_end_matches(';').split(';').count() > 2 {
+        Some("ZooKeeper 3.9 does not accept a TLS port here; use secureClientPort")
+    } else {
+        None
+    }
+}
