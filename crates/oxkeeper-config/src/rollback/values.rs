@@ -87,6 +87,17 @@ fn check_integer(row: &OptionDef, value: &str, min: i64, max: i64) -> Option<Obs
         ));
     }
 
+    if row.name == "connection_throttle_tokens" && decoded? < 0 {
+        return Some(Obstacle::blocker(
+            "ZooKeeper would refuse every connection; write 0 to disable throttling",
+        ));
+    }
+    if row.name == "snapSizeLimitInKb" && decoded? == 0 {
+        return Some(Obstacle::blocker(
+            "ZooKeeper divides by this value and then cannot write; write -1 to disable the limit",
+        ));
+    }
+
     // Both servers use the default for what is not a number, and they clamp the same keys.
     let is_replaced = !(min..=max).contains(&decoded?) && row.outside != Outside::Clamp;
     is_replaced.then(|| invalid(row))
