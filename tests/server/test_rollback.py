@@ -1,0 +1,475 @@
+"""`check --rollback` prints GO if ZooKeeper takes over from Oxkeeper and clients notice nothing.
+
+Each case runs Oxkeeper, then the check, then ZooKeeper on the same files. It names the text of the
+expected failure, or GO.
+"""
+
+import contextlib
+import json
+import os
+import re
+import signal
+import ssl
+import subprocess
+import zipfile
+
+import pytest
+
+from harness.checks import TIMEOUT, wait
+from harness.environment import BINARY, OXKEEPER, ZOOKEEPER
+from harness.launcher import QUICK_JVM, ROOT, Server, start_all
+from harness.ports import HOST
+from harness.wire import Client, get_data, jute
+
+pytestmark = pytest.mark.needs("zookeeper")
+full = pytest.mark.full
+
+GO = None
+AUTH = 100
+SASL = 102
+BOM = "\ufeff"
+NETTY = "serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory"
+PROVIDERS = "org.apache.zookeeper.server.auth"
+JAAS_FLAG = "-Djava.security.auth.login.config=jaas.conf"
+DIGEST_MODULE = f"{PROVIDERS}.DigestLoginModule required"
+
+
+def cases(names, short=(), long=()):
+    return pytest.mark.parametrize(names, [*short, *(pytest.param(*case, marks=full) for case in long)])
+
+
+def new_server(scope, myid=1):
+    lines = ["admin.enableServer=false", "maxClientCnxns=17", "maxSessionTimeout=3600000"]
+    server = Server(scope, *lines, program=OXKEEPER, myid=myid)
+    set_flags(server, "")
+    server.configure()
+    return server
+
+
+@pytest.fixture
+def server(scope):
+    return new_server(scope)
+
+
+def set_flags(server, flags):
+    server.variables |= {"SERVER_JVMFLAGS": f"{QUICK_JVM} {flags}", "LC_ALL": "C.UTF-8"}
+
+
+def findings(server, status="fail"):
+    result = subprocess.run(
+        [BINARY, "check", "--rollback", "--json", server.config],
+        cwd=server.dir,
+        env=os.environ | server.variables,
+        capture_output=True,
+        timeout=TIMEOUT,
+        check=False,
+    )
+    report = json.loads(result.stdout)
+    assert result.returncode == (0 if report["go"] else 1)
+    return "\n".join(item["message"] for item in report["findings"] if item["status"] == status)
+
+
+def assert_verdict(failures, expected):
+    if expected is GO:
+        assert not failures
+    else:
+        assert expected in failures
+
+
+def run_oxkeeper(server, probe=None):
+    """Leaves a session with an ephemeral node."""
+    server.start().wait()
+    client = server.client()
+    client.create("/node", ephemeral=True)
+    if probe:
+        probe(server)
+    server.stop(signal.SIGTERM)
+    return client
+
+
+def assert_takeover(server, client, expected, probe=None):
+    failures = findings(server)
+
+    # After some errors, the JVM neither serves nor exits.
+    timeout = TIMEOUT if expected is GO else 40
+    # A server that exits, an expired session and a failed request are all runtime errors.
+    errors = (RuntimeError, OSError, AssertionError)
+    with contextlib.nullcontext() if expected is GO else pytest.raises(errors):
+        server.start([*ZOOKEEPER, server.config]).wait(timeout=timeout)
+        assert "maxClientCnxns=17" in server.query("conf")
+        assert server.client(resume=client).exists("/node")
+        server.client().create("/written-by-zookeeper")
+        if probe:
+            probe(server)
+
+    assert_verdict(failures, expected)
+
+
+def roll_back(server, expected, probe=None):
+    assert_takeover(server, run_oxkeeper(server, probe), expected, probe)
+
+
+@cases(
+    "line, expected",
+    short=[("autopurge.purgeInterval=12", GO), ("autopurge.purgeInterval=12h", "without a unit")],
+    long=[
+        *((f"autopurge.purgeInterval=90{unit}", "hours") for unit in ["ms", " s", "m", "d"]),
+        ("autopurge.snapRetainCount=9999999999", "invalid value"),
+        ("quorum.cnxn.threads.size=many", "invalid value"),
+        ("multiAddress.reachabilityCheckEnabled=yes", "invalid value"),
+        ("metricsProvider.className=DefaultMetricsProvider", "full class name"),
+        ("serverCnxnFactory=NettyServerCnxnFactory", "full class name"),
+        ("serverCnxnFactory=netty", "full name"),
+        ("watchManagerName=WatchManagerOptimized", "full class name"),
+        ("DigestAuthenticationProvider.digestAlg=SHA3256", "spelling"),
+        ("DigestAuthenticationProvider.digestAlg=sha256", GO),
+        ("connection_throttle_drop_increase=0,5", "invalid value"),
+        ("connection_throttle_tokens=-1", "refuse every connection"),
+        ("pathStats.sampleRate=10%", "invalid value"),
+        ("pathStats.slotCapacity=-1", "invalid value"),
+        ("snapshot.compression.method=GZ", GO),
+        ("snapshot.compression.method=zstd", GO),
+        ("dynamicConfigFile=", "empty value"),
+        ("dataLogDir=", "empty value"),
+        ("tickTime=2000\u00a0", "Latin-1"),
+        ("tickTime=+02000 \t", GO),
+        ("dataDir=./donn\u00e9es", "Latin-1"),
+        ("dataDir=./donn\\u00e9es", GO),
+    ],
+)
+def test_values(server, line, expected):
+    server.configure(line)
+    roll_back(server, expected)
+
+
+@cases(
+    "mode, expected",
+    short=[("require", "would expire")],
+    long=[("issue", "would expire"), ("accept", GO)],
+)
+def test_session_secret(server, mode, expected):
+    (server.dir / "secret").write_text(os.urandom(32).hex())
+    server.configure("sessionSecretFile=secret", f"sessionSecretMode={mode}")
+    roll_back(server, expected)
+
+
+def write_large_node(server):
+    client = server.client()
+    client.create(f"/large-{client.session}", "x" * 2_500_000)
+
+
+def read_keeper_flags(server):
+    server.client().call(get_data("/keeper/feature_flags"))
+
+
+def name_the_ensemble(server):
+    server.client().call((AUTH, jute(0, "ensemble", "prod")))
+
+
+def begin_digest_login(server):
+    assert b"nonce" in server.client().call((SASL, jute("")))
+
+
+ENSEMBLE_PROVIDER = "ensembleAuthName=prod\nauthProvider.1={}EnsembleAuthenticationProvider"
+
+
+@cases(
+    "lines, flags, probe, expected",
+    long=[
+        ("jute.maxbuffer=3000000", "", write_large_node, "ignores this key"),
+        ("jute.maxbuffer=3000000", "-Djute.maxbuffer=3000000", write_large_node, GO),
+        ("keeperExtensions=true", "", read_keeper_flags, "Keeper's extensions"),
+        ("", "-Dzookeeper.keeperExtensions=true", read_keeper_flags, "Keeper's extensions"),
+        ("ensembleAuthName=prod", "", name_the_ensemble, "authProvider.ensemble"),
+        (ENSEMBLE_PROVIDER.format(""), "", name_the_ensemble, "full class name"),
+        (ENSEMBLE_PROVIDER.format(f"{PROVIDERS}."), "", name_the_ensemble, GO),
+        ("", "-Dname=two words", None, "not an option"),
+    ],
+)
+def test_features(server, lines, flags, probe, expected):
+    server.configure(lines)
+    set_flags(server, flags)
+    roll_back(server, expected, probe)
+
+
+@cases(
+    "text, expected",
+    long=[
+        ("-Djute.maxbuffer=3000000\r\n", GO),
+        (f"{BOM}-Djute.maxbuffer=3000000", "byte order mark"),
+        ('-Djute.maxbuffer="3000000 "', "spaces"),
+    ],
+)
+def test_argument_file(server, text, expected):
+    (server.dir / "options").write_text(text)
+    set_flags(server, "@options")
+    roll_back(server, expected, write_large_node)
+
+
+@cases(
+    "prefix, line, flags, expected",
+    long=[
+        ("", "", JAAS_FLAG, GO),
+        ("", "fips-mode=true", JAAS_FLAG, "fips-mode=false"),
+        (BOM, "", JAAS_FLAG, "byte order mark"),
+        ("", JAAS_FLAG.removeprefix("-D"), "", "ignores this key"),
+    ],
+)
+def test_client_login(server, prefix, line, flags, expected):
+    (server.dir / "jaas.conf").write_text(f'{prefix}Server {{ {DIGEST_MODULE} user_a="b"; }};')
+    server.configure("fips-mode=false", line)
+    set_flags(server, flags)
+    roll_back(server, expected, begin_digest_login)
+
+
+@cases(
+    "name, template, encoding, expected",
+    short=[("zoo.cfg", "{}", "utf-16", "UTF-16")],
+    long=[
+        ("zoo.cfg", "{}", "utf-16-be", "UTF-16"),
+        ("zoo.cfg", "{}", "utf-8-sig", "byte order mark"),
+        ("zoo.cfg", "# caf\u00e9\r\n{}", "utf-8-sig", GO),
+        ("zoo.cfg", "\u00a0{}", "latin-1", "invisible"),
+        ("zoo.cfg", "{}\ncnxTimeout=0x1000", "ascii", "decimal"),
+        ("zoo.cfg", "{}\ncnxTimeout=5s", "ascii", "decimal"),
+        ("members", "{}", "utf-16", "UTF-16"),
+        ("members", "# members\n{}", "utf-8-sig", "byte order mark"),
+        ("members", "{} ", "ascii", "spaces"),
+        ("members", "{}: participant ", "ascii", GO),
+        ("members", "{} ;{client}", "ascii", "spaces"),
+        ("members", "{};{client} ", "ascii", "spaces"),
+        ("members", "{}:PARTICIPANT;{client};\r\n", "ascii", GO),
+        ("members", "{}\ngroup.1=1 ", "ascii", "spaces"),
+        ("data/myid", "{}", "utf-16", "UTF-16"),
+        ("data/myid", "{}", "utf-8-sig", "byte order mark"),
+        ("data/myid", "{} \n", "ascii", "spaces"),
+        ("data/myid", "0{}\r\n\r\n", "ascii", GO),
+    ],
+)
+def test_files(server, name, template, encoding, expected):
+    (server.dir / "members").write_text(server.member())
+    # ZooKeeper cannot do without this key, so it shows whether the first line is read.
+    server.lines.insert(0, "initLimit=10")
+    server.configure("standaloneEnabled=false", "dynamicConfigFile=./members")
+
+    file = server.dir / name
+    text = template.format(file.read_text().strip(), client=f"{HOST}:{server.port}")
+    file.write_bytes(text.encode(encoding))
+    roll_back(server, expected)
+
+
+EC = "openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256"
+
+
+def make_stores(directory, key_command=EC, name=f"IP:{HOST}"):
+    script = f"""{key_command} >tls.key
+        openssl req -x509 -key tls.key -subj /CN=test -addext subjectAltName={name} -out tls.crt
+        cat tls.key tls.crt >key.pem
+        cp tls.crt ca.crt
+        cp tls.crt trust.pem
+        openssl pkcs12 -export -in key.pem -passout pass:secret -out key.p12"""
+    subprocess.run(["sh", "-ec", script], cwd=directory, check=True, timeout=TIMEOUT)
+
+
+def connect_with_tls(server):
+    context = ssl.create_default_context(cafile=server.dir / "trust.pem")
+    context.load_cert_chain(server.dir / "key.pem")
+    Client(server.secure_port, tls=context).close()
+
+
+@pytest.mark.needs("openssl")
+@cases(
+    "key_command, lines, expected",
+    long=[
+        (EC, "", GO),
+        (EC, "ssl.keyStore.location=key.p12\nssl.keyStore.password=secret", GO),
+        (EC, "ssl.keyStore.type=pem\nssl.clientAuth=Need", GO),
+        (EC, "ssl.clientAuth=required", "invalid value"),
+        (EC, NETTY.replace("Netty", "NIO"), "serves TLS only"),
+        (EC, "ssl.keyStore.location=.", "directory"),
+        (EC, "ssl.trustStore.location=.", "directory"),
+        (EC, "ssl.keyStore.password=unused", "remove the password"),
+        (EC, "ssl.clientHostnameVerification=true", "fips-mode"),
+        (EC, "ssl.clientHostnameVerification=true\nfips-mode=false", GO),
+        (EC, "{member};{host}:{port};{host}:{secure_port}", "TLS port"),
+        (f"{EC} | openssl ec", "", "PKCS #8"),
+        ("openssl genrsa -traditional 2048", "", "PKCS #8"),
+        ("openssl genpkey -algorithm ed25519", "", "Ed25519"),
+    ],
+)
+def test_client_tls(server, key_command, lines, expected):
+    make_stores(server.dir, key_command)
+    server.configure(
+        NETTY,
+        f"secureClientPortAddress={HOST}\nsecureClientPort={server.secure_port}",
+        "ssl.keyStore.location=key.pem\nssl.trustStore.location=trust.pem",
+        lines.format(member=server.member(), host=HOST, **vars(server)),
+    )
+    roll_back(server, expected, connect_with_tls)
+
+
+def check_running_member(servers, host=HOST):
+    """Starts the ensemble, and returns the failures of its last member."""
+    for server in servers:
+        server.configure(*(f"{peer.member(host)};{HOST}:{peer.port}" for peer in servers))
+    start_all(servers)
+    return findings(servers[-1])
+
+
+def assert_rejoin(server, expected, refusal):
+    server.stop(signal.SIGTERM)
+    server.start([*ZOOKEEPER, server.config])
+
+    if expected is GO:
+        server.wait()
+    else:
+        wait(refusal, lambda: server.log.read_text().count(refusal) >= 3)
+        server.wait(expected="not currently serving")
+
+
+@cases("fips_mode, expected", long=[("true", "fips-mode=false"), ("false", GO)])
+def test_quorum_login(scope, fips_mode, expected):
+    servers = [new_server(scope, myid) for myid in (1, 2, 3)]
+    for server in servers:
+        (server.dir / "jaas.conf").write_text(
+            f'QuorumServer {{ {DIGEST_MODULE} user_a="b"; }};'
+            f'QuorumLearner {{ {DIGEST_MODULE} username="a" password="b"; }};'
+        )
+        set_flags(server, JAAS_FLAG)
+        server.configure(
+            *(f"quorum.auth.{key}Sasl=true" for key in ["enable", "learnerRequire", "serverRequire"]),
+            f"fips-mode={fips_mode}",
+        )
+
+    assert_verdict(check_running_member(servers), expected)
+    assert_rejoin(servers[-1], expected, "FIPS mode is enabled")
+
+
+@pytest.mark.needs("openssl")
+@cases("names, expected", long=[("DNS:localhost", "IP address"), (f"DNS:localhost,IP:{HOST}", GO)])
+def test_quorum_certificate(scope, names, expected):
+    make_stores(scope.dir, name=names)
+    servers = [new_server(scope, myid) for myid in (1, 2, 3)]
+    for server in servers:
+        server.configure(
+            "sslQuorum=true",
+            f"ssl.quorum.keyStore.location={scope.dir}/key.pem",
+            f"ssl.quorum.trustStore.location={scope.dir}/trust.pem",
+        )
+
+    assert_verdict(check_running_member(servers, "localhost"), expected)
+    # The member with the lowest ID accepts the election connections.
+    assert_rejoin(servers[0], expected, "Exception reading or writing challenge")
+
+
+@full
+def test_missing_epoch(server):
+    server.configure("standaloneEnabled=false", server.member())
+    client = run_oxkeeper(server)
+    # An epoch without transactions, which ZooKeeper cannot derive from the log.
+    server.start().wait()
+    server.stop(signal.SIGTERM)
+
+    (server.data / "version-2/acceptedEpoch").unlink()
+    assert_takeover(server, client, "acceptedEpoch")
+
+
+@cases(
+    "before, after, with_zxid, expected",
+    long=[
+        ("true", "false", "true", "digest.enabled=true"),
+        ("false", "true", "true", "digest.enabled=false"),
+        ("true", "false", "false", GO),
+        ("false", "true", "false", GO),
+    ],
+)
+def test_snapshot_trailers(server, before, after, with_zxid, expected):
+    server.configure(f"digest.enabled={before}", f"serializeLastProcessedZxid.enabled={with_zxid}")
+    client = run_oxkeeper(server)
+    server.configure(f"digest.enabled={after}")
+    assert_takeover(server, client, expected)
+
+
+@cases("repaired, expected", long=[(False, "torn record"), (True, GO)])
+def test_torn_record(server, repaired, expected):
+    client = run_oxkeeper(server, lambda server: server.client().create("/last", "x" * 20_000))
+    with open(server.data / "version-2/log.1", "r+b") as log:
+        log.seek(8192)
+        log.write(bytes(4096))
+
+    if repaired:
+        server.start().wait()
+        server.stop(signal.SIGTERM)
+    assert_takeover(server, client, expected)
+
+
+@cases("name, expected", short=[("wounded", "lost data"), ("restore.pending", "unfinished")])
+def test_markers_that_zookeeper_ignores(server, name, expected):
+    run_oxkeeper(server)
+    (server.data / "version-2" / name).touch()
+    assert expected in findings(server)
+
+
+def documented_keys():
+    """The default of each key, from the page that the option table generates."""
+    page = (ROOT / "docs/reference/configuration.md").read_text()
+    rows = re.findall(r"^\| `([\w.-]+)` \| ([^|]*) \|", page, re.MULTILINE)
+    assert len(rows) > 200
+    return dict(rows)
+
+
+def test_every_key_that_zookeeper_lacks_is_reported(server):
+    """Fails for a new key whose description lacks "Difference: Oxkeeper only"."""
+    classpath = subprocess.check_output([*ZOOKEEPER, "--classpath"], text=True).strip().split(":")
+    code = b""
+    for path in classpath:
+        if os.path.basename(path).startswith("zookeeper-"):
+            with zipfile.ZipFile(path) as jar:
+                code += b"".join(map(jar.read, jar.namelist()))
+
+    # These belong to the JVM, to the Prometheus provider's own jar, or to newer clients.
+    elsewhere = ("java.", "metricsProvider.", "sasl.client.", "hostProvider.", "shuffleDns")
+    values = {
+        "memoryLimitInMb": "2Gi",
+        "diskMarginInMb": "16m",
+        "sessionSecretFile": "secret",
+        "sessionSecretMode": "accept",
+    }
+    unknown = {
+        key: values.get(key, "")
+        for key in documented_keys()
+        # ZooKeeper adds the prefix of a TLS key at run time.
+        if re.sub(r"^ssl\.(quorum\.)?", "", key).encode() not in code and not key.startswith(elsewhere)
+    }
+    assert "keeperExtensions" in unknown
+
+    (server.dir / "secret").write_text(os.urandom(32).hex())
+    server.configure(*(f"{key}={value}" for key, value in unknown.items()))
+    roll_back(server, GO)
+    warnings = findings(server, "warn")
+    assert [key for key in unknown if f": {key}: " not in warnings] == []
+
+
+@full
+@pytest.mark.parametrize("spelling", ["{}s", "{:#x}", "0{:o}", "0", "-1", ""])
+def test_zookeeper_accepts_every_number_that_passes(server, spelling):
+    """Sets all numeric keys at once, and removes those that the check names."""
+    server.configure("standaloneEnabled=false", server.member())
+    base = server.config.read_text()
+    lines = {
+        key: f"{key}={spelling.format(int(default))}\n"
+        for key, default in documented_keys().items()
+        if re.fullmatch(r"-?\d+", default) and f"{key}=" not in base
+    }
+
+    while True:
+        server.config.write_text(base + "".join(lines.values()))
+        failures = findings(server)
+        if not failures:
+            break
+        named = set(re.findall(r": ([\w.-]+)(?=[:=])", failures)) & lines.keys()
+        assert named, failures
+        lines = {key: line for key, line in lines.items() if key not in named}
+
+    assert len(lines) > 15
+    roll_back(server, GO)
