@@ -74,6 +74,8 @@ done
 order_leader_last
 for n in $order; do
   on "$n"
+  section "Check before a rollback"
+  printed '^GO'
   procedure "Roll back"
   finish_stage java
 done
