@@ -47,7 +47,7 @@ pub enum ServerError {
         output: String,
         conf: String,
     },
-    #[error("server '{command}' failed to start with {status} (its output: {output})")]
+    #[error("server '{command}' exited unexpectedly with {status} (its output: {output})")]
     Ended {
         command: String,
         status: String,
