@@ -10,11 +10,13 @@ use oxkeeper_compat::ensemble::interop::{self, Interop};
 use oxkeeper_compat::ensemble::mixed::Mix;
 use oxkeeper_compat::ensemble::network::Network;
 use oxkeeper_compat::ensemble::pipelined::Pipelined;
+use oxkeeper_compat::ensemble::soak::Soak;
 use oxkeeper_compat::ensemble::{
     Ensemble, Layout, client_suite, corruption, members, reconfigure, rolling, rollover, secured,
     unreadable,
 };
 use oxkeeper_compat::servers::{DEFAULT_CANDIDATE, SUPER, ServerKind};
+use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 use std::time::{Duration, Instant};
 
@@ -129,6 +131,19 @@ enum Scenario {
         /// Kind of the servers
         #[arg(long, default_value = "ours")]
         kind: String,
+    },
+    /// Run the recipes of Curator, kazoo and our client on five servers under random faults, check
+    /// the history, and plot resource use and latency. Start it with tests/soak
+    Soak {
+        /// Duration of the run
+        #[arg(long, default_value_t = 600, value_parser = clap::value_parser!(u32).range(1..))]
+        seconds: u32,
+        /// Milliseconds that a client waits per request; 0 is full speed
+        #[arg(long, default_value_t = 150, value_parser = clap::value_parser!(u64).range(..=150))]
+        pace: u64,
+        /// Directory for the plot, the samples and the list of faults
+        #[arg(long, default_value = "target/soak")]
+        output: PathBuf,
     },
     /// Remove or corrupt each data file under load, on one of three servers after the other
     Rot {
@@ -456,6 +471,13 @@ fn run_faults(args: &Args, seconds: u64, network: &str, kind: &str) -> ExitCode 
     report.code()
 }
 
+fn run_soak(soak: &Soak) -> ExitCode {
+    let mut report = Report { failed: 0 };
+    let started = Instant::now();
+    report.line("soak", started, soak.run(&mut |line| println!("{line}")));
+    report.code()
+}
+
 fn run_corruption(args: &Args, seconds: u64, third: &str) -> ExitCode {
     let mut report = Report { failed: 0 };
     let other = (third != "ours").then(|| args.kind(third));
@@ -549,6 +571,17 @@ fn main() -> ExitCode {
             network,
             kind,
         } => run_faults(args, *seconds, network, kind),
+        Scenario::Soak {
+            seconds,
+            pace,
+            output,
+        } => run_soak(&Soak {
+            kind: args.ours(),
+            time: Duration::from_secs(u64::from(*seconds)),
+            pace: Duration::from_millis(*pace),
+            seed: args.seed,
+            output: output.clone(),
+        }),
         Scenario::Rot { seconds, third } => run_corruption(args, *seconds, third),
         Scenario::With {
             members,

@@ -25,8 +25,15 @@ fn registry() -> MutexGuard<'static, Registry> {
     REGISTRY.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-pub fn add_process(pid: u32) {
-    registry().processes.insert(pid);
+/// Starts and registers a process in one step, so that a signal cannot leave it running.
+pub(super) fn start_process<T>(
+    start: impl FnOnce() -> std::io::Result<T>,
+    pid: impl FnOnce(&T) -> u32,
+) -> std::io::Result<T> {
+    let mut registry = registry();
+    let process = start()?;
+    registry.processes.insert(pid(&process));
+    Ok(process)
 }
 
 /// Call before the process is waited for: afterwards its id may belong to another.
@@ -60,7 +67,11 @@ pub fn signal(pid: u32, signal: Signal) {
 
 /// Runs the registered commands, the last first, and forgets them.
 pub fn undo_commands() {
-    let commands = std::mem::take(&mut registry().commands);
+    undo(&mut registry());
+}
+
+fn undo(registry: &mut Registry) {
+    let commands = std::mem::take(&mut registry.commands);
     for words in commands.iter().rev() {
         // What is gone already needs no undoing.
         let _ = Command::new(&words[0])
@@ -71,14 +82,14 @@ pub fn undo_commands() {
     }
 }
 
-fn end_all() {
-    let processes = std::mem::take(&mut registry().processes);
+fn end_all(registry: &mut Registry) {
+    let processes = std::mem::take(&mut registry.processes);
     for pid in processes {
         signal(pid, Signal::KILL);
     }
 
-    undo_commands();
-    for path in std::mem::take(&mut registry().directories) {
+    undo(registry);
+    for path in std::mem::take(&mut registry.directories) {
         // Best effort: the process is exiting.
         let _ = std::fs::remove_dir_all(path);
     }
@@ -89,7 +100,7 @@ pub fn install() {
     let before = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
         before(info);
-        end_all();
+        end_all(&mut registry());
     }));
 
     let signals = [
@@ -101,7 +112,9 @@ pub fn install() {
         signal_hook::iterator::Signals::new(signals).expect("handlers of these signals can be set");
     std::thread::spawn(move || {
         if let Some(number) = signals.forever().next() {
-            end_all();
+            // Held until the exit, or the test would restart the servers that are killed here.
+            let mut registry = registry();
+            end_all(&mut registry);
             std::process::exit(128 + number);
         }
     });

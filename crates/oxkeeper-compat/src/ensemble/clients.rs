@@ -29,6 +29,8 @@ pub struct Shared {
     operations: Mutex<Vec<Operation>>,
     /// Whether a read after a sync must be up to date.
     trust_sync: bool,
+    /// Added to the pause after each operation.
+    pub(super) pace: Duration,
 }
 
 impl Shared {
@@ -41,6 +43,7 @@ impl Shared {
             values: AtomicU64::new(0),
             operations: Mutex::new(Vec::new()),
             trust_sync,
+            pace: Duration::ZERO,
         }
     }
 
@@ -178,7 +181,8 @@ pub fn run(hosts: &str, n: usize, mut rng: Rng, shared: &Shared) {
         };
         while !shared.over.load(Ordering::Relaxed) && !session.client.state().is_final() {
             session.step(&mut rng);
-            std::thread::sleep(Duration::from_micros(500 + rng.below(5000) as u64));
+            let jitter = Duration::from_micros(500 + rng.below(5000) as u64);
+            std::thread::sleep(shared.pace + jitter);
         }
 
         // If the close fails, the session expires.

@@ -13,13 +13,13 @@ use oxkeeper_client::blocking::Client;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-const CLIENTS: usize = 6;
+pub(super) const CLIENTS: usize = 6;
 
 /// Writes that must succeed between two faults.
-const WRITES_BETWEEN: usize = 30;
+pub(super) const WRITES_BETWEEN: usize = 30;
 
 /// The ticks of silence after which a leader or a learner disconnects.
-const SYNC_LIMIT: u32 = 4;
+pub(super) const SYNC_LIMIT: u32 = 4;
 
 #[derive(Clone, Debug)]
 pub struct Faults {
@@ -205,7 +205,7 @@ pub(super) fn inject_fault(
     Ok(())
 }
 
-fn network(ensemble: &Ensemble) -> &Network {
+pub(super) fn network(ensemble: &Ensemble) -> &Network {
     ensemble
         .network
         .as_ref()

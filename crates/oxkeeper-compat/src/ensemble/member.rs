@@ -43,6 +43,7 @@ pub struct Member {
     pub(super) dir: PathBuf,
     pub(super) heap_mb: u32,
     pub(super) jvm_flags: String,
+    pub(super) environment: Vec<(&'static str, PathBuf)>,
     child: Option<Process>,
     paused: bool,
 }
@@ -61,6 +62,7 @@ impl Member {
             dir,
             heap_mb: 256,
             jvm_flags: String::new(),
+            environment: Vec::new(),
             child: None,
             paused: false,
         }
@@ -102,15 +104,14 @@ impl Member {
 
         let conf = self.dir.join("zoo.cfg");
         let mut command = self.command(&conf);
-        let child = Process::spawn(&mut command, &self.dir.join("output")).map_err(|error| {
-            ServerError::Io {
+        let spawn = || Process::spawn(&mut command, &self.dir.join("output"));
+        let child =
+            cleanup::start_process(spawn, |child| child.id()).map_err(|error| ServerError::Io {
                 doing: "start",
                 what: format!("{command:?}"),
                 error,
-            }
-        })?;
+            })?;
 
-        cleanup::add_process(child.id());
         self.child = Some(child);
         self.paused = false;
         Ok(())
@@ -141,6 +142,7 @@ impl Member {
         let mut command = Command::new(&words[0]);
         command.args(&words[1..]).current_dir(&self.dir);
         command
+            .envs(self.environment.iter().cloned())
             .env("SERVER_JVMFLAGS", &self.jvm_flags)
             .env("ZK_SERVER_HEAP", self.heap_mb.to_string());
         command

@@ -18,6 +18,7 @@ pub mod reconfigure;
 pub mod rolling;
 pub mod rollover;
 pub mod secured;
+pub mod soak;
 pub mod unreadable;
 pub mod visibility;
 

@@ -68,12 +68,11 @@ impl ClientProcess {
             command
                 .arg(hosts)
                 .stdin(Stdio::piped())
-                .stdout(Stdio::piped())
-                .spawn()
+                .stdout(Stdio::piped());
+            cleanup::start_process(|| command.spawn(), Child::id)
         });
         let mut child =
             started.map_err(|error| StartError::Failed(format!("cannot start {name}: {error}")))?;
-        cleanup::add_process(child.id());
 
         let output = BufReader::new(child.stdout.take().expect("stdout is piped"));
         let (sender, lines) = unbounded_channel();

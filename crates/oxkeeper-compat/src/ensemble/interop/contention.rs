@@ -12,13 +12,13 @@ use super::{Ensemble, Failure, PAUSE, Verdict, connect, expect, with_timeout};
 use crate::ensemble::client_suite::link::Link;
 use crate::ensemble::faults::{self, Fault};
 use crate::rng::Rng;
-use oxkeeper_client::{Client, CreateMode, ErrorCode, ReadAnswer, Transport, retry};
+use oxkeeper_client::{Client, Connection, CreateMode, ErrorCode, ReadAnswer, Transport, retry};
 use oxkeeper_recipes::{AtomicLong, SharedCount};
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
-use tokio::io::copy_bidirectional;
-use tokio::net::TcpListener;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, copy, copy_bidirectional, split};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 
 /// Log entries read or removed per request.
@@ -27,6 +27,8 @@ const ENTRIES_AT_ONCE: usize = 200;
 /// The exclusive recipes that each client shares with ours.
 const CURATORS: [&str; 3] = ["lock", "write", "latch"];
 const KAZOOS: [&str; 3] = ["lock", "write", "selector"];
+
+const LONGER_THAN_SESSIONS: Duration = SESSION.saturating_add(Duration::from_secs(1));
 
 /// A contender, and how it reaches the servers.
 struct Contender {
@@ -113,20 +115,48 @@ async fn read(client: &Client, path: &str, kind: &str, log: &mut Log) -> Result<
     Ok(())
 }
 
+/// Forwards until either side closes. Requests are held for up to `pace`, which slows a contender
+/// down while it holds a lock too, so the locks stay contended under a light load.
+async fn forward(
+    mut client: TcpStream,
+    mut server: Box<dyn Connection>,
+    pace: Duration,
+) -> std::io::Result<()> {
+    if pace.is_zero() {
+        return copy_bidirectional(&mut client, &mut server).await.map(drop);
+    }
+
+    let (mut from_client, mut to_client) = client.split();
+    let (mut from_server, mut to_server) = split(server);
+    let requests = async {
+        let mut buffer = vec![0; 64 << 10];
+        while from_client.peek(&mut buffer).await? > 0 {
+            sleep(pace).await;
+            let length = from_client.read(&mut buffer).await?;
+            to_server.write_all(&buffer[..length]).await?;
+        }
+        Ok(())
+    };
+
+    tokio::select! {
+        result = requests => result,
+        result = copy(&mut from_server, &mut to_client) => result.map(drop),
+    }
+}
+
 /// Opens a loopback proxy to `server` over `link`.
-async fn proxy(link: &Link, server: SocketAddr) -> std::io::Result<SocketAddr> {
+async fn proxy(link: &Link, server: SocketAddr, pace: Duration) -> std::io::Result<SocketAddr> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
     let link = link.clone();
     let address = listener.local_addr()?;
 
     tokio::spawn(async move {
-        while let Ok((mut client, _)) = listener.accept().await {
+        while let Ok((client, _)) = listener.accept().await {
             let link = link.clone();
             tokio::spawn(async move {
                 // If the server is down, the client sees its connection close.
-                if let Ok(mut server) = link.connect(&server.ip().to_string(), server.port()).await
-                {
-                    let _ = copy_bidirectional(&mut client, &mut server).await;
+                if let Ok(server) = link.connect(&server.ip().to_string(), server.port()).await {
+                    let _ = forward(client, server, pace).await;
                 }
             });
         }
@@ -136,11 +166,11 @@ async fn proxy(link: &Link, server: SocketAddr) -> std::io::Result<SocketAddr> {
 }
 
 impl Contender {
-    async fn start(ensemble: &Ensemble, name: &str) -> Result<Contender, Failure> {
+    async fn start(ensemble: &Ensemble, name: &str, pace: Duration) -> Result<Contender, Failure> {
         let link = Link::new();
         let mut hosts = Vec::new();
         for server in ensemble.addresses() {
-            let proxy = proxy(&link, server)
+            let proxy = proxy(&link, server, pace)
                 .await
                 .map_err(|error| Failure(format!("a port for {name}: {error}")))?;
             hosts.push(proxy.to_string());
@@ -153,17 +183,24 @@ impl Contender {
     }
 }
 
-struct Contention {
+pub(crate) struct Contention {
     client: Client,
     contenders: Vec<Contender>,
     logs: BTreeMap<&'static str, Log>,
     top: String,
     /// The shared counter. kazoo's has four bytes.
     number: &'static str,
+    pace: Duration,
 }
 
 impl Contention {
-    async fn start(ensemble: &Ensemble, name: &str) -> Result<Contention, Failure> {
+    /// Starts `pairs` contenders of ours, and as many of the client `name`.
+    pub(crate) async fn start(
+        ensemble: &Ensemble,
+        name: &str,
+        pairs: usize,
+        pace: Duration,
+    ) -> Result<Contention, Failure> {
         let client = connect(&ensemble.hosts()).await?;
         let top = format!("/contest-{name}");
         client.create(&top, "", CreateMode::Persistent).await?;
@@ -180,8 +217,8 @@ impl Contention {
         }
 
         let mut contenders = Vec::new();
-        for (n, name) in ["ours", name, "ours", name].into_iter().enumerate() {
-            let mut contender = Contender::start(ensemble, name).await?;
+        for (n, name) in ["ours", name].repeat(pairs).into_iter().enumerate() {
+            let mut contender = Contender::start(ensemble, name, pace).await?;
             for kind in kinds {
                 contender
                     .process
@@ -201,11 +238,12 @@ impl Contention {
             logs: kinds.map(|kind| (kind, Log::default())).into(),
             top,
             number,
+            pace,
         })
     }
 
     /// Waits until every contender has had a turn in every recipe.
-    async fn wait_for_all_turns(&mut self) -> Result<(), Failure> {
+    pub(crate) async fn wait_for_all_turns(&mut self) -> Result<(), Failure> {
         let before: Vec<BTreeMap<String, usize>> =
             self.logs.values().map(|log| log.turns.clone()).collect();
         let since = Instant::now();
@@ -231,8 +269,27 @@ impl Contention {
                 since.elapsed() < super::TIMEOUT,
                 format_args!("a contender is starved: {waiting:?}"),
             )?;
-            sleep(PAUSE).await;
+            sleep(PAUSE + self.pace).await;
         }
+    }
+
+    pub(crate) async fn pause_contender(&self, time: Duration, rng: &mut Rng) {
+        let process = &rng.pick(&self.contenders).process;
+        process.pause();
+        sleep(time).await;
+        process.resume();
+    }
+
+    pub(crate) async fn cut_contender(&self, time: Duration, rng: &mut Rng) {
+        let link = &rng.pick(&self.contenders).link;
+        link.cut();
+        sleep(time).await;
+        link.restore();
+    }
+
+    /// How often a lock or leadership has been acquired.
+    pub(crate) fn owners(&self) -> usize {
+        self.logs.values().map(|log| log.owners).sum()
     }
 
     /// Injects and ends fault `number`. Faults rotate among server failures, short cuts and session
@@ -243,25 +300,17 @@ impl Contention {
         number: usize,
         rng: &mut Rng,
     ) -> Result<&'static str, Failure> {
-        let contender = rng.pick(&self.contenders);
-        let longer_than_sessions = SESSION + Duration::from_secs(1);
-
         Ok(match number % 6 {
+            1 => {
+                self.cut_contender(Duration::from_millis(300), rng).await;
+                "connections cut"
+            }
             2 => {
-                contender.process.pause();
-                sleep(longer_than_sessions).await;
-                contender.process.resume();
+                self.pause_contender(LONGER_THAN_SESSIONS, rng).await;
                 "contenders paused"
             }
-            n @ (1 | 4) => {
-                contender.link.cut();
-                sleep(if n == 1 {
-                    Duration::from_millis(300)
-                } else {
-                    longer_than_sessions
-                })
-                .await;
-                contender.link.restore();
+            4 => {
+                self.cut_contender(LONGER_THAN_SESSIONS, rng).await;
                 "connections cut"
             }
             _ => {
@@ -280,13 +329,23 @@ impl Contention {
     }
 
     /// Stops the contenders, and checks that the counter includes every acknowledged increment.
-    async fn finish(mut self) -> Result<usize, Failure> {
+    pub(crate) async fn finish(mut self) -> Result<usize, Failure> {
+        // All at once, because one that continues could win every race for the counter.
+        for contender in &mut self.contenders {
+            contender.process.send("halt")?;
+        }
+
         let mut added = 0;
         for contender in &mut self.contenders {
-            let response = contender.process.request("halt").await?;
+            let response = contender.process.response().await?;
             added += response
                 .parse::<usize>()
                 .map_err(|error| Failure(format!("{response}: {error}")))?;
+        }
+
+        self.contenders.clear();
+        for (kind, log) in &mut self.logs {
+            read(&self.client, &format!("{}/{kind}-log", self.top), kind, log).await?;
         }
 
         let path = format!("{}/{}", self.top, self.number);
@@ -305,7 +364,7 @@ impl Contention {
 }
 
 pub(crate) async fn run(ensemble: &mut Ensemble, name: &str, time: Duration, seed: u64) -> Verdict {
-    let mut contention = Contention::start(ensemble, name).await?;
+    let mut contention = Contention::start(ensemble, name, 2, Duration::ZERO).await?;
     contention.wait_for_all_turns().await?;
 
     let end = Instant::now() + time;

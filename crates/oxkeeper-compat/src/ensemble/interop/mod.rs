@@ -6,7 +6,7 @@
 //! process.
 
 mod client_process;
-mod contention;
+pub(super) mod contention;
 pub mod ours;
 mod stepwise;
 
@@ -74,7 +74,7 @@ impl Interop {
     }
 }
 
-async fn connect(hosts: &str) -> Result<Client, Failure> {
+pub(super) async fn connect(hosts: &str) -> Result<Client, Failure> {
     Ok(Client::builder()
         .connect_timeout(TIMEOUT)
         .request_timeout(TIMEOUT)
