@@ -62,12 +62,23 @@ class Selected:
 SEATS["selector"] = Selected
 
 
+def withdraw(lock):
+    """kazoo tries only once to delete the node of a failed attempt, which then blocks the lock."""
+    zk.sync(lock.path)
+    for name in zk.get_children(lock.path):
+        if name.startswith(lock.prefix):
+            zk.delete(f"{lock.path}/{name}")
+
+
 def take(kind, path, ms):
     seat = SEATS[kind](path)
     try:
-        return seat if seat.acquire(timeout=int(ms) / 1000) else None
+        if seat.acquire(timeout=int(ms) / 1000):
+            return seat
     except LockTimeout:
-        return None
+        pass
+    zk.retry(withdraw, seat.election.lock if kind == "selector" else seat)
+    return None
 
 
 def fence(seat):
