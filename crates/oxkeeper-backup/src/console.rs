@@ -15,8 +15,8 @@ pub(crate) fn print(line: impl Display) {
     let _ = io::stdout().write_all(format!("{line}\n").as_bytes());
 }
 
-/// Escapes control characters, since a note may quote a file or a server.
-pub(crate) fn note(line: impl Display) {
+/// Escapes control characters, since a line may quote a file or a server.
+pub fn printable(line: impl Display) -> String {
     let escape = |c: char| {
         if c.is_control() {
             c.escape_default().to_string()
@@ -24,8 +24,12 @@ pub(crate) fn note(line: impl Display) {
             c.to_string()
         }
     };
-    let line: String = line.to_string().chars().map(escape).collect();
+    line.to_string().chars().map(escape).collect()
+}
 
+/// Prints a line on stderr.
+pub fn note(line: impl Display) {
+    let line = printable(line);
     let priority = match line.split_once(": ") {
         Some(("error", _)) if journal::is_stderr() => journal::ERROR,
         Some(("warning", _)) if journal::is_stderr() => journal::WARNING,

@@ -1,4 +1,4 @@
-//! `oxkeeper backup` and `oxkeeper restore`.
+//! `oxkeeper backup`, `oxkeeper restore`, and the observer behind `oxkeeper trial`.
 //!
 //! A backup keeps its own copy of the tree, fed by a `source`: the leader, or a standalone server's
 //! files. It checks each transaction's digest against that tree and writes snapshots of it, so the
@@ -12,9 +12,12 @@ mod backup;
 mod config;
 mod console;
 mod error;
+#[doc(hidden)]
+pub mod internal;
 mod restore;
 mod source;
 mod time;
+mod trial;
 
 pub use backup::BackupArguments;
 pub use restore::RestoreArguments;

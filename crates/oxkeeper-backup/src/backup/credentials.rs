@@ -1,9 +1,10 @@
-//! Requires an administrator's credentials if the backup has not authenticated as a member.
+//! Requires an administrator's credentials unless a backup or trial authenticated as a member.
 //!
 //! This enforces policy in the tool. Only quorum TLS or SASL keeps other programs from reading the
 //! quorum port.
 
 use crate::error::{Result, fatal};
+use crate::source::ensemble::Purpose;
 use clap::Args;
 use oxkeeper_client::Login;
 use oxkeeper_client::blocking::{Client, Options};
@@ -23,7 +24,7 @@ use std::time::Duration;
 const IMPOSSIBLE_VERSION: i32 = -2;
 
 #[derive(Args)]
-pub(crate) struct Credentials {
+pub struct Credentials {
     /// File with an administrator's digest credentials, USER:PASSWORD
     #[arg(long, value_name = "FILE")]
     auth_file: Option<PathBuf>,
@@ -35,6 +36,7 @@ pub(crate) struct Credentials {
 impl Credentials {
     pub(crate) fn check(
         &self,
+        purpose: Purpose,
         config: &Configuration,
         properties: &[(String, String)],
         tree: &Tree,
@@ -54,9 +56,10 @@ impl Credentials {
             return Ok(());
         };
 
+        let name = purpose.name();
         let refused = |error| {
             fatal(format!(
-                "the backup needs an administrator's credentials, because {reason}: {error}. \
+                "the {name} needs an administrator's credentials, because {reason}: {error}. \
                  Pass --auth-file, --login or a client certificate"
             ))
         };

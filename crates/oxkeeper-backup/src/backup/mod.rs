@@ -1,8 +1,8 @@
 //! The `backup` command line.
 
-mod credentials;
+pub(crate) mod credentials;
 mod metrics;
-mod recorder;
+pub(crate) mod recorder;
 mod report;
 #[cfg(test)]
 mod tests;
@@ -11,7 +11,7 @@ mod witness;
 use crate::archive::Archive;
 use crate::error::{Result, exit_code, fatal};
 use crate::source::Source;
-use crate::source::ensemble::{self, EnsembleSource};
+use crate::source::ensemble::{self, EnsembleSource, Purpose};
 use crate::source::standalone::StandaloneSource;
 use crate::time::Time;
 use clap::Args;
@@ -134,10 +134,15 @@ impl BackupArguments {
         } else {
             Arc::default()
         };
+        let purpose = if follow {
+            Purpose::ContinuousBackup
+        } else {
+            Purpose::SingleBackup
+        };
         let source: Box<dyn Source> = match &config.ensemble {
             Some(members) => {
                 let options = ensemble::Options {
-                    follow,
+                    purpose,
                     interval,
                     timeout,
                     stop: stop.clone(),
@@ -157,7 +162,8 @@ impl BackupArguments {
             stop,
         };
         let authorise = |tree: &oxkeeper_tree::Tree| {
-            self.credentials.check(&config, &properties, tree, timeout)
+            self.credentials
+                .check(purpose, &config, &properties, tree, timeout)
         };
 
         let archive = Archive::open_for_backup(archive)?;
@@ -182,7 +188,7 @@ impl BackupArguments {
 }
 
 /// The first signal sets the flag; a second one exits at once.
-fn stop_on_signal() -> Result<Arc<AtomicBool>> {
+pub(crate) fn stop_on_signal() -> Result<Arc<AtomicBool>> {
     let stop = Arc::new(AtomicBool::new(false));
     for signal in [SIGTERM, SIGINT] {
         signal_hook::flag::register_conditional_shutdown(signal, 130, stop.clone())

@@ -507,14 +507,21 @@ fn decode(txn: &Bytes) -> Result<TxnEntry> {
 
 /// `None` if the tree already has the transaction.
 fn apply(tree: &mut Tree, txn: &Bytes) -> Result<Option<TxnEntry>> {
+    let entry = decode_after(tree.last_processed(), txn)?;
+    if let Some(entry) = &entry {
+        tree.replay(entry);
+    }
+    Ok(entry)
+}
+
+/// `None` if the transaction is not newer than `last`. Fails if there is a gap between them.
+pub(crate) fn decode_after(last: Zxid, txn: &Bytes) -> Result<Option<TxnEntry>> {
     let entry = decode(txn)?;
-    let last = tree.last_processed();
     let zxid = entry.header.zxid;
 
     let is_next = last.0.checked_add(1) == Some(zxid.0);
     let opens_epoch = zxid.epoch() > last.epoch() && zxid.counter() == 1;
     if is_next || opens_epoch {
-        tree.replay(&entry);
         return Ok(Some(entry));
     }
 

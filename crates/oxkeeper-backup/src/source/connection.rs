@@ -1,13 +1,12 @@
 //! Packets and snapshots on a connection to a quorum port.
 
 use super::POLL_INTERVAL;
-use crate::archive::replay::tree_options;
 use crate::console::Progress;
 use bytes::{Buf, Bytes};
 use oxkeeper_machine::net::TcpStream;
 use oxkeeper_proto::quorum::{self, Packet, PacketRead, SNAP_SIGNATURE};
 use oxkeeper_proto::status;
-use oxkeeper_tree::{ImageLoader, Tree};
+use oxkeeper_tree::{ImageLoader, Tree, TreeOptions};
 use oxkeeper_types::history::MemberStatus;
 use std::io::{self, ErrorKind, Read, Write};
 use std::time::{Duration, Instant};
@@ -68,12 +67,17 @@ impl Connection {
         }
     }
 
-    /// Reads what follows a SNAP packet.
-    pub(crate) fn receive_snapshot(&mut self) -> io::Result<Tree> {
-        let mut loader = ImageLoader::new(tree_options());
+    /// Reads what follows a SNAP packet. `proceed` is called before each read, and can abort.
+    pub(crate) fn receive_snapshot(
+        &mut self,
+        options: TreeOptions,
+        proceed: &dyn Fn() -> io::Result<()>,
+    ) -> io::Result<Tree> {
+        let mut loader = ImageLoader::new(options);
         let progress = Progress::new("Receiving a snapshot", None);
         while !loader.is_done() {
             if self.unread.is_empty() {
+                proceed()?;
                 self.fill()?;
             }
             let taken = loader.feed(&self.unread).map_err(io::Error::other)?;
@@ -83,6 +87,7 @@ impl Connection {
 
         let length = size_of::<i32>() + SNAP_SIGNATURE.len();
         while self.unread.len() < length {
+            proceed()?;
             self.fill()?;
         }
         if !self

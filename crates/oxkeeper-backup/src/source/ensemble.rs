@@ -20,8 +20,8 @@ use std::time::{Duration, Instant};
 use std::{io, thread};
 
 /// Backups use few server IDs, because ZooKeeper keeps metrics for each one forever. Of two backups
-/// with the same ID, one reconnects with another. Single backups have their own range, so that they
-/// never interrupt a continuous one.
+/// with the same ID, one reconnects with another. Each [`Purpose`] has its own range, so that
+/// nothing else interrupts a continuous backup.
 const FIRST_ID: i64 = 1_000_000;
 const IDS_PER_RANGE: usize = 8;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -29,8 +29,25 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longer than a normal election.
 const SILENT_WAIT: Duration = Duration::from_secs(2);
 
+/// The value numbers its range of server IDs.
+#[derive(Clone, Copy)]
+pub(crate) enum Purpose {
+    ContinuousBackup = 0,
+    SingleBackup = 1,
+    Trial = 2,
+}
+
+impl Purpose {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Purpose::ContinuousBackup | Purpose::SingleBackup => "backup",
+            Purpose::Trial => "trial",
+        }
+    }
+}
+
 pub(crate) struct Options {
-    pub follow: bool,
+    pub purpose: Purpose,
     /// Between two [`super::Event::CaughtUp`].
     pub interval: Duration,
     /// For finding the leader.
@@ -40,15 +57,15 @@ pub(crate) struct Options {
 
 pub(crate) struct EnsembleSource {
     pub(super) options: Options,
-    pub(super) init_limit: Duration,
-    pub(super) sync_limit: Duration,
+    pub init_limit: Duration,
+    pub sync_limit: Duration,
     dialer: Arc<QuorumDialer>,
     configured: Ensemble,
     /// The membership according to the leader.
     current: RefCell<Ensemble>,
 }
 
-pub(super) struct Leader {
+pub(crate) struct Leader {
     pub address: PeerAddress,
     pub epoch: Epoch,
     pub identity: Option<HistoryId>,
@@ -103,13 +120,9 @@ impl EnsembleSource {
         all
     }
 
-    /// A random ID from this kind of backup's range that no member has.
+    /// A random ID from this purpose's range that no member has.
     fn choose_id(&self, members: &BTreeMap<ServerId, BTreeSet<PeerAddress>>) -> ServerId {
-        let range = if self.options.follow {
-            0
-        } else {
-            IDS_PER_RANGE
-        };
+        let range = self.options.purpose as usize * IDS_PER_RANGE;
         let offset = range + oxkeeper_machine::process::random() as usize % IDS_PER_RANGE;
 
         (FIRST_ID..)
@@ -119,7 +132,8 @@ impl EnsembleSource {
             .expect("the range of IDs is unbounded")
     }
 
-    fn find_leader(&self, epoch: Epoch) -> Result<Leader> {
+    pub(crate) fn find_leader(&self, epoch: Epoch) -> Result<Leader> {
+        let name = self.options.purpose.name();
         let members = self.addresses();
         let id = self.choose_id(&members);
 
@@ -156,7 +170,7 @@ impl EnsembleSource {
             if started.elapsed() >= SILENT_WAIT && !has_noted {
                 has_noted = true;
                 note(format!(
-                    "Waiting up to {:?} for a leader to accept the backup",
+                    "Waiting up to {:?} for a leader to accept the {name}",
                     self.options.timeout
                 ));
             }
@@ -172,7 +186,7 @@ impl EnsembleSource {
                     return Ok(leader);
                 }
                 Ok(leader) => format!(
-                    "it leads epoch {}, but the archive has seen epoch {}",
+                    "it leads epoch {}, but the {name} has seen epoch {}",
                     leader.epoch.0, epoch.0
                 ),
                 Err(error) => error.to_string(),
@@ -185,7 +199,7 @@ impl EnsembleSource {
             .map(|(address, reason)| format!(" [{address}: {reason}]"))
             .collect();
         Err(unavailable(format!(
-            "no leader accepted the backup within {:?}. Check that the ensemble has a quorum, and \
+            "no leader accepted the {name} within {:?}. Check that the ensemble has a quorum, and \
              that the configuration has a member's TLS and SASL credentials.{failures}",
             self.options.timeout
         )))

@@ -2,7 +2,7 @@
 
 mod connection;
 pub(crate) mod ensemble;
-mod observer;
+pub(crate) mod observer;
 pub(crate) mod standalone;
 
 use crate::error::Result;

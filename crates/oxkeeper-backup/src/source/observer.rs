@@ -3,12 +3,13 @@
 
 use super::ensemble::{EnsembleSource, Leader};
 use super::{Event, Stream};
+use crate::archive::replay::tree_options;
 use crate::error::{Error, Result, unavailable};
 use crate::time::Time;
 use bytes::Bytes;
 use oxkeeper_proto::quorum::{AckEpoch, Forwarded, Packet};
 use oxkeeper_proto::txn::proposed_members;
-use oxkeeper_tree::Tree;
+use oxkeeper_tree::{Tree, TreeOptions};
 use oxkeeper_types::history::HistoryId;
 use oxkeeper_types::{Epoch, OpCode, SessionId, Xid, Zxid};
 use std::io;
@@ -62,13 +63,29 @@ impl<'a> Observer<'a> {
             Packet::Diff { .. } if after.is_some() => {}
             Packet::Trunc { zxid } => {
                 return Err(Error::Inconsistent(format!(
-                    "the leader lacks the archive's transactions after {zxid}"
+                    "the leader lacks the {}'s transactions after {zxid}",
+                    source.options.purpose.name()
                 )));
             }
             other => return Err(observer.lost(unexpected(&other))),
         }
 
         Ok(observer)
+    }
+
+    /// Like [`Stream::read_snapshot`], but stops as soon as `proceed` fails.
+    pub(crate) fn receive_snapshot(
+        &mut self,
+        options: TreeOptions,
+        proceed: &dyn Fn() -> io::Result<()>,
+    ) -> Result<Tree> {
+        let mut tree = self
+            .leader
+            .connection
+            .receive_snapshot(options, proceed)
+            .map_err(|error| self.lost(error))?;
+        tree.set_last_processed(self.snapshot.expect("the stream starts with a snapshot"));
+        Ok(tree)
     }
 
     fn lost(&self, error: io::Error) -> Error {
@@ -101,9 +118,10 @@ impl<'a> Observer<'a> {
             }
             // ZooKeeper queues without limit for a slow observer.
             Phase::AwaitingSync(sent, _) if sent.elapsed() > self.source.init_limit => {
-                return Err(io::Error::other(
-                    "the backup fell behind by more than initLimit",
-                ));
+                return Err(io::Error::other(format!(
+                    "the {} fell behind by more than initLimit",
+                    self.source.options.purpose.name()
+                )));
             }
             _ => {}
         }
@@ -176,13 +194,7 @@ impl Stream for Observer<'_> {
     }
 
     fn read_snapshot(&mut self) -> Result<Tree> {
-        let mut tree = self
-            .leader
-            .connection
-            .receive_snapshot()
-            .map_err(|error| self.lost(error))?;
-        tree.set_last_processed(self.snapshot.expect("the stream starts with a snapshot"));
-        Ok(tree)
+        self.receive_snapshot(tree_options(), &|| Ok(()))
     }
 
     fn next(&mut self) -> Result<Event> {

@@ -1,0 +1,18 @@
+//! What the `oxkeeper` binary needs for `oxkeeper trial`. Not API.
+
+pub use crate::backup::credentials::Credentials;
+pub use crate::console::{note, printable};
+pub use crate::trial::Trial;
+pub use crate::trial::measurements::{Contents, Ending, Latencies, Measurements};
+pub use crate::trial::store::StoreOptions;
+
+use oxkeeper_config::Configuration;
+use std::path::Path;
+
+/// Loads a member's configuration on a host that may have no `myid`.
+pub fn load_configuration(
+    path: &Path,
+    properties: &[(String, String)],
+) -> Result<Configuration, String> {
+    crate::config::load(path, properties).map_err(|error| error.to_string())
+}
