@@ -21,6 +21,7 @@ mod server;
 #[cfg(all(target_os = "linux", target_env = "gnu", target_feature = "crt-static"))]
 mod static_resolver;
 mod tools;
+mod trial;
 
 use clap::error::{ContextKind, ContextValue};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
@@ -47,7 +48,9 @@ enum Command {
     Server(server::ServerArguments),
     /// Check whether a server can start with a configuration
     Check(check::CheckArguments),
-    /// Run a trial ensemble on this machine
+    /// Verify Oxkeeper against the writes of a running ZooKeeper ensemble
+    Trial(trial::TrialArguments),
+    /// Run a demo ensemble on this machine
     #[command(after_help = "Example:\n  oxkeeper quickstart --servers 5 --base-port 3181")]
     Quickstart(quickstart::QuickstartArguments),
     /// Send a four-letter word such as ruok, srvr or mntr
@@ -159,6 +162,7 @@ fn main() -> ExitCode {
     match arguments.command {
         Command::Server(arguments) => server::run(&arguments),
         Command::Check(arguments) => check::run(&arguments),
+        Command::Trial(arguments) => trial::run(&arguments),
         Command::Quickstart(arguments) => quickstart::run(&arguments),
         Command::InstallLinks { dir, force } => {
             oxkeeper_scripts::links::install(&dir, &names::all(), force)

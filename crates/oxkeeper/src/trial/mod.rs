@@ -1,0 +1,128 @@
+//! `oxkeeper trial`: combines the settings checks of `check` with an observer from the backup
+//! crate, and gives a verdict.
+
+mod findings;
+mod report;
+mod watchdog;
+
+use clap::Args;
+use oxkeeper_backup::internal::{Credentials, StoreOptions, Trial, load_configuration, note};
+use oxkeeper_incident::time::parse_duration;
+use oxkeeper_server::shared::options::FileOptions;
+use report::Report;
+use std::io::{self, ErrorKind, Write};
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+const COULD_NOT_RUN: u8 = 2;
+
+#[derive(Args)]
+#[command(after_help = "\
+Joins the ensemble as an observer, applies every transaction to a private copy,
+and compares ZooKeeper's digests. It never votes, changes a node or serves
+clients. The leader sends it one snapshot. Reads, watches and leading are not
+tested.
+
+Exit status: 0 go, 1 no-go, 2 could not run, 3 not verified.
+
+Example:
+  oxkeeper trial --for 1h /etc/zookeeper/zoo.cfg")]
+pub(crate) struct TrialArguments {
+    /// Any member's configuration
+    zoo_cfg: PathBuf,
+    /// How long to follow the ensemble [default: until Ctrl-C]
+    #[arg(long = "for", value_name = "DURATION", value_parser = parse_duration)]
+    duration: Option<Duration>,
+    /// Where to create the private directory, which is deleted at the end
+    #[arg(long, default_value = "/var/tmp")]
+    dir: PathBuf,
+    #[command(flatten)]
+    credentials: Credentials,
+    /// Set a system property, as for `oxkeeper server`
+    #[arg(short = 'D', value_name = "KEY=VALUE")]
+    properties: Vec<String>,
+    /// Print the report as JSON
+    #[arg(long)]
+    json: bool,
+}
+
+pub(crate) fn run(arguments: &TrialArguments) -> ExitCode {
+    let status = conduct(arguments).and_then(|report| {
+        let text = if arguments.json {
+            report.json()
+        } else {
+            report.table()
+        };
+        match writeln!(io::stdout(), "{text}") {
+            Err(error) if error.kind() != ErrorKind::BrokenPipe => {
+                Err(format!("cannot write the report: {error}"))
+            }
+            _ => Ok(report.exit_status()),
+        }
+    });
+
+    ExitCode::from(status.unwrap_or_else(|error| {
+        note(format!("error: {error}"));
+        COULD_NOT_RUN
+    }))
+}
+
+fn conduct(arguments: &TrialArguments) -> Result<Report, String> {
+    let properties: Vec<_> = arguments
+        .properties
+        .iter()
+        .map(|word| crate::server::property(word))
+        .collect();
+    let config = load_configuration(&arguments.zoo_cfg, &properties)?;
+
+    // SAFETY: `main` has started no thread.
+    unsafe { oxkeeper_sasl::export_krb5_config(&config.properties) };
+    crate::oom::prefer_as_victim();
+
+    let watchdog = watchdog::create().map_err(|error| {
+        format!("cannot create the timer that protects the leader from a frozen trial: {error}")
+    })?;
+    if std::process::id() == 1 {
+        return Err(
+            "the trial cannot run as process 1, which Linux would not kill if it froze. Use \
+             `docker run --init`, or start it from a shell"
+                .into(),
+        );
+    }
+
+    let settings = findings::of_settings(&config, &arguments.properties);
+    for finding in settings
+        .iter()
+        .filter(|finding| finding.status == report::Status::Fail)
+    {
+        note(format!(
+            "warning: the verdict will be NO-GO: {}",
+            finding.message
+        ));
+    }
+
+    let FileOptions { log, recover, .. } =
+        FileOptions::from_configuration(&config, oxkeeper_server::util::random::from_system());
+    let trial = Trial {
+        config: &config,
+        properties: &properties,
+        credentials: &arguments.credentials,
+        parent_dir: &arguments.dir,
+        duration: arguments.duration,
+        store: StoreOptions { log, recover },
+        watchdog: &watchdog,
+    };
+    let measured = trial.run()?;
+
+    let mut findings = findings::of_run(&measured);
+    findings.extend(settings);
+    findings.extend(findings::of_memory(&config, &measured));
+    findings.extend(findings::of_data(&config, &measured));
+    findings.extend(findings::of_features(&config));
+    Ok(Report {
+        findings,
+        memory_limit_mib: findings::memory_limit_mib(&config, &measured),
+        measured,
+    })
+}
