@@ -1,0 +1,300 @@
+"""`oxkeeper trial` against ZooKeeper ensembles."""
+
+import base64
+import contextlib
+import hashlib
+import json
+import signal
+import socket
+import threading
+import time
+
+import pytest
+
+from harness import wire
+from harness.checks import TIMEOUT, wait
+from harness.cluster import Cluster
+from harness.environment import BINARY
+from harness.launcher import Process, command, start_all
+from harness.ports import HOST
+
+from ..applications.rounds import await_progress, start_work, verify
+from .quorum_auth.test_quorum_auth import STEPS, security_flags
+
+pytestmark = pytest.mark.needs("zookeeper")
+full = pytest.mark.full
+STATUSES = {"go": 0, "no-go": 1, "not verified": 3}
+
+
+class Trial(Process):
+    def __init__(self, scope, config, *words, parent=None):
+        super().__init__(scope, f"trial{len(scope.processes)}")
+        argv = [BINARY, "trial", "--dir", parent or self.dir, *words, config]
+        self.start(["sh", "-c", 'exec "$@" >report', "sh", *argv])
+
+    def expect(self, text="Following the leader"):
+        wait(text, lambda: text in self.log.read_text() or self.process.poll() is not None)
+        assert text in self.log.read_text()
+        return self
+
+    def output(self, status):
+        actual = self.process.wait(TIMEOUT)
+        text = (self.dir / "report").read_text()
+        print(text)
+        assert actual == status
+        assert not list(self.dir.glob("oxkeeper-trial-*"))
+        return text
+
+    def report(self, verdict):
+        report = json.loads(self.output(STATUSES[verdict]))
+        assert (report["verdict"], report["go"]) == (verdict, verdict == "go")
+        return report
+
+    def interrupt(self, how=signal.SIGINT):
+        self.process.send_signal(how)
+        return self
+
+    def refused(self, text):
+        assert self.expect(text).output(2) == ""
+
+
+class Proxy:
+    """Passes what the leader sends through `change`. `config` reaches the leader only this way."""
+
+    def __init__(self, scope, leader):
+        self.change = lambda data: data
+        self.sockets = []
+        self.is_open = True
+
+        listener = scope.enter_context(socket.create_server((HOST, 0)))
+        scope.callback(self.cut)
+        scope.callback(listener.shutdown, socket.SHUT_RDWR)
+        self.config = scope.dir / "proxied.cfg"
+        self.config.write_text(
+            leader.config.read_text().replace(f":{leader.quorum_port}:", f":{listener.getsockname()[1]}:")
+        )
+        threading.Thread(target=self.accept, args=(listener, leader.quorum_port), daemon=True).start()
+
+    def accept(self, listener, port):
+        with contextlib.suppress(OSError):
+            while True:
+                trial, _ = listener.accept()
+                if not self.is_open:
+                    trial.close()
+                    continue
+
+                leader = socket.create_connection((HOST, port))
+                self.sockets += [trial, leader]
+                for direction in (trial, leader, False), (leader, trial, True):
+                    threading.Thread(target=self.copy, args=direction, daemon=True).start()
+
+    def copy(self, source, target, is_from_leader):
+        with contextlib.suppress(OSError):
+            while data := source.recv(4096):
+                target.sendall(self.change(data) if is_from_leader else data)
+            target.shutdown(socket.SHUT_RDWR)
+
+    def cut(self):
+        self.is_open = False
+        for each in self.sockets:
+            with each, contextlib.suppress(OSError):
+                each.shutdown(socket.SHUT_RDWR)
+
+
+def zookeeper(scope, *settings, version="3.9.6", flags=(), voters=2, host=HOST):
+    """Returns the servers, with the leader first."""
+    servers = Cluster(scope, command(version)).configure("o" * voters, *settings).servers
+    for server in servers:
+        server.configure(*(peer.member(host) for peer in servers))
+        server.variables["SERVER_JVMFLAGS"] += " " + " ".join(flags)
+    start_all(servers)
+    return sorted(servers, key=lambda server: not server.leads())
+
+
+def metric(server, name):
+    return float(dict(line.split("\t") for line in server.query("mntr").splitlines())[f"zk_{name}"])
+
+
+def write(server, path):
+    """Makes 24 transactions that change nodes, and one that fails."""
+    client = server.client()
+    client.create(path)
+    client.pipeline([wire.set_data(path, b"x" * 5000)] * 20)
+    client.call(wire.multi(wire.MULTI, [wire.create(f"{path}/a"), wire.delete(f"{path}/a")]))
+    assert client.one(wire.create(path)) != 0
+    client.create(f"{path}/owner", ephemeral=True)
+    client.close()
+
+
+def messages(report, status):
+    return "\n".join(finding["message"] for finding in report["findings"] if finding["status"] == status)
+
+
+def test_verdicts(scope):
+    leader, follower = zookeeper(scope, "syncLimit=60", "initLimit=60")
+    before = leader.query("srvr").split("Zxid: ")[1]
+    snapshots = metric(leader, "snap_count")
+    text = Trial(scope, follower.config, "--for=1ms").output(3)
+    assert text.endswith("Not tested: reads, watches, leading.\nNOT VERIFIED\n")
+    assert leader.query("srvr").split("Zxid: ")[1] == before
+    assert metric(leader, "snap_count") == snapshots + 1
+
+    trial = Trial(scope, follower.config, "--json").expect()
+    assert [path.stat().st_mode & 0o777 for path in trial.dir.glob("oxkeeper-trial-*")] == [0o700]
+    write(leader, "/app")
+    report = trial.interrupt().report("go")
+    assert (report["writes_verified"], report["mismatches"], report["transactions_without_digest"]) == (24, 0, 0)
+    assert report["largest_nodes"][0] == {"path": "/app", "bytes": 5000}
+    assert report["busiest_paths"][0] == {"path": "/app", "writes": 24}
+    assert report["sync_latency_ms"]["max"] > 0
+
+    proxy = Proxy(scope, leader)
+    trial = Trial(scope, proxy.config, "--json").expect()
+    proxy.change = lambda data: data.replace(b"x" * 16, b"y" * 16)
+    stat = leader.client().call(wire.set_data("/app", b"x" * 1000))
+    report = trial.report("no-go")
+    assert int(report["first_mismatch_zxid"], 16) == int.from_bytes(stat[8:16], "big")
+
+
+def test_bad_input(scope):
+    server = Cluster(scope).configure("oo").servers[0]
+    Trial(scope, scope.dir / "missing.cfg").refused("no such file")
+    Trial(scope, server.config, parent=scope.dir / "missing").refused("--dir")
+    Trial(scope, server.config, parent=server.data).refused("the server's data directory")
+    Trial(scope, server.config).expect("one snapshot").interrupt().refused("no leader accepted the trial")
+
+    server.config.write_text(f"dataDir={server.data}\nclientPort={server.port}\n")
+    Trial(scope, server.config).refused("standalone")
+
+
+@full
+@pytest.mark.parametrize("version", ["3.8.0", "3.9.5", "3.9.6"])
+def test_leader_crash(scope, version):
+    leader, *followers = zookeeper(scope, version=version, voters=3)
+    trial = Trial(scope, leader.config, "--json").expect()
+    write(leader, "/before")
+
+    leader.stop()
+    trial.expect("elections: 1")
+    followers[0].wait()
+    write(followers[0], "/after")
+
+    report = trial.interrupt().report("go")
+    assert (report["writes_verified"], report["elections_survived"]) == (48, 1)
+
+
+@full
+@pytest.mark.parametrize(
+    ("mechanism", "settings"),
+    [
+        pytest.param("digest", ["sslQuorum=true"], id="tls"),
+        pytest.param("digest", STEPS, id="sasl"),
+        pytest.param("kerberos", ["sslQuorum=true", *STEPS], id="tls-kerberos", marks=pytest.mark.needs("kdc")),
+    ],
+)
+def test_quorum_authentication(scope, mechanism, settings):
+    flags = security_flags(scope, mechanism)
+    leader, _ = zookeeper(
+        scope, "quorum.auth.kerberos.servicePrincipal=zookeeper/localhost", *settings, flags=flags, host="localhost"
+    )
+    trial = Trial(scope, leader.config, "--json", *flags).expect()
+    write(leader, "/app")
+    assert trial.interrupt().report("go")["writes_verified"] == 24
+
+
+@full
+@pytest.mark.needs("javac", "mvn")
+def test_kafka(scope):
+    servers = zookeeper(scope, voters=3)
+    trial = Trial(scope, servers[0].config).expect()
+    kafka = start_work(scope, "Kafka", servers)
+    await_progress(kafka, "the start")
+
+    servers[0].stop()
+    trial.expect("elections: 1")
+    await_progress(kafka, "the leader's crash")
+    verify(kafka)
+    assert "/brokers" in trial.interrupt().output(0)
+
+
+@full
+def test_no_digests(scope):
+    leader, _ = zookeeper(scope, flags=["-Dzookeeper.digest.enabled=false"])
+    trial = Trial(scope, leader.config, "--json").expect()
+    write(leader, "/app")
+    assert "digest.enabled" in messages(trial.interrupt(signal.SIGTSTP).report("not verified"), "unknown")
+
+
+@full
+def test_properties_that_only_the_servers_have(scope):
+    leader, _ = zookeeper(scope, flags=["-Djute.maxbuffer=4000000", "-Dzookeeper.extendedTypesEnabled=true"])
+    client = leader.client()
+    client.pipeline(wire.create(f"/large{n}", b"x" * 2_000_000) for n in range(9))
+    trial = Trial(scope, leader.config, "--json", "-Dzookeeper.memoryLimitInMb=32").expect()
+    create_ttl, persistent_with_ttl = 21, 5
+    client.call((create_ttl, wire.jute("/ttl", "", wire.OPEN_ACL, persistent_with_ttl, 0, 600_000)))
+
+    failures = messages(trial.interrupt().report("no-go"), "fail")
+    assert all(key in failures for key in ("jute.maxbuffer", "extendedTypesEnabled", "memoryLimitInMb"))
+
+
+@full
+def test_credentials(scope):
+    leader, _ = zookeeper(scope)
+    digest = base64.b64encode(hashlib.sha1(b"admin:secret").digest()).decode()
+    leader.client().protect_root((31, "digest", f"admin:{digest}"))
+    Trial(scope, leader.config).refused("the trial needs an administrator's credentials")
+
+    # The trial's own session does not count as traffic.
+    auth = scope.dir / "admin.auth"
+    auth.write_text("admin:secret")
+    report = Trial(scope, leader.config, "--json", "--for=1ms", "--auth-file", auth).report("not verified")
+    assert report["transactions_verified"] > 0
+
+
+@full
+def test_old_files_are_purged(scope):
+    leader, _ = zookeeper(scope, "commitLogCount=10", "syncLimit=60")
+    trial = Trial(scope, leader.config, "--json").expect()
+    wait("a snapshot", lambda: list(trial.dir.glob("*/version-2/snapshot.*")))
+    [first] = trial.dir.glob("*/version-2/snapshot.*")
+
+    client = leader.client()
+    client.create("/app")
+    wait("a purge", lambda: client.call(wire.set_data("/app", b"x" * 1_000_000)) and not first.exists())
+    trial.interrupt().report("go")
+
+
+@full
+def test_a_second_snapshot_is_declined(scope):
+    leader, _ = zookeeper(scope, flags=["-Dzookeeper.forceSnapshotSync=true"])
+    proxy = Proxy(scope, leader)
+    trial = Trial(scope, proxy.config, "--json").expect()
+    write(leader, "/app")
+
+    proxy.cut()
+    proxy.is_open = True
+    assert "second snapshot" in messages(trial.report("not verified"), "unknown")
+
+
+@full
+def test_a_slow_trial_disconnects(scope):
+    leader, _ = zookeeper(scope, "syncLimit=60")
+    proxy = Proxy(scope, leader)
+    proxy.config.write_text(proxy.config.read_text().replace("syncLimit=60", "syncLimit=5"))
+    trial = Trial(scope, proxy.config, "--json").expect("lag:")
+
+    proxy.change = lambda data: time.sleep(0.2) or data
+    leader.client().pipeline(wire.create(f"/{n}", b"x" * 10_000) for n in range(500))
+    assert "fell behind" in messages(trial.report("no-go"), "fail")
+
+
+@full
+def test_a_frozen_trial_is_killed(scope):
+    leader, _ = zookeeper(scope)
+    trial = Trial(scope, leader.config).expect()
+    trial.freeze()
+    write(leader, "/app")
+
+    assert trial.process.wait(TIMEOUT) == -signal.SIGKILL
+    wait("the leader to drop the trial", lambda: metric(leader, "learners") == 1)
