@@ -7,12 +7,12 @@
 mod data;
 mod ensemble;
 mod host;
-mod jvm;
+pub(crate) mod jvm;
 mod peer_ports;
-mod report;
+pub(crate) mod report;
 mod rollback;
-mod sasl;
-mod settings;
+pub(crate) mod sasl;
+pub(crate) mod settings;
 
 use clap::Args;
 use oxkeeper_server::shared::options::FileOptions;

@@ -26,14 +26,14 @@ impl Status {
     }
 }
 
-struct Finding {
-    check: &'static str,
-    status: Status,
-    message: String,
+pub(crate) struct Finding {
+    pub check: &'static str,
+    pub status: Status,
+    pub message: String,
 }
 
 #[derive(Default)]
-pub(crate) struct Report(Vec<Finding>);
+pub(crate) struct Report(pub Vec<Finding>);
 
 impl Report {
     pub(crate) fn section(&mut self, check: &'static str) -> Section<'_> {

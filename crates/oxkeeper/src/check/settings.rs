@@ -11,6 +11,10 @@ use std::sync::mpsc::{Sender, channel};
 use tracing::field::Field;
 use tracing_subscriber::layer::{self, Layer, SubscriberExt};
 
+/// Ends the finding that the quorum certificate does not name this member.
+pub(crate) const WRONG_NAME_ADVICE: &str =
+    "reissue it, or set ssl.quorum.hostnameVerification=false on all servers";
+
 const EXPIRY_WARNING_DAYS: u64 = 30;
 const SECONDS_PER_DAY: u64 = 86_400;
 
@@ -172,8 +176,7 @@ fn check_member_names(config: &Configuration, context: &Context, out: &mut Secti
                 .is_ok_and(|mut resolved| resolved.any(may_match))
         {
             out.fail(format!(
-                "ssl.quorum.keyStore: {reason}; reissue it, or set \
-                 ssl.quorum.hostnameVerification=false on all servers"
+                "ssl.quorum.keyStore: {reason}; {WRONG_NAME_ADVICE}"
             ));
         }
     }

@@ -15,7 +15,12 @@ pub(super) fn of_settings(config: &Configuration, properties: &[String]) -> Vec<
     if check::settings::check(config, &mut report).is_some() {
         check::sasl::check(config, &mut report.section("sasl"));
     }
-    check::jvm::check(config, properties, &mut report.section("jvm"));
+    check::jvm::check(
+        config,
+        properties,
+        check::report::Target::Oxkeeper,
+        &mut report.section("jvm"),
+    );
 
     // On another host, the certificate is the trial's own and need not name a member.
     let is_member = config.storage.data_dir.join("myid").exists();
@@ -23,7 +28,7 @@ pub(super) fn of_settings(config: &Configuration, properties: &[String]) -> Vec<
         is_member
             || !finding
                 .message
-                .contains("ssl.quorum.hostnameVerification=false")
+                .ends_with(check::settings::WRONG_NAME_ADVICE)
     };
 
     let convert = |finding: check::report::Finding| {
