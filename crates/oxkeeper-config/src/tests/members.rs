@@ -221,7 +221,7 @@ fn errors_of_server_lines_name_the_line() {
     );
     assert_eq!(
         refused("server.1=a:1:2\nserver.2=a:1:2\ngroup.1=1"),
-        "zoo.cfg:2: server.2 is in no group: with group.N or weight.N lines, every voter stands \
+        "zoo.cfg:2: server.2 is in no group: with group.N or weight.N lines, every voter must be \
          in exactly one group.N line"
     );
 
