@@ -91,6 +91,7 @@ const CONFIG: Order = Order {
         "reader",
         "settings",
         "config",
+        "rollback",
     ],
     confined: &[],
 };
