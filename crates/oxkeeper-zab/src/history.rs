@@ -113,6 +113,7 @@ impl History {
     /// Drops old entries that exceed the limits. Runs at the end of a step.
     ///
     /// Without `limits_count`, only the size in bytes is limited.
+    #[inline(always)]
     pub(crate) fn trim(&mut self, limits_count: bool) {
         let count_max = if limits_count {
             self.offered_max

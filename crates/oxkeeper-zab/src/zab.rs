@@ -225,6 +225,7 @@ impl Zab {
     }
 
     /// Outputs the memberships if either has changed, so that they get stored.
+    #[inline(always)]
     fn report_members(&mut self, out: &mut Vec<Output>) {
         let versions = self.core.member_versions();
         if versions != self.members_reported {
@@ -491,6 +492,7 @@ impl Zab {
     }
 
     /// Packets from links that this server has already closed are dropped.
+    #[inline(always)]
     fn on_packet(&mut self, now: Millis, link: LinkId, packet: Packet, out: &mut Vec<Output>) {
         match &mut self.role {
             Role::Looking(looking) => looking.on_packet(link, packet, out),

@@ -48,7 +48,7 @@ impl Ensemble {
 
     /// Passes admission's own events to Zab, and then closes the link if `result` demands it.
     /// Returns whether the input was admitted.
-    #[inline]
+    #[inline(always)]
     fn enforce_admission(
         &mut self,
         cx: &mut Step,
@@ -72,7 +72,7 @@ impl Ensemble {
     }
 
     /// Lets admission review its evidence if that is due, and passes the resulting events to Zab.
-    #[inline]
+    #[inline(always)]
     pub(super) fn advance_admission(&mut self, cx: &mut Step, service: &mut Service) {
         if let Some(admission) = &mut self.admission
             && admission.has_work()

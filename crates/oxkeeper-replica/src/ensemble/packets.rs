@@ -35,6 +35,7 @@ enum InvalidProposal {
 impl Ensemble {
     /// Handles an event from the peer connections. A packet goes to the first of these that takes
     /// it: Oxkeeper's extensions, an observer master's relay, the request path, and Zab.
+    #[inline(always)]
     pub(crate) fn on_peer(&mut self, cx: &mut Step, service: &mut Service, mut input: Event) {
         if !self.is_admitted(cx, service, &mut input) {
             return;

@@ -49,6 +49,7 @@ impl Zab {
 
     /// Starts the master once the follower reaches the broadcast phase, and from then on relays its
     /// commits.
+    #[inline(always)]
     pub(super) fn advance_master(&mut self, now: Millis, out: &mut Vec<Output>) {
         let (Some(retained_bytes), Role::Following(follower)) =
             (self.observer_master_bytes, &self.role)
