@@ -1,4 +1,4 @@
-//! What the `oxkeeper` binary needs for `oxkeeper trial`. Not API.
+//! What the `oxkeeper` binary needs for `trial` and `check`. Not API.
 
 pub use crate::backup::credentials::Credentials;
 pub use crate::console::{note, printable};

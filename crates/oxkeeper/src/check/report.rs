@@ -1,5 +1,6 @@
 //! The findings of a preflight, as a table or as JSON.
 
+use oxkeeper_backup::internal::printable;
 use serde_json::json;
 
 /// The server that is to start on the checked files.
@@ -83,19 +84,6 @@ impl Report {
             rows.collect::<String>()
         )
     }
-}
-
-/// Messages quote files and other servers, which must not control the terminal.
-fn printable(text: &str) -> String {
-    text.chars()
-        .map(|c| {
-            if c.is_control() {
-                c.escape_default().to_string()
-            } else {
-                c.to_string()
-            }
-        })
-        .collect()
 }
 
 /// Adds the findings of one check.
