@@ -634,8 +634,8 @@ fn idle_new_leader_reports_last_zxid_of_previous_epoch() {
 
 #[test]
 fn idle_new_leader_accepts_any_zxid_of_earlier_epochs() {
-    // Simulator seed 83812: the only client had seen an uncommitted zxid on a read-only server, and
-    // no server would accept it.
+    // Otherwise no server would accept a client that has seen an uncommitted zxid on a read-only
+    // server.
     let (mut c, leader) = serving(3, 0);
     for (seen, is_taken) in [(Zxid(0x1_0000_0001), false), (Zxid(9), true)] {
         c.last_zxid_seen = seen;

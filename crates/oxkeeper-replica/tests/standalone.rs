@@ -331,7 +331,6 @@ fn a_closed_connection_leaves_its_session_until_it_expires() {
     assert!(s.state.tree.node("/e").is_none());
 }
 
-/// Seed 92862 of the simulator.
 #[test]
 fn a_sync_that_is_refused_overtakes_no_write() {
     let mut s = server();

@@ -768,7 +768,7 @@ fn cannot_truncate_below_an_installed_snapshot() {
     }
 }
 
-/// Zxids do not reveal a gap at an epoch boundary (simulator seed 3859).
+/// Zxids do not reveal a gap at an epoch boundary.
 #[test]
 fn lost_leader_snapshot_has_no_fallback() {
     let (server, mut persister, mut tree) = with_a_leaders_snapshot();

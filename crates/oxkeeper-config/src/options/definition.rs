@@ -12,8 +12,8 @@ pub struct OptionDef {
     /// How a number outside its range is handled.
     pub outside: Outside,
     pub status: Status,
-    /// The meaning, for the reference page. A difference from ZooKeeper follows after
-    /// ` Difference: `.
+    /// The description on the reference page. Any text after ` Difference: ` says how Oxkeeper
+    /// differs from ZooKeeper.
     pub doc: &'static str,
 }
 
@@ -151,7 +151,7 @@ impl OptionDef {
         self.kind == Kind::Secret
     }
 
-    /// Whether ZooKeeper lacks this key. The reference page and `check --rollback` share one mark.
+    /// Whether ZooKeeper lacks this key, according to its description.
     pub(crate) fn is_oxkeeper_only(&self) -> bool {
         self.doc.contains("Difference: Oxkeeper only")
     }

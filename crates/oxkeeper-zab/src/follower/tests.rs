@@ -429,7 +429,7 @@ fn committed_history_is_never_removed() {
 
 #[test]
 fn snapshot_may_precede_committed_epoch_start() {
-    // Seed 36553: a ZooKeeper leader names its snapshot for the beginning of its epoch, and fails
+    // A ZooKeeper leader names its snapshot for the beginning of its epoch, and fails
     // before it has proposed anything.
     for (next, keeps) in [(z(2, 5), true), (z(1, 2), false)] {
         let mut f = Bench::following(1, 3);

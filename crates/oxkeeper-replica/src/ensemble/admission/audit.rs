@@ -46,7 +46,7 @@ pub(super) struct Panel<'a> {
 #[derive(Debug)]
 struct Round {
     began: Millis,
-    /// The voters that have sent a status since then.
+    /// The voters that have sent a status in this round.
     reported: Servers,
 }
 
