@@ -7,11 +7,18 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         name: "half-is-a-quorum",
         what: "half of an even ensemble counts as a quorum",
         like: "",
-        edits: &[(
-            "zab/src/quorum/majority.rs",
-            "servers.intersection(&self.voters).count() > self.voters.len() / 2",
-            "2 * servers.intersection(&self.voters).count() >= self.voters.len()",
-        )],
+        edits: &[
+            (
+                "zab/src/quorum/majority.rs",
+                "servers.intersection(&self.voters).count() > self.voters.len() / 2",
+                "2 * servers.intersection(&self.voters).count() >= self.voters.len()",
+            ),
+            (
+                "zab/src/quorum/mod.rs",
+                "> rule.voters().len() / 2",
+                ">= rule.voters().len().div_ceil(2)",
+            ),
+        ],
     },
     Mutant {
         name: "half-weight-agrees",
