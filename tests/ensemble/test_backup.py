@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import os
 import random
 import shutil
 import subprocess
@@ -9,8 +10,13 @@ import time
 
 import pytest
 
+from harness import wire
+from harness.checks import wait
 from harness.environment import BINARY, FULL
-from harness.launcher import QUICK_JVM, command, ensemble, start_all
+from harness.launcher import QUICK_JVM, Process, command, ensemble, start_all
+
+from .quorum_auth.test_quorum_auth import security_flags
+from .test_trial import metric, zookeeper
 
 
 def oxkeeper(*words, text=""):
@@ -123,3 +129,37 @@ def test_backup_of_zookeeper(monkeypatch, version, size):
         for program in (version, BINARY):
             restore(servers, archive, program, expected)
             oxkeeper("backup", "--timeout=60s", servers[0].dir / "zoo.cfg", archive)
+
+
+def try_to_make_pipe(path):
+    with contextlib.suppress(FileExistsError):
+        os.mkfifo(path)
+    return path.is_fifo()
+
+
+@pytest.mark.full
+@pytest.mark.needs("zookeeper")
+def test_a_blocked_backup_disconnects_and_resumes(scope):
+    """With TLS, ZooKeeper would keep the connection and queue every transaction for it."""
+    flags = security_flags(scope, "digest")
+    leader, _ = zookeeper(scope, "sslQuorum=true", flags=flags, host="localhost")
+    backup = Process(scope, "backup")
+    backup.start([BINARY, "backup", "--follow", "--json", "--metrics-file=lag", *flags, leader.config, "archive"])
+    wait("the first report", lambda: "safe_zxid" in backup.log.read_text())
+
+    # Opening a pipe that has no reader blocks like a hung disk.
+    pipe = backup.dir / "lag.tmp"
+    wait("the pipe", lambda: try_to_make_pipe(pipe))
+    client = leader.client()
+    client.create("/app")
+
+    def write():
+        stat = client.call(wire.set_data("/app", b"x" * 500_000))
+        return int.from_bytes(stat[8:16], "big")
+
+    wait("the leader to drop the backup", lambda: write() and metric(leader, "learners") == 1)
+    zxid = write()
+
+    pipe.read_text()
+    wait("the backup to resume", lambda: f'"{zxid:#x}"' in backup.log.read_text())
+    assert "disconnected to protect the leader" in backup.log.read_text()

@@ -1,6 +1,7 @@
 //! Packets and snapshots on a connection to a quorum port.
 
 use super::POLL_INTERVAL;
+use super::guarded_socket::GuardedSocket;
 use crate::console::Progress;
 use bytes::{Buf, Bytes};
 use oxkeeper_machine::net::TcpStream;
@@ -15,7 +16,7 @@ use std::time::{Duration, Instant};
 const PACKET_BYTES_MAX: usize = 256 << 20;
 
 pub(crate) struct Connection {
-    socket: TcpStream,
+    socket: GuardedSocket,
     buffer: Vec<u8>,
     unread: Bytes,
     /// How long the server may stay silent.
@@ -26,13 +27,18 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    pub(crate) fn new(socket: TcpStream, timeout: Duration) -> io::Result<Connection> {
+    /// The connection closes itself if it is not used for `unused_limit`.
+    pub(crate) fn new(
+        socket: TcpStream,
+        timeout: Duration,
+        unused_limit: Duration,
+    ) -> io::Result<Connection> {
         socket.set_nodelay(true)?;
         socket.set_write_timeout(Some(timeout))?;
         socket.set_read_timeout(Some(POLL_INTERVAL))?;
 
         Ok(Connection {
-            socket,
+            socket: GuardedSocket::new(socket, unused_limit)?,
             buffer: vec![0; 256 << 10],
             unread: Bytes::new(),
             timeout,
@@ -44,7 +50,7 @@ impl Connection {
     pub(crate) fn send(&mut self, packet: Packet) -> io::Result<()> {
         let mut bytes = Vec::new();
         packet.write(&mut bytes);
-        (&self.socket).write_all(&bytes)
+        self.socket.with(|mut socket| socket.write_all(&bytes))
     }
 
     /// Returns a buffered packet, or else waits briefly for more bytes.
@@ -102,7 +108,7 @@ impl Connection {
     }
 
     fn fill(&mut self) -> io::Result<()> {
-        match (&self.socket).read(&mut self.buffer) {
+        match self.socket.with(|mut socket| socket.read(&mut self.buffer)) {
             Ok(0) => Err(io::Error::other("the server closed the connection")),
             Ok(count) => {
                 let mut bytes = Vec::from(std::mem::take(&mut self.unread));

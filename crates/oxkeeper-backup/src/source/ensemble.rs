@@ -29,6 +29,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longer than a normal election.
 const SILENT_WAIT: Duration = Duration::from_secs(2);
 
+/// Applies if `syncLimit` is shorter, so that a busy host is not mistaken for a frozen one.
+const STALL_LIMIT_MIN: Duration = Duration::from_secs(5);
+
 /// The value numbers its range of server IDs.
 #[derive(Clone, Copy)]
 pub(crate) enum Purpose {
@@ -89,6 +92,16 @@ impl EnsembleSource {
         })
     }
 
+    /// How long an observer that has caught up may keep the leader waiting.
+    pub(crate) fn stall_limit(&self) -> Duration {
+        self.sync_limit.max(STALL_LIMIT_MIN)
+    }
+
+    /// The same for an observer that may still be catching up.
+    pub(crate) fn catch_up_limit(&self) -> Duration {
+        self.init_limit.max(self.stall_limit())
+    }
+
     pub(super) fn update_members(&self, text: Option<String>) {
         if let Some(Ok(members)) = text.map(|text| {
             Ensemble::from_text(
@@ -146,6 +159,7 @@ impl EnsembleSource {
             let dialer = self.dialer.clone();
             let sender = sender.clone();
             let timeout = self.init_limit;
+            let unused_limit = self.catch_up_limit();
             let searching = Arc::downgrade(&searching);
             let dial = move || {
                 for (address, attempt) in addresses
@@ -154,8 +168,11 @@ impl EnsembleSource {
                     .zip(1..)
                     .take_while(|_| searching.strong_count() > 0)
                 {
-                    let _ =
-                        sender.send((address.clone(), introduce(&dialer, address, id, timeout)));
+                    let leader = dialer
+                        .connect(address, CONNECT_TIMEOUT)
+                        .and_then(|socket| Connection::new(socket, timeout, unused_limit))
+                        .and_then(|connection| introduce(connection, address, id));
+                    let _ = sender.send((address.clone(), leader));
                     thread::sleep(Duration::from_millis(25) * u32::min(attempt, 40));
                 }
             };
@@ -208,12 +225,10 @@ impl EnsembleSource {
 
 /// Claims no epoch and no membership version, and so cannot influence an election in progress.
 fn introduce(
-    dialer: &QuorumDialer,
+    mut connection: Connection,
     address: &PeerAddress,
     id: ServerId,
-    timeout: Duration,
 ) -> io::Result<Leader> {
-    let mut connection = Connection::new(dialer.connect(address, CONNECT_TIMEOUT)?, timeout)?;
     let info = LearnerInfo {
         server: Some(id),
         protocol_version: LEARNER_PROTOCOL,

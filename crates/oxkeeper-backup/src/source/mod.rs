@@ -2,6 +2,7 @@
 
 mod connection;
 pub(crate) mod ensemble;
+mod guarded_socket;
 pub(crate) mod observer;
 pub(crate) mod standalone;
 

@@ -38,9 +38,6 @@ use verifier::Verifier;
 const LAG_INTERVAL: Duration = Duration::from_secs(1);
 const LEADER_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Applies if `syncLimit` is shorter, so that a busy host is not mistaken for a frozen one.
-const STALL_LIMIT_MIN: Duration = Duration::from_secs(5);
-
 /// The inputs of a trial.
 pub struct Trial<'a> {
     pub config: &'a Configuration,
@@ -79,7 +76,7 @@ impl Trial<'_> {
 
         // Before any node reaches the disk or the report. Connecting, the request and closing may
         // each take the whole timeout.
-        let timeout = link.stall_limit();
+        let timeout = link.source.stall_limit();
         link.allow_blocking(3 * timeout);
         self.credentials
             .check(Purpose::Trial, self.config, self.properties, &tree, timeout)?;
@@ -148,17 +145,13 @@ impl<'a> Link<'a> {
         self.stop.load(Relaxed)
     }
 
-    fn stall_limit(&self) -> Duration {
-        self.source.sync_limit.max(STALL_LIMIT_MIN)
-    }
-
     fn reset_watchdog(&self) {
         self.allow_blocking(Duration::ZERO);
     }
 
     /// Precedes a step that has its own timeout.
     fn allow_blocking(&self, timeout: Duration) {
-        (self.trial.watchdog)(Some(timeout + self.stall_limit()));
+        (self.trial.watchdog)(Some(timeout + self.source.stall_limit()));
     }
 
     fn disarm_watchdog(&self) {

@@ -77,7 +77,7 @@ impl<'a> Verifier<'a> {
 
     fn follow(&mut self, mut observer: Observer) -> Result<Disconnect> {
         let mut caught_up = Instant::now();
-        let mut limit = self.link.source.init_limit.max(self.link.stall_limit());
+        let mut limit = self.link.source.catch_up_limit();
         let mut is_last_round = false;
         self.measured.had_oxkeeper_leader |= observer.identity().is_some();
 
@@ -103,7 +103,7 @@ impl<'a> Verifier<'a> {
                     // One more round covers every write that was acknowledged before the stop.
                     is_last_round = self.link.is_stopping();
                     caught_up = Instant::now();
-                    limit = self.link.stall_limit();
+                    limit = self.link.source.stall_limit();
                 }
             }
         }
