@@ -156,13 +156,18 @@ impl Member {
 
     /// Sends SIGTERM and waits for the exit.
     pub fn stop(&mut self) -> Result<(), EnsembleError> {
+        self.terminate().map(drop)
+    }
+
+    /// Like [`Member::stop`], and returns the exit status if the server was running.
+    pub(crate) fn terminate(&mut self) -> Result<Option<std::process::ExitStatus>, EnsembleError> {
         let Some(child) = &mut self.child else {
-            return Ok(());
+            return Ok(None);
         };
 
         let exited = child.terminate();
         self.reap();
-        exited.map(drop).map_err(|error| {
+        exited.map(Some).map_err(|error| {
             EnsembleError::Wrong(format!("{} did not exit on SIGTERM: {error}", self.name()))
         })
     }

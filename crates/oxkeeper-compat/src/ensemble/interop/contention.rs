@@ -242,16 +242,26 @@ impl Contention {
         })
     }
 
+    async fn read_logs(&mut self) -> Result<(), Failure> {
+        for (kind, log) in &mut self.logs {
+            read(&self.client, &format!("{}/{kind}-log", self.top), kind, log).await?;
+        }
+        Ok(())
+    }
+
     /// Waits until every contender has had a turn in every recipe.
     pub(crate) async fn wait_for_all_turns(&mut self) -> Result<(), Failure> {
+        // Turns from before or during a fault do not count.
+        self.read_logs().await?;
         let before: Vec<BTreeMap<String, usize>> =
             self.logs.values().map(|log| log.turns.clone()).collect();
         let since = Instant::now();
 
         loop {
+            self.read_logs().await?;
+
             let mut waiting = Vec::new();
-            for ((kind, log), before) in self.logs.iter_mut().zip(&before) {
-                read(&self.client, &format!("{}/{kind}-log", self.top), kind, log).await?;
+            for ((kind, log), before) in self.logs.iter().zip(&before) {
                 let progressed = log
                     .turns
                     .iter()
@@ -344,9 +354,7 @@ impl Contention {
         }
 
         self.contenders.clear();
-        for (kind, log) in &mut self.logs {
-            read(&self.client, &format!("{}/{kind}-log", self.top), kind, log).await?;
-        }
+        self.read_logs().await?;
 
         let path = format!("{}/{}", self.top, self.number);
         let is = match self.number {

@@ -134,7 +134,13 @@ impl Step {
             }
             Kind::RollingRestart => {
                 for id in 1..SURVIVOR {
-                    ensemble.member(id).stop()?;
+                    let status = ensemble.member(id).terminate()?;
+                    if let Some(status) = status.filter(|status| !status.success()) {
+                        return Err(Failure(format!(
+                            "server {id} did not stop cleanly: {status}"
+                        )));
+                    }
+
                     sleep(self.time / 4);
                     restore(ensemble, recorder)?;
                 }
