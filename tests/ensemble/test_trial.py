@@ -6,6 +6,7 @@ import hashlib
 import json
 import signal
 import socket
+import subprocess
 import threading
 import time
 
@@ -236,6 +237,17 @@ def test_properties_that_only_the_servers_have(scope):
 
     failures = messages(trial.interrupt().report("no-go"), "fail")
     assert all(key in failures for key in ("jute.maxbuffer", "extendedTypesEnabled", "memoryLimitInMb"))
+
+    # Now the TTL node is older than the trial, and no node shows how large the write was.
+    trial = Trial(scope, leader.config, "--json").expect()
+    client.call(wire.multi(wire.MULTI, [wire.set_data("/ttl", b"x" * 100_000)] * 15))
+    failures = messages(trial.interrupt().report("no-go"), "fail")
+    assert "wrote 1500000 bytes" in failures
+    assert "TTL nodes" in failures
+
+    argv = [BINARY, "check", "-Djute.maxbuffer=4000000", leader.config]
+    checked = subprocess.run(argv, capture_output=True, text=True, timeout=TIMEOUT, check=False)
+    assert "TTL nodes, which a start would delete" in checked.stdout
 
 
 @full

@@ -284,6 +284,9 @@ def connect_with_tls(server):
         (EC, "", GO),
         (EC, "ssl.keyStore.location=key.p12\nssl.keyStore.password=secret", GO),
         (EC, "ssl.keyStore.type=pem\nssl.clientAuth=Need", GO),
+        (EC, "ssl.enabledProtocols=TLSv1.2,TLSv1.3", GO),
+        (EC, "ssl.enabledProtocols=TLSv1.2, TLSv1.3", "without spaces"),
+        (EC, "ssl.ciphersuites=", "without spaces"),
         (EC, "ssl.clientAuth=required", "invalid value"),
         (EC, NETTY.replace("Netty", "NIO"), "serves TLS only"),
         (EC, "ssl.keyStore.location=.", "directory"),
@@ -308,11 +311,33 @@ def test_client_tls(server, key_command, lines, expected):
     roll_back(server, expected, connect_with_tls)
 
 
+@pytest.mark.needs("openssl")
+@cases("line, expected", long=[("", "x509"), (f"authProvider.x509={PROVIDERS}.X509AuthenticationProvider", GO)])
+def test_port_unification(server, line, expected):
+    make_stores(server.dir)
+    stores = "ssl.keyStore.location=key.pem\nssl.trustStore.location=trust.pem"
+    server.configure(NETTY, "client.portUnification=true", stores, line)
+    server.secure_port = server.port
+    roll_back(server, expected, connect_with_tls)
+
+
+@cases("flags, expected", long=[("", "multiAddress"), ("-Dzookeeper.multiAddress.enabled=true", GO)])
+def test_several_addresses(server, flags, expected):
+    second = server.member("127.0.0.2").partition("=")[2]
+    server.configure("standaloneEnabled=false", "multiAddress.enabled=true", f"{server.member()}|{second}")
+    set_flags(server, flags)
+    roll_back(server, expected)
+
+
 def check_running_member(servers, host=HOST):
     """Starts the ensemble, and returns the failures of its last member."""
     for server in servers:
         server.configure(*(f"{peer.member(host)};{HOST}:{peer.port}" for peer in servers))
     start_all(servers)
+    assert "holds no transactions" in findings(servers[-1])
+
+    servers[-1].client().create("/node")
+    wait("the log", lambda: "holds no transactions" not in findings(servers[-1]))
     return findings(servers[-1])
 
 

@@ -73,7 +73,7 @@ fn check_setting(
     } else {
         check_source(sources, row, found)
             .or_else(|| values::check(row, &found.value))
-            .or_else(|| check_prerequisite(config, row))
+            .or_else(|| check_prerequisite(config, sources, row))
     };
     obstacle.map(|obstacle| obstacle.about(&found.at, &found.key))
 }
@@ -132,7 +132,11 @@ fn check_source(sources: &Sources, row: &OptionDef, found: &Found) -> Option<Obs
 }
 
 /// Settings that suffice here, but need another one in ZooKeeper.
-fn check_prerequisite(config: &Configuration, row: &OptionDef) -> Option<Obstacle> {
+fn check_prerequisite(
+    config: &Configuration,
+    sources: &Sources,
+    row: &OptionDef,
+) -> Option<Obstacle> {
     let security = &config.security;
     let factory = config.properties.get("zookeeper.serverCnxnFactory");
     let lacks_netty = factory.is_none_or(|class| class == values::NIO_FACTORY);
@@ -154,6 +158,21 @@ fn check_prerequisite(config: &Configuration, row: &OptionDef) -> Option<Obstacl
         "client.portUnification" if lacks_netty && config.client.port_unification => {
             Some(needs_netty())
         }
+        "client.portUnification"
+            if config.client.port_unification && !has_x509_provider(config, sources) =>
+        {
+            Some(Obstacle::Blocker(format!(
+                "ZooKeeper would reject TLS clients; add \
+                 authProvider.x509={}X509AuthenticationProvider",
+                values::AUTH_PACKAGE
+            )))
+        }
+        "multiAddress.enabled" if lacks_multi_address_property(config, sources) => {
+            Some(Obstacle::blocker(
+                "ZooKeeper does not start unless SERVER_JVMFLAGS has \
+                 -Dzookeeper.multiAddress.enabled=true; add it",
+            ))
+        }
         "ensembleAuthName" if !security.ensemble_names.is_empty() && !has_ensemble_provider => {
             Some(Obstacle::Blocker(format!(
                 "ZooKeeper would reject clients that name the ensemble; add \
@@ -172,4 +191,25 @@ fn check_prerequisite(config: &Configuration, row: &OptionDef) -> Option<Obstacl
         }
         _ => None,
     }
+}
+
+/// ZooKeeper adds this provider by itself only for `secureClientPort`.
+fn has_x509_provider(config: &Configuration, sources: &Sources) -> bool {
+    config.client.secure_client_address.is_some()
+        || options::all()
+            .filter(|row| row.name == "authProvider.*")
+            .flat_map(|row| sources.family(row).into_values())
+            .any(|found| found.value.ends_with("X509AuthenticationProvider"))
+}
+
+/// ZooKeeper parses the `server.N` lines according to the property, and not to the key in zoo.cfg.
+fn lacks_multi_address_property(config: &Configuration, sources: &Sources) -> bool {
+    let is_needed = config
+        .ensemble
+        .iter()
+        .flat_map(|ensemble| ensemble.members.members().values())
+        .any(|member| member.addresses.len() > 1);
+    let property = sources.properties.get("zookeeper.multiAddress.enabled");
+
+    is_needed && property.is_none_or(|(value, _)| !value.eq_ignore_ascii_case("true"))
 }

@@ -3,7 +3,8 @@
 use crate::error::{Error, Result};
 use oxkeeper_proto::txn::Txn;
 use oxkeeper_tree::{DigestCheck, Node, Tree};
-use oxkeeper_types::{Acl, Zxid};
+use oxkeeper_types::node::{Owner, OwnerRules};
+use oxkeeper_types::{Acl, SessionId, Zxid};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
@@ -60,7 +61,11 @@ pub struct Measurements {
     pub fsync: Latencies,
     pub tree_bytes_max: u64,
     pub sessions_max: usize,
-    pub has_created_ttl_nodes: bool,
+    pub has_ttl_nodes: bool,
+    /// The most bytes of data in one transaction.
+    pub write_bytes_max: u64,
+    /// ACL schemes that only a Java plug-in provides.
+    pub custom_schemes: BTreeSet<String>,
     pub contents: Contents,
     pub(super) paths: PathCounts,
 }
@@ -98,11 +103,51 @@ impl Measurements {
     }
 
     pub(super) fn note_features(&mut self, txn: &Txn) {
+        self.write_bytes_max = self.write_bytes_max.max(data_bytes(txn));
+        self.has_ttl_nodes |= matches!(txn, Txn::CreateTtl { .. });
+
         match txn {
-            Txn::CreateTtl { .. } => self.has_created_ttl_nodes = true,
+            Txn::Create { acl, .. }
+            | Txn::CreateContainer { acl, .. }
+            | Txn::CreateTtl { acl, .. }
+            | Txn::SetAcl { acl, .. } => acl.iter().for_each(|acl| self.note_scheme(acl)),
             Txn::Multi(parts) => parts.iter().for_each(|part| self.note_features(part)),
             _ => {}
         }
+    }
+
+    /// Covers the nodes that are older than the trial.
+    pub(super) fn note_stored_features(&mut self, tree: &Tree) {
+        tree.visit_all(|node| node.acl().iter().for_each(|acl| self.note_scheme(acl)));
+        self.has_ttl_nodes |= tree
+            .sessions_with_ephemerals()
+            .any(|owner| is_ttl_owner(owner) && !tree.sessions().contains(owner));
+    }
+
+    fn note_scheme(&mut self, acl: &Acl) {
+        if !BUILT_IN_SCHEMES.contains(&acl.id.scheme.as_str()) {
+            self.custom_schemes.insert(acl.id.scheme.clone());
+        }
+    }
+}
+
+/// Without `extendedTypesEnabled`, a TTL node looks like an ephemeral node of such a session.
+pub fn is_ttl_owner(session: SessionId) -> bool {
+    let rules = OwnerRules {
+        extended_types: true,
+        ..OwnerRules::default()
+    };
+    matches!(Owner::from_raw(session.0, rules), Ok(Owner::Ttl { .. }))
+}
+
+fn data_bytes(txn: &Txn) -> u64 {
+    match txn {
+        Txn::Create { data, .. }
+        | Txn::CreateContainer { data, .. }
+        | Txn::CreateTtl { data, .. }
+        | Txn::SetData { data, .. } => data.as_ref().map_or(0, |data| data.len() as u64),
+        Txn::Multi(parts) => parts.iter().map(data_bytes).sum(),
+        _ => 0,
     }
 }
 
@@ -112,8 +157,6 @@ pub struct Contents {
     pub nodes: usize,
     /// By bytes of data.
     pub largest_nodes: Ranking,
-    /// ACL schemes that only a Java plug-in provides.
-    pub custom_schemes: BTreeSet<String>,
 }
 
 impl Contents {
@@ -122,10 +165,7 @@ impl Contents {
             nodes: tree.node_count(),
             ..Contents::default()
         };
-        tree.visit_all(|node| {
-            contents.rank(&node);
-            node.acl().iter().for_each(|acl| contents.note_scheme(acl));
-        });
+        tree.visit_all(|node| contents.rank(&node));
         contents
     }
 
@@ -138,12 +178,6 @@ impl Contents {
             self.largest_nodes
                 .insert(rank, (truncated(&node.path()).into(), bytes));
             self.largest_nodes.truncate(RANKS);
-        }
-    }
-
-    fn note_scheme(&mut self, acl: &Acl) {
-        if !BUILT_IN_SCHEMES.contains(&acl.id.scheme.as_str()) {
-            self.custom_schemes.insert(acl.id.scheme.clone());
         }
     }
 }

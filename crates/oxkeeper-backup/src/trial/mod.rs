@@ -25,7 +25,9 @@ use oxkeeper_config::Configuration;
 use oxkeeper_tree::{DigestCheck, Tree};
 use oxkeeper_types::{Epoch, Zxid};
 use signal_hook::consts::SIGTSTP;
+use std::fs::Permissions;
 use std::io;
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -100,9 +102,13 @@ impl Trial<'_> {
         }
         store::require_space(&parent, 0)?;
 
-        // The copy holds every node, whatever its ACL.
+        // The copy holds every node, whatever its ACL. A default POSIX ACL overrides the umask.
         rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
-        TempDir::with_prefix_in("oxkeeper-trial-", parent).map_err(failed)
+        tempfile::Builder::new()
+            .prefix("oxkeeper-trial-")
+            .permissions(Permissions::from_mode(0o700))
+            .tempdir_in(parent)
+            .map_err(failed)
     }
 }
 

@@ -56,6 +56,7 @@ impl<'a> Verifier<'a> {
         let mut measured = self.measured;
         measured.duration = started.elapsed();
         measured.note_memory(&self.store.tree.lock());
+        measured.note_stored_features(&self.store.tree.lock());
         measured.contents = Contents::of(&self.store.tree.lock());
 
         note("Disconnected. Recovering the copy from its files, as a restart would.");

@@ -62,8 +62,26 @@ pub(super) fn check(row: &OptionDef, value: &str) -> Option<Obstacle> {
         Kind::Text { .. } => check_text(row, value),
         // Checked with their files, where the spaces are still present.
         Kind::Member => None,
-        Kind::Size { .. } | Kind::Word { .. } | Kind::Secret | Kind::List { .. } => None,
+        Kind::List { .. } => check_list(row, value),
+        Kind::Size { .. } | Kind::Word { .. } | Kind::Secret => None,
     }
+}
+
+/// ZooKeeper passes the items of its TLS lists to Java without trimming them.
+fn check_list(row: &OptionDef, value: &str) -> Option<Obstacle> {
+    if !row.name.ends_with(".enabledProtocols") && !row.name.ends_with(".ciphersuites") {
+        return None;
+    }
+
+    let is_java_name = |name: &str| {
+        (name.starts_with("TLS") || name.starts_with("SSL")) && !name.contains(char::is_whitespace)
+    };
+    let is_valid = value.trim_end_matches(',').split(',').all(is_java_name);
+    (!is_valid).then(|| {
+        Obstacle::blocker(
+            "ZooKeeper's TLS would fail; list Java's names without spaces, or remove the key",
+        )
+    })
 }
 
 fn invalid(row: &OptionDef) -> Obstacle {

@@ -2,6 +2,7 @@
 //! all writes in memory.
 
 use super::report::{Section, Target};
+use oxkeeper_backup::internal::is_ttl_owner;
 use oxkeeper_server::shared::options::FileOptions;
 use oxkeeper_server::storage::findings::{Finding, Weight};
 use oxkeeper_server::storage::frozen_view::freeze;
@@ -27,6 +28,7 @@ struct Outcome {
     nodes: usize,
     memory_needed: u64,
     needs_peers: bool,
+    deletes_ttl_nodes: bool,
     digest_mismatch: Option<Zxid>,
     repairs: Vec<Finding>,
     rollback_blockers: Vec<String>,
@@ -57,6 +59,7 @@ pub(crate) fn check(
         nodes,
         memory_needed,
         needs_peers,
+        deletes_ttl_nodes,
         digest_mismatch,
         repairs,
         rollback_blockers,
@@ -77,6 +80,12 @@ pub(crate) fn check(
         out.fail(blocker);
     }
 
+    if deletes_ttl_nodes {
+        out.fail(
+            "the data has TTL nodes, which a start would delete; set extendedTypesEnabled=true",
+        );
+    }
+
     let dir = files.dirs.snapshots.display();
     let is_marked = files.dirs.snapshots.join(DEGRADED_MARKER).exists();
     if target == Target::ZooKeeper && (needs_peers || is_marked) {
@@ -94,6 +103,11 @@ pub(crate) fn check(
             "{dir} does not match its digests from zxid {zxid} on, so writes may be missing. \
              Compare the servers with `oxkeeper hash`, and see \"Digest mismatches\" in the \
              restore guide"
+        ));
+    } else if last.0 <= 0 && files.recover.epochs && target == Target::ZooKeeper {
+        out.fail(format!(
+            "{dir} holds no transactions, and ZooKeeper could elect a leader that lacks writes. \
+             Run Oxkeeper until this server has caught up; in a new ensemble, connect a client"
         ));
     } else if last.0 <= 0 {
         out.warn(format!(
@@ -136,6 +150,12 @@ fn recover(files: &FileOptions, target: Target) -> Result<Outcome, StorageError>
         nodes: recovered.tree.node_count(),
         memory_needed: recovered.tree.memory().needed(),
         needs_peers: recovered.report.wound.is_some(),
+        deletes_ttl_nodes: recovered
+            .report
+            .stale_sessions
+            .iter()
+            .copied()
+            .any(is_ttl_owner),
         digest_mismatch: recovered.tree.recovery_mismatch(),
         repairs: recovered
             .report

@@ -133,16 +133,23 @@ pub(super) fn of_data(config: &Configuration, measured: &Measurements) -> Vec<Fi
     let mut findings = Vec::new();
     let mut fail = |message: &str| findings.push(Finding::new("features", Status::Fail, message));
 
-    for scheme in &measured.contents.custom_schemes {
+    for scheme in &measured.custom_schemes {
         fail(&format!(
             "ACLs use the scheme {scheme}, whose Java plug-in Oxkeeper cannot load; replace them"
         ));
     }
-    if measured.has_created_ttl_nodes && !config.tree.extended_types {
+    if measured.has_ttl_nodes && !config.tree.extended_types {
         fail(
-            "clients create TTL nodes, but extendedTypesEnabled is not set here; pass the \
+            "clients use TTL nodes, but extendedTypesEnabled is not set here; pass the \
              servers' -D properties",
         );
+    }
+    if measured.write_bytes_max > u64::from(config.client.request_bytes_max) {
+        fail(&format!(
+            "a client wrote {} bytes at once, more than jute.maxbuffer allows here; pass the \
+             servers' -D properties",
+            measured.write_bytes_max
+        ));
     }
     if let Some((path, bytes)) = measured.contents.largest_nodes.first()
         && *bytes > u64::from(config.client.request_bytes_max)
