@@ -435,6 +435,16 @@ def test_markers_that_zookeeper_ignores(server, name, expected):
     assert expected in findings(server)
 
 
+def test_flags_that_only_the_running_server_has(server):
+    set_flags(server, "-Dzookeeper.keeperExtensions=true")
+    server.start().wait()
+    (server.data / "zookeeper_server.pid").write_text(str(server.process.pid))
+    assert "running server" not in findings(server, "warn")
+
+    set_flags(server, "")
+    assert "zookeeper.keeperExtensions" in findings(server, "warn")
+
+
 def documented_keys():
     """The default of each key, from the page that the option table generates."""
     page = (ROOT / "docs/reference/configuration.md").read_text()

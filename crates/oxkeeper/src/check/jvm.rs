@@ -79,7 +79,7 @@ fn name(option: &str) -> &str {
     option.split_once('=').map_or(option, |(name, _)| name)
 }
 
-/// Compares the given properties with the command line of a server that `zkServer.sh start`
+/// Compares the given properties with those of a server that `zkServer.sh start`
 /// launched. Needs Linux's `/proc`.
 fn check_running_server(config: &Configuration, given: &[JvmOption], out: &mut Section) {
     let pid = std::fs::read_to_string(config.storage.data_dir.join("zookeeper_server.pid"));
@@ -90,9 +90,19 @@ fn check_running_server(config: &Configuration, given: &[JvmOption], out: &mut S
         return;
     };
 
+    // Oxkeeper's own script passes the flags in the environment.
+    let environment = std::fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
+    let environment = String::from_utf8_lossy(&environment);
+    let exported = environment
+        .split('\0')
+        .filter_map(|variable| variable.split_once('='))
+        .filter(|(name, _)| matches!(*name, "JVMFLAGS" | "SERVER_JVMFLAGS"))
+        .flat_map(|(_, flags)| flags.split_whitespace());
+
     let command = String::from_utf8_lossy(&command);
     let lost: BTreeSet<_> = command
         .split('\0')
+        .chain(exported)
         .filter(|word| given.iter().all(|option| option.text != *word))
         .filter_map(|word| name(word).strip_prefix("-D"))
         // The script adds the log properties by itself.
