@@ -251,6 +251,18 @@ def test_properties_that_only_the_servers_have(scope):
 
 
 @full
+@pytest.mark.parametrize("inherited", [signal.SIG_DFL, signal.SIG_IGN], ids=["terminal", "nohup"])
+def test_hangup(scope, inherited):
+    leader, _ = zookeeper(scope)
+    scope.callback(signal.signal, signal.SIGHUP, signal.signal(signal.SIGHUP, inherited))
+    trial = Trial(scope, leader.config, "--json").expect().interrupt(signal.SIGHUP)
+
+    if inherited == signal.SIG_IGN:
+        trial.expect("lag:").interrupt()
+    trial.report("not verified")
+
+
+@full
 def test_credentials(scope):
     leader, _ = zookeeper(scope)
     digest = base64.b64encode(hashlib.sha1(b"admin:secret").digest()).decode()

@@ -24,7 +24,7 @@ use measurements::Measurements;
 use oxkeeper_config::Configuration;
 use oxkeeper_tree::{DigestCheck, Tree};
 use oxkeeper_types::{Epoch, Zxid};
-use signal_hook::consts::SIGTSTP;
+use signal_hook::consts::{SIGHUP, SIGTSTP};
 use std::fs::Permissions;
 use std::io;
 use std::os::unix::fs::PermissionsExt;
@@ -50,6 +50,8 @@ pub struct Trial<'a> {
     /// Counted from the moment at which the trial has caught up.
     pub duration: Option<Duration>,
     pub store: StoreOptions,
+    /// False under `nohup`.
+    pub stops_on_hangup: bool,
     /// Kills the process unless it is called again within the given time. `None` disarms it.
     pub watchdog: &'a dyn Fn(Option<Duration>),
 }
@@ -130,8 +132,11 @@ impl<'a> Link<'a> {
 
         // Ctrl-Z ends the trial too, because the leader would queue for a suspended one.
         let stop = stop_on_signal()?;
-        signal_hook::flag::register(SIGTSTP, stop.clone())
-            .map_err(|error| fatal(format!("cannot handle signals: {error}")))?;
+        let hangup = trial.stops_on_hangup.then_some(SIGHUP);
+        for signal in hangup.into_iter().chain([SIGTSTP]) {
+            signal_hook::flag::register(signal, stop.clone())
+                .map_err(|error| fatal(format!("cannot handle signals: {error}")))?;
+        }
 
         let options = ensemble::Options {
             purpose: Purpose::Trial,

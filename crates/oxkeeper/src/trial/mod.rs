@@ -111,6 +111,7 @@ fn conduct(arguments: &TrialArguments) -> Result<Report, String> {
         parent_dir: &arguments.dir,
         duration: arguments.duration,
         store: StoreOptions { log, recover },
+        stops_on_hangup: !is_hangup_ignored(),
         watchdog: &watchdog,
     };
     let measured = trial.run()?;
@@ -125,4 +126,13 @@ fn conduct(arguments: &TrialArguments) -> Result<Report, String> {
         memory_limit_mib: findings::memory_limit_mib(&config, &measured),
         measured,
     })
+}
+
+fn is_hangup_ignored() -> bool {
+    // SAFETY: all zeros are a valid `sigaction`.
+    let mut current: libc::sigaction = unsafe { std::mem::zeroed() };
+    // SAFETY: without a new action, the call only writes to `current`.
+    unsafe { libc::sigaction(libc::SIGHUP, std::ptr::null(), &mut current) };
+
+    current.sa_sigaction == libc::SIG_IGN
 }
