@@ -199,7 +199,12 @@ fn disk_failure_stops_only_the_server_and_acknowledges_nothing() {
 fn panic_stops_only_the_server() {
     let is_armed = Arc::new(AtomicBool::new(false));
     let trigger = is_armed.clone();
-    let disk = WatchedDisk::new(move |_| assert!(!trigger.swap(false, Relaxed), "injected panic"));
+    let disk = WatchedDisk::new(move |_| {
+        // Other threads use the disk too, but no response waits for them.
+        if std::thread::current().name() == Some("disk") {
+            assert!(!trigger.swap(false, Relaxed), "injected panic");
+        }
+    });
     let mut server = Server::builder().disk(Arc::new(disk)).start().unwrap();
     let client = server.connect().unwrap();
     is_armed.store(true, Relaxed);
