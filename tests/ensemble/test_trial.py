@@ -157,11 +157,31 @@ def test_verdicts(scope):
     assert int(report["first_mismatch_zxid"], 16) == int.from_bytes(stat[8:16], "big")
 
 
+def test_an_oxkeeper_leader_verifies_nothing(scope):
+    servers = Cluster(scope).configure("oo", "syncLimit=60", "initLimit=60").servers
+    start_all(servers)
+    trial = Trial(scope, servers[0].config, "--json").expect()
+    write(servers[0], "/app")
+    assert "a leader ran Oxkeeper" in messages(trial.interrupt().report("not verified"), "unknown")
+
+
+def test_a_second_interrupt_deletes_the_copy(scope):
+    servers = Cluster(scope).configure("oo", "syncLimit=600", "initLimit=600").servers
+    start_all(servers)
+    trial = Trial(scope, servers[0].config).expect()
+
+    # Without a response from the leader, the trial cannot finish by itself.
+    for server in servers:
+        server.freeze()
+    assert trial.interrupt().expect("Stopping").interrupt().output(130) == ""
+
+
 def test_bad_input(scope):
     server = Cluster(scope).configure("oo").servers[0]
     Trial(scope, scope.dir / "missing.cfg").refused("no such file")
     Trial(scope, server.config, parent=scope.dir / "missing").refused("--dir")
     Trial(scope, server.config, parent=server.data).refused("the server's data directory")
+    Trial(scope, server.config, "--auth-file=missing").refused("--auth-file missing: no such file")
     Trial(scope, server.config).expect("one snapshot").interrupt().refused("no leader accepted the trial")
 
     server.config.write_text(f"dataDir={server.data}\nclientPort={server.port}\n")
@@ -242,7 +262,7 @@ def test_properties_that_only_the_servers_have(scope):
     trial = Trial(scope, leader.config, "--json").expect()
     client.call(wire.multi(wire.MULTI, [wire.set_data("/ttl", b"x" * 100_000)] * 15))
     failures = messages(trial.interrupt().report("no-go"), "fail")
-    assert "wrote 1500000 bytes" in failures
+    assert "wrote at least 1500315 bytes" in failures
     assert "TTL nodes" in failures
 
     argv = [BINARY, "check", "-Djute.maxbuffer=4000000", leader.config]
@@ -269,8 +289,11 @@ def test_credentials(scope):
     leader.client().protect_root((31, "digest", f"admin:{digest}"))
     Trial(scope, leader.config).refused("the trial needs an administrator's credentials")
 
-    # The trial's own session does not count as traffic.
     auth = scope.dir / "admin.auth"
+    auth.write_text("admin:wrong")
+    Trial(scope, leader.config, "--auth-file", auth).refused("Check the user and password")
+
+    # The trial's own session does not count as traffic.
     auth.write_text("admin:secret")
     report = Trial(scope, leader.config, "--json", "--for=1ms", "--auth-file", auth).report("not verified")
     assert report["transactions_verified"] > 0

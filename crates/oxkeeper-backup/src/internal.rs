@@ -3,7 +3,7 @@
 pub use crate::backup::credentials::Credentials;
 pub use crate::console::{note, printable};
 pub use crate::trial::Trial;
-pub use crate::trial::measurements::{Contents, Ending, Latencies, Measurements, is_ttl_owner};
+pub use crate::trial::measurements::{Contents, Ending, Latencies, Measurements};
 pub use crate::trial::store::StoreOptions;
 
 use oxkeeper_config::Configuration;

@@ -34,6 +34,14 @@ pub struct Credentials {
 }
 
 impl Credentials {
+    /// Finds a mistyped `--auth-file` before the leader sends a snapshot.
+    pub(crate) fn require_readable(&self) -> Result {
+        if let Some(file) = &self.auth_file {
+            read_digest_credentials(file).map_err(fatal)?;
+        }
+        Ok(())
+    }
+
     pub(crate) fn check(
         &self,
         purpose: Purpose,
@@ -57,15 +65,27 @@ impl Credentials {
         };
 
         let name = purpose.name();
+        let advice = if self.auth_file.is_some() || self.login.is_some() {
+            "Check the user and password that you passed"
+        } else {
+            "Pass --auth-file, --login, or a client certificate with -Dzookeeper.client.secure=true \
+             and the zookeeper.ssl.* properties"
+        };
         let refused = |error| {
             fatal(format!(
                 "the {name} needs an administrator's credentials, because {reason}: {error}. \
-                 Pass --auth-file, --login or a client certificate"
+                 {advice}"
             ))
         };
 
-        let properties =
+        let mut properties =
             jvm::properties(jvm::CLIENT, properties, &jvm::process_variable).map_err(fatal)?;
+        if config.client.client_address.is_none() && config.client.secure_client_address.is_some() {
+            properties
+                .entry(tls::properties::SECURE.into())
+                .or_insert_with(|| "true".into());
+        }
+
         let tls = tls::properties::wanted(&|key| properties.get(key).cloned(), &Default::default())
             .map_err(fatal)?;
         let servers = client_addresses(config, ensemble, tls.is_some())?;

@@ -188,7 +188,7 @@ impl BackupArguments {
 }
 
 /// The first signal sets the flag; a second one exits at once.
-pub(crate) fn stop_on_signal() -> Result<Arc<AtomicBool>> {
+fn stop_on_signal() -> Result<Arc<AtomicBool>> {
     let stop = Arc::new(AtomicBool::new(false));
     for signal in [SIGTERM, SIGINT] {
         signal_hook::flag::register_conditional_shutdown(signal, 130, stop.clone())

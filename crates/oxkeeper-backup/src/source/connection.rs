@@ -65,8 +65,15 @@ impl Connection {
         }
     }
 
-    pub(crate) fn receive(&mut self) -> io::Result<Packet> {
+    /// The time since the server last sent anything.
+    pub(crate) fn silence(&self) -> Duration {
+        self.last_read.elapsed()
+    }
+
+    /// Calls `on_wait` several times a second.
+    pub(crate) fn receive(&mut self, on_wait: &dyn Fn()) -> io::Result<Packet> {
         loop {
+            on_wait();
             if let Some(packet) = self.poll()? {
                 return Ok(packet);
             }
@@ -122,7 +129,7 @@ impl Connection {
             {
                 Err(error)
             }
-            Err(_) if self.last_read.elapsed() < self.timeout => Ok(()),
+            Err(_) if self.silence() < self.timeout => Ok(()),
             Err(_) => Err(io::Error::other(format!(
                 "no response for {:?}",
                 self.timeout

@@ -206,6 +206,10 @@ impl EnsembleSource {
                     "it leads epoch {}, but the {name} has seen epoch {}",
                     leader.epoch.0, epoch.0
                 ),
+                Err(error) if address.is_wildcard() => format!(
+                    "{error}; unless this member runs here, put its real host in a copy of the \
+                     configuration"
+                ),
                 Err(error) => error.to_string(),
             };
             failures.insert(address, reason);
@@ -239,7 +243,7 @@ fn introduce(
         info,
     })?;
 
-    match connection.receive()? {
+    match connection.receive(&|| ())? {
         Packet::LeaderInfo { epoch, .. } => {
             let identity = connection
                 .status
@@ -272,6 +276,6 @@ impl Source for EnsembleSource {
     fn open(&self, after: Option<Zxid>, epoch: Epoch) -> Result<Box<dyn Stream + '_>> {
         let leader = self.find_leader(epoch)?;
         let after = after.filter(|_| leader.epoch >= epoch);
-        Ok(Box::new(Observer::start(self, leader, after)?))
+        Ok(Box::new(Observer::start(self, leader, after, &|| ())?))
     }
 }

@@ -13,7 +13,7 @@ use oxkeeper_tree::{Tree, TreeOptions};
 use oxkeeper_types::history::HistoryId;
 use oxkeeper_types::{Epoch, OpCode, SessionId, Xid, Zxid};
 use std::io;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 pub(crate) struct Observer<'a> {
     source: &'a EnsembleSource,
@@ -35,10 +35,12 @@ enum Phase {
 }
 
 impl<'a> Observer<'a> {
+    /// Calls `on_wait` regularly until the leader responds.
     pub(crate) fn start(
         source: &'a EnsembleSource,
         leader: Leader,
         after: Option<Zxid>,
+        on_wait: &dyn Fn(),
     ) -> Result<Observer<'a>> {
         let mut observer = Observer {
             source,
@@ -56,7 +58,7 @@ impl<'a> Observer<'a> {
         let connection = &mut observer.leader.connection;
         let first = connection
             .send(Packet::AckEpoch(ack))
-            .and_then(|()| connection.receive());
+            .and_then(|()| connection.receive(on_wait));
 
         match first.map_err(|error| observer.lost(error))? {
             Packet::Snap { zxid } if zxid >= Zxid::ZERO => observer.snapshot = Some(zxid),
@@ -86,6 +88,18 @@ impl<'a> Observer<'a> {
             .map_err(|error| self.lost(error))?;
         tree.set_last_processed(self.snapshot.expect("the stream starts with a snapshot"));
         Ok(tree)
+    }
+
+    pub(crate) fn silence(&self) -> Duration {
+        self.leader.connection.silence()
+    }
+
+    /// At an [`Event::CaughtUp`], this is the lag.
+    pub(crate) fn since_sync_request(&self) -> Duration {
+        match self.phase {
+            Phase::AwaitingSync(sent, _) | Phase::Synced(sent) => sent.elapsed(),
+            Phase::AwaitingNewLeader | Phase::AwaitingUpToDate => Duration::ZERO,
+        }
     }
 
     fn lost(&self, error: io::Error) -> Error {

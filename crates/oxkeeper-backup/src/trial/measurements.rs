@@ -3,8 +3,8 @@
 use crate::error::{Error, Result};
 use oxkeeper_proto::txn::Txn;
 use oxkeeper_tree::{DigestCheck, Node, Tree};
-use oxkeeper_types::node::{Owner, OwnerRules};
-use oxkeeper_types::{Acl, SessionId, Zxid};
+use oxkeeper_types::internal::is_ttl_owner;
+use oxkeeper_types::{Acl, Zxid};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
@@ -13,6 +13,9 @@ const RANKS: usize = 5;
 const PATHS_MAX: usize = 4096;
 const PATH_CHARS_MAX: usize = 256;
 const BUILT_IN_SCHEMES: [&str; 6] = ["world", "auth", "digest", "ip", "sasl", "x509"];
+
+/// Each part of a `multi` has a header, the length of its path, and a version or flags.
+const MULTI_PART_BYTES: usize = 9 + 4 + 4;
 
 /// Paths with a value each, highest first.
 type Ranking = Vec<(String, u64)>;
@@ -57,12 +60,14 @@ pub struct Measurements {
     pub elections: u64,
     pub reconnects: u64,
     pub had_oxkeeper_leader: bool,
+    /// Whether a write matched the digest of a leader that ran ZooKeeper.
+    pub has_matched_zookeeper: bool,
     pub lag: Latencies,
     pub fsync: Latencies,
     pub tree_bytes_max: u64,
     pub sessions_max: usize,
     pub has_ttl_nodes: bool,
-    /// The most bytes of data in one transaction.
+    /// The largest write request had at least this size.
     pub write_bytes_max: u64,
     /// ACL schemes that only a Java plug-in provides.
     pub custom_schemes: BTreeSet<String>,
@@ -103,7 +108,7 @@ impl Measurements {
     }
 
     pub(super) fn note_features(&mut self, txn: &Txn) {
-        self.write_bytes_max = self.write_bytes_max.max(data_bytes(txn));
+        self.write_bytes_max = self.write_bytes_max.max(request_bytes(txn) as u64);
         self.has_ttl_nodes |= matches!(txn, Txn::CreateTtl { .. });
 
         match txn {
@@ -116,9 +121,12 @@ impl Measurements {
         }
     }
 
-    /// Covers the nodes that are older than the trial.
-    pub(super) fn note_stored_features(&mut self, tree: &Tree) {
+    /// Walks the whole tree, so it must not run while the leader queues for the trial.
+    pub(super) fn note_stored_schemes(&mut self, tree: &Tree) {
         tree.visit_all(|node| node.acl().iter().for_each(|acl| self.note_scheme(acl)));
+    }
+
+    pub(super) fn note_stored_ttl_nodes(&mut self, tree: &Tree) {
         self.has_ttl_nodes |= tree
             .sessions_with_ephemerals()
             .any(|owner| is_ttl_owner(owner) && !tree.sessions().contains(owner));
@@ -131,22 +139,20 @@ impl Measurements {
     }
 }
 
-/// Without `extendedTypesEnabled`, a TTL node looks like an ephemeral node of such a session.
-pub fn is_ttl_owner(session: SessionId) -> bool {
-    let rules = OwnerRules {
-        extended_types: true,
-        ..OwnerRules::default()
-    };
-    matches!(Owner::from_raw(session.0, rules), Ok(Owner::Ttl { .. }))
-}
-
-fn data_bytes(txn: &Txn) -> u64 {
+/// A lower bound for the size of the request that caused a transaction.
+fn request_bytes(txn: &Txn) -> usize {
     match txn {
-        Txn::Create { data, .. }
-        | Txn::CreateContainer { data, .. }
-        | Txn::CreateTtl { data, .. }
-        | Txn::SetData { data, .. } => data.as_ref().map_or(0, |data| data.len() as u64),
-        Txn::Multi(parts) => parts.iter().map(data_bytes).sum(),
+        Txn::Create { path, data, .. }
+        | Txn::CreateContainer { path, data, .. }
+        | Txn::CreateTtl { path, data, .. }
+        | Txn::SetData { path, data, .. } => {
+            path.len() + data.as_ref().map_or(0, |data| data.len())
+        }
+        Txn::Delete { path, .. } | Txn::Check { path, .. } => path.len(),
+        Txn::Multi(parts) => parts
+            .iter()
+            .map(|part| MULTI_PART_BYTES + request_bytes(part))
+            .sum(),
         _ => 0,
     }
 }

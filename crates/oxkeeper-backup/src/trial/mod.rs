@@ -9,12 +9,12 @@
 
 pub(crate) mod measurements;
 mod progress;
+mod stop;
 pub(crate) mod store;
 mod verifier;
 
 use crate::backup::credentials::Credentials;
 use crate::backup::recorder::decode_after;
-use crate::backup::stop_on_signal;
 use crate::console::note;
 use crate::error::{Result, cannot, fatal};
 use crate::source::ensemble::{self, EnsembleSource, Leader, Purpose};
@@ -24,7 +24,6 @@ use measurements::Measurements;
 use oxkeeper_config::Configuration;
 use oxkeeper_tree::{DigestCheck, Tree};
 use oxkeeper_types::{Epoch, Zxid};
-use signal_hook::consts::{SIGHUP, SIGTSTP};
 use std::fs::Permissions;
 use std::io;
 use std::os::unix::fs::PermissionsExt;
@@ -66,7 +65,10 @@ impl Trial<'_> {
 
     fn join_and_verify(&self) -> Result<Measurements> {
         let link = Link::new(self)?;
+        self.credentials.require_readable()?;
         let dir = self.private_dir()?;
+        stop::on_signal(dir.path().into(), self.stops_on_hangup, link.stop.clone())?;
+
         note("The trial joins as an observer. It never votes, changes a node or serves clients.");
         note("The leader will send one snapshot of all its data, and then every transaction.");
         note(format!(
@@ -86,6 +88,9 @@ impl Trial<'_> {
             .check(Purpose::Trial, self.config, self.properties, &tree, timeout)?;
 
         let store = Store::start(dir.path(), tree, &self.store)?;
+        if let Some(duration) = self.duration {
+            stop::after(duration, link.stop.clone())?;
+        }
         Ok(Verifier::new(&link, store, measured)?.run(observer))
     }
 
@@ -130,14 +135,7 @@ impl<'a> Link<'a> {
             ));
         };
 
-        // Ctrl-Z ends the trial too, because the leader would queue for a suspended one.
-        let stop = stop_on_signal()?;
-        let hangup = trial.stops_on_hangup.then_some(SIGHUP);
-        for signal in hangup.into_iter().chain([SIGTSTP]) {
-            signal_hook::flag::register(signal, stop.clone())
-                .map_err(|error| fatal(format!("cannot handle signals: {error}")))?;
-        }
-
+        let stop = Arc::new(AtomicBool::new(false));
         let options = ensemble::Options {
             purpose: Purpose::Trial,
             interval: LAG_INTERVAL,
@@ -170,8 +168,9 @@ impl<'a> Link<'a> {
     }
 
     fn connect(&self, leader: Leader, after: Option<Zxid>) -> Result<Observer<'_>> {
-        self.allow_blocking(self.source.init_limit);
-        Observer::start(&self.source, leader, after).inspect_err(|_| self.disarm_watchdog())
+        self.reset_watchdog();
+        Observer::start(&self.source, leader, after, &|| self.reset_watchdog())
+            .inspect_err(|_| self.disarm_watchdog())
     }
 
     /// Applies transactions to the leader's fuzzy snapshot until it is exact.
@@ -217,6 +216,7 @@ impl<'a> Link<'a> {
         if last_check != DigestCheck::Unchecked {
             measured.count(tree.last_processed(), last_check, false);
         }
+        measured.note_stored_ttl_nodes(&tree);
         measured.initial_sync = started.elapsed();
         Ok(tree)
     }

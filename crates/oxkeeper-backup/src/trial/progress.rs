@@ -1,5 +1,4 @@
-//! Shows the progress of a trial and ends it on time. It has its own thread, because a terminal or
-//! a pipe can block.
+//! Shows the progress of a trial. It has its own thread, because a terminal or a pipe can block.
 
 use super::{join, spawn};
 use crate::console::{note, printable};
@@ -22,9 +21,9 @@ pub(super) struct ProgressLine {
 }
 
 impl ProgressLine {
-    pub(super) fn start(duration: Option<Duration>, stop: Arc<AtomicBool>) -> Result<Self> {
+    pub(super) fn start(stop: Arc<AtomicBool>) -> Result<Self> {
         let (updates, received) = mpsc::sync_channel(4);
-        let thread = spawn("progress", move || draw(&received, duration, &stop))?;
+        let thread = spawn("progress", move || draw(&received, &stop))?;
         Ok(ProgressLine { updates, thread })
     }
 
@@ -39,11 +38,12 @@ impl ProgressLine {
     }
 }
 
-fn draw(updates: &Receiver<String>, duration: Option<Duration>, stop: &AtomicBool) {
+fn draw(updates: &Receiver<String>, stop: &AtomicBool) {
     note("Following the leader. Press Ctrl-C to end the trial and see the report.");
     let bar = ProgressBar::new_spinner();
     let mut printed = Instant::now();
     let mut text = String::new();
+    let mut is_stopping = false;
 
     loop {
         match updates.recv_timeout(REFRESH) {
@@ -51,8 +51,9 @@ fn draw(updates: &Receiver<String>, duration: Option<Duration>, stop: &AtomicBoo
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return bar.finish_and_clear(),
         }
-        if duration.is_some_and(|duration| bar.elapsed() >= duration) {
-            stop.store(true, Relaxed);
+        if !is_stopping && stop.load(Relaxed) {
+            is_stopping = true;
+            bar.suspend(|| note("Stopping. The report follows after the last transactions."));
         }
 
         let line = format!("{} {text}", FormattedDuration(bar.elapsed()));

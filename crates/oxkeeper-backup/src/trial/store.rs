@@ -121,7 +121,13 @@ impl Store {
         let expected = fingerprint(&mut self.tree.lock());
         drop(self.tree);
 
-        let actual = fingerprint(&mut recover(Arc::new(RealDisk), &self.dirs, &self.recover)?.tree);
+        let mut recovered = recover(Arc::new(RealDisk), &self.dirs, &self.recover).map_err(|error| {
+            fatal(format!(
+                "the trial's copy does not recover, which does not affect your servers. Check that \
+                 you passed their -D properties. A server would log: {error}"
+            ))
+        })?;
+        let actual = fingerprint(&mut recovered.tree);
         if actual != expected {
             return Err(fatal(format!(
                 "the files recover to {actual}, but the tree had {expected}. Please report this"

@@ -9,12 +9,11 @@ use crate::console::note;
 use crate::error::{Error, Result, fatal, unavailable};
 use crate::source::observer::Observer;
 use crate::source::{Event, Stream};
-use crate::time::Time;
 use bytes::Bytes;
 use oxkeeper_proto::txn::Txn;
-use oxkeeper_tree::ChangeKind;
+use oxkeeper_tree::{ChangeKind, DigestCheck};
 use oxkeeper_types::Epoch;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// Each connection may make the leader read its log.
 const CONNECTIONS_PER_EPOCH_MAX: u32 = 10;
@@ -40,7 +39,7 @@ impl<'a> Verifier<'a> {
             link,
             store,
             measured,
-            progress: ProgressLine::start(link.trial.duration, link.stop.clone())?,
+            progress: ProgressLine::start(link.stop.clone())?,
             epoch: Epoch(0),
             connections_in_epoch: 1,
         })
@@ -56,9 +55,13 @@ impl<'a> Verifier<'a> {
         let mut measured = self.measured;
         measured.duration = started.elapsed();
         measured.note_memory(&self.store.tree.lock());
-        measured.note_stored_features(&self.store.tree.lock());
+        measured.note_stored_schemes(&self.store.tree.lock());
         measured.contents = Contents::of(&self.store.tree.lock());
 
+        // On a disk that hangs, the report may never come.
+        if let Err(reason) = &followed {
+            note(format!("warning: {reason}"));
+        }
         note("Disconnected. Recovering the copy from its files, as a restart would.");
         let stored = self.store.finish(&mut measured);
         measured.following = followed.into();
@@ -80,22 +83,26 @@ impl<'a> Verifier<'a> {
         let mut caught_up = Instant::now();
         let mut limit = self.link.source.catch_up_limit();
         let mut is_last_round = false;
-        self.measured.had_oxkeeper_leader |= observer.identity().is_some();
+        // A pause of the leader is not the trial's fault. A slow link makes many short ones.
+        let mut longest_pause = Duration::ZERO;
+
+        let is_zookeeper = observer.identity().is_none();
+        self.measured.had_oxkeeper_leader |= !is_zookeeper;
 
         loop {
             self.link.reset_watchdog();
             match observer.next() {
                 Err(reason) => return Ok(Disconnect::Lost(reason)),
-                Ok(Event::Idle) => {}
-                Ok(Event::Txn(_)) if caught_up.elapsed() > limit => {
+                Ok(Event::Idle) => longest_pause = longest_pause.max(observer.silence()),
+                Ok(Event::Txn(_)) if caught_up.elapsed() > limit + longest_pause => {
                     return Err(fatal(format!(
                         "the trial fell behind by {limit:?}, and disconnected to protect the \
                          leader. Check this host's CPU and its link to the leader"
                     )));
                 }
-                Ok(Event::Txn(txn)) => self.apply(&txn)?,
-                Ok(Event::CaughtUp(time)) => {
-                    self.on_caught_up(observer.epoch(), time);
+                Ok(Event::Txn(txn)) => self.apply(&txn, is_zookeeper)?,
+                Ok(Event::CaughtUp(_)) => {
+                    self.on_caught_up(observer.epoch(), observer.since_sync_request());
                     if is_last_round || self.measured.mismatches > 0 {
                         return Ok(Disconnect::Finished);
                     }
@@ -104,13 +111,14 @@ impl<'a> Verifier<'a> {
                     // One more round covers every write that was acknowledged before the stop.
                     is_last_round = self.link.is_stopping();
                     caught_up = Instant::now();
+                    longest_pause = Duration::ZERO;
                     limit = self.link.source.stall_limit();
                 }
             }
         }
     }
 
-    fn apply(&mut self, txn: &Bytes) -> Result {
+    fn apply(&mut self, txn: &Bytes, is_from_zookeeper: bool) -> Result {
         let mut tree = self.store.tree.lock();
         let Some(entry) = decode_after(tree.last_processed(), txn)? else {
             return Ok(());
@@ -129,6 +137,8 @@ impl<'a> Verifier<'a> {
         if entry.digest.is_some() || !matches!(entry.txn, Txn::Error { .. }) {
             self.measured.count(applied.zxid, applied.digest, is_write);
         }
+        self.measured.has_matched_zookeeper |=
+            is_from_zookeeper && is_write && applied.digest == DigestCheck::Match;
         self.measured.note_features(&entry.txn);
         self.measured.note_memory(&tree);
         drop(tree);
@@ -136,14 +146,13 @@ impl<'a> Verifier<'a> {
         self.store.append(applied.zxid, txn)
     }
 
-    fn on_caught_up(&mut self, epoch: Epoch, requested: Time) {
+    fn on_caught_up(&mut self, epoch: Epoch, lag: Duration) {
         if epoch > self.epoch {
             self.epoch = epoch;
             self.connections_in_epoch = 1;
             self.measured.elections += 1;
         }
 
-        let lag = Time::now().since(requested);
         self.measured.lag.add(lag);
 
         let Measurements {

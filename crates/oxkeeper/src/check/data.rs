@@ -2,18 +2,20 @@
 //! all writes in memory.
 
 use super::report::{Section, Target};
-use oxkeeper_backup::internal::is_ttl_owner;
 use oxkeeper_server::shared::options::FileOptions;
 use oxkeeper_server::storage::findings::{Finding, Weight};
 use oxkeeper_server::storage::frozen_view::freeze;
 use oxkeeper_server::storage::internal::pending_warning;
-use oxkeeper_server::storage::names::DEGRADED_MARKER;
+use oxkeeper_server::storage::names::{ACCEPTED_EPOCH, CURRENT_EPOCH, DEGRADED_MARKER};
 use oxkeeper_server::storage::recovery::resolve::quoted_path;
 use oxkeeper_server::storage::recovery::restore::PENDING;
 use oxkeeper_server::storage::{
     Disk, RealDisk, RecoverOptions, Recovered, StorageError, recover_member, snapshot,
 };
 use oxkeeper_types::Zxid;
+use oxkeeper_types::internal::is_ttl_owner;
+use std::fs::File;
+use std::io::Read;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,6 +41,7 @@ pub(crate) fn check(
     files: &FileOptions,
     config: &Path,
     target: Target,
+    is_voter: bool,
     out: &mut Section,
 ) -> Option<u64> {
     let mut outcome = recover(files, target);
@@ -104,7 +107,7 @@ pub(crate) fn check(
              Compare the servers with `oxkeeper hash`, and see \"Digest mismatches\" in the \
              restore guide"
         ));
-    } else if last.0 <= 0 && files.recover.epochs && target == Target::ZooKeeper {
+    } else if last.0 <= 0 && is_voter && target == Target::ZooKeeper {
         out.fail(format!(
             "{dir} holds no transactions, and ZooKeeper could elect a leader that lacks writes. \
              Run Oxkeeper until this server has caught up; in a new ensemble, connect a client"
@@ -182,6 +185,19 @@ fn rollback_blockers(
             cut.path.display()
         ));
     }
+    for path in report.log.removed.iter().filter(|path| lacks_header(path)) {
+        blockers.push(format!(
+            "{} has no complete header, on which ZooKeeper fails; {REPAIR}",
+            path.display()
+        ));
+    }
+    for name in [ACCEPTED_EPOCH, CURRENT_EPOCH] {
+        if files.recover.epochs && is_malformed_for_java(&files.dirs.snapshots.join(name)) {
+            blockers.push(format!(
+                "ZooKeeper cannot read {name}; its first line must hold nothing but the number"
+            ));
+        }
+    }
     if recovered.last.0 > 0 {
         for (name, _) in &report.epochs_derived {
             blockers.push(format!(
@@ -221,4 +237,26 @@ fn rollback_blockers(
     }
 
     Ok(blockers)
+}
+
+/// ZooKeeper deletes an empty log by itself.
+fn lacks_header(log: &Path) -> bool {
+    const HEADER_BYTES: usize = 16;
+
+    let mut header = Vec::new();
+    File::open(log)
+        .and_then(|file| file.take(HEADER_BYTES as u64).read_to_end(&mut header))
+        .is_ok_and(|bytes| bytes > 0 && (bytes < HEADER_BYTES || !header.starts_with(b"ZKLG")))
+}
+
+/// An operator may have edited the file, and ZooKeeper does not trim it.
+fn is_malformed_for_java(epoch_file: &Path) -> bool {
+    std::fs::read(epoch_file).is_ok_and(|bytes| {
+        let text = String::from_utf8_lossy(&bytes);
+        text.lines()
+            .next()
+            .unwrap_or_default()
+            .parse::<i64>()
+            .is_err()
+    })
 }

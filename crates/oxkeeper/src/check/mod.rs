@@ -16,6 +16,7 @@ pub(crate) mod settings;
 
 use clap::Args;
 use oxkeeper_server::shared::options::FileOptions;
+use oxkeeper_types::ensemble::Role;
 use report::{Report, Target};
 use std::io::{self, ErrorKind, Write};
 use std::process::ExitCode;
@@ -120,10 +121,16 @@ fn check_all(arguments: &CheckArguments, report: &mut Report) {
         settings.as_ref(),
         &mut report.section("permissions"),
     );
+
+    let is_voter = config
+        .ensemble
+        .as_ref()
+        .is_some_and(|ensemble| ensemble.role == Role::Participant);
     let memory_needed = data::check(
         &files,
         arguments.config.as_ref(),
         target,
+        is_voter,
         &mut report.section("data"),
     );
 

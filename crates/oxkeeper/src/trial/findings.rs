@@ -23,7 +23,9 @@ pub(super) fn of_settings(config: &Configuration, properties: &[String]) -> Vec<
     );
 
     // On another host, the certificate is the trial's own and need not name a member.
-    let is_member = config.storage.data_dir.join("myid").exists();
+    // A member's data directory may be closed to this user.
+    let my_id = config.storage.data_dir.join("myid");
+    let is_member = my_id.try_exists().unwrap_or(true);
     let applies = |finding: &check::report::Finding| {
         is_member
             || !finding
@@ -64,7 +66,12 @@ pub(super) fn of_run(measured: &Measurements) -> Vec<Finding> {
     ];
     if measured.had_oxkeeper_leader {
         let message = "a leader ran Oxkeeper, so its digests are no comparison with ZooKeeper";
-        findings.push(Finding::new("digests", Status::Warn, message));
+        let status = if measured.has_matched_zookeeper {
+            Status::Warn
+        } else {
+            Status::Unknown
+        };
+        findings.push(Finding::new("digests", status, message));
     }
     findings
 }
@@ -146,8 +153,8 @@ pub(super) fn of_data(config: &Configuration, measured: &Measurements) -> Vec<Fi
     }
     if measured.write_bytes_max > u64::from(config.client.request_bytes_max) {
         fail(&format!(
-            "a client wrote {} bytes at once, more than jute.maxbuffer allows here; pass the \
-             servers' -D properties",
+            "a client wrote at least {} bytes at once, more than jute.maxbuffer allows here; pass \
+             the servers' -D properties",
             measured.write_bytes_max
         ));
     }
