@@ -11,6 +11,7 @@ import re
 import signal
 import ssl
 import subprocess
+import urllib.request
 import zipfile
 
 import pytest
@@ -130,6 +131,14 @@ def roll_back(server, expected, probe=None):
         ("snapshot.compression.method=GZ", GO),
         ("snapshot.compression.method=zstd", GO),
         ("dynamicConfigFile=", "empty value"),
+        ("dataDir=.", "one character"),
+        ("group=zookeeper", "hierarchical"),
+        ("preAllocSize=64M", GO),
+        ("ssl.clientHostnameVerification=true\nssl.ciphersuites=", GO),
+        ("enforce.auth.enabled=true\nenforce.auth.schemes=digest,,ip", "empty item"),
+        ("standaloneEnabled=false\nclientPortAddress=localhost\n{member};{port}", "another client address"),
+        ("standaloneEnabled=false\nclientPortAddress=localhost\n{member};127.0.0.1:{port}", GO),
+        ("admin.enableServer=true\nadmin.serverAddress=127.0.0.1\nadmin.serverPort={port}", "same port"),
         ("dataLogDir=", "empty value"),
         ("tickTime=2000\u00a0", "Latin-1"),
         ("tickTime=+02000 \t", GO),
@@ -138,7 +147,7 @@ def roll_back(server, expected, probe=None):
     ],
 )
 def test_values(server, line, expected):
-    server.configure(line)
+    server.configure(line.format(member=server.member(), port=server.port))
     roll_back(server, expected)
 
 
@@ -183,6 +192,10 @@ ENSEMBLE_PROVIDER = "ensembleAuthName=prod\nauthProvider.1={}EnsembleAuthenticat
         ("ensembleAuthName=prod", "", name_the_ensemble, "authProvider.ensemble"),
         (ENSEMBLE_PROVIDER.format(""), "", name_the_ensemble, "full class name"),
         (ENSEMBLE_PROVIDER.format(f"{PROVIDERS}."), "", name_the_ensemble, GO),
+        ("jute.maxbuffer=4194304", "-Djute.maxbuffer=0x400000", write_large_node, GO),
+        ("", "--add-opens java.base/java.lang=ALL-UNNAMED", None, GO),
+        ("", "-Dreadonlymode.enabled=TRUE", None, GO),
+        ("", "-Djava.security.auth.login.config=", None, "empty value"),
         ("", "-Dname=two words", None, "not an option"),
     ],
 )
@@ -287,6 +300,9 @@ def connect_with_tls(server):
         (EC, "ssl.enabledProtocols=TLSv1.2,TLSv1.3", GO),
         (EC, "ssl.enabledProtocols=TLSv1.2, TLSv1.3", "without spaces"),
         (EC, "ssl.ciphersuites=", "without spaces"),
+        (EC, "ssl.ciphersuites=TLS_AES_128_GCM_SHA256,TLS_AES_128_CCM_SHA256", "CCM"),
+        (EC, "ssl.ciphersuites=TLS_AES_128_GCM_SHA256,TLS_ECDHE_RSA_WITH_AES_256_CBC_SHA384", GO),
+        (EC, "ssl.sslProvider=jdk", "upper case"),
         (EC, "ssl.clientAuth=required", "invalid value"),
         (EC, NETTY.replace("Netty", "NIO"), "serves TLS only"),
         (EC, "ssl.keyStore.location=.", "directory"),
@@ -302,6 +318,10 @@ def connect_with_tls(server):
 )
 def test_client_tls(server, key_command, lines, expected):
     make_stores(server.dir, key_command)
+    roll_back_with_tls(server, lines, expected)
+
+
+def roll_back_with_tls(server, lines, expected):
     server.configure(
         NETTY,
         f"secureClientPortAddress={HOST}\nsecureClientPort={server.secure_port}",
@@ -309,6 +329,82 @@ def test_client_tls(server, key_command, lines, expected):
         lines.format(member=server.member(), host=HOST, **vars(server)),
     )
     roll_back(server, expected, connect_with_tls)
+
+
+EXPORT = "openssl pkcs12 -export -in key.pem -out key.p12 -passout pass:"
+ENCRYPT = "cp tls.crt locked.pem; openssl pkcs8 -topk8 -in tls.key -passout pass:secret >>locked.pem"
+IMPORT = "keytool -importcert -noprompt -file ca.crt -keystore trust.jks -storetype JKS -storepass secret"
+P12 = "ssl.keyStore.location=key.p12\nssl.keyStore.password"
+LOCKED = "ssl.keyStore.location=locked.pem\nssl.keyStore.password=secret"
+
+
+@pytest.mark.needs("openssl")
+@cases(
+    "script, lines, expected",
+    long=[
+        (ENCRYPT, LOCKED, "PBES2"),
+        (f"{ENCRYPT} -v1 PBE-SHA1-3DES", LOCKED, GO),
+        (f"{EXPORT}s\u00e9cret", f"{P12}=s\\u00e9cret", "ASCII password"),
+        (f"{EXPORT}secret -keypbe NONE", f"{P12}=secret", "unencrypted key"),
+        (f"{EXPORT}secret -keypbe aes-192-cbc", f"{P12}=secret", "AES-192"),
+        (r"printf 'secret\r\n' >password", f"{P12}Path=password", "carriage return"),
+        ("echo secret >password", f"{P12}Path=password", GO),
+        (IMPORT, "ssl.trustStore.location=trust.jks", "without its password"),
+        (IMPORT, "ssl.trustStore.location=trust.jks\nssl.trustStore.password=secret", GO),
+    ],
+)
+def test_store_encryption(server, script, lines, expected):
+    make_stores(server.dir)
+    subprocess.run(["sh", "-ec", script], cwd=server.dir, check=True, timeout=TIMEOUT)
+    roll_back_with_tls(server, lines, expected)
+
+
+HTTPS = "admin.forceHttps=true\nssl.quorum.keyStore.location=key.pem\n"
+QUORUM_TRUST = "ssl.quorum.trustStore.location=trust.pem"
+
+
+@pytest.mark.needs("openssl")
+@cases(
+    "key_command, lines, expected",
+    long=[
+        (EC, "admin.commandURL=/commands", GO),
+        (EC, "admin.commandURL=commands", "slash"),
+        (EC, "admin.commandURL=/commands/", "slash"),
+        (EC, HTTPS + QUORUM_TRUST, GO),
+        (EC, HTTPS, "needs a trust store"),
+        (f"{EC} | openssl ec", HTTPS + QUORUM_TRUST, "PKCS #8"),
+    ],
+)
+def test_admin_server(server, key_command, lines, expected):
+    make_stores(server.dir, key_command)
+    server.configure(
+        "admin.enableServer=true", f"admin.serverAddress={HOST}", f"admin.serverPort={server.secure_port}", lines
+    )
+
+    def run_command(server):
+        url = f"{'https' if HTTPS in lines else 'http'}://{HOST}:{server.secure_port}/commands/ruok"
+        context = ssl.create_default_context(cafile=server.dir / "trust.pem")
+        urllib.request.urlopen(url, context=context, timeout=TIMEOUT).close()
+
+    roll_back(server, expected, run_command)
+
+
+@pytest.mark.parametrize(
+    "line, expected",
+    [("httpPort=0", GO), ("httpPort=-1", "this port"), ("httpsPort=0", "plain HTTP"), ("maxQueueSize=0", "positive")],
+)
+def test_prometheus_settings(server, line, expected):
+    """Runs only the check, because the tests' ZooKeeper lacks this provider."""
+    provider = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider"
+    server.configure(f"metricsProvider.className={provider}", f"metricsProvider.{line}")
+    assert_verdict(findings(server), expected)
+
+
+def test_login_module_from_kafka(server):
+    module = "org.apache.kafka.common.security.plain.PlainLoginModule"
+    (server.dir / "jaas.conf").write_text(f'Server {{ {module} required user_a="b"; }};')
+    set_flags(server, JAAS_FLAG)
+    assert "kafka-clients" in findings(server, "warn")
 
 
 @pytest.mark.needs("openssl")
@@ -387,6 +483,24 @@ def test_quorum_certificate(scope, names, expected):
     assert_rejoin(servers[0], expected, "Exception reading or writing challenge")
 
 
+@cases(
+    "name, appended, expected",
+    long=[
+        ("log.100000003", b"", GO),
+        ("log.100000003", b"ZKLG", "header"),
+        ("log.100000003", bytes(32), "header"),
+        ("currentEpoch", b"\r\n", GO),
+        ("currentEpoch", b" ", "nothing but the number"),
+    ],
+)
+def test_data_files(server, name, appended, expected):
+    server.configure("standaloneEnabled=false", server.member())
+    client = run_oxkeeper(server)
+    with open(server.data / "version-2" / name, "ab") as file:
+        file.write(appended)
+    assert_takeover(server, client, expected)
+
+
 @full
 def test_missing_epoch(server):
     server.configure("standaloneEnabled=false", server.member())
@@ -436,7 +550,8 @@ def test_markers_that_zookeeper_ignores(server, name, expected):
 
 
 def test_flags_that_only_the_running_server_has(server):
-    set_flags(server, "-Dzookeeper.keeperExtensions=true")
+    (server.dir / "options").write_text("-Dzookeeper.keeperExtensions=true")
+    set_flags(server, "@options")
     server.start().wait()
     (server.data / "zookeeper_server.pid").write_text(str(server.process.pid))
     assert "running server" not in findings(server, "warn")

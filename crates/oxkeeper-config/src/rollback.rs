@@ -4,20 +4,40 @@
 //! "Oxkeeper only" in its description. `tests/server/test_rollback.py` compares them with
 //! ZooKeeper. No message shows a value that may be secret.
 
+mod combinations;
 mod files;
 mod obstacle;
+mod tls_names;
 mod values;
 
 use crate::config::Configuration;
 use crate::file::read_text;
 use crate::jvm::Variable;
-use crate::options::{self, KeySource, OptionDef, Status};
+use crate::options::{self, KeySource, Kind, OptionDef, Status};
+use crate::reader::decode;
 use crate::report::{At, ConfigError};
 use crate::settings::admin::MetricsProvider;
 use crate::settings::session_secret::SessionSecretMode;
 use crate::sources::{Found, Inputs, Sources};
 
 pub use obstacle::Obstacle;
+
+/// The options of `java` that take the next word as their value.
+const OPTIONS_WITH_OPERAND: [&str; 13] = [
+    "-cp",
+    "-classpath",
+    "--class-path",
+    "-p",
+    "--module-path",
+    "--upgrade-module-path",
+    "--add-modules",
+    "--limit-modules",
+    "--add-opens",
+    "--add-exports",
+    "--add-reads",
+    "--patch-module",
+    "--enable-native-access",
+];
 
 /// `config` must have been loaded from `inputs`. Its files are read again, as bytes.
 pub fn rollback_obstacles(
@@ -39,18 +59,64 @@ pub fn rollback_obstacles(
         }
     }
 
-    for option in &sources.jvm_options {
-        if !option.text.starts_with('-') {
-            all.push(Obstacle::Blocker(format!(
-                "{}: Java does not start, because a word is not an option; look for a space in a \
-                 value or a missing hyphen",
-                option.source
-            )));
-        }
-    }
+    all.extend(check_unknown_keys(&sources));
+    all.extend(check_jvm_options(&sources));
+    all.extend(combinations::check_ports(config));
 
     all.dedup();
     Ok(all)
+}
+
+fn check_unknown_keys(sources: &Sources) -> impl Iterator<Item = Obstacle> {
+    let text = "ZooKeeper takes this key for part of a hierarchical quorum; remove it";
+    sources
+        .entries
+        .iter()
+        .filter(|entry| entry.key.starts_with("group") || entry.key.starts_with("weight"))
+        .filter(|entry| options::find(&entry.key).is_none())
+        .map(|entry| Obstacle::blocker(text).about(&sources.at(entry), &entry.key))
+}
+
+fn check_jvm_options(sources: &Sources) -> Vec<Obstacle> {
+    let mut obstacles = Vec::new();
+    let mut words = sources.jvm_options.iter();
+
+    while let Some(word) = words.next() {
+        if OPTIONS_WITH_OPERAND.contains(&word.text.as_str()) {
+            words.next();
+        } else if !word.text.starts_with('-') {
+            obstacles.push(Obstacle::Blocker(format!(
+                "{}: Java does not start, because a word is not an option; look for a space in a \
+                 value or a missing hyphen",
+                word.source
+            )));
+        }
+    }
+    obstacles
+}
+
+/// Whether the feature to which a key belongs is on. If not, ZooKeeper does not read the key.
+fn is_in_use(config: &Configuration, key: &str) -> bool {
+    let admin = &config.admin;
+    let has_admin_tls = admin.enabled && (admin.force_https || admin.port_unification);
+    let has_client_tls =
+        config.client.secure_client_address.is_some() || config.client.port_unification;
+    let has_quorum_tls = config
+        .ensemble
+        .as_ref()
+        .is_some_and(|ensemble| ensemble.tls || ensemble.port_unification);
+
+    match key {
+        "metricsProvider.className" => true,
+        "admin.commandURL" => admin.enabled,
+        "enforce.auth.schemes" => config.security.enforced_schemes.is_some(),
+        _ if key.starts_with("metricsProvider.") => {
+            config.metrics.provider == MetricsProvider::Prometheus
+        }
+        _ if key.starts_with("ssl.quorum.") => has_quorum_tls || has_admin_tls,
+        _ if key.starts_with("ssl.") => has_client_tls,
+        _ => true,
+    }
 }
 
 fn check_setting(
@@ -59,21 +125,17 @@ fn check_setting(
     row: &OptionDef,
     found: &Found,
 ) -> Option<Obstacle> {
-    let is_provider_setting =
-        row.name.starts_with("metricsProvider.") && row.name != "metricsProvider.className";
-    if is_provider_setting && config.metrics.provider != MetricsProvider::Prometheus {
-        return None;
-    }
-
     let obstacle = if row.is_oxkeeper_only() {
         Some(lost_feature(config, row, found))
+    } else if !is_in_use(config, row.name) {
+        None
     } else if is_log_setting(row) {
         is_in_file(&found.at)
             .then(|| Obstacle::caution("ZooKeeper takes this from logback.xml, not from zoo.cfg"))
     } else {
         check_source(sources, row, found)
             .or_else(|| values::check(row, &found.value))
-            .or_else(|| check_prerequisite(config, sources, row))
+            .or_else(|| combinations::check(config, sources, row, &found.value))
     };
     obstacle.map(|obstacle| obstacle.about(&found.at, &found.key))
 }
@@ -95,9 +157,17 @@ fn lost_feature(config: &Configuration, row: &OptionDef, found: &Found) -> Obsta
             "a session that still has a secret password expires on ZooKeeper; wait until every \
              server has run with sessionSecretMode=accept for maxSessionTimeout",
         ),
+        ("sessionSecretFile", Some(SessionSecretMode::Issue)) => Obstacle::blocker(
+            "ZooKeeper rejects secret passwords, so sessions would expire; change \
+             sessionSecretMode to accept with a rolling restart",
+        ),
         ("sessionSecretFile", Some(_)) => Obstacle::blocker(
             "ZooKeeper rejects secret passwords, so sessions would expire; change \
              sessionSecretMode to issue and then to accept, with a rolling restart for each",
+        ),
+        ("sessionSecretMode", Some(_)) => Obstacle::caution(
+            "ZooKeeper ignores this key, but keep it while Oxkeeper runs, because the default is \
+             require",
         ),
         ("keeperExtensions", _) if config.keeper_extensions => Obstacle::blocker(
             "ZooKeeper lacks Keeper's extensions; stop using the ClickHouse features that need \
@@ -117,7 +187,12 @@ fn check_source(sources: &Sources, row: &OptionDef, found: &Found) -> Option<Obs
     if row.place == KeySource::Property && is_in_file(&found.at) {
         let property = sources.properties.get(row.name);
         let effective = property.map_or_else(|| row.default_text(), |(value, _)| value.clone());
-        return (effective != found.value).then(|| {
+        let is_same = match row.kind {
+            Kind::Int { .. } => decode(&effective) == decode(&found.value),
+            Kind::Bool { .. } => effective.eq_ignore_ascii_case(&found.value),
+            _ => effective == found.value,
+        };
+        return (!is_same).then(|| {
             Obstacle::Blocker(format!(
                 "ZooKeeper ignores this key in zoo.cfg; set -D{} to the same value in \
                  SERVER_JVMFLAGS",
@@ -129,87 +204,4 @@ fn check_source(sources: &Sources, row: &OptionDef, found: &Found) -> Option<Obs
     let (written, _) = sources.properties.get(found.key.strip_prefix("-D")?)?;
     (*written != found.value)
         .then(|| Obstacle::blocker("Java keeps the spaces around this value; remove them"))
-}
-
-/// Settings that suffice here, but need another one in ZooKeeper.
-fn check_prerequisite(
-    config: &Configuration,
-    sources: &Sources,
-    row: &OptionDef,
-) -> Option<Obstacle> {
-    let security = &config.security;
-    let factory = config.properties.get("zookeeper.serverCnxnFactory");
-    let lacks_netty = factory.is_none_or(|class| class == values::NIO_FACTORY);
-    let needs_netty = || {
-        Obstacle::Blocker(format!(
-            "ZooKeeper serves TLS only with serverCnxnFactory={}; add that line",
-            values::NETTY_FACTORY
-        ))
-    };
-    let has_ensemble_provider = security
-        .auth_providers
-        .values()
-        .any(|class| class.ends_with("EnsembleAuthenticationProvider"));
-    let verifies_clients = security.client_tls.hostname_verification
-        && security.client_tls.client_hostname_verification;
-
-    match row.name {
-        "secureClientPort" if lacks_netty => Some(needs_netty()),
-        "client.portUnification" if lacks_netty && config.client.port_unification => {
-            Some(needs_netty())
-        }
-        "client.portUnification"
-            if config.client.port_unification && !has_x509_provider(config, sources) =>
-        {
-            Some(Obstacle::Blocker(format!(
-                "ZooKeeper would reject TLS clients; add \
-                 authProvider.x509={}X509AuthenticationProvider",
-                values::AUTH_PACKAGE
-            )))
-        }
-        "multiAddress.enabled" if lacks_multi_address_property(config, sources) => {
-            Some(Obstacle::blocker(
-                "ZooKeeper does not start unless SERVER_JVMFLAGS has \
-                 -Dzookeeper.multiAddress.enabled=true; add it",
-            ))
-        }
-        "ensembleAuthName" if !security.ensemble_names.is_empty() && !has_ensemble_provider => {
-            Some(Obstacle::Blocker(format!(
-                "ZooKeeper would reject clients that name the ensemble; add \
-                 authProvider.ensemble={}EnsembleAuthenticationProvider",
-                values::AUTH_PACKAGE
-            )))
-        }
-        "ssl.clientHostnameVerification" if verifies_clients && security.fips_mode => Some(
-            Obstacle::blocker("ZooKeeper would reject every TLS client; add fips-mode=false"),
-        ),
-        "metricsProvider.httpsPort"
-        | "metricsProvider.prometheusMetricsSummaryRotateIntervalSeconds" => {
-            Some(Obstacle::caution(
-                "check that the Prometheus provider of your ZooKeeper release has this setting",
-            ))
-        }
-        _ => None,
-    }
-}
-
-/// ZooKeeper adds this provider by itself only for `secureClientPort`.
-fn has_x509_provider(config: &Configuration, sources: &Sources) -> bool {
-    config.client.secure_client_address.is_some()
-        || options::all()
-            .filter(|row| row.name == "authProvider.*")
-            .flat_map(|row| sources.family(row).into_values())
-            .any(|found| found.value.ends_with("X509AuthenticationProvider"))
-}
-
-/// ZooKeeper parses the `server.N` lines according to the property, and not to the key in zoo.cfg.
-fn lacks_multi_address_property(config: &Configuration, sources: &Sources) -> bool {
-    let is_needed = config
-        .ensemble
-        .iter()
-        .flat_map(|ensemble| ensemble.members.members().values())
-        .any(|member| member.addresses.len() > 1);
-    let property = sources.properties.get("zookeeper.multiAddress.enabled");
-
-    is_needed && property.is_none_or(|(value, _)| !value.eq_ignore_ascii_case("true"))
 }

@@ -139,6 +139,11 @@ impl Section {
         }
     }
 
+    /// The class names of the login modules.
+    pub fn classes(&self) -> impl Iterator<Item = &str> {
+        self.modules.iter().map(|module| module.class.as_str())
+    }
+
     /// The value in the first module that has this option. It may be a password.
     pub fn option(&self, key: &str) -> Option<&str> {
         self.modules

@@ -345,7 +345,9 @@ fn configuration(arguments: &ServerArguments) -> Result<Configuration, Error> {
     let main = match arguments.words.as_slice() {
         [] => MainSource::Defaults,
         [path] => {
-            let text = read_text(Path::new(path)).map_err(|error| format!("{path}: {error}"))?;
+            let text = read_text(Path::new(path)).map_err(|error| {
+                format!("{path}: {error}; expected a zoo.cfg that this user can read")
+            })?;
             MainSource::File {
                 path: path.clone(),
                 text: text.ok_or_else(|| format!("{path}: there is no such file"))?,

@@ -3,6 +3,7 @@
 use oxkeeper_types::ensemble::HostPort;
 
 use super::obstacle::Obstacle;
+use super::tls_names;
 use crate::options::admin::{METRICS_DEFAULT, METRICS_NULL, METRICS_PROMETHEUS};
 use crate::options::{KeySource, Kind, OptionDef, Outside};
 use crate::reader::{BUILT_IN_PROVIDERS, decode};
@@ -27,12 +28,33 @@ const DECIMAL_PROPERTIES: [&str; 5] = [
     "admin.rateLimiterIntervalInMS",
 ];
 
-/// Switches that ZooKeeper compares with `true` case-sensitively.
-const LOWER_CASE_SWITCHES: [&str; 3] =
-    ["leader.nodelay", "follower.nodelay", "readonlymode.enabled"];
+pub(super) fn check(row: &OptionDef, value: &str) -> Option<Obstacle> {
+    check_prometheus(row, value).or_else(|| check_by_kind(row, value))
+}
+
+fn check_prometheus(row: &OptionDef, value: &str) -> Option<Obstacle> {
+    let number = value.parse::<i64>().ok();
+
+    match row.name.strip_prefix("metricsProvider.")? {
+        "httpPort" if number? < 0 => Some(Obstacle::blocker(
+            "ZooKeeper 3.9 does not start without this port; set one",
+        )),
+        "httpsPort" if number? >= 0 => Some(Obstacle::blocker(
+            "ZooKeeper 3.9 serves metrics only over plain HTTP; scrape metricsProvider.httpPort, \
+             and remove this key",
+        )),
+        "maxQueueSize" if number? < 1 => Some(Obstacle::blocker(
+            "ZooKeeper needs a positive size; remove the key",
+        )),
+        "prometheusMetricsSummaryRotateIntervalSeconds" => {
+            Some(Obstacle::caution("ZooKeeper 3.9 ignores this key"))
+        }
+        _ => None,
+    }
+}
 
 /// Every kind is listed, so that a new one needs a decision here.
-pub(super) fn check(row: &OptionDef, value: &str) -> Option<Obstacle> {
+fn check_by_kind(row: &OptionDef, value: &str) -> Option<Obstacle> {
     match row.kind {
         Kind::Int { min, max, .. } => check_integer(row, value, min, max),
         Kind::Float { min, max, .. } => {
@@ -55,9 +77,7 @@ pub(super) fn check(row: &OptionDef, value: &str) -> Option<Obstacle> {
                 value.is_empty() || allowed.iter().any(|word| word.eq_ignore_ascii_case(value));
             (!is_valid).then(|| invalid(row))
         }
-        Kind::Path { .. } => (value.is_empty() && row.place == KeySource::ZooCfg).then(|| {
-            Obstacle::blocker("ZooKeeper takes an empty value for a path; remove the line")
-        }),
+        Kind::Path { .. } => check_path(row, value),
         Kind::Host { .. } => HostPort::new(value, 0).is_err().then(|| invalid(row)),
         Kind::Text { .. } => check_text(row, value),
         // Checked with their files, where the spaces are still present.
@@ -67,21 +87,42 @@ pub(super) fn check(row: &OptionDef, value: &str) -> Option<Obstacle> {
     }
 }
 
-/// ZooKeeper passes the items of its TLS lists to Java without trimming them.
-fn check_list(row: &OptionDef, value: &str) -> Option<Obstacle> {
-    if !row.name.ends_with(".enabledProtocols") && !row.name.ends_with(".ciphersuites") {
-        return None;
+fn check_path(row: &OptionDef, value: &str) -> Option<Obstacle> {
+    let must_not_be_empty =
+        row.place == KeySource::ZooCfg || row.name == "java.security.auth.login.config";
+    if value.is_empty() && must_not_be_empty {
+        return Some(Obstacle::blocker(
+            "ZooKeeper takes an empty value for a path; remove the setting",
+        ));
     }
 
-    let is_java_name = |name: &str| {
-        (name.starts_with("TLS") || name.starts_with("SSL")) && !name.contains(char::is_whitespace)
-    };
-    let is_valid = value.trim_end_matches(',').split(',').all(is_java_name);
-    (!is_valid).then(|| {
-        Obstacle::blocker(
-            "ZooKeeper's TLS would fail; list Java's names without spaces, or remove the key",
-        )
+    // `VerifyingFileFactory` takes the first two characters of a relative path.
+    let is_too_short = value.trim_end_matches('/').chars().count() == 1;
+    (is_too_short && matches!(row.name, "dataDir" | "dataLogDir")).then(|| {
+        Obstacle::blocker("ZooKeeper fails on a path of one character; write an absolute path")
     })
+}
+
+fn check_list(row: &OptionDef, value: &str) -> Option<Obstacle> {
+    // Java's `split` drops only the empty items at the end.
+    let mut items = value.trim_end_matches(',').split(',');
+
+    let is_known = match row.name {
+        "ssl.enabledProtocols" | "ssl.quorum.enabledProtocols" => tls_names::is_version,
+        "ssl.ciphersuites" | "ssl.quorum.ciphersuites" => tls_names::is_cipher_suite,
+        "enforce.auth.schemes" => {
+            return items.any(|item| item.trim().is_empty()).then(|| {
+                Obstacle::blocker("ZooKeeper does not start with an empty item; remove its comma")
+            });
+        }
+        _ => return None,
+    };
+
+    let unknown = items.find(|item| !is_known(item))?;
+    Some(Obstacle::Blocker(format!(
+        "ZooKeeper's TLS would fail on {unknown:?}; list Java's names without spaces, or remove \
+         the key"
+    )))
 }
 
 fn invalid(row: &OptionDef) -> Obstacle {
@@ -99,6 +140,11 @@ fn check_integer(row: &OptionDef, value: &str, min: i64, max: i64) -> Option<Obs
     }
 
     let decoded = decode(value).filter(fits_java_type);
+    if row.name == "preAllocSize" && decimal.is_none() {
+        return Some(Obstacle::caution(
+            "ZooKeeper uses its default unless this is a decimal number of kilobytes",
+        ));
+    }
     if DECIMAL_PROPERTIES.contains(&row.name) && (decimal.is_none() || decimal != decoded) {
         return Some(Obstacle::blocker(
             "ZooKeeper reads only decimal numbers here; write one, without a leading zero",
@@ -123,8 +169,16 @@ fn check_integer(row: &OptionDef, value: &str, min: i64, max: i64) -> Option<Obs
 
 fn check_switch(row: &OptionDef, value: &str) -> Option<Obstacle> {
     let is_true = value.eq_ignore_ascii_case("true");
-    if is_true && value != "true" && LOWER_CASE_SWITCHES.contains(&row.name) {
-        return Some(Obstacle::blocker("ZooKeeper needs true in lower case here"));
+    if is_true && value != "true" {
+        return match row.name {
+            "leader.nodelay" | "follower.nodelay" => {
+                Some(Obstacle::blocker("ZooKeeper needs true in lower case here"))
+            }
+            "readonlymode.enabled" => Some(Obstacle::caution(
+                "ZooKeeper enables the command isro only for true in lower case",
+            )),
+            _ => None,
+        };
     }
 
     let is_valid = is_true || value.eq_ignore_ascii_case("false");
@@ -136,6 +190,16 @@ fn check_text(row: &OptionDef, value: &str) -> Option<Obstacle> {
         "metricsProvider.className" => {
             check_class(value, &[METRICS_DEFAULT, METRICS_NULL, METRICS_PROMETHEUS])
         }
+        "admin.commandURL" if !is_servlet_path(value) => Some(Obstacle::blocker(
+            "ZooKeeper needs a slash at the start of this path, and none at its end",
+        )),
+        "ssl.quorum.protocol" if !tls_names::is_protocol(value) => Some(Obstacle::blocker(
+            "ZooKeeper needs a single protocol here, such as TLSv1.3; a list belongs in \
+             ssl.quorum.enabledProtocols",
+        )),
+        "ssl.sslProvider" if !matches!(value, "JDK" | "OPENSSL" | "OPENSSL_REFCNT") => Some(
+            Obstacle::blocker("ZooKeeper's TLS would fail; write JDK or OPENSSL in upper case"),
+        ),
         "serverCnxnFactory" => check_class(value, &[NIO_FACTORY, NETTY_FACTORY]),
         "watchManagerName" => check_class(value, &WATCH_MANAGERS),
         "audit.impl.class" => check_class(value, &[AUDIT_LOGGER]),
@@ -156,6 +220,10 @@ fn check_text(row: &OptionDef, value: &str) -> Option<Obstacle> {
         },
         _ => None,
     }
+}
+
+fn is_servlet_path(path: &str) -> bool {
+    path.is_empty() || (path.starts_with('/') && !path.ends_with('/'))
 }
 
 fn check_class(value: &str, built_in: &[impl AsRef<str>]) -> Option<Obstacle> {

@@ -252,7 +252,9 @@ pub(super) fn versions(
     if versions.is_empty() {
         let key = options.key("enabledProtocols");
         return Err(TlsError::Settings(format!(
-            "{key}: none of these versions is supported; use TLSv1.3 or TLSv1.2"
+            "{key}: none of these versions is supported; use TLSv1.3 or TLSv1.2. If that key is \
+             not set, {} must name one version",
+            options.key("protocol")
         )));
     }
     Ok(versions)

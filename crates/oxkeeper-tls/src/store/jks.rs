@@ -25,6 +25,12 @@ pub(crate) fn is_jks(bytes: &[u8]) -> bool {
     bytes.starts_with(&MAGIC)
 }
 
+pub(crate) fn has_password(bytes: &[u8]) -> bool {
+    bytes
+        .split_last_chunk::<SUM_BYTES>()
+        .is_some_and(|(content, sum)| sha1(&[WHITENER, content]) != *sum)
+}
+
 /// Without a password, certificates are read and keys are not.
 pub(crate) fn read(bytes: &[u8], password: &str) -> Result<Entries, ContentError> {
     let password: Vec<u8> = password.encode_utf16().flat_map(u16::to_be_bytes).collect();

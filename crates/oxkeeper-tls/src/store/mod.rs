@@ -5,6 +5,7 @@ mod error;
 mod jks;
 pub(crate) mod pem;
 mod pkcs12;
+pub(crate) mod rollback;
 
 use crate::asn1::{Elements, SEQUENCE};
 use crate::options::{Password, StoreFile, StoreKind};

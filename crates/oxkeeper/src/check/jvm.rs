@@ -5,6 +5,7 @@ use super::report::{Section, Target};
 use oxkeeper_config::jvm::{self, JvmOption};
 use oxkeeper_config::{Configuration, options, read_text};
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 
 pub(crate) fn check(
     config: &Configuration,
@@ -91,18 +92,12 @@ fn check_running_server(config: &Configuration, given: &[JvmOption], out: &mut S
     };
 
     // Oxkeeper's own script passes the flags in the environment.
-    let environment = std::fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
-    let environment = String::from_utf8_lossy(&environment);
-    let exported = environment
-        .split('\0')
-        .filter_map(|variable| variable.split_once('='))
-        .filter(|(name, _)| matches!(*name, "JVMFLAGS" | "SERVER_JVMFLAGS"))
-        .flat_map(|(_, flags)| flags.split_whitespace());
+    let exported = exported_options(pid);
 
     let command = String::from_utf8_lossy(&command);
     let lost: BTreeSet<_> = command
         .split('\0')
-        .chain(exported)
+        .chain(exported.iter().map(|option| option.text.as_str()))
         .filter(|word| given.iter().all(|option| option.text != *word))
         .filter_map(|word| name(word).strip_prefix("-D"))
         // The script adds the log properties by itself.
@@ -115,4 +110,19 @@ fn check_running_server(config: &Configuration, given: &[JvmOption], out: &mut S
             Vec::from_iter(lost).join(", ")
         ));
     }
+}
+
+/// The JVM options in the environment of a process, if this user may read them.
+fn exported_options(pid: u32) -> Vec<JvmOption> {
+    let process = PathBuf::from(format!("/proc/{pid}"));
+    let environment = std::fs::read(process.join("environ")).unwrap_or_default();
+    let environment = String::from_utf8_lossy(&environment);
+    let variables: BTreeMap<_, _> = environment
+        .split('\0')
+        .filter_map(|variable| variable.split_once('='))
+        .collect();
+
+    let variable = |name: &str| variables.get(name).map(|value| value.to_string());
+    let mut read = |path: &Path| read_text(&process.join("cwd").join(path));
+    jvm::options(jvm::SERVER, &[], &variable, &mut read).unwrap_or_default()
 }

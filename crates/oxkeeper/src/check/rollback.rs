@@ -3,15 +3,12 @@
 use super::report::Section;
 use oxkeeper_config::internal::{Obstacle, rollback_obstacles};
 use oxkeeper_config::jvm::process_variable;
-use oxkeeper_config::{Configuration, Inputs, MainSource};
+use oxkeeper_config::{Configuration, Inputs, MainSource, Store, Tls};
 use oxkeeper_sasl::{Jaas, Mechanism};
 use oxkeeper_server::settings::ServerSettings;
-use oxkeeper_tls::rustls::pki_types::PrivateKeyDer;
+use oxkeeper_tls::internal::{key_store_obstacle, store_obstacle};
 use oxkeeper_tls::{Context, StoreFile, StoreKind};
 use std::net::ToSocketAddrs;
-
-/// The algorithm identifier in a PKCS #8 key (RFC 8410).
-const ED25519: &[u8] = &[0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70];
 
 pub(crate) fn check_settings(
     config: &Configuration,
@@ -46,85 +43,65 @@ pub(crate) fn check_settings(
 }
 
 pub(crate) fn check_tls(config: &Configuration, settings: &ServerSettings, out: &mut Section) {
-    if let Some(context) = &settings.client.tls {
-        check_stores(context, out);
+    let security = &config.security;
+    if settings.client.tls.is_some() {
+        check_stores("ssl.", &security.client_tls, out);
     }
-    if let Some(tls) = settings
+
+    let admin = &config.admin;
+    let has_https = admin.enabled && (admin.force_https || admin.port_unification);
+    if has_https && security.quorum_tls.trust_store.location.is_none() {
+        out.fail(
+            "ssl.quorum.trustStore.location: ZooKeeper's AdminServer needs a trust store for \
+             HTTPS; set one",
+        );
+    }
+
+    let peers = settings
         .ensemble
         .as_ref()
-        .and_then(|ensemble| ensemble.peers.tls.as_ref())
-    {
-        check_stores(&tls.context, out);
+        .and_then(|ensemble| ensemble.peers.tls.as_ref());
+    if has_https || peers.is_some() {
+        check_stores("ssl.quorum.", &security.quorum_tls, out);
+    }
+    if let Some(tls) = peers {
         check_own_address(config, &tls.context, out);
     }
 
     out.otherwise_ok("no store that only Oxkeeper reads");
 }
 
-fn check_stores(context: &Context, out: &mut Section) {
-    let options = &context.options;
-    if let Some(store) = &options.key_store {
-        let key = format!("{}keyStore", options.prefix);
-        if check_format(&key, store, out) == Some(StoreKind::Pem) {
-            check_pem_key(&key, store, out);
-        }
-    }
-    if let Some(store) = &options.trust_store {
-        check_format(&format!("{}trustStore", options.prefix), store, out);
-    }
-}
-
-/// Returns the format of a store that is a single file.
-fn check_format(key: &str, store: &StoreFile, out: &mut Section) -> Option<StoreKind> {
-    if store.path.is_dir() {
-        out.fail(format!(
-            "{key}.location: ZooKeeper cannot read a directory; name a single PEM file"
-        ));
-        return None;
-    }
-
-    let kind = store.kind.or_else(|| StoreKind::of_file(&store.path));
-    if kind == Some(StoreKind::Bcfks) {
-        out.warn(format!(
-            "{key}: check that the JVM has Bouncy Castle, which it needs for BCFKS"
-        ));
-    }
-    kind
-}
-
-/// ZooKeeper's `PemReader` takes only PKCS #8, and decrypts it whenever a password is set.
-fn check_pem_key(key: &str, store: &StoreFile, out: &mut Section) {
-    let identity = match oxkeeper_tls::store::identity(store) {
-        Ok(identity) => identity,
-        Err(error) => return out.fail(format!("{key}: {error}")),
+fn check_stores(prefix: &str, tls: &Tls, out: &mut Section) {
+    let mut report = |name, file: &StoreFile, obstacle| match obstacle {
+        Err(error) => out.fail(format!("{prefix}{name}: {error}")),
+        Ok(Some(obstacle)) => out.fail(format!("{prefix}{name}: {obstacle}")),
+        Ok(None) if file.kind == Some(StoreKind::Bcfks) => out.warn(format!(
+            "{prefix}{name}: BCFKS needs Bouncy Castle, which ZooKeeper does not ship; check that \
+             your JVM has it"
+        )),
+        Ok(None) => {}
     };
-    let is_ed25519 = identity
-        .key
-        .secret_der()
-        .windows(ED25519.len())
-        .any(|bytes| bytes == ED25519);
-    let has_password = !store.password.is_empty() || store.password_path.is_some();
-    let is_encrypted = oxkeeper_tls::store::identity(&StoreFile::pem(&store.path)).is_err();
 
-    if !matches!(identity.key, PrivateKeyDer::Pkcs8(_)) {
-        out.fail(format!(
-            "{key}: ZooKeeper reads only PKCS #8 keys; convert it with `openssl pkcs8 -topk8 \
-             -nocrypt`"
-        ));
-    } else if is_ed25519 {
-        out.fail(format!(
-            "{key}: ZooKeeper cannot read an Ed25519 key from PEM; use an RSA or EC key"
-        ));
-    } else if is_encrypted {
-        out.warn(format!(
-            "{key}: whether ZooKeeper can decrypt a PEM key depends on the cipher and the Java \
-             release; prefer a PKCS12 store"
-        ));
-    } else if has_password {
-        out.fail(format!(
-            "{key}: ZooKeeper would try to decrypt this unencrypted key; remove the password"
-        ));
+    if let Some(file) = store_file(&tls.key_store) {
+        report("keyStore", &file, key_store_obstacle(&file));
     }
+    if let Some(file) = store_file(&tls.trust_store) {
+        report("trustStore", &file, store_obstacle(&file));
+    }
+}
+
+fn store_file(store: &Store) -> Option<StoreFile> {
+    let path = store.location.as_ref()?;
+    let password = store.password.as_ref().map_or("", |secret| secret.reveal());
+
+    Some(StoreFile {
+        password: password.into(),
+        password_path: store.password_path.clone(),
+        kind: store
+            .kind
+            .map_or_else(|| StoreKind::of_file(path), StoreKind::parse),
+        ..StoreFile::new(path)
+    })
 }
 
 /// ZooKeeper verifies a connecting member by its IP address, where Oxkeeper accepts its name.
@@ -134,6 +111,7 @@ fn check_own_address(config: &Configuration, context: &Context, out: &mut Sectio
     let own = config
         .ensemble
         .as_ref()
+        .filter(|ensemble| ensemble.tls)
         .and_then(|ensemble| ensemble.members.member(ensemble.my_id));
     let Some(own) = own.filter(|_| is_verified) else {
         return;
@@ -192,11 +170,24 @@ pub(crate) fn check_sasl(config: &Configuration, out: &mut Section) {
         .as_ref()
         .map(|ensemble| &ensemble.sasl)
         .filter(|sasl| sasl.enabled);
-    let uses_digest = quorum
+    let sections: Vec<_> = quorum
         .into_iter()
         .flat_map(|quorum| [&quorum.server_section, &quorum.learner_section])
         .chain([&config.security.sasl_server_section])
         .filter_map(|name| jaas.section(name))
+        .collect();
+
+    for class in sections.iter().flat_map(|section| section.classes()) {
+        if class.starts_with("org.apache.kafka.") {
+            out.warn(format!(
+                "{}: ZooKeeper starts with {class} only if kafka-clients is on its class path",
+                jaas.source()
+            ));
+        }
+    }
+
+    let uses_digest = sections
+        .iter()
         .any(|section| matches!(section.mechanism(), Mechanism::DigestMd5));
     if uses_digest && config.security.fips_mode {
         out.fail("ZooKeeper supports DIGEST-MD5 logins only with fips-mode=false; add that line");
