@@ -1,6 +1,6 @@
 //! What a decision would cost, given the state of the voters.
 
-use super::survey::{State, Survey};
+use super::survey::{State, Survey, Voter};
 use oxkeeper_server::storage::recovery::resolve::Decision;
 use oxkeeper_types::Zxid;
 
@@ -25,18 +25,28 @@ pub(crate) enum Impact {
 pub(crate) fn assess(decision: Decision, survey: &Survey, zoo_cfg: &str) -> Impact {
     match decision {
         Decision::Keep(last) => of_keeping(last, survey, zoo_cfg),
-        _ if survey
-            .voters
-            .values()
-            .any(|voter| voter.state == State::Serving) =>
-        {
-            Impact::Harmless
-        }
-        _ => Impact::PossibleLoss(
+        _ => of_discarding(survey),
+    }
+}
+
+fn of_discarding(survey: &Survey) -> Impact {
+    let is_serving = |voter: &Voter| voter.state == State::Serving;
+
+    if survey.voters.get(&survey.me).is_some_and(is_serving) {
+        Impact::Harmless
+    } else if survey.voters.values().any(is_serving) {
+        // A quorum that lost its disks serves too, with an empty tree.
+        Impact::PossibleLoss(
+            "the data of the serving members replaces this server's. If they have lost data that \
+             this server still has, keep this server instead"
+                .into(),
+        )
+    } else {
+        Impact::PossibleLoss(
             "no quorum is known to be serving. Clients will no longer see any write that only \
              this server has"
                 .into(),
-        ),
+        )
     }
 }
 
