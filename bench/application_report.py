@@ -148,10 +148,10 @@ def markdown(rows: list[Row]) -> str:
     worst = min(rows, key=lambda row: row.worst_ratio)
     shortest = min(sample.seconds for row in rows for sample in row.oxkeeper + row.zookeeper)
     summary = (
-        f"The lowest ratio is **{times(lowest.ratio)}**: {lowest.title}; {lowest.setup}.\n"
-        f"Comparing Oxkeeper's slowest round with ZooKeeper's fastest, it is {times(worst.worst_ratio)}: "
-        f"{worst.title}; {worst.setup}.\n"
-        f"Rounds per row and product: {min(len(row.oxkeeper) for row in rows)}, of at least {shortest:.1f} s."
+        f"The lowest ratio is **{times(lowest.ratio)}**, for {lowest.title} on {lowest.setup}.\n"
+        f"Comparing Oxkeeper's slowest round with ZooKeeper's fastest, it is {times(worst.worst_ratio)}, "
+        f"for {worst.title} on {worst.setup}.\n"
+        f"Each product ran {min(len(row.oxkeeper) for row in rows)} rounds per row, of at least {shortest:.1f} s."
     )
 
     blocks = [ratio_table(rows), summary]

@@ -44,5 +44,5 @@ def test_the_report_shows_the_spread_and_does_not_round_a_loss_up(tmp_path):
     report = subprocess.check_output([APPLICATIONS, "--render", saved], text=True)
 
     assert "| Curator locks | 2,000 (500–2,500) | 1,000 (800–1,000) | 2.00 x | 250 / 500 | 10.0 / 10.0 |" in report
-    assert "The lowest ratio is **0.99 x**: 50 % reads (modelled); 3 servers, +2 ms per sync." in report
-    assert "it is 0.50 x: Curator locks" in report
+    assert "The lowest ratio is **0.99 x**, for 50 % reads (modelled) on 3 servers, +2 ms per sync." in report
+    assert "it is 0.50 x, for Curator locks" in report

@@ -3,7 +3,7 @@
 
 What kazoo must be told so that it takes part in Curator's layout stands in SEATS.
 """
-import logging, sys, threading, time
+import logging, signal, sys, threading, time
 
 from kazoo.client import KazooClient
 from kazoo.exceptions import KazooException, LockTimeout
@@ -181,6 +181,7 @@ def answer(verb, kind="", path="", more="", *_):
     raise ValueError(f"no request is called {verb}")
 
 
+signal.signal(signal.SIGINT, signal.SIG_DFL)  # Ctrl-C ends the whole test, and needs no traceback
 logging.disable()  # of lost connections, which are what this is about
 # Without an end to its patience: a lock that is not given back stays as long as the session.
 endless = {"max_tries": -1, "max_delay": 0.2}

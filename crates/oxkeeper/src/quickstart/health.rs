@@ -48,6 +48,7 @@ impl Health {
             Health::Silent => "not responding".into(),
             Health::Electing => "electing a leader".into(),
             Health::Serving(metrics) => match metrics.synced_followers {
+                Some(1) => format!("{}, 1 follower in sync", metrics.mode),
                 Some(followers) => format!("{}, {followers} followers in sync", metrics.mode),
                 None => metrics.mode.clone(),
             },

@@ -151,8 +151,9 @@ impl Run<'_> {
 
         let growth = usage::check_growth(&idle)?;
         Ok(format!(
-            "{}: linearizable, one owner at a time, identical trees; {growth}",
-            self.totals
+            "{}: linearizable, one owner at a time, identical trees; {}; {growth}",
+            self.totals,
+            schedule::coverage(self.totals.faults)
         ))
     }
 

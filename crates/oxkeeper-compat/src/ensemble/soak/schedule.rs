@@ -47,7 +47,7 @@ const KINDS: &[Kind] = &[
 /// On both sides of the failure detection time and of the contenders' session timeout.
 const TIMES_MS: [u64; 5] = [150, 600, 1500, 3500, 6000];
 
-/// Draws without replacement, so that a run of a few minutes has every kind of fault.
+/// Draws without replacement, so that no kind of fault repeats before all have occurred.
 pub(super) struct Schedule {
     rng: Rng,
     remaining: Vec<Kind>,
@@ -73,6 +73,15 @@ impl Schedule {
             seed: self.rng.next_u64(),
         }
     }
+}
+
+/// How many kinds a run with this many faults has had.
+pub(super) fn coverage(faults: usize) -> String {
+    format!(
+        "{} of {} kinds of fault",
+        faults.min(KINDS.len()),
+        KINDS.len()
+    )
 }
 
 /// One fault.

@@ -31,7 +31,7 @@ pub(super) const RESOURCES: [Resource; 4] = [
     },
     Resource {
         name: "disk (MiB)",
-        growth_max: 16.0,
+        growth_max: 4.0,
         limit: 1024.0,
     },
 ];
