@@ -41,7 +41,7 @@ pub(crate) fn check(
     files: &FileOptions,
     config: &Path,
     target: Target,
-    is_voter: bool,
+    votes_with_others: bool,
     out: &mut Section,
 ) -> Option<u64> {
     let mut outcome = recover(files, target);
@@ -107,7 +107,7 @@ pub(crate) fn check(
              Compare the servers with `oxkeeper hash`, and see \"Digest mismatches\" in the \
              restore guide"
         ));
-    } else if last.0 <= 0 && is_voter && target == Target::ZooKeeper {
+    } else if last.0 <= 0 && votes_with_others && target == Target::ZooKeeper {
         out.fail(format!(
             "{dir} holds no transactions, and ZooKeeper could elect a leader that lacks writes. \
              Run Oxkeeper until this server has caught up; in a new ensemble, connect a client"

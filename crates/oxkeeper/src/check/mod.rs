@@ -122,15 +122,14 @@ fn check_all(arguments: &CheckArguments, report: &mut Report) {
         &mut report.section("permissions"),
     );
 
-    let is_voter = config
-        .ensemble
-        .as_ref()
-        .is_some_and(|ensemble| ensemble.role == Role::Participant);
+    let votes_with_others = config.ensemble.as_ref().is_some_and(|ensemble| {
+        ensemble.role == Role::Participant && ensemble.members.voters().count() > 1
+    });
     let memory_needed = data::check(
         &files,
         arguments.config.as_ref(),
         target,
-        is_voter,
+        votes_with_others,
         &mut report.section("data"),
     );
 
