@@ -2,6 +2,8 @@
 
 use crate::options::{self, KeySource, OptionDef};
 
+const DISTANCE_MAX: usize = 3;
+
 /// The known key nearest to `key`, if it is a likely misspelling.
 pub(crate) fn nearest(key: &str) -> Option<String> {
     let bare = key.strip_prefix("zookeeper.").unwrap_or(key);
@@ -19,8 +21,10 @@ pub fn nearest_among<Name: AsRef<str> + Ord>(
 ) -> Option<Name> {
     // No name is this long, and the cost grows with the length.
     let lower: String = key.to_lowercase().chars().take(100).collect();
+    let letters = lower.chars().count();
     let (distance, name) = names
         .into_iter()
+        .filter(|name| name.as_ref().chars().count().abs_diff(letters) <= DISTANCE_MAX)
         .map(|name| {
             (
                 strsim::osa_distance(&lower, &name.as_ref().to_lowercase()),
@@ -44,7 +48,7 @@ fn suggested_name(row: &OptionDef) -> Option<String> {
 
 /// A third of a short word, three letters at most.
 fn distance_max(letters: usize) -> usize {
-    (letters / 3).min(3)
+    (letters / 3).min(DISTANCE_MAX)
 }
 
 #[cfg(test)]
