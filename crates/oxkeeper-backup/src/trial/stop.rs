@@ -12,6 +12,9 @@ use std::time::Duration;
 const INTERRUPTS: [i32; 2] = [SIGINT, SIGTERM];
 const ABORTED: i32 = 130;
 
+/// `timeout` signals both its child and its process group, which counts as one interrupt.
+const DUPLICATE_WINDOW: Duration = Duration::from_millis(100);
+
 /// The writer may add a file while the directory is being deleted.
 const DELETE_ATTEMPTS: usize = 3;
 
@@ -42,11 +45,12 @@ pub(super) fn on_signal(dir: PathBuf, stops_on_hangup: bool, stop: Arc<AtomicBoo
 
     let mut interrupts = Signals::new(INTERRUPTS).map_err(failed)?;
     spawn("signals", move || {
-        let mut interrupts = interrupts.forever();
-        interrupts.next();
+        interrupts.forever().next();
+        std::thread::sleep(DUPLICATE_WINDOW);
+        interrupts.pending().for_each(drop);
         stop.store(true, Relaxed);
 
-        interrupts.next();
+        interrupts.forever().next();
         is_aborting.store(true, Relaxed);
         abort(&dir);
     })?;
