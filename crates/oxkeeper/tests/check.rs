@@ -161,9 +161,16 @@ fn reports_properties_that_only_the_running_server_has() {
         running.child.id().to_string(),
     )
     .unwrap();
-    check(&config).expect("warn jvm", "lacks: jute.maxbuffer;");
+
+    // The second property is in the server's JAVA_TOOL_OPTIONS.
+    check(&config).expect(
+        "warn jvm",
+        "lacks: jute.maxbuffer, zookeeper.admin.enableServer;",
+    );
+
+    let flags = format!("{flag} -Dzookeeper.admin.enableServer=false");
     Report::of(
-        Command::new(BINARY).env_clear().env("JVMFLAGS", flag),
+        Command::new(BINARY).env_clear().env("JVMFLAGS", flags),
         &config,
     )
     .expect("ok jvm", "");
