@@ -15,8 +15,8 @@ pub(crate) const MUTANTS: &[Mutant] = &[
             ),
             (
                 "zab/src/quorum/mod.rs",
-                "> rule.voters().len() / 2",
-                ">= rule.voters().len().div_ceil(2)",
+                "> «rule.voters().len() / 2»",
+                "rule.voters().len().saturating_sub(1) / 2",
             ),
         ],
     },
