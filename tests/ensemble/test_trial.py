@@ -265,6 +265,10 @@ def test_properties_that_only_the_servers_have(scope):
     assert "wrote at least 1500315 bytes" in failures
     assert "TTL nodes" in failures
 
+    trial = Trial(scope, leader.config, "--json").expect()
+    client.call(wire.set_data("/ttl", b"x" * 3_000_000))
+    assert "the trial cannot log" in messages(trial.report("no-go"), "fail")
+
     argv = [BINARY, "check", "-Djute.maxbuffer=4000000", leader.config]
     checked = subprocess.run(argv, capture_output=True, text=True, timeout=TIMEOUT, check=False)
     assert "TTL nodes, which a start would delete" in checked.stdout

@@ -3,13 +3,13 @@
 use super::measurements::{Latencies, Measurements};
 use super::{join, spawn};
 use crate::archive::segment_writer::SharedTree;
-use crate::error::{Result, cannot, fatal, unavailable};
+use crate::error::{Error, Result, cannot, fatal, unavailable};
 use indicatif::HumanBytes;
 use oxkeeper_storage::log::{LogOptions, LogWriter};
 use oxkeeper_storage::purge::{KEEP_MIN, purge};
 use oxkeeper_storage::snapshot::{SnapshotOptions, write_snapshot};
 use oxkeeper_storage::space::snapshot_bytes;
-use oxkeeper_storage::{Dirs, Disk, RealDisk, RecoverOptions, recover};
+use oxkeeper_storage::{Dirs, Disk, RealDisk, RecoverOptions, StorageError, recover};
 use oxkeeper_tree::Tree;
 use oxkeeper_types::Zxid;
 use std::iter;
@@ -121,13 +121,7 @@ impl Store {
         let expected = fingerprint(&mut self.tree.lock());
         drop(self.tree);
 
-        let mut recovered = recover(Arc::new(RealDisk), &self.dirs, &self.recover).map_err(|error| {
-            fatal(format!(
-                "the trial's copy does not recover, which does not affect your servers. Check that \
-                 you passed their -D properties. A server would log: {error}"
-            ))
-        })?;
-        let actual = fingerprint(&mut recovered.tree);
+        let actual = fingerprint(&mut recover(Arc::new(RealDisk), &self.dirs, &self.recover)?.tree);
         if actual != expected {
             return Err(fatal(format!(
                 "the files recover to {actual}, but the tree had {expected}. Please report this"
@@ -162,6 +156,17 @@ pub(super) fn require_space(dir: &Path, bytes: u64) -> Result {
     }
 }
 
+/// A server's message would advise restarting the ensemble.
+fn append_error(error: StorageError) -> Error {
+    match error {
+        StorageError::RecordTooLongToWrite { zxid, bytes, .. } => fatal(format!(
+            "the trial cannot log transaction {zxid} with its {bytes} bytes; pass the servers' \
+             jute.maxbuffer with -D"
+        )),
+        error => error.into(),
+    }
+}
+
 struct Writer {
     log: LogWriter,
     tree: SharedTree,
@@ -183,7 +188,7 @@ impl Writer {
 
             let started = Instant::now();
             for (zxid, txn) in batch {
-                self.log.append(zxid, &txn)?;
+                self.log.append(zxid, &txn).map_err(append_error)?;
             }
             self.log.sync()?;
             self.fsync.add(started.elapsed());
