@@ -302,6 +302,11 @@ def test_credentials(scope):
     report = Trial(scope, leader.config, "--json", "--for=1ms", "--auth-file", auth).report("not verified")
     assert report["transactions_verified"] > 0
 
+    # A pipe can be read only once.
+    argv = [BINARY, "trial", "--for=1ms", "--auth-file=/dev/stdin", "--dir", scope.dir, leader.config]
+    piped = subprocess.run(argv, input=b"admin:secret", timeout=TIMEOUT, check=False)
+    assert piped.returncode == STATUSES["not verified"]
+
 
 @full
 def test_old_files_are_purged(scope):

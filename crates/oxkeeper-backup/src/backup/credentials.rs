@@ -34,14 +34,15 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    /// Finds a mistyped `--auth-file` before the leader sends a snapshot.
-    pub(crate) fn require_readable(&self) -> Result {
-        if let Some(file) = &self.auth_file {
-            read_digest_credentials(file).map_err(fatal)?;
+    pub(crate) fn read_auth_file(&self) -> Result<Vec<String>> {
+        match &self.auth_file {
+            Some(file) => read_digest_credentials(file).map_err(fatal),
+            None => Ok(Vec::new()),
         }
-        Ok(())
     }
 
+    /// `digests` returns the result of [`Self::read_auth_file`], and is called only if the ensemble
+    /// needs credentials.
     pub(crate) fn check(
         &self,
         purpose: Purpose,
@@ -49,6 +50,7 @@ impl Credentials {
         properties: &[(String, String)],
         tree: &Tree,
         timeout: Duration,
+        digests: impl FnOnce() -> Result<Vec<String>>,
     ) -> Result {
         // A standalone server's files are protected by their permissions.
         let Some(ensemble) = &config.ensemble else {
@@ -80,7 +82,8 @@ impl Credentials {
 
         let mut properties =
             jvm::properties(jvm::CLIENT, properties, &jvm::process_variable).map_err(fatal)?;
-        if config.client.client_address.is_none() && config.client.secure_client_address.is_some() {
+        let mut members = ensemble.members.members().values();
+        if has_only_secure_port(config) && members.all(|member| member.client.is_none()) {
             properties
                 .entry(tls::properties::SECURE.into())
                 .or_insert_with(|| "true".into());
@@ -98,13 +101,8 @@ impl Credentials {
         if let Some(tls) = tls {
             options.connector = Arc::new(Tls::with_options(tls).map_err(fatal)?);
         }
-        if let Some(file) = &self.auth_file {
-            let credentials = read_digest_credentials(file).map_err(fatal)?;
-            options.auth.extend(
-                credentials
-                    .into_iter()
-                    .map(|text| ("digest".into(), text.into())),
-            );
+        for text in digests()? {
+            options.auth.push(("digest".into(), text.into()));
         }
 
         let connected = match Login::resolve(self.login.as_deref(), &properties).map_err(fatal)? {
@@ -126,6 +124,10 @@ impl Credentials {
     }
 }
 
+fn has_only_secure_port(config: &Configuration) -> bool {
+    config.client.client_address.is_none() && config.client.secure_client_address.is_some()
+}
+
 /// The node on which the caller needs ADMIN, and why. `None` if the ensemble has no administrator.
 fn guarded_node(config: &Configuration, tree: &Tree) -> Option<(&'static str, &'static str)> {
     let security = &config.security;
@@ -134,9 +136,8 @@ fn guarded_node(config: &Configuration, tree: &Tree) -> Option<(&'static str, &'
         || security.x509_super_user.is_some()
         || security.sasl_super_password.is_some()
         || !security.sasl_super_users.is_empty();
-    let needs_certificate = config.client.client_address.is_none()
-        && config.client.secure_client_address.is_some()
-        && security.client_tls.client_auth == ClientAuth::Need;
+    let needs_certificate =
+        has_only_secure_port(config) && security.client_tls.client_auth == ClientAuth::Need;
     let needs_authentication =
         security.session_requires_sasl || security.enforced_schemes.is_some() || needs_certificate;
 

@@ -162,8 +162,9 @@ impl BackupArguments {
             stop,
         };
         let authorise = |tree: &oxkeeper_tree::Tree| {
+            let digests = || self.credentials.read_auth_file();
             self.credentials
-                .check(purpose, &config, &properties, tree, timeout)
+                .check(purpose, &config, &properties, tree, timeout, digests)
         };
 
         let archive = Archive::open_for_backup(archive)?;

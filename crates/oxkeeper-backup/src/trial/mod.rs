@@ -65,7 +65,8 @@ impl Trial<'_> {
 
     fn join_and_verify(&self) -> Result<Measurements> {
         let link = Link::new(self)?;
-        self.credentials.require_readable()?;
+        // Early, so that a mistyped name costs no snapshot, and once, because it may be a pipe.
+        let digests = self.credentials.read_auth_file()?;
         let dir = self.private_dir()?;
         stop::on_signal(dir.path().into(), self.stops_on_hangup, link.stop.clone())?;
 
@@ -84,8 +85,14 @@ impl Trial<'_> {
         // each take the whole timeout.
         let timeout = link.source.stall_limit();
         link.allow_blocking(3 * timeout);
-        self.credentials
-            .check(Purpose::Trial, self.config, self.properties, &tree, timeout)?;
+        self.credentials.check(
+            Purpose::Trial,
+            self.config,
+            self.properties,
+            &tree,
+            timeout,
+            || Ok(digests),
+        )?;
 
         let store = Store::start(dir.path(), tree, &self.store)?;
         if let Some(duration) = self.duration {
