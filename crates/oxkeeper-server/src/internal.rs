@@ -2,3 +2,4 @@
 
 pub use crate::admin::incident::{StoredEventsError, stored_events};
 pub use crate::shared::core_message::{CoreMessage, RoundHandler};
+pub use oxkeeper_peer::tls::options as tls_options;

@@ -1,3 +1,3 @@
 //! What the `oxkeeper` binary needs for `check --rollback`. Not API.
 
-pub use crate::store::rollback::{key_store_obstacle, store_obstacle};
+pub use crate::store::rollback::{key_store_obstacle, store_kind, store_obstacle};

@@ -27,7 +27,7 @@ pub fn store_obstacle(file: &StoreFile) -> Obstacle {
              save the file with a Unix line ending",
         ));
     }
-    if !matches!(kind(file), Some(StoreKind::Jks | StoreKind::Pkcs12)) {
+    if !matches!(store_kind(file), Some(StoreKind::Jks | StoreKind::Pkcs12)) {
         return Ok(None);
     }
 
@@ -53,7 +53,7 @@ pub fn key_store_obstacle(file: &StoreFile) -> Obstacle {
     }
 
     let bytes = read_file(&file.path)?;
-    if kind(file) == Some(StoreKind::Pem) {
+    if store_kind(file) == Some(StoreKind::Pem) {
         return pem_key_obstacle(file, &String::from_utf8_lossy(&bytes));
     }
 
@@ -85,7 +85,8 @@ fn pem_key_obstacle(file: &StoreFile, text: &str) -> Obstacle {
     })
 }
 
-fn kind(file: &StoreFile) -> Option<StoreKind> {
+/// The configured type, or else the one that the extension implies.
+pub fn store_kind(file: &StoreFile) -> Option<StoreKind> {
     file.kind.or_else(|| StoreKind::of_file(&file.path))
 }
 

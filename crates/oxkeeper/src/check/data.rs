@@ -6,6 +6,7 @@ use oxkeeper_server::shared::options::FileOptions;
 use oxkeeper_server::storage::findings::{Finding, Weight};
 use oxkeeper_server::storage::frozen_view::freeze;
 use oxkeeper_server::storage::internal::pending_warning;
+use oxkeeper_server::storage::log::format::{HEADER_BYTES, MAGIC};
 use oxkeeper_server::storage::names::{ACCEPTED_EPOCH, CURRENT_EPOCH, DEGRADED_MARKER};
 use oxkeeper_server::storage::recovery::resolve::quoted_path;
 use oxkeeper_server::storage::recovery::restore::PENDING;
@@ -241,12 +242,10 @@ fn rollback_blockers(
 
 /// ZooKeeper deletes an empty log by itself.
 fn lacks_header(log: &Path) -> bool {
-    const HEADER_BYTES: usize = 16;
-
     let mut header = Vec::new();
     File::open(log)
         .and_then(|file| file.take(HEADER_BYTES as u64).read_to_end(&mut header))
-        .is_ok_and(|bytes| bytes > 0 && (bytes < HEADER_BYTES || !header.starts_with(b"ZKLG")))
+        .is_ok_and(|bytes| bytes > 0 && (bytes < HEADER_BYTES || !header.starts_with(&MAGIC)))
 }
 
 /// An operator may have edited the file, and ZooKeeper does not trim it.

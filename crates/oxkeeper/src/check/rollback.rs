@@ -3,10 +3,11 @@
 use super::report::Section;
 use oxkeeper_config::internal::{Obstacle, rollback_obstacles};
 use oxkeeper_config::jvm::process_variable;
-use oxkeeper_config::{Configuration, Inputs, MainSource, Store, Tls};
+use oxkeeper_config::{Configuration, Inputs, MainSource, Tls};
 use oxkeeper_sasl::{Jaas, Mechanism};
+use oxkeeper_server::internal::tls_options;
 use oxkeeper_server::settings::ServerSettings;
-use oxkeeper_tls::internal::{key_store_obstacle, store_obstacle};
+use oxkeeper_tls::internal::{key_store_obstacle, store_kind, store_obstacle};
 use oxkeeper_tls::{Context, StoreFile, StoreKind};
 use std::net::ToSocketAddrs;
 
@@ -71,37 +72,24 @@ pub(crate) fn check_tls(config: &Configuration, settings: &ServerSettings, out: 
     out.otherwise_ok("no store that only Oxkeeper reads");
 }
 
-fn check_stores(prefix: &str, tls: &Tls, out: &mut Section) {
+fn check_stores(prefix: &'static str, tls: &Tls, out: &mut Section) {
     let mut report = |name, file: &StoreFile, obstacle| match obstacle {
         Err(error) => out.fail(format!("{prefix}{name}: {error}")),
         Ok(Some(obstacle)) => out.fail(format!("{prefix}{name}: {obstacle}")),
-        Ok(None) if file.kind == Some(StoreKind::Bcfks) => out.warn(format!(
+        Ok(None) if store_kind(file) == Some(StoreKind::Bcfks) => out.warn(format!(
             "{prefix}{name}: BCFKS needs Bouncy Castle, which ZooKeeper does not ship; check that \
              your JVM has it"
         )),
         Ok(None) => {}
     };
 
-    if let Some(file) = store_file(&tls.key_store) {
+    let options = tls_options(prefix, tls);
+    if let Some(file) = options.key_store {
         report("keyStore", &file, key_store_obstacle(&file));
     }
-    if let Some(file) = store_file(&tls.trust_store) {
+    if let Some(file) = options.trust_store {
         report("trustStore", &file, store_obstacle(&file));
     }
-}
-
-fn store_file(store: &Store) -> Option<StoreFile> {
-    let path = store.location.as_ref()?;
-    let password = store.password.as_ref().map_or("", |secret| secret.reveal());
-
-    Some(StoreFile {
-        password: password.into(),
-        password_path: store.password_path.clone(),
-        kind: store
-            .kind
-            .map_or_else(|| StoreKind::of_file(path), StoreKind::parse),
-        ..StoreFile::new(path)
-    })
 }
 
 /// ZooKeeper verifies a connecting member by its IP address, where Oxkeeper accepts its name.
