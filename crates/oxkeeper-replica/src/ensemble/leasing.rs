@@ -38,16 +38,9 @@ impl Ensemble {
         let report = self.zab().report();
         let is_joining = self.zab().leader_link() == Some(link) && !self.is_synced();
 
-        if let Some(leader) = report.leader
-            && is_joining
-            && self.consensus.supports(link, SESSION_LEASES)
-        {
+        if is_joining && self.consensus.supports(link, SESSION_LEASES) {
             let timing = Timing::new(service.settings.tick);
-            let route = Route {
-                leader,
-                epoch,
-                link,
-            };
+            let route = Route { epoch, link };
             let reporter = Reporter::new(cx, timing, self.failover.sync_time(), report.me, route);
             self.lease_role = LeaseRole::Reporter(reporter);
         }
@@ -63,7 +56,7 @@ impl Ensemble {
         if !self.consensus.is_synced() {
             self.lease_role = LeaseRole::None;
         } else if let LeaseRole::Reporter(reporter) = &mut self.lease_role {
-            reporter.on_synced(cx, clients, self.long_lease.is_in_use());
+            reporter.on_synced(cx, &self.consensus, clients, self.long_lease.is_in_use());
         } else if self.consensus.is_leading() {
             clients.sessions_mut().unconfirmed = None;
             let mut grantor = Grantor::new(cx.now.monotonic, service.settings.tick, clients);
@@ -97,7 +90,7 @@ impl Ensemble {
         match &mut self.lease_role {
             LeaseRole::None => {}
             LeaseRole::Reporter(reporter) => {
-                reporter.report(cx, clients, self.long_lease.is_in_use())
+                reporter.report(cx, &self.consensus, clients, self.long_lease.is_in_use())
             }
             LeaseRole::Grantor(grantor) => grantor.on_timer(cx, &self.consensus, clients),
         }

@@ -33,6 +33,8 @@ pub(crate) struct Follower {
     leader: ServerId,
     /// The server at the other end of the link: the leader or an observer master.
     source: ServerId,
+    /// The observer master has been queried for its leader, and has not responded yet.
+    awaits_master: bool,
     observer: bool,
     /// The time of the leader's last packet, or of the dial.
     heard: Millis,
@@ -82,6 +84,7 @@ impl Follower {
         let follower = Follower {
             leader,
             source,
+            awaits_master: false,
             observer,
             heard: now,
             responded_at: now,
@@ -209,6 +212,7 @@ impl Follower {
             _ if matches!(packet, Packet::Ping { .. }) => {}
             Phase::Discovery(discovery) => {
                 discovery.on_packet(core, &packet, out)?;
+                self.query_master(core, out);
                 self.finish_discovery(core, out);
             }
             Phase::Sync(sync) => {
@@ -350,9 +354,30 @@ impl Follower {
         self.suspicion.reset();
     }
 
-    /// Whether `voter` is being probed about a silent leader.
+    /// Whether `voter` is being probed: about a silent leader, or as the observer master.
     pub(crate) fn is_probing(&self, voter: ServerId) -> bool {
-        voter != self.leader && self.suspicion.has_probed()
+        let suspects_leader = voter != self.leader && self.suspicion.has_probed();
+        suspects_leader || (voter == self.source && self.awaits_master)
+    }
+
+    /// Queries the observer master for its leader, which no quorum packet names.
+    ///
+    /// An observer is not notified of changed votes, so its election can end with a candidate that
+    /// has lost. That candidate would refuse the observer, but a master serves it anyway.
+    fn query_master(&mut self, core: &Core, out: &mut Vec<Output>) {
+        if self.source != self.leader {
+            self.awaits_master = true;
+            core.election.ask(|voter| voter == self.source, out);
+        }
+    }
+
+    /// A voter reports that it follows `leader` in `epoch`. Only the master's first such report
+    /// counts, because its vote in the next election carries this epoch too.
+    pub(crate) fn on_leader_named(&mut self, from: ServerId, leader: ServerId, epoch: Epoch) {
+        if self.awaits_master && from == self.source && self.epoch() == Some(epoch) {
+            self.awaits_master = false;
+            self.leader = leader;
+        }
     }
 
     /// Whether this server has elected `leader`, and is not synchronising yet.

@@ -1,7 +1,7 @@
 //! Packet transcripts of observer masters, and the observer's choice among them.
 
 use oxkeeper_proto::election::{Notification, PeerState};
-use oxkeeper_proto::quorum::Packet;
+use oxkeeper_proto::quorum::{LEARNER_PROTOCOL, Packet};
 use oxkeeper_types::{Epoch, ServerId, Zxid};
 
 use crate::testing::{Bench, commit, durable, ensemble, members, members_txn, proposal, txn, z};
@@ -268,6 +268,77 @@ fn a_later_round_counts_as_a_change_of_leader_even_if_the_same_server_wins() {
         // Server 2 has led meanwhile, and has vanished.
         assert_eq!(refused_dial_in_round(&mut o, 3, 1, 9), 1, "seed {seed}");
     }
+}
+
+/// Observer 4 has elected server 3, and has received LEADERINFO of epoch 5 from the master that is
+/// returned.
+fn observer_behind_master() -> (Bench, ServerId) {
+    let mut o = Bench::with(ZabSettings::new(ServerId(4), ensemble()), durable(1));
+    o.zab.observer_master_bytes = Some(0);
+    o.find_leader(3);
+    o.step(Event::LeaderConnected { link: LinkId(9) });
+
+    let leader_info = Event::Packet {
+        link: LinkId(9),
+        packet: Packet::LeaderInfo {
+            epoch: Epoch(5),
+            protocol_version: LEARNER_PROTOCOL,
+        },
+    };
+    let [master] = queried(&mut o, leader_info)[..] else {
+        panic!("exactly one voter must be queried")
+    };
+    (o, master)
+}
+
+fn queried(o: &mut Bench, event: Event) -> Vec<ServerId> {
+    let recipient = |output| match output {
+        crate::Output::Ask { to, .. } => Some(to),
+        _ => None,
+    };
+    o.outputs(event).into_iter().filter_map(recipient).collect()
+}
+
+/// The observer's leader after `from` has reported that it follows `leader`.
+fn leader_after_report(o: &mut Bench, from: ServerId, leader: ServerId, epoch: i64) -> ServerId {
+    let notification = Notification {
+        state: PeerState::Following,
+        leader,
+        zxid: z(1, 1),
+        round: 7,
+        peer_epoch: Epoch(epoch),
+        version: 2,
+        config: None,
+    };
+    o.step(Event::Notification { from, notification });
+    o.zab.report().leader.unwrap()
+}
+
+#[test]
+fn an_observer_adopts_the_leader_that_its_master_names_for_the_epoch() {
+    let (mut o, master) = observer_behind_master();
+    let loser = ServerId(3);
+    let winner = ServerId(3 - master.0);
+
+    assert_eq!(leader_after_report(&mut o, master, winner, 4), loser);
+    assert_eq!(leader_after_report(&mut o, loser, winner, 5), loser);
+    assert_eq!(leader_after_report(&mut o, master, winner, 5), winner);
+
+    // The master has moved on to the next election's winner.
+    assert_eq!(leader_after_report(&mut o, master, loser, 5), winner);
+}
+
+#[test]
+fn an_observer_queries_its_master_on_each_new_connection_until_it_responds() {
+    let (mut o, master) = observer_behind_master();
+    let connected = || Event::ElectionLink {
+        peer: master,
+        up: true,
+    };
+    assert_eq!(queried(&mut o, connected()), [master]);
+
+    leader_after_report(&mut o, master, ServerId(3), 5);
+    assert_eq!(queried(&mut o, connected()), []);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Routes the events of the election port to the election and to the current role.
 
 use oxkeeper_proto::election::{Notification, PeerState};
-use oxkeeper_types::{Millis, ServerId, Zxid};
+use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
 
 use super::{Role, Zab};
 use crate::core::{Core, Verdict};
@@ -20,6 +20,7 @@ struct Sender {
     /// Whether it was a voter when the notification arrived.
     is_voter: bool,
     zxid: Zxid,
+    epoch: Epoch,
 }
 
 impl Sender {
@@ -119,6 +120,7 @@ impl Zab {
             round: notification.round,
             is_voter: self.core.quorums().is_voter(from),
             zxid: notification.zxid,
+            epoch: notification.peer_epoch,
         };
         if sender.is_probing() {
             self.core.probers.insert(from);
@@ -191,6 +193,11 @@ fn receive_as_learner(
     }
     if !core.quorums().is_voter(sender.id) {
         return Verdict::Stay;
+    }
+
+    let names_other_voter = sender.leader != core.me() && core.quorums().is_voter(sender.leader);
+    if sender.state == PeerState::Following && names_other_voter {
+        follower.on_leader_named(sender.id, sender.leader, sender.epoch);
     }
 
     let verdict = follower.on_peer_state(core, now, sender.id, sender.is_looking(), sender.leader);

@@ -7,6 +7,7 @@
 
 use super::link_delay::LinkDelay;
 use crate::clients::Clients;
+use crate::consensus::Consensus;
 use crate::ensemble::extension::SendMessage;
 use crate::interface::lease_io::ServerLease;
 use crate::interface::step::Step;
@@ -24,7 +25,6 @@ const REPORTS_ON_LINK_MAX: usize = 32;
 /// Whom a learner follows.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Route {
-    pub leader: ServerId,
     pub epoch: Epoch,
     /// To the leader or an observer master.
     pub link: LinkId,
@@ -99,6 +99,7 @@ impl Reporter {
     pub(crate) fn on_synced(
         &mut self,
         cx: &mut Step,
+        consensus: &Consensus,
         clients: &mut Clients,
         knows_long_leases: bool,
     ) {
@@ -113,7 +114,7 @@ impl Reporter {
                 base: cx.now.monotonic + self.timing.grace,
             },
         );
-        self.report(cx, clients, knows_long_leases);
+        self.report(cx, consensus, clients, knows_long_leases);
     }
 
     pub(crate) fn on_wanted(&mut self) {
@@ -133,7 +134,13 @@ impl Reporter {
 
     /// Sends the unconfirmed activity and a report. `knows_long_leases` warns the leader that a
     /// member of release 0.1.2 may still be serving under an earlier one.
-    pub(crate) fn report(&mut self, cx: &mut Step, clients: &mut Clients, knows_long_leases: bool) {
+    pub(crate) fn report(
+        &mut self,
+        cx: &mut Step,
+        consensus: &Consensus,
+        clients: &mut Clients,
+        knows_long_leases: bool,
+    ) {
         let now = cx.now.monotonic;
         let number = self.next_number;
         let followed_at = self.leader_clock_at_least(now);
@@ -158,11 +165,8 @@ impl Reporter {
             .on_link
             .front()
             .is_some_and(|oldest| now >= oldest.sent_at + self.timing.interval);
-        if is_link_slow {
-            cx.signals
-                .leases
-                .requests
-                .insert(self.route.leader, messages.clone());
+        if is_link_slow && let Some(leader) = consensus.zab().report().leader {
+            cx.signals.leases.requests.insert(leader, messages.clone());
         }
 
         if self.has_room_on_link(now) {
