@@ -400,6 +400,33 @@ def test_prometheus_settings(server, line, expected):
     assert_verdict(findings(server), expected)
 
 
+@pytest.mark.parametrize(
+    "store, release, is_read",
+    [
+        ("member.bcfks", "3.5.9", False),
+        ("member.bcfks", "3.5.10", True),
+        ("member.bcfks", "3.6.2", False),
+        ("member.bcfks", "3.6.3", True),
+        ("member.p12", "3.5.5", False),
+        ("member.p12", "3.5.6", True),
+    ],
+)
+def test_store_types_of_older_releases(server, store, release, is_read):
+    """Runs only the check. The expectations come from each release's source."""
+    server.configure(
+        NETTY,
+        f"secureClientPort={server.secure_port}\nssl.clientAuth=none",
+        f"ssl.keyStore.location={ROOT}/crates/oxkeeper-tls/tests/stores/{store}\nssl.keyStore.password=secret",
+    )
+    assert_verdict(findings(server, "fail", "--to", release), GO if is_read else "does not read this type of store")
+
+
+@pytest.mark.parametrize("release, has_it", [("3.4.9", False), ("3.4.10", True), ("3.5.3", False), ("3.5.4", True)])
+def test_quorum_sasl_of_older_releases(server, release, has_it):
+    server.configure("standaloneEnabled=false", server.member(), "quorum.auth.enableSasl=true")
+    assert ("does not support quorum.auth.enableSasl" not in findings(server, "fail", "--to", release)) == has_it
+
+
 def test_login_module_from_kafka(server):
     module = "org.apache.kafka.common.security.plain.PlainLoginModule"
     (server.dir / "jaas.conf").write_text(f'Server {{ {module} required user_a="b"; }};')
@@ -593,11 +620,13 @@ def test_older_releases(server, release, line, expected):
 
 
 def documented_keys():
-    """The default of each key, from the page that the option table generates."""
+    """From the page that the option table generates."""
     page = (ROOT / "docs/reference/configuration.md").read_text()
-    rows = re.findall(r"^\| `([\w.-]+)` \| ([^|]*) \|", page, re.MULTILINE)
-    assert len(rows) > 200
-    return dict(rows)
+    # The first cell of each row, and the lines that list ignored keys.
+    cells = re.findall(r"^(?:\| )?(`[^|\n]+)", page.partition("<!-- Generated")[2], re.MULTILINE)
+    keys = re.findall(r"`([\w.-]+)`", " ".join(cells))
+    assert len(keys) > 200
+    return keys
 
 
 def test_every_key_that_zookeeper_lacks_is_reported(server):

@@ -18,8 +18,11 @@ enum Effect {
     Tunes,
 }
 
-/// The enabled settings, each with the first release that reads it.
-fn settings(config: &Configuration) -> impl Iterator<Item = (Release, &'static str, Effect)> {
+/// The enabled settings, each with the first release that reads it, as seen from `release`.
+fn settings(
+    config: &Configuration,
+    release: Release,
+) -> impl Iterator<Item = (Release, &'static str, Effect)> {
     use Effect::{Offers, Restricts, Tunes};
     let client = &config.client;
     let security = &config.security;
@@ -38,10 +41,11 @@ fn settings(config: &Configuration) -> impl Iterator<Item = (Release, &'static s
         .flat_map(|tls| [&tls.key_store, &tls.trust_store])
         .any(|store| store.password_path.is_some());
     let algorithm = security.digest_algorithm.to_uppercase().replace('-', "");
+    let quorum_sasl_since = release.first_with(Release(3, 4, 10), Release(3, 5, 4));
 
     #[rustfmt::skip]
     let all = [
-        (Release(3, 4, 10), "quorum.auth.enableSasl", Restricts, ensemble(|it| it.sasl.enabled)),
+        (quorum_sasl_since, "quorum.auth.enableSasl", Restricts, ensemble(|it| it.sasl.enabled)),
         (Release(3, 5, 0), "client ports in server lines", Offers, lists_client_ports),
         (Release(3, 5, 0), "dynamicConfigFile", Offers, ensemble(|it| it.dynamic_config_file.is_some())),
         (Release(3, 5, 1), "secureClientPort", Offers, client.secure_client_address.is_some()),
@@ -78,7 +82,8 @@ pub(super) fn check(assessment: &mut Assessment) {
         );
     }
 
-    for (since, name, effect) in settings(assessment.config) {
+    let assumed = assessment.release().unwrap_or_else(Release::current);
+    for (since, name, effect) in settings(assessment.config, assumed) {
         if is_rollback && effect != Effect::Tunes {
             assessment.require_release(since, name, "remove the setting");
             continue;

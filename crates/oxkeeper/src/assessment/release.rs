@@ -16,8 +16,17 @@ impl Release {
 
     /// Whether this release has a change that was made on two branches.
     pub(crate) fn has_change(self, backported: Release, since: Release) -> bool {
-        let is_on_older_branch = (self.0, self.1) == (backported.0, backported.1);
-        self >= since || (is_on_older_branch && self >= backported)
+        self >= self.first_with(backported, since)
+    }
+
+    /// Which of the two releases that brought a change applies to this release's branch.
+    pub(crate) fn first_with(self, backported: Release, since: Release) -> Release {
+        let is_on_older_branch = (self.0, self.1) <= (backported.0, backported.1);
+        if is_on_older_branch {
+            backported
+        } else {
+            since
+        }
     }
 }
 

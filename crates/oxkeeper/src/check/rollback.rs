@@ -69,7 +69,7 @@ fn check_tls(
 ) {
     let security = &config.security;
     if settings.client.tls.is_some() {
-        check_stores("ssl.", &security.client_tls, out);
+        check_stores("ssl.", &security.client_tls, release, out);
     }
 
     let admin = &config.admin;
@@ -86,7 +86,7 @@ fn check_tls(
         .as_ref()
         .and_then(|ensemble| ensemble.peers.tls.as_ref());
     if has_https || peers.is_some() {
-        check_stores("ssl.quorum.", &security.quorum_tls, out);
+        check_stores("ssl.quorum.", &security.quorum_tls, release, out);
     }
     if let Some(tls) = peers {
         check_own_address(config, &tls.context, release, out);
@@ -95,10 +95,26 @@ fn check_tls(
     out.otherwise_ok("no store that only Oxkeeper reads");
 }
 
-fn check_stores(prefix: &'static str, tls: &Tls, out: &mut Section) {
+fn reads_store(release: Release, kind: StoreKind) -> bool {
+    match kind {
+        StoreKind::Jks => true,
+        StoreKind::Pem => release >= Release(3, 5, 5),
+        // Earlier releases load every store as JKS, for which Java accepts PKCS12 too.
+        StoreKind::Pkcs12 => release != Release(3, 5, 5),
+        StoreKind::Bcfks => release.has_change(Release(3, 5, 10), Release(3, 6, 3)),
+    }
+}
+
+fn check_stores(prefix: &'static str, tls: &Tls, release: Release, out: &mut Section) {
     let mut report = |name, file: &StoreFile, obstacle| match obstacle {
         Err(error) => out.fail(format!("{prefix}{name}: {error}")),
         Ok(Some(obstacle)) => out.fail(format!("{prefix}{name}: {obstacle}")),
+        Ok(None) if store_kind(file).is_some_and(|kind| !reads_store(release, kind)) => {
+            out.fail(format!(
+                "{prefix}{name}: ZooKeeper {release} does not read this type of store; convert it \
+                 to JKS"
+            ))
+        }
         Ok(None) if store_kind(file) == Some(StoreKind::Bcfks) => out.warn(format!(
             "{prefix}{name}: BCFKS needs Bouncy Castle, which ZooKeeper does not ship; check that \
              your JVM has it"
