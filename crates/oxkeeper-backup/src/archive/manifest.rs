@@ -88,6 +88,27 @@ struct Envelope<'a> {
 }
 
 impl Segment {
+    /// A segment without transactions.
+    pub(crate) fn starting_at(
+        zxid: Zxid,
+        time: Time,
+        digest: u64,
+        history: SegmentOrigin,
+        snapshot: FileEntry,
+    ) -> Segment {
+        Segment {
+            first_zxid: zxid,
+            last_zxid: zxid,
+            from: time,
+            until: time,
+            digest,
+            last_txn_ms: None,
+            history,
+            snapshot,
+            log: None,
+        }
+    }
+
     pub(crate) fn files(&self) -> impl Iterator<Item = &FileEntry> {
         [&self.snapshot].into_iter().chain(&self.log)
     }

@@ -98,17 +98,7 @@ impl SegmentWriter {
         let snapshot_thread =
             Some(thread.map_err(|error| fatal(format!("cannot start a thread: {error}")))?);
 
-        let segment = Segment {
-            first_zxid: zxid,
-            last_zxid: zxid,
-            from: time,
-            until: time,
-            digest,
-            last_txn_ms: None,
-            history,
-            snapshot: FileEntry::default(),
-            log: None,
-        };
+        let segment = Segment::starting_at(zxid, time, digest, history, FileEntry::default());
 
         Ok(SegmentWriter {
             dir: dir.into(),

@@ -458,17 +458,7 @@ impl<'a> Recorder<'a> {
             }
             Place::NewSegment(history) => {
                 self.archive.prepare()?;
-                Segment {
-                    first_zxid: zxid,
-                    last_zxid: zxid,
-                    from: time,
-                    until: time,
-                    digest,
-                    last_txn_ms: None,
-                    history,
-                    snapshot: state.write_snapshot(&dir)?,
-                    log: None,
-                }
+                Segment::starting_at(zxid, time, digest, history, state.write_snapshot(&dir)?)
             }
         };
 
