@@ -127,8 +127,10 @@ pub(super) struct Ledger {
     first_reads: BTreeMap<(SessionId, u64), (usize, Zxid)>,
     /// The server and the zxid of each connection's last write that took effect.
     last_writes: BTreeMap<(SessionId, u64), (usize, Zxid)>,
-    /// If leaders commit handshakes, the first response after one is a fence. Otherwise a deposed
-    /// leader may have accepted it, and the fence is the first write or sync.
+    /// If leaders commit handshakes, the first response after one is a fence. A ZooKeeper leader,
+    /// or one with `keepConnectionsOnLeaderLoss=false`, can accept a handshake after it has been
+    /// deposed. In such runs, and for local sessions, the fence is the first successful write or
+    /// sync.
     commits_handshakes: bool,
     may_refuse: bool,
     /// The zxids of the responses that have no transaction and may be those of refused writes.

@@ -42,14 +42,18 @@ pub(super) struct LeaseView {
     /// Each session's last activity on each learner.
     activity: BTreeMap<SessionId, BTreeMap<HolderId, Millis>>,
     ticked_at: Option<Millis>,
-    /// The leader has used the last zxid of its epoch.
+    /// The leader has used the last zxid of its epoch, so it cannot propose an expiry. It steps
+    /// down once its proposals are committed. Only a stall delays that, during which no expiry
+    /// could be committed either. ZooKeeper would elect, and give every session a full timeout.
     pub is_exhausted: bool,
     /// When the leader last had a reason to expire nothing.
     pub blocked_at: Option<Millis>,
 }
 
 impl LeaseView {
-    /// Until when a learner that has stopped reporting may keep the session.
+    /// Until when a learner that has stopped reporting may keep the session. It may still be
+    /// serving the client, which must be notified first, so the bound is 7/6 of the timeout plus
+    /// 17/16 of the grace period after the last activity.
     pub(crate) fn held_until(
         &self,
         session: SessionId,
@@ -79,6 +83,9 @@ fn with_drift(duration: Millis) -> Millis {
 }
 
 /// The membership, if it alone defines the quorum throughout the run and all members send reports.
+///
+/// ExpiryWithoutQuorum needs that, because ZooKeeper peers, impostors and an oracle count towards a
+/// quorum without reports.
 pub(super) fn fixed_membership(options: &RunOptions) -> Option<Ensemble> {
     let is_fixed = options.servers() > 1
         && options.members == Members::Same

@@ -90,6 +90,11 @@ pub(super) struct SessionView {
     heard: BTreeMap<SessionId, LastActivity>,
     pub(super) leases: super::lease::LeaseView,
     /// The handshakes that wait for this server, as in [`SessionActivity::Handshake`].
+    ///
+    /// Each may count as activity until the leader accepts it, whether it waits for a commit or for
+    /// a confirmation of leadership. Its client's pings are not read meanwhile, so the leader
+    /// cannot tell whether the client has left. One that is still there relies on the response, so
+    /// ToldBeforeExpiry requires the renewal.
     handshakes: Vec<(SessionId, Option<ConnId>)>,
     /// Sessions whose close it has proposed.
     closing: BTreeSet<SessionId>,
@@ -369,6 +374,13 @@ impl Checks {
     }
 
     /// Runs after each step. At most twice per tick, checks that overdue sessions have been closed.
+    ///
+    /// A dead session must expire within its timeout plus one tick, counted from the election or
+    /// from the last activity that reached the leader, unless `held_until` is later. Both bounds
+    /// allow 200 ms for batching.
+    ///
+    /// Live sessions must survive an outage, so no expiry is required until the leader has had
+    /// recent reports from a quorum for two grace periods. A report is recent for one grace period.
     pub fn check_session_expiry(&mut self, h: usize, running: &Running) {
         if !std::mem::take(&mut self.session_views[h].has_ticked) {
             return;

@@ -4,7 +4,8 @@
 //! Only a minority of the voters is affected, once each, so every acknowledged write keeps a
 //! healthy copy. `log_gaps.rs` covers losses on all voters. Undetectable corruption is excluded
 //! (`docs/internals/FORMATS.md`): a log tail that looks unwritten, a missing log that `.lastSynced`
-//! does not list yet, and an increased acceptedEpoch.
+//! does not list yet, and an increased acceptedEpoch. Without such a log, the files equal those of
+//! a server that crashed before the roll.
 
 use super::Fault;
 use crate::foreign::plan::Others;

@@ -60,7 +60,8 @@ const BULK_WRITER_PERCENT: u64 = 30;
 const IDLE_WINDOW_MIN: usize = 20;
 const LOADED_WINDOW_MIN: usize = 100;
 
-/// Load can cause a truncation, which waits for a snapshot in progress.
+/// Load can cause a truncation, which waits for a snapshot in progress. At the knob's higher values
+/// a local snapshot takes over a second, and a hold must end after 2 s, so closing is correct.
 const LOADED_SNAPSHOT_US_MAX: u64 = 20_000;
 const POLL_US: u64 = 200_000;
 
@@ -120,8 +121,9 @@ fn suspicion_us(options: &RunOptions) -> u64 {
     sync_suspicion_us(options).min((options.session_timeout_ms * 1000 / 3).max(2_500_000))
 }
 
-/// A hold ends `syncLimit` after the last lease grant, which can be half a tick older than the
-/// leader's last packet. See `docs/internals/SIMULATION.md`.
+/// Whether KeepsConnections covers observers. A hold must end `syncLimit` after the last lease
+/// grant, which can be half a tick older than the leader's last packet. An observer that needs
+/// longer to rejoin is right to close its connections, as ZooKeeper does in any case.
 fn observers_have_time(options: &RunOptions, drill: Drill) -> bool {
     let failover_us = match drill {
         Drill::LeaderKilled => OBSERVER_REJOIN_US,
@@ -406,6 +408,10 @@ impl World {
     }
 
     /// Keeps only the clients whose connections must have survived the failover.
+    ///
+    /// Where the session timeout sets the detection time, some client must have a global session,
+    /// because an election starts only when a quorum suspects the leader. The client of a local
+    /// session may otherwise give up on a pending write first, as it would on ZooKeeper.
     fn retain_guaranteed(
         &self,
         survivors: &mut Vec<(usize, (ConnKey, usize))>,

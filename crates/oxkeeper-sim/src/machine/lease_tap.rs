@@ -16,6 +16,8 @@ use std::collections::BTreeMap;
 struct Learner {
     server: ServerId,
     has_leases: bool,
+    /// Its reports count towards a quorum only after ACKEPOCH. Until then it has not promised to
+    /// follow and gets no proposals, so it could not help to commit an expiry.
     has_acked_epoch: bool,
 }
 

@@ -10,13 +10,15 @@ use std::sync::atomic::Ordering::Relaxed;
 /// The time in which a lease connection is redialled after an outage.
 const REDIAL_US: u64 = 700_000;
 
-/// Long enough to end a lease, but short enough that ZooKeeper would keep its quorum links.
+/// Long enough to end a lease, but at least two ticks short of `syncLimit`, at which ZooKeeper
+/// gives up its quorum links too.
 pub(super) fn stall_us(options: &RunOptions) -> u64 {
     let tick_us = options.tick_ms * 1000;
     (sync_us(options) - 2 * tick_us).min(options.session_timeout_ms * 500 + 2 * tick_us)
 }
 
-/// TCP's backoff may block the quorum link for as long again, which must not reach `syncLimit`.
+/// At most half the session timeout, less the time to redial the lease connection. TCP's backoff
+/// may block the quorum link for as long again, which must not reach `syncLimit`.
 pub(super) fn outage_us(options: &RunOptions) -> u64 {
     let link_us = (sync_us(options) / 2).saturating_sub(options.tick_ms * 1000 + POLL_US);
     (options.session_timeout_ms * 500)
@@ -61,6 +63,9 @@ impl World {
         );
     }
 
+    /// Exempts a client whose ping is overdue by more than half the grace period. After a whole
+    /// one, the leader may assume that the client is dead, so its next request must wait for a
+    /// report. The other half allows for that request's time on the network.
     pub(super) fn drill_outage(&mut self, r: &mut Random) {
         let Some((_, (_, server))) = self.clients_of_followers().first().copied() else {
             return;
@@ -139,6 +144,12 @@ impl World {
     }
 
     /// Undisturbed: `fault` causes no election and closes no connection of `clients`.
+    ///
+    /// It does not cover:
+    ///
+    /// - A connection that silently drops all data, because no server can keep it alive.
+    /// - An ensemble in which a fault has removed the status from a leader's handshake. The learner
+    ///   rightly opens no lease connection, and no real leader grants leases without a status.
     fn expect_undisturbed(
         &mut self,
         counter: &'static str,
