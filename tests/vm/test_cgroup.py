@@ -286,7 +286,20 @@ def test_an_ensemble_works_on_a_quarter_of_a_core_each(machine):
         """Returns the leader's epoch."""
         for client in [*clients.values()] * 10:
             client.pipeline(wire.create(f"/{next(numbers)}", bytes(1000)) for _ in range(100))
+        for server in clients:
+            exhaust_quota(server)
         return epoch()
+
+    def exhaust_quota(server):
+        """The servers share one core, so writes alone may leave a follower below its quota."""
+        goal = server.counter("cpu.stat", "nr_throttled") + 10
+
+        def is_reached():
+            clients[server].pipeline([wire.operation(wire.GET_ALL_CHILDREN_NUMBER, "/")] * 10_000)
+            clients[server].create(f"/{next(numbers)}")
+            return server.counter("cpu.stat", "nr_throttled") >= goal
+
+        wait("the server to be throttled", is_reached, interval=0)
 
     def epoch():
         return int(machine.query("srvr", leader().port).partition("Zxid: ")[2].split()[0], 16) >> 32
@@ -296,7 +309,6 @@ def test_an_ensemble_works_on_a_quarter_of_a_core_each(machine):
         return leader
 
     assert epoch() == load(), "the load caused an election"
-    assert all(server.counter("cpu.stat", "nr_throttled") > 0 for server in servers)
 
     failed = leader()
     failed.kill()
