@@ -245,7 +245,7 @@ def test_the_trial_and_the_check_share_their_findings(scope):
     trial = Trial(scope, leader.config, "--json", "--for=1ms").report("no-go")
     checked = subprocess.run([BINARY, "check", "--json", leader.config], capture_output=True, timeout=TIMEOUT, check=False)
     for report in trial, json.loads(checked.stdout):
-        assert "no JAAS file is set" in messages(report, "fail")
+        assert "names no JAAS file" in messages(report, "warn")
         assert "lacks: zookeeper.superUser" in messages(report, "fail")
         assert "unlike in ZooKeeper 3.8.0" in messages(report, "warn")
         assert "incidentCommands=false" in messages(report, "warn")

@@ -28,6 +28,7 @@ pub struct Usage {
     pub protected_node: Option<String>,
     /// A node that not everyone can read.
     pub unreadable_node: Option<String>,
+    pub has_ipv6_acls: bool,
     pub has_containers: bool,
     pub has_ttl_nodes: bool,
     /// The kinds of transactions, including the parts of a `multi`.
@@ -102,6 +103,7 @@ impl Usage {
             if !self.schemes.contains_key(&id.scheme) {
                 self.schemes.insert(id.scheme.clone(), path());
             }
+            self.has_ipv6_acls |= id.scheme == "ip" && id.id.contains(':');
             if id.scheme == "digest"
                 && let Some((_, hash)) = id.id.split_once(':')
                 && hash.ends_with('=')

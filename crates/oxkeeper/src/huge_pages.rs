@@ -2,10 +2,10 @@
 //! grown.
 //!
 //! The kernel frees a killed process's memory before it closes its sockets, so the other members
-//! notice a dead leader only then, and huge pages are freed much faster (docs/BENCHMARKS.md,
-//! Failover). `MADV_HUGEPAGE` would work too, but then every partly used huge page counts in full,
-//! even in an empty server. This collapses only ranges that are mostly resident, at the cost of one
-//! background copy.
+//! notice a dead leader only then, and huge pages are freed much faster. `MADV_HUGEPAGE` would work
+//! too, but then every partly used huge page counts in full, even in an empty server. This
+//! collapses only ranges that are mostly resident, at the cost of one background copy and about a
+//! tenth more memory.
 //!
 //! With `transparent_hugepage=always`, the kernel treats all memory as if it had that advice, and
 //! also refills the gaps that the allocator has released. Only `PR_SET_THP_DISABLE` stops that for

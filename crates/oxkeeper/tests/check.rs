@@ -219,6 +219,20 @@ fn members_with_unknown_client_ports_are_not_taken_for_stopped() {
 }
 
 #[test]
+fn fails_if_a_running_members_file_has_lost_its_server_lines() {
+    let mut trio = Trio::new("check-lost-lines", |_, text, _| text);
+    (1..=3).for_each(|id| trio.start_again(id));
+    let (leader, followers) = trio.wait_for_leader(3);
+
+    for id in [leader, followers[0]] {
+        let config = trio.config(id);
+        let text = fs::read_to_string(&config).unwrap();
+        fs::write(&config, text.replace("\nserver.", "\n#server.")).unwrap();
+        check(&config).expect("fail ensemble", "names no other server");
+    }
+}
+
+#[test]
 fn warns_of_data_that_the_systemd_unit_cannot_see() {
     let scratch = Scratch::new("check-temporary");
     let config = scratch.config("dataLogDir=/var/tmp/oxkeeper-check-missing");

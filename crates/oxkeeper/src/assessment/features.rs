@@ -2,6 +2,7 @@
 //! lost with a rollback.
 
 use super::Assessment;
+use super::flags::Successor;
 use super::release::Release;
 use super::report::Status;
 use oxkeeper_backup::internal::Usage;
@@ -21,9 +22,11 @@ enum Effect {
 /// The enabled settings, each with the first release that reads it, as seen from `release`.
 fn settings(
     config: &Configuration,
+    given: &Successor,
     release: Release,
 ) -> impl Iterator<Item = (Release, &'static str, Effect)> {
     use Effect::{Offers, Restricts, Tunes};
+    let admin = &config.admin;
     let client = &config.client;
     let security = &config.security;
     let ensemble = |has: fn(&EnsembleConfig) -> bool| config.ensemble.as_ref().is_some_and(has);
@@ -40,8 +43,11 @@ fn settings(
         .iter()
         .flat_map(|tls| [&tls.key_store, &tls.trust_store])
         .any(|store| store.password_path.is_some());
+    let has_https = admin.enabled && (admin.force_https || admin.port_unification);
+    let has_numbered_super_user = given.keys().any(|key| key.starts_with("superUser."));
     let algorithm = security.digest_algorithm.to_uppercase().replace('-', "");
     let quorum_sasl_since = release.first_with(Release(3, 4, 10), Release(3, 5, 4));
+    let https_since = release.first_with(Release(3, 6, 3), Release(3, 7, 1));
 
     #[rustfmt::skip]
     let all = [
@@ -57,12 +63,16 @@ fn settings(
         (Release(3, 6, 0), "maxCnxns", Tunes, client.connections_max.is_some()),
         (Release(3, 6, 0), "metricsProvider.className", Tunes, config.metrics.provider == MetricsProvider::Prometheus),
         (Release(3, 6, 0), "observerMasterPort", Tunes, ensemble(|it| it.observer_master_port.is_some())),
+        (Release(3, 6, 0), "admin.portUnification", Offers, admin.enabled && admin.port_unification),
+        (https_since, "admin.forceHttps", Restricts, admin.enabled && admin.force_https),
+        (Release(3, 7, 0), "superUser.N", Offers, has_numbered_super_user),
         (Release(3, 7, 0), "DigestAuthenticationProvider.digestAlg", Restricts, !matches!(&*algorithm, "SHA" | "SHA1")),
         (Release(3, 7, 0), "DigestAuthenticationProvider.enabled", Restricts, !security.digest_enabled),
         (Release(3, 7, 0), "enforce.auth.enabled", Restricts, security.enforced_schemes.is_some()),
         (Release(3, 7, 0), "enforceQuota", Tunes, config.tree.enforce_quota),
         (Release(3, 8, 0), "oraclePath", Tunes, config.oracle_path.is_some()),
         (Release(3, 8, 0), "the passwordPath of a store", Offers, has_password_file),
+        (Release(3, 9, 0), "admin.needClientAuth", Restricts, has_https && admin.need_client_auth),
     ];
 
     all.into_iter()
@@ -70,7 +80,7 @@ fn settings(
         .map(|(since, name, effect, _)| (since, name, effect))
 }
 
-pub(super) fn check(assessment: &mut Assessment) {
+pub(super) fn check(assessment: &mut Assessment, given: &Successor) {
     let is_rollback = assessment.step.is_rollback();
 
     let is_before_add_watch = assessment.release().is_some_and(|it| it < Release(3, 6, 0));
@@ -83,7 +93,7 @@ pub(super) fn check(assessment: &mut Assessment) {
     }
 
     let assumed = assessment.release().unwrap_or_else(Release::current);
-    for (since, name, effect) in settings(assessment.config, assumed) {
+    for (since, name, effect) in settings(assessment.config, given, assumed) {
         if is_rollback && effect != Effect::Tunes {
             assessment.require_release(since, name, "remove the setting");
             continue;
@@ -124,6 +134,9 @@ pub(super) fn check_data(assessment: &mut Assessment, usage: &Usage) {
         }
     }
 
+    if usage.has_ipv6_acls && !assessment.config.tree.skip_acl {
+        assessment.require_release(Release(3, 9, 4), "IPv6 addresses in ACLs", "replace them");
+    }
     if usage.has_containers {
         assessment.require_release(Release(3, 5, 1), "container nodes", "delete them");
     }

@@ -1,10 +1,12 @@
-//! Finds the system properties that the running server has and its successor would lack. Values
+//! Finds the system properties in which the running server and its successor would differ. Values
 //! are left out: they may be passwords.
 
+use super::process::Process;
 use super::report::{Section, Status};
+use super::running::{JAAS_FILE, RunningSettings};
 use super::{Assessment, Step};
 use oxkeeper_config::jvm::{JvmOption, process_variable};
-use oxkeeper_config::options::{self, Kind};
+use oxkeeper_config::options::{self, KeySource, Kind, OptionDef};
 use oxkeeper_config::{Configuration, properties};
 use std::collections::BTreeMap;
 
@@ -35,11 +37,13 @@ const ACCESS_KEYS: [&str; 18] = [
     "superUser",
 ];
 
-/// Values by the name of the property.
-type Properties = BTreeMap<String, String>;
+/// These lock out every client that does not log in.
+const ENFORCING_KEYS: [&str; 2] = ["enforce.auth.enabled", "sessionRequireClientSASLAuth"];
 
-pub(super) fn check(assessment: &mut Assessment, given: &[JvmOption]) {
-    let successor = Successor::new(assessment.config, given);
+/// Values by the name of the property.
+pub(super) type Properties = BTreeMap<String, String>;
+
+pub(super) fn check(assessment: &mut Assessment, successor: &Successor) {
     let is_rollback = assessment.step.is_rollback();
     let mut out = assessment.report.section("jvm");
 
@@ -47,8 +51,25 @@ pub(super) fn check(assessment: &mut Assessment, given: &[JvmOption]) {
         // An operator who changes the flags of a running Oxkeeper does so on purpose.
         let is_migration = process.is_java() && !is_rollback;
         let source = format!("the running server (pid {})", process.pid);
-        let running = properties_of(&process.options());
-        return successor.compare(&running, &source, is_migration, "", &mut out);
+        let running = RunningSettings::of(process);
+        let file = assessment.config.config_file.as_deref();
+        let alternative = if file.is_some_and(|file| process.was_given(file)) {
+            ""
+        } else {
+            ", or make its configuration file and this one agree"
+        };
+
+        successor.compare(
+            &running.properties,
+            &source,
+            is_migration,
+            alternative,
+            &mut out,
+        );
+        if is_migration {
+            successor.report_additions(process, &running, &source, &mut out);
+        }
+        return;
     }
 
     if !is_rollback && !assessment.survey.runs_only_oxkeeper() {
@@ -80,7 +101,7 @@ pub(super) fn is_setting(property: &str) -> bool {
 }
 
 /// A later option overrides an earlier one.
-fn properties_of(options: &[JvmOption]) -> Properties {
+pub(super) fn properties_of(options: &[JvmOption]) -> Properties {
     let pairs = options.iter().filter_map(JvmOption::property);
     pairs
         .map(|(name, value)| (name.to_owned(), value.to_owned()))
@@ -96,17 +117,25 @@ fn key_of(property: &str) -> &str {
 }
 
 fn has_no_effect(property: &str, value: &str) -> bool {
-    options::find_property(property).is_some_and(|row| match row.kind {
+    options::find_property(property).is_some_and(|row| is_default(row, value))
+}
+
+fn is_default(row: &OptionDef, value: &str) -> bool {
+    match row.kind {
         Kind::Word { word, .. } => value != word,
         _ => row.default_text().eq_ignore_ascii_case(value),
-    })
+    }
+}
+
+fn is_access_key(key: &str) -> bool {
+    ACCESS_KEYS.iter().any(|start| key.starts_with(start))
 }
 
 /// What the next server would be given, by key.
-struct Successor(BTreeMap<String, String>);
+pub(super) struct Successor(BTreeMap<String, String>);
 
 impl Successor {
-    fn new(config: &Configuration, given: &[JvmOption]) -> Successor {
+    pub(super) fn new(config: &Configuration, given: &[JvmOption]) -> Successor {
         let flags = properties_of(given)
             .into_iter()
             .map(|(name, value)| (key_of(&name).to_owned(), value));
@@ -115,6 +144,10 @@ impl Successor {
 
         let lines = lines.map(|entry| (entry.key, entry.value));
         Successor(flags.chain(lines).collect())
+    }
+
+    pub(super) fn keys(&self) -> impl Iterator<Item = &String> {
+        self.0.keys()
     }
 
     fn value(&self, property: &str, running: &str) -> Option<&str> {
@@ -152,8 +185,9 @@ impl Successor {
                 None if has_no_effect(name, value) => {}
                 None => {
                     let key = key_of(name);
-                    let decides_access = ACCESS_KEYS.iter().any(|start| key.starts_with(start));
-                    let status = Status::fail_if(is_migration && decides_access);
+                    let is_unused =
+                        key.starts_with("java.security.krb5.") && !running.contains_key(JAAS_FILE);
+                    let status = Status::fail_if(is_migration && is_access_key(key) && !is_unused);
                     lost.entry(status).or_default().push(name);
                 }
             }
@@ -170,10 +204,60 @@ impl Successor {
             );
         }
         if !changed.is_empty() {
+            let is_plain = |name: &&str| {
+                options::find_property(name).is_some_and(|row| row.place == KeySource::Property)
+            };
+            let hint = changed.iter().copied().find(is_plain).map(|name| {
+                format!(". In Oxkeeper only, a {name} line in zoo.cfg overrides the flag")
+            });
             out.warn(format!(
-                "{source} has other values for: {}; check that you meant to change them",
-                changed.join(", ")
+                "{source} has other values for: {}; check that you meant to change them{}",
+                changed.join(", "),
+                hint.unwrap_or_default()
             ));
+        }
+    }
+
+    /// Reports the access settings that would take effect only with the migration.
+    fn report_additions(
+        &self,
+        process: &Process,
+        running: &RunningSettings,
+        source: &str,
+        out: &mut Section,
+    ) {
+        if !running.has_file {
+            return out.not_examined(
+                "the running server's configuration file",
+                format!("cannot read the configuration of {source}; compare it with this one"),
+            );
+        }
+        if process.has_config_changed() {
+            out.not_examined(
+                "edits since the server's start",
+                format!(
+                    "{source} was started before its configuration file last changed, so clients \
+                     may meet those changes for the first time; review them"
+                ),
+            );
+        }
+
+        for (key, value) in self.0.iter().filter(|(key, _)| is_access_key(key)) {
+            let is_in_effect = |(name, value): (&String, &String)| {
+                key_of(name) == key && !has_no_effect(name, value.trim())
+            };
+            let is_new = !running.properties.iter().any(is_in_effect);
+            let row = options::find(key).filter(|row| row.status == options::Status::Used);
+
+            if is_new && row.is_some_and(|row| !is_default(row, value.trim())) {
+                out.add(
+                    Status::fail_if(ENFORCING_KEYS.contains(&key.as_str())),
+                    format!(
+                        "{key} would change what clients may do, because {source} does not have \
+                         it; make that change before or after the migration"
+                    ),
+                );
+            }
         }
     }
 }

@@ -1,12 +1,14 @@
 //! Reports JVM options that Oxkeeper ignores, and scripts that an assessment does not run. Values
 //! are left out: they may be passwords.
 
+use super::report::Section;
 use super::{Assessment, flags};
 use oxkeeper_config::jvm::{self, JvmOption};
 use oxkeeper_config::read_text;
 use std::collections::BTreeMap;
 
-pub(super) fn check(assessment: &mut Assessment, properties: &[String]) {
+/// The options of this environment, with the `-D` words of the command line.
+pub(super) fn given_options(properties: &[String], out: &mut Section) -> Vec<JvmOption> {
     let properties: Vec<_> = properties
         .iter()
         .map(|word| crate::server::property(word))
@@ -17,12 +19,11 @@ pub(super) fn check(assessment: &mut Assessment, properties: &[String]) {
         &jvm::process_variable,
         &mut read_text,
     );
-    let given = match given {
-        Ok(given) => given,
-        Err(error) => return assessment.report.section("jvm").fail(error),
-    };
-    flags::check(assessment, &given);
 
+    given.map_err(|error| out.fail(error)).unwrap_or_default()
+}
+
+pub(super) fn check(assessment: &mut Assessment, given: &[JvmOption]) {
     let mut ignored: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for option in given.iter().filter(|option| is_ignored(option)) {
         ignored

@@ -11,6 +11,7 @@ mod jvm;
 pub(crate) mod process;
 pub(crate) mod release;
 pub(crate) mod report;
+mod running;
 mod sasl;
 mod settings;
 pub(crate) mod survey;
@@ -82,8 +83,14 @@ impl<'a> Assessment<'a> {
         };
         changes::name_release(&mut assessment);
         changes::check_four_letter_words(&mut assessment, &tls);
-        features::check(&mut assessment);
-        jvm::check(&mut assessment, properties);
+
+        let given = jvm::given_options(properties, &mut assessment.report.section("jvm"));
+        let successor = flags::Successor::new(config, &given);
+        features::check(&mut assessment, &successor);
+        flags::check(&mut assessment, &successor);
+        jvm::check(&mut assessment, &given);
+
+        sasl::compare_with_running(&mut assessment);
         handshake::check(&mut assessment);
         assessment
     }

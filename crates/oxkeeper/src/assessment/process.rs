@@ -11,6 +11,12 @@ use std::path::{Path, PathBuf};
 /// The state of a listening socket in `/proc/net/tcp`.
 const LISTEN: &str = "0A";
 
+/// `USER_HZ`, the unit of the times in `/proc/PID/stat`.
+const TICKS_PER_SECOND: f64 = 100.0;
+
+/// A container's entry point writes the configuration in the process that then becomes the server.
+const START_SECONDS: f64 = 10.0;
+
 pub(crate) struct Process {
     pub pid: u32,
     words: Vec<String>,
@@ -65,14 +71,42 @@ impl Process {
         self.is_named("oxkeeper") && self.words.get(1).is_some_and(|word| word == "server")
     }
 
-    fn was_given(&self, config: &Path) -> bool {
-        let last = self.words.last();
-        last.is_some_and(|word| is_same_file(&self.resolve(Path::new(word)), config))
+    /// The file that its last argument names.
+    pub(super) fn config_file(&self) -> Option<PathBuf> {
+        Some(self.resolve(Path::new(self.words.last()?))).filter(|file| file.is_file())
+    }
+
+    pub(super) fn was_given(&self, config: &Path) -> bool {
+        self.config_file()
+            .is_some_and(|file| is_same_file(&file, config))
+    }
+
+    pub(super) fn has_config_changed(&self) -> bool {
+        let modified = self
+            .config_file()
+            .and_then(|file| file.metadata().ok()?.modified().ok());
+        let file_age = modified.and_then(|time| time.elapsed().ok());
+        let ages = file_age.zip(self.age_in_seconds());
+        ages.is_some_and(|(file, process)| file.as_secs_f64() + START_SECONDS < process)
+    }
+
+    fn age_in_seconds(&self) -> Option<f64> {
+        let field = |text: &str, index| text.split_whitespace().nth(index)?.parse::<f64>().ok();
+        let uptime = field(&fs::read_to_string("/proc/uptime").ok()?, 0)?;
+
+        // `starttime` is the twentieth field after the name, which may contain spaces.
+        let stat = fs::read_to_string(self.path("stat")).ok()?;
+        let started = field(stat.rsplit_once(')')?.1, 19)?;
+        Some(uptime - started / TICKS_PER_SECOND)
+    }
+
+    pub(super) fn has_readable_environment(&self) -> bool {
+        fs::File::open(self.path("environ")).is_ok()
     }
 
     /// The file that `path` means to the process, which may have other mounts. Only its own user
     /// can see those.
-    fn resolve(&self, path: &Path) -> PathBuf {
+    pub(super) fn resolve(&self, path: &Path) -> PathBuf {
         let root = self.path("root");
         match path.strip_prefix("/") {
             Ok(relative) if root.exists() => root.join(relative),

@@ -1,7 +1,9 @@
 //! Checks what a start does not: whether SASL is enforced, whether its secrets are private, and
 //! whether the logins work.
 
+use super::Assessment;
 use super::report::{Section, Status};
+use super::running::offers_logins;
 use oxkeeper_config::{Configuration, QuorumSasl};
 use oxkeeper_sasl::{Acceptor, Error, Initiator, Jaas, Mechanism, Service};
 use std::os::unix::fs::PermissionsExt;
@@ -22,6 +24,29 @@ pub(super) fn check(config: &Configuration, out: &mut Section) {
     }
 
     out.otherwise_ok("not configured");
+}
+
+/// The data need not show that clients log in, and Kafka's brokers have a JAAS file of their own.
+pub(super) fn compare_with_running(assessment: &mut Assessment) {
+    let zookeeper = assessment
+        .process
+        .as_ref()
+        .filter(|process| process.is_java());
+    if zookeeper.and_then(offers_logins) == Some(true) && lacks_server_section(assessment.config) {
+        assessment.report.section("sasl").fail(format!(
+            "clients can log in to the running server, but this JAAS file has no section {}; use \
+             ZooKeeper's file",
+            assessment.config.security.sasl_server_section
+        ));
+    }
+}
+
+/// A file that cannot be read has been reported already.
+pub(super) fn lacks_server_section(config: &Configuration) -> bool {
+    let security = &config.security;
+    let file = security.jaas_file.as_ref();
+    file.and_then(|path| Jaas::load(path, &config.properties).ok())
+        .is_some_and(|jaas| jaas.section(&security.sasl_server_section).is_none())
 }
 
 fn requires_sasl(config: &Configuration) -> bool {

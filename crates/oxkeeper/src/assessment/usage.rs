@@ -2,9 +2,10 @@
 
 use super::Assessment;
 use super::report::{Section, Status};
+use super::running::offers_logins;
+use super::sasl::lacks_server_section;
 use oxkeeper_backup::internal::Usage;
 use oxkeeper_config::{Configuration, Security};
-use oxkeeper_sasl::Jaas;
 
 const AUTH_PACKAGE: &str = "org.apache.zookeeper.server.auth";
 
@@ -24,8 +25,16 @@ pub(super) fn check(assessment: &mut Assessment, usage: &Usage) {
 
     // Without ACL checks, the entries may be left over from an earlier setup.
     let status = Status::fail_if(!config.tree.skip_acl);
+    let has_no_logins = assessment.process.as_ref().and_then(offers_logins) == Some(false);
     for (scheme, path) in &usage.schemes {
-        if let Some(problem) = scheme_problem(config, scheme, assessment.step.is_rollback()) {
+        if scheme == "sasl" && has_no_logins && config.security.jaas_file.is_none() {
+            out.warn(format!(
+                "ACLs such as that of {path} use the scheme sasl, but the running server names no \
+                 JAAS file for its clients; if they do log in, set \
+                 java.security.auth.login.config"
+            ));
+        } else if let Some(problem) = scheme_problem(config, scheme, assessment.step.is_rollback())
+        {
             out.add(
                 status,
                 format!("ACLs such as that of {path} use the scheme {scheme}, {problem}"),
@@ -80,14 +89,6 @@ fn scheme_problem(config: &Configuration, scheme: &str, is_rollback: bool) -> Op
     }
 }
 
-/// A file that cannot be read has been reported already.
-fn lacks_server_section(config: &Configuration) -> bool {
-    let security = &config.security;
-    let file = security.jaas_file.as_ref();
-    file.and_then(|path| Jaas::load(path, &config.properties).ok())
-        .is_some_and(|jaas| jaas.section(&security.sasl_server_section).is_none())
-}
-
 /// Whether no stored hash fits the configured algorithm, while some fit another.
 fn has_other_hashes(security: &Security, usage: &Usage) -> bool {
     let configured = security.digest_algorithm.to_uppercase().replace('-', "");
@@ -103,7 +104,7 @@ fn check_sizes(config: &Configuration, usage: &Usage, out: &mut Section) {
     let limit = u64::from(config.client.request_bytes_max);
     let remedy = format!(
         "more than the {limit} that jute.maxbuffer allows here; put the servers' \
-         -Djute.maxbuffer into SERVER_JVMFLAGS"
+         -Djute.maxbuffer into SERVER_JVMFLAGS, and remove any lower value from zoo.cfg"
     );
 
     let written = usage.write_bytes_max;

@@ -3,9 +3,10 @@
 use super::peer_ports;
 use crate::assessment::Step;
 use crate::assessment::report::{Section, Status};
-use crate::assessment::survey::Survey;
+use crate::assessment::survey::{self, Survey};
 use crate::members::{client_address, client_tls, is_voting, probe};
 use oxkeeper_config::Configuration;
+use oxkeeper_scripts::four_letter::Tls;
 use oxkeeper_server::settings::ServerSettings;
 use oxkeeper_types::ServerId;
 use oxkeeper_types::ensemble::Member;
@@ -20,17 +21,17 @@ type Modes = BTreeMap<ServerId, io::Result<String>>;
 const RUNNING: &str = "running";
 
 pub(crate) fn check(config: &Configuration, settings: Option<&ServerSettings>, out: &mut Section) {
+    let tls = settings.and_then(client_tls);
+    let mut survey = Survey::take(config, &tls, Step::Start);
     let Some(ensemble) = config
         .ensemble
         .as_ref()
         .filter(|ensemble| ensemble.members.members().len() > 1)
     else {
-        return out.warn("this is the only server, so clients have no service while it restarts");
+        return check_sole_server(config, &survey, &tls, out);
     };
 
-    let tls = settings.and_then(client_tls);
     let address = |member| client_address(config, ensemble, member, &tls);
-    let mut survey = Survey::take(config, &tls, Step::Start);
     let mut modes = Modes::new();
     for member in ensemble.members.voters() {
         let status = survey.servers.remove(&member.id);
@@ -74,6 +75,30 @@ pub(crate) fn check(config: &Configuration, settings: Option<&ServerSettings>, o
     }
 
     out.add(status, message);
+}
+
+/// A copy of the configuration, or a package's new one, may have lost the membership.
+fn check_sole_server(config: &Configuration, survey: &Survey, tls: &Tls, out: &mut Section) {
+    let has_peers = match survey.own().map(|status| status.mode.as_str()) {
+        Some("follower" | "observer") => true,
+        Some("leader") => survey::address(config, survey.me, tls)
+            .ok()
+            .and_then(|address| peer_ports::membership(&address))
+            .map_or(config.ensemble.is_none(), |running| {
+                running.members().len() > 1
+            }),
+        _ => false,
+    };
+
+    if has_peers {
+        out.fail(
+            "the running server belongs to an ensemble, but this configuration names no other \
+             server, so both sides could accept different writes; restore the server lines or \
+             dynamicConfigFile. To scale down to this server, stop the others first",
+        );
+    } else {
+        out.warn("this is the only server, so clients have no service while it restarts");
+    }
 }
 
 fn report_mode(

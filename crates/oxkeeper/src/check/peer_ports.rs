@@ -104,7 +104,7 @@ fn ports(member: &Member) -> String {
 }
 
 /// Reads a server's membership in a short session, because few servers allow the `conf` word.
-fn membership(address: &ClientAddress) -> Option<Ensemble> {
+pub(super) fn membership(address: &ClientAddress) -> Option<Ensemble> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()

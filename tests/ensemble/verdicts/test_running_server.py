@@ -1,0 +1,64 @@
+"""`check` compares the successor's settings with those of the running ZooKeeper."""
+
+import os
+import time
+
+import pytest
+
+from harness.checks import wait
+
+from .clients import ALL, session
+from .deployments import JAAS, SASL_PROVIDER, Deployment
+from .servers import DIGEST_MODULE, deploy
+
+pytestmark = pytest.mark.needs("zookeeper", "openssl")
+
+
+def zookeeper(scope, settings, **options):
+    [server] = deploy(scope, Deployment("test", "", "3.9.6", f"admin.enableServer=false {settings}", **options))
+    return server
+
+
+def test_differences_from_the_running_server(scope):
+    server = zookeeper(scope, f"skipACL=yes fips-mode=false authProvider.1={SASL_PROVIDER}", flags=f"{JAAS} -Djute.maxbuffer=4000000")
+    assert server.check().go
+
+    assert "would change what clients may do" in server.check("-Dzookeeper.sessionRequireClientSASLAuth=true").failures
+    assert server.check("-Dzookeeper.sessionRequireClientSASLAuth=false").go
+    assert "superUser would change" in server.check("-Dzookeeper.superUser=bob").warnings
+
+    brokers = scope.dir / "broker.conf"
+    brokers.write_text(f'Client {{ {DIGEST_MODULE} username="a" password="b"; }};')
+    assert "use ZooKeeper's file" in server.check(f"-Djava.security.auth.login.config={brokers}").failures
+
+    original = server.config
+    server.config = scope.dir / "copy.cfg"
+    server.config.write_text(original.read_text().replace("skipACL=yes", "jute.maxbuffer=1048575"))
+    verdict = server.check()
+    assert "lacks: zookeeper.skipACL" in verdict.failures
+    assert "jute.maxbuffer line in zoo.cfg overrides the flag" in verdict.warnings
+    assert "last changed" not in verdict.warnings
+
+    def notices_an_edit():
+        time.sleep(1)
+        os.utime(original)
+        return "last changed" in server.check().warnings
+
+    wait("the warning", notices_an_edit)
+
+
+def test_leftovers_of_sasl_do_not_prevent_a_migration(scope):
+    server = zookeeper(scope, f"authProvider.1={SASL_PROVIDER}", flags="-Djava.security.krb5.conf=krb5.conf", variable=None)
+    with session(server) as client:
+        client.create_with_acl("/hbase", (ALL, "sasl", "hbase"), (ALL, "ip", "::1"))
+
+    verdict = server.check()
+    assert verdict.go and "scheme sasl" in verdict.warnings and "krb5.conf" in verdict.warnings
+
+    server.shut_down()
+    assert "no JAAS file is set" in server.check().failures
+
+    server.start_oxkeeper()
+    assert server.serves()
+    assert server.check("--rollback", "--to=3.9.4").go
+    assert "IPv6 addresses in ACLs" in server.check("--rollback", "--to=3.9.3").failures
