@@ -421,10 +421,23 @@ def test_store_types_of_older_releases(server, store, release, is_read):
     assert_verdict(findings(server, "fail", "--to", release), GO if is_read else "does not read this type of store")
 
 
-@pytest.mark.parametrize("release, has_it", [("3.4.9", False), ("3.4.10", True), ("3.5.3", False), ("3.5.4", True)])
-def test_quorum_sasl_of_older_releases(server, release, has_it):
-    server.configure("standaloneEnabled=false", server.member(), "quorum.auth.enableSasl=true")
-    assert ("does not support quorum.auth.enableSasl" not in findings(server, "fail", "--to", release)) == has_it
+@pytest.mark.parametrize(
+    "line, name, last_without, first_with",
+    [
+        ("quorum.auth.enableSasl=true", "quorum.auth.enableSasl", "3.4.9", "3.4.10"),
+        ("quorum.auth.enableSasl=true", "quorum.auth.enableSasl", "3.5.3", "3.5.4"),
+        ("superUser.1=kafka", "superUser.N", "3.6.4", "3.7.0"),
+        ("admin.portUnification=true", "admin.portUnification", "3.5.10", "3.6.0"),
+        ("admin.forceHttps=true", "admin.forceHttps", "3.6.2", "3.6.3"),
+        ("admin.forceHttps=true", "admin.forceHttps", "3.7.0", "3.7.1"),
+        ("admin.forceHttps=true\nadmin.needClientAuth=true", "admin.needClientAuth", "3.8.6", "3.9.0"),
+    ],
+)
+def test_first_release_of_a_setting(server, line, name, last_without, first_with):
+    """Runs only the check. The expectations come from each release's source."""
+    server.configure("standaloneEnabled=false", "admin.enableServer=true", server.member(), line)
+    assert f"does not support {name}" in findings(server, "fail", "--to", last_without)
+    assert f"does not support {name}" not in findings(server, "fail", "--to", first_with)
 
 
 def test_login_module_from_kafka(server):
@@ -620,12 +633,12 @@ def test_older_releases(server, release, line, expected):
 
 
 def documented_keys():
-    """From the page that the option table generates."""
+    """The default of each key, from the page that the option table generates."""
     page = (ROOT / "docs/reference/configuration.md").read_text()
-    # The first cell of each row, and the lines that list ignored keys.
-    cells = re.findall(r"^(?:\| )?(`[^|\n]+)", page.partition("<!-- Generated")[2], re.MULTILINE)
-    keys = re.findall(r"`([\w.-]+)`", " ".join(cells))
-    assert len(keys) > 200
+    rows = re.findall(r"^\| `([\w.`, -]+)` \| ([^|]*) \|", page, re.MULTILINE)
+    ignored = re.findall(r"^`([\w.-]+)`<!-- (.*) -->", page, re.MULTILINE)
+    keys = {key: default for names, default in rows + ignored for key in names.split("`, `")}
+    assert len(keys) > 200 and {"ssl.quorum.crl", "bitHashCacheSize"} <= keys.keys()
     return keys
 
 
