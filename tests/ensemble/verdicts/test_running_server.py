@@ -6,6 +6,7 @@ import time
 import pytest
 
 from harness.checks import wait
+from harness.environment import OXKEEPER
 
 from .clients import ALL, session
 from .deployments import JAAS, SASL_PROVIDER, Deployment
@@ -14,8 +15,8 @@ from .servers import DIGEST_MODULE, deploy
 pytestmark = pytest.mark.needs("zookeeper", "openssl")
 
 
-def zookeeper(scope, settings, **options):
-    [server] = deploy(scope, Deployment("test", "", "3.9.6", f"admin.enableServer=false {settings}", **options))
+def zookeeper(scope, settings, release="3.9.6", **options):
+    [server] = deploy(scope, Deployment("test", "", release, f"admin.enableServer=false {settings}", **options))
     return server
 
 
@@ -38,6 +39,9 @@ def test_differences_from_the_running_server(scope):
     assert "lacks: zookeeper.skipACL" in verdict.failures
     assert "jute.maxbuffer line in zoo.cfg overrides the flag" in verdict.warnings
     assert "last changed" not in verdict.warnings
+
+    server.config.write_text(original.read_text().replace("skipACL=yes", "skipACL=no"))
+    assert "lacks: zookeeper.skipACL" in server.check().failures
 
     def notices_an_edit():
         time.sleep(1)
@@ -62,3 +66,23 @@ def test_leftovers_of_sasl_do_not_prevent_a_migration(scope):
     assert server.serves()
     assert server.check("--rollback", "--to=3.9.4").go
     assert "IPv6 addresses in ACLs" in server.check("--rollback", "--to=3.9.3").failures
+
+    # Here clients do log in, although no flag shows it.
+    server.shut_down()
+    without_logins = scope.dir / "copy.cfg"
+    without_logins.write_text(server.config.read_text())
+    server.add_settings(JAAS.removeprefix("-D"))
+    server.start([*OXKEEPER, server.config, "-Djute.maxbuffer=4000000"]).wait()
+    server.config = without_logins
+    assert "no JAAS file is set" in server.check().failures
+
+
+@pytest.mark.full
+def test_a_copy_may_drop_a_setting_that_the_release_ignores(scope):
+    server = zookeeper(scope, "enforce.auth.enabled=true enforce.auth.schemes=digest", "3.6.4")
+    assert "ignores enforce.auth.enabled" in server.check().failures
+
+    text = server.config.read_text()
+    server.config = scope.dir / "copy.cfg"
+    server.config.write_text(text.replace("enforce.auth.enabled=true", ""))
+    assert server.check().go

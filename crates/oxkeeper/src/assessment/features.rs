@@ -19,12 +19,13 @@ enum Effect {
     Tunes,
 }
 
-/// The enabled settings, each with the first release that reads it, as seen from `release`.
+/// Each setting with the first release that reads it, as seen from `release`, and whether it is
+/// enabled.
 fn settings(
     config: &Configuration,
     given: &Successor,
     release: Release,
-) -> impl Iterator<Item = (Release, &'static str, Effect)> {
+) -> impl Iterator<Item = (Release, &'static str, Effect, bool)> {
     use Effect::{Offers, Restricts, Tunes};
     let admin = &config.admin;
     let client = &config.client;
@@ -76,8 +77,15 @@ fn settings(
     ];
 
     all.into_iter()
-        .filter(|(.., is_enabled)| *is_enabled)
-        .map(|(since, name, effect, _)| (since, name, effect))
+}
+
+/// The settings that the release in use does not read.
+pub(super) fn unknown_settings(assessment: &Assessment, given: &Successor) -> Vec<&'static str> {
+    let release = assessment.release().unwrap_or_else(Release::current);
+    settings(assessment.config, given, release)
+        .filter(|(since, ..)| release < *since)
+        .map(|(_, name, ..)| name)
+        .collect()
 }
 
 pub(super) fn check(assessment: &mut Assessment, given: &Successor) {
@@ -93,7 +101,9 @@ pub(super) fn check(assessment: &mut Assessment, given: &Successor) {
     }
 
     let assumed = assessment.release().unwrap_or_else(Release::current);
-    for (since, name, effect) in settings(assessment.config, given, assumed) {
+    let enabled =
+        settings(assessment.config, given, assumed).filter(|(.., is_enabled)| *is_enabled);
+    for (since, name, effect, _) in enabled {
         if is_rollback && effect != Effect::Tunes {
             assessment.require_release(since, name, "remove the setting");
             continue;

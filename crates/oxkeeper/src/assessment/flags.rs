@@ -43,7 +43,8 @@ const ENFORCING_KEYS: [&str; 2] = ["enforce.auth.enabled", "sessionRequireClient
 /// Values by the name of the property.
 pub(super) type Properties = BTreeMap<String, String>;
 
-pub(super) fn check(assessment: &mut Assessment, successor: &Successor) {
+/// `unknown` are the keys that the running ZooKeeper does not read.
+pub(super) fn check(assessment: &mut Assessment, successor: &Successor, unknown: &[&str]) {
     let is_rollback = assessment.step.is_rollback();
     let mut out = assessment.report.section("jvm");
 
@@ -51,7 +52,11 @@ pub(super) fn check(assessment: &mut Assessment, successor: &Successor) {
         // An operator who changes the flags of a running Oxkeeper does so on purpose.
         let is_migration = process.is_java() && !is_rollback;
         let source = format!("the running server (pid {})", process.pid);
-        let running = RunningSettings::of(process);
+        let mut running = RunningSettings::of(process);
+        running
+            .properties
+            .retain(|name, _| !(is_migration && unknown.contains(&key_of(name))));
+
         let file = assessment.config.config_file.as_deref();
         let alternative = if file.is_some_and(|file| process.was_given(file)) {
             ""
@@ -181,9 +186,10 @@ impl Successor {
             let value = value.trim();
             match self.value(name, value) {
                 Some(next) if next == value => {}
-                Some(_) => changed.push(name.as_str()),
-                None if has_no_effect(name, value) => {}
-                None => {
+                Some(next) if !has_no_effect(name, next) => changed.push(name.as_str()),
+                _ if has_no_effect(name, value) => {}
+                Some(_) if !is_access_key(key_of(name)) => changed.push(name.as_str()),
+                _ => {
                     let key = key_of(name);
                     let is_unused =
                         key.starts_with("java.security.krb5.") && !running.contains_key(JAAS_FILE);

@@ -86,8 +86,9 @@ impl<'a> Assessment<'a> {
 
         let given = jvm::given_options(properties, &mut assessment.report.section("jvm"));
         let successor = flags::Successor::new(config, &given);
+        let unknown = features::unknown_settings(&assessment, &successor);
         features::check(&mut assessment, &successor);
-        flags::check(&mut assessment, &successor);
+        flags::check(&mut assessment, &successor, &unknown);
         jvm::check(&mut assessment, &given);
 
         sasl::compare_with_running(&mut assessment);

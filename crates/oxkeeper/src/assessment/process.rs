@@ -71,9 +71,10 @@ impl Process {
         self.is_named("oxkeeper") && self.words.get(1).is_some_and(|word| word == "server")
     }
 
-    /// The file that its last argument names.
+    /// The file that its last argument names, apart from options.
     pub(super) fn config_file(&self) -> Option<PathBuf> {
-        Some(self.resolve(Path::new(self.words.last()?))).filter(|file| file.is_file())
+        let name = self.words.iter().rfind(|word| !word.starts_with('-'))?;
+        Some(self.resolve(Path::new(name))).filter(|file| file.is_file())
     }
 
     pub(super) fn was_given(&self, config: &Path) -> bool {

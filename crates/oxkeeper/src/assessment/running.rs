@@ -45,10 +45,13 @@ impl RunningSettings {
 
 /// Whether clients can log in to the server with SASL, if that can be told.
 pub(super) fn offers_logins(process: &Process) -> Option<bool> {
-    let properties = RunningSettings::of(process).properties;
+    let RunningSettings {
+        properties,
+        has_file,
+    } = RunningSettings::of(process);
     let Some(file) = properties.get(JAAS_FILE) else {
         // Oxkeeper may have read the key from a line that is gone.
-        let knows_file = process.is_java() || !process.has_config_changed();
+        let knows_file = process.is_java() || (has_file && !process.has_config_changed());
         return (knows_file && process.has_readable_environment()).then_some(false);
     };
 
