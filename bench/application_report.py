@@ -3,10 +3,12 @@
 import itertools
 import json
 import math
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from statistics import median
+
+from figures import number, ratios, spread, table
 
 APPLICATIONS = {
     "locks": "Curator locks",
@@ -28,6 +30,8 @@ class Round:
     compiler_cpu: float
     client_cpu: float
     lone_write_ms: float
+    # Of all servers.
+    syncs: int = 0
 
 
 def rates(rounds: list[Round]) -> list[float]:
@@ -56,12 +60,8 @@ class Row:
         return f"{size}, +{self.delay_ms} ms per sync" if self.delay_ms else f"{size}, local disk"
 
     @property
-    def ratio(self) -> float:
-        return median(rates(self.oxkeeper)) / median(rates(self.zookeeper))
-
-    @property
-    def worst_ratio(self) -> float:
-        return min(rates(self.oxkeeper)) / max(rates(self.zookeeper))
+    def ratio(self) -> str:
+        return ratios(rates(self.oxkeeper), rates(self.zookeeper))
 
 
 def save_rows(rows: list[Row], path: Path) -> None:
@@ -88,75 +88,42 @@ def by_setup(rows: list[Row]) -> dict[str, list[Row]]:
     return {setup: list(group) for setup, group in itertools.groupby(ordered, lambda row: row.setup)}
 
 
-def number(value: float) -> str:
-    return f"{value:,.0f}" if value >= 100 else f"{value:.1f}"
-
-
-def times(ratio: float) -> str:
-    """Rounds down, so that a narrow loss does not read as a tie."""
-    return f"{math.floor(ratio * 100) / 100:.2f} x"
-
-
-def spread(rounds: list[Round]) -> str:
-    values = rates(rounds)
-    return f"{number(median(values))} ({number(min(values))}–{number(max(values))})"
-
-
 def both_medians(rows: list[Row], metric: Callable[[Round], float]) -> str:
     ours = median(metric(sample) for row in rows for sample in row.oxkeeper)
     theirs = median(metric(sample) for row in rows for sample in row.zookeeper)
     return f"{number(ours)} / {number(theirs)}"
 
 
-def table(header: list[str], body: Iterable[list[str]]) -> str:
-    lines = [f"| {' | '.join(cells)} |" for cells in [header, *body]]
-    lines.insert(1, "|---" * len(header) + "|")
-    return "\n".join(lines)
-
-
 def ratio_table(rows: list[Row]) -> str:
     setups = list(by_setup(rows))
     titles = dict.fromkeys(row.title for row in rows)
-    ratios = {(row.title, row.setup): times(row.ratio) for row in rows}
-    body = ([title, *(ratios.get((title, setup), "") for setup in setups)] for title in titles)
+    cells = {(row.title, row.setup): row.ratio for row in rows}
+    body = ([title, *(cells.get((title, setup), "") for setup in setups)] for title in titles)
     return table(["Throughput relative to ZooKeeper", *setups], body)
 
 
 def detail_table(rows: list[Row]) -> str:
     columns: dict[str, Callable[[Row], str]] = {
         "Workload": lambda row: row.title,
-        "Oxkeeper ops/s": lambda row: spread(row.oxkeeper),
-        "ZooKeeper ops/s": lambda row: spread(row.zookeeper),
-        "Ratio": lambda row: times(row.ratio),
+        "Oxkeeper ops/s": lambda row: spread(rates(row.oxkeeper)),
+        "ZooKeeper ops/s": lambda row: spread(rates(row.zookeeper)),
         "Server CPU µs/op": lambda row: both_medians([row], lambda sample: 1e6 * sample.server_cpu / sample.operations),
+        "Syncs/op": lambda row: both_medians([row], lambda sample: sample.syncs / sample.operations),
         "Client % of a core": lambda row: both_medians([row], lambda sample: 100 * sample.client_cpu / sample.seconds),
     }
     return table(list(columns), ([cell(row) for cell in columns.values()] for row in rows))
 
 
-def conditions(rows: list[Row]) -> str:
-    """Shows whether both products had the same sync delay, and whether ZooKeeper was warm."""
-    compiling = [100 * sample.compiler_cpu / sample.seconds for row in rows for sample in row.zookeeper]
-    return (
-        f"A lone write takes {both_medians(rows, lambda sample: sample.lone_write_ms)} ms. "
-        f"ZooKeeper's JIT compilers use {median(compiling):.0f} % of a core (at most {max(compiling):.0f} % in a round)."
-    )
+def warmth(rows: list[Row]) -> str:
+    compiling = [round(100 * sample.compiler_cpu / sample.seconds) for row in rows for sample in row.zookeeper]
+    return f"ZooKeeper's JIT compilers took {median(compiling):.0f} % of a core in the median round, and {max(compiling)} % at most."
 
 
 def markdown(rows: list[Row]) -> str:
-    lowest = min(rows, key=lambda row: row.ratio)
-    worst = min(rows, key=lambda row: row.worst_ratio)
-    shortest = min(sample.seconds for row in rows for sample in row.oxkeeper + row.zookeeper)
-    summary = (
-        f"The lowest ratio is **{times(lowest.ratio)}**, for {lowest.title} on {lowest.setup}.\n"
-        f"Comparing Oxkeeper's slowest round with ZooKeeper's fastest, it is {times(worst.worst_ratio)}, "
-        f"for {worst.title} on {worst.setup}.\n"
-        f"Each product ran {min(len(row.oxkeeper) for row in rows)} rounds per row, of at least {shortest:.1f} s."
-    )
-
-    blocks = [ratio_table(rows), summary]
+    blocks = [ratio_table(rows), warmth(rows)]
     for setup, group in by_setup(rows).items():
-        blocks += [f"#### {setup}", detail_table(group), conditions(group)]
+        lone_write_ms = both_medians(group, lambda sample: sample.lone_write_ms)
+        blocks += [f"#### {setup}", f"A lone write takes {lone_write_ms} ms.", detail_table(group)]
     return "\n\n".join(blocks)
 
 

@@ -98,6 +98,10 @@ class Ensemble:
 
         return total, compilers
 
+    def syncs(self) -> int:
+        reports = (server.query("mntr") for server in self.servers)
+        return sum(int(report.partition("zk_cnt_fsynctime\t")[2].split()[0]) for report in reports)
+
     def purge(self) -> None:
         """Keeps two snapshots and their logs. ZooKeeper's autopurge runs at most hourly, which could fill the disk."""
         for server in self.servers:
@@ -139,9 +143,11 @@ class Driver:
             self.call(f"open {workload} {' '.join(str(server.port) for server in ensemble.servers)}")
             with ensemble.slow_disk(delay_ms):
                 lone_write_ms = ensemble.lone_write_ms(delay_ms)
+                syncs_before = ensemble.syncs()
                 before = (*ensemble.cpu(), self.cpu())
                 operations, elapsed = self.call(f"run {seconds}", seconds + TIMEOUT).split()
                 after = (*ensemble.cpu(), self.cpu())
+                syncs = ensemble.syncs() - syncs_before
             self.call("close")
         except (RuntimeError, OSError) as error:
             ensemble.cluster.scope.print_logs()
@@ -149,7 +155,7 @@ class Driver:
 
         ensemble.purge()
         servers, compilers, client = (end - start for start, end in zip(before, after, strict=True))
-        return Round(int(operations), float(elapsed), servers - compilers, compilers, client, lone_write_ms)
+        return Round(int(operations), float(elapsed), servers - compilers, compilers, client, lone_write_ms, syncs)
 
 
 def plan(options: argparse.Namespace, size: int) -> list[Row]:
@@ -165,7 +171,8 @@ def plan(options: argparse.Namespace, size: int) -> list[Row]:
     return rows
 
 
-def measure(options: argparse.Namespace, driver: Driver, size: int) -> Iterator[Row]:
+def measure(options: argparse.Namespace, driver: Driver, size: int) -> Iterator[list[Row]]:
+    """Yields the rows after each round. A round covers all of them, so that a drift in speed favours none."""
     rows = plan(options, size)
     if not rows:
         return
@@ -185,11 +192,13 @@ def measure(options: argparse.Namespace, driver: Driver, size: int) -> Iterator[
         for workload in workloads * WARM_UP_PASSES:
             driver.run_round(zookeeper, workload, seconds)
 
-        for row in rows:
-            for _ in range(options.rounds):
-                row.oxkeeper.append(driver.run_round(oxkeeper, row.workload, options.secs, row.delay_ms))
-                row.zookeeper.append(driver.run_round(zookeeper, row.workload, options.secs, row.delay_ms))
-            yield row
+        sides = [(oxkeeper, [row.oxkeeper for row in rows]), (zookeeper, [row.zookeeper for row in rows])]
+        for _ in range(options.rounds):
+            for index, row in enumerate(rows):
+                for ensemble, results in sides:
+                    results[index].append(driver.run_round(ensemble, row.workload, options.secs, row.delay_ms))
+            sides.reverse()
+            yield rows
 
 
 def run(options: argparse.Namespace) -> None:
@@ -197,16 +206,14 @@ def run(options: argparse.Namespace) -> None:
     raise_descriptor_limit()
     start = time.monotonic()
 
-    rows = []
+    by_size = {}
     with contextlib.ExitStack() as stack:
         driver = Driver(stack)
         for size in options.servers:
-            for row in measure(options, driver, size):
-                rows.append(row)
-                save_rows(rows, options.json)
-                print(
-                    f"{time.monotonic() - start:5.0f} s  {row.title}; {row.setup}: {row.ratio:.2f} x", file=sys.stderr
-                )
+            for number, rows in enumerate(measure(options, driver, size), 1):
+                by_size[size] = rows
+                save_rows([row for rows in by_size.values() for row in rows], options.json)
+                print(f"{time.monotonic() - start:5.0f} s  round {number} of {options.rounds}", file=sys.stderr)
 
 
 def parse_options() -> argparse.Namespace:
@@ -219,14 +226,14 @@ def parse_options() -> argparse.Namespace:
     add("--disks", nargs="+", type=int, default=[0, 2, 10], metavar="MS", help="delays added to each sync")
     add("--read-shares", nargs="+", type=int, default=[0, 50, 90, 100], metavar="PERCENT", help="the points of `reads`")
     add("--reads-everywhere", action="store_true", help="run `reads` not only on the largest size and fastest disk")
-    add("--rounds", type=int, default=3, help="per row and product")
+    add("--rounds", type=int, default=5, help="per row and product")
     add("--secs", type=float, default=10, help="length of a round")
     add(
         "--warm-up", type=float, default=35, metavar="SECS", help="ZooKeeper's warm-up, multiplied by the ensemble size"
     )
     add("--aged-nodes", type=int, default=400_000, help="nodes created to age the tree, of which a quarter stays")
     add(
-        "--json", type=Path, default=TARGET / "bench/applications.json", help="where to save the results after each row"
+        "--json", type=Path, default=TARGET / "bench/applications.json", help="where to save each round's results"
     )
     add(
         "--render",

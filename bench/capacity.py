@@ -2,7 +2,7 @@
 """Measures how much data Oxkeeper and ZooKeeper hold under a cgroup's memory limit, and their peaks when full.
 
 Needs a JDK and the right to create a cgroup. The servers keep their data under TMPDIR, which must not be a tmpfs.
-docs/BENCHMARKS.md has the method.
+docs/BENCHMARKS.md has the method. A peak is the cgroup's highest anonymous memory during a phase.
 """
 
 import argparse
@@ -20,6 +20,7 @@ from pathlib import Path
 from urllib.request import ProxyHandler, Request, build_opener
 
 from applications import cpu_seconds
+from figures import number, table
 from harness import wire
 from harness.admin import ROOT, digest
 from harness.cgroup import MemoryCgroup
@@ -189,15 +190,11 @@ def measure(cell: Cell, program: Argv, with_peaks: bool) -> None:
         cell.peaks_mib = dict(zip(PHASES, peaks(server, peer, load, count), strict=True))
 
 
-def table(header: list[str], rows: list[list[str]]) -> str:
-    return "\n".join(f"| {' | '.join(row)} |" for row in [header, ["---"] * len(header), *rows])
-
-
 def describe_capacity(cell: Cell | None) -> str:
     if cell is None:
         return ""
-    data = f", {cell.nodes * cell.value_bytes // MIB} MiB" if cell.value_bytes else ""
-    return f"{cell.nodes:,} znodes{data} ({cell.end})"
+    data = f", {number(cell.nodes * cell.value_bytes / MIB)} MiB" if cell.value_bytes else ""
+    return f"{number(cell.nodes)} znodes{data} ({cell.end})"
 
 
 def markdown(cells: list[Cell]) -> str:

@@ -14,6 +14,7 @@ from contextlib import ExitStack
 
 from delay_line import FAR, delay_line, measured_round_trip_ms
 from failover import Writers
+from figures import spread
 from harness.launcher import Server, command, ensemble
 from harness.ports import HOST
 from harness.warmup import MIXED_LOAD, until_steady
@@ -72,24 +73,23 @@ def compare(ours: str, args: argparse.Namespace, delay_ms: float) -> None:
             for side, servers in enumerate(sides):
                 record(side, writes(servers, args.secs))
         # Last, because a restarted JVM is cold.
-        for side, servers in enumerate(sides):
-            writers = Writers(servers)
-            for _ in range(args.rounds):
-                writers.round(2)
-                record(side, crash(servers, writers))
+        writers = [Writers(servers) for servers in sides]
+        for _ in range(args.rounds):
+            for side, servers in enumerate(sides):
+                writers[side].round(2)
+                record(side, crash(servers, writers[side]))
     for name, samples in rows.items():
-        cells = [f"{value:,.{0 if value > 99 else 2}f}" for value in map(statistics.median, samples)]
-        print(f"| {delay_ms:g} ms | {name} | {' | '.join(cells)} |")
+        print(f"| {delay_ms:g} ms | {name} | {' | '.join(map(spread, samples))} |", flush=True)
     trip, sync = statistics.median(trips), statistics.median(syncs)
     ratio = statistics.median(rows[ON_LEADER][0]) / (trip + sync)
     least = f"a round trip ({trip:.2f} ms) plus a standalone write ({sync:.2f} ms)"
-    print(f"| {delay_ms:g} ms | Lone write on the leader against {least}; target {OVERHEAD_MAX} x | {ratio:.2f} x | |", flush=True)
+    print(f"A lone write on the leader takes {ratio:.2f} x {least}; target {OVERHEAD_MAX} x", file=sys.stderr)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("delays", nargs="*", type=float, default=[1, 30], help="round trips in ms (default: 1 30)")
-    parser.add_argument("--reference", default="3.9.5", help="a ZooKeeper version or an Oxkeeper binary (default: 3.9.5)")
+    parser.add_argument("--reference", default="3.9.6", help="a ZooKeeper version or an Oxkeeper binary (default: 3.9.6)")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--secs", type=float, default=2)
     parser.add_argument("--inside", metavar="BINARY", help=argparse.SUPPRESS)
@@ -104,7 +104,7 @@ def main() -> None:
     # Nothing can be downloaded inside the namespace.
     ours = build()
     announce(args.reference)
-    for version in {"3.9.5", args.reference}:
+    for version in {"3.9.6", args.reference}:
         if not os.path.isfile(version):
             subprocess.run([*command(version), "--classpath"], stdout=subprocess.DEVNULL, check=True)
     os.environ["OXKEEPER_BENCH_TOOLS"] = str(TOOLS)

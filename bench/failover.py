@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures the longest write gap that ZooKeeper's Java client sees when the leader of three servers is killed or frozen.
 
-docs/BENCHMARKS.md describes the method. Needs a JDK. Exits with status 1 if Oxkeeper misses its target.
+docs/BENCHMARKS.md describes the method. Needs a JDK.
 """
 
 import argparse
@@ -12,9 +12,11 @@ import subprocess
 import sys
 import time
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Generator
+from contextlib import closing
 from typing import NamedTuple
 
+from figures import spread, table
 from harness.launcher import QUICK_JVM, ROOT, Server, command, ensemble
 from harness.ports import HOST
 from harness.warmup import until_steady
@@ -39,7 +41,7 @@ class Writers:
     """One JVM for all rounds, so that the client is warm too."""
 
     def __init__(self, servers: list[Server]) -> None:
-        classpath = subprocess.check_output([*command("3.9.5"), "--classpath"], text=True).strip()
+        classpath = subprocess.check_output([*command("3.9.6"), "--classpath"], text=True).strip()
         logging = [f"-Dlogback.configurationFile={ROOT}/tests/reference/logback.xml", "-Dzookeeper.log.level=off"]
         hosts = ",".join(f"{HOST}:{server.port}" for server in servers)
         argv = ["java", *QUICK_JVM.split(), *logging, "-cp", classpath, f"{ROOT}/bench/writers/GapWriter.java", hosts]
@@ -68,8 +70,8 @@ class Writers:
             sys.exit("bench/failover.py: ZooKeeper's rate is still rising; run again on an idle machine")
 
 
-def measure(subject: str, rounds: int) -> dict[str, list[Session]]:
-    """The sessions of all rounds, by the table's row."""
+def measure(subject: str, rounds: int) -> Generator[dict[str, list[Session]], None, None]:
+    """After each round, yields the sessions so far by the table's row."""
     rows: dict[str, list[Session]] = defaultdict(list)
     is_java = not os.path.isfile(subject)
     with ensemble(command(subject), 3) as servers:
@@ -89,33 +91,38 @@ def measure(subject: str, rounds: int) -> dict[str, list[Session]]:
             leader.wait("srvr", "Mode: follower")
             if is_java and fault == "killed":
                 writers.warm_up()
-    return rows
+            yield rows
 
 
 def median_gap(sessions: list[Session]) -> float:
     return statistics.median(session.gap_ms for session in sessions)
 
 
-def row(name: str, *sides: list[Session]) -> str:
-    gaps = [f"{median_gap(side):,.0f} ms ({max(session.gap_ms for session in side):,.0f})" for side in sides]
+def row(name: str, *sides: list[Session]) -> list[str]:
+    gaps = [spread([session.gap_ms for session in side]) for side in sides]
     disconnected = " / ".join(f"{sum(session.disconnects > 0 for session in side)}" for side in sides)
     errors = " / ".join(f"{sum(session.errors for session in side):.0f}" for side in sides)
-    return f"| {name} | {' | '.join(gaps)} | {disconnected} of {len(sides[0])} | {errors} |"
+    return [name, *gaps, f"{disconnected} of {len(sides[0])}", errors]
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=7, help="of each fault (default: 7)")
-    parser.add_argument("--reference", default="3.9.5", help="a ZooKeeper version or an Oxkeeper binary (default: 3.9.5)")
+    parser.add_argument("--reference", default="3.9.6", help="a ZooKeeper version or an Oxkeeper binary (default: 3.9.6)")
+    parser.add_argument("--no-target", action="store_true", help="do not exit with status 1 if the target is missed")
     args = parser.parse_args()
     if args.rounds < 1:
         parser.error("--rounds must be at least 1")
-    ours = measure(binary(), args.rounds)
-    reference = measure(args.reference, args.rounds)
-    print("| Longest write gap: median (maximum) | Oxkeeper | ZooKeeper | Sessions disconnected | Failed writes |")
-    print("|---" * 5 + "|")
-    for name in sorted(ours, key=lambda name: ("frozen" in name, "Leader" in name, name)):
-        print(row(name, ours[name], reference[name]))
+
+    with closing(measure(binary(), args.rounds)) as first, closing(measure(args.reference, args.rounds)) as second:
+        *_, (ours, reference) = zip(first, second, strict=True)
+
+    header = ["Longest write gap, ms", "Oxkeeper", "ZooKeeper", "Sessions disconnected", "Failed writes"]
+    names = sorted(ours, key=lambda name: ("frozen" in name, "Leader" in name, name))
+    print(table(header, (row(name, ours[name], reference[name]) for name in names)))
+    if args.no_target:
+        return
+
     gap = median_gap(ours[KILLED])
     ratio = median_gap(reference[KILLED]) / gap
     print(f"\n{KILLED}: {gap:.0f} ms, 1/{ratio:.1f} of ZooKeeper's. Target: at most {GAP_MAX_MS} ms and 1/{RATIO_MIN}.")

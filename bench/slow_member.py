@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures the clients of two healthy members before and while the third is slow in its link, disk or CPU.
 
-Needs root, or `unshare -rnm`. docs/BENCHMARKS.md describes the method.
+Needs root, or `unshare -rnm`.
 """
 
 import argparse

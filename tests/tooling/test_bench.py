@@ -1,7 +1,8 @@
-"""The benchmarks' warm-up rule, chart and report."""
+"""The benchmarks' warm-up rule and reports."""
 
 import itertools
 import json
+import os
 import subprocess
 
 from harness.launcher import ROOT
@@ -20,13 +21,21 @@ def test_a_rate_that_keeps_rising_is_never_steady():
     assert not until_steady(rates.__next__)[1]
 
 
-def test_the_chart_shows_the_current_tables():
-    drawn = subprocess.check_output([ROOT / "bench/chart"], text=True)
-    assert drawn == (ROOT / "docs/pictures/throughput.svg").read_text()
+def test_publishing_replaces_only_the_tables_whose_commands_succeed(tmp_path):
+    def section(command, output):
+        return f"Text.\n\n    {command}\n\n<!-- measured -->\n\n{output}\n\n<!-- end -->\n\n"
+
+    page = tmp_path / "page.md"
+    unchanged = "    echo without markers\n\n" + section("sh -c 'echo partial; false'", "old")
+    page.write_text(unchanged + section("echo new", "old\nrows"))
+    built = os.environ | {"OXKEEPER_BIN": "unused", "OXKEEPER_BENCH_TOOLS": "unused"}
+
+    assert subprocess.run([ROOT / "bench/publish.py", "--page", page], env=built, check=False).returncode == 1
+    assert page.read_text() == unchanged + section("echo new", "new")
 
 
 def saved_row(workload, ours, theirs):
-    common = {"seconds": 10, "server_cpu": 5, "compiler_cpu": 0, "client_cpu": 1, "lone_write_ms": 2.5}
+    common = {"seconds": 10, "server_cpu": 5, "compiler_cpu": 0, "client_cpu": 1, "lone_write_ms": 2.5, "syncs": 400}
     return {
         "workload": workload,
         "servers": 3,
@@ -43,6 +52,6 @@ def test_the_report_shows_the_spread_and_does_not_round_a_loss_up(tmp_path):
 
     report = subprocess.check_output([APPLICATIONS, "--render", saved], text=True)
 
-    assert "| Curator locks | 2,000 (500–2,500) | 1,000 (800–1,000) | 2.00 x | 250 / 500 | 10.0 / 10.0 |" in report
-    assert "The lowest ratio is **0.99 x**, for 50 % reads (modelled) on 3 servers, +2 ms per sync." in report
-    assert "it is 0.50 x, for Curator locks" in report
+    assert "| Curator locks | 2.0 x (0.62–2.5) |" in report
+    assert "| 50 % reads (modelled) | 0.99 x (0.99–0.99) |" in report
+    assert "| Curator locks | 2,000 (500–2,500) | 1,000 (800–1,000) | 250 / 500 | 0.020 / 0.040 | 10 / 10 |" in report
