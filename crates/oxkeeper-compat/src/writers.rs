@@ -27,6 +27,9 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 const LONG_SESSION: Duration = Duration::from_secs(600);
 const TTL_MS: i64 = 3_600_000;
 
+/// Mostly the open ACL, so that later writes can succeed.
+const ACL_WEIGHTS: [u32; 5] = [80, 8, 4, 4, 4];
+
 /// A request. Most are writes.
 #[derive(Clone, Debug)]
 enum Write {
@@ -120,6 +123,7 @@ pub fn write(
     };
 
     let mut rng = plan.rng;
+    let mut first_writes = acl_holders();
     let mut ledger = Ledger::default();
     let mut waiting: VecDeque<(Write, Response)> = VecDeque::new();
     let mut sent = 0;
@@ -130,7 +134,9 @@ pub fn write(
         && plan.close_after.is_none_or(|n| sent < n)
     {
         while waiting.len() < WINDOW {
-            let write = random(&mut rng, plan.multi_creates);
+            let write = first_writes
+                .next()
+                .unwrap_or_else(|| random(&mut rng, plan.multi_creates));
             let response = send(&client, &write)?;
             waiting.push_back((write, response));
             sent += 1;
@@ -413,9 +419,26 @@ fn data(rng: &mut Rng) -> Option<Vec<u8>> {
     }
 }
 
-/// Mostly open, so that later writes can succeed.
+/// Creates a lasting node for each ACL, so that no setACL introduces one.
+///
+/// ZooKeeper writes a snapshot's ACL table before its nodes, so a node can refer to an ACL that was
+/// first set in between. If the log then has an earlier write to that node, 3.9.6 fails to start
+/// with "Failed to fetch acls". ZOOKEEPER-4846 fixed this only for an ACL that a create introduces.
+fn acl_holders() -> impl Iterator<Item = Write> {
+    (0..ACL_WEIGHTS.len()).map(|index| Write::Create {
+        path: format!("/keeps-acl{index}"),
+        data: None,
+        acl: nth_acl(index),
+        mode: CreateMode::Persistent,
+    })
+}
+
 fn acl(rng: &mut Rng) -> Vec<Acl> {
-    match rng.weighted(&[80, 8, 4, 4, 4]) {
+    nth_acl(rng.weighted(&ACL_WEIGHTS))
+}
+
+fn nth_acl(index: usize) -> Vec<Acl> {
+    match index {
         0 => open_acl(),
         1 => vec![
             Acl::new(Perms::ALL, Id::new("digest", DIGEST_U1)),

@@ -35,9 +35,11 @@ pub fn check_pairs(ensemble: &Ensemble) -> Result<usize, EnsembleError> {
         .iter()
         .filter(|member| member.is_running())
         .collect();
+
+    // Keeps the ACL in use, for the reason given at `writers::acl_holders`.
     let first = connect(running[0])?;
     first
-        .create(TOP, b"", CreateMode::Persistent)
+        .create_with(TOP, Some(b""), &changed_acl(), CreateMode::Persistent)
         .map_err(during("creating /visibility"))?;
 
     let mut pairs = 0;
@@ -61,6 +63,13 @@ pub fn check_pairs(ensemble: &Ensemble) -> Result<usize, EnsembleError> {
         .map_err(during("deleting /visibility"))?;
     first.close().map_err(during("closing"))?;
     Ok(pairs)
+}
+
+fn changed_acl() -> Vec<Acl> {
+    vec![
+        Acl::new(Perms::ALL, Id::anyone()),
+        Acl::new(Perms::READ, Id::new("ip", "127.0.0.1")),
+    ]
 }
 
 fn options() -> Options {
@@ -223,10 +232,7 @@ impl<'a> Pair<'a> {
         let stat = done("set", self.writer.set(&path, b"two", 0))?;
         self.seen(&path, b"two", stat)?;
 
-        let acl = vec![
-            Acl::new(Perms::ALL, Id::anyone()),
-            Acl::new(Perms::READ, Id::new("ip", "127.0.0.1")),
-        ];
+        let acl = changed_acl();
         let stat = done("set the ACL", self.writer.set_acl(&path, &acl, 0))?;
         self.seen(&path, b"two", stat)?;
         let (got, _) = done("read the ACL", self.reader.get_acl(&path))?;
