@@ -5,12 +5,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use oxkeeper_types::ServerId;
-use oxkeeper_types::ensemble::Role;
 
+use crate::basic::BasicSettings;
 use crate::file::ReadFile;
 use crate::jvm::Variable;
 use crate::lint;
-use crate::options::{self, Status};
 use crate::reader::Reader;
 use crate::report::{ConfigError, Warning};
 use crate::settings::admin::{AdminServer, Audit, Metrics, ServerLog, StallDetector};
@@ -20,10 +19,9 @@ use crate::settings::client::{ClientEdge, Limits, Sessions};
 use crate::settings::console::Console;
 use crate::settings::diagnostics::{PathStats, tracked_messages};
 use crate::settings::ensemble::{EnsembleConfig, oracle_path};
-use crate::settings::membership::Membership;
-use crate::settings::security::{Security, read_kerberos};
+use crate::settings::security::Security;
 use crate::settings::session_secret::SessionSecret;
-use crate::settings::storage::{Storage, Tree, warn_if_relative};
+use crate::settings::storage::{Storage, Tree};
 use crate::sources::{Inputs, MainSource, Sources};
 
 /// A server's complete, validated configuration.
@@ -139,58 +137,20 @@ impl Configuration {
             .warnings
             .extend(lint::jvm_options(&reader.sources.jvm_options));
 
-        let mut config = Configuration::read(&mut reader, inputs, read_file)
+        let mut config = BasicSettings::read(&mut reader, inputs, read_file)
+            .and_then(|basic| Configuration::complete(&mut reader, basic))
             .map_err(|error| lint::with_spelling_hint(error, &reader.sources))?;
         config.warnings = std::mem::take(&mut reader.warnings);
         Ok((config, reader))
     }
 
-    /// The order of the reads decides the order of the warnings, and which error is reported.
-    fn read(
+    /// Reads every setting that `basic` has no field for.
+    pub(crate) fn complete(
         r: &mut Reader,
-        inputs: &Inputs,
-        read_file: &mut ReadFile,
+        basic: BasicSettings,
     ) -> Result<Configuration, ConfigError> {
-        let storage = Storage::read(r)?;
-        let tree = Tree::read(r)?;
-        let sessions = Sessions::read(r)?;
-        let mut client = ClientEdge::read(r)?;
-        let limits = Limits::read(r)?;
-
-        let membership =
-            Membership::read(r, &inputs.main, &storage.data_dir, &mut client, read_file)?;
-        if let Some(path) = &membership.dynamic_config_file {
-            warn_if_relative(r, "dynamicConfigFile", path);
-        }
-        let my_id = membership.my_id;
-        let ensemble = EnsembleConfig::read(r, membership, &storage.data_dir, tree.extended_types)?;
-
-        // The client addresses are final only now, because the membership may supply them.
-        if client.client_address.is_none() && client.secure_client_address.is_none() {
-            r.warn_all(
-                "no client port is set: no client can connect; set clientPort or secureClientPort"
-                    .to_string(),
-            );
-        }
-        let serves_tls = client.secure_client_address.is_some() || client.port_unification;
-        let security = Security::read(r, serves_tls)?;
-
-        let (config_file, config_text) = match &inputs.main {
-            MainSource::File { path, text } => (Some(PathBuf::from(path)), Some(text.clone())),
-            _ => (None, None),
-        };
-        let reconfig_enabled = reconfig_enabled(r, ensemble.as_ref())?;
-        let mut properties = unread_properties(&r.sources);
-        read_kerberos(r, &mut properties);
-        let standalone_enabled = r.flag("standaloneEnabled")?;
-        let admin = AdminServer::read(r)?;
-
         Ok(Configuration {
-            metrics: Metrics::read(r)?,
-            audit: Audit::read(r)?,
-            stall_detector: StallDetector::read(r)?,
-            log: ServerLog::read(r)?,
-            console: Console::read(r)?.filter(|_| admin.enabled),
+            console: Console::read(r)?.filter(|_| basic.admin.enabled),
             shed_enabled: r.flag("admin.shed.enabled")?,
             move_leader_enabled: r.flag("admin.moveLeader.enabled")?,
             path_stats: PathStats::read(r)?,
@@ -198,7 +158,7 @@ impl Configuration {
             slow_request_threshold: Duration::from_millis(checked(
                 r.int("slowRequestThresholdMs")?,
             )),
-            oracle_path: oracle_path(r, ensemble.as_ref())?,
+            oracle_path: oracle_path(r, basic.ensemble.as_ref())?,
             keep_connections: r.flag("keepConnectionsOnLeaderLoss")?,
             incident_commands: r.flag("incidentCommands")?,
             keeper_extensions: r.flag("keeperExtensions")?,
@@ -207,64 +167,32 @@ impl Configuration {
             client_crl_file: r.path("ssl.crl.location"),
             quorum_crl_file: r.path("ssl.quorum.crl.location"),
             canonicalizes_member_hosts: r.flag("kerberos.canonicalizeHostNames")?,
-            requests_fips_mode: r.is_set("fips-mode") && security.fips_mode,
-            requires_tls13: r.is_set("ssl.protocol") && security.client_tls.protocol == "TLSv1.3",
+            requests_fips_mode: r.is_set("fips-mode") && basic.security.fips_mode,
+            requires_tls13: r.is_set("ssl.protocol")
+                && basic.security.client_tls.protocol == "TLSv1.3",
             budgets: Budgets::read(r)?,
-            config_file,
-            config_text,
-            properties,
-            warnings: Vec::new(),
-            client,
-            sessions,
-            limits,
-            tree,
-            storage,
-            my_id,
-            ensemble,
-            reconfig_enabled,
-            standalone_enabled,
-            security,
-            admin,
+
+            config_file: basic.config_file,
+            config_text: basic.config_text,
+            my_id: basic.my_id,
+            client: basic.client,
+            sessions: basic.sessions,
+            limits: basic.limits,
+            storage: basic.storage,
+            tree: basic.tree,
+            security: basic.security,
+            ensemble: basic.ensemble,
+            reconfig_enabled: basic.reconfig_enabled,
+            standalone_enabled: basic.standalone_enabled,
+            admin: basic.admin,
+            metrics: basic.metrics,
+            audit: basic.audit,
+            stall_detector: basic.stall_detector,
+            log: basic.log,
+            warnings: basic.warnings,
+            properties: basic.properties,
         })
     }
-}
-
-fn reconfig_enabled(
-    r: &mut Reader,
-    ensemble: Option<&EnsembleConfig>,
-) -> Result<bool, ConfigError> {
-    let enabled = r.flag("reconfigEnabled")?;
-    let observes_without_log =
-        ensemble.is_some_and(|ensemble| ensemble.role == Role::Observer && !ensemble.sync_enabled);
-    if enabled && observes_without_log {
-        r.warn_all(
-            "syncEnabled=false is ignored with reconfigEnabled=true: an observer that may become \
-             a voter needs its log"
-                .to_string(),
-        );
-    }
-
-    Ok(enabled)
-}
-
-/// The system properties that ZooKeeper would have and that no setting reads.
-fn unread_properties(sources: &Sources) -> BTreeMap<String, String> {
-    let is_read = |status: Status| matches!(status, Status::Used | Status::NotYet);
-    let mut unread = BTreeMap::new();
-    for (name, (value, _)) in &sources.properties {
-        if !options::find_property(name).is_some_and(|row| is_read(row.status)) {
-            unread.insert(name.clone(), value.clone());
-        }
-    }
-    for entry in &sources.entries {
-        match options::find(&entry.key) {
-            Some(row) if row.place != options::KeySource::Generic || is_read(row.status) => {}
-            _ => {
-                unread.insert(format!("zookeeper.{}", entry.key), entry.value.clone());
-            }
-        }
-    }
-    unread
 }
 
 /// What to print after an error, with exit code 2 (ZooKeeper's `QuorumPeerMain`).

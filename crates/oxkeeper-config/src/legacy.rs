@@ -1,8 +1,8 @@
 //! Adapters for released items.
 //!
 //! A program that loads a bare [`Config`] expects it to carry every setting. The values that only
-//! [`ServerConfig`] has a field for are therefore copied into [`Config::properties`] and parsed
-//! again on demand.
+//! [`Configuration`] has a field for are therefore copied into [`Config::properties`], and passed
+//! to [`Configuration::complete`] on demand.
 #![allow(deprecated)]
 
 mod types;
@@ -39,11 +39,11 @@ impl Config {
         read_file: &mut ReadFile,
     ) -> Result<Config, ConfigError> {
         let (config, reader) = Configuration::load_with_reader(inputs, variable, read_file)?;
-        let config = ServerConfig::from(config);
+        let mut config = ServerConfig::from(config).base;
 
         // A fresh reader records which keys are not basic settings.
         let mut reader = Reader::new(reader.sources);
-        let mut config = ServerConfig::read(&mut reader, config.base)?.base;
+        Configuration::complete(&mut reader, config.clone().into())?;
         for name in std::mem::take(&mut reader.keys_read) {
             let row = reader.row(name);
             let key = row
@@ -96,15 +96,17 @@ impl Config {
                 .properties
                 .insert(name.clone(), (value.clone(), at.clone()));
         }
-        ServerConfig::read(&mut Reader::new(sources), self.clone()).map_err(std::io::Error::other)
+        Configuration::complete(&mut Reader::new(sources), self.clone().into())
+            .map(ServerConfig::from)
+            .map_err(std::io::Error::other)
     }
 
     /// For adapters that cannot fail and read only this type's fields. The other settings get their
     /// defaults. Not API.
     #[doc(hidden)]
     pub fn with_defaults(&self) -> Configuration {
-        let config = ServerConfig::read(&mut Reader::new(Sources::default()), self.clone());
-        Configuration::from(&config.expect("the defaults are valid"))
+        Configuration::complete(&mut Reader::new(Sources::default()), self.clone().into())
+            .expect("the defaults are valid")
     }
 
     #[doc(hidden)]

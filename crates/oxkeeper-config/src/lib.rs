@@ -12,6 +12,7 @@
 
 #![forbid(unsafe_code)]
 
+mod basic;
 #[doc(hidden)]
 pub mod commons_cli;
 mod config;

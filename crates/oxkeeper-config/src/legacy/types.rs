@@ -1,24 +1,24 @@
 //! The released configuration types, and their conversions to and from [`Configuration`].
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::ops::Deref;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use oxkeeper_types::ServerId;
 
+use crate::basic::BasicSettings;
 use crate::config::Configuration;
 use crate::file::ReadFile;
 use crate::jvm::Variable;
-use crate::reader::Reader;
 use crate::report::{ConfigError, Warning};
 use crate::settings::admin::{AdminServer, Audit, Metrics, ServerLog, StallDetector};
 use crate::settings::budgets::Budgets;
-use crate::settings::checked;
 use crate::settings::client::{ClientEdge, Limits, Sessions};
 use crate::settings::console::Console;
-use crate::settings::diagnostics::{PathStats, tracked_messages};
-use crate::settings::ensemble::{EnsembleConfig, oracle_path};
+use crate::settings::diagnostics::PathStats;
+use crate::settings::ensemble::EnsembleConfig;
 use crate::settings::security::Security;
 use crate::settings::session_secret::SessionSecret;
 use crate::settings::storage::{Storage, Tree};
@@ -50,7 +50,6 @@ pub struct Config {
     pub properties: BTreeMap<String, String>,
 }
 
-/// Carries every setting, so that none is lost in a conversion. A new one gets a private field.
 #[doc(hidden)]
 #[deprecated(note = "use Configuration")]
 #[derive(Clone, Debug)]
@@ -73,8 +72,20 @@ pub struct ServerConfig {
     pub quorum_crl_file: Option<PathBuf>,
     pub canonicalizes_member_hosts: bool,
     pub requests_fips_mode: bool,
-    requires_tls13: bool,
     pub budgets: Budgets,
+    loaded: Loaded,
+}
+
+/// Supplies the settings that [`ServerConfig`] has no field for, so that none is lost in a
+/// conversion.
+#[derive(Clone)]
+struct Loaded(Box<Configuration>);
+
+/// Its other values are outdated once a program has changed the public fields.
+impl fmt::Debug for Loaded {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("..")
+    }
 }
 
 impl Deref for ServerConfig {
@@ -93,42 +104,21 @@ impl ServerConfig {
     ) -> Result<ServerConfig, ConfigError> {
         Configuration::load(inputs, variable, read_file).map(ServerConfig::from)
     }
-
-    /// Reads the settings that `base` has no field for, as [`Configuration::load`] does.
-    pub(super) fn read(r: &mut Reader, base: Config) -> Result<ServerConfig, ConfigError> {
-        Ok(ServerConfig {
-            console: Console::read(r)?.filter(|_| base.admin.enabled),
-            shed_enabled: r.flag("admin.shed.enabled")?,
-            move_leader_enabled: r.flag("admin.moveLeader.enabled")?,
-            path_stats: PathStats::read(r)?,
-            tracked_messages: tracked_messages(r)?,
-            slow_request_threshold: Duration::from_millis(checked(
-                r.int("slowRequestThresholdMs")?,
-            )),
-            oracle_path: oracle_path(r, base.ensemble.as_ref())?,
-            keep_connections: r.flag("keepConnectionsOnLeaderLoss")?,
-            incident_commands: r.flag("incidentCommands")?,
-            keeper_extensions: r.flag("keeperExtensions")?,
-            proportional_snapshots: !r.is_set("snapCount") && !r.is_set("snapSizeLimitInKb"),
-            session_secret: SessionSecret::read(r)?,
-            client_crl_file: r.path("ssl.crl.location"),
-            quorum_crl_file: r.path("ssl.quorum.crl.location"),
-            canonicalizes_member_hosts: r.flag("kerberos.canonicalizeHostNames")?,
-            requests_fips_mode: r.is_set("fips-mode") && base.security.fips_mode,
-            requires_tls13: r.is_set("ssl.protocol")
-                && base.security.client_tls.protocol == "TLSv1.3",
-            budgets: Budgets::read(r)?,
-            base,
-        })
-    }
 }
 
-/// Implements both directions from one list. The compiler reports a field that it lacks.
+/// Implements the conversions from one list of the released fields.
 macro_rules! conversions {
     (base: $($base:ident),+; rest: $($rest:ident),+;) => {
+        impl From<Config> for BasicSettings {
+            fn from(config: Config) -> BasicSettings {
+                BasicSettings { $($base: config.$base),+ }
+            }
+        }
+
         impl From<Configuration> for ServerConfig {
             fn from(config: Configuration) -> ServerConfig {
                 ServerConfig {
+                    loaded: Loaded(Box::new(config.clone())),
                     base: Config { $($base: config.$base),+ },
                     $($rest: config.$rest),+
                 }
@@ -140,7 +130,8 @@ macro_rules! conversions {
                 let config = config.clone();
                 Configuration {
                     $($base: config.base.$base,)+
-                    $($rest: config.$rest),+
+                    $($rest: config.$rest,)+
+                    ..*config.loaded.0
                 }
             }
         }
@@ -154,5 +145,5 @@ conversions! {
     rest: console, shed_enabled, move_leader_enabled, path_stats, tracked_messages,
         slow_request_threshold, oracle_path, keep_connections, incident_commands, keeper_extensions,
         proportional_snapshots, session_secret, client_crl_file, quorum_crl_file,
-        canonicalizes_member_hosts, requests_fips_mode, requires_tls13, budgets;
+        canonicalizes_member_hosts, requests_fips_mode, budgets;
 }

@@ -3,7 +3,6 @@
 mod features;
 mod http;
 mod memory;
-mod optional;
 mod prometheus;
 mod sasl;
 mod session_secret;

@@ -159,9 +159,7 @@ fn start_components<R: CoreReplica + 'static>(
         secure_client_address,
         ..
     } = client_ports;
-    features
-        .optional
-        .configure_ports(&client_ports.port, peers)?;
+    features.configure_ports(&client_ports.port, peers)?;
     let info = server_info(
         &context,
         &client_ports,
@@ -216,7 +214,7 @@ fn start_components<R: CoreReplica + 'static>(
         audit,
         incidents,
         http,
-        session_passwords: features.optional.session_passwords,
+        session_passwords: features.session_passwords,
         client_address,
         secure_client_address,
     })
