@@ -19,11 +19,11 @@ use crate::persistence::disk_thread::{DiskQueue, DiskThread};
 use crate::persistence::reserve::{Reserves, Writer};
 use crate::persistence::snapshot_thread::{self, SnapshotJobs};
 use crate::persistence::{scrub_thread, space_thread};
-use crate::settings::{EnsembleSettings, Features};
+use crate::settings::{EnsembleSettings, Features, ServerSettings};
 use crate::shared::connection::handle::ConnectionHandle;
 use crate::shared::core_queue::CoreQueue;
 use crate::shared::history::{DataFiles, StorageContext};
-use crate::shared::options::{ClientPortOptions, FileOptions};
+use crate::shared::options::ClientPortOptions;
 use crate::shared::server_state::ServerState;
 use crate::shared::state::SharedState;
 use crate::util::clock::Clock;
@@ -34,8 +34,8 @@ use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
 use oxkeeper_machine::sync::mpsc::{Receiver, channel};
 use oxkeeper_machine::thread::Member;
 use oxkeeper_proto::frame::FourLetterWord;
+use oxkeeper_replica::State;
 use oxkeeper_replica::output::Mode;
-use oxkeeper_replica::{Options, State};
 use oxkeeper_storage::Persister;
 use oxkeeper_types::{ConnId, Millis};
 use std::io;
@@ -56,13 +56,18 @@ pub(super) struct Context {
 impl Context {
     pub(crate) fn new(
         state: State,
-        role: Mode,
-        options: Options,
+        settings: &ServerSettings,
         clock: Clock,
         host: &Host<'_>,
-        files: FileOptions,
-        io_threads: usize,
     ) -> Context {
+        let files = settings.files.clone();
+        let io_threads = settings.client.threads.max(1);
+        let role = if settings.ensemble.is_some() {
+            Mode::Looking
+        } else {
+            Mode::Standalone
+        };
+
         let history = Arc::new(DataFiles::default());
         history.synced.store(state.tree.last_processed().0, Relaxed);
         let state = Arc::new(SharedState::new(state));
@@ -74,7 +79,7 @@ impl Context {
             server: Arc::new(ServerState::new(
                 state.clone(),
                 history.clone(),
-                options,
+                settings.replica.clone(),
                 clock,
                 role,
             )),

@@ -18,9 +18,9 @@ pub use error::StartError;
 pub(crate) use instance::Instance;
 
 use crate::core::replica::CoreReplica;
-use crate::http::{self, HttpOptions, HttpServer};
+use crate::http::{HttpOptions, HttpServer};
 use crate::observability::audit_log::ServerEvent;
-use crate::persistence::recovery::{self, Classified, Loaded};
+use crate::persistence::recovery;
 use crate::settings::ServerSettings;
 use crate::shared::options::FileOptions;
 use crate::util::clock::Clock;
@@ -28,10 +28,11 @@ use crate::util::lock::lock;
 use crate::util::supervisor::Supervisor;
 use components::{Context, server_info};
 use oxkeeper_machine::sync::Arc;
-use oxkeeper_replica::output::Mode;
+use oxkeeper_machine::time::Duration;
 use oxkeeper_replica::{Now, RecoveredState, ReplicaSettings, State};
-use oxkeeper_storage::{DirLock, Disk};
-use ports::{ClientPorts, PeerPorts};
+use oxkeeper_storage::recovery::gap::Hole;
+use oxkeeper_storage::{DirLock, Disk, Persister};
+use ports::Ports;
 
 /// What the host program provides.
 pub(crate) struct Host<'a> {
@@ -52,162 +53,125 @@ pub(crate) fn launch<R: CoreReplica + 'static>(
     host: &Host<'_>,
     build: impl FnOnce(ReplicaSettings, RecoveredState, &State, Now) -> R,
 ) -> Result<Instance, StartError> {
-    let mut created = None;
-    let result = start_components(settings, http, host, build, &mut created);
-    if let (Err(_), Some(context)) = (&result, created) {
-        context.halt_and_join();
-    }
-    result
-}
-
-/// Sets `created` as soon as there is a context, so that the caller can join its threads after a
-/// failure.
-fn start_components<R: CoreReplica + 'static>(
-    settings: ServerSettings,
-    http: Option<HttpOptions>,
-    host: &Host<'_>,
-    build: impl FnOnce(ReplicaSettings, RecoveredState, &State, Now) -> R,
-    created: &mut Option<Context>,
-) -> Result<Instance, StartError> {
     crate::persistence::resolve::finish(&host.disk, &settings.files);
     let restored = if http.is_some() {
         restore::finish(&settings, &host.disk, host.is_interrupted)?
     } else {
         None
     };
-
     let http = http.filter(|http| http.ports() > 0);
-    let ServerSettings {
-        replica: options,
-        client: client_options,
-        files,
-        pause_monitor,
-        ensemble,
-        audit,
-        features,
-    } = settings;
 
+    let (context, recovered) = recover(&settings, host, build)?;
+    Ports::bind(&context, &settings, http.as_ref())
+        .and_then(|ports| {
+            start_components(&context, settings, host, recovered, ports, http, restored)
+        })
+        .inspect_err(|_| context.halt_and_join())
+}
+
+/// What recovery hands to the threads.
+struct Recovered<R> {
+    replica: R,
+    persister: Persister,
+    /// A gap in the log, which another member may be able to fill.
+    hole: Option<Hole>,
+}
+
+/// Loads the data, and builds the replica and the shared state from it. Starts no thread.
+fn recover<R>(
+    settings: &ServerSettings,
+    host: &Host<'_>,
+    build: impl FnOnce(ReplicaSettings, RecoveredState, &State, Now) -> R,
+) -> Result<(Context, Recovered<R>), StartError> {
     let clock = Clock::default();
-    let me = ensemble.as_ref().map(|of| of.zab.me);
-    let (loaded, classified) = recovery::load_and_classify(host.disk.clone(), &files, me)?;
-    let Loaded {
-        state,
-        persister,
-        replayed,
-        snapshot_wanted,
-        durable,
-        hole,
-        took,
-    } = loaded;
-    let Classified {
-        replay_time,
-        history,
-        admission,
-    } = classified;
+    let zab = settings.ensemble.as_ref().map(|ensemble| &ensemble.zab);
+    let (loaded, classified) =
+        recovery::load_and_classify(host.disk.clone(), &settings.files, zab.map(|zab| zab.me))?;
 
-    let mut recovered = RecoveredState::default();
-    recovered.durable = durable;
-    recovered.admission = Some(admission);
-    recovered.replayed = replayed;
-    recovered.snapshot_wanted = snapshot_wanted;
+    let mut initial = RecoveredState::default();
+    initial.durable = loaded.durable;
+    initial.admission = Some(classified.admission);
+    initial.replayed = loaded.replayed;
+    initial.snapshot_wanted = loaded.snapshot_wanted;
 
-    let mut settings = ReplicaSettings::new(options.clone());
-    settings.zab = ensemble.as_ref().map(|of| of.zab.clone().into());
-    features.configure_replica(&mut settings);
-    let replica = build(settings, recovered, &state, clock.now());
+    let mut replica_settings = ReplicaSettings::new(settings.replica.clone());
+    replica_settings.zab = zab.map(|zab| zab.clone().into());
+    settings.features.configure_replica(&mut replica_settings);
+    let replica = build(replica_settings, initial, &loaded.state, clock.now());
 
-    let ensemble = ensemble.as_ref();
-    let role = if ensemble.is_some() {
-        Mode::Looking
-    } else {
-        Mode::Standalone
-    };
-    let context = Context::new(
-        state,
-        role,
-        options,
-        clock,
-        host,
-        files,
-        client_options.threads.max(1),
-    );
-
-    *created = Some(context.clone());
-    *lock(&context.storage.history.member.stored) = Some(history);
-    context.metrics.recovered(took, replay_time, replayed);
-    context.limit_memory(&features, &client_options);
-    if features.has_null_metrics {
+    let context = Context::new(loaded.state, settings, clock, host);
+    *lock(&context.storage.history.member.stored) = Some(classified.history);
+    context
+        .metrics
+        .recovered(loaded.took, classified.replay_time, loaded.replayed);
+    context.limit_memory(&settings.features, &settings.client);
+    if settings.features.has_null_metrics {
         context.metrics.use_null_provider();
     }
 
-    // Binding the peer ports may take retries. Until it succeeds, clients are refused instead of
-    // left waiting.
-    let peer_ports = ensemble
-        .map(|ensemble| PeerPorts::bind(&context, ensemble, &features))
-        .transpose()?;
-    let peers = peer_ports.as_ref().map(|ports| &ports.shared);
+    let recovered = Recovered {
+        replica,
+        persister: loaded.persister,
+        hole: loaded.hole,
+    };
+    Ok((context, recovered))
+}
 
-    let http_descriptors = http.as_ref().map_or(0, http::descriptors_needed);
-    let (client_ports, commands) = ClientPorts::bind(
-        &context,
-        client_options,
-        features.client_sasl.clone(),
-        http_descriptors,
-    )?;
-    let ClientPorts {
-        client_address,
-        secure_client_address,
-        ..
-    } = client_ports;
-    features.configure_ports(&client_ports.port, peers)?;
-    let info = server_info(
-        &context,
-        &client_ports,
-        ensemble.zip(peers),
-        audit.is_some(),
-    );
+/// Starts the threads. Those that serve the client and peer ports come last.
+fn start_components<R: CoreReplica + 'static>(
+    context: &Context,
+    settings: ServerSettings,
+    host: &Host<'_>,
+    recovered: Recovered<R>,
+    ports: Ports,
+    http: Option<HttpOptions>,
+    restored: Option<Duration>,
+) -> Result<Instance, StartError> {
+    let features = settings.features;
+    let ensemble = settings.ensemble.as_ref();
+    let port = &ports.clients.port;
+    let peers = ports.peers.as_ref().map(|peers| &peers.shared);
+    let is_audited = settings.audit.is_some();
+    let info = server_info(context, &ports.clients, ensemble.zip(peers), is_audited);
 
-    let disk_thread =
-        context.start_disk(persister, ensemble, features.budgets.disk_margin_bytes)?;
+    let disk_margin = features.budgets.disk_margin_bytes;
+    let disk_thread = context.start_disk(recovered.persister, ensemble, disk_margin)?;
     let (snapshot_thread, snapshots) = context.start_snapshots()?;
-    let audit = audit
+    let audit = settings
+        .audit
         .map(|options| context.start_audit_log(options))
         .transpose()?;
-    let incidents =
-        context.incident_service(&client_ports.port, &info, host, peers, audit.as_ref());
+    let incidents = context.incident_service(port, &info, host, peers, audit.as_ref());
     if features.incident_commands {
         incidents.start()?;
     }
 
-    let core_thread = context.start_core(
-        replica,
-        &client_ports.port,
-        snapshots,
-        peers,
-        audit.as_ref(),
-    )?;
-    context.start_pause_monitor(pause_monitor)?;
+    let core_thread =
+        context.start_core(recovered.replica, port, snapshots, peers, audit.as_ref())?;
+    context.start_pause_monitor(settings.pause_monitor)?;
     context.start_scrubber()?;
-    memory::start(&context, &features)?;
+    memory::start(context, &features)?;
 
     let backend = || context.http_backend(&incidents, peers, audit.as_ref());
     let http = http
         .map(|options| HttpServer::start(options, backend(), restored))
         .transpose()?;
-    context.start_admin(&client_ports.port, info, commands)?;
+    context.start_admin(port, info, ports.commands)?;
 
     // Before the I/O threads, so that this record precedes those of clients.
     if let Some(audit) = &audit {
         audit.tell(Clock::wall(), ServerEvent::Started);
     }
-    let (port, io_threads) = client_ports.start()?;
-    let peers = peer_ports.map(|ports| ports.start(hole)).transpose()?;
+    let client_address = ports.clients.client_address;
+    let secure_client_address = ports.clients.secure_client_address;
+    let (port, io_threads) = ports.clients.start()?;
+    let peers = ports.peers.map(|peers| peers.start(recovered.hole));
 
     Ok(Instance {
-        context,
+        context: context.clone(),
         port,
         io_threads,
-        peers,
+        peers: peers.transpose()?,
         core_thread,
         disk_thread,
         snapshot_thread,

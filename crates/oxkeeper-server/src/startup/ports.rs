@@ -7,6 +7,7 @@ use crate::client::accept::{ClientListener, TlsMode, listen};
 use crate::client::io_thread::{self, IoThread};
 use crate::client::port::{ClientPort, Command, IoHandle};
 use crate::client::sasl::{ClientSasl, Workers};
+use crate::http::{self, HttpOptions};
 use crate::peer::listeners::Listeners;
 use crate::peer::lost_txns;
 use crate::peer::poll_thread::{self, PollThread};
@@ -24,6 +25,45 @@ use oxkeeper_types::address::listener_text;
 use std::io;
 use std::net::SocketAddr;
 
+pub(super) struct Ports {
+    pub clients: ClientPorts,
+    pub peers: Option<PeerPorts>,
+    /// The four-letter words that arrive on the client ports.
+    pub commands: Receiver<Command>,
+}
+
+impl Ports {
+    /// Leaves enough file descriptors for the ports in `http`, which its own server binds.
+    pub(super) fn bind(
+        context: &Context,
+        settings: &ServerSettings,
+        http: Option<&HttpOptions>,
+    ) -> Result<Ports, StartError> {
+        let features = &settings.features;
+
+        // Binding the peer ports may take retries. Until it succeeds, clients are refused instead
+        // of left waiting.
+        let peers = settings
+            .ensemble
+            .as_ref()
+            .map(|ensemble| PeerPorts::bind(context, ensemble, features))
+            .transpose()?;
+        let (clients, commands) = ClientPorts::bind(
+            context,
+            settings.client.clone(),
+            features.client_sasl.clone(),
+            http.map_or(0, http::descriptors_needed),
+        )?;
+
+        features.configure_ports(&clients.port, peers.as_ref().map(|peers| &peers.shared))?;
+        Ok(Ports {
+            clients,
+            peers,
+            commands,
+        })
+    }
+}
+
 /// The plain and secure client ports, bound but not accepting yet.
 pub(super) struct ClientPorts {
     pub port: Arc<ClientPort>,
@@ -35,7 +75,7 @@ pub(super) struct ClientPorts {
 
 impl ClientPorts {
     /// Also returns the channel on which four-letter words arrive.
-    pub(crate) fn bind(
+    fn bind(
         context: &Context,
         options: ClientPortOptions,
         sasl: Option<ClientSasl>,
@@ -196,7 +236,7 @@ pub(super) struct PeerPorts {
 }
 
 impl PeerPorts {
-    pub(crate) fn bind(
+    fn bind(
         context: &Context,
         ensemble: &EnsembleSettings,
         features: &Features,
