@@ -8,16 +8,18 @@ pub(crate) mod setup;
 use crate::auth::SessionPasswords;
 use crate::ensemble::transfer::{FinishedCommand, TransferEvent, TransferGoal, TransferResult};
 use crate::pipeline::flight::Flight;
-use crate::session::connect::{self, Verdict};
+use crate::session::connect::{self, ConnectOutcome};
 use crate::{Effects, Event, Input, Now, Options, Outputs, Replica, Setup, State, WatchTable};
 use oxkeeper_proto::client::ConnectRequest;
 use oxkeeper_types::Zxid;
 use oxkeeper_zab::{Durable, LinkId, ZabOptions};
 use std::mem::take;
 
+pub use crate::session::connect::ConnectOutcome as Verdict;
+
 #[doc(hidden)]
 #[deprecated(note = "use `Replica::handle`, which also knows the session secret")]
-pub fn judge(options: &Options, request: &ConnectRequest, last: Zxid) -> Verdict {
+pub fn judge(options: &Options, request: &ConnectRequest, last: Zxid) -> ConnectOutcome {
     connect::decide(&SessionPasswords::default(), options, request, last)
 }
 

@@ -4,7 +4,7 @@
 //! On a standalone server a transaction is committed once the disk has synced it. In an ensemble
 //! Zab decides.
 
-use crate::clients::{Accepted, Admission, Clients, OwnWrite, Upstream};
+use crate::clients::{Accepted, Clients, ConnectAction, OwnWrite, Upstream};
 use crate::ensemble::Ensemble;
 use crate::ensemble::transfer::{TransferError, TransferGoal, TransferResult, command};
 use crate::interface::input::{Event, Now, Submitted};
@@ -19,7 +19,7 @@ use crate::service::Service;
 use crate::service::reaper::Reaper;
 use crate::service::reconfigure;
 use crate::service::snapshots::Snapshots;
-use crate::service::space::{Shortage, Space, Verdict};
+use crate::service::space::{Shortage, Space, SpaceDecision};
 use crate::session::ExpiryBuckets;
 use crate::state::State;
 use crate::watch::WatchTable;
@@ -460,11 +460,11 @@ impl Replica {
         let admission = clients.on_connect(cx, settings, (conn, request), (last, flight), upstream);
 
         match (admission, &mut self.ensemble) {
-            (Some(Admission::CreateSession(write)), _) => self.propose_own(cx, write),
-            (Some(Admission::MoveRecord { session, origin }), Some(ensemble)) => {
+            (Some(ConnectAction::CreateSession(write)), _) => self.propose_own(cx, write),
+            (Some(ConnectAction::MoveRecord { session, origin }), Some(ensemble)) => {
                 ensemble.record_move(cx, &mut self.service, session, origin);
             }
-            (Some(Admission::Confirmation { session, handshake }), Some(ensemble)) => {
+            (Some(ConnectAction::Confirmation { session, handshake }), Some(ensemble)) => {
                 ensemble.confirm_resumption(cx, &mut self.service, session, handshake);
             }
             _ => {}
@@ -541,7 +541,7 @@ impl Replica {
         }
 
         let verdict = if !self.service.is_short() {
-            Verdict::Accept
+            SpaceDecision::Accept
         } else if self.service.clients.sessions().is_ending(request.conn) {
             // The rest of its pipeline would fill the log with errors.
             return;
@@ -552,8 +552,8 @@ impl Replica {
         let upstream = self.upstream();
         let clients = &mut self.service.clients;
         let Submitted { conn, xid, .. } = request;
-        let accepted = clients.on_request(cx, request, verdict != Verdict::Accept, upstream);
-        if verdict == Verdict::Deny {
+        let accepted = clients.on_request(cx, request, verdict != SpaceDecision::Accept, upstream);
+        if verdict == SpaceDecision::Deny {
             clients.sessions_mut().deny(conn, xid);
         }
 

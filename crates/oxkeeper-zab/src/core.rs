@@ -369,7 +369,7 @@ pub(crate) fn mixed(number: u64) -> u64 {
 
 /// Whether a role continues after an event.
 #[derive(Debug)]
-pub(crate) enum Verdict {
+pub(crate) enum RoleOutcome {
     Stay,
     /// The role ends and an election follows. Open links are closed with this reason.
     Over(LinkEnd),
@@ -383,11 +383,11 @@ impl From<Misbehaved> for LinkEnd {
     }
 }
 
-impl From<Result<(), LinkEnd>> for Verdict {
-    fn from(result: Result<(), LinkEnd>) -> Verdict {
+impl From<Result<(), LinkEnd>> for RoleOutcome {
+    fn from(result: Result<(), LinkEnd>) -> RoleOutcome {
         match result {
-            Ok(()) => Verdict::Stay,
-            Err(reason) => Verdict::Over(reason),
+            Ok(()) => RoleOutcome::Stay,
+            Err(reason) => RoleOutcome::Over(reason),
         }
     }
 }

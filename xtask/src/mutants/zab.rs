@@ -226,7 +226,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         edits: &[(
             "zab/src/leader/mod.rs",
             "self.commit_acked(core, out)",
-            "Verdict::Stay",
+            "RoleOutcome::Stay",
         )],
     },
     Mutant {

@@ -9,7 +9,7 @@ use crate::interface::output::{CloseReason, Control, Mode, Outputs};
 use crate::interface::step::Step;
 use crate::pipeline::flight::{Flight, Origin};
 use crate::session::Speaker;
-use crate::session::connect::{self, Verdict, timeout_ms};
+use crate::session::connect::{self, ConnectOutcome, timeout_ms};
 use oxkeeper_proto::client::{ConnectRequest, ConnectResponse};
 use oxkeeper_proto::jute::Writer;
 use oxkeeper_proto::quorum::{Packet, Revalidate};
@@ -17,7 +17,7 @@ use oxkeeper_types::{ConnId, SessionId, Zxid};
 
 /// What the primary must do for a connect request.
 #[derive(Debug)]
-pub(crate) enum Admission {
+pub(crate) enum ConnectAction {
     /// Propose the new session.
     CreateSession(OwnWrite),
     /// Log that the session has a new connection, so that every later leader knows the older ones
@@ -41,7 +41,7 @@ impl Clients {
         (conn, request): (ConnId, &ConnectRequest),
         (last, flight): (Zxid, &mut Flight),
         upstream: Option<Upstream>,
-    ) -> Option<Admission> {
+    ) -> Option<ConnectAction> {
         let read_only = request.read_only;
         if let Some(reason) = self.reason_not_to_serve(options, read_only) {
             cx.out.close(conn, reason);
@@ -49,13 +49,13 @@ impl Clients {
         }
 
         let (resumed, timeout) = match connect::decide(&self.passwords, options, request, last) {
-            Verdict::New { timeout } => (None, timeout),
-            Verdict::Resume { session, timeout } => (Some(session), timeout),
-            Verdict::Refuse => {
+            ConnectOutcome::New { timeout } => (None, timeout),
+            ConnectOutcome::Resume { session, timeout } => (Some(session), timeout),
+            ConnectOutcome::Refuse => {
                 self.refuse(conn, read_only, cx.out);
                 return None;
             }
-            Verdict::ClientAhead { client, server } => {
+            ConnectOutcome::ClientAhead { client, server } => {
                 cx.out
                     .close(conn, CloseReason::ClientAhead { client, server });
                 return None;
@@ -76,7 +76,7 @@ impl Clients {
             Some(session) => self.resume_session(cx, session, handshake, flight, upstream),
             None => self
                 .create(cx, handshake, upstream)
-                .map(Admission::CreateSession),
+                .map(ConnectAction::CreateSession),
         }
     }
 
@@ -140,7 +140,7 @@ impl Clients {
         handshake: Handshake,
         flight: &mut Flight,
         upstream: Option<Upstream>,
-    ) -> Option<Admission> {
+    ) -> Option<ConnectAction> {
         let earlier = self.forwarded.revalidations_of(session, usize::MAX);
         self.close_responded(earlier, cx.out);
 
@@ -169,7 +169,7 @@ impl Clients {
 
         self.attach(session, handshake, Zxid::ZERO, cx.now, cx.out);
         if self.mode == Mode::Leader && is_global {
-            return Some(Admission::Confirmation { session, handshake });
+            return Some(ConnectAction::Confirmation { session, handshake });
         }
 
         // The session is local or the server standalone, so all its writes have passed through
@@ -212,14 +212,14 @@ impl Clients {
         cx: &mut Step,
         session: SessionId,
         handshake: Handshake,
-    ) -> Admission {
+    ) -> ConnectAction {
         let Handshake { conn, timeout, .. } = handshake;
         self.sessions.supersede(session, conn, cx.out);
         self.sessions
             .assign(session, timeout, Some(Speaker::Ended), cx.now.monotonic);
 
         self.forwarded.push_revalidation(session, handshake);
-        Admission::MoveRecord {
+        ConnectAction::MoveRecord {
             session,
             origin: handshake.origin(session),
         }

@@ -25,7 +25,7 @@ mod suspension;
 mod tests;
 
 pub(crate) use forwarded::Handshake;
-pub(crate) use handshake::Admission;
+pub(crate) use handshake::ConnectAction;
 pub(crate) use reads::ReadStep;
 pub(crate) use relay::MOVED;
 pub(crate) use suspension::Deferred;

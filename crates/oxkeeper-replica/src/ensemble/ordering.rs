@@ -10,7 +10,7 @@ use crate::pipeline::flight::{ClientSync, MOVE_XID, NO_SPACE, Origin, Proposed};
 use crate::pipeline::prep::{PrepRequest, Prepared};
 use crate::service::Service;
 use crate::service::shortage::DENIED;
-use crate::service::space::Verdict;
+use crate::service::space::SpaceDecision;
 use crate::session::Speaker;
 use oxkeeper_proto::extension::capability::DISK_SPACE;
 use oxkeeper_proto::quorum::Forwarded;
@@ -221,13 +221,13 @@ impl Ensemble {
         let verdict = if session_check.is_ok() && service.is_short() {
             service.ration_forwarded(cx, &request)
         } else {
-            Verdict::Accept
+            SpaceDecision::Accept
         };
 
         match verdict {
-            Verdict::Accept => self.propose(cx, service, Origin::Learner(link), &request),
-            Verdict::Refuse => self.propose_refusal(cx, service, session, xid, NO_SPACE),
-            Verdict::Deny => {
+            SpaceDecision::Accept => self.propose(cx, service, Origin::Learner(link), &request),
+            SpaceDecision::Refuse => self.propose_refusal(cx, service, session, xid, NO_SPACE),
+            SpaceDecision::Deny => {
                 service.clients.sessions_mut().deny_forwarded(session);
 
                 // ZooKeeper closes a connection only for a session that has moved.

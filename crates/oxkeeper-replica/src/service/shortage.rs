@@ -1,4 +1,4 @@
-//! Reaches and carries out the [verdicts](Verdict) on writes during a shortage of memory or disk
+//! Reaches and carries out the [verdicts](SpaceDecision) on writes during a shortage of memory or disk
 //! space.
 //!
 //! A **refused** write gets an error, and later writes of its connection proceed. It keeps its
@@ -17,7 +17,7 @@ use crate::interface::output::CloseReason;
 use crate::interface::step::Step;
 use crate::pipeline::flight::{ClientSync, NO_SPACE};
 use crate::pipeline::prep::{Failure, Prep, PrepRequest};
-use crate::service::space::{Shortage, Verdict};
+use crate::service::space::{Shortage, SpaceDecision};
 use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_tree::Tree;
 use oxkeeper_types::{ConnId, ErrorCode, OpCode, Xid};
@@ -28,22 +28,22 @@ pub(crate) const DENIED: ErrorCode = ErrorCode::ConnectionLoss;
 impl Service {
     /// Decides on a request of this server's client, and charges the reserves for it.
     #[cold]
-    pub(crate) fn ration_own(&mut self, cx: &mut Step, request: &Submitted) -> Verdict {
+    pub(crate) fn ration_own(&mut self, cx: &mut Step, request: &Submitted) -> SpaceDecision {
         let verdict = self.verdict_on_own(cx, request);
         match verdict {
-            Verdict::Accept => {}
-            Verdict::Refuse => cx.signals.note_verdict(request, Denial::Refused),
-            Verdict::Deny => cx.signals.note_verdict(request, Denial::Disconnected),
+            SpaceDecision::Accept => {}
+            SpaceDecision::Refuse => cx.signals.note_verdict(request, Denial::Refused),
+            SpaceDecision::Deny => cx.signals.note_verdict(request, Denial::Disconnected),
         }
         verdict
     }
 
-    fn verdict_on_own(&mut self, cx: &Step, request: &Submitted) -> Verdict {
+    fn verdict_on_own(&mut self, cx: &Step, request: &Submitted) -> SpaceDecision {
         let write = &prep_request(request);
         let verdict = self
             .space
             .ration(cx, self.shortage(), write, self.flight.last_prepared());
-        if verdict != Verdict::Deny {
+        if verdict != SpaceDecision::Deny {
             return verdict;
         }
 
@@ -53,32 +53,33 @@ impl Service {
             self.ordinary_error(cx.tree, write)
         } else {
             // The leader decides.
-            return Verdict::Accept;
+            return SpaceDecision::Accept;
         };
-        failure.map_or(Verdict::Deny, |_| Verdict::Refuse)
+        failure.map_or(SpaceDecision::Deny, |_| SpaceDecision::Refuse)
     }
 
     /// Decides on a learner's request, and charges the reserves for it. A write that fails anyway
     /// is accepted, and gets its ordinary error.
     #[cold]
-    pub(crate) fn ration_forwarded(&mut self, cx: &Step, request: &PrepRequest) -> Verdict {
+    pub(crate) fn ration_forwarded(&mut self, cx: &Step, request: &PrepRequest) -> SpaceDecision {
         let shortage = self.shortage();
         let verdict = self
             .space
             .ration(cx, shortage, request, self.flight.last_prepared());
 
         // A failed multi is logged with the data of its earlier parts.
-        let would_fill_the_log =
-            verdict == Verdict::Refuse && shortage == Shortage::Disk && request.op == OpCode::Multi;
-        if verdict == Verdict::Accept || would_fill_the_log {
+        let would_fill_the_log = verdict == SpaceDecision::Refuse
+            && shortage == Shortage::Disk
+            && request.op == OpCode::Multi;
+        if verdict == SpaceDecision::Accept || would_fill_the_log {
             return verdict;
         }
 
         if self.failure_in_order(cx.tree, request).is_some() {
-            Verdict::Accept
+            SpaceDecision::Accept
         } else if self.clients.sessions().is_presumed_local(request.session) {
             // The leader does not see its connections, so it cannot fence one.
-            Verdict::Refuse
+            SpaceDecision::Refuse
         } else {
             verdict
         }
@@ -162,7 +163,7 @@ impl Service {
     }
 }
 
-/// Whether the leader has logged [`Verdict::Deny`] in place of a forwarded write.
+/// Whether the leader has logged [`SpaceDecision::Deny`] in place of a forwarded write.
 #[inline]
 pub(super) fn is_denial(txn: &Txn) -> bool {
     matches!(*txn, Txn::Error { code } if code == DENIED.number())

@@ -24,7 +24,7 @@ use reserve::Reserve;
 use std::collections::BTreeMap;
 
 pub use oxkeeper_proto::extension::message::{Shortage, is_space_packet};
-pub(crate) use rationing::Verdict;
+pub(crate) use rationing::SpaceDecision;
 
 /// Members tend to fill together, so an idle leader waits this long for its followers' reports
 /// before it hands over.

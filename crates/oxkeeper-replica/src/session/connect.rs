@@ -11,11 +11,11 @@ use oxkeeper_types::{Millis, SessionId, Zxid};
 
 #[doc(hidden)]
 #[allow(deprecated)]
-pub use crate::legacy::judge;
+pub use crate::legacy::{Verdict, judge};
 
 /// The outcome of validation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Verdict {
+pub enum ConnectOutcome {
     /// Create a session.
     New { timeout: Millis },
     /// The password is correct. The caller must still check that the session is alive.
@@ -32,9 +32,9 @@ pub(crate) fn decide(
     options: &Options,
     request: &ConnectRequest,
     last: Zxid,
-) -> Verdict {
+) -> ConnectOutcome {
     if request.last_zxid_seen > last {
-        return Verdict::ClientAhead {
+        return ConnectOutcome::ClientAhead {
             client: request.last_zxid_seen,
             server: last,
         };
@@ -45,14 +45,14 @@ pub(crate) fn decide(
         .max(options.session_timeout_min)
         .min(options.session_timeout_max);
     if request.session == SessionId::NONE {
-        return Verdict::New { timeout };
+        return ConnectOutcome::New { timeout };
     }
 
     let session = request.session;
     if !passwords.accepts(session, &request.password) {
-        return Verdict::Refuse;
+        return ConnectOutcome::Refuse;
     }
-    Verdict::Resume { session, timeout }
+    ConnectOutcome::Resume { session, timeout }
 }
 
 /// The response to a successful handshake. `read_only` is the request's flag, and `is_read_only`
@@ -93,7 +93,7 @@ mod tests {
         }
     }
 
-    fn check(request: ConnectRequest, expected: Verdict) {
+    fn check(request: ConnectRequest, expected: ConnectOutcome) {
         assert_eq!(
             decide(
                 &SessionPasswords::default(),
@@ -110,7 +110,7 @@ mod tests {
         for (requested, got) in [(-1, 6000), (0, 6000), (10_000, 10_000), (i32::MAX, 60_000)] {
             check(
                 request(SessionId::NONE, b"", requested),
-                Verdict::New {
+                ConnectOutcome::New {
                     timeout: Millis(got),
                 },
             );
@@ -119,8 +119,8 @@ mod tests {
 
     #[test]
     fn a_wrong_password_is_refused() {
-        check(request(S, &[0; 16], 6000), Verdict::Refuse);
-        let resume = Verdict::Resume {
+        check(request(S, &[0; 16], 6000), ConnectOutcome::Refuse);
+        let resume = ConnectOutcome::Resume {
             session: S,
             timeout: Millis(6000),
         };
@@ -133,7 +133,7 @@ mod tests {
         ahead.last_zxid_seen = Zxid(6);
         check(
             ahead,
-            Verdict::ClientAhead {
+            ConnectOutcome::ClientAhead {
                 client: Zxid(6),
                 server: Zxid(5),
             },

@@ -4,6 +4,9 @@
 use hashbrown::HashMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+#[doc(hidden)]
+pub use crate::legacy::client_port::Admission;
+
 /// Connections from localhost beyond the memory budget, so that the operator's shell and health
 /// checks can connect.
 const OPERATOR_CONNECTIONS: usize = 8;
@@ -22,14 +25,14 @@ pub(crate) enum ConnectionLimit {
 }
 
 #[derive(Debug, Default)]
-pub struct Admission {
+pub struct ConnectionCounts {
     pub total: usize,
     /// The total after the last connection for which there was memory.
     within_budget: usize,
     from: HashMap<IpAddr, usize, foldhash::fast::FixedState>,
 }
 
-impl Admission {
+impl ConnectionCounts {
     /// Whether the memory budget, or else the allowance for localhost, admits one more connection.
     pub(super) fn has_room_for(&mut self, address: IpAddr, has_memory: bool) -> bool {
         if has_memory {
@@ -85,7 +88,7 @@ mod tests {
     fn limits_apply_per_address_and_in_total() {
         let a = IpAddr::from([10, 0, 0, 1]);
         let b = IpAddr::from([10, 0, 0, 2]);
-        let mut admission = Admission::default();
+        let mut admission = ConnectionCounts::default();
 
         assert!(admission.admit(a, 3, 2).is_ok() && admission.admit(a, 3, 2).is_ok());
         assert_eq!(

@@ -1,6 +1,6 @@
 //! The state shared by the I/O threads, and the handles through which other threads reach them.
 
-use super::admission::{Admission, ConnectionLimit};
+use super::admission::{ConnectionCounts, ConnectionLimit};
 use super::descriptor_budget::DescriptorBudget;
 use super::keeper::KeeperSupport;
 use super::sasl::{ClientSasl, Workers};
@@ -107,7 +107,7 @@ pub struct ClientPort {
     pub io: Vec<IoHandle>,
     /// The current or pending address of the plaintext port.
     address: Mutex<Option<SocketAddr>>,
-    pub admission: Mutex<Admission>,
+    pub admission: Mutex<ConnectionCounts>,
     pub(crate) descriptors: DescriptorBudget,
     pub(crate) sasl: Option<ClientSasl>,
     pub(crate) sasl_workers: Workers,

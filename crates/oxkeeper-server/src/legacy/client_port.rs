@@ -1,6 +1,6 @@
 //! The released names of the client port's functions.
 
-use crate::client::admission::Admission;
+use crate::client::admission::ConnectionCounts;
 use crate::client::port::{ClientPort, Command};
 use crate::client::sender::send_directly;
 use crate::shared::connection::handle::{ConnectionHandle, ConnectionStats};
@@ -14,7 +14,9 @@ pub fn answer(link: &ConnectionHandle, port: &ClientPort, out: &mut Vec<u8>) -> 
     send_directly(link, port, out)
 }
 
-impl Admission {
+pub use crate::client::admission::ConnectionCounts as Admission;
+
+impl ConnectionCounts {
     #[doc(hidden)]
     #[deprecated(note = "start a whole server")]
     pub fn enter(

@@ -1,7 +1,7 @@
 //! Consults responders and lists about one certificate, and collects why they gave no status.
 
 use super::crl::Unusable;
-use super::ocsp::{Query, Responder, Verdict};
+use super::ocsp::{LookupResult, Query, Responder};
 use super::source::{LoadError, Source};
 use crate::subject;
 use crate::trust::rules::{Refusal, refusal};
@@ -58,18 +58,18 @@ impl StatusCheck<'_> {
 
         let url = responder.url();
         match responder.verdict(query, self.may_block, self.now) {
-            Verdict::Good => Ok(OcspStatus::Good),
-            Verdict::GoodEarlier => Ok(OcspStatus::GoodEarlier),
-            Verdict::Revoked => Err(self.revoked(url)),
+            LookupResult::Good => Ok(OcspStatus::Good),
+            LookupResult::GoodEarlier => Ok(OcspStatus::GoodEarlier),
+            LookupResult::Revoked => Err(self.revoked(url)),
             // A CRL must not clear it yet: the responder may know of a later revocation.
-            Verdict::Pending => {
+            LookupResult::Pending => {
                 self.is_loading = true;
                 self.problems.push(format!(
                     "{url}: the OCSP response is still loading; try again"
                 ));
                 Err(self.unknown_status())
             }
-            Verdict::Failed(failure) => {
+            LookupResult::Failed(failure) => {
                 self.problems.push(format!("{url}: {failure}"));
                 Ok(OcspStatus::Unknown)
             }

@@ -20,7 +20,7 @@ use oxkeeper_storage::recovery::identity::has_data;
 use oxkeeper_storage::recovery::resolve::{ZOO_CFG, quoted_path};
 use oxkeeper_storage::{DirLock, Dirs, Disk, OverlayDisk, RealDisk, StorageError, recover_member};
 use oxkeeper_types::Zxid;
-use report::{Report, Start, Verdict};
+use report::{Integrity, Report, Start};
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -128,7 +128,7 @@ fn check(words: &[String], read_config: ReadConfig<'_>, console: &mut Console<'_
     }
 
     match report.verdict {
-        Verdict::Fine => Ok(()),
+        Integrity::Fine => Ok(()),
         verdict => Err(Stopped::new(verdict as u8, "")),
     }
 }
@@ -155,7 +155,7 @@ fn accept_loss(server: &ServerFiles, last: Zxid, console: &mut Console<'_>) -> O
         DirLock::for_dirs(&server.dirs, false).map_err(|error| cannot(error.to_string()))?;
     let moved = accept_loss_after(Arc::new(RealDisk), &server.dirs, &server.recover, last);
     let moved = moved.map_err(|error| fit_advice(&error, ZOO_CFG, &server.recover));
-    for moved in moved.map_err(|text| Stopped::new(Verdict::Lost as u8, text))? {
+    for moved in moved.map_err(|text| Stopped::new(Integrity::Lost as u8, text))? {
         writeln!(console.err, "{moved}")?;
     }
     Ok(())
@@ -167,7 +167,7 @@ fn inspect(server: &ServerFiles, config: &str) -> Result<Report, Stopped> {
     for attempt in 1.. {
         let served = server.is_served();
         let report = inspect_once(server, config, served);
-        let is_settled = matches!(&report, Ok(report) if report.verdict == Verdict::Fine);
+        let is_settled = matches!(&report, Ok(report) if report.verdict == Integrity::Fine);
         if !served || is_settled || attempt == ATTEMPTS {
             return report.map_err(|error| cannot(error.to_string()));
         }
@@ -225,11 +225,11 @@ fn inspect_once(server: &ServerFiles, config: &str, served: bool) -> Result<Repo
             .iter()
             .any(|finding| finding.weight > Weight::Usual);
     let verdict = if start.refusal.is_some() {
-        Verdict::Lost
+        Integrity::Lost
     } else if is_notable || files.iter().any(|file| file.is_damaged()) {
-        Verdict::Repairable
+        Integrity::Repairable
     } else {
-        Verdict::Fine
+        Integrity::Fine
     };
 
     Ok(Report {

@@ -14,7 +14,7 @@ use std::io::{self, Write};
 /// The numbers are exit codes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Verdict {
+pub(crate) enum Integrity {
     Fine = 0,
     /// The server would start, after repairing or skipping something.
     Repairable = 1,
@@ -24,7 +24,7 @@ pub(crate) enum Verdict {
 
 #[derive(Debug, Serialize)]
 pub(crate) struct Report {
-    pub verdict: Verdict,
+    pub verdict: Integrity,
     /// A server runs on these files.
     pub served: bool,
     pub files: Vec<FileReport>,
@@ -193,12 +193,12 @@ impl Report {
         }
 
         let verdict = match self.verdict {
-            Verdict::Fine => "fine",
-            Verdict::Repairable => "repairable: the server can start; see the findings above",
-            Verdict::Lost if self.start.is_misconfigured => {
+            Integrity::Fine => "fine",
+            Integrity::Repairable => "repairable: the server can start; see the findings above",
+            Integrity::Lost if self.start.is_misconfigured => {
                 "misconfigured: the server cannot start with these settings"
             }
-            Verdict::Lost => "lost: the server cannot start on these files",
+            Integrity::Lost => "lost: the server cannot start on these files",
         };
         writeln!(out, "\n{verdict}")
     }

@@ -15,7 +15,7 @@ use oxkeeper_proto::quorum::Packet;
 use oxkeeper_proto::txn::is_refusal;
 use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
 
-use crate::core::{Core, Verdict};
+use crate::core::{Core, RoleOutcome};
 use crate::disk::RoleGeneration;
 use crate::input::LinkId;
 use crate::misbehaved::{Misbehaved, unexpected};
@@ -305,12 +305,17 @@ impl Follower {
 
     /// Ends the role if a switch is due or the leader has timed out. Otherwise probes the voters if
     /// that is due.
-    pub(crate) fn on_tick(&mut self, core: &Core, now: Millis, out: &mut Vec<Output>) -> Verdict {
+    pub(crate) fn on_tick(
+        &mut self,
+        core: &Core,
+        now: Millis,
+        out: &mut Vec<Output>,
+    ) -> RoleOutcome {
         if let Some(RoleSwitch { leader, .. }) = self.switch.filter(|switch| switch.at <= now) {
-            return leader.map_or(Verdict::Over(LinkEnd::RoleOver), Verdict::Succeeded);
+            return leader.map_or(RoleOutcome::Over(LinkEnd::RoleOver), RoleOutcome::Succeeded);
         }
         if self.silent_at(core).is_some_and(|at| at <= now) {
-            return Verdict::Over(LinkEnd::Silent);
+            return RoleOutcome::Over(LinkEnd::Silent);
         }
 
         if self.next_probe_at(core).is_some_and(|at| at <= now) {
@@ -318,7 +323,7 @@ impl Follower {
             core.election.ask(|voter| voter != self.leader, out);
         }
 
-        Verdict::Stay
+        RoleOutcome::Stay
     }
 
     /// When [`Follower::on_tick`] is next due.
@@ -394,7 +399,7 @@ impl Follower {
         from: ServerId,
         is_looking: bool,
         leader: ServerId,
-    ) -> Verdict {
+    ) -> RoleOutcome {
         let state = if is_looking {
             VoterState::Looking
         } else if leader == self.leader {
@@ -405,9 +410,9 @@ impl Follower {
         self.suspicion.record(core, now, from, state);
 
         if self.suspicion.is_confirmed(core) && self.serves() {
-            Verdict::Over(LinkEnd::Unheard)
+            RoleOutcome::Over(LinkEnd::Unheard)
         } else {
-            Verdict::Stay
+            RoleOutcome::Stay
         }
     }
 

@@ -14,7 +14,7 @@ use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
 use super::confirm::{Confirm, Next, Round};
 use super::learner::{Learner, Progress, State};
 use super::{Leader, Phase};
-use crate::core::{Core, Verdict, send};
+use crate::core::{Core, RoleOutcome, send};
 use crate::input::LinkId;
 use crate::misbehaved::Misbehaved;
 use crate::observer::pacing::PingPacing;
@@ -150,12 +150,12 @@ impl Leader {
         core: &mut Core,
         zxids: &[Zxid],
         out: &mut Vec<Output>,
-    ) -> Verdict {
+    ) -> RoleOutcome {
         let Phase::Broadcast(broadcast) = &mut self.phase else {
-            return Verdict::Stay;
+            return RoleOutcome::Stay;
         };
         let Some(last) = zxids.last() else {
-            return Verdict::Stay;
+            return RoleOutcome::Stay;
         };
 
         broadcast.own_acked = *last;
@@ -170,7 +170,7 @@ impl Leader {
         link: LinkId,
         zxid: Zxid,
         out: &mut Vec<Output>,
-    ) -> Result<Verdict, Misbehaved> {
+    ) -> Result<RoleOutcome, Misbehaved> {
         let learner = self
             .learners
             .get_mut(&link)
@@ -181,7 +181,7 @@ impl Leader {
 
         // Counter 0 acknowledges UPTODATE. An observer's ACK is ignored (QP084).
         if zxid.counter() == 0 || learner.observer {
-            return Ok(Verdict::Stay);
+            return Ok(RoleOutcome::Stay);
         }
 
         let proposed = core.history.last_logged();
@@ -194,18 +194,18 @@ impl Leader {
 
         learner.on_ack(zxid, now);
         if zxid <= core.committed {
-            return Ok(Verdict::Stay);
+            return Ok(RoleOutcome::Stay);
         }
         Ok(self.commit_acked(core, out))
     }
 
     /// Commits what is durable on a quorum. Call it whenever an ACK arrives or starts to count.
-    pub(crate) fn commit_acked(&mut self, core: &mut Core, out: &mut Vec<Output>) -> Verdict {
+    pub(crate) fn commit_acked(&mut self, core: &mut Core, out: &mut Vec<Output>) -> RoleOutcome {
         loop {
             let Some(through) = self.acked_by_quorum(core) else {
                 // A proposal sent after a request of confirmation may have been acknowledged.
                 self.check_confirmation(core, out);
-                return Verdict::Stay;
+                return RoleOutcome::Stay;
             };
 
             // Stop at a reconfiguration: only the new membership counts for later proposals.
@@ -215,7 +215,7 @@ impl Leader {
                 .map(Ensemble::version)
                 .filter(|reconfiguration| *reconfiguration <= through);
             match self.commit(core, reconfiguration.unwrap_or(through), out) {
-                Verdict::Stay if reconfiguration.is_some() => {}
+                RoleOutcome::Stay if reconfiguration.is_some() => {}
                 verdict => return verdict,
             }
         }
@@ -260,7 +260,7 @@ impl Leader {
 
     /// Sends COMMIT and INFORM in zxid order on each link (QP083, QP085). Only `through` itself may
     /// be a reconfiguration.
-    fn commit(&mut self, core: &mut Core, through: Zxid, out: &mut Vec<Output>) -> Verdict {
+    fn commit(&mut self, core: &mut Core, through: Zxid, out: &mut Vec<Output>) -> RoleOutcome {
         let next_leader = self.next_leader(core, through);
         let Phase::Broadcast(broadcast) = &mut self.phase else {
             unreachable!("only in broadcast")
@@ -323,9 +323,9 @@ impl Leader {
         // The counter is exhausted and everything is committed, so start a new epoch. ZooKeeper
         // drops the outstanding proposals instead (`XidRolloverException`).
         if next_zxid(core, epoch).is_none() && core.history.outstanding() == 0 {
-            return Verdict::Over(LinkEnd::RoleOver);
+            return RoleOutcome::Over(LinkEnd::RoleOver);
         }
-        Verdict::Stay
+        RoleOutcome::Stay
     }
 }
 

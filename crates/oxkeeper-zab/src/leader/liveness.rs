@@ -11,7 +11,7 @@ use oxkeeper_types::{Millis, ServerId};
 
 use super::learner::Learner;
 use super::{Leader, Phase, counts_for_epoch};
-use crate::core::{Core, Verdict};
+use crate::core::{Core, RoleOutcome};
 use crate::input::LinkId;
 use crate::output::{LinkEnd, Output};
 
@@ -39,20 +39,20 @@ impl Leader {
         core: &mut Core,
         now: Millis,
         out: &mut Vec<Output>,
-    ) -> Verdict {
+    ) -> RoleOutcome {
         if self.phase_ends(core).is_some_and(|end| now >= end) {
             for learner in self.learners.values() {
                 extend_snapshot_time(core, learner);
             }
-            return Verdict::Over(LinkEnd::Silent);
+            return RoleOutcome::Over(LinkEnd::Silent);
         }
         if now < self.next_check {
-            return Verdict::Stay;
+            return RoleOutcome::Stay;
         }
 
         self.next_check = now + core.half_tick();
         if let Some(leader) = self.poll_successor() {
-            return Verdict::Succeeded(leader);
+            return RoleOutcome::Succeeded(leader);
         }
 
         // The quorum is checked after each loss, and otherwise once per tick.
@@ -60,7 +60,7 @@ impl Leader {
         let has_closed_links = self.close_late_links(core, now, out);
         if has_closed_links || !self.is_half_tick {
             match self.after_loss(core, now, out) {
-                Verdict::Stay => {}
+                RoleOutcome::Stay => {}
                 verdict => return verdict,
             }
         }
@@ -74,7 +74,7 @@ impl Leader {
 
         self.update_led_at(core, now);
         self.send_pings(core, Some(now), out);
-        Verdict::Stay
+        RoleOutcome::Stay
     }
 
     /// Closes the links that have timed out. Returns whether there were any.
@@ -199,32 +199,32 @@ impl Leader {
         now: Millis,
         voter: ServerId,
         is_looking: bool,
-    ) -> Verdict {
+    ) -> RoleOutcome {
         if !self.is_established() && !self.has_quorum(core) {
-            return Verdict::Over(LinkEnd::RoleOver);
+            return RoleOutcome::Over(LinkEnd::RoleOver);
         }
 
         if is_looking {
             self.on_voter_looking(core, now, voter)
         } else {
-            Verdict::Stay
+            RoleOutcome::Stay
         }
     }
 
     /// `zookeeper.leader.maxTimeToWaitForEpoch` (EL059): a voter is in an election again while we
     /// wait for a quorum of FOLLOWERINFO.
-    fn on_voter_looking(&self, core: &Core, now: Millis, voter: ServerId) -> Verdict {
+    fn on_voter_looking(&self, core: &Core, now: Millis, voter: ServerId) -> RoleOutcome {
         let Phase::Discovery(discovery) = &self.phase else {
-            return Verdict::Stay;
+            return RoleOutcome::Stay;
         };
         let Some(max) = core.settings.epoch_wait_max else {
-            return Verdict::Stay;
+            return RoleOutcome::Stay;
         };
 
         let is_overdue = discovery.epoch().is_none() && now > discovery.since + max;
         if is_overdue && core.quorums().is_voter_of_all(voter) {
-            return Verdict::Over(LinkEnd::RoleOver);
+            return RoleOutcome::Over(LinkEnd::RoleOver);
         }
-        Verdict::Stay
+        RoleOutcome::Stay
     }
 }

@@ -20,7 +20,7 @@ use oxkeeper_proto::quorum::{AckEpoch, LEARNER_PROTOCOL, LearnerInfo, Packet};
 use oxkeeper_types::ensemble::Ensemble;
 use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
 
-use crate::core::{Core, Verdict, send};
+use crate::core::{Core, RoleOutcome, send};
 use crate::input::LinkId;
 use crate::misbehaved::{Misbehaved, unexpected};
 use crate::output::{LinkEnd, Output, RoleChange};
@@ -178,10 +178,10 @@ impl Leader {
         now: Millis,
         link: LinkId,
         out: &mut Vec<Output>,
-    ) -> Verdict {
+    ) -> RoleOutcome {
         self.unidentified.remove(&link);
         if self.learners.remove(&link).is_none() {
-            return Verdict::Stay;
+            return RoleOutcome::Stay;
         }
 
         self.after_loss(core, now, out)
@@ -194,17 +194,17 @@ impl Leader {
     }
 
     /// After a learner has left, the quorum may be lost or a sync slot free.
-    fn after_loss(&mut self, core: &Core, now: Millis, out: &mut Vec<Output>) -> Verdict {
+    fn after_loss(&mut self, core: &Core, now: Millis, out: &mut Vec<Output>) -> RoleOutcome {
         if !self.has_quorum(core) {
             let successor = match &self.phase {
                 Phase::Broadcast(broadcast) => broadcast.successor(),
                 Phase::Discovery(_) | Phase::Sync(_) => None,
             };
-            return successor.map_or(Verdict::Over(LinkEnd::RoleOver), Verdict::Succeeded);
+            return successor.map_or(RoleOutcome::Over(LinkEnd::RoleOver), RoleOutcome::Succeeded);
         }
 
         self.synchronise_waiting(core, now, out);
-        Verdict::Stay
+        RoleOutcome::Stay
     }
 
     /// Handles a packet on any link. A protocol violation closes only that link.
@@ -215,7 +215,7 @@ impl Leader {
         link: LinkId,
         packet: Packet,
         out: &mut Vec<Output>,
-    ) -> Verdict {
+    ) -> RoleOutcome {
         let handled = if self.unidentified.contains_key(&link) {
             self.on_introduction(core, now, link, &packet, out)
         } else {
@@ -240,7 +240,7 @@ impl Leader {
         link: LinkId,
         packet: &Packet,
         out: &mut Vec<Output>,
-    ) -> Result<Verdict, Misbehaved> {
+    ) -> Result<RoleOutcome, Misbehaved> {
         let (observer, accepted, info) = match packet {
             Packet::FollowerInfo {
                 accepted_epoch,
@@ -270,7 +270,7 @@ impl Leader {
         if epoch_counts && self.epoch().is_some_and(|epoch| accepted > epoch) {
             // It accepted the higher epoch of a failed candidate and can never follow this one.
             // ZooKeeper locks such a member out. We step down, so that the next epoch is higher.
-            return Ok(Verdict::Over(LinkEnd::RoleOver));
+            return Ok(RoleOutcome::Over(LinkEnd::RoleOver));
         }
 
         let learner = Learner {
@@ -289,7 +289,7 @@ impl Leader {
 
         self.send_leader_info(core, now, out);
         self.synchronise_waiting(core, now, out);
-        Ok(Verdict::Stay)
+        Ok(RoleOutcome::Stay)
     }
 
     /// Makes `link` the learner's only connection. An older one may not have timed out yet.
@@ -381,7 +381,7 @@ impl Leader {
         link: LinkId,
         packet: &Packet,
         out: &mut Vec<Output>,
-    ) -> Result<Verdict, Misbehaved> {
+    ) -> Result<RoleOutcome, Misbehaved> {
         let learner = self
             .learners
             .get_mut(&link)
@@ -409,7 +409,7 @@ impl Leader {
                     self.update_led_at(core, now);
                 }
                 self.check_confirmation(core, out);
-                Ok(Verdict::Stay)
+                Ok(RoleOutcome::Stay)
             }
             (State::Broadcast(_), other) => Err(unexpected("ACK or PING", other)),
             (_, other) => Err(unexpected("no packet before the leader's response", other)),
@@ -426,7 +426,7 @@ impl Leader {
         link: LinkId,
         ack: AckEpoch,
         out: &mut Vec<Output>,
-    ) -> Result<Verdict, Misbehaved> {
+    ) -> Result<RoleOutcome, Misbehaved> {
         if let Phase::Discovery(discovery) = &self.phase {
             check_history(
                 discovery.epoch().expect("LEADERINFO was sent in an epoch"),
@@ -455,7 +455,7 @@ impl Leader {
             // none of these voters is ahead of us, our history therefore has them all.
             let end = ack.end_of_history();
             if discovery::is_ahead((current, end.unwrap_or(Zxid::NONE)), self.initial_history) {
-                return Ok(Verdict::Over(LinkEnd::RoleOver));
+                return Ok(RoleOutcome::Over(LinkEnd::RoleOver));
             }
             if end.is_some() {
                 discovery.on_promise(id);
@@ -464,7 +464,7 @@ impl Leader {
 
         self.advance(core, now, out);
         self.synchronise_waiting(core, now, out);
-        Ok(Verdict::Stay)
+        Ok(RoleOutcome::Stay)
     }
 
     /// The ACK of NEWLEADER, or an earlier ACK of a proposal, which ZooKeeper 3.8.0 sends (BG009).
@@ -475,7 +475,7 @@ impl Leader {
         link: LinkId,
         zxid: Zxid,
         out: &mut Vec<Output>,
-    ) -> Result<Verdict, Misbehaved> {
+    ) -> Result<RoleOutcome, Misbehaved> {
         let epoch = self.epoch().expect("NEWLEADER was sent in an epoch");
         if zxid.counter() != 0 {
             return self.on_ack(core, now, link, zxid, out);
@@ -505,14 +505,14 @@ impl Leader {
                 self.send_up_to_date(link, now, out);
                 // Its ACKs count from now on, including those that arrived early.
                 match self.commit_acked(core, out) {
-                    Verdict::Stay => {}
+                    RoleOutcome::Stay => {}
                     verdict => return Ok(verdict),
                 }
             }
         }
 
         self.synchronise_waiting(core, now, out);
-        Ok(Verdict::Stay)
+        Ok(RoleOutcome::Stay)
     }
 
     /// One of our epoch writes is durable. Like any voter, this server counts only from then on:

@@ -4,7 +4,7 @@ use oxkeeper_proto::election::{Notification, PeerState};
 use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
 
 use super::{Role, Zab};
-use crate::core::{Core, Verdict};
+use crate::core::{Core, RoleOutcome};
 use crate::follower::Follower;
 use crate::looking::Looking;
 use crate::output::{LinkEnd, Output};
@@ -138,7 +138,7 @@ impl Zab {
             Role::Following(follower) => receive_as_learner(follower, core, now, sender, out),
             Role::Looking(looking) => {
                 receive_while_looking(looking, core, sender, out);
-                Verdict::Stay
+                RoleOutcome::Stay
             }
         };
         self.settle(now, verdict, out);
@@ -184,15 +184,15 @@ fn receive_as_learner(
     now: Millis,
     sender: Sender,
     out: &mut Vec<Output>,
-) -> Verdict {
+) -> RoleOutcome {
     let votes_in_later_round =
         sender.is_looking() && !sender.is_probing() && sender.round > core.election.round();
     if votes_in_later_round && follower.is_joining(sender.id) {
         // Our candidate has moved on, and needs this server's vote in its new round.
-        return Verdict::Over(LinkEnd::RoleOver);
+        return RoleOutcome::Over(LinkEnd::RoleOver);
     }
     if !core.quorums().is_voter(sender.id) {
-        return Verdict::Stay;
+        return RoleOutcome::Stay;
     }
 
     let names_other_voter = sender.leader != core.me() && core.quorums().is_voter(sender.leader);
@@ -201,7 +201,7 @@ fn receive_as_learner(
     }
 
     let verdict = follower.on_peer_state(core, now, sender.id, sender.is_looking(), sender.leader);
-    if matches!(verdict, Verdict::Over(_)) && !core.election.observes() {
+    if matches!(verdict, RoleOutcome::Over(_)) && !core.election.observes() {
         // Our earlier probes may have been lost, and the others leave too only if they have seen
         // one.
         core.election

@@ -7,7 +7,7 @@ use oxkeeper_proto::election::PeerState;
 use oxkeeper_types::{Millis, ServerId};
 
 use super::{Role, Zab};
-use crate::core::Verdict;
+use crate::core::RoleOutcome;
 use crate::disk::RoleGeneration;
 use crate::election::Elected;
 use crate::follower::Follower;
@@ -21,11 +21,11 @@ const FAILED_ATTEMPTS_MAX: u32 = 2;
 
 impl Zab {
     /// Carries out a role's verdict on whether it continues.
-    pub(super) fn settle(&mut self, now: Millis, verdict: Verdict, out: &mut Vec<Output>) {
+    pub(super) fn settle(&mut self, now: Millis, verdict: RoleOutcome, out: &mut Vec<Output>) {
         match verdict {
-            Verdict::Stay => {}
-            Verdict::Over(reason) => self.end_role(now, reason, out),
-            Verdict::Succeeded(leader) => {
+            RoleOutcome::Stay => {}
+            RoleOutcome::Over(reason) => self.end_role(now, reason, out),
+            RoleOutcome::Succeeded(leader) => {
                 self.close_links(&LinkEnd::RoleOver, out);
                 self.leave_role(now, out);
                 self.follow_successor(now, leader, out);

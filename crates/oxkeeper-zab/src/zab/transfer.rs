@@ -7,7 +7,7 @@
 use oxkeeper_types::{Millis, ServerId, Zxid};
 
 use super::{Role, Zab};
-use crate::core::Verdict;
+use crate::core::RoleOutcome;
 use crate::input::LinkId;
 use crate::output::{LinkEnd, Output};
 use crate::quorum::Quorums;
@@ -55,7 +55,7 @@ impl Zab {
         leader: ServerId,
         out: &mut Vec<Output>,
     ) {
-        self.settle(now, Verdict::Succeeded(leader), out);
+        self.settle(now, RoleOutcome::Succeeded(leader), out);
         self.core.disk.keep_time(now);
     }
 

@@ -1,7 +1,7 @@
 //! Clients contend for one lock while servers are killed and paused and connections are cut.
 
 use super::link::Link;
-use super::{Failure, Fixture, Verdict, builder, eventually, expect, join, with_timeout};
+use super::{CaseResult, Failure, Fixture, builder, eventually, expect, join, with_timeout};
 use oxkeeper_client::{Client, ErrorCode};
 use oxkeeper_recipes::Lock;
 use std::sync::Arc;
@@ -66,7 +66,7 @@ async fn contend(client: Client, shared: Arc<Shared>) -> Result<(), Failure> {
     Ok(())
 }
 
-pub(crate) async fn lock(fixture: &mut Fixture) -> Verdict {
+pub(crate) async fn lock(fixture: &mut Fixture) -> CaseResult {
     let shared = Arc::new(Shared::default());
     let links = [Link::new(), Link::new()];
     let mut clients = Vec::new();

@@ -32,7 +32,7 @@ const SESSION: Duration = Duration::from_secs(10);
 const SHORT_SESSION: Duration = Duration::from_secs(2);
 
 /// A short summary of a stage, or its failure.
-pub(super) type Verdict = Result<String, Failure>;
+pub(super) type CaseResult = Result<String, Failure>;
 
 pub(super) fn expect(holds: bool, what: impl Display) -> Result<(), Failure> {
     if holds {

@@ -1,7 +1,7 @@
 //! Every operation of the protocol, and the order in which requests are sent.
 
 use super::link::Link;
-use super::{Failure, Fixture, Verdict, expect, expect_eq};
+use super::{CaseResult, Failure, Fixture, expect, expect_eq};
 use oxkeeper_client::{
     Acl, Client, ClientError, CreateMode, ErrorCode, Id, MultiResult, NodeOptions, Perms,
     ReadAnswer,
@@ -11,7 +11,7 @@ use std::time::Duration;
 /// Requests in flight at once.
 const REQUESTS: i32 = 500;
 
-pub(crate) async fn all_of_them(fixture: &mut Fixture) -> Verdict {
+pub(crate) async fn all_of_them(fixture: &mut Fixture) -> CaseResult {
     let link = Link::new();
     let other = fixture.client(&Link::new()).await?;
     let root = fixture.client(&link).await?;
@@ -215,7 +215,7 @@ async fn of_the_ensemble(client: &Client) -> Result<(), Failure> {
     expect(refused.is(ErrorCode::ReconfigDisabled), refused)
 }
 
-pub(crate) async fn order_of_calls(fixture: &mut Fixture) -> Verdict {
+pub(crate) async fn order_of_calls(fixture: &mut Fixture) -> CaseResult {
     let client = fixture.client(&Link::new()).await?;
     client.create("/order", "", CreateMode::Persistent).await?;
 

@@ -1,11 +1,11 @@
 //! A client's view of killed and paused servers, cut connections and session expiry.
 
 use super::link::Link;
-use super::{Ensemble, EnsembleError, Layout, ServerKind, join};
 use super::{
-    Failure, Fixture, SESSION, SHORT_SESSION, Verdict, builder, eventually, expect, expect_eq,
+    CaseResult, Failure, Fixture, SESSION, SHORT_SESSION, builder, eventually, expect, expect_eq,
     until, with_timeout,
 };
+use super::{Ensemble, EnsembleError, Layout, ServerKind, join};
 use oxkeeper_client::{Client, ClientError, CreateMode, ErrorCode, SessionState, retry};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -75,7 +75,7 @@ async fn read(client: Client, end: Arc<AtomicBool>) -> Result<usize, Failure> {
     Ok(reads)
 }
 
-pub(crate) async fn moves(fixture: &mut Fixture) -> Verdict {
+pub(crate) async fn moves(fixture: &mut Fixture) -> CaseResult {
     let link = Link::new();
     let writer = fixture.client(&link).await?;
     let reader = fixture.client(&link).await?;
@@ -149,7 +149,7 @@ pub(crate) async fn moves(fixture: &mut Fixture) -> Verdict {
     ))
 }
 
-pub(crate) async fn expiry(fixture: &mut Fixture) -> Verdict {
+pub(crate) async fn expiry(fixture: &mut Fixture) -> CaseResult {
     let link = Link::new();
     let other = fixture.client(&Link::new()).await?;
     let client = builder(&link, SHORT_SESSION)
@@ -204,7 +204,7 @@ pub(crate) async fn expiry(fixture: &mut Fixture) -> Verdict {
     Ok("its node is gone; states, requests, a watch and a stream report the expiry".into())
 }
 
-pub(crate) async fn resumption(fixture: &mut Fixture) -> Verdict {
+pub(crate) async fn resumption(fixture: &mut Fixture) -> CaseResult {
     let link = Link::new();
     let other = Link::new();
     let first = fixture.client(&link).await?;
@@ -241,7 +241,7 @@ pub(crate) async fn resumption(fixture: &mut Fixture) -> Verdict {
     Ok("another client resumed the session with its node; a wrong password is refused".into())
 }
 
-pub(crate) async fn deadlines(fixture: &mut Fixture) -> Verdict {
+pub(crate) async fn deadlines(fixture: &mut Fixture) -> CaseResult {
     let client = fixture.client(&Link::new()).await?;
     client
         .create("/deadlines", "", CreateMode::Persistent)
@@ -304,7 +304,7 @@ fn with_read_only_mode(kind: ServerKind) -> Result<Ensemble, EnsembleError> {
 
 /// Servers without a quorum create read-only local sessions and refuse global ones (ZooKeeper's
 /// `ReadOnlyZooKeeperServer.validateSession`), so a client with a global session waits.
-pub(crate) async fn read_only(fixture: &mut Fixture) -> Verdict {
+pub(crate) async fn read_only(fixture: &mut Fixture) -> CaseResult {
     let mut fixture = Fixture::of(with_read_only_mode(
         fixture.ensemble.members[0].kind.clone(),
     )?);

@@ -1,7 +1,7 @@
 //! One-shot watches and watch streams, including across lost connections.
 
 use super::link::Link;
-use super::{Failure, Fixture, Verdict, eventually, expect, expect_eq, until, with_timeout};
+use super::{CaseResult, Failure, Fixture, eventually, expect, expect_eq, until, with_timeout};
 use oxkeeper_client::{Client, CreateMode, EventType, SessionState, WatchStream, Watched, retry};
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ const CUTS: usize = 4;
 /// Nodes under the stream whose connection is cut.
 const NODES: usize = 20;
 
-pub(crate) async fn once(fixture: &mut Fixture) -> Verdict {
+pub(crate) async fn once(fixture: &mut Fixture) -> CaseResult {
     let client = fixture.client(&Link::new()).await?;
     let other = fixture.client(&Link::new()).await?;
     client.create("/once", "", CreateMode::Persistent).await?;
@@ -76,7 +76,7 @@ async fn next_events(
     Ok(events)
 }
 
-pub(crate) async fn streams(fixture: &mut Fixture) -> Verdict {
+pub(crate) async fn streams(fixture: &mut Fixture) -> CaseResult {
     use EventType::*;
     let root = fixture.client(&Link::new()).await?;
     let other = fixture.client(&Link::new()).await?;
@@ -190,7 +190,7 @@ async fn follow(
     }
 }
 
-pub(crate) async fn over_cuts(fixture: &mut Fixture) -> Verdict {
+pub(crate) async fn over_cuts(fixture: &mut Fixture) -> CaseResult {
     let link = Link::new();
     let other = fixture.client(&Link::new()).await?;
     let client = fixture.client(&link).await?;
@@ -242,7 +242,7 @@ pub(crate) async fn over_cuts(fixture: &mut Fixture) -> Verdict {
     ))
 }
 
-pub(crate) async fn many(fixture: &mut Fixture) -> Verdict {
+pub(crate) async fn many(fixture: &mut Fixture) -> CaseResult {
     let client = fixture.client(&Link::new()).await?;
     let other = fixture.client(&Link::new()).await?;
     other.create("/many", "", CreateMode::Persistent).await?;

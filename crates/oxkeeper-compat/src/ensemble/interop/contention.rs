@@ -8,7 +8,7 @@
 
 use super::client_process::ClientProcess;
 use super::ours::SESSION;
-use super::{Ensemble, Failure, PAUSE, Verdict, connect, expect, with_timeout};
+use super::{CaseResult, Ensemble, Failure, PAUSE, connect, expect, with_timeout};
 use crate::ensemble::client_suite::link::Link;
 use crate::ensemble::faults::{self, Fault};
 use crate::rng::Rng;
@@ -371,7 +371,12 @@ impl Contention {
     }
 }
 
-pub(crate) async fn run(ensemble: &mut Ensemble, name: &str, time: Duration, seed: u64) -> Verdict {
+pub(crate) async fn run(
+    ensemble: &mut Ensemble,
+    name: &str,
+    time: Duration,
+    seed: u64,
+) -> CaseResult {
     let mut contention = Contention::start(ensemble, name, 2, Duration::ZERO).await?;
     contention.wait_for_all_turns().await?;
 

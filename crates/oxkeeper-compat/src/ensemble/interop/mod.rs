@@ -11,7 +11,7 @@ pub mod ours;
 mod stepwise;
 
 use super::client_suite::{
-    PAUSE, Verdict, eventually, expect, expect_eq, with_state, with_timeout,
+    CaseResult, PAUSE, eventually, expect, expect_eq, with_state, with_timeout,
 };
 use super::{Ensemble, EnsembleError, Layout, TIMEOUT};
 use crate::Failure;

@@ -3,7 +3,9 @@
 
 use super::client_process::ClientProcess;
 use super::ours::{LEASES, acquire, add};
-use super::{Failure, PartResult, Verdict, connect, eventually, expect, expect_eq, with_timeout};
+use super::{
+    CaseResult, Failure, PartResult, connect, eventually, expect, expect_eq, with_timeout,
+};
 use oxkeeper_client::{Client, ClientError, CreateMode};
 use oxkeeper_recipes::*;
 use std::fmt::Display;
@@ -24,7 +26,7 @@ const ADDITIONS: usize = 50;
 
 type Report<'a> = &'a mut dyn FnMut(&str, PartResult);
 
-fn report_part(report: Report, name: &str, part: &str, verdict: Verdict) {
+fn report_part(report: Report, name: &str, part: &str, verdict: CaseResult) {
     report(&format!("{name}: {part}"), Some(verdict));
 }
 
@@ -97,7 +99,7 @@ async fn mutual_exclusion(
     theirs: &mut ClientProcess,
     top: &str,
     kinds: &[&str],
-) -> Verdict {
+) -> CaseResult {
     for kind in kinds {
         let path = &format!("{top}/{kind}");
         let seat = with_timeout("free seat", acquire(client, kind, path)).await??;
@@ -140,7 +142,11 @@ async fn mutual_exclusion(
     ))
 }
 
-async fn readers_and_writers(client: &Client, theirs: &mut ClientProcess, path: &str) -> Verdict {
+async fn readers_and_writers(
+    client: &Client,
+    theirs: &mut ClientProcess,
+    path: &str,
+) -> CaseResult {
     let reading = with_timeout("read lock", acquire(client, "read", path)).await??;
     number(
         theirs
@@ -177,7 +183,7 @@ async fn readers_and_writers(client: &Client, theirs: &mut ClientProcess, path: 
     Ok("readers share the lock and writers exclude, in both directions".into())
 }
 
-async fn semaphore(client: &Client, theirs: &mut ClientProcess, path: &str) -> Verdict {
+async fn semaphore(client: &Client, theirs: &mut ClientProcess, path: &str) -> CaseResult {
     let ours = with_timeout("lease", acquire(client, "semaphore", path)).await??;
     number(
         theirs
@@ -212,7 +218,7 @@ async fn counters(
     theirs: &mut ClientProcess,
     top: &str,
     kinds: &[&str],
-) -> Verdict {
+) -> CaseResult {
     for kind in kinds {
         let path = format!("{top}/{kind}");
         add(client, &path).await?;
@@ -241,7 +247,7 @@ async fn counters(
     ))
 }
 
-async fn value(client: &Client, theirs: &mut ClientProcess, path: &str) -> Verdict {
+async fn value(client: &Client, theirs: &mut ClientProcess, path: &str) -> CaseResult {
     let value = SharedValue::new(client, path, b"seed");
     let (seed, version) = value.get().await?;
     expect_eq(
@@ -279,7 +285,7 @@ async fn value(client: &Client, theirs: &mut ClientProcess, path: &str) -> Verdi
     Ok("each reads the other's value, and a stale version is refused".into())
 }
 
-async fn barriers(client: &Client, theirs: &mut ClientProcess, path: &str) -> Verdict {
+async fn barriers(client: &Client, theirs: &mut ClientProcess, path: &str) -> CaseResult {
     let single = &format!("{path}/single");
     let double = &format!("{path}/double");
 
@@ -318,7 +324,7 @@ async fn barriers(client: &Client, theirs: &mut ClientProcess, path: &str) -> Ve
     Ok("either side blocks and releases the other; two rounds begun and ended together".into())
 }
 
-async fn caches(client: &Client, theirs: &mut ClientProcess, path: &str) -> Verdict {
+async fn caches(client: &Client, theirs: &mut ClientProcess, path: &str) -> CaseResult {
     let kept = PersistentNode::start(client, &format!("{path}/ours"), "1", CreateMode::Ephemeral);
     kept.created().await?;
     theirs.request(format_args!("follow - {path}")).await?;
@@ -371,7 +377,7 @@ async fn caches(client: &Client, theirs: &mut ClientProcess, path: &str) -> Verd
     ))
 }
 
-async fn ttl_nodes(client: &Client, theirs: &mut ClientProcess, path: &str) -> Verdict {
+async fn ttl_nodes(client: &Client, theirs: &mut ClientProcess, path: &str) -> CaseResult {
     theirs
         .request(format_args!("endure - {path}/theirs {}", TTL.as_millis()))
         .await?;
@@ -397,7 +403,7 @@ async fn ttl_nodes(client: &Client, theirs: &mut ClientProcess, path: &str) -> V
     Ok("the same two nodes with the same time on either side".into())
 }
 
-async fn members(client: &Client, theirs: &mut ClientProcess, path: &str) -> Verdict {
+async fn members(client: &Client, theirs: &mut ClientProcess, path: &str) -> CaseResult {
     let ours = GroupMember::start_with(client, path, "ours", "1");
     ours.ready().await?;
     theirs.request(format_args!("join theirs {path} 2")).await?;
@@ -473,7 +479,7 @@ async fn take(client: &Client, kind: &str, path: &str) -> Result<String, QueueEr
     Ok(String::from_utf8_lossy(&items.concat()).into_owned())
 }
 
-async fn queues(client: &Client, theirs: &mut ClientProcess, path: &str) -> Verdict {
+async fn queues(client: &Client, theirs: &mut ClientProcess, path: &str) -> CaseResult {
     let now = SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .map_or(0, |since| since.as_millis() as i64);
@@ -524,7 +530,7 @@ async fn queues(client: &Client, theirs: &mut ClientProcess, path: &str) -> Verd
     ))
 }
 
-async fn services(client: &Client, theirs: &mut ClientProcess, path: &str) -> Verdict {
+async fn services(client: &Client, theirs: &mut ClientProcess, path: &str) -> CaseResult {
     theirs
         .request(format_args!("register web {path} theirs heavy"))
         .await?;
@@ -596,7 +602,7 @@ pub(crate) async fn incompatible_locks(
     }
 }
 
-async fn without_lock_pattern(hosts: &str, kazoo: &mut ClientProcess) -> Verdict {
+async fn without_lock_pattern(hosts: &str, kazoo: &mut ClientProcess) -> CaseResult {
     let client = connect(hosts).await?;
     let ours = acquire(&client, "lock", "/untold").await?;
     number(
@@ -611,7 +617,7 @@ async fn without_lock_pattern(hosts: &str, kazoo: &mut ClientProcess) -> Verdict
     Ok("kazoo acquired the lock that we hold".into())
 }
 
-async fn both_own(curator: &mut ClientProcess, kazoo: &mut ClientProcess) -> Verdict {
+async fn both_own(curator: &mut ClientProcess, kazoo: &mut ClientProcess) -> CaseResult {
     let take = |ms: &dyn Display| format!("take lock /both {ms}");
     number(kazoo.request(take(&LONG)).await?)?;
     number(curator.request(take(&LONG)).await?)?;

@@ -2,9 +2,7 @@
 //! present. Members with the same evidence therefore agree. `docs/internals/ZAB.md` gives the
 //! argument.
 //!
-//! - A voter is *doubtful* if it may have acknowledged more than it holds, and otherwise *trusted*.
-//!   [`MemberStatus::is_trusted`] is something else: the member's directory has served with a
-//!   leader, or the operator has accepted it.
+//! - A voter is *doubtful* if it may have acknowledged more than it holds, and otherwise *intact*.
 //! - A voter *supports* a history if its own is behind it, or is shared with it and no later in
 //!   Zab's order. A voter that reports no status supports every history.
 //! - A *pool* is the set of voters whose support counts in one case of the rule, and a *contender*
@@ -95,7 +93,7 @@ pub(super) fn judge(evidence: &Evidence) -> Verdict {
         return verdict;
     }
 
-    if let Some(verdict) = election.backed_by_trusted_quorum() {
+    if let Some(verdict) = election.backed_by_intact_quorum() {
         return verdict;
     }
 
@@ -110,23 +108,23 @@ pub(super) fn judge(evidence: &Evidence) -> Verdict {
 struct Election<'a> {
     evidence: &'a Evidence<'a>,
     histories: Comparison<'a>,
-    /// Each of these is either doubtful or trusted.
+    /// Each of these is either doubtful or intact.
     present: Servers,
     doubtful: Servers,
-    trusted: Servers,
+    intact: Servers,
 }
 
 impl<'a> Election<'a> {
     fn new(evidence: &'a Evidence<'a>) -> Election<'a> {
         let present = evidence.present();
-        let (doubtful, trusted) = present.iter().partition(|id| is_doubtful(evidence, **id));
+        let (doubtful, intact) = present.iter().partition(|id| is_doubtful(evidence, **id));
 
         Election {
             evidence,
             histories: Comparison::new(evidence, &doubtful),
             present,
             doubtful,
-            trusted,
+            intact,
         }
     }
 
@@ -153,16 +151,16 @@ impl<'a> Election<'a> {
         Some(self.restrict(others, Participation::Supporter, Some(Caveat::PossibleLoss)))
     }
 
-    /// Case 2: a history has a quorum of trusted supporters. They still have the files with which
+    /// Case 2: a history has a quorum of intact supporters. They still have the files with which
     /// they acknowledged writes, so Zab's own argument applies. This is the ordinary election.
-    fn backed_by_trusted_quorum(&self) -> Option<Verdict> {
-        let contenders = self.backed_by_quorum(&self.trusted);
+    fn backed_by_intact_quorum(&self) -> Option<Verdict> {
+        let contenders = self.backed_by_quorum(&self.intact);
         if contenders.is_empty() {
             return None;
         }
 
-        Some(match self.histories.best(&contenders, &self.trusted) {
-            Some(winner) => self.elect(winner, &self.trusted, None),
+        Some(match self.histories.best(&contenders, &self.intact) {
+            Some(winner) => self.elect(winner, &self.intact, None),
             None => self.all_abstain(Caveat::Fork),
         })
     }
@@ -200,10 +198,10 @@ impl<'a> Election<'a> {
         Some(self.elect(winner, &readable, caveat))
     }
 
-    /// Case 4: no history qualifies. The doubtful voters abstain. So do the trusted ones, unless
+    /// Case 4: no history qualifies. The doubtful voters abstain. So do the intact ones, unless
     /// they share one history, in which Zab's order is right.
     fn wait_for_more_voters(&self) -> Verdict {
-        let waiting = if self.histories.are_shared(&self.trusted) {
+        let waiting = if self.histories.are_shared(&self.intact) {
             &self.doubtful
         } else {
             &self.present
@@ -221,12 +219,12 @@ impl<'a> Election<'a> {
             .collect()
     }
 
-    /// Whether a quorum could have committed a write without any trusted supporter of `contender`.
+    /// Whether a quorum could have committed a write without any intact supporter of `contender`.
     /// Otherwise one of them has logged each committed write, and so has `contender`.
     ///
     /// For example, two of four voters are no quorum, but every quorum includes one of them.
     fn may_lack_commits(&self, contender: ServerId) -> bool {
-        let supporters = self.histories.supporters(contender, &self.trusted);
+        let supporters = self.histories.supporters(contender, &self.intact);
         self.is_quorum(&(self.evidence.voters - &supporters))
     }
 
@@ -237,16 +235,16 @@ impl<'a> Election<'a> {
         let abstaining = self.present.difference(&voting);
         let mut verdict = self.restrict(abstaining, Participation::Abstainer, caveat);
 
-        // Among trusted voters of one history, Zab's own order is right, so all stay candidates.
+        // Among intact voters of one history, Zab's own order is right, so all stay candidates.
         let is_behind = |id: &ServerId| !self.histories.is_shared(winner, *id);
-        if voting.is_subset(&self.trusted) && !voting.iter().any(is_behind) {
+        if voting.is_subset(&self.intact) && !voting.iter().any(is_behind) {
             return verdict;
         }
 
         // Zab might prefer a history that has lost, for its later epoch.
         for &id in &voting {
             let is_as_good =
-                self.trusted.contains(&id) && self.histories.supporters(id, pool) == voting;
+                self.intact.contains(&id) && self.histories.supporters(id, pool) == voting;
             let ignores_verdicts = self.evidence.opaque.contains_key(&id);
             let may_lead = id == winner || is_as_good || ignores_verdicts;
             if !may_lead {

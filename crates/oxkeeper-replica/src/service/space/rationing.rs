@@ -12,7 +12,7 @@ use oxkeeper_tree::Tree;
 use oxkeeper_types::{OpCode, Zxid};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Verdict {
+pub(crate) enum SpaceDecision {
     Accept,
     /// It gets an error.
     Refuse,
@@ -40,7 +40,7 @@ impl Space {
         shortage: Shortage,
         request: &PrepRequest,
         last_prepared: Zxid,
-    ) -> Verdict {
+    ) -> SpaceDecision {
         let session = request.session;
         if request.op == OpCode::CloseSession {
             self.memory_reserve.close(session);
@@ -52,7 +52,7 @@ impl Space {
             && growth.needs_more(Shortage::Memory);
         let needs_disk = shortage == Shortage::Disk && growth.needs_more(Shortage::Disk);
         if (needs_memory || needs_disk) && !growth.is_small {
-            return Verdict::Refuse;
+            return SpaceDecision::Refuse;
         }
 
         let now = cx.now.monotonic;
@@ -77,12 +77,12 @@ impl Space {
         }
 
         self.memory_reserve.refund(session, growth.freed_bytes);
-        Verdict::Accept
+        SpaceDecision::Accept
     }
 
     /// How a write without room fails: `Deny` if it is small and seems to belong to a lock or an
     /// election, and `Refuse` otherwise.
-    fn failure(&self, tree: &Tree, request: &PrepRequest, growth: &Growth) -> Verdict {
+    fn failure(&self, tree: &Tree, request: &PrepRequest, growth: &Growth) -> SpaceDecision {
         let session = request.session;
         let charged = self
             .memory_reserve
@@ -100,9 +100,9 @@ impl Space {
             _ => tree.ephemerals_count_of(session) > 0,
         };
         if growth.is_small && coordinates {
-            Verdict::Deny
+            SpaceDecision::Deny
         } else {
-            Verdict::Refuse
+            SpaceDecision::Refuse
         }
     }
 

@@ -33,7 +33,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(300);
 const REFRESH_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 #[derive(PartialEq, Eq, Debug)]
-pub(super) enum Verdict {
+pub(super) enum LookupResult {
     Good,
     /// A good response is still valid, but the last refresh failed.
     GoodEarlier,
@@ -125,7 +125,7 @@ impl Responder {
         &self.0.url
     }
 
-    pub(crate) fn verdict(&self, query: Query, may_block: bool, now: UnixTime) -> Verdict {
+    pub(crate) fn verdict(&self, query: Query, may_block: bool, now: UnixTime) -> LookupResult {
         let id = query.id.clone();
         let mut cache = self.0.lock();
         if cache.schedule(query) {
@@ -140,7 +140,7 @@ impl Responder {
             {
                 Ok(thread) => cache.threads.push(thread),
                 Err(error) if cache.threads.is_empty() => {
-                    return Verdict::Failed(Failure::Thread(error.to_string()));
+                    return LookupResult::Failed(Failure::Thread(error.to_string()));
                 }
                 Err(_) => {}
             }
@@ -152,11 +152,11 @@ impl Responder {
         let verdict = cache
             .entries
             .get(&id)
-            .map_or(Verdict::Pending, |entry| entry.verdict(now));
+            .map_or(LookupResult::Pending, |entry| entry.verdict(now));
         match (verdict, &cache.outage) {
             // Otherwise each new certificate would queue for its own timeout before a CRL could
             // clear it.
-            (Verdict::Pending, Some(outage)) => Verdict::Failed(outage.clone()),
+            (LookupResult::Pending, Some(outage)) => LookupResult::Failed(outage.clone()),
             (verdict, _) => verdict,
         }
     }
@@ -343,18 +343,21 @@ impl Entry {
         self.error.clone().filter(|_| self.error != previous)
     }
 
-    fn verdict(&self, now: UnixTime) -> Verdict {
+    fn verdict(&self, now: UnixTime) -> LookupResult {
         let Some(statement) = self.statement else {
-            return self.error.clone().map_or(Verdict::Pending, Verdict::Failed);
+            return self
+                .error
+                .clone()
+                .map_or(LookupResult::Pending, LookupResult::Failed);
         };
 
         match (statement.status, statement.check_dates(now), &self.error) {
-            (Status::Revoked, ..) => Verdict::Revoked,
-            (Status::Unknown, ..) => Verdict::Failed(Failure::UnknownCertificate),
-            (Status::Good, Ok(()), None) => Verdict::Good,
-            (Status::Good, Ok(()), Some(_)) => Verdict::GoodEarlier,
-            (Status::Good, Err(stale), None) => Verdict::Failed(Failure::Response(stale)),
-            (Status::Good, Err(_), Some(error)) => Verdict::Failed(error.clone()),
+            (Status::Revoked, ..) => LookupResult::Revoked,
+            (Status::Unknown, ..) => LookupResult::Failed(Failure::UnknownCertificate),
+            (Status::Good, Ok(()), None) => LookupResult::Good,
+            (Status::Good, Ok(()), Some(_)) => LookupResult::GoodEarlier,
+            (Status::Good, Err(stale), None) => LookupResult::Failed(Failure::Response(stale)),
+            (Status::Good, Err(_), Some(error)) => LookupResult::Failed(error.clone()),
         }
     }
 }
@@ -377,7 +380,7 @@ mod tests {
         let responder = Responder::new(format!("http://{}/ocsp", silent.local_addr().unwrap()));
         assert_eq!(
             responder.verdict(query, false, UnixTime::now()),
-            Verdict::Pending
+            LookupResult::Pending
         );
         let _connection = silent.accept().unwrap();
 
