@@ -5,6 +5,7 @@ pub(crate) mod denial;
 pub mod input;
 pub(crate) mod leadership;
 pub(crate) mod lease_io;
+pub(crate) mod operations;
 pub mod options;
 pub mod output;
 pub(crate) mod step;

@@ -5,7 +5,14 @@
 //! This is only a filter: the leader checks every write that passes. The I/O layer calls it only
 //! for a connection with no request in flight, because the refusal is sent at once.
 
+// A new operation must not fall into a wildcard arm unnoticed.
+#![deny(
+    clippy::wildcard_enum_match_arm,
+    clippy::match_wildcard_for_single_variants
+)]
+
 use crate::auth;
+use crate::interface::operations::not_a_write;
 use crate::interface::options::Options;
 use crate::state::State;
 use oxkeeper_proto::client::{CreateRequest, DeleteRequest, SetAclRequest, SetDataRequest};
@@ -80,7 +87,14 @@ fn target<'a>(op: OpCode, body: &'a [u8]) -> Result<Option<Target<'a>>, DecodeEr
                 acl: Some(request.acl),
             })
         }
-        _ => None,
+        OpCode::CreateContainer
+        | OpCode::CreateTtl
+        | OpCode::Multi
+        | OpCode::Reconfig
+        | OpCode::DeleteContainer
+        | OpCode::CreateSession
+        | OpCode::CloseSession
+        | not_a_write!() => None,
     })
 }
 

@@ -3,8 +3,15 @@
 //! Records are plain data, built with the response and only if auditing is enabled. The I/O layer
 //! formats and writes them.
 
+// A new operation must not fall into a wildcard arm unnoticed.
+#![deny(
+    clippy::wildcard_enum_match_arm,
+    clippy::match_wildcard_for_single_variants
+)]
+
 use crate::auth::joined_user_names;
 use crate::interface::input::Submitted;
+use crate::interface::operations::not_a_write;
 use crate::interface::options::AuthOptions;
 use bytes::Bytes;
 use oxkeeper_proto::client::keeper::{Write, Writes, is_envelope};
@@ -100,7 +107,7 @@ impl Asked {
         let mut details = self.details().unwrap_or_default();
         if let Some(lone) = self.extended().filter(|request| request.is_lone) {
             // The other lone extensions are checks, which are not audited.
-            let [Write::CreateIfNotExists(create)] = &lone.parts[..] else {
+            let Some(create) = lone.parts.first().and_then(create_request) else {
                 return;
             };
             operation = "create";
@@ -151,7 +158,12 @@ impl Asked {
                     ..with_path(&request.path)
                 }
             }
-            _ => Details::default(),
+            OpCode::Multi
+            | OpCode::Reconfig
+            | OpCode::DeleteContainer
+            | OpCode::CreateSession
+            | OpCode::CloseSession
+            | not_a_write!() => Details::default(),
         })
     }
 
@@ -164,15 +176,9 @@ impl Asked {
                 continue;
             };
 
-            let znode_type = match op {
-                Write::Standard(MultiOp::Create { request, .. })
-                | Write::CreateIfNotExists(request)
-                    if part.path.as_deref() == Some(&*request.path) =>
-                {
-                    CreateMode::from_flag(request.flags)
-                }
-                _ => None,
-            };
+            let znode_type = create_request(&op)
+                .filter(|request| part.path.as_deref() == Some(&*request.path))
+                .and_then(|request| CreateMode::from_flag(request.flags));
             let client = Some(self.auth.clone());
             let znode = part.path;
             out.push(AuditRecord {
@@ -195,6 +201,19 @@ struct Details {
     acl: Option<Vec<Acl>>,
 }
 
+/// The request, if `part` creates a node without a TTL. A new kind of write also needs a record in
+/// [`Asked::complete`], for when it is sent alone and fails.
+fn create_request<'a>(part: &'a Write<'a>) -> Option<&'a CreateRequest<'a>> {
+    match part {
+        Write::Standard(MultiOp::Create { request, .. }) | Write::CreateIfNotExists(request) => {
+            Some(request)
+        }
+        Write::Standard(_) | Write::CheckNotExists(_) | Write::CheckStat(..) => None,
+        // Required because `Write` is non-exhaustive. Clippy fails if a variant reaches it.
+        _ => None,
+    }
+}
+
 /// The operation's name in the audit log, or `None` if it is not audited.
 fn operation(op: OpCode) -> Option<&'static str> {
     Some(match op {
@@ -204,7 +223,9 @@ fn operation(op: OpCode) -> Option<&'static str> {
         OpCode::SetAcl => "setAcl",
         OpCode::Multi => "multiOperation",
         OpCode::Reconfig => "reconfig",
-        _ => return None,
+        OpCode::DeleteContainer | OpCode::CreateSession | OpCode::CloseSession | not_a_write!() => {
+            return None;
+        }
     })
 }
 

@@ -1,7 +1,14 @@
 //! What a write would add to the memory and the log.
 
+// A new operation must not fall into a wildcard arm unnoticed.
+#![deny(
+    clippy::wildcard_enum_match_arm,
+    clippy::match_wildcard_for_single_variants
+)]
+
 use super::Shortage;
 use crate::auth::is_auth;
+use crate::interface::operations::not_a_write;
 use oxkeeper_proto::client::keeper::{Write, Writes};
 use oxkeeper_proto::client::{
     CreateRequest, CreateTtlRequest, DeleteRequest, MultiOp, SetAclRequest, SetDataRequest,
@@ -83,24 +90,36 @@ impl Growth {
                 .parts
                 .into_iter()
                 .for_each(|part| self.add_part(tree, part)),
-            _ => {}
+            // A shortage must not stop a reconfiguration, the reaper or a session.
+            OpCode::Reconfig
+            | OpCode::DeleteContainer
+            | OpCode::CreateSession
+            | OpCode::CloseSession
+            | not_a_write!() => {}
         }
         Ok(())
     }
 
     fn add_part(&mut self, tree: &Tree, part: Write) {
         match part {
-            Write::Standard(MultiOp::Create { request, .. })
-            | Write::CreateIfNotExists(request) => {
-                self.add_create(tree, &request);
-            }
-            Write::Standard(MultiOp::CreateTtl(CreateTtlRequest {
+            Write::Standard(op) => self.add_standard_part(tree, op),
+            Write::CreateIfNotExists(request) => self.add_create(tree, &request),
+            Write::CheckNotExists(_) | Write::CheckStat(..) => {}
+            // Required because `Write` is non-exhaustive. Clippy fails if a variant reaches it.
+            _ => {}
+        }
+    }
+
+    fn add_standard_part(&mut self, tree: &Tree, op: MultiOp) {
+        match op {
+            MultiOp::Create { request, .. } => self.add_create(tree, &request),
+            MultiOp::CreateTtl(CreateTtlRequest {
                 path,
                 data,
                 acl,
                 flags,
                 ..
-            })) => {
+            }) => {
                 self.add_create(
                     tree,
                     &CreateRequest {
@@ -111,9 +130,9 @@ impl Growth {
                     },
                 );
             }
-            Write::Standard(MultiOp::SetData(request)) => self.add_update(tree, &request),
-            Write::Standard(MultiOp::Delete(request)) => self.add_delete(tree, &request),
-            _ => {}
+            MultiOp::SetData(request) => self.add_update(tree, &request),
+            MultiOp::Delete(request) => self.add_delete(tree, &request),
+            MultiOp::Check(_) | MultiOp::GetData(_) | MultiOp::GetChildren(_) => {}
         }
     }
 
