@@ -31,7 +31,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ),
     ("oxkeeper-recipes", &["client", "server", "launcher"]),
     ("oxkeeper-tls", &[]),
-    ("oxkeeper-launcher", &[]),
+    ("oxkeeper-launcher", &["types"]),
     ("oxkeeper-sasl", &[]),
     ("oxkeeper-machine", &["tls"]),
     (

@@ -1,6 +1,7 @@
 //! The named workloads. They use a seeded random number generator, so runs are repeatable.
 
 use crate::conn::Conn;
+use oxkeeper_types::internal::Rng;
 use std::time::Instant;
 
 /// The steady workloads: each connection always has something to send next.
@@ -22,7 +23,7 @@ pub struct Workload {
     root: String,
     keys: Vec<String>,
     data: Vec<u8>,
-    random: u64,
+    random: Rng,
     run: u32,
 }
 
@@ -33,7 +34,7 @@ impl Workload {
             root: root.to_owned(),
             keys: (0..keys).map(|k| format!("{root}/key{k}")).collect(),
             data: vec![b'v'; size],
-            random: 0x2545_f491_4f6c_dd1d,
+            random: Rng(0),
             run: std::process::id(),
         }
     }
@@ -49,14 +50,10 @@ impl Workload {
 
     /// Queues the next request of connection `index`.
     pub fn issue(&mut self, conn: &mut Conn, index: usize, due: Instant) {
-        self.random ^= self.random << 13;
-        self.random ^= self.random >> 7;
-        self.random ^= self.random << 17;
-
         match self.kind {
             Kind::Mix { reads_percent } => {
-                let key = &self.keys[(self.random >> 32) as usize % self.keys.len()];
-                if (self.random >> 8) % 100 < reads_percent {
+                let key = self.random.pick(&self.keys);
+                if self.random.chance(reads_percent) {
                     conn.get(key, due);
                 } else {
                     conn.set(key, &self.data, due);

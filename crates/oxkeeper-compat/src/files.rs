@@ -4,9 +4,9 @@
 
 use crate::dump::{self, Tree};
 use crate::ledger::Ledger;
-use crate::rng::Rng;
 use crate::servers::{Server, ServerConfig, ServerKind};
 use crate::writers::{self, Plan, Progress, Survivor};
+use oxkeeper_types::internal::Rng;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
@@ -47,10 +47,10 @@ impl Round {
     pub fn new(seed: u64, n: u64) -> Round {
         let mut rng = Rng::fork(seed, n);
         Round {
-            seed: rng.next_u64(),
-            snap_count: 50 + rng.below(151),
+            seed: rng.draw(),
+            snap_count: 50 + rng.index(151),
             compression: COMPRESSIONS[(n % 3) as usize],
-            kill_after: 100 + rng.below(1100),
+            kill_after: 100 + rng.index(1100),
         }
     }
 
@@ -134,13 +134,13 @@ impl Round {
     fn load(&self, server: Server) -> Result<(Ledger, Vec<Survivor>, PathBuf), RoundError> {
         let progress = Progress::default();
         let address = server.address.to_string();
-        let mut rng = Rng::new(self.seed);
-        let sessions = 2 + rng.below(2) as u64;
+        let mut rng = Rng(self.seed);
+        let sessions = 2 + rng.below(2);
         let plans: Vec<Plan> = (0..sessions)
             .map(|n| Plan {
                 rng: Rng::fork(self.seed, n + 1),
                 // A session that ends takes its ephemeral nodes along.
-                close_after: (n == 2).then(|| 20 + rng.below(self.kill_after / 4)),
+                close_after: (n == 2).then(|| 20 + rng.index(self.kill_after / 4)),
                 survives: false,
                 move_after: None,
                 multi_creates: true,

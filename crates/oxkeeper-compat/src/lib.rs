@@ -38,7 +38,6 @@ pub mod pools;
 pub mod program;
 pub mod report;
 pub mod requests;
-pub mod rng;
 pub mod servers;
 pub mod shrink;
 pub mod step;

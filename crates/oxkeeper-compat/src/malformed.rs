@@ -2,8 +2,8 @@
 //! bytes. They are derived from any operation's valid body and its record layout.
 
 use crate::requests::{Data, Request};
-use crate::rng::Rng;
 use oxkeeper_types::OpCode;
+use oxkeeper_types::internal::Rng;
 use std::ops::Range;
 
 /// A field of a request's record, as far as its length is concerned.
@@ -133,23 +133,23 @@ pub fn body(op: OpCode, proper: Vec<u8>, rng: &mut Rng) -> Data {
 
     match rng.weighted(&[1, 3, 3, 4, 3, 3, 2]) {
         0 => body.clear(),
-        1 => body.truncate(rng.below(body.len().max(1))),
-        2 => body.truncate(spans[rng.below(spans.len())].1.start),
+        1 => body.truncate(rng.index(body.len().max(1))),
+        2 => body.truncate(spans[rng.index(spans.len())].1.start),
         // Not for addWatch: ZooKeeper accepts its null path and then fails on every later event.
         3 | 4 if op != OpCode::AddWatch && !counted.is_empty() => {
             let field = if rng.chance(50) {
                 0
             } else {
-                rng.below(counted.len())
+                rng.index(counted.len())
             };
             null(&mut body, counted[field], &spans);
         }
         5 if !counted.is_empty() => {
-            let at = counted[rng.below(counted.len())];
+            let at = counted[rng.index(counted.len())];
             let length: i32 = *rng.pick(&[-2, -1000, i32::MIN, i32::MAX, 0x10_0000, 0x7fff]);
             body[at..at + 4].copy_from_slice(&length.to_be_bytes());
         }
-        _ => body.extend((0..1 + rng.below(12)).map(|i| i as u8)),
+        _ => body.extend((0..1 + rng.index(12)).map(|i| i as u8)),
     }
 
     Data(Some(body))
@@ -169,8 +169,8 @@ fn multi(body: &mut Vec<u8>, rng: &mut Rng) {
     /// Type, whether it is the last, error code.
     const HEADER_BYTES: usize = 9;
     let has_part = body.len() > HEADER_BYTES;
-    match rng.below(4) {
-        0 => body.truncate(rng.below(body.len().max(1))),
+    match rng.index(4) {
+        0 => body.truncate(rng.index(body.len().max(1))),
         1 if has_part => {
             let mut end = HEADER_BYTES;
             if skip(Field::Counted, body, &mut end).is_some() {
@@ -236,7 +236,7 @@ mod tests {
 
     #[test]
     fn every_kind_of_fault_is_drawn() {
-        let mut rng = Rng::new(1);
+        let mut rng = Rng(1);
         let proper = create().body(Zxid(0));
         let bodies: Vec<Vec<u8>> = (0..400)
             .map(|_| {

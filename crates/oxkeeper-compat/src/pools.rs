@@ -2,8 +2,8 @@
 //! conflict.
 
 use crate::requests::{AclArg, Data};
-use crate::rng::Rng;
 use oxkeeper_types::acl::open_acl;
+use oxkeeper_types::internal::Rng;
 use oxkeeper_types::{Acl, Id, Perms};
 
 /// A program's bias, drawn once per program so that programs differ in character.
@@ -111,10 +111,10 @@ const MALFORMED_LIMITS: &[Option<&str>] = &[
 impl Bias {
     /// A path for a create, or for anything else.
     pub fn path(&self, rng: &mut Rng) -> String {
-        if rng.chance(self.bad_path_percent) {
+        if rng.chance(self.bad_path_percent.into()) {
             return rng.pick(BAD_PATHS).to_string();
         }
-        if rng.chance(self.quota_percent) {
+        if rng.chance(self.quota_percent.into()) {
             return rng.pick(QUOTA_PATHS).to_string();
         }
 
@@ -123,13 +123,13 @@ impl Bias {
             1 => rng.pick(ODD_PATHS).to_string(),
             2 => rng.pick(SYSTEM_PATHS).to_string(),
             // A name that a sequential create may have produced.
-            _ => format!("{}{:010}", sequence_prefix(rng), rng.below(6)),
+            _ => format!("{}{:010}", sequence_prefix(rng), rng.index(6)),
         }
     }
 
     /// The path prefix for a sequential create.
     pub fn sequence_path(&self, rng: &mut Rng) -> String {
-        if rng.chance(self.bad_path_percent) {
+        if rng.chance(self.bad_path_percent.into()) {
             self.path(rng)
         } else {
             sequence_prefix(rng)
@@ -147,11 +147,11 @@ impl Bias {
         match rng.weighted(&[10, 10, 60, 15, 4, 1]) {
             0 => Data(None),
             1 => Data(Some(Vec::new())),
-            2 => Data(Some(vec![b'x'; rng.below(12)])),
-            3 => Data(Some((0..rng.below(60)).map(|i| (i * 37) as u8).collect())),
-            4 => Data(Some(vec![b'y'; 1000 + rng.below(100_000)])),
+            2 => Data(Some(vec![b'x'; rng.index(12)])),
+            3 => Data(Some((0..rng.index(60)).map(|i| (i * 37) as u8).collect())),
+            4 => Data(Some(vec![b'y'; 1000 + rng.index(100_000)])),
             // Near the frame limit, beyond which the connection is closed.
-            _ => Data(Some(vec![b'z'; 1_048_500 + rng.below(100)])),
+            _ => Data(Some(vec![b'z'; 1_048_500 + rng.index(100)])),
         }
     }
 
@@ -159,7 +159,7 @@ impl Bias {
         if rng.chance(2) {
             return bad_acl(rng);
         }
-        if !rng.chance(self.acl_percent) {
+        if !rng.chance(self.acl_percent.into()) {
             return AclArg(Some(open_acl()));
         }
         if rng.chance(15) {
@@ -190,7 +190,7 @@ fn sequence_prefix(rng: &mut Rng) -> String {
 pub fn version(rng: &mut Rng) -> i32 {
     match rng.weighted(&[45, 45, 10]) {
         0 => -1,
-        1 => rng.below(4) as i32,
+        1 => rng.index(4) as i32,
         _ => *rng.pick(&[-2, 7, 1000, i32::MAX, i32::MIN]),
     }
 }
@@ -216,7 +216,7 @@ pub const DIGEST_U1: &str = "u1:fpT/y03U+EjItKZOSLGvjnJlyng=";
 pub const DIGEST_U2: &str = "u2:o9NxcCGDPOlcV7JVhmKHOf5ctVE=";
 
 fn good_id(rng: &mut Rng) -> Id {
-    match rng.below(9) {
+    match rng.index(9) {
         0 | 1 => Id::anyone(),
         2 => Id::new("digest", DIGEST_U1),
         3 => Id::new("digest", DIGEST_U2),
@@ -243,7 +243,7 @@ fn good_id(rng: &mut Rng) -> Id {
 fn bad_acl(rng: &mut Rng) -> AclArg {
     let one =
         |scheme: &str, id: &str| AclArg(Some(vec![Acl::new(Perms::ALL, Id::new(scheme, id))]));
-    match rng.below(14) {
+    match rng.index(14) {
         0 => AclArg(None),
         1 => AclArg(Some(Vec::new())),
         2 => one("world", "someone"),
@@ -279,7 +279,7 @@ pub fn credentials(rng: &mut Rng) -> (Option<String>, Data, bool) {
 
 /// Paths for setWatches, which ZooKeeper does not validate.
 pub fn watch_list(rng: &mut Rng) -> Vec<String> {
-    (0..rng.below(4))
+    (0..rng.index(4))
         .map(|_| {
             if rng.chance(10) {
                 rng.pick(&["/", "/zookeeper", "/a b"]).to_string()

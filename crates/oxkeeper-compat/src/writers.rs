@@ -3,12 +3,12 @@
 
 use crate::ledger::{Change, Done, Ledger};
 use crate::pools::{DIGEST_U1, DIGEST_U2};
-use crate::rng::Rng;
 use oxkeeper_client::blocking::{Client, Options, Pending};
 use oxkeeper_client::{Acl, ClientError, CreateMode, Id, MultiOp, MultiResult, OpCode};
 use oxkeeper_client::{Perms, SessionId, Stat, Zxid, call};
 use oxkeeper_proto::client::{CreateRequest, DeleteRequest, Password, SetDataRequest};
 use oxkeeper_types::acl::open_acl;
+use oxkeeper_types::internal::Rng;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -344,7 +344,7 @@ fn random(rng: &mut Rng, multi_creates: bool) -> Write {
         3 => Write::Sync { path: path(rng) },
         4 => Write::Read { path: path(rng) },
         _ => Write::Multi(
-            (0..1 + rng.below(4))
+            (0..1 + rng.index(4))
                 .map(|_| multi_part(rng, multi_creates))
                 .collect(),
         ),
@@ -403,7 +403,7 @@ fn path(rng: &mut Rng) -> String {
         .map(|level| {
             format!(
                 "/{}",
-                (b'a' + rng.below(if level == 0 { 12 } else { 8 }) as u8) as char
+                (b'a' + rng.index(if level == 0 { 12 } else { 8 }) as u8) as char
             )
         })
         .collect()
@@ -413,9 +413,9 @@ fn data(rng: &mut Rng) -> Option<Vec<u8>> {
     match rng.weighted(&[8, 8, 60, 20, 4]) {
         0 => None,
         1 => Some(Vec::new()),
-        2 => Some(format!("v{}", rng.below(1_000_000)).into_bytes()),
-        3 => Some((0..rng.below(900)).map(|i| (i * 37) as u8).collect()),
-        _ => Some(vec![b'y'; 1000 + rng.below(60_000)]),
+        2 => Some(format!("v{}", rng.index(1_000_000)).into_bytes()),
+        3 => Some((0..rng.index(900)).map(|i| (i * 37) as u8).collect()),
+        _ => Some(vec![b'y'; 1000 + rng.index(60_000)]),
     }
 }
 

@@ -19,6 +19,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+pub use oxkeeper_types::internal::Rng;
 pub use proxy::Proxy;
 pub use rustix::process::Signal;
 
@@ -250,22 +251,5 @@ impl DerefMut for Process {
 impl Drop for Process {
     fn drop(&mut self) {
         self.crash();
-    }
-}
-
-/// A seeded random number generator.
-pub struct Random(pub u64);
-
-impl Random {
-    pub fn draw(&mut self) -> u64 {
-        self.0 = self
-            .0
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1_442_695_040_888_963_407);
-        self.0 >> 24
-    }
-
-    pub fn bytes(&mut self, length: usize) -> Vec<u8> {
-        (0..length).map(|_| self.draw() as u8).collect()
     }
 }

@@ -5,10 +5,9 @@
 use crate::conversation;
 
 fn script(seed: u64) -> Vec<u8> {
-    let mut state = seed;
-    let mut next = || oxkeeper_types::history::split_mix(&mut state);
-    let length = 20 + next() % 600;
-    (0..length).map(|_| next() as u8).collect()
+    let mut rng = oxkeeper_types::internal::Rng(seed);
+    let length = 20 + rng.index(600);
+    rng.bytes(length)
 }
 
 #[test]

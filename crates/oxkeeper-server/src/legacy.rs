@@ -6,13 +6,13 @@ pub(crate) mod client_port;
 pub(crate) mod core_events;
 pub(crate) mod core_loop_adapters;
 pub(crate) mod peer;
+pub(crate) mod rng;
 pub(crate) mod scratch;
 pub(crate) mod settings;
 pub(crate) mod startup;
 mod unwind_safety;
 
 use crate::shared::state::SharedState;
-use crate::util::random::Rng;
 use oxkeeper_machine::sync::{RwLockReadGuard, RwLockWriteGuard};
 
 #[doc(hidden)]
@@ -90,13 +90,5 @@ impl<S> SharedState<S> {
     #[deprecated(note = "use write")]
     pub fn exclusive(&self) -> RwLockWriteGuard<'_, S> {
         self.write()
-    }
-}
-
-impl Rng {
-    #[doc(hidden)]
-    #[deprecated(note = "use next_f64")]
-    pub fn throw(&mut self) -> f64 {
-        self.next_f64()
     }
 }

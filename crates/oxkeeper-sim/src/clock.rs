@@ -1,8 +1,8 @@
 //! A machine's clocks, which faults can skew and step.
 
-use crate::random::Random;
 use oxkeeper_replica::Now;
 use oxkeeper_types::Millis;
+use oxkeeper_types::internal::Rng;
 
 /// Monotonic and wall time, as linear functions of simulated time.
 #[derive(Clone, Debug)]
@@ -16,7 +16,7 @@ pub struct Clock {
 }
 
 impl Clock {
-    pub fn new(random: &mut Random, faults: bool) -> Clock {
+    pub fn new(random: &mut Rng, faults: bool) -> Clock {
         let mut clock = Clock {
             anchor_us: 0,
             mono_us: random.between(1_000_000, 900_000_000) as i64,

@@ -4,11 +4,11 @@
 //! Rule MembershipStored: a server applies nothing under a membership that it has not written.
 
 use crate::machine::pass_point;
-use crate::random::Random;
 use crate::swarm::RunOptions;
 use oxkeeper_server::peer::members_file::MembershipStore;
 use oxkeeper_types::Zxid;
 use oxkeeper_types::ensemble::Ensemble;
+use oxkeeper_types::internal::Rng;
 use oxkeeper_zab::Members;
 use std::sync::{Mutex, MutexGuard};
 use std::{fmt, io};
@@ -25,7 +25,7 @@ struct State {
     adopted: Option<Versions>,
     written: Vec<Versions>,
     /// Draws the failures; `None` if there are none.
-    faults: Option<Random>,
+    faults: Option<Rng>,
     /// A write of the running process has failed.
     has_failed: bool,
 }
@@ -43,7 +43,7 @@ impl ConfDir {
     pub(crate) fn new(index: usize, options: &RunOptions) -> ConfDir {
         let faults = options
             .disk_faults
-            .then(|| Random::new(options.seed ^ (index as u64 + 1) << 32, "conf"));
+            .then(|| Rng::named(options.seed ^ (index as u64 + 1) << 32, "conf"));
         ConfDir(Mutex::new(State {
             files: None,
             adopted: None,

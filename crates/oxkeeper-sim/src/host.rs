@@ -10,7 +10,6 @@ use crate::fault::full_disks::Volumes;
 use crate::machine::{Pace, PacedDisk};
 use crate::mutants::Mutant;
 use crate::network::{ConnKey, Side};
-use crate::random::Random;
 use crate::settings;
 use crate::swarm::RunOptions;
 use bytes::Bytes;
@@ -26,6 +25,7 @@ use oxkeeper_storage::snapshot::{SnapshotOptions, write_snapshot};
 use oxkeeper_storage::{Dirs, Disk, StorageError, StorageResult};
 use oxkeeper_tree::{Tree, TreeOptions};
 use oxkeeper_types::ensemble::Ensemble;
+use oxkeeper_types::internal::Rng;
 use oxkeeper_types::{Epoch, ServerId, Zxid};
 use oxkeeper_zab::{LinkId, Members};
 use std::cell::RefCell;
@@ -242,7 +242,7 @@ impl Running {
 impl Host {
     pub fn new(index: usize, options: &RunOptions) -> Host {
         let id = ServerId(index as i64 + 1);
-        let random = &mut Random::new(options.seed ^ (index as u64 + 1) << 32, "clock");
+        let random = &mut Rng::named(options.seed ^ (index as u64 + 1) << 32, "clock");
 
         let pace = Pace::default();
         pace.sync_us.store(options.disk_sync_us, Relaxed);

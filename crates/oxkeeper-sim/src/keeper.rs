@@ -5,7 +5,6 @@
 
 use crate::check::Checks;
 use crate::model::{Model, parent_of};
-use crate::random::Random;
 use crate::swarm::RunOptions;
 use crate::workload::Operation;
 use crate::workload::requests::{any, top};
@@ -17,6 +16,7 @@ use oxkeeper_proto::client::{
 };
 use oxkeeper_proto::jute::Writer;
 use oxkeeper_proto::txn::{Txn, TxnEntry};
+use oxkeeper_types::internal::Rng;
 use oxkeeper_types::{ErrorCode, OpCode, Stat, Zxid, acl};
 
 /// The data of every write that this module draws.
@@ -45,7 +45,7 @@ pub(crate) fn is_simulated(options: &RunOptions) -> bool {
 
 /// `keeperExtensions` of a machine: mostly on everywhere, sometimes off or mixed.
 pub(crate) fn is_enabled(options: &RunOptions, machine: usize) -> bool {
-    let r = &mut Random::new(options.seed, "keeper extensions");
+    let r = &mut Rng::named(options.seed, "keeper extensions");
     match r.below(10) {
         _ if !is_simulated(options) => false,
         0 => false,
@@ -56,7 +56,7 @@ pub(crate) fn is_enabled(options: &RunOptions, machine: usize) -> bool {
 
 /// Draws a request. Checks take their values from the model, so that many of them succeed.
 pub(crate) fn draw(
-    r: &mut Random,
+    r: &mut Rng,
     model: &Model,
     may_watch: bool,
 ) -> (Operation, KeeperRequest, Extended) {
@@ -117,7 +117,7 @@ pub(crate) fn draw(
     )
 }
 
-fn draw_extension(r: &mut Random, model: &Model) -> Write<'static> {
+fn draw_extension(r: &mut Rng, model: &Model) -> Write<'static> {
     let path = if r.chance(30) { top(r) } else { any(r) };
     let stat = model.stat(&path, model.last).unwrap_or_default();
     let version = if r.chance(60) {
@@ -159,7 +159,7 @@ fn draw_extension(r: &mut Random, model: &Model) -> Write<'static> {
     }
 }
 
-fn draw_standard(r: &mut Random) -> Write<'static> {
+fn draw_standard(r: &mut Rng) -> Write<'static> {
     let path = any(r).into();
     Write::Standard(match r.below(3) {
         0 => {

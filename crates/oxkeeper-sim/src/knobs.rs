@@ -3,10 +3,10 @@
 //!
 //! Plain runs use [`Knobs::default`].
 
-use crate::random::Random;
 use oxkeeper_replica::Options;
 use oxkeeper_storage::log::LogOptions;
 use oxkeeper_types::Millis;
+use oxkeeper_types::internal::Rng;
 use oxkeeper_zab::ZabOptions;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -74,7 +74,7 @@ impl Default for Knobs {
 impl Knobs {
     /// Each knob changes in only some runs, so that the combinations vary. `hides_leader`: whether
     /// a server other than the leader is sure to serve clients.
-    pub fn draw(r: &mut Random, hides_leader: bool) -> Knobs {
+    pub fn draw(r: &mut Rng, hides_leader: bool) -> Knobs {
         let usual = Knobs::default();
         let mut changed = |percent: u64| r.chance(percent).then(|| r.draw());
 

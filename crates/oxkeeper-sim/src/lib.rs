@@ -26,7 +26,6 @@ mod operator;
 pub mod oracle;
 pub mod overload;
 pub mod points;
-pub mod random;
 pub mod run;
 mod server;
 mod settings;

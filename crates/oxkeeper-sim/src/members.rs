@@ -6,12 +6,12 @@
 //! the rest must elect and serve.
 
 use crate::host::Host;
-use crate::random::Random;
 use crate::swarm::RunOptions;
 use crate::trace::Actor;
 use crate::world::{Crash, Event, World};
 use oxkeeper_replica::output::Mode;
 use oxkeeper_storage::recovery::identity::has_data;
+use oxkeeper_types::internal::Rng;
 use std::collections::VecDeque;
 
 /// The interval between checks that the current membership serves, so that the next may follow.
@@ -44,7 +44,7 @@ enum Step {
 
 impl Members {
     /// Draws a sequence of changes for this many unweighted voters.
-    pub fn draw(r: &mut Random, voters: usize) -> Members {
+    pub fn draw(r: &mut Rng, voters: usize) -> Members {
         match voters {
             3 => *r.pick(&[Members::Grow, Members::Exchange, Members::Replace]),
             5 => Members::Retire,
@@ -151,7 +151,7 @@ impl World {
 
     /// A joining server starts first. The others, including a leaving one, follow in random order.
     fn begin_list(&mut self, pause_us: u64, seed: u64) {
-        let r = &mut Random::new(seed, "list");
+        let r = &mut Rng::named(seed, "list");
         let before = self.changes.voters().to_vec();
         self.changes.given += 1;
         self.changes.pause_us = pause_us;

@@ -4,7 +4,7 @@
 //! a live connection no message is lost, duplicated or reordered. With backoff, they wait for the
 //! next retransmission, and lost ACKs stall the other direction too.
 
-use crate::random::Random;
+use oxkeeper_types::internal::Rng;
 use std::collections::{BTreeMap, VecDeque};
 
 /// A machine: servers first, then clients.
@@ -125,7 +125,7 @@ pub struct Conn {
 }
 
 pub struct Network {
-    random: Random,
+    random: Rng,
     nodes: usize,
     cut: Vec<bool>,
     /// Extra microseconds of a direction.
@@ -144,7 +144,7 @@ pub struct Network {
 }
 
 impl Network {
-    pub fn new(nodes: usize, delay_us: u64, random: Random) -> Network {
+    pub fn new(nodes: usize, delay_us: u64, random: Rng) -> Network {
         Network {
             random,
             nodes,
@@ -460,7 +460,7 @@ mod tests {
     use super::*;
 
     fn connected() -> (Network, ConnKey) {
-        let mut net = Network::new(2, 0, Random::new(1, "test"));
+        let mut net = Network::new(2, 0, Rng::named(1, "test"));
         net.has_backoff = true;
         let key = net.open(Kind::Quorum, [0, 1], [1, 2]);
         (net, key)

@@ -9,10 +9,10 @@
 use crate::foreign::plan::Others;
 use crate::machine;
 use crate::members::Members;
-use crate::random::Random;
 use crate::swarm::RunOptions;
 use crate::trace::Actor;
 use crate::world::World;
+use oxkeeper_types::internal::Rng;
 use oxkeeper_types::{Epoch, Zxid};
 use std::io::ErrorKind;
 
@@ -36,7 +36,7 @@ const DENIALS: [OracleFile; 8] = [
 pub fn is_enabled(options: &RunOptions) -> bool {
     let is_plain_pair =
         options.voters == 2 && options.members == Members::Same && !Others::of(options).members;
-    is_plain_pair && options.mutant.is_none() && Random::new(options.seed, "has oracle").chance(70)
+    is_plain_pair && options.mutant.is_none() && Rng::named(options.seed, "has oracle").chance(70)
 }
 
 /// Whether one voter stays down after the faults, so that the other must serve alone. With
@@ -44,7 +44,7 @@ pub fn is_enabled(options: &RunOptions) -> bool {
 pub(crate) fn leaves_one_dead(options: &RunOptions) -> bool {
     is_enabled(options)
         && options.knobs.leader_serves
-        && Random::new(options.seed, "oracle survivor").chance(40)
+        && Rng::named(options.seed, "oracle survivor").chance(40)
 }
 
 /// What the oracle has allowed one voter to do alone. Meanwhile the other voter may have missed
@@ -58,14 +58,14 @@ pub(crate) struct Grant {
 }
 
 pub(crate) struct Detector {
-    random: Random,
+    random: Rng,
     next_check: u64,
 }
 
 impl Detector {
     pub(crate) fn new(options: &RunOptions) -> Option<Detector> {
         is_enabled(options).then(|| Detector {
-            random: Random::new(options.seed, "oracle"),
+            random: Rng::named(options.seed, "oracle"),
             next_check: 0,
         })
     }

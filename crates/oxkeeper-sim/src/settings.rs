@@ -3,13 +3,13 @@
 use crate::host::Host;
 use crate::members::Members;
 use crate::mutants::Mutant;
-use crate::random::Random;
 use crate::swarm::RunOptions;
 use oxkeeper_config::{Configuration, Inputs, MainSource};
 use oxkeeper_server::peer::members_file::MembersFile;
 use oxkeeper_server::settings::ServerSettings;
 use oxkeeper_tree::TreeOptions;
 use oxkeeper_types::ensemble::{Ensemble, Member, MemberRules};
+use oxkeeper_types::internal::Rng;
 use oxkeeper_types::node::OwnerRules;
 use oxkeeper_types::{Millis, Zxid};
 use std::fmt::Write;
@@ -29,7 +29,7 @@ pub(crate) fn tree_options() -> TreeOptions {
 
 /// `keepConnectionsOnLeaderLoss` of a machine: mostly on everywhere, sometimes off or mixed.
 pub(crate) fn keeps_connections(options: &RunOptions, machine: usize) -> bool {
-    let r = &mut Random::new(options.seed, "keep connections");
+    let r = &mut Rng::named(options.seed, "keep connections");
     match r.below(100) {
         0..=7 => false,
         8..=19 => (r.draw() >> machine) & 3 != 0,

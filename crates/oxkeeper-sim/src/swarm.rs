@@ -7,10 +7,10 @@ use crate::knobs::Knobs;
 use crate::members::Members;
 use crate::mutants::Mutant;
 use crate::overload::Overload;
-use crate::random::Random;
 use crate::workload::Locks;
 use oxkeeper_types::Zxid;
 use oxkeeper_types::ensemble::{Ensemble, MemberRules};
+use oxkeeper_types::internal::Rng;
 use std::fmt;
 
 /// Session timeouts, from ZooKeeper's default minimum to its default maximum.
@@ -91,8 +91,8 @@ impl RunOptions {
     /// Half of the seeds are wide.
     pub fn of_seed(seed: u64) -> RunOptions {
         let mut plain = RunOptions::plain(seed);
-        let r = &mut Random::new(seed, "wide");
-        if Random::new(seed, "local sessions").chance(15) {
+        let r = &mut Rng::named(seed, "wide");
+        if Rng::named(seed, "local sessions").chance(15) {
             plain.enable_local_sessions();
         }
         if r.chance(50) {
@@ -105,11 +105,11 @@ impl RunOptions {
     /// Locks need ephemeral nodes, and therefore upgrading.
     pub fn enable_local_sessions(&mut self) {
         let upgrading =
-            self.locks != Locks::None || Random::new(self.seed, "session upgrades").chance(75);
+            self.locks != Locks::None || Rng::named(self.seed, "session upgrades").chance(75);
         self.local_sessions = (self.servers() > 1).then_some(upgrading);
     }
 
-    fn widened(self, r: &mut Random) -> RunOptions {
+    fn widened(self, r: &mut Rng) -> RunOptions {
         let resized = self.voters > 1 && r.chance(25);
         let voters = if resized {
             *r.pick(&[2, 4, 6])
@@ -159,11 +159,11 @@ impl RunOptions {
 
     /// A seed's options without the extras of wide runs.
     pub fn plain(seed: u64) -> RunOptions {
-        let later = &mut Random::new(seed, "later options");
-        let r = &mut Random::new(seed, "options");
+        let later = &mut Rng::named(seed, "later options");
+        let r = &mut Rng::named(seed, "options");
         let voters = match *r.pick(&[1, 3, 3, 3, 3, 3, 3, 5, 5, 7]) {
             // Only an even ensemble shows that half of the voters is not a quorum.
-            3 if Random::new(seed, "even").chance(12) => 4,
+            3 if Rng::named(seed, "even").chance(12) => 4,
             odd => odd,
         };
         let quiet = r.chance(5);
@@ -177,7 +177,7 @@ impl RunOptions {
             } else {
                 0
             },
-            observer_masters: Random::new(seed, "observer masters").chance(50),
+            observer_masters: Rng::named(seed, "observer masters").chance(50),
             always_operates: false,
             weighted: voters >= 5 && r.chance(30),
             clients: *r.pick(&[1, 3, 5, 5, 5, 8]),
@@ -216,11 +216,11 @@ impl RunOptions {
             mutant: None,
         };
 
-        if Random::new(seed, "long syncLimit").chance(15) {
+        if Rng::named(seed, "long syncLimit").chance(15) {
             options.init_limit = 10;
             options.sync_limit = 10;
         }
-        let r = &mut Random::new(seed, "unusual syncLimit");
+        let r = &mut Rng::named(seed, "unusual syncLimit");
         if r.chance(35) {
             options.sync_limit = *r.pick(&UNUSUAL_SYNC_LIMITS);
         }
@@ -228,14 +228,14 @@ impl RunOptions {
         // Drawn in ticks.
         options.session_timeout_ms *= options.tick_ms;
 
-        let r = &mut Random::new(seed, "begins");
+        let r = &mut Rng::named(seed, "begins");
         let begins_at = if options.servers() == 1 && r.chance(60) {
             Zxid(0xffff_ffff - r.between(0, 300) as i64)
         } else {
             Zxid::ZERO
         };
 
-        let r = &mut Random::new(seed, "members");
+        let r = &mut Rng::named(seed, "members");
         let changes = !options.weighted && r.chance(20);
         let members = if changes {
             Members::draw(r, voters)
@@ -243,16 +243,16 @@ impl RunOptions {
             Members::Same
         };
         let may_reconfigure = members == Members::Same && voters > 1 && !options.weighted;
-        let reconfigures = may_reconfigure && Random::new(seed, "members on demand").chance(12);
+        let reconfigures = may_reconfigure && Rng::named(seed, "members on demand").chance(12);
         let members = if reconfigures {
             Members::Asked
         } else {
             members
         };
 
-        let left_dead = LeftDead::draw(&mut Random::new(seed, "left dead"), voters, members);
-        let locks = Locks::draw(&mut Random::new(seed, "locks"));
-        let others = Others::draw(&mut Random::new(seed, "others"));
+        let left_dead = LeftDead::draw(&mut Rng::named(seed, "left dead"), voters, members);
+        let locks = Locks::draw(&mut Rng::named(seed, "locks"));
+        let others = Others::draw(&mut Rng::named(seed, "others"));
         RunOptions {
             members,
             begins_at,

@@ -11,12 +11,12 @@ use crate::members::Changes;
 use crate::network::{ConnKey, Kind, Message, Network, Node, Side};
 use crate::operator::Operator;
 use crate::oracle::Detector;
-use crate::random::Random;
 use crate::swarm::RunOptions;
 use crate::trace::Trace;
 use crate::wires::Wires;
 use crate::workload::{Burst, Client};
 use oxkeeper_storage::fault_disk::Loss;
+use oxkeeper_types::internal::Rng;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
@@ -111,8 +111,8 @@ pub struct World {
     pub check: Checks,
     pub trace: Trace,
     pub faults: Vec<(u64, Fault)>,
-    pub(crate) random: Random,
-    pub(crate) disk_random: Random,
+    pub(crate) random: Rng,
+    pub(crate) disk_random: Rng,
     queue: BinaryHeap<Reverse<Entry>>,
     numbers: u64,
     /// Events at the current instant.
@@ -155,7 +155,7 @@ impl World {
         let mut net = Network::new(
             servers + clients,
             options.network_delay_us,
-            Random::new(seed, "network"),
+            Rng::named(seed, "network"),
         );
         net.has_backoff = fault::has_backoff(&options);
 
@@ -171,8 +171,8 @@ impl World {
             check: Checks::new(&options),
             trace: Trace::new(readable),
             faults,
-            random: Random::new(seed, "world"),
-            disk_random: Random::new(seed, "disk"),
+            random: Rng::named(seed, "world"),
+            disk_random: Rng::named(seed, "disk"),
             queue: BinaryHeap::new(),
             numbers: 0,
             steps_here: 0,

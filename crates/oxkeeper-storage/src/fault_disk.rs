@@ -19,11 +19,16 @@
 //! [`FaultDisk::damage`] and [`FaultDisk::make_unreadable`].
 
 use crate::disk::{DirEntry, Disk, DiskFile, is_whole_blocks};
+use oxkeeper_types::internal::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
+
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::legacy::Random;
 
 const SECTOR_BYTES: usize = 512;
 
@@ -161,7 +166,7 @@ impl FaultDisk {
 
     /// Simulates a crash and restart. Files opened earlier must not be used again.
     pub fn crash(&self, loss: Loss) {
-        let mut random = Random(match loss {
+        let mut random = Rng(match loss {
             Loss::Random(seed) => seed,
             _ => 0,
         });
@@ -179,7 +184,7 @@ impl FaultDisk {
                 .filter(|c| file_system_of(&state.mounts, c.dir()) == system)
                 .collect();
             let kept = match loss {
-                Loss::Random(_) => random.below(changes.len() + 1),
+                Loss::Random(_) => random.index(changes.len() + 1),
                 _ => 0,
             };
             changes[..kept]
@@ -451,14 +456,14 @@ impl Inode {
         self.pending.clear();
     }
 
-    fn after_power_loss(&self, random: &mut Random) -> Vec<u8> {
+    fn after_power_loss(&self, random: &mut Rng) -> Vec<u8> {
         let mut content = self.durable.clone();
-        match random.below(4) {
+        match random.index(4) {
             0 => {}
             1 => content = self.bytes.clone(),
             2 => {
                 let total: usize = self.pending.iter().map(Change::weight).sum();
-                let mut left = random.below(total + 1);
+                let mut left = random.index(total + 1);
                 for change in &self.pending {
                     let taken = left.min(change.weight());
                     change.apply_part(&mut content, taken);
@@ -466,7 +471,7 @@ impl Inode {
                 }
             }
             _ => {
-                let keep_percent = 1 + random.below(99);
+                let keep_percent = 1 + random.index(99);
                 for change in &self.pending {
                     change.apply_sectors(&mut content, random, keep_percent);
                 }
@@ -497,7 +502,7 @@ impl Change {
         }
     }
 
-    fn apply_sectors(&self, content: &mut Vec<u8>, random: &mut Random, keep_percent: usize) {
+    fn apply_sectors(&self, content: &mut Vec<u8>, random: &mut Rng, keep_percent: usize) {
         match self {
             // Lengths are metadata, which is journaled in order.
             Change::Length(length) => set_length(content, *length),
@@ -509,7 +514,7 @@ impl Change {
                 let mut at = 0;
                 while at < bytes.len() {
                     let end = (at + SECTOR_BYTES - (offset + at) % SECTOR_BYTES).min(bytes.len());
-                    if random.below(100) < keep_percent {
+                    if random.index(100) < keep_percent {
                         content[offset + at..offset + end].copy_from_slice(&bytes[at..end]);
                     }
                     at = end;
@@ -763,19 +768,5 @@ impl DiskFile for FaultFile {
         let mut state = self.disk.lock();
         state.check_running()?;
         Ok(state.inode(self.id)?.bytes.len() as u64)
-    }
-}
-
-/// A small random number generator (splitmix64), so that a seed reproduces a crash on any platform.
-pub struct Random(pub u64);
-
-impl Random {
-    pub fn draw(&mut self) -> u64 {
-        oxkeeper_types::history::split_mix(&mut self.0)
-    }
-
-    /// A number in `0..n`.
-    pub fn below(&mut self, n: usize) -> usize {
-        (self.draw() % n.max(1) as u64) as usize
     }
 }

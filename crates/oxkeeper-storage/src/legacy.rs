@@ -134,3 +134,19 @@ impl Request {
         Some(Request::load(disk, dirs, now)?.map_err(|error| error.to_string()))
     }
 }
+
+#[doc(hidden)]
+#[deprecated(note = "the fault disk's random numbers are not meant for other programs")]
+pub struct Random(pub u64);
+
+#[allow(deprecated)]
+impl Random {
+    pub fn draw(&mut self) -> u64 {
+        oxkeeper_types::history::split_mix(&mut self.0)
+    }
+
+    /// A number in `0..n`.
+    pub fn below(&mut self, n: usize) -> usize {
+        (self.draw() % n.max(1) as u64) as usize
+    }
+}

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use oxkeeper_proto::txn::{DIGEST_VERSION, Txn, TxnDigest, TxnEntry, TxnHeader};
-use oxkeeper_storage::fault_disk::{Fault, FaultDisk, Loss, Random};
+use oxkeeper_storage::fault_disk::{Fault, FaultDisk, Loss};
 use oxkeeper_storage::last_synced::LastSynced;
 use oxkeeper_storage::log::replay::{Range, replay_log};
 use oxkeeper_storage::log::{LogOptions, LogWriter};
@@ -17,6 +17,7 @@ use oxkeeper_storage::{
 use oxkeeper_storage::{epoch_file::read_epoch, recover_member};
 use oxkeeper_tree::Tree;
 use oxkeeper_types::acl::open_acl;
+use oxkeeper_types::internal::Rng;
 use oxkeeper_types::persist::{Persist, Persisted, TxnBytes};
 use oxkeeper_types::{Epoch, OpCode, SessionId, Zxid};
 use std::io::ErrorKind;
@@ -27,7 +28,7 @@ use std::sync::Arc;
 struct World {
     disk: FaultDisk,
     dirs: Dirs,
-    random: Random,
+    random: Rng,
     /// The submitted transactions that are not known to be lost, in order.
     history: Vec<(Zxid, TxnBytes)>,
     /// How many of them must survive.
@@ -45,7 +46,7 @@ impl World {
         let dirs = Dirs::new(Path::new("/d"), Some(Path::new("/l")));
         disk.create_dir_all(&dirs.logs).unwrap();
         disk.create_dir_all(&dirs.snapshots).unwrap();
-        let random = Random(seed);
+        let random = Rng(seed);
         World {
             disk,
             dirs,
@@ -65,8 +66,8 @@ impl World {
 
     /// Generates a batch, and records it in the model before it is submitted.
     fn batch(&mut self) -> (Vec<Persist>, Option<usize>) {
-        if self.random.below(12) == 0 && !self.history.is_empty() {
-            let keep = self.history.len() - self.random.below(self.history.len().min(5) + 1);
+        if self.random.index(12) == 0 && !self.history.is_empty() {
+            let keep = self.history.len() - self.random.index(self.history.len().min(5) + 1);
             let zxid = keep
                 .checked_sub(1)
                 .map_or(Zxid::ZERO, |last| self.history[last].0);
@@ -74,8 +75,8 @@ impl World {
         }
 
         let mut batch = Vec::new();
-        for _ in 0..1 + self.random.below(6) {
-            match self.random.below(14) {
+        for _ in 0..1 + self.random.index(6) {
+            match self.random.index(14) {
                 0 => batch.push(Persist::RollLog),
                 1 => {
                     self.epoch += 1;
@@ -88,7 +89,7 @@ impl World {
                 }
                 _ => {
                     let last = self.last();
-                    let epoch = if self.random.below(9) == 0 {
+                    let epoch = if self.random.index(9) == 0 {
                         self.epoch.max(last.epoch().0)
                     } else {
                         last.epoch().0
@@ -113,13 +114,13 @@ impl World {
         let mut body = vec![0; 12];
         body.extend_from_slice(&zxid.0.to_be_bytes());
         body.resize(32, 1);
-        let length = if self.random.below(10) == 0 {
-            self.random.below(5000)
+        let length = if self.random.index(10) == 0 {
+            self.random.index(5000)
         } else {
-            self.random.below(150)
+            self.random.index(150)
         };
         // Bodies differ between runs, and some are zeros, which must not be mistaken for padding.
-        let fill = self.random.below(3) as u8 * 0x55;
+        let fill = self.random.index(3) as u8 * 0x55;
         body.extend(std::iter::repeat_n(fill, length));
         body.extend_from_slice(&self.random.draw().to_be_bytes());
         body.into()
@@ -127,10 +128,10 @@ impl World {
 
     fn persister(&mut self) -> Persister {
         let options = LogOptions {
-            preallocate_bytes: [0, 4096, 16384][self.random.below(3)],
-            zero_ahead_bytes: [4096, 1 << 20][self.random.below(2)],
-            unsynced_bytes_max: [600, 8 << 20][self.random.below(2)],
-            file_bytes_max: [None, Some(3000)][self.random.below(2)],
+            preallocate_bytes: [0, 4096, 16384][self.random.index(3)],
+            zero_ahead_bytes: [4096, 1 << 20][self.random.index(2)],
+            unsynced_bytes_max: [600, 8 << 20][self.random.index(2)],
+            file_bytes_max: [None, Some(3000)][self.random.index(2)],
             ..LogOptions::default()
         };
         Persister::new(LogWriter::new(
@@ -170,17 +171,17 @@ impl World {
     /// Writes batches until one fails or enough are done, then crashes.
     fn run_until_crash(&mut self) {
         let mut persister = self.persister();
-        match self.random.below(5) {
+        match self.random.index(5) {
             0 => self
                 .disk
-                .set_capacity(Some(self.random.below(60_000) as u64)),
+                .set_capacity(Some(self.random.index(60_000) as u64)),
             1 => self.disk.fail_call(
-                1 + self.random.below(30) as u64,
+                1 + self.random.index(30) as u64,
                 Fault::Once(ErrorKind::Other),
             ),
             _ => self
                 .disk
-                .fail_call(1 + self.random.below(40) as u64, Fault::Stop),
+                .fail_call(1 + self.random.index(40) as u64, Fault::Stop),
         }
 
         for _ in 0..12 {
@@ -257,7 +258,7 @@ impl World {
             *requested = stored;
         }
 
-        if self.random.below(3) == 0 {
+        if self.random.index(3) == 0 {
             self.disk.crash(Loss::Everything);
         }
     }
@@ -288,7 +289,7 @@ fn one_seed() {
 /// interrupted recoveries. Each recovery must yield the tree of some point at or after the last
 /// acknowledgement.
 fn run_with_snapshots(seed: u64, runs: usize) -> usize {
-    let mut random = Random(seed ^ 0x5eed);
+    let mut random = Rng(seed ^ 0x5eed);
     let disk = FaultDisk::new();
     let dirs = Dirs::new(Path::new("/d"), None);
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
@@ -304,8 +305,8 @@ fn run_with_snapshots(seed: u64, runs: usize) -> usize {
     let mut digests = vec![Tree::new(options.tree).digest()];
     let mut acknowledged = 0;
     for _ in 0..runs {
-        if random.below(3) == 0 {
-            disk.fail_call(1 + random.below(12) as u64, Fault::Stop);
+        if random.index(3) == 0 {
+            disk.fail_call(1 + random.index(12) as u64, Fault::Stop);
         }
         let state = loop {
             match recover_member(shared.clone(), &dirs, &options) {
@@ -351,13 +352,13 @@ fn run_with_snapshots(seed: u64, runs: usize) -> usize {
             writer.keep_last_synced(epochs.accepted, epochs.current)
         });
         let mut persister = Persister::new(writer);
-        if random.below(4) == 0 {
-            disk.fail_call(1 + random.below(60) as u64, Fault::Once(ErrorKind::Other));
+        if random.index(4) == 0 {
+            disk.fail_call(1 + random.index(60) as u64, Fault::Once(ErrorKind::Other));
         } else {
-            disk.fail_call(1 + random.below(60) as u64, Fault::Stop);
+            disk.fail_call(1 + random.index(60) as u64, Fault::Stop);
         }
         for _ in 0..if noted.is_ok() { 30 } else { 0 } {
-            let batch: Vec<Persist> = (0..1 + random.below(5))
+            let batch: Vec<Persist> = (0..1 + random.index(5))
                 .map(|_| transact(&mut tree, &mut random))
                 .collect();
             digests.extend(batch.iter().map(digest_of));
@@ -365,21 +366,21 @@ fn run_with_snapshots(seed: u64, runs: usize) -> usize {
                 break;
             }
             acknowledged = digests.len() - 1;
-            if random.below(4) == 0 {
+            if random.index(4) == 0 {
                 let compression =
-                    [Compression::None, Compression::Gzip, Compression::Snappy][random.below(3)];
+                    [Compression::None, Compression::Gzip, Compression::Snappy][random.index(3)];
                 let options = SnapshotOptions {
                     compression,
                     ..SnapshotOptions::default()
                 };
-                let roll = random.below(2) == 0;
+                let roll = random.index(2) == 0;
                 // A failed snapshot is not fatal.
                 let _ = write_frozen(shared.clone(), &dirs, &mut tree, &options);
                 if roll && persister.persist(&[Persist::RollLog]).is_err() {
                     break;
                 }
             }
-            if random.below(10) == 0 {
+            if random.index(10) == 0 {
                 let _ = purge(&disk, &dirs, 3);
             }
         }
@@ -389,8 +390,8 @@ fn run_with_snapshots(seed: u64, runs: usize) -> usize {
     kills
 }
 
-fn loss(random: &mut Random) -> Loss {
-    match random.below(6) {
+fn loss(random: &mut Rng) -> Loss {
+    match random.index(6) {
         0 => Loss::Nothing,
         1 => Loss::Everything,
         _ => Loss::Random(random.draw()),
@@ -398,11 +399,11 @@ fn loss(random: &mut Random) -> Loss {
 }
 
 /// Applies a random transaction, and returns its append request, including the digest.
-fn transact(tree: &mut Tree, random: &mut Random) -> Persist {
+fn transact(tree: &mut Tree, random: &mut Rng) -> Persist {
     let zxid = tree.last_processed().next().expect("few transactions");
-    let path = format!("/n{}", random.below(40));
-    let data = Some(Bytes::from(vec![random.draw() as u8; random.below(400)]));
-    let txn = match (tree.contains(&path), random.below(3)) {
+    let path = format!("/n{}", random.index(40));
+    let data = Some(Bytes::from(vec![random.draw() as u8; random.index(400)]));
+    let txn = match (tree.contains(&path), random.index(3)) {
         (false, 0) => Txn::Error { code: -101 },
         (false, _) => {
             let op = OpCode::Create;

@@ -238,17 +238,13 @@ mod tests {
 
     #[test]
     fn entries_stay_findable_while_neighbours_come_and_go() {
-        // Few hash values, so that runs collide and wrap around; a simple generator for the
-        // choices.
+        // Few hash values, so that runs collide and wrap around.
         let mut shard = Shard::default();
         let mut model = BTreeMap::new();
-        let mut random = 1u64;
+        let mut rng = oxkeeper_types::internal::Rng(1);
 
         for n in 0..20_000u32 {
-            random = random
-                .wrapping_mul(6_364_136_223_846_793_005)
-                .wrapping_add(1_442_695_040_888_963_407);
-            let choice = (random >> 33) as u32;
+            let choice = rng.draw() as u32;
             let fewer = (n / 2000) % 2 == 1;
             if !model.is_empty() && choice % 8 < if fewer { 5 } else { 3 } {
                 let key = *model.keys().nth(choice as usize % model.len()).unwrap();

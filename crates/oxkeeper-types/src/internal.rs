@@ -1,6 +1,7 @@
 //! Shared with the other Oxkeeper crates, which pin this one's version. Not API.
 
 pub use crate::history::text::{describe, pending_decision};
+pub use crate::rng::Rng;
 
 use crate::SessionId;
 use crate::node::{Owner, OwnerRules};

@@ -23,6 +23,7 @@ pub mod op;
 pub mod path;
 pub mod persist;
 pub mod release;
+mod rng;
 
 pub use acl::{Acl, AclList, Id, Perms};
 pub use error::ErrorCode;

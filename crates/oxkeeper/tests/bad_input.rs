@@ -41,7 +41,7 @@ fn handshake() -> Vec<u8> {
 }
 
 /// What a bad client sends, and whether it then shuts down its write side.
-fn bad(kind: usize, random: &mut Random) -> (Vec<u8>, bool) {
+fn bad(kind: usize, random: &mut Rng) -> (Vec<u8>, bool) {
     let after_handshake = |bytes: Vec<u8>| [handshake(), bytes].concat();
     match kind {
         // Garbage instead of a handshake, its length in range or not.
@@ -87,7 +87,7 @@ fn bad(kind: usize, random: &mut Random) -> (Vec<u8>, bool) {
 
 /// Connects all clients of a wave, sends their input, and waits until the server has closed each.
 fn wave(port: u16, number: usize) {
-    let mut random = Random(number as u64);
+    let mut random = Rng(number as u64);
     let mut open: Vec<TcpStream> = Vec::new();
     for index in 0..PER_WAVE {
         let mut socket = dial(port);

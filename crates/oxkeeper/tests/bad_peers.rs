@@ -42,7 +42,7 @@ fn packet(kind: i32, zxid: i64, length: i32, data: &[u8]) -> Vec<u8> {
 }
 
 /// What a bad peer sends to an election port or a quorum port.
-fn bad(kind: u64, election: bool, random: &mut Random) -> Vec<u8> {
+fn bad(kind: u64, election: bool, random: &mut Rng) -> Vec<u8> {
     let election = |bytes| if election { bytes } else { Vec::new() };
     match kind {
         0 => Vec::new(),
@@ -85,7 +85,7 @@ fn bad(kind: u64, election: bool, random: &mut Random) -> Vec<u8> {
 }
 
 fn wave(trio: &Trio, number: u64) {
-    let mut random = Random(number);
+    let mut random = Rng(number);
     let mut open: Vec<TcpStream> = Vec::new();
     for index in 0..PER_PORT {
         for (id, election) in [

@@ -4,7 +4,7 @@
 mod shell_cases;
 
 use crate::processes::shell::{Ran, run, shell};
-use crate::processes::{Random, Scratch, Single, eventually, signal};
+use crate::processes::{Rng, Scratch, Single, eventually, signal};
 use oxkeeper_client::{Acl, CreateMode, Id, Perms, blocking};
 use serde_json::Value;
 use std::fs;
@@ -178,7 +178,7 @@ fn subtrees_are_copied_compared_and_moved() {
 fn an_export_is_imported_with_its_acls_and_every_byte() {
     let stage = Stage::new("shell-export");
     let client = stage.client();
-    let bytes = Random(7).bytes(4000);
+    let bytes = Rng(7).bytes(4000);
     fs::write(stage.scratch.0.join("bytes"), &bytes).unwrap();
     stage.ok(&["create", "/app/bin", ""]);
     stage.ok(&["set", "/app/bin", "@bytes"]);

@@ -164,7 +164,8 @@ impl Hosts {
     pub fn shuffled(mut order: Vec<(String, u16)>, seed: u64) -> Hosts {
         let mut state = seed;
         for i in (1..order.len()).rev() {
-            // Knuth's linear congruential generator; its high bits are good enough for a shuffle.
+            // Knuth's linear congruential generator, whose high bits are good enough for a shuffle.
+            // Another would change the order that a released program gets for its seed.
             state = state
                 .wrapping_mul(6364136223846793005)
                 .wrapping_add(1442695040888963407);

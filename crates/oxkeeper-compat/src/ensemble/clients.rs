@@ -3,10 +3,10 @@
 use super::faults::create;
 use super::{EnsembleError, long_timeout_client};
 use crate::history::{Call, Final, Key, Moment, Operation, Response, Value};
-use crate::rng::Rng;
 use oxkeeper_client::blocking::{Client, Options};
 use oxkeeper_client::{ClientError, CreateMode, ErrorCode, Event, call};
 use oxkeeper_types::acl::open_acl;
+use oxkeeper_types::internal::Rng;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -181,7 +181,7 @@ pub fn run(hosts: &str, n: usize, mut rng: Rng, shared: &Shared) {
         };
         while !shared.over.load(Ordering::Relaxed) && !session.client.state().is_final() {
             session.step(&mut rng);
-            let jitter = Duration::from_micros(500 + rng.below(5000) as u64);
+            let jitter = Duration::from_micros(500 + rng.below(5000));
             std::thread::sleep(shared.pace + jitter);
         }
 
@@ -200,7 +200,7 @@ struct Session<'a> {
 
 impl Session<'_> {
     fn step(&mut self, rng: &mut Rng) {
-        let key = rng.below(KEYS);
+        let key = rng.index(KEYS);
         match rng.weighted(&[35, 15, 30, 15, 5]) {
             0 => self.write(key, -1),
             1 => self.write(key, self.versions[key]),

@@ -4,8 +4,8 @@
 
 use super::load::Load;
 use super::{Ensemble, EnsembleError, Layout};
-use crate::rng::Rng;
 use crate::servers::{ServerKind, io};
+use oxkeeper_types::internal::Rng;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -75,7 +75,7 @@ fn damage_files(
     while started.elapsed() < time {
         let id = rounds % victims + 1;
         rounds += 1;
-        let when = if rng.below(2) == 0 {
+        let when = if rng.index(2) == 0 {
             When::Down
         } else {
             When::Running
@@ -85,7 +85,7 @@ fn damage_files(
         }
 
         let files = files_of(&ensemble.member(id).data_dir().join("version-2"))?;
-        let damage = if rng.below(2) == 0 {
+        let damage = if rng.index(2) == 0 {
             Damage::Removed
         } else {
             Damage::Corrupted
@@ -199,11 +199,11 @@ fn damage_file(path: &Path, damage: Damage, rng: &mut Rng) -> Result<(), Ensembl
         return Ok(());
     }
 
-    let at = rng.below(written);
-    let end = (at + 1 + rng.below(40)).min(written);
+    let at = rng.index(written);
+    let end = (at + 1 + rng.index(40)).min(written);
     bytes[at..end]
         .iter_mut()
-        .for_each(|byte| *byte ^= 1 << rng.below(8));
+        .for_each(|byte| *byte ^= 1 << rng.index(8));
 
     // Write in place, so that a server with the file open sees the damage.
     let file = fs::File::options()

@@ -6,10 +6,10 @@ use super::load::agree;
 use super::network::Network;
 use super::{Ensemble, EnsembleError, Layout, TIMEOUT, during};
 use crate::history::{self, Final};
-use crate::rng::Rng;
 use crate::servers::ServerKind;
 use oxkeeper_client::CreateMode;
 use oxkeeper_client::blocking::Client;
+use oxkeeper_types::internal::Rng;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 

@@ -3,9 +3,9 @@
 use super::{Ensemble, EnsembleError, TIMEOUT, during};
 use crate::dump::{self, Tree};
 use crate::ledger::Ledger;
-use crate::rng::Rng;
 use crate::writers::{self, Plan, Progress, Survivor};
 use oxkeeper_client::ClientError;
+use oxkeeper_types::internal::Rng;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;

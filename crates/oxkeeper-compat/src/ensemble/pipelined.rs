@@ -9,12 +9,12 @@ use super::load::agree;
 use super::network::Network;
 use super::{Ensemble, EnsembleError, Layout, TIMEOUT, during, long_timeout_client};
 use crate::history::{self, Call, Key, Moment, Operation, Response};
-use crate::rng::Rng;
 use crate::servers::ServerKind;
 use oxkeeper_client::blocking::{Client, Options, Pending};
 use oxkeeper_client::{ClientError, CreateMode, ErrorCode, MultiOp, MultiResult, Stat, call};
 use oxkeeper_proto::client::{CheckVersionRequest, SetDataRequest};
 use oxkeeper_types::acl::open_acl;
+use oxkeeper_types::internal::Rng;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -227,8 +227,8 @@ impl Pipelined {
             }
 
             // Also run undisturbed for a while.
-            std::thread::sleep(Duration::from_millis(200 + rng.below(1500) as u64));
-            let on_links = links && rng.below(2) == 0;
+            std::thread::sleep(Duration::from_millis(200 + rng.below(1500)));
+            let on_links = links && rng.index(2) == 0;
             let fault = match one_sided && start.elapsed() > self.time / 2 {
                 true => Fault::KillLeader,
                 false => *rng.pick(if on_links { ON_LINKS } else { ON_PROCESSES }),
@@ -310,7 +310,7 @@ fn run_sessions(addresses: &[SocketAddr], n: usize, mut rng: Rng, state: &RunSta
     };
 
     while !state.shared.over.load(Ordering::Relaxed) {
-        let short = rng.below(4) == 0;
+        let short = rng.index(4) == 0;
         let session_timeout = if short { SHORT } else { LONG };
         let options = Options {
             session_timeout,
@@ -336,9 +336,9 @@ fn run_sessions(addresses: &[SocketAddr], n: usize, mut rng: Rng, state: &RunSta
             versions: [-1; KEYS],
             in_flight: VecDeque::new(),
         };
-        session.work(100 + rng.below(500), moves, &mut rng);
+        session.work(100 + rng.index(500), moves, &mut rng);
 
-        if short && rng.below(2) == 0 {
+        if short && rng.index(2) == 0 {
             // Abandon the session so that it expires. Its writes still count in the history.
             session.settle(0);
             continue;
@@ -392,12 +392,12 @@ impl Session<'_> {
             }
 
             self.settle(WINDOW);
-            std::thread::sleep(Duration::from_micros(500 + rng.below(6000) as u64));
+            std::thread::sleep(Duration::from_micros(500 + rng.below(6000)));
         }
     }
 
     fn send_random(&self, rng: &mut Rng) -> Result<InFlight, ClientError> {
-        let key = rng.below(KEYS);
+        let key = rng.index(KEYS);
         let start = self.state.shared.now();
         let path = clients::path(key);
         let additions = &self.state.additions;
@@ -468,7 +468,7 @@ impl Session<'_> {
                 let path = format!(
                     "{TOP}/ephemeral-{:x}-{}",
                     self.client.session().0,
-                    rng.below(4)
+                    rng.index(4)
                 );
                 let create = call::create2(&path, None, &open_acl(), CreateMode::Ephemeral);
                 ("ephemerals", PendingCall::Create(self.client.send(create)?))

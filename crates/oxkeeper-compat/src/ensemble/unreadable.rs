@@ -11,11 +11,11 @@
 use super::load::agree;
 use super::{Ensemble, EnsembleError, Layout, TIMEOUT, during};
 use crate::dump;
-use crate::rng::Rng;
 use crate::servers::ServerKind;
 use oxkeeper_client::blocking::{Client, Options, Pending};
 use oxkeeper_client::{CreateMode, ErrorCode, call};
 use oxkeeper_types::acl::open_acl;
+use oxkeeper_types::internal::Rng;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
@@ -52,7 +52,7 @@ pub fn run(
     })?;
     let mut run = Run {
         ensemble,
-        rng: Rng::new(seed),
+        rng: Rng(seed),
         sent: 0,
         acknowledged: BTreeSet::new(),
         refused: 0,
@@ -264,14 +264,14 @@ impl Run {
     /// Sends a setData, createTTL, create or delete that lacks its last one to four bytes.
     fn send_unreadable(&mut self, client: &Client) -> Result<Pending<()>, EnsembleError> {
         let mut call = call::delete(TOP, -1);
-        call.request = match self.rng.below(4) {
+        call.request = match self.rng.index(4) {
             0 => call::set_data(TOP, Some(b"bad"), 7).request,
             1 => call::create_ttl(TOP, None, &open_acl(), CreateMode::PersistentWithTtl, 7).request,
             2 => call::create(TOP, None, &open_acl(), CreateMode::Persistent).request,
             _ => call::delete(TOP, -1).request,
         };
 
-        let cut = call.request.body.len() - 1 - self.rng.below(4);
+        let cut = call.request.body.len() - 1 - self.rng.index(4);
         call.request.body.truncate(cut);
         client
             .send(call)

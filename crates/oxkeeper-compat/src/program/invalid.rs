@@ -13,7 +13,7 @@ impl Generator {
         let path = self.bias.path(&mut self.rng);
         if self.rng.chance(15) {
             self.open[slot] = None;
-            return match self.rng.below(3) {
+            return match self.rng.index(3) {
                 0 => Request::Check { path, version: -1 },
                 1 => Request::Raw {
                     op: *self.rng.pick(&[-2, 0, 10, 23, 50, 99, 108, 1000, i32::MAX]),
@@ -188,7 +188,7 @@ impl Generator {
 
     pub(super) fn bad_frame(&mut self, slot: usize) -> Step {
         self.open[slot] = None;
-        let bytes = match self.rng.below(4) {
+        let bytes = match self.rng.index(4) {
             0 => vec![0, 0, 0, 0],
             1 => vec![0, 0, 0, 3, 1, 2, 3],
             2 => vec![0xff, 0xff, 0xff, 0xff],

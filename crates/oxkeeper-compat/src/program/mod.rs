@@ -6,10 +6,10 @@ mod invalid;
 use crate::departures;
 use crate::pools::{self, Bias};
 use crate::requests::{AclArg, Data, Part, Request};
-use crate::rng::Rng;
 use crate::servers::ServerConfig;
 use crate::step::{Identity, Program, Step};
 use oxkeeper_types::acl::open_acl;
+use oxkeeper_types::internal::Rng;
 use oxkeeper_types::{OpCode, Zxid, path};
 
 /// Connections of one program.
@@ -57,7 +57,7 @@ enum Kind {
 
 /// The program of a seed.
 pub fn generate(seed: u64, requests: usize) -> Program {
-    let mut rng = Rng::new(seed);
+    let mut rng = Rng(seed);
     let config = ServerConfig {
         extended_types: rng.chance(60),
         enforce_quota: rng.chance(50),
@@ -67,13 +67,13 @@ pub fn generate(seed: u64, requests: usize) -> Program {
     let acl_percent = if rng.chance(50) {
         0
     } else {
-        5 + rng.below(40) as u32
+        5 + rng.index(40) as u32
     };
 
     let mut weights: Vec<u32> = KINDS.iter().map(|(_, weight)| *weight).collect();
     for weight in &mut weights {
         // Some kinds come much more often in this program, some not at all.
-        *weight *= [0, 1, 1, 1, 4][rng.below(5)];
+        *weight *= [0, 1, 1, 1, 4][rng.index(5)];
     }
     weights[0] = weights[0].max(KINDS[0].1);
     if acl_percent > 0 {
@@ -140,7 +140,7 @@ pub fn generate_with_restarts(seed: u64, requests: usize) -> Program {
 
     let mut rng = Rng::fork(seed, 1);
     for part in [1, 2, 3] {
-        let at = program.steps.len() * part / 4 + rng.below(1 + requests / 20);
+        let at = program.steps.len() * part / 4 + rng.index(1 + requests / 20);
         program.steps.insert(
             at.min(program.steps.len()),
             Step::Restart {
@@ -211,7 +211,7 @@ impl Generator {
     }
 
     fn reopen(&mut self, slot: usize) -> Step {
-        let of = 1 + self.rng.below(self.next_identity as usize - 1) as u32;
+        let of = 1 + self.rng.index(self.next_identity as usize - 1) as u32;
         let right_password = self.rng.chance(85);
         let zxid_ahead = self.rng.chance(5);
 
@@ -237,7 +237,7 @@ impl Generator {
     }
 
     fn step(&mut self) -> Step {
-        let slot = self.rng.below(SLOTS);
+        let slot = self.rng.index(SLOTS);
         if self.open[slot].is_none() {
             return if self.rng.chance(40) {
                 self.reopen(slot)
@@ -304,7 +304,7 @@ impl Generator {
     /// requests, and anything that closes the connection, since queued responses may then be lost.
     fn burst(&mut self, slot: usize) -> Step {
         let is_deep = self.rng.chance(20);
-        let n = 2 + self.rng.below(if is_deep { 120 } else { 6 });
+        let n = 2 + self.rng.index(if is_deep { 120 } else { 6 });
         // The executor reads no response until it has sent everything.
         let bytes_max = if is_deep {
             DEEP_BURST_REQUEST_BYTES_MAX
@@ -497,7 +497,7 @@ impl Generator {
         if self.rng.chance(4) {
             // An operation that is not allowed in a multi fails all of it.
             let odd = self.odd_part();
-            let at = self.rng.below(parts.len() + 1);
+            let at = self.rng.index(parts.len() + 1);
             parts.insert(at, odd);
         }
 
@@ -538,7 +538,7 @@ impl Generator {
 
     fn odd_part(&mut self) -> Part {
         let path = self.bias.path(&mut self.rng);
-        match self.rng.below(4) {
+        match self.rng.index(4) {
             0 => Part::of(Request::Read {
                 op: OpCode::GetData,
                 path,
@@ -561,7 +561,7 @@ impl Generator {
     }
 
     fn multi_read(&mut self) -> Request {
-        let n = self.rng.below(5);
+        let n = self.rng.index(5);
         let mut parts: Vec<Part> = (0..n)
             .map(|_| {
                 let op = *self.rng.pick(&[OpCode::GetData, OpCode::GetChildren]);
@@ -583,7 +583,7 @@ impl Generator {
     /// Uncommon requests with distinctive responses.
     fn rare(&mut self, slot: usize) -> Request {
         let rng = &mut self.rng;
-        match rng.below(7) {
+        match rng.index(7) {
             0 | 1 => Request::Bare { op: OpCode::WhoAmI },
             2 => {
                 let token = rng
@@ -623,7 +623,7 @@ impl Generator {
 /// A program that waits for the reaper to delete containers and TTL nodes, one at a time, since
 /// each takes a zxid.
 pub fn reaper_program(seed: u64) -> Program {
-    let mut rng = Rng::new(seed);
+    let mut rng = Rng(seed);
     let config = ServerConfig {
         reaper_interval_ms: Some(300),
         ..ServerConfig::default()
@@ -689,7 +689,7 @@ pub fn reaper_program(seed: u64) -> Program {
         } else {
             let data = Data::text("x");
             let flags = 5;
-            let ttl_ms = 1 + rng.below(200) as i64;
+            let ttl_ms = 1 + rng.index(200) as i64;
             steps.push(request(Request::CreateTtl {
                 path: path.clone(),
                 data,

@@ -3,7 +3,7 @@
 
 use crate::common::*;
 use oxkeeper_client::{Client, ClientError, CreateMode, ErrorCode, SessionState, retry};
-use oxkeeper_launcher::Random;
+use oxkeeper_launcher::Rng;
 use oxkeeper_recipes::{CacheEvent, CacheEvents, CacheState, CachedNode, NodeCache, TreeCache};
 use oxkeeper_server::TestEnsemble;
 use std::collections::BTreeMap;
@@ -441,7 +441,7 @@ async fn a_cache_fails_over_when_servers_are_killed() {
         assert!(error.is(ErrorCode::NodeExists), "{error}");
     }
     let cache = TreeCache::start(&client, "/t");
-    let mut random = Random(7);
+    let mut random = Rng(7);
 
     for round in 0..6 {
         let id = round % 3 + 1;
@@ -514,7 +514,7 @@ async fn a_recreated_node_is_followed_without_persistent_watches() {
 }
 
 /// One random change below `/t`, which may fail.
-fn change(client: &Client, random: &mut Random) -> oxkeeper_client::Committing {
+fn change(client: &Client, random: &mut Rng) -> oxkeeper_client::Committing {
     let path = format!("/t/{}/{}", random.draw() % 100, random.draw() % 120);
     let data = random.draw().to_string();
     let writes = client.transaction();
@@ -565,7 +565,7 @@ async fn ten_thousand_nodes_agree_with_the_tree_through_random_writes_cuts_and_a
 
     let seed = 20_261_201;
     println!("seed {seed}");
-    let mut random = Random(seed);
+    let mut random = Rng(seed);
     for round in 0..20 {
         let changes: Vec<_> = (0..300).map(|_| change(&other, &mut random)).collect();
         if round % 3 == 0 {

@@ -51,7 +51,8 @@ impl SnapshotPolicy {
             .map(|limit| limit / 2 + self.random_below(limit / 2));
     }
 
-    /// A number below `n` (xorshift; only spreads servers apart).
+    /// A number below `n`, by xorshift. Another generator would change this released type's results
+    /// for a seed, and with them every recorded simulator seed.
     fn random_below(&mut self, n: u64) -> u64 {
         self.random ^= self.random << 13;
         self.random ^= self.random >> 7;

@@ -4,8 +4,8 @@
 
 #[doc(hidden)]
 pub use crate::shared::options::{ThrottleOptions, Weights};
-use crate::util::random::Rng;
 use oxkeeper_proto::client::ConnectRequest;
+use oxkeeper_types::internal::Rng;
 use oxkeeper_types::{Millis, SessionId};
 
 /// The token bucket.
@@ -121,7 +121,7 @@ impl Gate {
     }
 
     pub fn admit(&mut self, request: &ConnectRequest, now: Millis) -> bool {
-        let random = self.rng.next_f64();
+        let random = self.rng.fraction();
         self.throttle
             .admit(request.session != SessionId::NONE, now, random)
     }

@@ -2,12 +2,12 @@
 
 use super::slow_log::path_of;
 use crate::util::lock::lock;
-use crate::util::random::Rng;
 use crate::util::supervisor::Supervisor;
 use oxkeeper_machine::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_machine::time::Duration;
 use oxkeeper_types::OpCode;
+use oxkeeper_types::internal::Rng;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -67,7 +67,7 @@ impl PathStats {
     #[cold]
     pub(crate) fn record(&self, op: OpCode, body: &[u8]) {
         let is_sampled =
-            Rng(self.requests.fetch_add(1, Relaxed)).next_f64() < self.options.sample_rate;
+            Rng(self.requests.fetch_add(1, Relaxed)).fraction() < self.options.sample_rate;
         let Some(path) = path_of(op, body).filter(|path| is_sampled && path.starts_with(b"/"))
         else {
             return;

@@ -5,9 +5,9 @@
 //! sample, and the totals are exact.
 
 use crate::util::lock::lock;
-use crate::util::random::Rng;
 use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_types::SessionId;
+use oxkeeper_types::internal::Rng;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 
@@ -197,7 +197,7 @@ impl Sampler {
     }
 
     fn draw(&mut self) {
-        self.countdown = (-self.interval * (1.0 - self.rng.next_f64()).ln()) as i64;
+        self.countdown = (-self.interval * (1.0 - self.rng.fraction()).ln()) as i64;
     }
 }
 

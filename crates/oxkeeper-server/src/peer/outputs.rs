@@ -10,7 +10,7 @@ use crate::observability::journal::{Event, Kind};
 use crate::observability::metrics::{SummaryView, bump};
 use crate::util::clock::Clock;
 use crate::util::lock::lock;
-use crate::util::random::{self, Rng};
+use crate::util::random;
 use crate::util::rate_log::RateLog;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
@@ -20,6 +20,7 @@ use oxkeeper_replica::Event as ReplicaEvent;
 use oxkeeper_replica::output::PeerOutput;
 use oxkeeper_types::ensemble::{Ensemble, HostPort, MemberRules};
 use oxkeeper_types::history::MemberStatus;
+use oxkeeper_types::internal::Rng;
 use oxkeeper_types::{Millis, ServerId, Zxid, path};
 use oxkeeper_zab::{LinkEnd, LinkId, Members, Notice, RoleChange};
 use std::collections::BTreeMap;
@@ -347,7 +348,7 @@ impl Peers {
         let pause = if is_observer_redial {
             options
                 .observer_reconnect_delay
-                .mul_f64(self.rng.next_f64())
+                .mul_f64(self.rng.fraction())
         } else {
             Duration::ZERO
         };

@@ -12,7 +12,6 @@ use crate::foreign::plan::Others;
 use crate::machine;
 use crate::members::Members;
 use crate::points;
-use crate::random::Random;
 use crate::swarm::RunOptions;
 use crate::trace::Actor;
 use crate::world::{Crash, World};
@@ -20,6 +19,7 @@ use oxkeeper_storage::Disk;
 use oxkeeper_storage::last_synced::LastSynced;
 use oxkeeper_storage::names::parse_log_name;
 use oxkeeper_storage::recovery::identity::PAIRING_FILE;
+use oxkeeper_types::internal::Rng;
 use std::path::{Path, PathBuf};
 
 /// Whether the run may corrupt files.
@@ -37,7 +37,7 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
         return Vec::new();
     }
 
-    let r = &mut Random::new(options.seed, "rot");
+    let r = &mut Rng::named(options.seed, "rot");
     let span = options.duration_ms * 1000;
 
     let mut healthy: Vec<usize> = (0..options.voters).collect();
@@ -67,7 +67,7 @@ fn is_log(path: &Path) -> bool {
 }
 
 /// Epoch files have no checksum, so the flipped bit makes them non-numeric.
-fn flip_bit(bytes: &mut [u8], is_text: bool, r: &mut Random) {
+fn flip_bit(bytes: &mut [u8], is_text: bool, r: &mut Rng) {
     // Trailing zeros are preallocation, not data.
     let length = bytes
         .iter()
@@ -89,7 +89,7 @@ impl World {
     }
 
     pub(super) fn corrupt_file(&mut self, h: usize, seed: u64, restart_us: Option<u64>) {
-        let r = &mut Random::new(seed, "damage");
+        let r = &mut Rng::named(seed, "damage");
         if let Some(us) = restart_us {
             self.crash(h, Crash::Killed);
             self.restart_after(h, us);

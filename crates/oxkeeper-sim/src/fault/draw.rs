@@ -5,10 +5,10 @@ use super::{Fault, Strain, Target, Transport, corruption, machine, peers, strain
 use crate::foreign::plan as foreign;
 use crate::members::Members;
 use crate::points;
-use crate::random::Random;
 use crate::swarm::RunOptions;
 use crate::workload::{Burst, Locks};
 use oxkeeper_storage::fault_disk::Loss;
+use oxkeeper_types::internal::Rng;
 
 /// The faults of a run with their times.
 pub fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
@@ -16,7 +16,7 @@ pub fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
         return planned.clone();
     }
 
-    let r = &mut Random::new(options.seed, "faults");
+    let r = &mut Rng::named(options.seed, "faults");
     let span = options.duration_ms * 1000;
     let mut faults: Vec<(u64, Fault)> = (0..options.faults)
         .map(|_| (r.between(span / 20, span * 19 / 20), draw(r, options)))
@@ -43,13 +43,13 @@ pub fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
 
 /// Request bursts, in two thirds of the ensembles.
 fn bursts(options: &RunOptions) -> Vec<(u64, Fault)> {
-    let r = &mut Random::new(options.seed, "bursts");
+    let r = &mut Rng::named(options.seed, "bursts");
     let span = options.duration_ms * 1000;
     if options.servers() == 1 || !r.chance(67) {
         return Vec::new();
     }
 
-    let burst = |r: &mut Random| Burst {
+    let burst = |r: &mut Rng| Burst {
         server: r.index(options.servers()),
         seed: r.draw(),
         waves: r.between(1, 6),
@@ -62,13 +62,13 @@ fn bursts(options: &RunOptions) -> Vec<(u64, Fault)> {
 /// Disks that hang, nearly always for longer than `syncLimit`. Not in runs with clock faults, so
 /// that those still check expiry times ([`times_are_kept`]).
 fn hanging_disks(options: &RunOptions) -> Vec<(u64, Fault)> {
-    let r = &mut Random::new(options.seed, "hanging disks");
+    let r = &mut Rng::named(options.seed, "hanging disks");
     let span = options.duration_ms * 1000;
     if !options.disk_faults || options.clock_faults || options.faults == 0 || !r.chance(60) {
         return Vec::new();
     }
 
-    let hang = |r: &mut Random| Fault::DiskHangs {
+    let hang = |r: &mut Rng| Fault::DiskHangs {
         target: target(r, options),
         us: r.between(1_000_000, 15_000_000),
     };
@@ -79,14 +79,14 @@ fn hanging_disks(options: &RunOptions) -> Vec<(u64, Fault)> {
 
 /// Isolates the lock holder, often for longer than its session timeout.
 fn isolated_lock_holders(options: &RunOptions) -> Vec<(u64, Fault)> {
-    let r = &mut Random::new(options.seed, "lonely clients");
+    let r = &mut Rng::named(options.seed, "lonely clients");
     let span = options.duration_ms * 1000;
     if options.locks == Locks::None || !options.network_faults || options.faults == 0 {
         return Vec::new();
     }
 
     let us = 1_000 * options.session_timeout_ms;
-    let alone = |r: &mut Random| Fault::HolderAlone {
+    let alone = |r: &mut Rng| Fault::HolderAlone {
         client: r.index(options.clients),
         us: r.between(us / 2, us * 2),
     };
@@ -97,13 +97,13 @@ fn isolated_lock_holders(options: &RunOptions) -> Vec<(u64, Fault)> {
 
 /// Membership changes during the fault phase. The remaining ones follow after it.
 fn membership_changes(options: &RunOptions) -> Vec<(u64, Fault)> {
-    let r = &mut Random::new(options.seed, "lists");
+    let r = &mut Rng::named(options.seed, "lists");
     if !options.members.are_written() {
         return Vec::new();
     }
 
     let span = options.duration_ms * 1000;
-    let list = |r: &mut Random| Fault::NextList {
+    let list = |r: &mut Rng| Fault::NextList {
         pause_us: r.between(300_000, 3_000_000),
         seed: r.draw(),
     };
@@ -112,7 +112,7 @@ fn membership_changes(options: &RunOptions) -> Vec<(u64, Fault)> {
         .collect()
 }
 
-pub(super) fn target(r: &mut Random, options: &RunOptions) -> Target {
+pub(super) fn target(r: &mut Rng, options: &RunOptions) -> Target {
     if r.chance(35) {
         Target::Leader
     } else {
@@ -121,12 +121,12 @@ pub(super) fn target(r: &mut Random, options: &RunOptions) -> Target {
 }
 
 /// Mostly within 2%, so that ToldBeforeExpiry applies, and otherwise within 10%.
-fn clock_rate(r: &mut Random) -> i64 {
+fn clock_rate(r: &mut Rng) -> i64 {
     let off = r.between(0, 200_000) as i64 - 100_000;
     1_000_000 + if off % 4 == 0 { off } else { off / 5 }
 }
 
-fn draw(r: &mut Random, options: &RunOptions) -> Fault {
+fn draw(r: &mut Rng, options: &RunOptions) -> Fault {
     loop {
         let target = target(r, options);
         let us = r.between(300_000, 8_000_000);

@@ -11,7 +11,6 @@ use crate::members::Members;
 use crate::mutants::Mutant;
 use crate::network::{ConnKey, Message};
 use crate::overload::Overload;
-use crate::random::Random;
 use crate::swarm::RunOptions;
 use crate::trace::Actor;
 use crate::workload::slow_reader;
@@ -19,6 +18,7 @@ use crate::world::{Crash, World};
 use oxkeeper_replica::output::Mode;
 use oxkeeper_storage::fault_disk::Loss;
 use oxkeeper_types::SessionId;
+use oxkeeper_types::internal::Rng;
 use oxkeeper_types::limits::OUTBOX_BYTES_HIGH;
 
 /// Longer than any hold.
@@ -188,7 +188,7 @@ impl Drill {
     }
 
     /// A failover where the settings allow one, and often one of the other drills.
-    fn draw(r: &mut Random, options: &RunOptions) -> Vec<Drill> {
+    fn draw(r: &mut Rng, options: &RunOptions) -> Vec<Drill> {
         let failover = *r.pick(&[
             Drill::LeaderVanishes,
             Drill::LeaderVanishes,
@@ -213,7 +213,7 @@ impl Drill {
 
         // No built-in mutant needs these, and they are the most costly.
         if options.mutant.is_none() {
-            let r = &mut Random::new(options.seed, "overload drills");
+            let r = &mut Rng::named(options.seed, "overload drills");
             drills.extend(
                 r.chance(BLOCKED_SENDER_PERCENT)
                     .then_some(Drill::BlockedSender),
@@ -249,7 +249,7 @@ pub(crate) fn can_find(mutant: Mutant, options: &RunOptions) -> bool {
 impl World {
     /// Runs once all servers have converged. Returns false on a violation.
     pub(crate) fn run_drills(&mut self) -> bool {
-        let r = &mut Random::new(self.options.seed, "drills");
+        let r = &mut Rng::named(self.options.seed, "drills");
         for drill in Drill::draw(r, &self.options) {
             if !self.all_serve() || self.check.violation.is_some() {
                 break;
@@ -330,7 +330,7 @@ impl World {
         clients
     }
 
-    fn drill_failover(&mut self, r: &mut Random, drill: Drill) {
+    fn drill_failover(&mut self, r: &mut Rng, drill: Drill) {
         let leader = self.find(Target::Leader);
         let voters = self.options.voters;
         if self.hosts.len() > voters && r.chance(80) {
@@ -443,7 +443,7 @@ impl World {
     }
 
     /// Returns when every learner has had time to notice. `servers` have clients.
-    fn lose_leader(&mut self, r: &mut Random, drill: Drill, leader: usize, servers: &[usize]) {
+    fn lose_leader(&mut self, r: &mut Rng, drill: Drill, leader: usize, servers: &[usize]) {
         if drill == Drill::LeaderKilled {
             return self.crash(leader, Crash::Killed);
         }
@@ -489,7 +489,7 @@ impl World {
     }
 
     /// The cuts begin at different times, and with backoff some lose only one direction.
-    fn drill_partition(&mut self, r: &mut Random) {
+    fn drill_partition(&mut self, r: &mut Rng) {
         let servers = self.hosts.len();
         let server = if r.chance(50) {
             self.find(Target::Leader)
@@ -577,7 +577,7 @@ impl World {
         }
     }
 
-    fn drill_new_address(&mut self, r: &mut Random) {
+    fn drill_new_address(&mut self, r: &mut Rng) {
         let h = r.index(self.hosts.len());
         self.change_address(h);
 
@@ -600,7 +600,7 @@ impl World {
     }
 
     /// The reader shares the first client's machine, but only its own connection is slow.
-    fn drill_slow_reader(&mut self, r: &mut Random) {
+    fn drill_slow_reader(&mut self, r: &mut Rng) {
         let server = r.index(self.hosts.len());
         let leaders = self.check.counts.leaders;
         let timeout_us = self.options.session_timeout_ms.clamp(2000, 4000) * 1000;

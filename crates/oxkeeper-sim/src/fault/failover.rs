@@ -7,11 +7,11 @@
 
 use super::{Fault, Target, Undo};
 use crate::network::Kind;
-use crate::random::Random;
 use crate::swarm::RunOptions;
 use crate::trace::Actor;
 use crate::world::{Crash, Event, World};
 use oxkeeper_storage::fault_disk::Loss;
+use oxkeeper_types::internal::Rng;
 
 #[derive(Clone, Copy, Debug)]
 pub enum Step {
@@ -29,11 +29,11 @@ pub enum Step {
 fn is_enabled(options: &RunOptions) -> bool {
     options.servers() > 1
         && options.faults > 0
-        && Random::new(options.seed, "failover hazards").chance(45)
+        && Rng::named(options.seed, "failover hazards").chance(45)
 }
 
 pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
-    let r = &mut Random::new(options.seed, "failovers");
+    let r = &mut Rng::named(options.seed, "failovers");
     let span = options.duration_ms * 1000;
     let target = Target::Leader;
 
@@ -67,7 +67,7 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
 
 /// The steps that precede a fault, by how many microseconds.
 pub(crate) fn steps_before(options: &RunOptions, at: u64, fault: &Fault) -> Vec<(u64, Step)> {
-    let r = &mut Random::new(options.seed ^ at, "failover steps");
+    let r = &mut Rng::named(options.seed ^ at, "failover steps");
     let is_isolation = matches!(
         fault,
         Fault::Isolate {
@@ -132,7 +132,7 @@ impl World {
                 format!("{step:?}")
             });
 
-        let r = &mut Random::new(self.options.seed ^ self.now, "failover step");
+        let r = &mut Rng::named(self.options.seed ^ self.now, "failover step");
         let leader = self.find(Target::Leader);
         match step {
             Step::Load => {
@@ -167,7 +167,7 @@ impl World {
 
     /// The client then resumes its session elsewhere, syncs and reads. It does not write, as a
     /// later write would expose a stale one to the server itself.
-    fn abandon_connection(&mut self, r: &mut Random, leader: usize, stuck_us: u64) {
+    fn abandon_connection(&mut self, r: &mut Rng, leader: usize, stuck_us: u64) {
         let c = r.index(self.clients.len());
         let servers = self.hosts.len();
         let Some((key, previous)) = self.clients[c].conn else {
@@ -201,7 +201,7 @@ impl World {
             return;
         }
 
-        let r = &mut Random::new(self.options.seed ^ self.now, "disturbed holds");
+        let r = &mut Rng::named(self.options.seed ^ self.now, "disturbed holds");
         let scale = self.options.network_delay_us << r.between(1, 8);
         let servers = self.options.servers() as u64;
         let step = match r.below(5 * servers) {

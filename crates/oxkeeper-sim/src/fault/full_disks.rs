@@ -8,7 +8,6 @@
 use super::Fault;
 use crate::machine::PacedDisk;
 use crate::mutants::Mutant;
-use crate::random::Random;
 use crate::swarm::RunOptions;
 use crate::trace::Actor;
 use crate::workload::Operation;
@@ -17,6 +16,7 @@ use oxkeeper_storage::Dirs;
 use oxkeeper_storage::disk::{DirEntry, Disk, DiskFile};
 use oxkeeper_storage::fault_disk::FaultDisk;
 use oxkeeper_storage::space::Space;
+use oxkeeper_types::internal::Rng;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ pub struct Fill {
 
 /// The size of a run's volumes, if it is limited.
 pub(crate) fn capacity(options: &RunOptions) -> Option<u64> {
-    let r = &mut Random::new(options.seed, "disk sizes");
+    let r = &mut Rng::named(options.seed, "disk sizes");
     let is_limited = match options.mutant {
         None => options.overload.is_none() && options.wide && options.disk_faults && r.chance(60),
         Some(mutant) => mutant == Mutant::FullDiskUnnoticed,
@@ -51,7 +51,7 @@ pub(crate) fn may_refuse(options: &RunOptions) -> bool {
 }
 
 pub(crate) fn has_autopurge(options: &RunOptions) -> bool {
-    capacity(options).is_some() && Random::new(options.seed, "autopurge").chance(50)
+    capacity(options).is_some() && Rng::named(options.seed, "autopurge").chance(50)
 }
 
 pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
@@ -59,7 +59,7 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
         return Vec::new();
     };
 
-    let r = &mut Random::new(options.seed, "full disks");
+    let r = &mut Rng::named(options.seed, "full disks");
     let span = options.duration_ms * 1000;
 
     let mut faults = Vec::new();

@@ -7,7 +7,6 @@
 use crate::foreign::plan::Others;
 use crate::members::Members;
 use crate::network::Kind;
-use crate::random::Random;
 use crate::swarm::RunOptions;
 use crate::trace::Actor;
 use crate::world::{Crash, World};
@@ -15,6 +14,7 @@ use oxkeeper_replica::output::Mode;
 use oxkeeper_storage::fault_disk::Loss;
 use oxkeeper_types::ServerId;
 use oxkeeper_types::ensemble::Ensemble;
+use oxkeeper_types::internal::Rng;
 use oxkeeper_zab::quorum::Quorums;
 use std::collections::BTreeSet;
 
@@ -30,7 +30,7 @@ pub enum LeftDead {
 
 impl LeftDead {
     /// Runs with membership changes have their own check ([`World::check_membership_changes`]).
-    pub fn draw(r: &mut Random, voters: usize, members: Members) -> LeftDead {
+    pub fn draw(r: &mut Rng, voters: usize, members: Members) -> LeftDead {
         match r.below(9) {
             _ if voters < 3 || members != Members::Same => LeftDead::None,
             0 | 1 => LeftDead::Failed,
@@ -61,7 +61,7 @@ impl World {
             return;
         }
 
-        let r = &mut Random::new(self.options.seed, "who stays dead");
+        let r = &mut Rng::named(self.options.seed, "who stays dead");
         let mut order: Vec<(u32, u64, usize)> = (0..self.options.voters)
             .map(|h| {
                 let rank = match self.hosts[h].running.as_ref().map(|running| running.mode) {

@@ -2,7 +2,6 @@
 //! transaction. No server may vote until it has fetched its missing transaction from a peer.
 
 use super::corruption;
-use crate::random::Random;
 use crate::trace::Actor;
 use crate::world::{Crash, World};
 use oxkeeper_storage::fault_disk::{FaultDisk, Loss};
@@ -10,6 +9,7 @@ use oxkeeper_storage::log::reader::{LogFileReader, Next, Opened, Stop};
 use oxkeeper_storage::names::list_logs;
 use oxkeeper_storage::recovery::degraded;
 use oxkeeper_types::Zxid;
+use oxkeeper_types::internal::Rng;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -23,7 +23,7 @@ impl World {
     /// Runs after the faults have ended. Returns whether every client was served again, or true if
     /// the run has no gaps.
     pub(crate) fn recover_from_log_gaps(&mut self) -> bool {
-        let r = &mut Random::new(self.options.seed, "holes");
+        let r = &mut Rng::named(self.options.seed, "holes");
         if !corruption::is_possible(&self.options) || !r.chance(40) {
             return true;
         }

@@ -5,24 +5,24 @@ use super::draw::target;
 use super::{Fault, Target, Undo};
 use crate::machine;
 use crate::points;
-use crate::random::Random;
 use crate::swarm::RunOptions;
 use crate::trace::Actor;
 use crate::world::{Event, World};
+use oxkeeper_types::internal::Rng;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// File name prefixes: logs, snapshots being written, and epochs.
 const KINDS: [&str; 4] = ["", "log.", ".snapshot.", "acceptedEpoch"];
 
 pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
-    let r = &mut Random::new(options.seed, "machines");
+    let r = &mut Rng::named(options.seed, "machines");
     let span = options.duration_ms * 1000;
     let mut faults = Vec::new();
     if options.faults == 0 {
         return faults;
     }
 
-    let mut at = |r: &mut Random, fault| faults.push((r.between(span / 20, span * 19 / 20), fault));
+    let mut at = |r: &mut Rng, fault| faults.push((r.between(span / 20, span * 19 / 20), fault));
     if options.crashes && r.chance(40) {
         for _ in 0..r.between(1, 3) {
             let target = target(r, options);
@@ -47,7 +47,7 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
     }
 
     // Truncations and snapshot installations are rare and brief, so these crashes target them.
-    let r = &mut Random::new(options.seed, "half replaced");
+    let r = &mut Rng::named(options.seed, "half replaced");
     if options.wide && options.crashes && r.chance(40) {
         for _ in 0..r.between(1, 2 * options.servers() as u64) {
             let target = Target::Server(r.index(options.servers()));

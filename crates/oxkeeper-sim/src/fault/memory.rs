@@ -6,13 +6,13 @@
 
 use crate::mutants::Mutant;
 use crate::overload::Overload;
-use crate::random::Random;
 use crate::swarm::RunOptions;
 use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_replica::Mode;
 use oxkeeper_replica::space::memory_ceiling;
 use oxkeeper_server::settings::ServerSettings;
 use oxkeeper_tree::Tree;
+use oxkeeper_types::internal::Rng;
 use oxkeeper_types::persist::Persist;
 use std::ops::Range;
 
@@ -20,7 +20,7 @@ pub(crate) fn is_limited(options: &RunOptions) -> bool {
     match (options.mutant, options.overload) {
         (Some(mutant), _) => mutant == Mutant::MemoryBudgetIgnored,
         (None, Some(overload)) => overload == Overload::FullTree,
-        (None, None) => options.wide && Random::new(options.seed, "memory limits").chance(25),
+        (None, None) => options.wide && Rng::named(options.seed, "memory limits").chance(25),
     }
 }
 
@@ -29,8 +29,8 @@ pub(crate) fn lacks_spare(options: &RunOptions) -> bool {
     draw_spare(options).is_some()
 }
 
-fn draw_spare(options: &RunOptions) -> Option<Random> {
-    let mut r = Random::new(options.seed, "spare memory");
+fn draw_spare(options: &RunOptions) -> Option<Rng> {
+    let mut r = Rng::named(options.seed, "spare memory");
     (options.wide && options.mutant.is_none() && r.chance(40)).then_some(r)
 }
 
@@ -57,7 +57,7 @@ pub(crate) struct Budget {
 impl Budget {
     /// `None` if this machine has no limit.
     pub(crate) fn of(options: &RunOptions, machine: usize) -> Option<Budget> {
-        let r = &mut Random::new(options.seed, "memory budgets");
+        let r = &mut Rng::named(options.seed, "memory budgets");
         let span = options.duration_ms * 1000;
         let machines = if r.chance(50) { u64::MAX } else { r.draw() };
         let start = r.between(span / 20, span / 2);

@@ -32,12 +32,12 @@ use crate::foreign::Release;
 use crate::foreign::faulty_peer::ProtocolFault;
 use crate::mutants::Mutant;
 use crate::network::ConnKey;
-use crate::random::Random;
 use crate::trace::Actor;
 use crate::workload::Burst;
 use crate::world::{Crash, Event, World};
 use oxkeeper_replica::output::Mode;
 use oxkeeper_storage::fault_disk::{Fault as DiskFault, FaultDisk, Loss};
+use oxkeeper_types::internal::Rng;
 use std::io::ErrorKind;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -318,7 +318,7 @@ impl World {
                 });
             }
             Fault::Swiss { seed, us } => {
-                let mut r = Random::new(seed, "swiss");
+                let mut r = Rng::named(seed, "swiss");
                 let cuts: Vec<bool> = (0..nodes * nodes).map(|_| r.chance(40)).collect();
                 self.cut_where(us, |a, b| cuts[a * nodes + b]);
             }
@@ -388,7 +388,7 @@ impl World {
     }
 
     fn swizzle(&mut self, h: usize, seed: u64) {
-        let r = &mut Random::new(seed, "swizzle");
+        let r = &mut Rng::named(seed, "swizzle");
         let mut from = 0;
         let mut until = 4_000_000;
         let mut others: Vec<usize> = (0..self.hosts.len()).filter(|other| *other != h).collect();

@@ -8,11 +8,11 @@ use crate::foreign::plan::Others;
 use crate::members::Members;
 use crate::mutants::Mutant;
 use crate::network::{ConnKey, Kind, Message, Side};
-use crate::random::Random;
 use crate::swarm::RunOptions;
 use crate::trace::Actor;
 use crate::world::{Crash, Event, World};
 use oxkeeper_proto::quorum::{self, LEARNER_PROTOCOL, LearnerInfo, Packet, PacketRead};
+use oxkeeper_types::internal::Rng;
 use oxkeeper_types::{Epoch, ServerId, Zxid};
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -42,7 +42,7 @@ pub enum SnapshotAbort {
 }
 
 pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
-    let r = &mut Random::new(options.seed, "peers");
+    let r = &mut Rng::named(options.seed, "peers");
     let span = options.duration_ms * 1000;
     let mut faults = Vec::new();
     if options.servers() == 1 || options.faults == 0 {

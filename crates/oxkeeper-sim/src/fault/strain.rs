@@ -4,10 +4,10 @@
 //! The sessions and floods are generated in `workload/crowd.rs`.
 
 use super::{Fault, Target, Undo};
-use crate::random::Random;
 use crate::swarm::RunOptions;
 use crate::trace::Actor;
 use crate::world::{Crash, Event, World};
+use oxkeeper_types::internal::Rng;
 
 /// Time for clients to move to their side before the partition.
 const GATHER_US: u64 = 1_000_000;
@@ -55,7 +55,7 @@ pub enum Strain {
 }
 
 pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
-    let r = &mut Random::new(options.seed, "strain");
+    let r = &mut Rng::named(options.seed, "strain");
     let span = options.duration_ms * 1000;
     let mut strains = Vec::new();
     if !options.wide {
@@ -139,7 +139,7 @@ impl World {
             Strain::Cut { seed, us, leader } => self.depose(seed, us, leader),
             Strain::Wave { seed, leader } => self.submit_on_both_sides(seed, leader),
             Strain::Cross { seed, leader } => {
-                let r = &mut Random::new(seed, "cross");
+                let r = &mut Rng::named(seed, "cross");
                 for c in (0..self.clients.len()).filter(|_| r.chance(50)) {
                     let node = self.client_node(c);
                     self.net.set_cut(node, leader, false);
@@ -156,7 +156,7 @@ impl World {
                 let timeout_ms = self.open_idle_sessions(seed, sessions);
                 if falls {
                     let until = timeout_ms * 1000 + self.options.tick_ms * 1000;
-                    let r = &mut Random::new(seed, "fall");
+                    let r = &mut Rng::named(seed, "fall");
                     self.after(
                         (until + r.below(2 * KILL_JITTER_US)).saturating_sub(KILL_JITTER_US),
                         Event::Undo(Undo::Strain(Strain::Fall)),
@@ -176,7 +176,7 @@ impl World {
 
     /// Slows the path from the client's server to the leader, and submits some requests.
     fn hop(&mut self, c: usize, seed: u64, left: u64) {
-        let r = &mut Random::new(seed, "hop");
+        let r = &mut Rng::named(seed, "hop");
         let leader = self.find(Target::Leader);
         if let Some((_, server)) = self.clients[c].conn {
             if server != leader {
@@ -210,7 +210,7 @@ impl World {
 
     /// The client moves to the next server before its earlier requests reach the leader.
     fn finish_hop(&mut self, c: usize, seed: u64, left: u64) {
-        let r = &mut Random::new(seed, "hops on");
+        let r = &mut Rng::named(seed, "hops on");
         let leader = self.find(Target::Leader);
         let next = if r.chance(50) {
             leader
@@ -233,7 +233,7 @@ impl World {
     /// Whether each node (servers first) is on the leader's side: a minority of the voters, some
     /// observers and some clients.
     fn sides(&self, seed: u64, leader: usize) -> Vec<bool> {
-        let r = &mut Random::new(seed, "sides");
+        let r = &mut Rng::named(seed, "sides");
         let servers = self.hosts.len();
         let voters = self.options.voters;
         let mut sides = vec![false; servers + self.clients.len()];
@@ -258,7 +258,7 @@ impl World {
 
     /// Clients go to servers of their own side.
     fn gather(&mut self, sides: &[bool], seed: u64) {
-        let r = &mut Random::new(seed, "gather");
+        let r = &mut Rng::named(seed, "gather");
         let servers = self.hosts.len();
         for c in 0..self.clients.len() {
             let side = sides[servers + c];
@@ -275,7 +275,7 @@ impl World {
 
     fn depose(&mut self, seed: u64, us: u64, leader: usize) {
         let sides = self.sides(seed, leader);
-        let r = &mut Random::new(seed, "depose");
+        let r = &mut Rng::named(seed, "depose");
         self.cut_where(us, |a, b| sides[a] != sides[b]);
 
         // The followers time out at once and the leader late, so two leaders coexist for a while.

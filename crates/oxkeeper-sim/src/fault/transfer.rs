@@ -5,7 +5,6 @@ use super::draw::target;
 use super::{Fault, Strain, Target, Undo};
 use crate::foreign::plan::Others;
 use crate::machine;
-use crate::random::Random;
 use crate::swarm::RunOptions;
 use crate::trace::Actor;
 use crate::workload::Burst;
@@ -13,12 +12,13 @@ use crate::world::{Event, World};
 use oxkeeper_machine::thread;
 use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_types::ServerId;
+use oxkeeper_types::internal::Rng;
 
 /// Time for a client to resume its session on another server.
 const MOVE_TIME: Duration = Duration::from_millis(100);
 
 pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
-    let r = &mut Random::new(options.seed, "transfers");
+    let r = &mut Rng::named(options.seed, "transfers");
     let span = options.duration_ms * 1000;
     let servers = options.servers();
     let mut faults = Vec::new();
@@ -100,14 +100,14 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
 /// Whether clients leave delayed writes on their previous server before each transfer.
 fn has_stale_writes(options: &RunOptions) -> bool {
     let may_cut = options.network_faults && options.faults > 0;
-    may_cut && !Others::of(options).members && Random::new(options.seed, "stale writes").chance(15)
+    may_cut && !Others::of(options).members && Rng::named(options.seed, "stale writes").chance(15)
 }
 
 impl World {
     /// Moves a client to another server. Its last writes and its FIN reach the previous one only
     /// after the transfer.
     fn leave_stale_writes(&mut self) {
-        let r = &mut Random::new(self.options.seed ^ self.now, "stale connection");
+        let r = &mut Rng::named(self.options.seed ^ self.now, "stale connection");
         let c = r.index(self.clients.len());
         let servers = self.hosts.len();
         let Some((_, previous)) = self.clients[c].conn else {
@@ -136,7 +136,7 @@ impl World {
     /// Server `h` has paused its writes. Faults at planned times rarely hit so short a window, so
     /// some start from here.
     pub(crate) fn disturb_transfer(&mut self, h: usize, target: ServerId) {
-        let r = &mut Random::new(self.options.seed ^ self.now, "disturbed transfers");
+        let r = &mut Rng::named(self.options.seed ^ self.now, "disturbed transfers");
         let target = target.0 as usize - 1;
         let may_cut = self.options.wide && self.options.network_faults && self.options.faults > 0;
         if may_cut && !self.faults_ended && r.chance(8) {

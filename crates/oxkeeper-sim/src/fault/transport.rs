@@ -4,9 +4,9 @@
 use super::{Fault, Target, Undo};
 use crate::foreign::plan::Others;
 use crate::network::{ConnKey, Kind};
-use crate::random::Random;
 use crate::swarm::RunOptions;
 use crate::world::{Event, World};
+use oxkeeper_types::internal::Rng;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// Time for clients to move to the servers that are about to be cut off.
@@ -48,11 +48,11 @@ pub enum Transport {
 /// failover hazards need.
 pub(crate) fn has_backoff(options: &RunOptions) -> bool {
     !Others::of(options).faulty_peers
-        && Random::new(options.seed, "retransmission backoff").chance(50)
+        && Rng::named(options.seed, "retransmission backoff").chance(50)
 }
 
 pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
-    let r = &mut Random::new(options.seed, "transport faults");
+    let r = &mut Rng::named(options.seed, "transport faults");
     let span = options.duration_ms * 1000;
     let mut faults = Vec::new();
 
@@ -69,7 +69,7 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
     faults
 }
 
-fn draw(r: &mut Random, options: &RunOptions) -> Option<Transport> {
+fn draw(r: &mut Rng, options: &RunOptions) -> Option<Transport> {
     let seed = r.draw();
     let others = Others::of(options);
     let sync_us = options.capped_sync_us();
@@ -111,7 +111,7 @@ impl World {
         let servers = self.options.servers();
         let leader = self.find(Target::Leader);
         let nodes = self.hosts.len() + self.clients.len();
-        let choose = |seed: u64, length: usize| Random::new(seed, "target").index(length);
+        let choose = |seed: u64, length: usize| Rng::named(seed, "target").index(length);
 
         match fault {
             Transport::StaggeredCut { seed, us } => self.cut_from_peers(seed, us),
@@ -129,7 +129,7 @@ impl World {
                 self.after(us, Event::Undo(Undo::Network));
             }
             Transport::OneSidedResets { seed } => {
-                let r = &mut Random::new(seed, "one-sided resets");
+                let r = &mut Rng::named(seed, "one-sided resets");
                 let spares_elections = self.check.is_mixed;
                 for key in self.connections(|kind, _| kind != Kind::Election || !spares_elections) {
                     if r.chance(30) {
@@ -213,7 +213,7 @@ impl World {
 
     fn cut_from_peers(&mut self, seed: u64, us: u64) {
         self.check.count("staggered cuts");
-        let r = &mut Random::new(seed, "staggered cut");
+        let r = &mut Rng::named(seed, "staggered cut");
         let servers = self.hosts.len();
         let voters = self.options.voters;
 
@@ -255,7 +255,7 @@ impl World {
     }
 
     fn stall_writes(&mut self, seed: u64, us: u64) {
-        let r = &mut Random::new(seed, "stalled writes");
+        let r = &mut Rng::named(seed, "stalled writes");
         let client = r.index(self.clients.len());
         for h in 0..self.hosts.len() {
             self.hosts[h].pace.hangs.store(true, Relaxed);
@@ -274,7 +274,7 @@ impl World {
     }
 
     fn reconnect_and_read(&mut self, c: usize, seed: u64) {
-        let r = &mut Random::new(seed, "reconnect");
+        let r = &mut Rng::named(seed, "reconnect");
         let Some((key, previous)) = self.clients[c].conn else {
             return;
         };

@@ -5,11 +5,11 @@
 
 use super::{Fault, Target, Undo, draw};
 use crate::overload::Overload;
-use crate::random::Random;
 use crate::swarm::RunOptions;
 use crate::workload::Client;
 use crate::world::{Crash, Event, World};
 use oxkeeper_client::core::session::SessionState;
+use oxkeeper_types::internal::Rng;
 
 const RUNS_PERCENT: u64 = 15;
 
@@ -49,7 +49,7 @@ fn cached_nodes() -> impl Iterator<Item = String> {
 }
 
 pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
-    let r = &mut Random::new(options.seed, "watch budgets");
+    let r = &mut Rng::named(options.seed, "watch budgets");
     let is_drawn = match options.overload {
         Some(overload) => overload == Overload::Watches,
         None => options.mutant.is_none() && options.faults > 0 && r.chance(RUNS_PERCENT),
@@ -59,7 +59,7 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
     }
 
     let span = options.duration_ms * 1000;
-    let fault = |r: &mut Random| WatchBudget {
+    let fault = |r: &mut Rng| WatchBudget {
         servers: if r.chance(50) { u64::MAX } else { r.draw() },
         bytes: r.between(BYTES_MIN, BYTES_MAX),
         us: r.between(500_000, 3_000_000),

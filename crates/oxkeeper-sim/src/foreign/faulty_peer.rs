@@ -7,7 +7,6 @@
 //! ([`FaultyPeer::expects_close`]).
 
 use crate::fault::Target;
-use crate::random::Random;
 use crate::swarm::RunOptions;
 use bytes::Bytes;
 use oxkeeper_proto::election::{Notification, PeerState};
@@ -15,6 +14,7 @@ use oxkeeper_proto::quorum::{
     AckEpoch, Forwarded, LEARNER_PROTOCOL, LearnerInfo, Packet, PacketRead, Revalidate,
     SessionTouch,
 };
+use oxkeeper_types::internal::Rng;
 use oxkeeper_types::{Epoch, ServerId, SessionId, Xid, Zxid};
 
 /// An id that no member has.
@@ -31,7 +31,7 @@ pub enum ProtocolFault {
 }
 
 impl ProtocolFault {
-    pub fn draw(r: &mut Random, options: &RunOptions) -> ProtocolFault {
+    pub fn draw(r: &mut Rng, options: &RunOptions) -> ProtocolFault {
         let target = if r.chance(70) {
             Target::Leader
         } else {
@@ -68,7 +68,7 @@ pub enum WireOutput {
 }
 
 pub struct FaultyPeer {
-    random: Random,
+    random: Rng,
     until: Until,
     leads: bool,
     id: Option<ServerId>,
@@ -84,7 +84,7 @@ impl FaultyPeer {
     /// A faulty learner. It may use the ID of one of the `observers`, which count towards no
     /// quorum.
     pub fn learner(seed: u64, observers: &[ServerId]) -> FaultyPeer {
-        let mut random = Random::new(seed, "liar");
+        let mut random = Rng::named(seed, "liar");
         let until = *random.pick(&[
             Until::Beginning,
             Until::Promise,
@@ -99,13 +99,13 @@ impl FaultyPeer {
 
     /// A faulty leader.
     pub fn leader(seed: u64) -> FaultyPeer {
-        let mut random = Random::new(seed, "liar");
+        let mut random = Rng::named(seed, "liar");
         let until = *random.pick(&[Until::Beginning, Until::Promise, Until::Promise]);
         FaultyPeer::new(random, until, true, None, false)
     }
 
     fn new(
-        random: Random,
+        random: Rng,
         until: Until,
         leads: bool,
         id: Option<ServerId>,
@@ -512,8 +512,8 @@ fn refusal(zxid: Zxid) -> Bytes {
 }
 
 /// A notification with arbitrary fields.
-pub fn forged_vote(r: &mut Random, members: &[ServerId]) -> Notification {
-    let wild = |r: &mut Random| match r.below(6) {
+pub fn forged_vote(r: &mut Rng, members: &[ServerId]) -> Notification {
+    let wild = |r: &mut Rng| match r.below(6) {
         0 => i64::MAX,
         1 => i64::MIN,
         2 => -1,

@@ -6,7 +6,6 @@
 
 use super::database::{Base, Database, read};
 use super::stream::Stream;
-use crate::random::Random;
 use bytes::Bytes;
 use oxkeeper_proto::txn::DIGEST_VERSION;
 use oxkeeper_server::shared::options::FileOptions;
@@ -19,6 +18,7 @@ use oxkeeper_storage::snapshot::{SnapshotDigest, SnapshotOptions, SnapshotWriter
 use oxkeeper_storage::{Dirs, Disk, Persister, RecoverOptions, StorageResult, recover};
 use oxkeeper_tree::Tree;
 use oxkeeper_types::Zxid;
+use oxkeeper_types::internal::Rng;
 use oxkeeper_types::persist::Persist;
 use std::sync::Arc;
 
@@ -80,7 +80,7 @@ impl Database {
 
         // ZooKeeper writes a snapshot even of an empty tree, at its first start (ZOOKEEPER-2325).
         let tree = self.base_tree(files.recover.tree);
-        let r = &mut Random::new(seed, "fuzzy snapshot");
+        let r = &mut Rng::named(seed, "fuzzy snapshot");
         self.write_snapshot(shared, dirs, tree, committed, r)
     }
 
@@ -90,7 +90,7 @@ impl Database {
         dirs: &Dirs,
         mut tree: Tree,
         committed: Zxid,
-        r: &mut Random,
+        r: &mut Rng,
     ) -> StorageResult<()> {
         let begin = r.index(self.log.len() + 1);
         // Recovery applies the whole log, committed or not, before a snapshot starts. After that,

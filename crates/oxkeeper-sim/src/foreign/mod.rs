@@ -26,7 +26,6 @@ pub mod wire;
 
 pub use database::Database;
 
-use crate::random::Random;
 use bytes::Bytes;
 use leader::Leader;
 use learner::Learner;
@@ -34,6 +33,7 @@ use oxkeeper_proto::election::{Notification, PeerState};
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_replica::{Now, Options};
 use oxkeeper_tree::TreeOptions;
+use oxkeeper_types::internal::Rng;
 use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
 use oxkeeper_zab::LinkId;
 use std::collections::{BTreeSet, VecDeque};
@@ -196,7 +196,7 @@ pub(crate) struct Core {
     /// The last durable zxid.
     pub synced: Zxid,
     pub votes: Votes,
-    pub random: Random,
+    pub random: Rng,
     pub now: Now,
     jobs: VecDeque<Job>,
     generation: u64,
@@ -267,7 +267,7 @@ impl Peer {
             settings.config.clone(),
         );
         let synced = history.last_logged();
-        let random = Random::new(settings.seed, "foreign");
+        let random = Rng::named(settings.seed, "foreign");
         let core = Core {
             settings,
             history,

@@ -6,8 +6,8 @@ use super::faulty_peer::ProtocolFault;
 use crate::fault::Fault;
 use crate::members::Members;
 use crate::mutants::Mutant;
-use crate::random::Random;
 use crate::swarm::RunOptions;
+use oxkeeper_types::internal::Rng;
 
 /// Mutants that only simulated peers can detect, so their runs always have them. Other mutants run
 /// without, to keep their recorded seeds.
@@ -39,7 +39,7 @@ impl Others {
         faulty_peers: true,
     };
 
-    pub fn draw(r: &mut Random) -> Others {
+    pub fn draw(r: &mut Rng) -> Others {
         Others {
             members: r.chance(20),
             faulty_peers: r.chance(12),
@@ -66,7 +66,7 @@ impl Others {
 /// The initial ZooKeeper members: at least one voter but never all, because clients need an
 /// Oxkeeper server.
 pub fn first(options: &RunOptions) -> Vec<(usize, Release)> {
-    let r = &mut Random::new(options.seed, "foreign members");
+    let r = &mut Rng::named(options.seed, "foreign members");
     if !Others::of(options).members {
         return Vec::new();
     }
@@ -102,7 +102,7 @@ pub fn faults(options: &RunOptions) -> Vec<(u64, Fault)> {
 
     let first = first(options);
     if !first.is_empty() {
-        let r = &mut Random::new(options.seed, "replacements");
+        let r = &mut Rng::named(options.seed, "replacements");
         let mut at = span / 10;
         for (server, release) in first {
             at += r.below(span / 4);
@@ -123,7 +123,7 @@ pub fn faults(options: &RunOptions) -> Vec<(u64, Fault)> {
     }
 
     if Others::of(options).faulty_peers && options.faults > 0 {
-        let r = &mut Random::new(options.seed, "liars");
+        let r = &mut Rng::named(options.seed, "liars");
         for _ in 0..r.between(2, 16) {
             faults.push((
                 r.between(span / 20, span * 19 / 20),

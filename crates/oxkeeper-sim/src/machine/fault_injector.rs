@@ -3,10 +3,10 @@
 
 use super::timing_mutants::TimingMutants;
 use crate::mutants::Mutant;
-use crate::random::Random;
 use oxkeeper_proto::quorum::{AckEpoch, Packet};
 use oxkeeper_replica::output::{Mode, PeerOutput};
 use oxkeeper_replica::{CloseReason, Control, Event, Outputs};
+use oxkeeper_types::internal::Rng;
 use oxkeeper_types::persist::Persisted;
 use oxkeeper_types::{Millis, Zxid};
 use oxkeeper_zab::{Event as ZabEvent, LinkEnd, LinkId, ZabReport};
@@ -14,7 +14,7 @@ use std::collections::VecDeque;
 
 pub(crate) struct FaultInjector {
     mutant: Option<Mutant>,
-    random: Random,
+    random: Rng,
     /// Forged inputs that the replica has yet to receive.
     forged: VecDeque<Event>,
     looking: bool,
@@ -29,7 +29,7 @@ impl FaultInjector {
     pub(crate) fn new(mutant: Option<Mutant>) -> FaultInjector {
         FaultInjector {
             mutant,
-            random: Random::new(0, "spoiler"),
+            random: Rng::named(0, "spoiler"),
             forged: VecDeque::new(),
             looking: true,
             held: Vec::new(),

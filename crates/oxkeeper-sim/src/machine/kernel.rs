@@ -7,9 +7,9 @@ use super::watched::Observation;
 use crate::check::LeaseObservation;
 use crate::clock::Clock;
 use crate::network::{ConnKey, Side};
-use crate::random::Random;
 use crate::swarm::RunOptions;
 use corosensei::{Coroutine, CoroutineResult, Yielder};
+use oxkeeper_types::internal::Rng;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -120,7 +120,7 @@ pub struct Kernel {
     current: Option<u64>,
     tasks: BTreeMap<u64, Task>,
     names: u64,
-    random: Option<Random>,
+    random: Option<Rng>,
     /// The probability of yielding at a lock or socket, in thousandths.
     passes: u64,
     /// Some yields last much longer, as on an overloaded machine.
@@ -142,7 +142,7 @@ pub fn with<R>(f: impl FnOnce(&mut Kernel) -> R) -> R {
 
 /// Resets the machines for another run.
 pub fn reset(options: &RunOptions) {
-    let random = &mut Random::new(options.seed, "threads");
+    let random = &mut Rng::named(options.seed, "threads");
     let passes = *random.pick(&[0, 0, 5, 50]);
     with(|kernel| {
         *kernel = Kernel {
@@ -343,7 +343,7 @@ impl Kernel {
         self.clock.as_ref().expect("set before a thread runs")
     }
 
-    pub(super) fn random(&mut self) -> &mut Random {
+    pub(super) fn random(&mut self) -> &mut Rng {
         self.random.as_mut().expect("set at the start of a run")
     }
 

@@ -2,7 +2,6 @@
 
 use super::SETTLE_US;
 use crate::host::Host;
-use crate::random::Random;
 use crate::settings;
 use crate::trace::Actor;
 use crate::world::World;
@@ -20,6 +19,7 @@ use oxkeeper_storage::{Disk, OverlayDisk, RecoverOptions, recover};
 use oxkeeper_tree::Tree;
 use oxkeeper_types::ensemble::Ensemble;
 use oxkeeper_types::history::{HistoryId, Position};
+use oxkeeper_types::internal::Rng;
 use oxkeeper_types::{Epoch, OpCode, SessionId, Zxid, acl::open_acl};
 use std::path::Path;
 use std::sync::Arc;
@@ -165,14 +165,14 @@ pub(super) fn install(host: &mut Host, tree: &mut Tree, id: Option<HistoryId>) {
 }
 
 impl World {
-    pub(super) fn take_backups(&mut self, r: &mut Random) {
+    pub(super) fn take_backups(&mut self, r: &mut Rng) {
         for h in (0..self.options.voters).filter(|_| r.chance(60)) {
             let copy = self.hosts[h].disk.copy();
             self.operator().backups.entry(h).or_default().push(copy);
         }
     }
 
-    pub(super) fn make_mistake(&mut self, subset: &[usize], is_mild: bool, r: &mut Random) {
+    pub(super) fn make_mistake(&mut self, subset: &[usize], is_mild: bool, r: &mut Rng) {
         let mut mistake = if is_mild || r.chance(30) {
             *r.pick(&MILD)
         } else {
@@ -261,7 +261,7 @@ impl World {
         self.hosts[h].settings = None;
     }
 
-    fn draw_backup(&mut self, h: usize, r: &mut Random) -> Option<FaultDisk> {
+    fn draw_backup(&mut self, h: usize, r: &mut Rng) -> Option<FaultDisk> {
         self.operator()
             .backups
             .get(&h)
@@ -275,7 +275,7 @@ impl World {
     }
 
     /// Writes what `oxkeeper restore` would, from a backup of server `source`.
-    fn restore(&mut self, h: usize, source: usize, r: &mut Random) {
+    fn restore(&mut self, h: usize, source: usize, r: &mut Rng) {
         let Some(backup) = self.draw_backup(source, r) else {
             return;
         };
@@ -313,7 +313,7 @@ impl World {
         self.run_until(self.now + SETTLE_US / 2);
     }
 
-    fn start_unmounted(&mut self, h: usize, r: &mut Random) {
+    fn start_unmounted(&mut self, h: usize, r: &mut Rng) {
         let Host { disk, dirs, .. } = &self.hosts[h];
         let volume = disk.copy();
         let logs = dirs.logs.clone();
@@ -360,7 +360,7 @@ impl World {
         mirror(&volume, &self.hosts[h].disk, |path| path.starts_with(&logs));
     }
 
-    pub(super) fn run_standalone(&mut self, h: usize, by_zookeeper: bool, r: &mut Random) {
+    pub(super) fn run_standalone(&mut self, h: usize, by_zookeeper: bool, r: &mut Rng) {
         let members = self.hosts[h].list.clone();
         let before = self.hosts[h].disk.copy();
         self.configure(
@@ -381,7 +381,7 @@ impl World {
     }
 
     /// Keeps one server's data, and gives up the others' where they do not join by themselves.
-    pub(super) fn repair_as_documented(&mut self, r: &mut Random) {
+    pub(super) fn repair_as_documented(&mut self, r: &mut Rng) {
         let everyone: Vec<usize> = (0..self.hosts.len()).collect();
         let keeper = r.index(self.options.voters);
         let resolves = r.chance(70);
@@ -449,7 +449,7 @@ impl World {
 
     /// Starts `first` and then one server after the other. With `discards`, those that stay out
     /// give up their data. Returns whether all serve in the end.
-    fn start_all(&mut self, first: Option<usize>, discards: bool, r: &mut Random) -> bool {
+    fn start_all(&mut self, first: Option<usize>, discards: bool, r: &mut Rng) -> bool {
         let order: Vec<usize> = first
             .into_iter()
             .chain((0..self.hosts.len()).filter(|h| Some(*h) != first))

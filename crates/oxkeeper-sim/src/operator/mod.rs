@@ -24,13 +24,13 @@ use crate::foreign::plan::Others;
 use crate::machine::Observation;
 use crate::members::Members;
 use crate::network::Message;
-use crate::random::Random;
 use crate::swarm::RunOptions;
 use crate::trace::Actor;
 use crate::world::{Crash, World};
 use oxkeeper_replica::Control;
 use oxkeeper_replica::output::{Mode, PeerOutput};
 use oxkeeper_storage::fault_disk::{FaultDisk, Loss};
+use oxkeeper_types::internal::Rng;
 use oxkeeper_zab::RoleChange;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -73,7 +73,7 @@ fn is_eligible(options: &RunOptions) -> bool {
 
 impl World {
     pub(crate) fn operate(&mut self) {
-        let r = &mut Random::new(self.options.seed, "operator");
+        let r = &mut Rng::named(self.options.seed, "operator");
         if self.check.violation.is_some()
             || !is_eligible(&self.options)
             || !(r.chance(PERCENT) || self.options.always_operates)
@@ -86,14 +86,14 @@ impl World {
         (0..self.clients.len()).for_each(|c| self.client_vanishes(c, true));
         self.operator = Some(Operator::default());
 
-        let routines = &mut Random::new(self.options.seed, "operator's routines");
+        let routines = &mut Rng::named(self.options.seed, "operator's routines");
         if !(0..routines.below(3)).all(|_| self.perform_routine(routines)) {
             return;
         }
 
         // Half of the runs have only mistakes after which the majority must carry on.
         let is_mild = r.chance(50);
-        let opening = &mut Random::new(self.options.seed, "operator's opening");
+        let opening = &mut Rng::named(self.options.seed, "operator's opening");
         if is_mild
             && opening.chance(OPENING_PERCENT)
             && !self.replace_disk_while_others_lag(opening)
@@ -131,7 +131,7 @@ impl World {
 
     /// Only an emptied voter and lagging ones run, and they would be a quorum. Random subsets
     /// almost never get here. Returns whether all rules hold.
-    fn replace_disk_while_others_lag(&mut self, r: &mut Random) -> bool {
+    fn replace_disk_while_others_lag(&mut self, r: &mut Rng) -> bool {
         let voters = self.options.voters;
         let first = r.index(self.options.voters);
         let order: Vec<usize> = (0..voters).map(|n| (first + n) % voters).collect();
@@ -156,7 +156,7 @@ impl World {
         self.operator.as_mut().expect("the phase has begun")
     }
 
-    fn draw_voters(&self, r: &mut Random) -> Vec<usize> {
+    fn draw_voters(&self, r: &mut Rng) -> Vec<usize> {
         let mut voters: Vec<usize> = (0..self.options.voters).collect();
         let count = if r.chance(50) {
             1
@@ -169,7 +169,7 @@ impl World {
     }
 
     /// It stays down until the operator starts it.
-    fn shut_down(&mut self, h: usize, r: &mut Random) {
+    fn shut_down(&mut self, h: usize, r: &mut Rng) {
         self.crash(
             h,
             if r.chance(70) {

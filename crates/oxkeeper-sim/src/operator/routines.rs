@@ -3,10 +3,10 @@
 
 use super::SETTLE_US;
 use super::mistakes::{foreign_tree, install, is_visible, mirror};
-use crate::random::Random;
 use crate::trace::Actor;
 use crate::world::World;
 use oxkeeper_storage::fault_disk::FaultDisk;
+use oxkeeper_types::internal::Rng;
 use oxkeeper_types::{Epoch, Zxid};
 
 #[derive(Clone, Copy, Debug)]
@@ -38,7 +38,7 @@ const ROUTINES: [Routine; 7] = [
 
 impl World {
     /// Performs one routine on a healthy ensemble. Returns whether all rules hold.
-    pub(super) fn perform_routine(&mut self, r: &mut Random) -> bool {
+    pub(super) fn perform_routine(&mut self, r: &mut Rng) -> bool {
         let routine = *r.pick(&ROUTINES);
         let voters = self.options.voters;
         let one = r.index(voters);

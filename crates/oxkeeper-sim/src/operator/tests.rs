@@ -23,7 +23,7 @@ fn ensemble(voters: usize) -> World {
 fn rolled_back_voters_are_repaired_although_the_first_attempts_are_interrupted() {
     for restarts in [false, true] {
         let mut world = ensemble(4);
-        let r = &mut Random::new(1, "script");
+        let r = &mut Rng::named(1, "script");
         let rolled_back = [1, 3];
         let earlier = rolled_back.map(|h| world.hosts[h].disk.copy());
 

@@ -2,18 +2,18 @@
 //! for on the disks.
 
 use crate::network::Message;
-use crate::random::Random;
 use crate::trace::Actor;
 use crate::world::World;
 use oxkeeper_client::core::call;
 use oxkeeper_client::core::session::{Outcome, Session, SessionOptions, Ticket};
+use oxkeeper_types::internal::Rng;
 use oxkeeper_types::{CreateMode, Millis, acl};
 
 const STEP_US: u64 = 10_000;
 const STEPS_MAX: usize = 100;
 
 impl World {
-    pub(super) fn write_everywhere(&mut self, r: &mut Random) {
+    pub(super) fn write_everywhere(&mut self, r: &mut Rng) {
         for h in 0..self.hosts.len() {
             for _ in 0..r.below(3) {
                 self.write_on(h);

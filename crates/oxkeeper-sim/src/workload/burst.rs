@@ -3,10 +3,10 @@
 //! rarely produce it.
 
 use super::requests::{self, Operation};
-use crate::random::Random;
 use crate::world::{Event, World};
 use oxkeeper_client::core::call::{self, Request};
 use oxkeeper_types::OpCode;
+use oxkeeper_types::internal::Rng;
 
 /// Time for the clients to move to the server.
 const GATHER_US: u64 = 1_000_000;
@@ -26,7 +26,7 @@ pub struct Burst {
 impl World {
     /// Moves most clients to the server, and schedules the waves.
     pub(crate) fn schedule_burst(&mut self, burst: Burst) {
-        let r = &mut Random::new(burst.seed, "gather");
+        let r = &mut Rng::named(burst.seed, "gather");
         for c in 0..self.clients.len() {
             let stays = self.clients[c]
                 .conn
@@ -48,7 +48,7 @@ impl World {
     }
 
     pub(crate) fn burst(&mut self, burst: Burst) {
-        let r = &mut Random::new(burst.seed, "burst");
+        let r = &mut Rng::named(burst.seed, "burst");
         for c in 0..self.clients.len() {
             let client = &self.clients[c];
             let here = client
@@ -80,7 +80,7 @@ impl World {
 }
 
 /// Syncs and writes on the burst's server, writes elsewhere.
-fn draw(r: &mut Random, here: bool, data: Vec<u8>) -> (Operation, Request) {
+fn draw(r: &mut Rng, here: bool, data: Vec<u8>) -> (Operation, Request) {
     if here && r.chance(45) {
         requests::sync(r)
     } else {

@@ -11,7 +11,6 @@ use crate::keeper::{self, KeeperRequest};
 use crate::members::Members;
 use crate::network::{ConnKey, Message};
 use crate::points;
-use crate::random::Random;
 use crate::swarm::RunOptions;
 use crate::trace::Actor;
 use crate::world::{ClientEvent, Event, World};
@@ -21,6 +20,7 @@ use oxkeeper_client::core::session::{
     Event as SessionEvent, Outcome, Session, SessionOptions, SessionState, Ticket,
 };
 use oxkeeper_proto::jute::Reader;
+use oxkeeper_types::internal::Rng;
 use oxkeeper_types::{ErrorCode, Millis, SessionId, Zxid};
 use std::collections::BTreeMap;
 
@@ -81,7 +81,7 @@ pub struct Client {
     /// It writes the results of this many further gets back to their nodes.
     pub(crate) write_backs: usize,
     set_watches_bytes: usize,
-    random: Random,
+    random: Rng,
     depth: Depth,
     pending: BTreeMap<u64, Pending>,
     /// The details of the pending requests that use Keeper's extensions.
@@ -97,7 +97,7 @@ pub struct Client {
 }
 
 fn clock(index: usize, options: &RunOptions) -> Clock {
-    let r = &mut Random::new(options.seed ^ (index as u64 + 1) << 40, "client clock");
+    let r = &mut Rng::named(options.seed ^ (index as u64 + 1) << 40, "client clock");
     let mut clock = Clock::new(r, false);
     if options.clock_faults {
         let off = if r.chance(10) {
@@ -116,7 +116,7 @@ impl Client {
     }
 
     pub fn new(index: usize, options: &RunOptions) -> Client {
-        let mut random = Random::new(options.seed ^ (index as u64 + 1) << 40, "client");
+        let mut random = Rng::named(options.seed ^ (index as u64 + 1) << 40, "client");
         let timeout_ms = options.session_timeout_ms as i32;
 
         // Lock contenders need a leader.
@@ -128,7 +128,7 @@ impl Client {
             ..SessionOptions::default()
         };
 
-        let library = &mut Random::new(options.seed ^ (index as u64 + 1) << 40, "client library");
+        let library = &mut Rng::named(options.seed ^ (index as u64 + 1) << 40, "client library");
         let set_watches_bytes = *library.pick(&SET_WATCHES_BYTES);
         let blocking = library
             .chance(BLOCKING_PERCENT)

@@ -7,7 +7,6 @@
 use super::requests::Operation;
 use crate::check::{Holder, LOCK_DIR, STORE};
 use crate::mutants::Mutant;
-use crate::random::Random;
 use crate::swarm::RunOptions;
 use crate::trace::Actor;
 use crate::world::World;
@@ -19,6 +18,7 @@ use oxkeeper_proto::jute::Reader;
 use oxkeeper_recipes::core::{
     Answer, Ask, Input, Leave, Machine, Placed, Rule, Step, Turn, Vigil, is_certain, protection,
 };
+use oxkeeper_types::internal::Rng;
 use oxkeeper_types::{CreateMode, Millis, acl};
 
 /// The text between a node's prefix and its sequence number.
@@ -42,7 +42,7 @@ pub enum Locks {
 }
 
 impl Locks {
-    pub fn draw(r: &mut Random) -> Locks {
+    pub fn draw(r: &mut Rng) -> Locks {
         *r.pick(&[
             Locks::None,
             Locks::None,
@@ -78,7 +78,7 @@ enum Next {
 
 pub struct Contender {
     index: usize,
-    random: Random,
+    random: Rng,
     /// The number of protection IDs used.
     ids: u64,
     prefix: String,
@@ -106,7 +106,7 @@ impl Contender {
     pub fn new(index: usize, options: &RunOptions) -> Contender {
         Contender {
             index,
-            random: Random::new(options.seed ^ (index as u64 + 1) << 40, "contender"),
+            random: Rng::named(options.seed ^ (index as u64 + 1) << 40, "contender"),
             ids: 0,
             prefix: String::new(),
             same_id: false,

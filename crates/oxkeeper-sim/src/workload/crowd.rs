@@ -6,12 +6,12 @@
 
 use super::requests;
 use crate::network::Message;
-use crate::random::Random;
 use crate::world::World;
 use oxkeeper_client::core::call::{self, Request};
 use oxkeeper_proto::client::{ConnectRequest, RequestHeader};
 use oxkeeper_proto::frame;
 use oxkeeper_proto::jute::Writer;
+use oxkeeper_types::internal::Rng;
 use oxkeeper_types::{CreateMode, OpCode, SessionId, Xid, Zxid, acl};
 
 /// The number of ephemeral paths that idle sessions compete for.
@@ -25,7 +25,7 @@ impl World {
     /// Opens sessions from the clients' machines on all servers at once. Returns their timeout in
     /// milliseconds.
     pub(crate) fn open_idle_sessions(&mut self, seed: u64, sessions: u64) -> u64 {
-        let r = &mut Random::new(seed, "crowd");
+        let r = &mut Rng::named(seed, "crowd");
         let timeout_ms = r.between(
             2 * self.options.tick_ms,
             self.options
@@ -58,7 +58,7 @@ impl World {
     }
 
     pub(crate) fn submit_mixed_requests(&mut self, c: usize, seed: u64, requests: u64) {
-        let r = &mut Random::new(seed, "flood");
+        let r = &mut Rng::named(seed, "flood");
         // A read-only server may show uncommitted state, so the model cannot place its watches.
         let client = &self.clients[c];
         let may_watch = client.session.state().is_connected()
@@ -82,13 +82,13 @@ impl World {
     }
 
     /// A client without a connection sends them once it has one.
-    pub(crate) fn sync_and_read(&mut self, c: usize, r: &mut Random) {
+    pub(crate) fn sync_and_read(&mut self, c: usize, r: &mut Rng) {
         for (op, request) in [requests::sync(r), requests::read(r)] {
             self.submit(c, op, request);
         }
     }
 
-    pub(crate) fn submit_read(&mut self, c: usize, r: &mut Random) {
+    pub(crate) fn submit_read(&mut self, c: usize, r: &mut Rng) {
         let (op, request) = requests::read(r);
         self.submit(c, op, request);
         self.flush_client(c);
@@ -97,7 +97,7 @@ impl World {
     /// While a leader is partitioned, its side mostly syncs and reads, and the other side mostly
     /// writes.
     pub(crate) fn submit_on_both_sides(&mut self, seed: u64, leader: usize) {
-        let r = &mut Random::new(seed, "wave");
+        let r = &mut Rng::named(seed, "wave");
         for c in 0..self.clients.len() {
             let client = &self.clients[c];
             let Some((_, server)) = client.conn else {
@@ -139,7 +139,7 @@ pub(super) fn append_handshake(bytes: &mut Vec<u8>, timeout_ms: i32) {
 
 /// A handshake and pipelined requests: possibly an ephemeral create, and possibly a close followed
 /// by a create that comes too late.
-fn initial_bytes(r: &mut Random, timeout_ms: i32) -> Vec<u8> {
+fn initial_bytes(r: &mut Rng, timeout_ms: i32) -> Vec<u8> {
     let mut bytes = Vec::new();
     append_handshake(&mut bytes, timeout_ms);
 
@@ -156,7 +156,7 @@ fn initial_bytes(r: &mut Random, timeout_ms: i32) -> Vec<u8> {
         });
     };
 
-    let create_ephemeral = |r: &mut Random| {
+    let create_ephemeral = |r: &mut Rng| {
         let path = format!("/w{}", r.below(EPHEMERAL_PATHS));
         call::create(&path, None, &acl::open_acl(), CreateMode::Ephemeral).request
     };

@@ -1,14 +1,14 @@
 //! Deep pipelines: now and then a client sends dozens of requests at once. It sends fewer
 //! afterwards, so a run costs no more.
 
-use crate::random::Random;
 use crate::swarm::RunOptions;
+use oxkeeper_types::internal::Rng;
 
 const EXTRA_MIN: u64 = 16;
 const EXTRA_MAX: u64 = 96;
 
 pub(super) struct Depth {
-    random: Random,
+    random: Rng,
     is_enabled: bool,
     /// The extra requests that the client has yet to make up for.
     debt: usize,
@@ -16,7 +16,7 @@ pub(super) struct Depth {
 
 impl Depth {
     pub(crate) fn new(client: usize, options: &RunOptions) -> Depth {
-        let random = Random::new(options.seed ^ (client as u64 + 1) << 40, "pipeline depth");
+        let random = Rng::named(options.seed ^ (client as u64 + 1) << 40, "pipeline depth");
         Depth {
             random,
             is_enabled: options.pipeline > 1,

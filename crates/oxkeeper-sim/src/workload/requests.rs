@@ -1,12 +1,12 @@
 //! Client requests: few paths, so that clients conflict, and unique data.
 
 use crate::check::Watching;
-use crate::random::Random;
 use crate::swarm::RunOptions;
 use oxkeeper_client::core::call::{self, Request};
 use oxkeeper_proto::client::{
     CheckVersionRequest, CreateRequest, DeleteRequest, MultiOp, PathWatchRequest, SetDataRequest,
 };
+use oxkeeper_types::internal::Rng;
 use oxkeeper_types::{Acl, CreateMode, Id, OpCode, Perms, acl};
 
 /// A request, as the checkers remember it.
@@ -118,7 +118,7 @@ impl Operation {
 
 /// A `reconfig` that makes a server a voter or an observer, or removes it. The leader may refuse
 /// it.
-pub(crate) fn members(r: &mut Random, machines: usize) -> (Operation, Request) {
+pub(crate) fn members(r: &mut Rng, machines: usize) -> (Operation, Request) {
     let machine = r.index(machines);
     let request = match r.below(4) {
         0 => call::reconfig(None, Some(&(machine + 1).to_string()), None, -1),
@@ -131,15 +131,15 @@ pub(crate) fn members(r: &mut Random, machines: usize) -> (Operation, Request) {
     (Operation::Reconfig, request.request)
 }
 
-pub(crate) fn top(r: &mut Random) -> String {
+pub(crate) fn top(r: &mut Rng) -> String {
     format!("/n{}", r.below(4))
 }
 
-fn child(r: &mut Random) -> String {
+fn child(r: &mut Rng) -> String {
     format!("/n{}/c{}", r.below(4), r.below(4))
 }
 
-pub(crate) fn any(r: &mut Random) -> String {
+pub(crate) fn any(r: &mut Rng) -> String {
     match r.below(4) {
         0 => top(r),
         1 | 2 => child(r),
@@ -149,7 +149,7 @@ pub(crate) fn any(r: &mut Random) -> String {
 
 /// Draws a request, and bounds the client's `watches` and the sequential nodes that it has `made`.
 pub(crate) fn draw(
-    r: &mut Random,
+    r: &mut Rng,
     data: Vec<u8>,
     watches: usize,
     made: &mut Vec<String>,
@@ -216,7 +216,7 @@ pub(crate) fn draw(
 }
 
 /// Draws one of the rarer requests.
-fn draw_rare(r: &mut Random, data: Vec<u8>) -> (Operation, Request) {
+fn draw_rare(r: &mut Rng, data: Vec<u8>) -> (Operation, Request) {
     match r.below(100) {
         0..=19 => {
             // Short enough to expire during the run: the leader checks every few seconds.
@@ -304,7 +304,7 @@ fn read_op(data: bool, path: &str) -> MultiOp<'_> {
 }
 
 /// A write of the frequent kinds.
-pub(crate) fn write(r: &mut Random, data: Vec<u8>) -> (Operation, Request) {
+pub(crate) fn write(r: &mut Rng, data: Vec<u8>) -> (Operation, Request) {
     match r.below(10) {
         0..=3 => create(r, data),
         4..=6 => set(r, data, -1),
@@ -314,38 +314,38 @@ pub(crate) fn write(r: &mut Random, data: Vec<u8>) -> (Operation, Request) {
 }
 
 /// A read without a watch.
-pub(crate) fn read(r: &mut Random) -> (Operation, Request) {
+pub(crate) fn read(r: &mut Rng) -> (Operation, Request) {
     let path = any(r);
     let request = call::get_data(&path, false).request;
     (Operation::Get { path, watch: false }, request)
 }
 
 /// A read that sets a watch whether or not the node exists.
-pub(super) fn watch(r: &mut Random) -> (Operation, Request) {
+pub(super) fn watch(r: &mut Rng) -> (Operation, Request) {
     let path = any(r);
     let request = call::exists(&path, true).request;
     (Operation::Exists { path, watch: true }, request)
 }
 
-pub(crate) fn sync(r: &mut Random) -> (Operation, Request) {
+pub(crate) fn sync(r: &mut Rng) -> (Operation, Request) {
     let path = top(r);
     let request = call::sync(&path).request;
     (Operation::Sync { path }, request)
 }
 
-fn set(r: &mut Random, data: Vec<u8>, version: i32) -> (Operation, Request) {
+fn set(r: &mut Rng, data: Vec<u8>, version: i32) -> (Operation, Request) {
     let path = any(r);
     let request = call::set_data(&path, Some(&data), version).request;
     (Operation::Set { path, data }, request)
 }
 
-fn delete(r: &mut Random, version: i32) -> (Operation, Request) {
+fn delete(r: &mut Rng, version: i32) -> (Operation, Request) {
     let path = any(r);
     let request = call::delete(&path, version).request;
     (Operation::Delete { path }, request)
 }
 
-fn create(r: &mut Random, data: Vec<u8>) -> (Operation, Request) {
+fn create(r: &mut Rng, data: Vec<u8>) -> (Operation, Request) {
     let (path, mode) = match r.below(10) {
         0..=2 => (top(r), CreateMode::Persistent),
         3..=5 => (child(r), CreateMode::Persistent),
@@ -373,7 +373,7 @@ fn create(r: &mut Random, data: Vec<u8>) -> (Operation, Request) {
     )
 }
 
-fn multi(r: &mut Random, data: &[u8]) -> (Operation, Request) {
+fn multi(r: &mut Rng, data: &[u8]) -> (Operation, Request) {
     let parts = r.between(2, 4) as usize;
     let ops: Vec<MultiOp> = (0..parts)
         .map(|_| match r.below(4) {

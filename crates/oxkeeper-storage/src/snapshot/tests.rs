@@ -5,12 +5,13 @@ use super::format::{SEAL_BYTES, TAIL_BYTES_MAX};
 use super::*;
 use crate::disk::Disk;
 use crate::error::StorageError;
-use crate::fault_disk::{FaultDisk, Random};
+use crate::fault_disk::FaultDisk;
 use crate::names::{Compression, Dirs, SnapshotFile, list_snapshots};
 use bytes::Bytes;
 use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
 use oxkeeper_tree::{Tree, TreeOptions};
 use oxkeeper_types::acl::open_acl;
+use oxkeeper_types::internal::Rng;
 use oxkeeper_types::{Acl, Id, OpCode, Perms, SessionId, Zxid};
 use std::io::Read;
 use std::path::Path;
@@ -287,7 +288,7 @@ fn a_full_disk_leaves_no_snapshot() {
 
 #[test]
 fn compressed_streams_of_any_size_round_trip() {
-    let mut random = Random(5);
+    let mut random = Rng(5);
     for compression in ALL {
         for size in [0, 1, 1000, 32767, 32768, 32769, 300_000] {
             let disk = FaultDisk::new();
@@ -300,7 +301,7 @@ fn compressed_streams_of_any_size_round_trip() {
             let mut packer = Packer::new(FileSink::new(disk.create(path).unwrap()), compression);
             let mut rest = &content[..];
             while !rest.is_empty() {
-                let n = 1 + random.below(rest.len().min(50_000));
+                let n = 1 + random.index(rest.len().min(50_000));
                 packer.write(&rest[..n]).unwrap();
                 rest = &rest[n..];
             }

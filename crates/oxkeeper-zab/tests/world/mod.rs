@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use oxkeeper_proto::election::Notification;
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::ensemble::{Ensemble, Member, MemberRules, Role};
+use oxkeeper_types::internal::Rng;
 use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
 use oxkeeper_zab::quorum::Quorums;
 use oxkeeper_zab::{Event, LinkEnd, LinkId, Output, Outputs, RoleChange, ZabReport, ZabSettings};
@@ -20,23 +21,6 @@ use node::{DiskRequest, Node};
 
 /// A transaction as the replica keeps it.
 pub(crate) type Txn = (Zxid, u64);
-
-/// splitmix64
-pub(crate) struct Rng(u64);
-
-impl Rng {
-    pub(crate) fn next(&mut self) -> u64 {
-        oxkeeper_types::history::split_mix(&mut self.0)
-    }
-
-    pub(crate) fn below(&mut self, n: u64) -> u64 {
-        self.next() % n
-    }
-
-    pub(crate) fn one_in(&mut self, n: u64) -> bool {
-        self.below(n) == 0
-    }
-}
 
 #[derive(Clone, Debug)]
 pub(crate) enum Message {

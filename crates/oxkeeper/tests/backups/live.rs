@@ -111,7 +111,7 @@ fn kill_at_random(config: &Path, client: Client) {
         zxids
     });
 
-    let mut random = Random(33);
+    let mut random = Rng(33);
     let mut safe = None;
     let mut restored = Vec::new();
     for round in 0..rounds {

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
-pub(crate) use oxkeeper_launcher::{Proxy, Random, ask, eventually, skip};
+pub(crate) use oxkeeper_launcher::{Proxy, Rng, ask, eventually, skip};
 
 pub(crate) const TIMEOUT: Duration = launcher::TIMEOUT;
 

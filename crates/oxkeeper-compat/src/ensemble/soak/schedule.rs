@@ -66,11 +66,11 @@ impl Schedule {
             self.remaining = KINDS.to_vec();
         }
 
-        let index = self.rng.below(self.remaining.len());
+        let index = self.rng.index(self.remaining.len());
         Step {
             kind: self.remaining.swap_remove(index),
             time: Duration::from_millis(*self.rng.pick(&TIMES_MS)),
-            seed: self.rng.next_u64(),
+            seed: self.rng.draw(),
         }
     }
 }
@@ -122,7 +122,7 @@ impl Step {
             restore(ensemble, recorder)?;
         }
 
-        let rng = &mut Rng::new(self.seed);
+        let rng = &mut Rng(self.seed);
         let leader = ensemble.leader().unwrap_or(1);
         let all = ensemble.running();
         let followers: Vec<u8> = (1..SURVIVOR).filter(|id| *id != leader).collect();

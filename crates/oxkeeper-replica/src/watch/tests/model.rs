@@ -291,13 +291,8 @@ fn table_survives_heavy_path_churn() {
     let mut table = WatchTable::with_seed(7);
     let mut model: BTreeMap<String, WatchKind> = BTreeMap::new();
     table.open(ANN, session(ANN), ids(&[]));
-    let mut random = 1u64;
-    let mut next = |n: u64| {
-        random = random
-            .wrapping_mul(6364136223846793005)
-            .wrapping_add(1442695040888963407);
-        (random >> 33) % n
-    };
+    let mut rng = oxkeeper_types::internal::Rng(1);
+    let mut next = |n| rng.below(n);
 
     for phase in 0..6 {
         for _ in 0..20_000 {

@@ -7,12 +7,13 @@ use crate::http::response::{Failure, success};
 use crate::http::{App, auth};
 use crate::observability::audit_log::AdminOperation;
 use crate::util::lock::lock;
-use crate::util::random::{self, Rng};
+use crate::util::random;
 use axum::body::to_bytes;
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;
 use oxkeeper_machine::sync::Arc;
+use oxkeeper_types::internal::Rng;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
@@ -72,7 +73,7 @@ fn shed(app: &App, percentage: u64) -> usize {
     let mut rng = Rng(random::from_system());
     let chosen: Vec<_> = lock(&port.links)
         .values()
-        .filter(|_| rng.next_f64() < percentage as f64 / 100.0)
+        .filter(|_| rng.fraction() < percentage as f64 / 100.0)
         .cloned()
         .collect();
 

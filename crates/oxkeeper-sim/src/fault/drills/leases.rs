@@ -2,9 +2,9 @@
 
 use super::{POLL_US, sync_us};
 use crate::network::{ConnKey, Kind};
-use crate::random::Random;
 use crate::swarm::RunOptions;
 use crate::world::World;
+use oxkeeper_types::internal::Rng;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// The time in which a lease connection is redialled after an outage.
@@ -28,7 +28,7 @@ pub(super) fn outage_us(options: &RunOptions) -> u64 {
 
 impl World {
     /// Every quorum link delivers late, in one direction or both, as if behind a backlog.
-    pub(super) fn drill_congestion(&mut self, r: &mut Random) {
+    pub(super) fn drill_congestion(&mut self, r: &mut Rng) {
         let us = stall_us(&self.options);
         let sides = if r.chance(50) { 0..2 } else { 1..2 };
 
@@ -45,7 +45,7 @@ impl World {
         );
     }
 
-    pub(super) fn drill_slow_disks(&mut self, r: &mut Random) {
+    pub(super) fn drill_slow_disks(&mut self, r: &mut Rng) {
         self.expect_undisturbed(
             "clients through a disk stall",
             self.connected_clients(),
@@ -66,7 +66,7 @@ impl World {
     /// Exempts a client whose ping is overdue by more than half the grace period. After a whole
     /// one, the leader may assume that the client is dead, so its next request must wait for a
     /// report. The other half allows for that request's time on the network.
-    pub(super) fn drill_outage(&mut self, r: &mut Random) {
+    pub(super) fn drill_outage(&mut self, r: &mut Rng) {
         let Some((_, (_, server))) = self.clients_of_followers().first().copied() else {
             return;
         };
@@ -119,7 +119,7 @@ impl World {
 
     /// The writes come last: as in ZooKeeper, they hold back the responses to pings. New sessions
     /// give the links and disks work from the start.
-    fn run_with_load(&mut self, r: &mut Random, us: u64) {
+    fn run_with_load(&mut self, r: &mut Rng, us: u64) {
         let writing_us = us.min(self.options.session_timeout_ms * 100);
 
         self.open_idle_sessions(r.draw(), 3);
@@ -132,7 +132,7 @@ impl World {
     }
 
     /// The reads stand in for punctual pings, because a simulated client's timer is coarse.
-    fn run_with_reads(&mut self, r: &mut Random, us: u64) {
+    fn run_with_reads(&mut self, r: &mut Rng, us: u64) {
         let until = self.now + us;
 
         while self.now < until {

@@ -6,9 +6,9 @@ use crate::fault::Target;
 use crate::knobs::Knobs;
 use crate::machine;
 use crate::network::{ConnKey, Kind};
-use crate::random::Random;
 use crate::swarm::RunOptions;
 use crate::world::{Crash, World};
+use oxkeeper_types::internal::Rng;
 use std::sync::atomic::Ordering::Relaxed;
 
 const NODE: &str = "/bulk";
@@ -105,7 +105,7 @@ pub(super) fn fits_bulk_writer(options: &RunOptions) -> bool {
 impl World {
     /// BlockedSender: a client pipelines large gets and writes results back, and reads nothing
     /// while it sends. Memory is unlimited, so it must complete on the same connection.
-    pub(super) fn drill_blocked_sender(&mut self, r: &mut Random) {
+    pub(super) fn drill_blocked_sender(&mut self, r: &mut Rng) {
         machine::widen_windows(Knobs::default().window_bytes);
         self.reconnect_as(QUIET, r.index(self.hosts.len()), true);
         if !self.wait_until(World::all_are_connected) {
@@ -141,7 +141,7 @@ impl World {
 
     /// QuietWriter: while a bulk writer outruns some followers, a client that has been idle for
     /// almost a third of its timeout gets a write through before it would give up.
-    pub(super) fn drill_bulk_writer(&mut self, r: &mut Random) {
+    pub(super) fn drill_bulk_writer(&mut self, r: &mut Rng) {
         machine::widen_windows(Knobs::default().window_bytes);
         if !self.restart_with_memory_limit() {
             return;

@@ -6,11 +6,11 @@ use crate::foreign::Release;
 use crate::foreign::faulty_peer::{FaultyPeer, ProtocolFault, WireOutput, forged_vote};
 use crate::foreign::wire::{self, Link, Received};
 use crate::network::{ConnKey, Kind, Message, Side};
-use crate::random::Random;
 use crate::trace::Actor;
 use crate::world::{Event, World};
 use oxkeeper_replica::output::Mode;
 use oxkeeper_types::ServerId;
+use oxkeeper_types::internal::Rng;
 
 /// The time within which a link must close after a violation.
 const CLOSE_WITHIN_US: u64 = 1_000_000;
@@ -110,7 +110,7 @@ impl World {
             .collect();
 
         for seed in seeds.into_iter().filter(|_| !above.is_empty()) {
-            let r = &mut Random::new(seed, "false vote");
+            let r = &mut Rng::named(seed, "false vote");
             let from = *r.pick(&above);
             let notification = forged_vote(r, &members);
             self.trace

@@ -7,6 +7,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use oxkeeper_types::internal::Rng;
+
 use super::world::World;
 use super::*;
 use crate::quorum::Quorums;
@@ -17,22 +19,6 @@ const STEPS_MAX: u32 = 20_000;
 /// How long a role is tried: a leader waits for followers, a follower dials.
 const ROLE_TRIED: Millis = Millis(1000);
 
-/// A seeded xorshift* generator.
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, limit: u64) -> u64 {
-        self.0 ^= self.0 >> 12;
-        self.0 ^= self.0 << 25;
-        self.0 ^= self.0 >> 27;
-        (self.0.wrapping_mul(0x2545_f491_4f6c_dd1d) >> 33) % limit
-    }
-
-    fn chance(&mut self, one_in: u64) -> bool {
-        self.below(one_in) == 0
-    }
-}
-
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Kind {
     Ours,
@@ -42,7 +28,7 @@ enum Kind {
 
 struct Run {
     seed: u64,
-    random: Random,
+    random: Rng,
     world: World,
     quorums: Arc<Quorums>,
     /// Processes end and begin anew. They forget their round, so that its number may come twice.
@@ -53,22 +39,22 @@ struct Run {
 
 impl Run {
     fn new(seed: u64, kind: Kind) -> Run {
-        let mut random = Random(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
+        let mut random = Rng(seed);
         let voters = [3, 5, 7][random.below(3) as usize];
         let ensemble = members(voters, voters, "");
         let quorums = Arc::new(Quorums::of(&ensemble));
 
         let mut world = World::new(ensemble);
-        world.reports_links = !random.chance(3);
+        world.reports_links = !random.one_in(3);
         for id in 1..=voters {
             let epoch = random.below(3) as i64;
             world = world.with_history(id, epoch, zxid(epoch, random.below(3) as u32));
-            if kind == Kind::ZooKeeper || (kind == Kind::Mixed && random.chance(2)) {
+            if kind == Kind::ZooKeeper || (kind == Kind::Mixed && random.one_in(2)) {
                 world.as_zookeeper(id);
             }
         }
 
-        let kills = random.chance(3);
+        let kills = random.one_in(3);
         Run {
             seed,
             random,
@@ -83,18 +69,18 @@ impl Run {
     fn run(mut self) {
         let voters: Vec<i64> = self.world.servers.keys().copied().collect();
         let mut late: Vec<i64> = voters.clone();
-        let lossy = self.random.chance(3);
+        let lossy = self.random.one_in(3);
 
         for step in 0..STEPS_MAX {
             let wild = step < 300;
-            if !late.is_empty() && (self.random.chance(10) || !wild) {
+            if !late.is_empty() && (self.random.one_in(10) || !wild) {
                 let id = late.swap_remove(self.random.below(late.len() as u64) as usize);
                 self.world.start(id);
             }
-            if wild && self.random.chance(40) {
+            if wild && self.random.one_in(40) {
                 self.restart_random_election();
             }
-            if wild && self.kills && self.random.chance(40) {
+            if wild && self.kills && self.random.one_in(40) {
                 late.extend(self.kill_random_server());
             }
 
@@ -129,15 +115,15 @@ impl Run {
 
     fn deliver_something(&mut self, lossy: bool) {
         let busy = self.world.busy();
-        if busy.is_empty() || self.random.chance(50) {
+        if busy.is_empty() || self.random.one_in(50) {
             self.let_time_pass();
             return;
         }
         let pair = busy[self.random.below(busy.len() as u64) as usize];
-        if lossy && self.random.chance(5) {
+        if lossy && self.random.one_in(5) {
             self.world.lose(pair);
         } else {
-            if self.random.chance(20) {
+            if self.random.one_in(20) {
                 self.world.repeat(pair);
             }
             self.world.deliver(pair);
