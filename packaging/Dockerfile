@@ -13,7 +13,7 @@ WORKDIR /source
 COPY . .
 ARG OXKEEPER_PGO=yes
 RUN binary=$(packaging/build-pgo) && packaging/image-tree "$binary" /image && \
-    packaging/licenses --static /image/usr/share/doc/oxkeeper && cp LICENSE /image/usr/share/doc/oxkeeper
+    packaging/licenses --static /image/usr/share/doc/oxkeeper && cp LICENSE NOTICE /image/usr/share/doc/oxkeeper
 
 # A static binary cannot load the Kerberos library. DEBIAN_IMAGE must not have an older glibc than RUST_IMAGE.
 FROM ${RUST_IMAGE} AS build-dynamic
@@ -21,7 +21,7 @@ WORKDIR /source
 COPY . .
 ARG OXKEEPER_PGO=yes
 RUN binary=$(packaging/build-pgo --kerberos) && packaging/image-tree "$binary" /image && \
-    packaging/licenses /image/usr/share/doc/oxkeeper && cp LICENSE /image/usr/share/doc/oxkeeper
+    packaging/licenses /image/usr/share/doc/oxkeeper && cp LICENSE NOTICE /image/usr/share/doc/oxkeeper
 
 FROM ${DEBIAN_IMAGE} AS compat
 RUN apt-get update && \
