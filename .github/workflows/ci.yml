@@ -8,10 +8,10 @@ jobs:
     container: {image: "rust:1.95-bookworm", options: --privileged --shm-size=4g}
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with: {fetch-depth: 0}
       - run: git config --global --add safe.directory "$PWD" && rustup component add clippy rustfmt
       - run: .ci/run
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         if: failure()
         with: {name: logs, path: target/test-logs}

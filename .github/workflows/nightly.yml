@@ -10,7 +10,7 @@ jobs:
     outputs:
       parts: ${{ steps.list.outputs.parts }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - id: list
         run: |
           parts=$(grep -L '^# Only with --quick' tests/parts/* | cut -d- -f2- | jq -cnR '[inputs]')
@@ -23,20 +23,22 @@ jobs:
       matrix:
         part: ${{ fromJSON(needs.list.outputs.parts) }}
     runs-on: ubuntu-latest
-    container: {image: "rust:1.95-bookworm", options: --privileged --shm-size=4g}
+    # With cgroup v2, only the real root may both hold processes and pass controllers to its
+    # children. The Docker engine of the part `docker` therefore needs the runner's hierarchy.
+    container: {image: "rust:1.95-bookworm", options: --privileged --cgroupns=host --shm-size=4g}
     timeout-minutes: 300
     env: {CARGO_INCREMENTAL: "0", CARGO_PROFILE_DEV_DEBUG: none}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with: {fetch-depth: 0}
-      - uses: mamba-org/setup-micromamba@v2
-      - uses: actions/cache@v4
+      - uses: mamba-org/setup-micromamba@v3
+      - uses: actions/cache@v5
         with:
           path: target/semver/bin
           key: semver-${{ hashFiles('tests/install') }}
       - run: git config --global --add safe.directory "$PWD" && rustup component add clippy rustfmt
       - run: ./test --full --only ${{ matrix.part }}
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         if: failure()
         with:
           name: logs-${{ matrix.part }}
