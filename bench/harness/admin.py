@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, NamedTuple, Self
 
 from harness import launcher
-from harness.checks import TIMEOUT, wait
+from harness.checks import TIMEOUT, note_metric, wait
 from harness.environment import OXKEEPER, ZOOKEEPER
 from harness.launcher import QUICK_JVM, Argv, Scope
 from harness.ports import HOST
@@ -88,7 +88,10 @@ class Server(launcher.Server):
         return self.command("restore", ROOT, "POST", snapshot)
 
     def metric(self, name: str) -> Any:
-        return self.command("monitor").json[name]
+        value = self.command("monitor").json[name]
+        if self.program == OXKEEPER and isinstance(value, int):
+            note_metric(name, value)
+        return value
 
     def connect(self) -> socket.socket:
         return self.scope.enter_context(socket.create_connection((HOST, self.admin_port), TIMEOUT))

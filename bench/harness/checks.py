@@ -1,6 +1,7 @@
 """Assertions, and waiting for conditions."""
 
 import contextlib
+import os
 import time
 from collections.abc import Callable
 from http.client import HTTPException
@@ -36,3 +37,12 @@ def is_refused(request: Callable[[], object]) -> bool:
     except OSError:
         return True
     return False
+
+
+def note_metric(name: str, value: float) -> float:
+    """Returns `value`, and reports it to `./test`, which checks a part's "Must move" lines."""
+    if value > 0 and (path := os.environ.get("MOVED_METRICS")):
+        with open(path, "a") as file:
+            # `mntr` prefixes a summary's count.
+            file.write(f"{name.removeprefix('cnt_')}\n")
+    return value

@@ -9,7 +9,7 @@ import urllib.request
 import pytest
 
 from harness import wire
-from harness.checks import TIMEOUT, wait
+from harness.checks import TIMEOUT, note_metric, wait
 from harness.cluster import Cluster
 from harness.environment import BINARY, OXKEEPER
 from harness.launcher import connect_string, start_all
@@ -115,7 +115,8 @@ def test_a_mismatch_is_reported_until_the_operator_accepts_it(scope):
             return response.read()
 
     start_all(servers)
-    assert b"\noxkeeper_recovery_digest_mismatch 1" in get(metrics_port, "/metrics")
+    name = "oxkeeper_recovery_digest_mismatch"
+    assert note_metric(name, f"\n{name} 1" in get(metrics_port, "/metrics").decode())
     for listed in (servers, servers[:1], servers[1:]):
         assert oxkeeper("cli", "-server", connect_string(listed), "status").count(warning) == 1
 

@@ -191,3 +191,11 @@ def test_help_succeeds_and_a_bad_option_or_job_count_is_refused(checkout):
     assert checkout.run("--help")[0] == 0
     assert checkout.run("--ful") == (2, "./test: unknown option '--ful'; see ./test --help")
     assert checkout.run(TEST_JOBS="0") == (2, "./test: TEST_JOBS must be a positive number, got '0'")
+
+
+def test_a_part_must_move_the_metrics_that_it_lists(checkout):
+    body = '# Must move: reads writes\necho "ok test"\nprintf "%s\\n" reads {} >>"$MOVED_METRICS"'
+    assert checkout.run_part(body.format("writes")) == (0, "1 passed, 0 failed, 0 skipped")
+
+    assert checkout.run_part(body.format("writes_total")) == (1, "1 passed, 1 failed, 0 skipped")
+    assert "no test saw the metric writes move" in checkout.output

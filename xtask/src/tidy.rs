@@ -261,8 +261,7 @@ fn check_file(crate_name: &str, shown: &str, text: &str, findings: &mut Vec<Stri
     }
 
     if matches!(crate_name, "oxkeeper-server" | "oxkeeper-peer") && !is_test {
-        for (at, line) in production.lines().enumerate() {
-            let code = line.split("//").next().unwrap_or(line);
+        for (at, code) in code_lines(production).enumerate() {
             for banned in BANNED_IN_SERVER
                 .iter()
                 .filter(|banned| code.contains(**banned))
@@ -278,8 +277,7 @@ fn check_file(crate_name: &str, shown: &str, text: &str, findings: &mut Vec<Stri
     let is_pure =
         PURE.contains(&crate_name) || PURE_PARTS.iter().any(|part| shown.starts_with(part));
     if is_pure && !is_test {
-        for (at, line) in production.lines().enumerate() {
-            let code = line.split("//").next().unwrap_or(line);
+        for (at, code) in code_lines(production).enumerate() {
             for (banned, instead) in BANNED_IN_PURE {
                 if code.contains(banned) {
                     findings.push(format!(
@@ -290,6 +288,28 @@ fn check_file(crate_name: &str, shown: &str, text: &str, findings: &mut Vec<Stri
             }
         }
     }
+}
+
+/// The lines without their comments. Those of `use a::{B, C}` name `a::B` and `a::C`.
+fn code_lines(text: &str) -> impl Iterator<Item = String> {
+    let mut prefixes: Vec<String> = Vec::new();
+    text.lines().map(move |line| {
+        let code = line.split("//").next().unwrap_or(line);
+        if prefixes.is_empty() && !(code.contains("use ") && code.contains("::{")) {
+            return code.to_owned();
+        }
+
+        let mut paths = String::new();
+        for piece in code.split_inclusive(['{', ',', '}']).map(str::trim) {
+            paths += &(prefixes.concat() + piece);
+            if let Some(prefix) = piece.strip_suffix('{') {
+                prefixes.push(prefix.to_owned());
+            } else if piece.ends_with('}') {
+                prefixes.pop();
+            }
+        }
+        paths
+    })
 }
 
 /// The text before the first inline test module. Production code may follow a `mod tests;`.
@@ -307,6 +327,21 @@ fn production_code(text: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_grouped_import_does_not_hide_a_banned_item() {
+        for (import, line) in [
+            ("use std::sync::{Arc, Mutex};", 2),
+            ("use std::{\n    fmt,\n    sync::{Arc, Mutex},\n};", 4),
+        ] {
+            let mut findings = Vec::new();
+            let text = format!("//! A.\n{import}\nMutex");
+            check_file("oxkeeper-zab", "a.rs", &text, &mut findings);
+
+            assert_eq!(findings.len(), 1, "{findings:?}");
+            assert!(findings[0].starts_with(&format!("a.rs:{line}: ")));
+        }
+    }
 
     #[test]
     fn only_an_inline_test_module_ends_the_production_code() {

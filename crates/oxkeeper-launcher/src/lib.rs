@@ -142,6 +142,22 @@ pub fn ask(port: u16, word: &str) -> String {
     text
 }
 
+/// Reports a value that a test has read to `./test`, which checks a part's "Must move" lines.
+pub fn note_metric(series: &str, value: f64) {
+    let Some(path) = std::env::var_os("MOVED_METRICS").filter(|_| value > 0.0) else {
+        return;
+    };
+
+    // `mntr` prefixes a summary's count, and Prometheus appends labels.
+    let name = series.trim_start_matches("cnt_").split('{').next().unwrap();
+    let mut file = std::fs::File::options()
+        .append(true)
+        .create(true)
+        .open(path)
+        .unwrap();
+    file.write_all(format!("{name}\n").as_bytes()).unwrap();
+}
+
 /// Sends a signal. For SIGSTOP it also waits for the stop, because threads keep running until one
 /// of them handles it.
 pub fn signal(child: &Child, signal: Signal) -> io::Result<()> {

@@ -401,36 +401,40 @@ fn run_mutants(arguments: &Arguments) -> ExitCode {
 
 /// The first seed that finds a mutant, and the violated rule.
 fn find(mutant: Mutant, arguments: &Arguments) -> Option<(String, String)> {
-    let program = std::env::current_exe().expect("the executable has a path");
     let seeds = arguments.start..arguments.start + arguments.seeds;
     mutant.candidates(seeds).find_map(|seed| {
-        let number = seed.to_string();
-        let mut command = Command::new(&program);
-        command.args([
-            "--worker",
-            "--seeds",
-            "1",
-            "--jobs",
-            "1",
-            "--start",
-            &number,
-            "--mutant",
-            mutant.name(),
-        ]);
+        let seed = seed.to_string();
+        let rule = violated_rule(&seed, &["--mutant", mutant.name()])?;
 
-        let output = command
-            .env("RUST_BACKTRACE", "0")
-            .output()
-            .expect("the program can start itself");
-        let text = String::from_utf8_lossy(&output.stdout);
-        let rule = if output.status.success() {
-            let rule = text.split("BROKEN ").nth(1)?;
-            rule.split(' ').next()?.to_string()
-        } else {
-            "ShouldNotBeTriggered".to_string()
-        };
-        Some((number, rule))
+        let control = violated_rule(&seed, &["--plain"]);
+        assert_eq!(control, None, "seed {seed} also fails without a mutant");
+        Some((seed, rule))
     })
+}
+
+/// Runs one seed in a process of its own, because a mutant may make it abort.
+fn violated_rule(seed: &str, options: &[&str]) -> Option<String> {
+    let program = std::env::current_exe().expect("the executable has a path");
+    let output = Command::new(program)
+        .args(["--worker", "--seeds", "1", "--jobs", "1", "--start", seed])
+        .args(options)
+        .env("RUST_BACKTRACE", "0")
+        .output()
+        .expect("the program can start itself");
+
+    if !output.status.success() {
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert!(
+            errors.contains("panicked"),
+            "seed {seed} did not run ({}): {errors}",
+            output.status
+        );
+        return Some("ShouldNotBeTriggered".to_string());
+    }
+
+    let text = String::from_utf8_lossy(&output.stdout);
+    let (_, rule) = text.split_once("BROKEN ")?;
+    rule.split(' ').next().map(String::from)
 }
 
 /// Sums over all seeds.

@@ -182,7 +182,8 @@ fn damaged_stores_are_refused() {
                     };
                     let found = store::identity(&store);
                     assert!(found.is_err(), "{name}, byte {at}");
-                    let _ = store::trusted(&store);
+                    let trusted = store::trusted(&store);
+                    assert!(trusted.is_err() || password.is_empty(), "{name}, byte {at}");
                 }
             }
         }

@@ -138,6 +138,7 @@ fn metric(port: u16, series: &str) -> f64 {
     let text = ask(port, "GET /metrics HTTP/1.0\r\n\r\n");
     text.lines()
         .find_map(|line| line.strip_prefix(series)?.trim().parse().ok())
+        .inspect(|value| oxkeeper_launcher::note_metric(series, *value))
         .expect(series)
 }
 

@@ -18,7 +18,7 @@ fn sessions_are_reported_as_local_until_their_upgrade() {
     for id in 1..=3 {
         let client = trio.client(id);
         client.set("/", b"", -1).unwrap();
-        assert!(trio.ask(id, "mntr").contains("zk_local_sessions\t1\n"));
+        assert_eq!(trio.metric(id, "local_sessions"), 1);
         let dump = trio.ask(id, "dump");
         assert!(
             dump.contains("Local Session Sets (1)/(1):") && dump.contains("\nGlobal Session"),
@@ -27,7 +27,7 @@ fn sessions_are_reported_as_local_until_their_upgrade() {
         client
             .create("/e", b"", CreateMode::EphemeralSequential)
             .unwrap();
-        assert!(trio.ask(id, "mntr").contains("zk_local_sessions\t0\n"));
+        assert_eq!(trio.metric(id, "local_sessions"), 0);
     }
 }
 

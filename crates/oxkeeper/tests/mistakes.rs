@@ -89,6 +89,7 @@ impl Ensemble {
             .1
             .parse()
             .ok()
+            .inspect(|value| oxkeeper_launcher::note_metric(name, *value))
     }
 
     pub(crate) fn wait_for_metric(&self, id: usize, name: &str) {

@@ -22,15 +22,6 @@ fn start(port: u16, lines: &str) -> Trio {
     trio
 }
 
-fn metric(trio: &Trio, id: usize, name: &str) -> u64 {
-    let text = trio.ask(id, "mntr");
-    text.lines()
-        .find_map(|line| line.strip_prefix(&format!("zk_{name}\t")))
-        .expect(name)
-        .parse()
-        .unwrap()
-}
-
 fn assert_relayed(trio: &Trio) {
     let client = trio.client(3);
     client
@@ -41,11 +32,8 @@ fn assert_relayed(trio: &Trio) {
         .unwrap();
     client.sync("/").unwrap();
     client.get("/direct", false).unwrap();
-    assert_eq!(metric(trio, 3, "observer_master_id"), 1);
-    assert_eq!(
-        [1, 2].map(|id| metric(trio, id, "synced_observers")),
-        [1, 0]
-    );
+    assert_eq!(trio.metric(3, "observer_master_id"), 1);
+    assert_eq!([1, 2].map(|id| trio.metric(id, "synced_observers")), [1, 0]);
 }
 
 /// Whether a plaintext, unauthenticated observer gets LEADERINFO.
@@ -77,7 +65,7 @@ fn a_follower_serves_observers_and_refuses_followers() {
         "cnt_om_commit_process_time_ms",
     ] {
         assert_eq!(
-            [1, 2].map(|id| metric(&trio, id, name) > 0),
+            [1, 2].map(|id| trio.metric(id, name) > 0),
             [true, false],
             "{name}"
         );
@@ -89,7 +77,7 @@ fn an_occupied_port_is_retried_and_the_observer_uses_the_leader_meanwhile() {
     let port = free_ports(1)[0];
     let occupant = TcpListener::bind(("127.0.0.1", port)).unwrap();
     let trio = start(port, "initLimit=2");
-    assert_eq!(metric(&trio, 3, "observer_master_id"), 2);
+    assert_eq!(trio.metric(3, "observer_master_id"), 2);
     trio.wait_for_log(1, "cannot listen on observerMasterPort");
     drop(occupant);
     eventually("the port opens", || {

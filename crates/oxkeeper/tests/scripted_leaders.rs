@@ -459,6 +459,9 @@ fn digest_mismatches(trio: &Trio) -> Option<u64> {
     trio.ask(1, "mntr").lines().find_map(|line| {
         line.strip_prefix("zk_digest_mismatches_count\t")?
             .parse()
+            .inspect(|count| {
+                oxkeeper_launcher::note_metric("digest_mismatches_count", *count as f64)
+            })
             .ok()
     })
 }

@@ -88,7 +88,7 @@ public class Suite {
         try {
             return zk.checkExists().forPath(path) == null;
         } catch (Exception e) {
-            return false;
+            throw new AssertionError(e);
         }
     }
 

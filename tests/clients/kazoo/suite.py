@@ -50,7 +50,12 @@ def equal(got, expected):
 
 
 def in_thread(function, *args):
-    thread = threading.Thread(target=function, args=args, daemon=True)
+    def run():
+        function(*args)
+        thread.succeeded = True
+
+    thread = threading.Thread(target=run, daemon=True)
+    thread.succeeded = False
     thread.start()
     return thread
 
@@ -58,6 +63,7 @@ def in_thread(function, *args):
 def joined(thread):
     thread.join(LONG)
     assert not thread.is_alive(), f"{thread.name} still waits after {LONG} s"
+    assert thread.succeeded, f"{thread.name} raised an exception"
 
 
 # Operations
@@ -541,10 +547,13 @@ def _(zk, at):
     barrier.remove()
     joined(waiting)
     one, two = zk.DoubleBarrier(f"{at}/d", 2), other.DoubleBarrier(f"{at}/d", 2)
-    for a, b in ((one.enter, two.enter), (one.leave, two.leave)):
+    for a, b, inside in ((one.enter, two.enter, True), (one.leave, two.leave, False)):
         first = in_thread(a)
         b()
         joined(first)
+        equal((one.participating, two.participating), (inside, inside))
+    zk.sync(at)
+    equal(zk.get_children(f"{at}/d"), [])
     shut(other)
 
 

@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from harness.checks import TIMEOUT, wait
+from harness.checks import TIMEOUT, note_metric, wait
 from harness.cluster import Cluster
 from harness.environment import BINARY, FULL
 from harness.launcher import query, start_all
@@ -49,6 +49,7 @@ def counters(server):
     """The server's leader changes, by result."""
     metrics = query((HOST, server.admin_port), "GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n")
     counts = re.findall(r'oxkeeper_leader_changes_total\{result="(\w+)"\} (\d+)', metrics)
+    note_metric("oxkeeper_leader_changes_total", sum(int(count) for _, count in counts))
     return {result: int(count) for result, count in counts if count != "0"}
 
 

@@ -33,4 +33,8 @@ section "Monitor and verify"
 printed 'intact$'
 
 sudo systemctl stop oxkeeper-backup
-if sudo oxkeeper backup --status "$root/backup/zk" --max-lag 1ns; then fail "--max-lag accepted a stopped backup"; fi
+# shellcheck disable=SC2024  # the file belongs to this user
+if sudo oxkeeper backup --status "$root/backup/zk" --max-lag 1ns >"$output" 2>&1; then
+  fail "--max-lag accepted a stopped backup"
+fi
+printed 'the lag exceeds'

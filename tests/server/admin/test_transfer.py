@@ -6,7 +6,7 @@ import subprocess
 import pytest
 
 from harness.admin import ROOT, Server, digest, ensemble, start_all
-from harness.checks import TIMEOUT, equal, wait
+from harness.checks import TIMEOUT, equal, note_metric, wait
 from harness.environment import BINARY, ZOOKEEPER
 from harness.ports import HOST
 
@@ -29,6 +29,7 @@ def transfers(server):
     """The results that this server has counted."""
     text = server.request("/metrics").expect(200).body.decode()
     counts = re.findall(r'oxkeeper_leader_transfers_total\{result="(\w+)"\} (\d+)', text)
+    note_metric("oxkeeper_leader_transfers_total", sum(int(count) for _, count in counts))
     return {result: int(count) for result, count in counts if count != "0"}
 
 

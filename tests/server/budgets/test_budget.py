@@ -11,7 +11,7 @@ import pytest
 
 from harness import wire
 from harness.admin import PROMETHEUS, ROOT, Server, digest, ensemble, start_all
-from harness.checks import equal, wait
+from harness.checks import equal, note_metric, wait
 from harness.environment import BINARY
 from harness.ports import free_port
 from harness.wire import jute
@@ -63,7 +63,8 @@ def check_peak(*servers, limit=LIMIT_MIB):
 
 
 def metric(server, series):
-    return float(re.search(rf"(?m)^{re.escape(series)} (\S+)", server.request("/metrics").body.decode())[1])
+    value = float(re.search(rf"(?m)^{re.escape(series)} (\S+)", server.request("/metrics").body.decode())[1])
+    return note_metric(series, value)
 
 
 def events(server):

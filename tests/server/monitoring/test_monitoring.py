@@ -17,6 +17,7 @@ from pathlib import Path
 import pytest
 
 from harness import wire
+from harness.checks import note_metric
 from harness.launcher import Scope
 from harness.txnlog import flip_last_digest
 from harness.wire import Client
@@ -195,7 +196,8 @@ def test_member_beyond_sync_limit(e):
     restart_with("syncLimit=8")
     with faulty_disk(e.follower, "delay_enter=1s"):
         e.expect(write, MemberLagging=[e.follower], SlowDisk=[e.follower], FollowerLagging=[e.leader])
-        assert e.prometheus.query(f'max_over_time(oxkeeper_lagging{{instance="{e.follower.instance}"}}[1h]) == 1')
+        [peak] = e.prometheus.query(f'max_over_time(oxkeeper_lagging{{instance="{e.follower.instance}"}}[1h])')
+        assert note_metric("oxkeeper_lagging", float(peak["value"][1])) == 1
     restart_with("syncLimit=600")
 
 

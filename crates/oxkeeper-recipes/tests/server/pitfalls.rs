@@ -45,6 +45,13 @@ async fn two_leaders_after_a_reconnect() {
         proxy.cut();
         tokio::time::sleep(Duration::from_millis(50 * (round as u64 % 4))).await;
         proxy.restore();
+        let client = &clients[(round - 1) % 2];
+        let reconnected = soon("reconnect", oxkeeper_client::retry(|| client.children("/"))).await;
+        assert!(
+            reconnected.is_ok() || client.current_state().is_final(),
+            "{reconnected:?}"
+        );
+
         for _ in 0..50 {
             assert!(
                 !(next.is_finished() && leading.is_held()),

@@ -248,12 +248,8 @@ mod tests {
             .into_iter()
             .for_each(|ip| count_plaintext(&metrics, ip.parse().unwrap()));
 
-        assert_eq!(
-            (
-                metrics.plain_local.into_inner(),
-                metrics.plain_remote.into_inner()
-            ),
-            (2, 1)
-        );
+        let remote = metrics.plain_remote.into_inner();
+        assert_eq!((metrics.plain_local.into_inner(), remote), (2, 1));
+        oxkeeper_launcher::note_metric("non_mtls_remote_conn_count", remote as f64);
     }
 }

@@ -153,7 +153,8 @@ mod tests {
         assert_eq!(t.deficit(), 2);
         assert!(t.admit(false, Millis(20), 0.5), "20 ms add two tokens");
         assert_eq!(t.deficit(), 1);
-        assert!(!t.admit(false, Millis(20), 0.5) || t.deficit() == 2);
+        assert!(t.admit(false, Millis(20), 0.5));
+        assert!(!t.admit(false, Millis(20), 0.5));
     }
 
     #[test]

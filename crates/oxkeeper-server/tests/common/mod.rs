@@ -122,8 +122,9 @@ impl<const IS_TLS: bool> ServerOver<IS_TLS> {
         let line = all
             .lines()
             .find_map(|l| l.strip_prefix(&format!("zk_{name}\t")));
-        line.unwrap_or_else(|| panic!("mntr has no {name}"))
-            .to_string()
+        let value = line.unwrap_or_else(|| panic!("mntr has no {name}"));
+        oxkeeper_launcher::note_metric(name, value.parse().unwrap_or(0.0));
+        value.to_string()
     }
 }
 

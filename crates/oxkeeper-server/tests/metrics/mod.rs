@@ -19,92 +19,6 @@ const DATA: &str = "/data/version-2";
 const LONG_TIMEOUTS: &str =
     "initLimit=100\nsyncLimit=100\nminSessionTimeout=600000\nmaxSessionTimeout=600000\n";
 
-/// Metrics that the tests of their own feature move, by file from this crate's root.
-const MOVED_ELSEWHERE: &[(&str, &str)] = &[
-    (
-        "tests/connections.rs",
-        "large_requests_rejected request_throttle_wait_count throttled_ops",
-    ),
-    (
-        "tests/connections.rs",
-        "stale_replies stale_requests stale_requests_dropped sessionless_connections_expired",
-    ),
-    (
-        "tests/tls.rs",
-        "non_mtls_local_conn_count outstanding_tls_handshake",
-    ),
-    (
-        "tests/tls.rs",
-        "tls_handshake_exceeded unsuccessful_handshake",
-    ),
-    (
-        "tests/metrics/mod.rs",
-        "oxkeeper_damaged_files damaged_files",
-    ),
-    ("src/client/accounting.rs", "non_mtls_remote_conn_count"),
-    (
-        "src/core/probe/quorum.rs",
-        "quit_leading_due_to_disloyal_voter",
-    ),
-    (
-        "../oxkeeper/tests/observer_masters.rs",
-        "om_commit_process_time_ms om_proposal_process_time_ms",
-    ),
-    (
-        "../oxkeeper/tests/full_disks.rs",
-        "oxkeeper_disk_full oxkeeper_disk_free_bytes",
-    ),
-    (
-        "../../tests/server/budgets/test_budget.py",
-        "oxkeeper_memory_buffered_bytes",
-    ),
-    (
-        "../oxkeeper/tests/mistakes.rs",
-        "oxkeeper_history_info oxkeeper_foreign_messages_total",
-    ),
-    (
-        "../oxkeeper/tests/mistakes.rs",
-        "oxkeeper_divergences_total oxkeeper_replaced_copies_total",
-    ),
-    (
-        "../../tests/server/monitoring/test_monitoring.py",
-        "oxkeeper_lagging",
-    ),
-    (
-        "../oxkeeper/tests/routines.rs",
-        "oxkeeper_possible_losses_total",
-    ),
-    ("../oxkeeper/tests/local_sessions.rs", "local_sessions"),
-    (
-        "../oxkeeper/tests/scripted_leaders.rs",
-        "digest_mismatches_count",
-    ),
-    (
-        "../../tests/ensemble/test_digests.py",
-        "oxkeeper_recovery_digest_mismatch",
-    ),
-    (
-        "../../tests/server/admin/test_transfer.py",
-        "oxkeeper_leader_transfers_total",
-    ),
-    (
-        "../../tests/ensemble/failover/test_failover.py",
-        "oxkeeper_leader_changes_total",
-    ),
-    (
-        "../../tests/server/admin/test_http.py",
-        "insecure_admin_count",
-    ),
-    (
-        "../../tests/server/admin/test_backup.py",
-        "restore_time restore_error_count",
-    ),
-    (
-        "../../tests/server/admin/test_backup.py",
-        "restore_rate_limited_count snapshot_rate_limited_count",
-    ),
-];
-
 type Moved = BTreeSet<String>;
 
 #[test]
@@ -122,18 +36,11 @@ fn every_applicable_metric_moves() {
         .into_iter()
         .for_each(|thread| moved.extend(thread.join().unwrap()));
 
-    let read = |file: &str| {
-        std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(file)).unwrap()
-    };
-    for (file, names) in MOVED_ELSEWHERE {
-        for name in names.split(' ') {
-            assert!(read(file).contains(name), "{file} no longer tests {name}");
-            moved.insert(name.into());
-        }
-    }
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    moved.extend(required_of_other_tests(&root));
 
     // The page's tables are generated from the catalogue.
-    let page = read("../../docs/reference/metrics.md");
+    let page = std::fs::read_to_string(root.join("docs/reference/metrics.md")).unwrap();
     let rows = page.split_once("<!-- Generated").unwrap().1.lines();
     let names: Vec<_> = rows
         .filter_map(|row| row.strip_prefix("| `")?.split(['`', '{']).next())
@@ -145,6 +52,20 @@ fn every_applicable_metric_moves() {
         .filter(|name| !moved.contains(*name) && is_available(name))
         .collect();
     assert_eq!(idle, [""; 0], "no test moves these metrics");
+}
+
+/// The metrics that only the tests of their own feature move. `./test` fails a part that lists one
+/// unless its tests have read a positive value.
+fn required_of_other_tests(root: &Path) -> Moved {
+    let mut required = Moved::new();
+    for part in root.join("tests/parts").read_dir().unwrap() {
+        let script = std::fs::read_to_string(part.unwrap().path()).unwrap();
+        let lists = script
+            .lines()
+            .filter_map(|line| line.strip_prefix("# Must move: "));
+        required.extend(lists.flat_map(str::split_whitespace).map(String::from));
+    }
+    required
 }
 
 fn is_available(name: &str) -> bool {

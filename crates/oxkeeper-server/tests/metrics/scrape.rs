@@ -70,6 +70,7 @@ impl Target {
         samples(&text)
             .find(|sample| sample.series == series)
             .map(|sample| sample.value)
+            .inspect(|value| oxkeeper_launcher::note_metric(series, *value))
     }
 
     pub(crate) fn wait_for(&self, series: &str, value: u32) {

@@ -148,6 +148,7 @@ fn ack_order_depends_on_release() {
 }
 
 #[test]
+#[should_panic(expected = "a proposal of 0x100000003 after 0x100000001")]
 fn proposal_gap_is_a_violation() {
     let at = |n| Zxid::new(Epoch(1), n);
     let proposal = |n| Packet::Proposal {
@@ -164,7 +165,7 @@ fn proposal_gap_is_a_violation() {
         proposal(3),
     ];
 
-    assert!(std::panic::catch_unwind(|| follows(Release::V395, gap)).is_err());
+    follows(Release::V395, gap);
 }
 
 #[test]

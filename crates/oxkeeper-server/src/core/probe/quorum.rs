@@ -280,7 +280,10 @@ mod tests {
             quorum.output(&metrics, &role(RoleChange::Preparing { epoch }), 0);
             quorum.vote_processed(&metrics, &[]);
             quorum.vote_processed(&metrics, &[role(RoleChange::Looking)]);
-            assert_eq!(metrics.quorum.abandoned_by_voter.load(Relaxed), expected);
+
+            let count = metrics.quorum.abandoned_by_voter.load(Relaxed);
+            assert_eq!(count, expected);
+            oxkeeper_launcher::note_metric("quit_leading_due_to_disloyal_voter", count as f64);
         }
     }
 
