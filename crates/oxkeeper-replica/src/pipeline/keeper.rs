@@ -15,6 +15,7 @@ use oxkeeper_types::{CreateMode, ErrorCode, OpCode, Perms, Stat, Xid};
 /// Decides one part of a multi. An extension that changes nothing becomes a check record, which
 /// ZooKeeper applies without looking at the tree.
 #[inline]
+#[deny(clippy::wildcard_enum_match_arm)]
 pub(crate) fn prepare(
     prep: &mut Prep,
     cx: &Context<'_>,
