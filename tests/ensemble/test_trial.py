@@ -5,9 +5,11 @@ import contextlib
 import hashlib
 import json
 import os
+import select
 import signal
 import socket
 import subprocess
+import termios
 import threading
 import time
 from pathlib import Path
@@ -22,7 +24,7 @@ from harness.launcher import Process, Server, command, start_all
 from harness.ports import HOST
 
 from ..applications.rounds import await_progress, start_work, verify
-from .quorum_auth.test_quorum_auth import STEPS, security_flags
+from .quorum_auth.test_quorum_auth import STEPS, STORES, security_flags
 
 pytestmark = pytest.mark.needs("zookeeper")
 full = pytest.mark.full
@@ -178,6 +180,56 @@ def test_a_second_interrupt_deletes_the_copy(scope):
     for server in servers:
         server.freeze()
     assert trial.interrupt().expect("Stopping").interrupt().output(130) == ""
+
+
+def test_the_two_signals_of_timeout_are_one_interrupt(scope):
+    servers = Cluster(scope).configure("oo", "syncLimit=600", "initLimit=600").servers
+    start_all(servers)
+    trial = Trial(scope, servers[0].config, "--json").expect()
+
+    # A frozen process gets both at once. They differ, because the kernel would merge equal ones.
+    trial.freeze()
+    trial.interrupt(signal.SIGTERM).interrupt(signal.SIGINT).interrupt(signal.SIGCONT)
+    trial.report("not verified")
+
+
+def test_a_blocked_terminal_does_not_keep_the_trial_connected(scope):
+    *_, leader = Cluster(scope).configure("oo", "syncLimit=600", "initLimit=600").start()
+    screen, terminal = os.openpty()
+    scope.callback(os.close, screen)
+    scope.callback(os.close, terminal)
+    on_terminal = ["sh", "-c", 'TERM=xterm exec "$@" 2>"$0"', os.ttyname(terminal)]
+    trial = Trial(scope, leader.config, "--json", "--for=3s", prefix=on_terminal)
+
+    shown = b""
+    while b"Following the leader" not in shown:
+        assert select.select([screen], [], [], TIMEOUT)[0], shown
+        shown += os.read(screen, 4096)
+
+    # As Ctrl-S and Ctrl-Q do.
+    termios.tcflow(terminal, termios.TCOOFF)
+    wait("the trial to end on time", lambda: metric(leader, "learners") == 1)
+    termios.tcflow(terminal, termios.TCOON)
+    trial.report("not verified")
+
+
+def test_credentials_without_a_plain_port(scope):
+    servers = Cluster(scope).configure("oo", "syncLimit=60", "initLimit=60").servers
+    stores = [f"ssl.keyStore.location={STORES}/member.pem", f"ssl.trustStore.location={STORES}/ca.pem"]
+    for server in servers:
+        server.configure(f"secureClientPort={server.secure_port}", f"secureClientPortAddress={HOST}", *stores)
+    start_all(servers)
+
+    lines = servers[0].config.read_text().splitlines()
+    config = scope.dir / "secure.cfg"
+    config.write_text("".join(f"{line}\n" for line in lines if not line.startswith("clientPort")))
+    certificate = [f"-Dzookeeper.{line}" for line in stores]
+    Trial(scope, config, "--json", "--for=1ms", *certificate).report("not verified")
+
+    # TLS is not implied while another member lists a plain port.
+    other = servers[1]
+    config.write_text(config.read_text().replace(other.member(), f"{other.member()};{HOST}:{other.port}"))
+    Trial(scope, config, "--json", "--for=1ms").report("not verified")
 
 
 def only_child(pid):
@@ -418,6 +470,38 @@ def test_a_slow_trial_disconnects(scope):
     proxy.change = lambda data: time.sleep(0.2) or data
     leader.client().pipeline(wire.create(f"/{n}", b"x" * 10_000) for n in range(500))
     assert "fell behind" in messages(trial.report("no-go"), "fail")
+
+
+@full
+def test_a_pause_of_the_leader_is_not_the_trials_fault(scope):
+    leader, _ = zookeeper(scope, "syncLimit=600")
+    proxy = Proxy(scope, leader)
+    proxy.config.write_text(proxy.config.read_text().replace("syncLimit=600", "syncLimit=5"))
+    trial = Trial(scope, proxy.config, "--json").expect("lag:")
+
+    # The write arrives later than the limit of 10 s allows, unless the longer pause is left out.
+    pauses = [4, 7]
+
+    def delay(data):
+        if pauses and b"xxxx" in data:
+            time.sleep(pauses.pop())
+        return data
+
+    proxy.change = delay
+    write(leader, "/app")
+    assert trial.interrupt().report("go")["writes_verified"] == 24
+    assert not pauses
+
+
+@full
+def test_the_acl_scheme_of_a_deleted_node_counts(scope):
+    leader, _ = zookeeper(scope, "authProvider.1=org.apache.zookeeper.server.auth.KeyAuthenticationProvider")
+    trial = Trial(scope, leader.config, "--json").expect()
+    client = leader.client()
+    client.call((wire.CREATE, wire.jute("/lock", "", 1, 31, "key", "5", 0)))
+    client.call(wire.delete("/lock"))
+
+    assert "/lock use the scheme key" in messages(trial.interrupt().report("no-go"), "fail")
 
 
 @full

@@ -211,6 +211,19 @@ fn a_foreign_volume_stays_out_until_the_operator_decides() {
             ["/production", "/production/later"]
         );
 
+        // The serving quorum might be one that has lost its disks.
+        for (id, warns) in [(1, true), (2, false)] {
+            let command = format!("oxkeeper resolve --discard --dry-run zoo{id}.cfg");
+            let output = try_sh(production.dir(), &command);
+            let warning = "warning: the data of the serving members replaces this server's";
+            let has_warned = String::from_utf8_lossy(&output.stderr).contains(warning);
+            assert_eq!(
+                (output.status.success(), has_warned),
+                (true, warns),
+                "{output:?}"
+            );
+        }
+
         // It has the highest epoch, and must not win the next election.
         production.kill(&[2, 3]);
         production.start(&[2, 3]);
