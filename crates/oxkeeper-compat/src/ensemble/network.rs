@@ -122,6 +122,19 @@ impl Network {
         Ok(())
     }
 
+    /// Limits what member `n` receives from its peers. `rate` is in the syntax of `tc`.
+    pub(super) fn limit_from_peers(&self, n: usize, rate: &str) -> Result<(), EnsembleError> {
+        let link = self.link('p', n);
+        run(
+            "tc",
+            &format!("qdisc add dev {link} root tbf rate {rate} burst 16k latency 50ms"),
+        )
+    }
+
+    pub(super) fn remove_limit(&self, n: usize) -> Result<(), EnsembleError> {
+        run("tc", &format!("qdisc del dev {} root", self.link('p', n)))
+    }
+
     /// Undoes every cut.
     pub fn restore(&self) -> Result<(), EnsembleError> {
         for n in 0..self.members {

@@ -5,11 +5,13 @@
 //! checks its history and deletes its nodes. That bounds the history and the tree, and leaves the
 //! servers idle with the same data each time, so that growth from round to round is a leak.
 
+mod bulk;
 mod plot;
 mod recorder;
 mod schedule;
 mod slow_disk;
 mod usage;
+mod witnesses;
 
 use super::client_suite::{expect, with_timeout};
 use super::clients::{self, Shared};
@@ -22,12 +24,13 @@ use crate::history::{Operation, Response};
 use crate::servers::{ServerKind, io};
 use oxkeeper_types::internal::Rng;
 use recorder::Recorder;
-use schedule::Schedule;
+use schedule::{Schedule, Step};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use usage::Usage;
+use witnesses::Witnesses;
 
 const SERVERS: u8 = 5;
 
@@ -63,8 +66,14 @@ impl Soak {
         let mut ensemble = Ensemble::prepare(&Layout {
             namespaces: true,
             sync_limit: SYNC_LIMIT,
-            snap_count: 3000,
-            extra: vec!["autopurge.purgeInterval=30s".into()],
+            snap_count: bulk::SNAP_COUNT,
+            extra: vec![
+                format!(
+                    "autopurge.purgeInterval={}s",
+                    bulk::PURGE_INTERVAL.as_secs()
+                ),
+                format!("memoryLimitInMb={}", bulk::MEMORY_LIMIT_MIB),
+            ],
             ..Layout::of(vec![(self.kind.clone(), false); SERVERS.into()])
         })?;
         slow_disk::preload(&mut ensemble)?;
@@ -101,14 +110,25 @@ struct Totals {
     unknown: usize,
     owners: usize,
     increments: usize,
+    fills: usize,
+    holders: usize,
+    events: usize,
 }
 
 impl std::fmt::Display for Totals {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(
             f,
-            "{} faults, {} operations ({} without a response), {} lock acquisitions, {} increments",
-            self.faults, self.operations, self.unknown, self.owners, self.increments
+            "{} faults ({} with full memory), {} operations ({} refused or without a response), \
+             {} lock acquisitions, {} increments, {} short-session locks, {} watch events",
+            self.faults,
+            self.fills,
+            self.operations,
+            self.unknown,
+            self.owners,
+            self.increments,
+            self.holders,
+            self.events
         )
     }
 }
@@ -151,7 +171,7 @@ impl Run<'_> {
 
         let growth = usage::check_growth(&idle)?;
         Ok(format!(
-            "{}: linearizable, one owner at a time, identical trees; {}; {growth}",
+            "{}: linearizable, one owner at a time, no missed event, identical trees; {}; {growth}",
             self.totals,
             schedule::coverage(self.totals.faults)
         ))
@@ -169,6 +189,7 @@ impl Run<'_> {
         let started = Instant::now();
         let mut shared = Shared::new(true);
         shared.pace = self.soak.pace;
+        let witnesses = Witnesses::default();
         let result = std::thread::scope(|scope| {
             for n in 0..CLIENTS {
                 let shared = &shared;
@@ -176,8 +197,13 @@ impl Run<'_> {
                 let rng = Rng::fork(self.soak.seed, (number * CLIENTS + n) as u64);
                 scope.spawn(move || clients::run(hosts, n, rng, shared));
             }
-            let result = runtime.block_on(self.contend(&shared, end));
+            let checks = witnesses.spawn(scope, &hosts, &shared);
+
+            let result = runtime.block_on(self.contend(&shared, &witnesses, end));
             shared.over.store(true, Ordering::Relaxed);
+            for check in checks {
+                check.join().expect("a witness does not panic")?;
+            }
             result
         });
 
@@ -191,6 +217,8 @@ impl Run<'_> {
             .inspect_err(|_| self.save_history(&operations))?;
         check_history(&mut self.ensemble, &operations, &last)?;
 
+        self.totals.holders += witnesses.holders.into_inner();
+        self.totals.events += witnesses.events.into_inner();
         self.totals.operations += operations.len();
         self.totals.unknown += operations
             .iter()
@@ -199,23 +227,34 @@ impl Run<'_> {
 
         runtime.block_on(with_timeout("deletion of the nodes", async {
             connect(&hosts).await?.delete_all(clients::TOP).await?;
-            Ok(())
-        }))?
+            Ok::<_, Failure>(())
+        }))??;
+        bulk::cycle_files(&hosts)
     }
 
     /// Runs the recipes under faults until `end`.
-    async fn contend(&mut self, shared: &Shared, end: Instant) -> Result<(), Failure> {
+    async fn contend(
+        &mut self,
+        shared: &Shared,
+        witnesses: &Witnesses,
+        end: Instant,
+    ) -> Result<(), Failure> {
         let mut contentions = Vec::new();
         for library in LIBRARIES {
             contentions.push(Contention::start(&self.ensemble, library, 1, self.soak.pace).await?);
         }
         self.expect_progress(shared, &mut contentions).await?;
 
-        loop {
+        for number in 0.. {
             let step = self.schedule.draw();
             let result = async {
-                step.inject(&mut self.ensemble, &contentions, &self.recorder)
-                    .await?;
+                if number == 0 {
+                    self.inject_with_full_memory(&step, &contentions, witnesses)
+                        .await?;
+                } else {
+                    step.inject(&mut self.ensemble, &contentions, &self.recorder)
+                        .await?;
+                }
                 self.expect_progress(shared, &mut contentions).await
             };
             if let Err(failure) = result.await {
@@ -235,6 +274,25 @@ impl Run<'_> {
                 with_timeout("end of the contention", contention.finish()).await??;
         }
         Ok(())
+    }
+
+    async fn inject_with_full_memory(
+        &mut self,
+        step: &Step,
+        contentions: &[Contention],
+        witnesses: &Witnesses,
+    ) -> Result<(), Failure> {
+        let hosts = self.ensemble.hosts();
+        with_timeout("full memory", bulk::fill_memory(&hosts)).await??;
+        self.recorder.log("the memory is full")?;
+        self.totals.fills += 1;
+
+        step.inject(&mut self.ensemble, contentions, &self.recorder)
+            .await?;
+
+        // Locks and small writes must go on while the memory is full.
+        witnesses.expect_progress()?;
+        with_timeout("deletion of the bulk", bulk::free_memory(&hosts)).await?
     }
 
     /// Requires that writes succeed, every contender gets a turn, and every server is running and

@@ -1,6 +1,8 @@
 //! The faults of the soak test, and their random order.
 
-use super::{Contention, Ensemble, Failure, Recorder, Rng, SURVIVOR, slow_disk};
+use super::{
+    Contention, Ensemble, Failure, Recorder, Rng, SURVIVOR, bulk, slow_disk, with_timeout,
+};
 use crate::ensemble::faults::{self, Fault};
 use std::thread::sleep;
 use std::time::Duration;
@@ -19,6 +21,7 @@ enum Kind {
     SlowLeaderDisk,
     SlowFollowerDisk,
     SlowDisks,
+    SlowFollowerLink,
     PauseContender,
     CutContender,
 }
@@ -40,6 +43,7 @@ const KINDS: &[Kind] = &[
     Kind::SlowLeaderDisk,
     Kind::SlowFollowerDisk,
     Kind::SlowDisks,
+    Kind::SlowFollowerLink,
     Kind::PauseContender,
     Kind::CutContender,
 ];
@@ -163,6 +167,7 @@ impl Step {
             Kind::SlowLeaderDisk => self.slow_down(ensemble, &[leader])?,
             Kind::SlowFollowerDisk => self.slow_down(ensemble, &[follower])?,
             Kind::SlowDisks => self.slow_down(ensemble, &all)?,
+            Kind::SlowFollowerLink => self.overload_link(ensemble, follower, leader).await?,
             Kind::PauseContender => rng.pick(contentions).pause_contender(self.time, rng).await,
             Kind::CutContender => rng.pick(contentions).cut_contender(self.time, rng).await,
         }
@@ -183,6 +188,22 @@ impl Step {
 
         sleep(self.time);
         Ok(())
+    }
+
+    /// Writes through the leader at about eight times the rate of the follower's link.
+    async fn overload_link(
+        &self,
+        ensemble: &mut Ensemble,
+        follower: u8,
+        leader: u8,
+    ) -> Result<(), Failure> {
+        let address = ensemble.member(leader).address.to_string();
+        let network = faults::network(ensemble);
+        let index = usize::from(follower) - 1;
+
+        network.limit_from_peers(index, "1mbit")?;
+        with_timeout("end of the writes", bulk::stream(&address, 2 * self.time)).await??;
+        Ok(network.remove_limit(index)?)
     }
 
     /// Each sync takes a quarter of the fault's time.
