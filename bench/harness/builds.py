@@ -11,8 +11,10 @@ from pathlib import Path
 from harness.environment import ZOOKEEPER
 from harness.launcher import ROOT
 
-# Oxkeeper 0.1.2.
+# Oxkeeper 0.1.2, which has no session leases.
 PREVIOUS_RELEASE = "aefc8d4"
+# Oxkeeper 0.1.3.
+LAST_RELEASE = "867b8a3"
 
 
 @contextlib.contextmanager
@@ -72,16 +74,24 @@ def c(source: Path, *flags: str) -> Path:
     return output
 
 
-@functools.cache
 def previous_release() -> Path:
-    """OXKEEPER_PREVIOUS_BIN, or a build from the repository's history."""
-    if given := os.environ.get("OXKEEPER_PREVIOUS_BIN"):
+    return release(PREVIOUS_RELEASE, "OXKEEPER_PREVIOUS_BIN")
+
+
+def last_release() -> Path:
+    return release(LAST_RELEASE, "OXKEEPER_LAST_BIN")
+
+
+@functools.cache
+def release(commit: str, variable: str) -> Path:
+    """The binary that the environment variable names, or a build from the repository's history."""
+    if given := os.environ.get(variable):
         return Path(given).resolve(strict=True)
 
-    with locked(f"previous/{PREVIOUS_RELEASE}") as directory:
+    with locked(f"previous/{commit}") as directory:
         binary = directory / "target/debug/oxkeeper"
         if not binary.exists():
-            archive = subprocess.check_output(["git", "archive", PREVIOUS_RELEASE], cwd=ROOT)
+            archive = subprocess.check_output(["git", "archive", commit], cwd=ROOT)
             subprocess.run(["tar", "-x"], input=archive, cwd=directory, check=True)
             build = ["cargo", "build", "--quiet", "--locked", "--package=oxkeeper", "--target-dir=target"]
             subprocess.run(build, cwd=directory, check=True)

@@ -81,6 +81,12 @@ enum Scenario {
         #[arg(long, default_value = "3.9.6,3.8.0", value_delimiter = ',')]
         versions: Vec<String>,
     },
+    /// Upgrade three servers of an earlier release one by one under load, and downgrade them again
+    Upgrade {
+        /// The command that runs the earlier release on the configuration {conf}
+        #[arg(long)]
+        from: String,
+    },
     /// Move a mixed ensemble to TLS server by server under load, then query it with ZooKeeper's
     /// shell
     Secured {
@@ -346,6 +352,14 @@ fn run_rolling(args: &Args, versions: &[String]) -> ExitCode {
     report.code()
 }
 
+fn run_upgrade(args: &Args, from: &str) -> ExitCode {
+    let mut report = Report { failed: 0 };
+    let started = Instant::now();
+    let result = rolling::run(&args.kind(from), &args.ours(), args.seed, &mut |_| {});
+    report.line("upgrade and downgrade", started, result);
+    report.code()
+}
+
 fn run_secured(args: &Args, versions: &[String], only: &str) -> ExitCode {
     let mut report = Report { failed: 0 };
     for version in versions {
@@ -561,6 +575,7 @@ fn main() -> ExitCode {
         Scenario::Unreadable { versions } => run_unreadable(args, versions),
         Scenario::Rollover { versions } => run_rollover(args, versions),
         Scenario::Rolling { versions } => run_rolling(args, versions),
+        Scenario::Upgrade { from } => run_upgrade(args, from),
         Scenario::Secured { versions, only } => run_secured(args, versions, only),
         Scenario::Members { kinds } => run_members(args, kinds),
         Scenario::Reconfigure { kinds } => run_reconfigure(args, kinds),
