@@ -1,6 +1,7 @@
 // Prints Java's verdict on each chain, as a client's and as a server's.
 // With any argument it adds the subjects.
 // `java Verdicts.java` in this directory reproduces verdicts.txt, which tests/pki.rs compares with.
+// The trust store for chains/NAME is roots/NAME, or else roots.pem.
 
 import java.io.*;
 import java.security.KeyStore;
@@ -15,27 +16,38 @@ public class Verdicts {
         }
     }
 
-    public static void main(String[] args) throws Exception {
+    static X509TrustManager trustFor(String name) throws Exception {
         var store = KeyStore.getInstance("JKS");
         store.load(null, null);
-        for (var root : read("roots.pem")) {
+        for (var root : read(new File("roots").exists() ? "roots/" + name : "roots.pem")) {
             store.setCertificateEntry("root" + store.size(), root);
         }
         var factory = TrustManagerFactory.getInstance("PKIX");
         factory.init(store);
-        var trust = (X509TrustManager) factory.getTrustManagers()[0];
+        return (X509TrustManager) factory.getTrustManagers()[0];
+    }
+
+    public static void main(String[] args) throws Exception {
         var out = new PrintStream(System.out, true, "UTF-8");
         for (var name : new TreeSet<>(List.of(new File("chains").list()))) {
-            var chain = read("chains/" + name);
+            X509Certificate[] chain;
+            X509TrustManager trust;
+            try {
+                chain = read("chains/" + name);
+                trust = trustFor(name);
+            } catch (CertificateException | RuntimeException e) {
+                out.println(name + " unreadable unreadable");
+                continue;
+            }
             String client = "accepted", server = "accepted";
             try {
                 trust.checkClientTrusted(chain, "UNKNOWN");
-            } catch (CertificateException e) {
+            } catch (CertificateException | RuntimeException e) {
                 client = "refused";
             }
             try {
                 trust.checkServerTrusted(chain, "UNKNOWN");
-            } catch (CertificateException e) {
+            } catch (CertificateException | RuntimeException e) {
                 server = "refused";
             }
             var subject = args.length > 0 ? " " + chain[0].getSubjectX500Principal().getName() : "";
