@@ -9,6 +9,7 @@ use oxkeeper_storage::names::{ACCEPTED_EPOCH, CURRENT_EPOCH, list_logs, list_sna
 use oxkeeper_storage::purge::purge;
 use oxkeeper_storage::recovery::identity::{check_pairing, reconcile};
 use oxkeeper_storage::recovery::startup::{Epochs, Recent, Recovered};
+use oxkeeper_storage::snapshot::{SnapshotOptions, SnapshotWriter};
 use oxkeeper_storage::{Compression, Dirs, Disk, Persister, StorageError};
 use oxkeeper_tree::Tree;
 use oxkeeper_types::acl::open_acl;
@@ -379,6 +380,31 @@ fn blank_snapshot_suffices_for_a_complete_log() {
                 "{error}"
             ),
         }
+    }
+}
+
+#[test]
+fn an_acl_that_a_fuzzy_snapshot_lacks_is_reported_unless_the_log_has_it() {
+    let mut tree = Server::with_history(1..=2, &[]).recover().unwrap().tree;
+    let image = tree.freeze();
+    let mut body = Vec::new();
+    tree.image_next(&mut tree.image_cursor(image), &mut body, usize::MAX);
+
+    // The ID of a node's ACL follows its path and its data.
+    let node = b"/n2\0\0\0\x04data";
+    let at = body.windows(node.len()).position(|it| it == node).unwrap() + node.len();
+    body[at..at + 8].copy_from_slice(&38i64.to_be_bytes());
+
+    for (snapshot, missing) in [(Zxid(1), 0), (Zxid(2), 1)] {
+        let server = Server::with_history(1..=2, &[]);
+        let disk = Arc::new(server.disk.clone());
+        let mut writer =
+            SnapshotWriter::create(disk, &server.dirs, snapshot, Compression::None).unwrap();
+        writer.write(&body).unwrap();
+        let trailers = SnapshotOptions::default().trailers(Zxid(2), tree.digest());
+        writer.finish(&trailers).unwrap();
+
+        assert_eq!(server.recover().unwrap().report.acls_missing, missing);
     }
 }
 

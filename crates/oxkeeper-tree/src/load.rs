@@ -101,6 +101,11 @@ pub(crate) fn deny_all_acl() -> [Acl; 1] {
     [Acl::new(Perms(0), Id::anyone())]
 }
 
+/// Whether a node may still lack the ACL that its snapshot did not list.
+pub fn may_lack_acls(tree: &Tree) -> bool {
+    tree.shares_acl(&deny_all_acl())
+}
+
 impl From<DecodeError> for LoadErrorKind {
     fn from(error: DecodeError) -> LoadErrorKind {
         LoadErrorKind::Decode(error)

@@ -139,7 +139,8 @@ pub struct RecoveryReport {
     /// The digest of a fuzzy snapshot refers to a transaction that is not in the log, so the state
     /// may be inconsistent.
     pub snapshot_digest_missed: bool,
-    /// Nodes whose ACL is missing from the snapshot. Only super users can access them.
+    /// Nodes whose ACL is missing from the snapshot, or 0 if the log has supplied them all. Only
+    /// super users can access such a node.
     pub acls_missing: usize,
     /// The path and size of the snapshot's largest node, if ZooKeeper would refuse to read it.
     /// Recovery continues, because the write was accepted and clients can read the node.
@@ -217,6 +218,10 @@ pub fn recover(
     };
 
     report.stale_sessions = tree.remove_stale_ephemerals();
+    if !oxkeeper_tree::internal::may_lack_acls(&tree) {
+        report.acls_missing = 0;
+    }
+
     let last = tree.last_processed();
     // A log that has lost its end is valid in itself. Only `.lastSynced` shows that it had more.
     if last < synced {
