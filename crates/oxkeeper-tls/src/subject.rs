@@ -5,6 +5,7 @@
 
 use rustls::pki_types::CertificateDer;
 use std::fmt::Write;
+use x509_parser::asn1_rs::Oid;
 use x509_parser::der_parser::ber::Tag;
 use x509_parser::prelude::{
     AttributeTypeAndValue, FromDer, RelativeDistinguishedName, X509Certificate, X509Name,
@@ -29,19 +30,44 @@ pub fn subject(certificate: &CertificateDer<'_>) -> Option<String> {
     Some(text(certificate.subject()))
 }
 
-/// A name without the differences that Java ignores when it looks for an issuer: case, spacing and
-/// string type.
+/// A name without differences in case, spacing and string type, for finding an issuer.
 pub(crate) fn canonical(name: &X509Name<'_>) -> String {
-    fold(&text(name))
+    format!("{:?}", Vec::from_iter(name.iter().map(canonical_part)))
 }
 
 /// Likewise for one part of a name.
 pub(crate) fn canonical_part(part: &RelativeDistinguishedName<'_>) -> Vec<String> {
-    let canonical = |one| match value(one) {
-        Some(value) => format!("{}={}", one.attr_type(), fold(&value)),
-        None => attribute(one),
+    folded_part(part, |_| true)
+}
+
+/// As `X500Principal.equals`, which ignores those differences only in a UTF8String or a
+/// PrintableString of an attribute with a short name.
+pub(crate) fn is_same_name(a: &X509Name<'_>, b: &X509Name<'_>) -> bool {
+    let may_fold = |one: &AttributeTypeAndValue<'_>| {
+        let is_named = |(id, _): &(&str, _)| id.parse().is_ok_and(|id: Oid| id == *one.attr_type());
+        matches!(
+            one.attr_value().tag(),
+            Tag::Utf8String | Tag::PrintableString
+        ) && NAMES.iter().any(is_named)
     };
-    let mut attributes: Vec<_> = part.iter().map(canonical).collect();
+    let folded = |part| folded_part(part, may_fold);
+    a.as_raw() == b.as_raw() || a.iter().map(folded).eq(b.iter().map(folded))
+}
+
+fn folded_part(
+    part: &RelativeDistinguishedName<'_>,
+    may_fold: fn(&AttributeTypeAndValue<'_>) -> bool,
+) -> Vec<String> {
+    let folded = |one: &AttributeTypeAndValue<'_>| {
+        // A peer can send an identifier whose dotted form takes long to compute.
+        let id = one.attr_type().as_bytes().escape_ascii();
+        let raw = one.attr_value();
+        match value(one).filter(|_| may_fold(one)) {
+            Some(text) => format!("'{id}'={}", fold(&text)),
+            None => format!("'{id}'#{}:{}", raw.tag().0, raw.data.escape_ascii()),
+        }
+    };
+    let mut attributes: Vec<_> = part.iter().map(folded).collect();
     attributes.sort();
     attributes
 }

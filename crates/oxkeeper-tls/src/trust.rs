@@ -5,8 +5,10 @@
 
 mod constraints;
 mod path;
+mod policies;
 pub(crate) mod rules;
 pub(crate) mod signature;
+mod syntax;
 
 use crate::revocation::Revocation;
 use crate::{names, subject};

@@ -136,7 +136,7 @@ fn every_chain_gets_the_verdict_of_java() {
 fn rejects_the_chains_that_java_rejects() {
     for (name, reason) in [
         ("below-expired-ca", "expired on"),
-        ("below-explicit-policy", "critical extension (2.5.29.36)"),
+        ("below-explicit-policy", "requireExplicitPolicy"),
         ("below-impostor", "BadSignature"),
         ("below-leaf", "CA:TRUE"),
         ("below-no-cert-sign", "keyCertSign"),

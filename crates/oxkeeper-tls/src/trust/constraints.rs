@@ -1,7 +1,7 @@
 //! Name constraints (RFC 5280, section 4.2.1.10), applied as in Java's
 //! `NameConstraintsExtension.verify`.
 
-use super::rules::{Role, refusal};
+use super::rules::{Role, is_self_issued, refusal};
 use crate::asn1::{Elements, SEQUENCE};
 use crate::{names, subject};
 use rustls::Error;
@@ -29,10 +29,7 @@ pub(super) fn check(chain: &[&X509Certificate<'_>], role: Role) -> Result<(), Er
                 names::common_name(chain[0]).filter(|name| is_host_name(name, role, is_anchor));
             constraints.check(chain[0], host.as_deref())?;
             // Self-issued certificates (key rollover) are exempt.
-            for below in chain[1..depth]
-                .iter()
-                .filter(|ca| ca.subject().as_raw() != ca.issuer().as_raw())
-            {
+            for below in chain[1..depth].iter().filter(|ca| !is_self_issued(ca)) {
                 constraints.check(below, None)?;
             }
         }
@@ -205,7 +202,7 @@ fn is_within(name: &GeneralName<'_>, base: &GeneralName<'_>, partly: bool) -> Op
             url::Url::parse(name)
                 .ok()?
                 .domain()
-                .filter(|host| !host.contains('%'))?,
+                .filter(|host| !host.contains(['%', '*']) && !host.starts_with('.'))?,
             base,
         ),
         (DirectoryName(name), DirectoryName(base)) => {

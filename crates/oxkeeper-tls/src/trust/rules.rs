@@ -7,6 +7,7 @@ use rustls::{CertificateError, Error, OtherError};
 use std::fmt::{self, Display};
 use std::sync::Arc;
 use std::time::Duration;
+use x509_parser::num_bigint::BigUint;
 use x509_parser::oid_registry as oid;
 use x509_parser::prelude::{ASN1Time, FromDer, ParsedExtension, X509Certificate, X509Version};
 
@@ -107,13 +108,13 @@ pub(super) fn check_extensions(certificate: &X509Certificate<'_>) -> Result<(), 
                     format!("has a malformed extension ({id})"),
                 ));
             }
-            _ if enforced.contains(id) || !extension.critical => {}
-            // Any policy is acceptable, so these only matter once a CA requires an explicit one.
+            _ if !extension.critical => {}
+            // Java enforces nsCertType too, but does not accept it as critical.
+            _ if enforced.contains(id) && *id != oid::OID_X509_EXT_CERT_TYPE => {}
             ParsedExtension::CertificatePolicies(_)
             | ParsedExtension::PolicyMappings(_)
-            | ParsedExtension::InhibitAnyPolicy(_) => {}
-            ParsedExtension::PolicyConstraints(policy)
-                if policy.require_explicit_policy.is_none() => {}
+            | ParsedExtension::InhibitAnyPolicy(_)
+            | ParsedExtension::PolicyConstraints(_) => {}
             _ => {
                 return Err(refusal(
                     certificate,
@@ -193,9 +194,42 @@ pub(super) fn check_ca(
 /// A pinned leaf certificate must not vouch for others. Before version 3 a certificate cannot be
 /// marked as a CA, and Java lets it issue.
 pub(super) fn check_anchor(certificate: &X509Certificate<'_>) -> Result<(), Error> {
-    if certificate.version() == X509Version::V3 {
+    if certificate.version().0 >= X509Version::V3.0 {
         check_ca(certificate, 0)
     } else {
         Ok(())
     }
+}
+
+/// Whether the authority key identifier of `certificate` has another key or serial number than
+/// `anchor`.
+pub(super) fn names_other_ca(
+    certificate: &X509Certificate<'_>,
+    anchor: &X509Certificate<'_>,
+) -> bool {
+    let wanted = certificate
+        .iter_extensions()
+        .find_map(|it| match it.parsed_extension() {
+            ParsedExtension::AuthorityKeyIdentifier(id) => Some(id),
+            _ => None,
+        });
+    let Some(wanted) = wanted.filter(|_| anchor.version() == X509Version::V3) else {
+        return false;
+    };
+
+    let has_other_key =
+        anchor
+            .iter_extensions()
+            .any(|it| match (it.parsed_extension(), &wanted.key_identifier) {
+                (ParsedExtension::SubjectKeyIdentifier(own), Some(wanted)) => own != wanted,
+                _ => false,
+            });
+    let has_other_serial = wanted
+        .authority_cert_serial
+        .is_some_and(|serial| BigUint::from_bytes_be(serial) != anchor.serial);
+    has_other_key || has_other_serial
+}
+
+pub(super) fn is_self_issued(certificate: &X509Certificate<'_>) -> bool {
+    subject::is_same_name(certificate.subject(), certificate.issuer())
 }

@@ -154,6 +154,22 @@ pub(crate) fn check_key_size(certificate: &X509Certificate<'_>) -> Result<(), Er
     ))
 }
 
+/// The handshake's signature could not be verified with another type of key.
+pub(super) fn check_key_type(
+    certificate: &X509Certificate<'_>,
+    algorithms: &WebPkiSupportedAlgorithms,
+) -> Result<(), Error> {
+    let id = field(certificate.public_key().raw, 0);
+    let mut known = algorithms.mapping.iter().flat_map(|(_, all)| *all);
+    if known.any(|algorithm| id == Some(algorithm.public_key_alg_id().as_ref())) {
+        return Ok(());
+    }
+    Err(refusal(
+        certificate,
+        "has an unsupported type of key; use RSA, P-256, P-384, P-521 or Ed25519",
+    ))
+}
+
 /// `rustls` only knows salts as long as the digest, while OpenSSL 3.0 defaults to the longest that
 /// fits.
 fn pss_algorithm(parameters: &RsaSsaPssParams<'_>) -> Option<signature::RsaParameters> {

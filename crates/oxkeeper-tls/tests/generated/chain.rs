@@ -22,6 +22,7 @@ const ALT_NAME: &[u8] = b"\x55\x1d\x11";
 const BASIC_CONSTRAINTS: &[u8] = b"\x55\x1d\x13";
 const NAME_CONSTRAINTS: &[u8] = b"\x55\x1d\x1e";
 const POLICIES: &[u8] = b"\x55\x1d\x20";
+const POLICY_MAPPINGS: &[u8] = b"\x55\x1d\x21";
 const AUTHORITY_KEY_ID: &[u8] = b"\x55\x1d\x23";
 const POLICY_CONSTRAINTS: &[u8] = b"\x55\x1d\x24";
 const EXTENDED_USAGE: &[u8] = b"\x55\x1d\x25";
@@ -36,6 +37,9 @@ const PURPOSES: [&[u8]; 4] = [
     b"\x2b\x06\x01\x05\x05\x07\x03\x03",
     b"\x55\x1d\x25\x00",
 ];
+
+/// Two policies, and anyPolicy.
+const POLICY_IDS: [&[u8]; 3] = [b"\x2a\x03\x01", b"\x2a\x03\x02", b"\x55\x1d\x20\x00"];
 
 const HOSTS: [&str; 8] = [
     "a.example.com",
@@ -68,6 +72,8 @@ pub(crate) struct Chain {
     pub root: CertificateDer<'static>,
     /// The root with a key that has signed nothing.
     pub impostor: CertificateDer<'static>,
+    #[allow(dead_code, reason = "the fuzz target treats all chains alike")]
+    pub has_flipped_bits: bool,
 }
 
 impl Chain {
@@ -82,8 +88,10 @@ impl Chain {
 
         // The trust store is the operator's file, and not part of the chain.
         drafts[top].flips.clear();
-        let sent = drafts.iter().filter(|draft| draft.is_sent);
-        let sent = sent.map(Draft::sign).collect();
+        let sent = drafts
+            .iter()
+            .flat_map(|draft| vec![draft.sign(); draft.copies]);
+        let sent = sent.collect();
         let root = drafts[top].sign();
 
         drafts[top].key = STRANGER;
@@ -92,6 +100,7 @@ impl Chain {
             sent,
             root,
             impostor,
+            has_flipped_bits: drafts.iter().any(|draft| !draft.flips.is_empty()),
         }
     }
 
@@ -132,7 +141,8 @@ struct Draft {
     extensions: Vec<Extension>,
     /// Positions from the end of the signed content, and the bits to invert there.
     flips: Vec<(usize, u8)>,
-    is_sent: bool,
+    /// How often the peer sends it.
+    copies: usize,
 }
 
 struct Extension {
@@ -162,7 +172,7 @@ impl Draft {
             signer: above,
             extensions: Vec::from_iter((depth > 0).then_some(is_ca)),
             flips: Vec::new(),
-            is_sent: depth < top,
+            copies: usize::from(depth < top),
         }
     }
 
@@ -209,7 +219,7 @@ fn edit(drafts: &mut [Draft], depth: usize, kind: u8, a: u8, b: u8) {
         1 => draft.serial = a,
         2 => draft.dates = pick(&DATES, a),
         3 => draft.signer = usize::from(a) % STRANGER,
-        4 => draft.is_sent = depth == 0 || !draft.is_sent,
+        4 => draft.copies = usize::from(depth == 0 || draft.copies == 0),
         5 => draft.issuer = some_name(a, b),
         6 | 7 => {
             let old = std::mem::replace(&mut draft.subject, some_name(a, b));
@@ -227,6 +237,23 @@ fn edit(drafts: &mut [Draft], depth: usize, kind: u8, a: u8, b: u8) {
             draft.set(Extension::name_constraints(a));
             drafts[0].set(Extension::alt_name(a % 5 + b % 8 * 5));
         }
+        // Likewise, a policy at every level, and extensions that make them matter.
+        15 | 16 => {
+            draft.set(Extension::new(8, 0));
+            let other = usize::from(b / 64) % drafts.len();
+            drafts[other].set(Extension {
+                is_critical: true,
+                ..Extension::new(pick(&[8, 9, 12, 12], b), b / 4)
+            });
+            for (draft, divisor) in drafts.iter_mut().zip([1, 3, 9, 27]) {
+                draft.set(Extension::policy(a / divisor));
+            }
+        }
+        17 => {
+            draft.set(Extension::new(11, a));
+            drafts[drafts.len() - 1].set(Extension::new(10, b));
+        }
+        18 => draft.copies = 2,
         _ => draft.set(Extension::new(a, b)),
     }
 }
@@ -234,7 +261,7 @@ fn edit(drafts: &mut [Draft], depth: usize, kind: u8, a: u8, b: u8) {
 impl Extension {
     fn new(kind: u8, choice: u8) -> Extension {
         let small = choice % 3;
-        let (id, value) = match kind % 13 {
+        let (id, value) = match kind % 14 {
             0 => return Extension::alt_name(choice),
             1 => return Extension::name_constraints(choice),
             2 | 3 => {
@@ -249,20 +276,35 @@ impl Extension {
                 let purposes: Vec<u8> = chosen.flat_map(|n| tagged(6, PURPOSES[n])).collect();
                 (EXTENDED_USAGE, sequence(&[&purposes]))
             }
-            7 => (POLICIES, sequence(&[&sequence(&[&tagged(6, UNKNOWN)])])),
+            7 => return Extension::policy(choice),
             8 => (
                 POLICY_CONSTRAINTS,
                 sequence(&[&[0x80 + choice % 2, 1, small]]),
             ),
             9 => (INHIBIT_ANY_POLICY, vec![2, 1, small]),
             10 => (KEY_ID, tagged(4, &[small])),
-            11 => (AUTHORITY_KEY_ID, sequence(&[&[0x80, 1, small]])),
+            11 => {
+                let serial = optional(choice >= 128, vec![0x82, 1, choice % 4 + 2]);
+                (AUTHORITY_KEY_ID, sequence(&[&[0x80, 1, small], &serial]))
+            }
+            12 => {
+                let [from, to] = [choice, choice / 3].map(|n| tagged(6, pick(&POLICY_IDS, n)));
+                (POLICY_MAPPINGS, sequence(&[&sequence(&[&from, &to])]))
+            }
             _ => (UNKNOWN, tagged(5, &[])),
         };
         Extension {
             id,
             is_critical: kind >= 160,
             value,
+        }
+    }
+
+    fn policy(choice: u8) -> Extension {
+        Extension {
+            id: POLICIES,
+            is_critical: choice >= 200,
+            value: sequence(&[&sequence(&[&tagged(6, pick(&POLICY_IDS, choice))])]),
         }
     }
 

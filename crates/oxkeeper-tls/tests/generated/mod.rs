@@ -13,6 +13,10 @@ use std::process::Command;
 
 const PURPOSES: [&str; 2] = ["sslclient", "sslserver"];
 
+/// The reasons for which we may reject a well-formed chain that Java accepts. Java ignores the
+/// constraints of a root, and a duplicate of an extension that it skips.
+const STRICTER: [&str; 2] = ["name constraints", "duplicate extension"];
+
 /// One to five edits.
 fn script(seed: usize) -> Vec<u8> {
     Sha256::digest(seed.to_string())[..1 + EDIT_BYTES * (1 + seed % 5)].to_vec()
@@ -35,6 +39,7 @@ fn save(dir: &Path, kind: &str, seed: usize, certificates: &[CertificateDer]) {
 /// Whether Java accepts each chain, as a client's and as a server's.
 fn java_verdicts(dir: &Path) -> Vec<[bool; 2]> {
     let output = Command::new("java")
+        .arg("-XX:+UseSerialGC")
         .arg(concat!(
             env!("CARGO_MANIFEST_DIR"),
             "/tests/pki/Verdicts.java"
@@ -65,7 +70,7 @@ fn openssl_accepts(dir: &Path, seed: usize, purpose: &str) -> bool {
             "-trusted",
             &format!("roots/{seed:07}"),
         ])
-        .args(["-untrusted", &chain, &chain])
+        .args(["-policy", "anyPolicy", "-untrusted", &chain, &chain])
         .current_dir(dir)
         .output();
     output.unwrap().status.success()
@@ -91,10 +96,12 @@ fn no_chain_is_accepted_that_java_and_openssl_both_reject() {
     let dir = scratch.path();
 
     let mut ours = Vec::new();
+    let mut is_corrupt = Vec::new();
     for seed in 0..count {
         let chain = Chain::new(&script(seed));
         save(dir, "chains", seed, &chain.sent);
         save(dir, "roots", seed, std::slice::from_ref(&chain.root));
+        is_corrupt.push(chain.has_flipped_bits);
         ours.push(chain.rejections(&chain.root));
     }
     let java = java_verdicts(dir);
@@ -116,8 +123,13 @@ fn no_chain_is_accepted_that_java_and_openssl_both_reject() {
     let mut wrong = Vec::new();
     for (seed, role) in (0..count).flat_map(|seed| [(seed, 0), (seed, 1)]) {
         match (&ours[seed][role], java[seed][role]) {
-            (None, false) if !openssl_accepts(dir, seed, PURPOSES[role]) => wrong.push(seed),
-            (Some(reason), true) => println!("{seed}: stricter than Java: {reason}"),
+            (None, false) if !openssl_accepts(dir, seed, PURPOSES[role]) => {
+                wrong.push(format!("{seed}: only we accept it"));
+            }
+            (Some(_), true) if is_corrupt[seed] => {}
+            (Some(reason), true) if !STRICTER.iter().any(|known| reason.contains(known)) => {
+                wrong.push(format!("{seed}: Java accepts it, but {reason}"));
+            }
             _ => {}
         }
     }
@@ -125,7 +137,7 @@ fn no_chain_is_accepted_that_java_and_openssl_both_reject() {
     wrong.dedup();
     assert!(
         wrong.is_empty(),
-        "only we accept {wrong:?} in {}",
+        "in {}: {wrong:#?}",
         scratch.keep().display()
     );
 }
