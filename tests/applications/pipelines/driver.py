@@ -39,7 +39,7 @@ class Client:
 
     def __init__(self, scope, library, servers):
         self.name = library
-        self.relay = Relay(scope, servers)
+        self.relay = Relay(scope, servers, awaits_watches=library == "go")
         self.sent = {}
         self.results = {}
         self.pending = set()

@@ -69,6 +69,11 @@ func main() {
 		panic(err)
 	}
 
+	// The relay expects a setWatches after every reconnect.
+	if _, _, _, err := conn.ExistsW("/never-created"); err != nil {
+		panic(err)
+	}
+
 	for batches := bufio.NewScanner(must(os.Open("batches"))); batches.Scan(); {
 		for lines := bufio.NewScanner(strings.NewReader(string(must(os.ReadFile(batches.Text()))))); lines.Scan(); {
 			// The library has only blocking calls, so a pipeline takes a goroutine for each request.
