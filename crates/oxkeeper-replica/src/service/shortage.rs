@@ -1,5 +1,5 @@
-//! Reaches and carries out the [verdicts](SpaceDecision) on writes during a shortage of memory or disk
-//! space.
+//! Reaches and carries out the [decisions](SpaceDecision) on writes during a shortage of memory or
+//! disk space.
 //!
 //! A **refused** write gets an error, and later writes of its connection proceed. It keeps its
 //! place like a sync, and takes no space in the log. When its response is due, the tree has all
