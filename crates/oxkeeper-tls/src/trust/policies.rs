@@ -113,7 +113,7 @@ impl<'a> State<'a> {
             .flatten()
             .map(|it| it.value);
         let any = certificate.inhibit_anypolicy().ok().flatten();
-        // Java ignores it otherwise.
+        // Java ignores inhibitAnyPolicy unless it is critical.
         let any = any.filter(|it| it.critical);
 
         lower(

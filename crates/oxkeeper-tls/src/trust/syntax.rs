@@ -3,7 +3,7 @@
 
 use super::rules::refusal;
 use crate::asn1::{BIT_STRING, Elements, INTEGER, SEQUENCE};
-use rustls::{CertificateError, Error};
+use rustls::Error;
 use std::collections::BTreeSet;
 use x509_parser::prelude::{
     GeneralName, ParsedExtension, X509Certificate, X509Extension, X509Version,
@@ -32,9 +32,6 @@ const OTHER_NAME_TYPES: [u8; 8] = [0xa0, 0x81, 0x82, 0xa3, 0xa5, 0x86, 0x87, 0x8
 type Reader = fn(&mut Elements) -> Option<()>;
 
 pub(super) fn check(certificate: &X509Certificate<'_>) -> Result<(), Error> {
-    let content = &mut Elements(certificate.tbs_certificate.as_ref());
-    nested(content, SEQUENCE, signed_fields).ok_or(CertificateError::BadEncoding)?;
-
     match defect(certificate) {
         Some(reason) => Err(refusal(certificate, format!("{reason}; reissue it"))),
         None => Ok(()),
@@ -42,6 +39,11 @@ pub(super) fn check(certificate: &X509Certificate<'_>) -> Result<(), Error> {
 }
 
 fn defect(certificate: &X509Certificate<'_>) -> Option<&'static str> {
+    let content = &mut Elements(certificate.tbs_certificate.as_ref());
+    if nested(content, SEQUENCE, signed_fields).is_none() {
+        return Some("is not valid DER");
+    }
+
     let has_extensions = !certificate.extensions().is_empty();
     if has_extensions && certificate.version() != X509Version::V3 {
         return Some("has extensions but is not of version 3");
@@ -64,7 +66,8 @@ fn defect(certificate: &X509Certificate<'_>) -> Option<&'static str> {
         return Some("has neither a subject nor a critical subjectAltName");
     }
 
-    // Java skips a malformed extension unless it is critical, but then a CA is none.
+    // Java skips a malformed extension unless it is critical. A CA whose basicConstraints are
+    // skipped cannot issue certificates, so those are needed too.
     let is_needed = |extension: &&X509Extension| match extension.parsed_extension() {
         ParsedExtension::BasicConstraints(constraints) if constraints.ca => true,
         _ => extension.critical,
