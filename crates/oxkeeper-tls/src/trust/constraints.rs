@@ -21,10 +21,10 @@ pub(super) fn check(chain: &[&X509Certificate<'_>], role: Role) -> Result<(), Er
             .iter()
             .filter(|extension| extension.oid == OID_X509_EXT_NAME_CONSTRAINTS)
         {
-            let constraints = Constraints::parse(extension.value)
+            let is_anchor = depth == chain.len() - 1;
+            let constraints = Constraints::parse(extension.value, is_anchor)
                 .ok_or_else(|| refusal(ca, "has malformed or unsupported name constraints"))?;
 
-            let is_anchor = depth == chain.len() - 1;
             let host =
                 names::common_name(chain[0]).filter(|name| is_host_name(name, role, is_anchor));
             constraints.check(chain[0], host.as_deref())?;
@@ -56,11 +56,12 @@ fn is_host_name(name: &str, role: Role, is_below_anchor: bool) -> bool {
 struct Constraints<'a> {
     permitted: Vec<GeneralName<'a>>,
     excluded: Vec<GeneralName<'a>>,
+    is_anchor: bool,
 }
 
 impl<'a> Constraints<'a> {
     /// `x509-parser` would drop a malformed list of subtrees, and so permit everything.
-    fn parse(der: &'a [u8]) -> Option<Constraints<'a>> {
+    fn parse(der: &'a [u8], is_anchor: bool) -> Option<Constraints<'a>> {
         let mut fields = Elements(der).take(SEQUENCE)?.fields();
         let mut bases = |tag| {
             let mut subtrees = fields.take(tag).map_or(Elements(&[]), |list| list.fields());
@@ -79,6 +80,7 @@ impl<'a> Constraints<'a> {
         let constraints = Constraints {
             permitted: bases(0xa0)?,
             excluded: bases(0xa1)?,
+            is_anchor,
         };
         fields.is_empty().then_some(constraints)
     }
@@ -155,11 +157,23 @@ impl<'a> Constraints<'a> {
             .iter()
             .filter(|base| has_same_type(name, base));
 
+        // Java cannot compare such a URI, but does not try to below an anchor.
+        let is_comparable = self.is_anchor || !is_wildcard_uri(name);
+        let compare = |base, partly| is_within(name, base, partly).filter(|_| is_comparable);
+
         !matches!(name, GeneralName::Invalid(..))
             && (permitted.peek().is_none()
-                || permitted.any(|base| is_within(name, base, false) == Some(true)))
-            && excluded.all(|base| is_within(name, base, true) == Some(false))
+                || permitted.any(|base| compare(base, false) == Some(true)))
+            && excluded.all(|base| compare(base, true) == Some(false))
     }
+}
+
+fn is_wildcard_uri(name: &GeneralName<'_>) -> bool {
+    let GeneralName::URI(uri) = name else {
+        return false;
+    };
+    let is_wildcard = |host: &str| host.contains('*') || host.starts_with('.');
+    url::Url::parse(uri).is_ok_and(|uri| uri.domain().is_some_and(is_wildcard))
 }
 
 fn has_same_type(a: &GeneralName<'_>, b: &GeneralName<'_>) -> bool {
@@ -202,7 +216,7 @@ fn is_within(name: &GeneralName<'_>, base: &GeneralName<'_>, partly: bool) -> Op
             url::Url::parse(name)
                 .ok()?
                 .domain()
-                .filter(|host| !host.contains(['%', '*']) && !host.starts_with('.'))?,
+                .filter(|host| !host.contains('%'))?,
             base,
         ),
         (DirectoryName(name), DirectoryName(base)) => {
@@ -241,6 +255,23 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_wildcard_uri_can_satisfy_only_the_constraints_of_an_anchor() {
+        let allows = |uri, is_anchor| {
+            let constraints = Constraints {
+                permitted: vec![GeneralName::URI(".example.org")],
+                excluded: Vec::new(),
+                is_anchor,
+            };
+            constraints.allows(&GeneralName::URI(uri))
+        };
+
+        assert!(allows("spiffe://*.example.org/app", true));
+        assert!(!allows("spiffe://*.example.com/app", true));
+        assert!(!allows("spiffe://*.example.org/app", false));
+        assert!(allows("spiffe://a.example.org/app", false));
+    }
+
+    #[test]
     fn a_subtree_that_cannot_be_enforced_is_not_dropped() {
         let permitting = |subtree: &[u8]| {
             let length = subtree.len() as u8;
@@ -249,7 +280,7 @@ mod tests {
                 subtree,
             ]
             .concat();
-            Constraints::parse(&der).map(|constraints| constraints.permitted.len())
+            Constraints::parse(&der, false).map(|constraints| constraints.permitted.len())
         };
 
         assert_eq!(permitting(b"\x82\x01a"), Some(1));

@@ -95,6 +95,7 @@ pub(super) fn check_extensions(certificate: &X509Certificate<'_>) -> Result<(), 
         oid::OID_X509_EXT_NAME_CONSTRAINTS,
     ];
 
+    // Unlike `syntax::check`, which anchors must pass too, this counts extensions that Java skips.
     certificate
         .extensions_map()
         .map_err(|_| refusal(certificate, "has a duplicate extension"))?;
