@@ -11,6 +11,9 @@ use std::time::Duration;
 /// memory is full.
 const SEED_TIME_MAX: Duration = Duration::from_secs(60);
 
+/// A seed finds few of the mutants, so one run can rule out this many.
+const GROUP_SIZE: usize = 6;
+
 /// Runs up to `seeds` seeds with all `mutants` at once, and reports each as soon as a seed finds it
 /// alone. The rare ones thus share one pass. A seed that also fails without a mutant does not
 /// count.
@@ -22,21 +25,26 @@ pub(crate) fn search(
 ) -> Result<(), String> {
     let mut start = 1;
     while !mutants.is_empty() && start <= seeds {
-        let names: Vec<&str> = mutants.iter().map(|mutant| mutant.name).collect();
-        let Some((seed, _)) = first_failure(program, &names.join(","), start, seeds + 1 - start)?
-        else {
+        let Some((seed, _)) = first_failure(program, &mutants, start, seeds + 1 - start)? else {
             break;
         };
         start = seed + 1;
 
-        if first_failure(program, "", seed, 1)?.is_some() {
+        if first_failure(program, &[], seed, 1)?.is_some() {
             continue;
         }
 
-        for mutant in std::mem::take(&mut mutants) {
-            match first_failure(program, mutant.name, seed, 1)? {
-                Some((_, rule)) => report(mutant, Some(format!("seed {seed}, {rule}"))),
-                None => mutants.push(mutant),
+        for group in std::mem::take(&mut mutants).chunks(GROUP_SIZE) {
+            if first_failure(program, group, seed, 1)?.is_none() {
+                mutants.extend(group);
+                continue;
+            }
+
+            for &mutant in group {
+                match first_failure(program, &[mutant], seed, 1)? {
+                    Some((_, rule)) => report(mutant, Some(format!("seed {seed}, {rule}"))),
+                    None => mutants.push(mutant),
+                }
             }
         }
     }
@@ -48,10 +56,11 @@ pub(crate) fn search(
 /// The first seed that fails with these mutants, and the violated rule.
 fn first_failure(
     program: &Path,
-    mutants: &str,
+    mutants: &[&Mutant],
     start: u64,
     seeds: u64,
 ) -> Result<Option<(u64, String)>, String> {
+    let names: Vec<&str> = mutants.iter().map(|mutant| mutant.name).collect();
     let mut command = Command::new(program);
     command.args([
         "--worker",
@@ -64,7 +73,7 @@ fn first_failure(
         &seeds.to_string(),
     ]);
     command
-        .env("OXKEEPER_MUTANT", mutants)
+        .env("OXKEEPER_MUTANT", names.join(","))
         .env("RUST_BACKTRACE", "0");
 
     let failure =
