@@ -37,9 +37,17 @@ fn chain(name: &str) -> Vec<CertificateDer<'static>> {
 
 /// Why the chain is rejected as a client's and as a server's.
 fn rejections_at(chain: &[CertificateDer<'_>], now: UnixTime) -> [Option<String>; 2] {
+    rejections_under("roots.pem", chain, now)
+}
+
+fn rejections_under(
+    roots: &str,
+    chain: &[CertificateDer<'_>],
+    now: UnixTime,
+) -> [Option<String>; 2] {
     let trust = Arc::new(
         Trust::from_certificates(
-            store::trusted(&file("roots.pem")).unwrap(),
+            store::trusted(&file(roots)).unwrap(),
             default_provider().into(),
         )
         .unwrap(),
@@ -103,6 +111,22 @@ const STRICTER_THAN_JAVA: [(&str, [bool; 2]); 8] = [
     ("rsa-sha1", [false, false]),
     ("rsa1024", [false, false]),
 ];
+
+/// Java 17 accepts these. `keytool8` was issued by Java 8's keytool with an EC key, `specified` is
+/// signed with ecdsa-with-Specified, and the root of `upn` constrains user principal names.
+#[test]
+fn unusual_certificates_are_accepted_only_with_a_valid_signature() {
+    let january_2027 = UnixTime::since_unix_epoch(Duration::from_secs(1_800_000_000));
+    let judge = |der: &[u8]| rejections_under("unusual/roots.pem", &[der.into()], january_2027);
+
+    for name in ["keytool8", "specified", "upn"] {
+        let mut der = store::trusted(&file(&format!("unusual/{name}.pem"))).unwrap()[0].to_vec();
+        assert_eq!(judge(&der), [None, None], "{name}");
+
+        *der.last_mut().unwrap() ^= 1;
+        assert_rejected(judge(&der), "BadSignature");
+    }
+}
 
 #[test]
 fn every_chain_gets_the_verdict_of_java() {

@@ -147,6 +147,11 @@ impl<'a> Constraints<'a> {
     /// A name that cannot be compared with a subtree of its type is neither inside a permitted one
     /// nor outside an excluded one.
     fn allows(&self, name: &GeneralName<'_>) -> bool {
+        // Such as a Windows user principal name. Java accepts it, and no identity derives from it.
+        if self.is_anchor && matches!(name, GeneralName::OtherName(..)) {
+            return true;
+        }
+
         let mut permitted = self
             .permitted
             .iter()

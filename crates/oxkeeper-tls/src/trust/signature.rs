@@ -8,11 +8,14 @@ use super::rules::refusal;
 use aws_lc_rs::rsa::RsaPssSaltLength;
 use aws_lc_rs::signature::{self, VerificationAlgorithm};
 use rustls::crypto::WebPkiSupportedAlgorithms;
-use rustls::pki_types::SignatureVerificationAlgorithm;
+use rustls::pki_types::{self, SignatureVerificationAlgorithm, alg_id};
 use rustls::{CertificateError, DigitallySignedStruct, Error};
-use x509_parser::asn1_rs::{Any, BitString, FromDer};
+use x509_parser::asn1_rs::{Any, BitString, FromDer, Oid, Tag};
 use x509_parser::objects::{oid_registry, oid2sn};
-use x509_parser::oid_registry::{OID_NIST_HASH_SHA256, OID_NIST_HASH_SHA384, OID_NIST_HASH_SHA512};
+use x509_parser::oid_registry::{
+    OID_NIST_HASH_SHA256, OID_NIST_HASH_SHA384, OID_NIST_HASH_SHA512, OID_SIG_ECDSA_WITH_SHA256,
+    OID_SIG_ECDSA_WITH_SHA384, OID_SIG_ECDSA_WITH_SHA512,
+};
 use x509_parser::prelude::{AlgorithmIdentifier, X509Certificate};
 use x509_parser::public_key::PublicKey;
 use x509_parser::signature_algorithm::{RsaSsaPssParams, SignatureAlgorithm};
@@ -27,6 +30,9 @@ const SHA1_SIGNATURES: [&str; 4] = [
     "1.2.840.10045.4.1",
     "1.2.840.10040.4.3",
 ];
+
+/// The content of the identifier 1.2.840.10045.4.3, whose parameter names the digest.
+const ECDSA_WITH_SPECIFIED: &[u8] = b"\x2a\x86\x48\xce\x3d\x04\x03";
 
 /// Checks that the key of `issuer` signed `certificate`.
 pub(crate) fn check_certificate(
@@ -106,7 +112,8 @@ impl Signed<'_> {
             );
         }
 
-        let id = field(der, 1);
+        let standard = standard_ecdsa_id(algorithm);
+        let id = standard.as_deref().or(field(der, 1));
         let mut named = algorithms
             .all
             .iter()
@@ -115,6 +122,40 @@ impl Signed<'_> {
         named.peek()?;
         Some(named.any(|algorithm| verifies(key, *algorithm, content, signature)))
     }
+}
+
+/// Translates two spellings of ECDSA that Java accepts and the provider does not know: with a NULL
+/// parameter, as Java 8 signs, and with the digest as a parameter.
+fn standard_ecdsa_id(
+    algorithm: &AlgorithmIdentifier<'_>,
+) -> Option<pki_types::AlgorithmIdentifier> {
+    let parameter = algorithm.parameters.as_ref()?;
+    let (named, known) = match parameter.tag() {
+        Tag::Null => (
+            algorithm.algorithm.clone(),
+            [
+                OID_SIG_ECDSA_WITH_SHA256,
+                OID_SIG_ECDSA_WITH_SHA384,
+                OID_SIG_ECDSA_WITH_SHA512,
+            ],
+        ),
+        Tag::Sequence if algorithm.algorithm.as_bytes() == ECDSA_WITH_SPECIFIED => (
+            Oid::from_der(parameter.data).ok()?.1,
+            [
+                OID_NIST_HASH_SHA256,
+                OID_NIST_HASH_SHA384,
+                OID_NIST_HASH_SHA512,
+            ],
+        ),
+        _ => return None,
+    };
+
+    let standard = [
+        alg_id::ECDSA_SHA256,
+        alg_id::ECDSA_SHA384,
+        alg_id::ECDSA_SHA512,
+    ];
+    Some(standard[known.iter().position(|id| *id == named)?])
 }
 
 /// Checks a TLS 1.2 handshake signature. Unlike in TLS 1.3, its scheme does not fix the curve.
