@@ -338,14 +338,18 @@ const REST: [OptionDef; 47] = [
     .jvm(),
 ];
 
-const fn join() -> [OptionDef; 87] {
-    let mut rows = [REST[0]; 87];
+const CLIENT_START: usize = REST.len();
+const QUORUM_START: usize = CLIENT_START + CLIENT_TLS.len();
+const ROW_COUNT: usize = QUORUM_START + QUORUM_TLS.len();
+
+const fn join() -> [OptionDef; ROW_COUNT] {
+    let mut rows = [REST[0]; ROW_COUNT];
     let mut at = 0;
     while at < rows.len() {
         rows[at] = match at {
-            0..47 => REST[at],
-            47..67 => CLIENT_TLS[at - 47],
-            _ => QUORUM_TLS[at - 67],
+            0..CLIENT_START => REST[at],
+            CLIENT_START..QUORUM_START => CLIENT_TLS[at - CLIENT_START],
+            _ => QUORUM_TLS[at - QUORUM_START],
         };
         at += 1;
     }

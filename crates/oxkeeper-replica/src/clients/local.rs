@@ -167,12 +167,29 @@ pub(super) fn creates_ephemeral(op: OpCode, body: &[u8]) -> bool {
             .unwrap_or_default()
             .parts
             .iter()
-            .any(|part| match part {
-                Write::Standard(MultiOp::Create { request, .. })
-                | Write::CreateIfNotExists(request) => is_ephemeral(request.flags),
-                Write::Standard(MultiOp::CreateTtl(request)) => is_ephemeral(request.flags),
-                _ => false,
-            }),
+            .filter_map(create_flags)
+            .any(is_ephemeral),
         _ => false,
+    }
+}
+
+#[deny(
+    clippy::wildcard_enum_match_arm,
+    clippy::match_wildcard_for_single_variants
+)]
+fn create_flags(write: &Write) -> Option<i32> {
+    match write {
+        Write::Standard(op) => match op {
+            MultiOp::Create { request, .. } => Some(request.flags),
+            MultiOp::CreateTtl(request) => Some(request.flags),
+            MultiOp::SetData(_)
+            | MultiOp::Delete(_)
+            | MultiOp::Check(_)
+            | MultiOp::GetData(_)
+            | MultiOp::GetChildren(_) => None,
+        },
+        Write::CreateIfNotExists(request) => Some(request.flags),
+        Write::CheckNotExists(_) | Write::CheckStat(..) => None,
+        _ => None,
     }
 }
