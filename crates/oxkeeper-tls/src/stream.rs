@@ -42,6 +42,9 @@ const TAKEN_BYTES_MAX: usize = 32 << 10;
 /// The most plaintext that is encrypted and sent at once.
 const SENT_BYTES_MAX: usize = 64 << 10;
 
+/// Starts the reason of a failure in the TLS protocol.
+pub(crate) const ALERT_PREFIX: &str = "TLS: ";
+
 /// Enough for a ClientHello with a post-quantum key share.
 const HELLO_BYTES_MAX: usize = 4 << 10;
 
@@ -587,8 +590,13 @@ impl Stream {
         let Some(error) = error else { return Ok(()) };
         // Send the alert; the peer may be gone.
         let _ = flush(&self.socket, connection);
+        // The unread rest of the handshake would turn the close into a reset. A TLS 1.3 client's
+        // first write would then fail before it has read the alert.
+        let _ = session.fill(&self.socket, TAKEN_BYTES_MAX);
+        session.record = Vec::new();
+
         Err(session.fail(format!(
-            "TLS: {}",
+            "{ALERT_PREFIX}{}",
             describe(&error, self.context.options.prefix)
         )))
     }

@@ -147,6 +147,28 @@ async fn an_untrusted_or_misnamed_server_is_refused() {
 }
 
 #[test]
+fn a_failed_handshake_is_a_warning_but_a_port_probe_is_not() {
+    let secured = Secured::start("tls-levels", "");
+    let empty_hello = &[22, 3, 3, 0, 4, 1, 0, 0, 0][..];
+
+    for (sent, level) in [(empty_hello, "WARN"), (&[], "INFO")] {
+        let mut socket = std::net::TcpStream::connect(secured.host()).unwrap();
+        let address = format!("/{}:", socket.local_addr().unwrap());
+        socket.write_all(sent).unwrap();
+        if sent.is_empty() {
+            drop(socket);
+        }
+
+        eventually(level, || {
+            let lines = secured.server.said();
+            lines
+                .iter()
+                .any(|line| line.contains(&address) && line.contains(level))
+        });
+    }
+}
+
+#[test]
 fn the_blocking_client_supports_tls_and_prepared_settings() {
     let secured = Secured::start("tls-blocking", "ssl.clientAuth=want");
     let connect = |tls: Tls| {

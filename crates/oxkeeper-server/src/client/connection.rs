@@ -556,6 +556,12 @@ impl Connection {
                 Ok(n) => n,
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
                 Err(error) if error.kind() == ErrorKind::Interrupted => continue,
+                // As on ZooKeeper, an operator who logs only warnings sees a refused certificate.
+                Err(error) if oxkeeper_tls::internal::is_alert(&error) => {
+                    let peer = socket_text(self.link.peer);
+                    tracing::warn!("closed the connection of /{peer}: read failed: {error}");
+                    return Err(End::Quiet);
+                }
                 Err(error) => return Err(End::Because(format!("read failed: {error}"))),
             };
 

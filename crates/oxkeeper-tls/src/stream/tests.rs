@@ -510,6 +510,28 @@ fn non_tls_bytes_end_only_their_connection() {
 }
 
 #[test]
+fn a_failed_handshake_ends_with_an_alert_and_no_reset() {
+    const ALERT: u8 = 21;
+    let issuer = Issuer::new("alert");
+    let (mut peer, accepted) = sockets();
+    let server = Stream::accept(
+        accepted,
+        &context(issuer.member("a", &["localhost"])),
+        false,
+    );
+    server.set_read_timeout(Some(TIMEOUT));
+
+    let empty_hello = [22, 3, 3, 0, 4, 1, 0, 0, 0];
+    peer.write_all(&empty_hello.repeat(3)).unwrap();
+    assert!((&server).read(&mut [0]).is_err());
+    drop(server);
+
+    let mut received = Vec::new();
+    peer.read_to_end(&mut received).unwrap();
+    assert_eq!(received[0], ALERT);
+}
+
+#[test]
 fn changed_files_apply_to_the_next_handshake_unless_invalid() {
     let issuer = Issuer::new("reload");
     let options = issuer.member("a", &["localhost"]);
