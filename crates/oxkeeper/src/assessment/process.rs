@@ -58,17 +58,19 @@ impl Process {
         PathBuf::from(format!("/proc/{}/{name}", self.pid))
     }
 
-    fn is_named(&self, name: &str) -> bool {
-        let program = self.words.first();
-        program.is_some_and(|program| Path::new(program).ends_with(name))
+    fn program(&self) -> &str {
+        let path = self.words.first().map_or("", String::as_str);
+        path.rsplit_once('/').map_or(path, |(_, name)| name)
     }
 
     pub(super) fn is_java(&self) -> bool {
-        self.is_named("java")
+        self.program() == "java"
     }
 
     fn is_oxkeeper(&self) -> bool {
-        self.is_named("oxkeeper") && self.words.get(1).is_some_and(|word| word == "server")
+        // The file's name may include its version.
+        self.program().starts_with("oxkeeper")
+            && self.words.get(1).is_some_and(|word| word == "server")
     }
 
     /// The file that its last argument names, apart from options.
@@ -206,4 +208,22 @@ fn listening_sockets(port: u16) -> BTreeSet<PathBuf> {
         .flat_map(|table| table.lines())
         .filter_map(socket)
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_server_is_recognised_under_a_versioned_name() {
+        let is_server = |command: &str| {
+            let words = command.split(' ').map(str::to_owned).collect();
+            Process { pid: 1, words }.is_oxkeeper()
+        };
+
+        assert!(is_server("oxkeeper server zoo.cfg"));
+        assert!(is_server("/opt/oxkeeper-0.1.3 server zoo.cfg"));
+        assert!(!is_server("/opt/oxkeeper/minio server zoo.cfg"));
+        assert!(!is_server("oxkeeper check zoo.cfg"));
+    }
 }
