@@ -48,7 +48,10 @@ pub(super) const MUTANTS: &[Mutant] = &[
             (
                 "server/src/peer/link.rs",
                 "_ => «WritePause::None»",
-                "WritePause::LEVELS[usize::from(queue.lag.bytes() > 500_000)]",
+                // A pause that ended just below its threshold would be too short to harm.
+                "{ let was_paused = queue.announced == Some(WritePause::Large); \
+                 let threshold = if was_paused { 0 } else { 500_000 }; \
+                 WritePause::LEVELS[usize::from(queue.lag.bytes() > threshold)] }",
             ),
             (
                 "server/src/client/gate.rs",
