@@ -30,7 +30,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-/// The default limit of the search. The rarest mutants need about 3,000 seeds.
+/// The default limit of the search. The rarest mutants need about 700 seeds.
 const SEEDS: u64 = 10_000;
 
 pub(crate) struct Mutant {
@@ -73,15 +73,20 @@ const UNIT_TESTED: &[(&str, &[&str])] = &[
     (
         "-p oxkeeper-zab --lib",
         &[
+            "any-round-is-believed",
             "cut-at-an-epoch",
             "dead-leader-elected",
             "elects-while-cutting",
+            "epoch-promised-twice",
             "follows-who-has-left",
             "leaders-list-ignored",
+            "leads-without-a-vote",
             "lost-list-counts",
+            "never-asks-for-a-snapshot",
             "new-voter-not-counted",
             "outdated-list-returns",
             "silent-leader-followed",
+            "snapshot-taken-for-exact",
             "votes-of-the-old-list",
             "waits-for-who-has-left",
         ],
@@ -103,11 +108,14 @@ const UNIT_TESTED: &[(&str, &[&str])] = &[
             "list-without-a-quorum",
             "lost-role-owes",
             "old-connection-read-on",
+            "other-voters-ratify",
             "resumed-without-barrier",
             "session-ids-again",
             "snapshot-named-for-commits",
             "sync-overtakes-read",
             "transfer-holds-strangers",
+            "transfer-keeps-stale-connection",
+            "two-lists-at-once",
             "write-overtakes-unserved-read",
         ],
     ),
@@ -133,6 +141,7 @@ const UNIT_TESTED: &[(&str, &[&str])] = &[
     (
         "-p oxkeeper-storage --lib --test integration",
         &[
+            "cut-into-nothing",
             "cut-not-synced",
             "foreign-log-read",
             "half-replaced-files-count",
@@ -153,6 +162,7 @@ const UNIT_TESTED: &[(&str, &[&str])] = &[
         "-p oxkeeper-client --lib",
         &["certain-from-the-answer", "client-goes-back-in-time"],
     ),
+    ("-p oxkeeper-tree --lib", &["image-goes-on"]),
     ("-p oxkeeper-backup --lib", &["archive-adopts-any-ensemble"]),
 ];
 
