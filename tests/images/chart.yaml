@@ -134,7 +134,7 @@ metadata:
     app.kubernetes.io/version: 0.1.4
     helm.sh/chart: oxkeeper-0.1.4
   annotations:
-    checksum/pod: f0de7e23e1732e1a7d7d1e29daaab4edd526101e934b2734159f32e4954a6fe7
+    checksum/pod: 92e2a95c8a951ba99facfd81d67abe8805236ef88aeea44d828b03cc635f2f2d
     oxkeeper/chart-path: oxkeeper
 spec:
   replicas: 3
