@@ -202,8 +202,9 @@ mod sockets {
                 Some(address.ok()?.as_socket()?.port() == port)
             };
             match (is_port(socket.local_addr()), is_port(socket.peer_addr())) {
-                (Some(true), None) => found[0].push(socket),
-                (Some(true), _) => found[1].push(socket),
+                // A connection that has ended has no peer either.
+                (Some(true), None) if socket.is_listener().unwrap() => found[0].push(socket),
+                (Some(true), Some(_)) => found[1].push(socket),
                 (_, Some(true)) => found[2].push(socket),
                 _ => {}
             }
