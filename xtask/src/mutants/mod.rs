@@ -30,7 +30,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-/// The default limit of the search. The rarest mutants need about 700 seeds.
+/// The default limit of the search. The rarest mutants need about 3,000 seeds.
 const SEEDS: u64 = 10_000;
 
 pub(crate) struct Mutant {
@@ -73,20 +73,15 @@ const UNIT_TESTED: &[(&str, &[&str])] = &[
     (
         "-p oxkeeper-zab --lib",
         &[
-            "any-round-is-believed",
             "cut-at-an-epoch",
             "dead-leader-elected",
             "elects-while-cutting",
-            "epoch-promised-twice",
             "follows-who-has-left",
             "leaders-list-ignored",
-            "leads-without-a-vote",
             "lost-list-counts",
-            "never-asks-for-a-snapshot",
             "new-voter-not-counted",
             "outdated-list-returns",
             "silent-leader-followed",
-            "snapshot-taken-for-exact",
             "votes-of-the-old-list",
             "waits-for-who-has-left",
         ],
@@ -113,8 +108,6 @@ const UNIT_TESTED: &[(&str, &[&str])] = &[
             "snapshot-named-for-commits",
             "sync-overtakes-read",
             "transfer-holds-strangers",
-            "transfer-keeps-stale-connection",
-            "two-lists-at-once",
             "write-overtakes-unserved-read",
         ],
     ),
@@ -141,7 +134,6 @@ const UNIT_TESTED: &[(&str, &[&str])] = &[
     (
         "-p oxkeeper-storage --lib --test integration",
         &[
-            "cut-into-nothing",
             "cut-not-synced",
             "foreign-log-read",
             "half-replaced-files-count",
@@ -162,7 +154,6 @@ const UNIT_TESTED: &[(&str, &[&str])] = &[
         "-p oxkeeper-client --lib",
         &["certain-from-the-answer", "client-goes-back-in-time"],
     ),
-    ("-p oxkeeper-tree --lib", &["image-goes-on"]),
     ("-p oxkeeper-backup --lib", &["archive-adopts-any-ensemble"]),
 ];
 
