@@ -11,17 +11,38 @@ import org.apache.curator.x.discovery.ServiceDiscoveryBuilder;
 import org.apache.curator.x.discovery.ServiceInstance;
 import org.apache.zookeeper.CreateMode;
 
-/** Each round runs Curator's recipes under new parents. Any exception ends the process. */
+/**
+ * Each round runs Curator's recipes under new parents, or only the mutex if the first argument is
+ * --mutex. Any exception but the one in {@link #lock} ends the process.
+ */
 public class Recipes {
+    /**
+     * Curator's protected create returns null if it loses the connection twice, on ZooKeeper too:
+     * the search for its node in between marks their shared retry loop as complete. If the create
+     * had left a node behind, the next attempt would wait behind that node and fail the test.
+     */
+    static void lock(CuratorFramework client, String parent) throws Exception {
+        var mutex = new InterProcessMutex(client, parent + "/mutex");
+        while (!mutex.isOwnedByCurrentThread()) {
+            try {
+                mutex.acquire();
+            } catch (NullPointerException e) {
+                if (!String.valueOf(e.getMessage()).contains("\"ourPath\" is null")) {
+                    throw e;
+                }
+                System.out.println("acquire gave up");
+            }
+        }
+        mutex.release();
+    }
+
     static void round(CuratorFramework client, String parent) throws Exception {
         try (var latch = new LeaderLatch(client, parent + "/latch")) {
             latch.start();
             latch.await();
         }
 
-        var mutex = new InterProcessMutex(client, parent + "/mutex");
-        mutex.acquire();
-        mutex.release();
+        lock(client, parent);
 
         try (var discovery = ServiceDiscoveryBuilder.builder(Void.class).client(client).basePath(parent).build()) {
             discovery.start();
@@ -41,11 +62,16 @@ public class Recipes {
     }
 
     public static void main(String[] arguments) throws Exception {
-        CuratorFramework client = CuratorFrameworkFactory.newClient(arguments[0], new RetryForever(100));
+        String hosts = arguments[arguments.length - 1];
+        CuratorFramework client = CuratorFrameworkFactory.newClient(hosts, new RetryForever(100));
         client.start();
 
         for (int n = 0; ; n++) {
-            round(client, "/curator/" + n);
+            if (arguments[0].equals("--mutex")) {
+                lock(client, "/curator/" + n);
+            } else {
+                round(client, "/curator/" + n);
+            }
             System.out.println("\nround " + n);
             Thread.sleep(1000);
         }

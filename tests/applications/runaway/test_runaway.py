@@ -47,7 +47,11 @@ def count_in_logs(servers, text):
     return sum(server.log.read_text().count(text) for server in servers)
 
 
-def run_away(servers, applications):
+def curator():
+    return ["java", *QUICK_JVM.split(), *builds.java(HERE / "Recipes.java", builds.curator_classpath())]
+
+
+def run_away(servers, applications, while_exhausted=lambda: None):
     def check_progress(after):
         for application in applications:
             await_progress(application, after)
@@ -68,6 +72,7 @@ def run_away(servers, applications):
     closed = "exceeds its share of the reserve"
     expected = count_in_logs(servers, closed) + 3 * len(applications)
     wait("the applications' retries", lambda: count_in_logs(servers, closed) >= expected)
+    while_exhausted()
 
     equal(set(writer.run(delete(f"/large-{n}") for n in range(count))), {0})
     for server in servers:
@@ -78,11 +83,17 @@ def run_away(servers, applications):
 @pytest.mark.needs("go")
 def test_recipes(scope, servers):
     programs = {
-        "curator": ["java", *QUICK_JVM.split(), *builds.java(HERE / "Recipes.java", builds.curator_classpath())],
+        "curator": curator(),
         "kazoo": [sys.executable, HERE / "recipes.py"],
         "go": [builds.go(HERE / "recipes.go")],
     }
     run_away(servers, [Process(scope, name, [*argv, connect_string(servers)]).start() for name, argv in programs.items()])
+
+
+@pytest.mark.full
+def test_curator_mutex_can_be_acquired_after_it_gave_up(scope, servers):
+    mutex = Process(scope, "curator", [*curator(), "--mutex", connect_string(servers)]).start()
+    run_away(servers, [mutex], lambda: wait("a failed acquire", lambda: "acquire gave up" in mutex.log.read_text()))
 
 
 @pytest.mark.full
