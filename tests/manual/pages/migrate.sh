@@ -3,6 +3,8 @@
 for command in java dpkg-deb; do command -v $command >/dev/null || skip "$command is not installed"; done
 "$repo/tests/reference/zookeeper" 3.9.6 --classpath >/dev/null || skip "ZooKeeper 3.9.6 is not available"
 cp /tmp/packages/oxkeeper-*.tar.gz .
+# The page's pattern must not match a release's other files.
+touch "oxkeeper-kerberos-1-linux-$(uname -m).tar.gz" oxkeeper-1-{linux-other,manual}.tar.gz
 
 for n in 1 2 3; do
   on $n
