@@ -109,7 +109,7 @@ impl Gate<'_> {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn decide(&self, demand: Demand) -> Decision {
         let needs_all_responses = matches!(demand, Demand::Local | Demand::Read { .. });
         if needs_all_responses && self.sender.order.outstanding() > 0 {
@@ -154,7 +154,7 @@ impl Gate<'_> {
     }
 
     /// Only reads wait for output: a write's response is smaller than the input that it frees.
-    #[inline]
+    #[inline(always)]
     fn wait_of_read(&self, is_large: bool) -> Option<Wait> {
         let unsent = self.sender.waiting();
         if unsent <= SMALL_OUTPUT_BYTES && !is_large {

@@ -79,7 +79,7 @@ impl Reading<'_> {
 }
 
 /// Logs a read that failed through the client's fault, if the error code does not explain it.
-#[inline]
+#[inline(always)]
 pub(crate) fn log_refused_read(session: SessionId, op: OpCode, done: ReadDone) {
     if let Some(error) = done.malformed {
         tracing::info!(
@@ -427,6 +427,7 @@ impl Connection {
     }
 
     /// Takes the read lock unless it is `held`, and drains the outbox first.
+    #[inline(always)]
     fn lock_state<'s, 'r>(
         &mut self,
         port: &'s ClientPort,
