@@ -1,11 +1,16 @@
 #!/usr/bin/env python3
-"""Writes valid inputs for a fuzz target whose format random mutation rarely or never produces."""
+"""Writes valid inputs for a fuzz target whose format random mutation rarely or never produces.
+
+Needs `bench` in PYTHONPATH.
+"""
 
 import argparse
 import json
 import struct
 from collections.abc import Iterator
 from pathlib import Path
+
+from harness.wire import MULTI, MULTI_READ, OPEN_ACL, create, delete, jute, multi, set_data
 
 CRATES = Path(__file__).resolve().parent.parent / "crates"
 DATA_FILES = CRATES / "oxkeeper-storage/tests/golden/3.9.5"
@@ -14,31 +19,9 @@ MANIFEST = CRATES / "oxkeeper/tests/golden/release-0.1.1/archive/manifest.json"
 FILE_HEADER_BYTES = 16
 SNAPSHOT_TAIL_BYTES = 67
 
-# The operation code and the body.
-Request = tuple[int, bytes]
-
-
-def jute(*fields: bool | int | str | bytes) -> bytes:
-    """Encodes a record. A field of bytes is already encoded."""
-    record = b""
-    for field in fields:
-        if isinstance(field, bool):
-            record += bytes([field])
-        elif isinstance(field, int):
-            record += struct.pack(">i", field)
-        elif isinstance(field, str):
-            record += jute(len(field), field.encode("ascii"))
-        else:
-            record += field
-    return record
-
-
-def acl(scheme: str = "world", identity: str = "anyone") -> bytes:
-    return jute(1, 31, scheme, identity)
-
-
-def multi(*parts: Request) -> bytes:
-    return b"".join(jute(op, False, -1, body) for op, body in parts) + jute(-1, True, -1)
+YES = b"\1"
+NO = b"\0"
+ALL_PERMISSIONS = 31
 
 
 def arbitrary_vec(body: bytes) -> bytes:
@@ -46,19 +29,19 @@ def arbitrary_vec(body: bytes) -> bytes:
     return b"".join(bytes([1, byte]) for byte in body) + b"\0"
 
 
-CREATE = 1, jute("/a/c", "data", acl(), 0)
-DELETE = 2, jute("/a/b", -1)
-EXISTS = 3, jute("/a/c", True)
-GET_DATA = 4, jute("/a/b", True)
-SET_DATA = 5, jute("/a/b", "data", -1)
-GET_CHILDREN = 8, jute("/a", True)
+CREATE = create("/a/c", b"data")
+DELETE = delete("/a/b")
+EXISTS = 3, jute("/a/c", YES)
+GET_DATA = 4, jute("/a/b", YES)
+SET_DATA = set_data("/a/b", b"data")
+GET_CHILDREN = 8, jute("/a", YES)
 CHECK = 13, jute("/a", 0)
 
 
 def requests() -> Iterator[bytes]:
-    set_ip_acl = 7, jute("/a/b", acl("ip", "127.0.0.0/8"), -1)
-    set_digest_acl = 7, jute("/a/b", acl("digest", "user:hash"), -1)
-    create_ttl = 21, jute("/a/t", "data", acl(), 5, struct.pack(">q", 1000))
+    set_ip_acl = 7, jute("/a/b", 1, ALL_PERMISSIONS, "ip", "127.0.0.0/8", -1)
+    set_digest_acl = 7, jute("/a/b", 1, ALL_PERMISSIONS, "digest", "user:hash", -1)
+    create_ttl = 21, jute("/a/t", "data", OPEN_ACL, 5, struct.pack(">q", 1000))
     add_watch = 106, jute("/a", 1)
     remove_watches = 18, jute("/a", 3)
     set_watches2 = 105, jute(bytes(8), jute(1, "/a/b") * 5)
@@ -70,23 +53,23 @@ def requests() -> Iterator[bytes]:
         [set_digest_acl, GET_DATA],
         [add_watch, create_ttl, remove_watches],
         [set_watches2, DELETE],
-        [(14, multi(CHECK, CREATE, SET_DATA, DELETE))],
-        [(22, multi(GET_DATA, GET_CHILDREN))],
+        [multi(MULTI, [CHECK, CREATE, SET_DATA, DELETE])],
+        [multi(MULTI_READ, [GET_DATA, GET_CHILDREN])],
     ]:
         yield b"".join(b"\1" + struct.pack("<i", op) + arbitrary_vec(body) for op, body in sequence)
 
 
 def keeper() -> Iterator[bytes]:
     check_not_exists = 501, jute("/a/c", -1)
-    create_if_not_exists = 502, jute("/a/c", "data", acl(), 0)
+    create_if_not_exists = 502, jute("/a/c", "data", OPEN_ACL, 0)
     check_stat = 504, jute("/a", -1, b"\xff" * 68)
-    filtered_list = 500, jute("/a", False, b"\1")
-    list_with_data = 506, jute("/a", False, b"\0", True, True)
+    filtered_list = 500, jute("/a", NO, b"\1")
+    list_with_data = 506, jute("/a", NO, b"\0", YES, YES)
     writes = [check_not_exists, create_if_not_exists, check_stat]
     lists = [filtered_list, list_with_data]
 
     # The target selects an operation by its index in this order.
-    choices = [(14, multi(*writes, SET_DATA, DELETE)), *writes, (22, multi(EXISTS, GET_DATA, *lists)), *lists]
+    choices = [multi(MULTI, [*writes, SET_DATA, DELETE]), *writes, multi(MULTI_READ, [EXISTS, GET_DATA, *lists]), *lists]
     for choice, (_, body) in enumerate(choices):
         yield bytes([1, choice]) + arbitrary_vec(body)
 
