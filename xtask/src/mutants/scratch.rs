@@ -130,7 +130,6 @@ fn cargo(root: &Path, arguments: &[&str]) -> Command {
     cargo
         .env("CARGO_TARGET_DIR", root.join(SCRATCH).join("build"))
         .env("RUSTFLAGS", "-Awarnings");
-    cargo.env("CARGO_PROFILE_DEV_DEBUG", "none");
     cargo
 }
 
