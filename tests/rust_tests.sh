@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Divides the Rust tests by name among the parts `slow`, `process` and `unit`, which runs the rest.
+# Divides the Rust tests by name among the parts `slow`, `integration` and `unit`, which runs the rest.
 
 # Each of these computes for 15 seconds or more in a debug build.
 slow_tests() {
@@ -19,8 +19,8 @@ list_tests() {  # CARGO_OPTION...
   cargo test --quiet --workspace "$@" -- --list | sed -n 's/: test$//p'
 }
 
-process_tests() {
-  list_tests --test process | grep -vxFf <(slow_tests)
+integration_tests() {
+  list_tests --test integration --test process | grep -vxFf <(slow_tests)
 }
 
 # Runs the tests named on standard input. It searches every binary, because `unit` skips a name in all of them.
