@@ -1,6 +1,9 @@
 # shellcheck shell=bash
 # Divides the Rust tests by name among the parts `slow`, `integration` and `unit`, which runs the rest.
 
+# An incomplete listing must fail the part, or no part would run the missing tests.
+set -o pipefail
+
 # Each of these computes for 15 seconds or more in a debug build.
 slow_tests() {
   cat <<'NAMES'
