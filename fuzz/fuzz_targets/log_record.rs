@@ -1,13 +1,13 @@
 //! Any bytes as a log file. Reading never panics, records round-trip, a tail is truncated only
-//! once, and the reader for learners accepts whatever recovery accepts.
+//! once, and the reader for learners returns the transactions that recovery replays.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
 use oxkeeper_proto::txn::TxnEntry;
 use oxkeeper_storage::fault_disk::FaultDisk;
-use oxkeeper_storage::log::replay::{Range, replay_log};
+use oxkeeper_storage::log::replay::{LogReport, Range, replay_log};
 use oxkeeper_storage::log::{LogReader, RawRecord, format};
-use oxkeeper_storage::{Dirs, Disk};
+use oxkeeper_storage::{Dirs, Disk, StorageError, StorageResult};
 use oxkeeper_types::Zxid;
 use std::path::Path;
 use std::sync::Arc;
@@ -34,7 +34,7 @@ fn log_of(data: &[u8]) -> Vec<u8> {
     file
 }
 
-fn replayed(disk: &FaultDisk, dirs: &Dirs) -> (Vec<RawRecord>, bool, bool) {
+fn replayed(disk: &FaultDisk, dirs: &Dirs) -> (Vec<RawRecord>, StorageResult<LogReport>) {
     let mut records = Vec::new();
     let all = Range {
         after: Zxid::ZERO,
@@ -46,11 +46,33 @@ fn replayed(disk: &FaultDisk, dirs: &Dirs) -> (Vec<RawRecord>, bool, bool) {
         records.push(record);
         Ok(())
     });
-    (
-        records,
-        report.is_ok(),
-        report.is_ok_and(|report| report.cut.is_some()),
-    )
+    (records, report)
+}
+
+/// Reads the same range as [`replayed`], which starts after zxid 0.
+fn check_reader(disk: FaultDisk, dirs: &Dirs, records: &[RawRecord], report: &LogReport) {
+    let mut reader = LogReader::open(Arc::new(disk), &dirs.logs, Zxid(1)).expect("opens");
+    let mut next = reader.read_next();
+
+    // Replay ignores gaps before its range, and only reports one at its start (DK095). The reader
+    // fails on both, so that the leader sends a snapshot.
+    if let Err(StorageError::Gap { last, got, .. }) = next {
+        let starts_epoch = got.epoch() > last.epoch() && got.counter() == 1;
+        assert!(last <= Zxid::ZERO && got.0 > last.0 + 1 && !starts_epoch);
+        if got > Zxid::ZERO {
+            assert_eq!(records[0].zxid, got);
+        }
+        if last == Zxid::ZERO {
+            assert_eq!(report.gap.as_ref().map(|gap| gap.found), Some(got));
+        }
+        return;
+    }
+
+    for record in records {
+        assert_eq!(next.expect("read before").as_ref(), Some(record));
+        next = reader.read_next();
+    }
+    assert_eq!(next.expect("read before"), None);
 }
 
 fuzz_target!(|data: &[u8]| {
@@ -62,7 +84,7 @@ fuzz_target!(|data: &[u8]| {
         .create(&dirs.log_path(Zxid(1)))
         .expect("a file in memory");
     file.write_at(0, &original).expect("written");
-    let (records, accepted, _) = replayed(&disk, &dirs);
+    let (records, report) = replayed(&disk, &dirs);
     let mut again = format::header().to_vec();
     for record in &records {
         let _ = TxnEntry::read(&record.body);
@@ -71,20 +93,12 @@ fuzz_target!(|data: &[u8]| {
         }
     }
     assert!(original.starts_with(&again), "written differently");
-    if accepted {
-        let (second, accepted, cut) = replayed(&disk, &dirs);
+    if let Ok(report) = report {
+        let (second, second_report) = replayed(&disk, &dirs);
         assert!(
-            accepted && !cut && second == records,
+            second_report.is_ok_and(|report| report.cut.is_none()) && second == records,
             "the second replay differs"
         );
-        let mut reader = LogReader::open(Arc::new(disk), &dirs.logs, Zxid::ZERO).expect("opens");
-        for record in &records {
-            // Recovery lets a log begin with any zxid above 0. After that, both readers require
-            // consecutive ones.
-            assert_eq!(
-                reader.read_next().expect("read before").as_ref(),
-                Some(record)
-            );
-        }
+        check_reader(disk, &dirs, &records, &report);
     }
 });

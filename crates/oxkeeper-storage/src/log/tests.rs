@@ -567,6 +567,23 @@ fn a_last_file_without_a_header_is_removed() {
 }
 
 #[test]
+fn learners_cannot_read_across_a_gap_that_replay_only_reports() {
+    let fixture = Fixture::with_files(&[&[3, 5]]);
+    assert_eq!(fixture.replay(3).1.unwrap().gap.unwrap().found, Zxid(5));
+
+    for from in [3, 4] {
+        let disk = Arc::new(fixture.disk.clone());
+        let mut reader = LogReader::open(disk, &fixture.dirs.logs, Zxid(from)).unwrap();
+        let read: StorageResult<Vec<_>> =
+            std::iter::from_fn(|| reader.read_next().transpose()).collect();
+        assert!(
+            matches!(read, Err(StorageError::Gap { got: Zxid(5), .. })),
+            "from {from}: {read:?}"
+        );
+    }
+}
+
+#[test]
 fn gap_after_snapshot_is_reported_and_gap_in_log_fails() {
     let fixture = Fixture::with_files(&[&[5, 6]]);
     let (zxids, report) = fixture.replay(3);
