@@ -459,7 +459,9 @@ impl Tree {
             let parent_len = cursor.parent_path.len();
             cursor.parent_path.push('/');
             cursor.parent_path.push_str(node.content.name());
-            w.string(&cursor.parent_path);
+            // A snapshot from another tool may have names with characters above U+FFFF. Written as
+            // a jute string, those read back as U+FFFD, which can make two names equal.
+            w.buffer(Some(cursor.parent_path.as_bytes()));
             cursor.parent_path.truncate(parent_len);
         }
 

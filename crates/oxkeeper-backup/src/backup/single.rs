@@ -123,7 +123,8 @@ fn encode_nodes(slice: &Slice, acls: &mut BTreeMap<AclList, i64>, mut out: impl 
 
         record.clear();
         let mut w = Writer::new(&mut record);
-        w.string(&path);
+        // As in the server's snapshots: a jute string would lose characters above U+FFFF.
+        w.buffer(Some(path.as_bytes()));
         w.buffer(node.data());
         w.long(acl);
         w.stat_persisted(&node.stat_persisted());

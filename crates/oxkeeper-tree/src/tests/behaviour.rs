@@ -662,7 +662,7 @@ fn without_digests_nothing_is_computed_or_compared() {
 fn record(path: &str, acl: i64, owner: i64) -> Vec<u8> {
     let mut out = Vec::new();
     let mut w = oxkeeper_proto::jute::Writer::new(&mut out);
-    w.string(path);
+    w.buffer(Some(path.as_bytes()));
     w.buffer(Some(b"d"));
     w.long(acl);
     w.stat_persisted(&StatPersisted {
@@ -676,6 +676,21 @@ fn load(records: &[Vec<u8>]) -> Result<Loaded, LoadError> {
     let end = [0, 0, 0, 1, b'/'];
     let bytes = [&[0; 8][..], &records.concat(), &end].concat();
     ImageLoader::load(options(), &bytes).map(|(loaded, _)| loaded)
+}
+
+#[test]
+fn loaded_names_that_no_client_can_create_survive_the_next_snapshot() {
+    let paths = ["", "/a\u{1f600}", "/a\u{1f601}", "/a\u{fffd}\u{fffd}"];
+    let mut tree = load(&paths.map(|path| record(path, -1, 0))).unwrap().tree;
+
+    let image = tree.freeze();
+    let mut cursor = tree.image_cursor(image);
+    let mut bytes = Vec::new();
+    while tree.image_next(&mut cursor, &mut bytes, 1024) == ImageProgress::More {}
+
+    let (reloaded, _) = ImageLoader::load(options(), &bytes).unwrap();
+    assert!(paths[1..].iter().all(|path| reloaded.tree.contains(path)));
+    assert_eq!(reloaded.tree.digest(), tree.digest());
 }
 
 #[test]
