@@ -136,7 +136,11 @@ impl Executor {
                     self.record_unsolicited(*slot, received, &mut lines);
                 }
             }
-            Step::AwaitGone { slot, path } => self.await_gone(*slot, path, &mut lines),
+            Step::AwaitGone { slot, path, after } => {
+                self.open_if_closed(*slot, &mut lines);
+                self.request(*slot, None, after, &mut lines);
+                self.await_gone(*slot, path, &mut lines);
+            }
             // The caller has restarted the server; check that it is reachable.
             Step::Restart { .. } => self.open_if_closed(0, &mut lines),
             Step::Dump => self.dump(&mut lines),

@@ -152,6 +152,13 @@ impl Default for ServerConfig {
 }
 
 impl ServerConfig {
+    /// The servers' own default is a minute, which a program can outlast on a slow machine.
+    fn reaper_setting(&self) -> String {
+        const DAY_MS: u32 = 86_400_000;
+        let interval = self.reaper_interval_ms.unwrap_or(DAY_MS);
+        format!("znode.container.checkIntervalMs={interval}")
+    }
+
     fn text(&self, data_dir: &Path, port: u16) -> String {
         let mut conf = base_config(data_dir, (Ipv4Addr::LOCALHOST, port).into());
         let mut line =
@@ -171,10 +178,8 @@ impl ServerConfig {
         line(format!("extendedTypesEnabled={}", self.extended_types));
         line(format!("enforceQuota={}", self.enforce_quota));
         line(format!("reconfigEnabled={}", self.reconfig_enabled));
+        line(self.reaper_setting());
 
-        if let Some(interval) = self.reaper_interval_ms {
-            line(format!("znode.container.checkIntervalMs={interval}"));
-        }
         if self.audited {
             line("audit.enable=true".into());
             line(format!(
@@ -383,10 +388,8 @@ fn command(kind: &ServerKind, config: &ServerConfig, conf: &Path) -> Command {
             command.arg(version).arg(conf);
             // A client compiler alone starts faster and suits a process that lives for seconds.
             let mut flags = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData".to_string();
-            if let Some(interval) = config.reaper_interval_ms {
-                // ZooKeeper reads this only as a system property, not from zoo.cfg.
-                flags.push_str(&format!(" -Dznode.container.checkIntervalMs={interval}"));
-            }
+            // ZooKeeper reads this only as a system property, not from zoo.cfg.
+            flags.push_str(&format!(" -D{}", config.reaper_setting()));
             if config.audited {
                 // The log's settings are read before zoo.cfg is.
                 let logging = script.with_file_name("logback-audit.xml");

@@ -34,8 +34,13 @@ pub enum Step {
     Burst { slot: usize, requests: Vec<Request> },
     /// A frame that is no request.
     Bytes { slot: usize, bytes: Vec<u8> },
-    /// Waits until the server's reaper has taken the node.
-    AwaitGone { slot: usize, path: String },
+    /// Sends `after`, which makes the node eligible for the reaper, and waits until it is deleted.
+    /// This is one step because the reaper may run before or after a barrier between the two.
+    AwaitGone {
+        slot: usize,
+        path: String,
+        after: Request,
+    },
     /// Stops both servers as a crash would and starts them again; with `swap`, each on the files of
     /// the other.
     Restart { swap: bool },
@@ -49,6 +54,7 @@ impl Step {
         match self {
             Step::Request { request, .. } => std::slice::from_ref(request),
             Step::Burst { requests, .. } => requests,
+            Step::AwaitGone { after, .. } => std::slice::from_ref(after),
             _ => &[],
         }
     }

@@ -625,7 +625,9 @@ impl Generator {
 pub fn reaper_program(seed: u64) -> Program {
     let mut rng = Rng(seed);
     let config = ServerConfig {
-        reaper_interval_ms: Some(300),
+        // Both servers repeat a delete that is still in flight at the next scan, which takes a
+        // zxid. The interval must therefore be far above the duration of a write.
+        reaper_interval_ms: Some(1000),
         ..ServerConfig::default()
     };
     let bias = Bias {
@@ -663,7 +665,7 @@ pub fn reaper_program(seed: u64) -> Program {
             });
         }
 
-        if rng.chance(50) {
+        let after = if rng.chance(50) {
             let data = Data::text("x");
             let flags = 4;
             steps.push(request(Request::Create {
@@ -682,24 +684,28 @@ pub fn reaper_program(seed: u64) -> Program {
                 acl: open(),
                 flags: 0,
             }));
-            steps.push(request(Request::Delete {
+            Request::Delete {
                 path: child,
                 version: -1,
-            }));
+            }
         } else {
             let data = Data::text("x");
             let flags = 5;
             let ttl_ms = 1 + rng.index(200) as i64;
-            steps.push(request(Request::CreateTtl {
+            Request::CreateTtl {
                 path: path.clone(),
                 data,
                 acl: open(),
                 flags,
                 ttl_ms,
-            }));
-        }
+            }
+        };
 
-        steps.push(Step::AwaitGone { slot: 0, path });
+        steps.push(Step::AwaitGone {
+            slot: 0,
+            path,
+            after,
+        });
         steps.push(request(Request::Read {
             op: OpCode::GetChildren2,
             path: "/".into(),
