@@ -73,6 +73,8 @@ enum Response {
 /// What the writers share.
 #[derive(Default, Debug)]
 pub struct Progress {
+    /// Writers that have opened their session.
+    pub(crate) connected: AtomicUsize,
     pub acknowledged: AtomicUsize,
     /// Set when the server is gone, or to stop the writers that survive it.
     pub over: AtomicBool,
@@ -117,6 +119,7 @@ pub fn write(
         ..Options::default()
     };
     let client = Client::connect(server, options)?;
+    progress.connected.fetch_add(1, Ordering::Relaxed);
     let survivor = Survivor {
         session: client.session(),
         password: client.password(),

@@ -48,7 +48,21 @@ impl Load {
             })
             .collect();
 
-        Load { progress, threads }
+        let load = Load { progress, threads };
+        load.wait_connected();
+        load
+    }
+
+    /// Makes the next fault hit open sessions. A ZooKeeper follower that loses its leader can leave
+    /// a handshake unanswered, and the writers' long sessions would wait minutes for it.
+    ///
+    /// A writer that cannot connect ends, which [`Load::wait`] and [`Load::finish`] report.
+    fn wait_connected(&self) {
+        while self.progress.connected.load(Ordering::Relaxed) < self.threads.len()
+            && !self.threads.iter().any(JoinHandle::is_finished)
+        {
+            std::thread::sleep(Duration::from_millis(2));
+        }
     }
 
     pub fn acknowledged(&self) -> usize {
