@@ -185,3 +185,29 @@ def test_roaming(scope, layout, kills):
         victim.start()
         victim.wait()
     load.check_writes(servers)
+
+
+def interrupt_handshake(servers):
+    """Returns a client of server 1 whose new session the leader did not commit before it was killed."""
+    host, _, victim = servers
+    victim.freeze()
+    client = host.client(wait=False)
+    victim.stop()
+    return client
+
+
+def test_handshake_completes(scope):
+    servers = start(scope)
+    client = interrupt_handshake(servers)
+    client.await_session()
+    client.create("/created")
+    assert "created" in client.children("/")
+
+
+@pytest.mark.full
+def test_handshake_closed(scope):
+    """A handshake cannot be replayed to ZooKeeper, which wins by its higher ID."""
+    servers = start(scope, "ojo")
+    client = interrupt_handshake(servers)
+    with pytest.raises(ConnectionError):
+        client.await_session()
