@@ -43,7 +43,10 @@ public class KafkaWork {
 
     static void work(String[] args) throws Exception {
         List<KafkaServer> brokers = start(args);
-        Map<String, Object> client = Map.of("bootstrap.servers", "127.0.0.1:" + args[1] + ",127.0.0.1:" + args[2]);
+        // With several requests in flight, a new partition can accept the second batch before the
+        // first, which it then rejects until it expires (KAFKA-15591).
+        Map<String, Object> client = Map.of("bootstrap.servers", "127.0.0.1:" + args[1] + ",127.0.0.1:" + args[2],
+            "max.in.flight.requests.per.connection", 1);
         List<TopicPartition> written = new ArrayList<>();
         try (Admin admin = Admin.create(client); var producer = new KafkaProducer<>(client, new IntegerSerializer(), new IntegerSerializer())) {
             while (!Files.exists(Path.of("stop"))) {
