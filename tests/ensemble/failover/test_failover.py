@@ -192,6 +192,7 @@ def interrupt_handshake(servers):
     host, _, victim = servers
     victim.freeze()
     client = host.client(wait=False)
+    host.wait("srvr", "Outstanding: 1")
     victim.stop()
     return client
 
