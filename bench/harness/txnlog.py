@@ -21,6 +21,9 @@ def flip_last_digest(log: Path) -> None:
             break
         offset += RECORD_HEADER.size + length + 1
 
+    # `.history` recognises its files by that transaction, so a member would resync instead.
+    assert offset > FILE_HEADER_BYTES, f"the last transaction of {log} is also its first"
+
     content[end - 1] ^= 1
     RECORD_HEADER.pack_into(content, offset, zlib.adler32(content[end - length : end]), length)
     log.write_bytes(content)

@@ -301,18 +301,22 @@ def test_standalone_run(e):
 
 
 def test_digest_mismatch(e):
+    # Snapshots come at random. One could hide the edited transaction from recovery, or make it the first of a new log.
+    e.follower.configure("snapCount=100000")
+    e.follower.restart()
+    session = Client(e.follower.port)
+    session.create("/edited", "data", ephemeral=True)
+    session.close()
+
     e.follower.stop(signal.SIGTERM)
     log = max((e.follower.dir / "datalog/version-2").glob("log.*"))
-    # Recovery skips the transactions that a snapshot holds.
-    for snapshot in (e.follower.dir / "data/version-2").glob("snapshot.*"):
-        if snapshot.suffix >= log.suffix:
-            snapshot.unlink()
     flip_last_digest(log)
     e.follower.start()
     e.expect(e.traffic, DigestMismatch=[e.follower])
 
     e.follower.stop()
     flip_last_digest(log)
+    e.follower.configure("snapCount=20")
     e.follower.start()
 
 
