@@ -127,6 +127,13 @@ def scope(request):
         yield scope
 
 
+@pytest.fixture(scope="module")
+def module_scope(request):
+    """A scope that a module's tests share. It is in memory, so that a slow disk raises no alert."""
+    with logged_scope(request, "module", "/dev/shm") as scope:
+        yield scope
+
+
 @pytest.fixture
 def program(implementation):
     """Runs the test once with Oxkeeper's command and once with ZooKeeper's."""

@@ -18,7 +18,6 @@ import pytest
 
 from harness import wire
 from harness.checks import note_metric
-from harness.launcher import Scope
 from harness.txnlog import flip_last_digest
 from harness.wire import Client
 
@@ -85,19 +84,17 @@ class Ensemble:
 
 
 @pytest.fixture(scope="module")
-def ensemble():
-    # In memory, because a host with a slow disk would rightly alert.
-    with Scope("monitoring", parent="/dev/shm") as scope:
-        servers = [Server(scope, myid) for myid in (1, 2, 3)]
-        prometheus = Prometheus(scope, servers, Exporter(scope))
-        for server in servers:
-            server.configure(*(peer.member() for peer in servers))
-        for process in scope.processes:
-            process.start()
+def ensemble(module_scope):
+    servers = [Server(module_scope, myid) for myid in (1, 2, 3)]
+    prometheus = Prometheus(module_scope, servers, Exporter(module_scope))
+    for server in servers:
+        server.configure(*(peer.member() for peer in servers))
+    for process in module_scope.processes:
+        process.start()
 
-        ensemble = Ensemble(servers, prometheus)
-        eventually(ensemble.check_healthy)
-        yield ensemble
+    ensemble = Ensemble(servers, prometheus)
+    eventually(ensemble.check_healthy)
+    return ensemble
 
 
 @pytest.fixture
