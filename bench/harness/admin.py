@@ -58,6 +58,13 @@ class Server(launcher.Server):
     def logs(self, text: str) -> None:
         wait(f"{text!r} in the log", lambda: text in self.log.read_text())
 
+    def await_transaction(self, path: str) -> None:
+        """Waits until this server has logged a write to `path`. A response shows only that a quorum has."""
+        wait(
+            f"{path} in the transaction log",
+            lambda: any(path.encode() in log.read_bytes() for log in self.files.glob("log.*")),
+        )
+
     def request(
         self,
         path: str,

@@ -26,11 +26,6 @@ def history(server):
     return next(line for line in (server.files / ".history").read_text().splitlines() if line.startswith("history="))
 
 
-def await_logged(server, path):
-    """A write is acknowledged once a quorum has logged it, which need not include this server."""
-    wait(f"{path} in the log", lambda: any(path.encode() in log.read_bytes() for log in server.files.glob("log.*")))
-
-
 def await_metadata(server):
     """A new log is recorded in the background."""
     newest = max(int(log.suffix[1:], 16) for log in server.files.glob("log.*"))
@@ -72,7 +67,7 @@ def test_restore_after_the_files_were_moved(scope):
     epoch = int((servers[0].files / "currentEpoch").read_text())
     cluster = history(servers[0]).split("-")[0]
     for server in servers:
-        await_logged(server, "/new")
+        server.await_transaction("/new")
         move_files(server)
     servers[0].files.touch()
     servers[0].restore(snapshot).expect(500, str(servers[0].files))

@@ -98,7 +98,7 @@ def test_a_full_member_truncates_its_log(scope):
         server.freeze()
 
     client.send([create("/uncommitted")])
-    wait("the proposal in the log", lambda: any(b"/uncommitted" in log.read_bytes() for log in former.files.glob("log.*")))
+    former.await_transaction("/uncommitted")
     for server in (former, *others):
         server.stop()
 
