@@ -3,7 +3,9 @@
 
 use crate::processes::*;
 use oxkeeper_server::storage::{Dirs, OverlayDisk, RealDisk, RecoverOptions, recover_member};
+use oxkeeper_storage::recovery::identity::HistoryRecord;
 use oxkeeper_types::node::Owner;
+use oxkeeper_types::{Millis, ServerId};
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
@@ -146,4 +148,17 @@ fn the_history_record_incidents_and_archive_identity_of_release_0_1_1_are_read()
         "{}",
         record(&target)
     );
+}
+
+#[test]
+fn the_terms_electorate_and_timed_decision_of_release_0_1_4_are_read() {
+    let dir = Path::new(FIXTURE).with_file_name("release-0.1.4/version-2");
+    let record = HistoryRecord::load(&RealDisk, &dir).unwrap().unwrap();
+
+    assert_eq!(record.electorate, [1, 2, 3].map(ServerId).into());
+    assert!(record.is_chosen);
+    assert_eq!(record.chosen_at, Some(Millis(0x1a2d293b884)));
+
+    let terms = record.terms.iter().map(|term| (term.epoch.0, term.token));
+    assert_eq!(Vec::from_iter(terms), [(1, 0xfb1b7f4b3ce16425)]);
 }
