@@ -7,6 +7,7 @@ pub use crate::splice::{SharedBytes, Splices};
 pub use crate::txn::node_write::{is_node_write, write_time};
 
 // These are defined with the released bits, so that no bit is assigned twice.
+pub const COMMITS_IN_GRANTS: Capabilities = capability::COMMITS_IN_GRANTS;
 pub const FLOW_CONTROL: Capabilities = capability::FLOW_CONTROL;
 pub const LAG_NOTICES: Capabilities = capability::LAG_NOTICES;
 pub const SESSION_LEASES: Capabilities = capability::SESSION_LEASES;

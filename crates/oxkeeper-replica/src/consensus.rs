@@ -9,7 +9,7 @@ use oxkeeper_proto::client::keeper::{NOT_AN_ENVELOPE, open_envelope};
 use oxkeeper_proto::extension::capability::{
     Capabilities, DISK_SPACE, FAILOVER, KEEPER_WRITES, LEASES, TRANSFER, TRUNCATES_ACROSS_EPOCHS,
 };
-use oxkeeper_proto::internal::{FLOW_CONTROL, LAG_NOTICES, SESSION_LEASES};
+use oxkeeper_proto::internal::{COMMITS_IN_GRANTS, FLOW_CONTROL, LAG_NOTICES, SESSION_LEASES};
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::{Millis, OpCode};
 use oxkeeper_zab::{LinkId, RoleChange, Zab};
@@ -99,7 +99,8 @@ impl Consensus {
         let flags = TRANSFER | FAILOVER | LEASES | SESSION_LEASES | DISK_SPACE | KEEPER_WRITES;
         match packet {
             Packet::FollowerInfo { info, .. } | Packet::ObserverInfo { info, .. } => {
-                let of_learners = TRUNCATES_ACROSS_EPOCHS | FLOW_CONTROL | LAG_NOTICES;
+                let of_learners =
+                    TRUNCATES_ACROSS_EPOCHS | FLOW_CONTROL | LAG_NOTICES | COMMITS_IN_GRANTS;
                 info.protocol_version |= (flags | of_learners).bits();
             }
             Packet::LeaderInfo {

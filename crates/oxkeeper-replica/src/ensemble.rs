@@ -6,6 +6,7 @@ pub(crate) mod admission;
 mod admitting;
 mod extension;
 mod failover;
+mod fences;
 mod leader_change;
 mod lease;
 mod leasing;
@@ -18,23 +19,25 @@ use crate::clients::Upstream;
 use crate::consensus::{Consensus, leader_accepts_envelopes};
 use crate::ensemble::admission::Admission;
 use crate::ensemble::failover::Failover;
+use crate::ensemble::fences::Fences;
 use crate::ensemble::lease::LeaseRole;
 use crate::ensemble::lease::long::LongLease;
 use crate::ensemble::transfer::Transfer;
 use crate::interface::admission_io::AdmissionSetup;
+use crate::interface::footprint::weight;
 use crate::interface::input::Now;
 use crate::interface::leadership::DisconnectReason;
 use crate::interface::lease_io::{ServerLease, UNLIMITED};
 use crate::interface::output::{Effects, Mode, Outputs, PeerOutput};
 use crate::interface::step::Step;
-use crate::pipeline::flight::{Flight, Origin, Proposed};
+use crate::pipeline::flight::{Flight, Origin, Proposed, Weights};
 use crate::pipeline::prep::Prepared;
 use crate::service::Service;
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_proto::txn::TxnEntry;
 use oxkeeper_tree::{ImageId, Tree};
 use oxkeeper_types::{Millis, Zxid};
-use oxkeeper_zab::{Durable, Event, LinkId, Output, RoleChange, Zab, ZabSettings};
+use oxkeeper_zab::{Durable, Event, LinkId, Notice, Output, RoleChange, Zab, ZabSettings};
 use sessions::WaitingHandshake;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -52,6 +55,7 @@ pub(crate) struct Ensemble {
     long_lease: LongLease,
     /// On a learner: it has served this leader's epoch before, on another link or before a restart.
     has_rejoined: bool,
+    fences: Fences,
     /// By due time.
     handshakes: VecDeque<WaitingHandshake>,
     /// The leader's proposals, decoded on arrival, until Zab has logged them.
@@ -90,6 +94,7 @@ impl Ensemble {
             lease_role: LeaseRole::None,
             long_lease,
             has_rejoined: false,
+            fences: Fences::default(),
             handshakes: VecDeque::new(),
             consensus: Consensus::new(zab, now),
             proposals: VecDeque::new(),
@@ -144,6 +149,7 @@ impl Ensemble {
             self.failover.next_deadline(),
             lease,
             handshake,
+            self.fences.next_deadline(),
             admission,
         ]
         .into_iter()
@@ -185,6 +191,7 @@ impl Ensemble {
             self.disconnect(cx, service, reason);
         }
         self.respond_to_waiting_handshakes(cx, service);
+        self.probe_fenced_links(cx, service);
 
         if self
             .read_only_at(service)
@@ -264,10 +271,12 @@ impl Ensemble {
             Output::Persist(request) => out.persist.push(request),
             Output::Proposed { zxid, txn } => {
                 let prepared = Prepared::of_leader(self.take_proposal(zxid));
-                flight.push(Proposed {
-                    prepared,
-                    origin: Origin::Elsewhere,
-                });
+                let origin = Origin::Elsewhere;
+                let weights = Weights {
+                    txn: weight(txn.len()),
+                    own_request: 0,
+                };
+                flight.push_weighed(Proposed { prepared, origin }, weights);
                 service.on_logged(txn.len(), cx.tree, out);
             }
             Output::Commit { through } => {
@@ -289,7 +298,12 @@ impl Ensemble {
                 self.long_lease.on_members_changed(cx.now.monotonic);
                 out.members = Some(members);
             }
-            Output::Tell(notice) => out.peers.push(PeerOutput::Tell(notice)),
+            Output::Tell(notice) => {
+                if let Notice::PassedOver { .. } = notice {
+                    service.clients.on_transaction_skipped();
+                }
+                out.peers.push(PeerOutput::Tell(notice));
+            }
             Output::LeadershipConfirmed { number } => {
                 flight.confirm(number);
                 send_syncs(flight.released(), flight, out);
@@ -349,6 +363,7 @@ impl Ensemble {
         if role == RoleChange::Looking {
             self.freezes.clear();
             self.handshakes.clear();
+            self.fences = Fences::default();
             self.proposals.clear();
             service.flight.give_up();
             service.writes.clear_pending();

@@ -2,6 +2,7 @@
 
 pub mod admission_io;
 pub(crate) mod denial;
+pub(crate) mod footprint;
 pub mod input;
 pub(crate) mod leadership;
 pub(crate) mod lease_io;

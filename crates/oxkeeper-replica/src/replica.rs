@@ -7,6 +7,7 @@
 use crate::clients::{Accepted, Clients, ConnectAction, OwnWrite, Upstream};
 use crate::ensemble::Ensemble;
 use crate::ensemble::transfer::{TransferError, TransferGoal, TransferResult, command};
+use crate::interface::footprint::Footprint;
 use crate::interface::input::{Event, Now, Submitted};
 use crate::interface::options::{Options, RecoveredState, ReplicaSettings};
 use crate::interface::output::{CloseReason, Effects, Outputs, Signals};
@@ -255,6 +256,24 @@ impl Replica {
     /// The number of inputs that wait for a change of leader to end.
     pub fn held_inputs(&self) -> usize {
         self.service.clients.held().len()
+    }
+
+    /// Not API.
+    #[doc(hidden)]
+    #[inline]
+    pub fn footprint(&self) -> Footprint {
+        let Service {
+            clients, flight, ..
+        } = &self.service;
+        let in_flight = flight.weights();
+        let zab = self.ensemble.as_ref().map(Ensemble::zab);
+
+        Footprint {
+            own_requests: in_flight.own_request + clients.unfinished_weight(),
+            transactions: in_flight.txn,
+            held: clients.suspended_bytes() + clients.held().learner_bytes(),
+            history: zab.map_or(0, |zab| zab.history_bytes()),
+        }
     }
 
     /// Whether this server's clients are refused writes that add data.

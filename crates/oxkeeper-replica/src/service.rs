@@ -8,11 +8,12 @@ pub(crate) mod snapshots;
 pub mod space;
 
 use crate::clients::{Clients, Deferred, ReadStep};
+use crate::interface::footprint::weight;
 use crate::interface::input::Now;
 use crate::interface::options::ReplicaSettings;
 use crate::interface::output::{Effects, Mode, Outputs};
 use crate::interface::step::Step;
-use crate::pipeline::flight::{Due, Flight, Origin, Proposed};
+use crate::pipeline::flight::{Due, Flight, Origin, Proposed, Weights};
 use crate::pipeline::prep::PrepRequest;
 use crate::pipeline::writes::Writes;
 use crate::service::reaper::Reaper;
@@ -89,14 +90,23 @@ impl Service {
             self.clients.sessions_mut().set_closing(request.session);
         }
 
-        self.enqueue(Proposed { prepared, origin })
+        let own_request = match origin {
+            Origin::Client { .. } => weight(request.body.len()),
+            _ => 0,
+        };
+        self.enqueue(Proposed { prepared, origin }, own_request)
     }
 
-    /// Puts a transaction in flight, and returns its encoding.
+    /// Puts a transaction in flight, and returns its encoding. `own_request` is the weight of its
+    /// request, if a client of this server has sent that.
     #[inline]
-    pub(crate) fn enqueue(&mut self, proposed: Proposed) -> TxnBytes {
+    pub(crate) fn enqueue(&mut self, proposed: Proposed, own_request: usize) -> TxnBytes {
         let txn = self.writes.encode(&proposed.prepared.entry);
-        self.flight.push(proposed);
+        let weights = Weights {
+            txn: weight(txn.len()),
+            own_request,
+        };
+        self.flight.push_weighed(proposed, weights);
         txn
     }
 

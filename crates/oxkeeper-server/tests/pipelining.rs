@@ -51,10 +51,10 @@ impl Fixture {
         self.server.metric("outstanding_requests").parse().unwrap()
     }
 
-    /// Sends 28 large writes. The disk must be blocked.
+    /// Sends 28 large writes, of which two take a pipeline's share. The disk must be blocked.
     fn fill_spare_room(&self, bulk: &mut Client) {
         bulk.send(&set(1, "/a", &vec![0; 300_000]).repeat(28));
-        eventually("8 MiB to be in flight", || self.in_flight() == 28);
+        eventually("its share to be in flight", || self.in_flight() == 2);
     }
 
     /// Sends the requests, and blocks the disk until at least this many writes and syncs are in
@@ -225,7 +225,7 @@ fn large_writes_fill_the_spare_room_while_others_keep_their_own() {
             .repeat(100),
     );
     eventually("the other client's writes to be in flight", || {
-        fixture.in_flight() == 128
+        fixture.in_flight() == 102
     });
     drop(shut);
 
@@ -243,6 +243,6 @@ fn a_bulk_writer_leaves_room_for_the_large_reads_of_others() {
 
     other.send(&[set(1, "/a", b""), get(2, "/a", false)].concat().repeat(20));
     eventually("the other client's writes to be in flight", || {
-        fixture.in_flight() == 48
+        fixture.in_flight() == 22
     });
 }

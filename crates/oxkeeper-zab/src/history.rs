@@ -80,6 +80,10 @@ impl History {
         self.entries.back().map_or(self.after, |(zxid, _)| *zxid)
     }
 
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     pub(crate) fn offered(&self) -> Zxid {
         self.offered
     }

@@ -345,6 +345,15 @@ impl Zab {
         }
     }
 
+    /// Leading: the PINGs on this link that have no response yet. Not API.
+    #[doc(hidden)]
+    pub fn unanswered_pings(&self, link: LinkId) -> u64 {
+        match &self.role {
+            Role::Leading(leader) => leader.unanswered_pings(link),
+            _ => 0,
+        }
+    }
+
     /// Following or observing, as soon as the leader is connected.
     pub fn leader_link(&self) -> Option<LinkId> {
         match &self.role {

@@ -102,7 +102,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         like: "",
         edits: &[(
             "replica/src/ensemble/lease/link_delay.rs",
-            "self.is_behind = «age > threshold»;",
+            "self.is_behind = «age > threshold || self.has_only_snapshot»;",
             "false",
         )],
     },

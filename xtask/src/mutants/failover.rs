@@ -58,8 +58,8 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         what: "a server responds to pings and reads during a hold",
         like: "",
         edits: &[(
-            "server/src/client/gate.rs",
-            "port.serving.role() == Mode::Looking",
+            "server/src/client/port.rs",
+            "self.serving.role() == Mode::Looking",
             "false",
         )],
     },

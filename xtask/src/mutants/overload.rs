@@ -29,41 +29,76 @@ pub(super) const MUTANTS: &[Mutant] = &[
         like: "kazoo, which reads nothing while it sends",
         edits: &[
             (
-                "server/src/client/waiting.rs",
+                "server/src/client/connection/waits.rs",
                 "port.core.memory.read_ahead_max()",
                 "0",
             ),
             (
                 "server/src/client/gate.rs",
-                "!self.is_client_blocked()",
+                "!self.is_client_blocked",
                 "true",
             ),
         ],
     },
     Mutant {
         name: "quiet-writer-waits",
-        what: "a backlog holds back every writer, for half of its session timeout",
+        what: "a write that is larger than the average goes to the end of the queue again and again",
         like: "a lock holder that writes alongside a bulk load",
-        edits: &[
-            (
-                "server/src/peer/link.rs",
-                "_ => «WritePause::None»",
-                // A pause that ended just below its threshold would be too short to harm.
-                "{ let was_paused = queue.announced == Some(WritePause::Large); \
-                 let threshold = if was_paused { 0 } else { 500_000 }; \
-                 WritePause::LEVELS[usize::from(queue.lag.bytes() > threshold)] }",
-            ),
-            (
-                "server/src/client/gate.rs",
-                "self.flow.is_heavy_writer(self.now)",
-                "true",
-            ),
-            (
-                "server/src/client/gate.rs",
-                "link.timeout().0 / 6",
-                "link.timeout().0 / 2",
-            ),
-        ],
+        edits: &[(
+            "server/src/shared/write_queue/fair.rs",
+            "start: «last_finish.clamp(self.now, self.now + average)»,",
+            "if bytes as u64 > 2 * average { u64::MAX / 2 } else { self.now }",
+        )],
+    },
+    Mutant {
+        name: "abandoned-writes-uncounted",
+        what: "writes stop counting once the replica has taken them",
+        like: "clients that give up and retry while the quorum is slow",
+        edits: &[(
+            "server/src/core/in_flight.rs",
+            "core.writes.publish(taken, «held.own_requests», growth);",
+            "0",
+        )],
+    },
+    Mutant {
+        name: "proposals-count-as-lag",
+        what: "a follower that has all commits sends its clients away behind a queue of proposals",
+        like: "",
+        edits: &[(
+            "replica/src/ensemble/leasing.rs",
+            "takes_commits.then(|| service.flight.released())",
+            "None",
+        )],
+    },
+    Mutant {
+        name: "snapshot-never-spooled",
+        what: "writers wait for the saved nodes of a snapshot on a slow link",
+        like: "",
+        edits: &[(
+            "server/src/peer/image_source.rs",
+            "!self.has_tried_file",
+            "false",
+        )],
+    },
+    Mutant {
+        name: "learner-queues-unshared",
+        what: "each lagging learner has all the memory for learners' queues",
+        like: "",
+        edits: &[(
+            "server/src/peer/link_queue.rs",
+            "self.memory.account_balance()",
+            "own as u64 / 2",
+        )],
+    },
+    Mutant {
+        name: "revalidate-lifts-fence",
+        what: "a REVALIDATE that overtakes a denied connection's writes lets them take effect",
+        like: "a congested ZooKeeper follower",
+        edits: &[(
+            "replica/src/ensemble/sessions.rs",
+            "self.fences.hold(link, revalidation)",
+            "false",
+        )],
     },
     Mutant {
         name: "logged-commit-overtakes",

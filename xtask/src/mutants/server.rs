@@ -48,8 +48,8 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         what: "reads do not wait until the commits that have arrived are applied",
         like: "",
         edits: &[(
-            "server/src/client/requests.rs",
-            "self.waits_for.is_none()",
+            "server/src/client/connection/reads.rs",
+            "self.reads.waits_for.is_none()",
             "true",
         )],
     },
@@ -58,7 +58,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         what: "reads are served before the leader's socket is read",
         like: "",
         edits: &[(
-            "server/src/client/requests.rs",
+            "server/src/client/connection/reads.rs",
             "matches!(mode, Mode::Follower | Mode::Observer)",
             "false",
         )],

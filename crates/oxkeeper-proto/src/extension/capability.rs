@@ -35,6 +35,9 @@ pub(crate) const FLOW_CONTROL: Capabilities = Capabilities(0x100);
 /// [`LagNotice`](super::flow_control::LagNotice).
 pub(crate) const LAG_NOTICES: Capabilities = Capabilities(0x200);
 
+/// The learner accepts a [grant](super::lease::Grant) that names the leader's last commit.
+pub(crate) const COMMITS_IN_GRANTS: Capabilities = Capabilities(0x400);
+
 impl Capabilities {
     pub const fn bits(self) -> i32 {
         self.0

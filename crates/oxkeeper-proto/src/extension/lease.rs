@@ -63,6 +63,9 @@ pub struct Grant {
     /// False while a member without leases, such as ZooKeeper, follows the leader.
     pub is_enforced: bool,
     pub knows_long_leases: bool,
+    /// The leader's last commit. Only for a learner with
+    /// [`COMMITS_IN_GRANTS`](crate::internal::COMMITS_IN_GRANTS).
+    pub committed: Option<Zxid>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -125,9 +128,9 @@ impl LeaseMessage {
                 sent_at,
                 is_enforced,
                 knows_long_leases,
-            }) => (
-                kind::GRANT,
-                with_holder(
+                committed,
+            }) => {
+                let mut fields = with_holder(
                     &holder,
                     &[
                         number,
@@ -136,8 +139,10 @@ impl LeaseMessage {
                         is_enforced.into(),
                         knows_long_leases.into(),
                     ],
-                ),
-            ),
+                );
+                fields.extend(committed.map(|zxid| zxid.0));
+                (kind::GRANT, fields)
+            }
             LeaseMessage::Release(holder) => (kind::RELEASE, with_holder(holder, &[])),
             LeaseMessage::Inquiry(epoch) => (kind::INQUIRY, vec![epoch.0]),
             LeaseMessage::Superseded(epoch) => (kind::SUPERSEDED, vec![epoch.0]),
@@ -185,14 +190,16 @@ impl LeaseMessage {
                     sent_at,
                     is_enforced,
                     knows_long_leases,
+                    ref committed @ ..,
                 ],
-            ) => LeaseMessage::Grant(Grant {
+            ) if committed.len() <= 1 => LeaseMessage::Grant(Grant {
                 holder,
                 number,
                 confirmed_at: time(confirmed_at),
                 sent_at: time(sent_at),
                 is_enforced: is_enforced != 0,
                 knows_long_leases: knows_long_leases != 0,
+                committed: committed.first().copied().map(Zxid),
             }),
             (kind::RELEASE, []) => LeaseMessage::Release(holder),
             _ => return None,
@@ -265,6 +272,16 @@ mod tests {
                 sent_at: Millis(6),
                 is_enforced: true,
                 knows_long_leases: false,
+                committed: None,
+            }),
+            LeaseMessage::Grant(Grant {
+                holder: HOLDER,
+                number: 4,
+                confirmed_at: Millis(5),
+                sent_at: Millis(6),
+                is_enforced: true,
+                knows_long_leases: false,
+                committed: Some(Zxid(9)),
             }),
             LeaseMessage::Release(HOLDER),
             LeaseMessage::Inquiry(Epoch(3)),

@@ -4,6 +4,7 @@
 //! transaction of one of our sessions belongs to that session's oldest pending request (ZooKeeper's
 //! `CommitProcessor.pendingRequests`).
 
+use crate::interface::footprint::weight;
 use crate::interface::input::Submitted;
 use crate::pipeline::flight::Origin;
 use hashbrown::HashMap;
@@ -11,12 +12,18 @@ use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_types::{ConnId, Millis, SessionId};
 use std::collections::{BTreeMap, VecDeque};
 
+/// The sum of the [`weight`]s of a request and of all that were forwarded before it.
+type Position = u64;
+
 #[derive(Debug, Default)]
 pub(super) struct Forwarded {
+    sent: Position,
+    /// The leader has dealt with the requests up to here, because it takes them in order.
+    finished: Position,
     /// Requests that return as transactions, by session, oldest first.
-    writes: HashMap<SessionId, VecDeque<Origin>, foldhash::fast::FixedState>,
+    writes: HashMap<SessionId, VecDeque<(Origin, Position)>, foldhash::fast::FixedState>,
     /// Oldest first, because SYNC packets carry no identifier.
-    syncs: VecDeque<ForwardedSync>,
+    syncs: VecDeque<(ForwardedSync, Position)>,
     /// The number of barriers in `syncs` for each session.
     barriers: BTreeMap<SessionId, usize>,
     /// Oldest first. An entry is `None` once its connection has closed.
@@ -57,8 +64,20 @@ impl Forwarded {
         self.writes.is_empty() && self.syncs.is_empty() && self.revalidations.is_empty()
     }
 
-    pub(crate) fn push_write(&mut self, session: SessionId, origin: Origin) {
-        self.writes.entry(session).or_default().push_back(origin);
+    /// The weight of the requests that the leader has yet to deal with.
+    pub(super) fn unfinished_weight(&self) -> usize {
+        (self.sent - self.finished) as usize
+    }
+
+    /// Stops counting the requests so far, because one of them will never return.
+    pub(super) fn write_off(&mut self) {
+        self.finished = self.sent;
+    }
+
+    pub(crate) fn push_write(&mut self, session: SessionId, origin: Origin, body_bytes: usize) {
+        self.sent += weight(body_bytes) as u64;
+        let write = (origin, self.sent);
+        self.writes.entry(session).or_default().push_back(write);
     }
 
     /// Whether a write of the session may be in flight, on this link or an earlier one.
@@ -77,7 +96,7 @@ impl Forwarded {
         };
 
         let is_creation = matches!(entry.txn, Txn::CreateSession { .. });
-        let is_match = |origin: &mut Origin| match origin {
+        let is_match = |(origin, _): &mut (Origin, Position)| match origin {
             Origin::Client { xid, .. } => !is_creation && xid.0 == entry.header.cxid,
             Origin::Handshake { .. } => is_creation,
             Origin::Elsewhere | Origin::Learner(_) => {
@@ -85,7 +104,7 @@ impl Forwarded {
             }
         };
 
-        let origin = waiting
+        let claimed = waiting
             .front_mut()
             .is_some_and(is_match)
             .then(|| waiting.pop_front())
@@ -93,7 +112,10 @@ impl Forwarded {
         if waiting.is_empty() {
             self.writes.remove(&session);
         }
-        origin.unwrap_or(Origin::Elsewhere)
+
+        let (origin, position) = claimed.unwrap_or((Origin::Elsewhere, 0));
+        self.finished = self.finished.max(position);
+        origin
     }
 
     /// The connection whose request became this transaction. During a suspension that need not be
@@ -105,23 +127,27 @@ impl Forwarded {
         self.writes
             .get(&entry.header.session)?
             .iter()
-            .find_map(|origin| match origin {
+            .find_map(|(origin, _)| match origin {
                 Origin::Client { conn, xid, .. } if xid.0 == entry.header.cxid => Some(*conn),
                 _ => None,
             })
     }
 
     pub(crate) fn push_sync(&mut self, request: Submitted) {
-        self.syncs.push_back(ForwardedSync::Client(request));
+        self.sent += weight(request.body.len()) as u64;
+        self.syncs
+            .push_back((ForwardedSync::Client(request), self.sent));
     }
 
     pub(super) fn push_barrier(&mut self, session: SessionId) {
         *self.barriers.entry(session).or_default() += 1;
-        self.syncs.push_back(ForwardedSync::Barrier(session));
+        self.syncs
+            .push_back((ForwardedSync::Barrier(session), self.sent));
     }
 
     pub(crate) fn pop_sync(&mut self) -> Option<ForwardedSync> {
-        let sync = self.syncs.pop_front()?;
+        let (sync, position) = self.syncs.pop_front()?;
+        self.finished = self.finished.max(position);
         if let ForwardedSync::Barrier(session) = sync {
             let count = self.barriers.get_mut(&session).expect("it was counted");
             *count -= 1;
@@ -184,7 +210,7 @@ impl Forwarded {
 
     /// The handshakes that wait for a new session, by connection.
     pub(crate) fn creations(&self) -> Vec<Handshake> {
-        let creation = |origin: &Origin| match *origin {
+        let creation = |(origin, _): &(Origin, Position)| match *origin {
             Origin::Handshake {
                 conn,
                 timeout,

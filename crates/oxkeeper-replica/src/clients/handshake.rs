@@ -126,7 +126,7 @@ impl Clients {
                 return Some(OwnWrite { origin, ..write });
             };
 
-            self.forwarded.push_write(session, origin);
+            self.forwarded.push_write(session, origin, 0);
             self.forward_own(upstream, write, cx.out);
         }
         None

@@ -1,5 +1,6 @@
 //! Inputs that wait while this server keeps its connections open through a change of leader.
 
+use crate::interface::footprint::weight;
 use crate::interface::input::Event;
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::{ConnId, Id};
@@ -15,6 +16,8 @@ pub(crate) struct Held {
     inputs: VecDeque<Event>,
     /// The size of the learners' packets in `inputs`.
     learner_bytes: usize,
+    /// The weight of this server's own requests in `inputs`.
+    own_weight: usize,
     /// Closed connections. Their handshakes are not replayed, which could take a session from its
     /// current connection.
     closed: BTreeSet<ConnId>,
@@ -33,6 +36,14 @@ impl Held {
         self.learner_bytes > 0
     }
 
+    pub(crate) fn learner_bytes(&self) -> usize {
+        self.learner_bytes
+    }
+
+    pub(super) fn own_weight(&self) -> usize {
+        self.own_weight
+    }
+
     pub(crate) fn is_overloaded(&self) -> bool {
         self.learner_bytes > LEARNER_BYTES_MAX
     }
@@ -41,12 +52,14 @@ impl Held {
         if let Event::Peer(oxkeeper_zab::Event::Packet { packet, .. }) = &input {
             self.learner_bytes += held_size(packet);
         }
+        self.own_weight += own_weight(&input);
         self.inputs.push_back(input);
     }
 
     /// Puts clients' inputs ahead of everything else.
     pub(super) fn push_front(&mut self, inputs: Vec<Event>) {
         for input in inputs.into_iter().rev() {
+            self.own_weight += own_weight(&input);
             self.inputs.push_front(input);
         }
     }
@@ -74,6 +87,13 @@ impl Held {
         self.inputs = own;
         self.learner_bytes = 0;
         packets
+    }
+}
+
+fn own_weight(input: &Event) -> usize {
+    match input {
+        Event::Submit(request) => weight(request.body.len()),
+        _ => 0,
     }
 }
 

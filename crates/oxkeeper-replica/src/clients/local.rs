@@ -4,6 +4,7 @@
 //! other. Before its first ephemeral node it is upgraded: a createSession precedes the write on the
 //! same ordered path, and from then on the session is global.
 
+use crate::interface::footprint::weight;
 use crate::interface::input::Submitted;
 use crate::interface::output::Delivery;
 use oxkeeper_proto::client::keeper::{Write, Writes};
@@ -61,6 +62,14 @@ impl LocalRequests {
 
     pub(crate) fn has_waiting(&self) -> bool {
         !self.waiting.is_empty()
+    }
+
+    pub(super) fn waiting_weight(&self) -> usize {
+        let weights = self
+            .waiting
+            .iter()
+            .map(|request| weight(request.body.len()));
+        weights.sum()
     }
 
     pub(crate) fn wait_for_probe(&mut self, request: Submitted) {

@@ -273,7 +273,8 @@ impl Clients {
         if op == OpCode::Sync {
             self.forwarded.push_sync(request);
         } else {
-            self.forwarded.push_write(session, self.origin_of(&request));
+            self.forwarded
+                .push_write(session, self.origin_of(&request), body.len());
         }
 
         let request = quorum::Forwarded {
@@ -334,6 +335,16 @@ impl Clients {
             None => return false,
         }
         true
+    }
+
+    /// Zab has skipped a transaction of the leader, whose request therefore gets no response.
+    pub(crate) fn on_transaction_skipped(&mut self) {
+        self.forwarded.write_off();
+    }
+
+    /// The weight of the requests that wait here, or are on their way to the leader and back.
+    pub(crate) fn unfinished_weight(&self) -> usize {
+        self.forwarded.unfinished_weight() + self.held.own_weight() + self.local.waiting_weight()
     }
 
     /// The connection whose forwarded write became this transaction.

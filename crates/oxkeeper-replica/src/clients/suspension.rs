@@ -129,7 +129,7 @@ impl Clients {
                 matches!(origin, Origin::Client { .. } | Origin::Handshake { .. });
             if is_from_own_client && !is_move_record(&prepared.entry) {
                 self.forwarded
-                    .push_write(prepared.entry.header.session, origin.clone());
+                    .push_write(prepared.entry.header.session, origin.clone(), 0);
             }
         }
     }

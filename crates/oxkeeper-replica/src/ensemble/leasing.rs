@@ -15,8 +15,8 @@ use crate::interface::step::Step;
 use crate::service::Service;
 use crate::session::timing::{Timing, at_most};
 use oxkeeper_proto::extension::message::Message;
-use oxkeeper_proto::internal::SESSION_LEASES;
 use oxkeeper_proto::internal::lease::{Grant, LONG_AGO, LeaseMessage, Report};
+use oxkeeper_proto::internal::{COMMITS_IN_GRANTS, SESSION_LEASES};
 use oxkeeper_types::{Epoch, Millis};
 use oxkeeper_zab::{Event, LinkId, Standing};
 
@@ -256,7 +256,8 @@ impl Ensemble {
         let LeaseRole::Reporter(reporter) = &mut self.lease_role else {
             return;
         };
-        let Some(confirmed_at) = reporter.on_grant(cx, &mut service.clients, grant) else {
+        let logged = self.consensus.zab().last_logged();
+        let Some(confirmed_at) = reporter.on_grant(cx, &mut service.clients, grant, logged) else {
             return;
         };
 
@@ -354,7 +355,13 @@ impl Ensemble {
         let led_at = grantor::confirmed_at(&self.consensus, now, Some(holder.server));
         let confirmed_at = led_at.map_or(LONG_AGO, |led_at| report.sent_at - at_most(now - led_at));
         let knows_long_leases = !clients.long_leases().is_empty();
+
+        let takes_commits = own.learners.iter().any(|learner| {
+            learner.server == holder.server
+                && self.consensus.supports(learner.link, COMMITS_IN_GRANTS)
+        });
         Some(Grant {
+            committed: takes_commits.then(|| service.flight.released()),
             holder,
             number,
             confirmed_at,

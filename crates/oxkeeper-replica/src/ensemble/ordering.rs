@@ -114,7 +114,7 @@ impl Ensemble {
             },
             code,
         );
-        let txn = service.enqueue(Proposed { prepared, origin });
+        let txn = service.enqueue(Proposed { prepared, origin }, 0);
         self.broadcast(cx, service, zxid, txn);
         true
     }
@@ -234,6 +234,11 @@ impl Ensemble {
                 let code = if self.consensus.supports(link, DISK_SPACE) {
                     DENIED
                 } else {
+                    let sessions = service.clients.sessions();
+                    let zab = self.consensus.zab();
+                    self.fences.raise(link, session, |link, session| {
+                        zab.has_link(link) && sessions.open(session).is_some()
+                    });
                     ErrorCode::SessionMoved
                 };
                 self.propose_refusal(cx, service, session, xid, code);

@@ -8,6 +8,7 @@
 
 use super::Ensemble;
 use crate::consensus::disarm_imitation;
+use crate::ensemble::lease::LeaseRole;
 use crate::interface::leadership::DisconnectReason;
 use crate::interface::output::PeerOutput;
 use crate::interface::step::Step;
@@ -59,6 +60,10 @@ impl Ensemble {
 
         if self.zab().is_observer_master() && self.relay(cx, service, link, &packet) {
             return;
+        }
+
+        if self.fences.is_waiting() {
+            self.review_fences(cx, service, link, &packet);
         }
 
         let clients = &mut service.clients;
@@ -128,6 +133,9 @@ impl Ensemble {
             }
             // A snapshot fires no watches and does not show which requests it contains.
             Packet::Snap { .. } if self.zab().leader_link() == Some(link) => {
+                if let LeaseRole::Reporter(reporter) = &mut self.lease_role {
+                    reporter.on_snapshot();
+                }
                 self.disconnect(cx, service, DisconnectReason::Snapshot);
                 false
             }
@@ -168,6 +176,7 @@ impl Ensemble {
         version: i32,
     ) {
         self.consensus.on_handshake(link, version);
+        self.zab_mut().set_snapshot_bytes(cx.tree.image_bytes());
         self.long_lease
             .on_leader_info(cx.now.monotonic, &self.consensus, link);
         if let Packet::LeaderInfo { epoch, .. } = packet {

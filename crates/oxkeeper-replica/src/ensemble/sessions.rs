@@ -1,6 +1,7 @@
 //! Connects session resumption and leases to the quorum packets.
 
 use super::Ensemble;
+use super::fences::Revalidation;
 use crate::clients::{Clients, Handshake};
 use crate::ensemble::extension::SendMessage;
 use crate::interface::output::CloseReason;
@@ -33,11 +34,7 @@ pub(super) struct WaitingHandshake {
 }
 
 impl Ensemble {
-    /// On the leader: a client wants to resume its session on the learner at `link`, which becomes
-    /// the owner if the session is alive.
-    ///
-    /// Responses keep their order, because observer masters match them by it. If the epoch has no
-    /// zxid left, the leader steps down and the request is dropped.
+    /// On the leader: a client wants to resume its session on the learner at `link`.
     pub(super) fn on_revalidate(
         &mut self,
         cx: &mut Step,
@@ -46,18 +43,84 @@ impl Ensemble {
         session: SessionId,
         timeout: Millis,
     ) {
-        let valid = service.clients.sessions().open(session).is_some();
-        if valid {
-            service.clients.sessions_mut().assign(
-                session,
-                timeout,
-                Some(Speaker::Learner(link)),
-                cx.now.monotonic,
-            );
+        let sessions = service.clients.sessions_mut();
+        let revalidation = Revalidation {
+            session,
+            timeout,
+            owner: sessions.open(session).and_then(|live| live.speaker),
+        };
+
+        if self.fences.hold(link, revalidation) {
+            sessions.touch_global(session, cx.now.monotonic);
+        } else {
+            self.revalidate(cx, service, link, revalidation);
+        }
+    }
+
+    /// Shows a learner's request or PING response to the [fences](super::fences), and processes the
+    /// REVALIDATEs that it lets through.
+    #[cold]
+    pub(super) fn review_fences(
+        &mut self,
+        cx: &mut Step,
+        service: &mut Service,
+        link: LinkId,
+        packet: &Packet,
+    ) {
+        // A PING overtakes the requests that wait for a leader transfer.
+        let is_in_order = !service.clients.held().has_learner_packets();
+        let released = match packet {
+            Packet::Request { request, .. } => self.fences.on_request(link, request.session),
+            Packet::Ping { .. } if is_in_order => {
+                // Zab has yet to see this response.
+                let unanswered = self.zab().unanswered_pings(link).saturating_sub(1);
+                self.fences.on_ping(link, unanswered, cx.now.monotonic)
+            }
+            _ => return,
+        };
+
+        for revalidation in released {
+            if self.consensus.serves_learner(link) {
+                self.revalidate(cx, service, link, revalidation);
+            }
+        }
+    }
+
+    pub(super) fn probe_fenced_links(&mut self, cx: &mut Step, service: &mut Service) {
+        let is_open = |link| self.consensus.serves_learner(link);
+        if self.fences.take_probe(cx.now.monotonic, is_open) {
+            self.confirm_leadership(cx, service);
+        }
+    }
+
+    /// Makes the learner the session's owner if the session is alive, and responds.
+    ///
+    /// Responses keep their order, because observer masters match them by it. If the epoch has no
+    /// zxid left, the leader steps down and the request is dropped.
+    fn revalidate(
+        &mut self,
+        cx: &mut Step,
+        service: &mut Service,
+        link: LinkId,
+        Revalidation {
+            session,
+            timeout,
+            owner,
+        }: Revalidation,
+    ) {
+        let live = service.clients.sessions().open(session);
+        let valid = live.is_some();
+        let learner = Some(Speaker::Learner(link));
+
+        // The client may have moved on while a fence held this request back.
+        let is_newest = live.is_some_and(|live| [owner, learner].contains(&live.speaker));
+        if is_newest {
+            let sessions = service.clients.sessions_mut();
+            sessions.assign(session, timeout, learner, cx.now.monotonic);
         }
 
         let response = Revalidate::Answer { session, valid };
-        let round = if self.failover.logs_moves() && valid {
+        let round = if self.failover.logs_moves() && is_newest {
             // The commit of the move record follows all earlier writes of the session.
             self.record_move(cx, service, session, Origin::Elsewhere)
                 .then_some(NO_ROUND)

@@ -5,6 +5,7 @@
 //! numbered *confirmation round*, in which a quorum shows that it still follows this leader.
 
 use super::prep::Prepared;
+use crate::interface::footprint::weight;
 use crate::interface::input::Submitted;
 use crate::observability::audit::Asked;
 use oxkeeper_proto::quorum::{Packet, Revalidate};
@@ -94,10 +95,21 @@ pub enum Due {
     Sync(ClientSync),
 }
 
+/// The [`weight`]s of a transaction and of its request, if a client of this server has sent that.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Weights {
+    pub txn: usize,
+    pub own_request: usize,
+}
+
 /// The queue of in-flight transactions and syncs. Committed items leave it in order.
 #[derive(Debug)]
 pub struct Flight {
     txns: VecDeque<Proposed>,
+    /// One for each of `txns`.
+    weights: VecDeque<Weights>,
+    /// The sum of `weights`, and the requests in `syncs`.
+    total: Weights,
     /// Those of this server's clients, which get their response during apply.
     syncs: VecDeque<WaitingSync<ClientSync>>,
     /// On the leader only; see [`Flight::pop_learner_response`].
@@ -124,6 +136,8 @@ impl Flight {
     pub fn new(last_processed: Zxid) -> Flight {
         Flight {
             txns: VecDeque::new(),
+            weights: VecDeque::new(),
+            total: Weights::default(),
             syncs: VecDeque::new(),
             learner_syncs: VecDeque::new(),
             revalidations: BTreeMap::new(),
@@ -157,8 +171,16 @@ impl Flight {
         Zxid(self.last_prepared.0 + 1)
     }
 
-    #[inline]
+    pub(crate) fn weights(&self) -> Weights {
+        self.total
+    }
+
     pub fn push(&mut self, proposed: Proposed) {
+        self.push_weighed(proposed, Weights::default());
+    }
+
+    #[inline]
+    pub(crate) fn push_weighed(&mut self, proposed: Proposed, weights: Weights) {
         let zxid = proposed.prepared.entry.header.zxid;
         assert!(
             zxid.follows(self.last_prepared),
@@ -168,10 +190,14 @@ impl Flight {
 
         self.last_prepared = zxid;
         self.txns.push_back(proposed);
+        self.weights.push_back(weights);
+        self.total.txn += weights.txn;
+        self.total.own_request += weights.own_request;
     }
 
     /// Queues a client's sync after all transactions in flight and confirmation round `confirm`.
     pub fn push_sync(&mut self, sync: ClientSync, confirm: u64) {
+        self.total.own_request += weight(sync.request.body.len());
         self.syncs.push_back(WaitingSync {
             origin: sync,
             after: self.last_prepared,
@@ -182,6 +208,7 @@ impl Flight {
     /// Queues a client's sync after the committed transactions, once the leader has responded to
     /// it.
     pub fn push_answered_sync(&mut self, request: Submitted) {
+        self.total.own_request += weight(request.body.len());
         let sync = ClientSync::confirmed(request);
         self.syncs.push_back(WaitingSync {
             origin: sync,
@@ -312,6 +339,10 @@ impl Flight {
     pub fn give_up(&mut self) {
         self.released = self.last_prepared;
         self.confirmed = 0;
+        self.total.own_request = 0;
+        self.weights
+            .iter_mut()
+            .for_each(|weights| weights.own_request = 0);
         self.syncs.clear();
         self.learner_syncs.clear();
         self.revalidations.clear();
@@ -370,13 +401,19 @@ impl Flight {
     #[inline]
     pub fn pop_due(&mut self) -> Option<Due> {
         if self.sync_is_due() {
-            return self.syncs.pop_front().map(|sync| Due::Sync(sync.origin));
+            let sync = self.syncs.pop_front()?.origin;
+            self.total.own_request -= weight(sync.request.body.len());
+            return Some(Due::Sync(sync));
         }
 
         let zxid = self.txns.front()?.prepared.entry.header.zxid;
         if zxid > self.released {
             return None;
         }
+
+        let weights = self.weights.pop_front().expect("each transaction has one");
+        self.total.txn -= weights.txn;
+        self.total.own_request -= weights.own_request;
 
         self.applied = zxid;
         self.txns.pop_front().map(Due::Txn)

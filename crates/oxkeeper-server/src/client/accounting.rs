@@ -1,20 +1,20 @@
 //! Updates the metrics, the traffic samples and the slow-request log for the requests that a
 //! connection took in one pass.
 
-use super::connection::Connection;
 use super::port::ClientPort;
 use crate::observability::metrics::histogram::OpCounts;
-use crate::observability::metrics::wait::Wait;
 use crate::observability::metrics::{IoMetrics, bump};
 use crate::observability::slow_log::{RequestLabel, SlowRequest, path_of};
 use crate::observability::traffic::{Sample, Sampler, sample_path};
+use crate::shared::connection::handle::ConnectionHandle;
 use crate::util::clock::millis_between;
 use crate::util::lock::lock;
+use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
 use oxkeeper_proto::client::AuthRequest;
 use oxkeeper_proto::jute::Reader;
 use oxkeeper_replica::output::Mode;
-use oxkeeper_replica::read::ReadRequest;
-use oxkeeper_types::{OpCode, Xid};
+use oxkeeper_replica::read::{ReadDone, ReadRequest};
+use oxkeeper_types::{ErrorCode, OpCode, SessionId, Xid, Zxid};
 use std::net::IpAddr;
 
 /// The requests of one pass. They share its clock readings.
@@ -67,24 +67,42 @@ impl<'a> Tally<'a> {
     }
 }
 
-impl Connection {
-    /// Records a pass over the input, which began at `start` (in microseconds) and consumed
-    /// `bytes`.
-    pub(super) fn account(&mut self, port: &ClientPort, tally: &Tally, bytes: usize, start: u64) {
-        let arrived = self.blocked_since.unwrap_or(start);
-        // Waiting for the client to send or to read, or for its `limit`, is not the server's
-        // latency.
-        let is_blocked = self
-            .flow
-            .reason()
-            .is_some_and(|reason| reason != Wait::Pace)
-            && self.sender.waiting() == 0;
-        self.blocked_since = is_blocked.then_some(if tally.taken == 0 { arrived } else { start });
-        if tally.taken == 0 {
-            return;
-        }
+/// Records for one connection.
+pub(super) struct Recorder<'a> {
+    pub port: &'a ClientPort,
+    pub link: &'a ConnectionHandle,
+    pub session: SessionId,
+}
 
-        let metrics = &port.metrics.io[self.link.thread];
+impl Recorder<'_> {
+    #[inline]
+    pub(super) fn record_read(
+        &self,
+        request: ReadRequest,
+        done: ReadDone,
+        zxid: Zxid,
+        bytes: usize,
+    ) {
+        let ReadRequest { xid, op, body } = request;
+        log_refused_read(self.session, op, done);
+        self.link.figures.last_zxid.store(zxid.0, Relaxed);
+        if let Some(stats) = self.port.path_stats.get() {
+            stats.record(op, body);
+        }
+        self.port.metrics.io[self.link.thread].responded(bytes);
+        self.link.figures.record_last_op(op.number(), xid.0);
+    }
+
+    /// Records a pass over the input that has taken requests of `bytes`, and leaves `outstanding` in
+    /// flight. They waited from `arrived` to `start`, in microseconds.
+    pub(super) fn record_pass(
+        &self,
+        tally: &Tally,
+        bytes: usize,
+        outstanding: usize,
+        (arrived, start): (u64, u64),
+    ) {
+        let metrics = &self.port.metrics.io[self.link.thread];
         let stats = &self.link.figures;
         bump(&metrics.packets_received, tally.taken);
         bump(&metrics.bytes_received, bytes as u64);
@@ -96,21 +114,17 @@ impl Connection {
                 .requests
                 .throttle_wait_ms
                 .add_many(millis_between(arrived, start), tally.submitted);
-            if port.serving.role() != Mode::Standalone {
-                metrics
-                    .requests
-                    .connection_backlog
-                    .add(self.sender.order.outstanding() as u64);
+            if self.port.serving.role() != Mode::Standalone {
+                metrics.requests.connection_backlog.add(outstanding as u64);
             }
         }
 
-        self.account_reads(port, tally, arrived, start);
+        self.record_reads(tally, arrived, start);
     }
 
     /// A large read is always a sample.
-    pub(super) fn account_large_read(
+    pub(super) fn record_large_read(
         &self,
-        port: &ClientPort,
         request: ReadRequest,
         response_bytes: usize,
         (arrived, start): (u64, u64),
@@ -127,11 +141,11 @@ impl Connection {
             ..Tally::default()
         };
         tally.read(request.op, request.xid, request.body);
-        self.account_reads(port, &tally, arrived, start);
+        self.record_reads(&tally, arrived, start);
     }
 
     #[cold]
-    fn account_samples(&self, port: &ClientPort, tally: &Tally, start: u64, end: u64) {
+    fn record_samples(&self, tally: &Tally, start: u64, end: u64) {
         let Some(client) = lock(&self.link.client).clone() else {
             return;
         };
@@ -142,7 +156,7 @@ impl Connection {
             .filter(|read| read.request.op != OpCode::Ping)
         {
             let ReadRequest { op, body, .. } = read.request;
-            port.metrics.traffic.add(Sample {
+            self.port.metrics.traffic.add(Sample {
                 at: end,
                 client: client.clone(),
                 path: sample_path(path_of(op, body).unwrap_or_default()),
@@ -155,15 +169,15 @@ impl Connection {
     }
 
     /// Records the reads of a pass. They waited from `arrived` to `start`, in microseconds.
-    fn account_reads(&self, port: &ClientPort, tally: &Tally, arrived: u64, start: u64) {
+    fn record_reads(&self, tally: &Tally, arrived: u64, start: u64) {
         let Some((op, xid, body)) = tally.first_read else {
             return;
         };
 
-        let metrics = &port.metrics.io[self.link.thread];
+        let metrics = &self.port.metrics.io[self.link.thread];
         let stats = &self.link.figures;
         let reads = tally.reads;
-        let end = port.serving.clock.moment();
+        let end = self.port.serving.clock.moment();
         let total = end.micros.saturating_sub(arrived);
         let latency = millis_between(arrived, end.micros);
 
@@ -174,7 +188,7 @@ impl Connection {
         metrics.requests.duration.add_batch(total, &tally.read_ops);
 
         // These belong to ZooKeeper's commit processor, which a standalone server does not have.
-        if port.serving.role() != Mode::Standalone {
+        if self.port.serving.role() != Mode::Standalone {
             metrics
                 .requests
                 .read_wait_ms
@@ -190,12 +204,12 @@ impl Connection {
         }
 
         if !tally.samples.is_empty() {
-            self.account_samples(port, tally, start, end.micros);
+            self.record_samples(tally, start, end.micros);
         }
 
-        if port.metrics.slow_log.is_slow(total) {
+        if self.port.metrics.slow_log.is_slow(total) {
             let slow = SlowRequest {
-                label: &RequestLabel::new(self.protocol.session(), xid, op, body),
+                label: &RequestLabel::new(self.session, xid, op, body),
                 client: Some(self.link.peer),
                 stages: &["queue", "read"],
                 micros: &[
@@ -203,20 +217,20 @@ impl Connection {
                     end.micros.saturating_sub(start),
                 ],
             };
-            port.metrics.slow_log.record(&slow, reads, end.micros);
+            self.port.metrics.slow_log.record(&slow, reads, end.micros);
         }
     }
 
     /// Counts an accepted auth packet of the `ensemble` scheme.
-    pub(super) fn account_auth(&self, port: &ClientPort, body: &[u8]) {
+    pub(super) fn record_auth(&self, body: &[u8]) {
         let Ok(packet) = AuthRequest::read(&mut Reader::unbounded(body)) else {
             return;
         };
 
         if packet.scheme.as_deref() == Some("ensemble") {
-            let metrics = &port.metrics.io[self.link.thread].requests;
+            let metrics = &self.port.metrics.io[self.link.thread].requests;
             let skipped = packet.auth.is_none_or(<[u8]>::is_empty)
-                || port.serving.options.auth.ensemble_names.is_empty();
+                || self.port.serving.options.auth.ensemble_names.is_empty();
             let counter = if skipped {
                 &metrics.ensemble_auth_skipped
             } else {
@@ -224,6 +238,19 @@ impl Connection {
             };
             bump(counter, 1);
         }
+    }
+}
+
+/// Logs a read that failed through the client's fault, if the error code does not explain it.
+#[inline(always)]
+pub(crate) fn log_refused_read(session: SessionId, op: OpCode, done: ReadDone) {
+    if let Some(error) = done.malformed {
+        tracing::info!(
+            "session {session}: {} cannot be decoded: {error}",
+            op.name()
+        );
+    } else if done.error == ErrorCode::BadArguments {
+        super::keeper::log_oversized_response(session, op);
     }
 }
 

@@ -11,9 +11,6 @@
 //!
 //! Watch events never count: they would keep a dead client's session for ever.
 
-use super::connection::Connection;
-use super::io_thread::Buffers;
-use super::port::ClientPort;
 use oxkeeper_types::Millis;
 
 /// With this much unread input the receive window may be closed. Linux's default buffer holds at
@@ -58,7 +55,11 @@ impl Activity {
     /// Ends a turn and returns whether there was activity. `unread_bytes` is called only after an
     /// event.
     #[inline]
-    fn end_turn(&mut self, has_backlog_shrunk: bool, unread_bytes: impl FnOnce() -> usize) -> bool {
+    pub(super) fn end_turn(
+        &mut self,
+        has_backlog_shrunk: bool,
+        unread_bytes: impl FnOnce() -> usize,
+    ) -> bool {
         if std::mem::take(&mut self.has_event) {
             let before = std::mem::replace(&mut self.unread_bytes, unread_bytes());
             let has_new_input = self.unread_bytes > before;
@@ -66,62 +67,6 @@ impl Activity {
             self.is_active |= has_new_input || (has_backlog_shrunk && may_be_unable_to_send);
         }
         std::mem::take(&mut self.is_active)
-    }
-}
-
-impl Connection {
-    /// Adds the session to the thread's next report to the core.
-    #[inline]
-    pub(super) fn touch(&mut self, scratch: &mut Buffers) {
-        if !std::mem::replace(&mut self.touched, true) {
-            scratch.touched.push(self.protocol.session());
-        }
-    }
-
-    /// When the session is about to expire for lack of activity.
-    pub(super) fn silent_at(&self) -> Option<Millis> {
-        let timeout = self.link.timeout().0;
-        (self.has_session() && !self.touched)
-            .then(|| self.activity.reported_at + Millis(timeout * 11 / 12))
-    }
-
-    /// Whether the client's packets are lost, although ours may arrive. A watch event then keeps it
-    /// from timing out, so it needs a reset before its session expires.
-    pub(super) fn is_one_way(&self, now: Millis) -> bool {
-        self.silent_at().is_some_and(|at| at <= now) && self.sender.socket.is_retransmitting()
-    }
-
-    /// Renews the session if the client was active in a turn that began with `unsent_bytes` of
-    /// output.
-    #[inline]
-    pub(super) fn touch_if_active(
-        &mut self,
-        port: &ClientPort,
-        scratch: &mut Buffers,
-        unsent_bytes: usize,
-    ) {
-        if std::mem::take(&mut self.sender.has_late_response) {
-            self.activity.on_late_response();
-        }
-
-        let unread_bytes = || {
-            if self.input.is_readable {
-                self.sender.socket.arrived()
-            } else {
-                0
-            }
-        };
-        let is_active = self
-            .activity
-            .end_turn(self.sender.waiting() < unsent_bytes, unread_bytes);
-
-        if is_active
-            && !self.touched
-            && self.has_session()
-            && self.protocol.is_authorised(&port.serving.options.auth)
-        {
-            self.touch(scratch);
-        }
     }
 }
 

@@ -1,40 +1,48 @@
 //! The socket side of a client connection: buffering, back-pressure and teardown. Its protocol
-//! state is in `protocol`.
+//! state is in `protocol`, and each submodule here has the steps for one kind of request.
 //!
 //! Each turn has three steps: drain the outbox, process the requests that may proceed, write once.
 //! Its work is bounded, so a busy connection delays the thread's others only briefly. A request
 //! that the [gate](super::gate) holds back stays in the [`Input`].
 
+mod keeper;
+mod login;
+mod memory;
+mod pipelining;
+mod query;
+mod reads;
+mod requests;
+mod session;
+mod waits;
+
 use super::accept;
+use super::accounting::Recorder;
 use super::activity::Activity;
-use super::buffers::identity_bytes;
-use super::gate::is_held;
+use super::end::End;
+use super::flow::Flow;
 use super::input::Input;
-use super::io_thread::Buffers;
 use super::large_read::LargeRead;
-use super::limits::Pacing;
+use super::output::Output;
 use super::port::ClientPort;
 #[doc(hidden)]
 pub use super::protocol::Phase;
 use super::protocol::Protocol;
-use super::query::PendingQuery;
-use super::requests::End;
 use super::restore::ClientZxid;
 use super::restriction::WRITE_DENIED;
 use super::sasl::Exchange;
-use super::waiting::Flow;
+use super::scratch::Buffers;
 use crate::observability::metrics::bump;
+use crate::observability::metrics::wait::Wait;
 use crate::shared::connection::handle::{ConnectionHandle, Notice};
 use crate::shared::connection::order::InCore;
 use crate::shared::connection::restriction::Restriction;
-use crate::shared::connection::sender::Sender;
-use crate::shared::memory::{CONNECTION_BYTES, TLS_CONNECTION_BYTES};
+use crate::shared::memory::{Account, CONNECTION_BYTES, Reservation, TLS_CONNECTION_BYTES};
 use crate::shared::server_state::NotServing;
 use crate::shared::state::Drained;
 use crate::util::lock::lock;
 use oxkeeper_machine::net::{Protection, Registry, TcpStream};
-use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
+use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_replica::{CloseReason, Event};
 use oxkeeper_types::address::socket_text;
 use oxkeeper_types::limits::OUTBOX_BYTES_HIGH;
@@ -58,50 +66,55 @@ pub enum Turn {
 }
 
 pub struct Connection {
-    pub(super) link: Arc<ConnectionHandle>,
-    pub(super) sender: Sender,
-    /// While set, the core may send directly.
-    sender_is_lent: bool,
-    pub(super) protocol: Protocol,
-    pub(super) sasl: Exchange,
-    pub(super) query: Option<PendingQuery>,
-    /// The round of the core that the next read waits for, because earlier commits are not applied
-    /// yet.
-    pub(super) waits_for: Option<u64>,
-    /// How many writes and syncs it has submitted.
-    pub(super) submitted_count: u64,
-    pub(super) input: Input,
+    link: Arc<ConnectionHandle>,
+    protocol: Protocol,
+    login: Login,
+    input: Input,
+    output: Output,
+    flow: Flow,
+    reads: Reads,
+    activity: Activity,
+    pub(super) turn: TurnState,
+    /// The session is already in the thread's list of active sessions.
+    pub touched: bool,
+    /// What it counts against the memory budget while idle.
+    charge: Reservation,
+}
+
+#[derive(Default)]
+struct Login {
     /// Whether TLS detection and the handshake are complete, so that any client certificate is
     /// known.
     is_settled: bool,
-    /// The work done in this turn, apart from its output.
-    pub(super) work: usize,
-    pub(super) large_read: LargeRead,
-    /// It is in one of its thread's queues, and gets no turn before that.
-    pub(super) is_queued: bool,
-    /// Processing stopped early because the turn is over.
-    pub(super) is_interrupted: bool,
-    pub(super) flow: Flow,
-    /// Since when, in microseconds, the next request has been complete but unable to start.
-    pub(super) blocked_since: Option<u64>,
-    /// The session is already in the thread's list of active sessions.
-    pub touched: bool,
-    pub(super) activity: Activity,
-    /// The connection closes without waiting for the client to read its output.
-    pub(super) drops_backlog: bool,
     /// The core must be notified when this connection closes.
-    pub(super) known_to_core: bool,
+    known_to_core: bool,
+    sasl: Exchange,
+    identity_bytes: usize,
+}
+
+#[derive(Default)]
+struct Reads {
+    /// The round of the core that the next read waits for, because earlier commits are not applied
+    /// yet.
+    waits_for: Option<u64>,
+    /// How many writes and syncs precede the next read.
+    submitted_count: u64,
+    large_read: LargeRead,
+    /// For the result of the incident query at the front of the input.
+    query: Option<Arc<Mutex<Option<Vec<u8>>>>>,
+    client_zxid: ClientZxid,
+}
+
+#[derive(Default)]
+pub(super) struct TurnState {
+    /// The work done in this turn, apart from its output.
+    work: usize,
+    /// Processing stopped early because the turn is over.
+    is_interrupted: bool,
+    /// It is in one of its thread's queues, and gets no turn before that.
+    pub is_queued: bool,
     /// It is in its thread's list of stalled connections.
-    pub(super) is_listed_as_stalled: bool,
-    pub(super) identity_bytes: usize,
-    /// The unsent output that its socket may hold; 0 where that is neither bounded nor counted.
-    pub(super) socket_unsent_max: usize,
-    /// What it may hold in addition, while it fills a long link.
-    pub(super) socket_unsent_extra: usize,
-    pub(super) pacing: Pacing,
-    pub(super) client_zxid: ClientZxid,
-    /// What it counts against the memory budget while idle.
-    pub(super) charge: u64,
+    pub is_listed_as_stalled: bool,
 }
 
 impl Connection {
@@ -114,13 +127,11 @@ impl Connection {
         token: usize,
     ) -> io::Result<Connection> {
         accept::set_options(&socket, &port.options)?;
-        let unsent_max = port.core.memory.socket_unsent_max();
-        let is_bounded = socket.limit_unsent(unsent_max);
         registry.register(&socket, token)?;
 
         let now = port.serving.clock.now();
         let is_settled = socket.protection() != Protection::Unsettled;
-        let charge = if socket.protection() == Protection::None {
+        let idle_bytes = if socket.protection() == Protection::None {
             CONNECTION_BYTES
         } else {
             TLS_CONNECTION_BYTES
@@ -134,41 +145,44 @@ impl Connection {
             ..ConnectionHandle::new(id, thread, peer, now.wall)
         });
 
-        let sender = Sender::new(socket);
-        *lock(&link.buffered.socket) = Arc::downgrade(&sender.socket);
+        let output = Output::new(socket, port.core.memory.socket_unsent_max());
+        *lock(&link.buffered.socket) = Arc::downgrade(&output.sender.socket);
         lock(&port.links).insert(id, link.clone());
-        port.core.memory.connections.fetch_add(charge, Relaxed);
+
+        let mut charge = port.core.memory.ledger.open(Account::Connections);
+        charge.resize(idle_bytes as usize);
 
         Ok(Connection {
             link,
-            sender,
-            sender_is_lent: false,
             protocol: Protocol::new(peer.ip(), port.options.frame_bytes_max, now.monotonic)
                 .with_sasl(port.sasl.is_some()),
-            sasl: Exchange::NotStarted,
-            query: None,
-            waits_for: None,
-            submitted_count: 0,
+            login: Login {
+                is_settled,
+                ..Login::default()
+            },
             input: Input::default(),
-            is_settled,
-            work: 0,
-            large_read: LargeRead::None,
-            is_queued: false,
-            is_interrupted: false,
+            output,
             flow: Flow::default(),
-            blocked_since: None,
-            touched: false,
+            reads: Reads::default(),
             activity: Activity::new(now.monotonic),
-            drops_backlog: false,
-            known_to_core: false,
-            is_listed_as_stalled: false,
-            identity_bytes: 0,
-            socket_unsent_max: if is_bounded { unsent_max as usize } else { 0 },
-            socket_unsent_extra: 0,
-            pacing: Pacing::default(),
-            client_zxid: ClientZxid::default(),
+            turn: TurnState::default(),
+            touched: false,
             charge,
         })
+    }
+
+    #[inline]
+    fn recorder<'a>(&'a self, port: &'a ClientPort) -> Recorder<'a> {
+        Recorder {
+            port,
+            link: &self.link,
+            session: self.protocol.session(),
+        }
+    }
+
+    /// Makes it close without waiting for the client to read its output.
+    pub(super) fn drop_backlog(&mut self) {
+        self.output.drops_backlog = true;
     }
 
     pub fn id(&self) -> ConnId {
@@ -179,14 +193,6 @@ impl Connection {
     /// final output.
     pub fn is_waited_for_since(&self) -> Option<Millis> {
         self.protocol.waiting_since()
-    }
-
-    /// Whether the client has used up its time for the authentication that the server enforces.
-    /// That time includes the session timeout, because clients contact the KDC after they connect.
-    pub(super) fn is_login_overdue(&self, port: &ClientPort, now: Millis) -> bool {
-        self.protocol
-            .unauthenticated_since(&port.serving.options.auth)
-            .is_some_and(|since| now - since > port.options.handshake_timeout + self.link.timeout())
     }
 
     pub fn is_closing(&self) -> bool {
@@ -200,19 +206,19 @@ impl Connection {
     /// Records a poll event.
     pub fn on_event(&mut self, readable: bool, peer_closed: bool) {
         // Reads drive the TLS handshake, including the steps that write.
-        self.input.is_readable |= readable || peer_closed || !self.is_settled;
+        self.input.is_readable |= readable || peer_closed || !self.login.is_settled;
         self.input.has_ended |= peer_closed;
         self.activity.on_event();
     }
 
     /// Processes the available input and output.
     pub(crate) fn run_turn(&mut self, port: &ClientPort, scratch: &mut Buffers) -> Turn {
-        self.take_sender_back();
+        self.output.take_back(&self.link);
 
-        let unsent_bytes = self.sender.waiting();
+        let unsent_bytes = self.output.sender.waiting();
         let input_bytes = self.input.pending.len();
         let turn = match self.process(port, scratch) {
-            Turn::Open if self.sender.can_send_more() => Turn::Again,
+            Turn::Open if self.output.sender.can_send_more() => Turn::Again,
             turn => turn,
         };
 
@@ -222,30 +228,19 @@ impl Connection {
         scratch.have_grown |= self.count_buffers(port);
 
         if turn == Turn::Open && self.waits_for_core_only() {
-            self.link.sender.lend(self.sender.lend());
-            self.sender_is_lent = true;
+            self.output.lend(&self.link);
         }
 
         turn
     }
 
-    fn take_sender_back(&mut self) {
-        if std::mem::take(&mut self.sender_is_lent) {
-            self.sender = self
-                .link
-                .sender
-                .take_back()
-                .expect("the sender was lent out");
-        }
-    }
-
     /// Whether the only remaining work is to send the core's responses.
     fn waits_for_core_only(&self) -> bool {
-        let waits =
-            self.protocol.phase() == Phase::Established && self.sender.order.outstanding() > 0;
+        let waits = self.protocol.phase() == Phase::Established
+            && self.output.sender.order.outstanding() > 0;
         waits
             && self.input.pending.is_empty()
-            && self.sender.waiting() == 0
+            && self.output.sender.waiting() == 0
             && !self.input.has_ended
     }
 
@@ -265,14 +260,14 @@ impl Connection {
 
         // The client may have resumed its session elsewhere, so the core must not replay this
         // handshake.
-        if self.input.has_ended && self.protocol.phase() == Phase::Handshaking && is_held(port) {
+        if self.input.has_ended && self.protocol.phase() == Phase::Handshaking && port.is_held() {
             self.finish(
                 port,
                 End::Because("closed by the client while this server had no leader".into()),
             );
         }
 
-        if let Err(error) = self.sender.send_unsent() {
+        if let Err(error) = self.output.sender.send_unsent() {
             return self.on_write_error(&error);
         }
 
@@ -293,9 +288,9 @@ impl Connection {
         let drained = self
             .link
             .outbox
-            .drain_spliced(&mut out, &mut self.sender.splices);
-        self.work = 0;
-        self.is_interrupted = false;
+            .drain_spliced(&mut out, &mut self.output.sender.splices);
+        self.turn.work = 0;
+        self.turn.is_interrupted = false;
         let done = self
             .absorb(port, drained)
             .and_then(|()| self.check_handshake())
@@ -309,17 +304,18 @@ impl Connection {
         // A client that is disconnected for not reading gets no more output.
         if self.is_closing() && self.link.outbox.has_overflowed() {
             out.clear();
-            self.sender.splices.truncate(0);
+            self.output.sender.splices.truncate(0);
         }
-        let sent = self.sender.send(&mut out);
+        let sent = self.output.sender.send(&mut out);
         out.clear();
         out.shrink_to(OUTBOX_BYTES_HIGH);
         scratch.write = out;
 
+        let is_throttled = self.flow.reason() == Some(Wait::Throttle);
         match sent {
             Err(error) => self.on_write_error(&error),
             Ok(()) if self.is_closing() => self.continue_closing(port, scratch),
-            Ok(()) if self.flow.is_stalled() && !self.sender.can_send_more() => Turn::Stalled,
+            Ok(()) if is_throttled && !self.output.sender.can_send_more() => Turn::Stalled,
             Ok(()) if self.has_work_left(port) => Turn::Again,
             Ok(()) => Turn::Open,
         }
@@ -329,13 +325,14 @@ impl Connection {
     fn continue_closing(&mut self, port: &ClientPort, scratch: &mut Buffers) -> Turn {
         // The session may expire or move while the client reads the remaining output.
         if self.link.outbox.is_urgent() {
-            self.drops_backlog |= self.must_drop_backlog(&self.link.outbox.drain(&mut Vec::new()));
+            self.output.drops_backlog |=
+                self.must_drop_backlog(&self.link.outbox.drain(&mut Vec::new()));
         }
 
         let is_over = if self.link.restriction.closes() {
             self.has_served_restriction(port, scratch)
         } else {
-            self.sender.waiting() == 0 || self.drops_backlog
+            self.output.sender.waiting() == 0 || self.output.drops_backlog
         };
         if is_over { Turn::Closed } else { Turn::Open }
     }
@@ -343,7 +340,7 @@ impl Connection {
     /// Whether the connection needs another turn even if no event comes.
     #[inline]
     fn has_work_left(&self, port: &ClientPort) -> bool {
-        self.is_interrupted
+        self.turn.is_interrupted
             || self.is_reading_in_slices()
             || (self.input.is_readable && self.may_read(port))
     }
@@ -354,7 +351,7 @@ impl Connection {
     fn check_handshake(&self) -> Result<(), End> {
         if self.input.has_ended
             && self.protocol.phase() == Phase::Handshaking
-            && self.sender.order.outstanding() == 0
+            && self.output.sender.order.outstanding() == 0
         {
             return Err(End::Because(
                 "closed by the client while its session was being resumed".into(),
@@ -385,9 +382,10 @@ impl Connection {
 
     /// Whether other connections go next. Each turn processes at least one request, whatever the
     /// limit.
-    pub(super) fn is_turn_over(&self, port: &ClientPort, out: &[u8]) -> bool {
-        let is_budget_spent = self.work > 0
-            && self.work + out.len() + self.sender.splices.bytes() >= port.turn_work_max;
+    fn is_turn_over(&self, port: &ClientPort, out: &[u8]) -> bool {
+        let is_budget_spent = self.turn.work > 0
+            && self.turn.work + out.len() + self.output.sender.splices.bytes()
+                >= port.turn_work_max;
         is_budget_spent || self.is_reading_in_slices()
     }
 
@@ -400,7 +398,7 @@ impl Connection {
 
     /// Stops processing requests and logs the reason. Remaining output is still sent, unless
     /// `drops_backlog` is set.
-    pub(super) fn finish(&mut self, port: &ClientPort, end: End) {
+    fn finish(&mut self, port: &ClientPort, end: End) {
         if self.is_closing() {
             return;
         }
@@ -427,22 +425,18 @@ impl Connection {
 
     /// Applies drained outbox content: responses complete requests in flight, and notices change
     /// the phase.
-    pub(super) fn absorb(
-        &mut self,
-        port: &ClientPort,
-        drained: Drained<Notice>,
-    ) -> Result<(), End> {
+    fn absorb(&mut self, port: &ClientPort, drained: Drained<Notice>) -> Result<(), End> {
         let metrics = &port.metrics.io[self.link.thread];
-        self.sender.account(
+        self.output.sender.account(
             port,
             metrics,
             &self.link.figures,
             (drained.frames, drained.replies),
         );
 
-        self.drops_backlog |= self.must_drop_backlog(&drained);
+        self.output.drops_backlog |= self.must_drop_backlog(&drained);
         if drained.overflowed {
-            self.sender.forget_unsent();
+            self.output.sender.forget_unsent();
             return Err(End::Because(
                 "the client is not reading its responses and events, and its output buffer is full"
                     .into(),
@@ -453,7 +447,7 @@ impl Connection {
             match notice {
                 Notice::Established { session, timeout } => {
                     self.protocol.establish(session);
-                    self.pacing.invalidate();
+                    self.flow.pacing.invalidate();
                     self.link.figures.session.store(session.0, Relaxed);
                     self.link
                         .figures
@@ -484,23 +478,6 @@ impl Connection {
             }
         }
         Ok(())
-    }
-
-    /// Passes the client's new identities on to everything that keeps a copy.
-    pub(super) fn on_authenticated(&mut self, port: &ClientPort) {
-        self.identity_bytes = identity_bytes(self.protocol.ids());
-        self.pacing.invalidate();
-        if !self.has_session() {
-            return;
-        }
-
-        lock(&port.serving.watches).set_auth(self.link.conn, self.protocol.ids().clone());
-        port.serving.identify(
-            &port.core.incidents,
-            &self.link,
-            self.protocol.session(),
-            self.protocol.ids(),
-        );
     }
 
     fn take_input(
@@ -543,8 +520,10 @@ impl Connection {
         out: &mut Vec<u8>,
     ) -> Result<(), End> {
         while self.input.is_readable && self.may_read(port) && !self.is_turn_over(port, out) {
-            let read = self.input.read(&self.sender.socket, &mut scratch.read);
-            if !self.is_settled {
+            let read = self
+                .input
+                .read(&self.output.sender.socket, &mut scratch.read);
+            if !self.login.is_settled {
                 self.settle(port, &read);
             }
 
@@ -565,7 +544,7 @@ impl Connection {
                 Err(error) => return Err(End::Because(format!("read failed: {error}"))),
             };
 
-            self.work += n;
+            self.turn.work += n;
             self.activity.on_read();
 
             let read = std::mem::take(&mut scratch.read);
@@ -574,41 +553,6 @@ impl Connection {
             result?;
         }
         Ok(())
-    }
-
-    /// Runs after each read until the connection proves to be plaintext or completes its TLS
-    /// handshake. Then it adds the identity of the client's certificate.
-    fn settle(&mut self, port: &ClientPort, read: &io::Result<usize>) {
-        let metrics = &port.metrics.io[self.link.thread];
-        match self.sender.socket.protection() {
-            Protection::Unsettled => {
-                if let Err(error) = read
-                    && !matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted)
-                {
-                    bump(&metrics.tls_failed, 1);
-                    bump(&metrics.auth_failed, 1);
-                }
-                return;
-            }
-            // A port probe: closed without sending anything.
-            Protection::None if matches!(read, Ok(0)) => {}
-            Protection::None => {
-                super::accounting::count_plaintext(metrics, self.link.peer.ip());
-                port.core
-                    .memory
-                    .connections
-                    .fetch_sub(self.charge - CONNECTION_BYTES, Relaxed);
-                self.charge = CONNECTION_BYTES;
-            }
-            Protection::Tls { subject } => {
-                if let Some(subject) = subject {
-                    self.protocol.certify(&port.serving.options.auth, &subject);
-                }
-            }
-        }
-
-        self.is_settled = true;
-        bump(&metrics.tls_settled, 1);
     }
 
     /// Processes bytes from the socket, without copying them unless they must wait.
@@ -643,27 +587,24 @@ impl Connection {
     }
 
     /// Counts a request as in flight in the core, for this connection and for the server.
-    pub(super) fn submitted(&mut self, port: &ClientPort, request: InCore, bytes: usize) {
-        self.sender.order.submitted_with_size(request, bytes);
+    fn submitted(&mut self, port: &ClientPort, request: InCore, bytes: usize) {
+        self.output.sender.order.submitted_with_size(request, bytes);
         port.outstanding
             .fetch_add(usize::from(!request.is_read()), Relaxed);
-        port.core.memory.in_flight.fetch_add(bytes, Relaxed);
         self.link
             .figures
             .outstanding
-            .store(self.sender.order.outstanding() as u32, Relaxed);
+            .store(self.output.sender.order.outstanding() as u32, Relaxed);
     }
 
     /// Removes the requests in flight from the server-wide counters, since they will get no
-    /// response.
+    /// response. Its writes count in the queue of writes until the replica has finished them.
     fn release_in_flight(&mut self, port: &ClientPort) {
         port.outstanding
-            .fetch_sub(self.sender.order.writes(), Relaxed);
-        port.core
-            .memory
-            .in_flight
-            .fetch_sub(self.sender.order.bytes(), Relaxed);
-        for request in self.sender.order.abandon() {
+            .fetch_sub(self.output.sender.order.writes(), Relaxed);
+        self.output.sender.reads = None;
+        self.flow.leave_queue();
+        for request in self.output.sender.order.abandon() {
             port.large_bytes
                 .fetch_sub(request.large_bytes as usize, Relaxed);
         }
@@ -676,17 +617,17 @@ impl Connection {
         registry: &Registry,
         scratch: &mut Buffers,
     ) {
-        self.take_sender_back();
+        self.output.take_back(&self.link);
         self.release_in_flight(port);
         self.abandon_large_read(&mut scratch.large_reads);
         self.count_large_input(port, 0).expect("nothing is added");
 
-        if !self.is_settled {
+        if !self.login.is_settled {
             bump(&port.metrics.io[self.link.thread].tls_settled, 1);
         }
 
-        if self.drops_backlog
-            && let Err(error) = self.sender.socket.discard_unsent_on_close()
+        if self.output.drops_backlog
+            && let Err(error) = self.output.sender.socket.discard_unsent_on_close()
         {
             tracing::debug!(
                 "discarding the output for /{}: {error}",
@@ -696,18 +637,20 @@ impl Connection {
 
         // Unread input would turn the close into a reset, which can overtake the last response.
         if self
+            .output
             .sender
             .socket
             .shutdown(std::net::Shutdown::Write)
             .is_ok()
         {
             for _ in 0..FINAL_READS_MAX {
-                if !matches!((&*self.sender.socket).read(&mut scratch.read), Ok(n) if n > 0) {
+                if !matches!((&*self.output.sender.socket).read(&mut scratch.read), Ok(n) if n > 0)
+                {
                     break;
                 }
             }
         }
-        if let Err(error) = registry.deregister(&*self.sender.socket) {
+        if let Err(error) = registry.deregister(&*self.output.sender.socket) {
             tracing::debug!("deregistering /{}: {error}", socket_text(self.link.peer));
         }
 
@@ -719,7 +662,7 @@ impl Connection {
             scratch.unwatching.push_back(self.link.conn);
         }
 
-        if self.known_to_core {
+        if self.login.known_to_core {
             scratch.submitted.push(
                 Event::Disconnected {
                     conn: self.link.conn,
@@ -756,7 +699,7 @@ fn close_text(port: &ClientPort, reason: CloseReason) -> End {
             "a read-only server cannot resume the session; the client must try another server"
                 .into()
         }
-        CloseReason::NotServing if !is_held(port) && port.serving.lacks_lease(Millis(0)) => {
+        CloseReason::NotServing if !port.is_held() && port.serving.lacks_lease(Millis(0)) => {
             NotServing::NoLease.to_string()
         }
         CloseReason::NotServing => port

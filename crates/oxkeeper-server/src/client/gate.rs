@@ -1,5 +1,5 @@
-//! Decides whether a request proceeds, waits or is refused. The decision changes nothing;
-//! [`super::waiting`] carries out a wait.
+//! Decides whether a request proceeds, waits or is refused. It decides from plain values, which
+//! `connection::waits` collects.
 //!
 //! # Deadlines
 //!
@@ -11,29 +11,14 @@
 //! A write that finds the window or the disk's queue full has no deadline, because those limits
 //! bound memory. `docs/internals/ARCHITECTURE.md` lists the deadline of each wait.
 
-use super::buffers::SMALL_OUTPUT_BYTES;
-use super::limits::Pacing;
-use super::port::ClientPort;
-use super::protocol::{Request, class_of};
-use super::waiting::Flow;
 use crate::observability::metrics::wait::Wait;
-use crate::shared::connection::handle::ConnectionHandle;
-use crate::shared::connection::order::Class;
-use crate::shared::connection::sender::Sender;
-use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
-use oxkeeper_proto::extension::command::IncidentQuery;
+use crate::shared::write_queue::Room;
 use oxkeeper_proto::internal::WritePause;
-use oxkeeper_replica::internal::Permit;
-use oxkeeper_replica::output::Mode;
-use oxkeeper_replica::pipeline::route::Route;
 use oxkeeper_types::limits::OUTBOX_BYTES_HIGH;
 use oxkeeper_types::{Millis, OpCode};
 
-/// A connection with more than this in flight is a bulk writer.
-pub(super) const BULK_BYTES: usize = 512 << 10;
-
-/// A lone write up to this size finds room even when larger ones have filled the window.
-const SMALL_WRITE_BYTES: usize = 64 << 10;
+/// Less output than this is about to be sent, and is not worth counting.
+pub(super) const SMALL_OUTPUT_BYTES: usize = 16 << 10;
 
 /// A read that has waited for this long closes stuck clients, and goes ahead of newer reads.
 pub(super) const OVERDUE: Millis = Millis(1000);
@@ -45,238 +30,179 @@ pub(super) enum Demand {
     Local,
     /// A read on the I/O thread. Its size is known only once it has been tried.
     Read { is_large: bool },
-    /// A read that the core serves between the connection's writes. `bytes` go in flight with it.
-    PipelinedRead { bytes: usize, is_large: bool },
+    /// A read that the core serves between the connection's writes.
+    PipelinedRead { is_large: bool },
     /// A write or a sync.
-    Write { op: OpCode, bytes: usize },
+    Write(OpCode),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Decision {
     Proceed,
     Wait(Wait),
+    /// It waits for its turn in the queue of writes.
+    Queue,
     /// It fails with `ThrottledOp`, because it has waited for `throttled_op_wait_time`.
     Throttled,
     /// Its connection closes for this reason (`request_throttle_drop_stale`).
     Stale(&'static str),
 }
 
-/// The longest wait that the server imposes on a request of this connection.
-pub(super) fn wait_max(link: &ConnectionHandle) -> Millis {
-    Millis(link.timeout().0 / 6)
+/// The longest wait that the server imposes on a request of a session with this timeout.
+pub(super) fn wait_max(timeout: Millis) -> Millis {
+    Millis(timeout.0 / 6)
 }
 
-/// Whether connections are held open while the ensemble elects a leader. Without a leader no
-/// request gets a response, so that no client trusts its session for longer than with ZooKeeper.
-/// The core closes or wakes the connection when the hold ends.
-pub(super) fn is_held(port: &ClientPort) -> bool {
-    port.serving.role() == Mode::Looking
+/// What every request depends on.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Basics {
+    pub has_outstanding: bool,
+    /// There is no leader, or no lease.
+    pub lacks_leader: bool,
+    pub is_paced: bool,
 }
 
-/// What the decision on a connection's next request depends on.
-pub(super) struct Gate<'a> {
-    pub port: &'a ClientPort,
-    pub link: &'a ConnectionHandle,
-    pub sender: &'a Sender,
-    pub flow: &'a Flow,
-    pub pacing: &'a Pacing,
-    pub permit: Permit,
-    pub has_client_left: bool,
-    pub now: Millis,
-}
-
-impl Gate<'_> {
-    /// The least that the request needs. A read is decided again when its size is known.
-    #[inline]
-    pub(super) fn demand_of(&self, request: &Request) -> Demand {
-        let order = &self.sender.order;
-        let bytes = request.frame_bytes;
-
-        match (request.route, class_of(request.route, order)) {
-            (Route::Read(_), Class::Here) => Demand::Read {
-                is_large: self.flow.reason() == Some(Wait::Buffers),
-            },
-            (Route::Read(_), Class::Core) => Demand::PipelinedRead {
-                bytes,
-                is_large: false,
-            },
-            // An operator must be able to investigate the overload.
-            (Route::Submit(OpCode::Sync), _) if self.is_incident_query(request) => Demand::Local,
-            (Route::Submit(op), Class::Core) => Demand::Write { op, bytes },
-            (Route::Submit(_), Class::Here) | (Route::Auth | Route::Sasl | Route::Refuse, _) => {
-                Demand::Local
-            }
-        }
-    }
-
+impl Basics {
     #[inline(always)]
-    pub(super) fn decide(&self, demand: Demand) -> Decision {
+    pub(super) fn wait_of(self, demand: Demand) -> Option<Wait> {
         let needs_all_responses = matches!(demand, Demand::Local | Demand::Read { .. });
-        if needs_all_responses && self.sender.order.outstanding() > 0 {
-            return Decision::Wait(Wait::Order);
-        }
-        if self.permit != Permit::Now || is_held(self.port) {
-            return Decision::Wait(Wait::Leader);
-        }
-        if self.pacing.delays(self.now) {
-            return Decision::Wait(Wait::Pace);
-        }
-
-        let wait = match demand {
-            Demand::Local => None,
-            Demand::Read { is_large } => self.wait_of_read(is_large),
-            Demand::PipelinedRead { bytes, is_large } => self
-                .wait_of_read(is_large)
-                .or_else(|| self.is_pipeline_full(bytes).then_some(Wait::Pipeline)),
-            Demand::Write { op, bytes } => return self.decide_write(op, bytes),
-        };
-        wait.map_or(Decision::Proceed, Decision::Wait)
-    }
-
-    /// Why a stalled write is stale, if it is (ZooKeeper's `Request.isStale`).
-    #[inline]
-    pub(super) fn stale_reason(&self, op: OpCode) -> Option<&'static str> {
-        let stalled = self.stalled_for(op)?;
-        let timeout = self.link.timeout();
-        let options = &self.port.options;
-
-        if options.stale_by_connection && self.has_client_left {
-            Some("the client disconnected")
-        } else if options.stale_by_latency && stalled > timeout {
-            Some("it has waited longer than the session's timeout")
+        if needs_all_responses && self.has_outstanding {
+            Some(Wait::Order)
+        } else if self.lacks_leader {
+            Some(Wait::Leader)
         } else {
-            None
+            self.is_paced.then_some(Wait::Pace)
         }
     }
+}
 
-    fn is_incident_query(&self, request: &Request) -> bool {
-        IncidentQuery::parse(request.body).is_some() && self.port.core.incidents.service().is_some()
-    }
+/// What a read depends on. Only reads wait for output: a write's response is smaller than the input
+/// that it frees.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Read {
+    pub is_large: bool,
+    /// The connection's unsent output.
+    pub unsent: usize,
+    /// The client has stopped reading while it cannot send, as kazoo does. It is then waiting for
+    /// the server, which has no memory left to read its input ahead.
+    pub is_client_blocked: bool,
+    pub are_buffers_half_full: bool,
+    pub are_buffers_nearly_full: bool,
+    pub waited: Millis,
+    pub wait_max: Millis,
+}
 
-    /// Only reads wait for output: a write's response is smaller than the input that it frees.
+impl Read {
+    /// Whether a read proceeds whatever the other values are.
     #[inline(always)]
-    fn wait_of_read(&self, is_large: bool) -> Option<Wait> {
-        let unsent = self.sender.waiting();
-        if unsent <= SMALL_OUTPUT_BYTES && !is_large {
-            return None;
-        }
-
-        let memory = &self.port.core.memory;
-        let is_short = memory.are_buffers_half_full();
-        if unsent > OUTBOX_BYTES_HIGH || unsent > SMALL_OUTPUT_BYTES && is_short {
-            return (!self.is_client_blocked()).then_some(Wait::Output);
-        }
-
-        let waited = self.flow.waited(self.now);
-        let is_overdue =
-            waited >= wait_max(self.link) || waited >= OVERDUE && !memory.are_buffers_nearly_full();
-        (is_large && is_short && !is_overdue).then_some(Wait::Buffers)
+    pub(super) fn is_negligible(is_large: bool, unsent: usize) -> bool {
+        !is_large && unsent <= SMALL_OUTPUT_BYTES
     }
 
-    /// Whether the client has stopped reading while it cannot send, as kazoo does. It is then
-    /// waiting for the server, which has no memory left to read its input ahead.
-    #[cold]
-    fn is_client_blocked(&self) -> bool {
-        let micros = wait_max(self.link).0.unsigned_abs() * 1000;
-        let now = self.port.serving.clock.micros();
+    pub(super) fn wait(self) -> Option<Wait> {
+        let is_short = self.are_buffers_half_full;
+        if self.unsent > OUTBOX_BYTES_HIGH || self.unsent > SMALL_OUTPUT_BYTES && is_short {
+            return (!self.is_client_blocked).then_some(Wait::Output);
+        }
 
-        self.flow.is_input_full
-            && self.link.buffered.is_idle_for(micros, now)
-            && self.sender.socket.arrived() > 0
+        let is_overdue =
+            self.waited >= self.wait_max || self.waited >= OVERDUE && !self.are_buffers_nearly_full;
+        (self.is_large && is_short && !is_overdue).then_some(Wait::Buffers)
+    }
+}
+
+/// A connection's requests in flight, and the room for more.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Pipeline {
+    /// By the number of its requests, or of all connections' (`globalOutstandingLimit`).
+    pub is_at_limit: bool,
+    pub bytes: usize,
+    /// The part of `bytes` that the quorum must commit.
+    pub write_bytes: usize,
+    pub room: Room,
+}
+
+impl Pipeline {
+    /// A connection may have as much in flight as is still free. That gives each of several
+    /// pipelines an equal share, and leaves one more for the connections with nothing in flight.
+    #[inline]
+    fn has_its_share(self, of_commits: bool) -> bool {
+        self.bytes > 0 && self.bytes >= self.room.in_memory
+            || of_commits && self.write_bytes > 0 && self.write_bytes >= self.room.to_commit
     }
 
     #[inline]
-    fn decide_write(&self, op: OpCode, bytes: usize) -> Decision {
-        let options = &self.port.options;
-        if let Some(reason) = self.stale_reason(op)
-            && options.drop_stale
-            && options.requests_max > 0
-        {
+    pub(super) fn wait_of_read(self) -> Option<Wait> {
+        (self.is_at_limit || self.has_its_share(false)).then_some(Wait::Pipeline)
+    }
+}
+
+/// A write's standing in the queue of writes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Queue {
+    Empty,
+    /// Writes are waiting, possibly this one too.
+    Occupied,
+    Granted,
+}
+
+/// What a write or a sync depends on.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Write {
+    /// Why it is stale, if the configuration drops such requests.
+    pub stale_reason: Option<&'static str>,
+    /// It has waited for longer than `throttled_op_wait_time`.
+    pub has_timed_out: bool,
+    pub pipeline: Pipeline,
+    /// `request_throttle_max_requests` are in flight (ZooKeeper's `RequestThrottler`).
+    pub is_throttled: bool,
+    pub pause: WritePause,
+    pub is_heavy_writer: bool,
+    /// It has waited for [`wait_max`].
+    pub is_overdue: bool,
+    pub is_disk_behind: bool,
+    pub queue: Queue,
+}
+
+impl Write {
+    #[inline(always)]
+    pub(super) fn decide(self) -> Decision {
+        if let Some(reason) = self.stale_reason {
             return Decision::Stale(reason);
         }
-
-        let stalled = self.stalled_for(op).zip(options.throttled_op_wait);
-        if stalled.is_some_and(|(stalled, max)| stalled > max) {
+        if self.has_timed_out {
             return Decision::Throttled;
         }
 
-        // ZooKeeper's `RequestThrottler`.
-        let is_throttled =
-            options.requests_max > 0 && self.port.outstanding.load(Relaxed) >= options.requests_max;
-        if self.is_pipeline_full(bytes) {
+        // While writes are waiting, the queue divides the room.
+        let has_its_share = self.queue == Queue::Empty && self.pipeline.has_its_share(true);
+        let room = self.pipeline.room;
+        let is_full = room.to_commit == 0 || room.in_memory == 0 || self.is_disk_behind;
+
+        if self.pipeline.is_at_limit || has_its_share {
             Decision::Wait(Wait::Pipeline)
-        } else if is_throttled {
+        } else if self.is_throttled {
             Decision::Wait(Wait::Throttle)
-        } else if self.is_window_full(bytes) || self.is_paused() {
+        } else if self.is_paused() {
             Decision::Wait(Wait::Window)
+        } else if self.queue == Queue::Occupied || self.queue == Queue::Empty && is_full {
+            Decision::Queue
         } else {
             Decision::Proceed
         }
     }
 
-    /// Whether a request must wait for a response to an earlier one. Pipelines take only a part of
-    /// the window, which leaves room for the connections with nothing in flight.
-    #[inline]
-    fn is_pipeline_full(&self, bytes: usize) -> bool {
-        let order = &self.sender.order;
-        if order.outstanding() == 0 {
-            return false;
-        }
-
-        let core = &self.port.core;
-        let window = core.memory.window();
-        let share = if order.bytes() + bytes > BULK_BYTES {
-            window / 2
-        } else {
-            window / 4 * 3
-        };
-
-        let is_saturated = core.memory.in_flight.load(Relaxed) >= share
-            || self.port.outstanding.load(Relaxed) > self.port.options.outstanding_max
-            || core.logs_failures_on_full_disk.load(Relaxed);
-        !order.may_take(Class::Core, is_saturated)
-    }
-
-    /// Whether the write would exceed the memory for writes in flight, or overtake one that waits
-    /// for it.
-    #[inline]
-    fn is_window_full(&self, bytes: usize) -> bool {
-        let memory = &self.port.core.memory;
-        let in_flight = memory.in_flight.load(Relaxed);
-        let window = memory.window();
-
-        // The writes of closed connections have left the window, but still wait for the disk.
-        if self.port.serving.history.backlog.is_full() {
-            return true;
-        }
-        if bytes <= SMALL_WRITE_BYTES {
-            // The last large write may have exceeded the window by its size.
-            return in_flight >= 2 * window + self.port.options.frame_bytes_max;
-        }
-
-        let since = self.flow.waits_since(self.now);
-        in_flight >= window || !self.is_overdue() && self.port.waiting_writes.has_older(since)
-    }
-
     /// Whether a backlog holds the write back. The connections that have caused it wait first.
     #[inline]
-    fn is_paused(&self) -> bool {
-        let is_paused = match self.port.core.write_pause.get() {
+    fn is_paused(self) -> bool {
+        let is_paused = match self.pause {
             WritePause::None => false,
-            WritePause::Large => self.flow.is_heavy_writer(self.now),
+            WritePause::Large => self.is_heavy_writer,
             WritePause::All => true,
         };
-        is_paused && !self.is_overdue()
-    }
-
-    fn is_overdue(&self) -> bool {
-        self.flow.waited(self.now) >= wait_max(self.link)
-    }
-
-    /// For how long the server's load has held the write back. ZooKeeper's throttler exempts a
-    /// closeSession.
-    #[inline]
-    fn stalled_for(&self, op: OpCode) -> Option<Millis> {
-        (self.flow.is_stalled() && op != OpCode::CloseSession).then(|| self.flow.waited(self.now))
+        is_paused && !self.is_overdue
     }
 }
+
+#[cfg(test)]
+mod tests;

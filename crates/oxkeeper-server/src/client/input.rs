@@ -3,12 +3,14 @@
 //! While a request waits, later input normally stays in the socket, which slows the client down. If
 //! the end of the wait depends on the client, the input is read ahead instead.
 
-use super::io_thread::READ_BYTES;
 use oxkeeper_machine::net::TcpStream;
 use oxkeeper_types::OpCode;
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Read};
 use std::ops::RangeInclusive;
+
+/// The size of one read(2). Larger frames accumulate in the connection's buffer.
+pub const READ_BYTES: usize = 128 << 10;
 
 const PREFIX_BYTES: usize = 4;
 const XID_BYTES: usize = 4;

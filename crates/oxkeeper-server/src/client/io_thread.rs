@@ -5,10 +5,10 @@
 use super::accept::{ClientListener, TlsMode, listen};
 use super::connection::{Connection, Turn};
 use super::host::{GUESTS, Host};
-use super::large_read::LargeReads;
+pub use super::input::READ_BYTES;
 use super::port::{ClientPort, Inbox};
+use super::scratch::Buffers;
 use crate::observability::metrics::bump;
-use crate::observability::traffic::Sampler;
 use crate::shared::core_message::CoreMessage;
 use crate::shared::hosting::LoadMeter;
 use crate::util::lock::lock;
@@ -17,12 +17,11 @@ use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_machine::time::Duration;
 use oxkeeper_replica::Event as ReplicaEvent;
 use oxkeeper_types::address::{listener_text, socket_text};
-use oxkeeper_types::arena::Arena;
 use oxkeeper_types::limits::TOUCH_DELAY_MS_MAX;
-use oxkeeper_types::{ConnId, Millis, SessionId};
+use oxkeeper_types::{ConnId, Millis};
 use slab::Slab;
 use std::cmp::Reverse;
-use std::collections::{BinaryHeap, VecDeque};
+use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 
@@ -55,35 +54,9 @@ const ACCEPT_PAUSE_MS: u64 = 100;
 /// reconnect storm, the rest wait behind the established ones.
 const CHURN_MAX: usize = 16;
 
-/// The size of one read(2). Larger frames accumulate in the connection's buffer.
-pub const READ_BYTES: usize = 128 << 10;
-
 #[doc(hidden)]
 #[deprecated(note = "the server no longer uses it")]
 pub const SUBMITTED_BYTES_MAX: usize = 4 << 20;
-
-/// Per-thread buffers that each connection uses during its turn.
-#[derive(Default)]
-pub(crate) struct Buffers {
-    pub read: Vec<u8>,
-    pub write: Vec<u8>,
-    /// Events for the core, submitted once per wake-up.
-    pub submitted: Vec<CoreMessage>,
-    /// Sessions that were active since the last report to the core.
-    pub touched: Vec<SessionId>,
-    /// Packs the bodies of submitted requests.
-    pub bodies: Arena,
-    pub large_reads: LargeReads,
-    pub sampler: Sampler,
-    /// Closed connections whose watches are removed in slices.
-    pub unwatching: VecDeque<ConnId>,
-    /// When to give a waiting connection its next turn.
-    pub timers: BinaryHeap<Reverse<(Millis, ConnId)>>,
-    /// Since when the oldest write has waited for the window, or for the end of a pause.
-    pub oldest_write: Option<Millis>,
-    /// The connection that had its turn holds more memory than before.
-    pub have_grown: bool,
-}
 
 pub struct IoThread {
     port: Arc<ClientPort>,
@@ -103,7 +76,7 @@ pub struct IoThread {
     turns: usize,
     /// By listener: its backlog may not be empty.
     acceptable: [bool; LISTENERS_MAX],
-    /// Connections whose next request waits for the load to fall.
+    /// Connections whose next request waits for `request_throttle_max_requests`.
     stalled: Vec<ConnId>,
     scratch: Buffers,
     last_touch: Millis,
@@ -169,9 +142,6 @@ impl IoThread {
 
         let mut millis = if has_work || !self.port.io[self.index].may_sleep() {
             0
-        } else if self.scratch.oldest_write.is_some() {
-            // No event announces room for a waiting write, so the thread polls for it.
-            1
         } else if !self.stalled.is_empty() {
             self.port.options.stall_time.0.clamp(1, 500) as u64
         } else if self.listeners.iter().any(|entry| entry.failed) {
@@ -272,6 +242,7 @@ impl IoThread {
         while let Some(conn) = self.scratch.large_reads.next() {
             self.serve_again([conn]);
         }
+        self.port.admit_writes();
 
         let now = self.port.serving.clock.monotonic();
         self.report_touched(now);
@@ -283,16 +254,12 @@ impl IoThread {
 
     /// Retries the stalled connections, and the waiting ones whose time has come.
     fn serve_waiting(&mut self) {
-        self.scratch.oldest_write = None;
         for conn in std::mem::take(&mut self.stalled) {
             if let Some(slot) = self.slot_of(conn) {
-                self.connections[slot].is_listed_as_stalled = false;
+                self.connections[slot].turn.is_listed_as_stalled = false;
                 self.serve(slot);
             }
         }
-        self.port
-            .waiting_writes
-            .publish(self.index, self.scratch.oldest_write);
 
         let mut due = Vec::new();
         while self
@@ -350,7 +317,7 @@ impl IoThread {
         };
 
         connection.on_event(event.readable, event.closed);
-        if event.closed && !std::mem::replace(&mut connection.is_queued, true) {
+        if event.closed && !std::mem::replace(&mut connection.turn.is_queued, true) {
             self.departed.push_back(connection.id());
         }
         self.serve(slot);
@@ -359,7 +326,7 @@ impl IoThread {
     /// Gives a connection its turn, unless it is already waiting for one.
     fn serve(&mut self, slot: usize) {
         let connection = &mut self.connections[slot];
-        if connection.is_queued {
+        if connection.turn.is_queued {
             return;
         }
 
@@ -367,12 +334,12 @@ impl IoThread {
         match connection.run_turn(&self.port, &mut self.scratch) {
             Turn::Open => {}
             Turn::Again => {
-                connection.is_queued = true;
+                connection.turn.is_queued = true;
                 self.again.push(connection.id());
             }
             Turn::Stalled => {
-                if !connection.is_listed_as_stalled {
-                    connection.is_listed_as_stalled = true;
+                if !connection.turn.is_listed_as_stalled {
+                    connection.turn.is_listed_as_stalled = true;
                     self.stalled.push(connection.id());
                 }
             }
@@ -396,7 +363,7 @@ impl IoThread {
     fn serve_queued(&mut self, conns: Vec<ConnId>) {
         for conn in conns {
             if let Some(slot) = self.slot_of(conn) {
-                self.connections[slot].is_queued = false;
+                self.connections[slot].turn.is_queued = false;
                 self.serve(slot);
             }
         }
@@ -632,9 +599,7 @@ impl IoThread {
             .push(ReplicaEvent::Touched(touched).into());
 
         for (_, connection) in &mut self.connections {
-            if std::mem::take(&mut connection.touched) {
-                connection.activity.reported_at = now;
-            }
+            connection.on_reported(now);
         }
     }
 
@@ -667,7 +632,7 @@ impl IoThread {
             if connection.is_login_overdue(&self.port, now) {
                 connection.log_close("the client did not authenticate in time");
             } else if connection.has_session() && !connection.is_closing() {
-                connection.drops_backlog = true;
+                connection.drop_backlog();
                 connection.log_close(
                     "the client has sent nothing for almost its session timeout, and does not \
                      acknowledge packets",

@@ -1,4 +1,7 @@
 //! Client I/O: the listeners, and the I/O threads ([`io_thread`]) that own client [`connection`]s.
+//!
+//! Imports run one way: from `io_thread` to `connection`, from there to its parts (`input`,
+//! `output`, `flow`, `activity`, `protocol`), and from those to the shared `port`.
 
 pub mod accept;
 mod accounting;
@@ -7,29 +10,28 @@ pub mod admission;
 mod buffers;
 pub mod connection;
 mod descriptor_budget;
+mod end;
+mod flow;
 mod gate;
 mod host;
 mod input;
 pub mod io_thread;
 pub(crate) mod keeper;
 mod large_read;
-mod limits;
-mod pipelining;
+mod output;
+mod pacing;
 pub mod port;
 mod protocol;
-mod query;
-mod requests;
 mod restore;
 mod restriction;
 pub(crate) mod sasl;
+pub(crate) mod scratch;
 pub mod sender;
 pub mod throttle;
-mod waiting;
-mod waiting_writes;
 
+pub(crate) use accounting::log_refused_read;
 pub use descriptor_budget::connections_under_limit;
 pub(crate) use protocol::Identity;
-pub(crate) use requests::log_refused_read;
 pub(crate) use restriction::is_watch_denied;
 
 #[doc(hidden)]

@@ -5,7 +5,6 @@ use super::descriptor_budget::DescriptorBudget;
 use super::keeper::KeeperSupport;
 use super::sasl::{ClientSasl, Workers};
 use super::throttle::Gate;
-use super::waiting_writes::WaitingWrites;
 use crate::observability::metrics::Metrics;
 use crate::observability::path_stats::PathStats;
 use crate::peer::address::resolve;
@@ -24,6 +23,7 @@ use oxkeeper_proto::frame::FourLetterWord;
 use oxkeeper_replica::output::Mode;
 use oxkeeper_types::ConnId;
 use oxkeeper_types::ensemble::HostPort;
+use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::OnceLock;
 
@@ -128,7 +128,6 @@ pub struct ClientPort {
     pub outstanding: AtomicUsize,
     /// Bytes of large requests in flight.
     pub large_bytes: AtomicUsize,
-    pub(super) waiting_writes: WaitingWrites,
 }
 
 impl ClientPort {
@@ -151,7 +150,6 @@ impl ClientPort {
         ClientPort {
             descriptors: DescriptorBudget::new(serving.role() != Mode::Standalone),
             keeper: KeeperSupport::new(serving.role() == Mode::Standalone),
-            waiting_writes: WaitingWrites::new(io.len()),
             serving,
             core,
             metrics,
@@ -188,6 +186,61 @@ impl ClientPort {
             self.options.connections_max,
             self.options.connections_per_address_max,
         )
+    }
+
+    /// Whether connections are held open while the ensemble elects a leader. Without a leader no
+    /// request gets a response, so that no client trusts its session for longer than with ZooKeeper.
+    /// The core closes or wakes the connection when the hold ends.
+    #[inline]
+    pub(super) fn is_held(&self) -> bool {
+        self.serving.role() == Mode::Looking
+    }
+
+    /// Wakes the waiting writes for which there is room now.
+    #[inline]
+    pub(crate) fn admit_writes(&self) {
+        let CoreQueue { writes, memory, .. } = &*self.core;
+        if writes.has_waiters() {
+            for (thread, conn) in writes.grant(memory, &self.serving.history.backlog) {
+                self.io[thread].tell(&mut vec![conn]);
+            }
+        }
+    }
+
+    /// Starts the `sasl-N` threads if the port's mechanism needs them.
+    pub(crate) fn start_sasl_workers(self: &Arc<ClientPort>) -> io::Result<()> {
+        let Some(sasl) = self
+            .sasl
+            .as_ref()
+            .filter(|sasl| sasl.mechanism().may_block())
+        else {
+            return Ok(());
+        };
+
+        for index in 0..self.io.len().min(Workers::THREADS_MAX) {
+            let port = self.clone();
+            let acceptor = sasl.acceptor.clone();
+            self.core
+                .supervisor
+                .spawn(format!("sasl-{index}"), move || {
+                    let wake = |thread: usize, conn| port.io[thread].tell(&mut vec![conn]);
+                    port.sasl_workers.run(&acceptor, wake);
+                })?;
+        }
+        Ok(())
+    }
+
+    /// [`ClientSasl::verify_password`] for logins over HTTP. `None` if SASL is off.
+    pub fn verify_sasl_password(&self, user: &str, password: &str) -> Option<String> {
+        self.sasl.as_ref()?.verify_password(user, password)
+    }
+
+    /// If the write extensions are lost, wakes all connections, so that those which rely on them
+    /// close.
+    pub(crate) fn on_new_leader(&self, accepts_writes: bool) {
+        if self.keeper.on_new_leader(accepts_writes) {
+            self.wake_all();
+        }
     }
 
     /// Gives every connection a turn.

@@ -1,30 +1,28 @@
-//! Enforces what a shortage imposes on a connection. A denied client is paced, because some recipes
+//! What a shortage imposes on a connection. A denied client is paced, because some recipes
 //! retry, and some clients reconnect, without any delay.
 
-use super::connection::Connection;
+use super::end::End;
 use super::gate::wait_max;
-use super::io_thread::Buffers;
 use super::port::ClientPort;
-use super::requests::End;
 use crate::shared::connection::handle::ConnectionHandle;
 use crate::shared::connection::restriction::Restriction;
 use oxkeeper_replica::read::ReadDone;
 use oxkeeper_types::{ErrorCode, Millis};
 
-const PAUSE: Millis = Millis(50);
-const CLOSE_DELAY: Millis = Millis(1000);
+pub(super) const PAUSE: Millis = Millis(50);
+pub(super) const CLOSE_DELAY: Millis = Millis(1000);
 
 pub(super) const WRITE_DENIED: &str =
     "the memory or the disk is full, and its write exceeds its share of the reserve";
 
-const WATCH_DENIED: &str = "there is no memory for its watches (memoryLimitInMb)";
+pub(super) const WATCH_DENIED: &str = "there is no memory for its watches (memoryLimitInMb)";
 
-const EVICTED: &str = "memory is short, and its unread responses or unfinished requests take the \
+pub(super) const EVICTED: &str = "memory is short, and its unread responses or unfinished requests take the \
                        most (memoryLimitInMb)";
 
 /// A denied client needs most of its time to reconnect and retry.
-fn shortened(delay: Millis, link: &ConnectionHandle) -> Millis {
-    delay.min(Millis(wait_max(link).0 / 3))
+pub(super) fn shortened(delay: Millis, link: &ConnectionHandle) -> Millis {
+    delay.min(Millis(wait_max(link.timeout()).0 / 3))
 }
 
 /// Whether a read failed because there is no memory for its watch. The connection then closes:
@@ -50,44 +48,5 @@ impl ClientPort {
             self.discard_outbox(link);
         }
         self.io[link.thread].tell(&mut vec![link.conn]);
-    }
-}
-
-impl Connection {
-    /// Runs at the start of a turn.
-    #[cold]
-    pub(super) fn enforce_restriction(&mut self, port: &ClientPort) {
-        match self.link.restriction.get() {
-            Restriction::Paused if self.link.restriction.end_pause() => {
-                let pause = shortened(PAUSE, &self.link);
-                self.pacing
-                    .pause_until(port.serving.clock.monotonic() + pause);
-            }
-            // The core closes the connection after the responses to its earlier requests.
-            Restriction::None | Restriction::Paused | Restriction::WriteDenied => {}
-            Restriction::WatchDenied => self.finish(port, End::Because(WATCH_DENIED.into())),
-            Restriction::Evicted => self.finish(port, End::Because(EVICTED.into())),
-        }
-    }
-
-    /// Whether a closing connection with a restriction may close its socket now. If not, it gets a
-    /// turn when it may.
-    #[cold]
-    pub(super) fn has_served_restriction(
-        &mut self,
-        port: &ClientPort,
-        scratch: &mut Buffers,
-    ) -> bool {
-        // A large read in progress would hold up those of other connections.
-        self.abandon_large_read(&mut scratch.large_reads);
-        self.drops_backlog = true;
-
-        let since = self.protocol.waiting_since().expect("it is closing");
-        let due = since + shortened(CLOSE_DELAY, &self.link);
-        self.wake_at(scratch, due);
-
-        self.link.restriction.get() == Restriction::Evicted
-            || self.input.has_ended
-            || port.serving.clock.monotonic() >= due
     }
 }

@@ -32,7 +32,6 @@ impl Sender {
         }
 
         let now = port.serving.clock.now();
-        let bytes_before = self.order.bytes();
         let writes_before = self.order.writes();
         for _ in 0..replies {
             let request = self.order.complete_oldest();
@@ -61,10 +60,7 @@ impl Sender {
 
         port.outstanding
             .fetch_sub(writes_before - self.order.writes(), Relaxed);
-        port.core
-            .memory
-            .in_flight
-            .fetch_sub(bytes_before - self.order.bytes(), Relaxed);
+        self.count_reads();
         stats
             .outstanding
             .store(self.order.outstanding() as u32, Relaxed);

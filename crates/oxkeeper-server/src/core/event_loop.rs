@@ -4,6 +4,7 @@
 use crate::client::port::ClientPort;
 use crate::client::sender::send_directly;
 use crate::core::budgets::Budgets;
+use crate::core::in_flight::InFlight;
 use crate::core::leases;
 use crate::core::outboxes::Outboxes;
 use crate::core::probe::{Connections, Probe};
@@ -25,6 +26,7 @@ use crate::util::lock::lock;
 use crate::util::rate_log::RateLog;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
+use oxkeeper_replica::internal::weight;
 use oxkeeper_replica::output::Mode;
 use oxkeeper_replica::report::DigestMismatch;
 use oxkeeper_replica::space::Shortage;
@@ -81,6 +83,9 @@ pub(crate) struct EventLoop<R = Replica> {
     /// The first transaction after which the digest differed.
     first_mismatch: Option<Zxid>,
     budgets: Budgets,
+    in_flight: InFlight,
+    /// When the current round began.
+    round_began: Millis,
     saved_pause: SavedNodesPause,
     /// In the current round.
     began_serving: bool,
@@ -119,6 +124,8 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
             digest_log: RateLog::new(DIGEST_LOG_INTERVAL),
             first_mismatch: None,
             budgets: Budgets::default(),
+            in_flight: InFlight::new(&share.queue.memory),
+            round_began: Millis(0),
             saved_pause: SavedNodesPause::new(share.serving.options.tick),
             began_serving: false,
             is_shedding: false,
@@ -153,6 +160,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         let state = serving.handover.read();
         let began = serving.clock.moment();
         let now = began.now;
+        self.round_began = now.monotonic;
         self.probe.begin_round(began);
         self.begin_round(&state, now);
 
@@ -172,7 +180,10 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
                     match &event {
                         Event::Disconnected { conn } => drop(self.links.remove(conn)),
                         Event::Tick => self.open_mailboxes(&state, now),
-                        Event::Submit(request) => submitted_bytes += request.body.len(),
+                        Event::Submit(request) => {
+                            submitted_bytes += request.body.len();
+                            self.in_flight.taken += weight(request.body.len());
+                        }
                         _ => {}
                     }
                     self.step(&state, now, event);
@@ -455,7 +466,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         self.deliver(locked.micros);
         drop(state);
 
-        if self.share.queue.memory.held.on_tree_changed() {
+        if self.share.queue.memory.held().on_tree_changed() {
             self.share.port.evict_if_short();
         }
 
@@ -672,7 +683,14 @@ impl<R: CoreReplica + 'static> RoundHandler for EventLoop<R> {
             .queue
             .rounds
             .end(|(thread, conn)| self.dirty[thread].push(conn));
+        self.in_flight.report(
+            &self.share.queue,
+            self.replica.footprint(),
+            self.share.serving.history.backlog.bytes(),
+            self.round_began,
+        );
         self.wake_connections();
+        self.share.port.admit_writes();
         is_last
     }
 

@@ -2,6 +2,7 @@
 
 mod budgets;
 pub mod event_loop;
+mod in_flight;
 mod leases;
 mod outboxes;
 mod probe;

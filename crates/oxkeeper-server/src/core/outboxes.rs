@@ -77,7 +77,9 @@ impl Backlog {
         if self
             .link
             .buffered
-            .set_backlog(&port.core.memory, bytes, || port.serving.clock.micros())
+            .set_backlog(&port.core.memory.ledger, bytes, || {
+                port.serving.clock.micros()
+            })
         {
             port.evict_if_short();
         }

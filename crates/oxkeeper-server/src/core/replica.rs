@@ -1,5 +1,6 @@
 //! The interface through which the core drives a [`Replica`], so that the simulator can wrap it.
 
+use oxkeeper_replica::internal::Footprint;
 use oxkeeper_replica::report::{Report, WriteStats};
 use oxkeeper_replica::session::ExpiryBuckets;
 use oxkeeper_replica::space::Shortage;
@@ -39,6 +40,12 @@ pub trait CoreReplica: Send {
     /// connection's later requests.
     fn serves_reads(&self) -> bool {
         true
+    }
+
+    /// Without it, writes count as finished as soon as the replica has taken them. Not API.
+    #[doc(hidden)]
+    fn footprint(&self) -> Footprint {
+        Footprint::default()
     }
 
     /// Lets a wrapper observe the moment at which the core acts on a transfer event.
@@ -86,5 +93,10 @@ impl CoreReplica for Replica {
 
     fn local_sessions(&self) -> Option<ExpiryBuckets> {
         self.local_sessions()
+    }
+
+    #[inline]
+    fn footprint(&self) -> Footprint {
+        self.footprint()
     }
 }

@@ -262,6 +262,12 @@ impl Server {
         self.started().limit_watch_memory(bytes);
     }
 
+    /// The bytes in the ledger for data, writes, buffers, snapshots and caches. Not API.
+    #[doc(hidden)]
+    pub fn ledger(&self) -> [u64; 5] {
+        self.started().ledger()
+    }
+
     pub fn log_slow_requests(&self, threshold: Duration) {
         self.started().log_slow_requests(threshold);
     }

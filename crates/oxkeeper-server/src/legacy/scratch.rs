@@ -1,8 +1,8 @@
 //! The released form of an I/O thread's buffers.
 
 use crate::client::connection::{Connection, Turn};
-use crate::client::io_thread::Buffers;
 use crate::client::port::ClientPort;
+use crate::client::scratch::Buffers;
 use crate::shared::core_queue::CoreEvent;
 use oxkeeper_machine::net::Registry;
 use oxkeeper_types::SessionId;

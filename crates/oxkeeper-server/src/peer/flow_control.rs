@@ -14,9 +14,7 @@ use crate::util::clock::Clock;
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::atomic::Ordering::{Acquire, Relaxed};
 use oxkeeper_proto::internal::WritePause;
-use oxkeeper_types::{Millis, ServerId};
-use oxkeeper_zab::LinkId;
-use std::collections::BTreeMap;
+use oxkeeper_types::Millis;
 
 /// How often a pause is reviewed without an event, since a follower that has stopped causes none.
 const REVIEW_INTERVAL: Millis = Millis(20);
@@ -25,16 +23,10 @@ const REVIEW_INTERVAL: Millis = Millis(20);
 /// those of its learners.
 const RESUME_MIN: Millis = Millis(5);
 
-/// Writers are slowed for one synchronisation of a member in this time. A member that needs more is
-/// too slow to keep up anyway.
-const CATCH_UP_INTERVAL: Millis = Millis(300_000);
-
 #[derive(Default)]
 pub(super) struct FlowControl {
     resumed_until: Millis,
     next_review: Option<Millis>,
-    /// The last synchronisation of each member that slowed the writers, and when it began to.
-    caught_up: BTreeMap<ServerId, (LinkId, Millis)>,
 }
 
 impl FlowControl {
@@ -66,9 +58,8 @@ impl FlowControl {
         for link in links.values() {
             needed = needed.max(link.leader_pause.get());
 
-            // A backup or a trial neither slows writers nor has clients to send away.
+            // A backup or a trial has no clients to send away.
             if directory.members.contains_key(&link.server()) {
-                needed = needed.max(self.pause_for_catch_up(shared, link, now));
                 replace_backlog_with_snapshot(shared, link);
             }
         }
@@ -91,28 +82,6 @@ impl FlowControl {
         }
         self.next_review = (needed != WritePause::None).then(|| now + REVIEW_INTERVAL);
         needed
-    }
-
-    fn pause_for_catch_up(
-        &mut self,
-        shared: &PeerShared,
-        link: &PeerLink,
-        now: Millis,
-    ) -> WritePause {
-        let pause = link.needed_pause(&shared.core.memory);
-        if pause == WritePause::None {
-            return pause;
-        }
-
-        match self.caught_up.get(&link.server()) {
-            Some((id, _)) if *id == link.id => pause,
-            Some((_, at)) if now - *at < CATCH_UP_INTERVAL => WritePause::None,
-            _ => {
-                self.caught_up.insert(link.server(), (link.id, now));
-                tracing::warn!("slowing writes while {} loads a snapshot", link.peer());
-                pause
-            }
-        }
     }
 }
 

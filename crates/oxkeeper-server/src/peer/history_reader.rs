@@ -3,6 +3,7 @@
 use super::catch_up::held_bytes;
 use super::shared::PeerShared;
 use crate::shared::core_queue::to_core;
+use crate::shared::memory::{Account, Reservation};
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::sync::atomic::Ordering::Acquire;
@@ -16,7 +17,11 @@ use oxkeeper_zab::{Event, LinkId};
 /// Reads on a new thread, and sends the result to the core.
 pub fn begin(shared: &Arc<PeerShared>, link: LinkId, after: Zxid) {
     let reader = shared.clone();
-    let work = move || report(&reader, link, after, read(&reader, after));
+    let work = move || {
+        let mut memory = reader.core.memory.ledger.open(Account::Synchronisation);
+        let txns = read(&reader, after, &mut memory);
+        report(&reader, link, after, txns, Some(memory));
+    };
     if let Err(error) = shared
         .core
         .supervisor
@@ -25,7 +30,7 @@ pub fn begin(shared: &Arc<PeerShared>, link: LinkId, after: Zxid) {
         tracing::warn!(
             "cannot start a thread to read the log; sending a snapshot instead: {error}"
         );
-        report(shared, link, after, Ok(None));
+        report(shared, link, after, Ok(None), None);
     }
 }
 
@@ -35,6 +40,7 @@ fn report(
     link: LinkId,
     after: Zxid,
     read: StorageResult<Option<Vec<(Zxid, TxnBytes)>>>,
+    memory: Option<Reservation>,
 ) {
     let txns = read.unwrap_or_else(|error| {
         tracing::warn!("cannot read the log after {after}; sending a snapshot instead: {error}");
@@ -45,6 +51,7 @@ fn report(
         let bytes = txns.iter().map(|(_, txn)| txn.len() + 64).sum();
         if let Some(link) = lock(&shared.links).get(&link) {
             link.allow(bytes);
+            link.keep_until_queued(memory);
         }
     }
 
@@ -56,13 +63,15 @@ fn report(
 /// The durable transactions after `after`. `None` means that a snapshot must be sent: they exceed
 /// `snapshotSizeFactor` times the newest snapshot or the free memory, or `after` is neither in the
 /// log nor the start of the history.
-fn read(shared: &PeerShared, after: Zxid) -> StorageResult<Option<Vec<(Zxid, TxnBytes)>>> {
+fn read(
+    shared: &PeerShared,
+    after: Zxid,
+    memory: &mut Reservation,
+) -> StorageResult<Option<Vec<(Zxid, TxnBytes)>>> {
     let server = &shared.server;
     let snapshots = list_snapshots(&*server.disk, &server.files.dirs.snapshots)?;
     let newest = snapshots.first().map_or(0, |snapshot| snapshot.length);
     let bytes_max = (newest as f64 * shared.options.history_factor) as u64;
-    // Both members hold all of them at once, and the leader also in encoded form.
-    let mut room = shared.core.memory.lag_max() / 2;
 
     let through = Zxid(server.history.synced.load(Acquire));
     let mut log = LogReader::open(server.disk.clone(), &server.files.dirs.logs, after)?
@@ -91,10 +100,11 @@ fn read(shared: &PeerShared, after: Zxid) -> StorageResult<Option<Vec<(Zxid, Txn
         if bytes_max > 0 && bytes > bytes_max {
             return Ok(None);
         }
-        let Some(left) = room.checked_sub(held_bytes(record.body.len())) else {
+        // Both members hold all of them at once, and the leader also in encoded form.
+        let needed = 2 * held_bytes(record.body.len());
+        if !memory.try_grow(needed, shared.core.memory.diffs_max()) {
             return Ok(None);
-        };
-        room = left;
+        }
         txns.push((record.zxid, TxnBytes::copy_from_slice(&record.body)));
     }
 

@@ -8,7 +8,7 @@
 //! that earlier commits are queued even if its usual reader is late.
 
 use super::auth::log_accepted;
-use super::catch_up::HeldTxns;
+use super::catch_up::CatchUp;
 use super::directory::WrongCertificate;
 use super::fuzzy_snapshot::FuzzySnapshot;
 use super::handshake::Handshake;
@@ -260,7 +260,7 @@ struct FrameDecoder {
     /// The peer has sent a status, so it is not ZooKeeper.
     sends_exact_snapshots: bool,
     fuzzy: Option<FuzzySnapshot>,
-    held: HeldTxns,
+    held: CatchUp,
     /// The socket has a read timeout.
     has_timeout: bool,
     /// Why the link has ended. The reader thread reports it, whichever thread has found it.
@@ -461,9 +461,10 @@ impl FrameDecoder {
     fn take_snapshot(&mut self, link: &PeerLink, bytes: &[u8]) -> Result<usize, EndReason> {
         let mut snapshot = self.snapshot.take().expect("a snapshot is being received");
         let taken = snapshot.consume(bytes).map_err(Box::new)?;
+        self.held
+            .on_snapshot(snapshot.tree_bytes(), snapshot.resident_bytes());
 
         if snapshot.is_whole() {
-            self.held.tree_bytes = snapshot.tree_bytes();
             let snapshot = Box::new(snapshot.complete().map_err(Box::new)?);
             if oxkeeper_tree::content_proof::is_pristine(&snapshot.tree) {
                 self.events
@@ -572,8 +573,7 @@ fn identify_learner(
         }
 
         let server = info.server.map_or(-1, |server| server.0);
-        let is_follower = matches!(packet, Packet::FollowerInfo { .. });
-        link.introduced(server, is_follower, info.protocol_version);
+        link.introduced(server, info.protocol_version);
         tracing::info!("{} connected as a learner", link.peer());
     }
     Ok(())

@@ -1,23 +1,15 @@
 //! One quorum connection, on the leader or on a learner.
 //!
 //! The core writes each batch directly to the socket. Only what the socket does not accept, or what
-//! must follow a snapshot, goes to the writer thread ([`super::link_threads`]). Once a learner that
-//! [lags](super::lag) has used up its memory, its transactions are queued only as
-//! [references to the log](super::logged_run). The connection is closed if the rest exceeds the
-//! memory for it, or [`LINK_BYTES_MAX`].
+//! must follow a snapshot, goes to the writer thread ([`super::link_threads`]). The connection is
+//! closed if that [queue](super::link_queue) exceeds the memory for it, or [`LINK_BYTES_MAX`].
 
-use super::batch::Batch;
-use super::catch_up;
-use super::held_requests::HeldRequests;
-use super::lag::Lag;
+use super::link_queue::{COALESCED_BYTES_MAX, Item, Phase, Queue};
 use super::link_stats::LinkStats;
-use super::logged_run::LoggedRun;
 use crate::observability::metrics::SummaryView;
-use crate::observability::metrics::send_queue::SendQueueMetrics;
-use crate::shared::memory::MemoryState;
+use crate::shared::memory::{Account, MemoryState, Reservation};
 use crate::shared::write_pause::SharedPause;
 use crate::util::lock::lock;
-use oxkeeper_machine::internal::SendWindow;
 use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
 use oxkeeper_machine::sync::{Condvar, Mutex, PoisonError};
@@ -33,12 +25,6 @@ use oxkeeper_zab::{LinkEnd, LinkId};
 use std::collections::VecDeque;
 use std::io;
 use std::net::{Shutdown, SocketAddr};
-
-/// Queued buffers are coalesced up to this size. A lag notice must wait for the end of one.
-const COALESCED_BYTES_MAX: usize = 128 << 10;
-
-/// The memory of a queued item, apart from its packets.
-const ITEM_BYTES: usize = 128;
 
 /// This server's end of the connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -69,51 +55,19 @@ pub struct PeerLink {
     closed: AtomicBool,
 }
 
-#[derive(Default)]
-struct Queue {
-    /// Encoded by the core since the last flush.
-    fresh: Batch,
-    /// For the writer thread.
-    items: VecDeque<Item>,
-    /// Follows `items` and `fresh`.
-    held: HeldRequests,
-    window: SendWindow,
-    /// Unsent bytes in `items` and in the buffer being written.
-    waiting: usize,
-    /// The part of `waiting` that has yet to be read from the log.
-    logged: usize,
-    /// The memory for the packets of a lagging learner. `None` before NEWLEADER, because a DIFF
-    /// may hold transactions that the log does not.
-    memory_max: Option<usize>,
-    lag: Lag,
-    /// Raises the queue limit by the size of the history being sent to the peer.
-    allowance: usize,
-    /// From a snapshot until UPTODATE: when it was queued, and the memory that the learner needs
-    /// for the later transactions.
-    catching_up: Option<(Instant, u64)>,
-    is_sending_image: bool,
-    is_follower: bool,
-    /// The pause that the learner knows of. `None` if it does not support flow control.
-    announced: Option<WritePause>,
-    /// UPTODATE has been queued.
-    is_up_to_date: bool,
-    /// The [positions](Lag) of the ends of the proposals that have no COMMIT yet, oldest first.
-    uncommitted: VecDeque<u64>,
-    /// The writer thread is sending an item.
-    writing: bool,
-    ended: bool,
-    metrics: SendQueueMetrics,
-}
-
-/// What the writer thread sends.
-pub(super) enum Item {
-    Bytes(Vec<u8>),
-    Logged(LoggedRun),
-    Image { image: ImageId, generation: u64 },
-}
-
 impl PeerLink {
-    pub(super) fn new(id: LinkId, socket: TcpStream, address: SocketAddr, side: Side) -> PeerLink {
+    pub(super) fn new(
+        id: LinkId,
+        socket: TcpStream,
+        address: SocketAddr,
+        side: Side,
+        memory: &MemoryState,
+    ) -> PeerLink {
+        let account = match side {
+            Side::Leader => Account::LearnerQueues,
+            Side::Learner(_) => Account::Writes,
+        };
+
         PeerLink {
             id,
             address,
@@ -122,7 +76,7 @@ impl PeerLink {
             socket,
             leader_pause: SharedPause::default(),
             own_lag: Mutex::default(),
-            queue: Mutex::default(),
+            queue: Mutex::new(Queue::new(memory.ledger.open(account))),
             wake: Condvar::new(),
             server: AtomicI64::new(match side {
                 Side::Leader => -1,
@@ -162,9 +116,8 @@ impl PeerLink {
     }
 
     /// Records the learner's ID; -1 if it sent none.
-    pub(super) fn introduced(&self, server: i64, is_follower: bool, protocol_version: i32) {
+    pub(super) fn introduced(&self, server: i64, protocol_version: i32) {
         let mut queue = lock(&self.queue);
-        queue.is_follower = is_follower;
         queue.announced = FLOW_CONTROL
             .any_in(protocol_version)
             .then_some(WritePause::None);
@@ -207,14 +160,12 @@ impl PeerLink {
                 return;
             }
 
-            match status.filter(|_| is_handshake(packet)) {
-                Some(status) => {
-                    write_handshake(packet, &status.for_peer(peer), queue.fresh.encoded())
-                }
-                None if queue.is_out_of_memory() => queue.push_logged(packet),
-                None => queue.fresh.push(packet),
-            }
-            queue.on_queued(packet);
+            let handshake = status.filter(|_| is_handshake(packet)).map(|status| {
+                let mut encoded = Vec::new();
+                write_handshake(packet, &status.for_peer(peer), &mut encoded);
+                encoded
+            });
+            queue.push(packet, handshake);
 
             if queue.fresh.len() >= COALESCED_BYTES_MAX
                 && self.side == Side::Leader
@@ -234,7 +185,7 @@ impl PeerLink {
     pub fn put_image(&self, image: ImageId, generation: u64) {
         let mut queue = lock(&self.queue);
         queue.defer_fresh(0);
-        queue.catching_up = Some((Instant::now(), 0));
+        queue.phase = Phase::Syncing { has_snapshot: true };
         queue.is_sending_image = true;
         queue.items.push_back(Item::Image { image, generation });
         drop(queue);
@@ -246,14 +197,19 @@ impl PeerLink {
         lock(&self.queue).allowance += bytes;
     }
 
+    /// Keeps the reservation for that history until it is in the queue.
+    pub(super) fn keep_until_queued(&self, memory: Option<Reservation>) {
+        lock(&self.queue).diff_memory = memory;
+    }
+
     /// Sends the packets added since the last flush without blocking, and queues the remainder.
     pub fn flush(&self) {
-        self.flush_within(&MemoryState::default());
+        self.flush_within(None);
     }
 
     /// Like [`PeerLink::flush`], and also disconnects a learner for which there is no memory.
-    /// Returns whether anything is left to the writer thread, or the learner is catching up.
-    pub(super) fn flush_within(&self, memory: &MemoryState) -> bool {
+    /// Returns whether anything is left to the writer thread.
+    pub(super) fn flush_within(&self, memory: Option<&MemoryState>) -> bool {
         let mut queue = lock(&self.queue);
         if queue.fresh.is_empty() && queue.unsent_bytes() == 0 {
             return false;
@@ -272,7 +228,7 @@ impl PeerLink {
                     queue.metrics.sent_directly();
                     queue.lag.sent += n as u64;
                     queue.fresh.clear();
-                    if queue.held.bytes() == 0 && queue.catching_up.is_none() {
+                    if queue.held.bytes() == 0 {
                         return false;
                     }
                 }
@@ -294,17 +250,18 @@ impl PeerLink {
 
         queue.defer_fresh(sent);
         queue.lag.sample(Instant::now());
-        queue.memory_max = queue.memory_max.map(|_| memory.link_queue_max());
+        queue.count_memory();
+        let memory = memory.filter(|_| self.side == Side::Leader);
+        queue.limits = memory.map(MemoryState::queue_limits).or(queue.limits);
 
         let waiting = queue.memory_bytes();
         let max = LINK_BYTES_MAX + queue.allowance;
-        let lag = queue.catching_up.map_or(waiting as u64, |(_, held)| held);
-        let lacks_memory = self.side == Side::Leader && queue.lacks_memory(memory);
+        let lacks_memory = memory.is_some_and(|memory| queue.lacks_memory(memory));
         drop(queue);
 
         if lacks_memory {
             tracing::warn!(
-                "closing the connection with {}: it lags by {lag} bytes, and memory is short \
+                "closing the connection with {}: it lags by {waiting} bytes, and memory is short \
                  (memoryLimitInMb). Check its load and the network",
                 self.peer()
             );
@@ -322,22 +279,11 @@ impl PeerLink {
         true
     }
 
-    /// The pause that lets a follower hold the transactions that follow its snapshot.
-    pub(super) fn needed_pause(&self, memory: &MemoryState) -> WritePause {
-        let queue = lock(&self.queue);
-        match queue.catching_up {
-            Some((since, held)) if queue.is_follower => {
-                catch_up::needed_pause(held, memory.lag_max(), memory.used(), since.elapsed())
-            }
-            _ => WritePause::None,
-        }
-    }
-
     /// Whether a serving learner should be disconnected, so that it returns for a snapshot. That is
     /// also the only way to send away the clients of one that takes no lag notices.
     pub(super) fn needs_snapshot(&self, limit: Duration, tree_bytes: u64) -> bool {
         let mut queue = lock(&self.queue);
-        if !queue.is_up_to_date || queue.ended || queue.lag.bytes() == 0 {
+        if queue.phase != Phase::Serving || queue.ended || queue.lag.bytes() == 0 {
             return false;
         }
 
@@ -347,7 +293,9 @@ impl PeerLink {
     /// Notifies a serving learner, unless it knows already.
     pub(super) fn announce_pause(&self, pause: WritePause) {
         let mut queue = lock(&self.queue);
-        if !queue.is_up_to_date || queue.announced.is_none_or(|announced| announced == pause) {
+        if queue.phase != Phase::Serving
+            || queue.announced.is_none_or(|announced| announced == pause)
+        {
             return;
         }
         queue.announced = Some(pause);
@@ -420,7 +368,7 @@ impl PeerLink {
             if queue.ended {
                 return None;
             }
-            if let Some(item) = queue.items.pop_front().or_else(|| queue.release_held()) {
+            if let Some(item) = queue.pop() {
                 queue.writing = true;
                 return Some(item);
             }
@@ -445,7 +393,7 @@ impl PeerLink {
         lock(&self.queue).is_sending_image = false;
     }
 
-    /// The writer has read this much of a [`LoggedRun`]. Returns whether more runs follow.
+    /// The writer has read this much of a logged run. Returns whether more runs follow.
     pub(super) fn loaded(&self, bytes: usize) -> bool {
         let mut queue = lock(&self.queue);
         queue.logged -= bytes;
@@ -473,12 +421,14 @@ impl PeerLink {
         queue.waiting -= bytes;
         queue.lag.sent += bytes as u64;
         queue.metrics.written(bytes);
+        queue.count_memory();
     }
 
     /// Completes an item. A failed write ends the link.
     pub(super) fn written(&self, succeeded: bool) {
         let mut queue = lock(&self.queue);
         queue.writing = false;
+        queue.count_memory();
         if !succeeded {
             queue.ended = true;
             // The reader thread then ends too, and notifies the core.
@@ -500,130 +450,6 @@ impl PeerLink {
     }
 }
 
-impl Queue {
-    fn unsent_bytes(&self) -> usize {
-        self.waiting + self.held.bytes()
-    }
-
-    fn memory_bytes(&self) -> usize {
-        self.unsent_bytes() - self.logged + self.items.len() * ITEM_BYTES
-    }
-
-    /// The [position](Lag) after the last packet.
-    #[inline]
-    fn end(&self) -> u64 {
-        self.lag.sent + (self.waiting + self.fresh.len()) as u64
-    }
-
-    /// Whether a lagging learner has used up its memory. The uncommitted proposals for any other
-    /// are bounded by the writers' windows.
-    #[inline]
-    fn is_out_of_memory(&self) -> bool {
-        self.lag.bytes() > 0
-            && self
-                .memory_max
-                .is_some_and(|max| self.memory_bytes() + self.fresh.len() > max)
-    }
-
-    /// Queues the packet as part of a [`LoggedRun`], if it can be one.
-    #[cold]
-    fn push_logged(&mut self, packet: &Packet) {
-        self.defer_fresh(0);
-
-        let mut bytes = match self.items.back_mut() {
-            Some(Item::Logged(run)) => run.push(packet),
-            _ => None,
-        };
-        if bytes.is_none() {
-            let mut run = LoggedRun::default();
-            bytes = run.push(packet);
-            self.items.extend(bytes.map(|_| Item::Logged(run)));
-        }
-
-        let Some(bytes) = bytes else {
-            return self.fresh.push(packet);
-        };
-        self.waiting += bytes;
-        self.logged += bytes;
-        self.metrics.deferred(bytes);
-    }
-
-    /// Follows the learner's phase and its commits.
-    #[inline]
-    fn on_queued(&mut self, packet: &Packet) {
-        match packet {
-            Packet::Proposal { .. } => self.uncommitted.push_back(self.end()),
-            Packet::Commit { .. } | Packet::CommitAndActivate { .. } => {
-                self.lag.committed = self.uncommitted.pop_front().unwrap_or(self.lag.committed);
-            }
-            Packet::Inform { .. } | Packet::InformAndActivate { .. } => {
-                self.lag.committed = self.end()
-            }
-            Packet::NewLeader { .. } => self.memory_max = Some(usize::MAX),
-            Packet::UpToDate { .. } => {
-                self.is_up_to_date = true;
-                self.catching_up = None;
-            }
-            _ => {}
-        }
-
-        if let Some((_, held)) = &mut self.catching_up
-            && let Packet::Proposal { txn, .. } | Packet::Inform { txn, .. } = packet
-        {
-            *held += catch_up::held_bytes(txn.len());
-        }
-    }
-
-    /// Whether the packets that the log cannot replace exceed the memory for lagging learners, or a
-    /// learner that is catching up would have to hold more than twice that much.
-    ///
-    /// Uncommitted proposals do not count: the quorum may be waiting for this very follower.
-    fn lacks_memory(&self, memory: &MemoryState) -> bool {
-        let uncommitted = self
-            .uncommitted
-            .back()
-            .map_or(0, |end| end - self.lag.committed);
-        let queued = self.memory_bytes().saturating_sub(self.allowance) as u64;
-
-        queued.saturating_sub(uncommitted) > memory.lag_max()
-            || self
-                .catching_up
-                .is_some_and(|(_, held)| held / 2 > memory.lag_max())
-    }
-
-    /// Takes the oldest held requests, unless earlier ones may still be in `fresh`, whose flush
-    /// wakes the writer again.
-    fn release_held(&mut self) -> Option<Item> {
-        if !self.fresh.is_empty() {
-            return None;
-        }
-
-        let bytes = self.held.release()?;
-        self.waiting += bytes.len();
-        self.metrics.deferred(bytes.len());
-        Some(Item::Bytes(bytes))
-    }
-
-    /// Leaves the batch, apart from its first `sent` bytes, to the writer thread.
-    fn defer_fresh(&mut self, sent: usize) {
-        if self.fresh.is_empty() {
-            return;
-        }
-
-        let mut rest = self.fresh.take_after(sent);
-        self.lag.sent += sent as u64;
-        self.waiting += rest.len();
-        self.metrics.deferred(rest.len());
-
-        match self.items.back_mut() {
-            Some(Item::Bytes(last)) if last.len() + rest.len() <= COALESCED_BYTES_MAX => {
-                last.append(&mut rest)
-            }
-            _ => self.items.push_back(Item::Bytes(rest)),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -635,7 +461,7 @@ mod tests {
     use std::net::TcpListener;
 
     /// A link without its threads, and its peer.
-    fn link() -> (PeerLink, std::net::TcpStream) {
+    fn link(side: Side, memory: &MemoryState) -> (PeerLink, std::net::TcpStream) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let socket = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let (peer, address) = listener.accept().unwrap();
@@ -644,14 +470,13 @@ mod tests {
                 .unwrap();
         }
         (
-            PeerLink::new(
-                LinkId(1),
-                socket.into(),
-                address,
-                Side::Learner(ServerId(1)),
-            ),
+            PeerLink::new(LinkId(1), socket.into(), address, side, memory),
             peer,
         )
+    }
+
+    fn link_to_leader() -> (PeerLink, std::net::TcpStream) {
+        link(Side::Learner(ServerId(1)), &MemoryState::default())
     }
 
     fn send(link: &PeerLink) {
@@ -661,7 +486,7 @@ mod tests {
 
     #[test]
     fn failed_send_ends_the_link_without_input_from_the_peer() {
-        let (link, _peer) = link();
+        let (link, _peer) = link_to_leader();
         link.socket.shutdown(Shutdown::Write).unwrap();
         send(&link);
         // The reader must see the end of the stream, or a request lost in the failed send would
@@ -706,7 +531,7 @@ mod tests {
         };
         let large = |xid| request(xid, AHEAD_BYTES_MAX);
 
-        let (link, _peer) = link();
+        let (link, _peer) = link_to_leader();
         lock(&link.queue).writing = true;
         for packet in [large(1), large(2), ack(1), request(3, 1), ack(2)] {
             link.put(&packet);
@@ -724,9 +549,8 @@ mod tests {
             WritePause::None.encode(),
         ];
         for (version, expected) in [(FLOW_CONTROL.bits(), &packets[..]), (0, &packets[..1])] {
-            let (mut link, _peer) = link();
-            link.side = Side::Leader;
-            link.introduced(2, true, version);
+            let (link, _peer) = link(Side::Leader, &MemoryState::default());
+            link.introduced(2, version);
             lock(&link.queue).writing = true;
 
             link.announce_pause(WritePause::Large);
@@ -740,23 +564,29 @@ mod tests {
         }
     }
 
-    /// Queues 200 MiB for a follower that reads nothing, under a limit of 64 MiB.
-    fn backlog(is_committed: bool) -> (PeerLink, std::net::TcpStream) {
+    fn new_leader() -> Packet {
+        Packet::NewLeader {
+            epoch: Epoch(1),
+            config: None,
+        }
+    }
+
+    fn limited_to_64_mib() -> MemoryState {
         let memory = MemoryState::default();
         let limit = MemoryLimit {
             bytes: 64 << 20,
             source: "the test",
         };
         memory.set_limit(limit, 1 << 20);
+        memory
+    }
 
-        let (mut link, peer) = link();
-        link.side = Side::Leader;
-        link.introduced(2, true, LAG_NOTICES.bits());
+    /// Queues 200 MiB for a follower that reads nothing.
+    fn backlog(memory: &MemoryState, is_committed: bool) -> (PeerLink, std::net::TcpStream) {
+        let (link, peer) = link(Side::Leader, memory);
+        link.introduced(2, LAG_NOTICES.bits());
         lock(&link.queue).writing = true;
-        link.put(&Packet::NewLeader {
-            epoch: Epoch(1),
-            config: None,
-        });
+        link.put(&new_leader());
 
         let txn = bytes::Bytes::from(vec![0; 1 << 20]);
         for zxid in (1..=200).map(Zxid) {
@@ -765,30 +595,61 @@ mod tests {
             if is_committed {
                 link.put(&Packet::Commit { zxid });
             }
-            link.flush_within(&memory);
+            link.flush_within(Some(memory));
         }
 
-        assert_eq!(link.needed_pause(&memory), WritePause::None);
         peer.set_nonblocking(true).unwrap();
         assert!((&peer).read(&mut [0; 1]).is_err(), "it is still open");
         (link, peer)
     }
 
     #[test]
-    fn the_backlog_of_a_spare_follower_takes_little_memory() {
-        let (link, _peer) = backlog(true);
-        assert!(link.queued().1 > 200 << 20);
-        assert!(lock(&link.queue).memory_bytes() < 8 << 20);
+    fn the_backlogs_of_all_spare_followers_together_take_little_memory() {
+        let memory = limited_to_64_mib();
+        let links = [(); 12].map(|()| backlog(&memory, true));
+        assert!(links.iter().all(|(link, _)| link.queued().1 > 200 << 20));
+
+        // Each may exceed the shared room by one transaction.
+        let held = memory.ledger.balance(Account::LearnerQueues);
+        assert!((1 << 20..26 << 20).contains(&held), "{held}");
 
         let notices = [Some(1 << 30), None, Some(1)]
-            .map(|bytes| link.take_lag_notice(Duration::ZERO, || bytes));
+            .map(|bytes| links[0].0.take_lag_notice(Duration::ZERO, || bytes));
         assert_eq!(notices, [None, None, Some(LagNotice::BeyondTree)]);
+
+        drop(links);
+        assert_eq!(memory.ledger.balance(Account::LearnerQueues), 0);
     }
 
     #[test]
     fn a_follower_that_the_quorum_needs_has_no_backlog_to_replace() {
-        let (link, _peer) = backlog(false);
-        assert_eq!(lock(&link.queue).logged, 0);
+        let (link, _peer) = backlog(&limited_to_64_mib(), false);
         assert_eq!(link.take_lag_notice(Duration::ZERO, || Some(0)), None);
+    }
+
+    #[test]
+    fn after_a_snapshot_uptodate_overtakes_the_later_transactions() {
+        let proposal = |zxid| Packet::Proposal {
+            zxid: Zxid(zxid),
+            txn: bytes::Bytes::new(),
+        };
+        let up_to_date = Packet::UpToDate { zxid: Zxid::NONE };
+        let queued = [
+            proposal(1),
+            new_leader(),
+            proposal(2),
+            up_to_date,
+            proposal(3),
+        ];
+
+        for (has_snapshot, order) in [(false, [0, 1, 2, 3, 4]), (true, [0, 1, 3, 2, 4])] {
+            let (link, _peer) = link(Side::Leader, &MemoryState::default());
+            lock(&link.queue).writing = true;
+            lock(&link.queue).phase = Phase::Syncing { has_snapshot };
+
+            queued.iter().for_each(|packet| link.put(packet));
+            link.flush();
+            assert_eq!(drain(&link), encode(&order.map(|at| queued[at].clone())));
+        }
     }
 }

@@ -3,13 +3,14 @@
 //! The writer thread sends snapshots, and whatever the socket did not accept from the core at once.
 //! The reader thread runs [`super::intake`].
 
+use super::image_source::ImageSource;
 use super::intake::Intake;
-use super::link::{Item, PeerLink, Side};
+use super::link::{PeerLink, Side};
+use super::link_queue::Item;
 use super::logged_run::{LogCursor, LoggedRun};
 use super::message_tracker::MessageTracker;
 use super::shared::PeerShared;
 use crate::shared::core_queue::to_core;
-use crate::shared::image_reader::read_piece;
 use crate::util::lock::lock;
 use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::sync::Arc;
@@ -18,7 +19,7 @@ use oxkeeper_machine::time::Duration;
 use oxkeeper_proto::internal::LagNotice;
 use oxkeeper_proto::quorum::SNAP_SIGNATURE;
 use oxkeeper_replica::Event as ReplicaEvent;
-use oxkeeper_tree::{ImageId, ImageProgress};
+use oxkeeper_tree::ImageId;
 use oxkeeper_zab::{Event, LinkId};
 use std::io::{self, ErrorKind, Write};
 use std::net::SocketAddr;
@@ -40,7 +41,7 @@ pub fn start(
     side: Side,
     announce: impl FnOnce(),
 ) -> io::Result<()> {
-    let mut link = PeerLink::new(id, socket, address, side);
+    let mut link = PeerLink::new(id, socket, address, side, &shared.core.memory);
     link.stats.tracker = shared
         .tracked_messages
         .get()
@@ -105,6 +106,7 @@ fn write_all(shared: &PeerShared, link: &PeerLink) {
                 shared.core.enqueue(ReplicaEvent::ImageSent { image });
                 written
             }
+            Item::Barrier => unreachable!("it stays in the queue"),
         };
 
         match &written {
@@ -135,7 +137,7 @@ fn write_all(shared: &PeerShared, link: &PeerLink) {
 
 /// Sends queued bytes that end with a complete packet, and then any lag notice that is due.
 fn write_packets(shared: &PeerShared, link: &PeerLink, bytes: &[u8]) -> io::Result<()> {
-    write_paced(link, bytes, None, PeerLink::bytes_taken)?;
+    write_paced(link, bytes, None, PeerLink::bytes_taken, || Ok(()))?;
 
     let Some(notice) = link.take_lag_notice(shared.lag_limit, || shared.snapshot_request_bytes())
     else {
@@ -143,7 +145,7 @@ fn write_packets(shared: &PeerShared, link: &PeerLink, bytes: &[u8]) -> io::Resu
     };
     let mut encoded = Vec::new();
     notice.encode().write(&mut encoded);
-    write_paced(link, &encoded, None, |_, _| {})
+    write_paced(link, &encoded, None, |_, _| {}, || Ok(()))
 }
 
 fn write_run(
@@ -171,6 +173,7 @@ fn write_paced(
     mut bytes: &[u8],
     timeout: Option<Duration>,
     on_progress: fn(&PeerLink, usize),
+    mut on_wait: impl FnMut() -> io::Result<()>,
 ) -> io::Result<()> {
     let mut waited = Duration::ZERO;
     while !bytes.is_empty() {
@@ -183,6 +186,7 @@ fn write_paced(
         } else if timeout.is_some_and(|timeout| waited >= timeout) {
             return Err(ErrorKind::WouldBlock.into());
         } else {
+            on_wait()?;
             let interval = (waited / 2).clamp(POLL_MIN, POLL_MAX);
             sleep(interval);
             waited += interval;
@@ -198,50 +202,16 @@ fn write_image(
     image: ImageId,
     generation: u64,
 ) -> io::Result<()> {
-    let server = &shared.server;
-    let abandoned = || {
-        io::Error::other(
-            "the snapshot was abandoned, because memory is short or the state was replaced",
-        )
-    };
-
     // A learner that reads nothing for this long has failed. Only this thread blocks on writes.
     let timeout = Some(shared.options.snapshot_pause_max).filter(|pause| !pause.is_zero());
     link.socket.set_write_timeout(timeout)?;
 
-    let mut cursor = {
-        let state = server.handover.read();
-        if server.history.generation() != generation || !state.tree.has_image(image) {
-            return Err(abandoned());
-        }
-        state.tree.image_cursor(image)
-    };
-
-    let piece_bytes = server.files.image_piece_bytes;
-    let mut piece = Vec::with_capacity(2 * piece_bytes);
-    let mut progress = ImageProgress::More;
+    let mut source = ImageSource::open(shared, link.id, image, generation)?;
     let mut sent = 0;
-
-    // Each piece is copied under the read lock and sent without it, so writes continue.
-    while progress != ImageProgress::Done {
-        piece.clear();
-        server.handover.raw_lock().yield_to_waiters();
-        {
-            let state = server.handover.read();
-            if server.history.generation() != generation || !state.tree.has_image(image) {
-                return Err(abandoned());
-            }
-            progress = read_piece(
-                &shared.core,
-                &state.tree,
-                &mut cursor,
-                &mut piece,
-                piece_bytes,
-            );
-        }
-
-        write_paced(link, &piece, timeout, |_, _| {})?;
-        sent += piece.len();
+    let mut chunk = Vec::new();
+    while source.next_chunk(&mut chunk)? {
+        write_paced(link, &chunk, timeout, |_, _| {}, || source.spool_if_short())?;
+        sent += chunk.len();
     }
 
     let mut signature = (SNAP_SIGNATURE.len() as u32).to_be_bytes().to_vec();

@@ -18,7 +18,7 @@ use std::ops::Range;
 
 /// A packet's type, zxid, and the lengths of its data and its identities.
 const PACKET_BYTES: usize = 20;
-const PIECE_BYTES: usize = 128 << 10;
+const PIECE_BYTES: usize = 64 << 10;
 
 /// The polling interval while the log lacks the next transaction.
 const SYNC_POLL: Duration = Duration::from_millis(5);
@@ -67,6 +67,8 @@ impl LoggedRun {
         {
             packet.write(&mut piece);
         }
+
+        piece.shrink_to_fit();
 
         let left = self.bytes.checked_sub(piece.len());
         self.bytes = left

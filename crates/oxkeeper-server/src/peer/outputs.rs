@@ -101,6 +101,11 @@ fn warn_of_overridden_membership(shared: &PeerShared) {
     }
 }
 
+fn publish_member_count(shared: &PeerShared) {
+    let count = shared.directory.get().members.len();
+    shared.core.memory.members.store(count, Relaxed);
+}
+
 /// Limits the log rate for failed transactions that keep reusing one zxid.
 const SKIPPED_TXN_LOG_INTERVAL: Millis = Millis(10_000);
 
@@ -114,6 +119,7 @@ impl Peers {
                 .get_or_init(|| tls.context.clone());
         }
         warn_of_overridden_membership(&shared);
+        publish_member_count(&shared);
 
         Peers {
             observed: None,
@@ -154,6 +160,7 @@ impl Peers {
         let after = self.shared.directory.get().with(&members);
         let moved = after.own != before.own;
         self.shared.directory.set(after);
+        publish_member_count(&self.shared);
         if moved {
             self.shared.tell(|inbox| inbox.moved = true);
         }
@@ -323,7 +330,7 @@ impl Peers {
             self.touched.dedup();
             let links = lock(&self.shared.links);
             for link in self.touched.drain(..).filter_map(|link| links.get(&link)) {
-                has_backlog |= link.flush_within(&self.shared.core.memory);
+                has_backlog |= link.flush_within(Some(&self.shared.core.memory));
             }
         }
 

@@ -31,6 +31,8 @@ pub struct PeerShared {
     links_made: AtomicU64,
     /// How far a learner may lag and still serve clients: `syncLimit`.
     pub(crate) lag_limit: Duration,
+    /// The size of the snapshots that are being sent from temporary files.
+    pub(super) spooled_bytes: AtomicU64,
     /// The leader has sent a pause or a lag notice.
     pub(super) has_new_pause: AtomicBool,
     /// `observerMasterPort`
@@ -99,6 +101,7 @@ impl PeerShared {
             tracked_messages: Default::default(),
             links_made: AtomicU64::new(0),
             lag_limit: Duration::MAX,
+            spooled_bytes: AtomicU64::new(0),
             has_new_pause: AtomicBool::new(false),
             observer_port: None,
             is_serving_follower: AtomicBool::new(false),

@@ -20,6 +20,8 @@ pub struct SnapshotReceiver {
     writer: SnapshotWriter,
     signature: Vec<u8>,
     bytes: u64,
+    /// A larger tree becomes an outline.
+    memory_max: u64,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -79,6 +81,7 @@ impl SnapshotReceiver {
             writer,
             signature: Vec::new(),
             bytes: 0,
+            memory_max,
         })
     }
 
@@ -105,6 +108,12 @@ impl SnapshotReceiver {
     /// An estimate of the whole tree's memory.
     pub(super) fn tree_bytes(&self) -> u64 {
         self.bytes + self.bytes / 8
+    }
+
+    /// An estimate of what the loader holds.
+    pub(super) fn resident_bytes(&self) -> u64 {
+        let bytes = self.tree_bytes();
+        if bytes <= self.memory_max { bytes } else { 0 }
     }
 
     pub fn is_whole(&self) -> bool {

@@ -267,7 +267,9 @@ impl DiskThread {
             batch.push(Persist::RollLog);
         }
 
-        let part_max = self.server.files.log.unsynced_bytes_max;
+        // The log's buffer grows to the size of a part, and stays allocated.
+        let memory_max = self.server.history.backlog.overrun_bytes();
+        let part_max = self.server.files.log.unsynced_bytes_max.min(memory_max);
         let mut synced = None;
         while !batch.is_empty() {
             let rest = split_after_bytes(batch, part_max);

@@ -9,6 +9,7 @@ use crate::shared::read_barrier::ReadBarrier;
 use crate::shared::space::SpaceState;
 use crate::shared::transfer::TransferMailbox;
 use crate::shared::write_pause::SharedPause;
+use crate::shared::write_queue::WriteQueue;
 use crate::util::clock::Clock;
 use crate::util::lock::lock;
 use crate::util::supervisor::Supervisor;
@@ -49,6 +50,7 @@ pub struct CoreQueue {
     /// The budget that the core reads before each round.
     pub(crate) space: Arc<SpaceState>,
     pub(crate) memory: MemoryState,
+    pub(crate) writes: Arc<WriteQueue>,
     pub(crate) write_pause: SharedPause,
     /// This server is a learner and the disks are full. Every write that follows a denied one would
     /// take space in the leader's log, so connections do not pipeline.

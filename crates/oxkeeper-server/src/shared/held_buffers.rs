@@ -2,8 +2,8 @@
 //!
 //! A buffer that the tree still has takes no further memory, however slowly its clients read.
 
+use super::memory::{Account, Ledger, Reservation};
 use crate::util::lock::lock;
-use oxkeeper_machine::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_proto::internal::SharedBytes;
 use oxkeeper_types::ConnId;
@@ -12,10 +12,10 @@ use std::collections::BTreeMap;
 /// How many buffers [`HeldBuffers::on_tree_changed`] visits per call, on average.
 const VISITS_PER_CHANGE: usize = 256;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct HeldBuffers {
     table: Mutex<Table>,
-    bytes: AtomicUsize,
+    ledger: Arc<Ledger>,
 }
 
 #[derive(Debug, Default)]
@@ -30,8 +30,8 @@ struct Table {
 struct Held {
     buffer: SharedBytes,
     holds: usize,
-    /// Its part of [`HeldBuffers::bytes`].
-    counted: usize,
+    /// Empty while the tree has the buffer too.
+    counted: Reservation,
 }
 
 /// Accompanies one unsent response's reference to a buffer.
@@ -47,9 +47,11 @@ fn address(buffer: &SharedBytes) -> usize {
 }
 
 impl HeldBuffers {
-    #[inline]
-    pub(crate) fn bytes(&self) -> usize {
-        self.bytes.load(Relaxed)
+    pub(crate) fn new(ledger: Arc<Ledger>) -> HeldBuffers {
+        HeldBuffers {
+            table: Mutex::default(),
+            ledger,
+        }
     }
 
     /// What holding these buffers would add, if the tree then dropped them.
@@ -67,7 +69,7 @@ impl HeldBuffers {
         let mut bytes = BTreeMap::new();
 
         for (conn, address) in table.by_holder.keys() {
-            *bytes.entry(*conn).or_default() += table.by_address[address].counted;
+            *bytes.entry(*conn).or_default() += table.by_address[address].counted.bytes();
         }
         bytes
     }
@@ -78,11 +80,11 @@ impl HeldBuffers {
         let held = table.by_address.entry(address).or_insert_with(|| Held {
             buffer: buffer.clone(),
             holds: 0,
-            counted: 0,
+            counted: self.ledger.open(Account::Buffers),
         });
 
         held.holds += 1;
-        self.recount(held);
+        held.recount();
         *table.by_holder.entry((conn, address)).or_default() += 1;
 
         Hold {
@@ -100,30 +102,29 @@ impl HeldBuffers {
             return false;
         }
 
-        let before = self.bytes();
         table.unused_visits = 0;
-        table
-            .by_address
-            .values_mut()
-            .for_each(|held| self.recount(held));
-        self.bytes() > before
+        let mut has_grown = false;
+        for held in table.by_address.values_mut() {
+            has_grown |= held.recount();
+        }
+        has_grown
     }
+}
 
-    /// Counts the buffer if only unsent responses still refer to it.
-    fn recount(&self, held: &mut Held) {
+impl Held {
+    /// Counts the buffer if only unsent responses still refer to it. Returns whether that is new.
+    fn recount(&mut self) -> bool {
         // The table has a reference too.
-        let has_other_owner = SharedBytes::strong_count(&held.buffer) > held.holds + 1;
-        let counted = if has_other_owner {
+        let has_other_owner = SharedBytes::strong_count(&self.buffer) > self.holds + 1;
+        let bytes = if has_other_owner {
             0
         } else {
-            held.buffer.capacity()
+            self.buffer.capacity()
         };
 
-        if counted != held.counted {
-            self.bytes
-                .fetch_add(counted.wrapping_sub(held.counted), Relaxed);
-            held.counted = counted;
-        }
+        let has_grown = bytes > self.counted.bytes();
+        self.counted.resize(bytes);
+        has_grown
     }
 }
 
@@ -137,7 +138,6 @@ impl Drop for Hold {
 
         held.holds -= 1;
         if held.holds == 0 {
-            self.all.bytes.fetch_sub(held.counted, Relaxed);
             table.by_address.remove(&self.address);
         }
 
@@ -159,28 +159,26 @@ mod tests {
 
     #[test]
     fn a_buffer_counts_once_from_leaving_the_tree_until_its_last_hold_ends() {
-        let all = Arc::new(HeldBuffers::default());
+        let all = Arc::new(HeldBuffers::new(Arc::default()));
+        let bytes = || all.ledger.balance(Account::Buffers);
         let in_tree = SharedBytes::new(vec![0; 100]);
         let other = SharedBytes::new(vec![0; 7]);
 
         let first = (in_tree.clone(), all.hold(&in_tree, ConnId(1)));
         let second = (in_tree.clone(), all.hold(&in_tree, ConnId(2)));
         assert!(!all.on_tree_changed());
-        assert_eq!(
-            (all.bytes(), all.cost([&in_tree, &other].into_iter())),
-            (0, 7)
-        );
+        assert_eq!((bytes(), all.cost([&in_tree, &other].into_iter())), (0, 7));
         assert_eq!(all.by_connection(), [(ConnId(1), 0), (ConnId(2), 0)].into());
 
         drop(in_tree);
         assert!(all.on_tree_changed());
-        assert_eq!(all.bytes(), 100);
+        assert_eq!(bytes(), 100);
 
         drop(first);
         assert_eq!(all.by_connection(), [(ConnId(2), 100)].into());
-        assert_eq!(all.bytes(), 100);
+        assert_eq!(bytes(), 100);
 
         drop(second);
-        assert_eq!(all.bytes(), 0);
+        assert_eq!(bytes(), 0);
     }
 }

@@ -59,6 +59,15 @@ impl Backlog {
         self.bytes.fetch_sub(bytes, Relaxed);
     }
 
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes.load(Relaxed)
+    }
+
+    /// What may be added before it is full.
+    pub(crate) fn room(&self) -> usize {
+        self.max().saturating_sub(self.bytes())
+    }
+
     /// Whether producers must pause.
     pub fn is_full(&self) -> bool {
         self.bytes.load(Relaxed) >= self.max()
@@ -66,7 +75,11 @@ impl Backlog {
 
     /// Whether producers have continued although it was full.
     pub(crate) fn is_overrun(&self) -> bool {
-        self.bytes.load(Relaxed) >= 2 * self.max()
+        self.bytes.load(Relaxed) >= self.overrun_bytes()
+    }
+
+    pub(crate) fn overrun_bytes(&self) -> usize {
+        2 * self.max()
     }
 
     pub(crate) fn needed_pause(&self) -> WritePause {

@@ -22,3 +22,4 @@ pub mod state;
 pub(crate) mod transfer;
 pub(crate) mod views;
 pub(crate) mod write_pause;
+pub(crate) mod write_queue;

@@ -49,6 +49,11 @@ impl Instance {
         fixed.store(bytes, oxkeeper_machine::sync::atomic::Ordering::Relaxed);
     }
 
+    pub(crate) fn ledger(&self) -> [u64; 5] {
+        let ledger = &self.context.core.memory.ledger;
+        crate::shared::memory::Use::ALL.map(|by| ledger.used_by(by))
+    }
+
     pub(crate) fn leadership(&self) -> Leadership {
         Leadership(self.context.core.clone())
     }

@@ -6,7 +6,7 @@ use super::components::Context;
 use crate::client::accept::{ClientListener, TlsMode, listen};
 use crate::client::io_thread::{self, IoThread};
 use crate::client::port::{ClientPort, Command, IoHandle};
-use crate::client::sasl::{ClientSasl, Workers};
+use crate::client::sasl::ClientSasl;
 use crate::http::{self, HttpOptions};
 use crate::peer::listeners::Listeners;
 use crate::peer::lost_txns;
@@ -149,7 +149,7 @@ impl ClientPorts {
 
     /// Starts the I/O threads. The first one owns the listeners.
     pub(crate) fn start(mut self) -> io::Result<(Arc<ClientPort>, Vec<Member>)> {
-        Workers::start(&self.port)?;
+        self.port.start_sasl_workers()?;
         let mut threads = Vec::new();
         for (index, poll) in self.polls.into_iter().enumerate() {
             let thread = IoThread::new(

@@ -2,6 +2,7 @@
 //! its event happens.
 
 mod scrape;
+mod waits;
 
 use crate::common::*;
 use crate::watched_disk::Gate;

@@ -209,6 +209,10 @@ impl Progress {
         Ok(self.timed_pings.pop_front().map(|(_, sent)| sent))
     }
 
+    pub(crate) fn unanswered_pings(&self) -> u64 {
+        self.pings_sent - self.ping_responses
+    }
+
     /// Marks the last PING as the one for a new confirmation round.
     pub(crate) fn round_begins(&mut self) {
         self.round_ping = self.pings_sent;

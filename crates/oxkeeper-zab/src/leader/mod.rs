@@ -145,6 +145,13 @@ impl Leader {
             .map(|learner| learner.id)
     }
 
+    pub(crate) fn unanswered_pings(&self, link: LinkId) -> u64 {
+        match self.learners.get(&link).map(|learner| &learner.state) {
+            Some(State::Broadcast(progress)) => progress.unanswered_pings(),
+            _ => 0,
+        }
+    }
+
     pub(crate) fn learners(&self) -> Vec<LearnerReport> {
         let report = |(link, learner): (&LinkId, &Learner)| LearnerReport {
             server: learner.id,

@@ -69,6 +69,19 @@ impl Zab {
         }
     }
 
+    /// Sets the size of the tree. A member whose DIFF would be much larger gets a snapshot instead.
+    /// Not API.
+    #[doc(hidden)]
+    pub fn set_snapshot_bytes(&mut self, bytes: u64) {
+        self.core.snapshot_bytes = bytes;
+    }
+
+    /// The size of the transactions that are kept in memory. Not API.
+    #[doc(hidden)]
+    pub fn history_bytes(&self) -> usize {
+        self.core.history.bytes()
+    }
+
     /// Changes the sizes that [`crate::ZabSettings`] gave at the start. It does not turn observer
     /// masters on or off. Not API.
     #[doc(hidden)]

@@ -4,8 +4,16 @@
 //! While the link is slow, newer grants arrive on the lease connection. The time between the newest
 //! of each route is therefore the age of this server's data, whether the backlog is in the leader's
 //! log, in a socket, in a proxy or behind the local disk. Distance delays both routes alike.
+//!
+//! The link's backlog may also consist of proposals that are not committed, because the whole quorum
+//! is slow. That is no lag, so a grant counts like one on the link as soon as this server has the
+//! last commit that the grant names.
 
-use oxkeeper_types::Millis;
+use oxkeeper_types::{Millis, Zxid};
+use std::collections::VecDeque;
+
+/// Further commits are not noted, which only makes a member that is far behind look more so.
+const AWAITED_MAX: usize = 256;
 
 /// Its times are on the leader's clock.
 #[derive(Debug)]
@@ -16,6 +24,10 @@ pub(super) struct LinkDelay {
     current_at: Option<Millis>,
     /// When the newest grant of either route was sent.
     newest_at: Option<Millis>,
+    /// The commits that this server lacks, each with the time of the grant that named it.
+    awaited: VecDeque<(Millis, Zxid)>,
+    /// It has a snapshot of unknown age, and no grant has arrived on the link since.
+    has_only_snapshot: bool,
     is_behind: bool,
 }
 
@@ -25,6 +37,8 @@ impl LinkDelay {
             limit,
             current_at: None,
             newest_at: None,
+            awaited: VecDeque::new(),
+            has_only_snapshot: false,
             is_behind: false,
         }
     }
@@ -33,9 +47,27 @@ impl LinkDelay {
         self.limit
     }
 
+    /// After a snapshot, the leader lets a learner start before it has sent the later transactions.
+    pub(super) fn on_snapshot(&mut self) {
+        self.has_only_snapshot = true;
+    }
+
     /// Call this before [`LinkDelay::on_grant`] for a grant that came on the link.
     pub(super) fn on_link_grant(&mut self, sent_at: Millis) {
+        self.has_only_snapshot = false;
         self.current_at = self.current_at.map(|current_at| current_at.max(sent_at));
+    }
+
+    /// Call this before [`LinkDelay::on_grant`] for a grant that names the leader's last commit.
+    pub(super) fn on_commit_named(&mut self, sent_at: Millis, committed: Zxid, logged: Zxid) {
+        if self.awaited.len() < AWAITED_MAX {
+            self.awaited.push_back((sent_at, committed));
+        }
+
+        while let Some(&(named_at, _)) = self.awaited.front().filter(|(_, zxid)| *zxid <= logged) {
+            self.awaited.pop_front();
+            self.on_link_grant(named_at);
+        }
     }
 
     /// Returns whether the learner is behind.
@@ -50,7 +82,7 @@ impl LinkDelay {
         } else {
             self.limit
         };
-        self.is_behind = age > threshold;
+        self.is_behind = age > threshold || self.has_only_snapshot;
         self.is_behind
     }
 }
@@ -75,6 +107,29 @@ mod tests {
         assert!(on_link(&mut delay, 0));
         assert!(on_link(&mut delay, 57_499));
         assert!(!on_link(&mut delay, 57_500));
+    }
+
+    #[test]
+    fn only_missing_commits_are_a_lag() {
+        let mut delay = LinkDelay::new(Millis(400));
+        let mut is_behind = |sent_at, committed, logged| {
+            delay.on_commit_named(Millis(sent_at), Zxid(committed), Zxid(logged));
+            delay.on_grant(Millis(sent_at))
+        };
+
+        // It is always one commit short of the quorum, and no grant arrives on the link.
+        assert!((0..100).all(|step| !is_behind(100 * step, step + 1, step)));
+        assert!(!is_behind(10_200, 103, 99));
+        assert!(is_behind(10_300, 104, 99));
+        assert!(!is_behind(10_400, 104, 104));
+    }
+
+    #[test]
+    fn a_backlog_after_a_snapshot_is_a_lag_at_once() {
+        let mut delay = LinkDelay::new(Millis(10_000));
+        delay.on_snapshot();
+        assert!(delay.on_grant(Millis(500)));
+        assert!(!on_link(&mut delay, 600));
     }
 
     #[test]

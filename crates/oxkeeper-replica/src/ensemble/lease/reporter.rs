@@ -14,7 +14,7 @@ use crate::interface::step::Step;
 use crate::session::timing::{Timing, at_least};
 use oxkeeper_proto::extension::message::{Message, SESSIONS_PER_MESSAGE};
 use oxkeeper_proto::internal::lease::{Grant, HolderId, LONG_AGO, LeaseMessage, Report};
-use oxkeeper_types::{Epoch, Millis, ServerId};
+use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
 use oxkeeper_zab::LinkId;
 use std::collections::VecDeque;
 
@@ -115,6 +115,10 @@ impl Reporter {
             },
         );
         self.report(cx, consensus, clients, knows_long_leases);
+    }
+
+    pub(crate) fn on_snapshot(&mut self) {
+        self.delay.on_snapshot();
     }
 
     pub(crate) fn on_wanted(&mut self) {
@@ -241,15 +245,20 @@ impl Reporter {
         self.delay.on_link_grant(grant.sent_at);
     }
 
-    /// Returns the confirmed time if the grant has renewed the lease.
+    /// Returns the confirmed time if the grant has renewed the lease. `logged` is the end of this
+    /// server's log.
     pub(crate) fn on_grant(
         &mut self,
         cx: &mut Step,
         clients: &mut Clients,
         grant: &Grant,
+        logged: Zxid,
     ) -> Option<Millis> {
         let now = cx.now.monotonic;
         if self.is_synced && grant.holder == self.id {
+            if let Some(committed) = grant.committed {
+                self.delay.on_commit_named(grant.sent_at, committed, logged);
+            }
             cx.signals.leases.is_behind = Some(self.delay.on_grant(grant.sent_at));
         }
 

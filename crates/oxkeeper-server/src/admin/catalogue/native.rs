@@ -11,6 +11,7 @@ use crate::observability::metrics::histogram::HistogramView;
 use crate::observability::metrics::wait::Wait;
 use crate::observability::process::ProcessUsage;
 use crate::shared::member_history::MemberHistory;
+use crate::shared::memory::Use;
 use crate::util::lock::lock;
 use oxkeeper_machine::descriptors;
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
@@ -157,6 +158,16 @@ pub(super) const METRICS: &[Metric] = &[
         }),
     )
     .by("part"),
+    metric(
+        "oxkeeper_memory_ledger_bytes",
+        "All memory that the server accounts for, by use: data, writes, buffers, snapshots and caches.",
+        GaugeSet(|s, emit| {
+            for by in Use::ALL {
+                emit(by.label(), s.reporter.core.memory.ledger.used_by(by) as i64);
+            }
+        }),
+    )
+    .by("use"),
     metric(
         "oxkeeper_memory_buffered_bytes",
         "Unfinished requests and unread responses of all connections.",

@@ -2,7 +2,7 @@
 //! of the core.
 
 use super::*;
-use crate::client::io_thread::READ_BYTES;
+use crate::client::input::READ_BYTES;
 use crate::observability::metrics::Metrics;
 use crate::shared::options::ClientPortOptions;
 use crate::shared::server_state::ServerState;
@@ -123,7 +123,7 @@ fn requests_wait_until_the_session_is_established() {
     assert_eq!(it.turn_after_input(), Turn::Open);
     assert_eq!(
         (
-            it.connection.sender.socket.arrived(),
+            it.connection.output.sender.socket.arrived(),
             it.scratch.touched.len()
         ),
         (PING.len(), 0)
@@ -189,7 +189,7 @@ fn the_socket_of_a_paused_reader_holds_a_bounded_amount() {
 
     let it = with_output(8 << 20);
     let bound = it.port.core.memory.socket_unsent_max() as usize;
-    let unsent = it.connection.sender.socket.unsent_bytes();
+    let unsent = it.connection.output.sender.socket.unsent_bytes();
     assert!((1..=bound + PACKET_BYTES).contains(&unsent), "{unsent}");
 }
 
@@ -199,7 +199,7 @@ fn output_in_the_socket_counts_until_the_client_has_read_it() {
     const OUTPUT_BYTES: usize = 512 << 10;
 
     let mut it = with_output(OUTPUT_BYTES);
-    assert_eq!(it.connection.sender.waiting(), 0);
+    assert_eq!(it.connection.output.sender.waiting(), 0);
     assert!(it.port.core.memory.buffers() > OUTPUT_BYTES as u64 / 4);
     assert!(!it.scratch.timers.is_empty(), "no event will come");
 

@@ -10,12 +10,15 @@
 //!   +----four-letter word--> Command -----------------------------------close()----^
 //! ```
 
+mod dialect;
 mod identity;
+mod request;
 #[cfg(test)]
 mod tests;
 
-use super::keeper::{Dialect, Oversized};
 use crate::shared::connection::order::{Class, Order};
+use dialect::Dialect;
+pub(super) use dialect::Oversized;
 pub(crate) use identity::Identity;
 pub(super) use identity::sasl_token;
 use oxkeeper_proto::client::{ConnectRequest, ReplyHeader, RequestHeader};
@@ -25,6 +28,7 @@ use oxkeeper_replica::options::AuthOptions;
 use oxkeeper_replica::pipeline::route::Route;
 use oxkeeper_sasl::ServerStep;
 use oxkeeper_types::{ErrorCode, Id, Millis, OpCode, SessionId, Xid, Zxid};
+pub(super) use request::Request;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -56,17 +60,6 @@ pub(super) enum Message<'a> {
     Request(Request<'a>),
     /// Only on a connection that uses Keeper's extensions. Any other is closed.
     Oversized(Oversized),
-}
-
-/// A request whose header has been decoded.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Request<'a> {
-    pub xid: Xid,
-    pub body: &'a [u8],
-    /// The size of header and body.
-    pub frame_bytes: usize,
-    pub op_number: i32,
-    pub route: Route,
 }
 
 /// What the connection must do with a request.

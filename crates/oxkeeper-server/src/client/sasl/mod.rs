@@ -9,16 +9,11 @@ mod workers;
 
 pub(crate) use workers::Workers;
 
-use super::connection::Connection;
-use super::port::ClientPort;
-use super::protocol::{Request, sasl_token};
-use super::requests::{End, Stop};
-use crate::observability::metrics::bump;
-use crate::observability::metrics::wait::Wait;
+use super::end::End;
+use crate::shared::connection::handle::ConnectionHandle;
 use oxkeeper_sasl::{
     Acceptor, Error, Mechanism, NameMapper, ServerExchange, ServerStep, TOKEN_BYTES_MAX,
 };
-use oxkeeper_types::address::socket_text;
 use workers::Pending;
 
 /// The SASL settings of the client ports.
@@ -42,7 +37,7 @@ impl ClientSasl {
             .then(|| self.names.map(user).ok())?
     }
 
-    fn map_name(&self, step: ServerStep) -> Result<ServerStep, Error> {
+    pub(super) fn map_name(&self, step: ServerStep) -> Result<ServerStep, Error> {
         match step {
             ServerStep::Done { token, identity } => Ok(ServerStep::Done {
                 token,
@@ -50,13 +45,6 @@ impl ClientSasl {
             }),
             challenge => Ok(challenge),
         }
-    }
-}
-
-impl ClientPort {
-    /// [`ClientSasl::verify_password`] for logins over HTTP. `None` if SASL is off.
-    pub fn verify_sasl_password(&self, user: &str, password: &str) -> Option<String> {
-        self.sasl.as_ref()?.verify_password(user, password)
     }
 }
 
@@ -69,73 +57,17 @@ pub(super) enum Exchange {
     WithWorker(Pending),
 }
 
-impl Connection {
-    /// Processes a SASL request.
-    #[cold]
-    pub(super) fn take_sasl(
-        &mut self,
-        port: &ClientPort,
-        request: &Request,
-        out: &mut Vec<u8>,
-    ) -> Result<(), Stop> {
-        let sasl = port
-            .sasl
-            .as_ref()
-            .expect("the protocol responds by itself if SASL is off");
-        let token = sasl_token(request).map_err(|error| End::Because(error.to_string()))?;
-        let Some(result) = self.evaluate(port, sasl, token)? else {
-            return Err(Wait::Order.into());
-        };
-
-        let options = &port.serving.options.auth;
-        let session = self.protocol.session();
-        match result.and_then(|step| sasl.map_name(step)) {
-            Ok(step) => {
-                self.protocol.on_sasl_step(request.xid, &step, options, out);
-                if let ServerStep::Done { identity, .. } = step {
-                    tracing::debug!("session {session} authenticated as sasl:{identity}");
-                    self.on_authenticated(port);
-                }
-                Ok(())
-            }
-            Err(error) => {
-                bump(&port.metrics.io[self.link.thread].auth_failed, 1);
-                let stays = self.protocol.on_sasl_failure(
-                    request.xid,
-                    sasl.keep_failed_clients,
-                    options,
-                    out,
-                );
-
-                let outcome = if stays {
-                    "kept (allowSaslFailedClients)"
-                } else {
-                    "closed"
-                };
-                let peer = socket_text(self.link.peer);
-                tracing::warn!(
-                    "SASL authentication failed for /{peer}, session {session}: {error}; \
-                     connection {outcome}"
-                );
-
-                if stays {
-                    Ok(())
-                } else {
-                    Err(End::Quiet.into())
-                }
-            }
-        }
-    }
-
+impl Exchange {
     /// Passes a token to the exchange. Returns `None` while a worker has it. The inner error
     /// rejects the token, and the outer one closes the connection without a response.
-    fn evaluate(
+    pub(super) fn evaluate(
         &mut self,
-        port: &ClientPort,
         sasl: &ClientSasl,
+        workers: &Workers,
+        link: &ConnectionHandle,
         token: &[u8],
     ) -> Result<Option<Result<ServerStep, Error>>, End> {
-        let (exchange, result) = match &mut self.sasl {
+        let (exchange, result) = match self {
             Exchange::Here(exchange) => return Ok(Some(exchange.step(token))),
             Exchange::WithWorker(pending) => match pending.take_result() {
                 Some(done) => done,
@@ -152,11 +84,7 @@ impl Connection {
                         "too many Kerberos logins are waiting; check access to the keytab".into(),
                     )
                 };
-                self.sasl = Exchange::WithWorker(
-                    port.sasl_workers
-                        .submit(&self.link, token)
-                        .ok_or_else(busy)?,
-                );
+                *self = Exchange::WithWorker(workers.submit(link, token).ok_or_else(busy)?);
                 return Ok(None);
             }
             Exchange::NotStarted => {
@@ -166,7 +94,7 @@ impl Connection {
             }
         };
 
-        self.sasl = Exchange::Here(Box::new(exchange));
+        *self = Exchange::Here(Box::new(exchange));
         Ok(Some(result))
     }
 }

@@ -1,15 +1,11 @@
 //! The `sasl-N` threads, which verify Kerberos tickets for the I/O threads.
 
-use crate::client::port::ClientPort;
 use crate::shared::connection::handle::ConnectionHandle;
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::{Arc, Condvar, Mutex, PoisonError, Weak};
 use oxkeeper_sasl::{Acceptor, Error, ServerExchange, ServerStep};
 use oxkeeper_types::ConnId;
 use std::collections::VecDeque;
-use std::io;
-
-const THREADS_MAX: usize = 4;
 
 /// About a second of work.
 const QUEUE_MAX: usize = 8192;
@@ -45,24 +41,16 @@ pub(crate) struct Workers {
 }
 
 impl Workers {
-    /// Starts the threads if the port's mechanism needs them.
-    pub(crate) fn start(port: &Arc<ClientPort>) -> io::Result<()> {
-        let Some(sasl) = port
-            .sasl
-            .as_ref()
-            .filter(|sasl| sasl.mechanism().may_block())
-        else {
-            return Ok(());
-        };
+    pub(crate) const THREADS_MAX: usize = 4;
 
-        for index in 0..port.io.len().min(THREADS_MAX) {
-            let shared = port.clone();
-            let acceptor = sasl.acceptor.clone();
-            port.core
-                .supervisor
-                .spawn(format!("sasl-{index}"), move || run(&shared, &acceptor))?;
+    /// The body of a thread. `wake` gets the I/O thread and the connection of each result.
+    pub(crate) fn run(&self, acceptor: &Acceptor, wake: impl Fn(usize, ConnId)) {
+        while let Some(job) = self.next() {
+            let mut exchange = acceptor.start();
+            let result = exchange.step(&job.token);
+            *lock(&job.result) = Some((exchange, result));
+            wake(job.io_thread, job.conn);
         }
-        Ok(())
     }
 
     /// Does not wait for the threads, which may be stuck on a file.
@@ -107,15 +95,6 @@ impl Workers {
             }
         }
         None
-    }
-}
-
-fn run(port: &ClientPort, acceptor: &Acceptor) {
-    while let Some(job) = port.sasl_workers.next() {
-        let mut exchange = acceptor.start();
-        let result = exchange.step(&job.token);
-        *lock(&job.result) = Some((exchange, result));
-        port.io[job.io_thread].tell(&mut vec![job.conn]);
     }
 }
 

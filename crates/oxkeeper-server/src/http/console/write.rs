@@ -14,6 +14,7 @@ use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use oxkeeper_proto::client::{ConnectRequest, MultiResult, ReplyHeader, read_multi_results};
 use oxkeeper_proto::jute::{Reader, Writer};
+use oxkeeper_replica::internal::weight;
 use oxkeeper_replica::{Event, Submitted};
 use oxkeeper_types::{ConnId, ErrorCode, OpCode, SessionId, Xid, Zxid, path};
 use serde_json::json;
@@ -259,6 +260,9 @@ impl<'a> Session<'a> {
     /// `None` if the core closed the connection or the time ran out.
     async fn call(&mut self, op: OpCode, body: Vec<u8>) -> Option<ErrorCode> {
         self.viewer.server.history.backlog.grow(body.len());
+        let core = &self.console.app.backend.reporter.core;
+        core.writes.on_submitted(weight(body.len()));
+
         let conn = self.link.conn;
         let auth = self.viewer.ids.as_slice().into();
         self.xid += 1;

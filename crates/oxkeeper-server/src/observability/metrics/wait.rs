@@ -14,7 +14,7 @@ pub(crate) enum Wait {
     Pipeline,
     /// For `request_throttle_max_requests`.
     Throttle,
-    /// For the disk, a snapshot, a follower or other connections' writes.
+    /// For its turn in the queue of writes, or for the end of a pause.
     Window,
     /// For the client to read earlier responses.
     Output,
@@ -28,8 +28,7 @@ impl Wait {
         "order", "leader", "pace", "pipeline", "throttle", "window", "output", "buffers",
     ];
 
-    /// Whether the load of the whole server causes it. No event announces the end of such a wait,
-    /// so the I/O thread polls.
+    /// Whether the load of the whole server causes it.
     pub(crate) fn is_stall(self) -> bool {
         matches!(self, Wait::Throttle | Wait::Window)
     }

@@ -44,7 +44,9 @@ pub struct Order {
     /// Each with its size.
     in_core: VecDeque<(InCore, u32)>,
     bytes: usize,
+    /// How many of them are reads, and their part of `bytes`.
     reads: usize,
+    read_bytes: usize,
     /// No write in flight is larger.
     write_bytes_max: usize,
 }
@@ -82,6 +84,7 @@ impl Order {
         self.bytes += bytes;
         if request.is_read() {
             self.reads += 1;
+            self.read_bytes += bytes;
         } else if self.writes() == 1 {
             self.write_bytes_max = bytes;
         } else {
@@ -96,7 +99,10 @@ impl Order {
             .pop_front()
             .expect("a response has a request in flight");
         self.bytes -= bytes as usize;
-        self.reads -= usize::from(request.is_read());
+        if request.is_read() {
+            self.reads -= 1;
+            self.read_bytes -= bytes as usize;
+        }
 
         if self.in_core.is_empty() && self.in_core.capacity() > KEPT_REQUESTS_MAX {
             self.in_core = VecDeque::new();
@@ -125,6 +131,10 @@ impl Order {
     /// The total size of the requests in flight. That of a read includes its expected response.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    pub(crate) fn read_bytes(&self) -> usize {
+        self.read_bytes
     }
 
     /// Removes all requests, when the connection closes.

@@ -7,6 +7,7 @@
 use super::order::Order;
 use super::unsent::{COPIED_BYTES_MAX, Unsent, UnsentMemory};
 use crate::shared::held_buffers::HeldBuffers;
+use crate::shared::memory::Reservation;
 use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_proto::internal::Splices;
@@ -23,6 +24,8 @@ const UNMEASURED_BYTES_MAX: usize = 16 << 10;
 pub struct Sender {
     pub socket: Arc<TcpStream>,
     pub order: Order,
+    /// For the pipelined reads in `order`, from the first one on.
+    pub(crate) reads: Option<Reservation>,
     unsent: Unsent,
     /// The shared buffers of the output that the next [`Sender::send`] gets.
     pub(crate) splices: Splices,
@@ -48,6 +51,7 @@ impl Sender {
         Sender {
             socket,
             order,
+            reads: None,
             unsent: Unsent::default(),
             splices: Splices::default(),
             has_progressed: false,
@@ -66,7 +70,16 @@ impl Sender {
         );
         Sender {
             unmeasured: self.unmeasured,
+            reads: self.reads.take(),
             ..Sender::with_order(self.socket.clone(), std::mem::take(&mut self.order))
+        }
+    }
+
+    /// Makes the reservation for the pipelined reads follow `order`.
+    #[inline]
+    pub(crate) fn count_reads(&mut self) {
+        if let Some(reads) = &mut self.reads {
+            reads.resize(self.order.read_bytes());
         }
     }
 

@@ -135,11 +135,13 @@ impl Unsent {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::shared::memory::{Account, Ledger};
 
     #[test]
     fn partial_writes_of_any_size_keep_the_order_and_release_the_buffers() {
         const EXPECTED: &[u8] = b"abcXYZXYZdeXYZf";
-        let held = Arc::new(HeldBuffers::default());
+        let ledger = Arc::new(Ledger::default());
+        let held = Arc::new(HeldBuffers::new(ledger.clone()));
         let value = SharedBytes::new(b"XYZ".to_vec());
 
         for step in 1..=EXPECTED.len() {
@@ -153,7 +155,10 @@ mod tests {
             unsent.push_spliced(b"bcde", splices);
             unsent.push(b"f".to_vec());
             assert_eq!(
-                (unsent.count(&held, ConnId(1)).newly_shared, held.bytes()),
+                (
+                    unsent.count(&held, ConnId(1)).newly_shared,
+                    ledger.balance(Account::Buffers)
+                ),
                 (9, 0)
             );
 
@@ -167,7 +172,7 @@ mod tests {
             assert_eq!(
                 (
                     unsent.len(),
-                    held.bytes(),
+                    ledger.balance(Account::Buffers),
                     SharedBytes::strong_count(&value)
                 ),
                 (0, 0, 1)

@@ -1,25 +1,22 @@
-//! Divides the memory limit among its uses, and counts them. `docs/reference/limits.md` lists the
-//! shares.
+//! Decides how much memory each [`Use`] may take. `docs/reference/limits.md` has the operator's view.
 //!
-//! | Use | Share |
-//! |---|---|
-//! | The budget: the tree, watches and connections | 4/5 |
-//! | Their reserves | 1/16 |
-//! | The history, the disk backlog, copies of writes in flight, and the allocator | 1/64 each |
-//! | Spare: saved nodes, listings, buffers, learners' queues, or a second tree | 3/40 |
-//!
-//! What the budget and its reserves leave unused is spare too.
+//! All uses draw on one pool, and the [`Ledger`] records what they hold. Data has a fixed budget,
+//! because it cannot be reclaimed. Every other use may take only a part of what all the others
+//! leave ([`MemoryState::room`]), so their sum stays within the pool.
+
+mod buffered;
+mod ledger;
+
+pub(crate) use buffered::Buffered;
+pub(crate) use ledger::{Account, Ledger, Reservation, Use};
 
 use super::held_buffers::HeldBuffers;
 use super::write_pause::SharedPause;
-use crate::util::lock::lock;
-use oxkeeper_machine::net::TcpStream;
-use oxkeeper_machine::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
-use oxkeeper_machine::sync::{Arc, Mutex, Weak};
+use oxkeeper_machine::sync::Arc;
+use oxkeeper_machine::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use oxkeeper_proto::internal::WritePause;
 use oxkeeper_tree::Memory;
 use std::sync::OnceLock;
-use std::time::Duration;
 
 /// The program, its stacks and its fixed buffers.
 const BASE_BYTES: u64 = 12 << 20;
@@ -28,12 +25,16 @@ const BASE_BYTES: u64 = 12 << 20;
 pub(crate) const CONNECTION_BYTES: u64 = 4 << 10;
 pub(crate) const TLS_CONNECTION_BYTES: u64 = 32 << 10;
 
-/// A client that neither reads nor completes its request for this long is stuck.
-const STUCK_MICROS: u64 = 2_000_000;
-
 /// The largest [window](MemoryState::window). It bounds the data that a write finds ahead of it, and
 /// what a member adds to the leader's queues before it learns of a pause.
 const WINDOW_BYTES_MAX: usize = 16 << 20;
+
+/// A server holds a write as a request, as a decoded and an encoded transaction, and for the disk
+/// or a learner.
+pub(crate) const WRITE_COPIES: usize = 4;
+
+/// A smaller ensemble does not get larger windows, so that it can grow without a surprise.
+const MEMBERS_MIN: usize = 3;
 
 const LINK_QUEUE_BYTES_MAX: u64 = 32 << 20;
 
@@ -79,9 +80,9 @@ impl MemoryLimit {
         self.share(64)
     }
 
-    /// For the budget, its reserves and the spare memory together.
-    fn divisible(&self) -> u64 {
-        self.bytes.saturating_sub(BASE_BYTES + self.bytes / 16)
+    /// For all uses together. The rest is for the program and the allocator's unused pages.
+    fn pool(&self) -> u64 {
+        self.bytes.saturating_sub(BASE_BYTES + self.bytes / 32)
     }
 
     fn share(&self, divisor: u64) -> usize {
@@ -103,26 +104,28 @@ pub(crate) struct FixedShares {
     pub saved: u64,
 }
 
-/// Accounted bytes. The core publishes those of the tree and the watches. Without a limit, it
-/// bounds only the window and the buffers.
+/// Bounds on the packets that wait in memory for learners' sockets.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct QueueLimits {
+    pub of_all: u64,
+    pub of_lagging: usize,
+    /// A learner that does not lag may always have this much.
+    pub window: usize,
+}
+
+/// The limit and the ledger. Without a limit, it bounds only the window and the buffers.
 #[derive(Debug, Default)]
 pub(crate) struct MemoryState {
     settings: OnceLock<Settings>,
     limit_bytes: AtomicU64,
     /// The most that resident memory allows the tree to need.
     backstop: AtomicU64,
-    needed: AtomicU64,
-    saved: AtomicU64,
-    listings: AtomicU64,
-    watches: AtomicU64,
-    /// The sum of the connections' charges.
-    pub connections: AtomicU64,
-    /// The sum of all [`Buffered`], without shared buffers.
-    buffers: AtomicUsize,
-    pub held: Arc<HeldBuffers>,
+    pub ledger: Arc<Ledger>,
+    /// The servers in the ensemble, whose writes all pass through each of them.
+    pub members: AtomicUsize,
+    held: OnceLock<Arc<HeldBuffers>>,
     /// When a waiting read may next look for stuck clients, in microseconds.
     pub next_eviction: AtomicU64,
-    pub in_flight: AtomicUsize,
     /// How much smaller than [`WINDOW_BYTES_MAX`] the window is.
     window_cut: AtomicUsize,
     /// What the snapshots in progress ask of writers. The core sets it.
@@ -158,6 +161,12 @@ impl MemoryState {
         })
     }
 
+    #[inline]
+    pub(crate) fn held(&self) -> &Arc<HeldBuffers> {
+        self.held
+            .get_or_init(|| Arc::new(HeldBuffers::new(self.ledger.clone())))
+    }
+
     pub(crate) fn resize(&self, limit_bytes: u64) {
         self.limit_bytes.store(limit_bytes, Relaxed);
         self.fit_window();
@@ -174,10 +183,10 @@ impl MemoryState {
     }
 
     pub(crate) fn publish(&self, tree: Memory, watches: u64) {
-        self.needed.store(tree.needed(), Relaxed);
-        self.saved.store(tree.saved, Relaxed);
-        self.listings.store(tree.listings, Relaxed);
-        self.watches.store(watches, Relaxed);
+        self.ledger.set(Account::Tree, tree.needed());
+        self.ledger.set(Account::SavedNodes, tree.saved);
+        self.ledger.set(Account::Listings, tree.listings);
+        self.ledger.set(Account::Watches, watches);
         self.fit_window();
     }
 
@@ -187,24 +196,22 @@ impl MemoryState {
         WINDOW_BYTES_MAX - self.window_cut.load(Relaxed)
     }
 
-    /// The window borrows from the unused budget. Every member holds each write up to four times.
+    /// Every member holds the writes of all members, so each takes only its part of the room.
     fn fit_window(&self) {
-        let Some(limit) = self.limit() else { return };
-
-        let unused = limit.budget().saturating_sub(self.used());
-        let window = usize::try_from(limit.bytes / 128 + unused / 24).unwrap_or(usize::MAX);
+        let parts = WRITE_COPIES * self.members.load(Relaxed).max(MEMBERS_MIN);
+        let window = usize::try_from(self.room(Use::Writes)).unwrap_or(usize::MAX) / parts;
         self.window_cut
             .store(WINDOW_BYTES_MAX.saturating_sub(window), Relaxed);
     }
 
     fn connection_bytes(&self) -> u64 {
-        self.connections.load(Relaxed)
+        self.ledger.balance(Account::Connections)
     }
 
     /// What counts against [`MemoryLimit::budget`], by use.
     pub(crate) fn uses(&self) -> [(&'static str, u64); 3] {
-        let tree = self.needed.load(Relaxed);
-        let watches = self.watches.load(Relaxed);
+        let tree = self.ledger.balance(Account::Tree);
+        let watches = self.ledger.balance(Account::Watches);
         [
             ("tree", tree),
             ("watches", watches),
@@ -213,18 +220,19 @@ impl MemoryState {
     }
 
     pub(crate) fn used(&self) -> u64 {
-        self.uses().iter().map(|(_, bytes)| bytes).sum()
+        self.ledger.used_by(Use::Data)
     }
 
+    #[inline]
     pub(crate) fn buffers(&self) -> u64 {
-        (self.buffers.load(Relaxed) + self.held.bytes()) as u64
+        self.ledger.balance(Account::Buffers)
     }
 
     /// What the others leave to the tree. A member of an ensemble keeps room for half as many
     /// watches again, which is its part of a failed member's if there are three.
     pub(crate) fn tree_budget(&self, is_member: bool) -> Option<u64> {
         let limit = self.limit()?;
-        let watches = self.watches.load(Relaxed);
+        let watches = self.ledger.balance(Account::Watches);
         let takeover = if is_member {
             (watches / 2).min(limit.bytes / 8)
         } else {
@@ -243,7 +251,10 @@ impl MemoryState {
     /// For watches and connections. A tree that has outgrown the budget does not take their
     /// reserve.
     fn clients_max(&self, limit: MemoryLimit) -> u64 {
-        limit.budget().saturating_sub(self.needed.load(Relaxed)) + limit.client_reserve()
+        limit
+            .budget()
+            .saturating_sub(self.ledger.balance(Account::Tree))
+            + limit.client_reserve()
     }
 
     /// Watches and connections each leave the other at least a sixth of their reserve.
@@ -259,39 +270,31 @@ impl MemoryState {
         )
     }
 
-    /// What the watches that clients bring along may take from the spare memory.
+    /// What the watches that clients bring along may take beyond that.
     pub(crate) fn restored_watches_reserve(&self) -> u64 {
         self.limit().map_or(0, |limit| limit.bytes / 32)
     }
 
     /// For the tree's encoded listings.
     pub(crate) fn listings_max(&self) -> usize {
-        self.limit().map_or(usize::MAX, |limit| limit.share(32))
+        usize::try_from(self.room_for(Account::Listings, Use::Caches)).unwrap_or(usize::MAX)
     }
 
     pub(crate) fn admits_connection(&self) -> bool {
         self.limit().is_none_or(|limit| {
             // Restored watches may exceed their share.
             let share_min = limit.client_reserve() / 6;
-            let watches = self.watches.load(Relaxed).max(share_min);
+            let watches = self.ledger.balance(Account::Watches).max(share_min);
             let left = self.clients_max(limit).saturating_sub(watches);
             self.connection_bytes() < left.max(share_min)
         })
     }
 
-    /// The spare memory that listings leave.
-    fn spare(&self, limit: MemoryLimit) -> u64 {
-        limit
-            .divisible()
-            .saturating_sub(self.used() + self.listings.load(Relaxed))
-    }
-
-    /// Half of the spare memory that saved nodes leave.
     pub(crate) fn buffers_max(&self) -> u64 {
         if self.settings.get().is_none() {
             return UNLIMITED_BUFFERS_BYTES;
         }
-        self.part_of_spare(|_, spare| spare.saturating_sub(self.saved()) / 2)
+        self.room(Use::Buffers)
     }
 
     /// The unsent output that a new connection's socket may hold. The kernel would take megabytes
@@ -310,18 +313,26 @@ impl MemoryState {
         usize::try_from(free / 2).unwrap_or(usize::MAX)
     }
 
-    /// What may be queued for a learner: half of what saved nodes and buffers leave.
-    pub(crate) fn lag_max(&self) -> u64 {
-        self.part_of_spare(|_, spare| spare.saturating_sub(self.saved() + self.buffers()) / 2)
+    /// For the transactions from the log that synchronise learners.
+    pub(crate) fn diffs_max(&self) -> u64 {
+        self.room(Use::Snapshots) / 2
     }
 
-    /// What may be queued for a lagging learner before its transactions are left in the log.
-    pub(crate) fn link_queue_max(&self) -> usize {
-        let bytes = match self.fixed_shares.get() {
-            Some(fixed) => fixed.second_tree,
-            None => self.lag_max() / 4,
-        };
-        bytes.min(LINK_QUEUE_BYTES_MAX) as usize
+    /// A learner whose queue exceeds all that the other uses leave is disconnected.
+    pub(crate) fn learner_queue_max(&self) -> u64 {
+        self.limit().map_or(u64::MAX, |limit| {
+            self.left_for(Use::Caches, limit).max(self.room_min(limit))
+        })
+    }
+
+    /// What may be queued for learners before their transactions are left in the log.
+    pub(crate) fn queue_limits(&self) -> QueueLimits {
+        let fixed = self.fixed_shares.get().map(|fixed| fixed.second_tree);
+        QueueLimits {
+            of_all: self.room_for(Account::LearnerQueues, Use::Caches),
+            of_lagging: fixed.unwrap_or(LINK_QUEUE_BYTES_MAX) as usize,
+            window: self.window(),
+        }
     }
 
     /// What a tree may take alongside the current one. The rest is for the transactions that follow
@@ -329,24 +340,23 @@ impl MemoryState {
     pub(crate) fn second_tree_max(&self) -> u64 {
         match self.fixed_shares.get() {
             Some(fixed) => fixed.second_tree,
-            None => self
-                .part_of_spare(|limit, spare| spare.saturating_sub(self.saved() + limit.bytes / 8)),
+            None => self.room_for(Account::Synchronisation, Use::Snapshots) / 4 * 3,
         }
     }
 
     /// For the transactions that a learner holds until it is synchronised, alongside a tree of this
     /// size.
     pub(crate) fn catch_up_max(&self, tree_bytes: u64) -> u64 {
-        self.part_of_spare(|limit, _| {
-            limit
-                .divisible()
-                .saturating_sub(tree_bytes)
-                .max(limit.bytes / 8)
+        self.limit().map_or(u64::MAX, |limit| {
+            let left = limit
+                .pool()
+                .saturating_sub(tree_bytes + self.room_min(limit));
+            left.max(limit.bytes / 8).max(self.room_min(limit))
         })
     }
 
     pub(crate) fn saved(&self) -> u64 {
-        self.saved.load(Relaxed)
+        self.ledger.balance(Account::SavedNodes)
     }
 
     /// For the nodes that are saved for snapshots and large reads. It grows with each delete, whose
@@ -354,7 +364,7 @@ impl MemoryState {
     fn saved_max(&self) -> u64 {
         match self.fixed_shares.get() {
             Some(fixed) => fixed.saved,
-            None => self.part_of_spare(|limit, spare| spare.saturating_sub(limit.bytes / 32)),
+            None => self.room_for(Account::SavedNodes, Use::Snapshots),
         }
     }
 
@@ -385,15 +395,46 @@ impl MemoryState {
         self.saved() > 0 && self.saved() > self.saved_max()
     }
 
-    /// The share that `part` computes from the limit and the spare bytes, but at least a minimum.
-    /// Unlimited without a memory limit.
-    fn part_of_spare(&self, part: impl FnOnce(MemoryLimit, u64) -> u64) -> u64 {
-        let Some((settings, limit)) = self.settings.get().zip(self.limit()) else {
+    /// The most that a use may hold, given what the others hold now. Unlimited without a memory
+    /// limit.
+    ///
+    /// Clients can make writes and buffers grow at any time, so those leave half. Snapshots leave
+    /// only the minimum, because they shrink when writers wait, and can be abandoned.
+    pub(crate) fn room(&self, by: Use) -> u64 {
+        let Some(limit) = self.limit() else {
             return u64::MAX;
         };
-        part(limit, self.spare(limit))
-            .max(limit.bytes / 32)
-            .max(settings.buffers_min)
+        let left = self.left_for(by, limit);
+        let min = self.room_min(limit);
+
+        match by {
+            Use::Data => limit.budget(),
+            Use::Writes | Use::Buffers => (left / 2).max(min),
+            Use::Snapshots => left.saturating_sub(limit.bytes / 32).max(min),
+            Use::Caches => left / 4,
+        }
+    }
+
+    fn left_for(&self, by: Use, limit: MemoryLimit) -> u64 {
+        limit.pool().saturating_sub(self.ledger.used_by_others(by))
+    }
+
+    /// The part of a use's room that its other accounts leave to this one.
+    fn room_for(&self, account: Account, of: Use) -> u64 {
+        let others = self
+            .ledger
+            .used_by(of)
+            .saturating_sub(self.ledger.balance(account));
+        self.room(of).saturating_sub(others)
+    }
+
+    /// A server keeps working even if its tree is above the limit.
+    fn room_min(&self, limit: MemoryLimit) -> u64 {
+        let for_requests = self
+            .settings
+            .get()
+            .map_or(0, |settings| settings.buffers_min);
+        for_requests.max(limit.bytes / 32)
     }
 
     /// Whether the connections' buffers exceed their limit.
@@ -413,128 +454,46 @@ impl MemoryState {
     }
 }
 
-/// The memory that one connection holds beyond an idle one's.
-#[derive(Debug, Default)]
-pub(crate) struct Buffered {
-    /// Input, unsent output and identities, which the I/O thread sets.
-    own: AtomicUsize,
-    /// Set under the outbox's lock.
-    outbox: AtomicUsize,
-    /// Output that the core withholds until a sliced read is complete.
-    backlog: AtomicUsize,
-    /// Output that the socket has accepted but not sent.
-    in_socket: AtomicUsize,
-    /// Since when it has held any, in microseconds.
-    since: AtomicU64,
-    /// When the client last made progress, in microseconds. The maximum while it waits for the
-    /// server.
-    pub progress_at: AtomicU64,
-    pub has_unsent: AtomicBool,
-    pub socket: Mutex<Weak<TcpStream>>,
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-impl Buffered {
-    /// Without shared buffers, which [`HeldBuffers`] counts.
-    pub(crate) fn bytes(&self) -> usize {
-        self.own.load(Relaxed)
-            + self.outbox.load(Relaxed)
-            + self.backlog.load(Relaxed)
-            + self.in_socket()
-    }
+    const LIMIT: MemoryLimit = MemoryLimit {
+        bytes: 1 << 30,
+        source: "the test",
+    };
 
-    pub(crate) fn in_socket(&self) -> usize {
-        self.in_socket.load(Relaxed)
-    }
+    #[test]
+    fn uses_that_grow_as_far_as_they_may_stay_within_the_limit_in_any_order() {
+        let growing = [
+            (Use::Writes, Account::Writes),
+            (Use::Buffers, Account::Buffers),
+            (Use::Snapshots, Account::SavedNodes),
+            (Use::Caches, Account::LearnerQueues),
+        ];
 
-    pub(crate) fn is_stuck(&self, now: u64) -> bool {
-        self.is_idle_for(STUCK_MICROS, now)
-    }
+        for (tree_bytes, order) in (0..512).map(|n| (LIMIT.budget() * (n / 256), n % 256)) {
+            let memory = MemoryState::default();
+            memory.set_limit(LIMIT, 1 << 20);
+            memory.ledger.set(Account::Tree, tree_bytes);
 
-    /// Whether the client has held memory for this long without making progress.
-    pub(crate) fn is_idle_for(&self, micros: u64, now: u64) -> bool {
-        let idle = self
-            .age(now)
-            .min(now.saturating_sub(self.progress_at.load(Relaxed)));
-        if idle < micros {
-            return false;
-        }
-
-        // A socket becomes writable only once much of its buffer is free, and its thread may be
-        // late, so ask the kernel.
-        let socket = lock(&self.socket)
-            .upgrade()
-            .filter(|_| self.has_unsent.load(Relaxed));
-        !socket.is_some_and(|socket| socket.is_draining(Duration::from_micros(micros)))
-    }
-
-    /// For how long it has held any, in microseconds.
-    pub(crate) fn age(&self, now: u64) -> u64 {
-        now.saturating_sub(self.since.load(Relaxed))
-    }
-
-    pub(crate) fn has_outbox(&self) -> bool {
-        self.outbox.load(Relaxed) > 0
-    }
-
-    /// Returns whether it has grown.
-    #[inline]
-    pub(crate) fn set_own(
-        &self,
-        memory: &MemoryState,
-        bytes: usize,
-        now: impl FnOnce() -> u64,
-    ) -> bool {
-        self.set(&self.own, memory, bytes, now)
-    }
-
-    #[inline]
-    pub(crate) fn set_in_socket(
-        &self,
-        memory: &MemoryState,
-        bytes: usize,
-        now: impl FnOnce() -> u64,
-    ) -> bool {
-        self.set(&self.in_socket, memory, bytes, now)
-    }
-
-    pub(crate) fn set_backlog(
-        &self,
-        memory: &MemoryState,
-        bytes: usize,
-        now: impl FnOnce() -> u64,
-    ) -> bool {
-        self.set(&self.backlog, memory, bytes, now)
-    }
-
-    pub(crate) fn set_outbox(
-        &self,
-        memory: &MemoryState,
-        bytes: usize,
-        now: impl FnOnce() -> u64,
-    ) -> bool {
-        self.set(&self.outbox, memory, bytes, now)
-    }
-
-    /// Sets one part, and adjusts the server's total. Returns whether the part has grown.
-    #[inline]
-    fn set(
-        &self,
-        part: &AtomicUsize,
-        memory: &MemoryState,
-        bytes: usize,
-        now: impl FnOnce() -> u64,
-    ) -> bool {
-        let before = part.load(Relaxed);
-        if before != bytes {
-            if self.bytes() == 0 {
-                self.since.store(now(), Relaxed);
+            for step in 0..4 {
+                let (by, account) = growing[(order >> (2 * step)) as usize % 4];
+                memory.ledger.set(account, memory.room(by));
             }
-            part.store(bytes, Relaxed);
-            // Adding the wrapped difference subtracts if the part has shrunk.
-            memory
-                .buffers
-                .fetch_add(bytes.wrapping_sub(before), Relaxed);
+
+            let total: u64 = Use::ALL.map(|by| memory.ledger.used_by(by)).iter().sum();
+            assert!(total + BASE_BYTES <= LIMIT.bytes, "order {order}: {total}");
         }
-        bytes > before
+    }
+
+    #[test]
+    fn the_windows_of_all_members_fit_in_the_room_for_writes() {
+        let memory = MemoryState::default();
+        memory.members.store(15, Relaxed);
+        memory.set_limit(LIMIT, 1 << 20);
+
+        let held = 15 * WRITE_COPIES * memory.window();
+        assert!(held > 0 && held as u64 <= memory.room(Use::Writes));
     }
 }

@@ -7,10 +7,10 @@
 //! No session can open without a quorum, so the shell may connect without one. The core never
 //! learns of such a connection, and the I/O thread closes it after the handshake timeout.
 
-use super::connection::Connection;
-use super::port::ClientPort;
-use super::protocol::{Action, Request, write_status};
-use super::requests::{End, Stop};
+use super::Connection;
+use crate::client::end::{End, Stop};
+use crate::client::port::ClientPort;
+use crate::client::protocol::{Action, Request, write_status};
 use crate::observability::metrics::wait::Wait;
 use crate::shared::incidents::{Caller, QueryService};
 use crate::util::lock::lock;
@@ -23,9 +23,6 @@ use oxkeeper_types::{ErrorCode, OpCode, SessionId, Zxid};
 
 const BUSY: &[u8] =
     br#"{"error":"too many incident queries are in progress on this server; try again"}"#;
-
-/// The result of the query at the front of a connection's input.
-pub(super) type PendingQuery = Arc<Mutex<Option<Vec<u8>>>>;
 
 pub(super) fn is_sessionless(port: &ClientPort, request: &ConnectRequest) -> bool {
     let (session, password) = IncidentQuery::SESSIONLESS;
@@ -96,10 +93,10 @@ impl Connection {
         IncidentQuery(query): IncidentQuery,
         out: &mut Vec<u8>,
     ) -> Result<(), Wait> {
-        let json = match self.query.take() {
+        let json = match self.reads.query.take() {
             Some(pending) => {
                 let result = lock(&pending).take();
-                self.query = Some(pending).filter(|_| result.is_none());
+                self.reads.query = Some(pending).filter(|_| result.is_none());
                 result
             }
             None => self.start_query(port, service, query),
@@ -134,7 +131,7 @@ impl Connection {
             ids: self.protocol.ids().clone(),
         };
         let query = String::from_utf8_lossy(query).into_owned();
-        let pending = PendingQuery::default();
+        let pending = Arc::new(Mutex::new(None));
         if let Some(refusal) = service.refusal(&caller, &query) {
             return Some(refusal);
         }
@@ -146,12 +143,12 @@ impl Connection {
             *lock(&result) = Some(json);
             service.wake(&link);
         };
-        self.query = port
+        self.reads.query = port
             .core
             .incidents
             .client_queries
             .spawn(&port.core.supervisor, work)
             .then_some(pending);
-        self.query.is_none().then(|| BUSY.to_vec())
+        self.reads.query.is_none().then(|| BUSY.to_vec())
     }
 }

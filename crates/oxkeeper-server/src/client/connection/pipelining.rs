@@ -3,16 +3,16 @@
 //! The core serves such a read whether or not the client takes the response. The expected response
 //! therefore counts as in flight, like the data of a write.
 
-use super::buffers::SMALL_OUTPUT_BYTES;
-use super::connection::Connection;
-use super::gate::{BULK_BYTES, Demand};
-use super::io_thread::Buffers;
-use super::port::ClientPort;
-use super::protocol::Request;
-use super::requests::Stop;
-use super::waiting::Pass;
+use super::Connection;
+use super::waits::Pass;
+use crate::client::end::Stop;
+use crate::client::gate::{Demand, SMALL_OUTPUT_BYTES};
+use crate::client::port::ClientPort;
+use crate::client::protocol::Request;
+use crate::client::scratch::Buffers;
 use crate::observability::metrics::wait::Wait;
 use crate::shared::connection::order::InCore;
+use crate::shared::memory::{Account, WRITE_COPIES};
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
 use oxkeeper_proto::client::{MultiOp, read_multi_op};
 use oxkeeper_proto::jute::Reader;
@@ -23,10 +23,6 @@ use oxkeeper_types::OpCode;
 
 /// The memory of a waiting read, apart from its request and its response.
 const READ_BYTES: usize = 256;
-
-/// The window allows for at least this many copies of a write. A small response is held once, so it
-/// counts for less.
-const WRITE_COPIES: usize = 4;
 
 /// A large value is shared with the tree, and takes memory only if it is replaced before it is
 /// sent. Even then, a bulk pipeline's values fit in the buffers.
@@ -62,7 +58,7 @@ impl Connection {
             port.pipelines_reads.load(Relaxed) && port.serving.role() != Mode::ReadOnly;
         // Keeper's flags change how later requests are decoded.
         if !is_possible
-            || frame_bytes > BULK_BYTES
+            || frame_bytes > port.turn_work_max
             || port.keeper.serves_flags(ReadRequest { xid, op, body })
         {
             return Err(Wait::Order.into());
@@ -70,10 +66,11 @@ impl Connection {
 
         let read = PipelinedRead {
             submitted: self.copy_for_core(scratch, xid, op, body),
-            after: self.submitted_count,
+            after: self.reads.submitted_count,
             keeper: self.protocol.keeper.read(op_number, body),
             work_max: port.turn_work_max,
             arrived: self
+                .flow
                 .blocked_since
                 .unwrap_or_else(|| port.serving.clock.micros()),
         };
@@ -83,6 +80,7 @@ impl Connection {
 
         // One huge read must not fill the window of all other connections.
         let response_bytes = expected.min(port.core.memory.window() / 4);
+        // The window allows for several copies of a write, and a small response is held once.
         let divisor = match (is_large, op) {
             (false, _) => WRITE_COPIES,
             (true, OpCode::GetData) => SHARED_VALUE_DIVISOR,
@@ -90,12 +88,12 @@ impl Connection {
         };
         let bytes = READ_BYTES + frame_bytes + response_bytes / divisor;
         if is_large {
-            self.pass_gate(port, Demand::PipelinedRead { bytes, is_large }, pass)?;
+            self.pass_gate(port, Demand::PipelinedRead { is_large }, pass)?;
         }
 
         // The estimate may have taken a trial run.
         if op != OpCode::GetData {
-            self.work += response_bytes;
+            self.turn.work += response_bytes;
         }
         if let Some(stats) = port.path_stats.get() {
             stats.record(op, body);
@@ -108,6 +106,14 @@ impl Connection {
             large_bytes: 0,
         };
         self.submitted(port, in_core, bytes);
+
+        let sender = &mut self.output.sender;
+        let ledger = &port.core.memory.ledger;
+        sender
+            .reads
+            .get_or_insert_with(|| ledger.open(Account::PipelinedReads));
+        sender.count_reads();
+
         scratch.submitted.push(Event::Read(Box::new(read)).into());
         Ok(())
     }
@@ -121,7 +127,12 @@ impl Connection {
         }
 
         // The writes in flight may create or enlarge each node. Larger values are shared.
-        let value_bytes = self.sender.order.write_bytes_max().min(SMALL_OUTPUT_BYTES);
+        let value_bytes = self
+            .output
+            .sender
+            .order
+            .write_bytes_max()
+            .min(SMALL_OUTPUT_BYTES);
         estimate.max(value_bytes * values_requested(&read.submitted.body))
     }
 }

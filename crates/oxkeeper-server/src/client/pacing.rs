@@ -9,18 +9,17 @@
 //! flight. The backlog of a silent client is therefore served at full speed: a live one then speaks
 //! again, and the session of a dead one expires.
 
-use super::connection::Connection;
+use super::end::End;
 use super::gate::wait_max;
 use super::port::ClientPort;
 use super::protocol::Request;
-use super::requests::End;
 use crate::shared::limits::{Limit, Target};
 use crate::util::clock::to_millis;
 use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_proto::extension::command::IncidentQuery;
 use oxkeeper_replica::pipeline::route::Route;
-use oxkeeper_types::{Millis, OpCode, SessionId};
+use oxkeeper_types::{Id, Millis, OpCode, SessionId};
 
 /// What the sending and the receiving socket can hold, with Linux's defaults.
 const SOCKET_BYTES_MAX: usize = 10 << 20;
@@ -107,6 +106,59 @@ impl Pacing {
         }
     }
 
+    /// Refreshes the limits that apply to this client, if the table has changed. Fails if the
+    /// client is blocked. `session` is its own, or the one that it wants to resume.
+    #[cold]
+    pub(super) fn look_up_limits(
+        &mut self,
+        port: &ClientPort,
+        session: SessionId,
+        ids: &[Id],
+    ) -> Result<(), End> {
+        let table = &port.core.incidents.limits;
+        let generation = table.generation();
+        if std::mem::replace(&mut self.generation, generation) != generation {
+            self.limits = table.matching(&Target::all_of(&port.serving.options.auth, session, ids));
+            self.limits.extend(table.blocking(session));
+            self.slot = None;
+            self.full_since = None;
+            self.drain_bytes = 0;
+        }
+
+        let Some(limit) = self.limits.iter().find(|limit| limit.blocks()) else {
+            return Ok(());
+        };
+        limit.block_session(session);
+        Err(End::Because(format!(
+            "an administrator has blocked its {}; see `limit`",
+            limit.target().kind()
+        )))
+    }
+
+    /// Gives the request its turn under the client's rate limits. `micros` is the current time.
+    #[cold]
+    pub(super) fn schedule(
+        &mut self,
+        request: &Request,
+        has_new_input: bool,
+        timeout: Millis,
+        micros: u64,
+    ) {
+        let now = to_millis(micros);
+        if has_new_input {
+            self.heard_at = now;
+        }
+
+        let wait_max = wait_max(timeout);
+        let is_silent = now - self.heard_at >= Millis(timeout.0 / 2);
+        let proceeds_at_once = self.limits.is_empty()
+            || is_exempt(request)
+            || is_silent
+            || self.is_draining(request, now, wait_max);
+
+        self.turn_at = (!proceeds_at_once).then(|| self.reserve(micros, wait_max));
+    }
+
     /// Reserves the next request's slot, unless it has one. `micros` is the current time.
     fn reserve(&mut self, micros: u64, wait_max: Millis) -> Millis {
         let reserve = || {
@@ -143,69 +195,5 @@ fn is_exempt(request: &Request) -> bool {
             IncidentQuery::parse(request.body).is_some_and(|q| q.0.starts_with(b"limit"))
         }
         _ => false,
-    }
-}
-
-impl Connection {
-    /// Refreshes the limits that apply to this client, if the table has changed. Fails if the
-    /// client is blocked. `session` is its own, or the one that it wants to resume.
-    #[cold]
-    pub(super) fn look_up_limits(
-        &mut self,
-        port: &ClientPort,
-        session: SessionId,
-    ) -> Result<(), End> {
-        let table = &port.core.incidents.limits;
-        let pacing = &mut self.pacing;
-        let generation = table.generation();
-        if std::mem::replace(&mut pacing.generation, generation) != generation {
-            pacing.limits = table.matching(&Target::all_of(
-                &port.serving.options.auth,
-                session,
-                self.protocol.ids(),
-            ));
-            pacing.limits.extend(table.blocking(session));
-            pacing.slot = None;
-            pacing.full_since = None;
-            pacing.drain_bytes = 0;
-        }
-
-        let Some(limit) = pacing.limits.iter().find(|limit| limit.blocks()) else {
-            return Ok(());
-        };
-        limit.block_session(session);
-        self.drops_backlog = true;
-        Err(End::Because(format!(
-            "an administrator has blocked its {}; see `limit`",
-            limit.target().kind()
-        )))
-    }
-
-    /// Gives the request its turn under the client's rate limits. `micros` is the current time.
-    #[cold]
-    pub(super) fn schedule(
-        &mut self,
-        port: &ClientPort,
-        request: &Request,
-        micros: u64,
-    ) -> Result<(), End> {
-        self.look_up_limits(port, self.protocol.session())?;
-
-        let now = to_millis(micros);
-        let pacing = &mut self.pacing;
-        if self.input.take_has_new_bytes() {
-            pacing.heard_at = now;
-        }
-
-        let wait_max = wait_max(&self.link);
-        let timeout = self.link.timeout().0;
-        let is_silent = now - pacing.heard_at >= Millis(timeout / 2);
-        let proceeds_at_once = pacing.limits.is_empty()
-            || is_exempt(request)
-            || is_silent
-            || pacing.is_draining(request, now, wait_max);
-
-        pacing.turn_at = (!proceeds_at_once).then(|| pacing.reserve(micros, wait_max));
-        Ok(())
     }
 }

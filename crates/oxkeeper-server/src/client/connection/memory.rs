@@ -1,0 +1,93 @@
+//! Enters what a connection holds into the ledger after each turn.
+
+use super::Connection;
+use crate::client::large_read::LargeRead;
+use crate::client::port::ClientPort;
+use crate::client::scratch::Buffers;
+use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
+
+impl Connection {
+    #[inline]
+    pub(super) fn count_socket(&mut self, port: &ClientPort, scratch: &mut Buffers) {
+        let (has_grown, delay) = self.output.count_socket(port, &self.link);
+        scratch.have_grown |= has_grown;
+
+        if let Some(delay) = delay {
+            let now = port.serving.clock.monotonic();
+            self.flow.retry_within(scratch, self.link.conn, delay, now);
+        }
+    }
+
+    /// Records after each turn whether the client has read output or sent input, so that an
+    /// eviction can tell which clients are stuck. One that waits for the server is not stuck.
+    #[inline]
+    pub(super) fn note_progress(&mut self, port: &ClientPort, has_input_changed: bool) {
+        let buffered = &self.link.buffered;
+        let has_unsent = self.output.sender.waiting() > 0 || buffered.in_socket() > 0;
+        buffered.has_unsent.store(has_unsent, Relaxed);
+        buffered
+            .is_backlogged
+            .store(self.flow.is_backlogged(), Relaxed);
+
+        let waits = self.input.has_whole_request() || self.is_reading_in_slices();
+        let has_progressed = std::mem::take(&mut self.output.sender.has_progressed)
+            || !has_unsent && has_input_changed;
+
+        if waits && !has_unsent {
+            // It may get no further turn until the wait ends.
+            buffered.progress_at.store(u64::MAX, Relaxed);
+        } else if has_progressed || buffered.progress_at.load(Relaxed) == u64::MAX {
+            buffered
+                .progress_at
+                .store(port.serving.clock.micros(), Relaxed);
+        }
+    }
+
+    /// Updates the connection's memory account after each turn. Returns whether it holds more than
+    /// before.
+    #[inline]
+    pub(super) fn count_buffers(&mut self, port: &ClientPort) -> bool {
+        let buffered = &self.link.buffered;
+        let memory = &port.core.memory;
+        let now = || port.serving.clock.micros();
+
+        if buffered.has_outbox() {
+            self.link.outbox.inspect(|waiting| {
+                let bytes = if waiting.bytes.is_empty() {
+                    0
+                } else {
+                    waiting.bytes.capacity()
+                };
+                buffered.set_outbox(&memory.ledger, bytes, now);
+            });
+        }
+
+        let read_bytes = if let LargeRead::Running(running) = &self.reads.large_read {
+            running.bytes()
+        } else {
+            0
+        };
+        let unsent = self
+            .output
+            .sender
+            .count_memory(memory.held(), self.link.conn);
+        let has_grown = buffered.set_own(
+            &memory.ledger,
+            self.input.memory() + unsent.private + read_bytes + self.login.identity_bytes,
+            now,
+        );
+
+        has_grown || unsent.newly_shared > 0
+    }
+
+    pub(super) fn release_buffers(&mut self, port: &ClientPort) {
+        self.output.sender.forget_unsent();
+        port.discard_outbox(&self.link);
+        self.link
+            .buffered
+            .set_own(&port.core.memory.ledger, 0, || 0);
+        self.link
+            .buffered
+            .set_in_socket(&port.core.memory.ledger, 0, || 0);
+    }
+}

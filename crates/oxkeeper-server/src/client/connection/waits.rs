@@ -1,0 +1,384 @@
+//! Collects the values from which the [gate](crate::client::gate) decides, and carries out its waits:
+//! counts them, keeps the client able to send, and arranges the connection's next turn.
+
+use super::Connection;
+use crate::client::end::{End, Stop};
+use crate::client::gate::{Basics, Decision, Demand, OVERDUE, Pipeline, Read, Write, wait_max};
+use crate::client::port::ClientPort;
+use crate::client::protocol::{Request, class_of, write_status};
+use crate::client::restriction::{CLOSE_DELAY, EVICTED, PAUSE, WATCH_DENIED, shortened};
+use crate::client::scratch::Buffers;
+use crate::observability::metrics::bump;
+use crate::observability::metrics::wait::Wait;
+use crate::shared::connection::order::Class;
+use crate::shared::connection::restriction::Restriction;
+use oxkeeper_machine::sync::atomic::Ordering::{Relaxed, SeqCst};
+use oxkeeper_proto::client::XID_PING;
+use oxkeeper_proto::extension::command::IncidentQuery;
+use oxkeeper_proto::internal::WritePause;
+use oxkeeper_replica::internal::{LeaseEvent, Permit};
+use oxkeeper_replica::pipeline::route::Route;
+use oxkeeper_replica::{Event, Mode};
+use oxkeeper_types::{ErrorCode, Millis, OpCode, SessionId, Zxid};
+
+/// No event announces free memory, the end of a pause, or that a client has stopped reading.
+const BUFFERS_RETRY: Millis = Millis(5);
+const PAUSE_RETRY: Millis = Millis(1);
+const OUTPUT_RETRY: Millis = Millis(50);
+
+/// The queue wakes a write when it may proceed. Until then, its turns only renew the session and
+/// notice the throttle's deadlines.
+const QUEUE_RETRY: Millis = Millis(100);
+
+/// What holds for all requests of one pass over a connection's input.
+#[derive(Clone, Copy)]
+pub(super) struct Pass {
+    pub now: Millis,
+    permit: Permit,
+}
+
+impl Connection {
+    /// The I/O thread checks the leases itself, because the core may be blocked.
+    #[inline]
+    pub(super) fn begin_pass(&self, port: &ClientPort, now: Millis) -> Pass {
+        let mode = &port.serving.mode;
+        if !mode.has_long_lease(now) {
+            let permit = Permit::AfterRenewal;
+            return Pass { now, permit };
+        }
+
+        let timeout = self.link.timeout();
+        let own_end = Millis(self.link.lease_end.load(SeqCst));
+        let is_leader = mode.get() == Mode::Leader;
+        let permit = mode
+            .session_lease()
+            .permit(now, is_leader, timeout, own_end);
+        Pass { now, permit }
+    }
+
+    /// The least that the request needs. A read is decided again when its size is known.
+    #[inline]
+    pub(super) fn demand_of(&self, port: &ClientPort, request: &Request) -> Demand {
+        let is_incident_query = || {
+            IncidentQuery::parse(request.body).is_some() && port.core.incidents.service().is_some()
+        };
+
+        match (
+            request.route,
+            class_of(request.route, &self.output.sender.order),
+        ) {
+            (Route::Read(_), Class::Here) => Demand::Read {
+                is_large: self.flow.reason() == Some(Wait::Buffers),
+            },
+            (Route::Read(_), Class::Core) => Demand::PipelinedRead { is_large: false },
+            // An operator must be able to investigate the overload.
+            (Route::Submit(OpCode::Sync), _) if is_incident_query() => Demand::Local,
+            (Route::Submit(op), Class::Core) => Demand::Write(op),
+            (Route::Submit(_), Class::Here) | (Route::Auth | Route::Sasl | Route::Refuse, _) => {
+                Demand::Local
+            }
+        }
+    }
+
+    /// Changes nothing. It collects only the values that this kind of request depends on.
+    #[inline(always)]
+    pub(super) fn decide(&self, port: &ClientPort, demand: Demand, pass: Pass) -> Decision {
+        let basics = Basics {
+            has_outstanding: self.output.sender.order.outstanding() > 0,
+            lacks_leader: pass.permit != Permit::Now || port.is_held(),
+            is_paced: self.flow.pacing.delays(pass.now),
+        };
+        if let Some(reason) = basics.wait_of(demand) {
+            return Decision::Wait(reason);
+        }
+
+        let wait = match demand {
+            Demand::Local => None,
+            Demand::Read { is_large } => self.wait_of_read(port, is_large, pass.now),
+            Demand::PipelinedRead { is_large } => self
+                .wait_of_read(port, is_large, pass.now)
+                .or_else(|| self.pipeline(port).wait_of_read()),
+            Demand::Write(op) => return self.decide_write(port, op, pass.now),
+        };
+        wait.map_or(Decision::Proceed, Decision::Wait)
+    }
+
+    /// Asks the gate about a request that is no write, and therefore cannot be refused.
+    pub(super) fn pass_gate(
+        &self,
+        port: &ClientPort,
+        demand: Demand,
+        pass: Pass,
+    ) -> Result<(), Stop> {
+        match self.decide(port, demand, pass) {
+            Decision::Proceed => Ok(()),
+            Decision::Wait(reason) => Err(reason.into()),
+            refusal => unreachable!("{refusal:?} for {demand:?}"),
+        }
+    }
+
+    #[inline(always)]
+    fn wait_of_read(&self, port: &ClientPort, is_large: bool, now: Millis) -> Option<Wait> {
+        let unsent = self.output.sender.waiting();
+        if Read::is_negligible(is_large, unsent) {
+            return None;
+        }
+
+        let memory = &port.core.memory;
+        let read = Read {
+            is_large,
+            unsent,
+            is_client_blocked: self.flow.is_input_full && self.is_client_blocked(port),
+            are_buffers_half_full: memory.are_buffers_half_full(),
+            are_buffers_nearly_full: memory.are_buffers_nearly_full(),
+            waited: self.flow.waited(now),
+            wait_max: wait_max(self.link.timeout()),
+        };
+        read.wait()
+    }
+
+    #[cold]
+    fn is_client_blocked(&self, port: &ClientPort) -> bool {
+        let micros = wait_max(self.link.timeout()).0.unsigned_abs() * 1000;
+        let now = port.serving.clock.micros();
+        self.link.buffered.is_idle_for(micros, now) && self.output.sender.socket.arrived() > 0
+    }
+
+    #[inline]
+    fn pipeline(&self, port: &ClientPort) -> Pipeline {
+        let order = &self.output.sender.order;
+        let is_saturated = port.outstanding.load(Relaxed) > port.options.outstanding_max
+            || port.core.logs_failures_on_full_disk.load(Relaxed);
+
+        Pipeline {
+            is_at_limit: !order.may_take(Class::Core, is_saturated),
+            bytes: order.bytes(),
+            write_bytes: order.bytes() - order.read_bytes(),
+            room: port.core.writes.room(&port.core.memory),
+        }
+    }
+
+    fn decide_write(&self, port: &ClientPort, op: OpCode, now: Millis) -> Decision {
+        let options = &port.options;
+        let has_throttle = options.requests_max > 0;
+        let stalled = self.stalled_for(op, now).zip(options.throttled_op_wait);
+        let pause = port.core.write_pause.get();
+        let has_pause = pause != WritePause::None;
+
+        let write = Write {
+            stale_reason: self
+                .stale_reason(port, op, now)
+                .filter(|_| options.drop_stale && has_throttle),
+            has_timed_out: stalled.is_some_and(|(stalled, max)| stalled > max),
+            pipeline: self.pipeline(port),
+            is_throttled: has_throttle && port.outstanding.load(Relaxed) >= options.requests_max,
+            pause,
+            is_heavy_writer: has_pause && self.flow.is_heavy_writer(now),
+            is_overdue: has_pause && self.flow.waited(now) >= wait_max(self.link.timeout()),
+            is_disk_behind: port.serving.history.backlog.is_full(),
+            queue: self.flow.standing_in(&port.core.writes),
+        };
+        write.decide()
+    }
+
+    /// Why a stalled write is stale, if it is (ZooKeeper's `Request.isStale`).
+    #[inline]
+    pub(super) fn stale_reason(
+        &self,
+        port: &ClientPort,
+        op: OpCode,
+        now: Millis,
+    ) -> Option<&'static str> {
+        let stalled = self.stalled_for(op, now)?;
+
+        if port.options.stale_by_connection && self.input.has_ended {
+            Some("the client disconnected")
+        } else if port.options.stale_by_latency && stalled > self.link.timeout() {
+            Some("it has waited longer than the session's timeout")
+        } else {
+            None
+        }
+    }
+
+    /// For how long the server's load has held the write back. ZooKeeper's throttler exempts a
+    /// closeSession.
+    #[inline]
+    fn stalled_for(&self, op: OpCode, now: Millis) -> Option<Millis> {
+        (self.flow.is_stalled() && op != OpCode::CloseSession).then(|| self.flow.waited(now))
+    }
+
+    /// Records that the next request waits. The caller holds no lock.
+    pub(super) fn wait(
+        &mut self,
+        port: &ClientPort,
+        scratch: &mut Buffers,
+        reason: Wait,
+        Pass { now, permit }: Pass,
+    ) {
+        let metrics = &port.metrics.io[self.link.thread];
+        if self.flow.begin_wait(reason, now) {
+            bump(&metrics.requests.waits[reason as usize], 1);
+        }
+
+        if reason != Wait::Window {
+            self.flow.leave_queue();
+        }
+
+        match reason {
+            // The core wakes the connection when it renews the lease, or else closes it.
+            Wait::Leader if permit == Permit::AfterReport && !port.is_held() => {
+                let session = self.protocol.session();
+                port.core.enqueue(Event::Lease(LeaseEvent::Wanted(session)));
+            }
+            Wait::Order | Wait::Leader | Wait::Pipeline | Wait::Output => {}
+            Wait::Pace => {
+                self.flow
+                    .wake_at(scratch, self.link.conn, self.flow.pacing.proceeds_at())
+            }
+            Wait::Throttle => {
+                self.touch(scratch);
+                bump(&metrics.throttle_waits, 1);
+            }
+            Wait::Window => {
+                self.touch(scratch);
+                let delay = if self.flow.is_in_queue() {
+                    QUEUE_RETRY
+                } else {
+                    PAUSE_RETRY
+                };
+                self.flow.retry_within(scratch, self.link.conn, delay, now);
+            }
+            Wait::Buffers => {
+                self.touch(scratch);
+                if self.flow.waited(now) >= OVERDUE.min(Millis(wait_max(self.link.timeout()).0 / 2))
+                {
+                    port.evict_stuck();
+                }
+                self.flow
+                    .retry_within(scratch, self.link.conn, BUFFERS_RETRY, now);
+            }
+        }
+    }
+
+    /// Reads ahead during a wait whose end may depend on the client. Some clients read nothing
+    /// while a send blocks, or fail when one does.
+    pub(super) fn keep_client_sending(
+        &mut self,
+        port: &ClientPort,
+        scratch: &mut Buffers,
+        out: &mut Vec<u8>,
+    ) -> Result<(), End> {
+        let Some(reason @ (Wait::Output | Wait::Pace)) = self.flow.reason() else {
+            return Ok(());
+        };
+
+        let now = port.serving.clock.monotonic();
+        let room = port.core.memory.read_ahead_max();
+        let ahead = self
+            .input
+            .read_ahead(&self.output.sender.socket, room, port.turn_work_max);
+        self.flow.is_input_full = ahead.is_full;
+        self.turn.is_interrupted |= ahead.has_more;
+        if ahead.bytes > 0 {
+            self.activity.on_read();
+        }
+
+        if reason == Wait::Output {
+            if ahead.is_full {
+                self.flow
+                    .retry_within(scratch, self.link.conn, OUTPUT_RETRY, now);
+            }
+            return Ok(());
+        }
+
+        // After a refused write, the pause is too short to matter to the client.
+        if !self.flow.pacing.is_limited() {
+            return Ok(());
+        }
+        if self.input.has_ended {
+            self.output.drops_backlog = true;
+            return Err(End::Because(
+                "the client has left while its requests waited for `limit`".into(),
+            ));
+        }
+
+        self.flow
+            .pacing
+            .on_read_ahead(ahead.is_full, &self.output.sender.socket, now);
+        for _ in 0..self.input.take_pings() {
+            write_status(XID_PING, Zxid::ZERO, ErrorCode::Ok, out);
+        }
+        Ok(())
+    }
+
+    /// Fails if an administrator has blocked the client. `session` is its own, or the one that it
+    /// wants to resume.
+    #[cold]
+    pub(super) fn look_up_limits(
+        &mut self,
+        port: &ClientPort,
+        session: SessionId,
+    ) -> Result<(), End> {
+        let looked_up = self
+            .flow
+            .pacing
+            .look_up_limits(port, session, self.protocol.ids());
+        self.output.drops_backlog |= looked_up.is_err();
+        looked_up
+    }
+
+    /// Gives the request its turn under the client's rate limits. `micros` is the current time.
+    #[cold]
+    pub(super) fn schedule(
+        &mut self,
+        port: &ClientPort,
+        request: &Request,
+        micros: u64,
+    ) -> Result<(), End> {
+        self.look_up_limits(port, self.protocol.session())?;
+
+        let has_new_input = self.input.take_has_new_bytes();
+        self.flow
+            .pacing
+            .schedule(request, has_new_input, self.link.timeout(), micros);
+        Ok(())
+    }
+
+    /// Runs at the start of a turn.
+    #[cold]
+    pub(super) fn enforce_restriction(&mut self, port: &ClientPort) {
+        match self.link.restriction.get() {
+            Restriction::Paused if self.link.restriction.end_pause() => {
+                let pause = shortened(PAUSE, &self.link);
+                self.flow
+                    .pacing
+                    .pause_until(port.serving.clock.monotonic() + pause);
+            }
+            // The core closes the connection after the responses to its earlier requests.
+            Restriction::None | Restriction::Paused | Restriction::WriteDenied => {}
+            Restriction::WatchDenied => self.finish(port, End::Because(WATCH_DENIED.into())),
+            Restriction::Evicted => self.finish(port, End::Because(EVICTED.into())),
+        }
+    }
+
+    /// Whether a closing connection with a restriction may close its socket now. If not, it gets a
+    /// turn when it may.
+    #[cold]
+    pub(super) fn has_served_restriction(
+        &mut self,
+        port: &ClientPort,
+        scratch: &mut Buffers,
+    ) -> bool {
+        // A large read in progress would hold up those of other connections.
+        self.abandon_large_read(&mut scratch.large_reads);
+        self.output.drops_backlog = true;
+
+        let since = self.protocol.waiting_since().expect("it is closing");
+        let due = since + shortened(CLOSE_DELAY, &self.link);
+        self.flow.wake_at(scratch, self.link.conn, due);
+
+        self.link.restriction.get() == Restriction::Evicted
+            || self.input.has_ended
+            || port.serving.clock.monotonic() >= due
+    }
+}

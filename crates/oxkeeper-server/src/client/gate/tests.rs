@@ -1,0 +1,207 @@
+//! One row for each wait, and for each way out of it.
+
+use super::Decision::{Proceed, Stale, Throttled};
+use super::*;
+
+/// A name, a change to the values of an idle server, and the decision that follows.
+type Row<Facts, Outcome> = (&'static str, fn(&mut Facts), Outcome);
+
+const WINDOW: usize = 1000;
+
+const IDLE: Pipeline = Pipeline {
+    is_at_limit: false,
+    bytes: 0,
+    write_bytes: 0,
+    room: Room {
+        to_commit: WINDOW,
+        in_memory: 2 * WINDOW,
+    },
+};
+
+fn check<Facts: Copy, Outcome: PartialEq + std::fmt::Debug>(
+    idle: Facts,
+    decide: impl Fn(Facts) -> Outcome,
+    rows: &[Row<Facts, Outcome>],
+) {
+    for (name, change, expected) in rows {
+        let mut facts = idle;
+        change(&mut facts);
+        assert_eq!(decide(facts), *expected, "{name}");
+    }
+}
+
+#[test]
+fn every_request_waits_for_a_leader_and_its_pace_and_some_for_their_order() {
+    let demands = [
+        Demand::Local,
+        Demand::Read { is_large: false },
+        Demand::PipelinedRead { is_large: false },
+        Demand::Write(OpCode::SetData),
+    ];
+    let order = Some(Wait::Order);
+
+    check(
+        Basics::default(),
+        |basics| demands.map(|demand| basics.wait_of(demand)),
+        &[
+            ("idle", |_| {}, [None; 4]),
+            (
+                "in flight",
+                |b| b.has_outstanding = true,
+                [order, order, None, None],
+            ),
+            (
+                "no leader",
+                |b| b.lacks_leader = true,
+                [Some(Wait::Leader); 4],
+            ),
+            ("paced", |b| b.is_paced = true, [Some(Wait::Pace); 4]),
+        ],
+    );
+}
+
+#[test]
+fn a_read_waits_for_its_client_or_for_buffers() {
+    let large_while_short = Read {
+        is_large: true,
+        are_buffers_half_full: true,
+        wait_max: Millis(5000),
+        ..Read::default()
+    };
+    let [output, buffers] = [Wait::Output, Wait::Buffers].map(Some);
+
+    check(
+        large_while_short,
+        Read::wait,
+        &[
+            ("short", |_| {}, buffers),
+            ("small", |r| r.is_large = false, None),
+            ("room", |r| r.are_buffers_half_full = false, None),
+            ("overdue", |r| r.waited = OVERDUE, None),
+            (
+                "nearly full",
+                |r| (r.waited, r.are_buffers_nearly_full) = (OVERDUE, true),
+                buffers,
+            ),
+            (
+                "deadline",
+                |r| (r.waited, r.are_buffers_nearly_full) = (r.wait_max, true),
+                None,
+            ),
+            ("some unsent", |r| r.unsent = SMALL_OUTPUT_BYTES + 1, output),
+            (
+                "some unsent with room",
+                |r| (r.unsent, r.are_buffers_half_full) = (OUTBOX_BYTES_HIGH, false),
+                None,
+            ),
+            (
+                "much unsent",
+                |r| (r.unsent, r.are_buffers_half_full) = (usize::MAX, false),
+                output,
+            ),
+            (
+                "blocked client",
+                |r| (r.unsent, r.is_client_blocked) = (usize::MAX, true),
+                None,
+            ),
+        ],
+    );
+}
+
+#[test]
+fn a_pipelined_read_waits_for_memory_and_not_for_the_quorum() {
+    let pipeline = Some(Wait::Pipeline);
+    check(
+        IDLE,
+        Pipeline::wait_of_read,
+        &[
+            (
+                "slow quorum",
+                |p| (p.bytes, p.write_bytes) = (WINDOW, WINDOW),
+                None,
+            ),
+            ("its share", |p| p.bytes = 2 * WINDOW, pipeline),
+            ("too many", |p| p.is_at_limit = true, pipeline),
+        ],
+    );
+}
+
+#[test]
+fn a_write_waits_for_its_pipeline_the_throttle_a_pause_or_the_queue() {
+    let idle = Write {
+        stale_reason: None,
+        has_timed_out: false,
+        pipeline: IDLE,
+        is_throttled: false,
+        pause: WritePause::None,
+        is_heavy_writer: false,
+        is_overdue: false,
+        is_disk_behind: false,
+        queue: Queue::Empty,
+    };
+    let [pipeline, throttle, pause] =
+        [Wait::Pipeline, Wait::Throttle, Wait::Window].map(Decision::Wait);
+    let queue = Decision::Queue;
+
+    check(
+        idle,
+        Write::decide,
+        &[
+            ("idle", |_| {}, Proceed),
+            ("stale", |w| w.stale_reason = Some("left"), Stale("left")),
+            ("timed out", |w| w.has_timed_out = true, Throttled),
+            ("too many", |w| w.pipeline.is_at_limit = true, pipeline),
+            (
+                "below its share",
+                |w| w.pipeline.write_bytes = WINDOW - 1,
+                Proceed,
+            ),
+            (
+                "its share of commits",
+                |w| w.pipeline.write_bytes = WINDOW,
+                pipeline,
+            ),
+            (
+                "its share of memory",
+                |w| w.pipeline.bytes = 2 * WINDOW,
+                pipeline,
+            ),
+            ("throttled", |w| w.is_throttled = true, throttle),
+            ("light writer", |w| w.pause = WritePause::Large, Proceed),
+            (
+                "heavy writer",
+                |w| (w.pause, w.is_heavy_writer) = (WritePause::Large, true),
+                pause,
+            ),
+            ("all paused", |w| w.pause = WritePause::All, pause),
+            (
+                "pause is over",
+                |w| (w.pause, w.is_overdue) = (WritePause::All, true),
+                Proceed,
+            ),
+            ("slow quorum", |w| w.pipeline.room.to_commit = 0, queue),
+            ("no memory", |w| w.pipeline.room.in_memory = 0, queue),
+            (
+                "slow disk",
+                |w| (w.is_disk_behind, w.is_overdue) = (true, true),
+                queue,
+            ),
+            ("no overtaking", |w| w.queue = Queue::Occupied, queue),
+            (
+                "a pipeline queues too",
+                |w| (w.queue, w.pipeline.write_bytes) = (Queue::Occupied, WINDOW),
+                queue,
+            ),
+            (
+                "granted",
+                |w| (w.queue, w.pipeline.room.to_commit) = (Queue::Granted, 0),
+                Proceed,
+            ),
+            (
+                "granted and paused",
+                |w| (w.queue, w.pause) = (Queue::Granted, WritePause::All),
+                pause,
+            ),
+        ],
+    );
+}

@@ -1,0 +1,104 @@
+//! The sending side of a connection while its I/O thread has it: who holds the sender, and how much
+//! the socket may keep.
+
+use super::gate::SMALL_OUTPUT_BYTES;
+use super::port::ClientPort;
+use crate::shared::connection::handle::ConnectionHandle;
+use crate::shared::connection::sender::Sender;
+use oxkeeper_machine::net::TcpStream;
+use oxkeeper_types::Millis;
+
+/// How soon a socket with unsent output is measured again. The longer it has had some, the later.
+const REMEASURE_MS_MIN: i64 = 5;
+const REMEASURE_MS_MAX: i64 = 1000;
+
+pub(super) struct Output {
+    pub sender: Sender,
+    /// While set, the core may send directly.
+    is_lent: bool,
+    /// The connection closes without waiting for the client to read its output.
+    pub drops_backlog: bool,
+    /// The unsent output that the socket may hold; 0 where that is neither bounded nor counted.
+    socket_unsent_max: usize,
+    /// What it may hold in addition, while it fills a long link.
+    socket_unsent_extra: usize,
+}
+
+impl Output {
+    pub(super) fn new(socket: TcpStream, unsent_max: u32) -> Output {
+        let is_bounded = socket.limit_unsent(unsent_max);
+        Output {
+            sender: Sender::new(socket),
+            is_lent: false,
+            drops_backlog: false,
+            socket_unsent_max: if is_bounded { unsent_max as usize } else { 0 },
+            socket_unsent_extra: 0,
+        }
+    }
+
+    #[inline]
+    pub(super) fn lend(&mut self, link: &ConnectionHandle) {
+        link.sender.lend(self.sender.lend());
+        self.is_lent = true;
+    }
+
+    #[inline]
+    pub(super) fn take_back(&mut self, link: &ConnectionHandle) {
+        if std::mem::take(&mut self.is_lent) {
+            self.sender = link.sender.take_back().expect("the sender was lent out");
+        }
+    }
+
+    /// Whether the response at `start` of the turn's output takes much memory that other responses
+    /// do not hold already.
+    #[inline]
+    pub(super) fn needs_room(&self, port: &ClientPort, out: &[u8], start: usize) -> bool {
+        let memory = &port.core.memory;
+        let mut bytes = out.len() - start;
+        if !self.sender.splices.is_empty() && memory.are_buffers_half_full() {
+            // Each socket makes its own copy of a shared buffer.
+            let shared = || self.sender.splices.since(start);
+            let copied: usize = shared().map(|buffer| buffer.len()).sum();
+            bytes += memory.held().cost(shared()) + copied.min(self.socket_unsent_max);
+        }
+        bytes > SMALL_OUTPUT_BYTES
+    }
+
+    /// Counts the socket's unsent output after each turn. Returns whether that has grown, and how
+    /// soon it must be measured again if no event will come.
+    #[inline]
+    pub(super) fn count_socket(
+        &mut self,
+        port: &ClientPort,
+        link: &ConnectionHandle,
+    ) -> (bool, Option<Millis>) {
+        if self.socket_unsent_max == 0 {
+            return (false, None);
+        }
+
+        let bytes = self.sender.measure_socket();
+        if bytes > 0 || self.socket_unsent_extra > 0 {
+            self.fit_socket_to_link(bytes);
+        }
+
+        let now = || port.serving.clock.micros();
+        let has_grown = link
+            .buffered
+            .set_in_socket(&port.core.memory.ledger, bytes, now);
+
+        // Only a write that has blocked gets an event when the socket drains.
+        let delay = (bytes > 0 && self.sender.waiting() == 0).then(|| {
+            let age_ms = (link.buffered.age(now()) / 1000) as i64;
+            Millis((age_ms / 2).clamp(REMEASURE_MS_MIN, REMEASURE_MS_MAX))
+        });
+        (has_grown, delay)
+    }
+
+    fn fit_socket_to_link(&mut self, unsent: usize) {
+        let socket = &self.sender.socket;
+        let extra = socket.unsent_needed(unsent);
+        if std::mem::replace(&mut self.socket_unsent_extra, extra) != extra {
+            socket.limit_unsent(u32::try_from(self.socket_unsent_max + extra).unwrap_or(u32::MAX));
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! Enters what the replica holds into the ledger, and reports its progress to the write queue.
+
+use crate::shared::core_queue::CoreQueue;
+use crate::shared::memory::{Account, MemoryState, Reservation};
+use crate::shared::write_queue::CommitWindow;
+use oxkeeper_replica::internal::Footprint;
+use oxkeeper_types::Millis;
+
+pub(super) struct InFlight {
+    writes: Reservation,
+    history: Reservation,
+    window: CommitWindow,
+    /// The weight of the clients' requests that the replica has taken since the last report.
+    pub taken: usize,
+    /// As of the last report.
+    unfinished: usize,
+}
+
+impl InFlight {
+    pub(super) fn new(memory: &MemoryState) -> InFlight {
+        InFlight {
+            writes: memory.ledger.open(Account::Writes),
+            history: memory.ledger.open(Account::History),
+            window: CommitWindow::default(),
+            taken: 0,
+            unfinished: 0,
+        }
+    }
+
+    /// Runs at the end of each round. `unlogged` is the disk's backlog.
+    #[inline]
+    pub(super) fn report(
+        &mut self,
+        core: &CoreQueue,
+        held: Footprint,
+        unlogged: usize,
+        now: Millis,
+    ) {
+        let taken = std::mem::take(&mut self.taken);
+        let finished = (self.unfinished + taken).saturating_sub(held.own_requests);
+        self.unfinished = held.own_requests;
+        let growth = self.window.on_finished(finished, now);
+        core.writes.publish(taken, held.own_requests, growth);
+
+        // The disk's queue and Zab's history share the encoded transactions.
+        let encoded = held.transactions.max(unlogged);
+        self.writes
+            .resize(held.own_requests + held.transactions + encoded + held.held);
+        self.history.resize(held.history.saturating_sub(encoded));
+    }
+}

@@ -1,0 +1,312 @@
+//! The packets of one quorum connection that its socket has not accepted yet.
+//!
+//! Their memory is in the ledger. Once that is used up, a learner's transactions are queued only as
+//! [references to the log](super::logged_run).
+//!
+//! A learner holds everything in memory that precedes UPTODATE. After a snapshot that could be
+//! minutes of writes, so those wait behind a [barrier](Item::Barrier), and UPTODATE overtakes them.
+//! To the learner, the leader merely seems to have been idle until then.
+
+use super::batch::Batch;
+use super::held_requests::HeldRequests;
+use super::lag::Lag;
+use super::logged_run::LoggedRun;
+use crate::observability::metrics::send_queue::SendQueueMetrics;
+use crate::shared::memory::{MemoryState, QueueLimits, Reservation};
+use oxkeeper_machine::internal::SendWindow;
+use oxkeeper_proto::internal::WritePause;
+use oxkeeper_proto::quorum::Packet;
+use oxkeeper_tree::ImageId;
+use std::collections::VecDeque;
+
+/// Queued buffers are coalesced up to this size. A lag notice must wait for the end of one.
+pub(super) const COALESCED_BYTES_MAX: usize = 128 << 10;
+
+/// The memory of a queued item, apart from its packets.
+const ITEM_BYTES: usize = 128;
+
+/// The buffers with which the writer thread reads the log.
+const LOG_READER_BYTES: usize = 128 << 10;
+
+/// What the writer thread sends.
+pub(super) enum Item {
+    Bytes(Vec<u8>),
+    Logged(LoggedRun),
+    Image {
+        image: ImageId,
+        generation: u64,
+    },
+    /// The writer waits here until UPTODATE takes its place.
+    Barrier,
+}
+
+/// How far a learner's synchronisation has been queued.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Phase {
+    /// Until NEWLEADER. A DIFF may hold transactions that the log does not.
+    Syncing {
+        has_snapshot: bool,
+    },
+    /// Until UPTODATE.
+    Synced {
+        needs_barrier: bool,
+    },
+    Serving,
+}
+
+pub(super) struct Queue {
+    /// Encoded by the core since the last flush.
+    pub fresh: Batch,
+    /// For the writer thread.
+    pub items: VecDeque<Item>,
+    /// Follows `items` and `fresh`.
+    pub held: HeldRequests,
+    pub window: SendWindow,
+    /// Unsent bytes in `items` and in the buffer being written.
+    pub waiting: usize,
+    /// The part of `waiting` that has yet to be read from the log.
+    pub logged: usize,
+    /// For [`Queue::memory_bytes`].
+    memory: Reservation,
+    /// For a DIFF that has been read from the log, until it is queued here.
+    pub diff_memory: Option<Reservation>,
+    /// As of the last flush that left a backlog.
+    pub limits: Option<QueueLimits>,
+    pub lag: Lag,
+    /// Raises the queue limit by the size of the history being sent to the peer.
+    pub allowance: usize,
+    pub phase: Phase,
+    pub is_sending_image: bool,
+    /// The pause that the learner knows of. `None` if it does not support flow control.
+    pub announced: Option<WritePause>,
+    /// The [positions](Lag) of the ends of the proposals that have no COMMIT yet, oldest first.
+    uncommitted: VecDeque<u64>,
+    /// The writer thread is sending an item.
+    pub writing: bool,
+    pub ended: bool,
+    pub metrics: SendQueueMetrics,
+}
+
+impl Queue {
+    pub(super) fn new(memory: Reservation) -> Queue {
+        Queue {
+            fresh: Batch::default(),
+            items: VecDeque::new(),
+            held: HeldRequests::default(),
+            window: SendWindow::default(),
+            waiting: 0,
+            logged: 0,
+            memory,
+            diff_memory: None,
+            limits: None,
+            lag: Lag::default(),
+            allowance: 0,
+            phase: Phase::Syncing {
+                has_snapshot: false,
+            },
+            is_sending_image: false,
+            announced: None,
+            uncommitted: VecDeque::new(),
+            writing: false,
+            ended: false,
+            metrics: SendQueueMetrics::default(),
+        }
+    }
+
+    /// Adds a packet. `encoded` replaces its usual encoding.
+    #[inline]
+    pub(super) fn push(&mut self, packet: &Packet, encoded: Option<Vec<u8>>) {
+        let overtaken = if self.phase == Phase::Serving {
+            None
+        } else {
+            self.advance_phase(packet)
+        };
+
+        match encoded {
+            Some(bytes) => self.fresh.encoded().extend(bytes),
+            None if self.is_out_of_memory() => self.push_logged(packet),
+            None => self.fresh.push(packet),
+        }
+        self.track_commits(packet);
+
+        if let Some(mut overtaken) = overtaken {
+            self.defer_fresh(0);
+            self.items.append(&mut overtaken);
+        }
+    }
+
+    /// Returns the items that the packet overtakes.
+    #[cold]
+    fn advance_phase(&mut self, packet: &Packet) -> Option<VecDeque<Item>> {
+        match (self.phase, packet) {
+            (Phase::Syncing { has_snapshot }, Packet::NewLeader { .. }) => {
+                self.diff_memory = None;
+                self.phase = Phase::Synced {
+                    needs_barrier: has_snapshot,
+                };
+            }
+            (
+                Phase::Synced {
+                    needs_barrier: true,
+                },
+                Packet::Proposal { .. } | Packet::Inform { .. },
+            ) => {
+                self.defer_fresh(0);
+                self.items.push_back(Item::Barrier);
+                self.phase = Phase::Synced {
+                    needs_barrier: false,
+                };
+            }
+            (_, Packet::UpToDate { .. }) => {
+                self.phase = Phase::Serving;
+                let barrier = self
+                    .items
+                    .iter()
+                    .position(|item| matches!(item, Item::Barrier))?;
+
+                self.defer_fresh(0);
+                let overtaken = self.items.split_off(barrier + 1);
+                self.items.pop_back();
+                return Some(overtaken);
+            }
+            _ => {}
+        }
+        None
+    }
+
+    /// The next item for the writer thread, unless it must wait.
+    pub(super) fn pop(&mut self) -> Option<Item> {
+        match self.items.front() {
+            Some(Item::Barrier) => None,
+            Some(_) => self.items.pop_front(),
+            None => self.release_held(),
+        }
+    }
+
+    /// Brings the ledger up to date.
+    pub(super) fn count_memory(&mut self) {
+        let reader = if self.logged > 0 { LOG_READER_BYTES } else { 0 };
+        self.memory.resize(self.memory_bytes() + reader);
+    }
+
+    pub(super) fn unsent_bytes(&self) -> usize {
+        self.waiting + self.held.bytes()
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.unsent_bytes() - self.logged + self.items.len() * ITEM_BYTES
+    }
+
+    /// The [position](Lag) after the last packet.
+    #[inline]
+    fn end(&self) -> u64 {
+        self.lag.sent + (self.waiting + self.fresh.len()) as u64
+    }
+
+    /// Whether further transactions must stay in the log. A follower that the quorum may be waiting
+    /// for is the last to be sent there, because reading the log waits for the local disk.
+    #[inline]
+    fn is_out_of_memory(&self) -> bool {
+        let is_synced = !matches!(self.phase, Phase::Syncing { .. });
+        let Some(limits) = self.limits.filter(|_| is_synced) else {
+            return false;
+        };
+
+        let is_lagging = self.lag.bytes() > 0;
+        let own = self.memory_bytes();
+        let own_min = if self.logged > 0 {
+            0
+        } else if is_lagging {
+            COALESCED_BYTES_MAX
+        } else {
+            limits.window
+        };
+
+        let is_shared_room_full = own > own_min && self.memory.account_balance() > limits.of_all;
+        is_shared_room_full || is_lagging && own + self.fresh.len() > limits.of_lagging
+    }
+
+    /// Queues the packet as part of a [`LoggedRun`], if it can be one.
+    #[cold]
+    fn push_logged(&mut self, packet: &Packet) {
+        self.defer_fresh(0);
+
+        let mut bytes = match self.items.back_mut() {
+            Some(Item::Logged(run)) => run.push(packet),
+            _ => None,
+        };
+        if bytes.is_none() {
+            let mut run = LoggedRun::default();
+            bytes = run.push(packet);
+            self.items.extend(bytes.map(|_| Item::Logged(run)));
+        }
+
+        let Some(bytes) = bytes else {
+            return self.fresh.push(packet);
+        };
+        self.waiting += bytes;
+        self.logged += bytes;
+        self.metrics.deferred(bytes);
+    }
+
+    #[inline]
+    fn track_commits(&mut self, packet: &Packet) {
+        match packet {
+            Packet::Proposal { .. } => self.uncommitted.push_back(self.end()),
+            Packet::Commit { .. } | Packet::CommitAndActivate { .. } => {
+                self.lag.committed = self.uncommitted.pop_front().unwrap_or(self.lag.committed);
+            }
+            Packet::Inform { .. } | Packet::InformAndActivate { .. } => {
+                self.lag.committed = self.end()
+            }
+            _ => {}
+        }
+    }
+
+    /// Whether the packets that the log cannot replace exceed the memory for them.
+    ///
+    /// Uncommitted proposals do not count: the quorum may be waiting for this very follower.
+    pub(super) fn lacks_memory(&self, memory: &MemoryState) -> bool {
+        let uncommitted = self
+            .uncommitted
+            .back()
+            .map_or(0, |end| end - self.lag.committed);
+        let queued = self.memory_bytes().saturating_sub(self.allowance) as u64;
+
+        queued.saturating_sub(uncommitted) > memory.learner_queue_max()
+    }
+
+    /// Takes the oldest held requests, unless earlier ones may still be in `fresh`, whose flush
+    /// wakes the writer again.
+    fn release_held(&mut self) -> Option<Item> {
+        if !self.fresh.is_empty() {
+            return None;
+        }
+
+        let bytes = self.held.release()?;
+        self.waiting += bytes.len();
+        self.metrics.deferred(bytes.len());
+        Some(Item::Bytes(bytes))
+    }
+
+    /// Leaves the batch, apart from its first `sent` bytes, to the writer thread.
+    pub(super) fn defer_fresh(&mut self, sent: usize) {
+        if self.fresh.is_empty() {
+            return;
+        }
+
+        let mut rest = self.fresh.take_after(sent);
+        self.lag.sent += sent as u64;
+        self.waiting += rest.len();
+        self.metrics.deferred(rest.len());
+
+        match self.items.back_mut() {
+            Some(Item::Bytes(last)) if last.len() + rest.len() <= COALESCED_BYTES_MAX => {
+                last.reserve_exact(rest.len());
+                last.append(&mut rest);
+            }
+            _ => self.items.push_back(Item::Bytes(rest)),
+        }
+        self.count_memory();
+    }
+}

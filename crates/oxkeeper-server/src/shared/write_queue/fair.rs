@@ -1,0 +1,167 @@
+//! Orders the waiting writes so that connections get equal numbers of bytes (start-time fair
+//! queueing, Goyal, Vin and Cheng 1996).
+//!
+//! Time is virtual: it counts the bytes that each waiting connection has been due. A write starts
+//! where its connection's last one finished, so a connection that has written little goes first,
+//! whatever the size of its write.
+//!
+//! A connection's debt is limited to one average write. No write therefore waits for much more than
+//! was waiting when it arrived, which is what ZooKeeper's single queue would make it wait.
+
+use std::collections::BTreeMap;
+
+/// A write's place: its virtual start, and its order of arrival.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct Key {
+    pub start: u64,
+    number: u64,
+}
+
+#[derive(Debug)]
+pub(super) struct FairQueue<T> {
+    waiting: BTreeMap<Key, (usize, T)>,
+    /// The sum of the sizes in `waiting`.
+    bytes: usize,
+    now: u64,
+    arrivals: u64,
+}
+
+impl<T> Default for FairQueue<T> {
+    fn default() -> FairQueue<T> {
+        FairQueue {
+            waiting: BTreeMap::new(),
+            bytes: 0,
+            now: 0,
+            arrivals: 0,
+        }
+    }
+}
+
+impl<T> FairQueue<T> {
+    pub(super) fn len(&self) -> usize {
+        self.waiting.len()
+    }
+
+    pub(super) fn contains(&self, key: Key) -> bool {
+        self.waiting.contains_key(&key)
+    }
+
+    /// `last_finish` is the start plus the size of the connection's last write from this queue.
+    pub(super) fn push(&mut self, last_finish: u64, bytes: usize, owner: T) -> Key {
+        self.bytes += bytes;
+        self.arrivals += 1;
+
+        let average = (self.bytes / (self.len() + 1)) as u64;
+        let key = Key {
+            start: last_finish.clamp(self.now, self.now + average),
+            number: self.arrivals,
+        };
+        self.waiting.insert(key, (bytes, owner));
+        key
+    }
+
+    /// Takes the next write's size and owner.
+    pub(super) fn pop(&mut self) -> Option<(usize, T)> {
+        let count = self.len();
+        let (key, (bytes, owner)) = self.waiting.pop_first()?;
+        self.bytes -= bytes;
+
+        // Time passes even while only new connections are served, which all start at once.
+        self.now = key.start.max(self.now + bytes.div_ceil(count) as u64);
+        Some((bytes, owner))
+    }
+
+    /// Returns false if the write has been taken already.
+    pub(super) fn remove(&mut self, key: Key) -> bool {
+        let removed = self.waiting.remove(&key);
+        removed.inspect(|(bytes, _)| self.bytes -= bytes).is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Connections that always have another write waiting.
+    struct Writers {
+        queue: FairQueue<usize>,
+        /// By connection: where its waiting write will finish, and the bytes that it has written.
+        states: Vec<(u64, usize)>,
+    }
+
+    impl Writers {
+        fn new(sizes: impl IntoIterator<Item = usize>) -> Writers {
+            let mut writers = Writers {
+                queue: FairQueue::default(),
+                states: Vec::new(),
+            };
+            sizes.into_iter().for_each(|bytes| writers.add(bytes));
+            writers
+        }
+
+        fn add(&mut self, bytes: usize) {
+            let key = self.queue.push(0, bytes, self.states.len());
+            self.states.push((key.start + bytes as u64, 0));
+        }
+
+        /// Returns the connection that is served.
+        fn serve(&mut self) -> usize {
+            let (bytes, conn) = self.queue.pop().unwrap();
+            let (finish, written) = &mut self.states[conn];
+            *finish = self.queue.push(*finish, bytes, conn).start + bytes as u64;
+            *written += bytes;
+            conn
+        }
+
+        /// How many other writes precede the connection's next.
+        fn wait_of(&mut self, conn: usize) -> usize {
+            (0..).take_while(|_| self.serve() != conn).count()
+        }
+    }
+
+    #[test]
+    fn small_writes_get_about_as_many_bytes_as_large_ones() {
+        let mut writers = Writers::new([60_000; 20].into_iter().chain([1000]));
+        for _ in 0..10_000 {
+            writers.serve();
+        }
+
+        let [large, small] = [0, 20].map(|conn| writers.states[conn].1);
+        assert!(
+            small > large / 4 * 3 && large > small / 4 * 3,
+            "{large} and {small}"
+        );
+    }
+
+    #[test]
+    fn a_quiet_connection_passes_most_of_a_crowd_and_then_waits_no_longer_than_its_members() {
+        for bytes in [100, 70_000, 1_000_000] {
+            let mut writers = Writers::new([60_000; 300]);
+            for _ in 0..3000 {
+                writers.serve();
+            }
+
+            writers.add(bytes);
+            assert!(writers.wait_of(300) <= 300);
+            assert!(
+                (0..10).all(|_| writers.wait_of(300) <= 2 * 300),
+                "{bytes} bytes"
+            );
+        }
+    }
+
+    #[test]
+    fn clients_that_keep_reconnecting_do_not_starve_one_that_stays() {
+        let mut queue = FairQueue::default();
+        for _ in 0..100 {
+            queue.push(0, 60_000, false);
+        }
+        queue.push(u64::MAX, 60_000, true);
+
+        let is_served = (0..300).any(|_| {
+            queue.push(0, 60_000, false);
+            queue.pop().unwrap().1
+        });
+        assert!(is_served);
+    }
+}

@@ -1,0 +1,191 @@
+//! Admits the writes of this server's clients.
+//!
+//! A write counts from its admission until the replica has finished it, whether or not its
+//! connection is still open. While the [`CommitWindow`] or the memory's window is full, further
+//! writes stay in their connections' input, and each takes a [`Place`] in one [`fair`] queue.
+//! Without a queue, a write costs no lock.
+
+mod commit_window;
+mod fair;
+
+pub(crate) use commit_window::CommitWindow;
+
+use super::history::Backlog;
+use super::memory::{Account, MemoryState};
+use crate::util::lock::lock;
+use fair::{FairQueue, Key};
+use oxkeeper_machine::sync::atomic::AtomicUsize;
+use oxkeeper_machine::sync::atomic::Ordering::{Relaxed, SeqCst};
+use oxkeeper_machine::sync::{Arc, Mutex};
+use oxkeeper_types::ConnId;
+
+/// What may still be admitted. The last write may exceed it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Room {
+    /// For writes, by what the quorum commits soon.
+    pub to_commit: usize,
+    /// For writes and the reads between them.
+    pub in_memory: usize,
+}
+
+/// Sizes are [weights](oxkeeper_replica::internal::weight).
+#[derive(Debug, Default)]
+pub(crate) struct WriteQueue {
+    /// Admitted, and not yet passed to the replica.
+    admitted: AtomicUsize,
+    in_replica: AtomicUsize,
+    /// By how much the commit window exceeds its floor.
+    window_growth: AtomicUsize,
+    /// The length of the queue. A thread that frees room reads this afterwards, and one that joins
+    /// the queue reads the room afterwards, so that one of them sees the other.
+    waiters: AtomicUsize,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// Each with its I/O thread and connection.
+    queue: FairQueue<(usize, ConnId)>,
+    /// The part of `admitted` whose connections have yet to take their turn.
+    granted: usize,
+}
+
+impl WriteQueue {
+    #[inline]
+    pub(crate) fn has_waiters(&self) -> bool {
+        self.waiters.load(SeqCst) > 0
+    }
+
+    #[inline]
+    pub(crate) fn room(&self, memory: &MemoryState) -> Room {
+        let writes = self.admitted.load(SeqCst) + self.in_replica.load(SeqCst);
+        let reads = memory.ledger.balance(Account::PipelinedReads) as usize;
+        let window = commit_window::FLOOR_BYTES + self.window_growth.load(Relaxed);
+
+        Room {
+            to_commit: window.saturating_sub(writes),
+            in_memory: memory.window().saturating_sub(writes + reads),
+        }
+    }
+
+    /// Call this before a write or a sync is passed to the core.
+    #[inline]
+    pub(crate) fn on_submitted(&self, weight: usize) {
+        self.admitted.fetch_add(weight, SeqCst);
+    }
+
+    /// For the core: the replica has `taken` further requests, and has yet to finish `unfinished`.
+    #[inline]
+    pub(crate) fn publish(&self, taken: usize, unfinished: usize, window_growth: usize) {
+        self.window_growth.store(window_growth, Relaxed);
+        if self.in_replica.load(Relaxed) != unfinished {
+            self.in_replica.store(unfinished, SeqCst);
+        }
+
+        // Programs written for earlier releases pass requests to the core without admitting them.
+        if taken > 0 {
+            let subtract = |admitted: usize| Some(admitted.saturating_sub(taken));
+            let _ = self.admitted.fetch_update(SeqCst, SeqCst, subtract);
+        }
+    }
+
+    /// Queues a connection's next write. The caller's thread must then call [`WriteQueue::grant`].
+    pub(crate) fn join(
+        self: &Arc<WriteQueue>,
+        owner: (usize, ConnId),
+        weight: usize,
+        last_finish: u64,
+    ) -> Place {
+        let mut state = lock(&self.state);
+        let key = state.queue.push(last_finish, weight, owner);
+        self.waiters.store(state.queue.len(), SeqCst);
+
+        Place {
+            queue: self.clone(),
+            key,
+            weight,
+        }
+    }
+
+    /// Gives the room to the writes that are next. Returns their threads and connections, which the
+    /// caller must wake.
+    pub(crate) fn grant(&self, memory: &MemoryState, disk: &Backlog) -> Vec<(usize, ConnId)> {
+        let mut state = lock(&self.state);
+        let room = self.room(memory);
+        let on_disk = disk.room().saturating_sub(state.granted);
+        let mut left = room.to_commit.min(room.in_memory).min(on_disk);
+
+        let mut granted = Vec::new();
+        while left > 0
+            && let Some((weight, owner)) = state.queue.pop()
+        {
+            left = left.saturating_sub(weight);
+            state.granted += weight;
+            self.admitted.fetch_add(weight, SeqCst);
+            granted.push(owner);
+        }
+
+        self.waiters.store(state.queue.len(), SeqCst);
+        granted
+    }
+}
+
+/// A write's place in the queue, and then the room that it was granted. Dropping it gives up either.
+#[derive(Debug)]
+pub(crate) struct Place {
+    queue: Arc<WriteQueue>,
+    key: Key,
+    weight: usize,
+}
+
+impl Place {
+    pub(crate) fn is_granted(&self) -> bool {
+        !lock(&self.queue.state).queue.contains(self.key)
+    }
+
+    /// For the connection's next [`WriteQueue::join`], once this write has proceeded.
+    pub(crate) fn finish(&self) -> u64 {
+        self.key.start + self.weight as u64
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        let mut state = lock(&self.queue.state);
+        if state.queue.remove(self.key) {
+            self.queue.waiters.store(state.queue.len(), SeqCst);
+        } else {
+            state.granted -= self.weight;
+            self.queue.admitted.fetch_sub(self.weight, SeqCst);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::commit_window::FLOOR_BYTES;
+    use super::*;
+
+    #[test]
+    fn room_returns_when_the_replica_finishes_a_write_or_a_grant_goes_unused() {
+        let queue = Arc::new(WriteQueue::default());
+        let memory = MemoryState::default();
+        let grant = || queue.grant(&memory, &Backlog::default());
+
+        queue.on_submitted(FLOOR_BYTES);
+        queue.publish(FLOOR_BYTES, FLOOR_BYTES, 0);
+        let [first, second, third] = [1, 2, 3].map(|n| queue.join((0, ConnId(n)), FLOOR_BYTES, 0));
+        assert_eq!(grant(), []);
+
+        queue.publish(0, 0, 0);
+        assert_eq!(grant(), [(0, ConnId(1))]);
+        assert!(first.is_granted() && !second.is_granted());
+
+        drop((first, second));
+        assert_eq!(grant(), [(0, ConnId(3))]);
+
+        drop(third);
+        assert!(!queue.has_waiters());
+        assert_eq!(queue.room(&memory).to_commit, FLOOR_BYTES);
+    }
+}
