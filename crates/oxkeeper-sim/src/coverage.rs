@@ -311,6 +311,36 @@ pub const FLOORS: &[Floor] = &[
         "quiet clients had to write while a bulk writer outran the quorum",
     ),
     floor(
+        "readers of a slow quorum",
+        1,
+        "readers had to stay connected while a pipeline outran all followers",
+    ),
+    floor(
+        "abandoned writes",
+        1,
+        "crowds gave up on their writes while the quorum was slow",
+    ),
+    floor(
+        "writes beside a crowd",
+        1,
+        "quiet clients had to write while many others each kept a write in flight",
+    ),
+    floor(
+        "writes during a slow snapshot",
+        1,
+        "writers had to keep their rate during a snapshot on a slow link",
+    ),
+    floor(
+        "writes past many slow members",
+        1,
+        "writers had to keep their rate while all spare members lagged",
+    ),
+    floor(
+        "resumptions behind a fence",
+        1,
+        "clients of a congested ZooKeeper learner resumed their sessions after a denial",
+    ),
+    floor(
         "backlogs from the log",
         10,
         "lagging learners were sent their backlog from the log",

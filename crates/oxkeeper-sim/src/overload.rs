@@ -15,6 +15,16 @@ pub enum Overload {
     BlockedSender,
     /// A quiet client writes alongside a bulk writer while followers are slow.
     BulkWriter,
+    /// One client pipelines more than the equally slow followers receive in `syncLimit`.
+    SlowQuorum,
+    /// Clients give up on their writes while the quorum is slow.
+    AbandonedWrites,
+    /// A quiet client writes alongside many that each keep one write in flight.
+    Crowd,
+    /// A follower on a slow link needs a snapshot of a nearly full tree.
+    SlowSnapshot,
+    /// Ten observers and the spare followers lag at once.
+    LaggingMembers,
 }
 
 impl RunOptions {
@@ -35,10 +45,16 @@ impl RunOptions {
                 ..options
             },
             // These are drills, so nothing is gained from a long fault phase.
-            Overload::BlockedSender | Overload::BulkWriter => RunOptions {
+            _ => RunOptions {
                 duration_ms: 2000,
                 faults: 0,
                 voters: options.voters.clamp(3, 5),
+                observers: if overload == Overload::LaggingMembers {
+                    10
+                } else {
+                    options.observers
+                },
+                observer_masters: options.observer_masters && overload != Overload::LaggingMembers,
                 weighted: false,
                 weights: Vec::new(),
                 members: Members::Same,
@@ -48,6 +64,7 @@ impl RunOptions {
                 sync_limit: options.sync_limit.max(5),
                 session_timeout_ms: options.session_timeout_ms.clamp(2000, 10_000),
                 disk_sync_us: options.disk_sync_us.min(1000),
+                network_delay_us: options.network_delay_us.min(5000),
                 knobs: Knobs::default(),
                 ..options
             },

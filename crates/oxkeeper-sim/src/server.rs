@@ -1,5 +1,6 @@
 //! A server process's lifecycle: start, thread scheduling, requested effects and exit.
 
+use crate::check::heap::Ledger;
 use crate::host::Running;
 use crate::machine::{self, Order, SERVER_PORTS, Watched};
 use crate::mutants::Mutant;
@@ -85,6 +86,10 @@ impl World {
                 active: host.list.clone(),
                 proposed: host.proposed.clone(),
             });
+        }
+
+        if host.memory_limit.is_some() {
+            machine::measure_heap(h);
         }
 
         let options = self.options.clone();
@@ -234,6 +239,7 @@ impl World {
         });
         self.process_orders();
         self.poll_startup(h);
+        self.check_memory(h);
 
         // A stopping server has left its role, and waits for its disk without a limit.
         if let Some(running) = self.hosts[h]
@@ -244,6 +250,20 @@ impl World {
             self.check
                 .on_woken(h, running, &self.hosts[h].pace, &self.options);
         }
+    }
+
+    fn check_memory(&mut self, h: usize) {
+        if let Some(limit) = self.hosts[h].memory_limit
+            && let Some(ledger) = self.ledger_of(h)
+            && let Some(heap) = machine::heap_bytes(h)
+        {
+            self.check.check_heap(h, heap, ledger, limit);
+        }
+    }
+
+    pub(crate) fn ledger_of(&self, h: usize) -> Option<Ledger> {
+        let server = self.hosts[h].running.as_ref()?.server.as_ref()?;
+        Some(server.ledger())
     }
 
     /// Handles the result of startup, once there is one.

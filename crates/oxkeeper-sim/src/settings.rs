@@ -134,8 +134,8 @@ pub(crate) fn of_host(options: &RunOptions, host: &Host) -> ServerSettings {
 
     settings.client.threads = 1;
     if host.memory_limit.is_some() {
-        // Each share of the memory has room for a few of the largest requests.
-        settings.client.frame_bytes_max = 64 << 10;
+        // Each use of the memory has room for a few of the largest requests.
+        settings.client.frame_bytes_max = 128 << 10;
     }
     settings.replica.container_check_interval = Millis(5_000);
     if options.seed.is_multiple_of(4) {

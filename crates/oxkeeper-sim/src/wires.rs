@@ -169,8 +169,16 @@ impl World {
 
     /// The session that a client connection's handshake has established.
     pub(crate) fn session_of(&self, key: ConnKey) -> Option<SessionId> {
+        self.client_connection(key)?.session
+    }
+
+    pub(crate) fn last_xid_answered(&self, key: ConnKey) -> Option<i32> {
+        self.client_connection(key)?.last_xid_answered
+    }
+
+    fn client_connection(&self, key: ConnKey) -> Option<&Connection> {
         match self.wires.get(&self.net.conn(key)?.names[1])? {
-            Wire::Client(wire) => wire.connection.session,
+            Wire::Client(wire) => Some(&wire.connection),
             Wire::Leader { .. } => None,
         }
     }

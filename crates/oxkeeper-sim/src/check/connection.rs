@@ -30,6 +30,8 @@ pub(crate) struct Connection {
     pub session: Option<SessionId>,
     /// When the latest request arrived that has a response, in simulated microseconds.
     pub served_request_at: u64,
+    /// The xid of the last response, or 0 for that of the handshake.
+    pub last_xid_answered: Option<i32>,
     /// A read has had its response.
     has_read: bool,
     /// A `setWatches` has had its response.
@@ -250,6 +252,7 @@ impl Checks {
 
         let session = response.session;
         connection.session = Some(session);
+        connection.last_xid_answered = Some(0);
         // A local session is resumed without the leader.
         connection.is_move_logged =
             self.ledger.commits_handshakes && !self.is_mixed && !self.is_local(session);
@@ -295,6 +298,7 @@ impl Checks {
             self.count("further setWatches");
         }
         if header.xid.0 > 0 {
+            connection.last_xid_answered = Some(header.xid.0);
             connection.begin_wait(self.now, self.progress.round(h));
         }
 

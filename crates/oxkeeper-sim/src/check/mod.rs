@@ -10,6 +10,7 @@ mod client;
 mod connection;
 mod final_state;
 mod foreign;
+pub(crate) mod heap;
 mod hold;
 mod holes;
 mod learner_order;
@@ -94,6 +95,8 @@ pub struct Checks {
     leaders: BTreeMap<Epoch, Leadership>,
     /// By server and link: the learner's pending requests, oldest first.
     learner_queues: BTreeMap<(usize, LinkId), VecDeque<learner_order::Awaited>>,
+    /// By server.
+    ledger_differs_since: BTreeMap<usize, u64>,
     /// Transactions first broadcast in the current step.
     fresh: Vec<Zxid>,
     /// The undelivered transactions in each snapshot that a leader has sent, by the snapshot's
@@ -256,6 +259,7 @@ impl Checks {
             broadcast: BTreeMap::new(),
             leaders: BTreeMap::new(),
             learner_queues: BTreeMap::new(),
+            ledger_differs_since: BTreeMap::new(),
             fresh: Vec::new(),
             sent: BTreeMap::new(),
             lives: vec![0; options.machines()],
@@ -309,6 +313,10 @@ impl Checks {
 
     pub(crate) fn count(&mut self, name: &'static str) {
         *self.named_counts.entry(name).or_default() += 1;
+    }
+
+    pub(crate) fn counted(&self, name: &str) -> u64 {
+        self.named_counts.get(name).copied().unwrap_or(0)
     }
 
     /// Records the first violation only.

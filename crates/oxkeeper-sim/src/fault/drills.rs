@@ -2,6 +2,7 @@
 //! other rules allow a server to close a connection at any time, and to keep a session for as long
 //! as faults go on.
 
+mod crowds;
 mod leases;
 mod overload;
 
@@ -55,6 +56,8 @@ const PARTITION_PERCENT: u64 = 60;
 /// The shares of the runs with the drills of flow control, which move megabytes too.
 const BLOCKED_SENDER_PERCENT: u64 = 5;
 const BULK_WRITER_PERCENT: u64 = 30;
+const SLOW_QUORUM_PERCENT: u64 = 30;
+const CROWDS_PERCENT: u64 = 80;
 
 /// The `commitLogCount` that avoids a snapshot after a failover, without load and with it.
 const IDLE_WINDOW_MIN: usize = 20;
@@ -95,9 +98,19 @@ enum Drill {
     Outage,
     /// BlockedSender: a client reads nothing while it sends.
     BlockedSender,
-    /// QuietWriter: a bulk writer outruns some followers. It comes last, because it leaves the
-    /// servers with a memory limit.
+    /// Undisturbed: a pipeline outruns the equally slow followers.
+    SlowQuorum,
+    /// QuietWriter: a bulk writer outruns some followers. A run has at most one drill from here on,
+    /// as its last, because they leave the servers with a memory limit.
     BulkWriter,
+    /// Heap: clients give up on their writes while the quorum is slow.
+    AbandonedWrites,
+    /// QuietWriter: many clients keep one write in flight each.
+    Crowd,
+    /// SpareMember: a follower on a slow link needs a snapshot.
+    SlowSnapshot,
+    /// SpareMember and Heap: many members lag at once.
+    LaggingMembers,
 }
 
 fn sync_us(options: &RunOptions) -> u64 {
@@ -170,6 +183,12 @@ impl Drill {
             Drill::SlowReader => options.counter_max().is_none(),
             Drill::BlockedSender => overload::fits_blocked_sender(options),
             Drill::BulkWriter => is_stable && overload::fits_bulk_writer(options),
+            Drill::SlowQuorum => is_stable && overload::fits_slow_quorum(options),
+            Drill::AbandonedWrites | Drill::Crowd => is_stable && overload::fits_crowds(options),
+            // An observer would depend on the follower that the drill slows.
+            Drill::SlowSnapshot | Drill::LaggingMembers => {
+                is_stable && overload::fits_crowds(options) && !options.observer_masters
+            }
         }
     }
 
@@ -218,12 +237,29 @@ impl Drill {
                 r.chance(BLOCKED_SENDER_PERCENT)
                     .then_some(Drill::BlockedSender),
             );
-            drills.extend(r.chance(BULK_WRITER_PERCENT).then_some(Drill::BulkWriter));
+            let has_bulk_writer = r.chance(BULK_WRITER_PERCENT);
+            drills.extend(r.chance(SLOW_QUORUM_PERCENT).then_some(Drill::SlowQuorum));
+
+            if has_bulk_writer {
+                drills.push(Drill::BulkWriter);
+            } else if r.chance(CROWDS_PERCENT) {
+                drills.push(*r.pick(&[
+                    Drill::AbandonedWrites,
+                    Drill::Crowd,
+                    Drill::SlowSnapshot,
+                    Drill::LaggingMembers,
+                ]));
+            }
         }
 
         match options.overload {
             Some(Overload::BlockedSender) => drills = vec![Drill::BlockedSender],
             Some(Overload::BulkWriter) => drills = vec![Drill::BulkWriter],
+            Some(Overload::SlowQuorum) => drills = vec![Drill::SlowQuorum],
+            Some(Overload::AbandonedWrites) => drills = vec![Drill::AbandonedWrites],
+            Some(Overload::Crowd) => drills = vec![Drill::Crowd],
+            Some(Overload::SlowSnapshot) => drills = vec![Drill::SlowSnapshot],
+            Some(Overload::LaggingMembers) => drills = vec![Drill::LaggingMembers],
             Some(Overload::FullTree | Overload::Watches) => drills.clear(),
             None => {}
         }
@@ -279,6 +315,11 @@ impl World {
                 Drill::Outage => self.drill_outage(r),
                 Drill::BlockedSender => self.drill_blocked_sender(r),
                 Drill::BulkWriter => self.drill_bulk_writer(r),
+                Drill::SlowQuorum => self.drill_slow_quorum(),
+                Drill::AbandonedWrites => self.drill_abandoned_writes(r),
+                Drill::Crowd => self.drill_crowd(r),
+                Drill::SlowSnapshot => self.drill_slow_snapshot(r),
+                Drill::LaggingMembers => self.drill_lagging_members(),
             }
 
             self.net.restore(self.now);

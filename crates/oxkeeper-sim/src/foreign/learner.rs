@@ -6,11 +6,12 @@
 //! ZooKeeper exit (status 12 or 13), close the link or misbehave.
 
 use super::database::read;
+use super::pipeliner::Pipeliner;
 use super::{Core, End, Input, Output, PeerEvent, Release};
 use bytes::Bytes;
 use oxkeeper_proto::jute::Writer;
 use oxkeeper_proto::quorum::{
-    AckEpoch, Forwarded, LEARNER_PROTOCOL, LearnerInfo, Packet, SessionTouch,
+    AckEpoch, Forwarded, LEARNER_PROTOCOL, LearnerInfo, Packet, Revalidate, SessionTouch,
 };
 use oxkeeper_tree::ImageLoader;
 use oxkeeper_types::{Epoch, Millis, OpCode, ServerId, SessionId, Xid, Zxid};
@@ -65,6 +66,8 @@ pub struct Learner {
     /// Input that arrived while the reader was blocked.
     unread: VecDeque<Input>,
     queued: RequestQueue,
+    /// In runs with a full tree.
+    pipeliner: Option<Pipeliner>,
 }
 
 /// This server's pending writes and syncs, in order. A response belongs to the first of them or to
@@ -96,6 +99,7 @@ impl Learner {
             pending: VecDeque::new(),
             unread: VecDeque::new(),
             queued: RequestQueue::default(),
+            pipeliner: None,
         }
     }
 
@@ -135,7 +139,8 @@ impl Learner {
 
         let silent = self.last_received + self.timeout(core);
         if self.stage == Stage::Serving {
-            silent.min(self.queued.due)
+            let pipelined = self.pipeliner.as_ref().and_then(Pipeliner::deadline);
+            silent.min(self.queued.due).min(pipelined.unwrap_or(silent))
         } else {
             silent
         }
@@ -192,6 +197,11 @@ impl Learner {
 
         if self.stage == Stage::Serving && core.now.monotonic >= self.queued.due {
             self.submit_requests(core);
+        }
+        if let Some(pipeliner) = &mut self.pipeliner
+            && let Some(request) = pipeliner.on_tick(core.now.monotonic)
+        {
+            core.send(self.link(), request);
         }
         Ok(())
     }
@@ -520,6 +530,9 @@ impl Learner {
             due: core.now.monotonic + Millis(REQUEST_INTERVAL_MS),
             ..RequestQueue::default()
         };
+        if core.settings.has_pipeliner {
+            self.pipeliner = Some(Pipeliner::new(new_session(core, 0x60), core.now.monotonic));
+        }
         Ok(())
     }
 
@@ -541,11 +554,12 @@ impl Learner {
                     session,
                     timeout_ms: SESSION_MS,
                 });
+                let pipelined = self.pipeliner.as_ref().map(Pipeliner::touch);
                 core.send(
                     self.link(),
                     Packet::Ping {
                         zxid,
-                        touched: Some(touched.into_iter().collect()),
+                        touched: Some(touched.into_iter().chain(pipelined).collect()),
                     },
                 );
             }
@@ -557,6 +571,14 @@ impl Learner {
                     )));
                 }
             },
+            Packet::Revalidate(Revalidate::Answer { session, .. })
+                if self
+                    .pipeliner
+                    .as_mut()
+                    .is_some_and(|it| it.on_revalidated(session)) =>
+            {
+                core.report(PeerEvent::Resumes);
+            }
             Packet::Revalidate(_) => return Err(violation("an unsolicited response", &packet)),
             _ => return Err(violation("out of place while it serves", &packet)),
         }
@@ -577,9 +599,16 @@ impl Learner {
 
     /// `FollowerZooKeeperServer.commit` exits with status 12 unless this is the oldest pending
     /// transaction.
-    fn commit(&mut self, _core: &Core, zxid: Zxid) -> Result<(), End> {
+    fn commit(&mut self, core: &mut Core, zxid: Zxid) -> Result<(), End> {
         match self.pending.pop_front() {
-            Some((first, txn)) if first == zxid => self.match_response(&txn),
+            Some((first, txn)) if first == zxid => {
+                if let Some(pipeliner) = &mut self.pipeliner
+                    && let Some(revalidate) = pipeliner.on_commit(&read(&txn))?
+                {
+                    core.send(self.link(), revalidate);
+                }
+                self.match_response(&txn)
+            }
             other => Err(End::Violation(format!(
                 "COMMIT of {zxid}, where {:?} comes next",
                 other.map(|(zxid, _)| zxid)
@@ -647,11 +676,7 @@ impl Learner {
         }
 
         if self.queued.session == SessionId::NONE {
-            // No Oxkeeper server issues this ID: the first byte is the server's ID.
-            let time = core.now.wall.0 & 0xff_ffff_ffff;
-            let me = core.settings.me.0;
-            self.queued.session =
-                SessionId((0x40 + me) << 56 | time << 8 | core.random.below(256) as i64);
+            self.queued.session = new_session(core, 0x40);
             self.forward(
                 core,
                 OpCode::CreateSession,
@@ -696,6 +721,13 @@ impl Learner {
             },
         );
     }
+}
+
+/// No Oxkeeper server issues this ID, whose first byte is the server's ID plus `base`.
+fn new_session(core: &mut Core, base: i64) -> SessionId {
+    let time = core.now.wall.0 & 0xff_ffff_ffff;
+    let me = core.settings.me.0;
+    SessionId((base + me) << 56 | time << 8 | core.random.below(256) as i64)
 }
 
 fn violation(reason: &str, packet: &Packet) -> End {

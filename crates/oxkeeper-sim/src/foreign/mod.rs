@@ -16,6 +16,7 @@ pub mod faulty_peer;
 pub mod files;
 pub mod leader;
 pub mod learner;
+mod pipeliner;
 pub mod plan;
 pub mod port;
 pub mod stream;
@@ -65,6 +66,8 @@ impl Release {
 pub struct Settings {
     pub me: ServerId,
     pub release: Release,
+    /// As a learner, it has a client that pipelines writes.
+    pub has_pipeliner: bool,
     pub voters: BTreeSet<ServerId>,
     /// The membership text in notifications.
     pub config: String,
@@ -161,7 +164,9 @@ pub enum PeerEvent {
     SendsState { zxid: Zxid },
     /// A learner has acknowledged a transaction.
     Acknowledges { zxid: Zxid },
-    /// ZooKeeper would exit or stall here.
+    /// A learner's client has resumed its session after a denied write.
+    Resumes,
+    /// ZooKeeper would exit or stall here, or one of its clients has been wronged.
     Violation(String),
     /// This member has accepted a later epoch from a failed leader, so it cannot join until another
     /// leader is elected. A ZooKeeper leader does not resign for that; an operator must intervene.

@@ -204,6 +204,7 @@ impl World {
         let ours = settings::of_host(options, host);
         Settings {
             me: host.id,
+            has_pipeliner: crate::fault::memory::is_limited(options),
             release: self.foreign_peers.hosts[&h].release,
             voters: (0..options.voters)
                 .map(|voter| self.hosts[voter].id)
@@ -432,6 +433,7 @@ impl World {
             PeerEvent::Delivers { through } => self.check.on_foreign_delivers(h, history, through),
             PeerEvent::SendsState { zxid } => self.check.on_foreign_state(history, zxid),
             PeerEvent::Acknowledges { .. } => self.check.counts.foreign_acks += 1,
+            PeerEvent::Resumes => self.check.count("resumptions behind a fence"),
             PeerEvent::Violation(text) => {
                 let release = member.peer.release();
                 self.check.fail(

@@ -17,6 +17,7 @@ const AT: Now = Now {
 fn settings(release: Release) -> Settings {
     Settings {
         me: ServerId(2),
+        has_pipeliner: false,
         release,
         voters: (1..=3).map(ServerId).collect(),
         config: String::new(),

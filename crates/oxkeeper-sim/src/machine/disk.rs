@@ -1,5 +1,6 @@
 //! A disk with latency: a sync takes simulated time, during which other threads run.
 
+use super::heap::unmeasured;
 use super::kernel::{fail, park, with};
 use crate::fault::{is_slow, is_snapshot};
 use crate::mutants::Mutant;
@@ -50,11 +51,10 @@ impl PacedDisk {
 
         pass_point("before the disk works");
         self.wait(name, of_log);
-        let done = if self.mutant == Some(Mutant::SyncErrorSwallowed) {
-            work().or(Ok(()))
-        } else {
-            work()
-        };
+        let mut done = unmeasured(work);
+        if self.mutant == Some(Mutant::SyncErrorSwallowed) {
+            done = Ok(());
+        }
         pass_point("after the disk has worked");
 
         if of_log {
@@ -166,7 +166,7 @@ impl PacedDisk {
 impl Disk for PacedDisk {
     fn create(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         pass_point("before a file is made");
-        self.paced(path, self.disk.create(path))
+        self.paced(path, unmeasured(|| self.disk.create(path)))
     }
 
     fn open(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
@@ -239,7 +239,7 @@ impl DiskFile for PacedFile {
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         pass_point("before a write");
-        let done = self.file.write_at(offset, bytes);
+        let done = unmeasured(|| self.file.write_at(offset, bytes));
         if self.disk.mutant == Some(Mutant::SyncErrorSwallowed) {
             done.or(Ok(()))
         } else {
@@ -261,12 +261,12 @@ impl DiskFile for PacedFile {
         if cuts && self.disk.mutant == Some(Mutant::LostTruncation) {
             Ok(())
         } else {
-            self.file.set_length(length)
+            unmeasured(|| self.file.set_length(length))
         }
     }
 
     fn allocate(&self, length: u64) -> io::Result<()> {
-        self.file.allocate(length)
+        unmeasured(|| self.file.allocate(length))
     }
 
     fn length(&self) -> io::Result<u64> {

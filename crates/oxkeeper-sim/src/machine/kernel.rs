@@ -1,6 +1,7 @@
 //! The scheduler for the threads of all machines. One thread runs at a time, until it parks; each
 //! wake-up is an event in the world's queue.
 
+use super::heap::{self, Heap};
 use super::sockets::Sockets;
 use super::stack::ThreadStack;
 use super::watched::Observation;
@@ -117,6 +118,8 @@ pub struct Kernel {
     machines: Vec<Machine>,
     /// By machine: the rounds that its core has begun.
     pub(super) core_rounds: Vec<u64>,
+    /// By machine: the heap of its process, if that is measured.
+    heaps: Vec<Option<Heap>>,
     current: Option<u64>,
     tasks: BTreeMap<u64, Task>,
     names: u64,
@@ -137,7 +140,7 @@ thread_local! {
 
 /// `f` must not run a thread.
 pub fn with<R>(f: impl FnOnce(&mut Kernel) -> R) -> R {
-    KERNEL.with_borrow_mut(f)
+    heap::unmeasured(|| KERNEL.with_borrow_mut(f))
 }
 
 /// Resets the machines for another run.
@@ -150,6 +153,7 @@ pub fn reset(options: &RunOptions) {
                 .map(|_| Machine::default())
                 .collect(),
             core_rounds: vec![0; options.machines()],
+            heaps: vec![None; options.machines()],
             random: Some(random.clone()),
             passes,
             preempts: options.wide,
@@ -164,6 +168,15 @@ pub fn reset(options: &RunOptions) {
 
 pub(crate) fn core_round(machine: usize) -> u64 {
     with(|kernel| kernel.core_rounds[machine])
+}
+
+/// Measures the heap of the process that the machine starts next.
+pub(crate) fn measure_heap(machine: usize) {
+    with(|kernel| kernel.heaps[machine] = Some(Heap::new()));
+}
+
+pub(crate) fn heap_bytes(machine: usize) -> Option<u64> {
+    with(|kernel| kernel.heaps[machine]).map(Heap::bytes)
 }
 
 /// Raises the TCP window to at least this size.
@@ -223,7 +236,9 @@ pub fn resume(thread: u64) {
         return;
     };
 
-    let is_over = matches!(running.resume(()), CoroutineResult::Return(()));
+    let heap = with(|kernel| kernel.heaps[kernel.tasks[&thread].machine]);
+    let result = heap::within(heap, || running.resume(()));
+    let is_over = matches!(result, CoroutineResult::Return(()));
     with(|kernel| {
         kernel.current = None;
         if is_over {

@@ -8,6 +8,7 @@
 mod deadlines;
 mod disk;
 mod fault_injector;
+mod heap;
 mod kernel;
 mod lease_mutants;
 mod lease_tap;
@@ -21,8 +22,8 @@ mod watched;
 
 pub(crate) use disk::pass_point;
 pub use disk::{Pace, PacedDisk};
-pub(crate) use kernel::core_round;
 pub use kernel::{Kernel, Order, boot, kill, reset, resume, spawn, widen_windows, with};
+pub(crate) use kernel::{core_round, heap_bytes, measure_heap};
 pub use simulation::install;
 pub use sockets::SERVER_PORTS;
 pub use watched::{Observation, Watched};

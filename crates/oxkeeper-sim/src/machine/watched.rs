@@ -4,6 +4,7 @@
 use super::deadlines::Deadlines;
 use super::disk::pass_point;
 use super::fault_injector::FaultInjector;
+use super::heap;
 use super::kernel::with;
 use super::lease_mutants::LeaseMutants;
 use super::lease_tap::LeaseTap;
@@ -14,8 +15,9 @@ use crate::mutants::Mutant;
 use crate::old_learner::{OldLearner, Sent};
 use crate::points;
 use crate::swarm::RunOptions;
+use bytes::Bytes;
 use oxkeeper_proto::quorum::{Packet, Revalidate};
-use oxkeeper_replica::internal::{Denial, Response};
+use oxkeeper_replica::internal::{Denial, Footprint, Response};
 use oxkeeper_replica::output::PeerOutput;
 use oxkeeper_replica::report::{Report, WriteStats};
 use oxkeeper_replica::session::ExpiryBuckets;
@@ -108,7 +110,31 @@ pub struct Watched {
     held_sessions: Vec<SessionId>,
 }
 
-fn observe(machine: usize, seen: Observation) {
+impl Observation {
+    /// Copies the transactions, because the checkers keep them for longer than the server does.
+    fn detach(&mut self) {
+        let detach_persist = |request: &mut Persist| {
+            if let Persist::Append { txn, .. } = request {
+                *txn = Bytes::copy_from_slice(txn);
+            }
+        };
+
+        match self {
+            Observation::Persist(request) => detach_persist(request),
+            Observation::Request { persists, .. } => persists.iter_mut().for_each(detach_persist),
+            Observation::Peer(PeerOutput::Send {
+                packet: Packet::Proposal { txn, .. } | Packet::Inform { txn, .. },
+                ..
+            }) => *txn = Bytes::copy_from_slice(txn),
+            _ => {}
+        }
+    }
+}
+
+fn observe(machine: usize, mut seen: Observation) {
+    if heap::is_measuring() {
+        heap::unmeasured(|| seen.detach());
+    }
     with(|kernel| kernel.seen.push((machine, seen)));
 }
 
@@ -433,6 +459,9 @@ impl Watched {
         for output in &out.peers[peers..] {
             self.passes(points::of_peer(output));
             self.observe(Observation::Peer(output.clone()));
+            if matches!(output, PeerOutput::SendImage { .. }) {
+                self.observe(Observation::Counted("snapshots begun"));
+            }
         }
         if let Some(members) = &out.members {
             self.observe(Observation::Members((**members).clone()));
@@ -584,6 +613,10 @@ impl CoreReplica for Watched {
 
     fn local_sessions(&self) -> Option<ExpiryBuckets> {
         self.replica.local_sessions()
+    }
+
+    fn footprint(&self) -> Footprint {
+        self.replica.footprint()
     }
 
     fn observe_transfer(&self, event: TransferEvent) {

@@ -137,6 +137,17 @@ pub(super) fn append_handshake(bytes: &mut Vec<u8>, timeout_ms: i32) {
     frame::append(bytes, |b| connect.write(&mut Writer::new(b)));
 }
 
+pub(super) fn append_request(bytes: &mut Vec<u8>, xid: i32, request: &Request) {
+    frame::append(bytes, |b| {
+        RequestHeader {
+            xid: Xid(xid),
+            op: request.op.number(),
+        }
+        .write(&mut Writer::new(b));
+        b.extend_from_slice(&request.body);
+    });
+}
+
 /// A handshake and pipelined requests: possibly an ephemeral create, and possibly a close followed
 /// by a create that comes too late.
 fn initial_bytes(r: &mut Rng, timeout_ms: i32) -> Vec<u8> {
@@ -146,14 +157,7 @@ fn initial_bytes(r: &mut Rng, timeout_ms: i32) -> Vec<u8> {
     let mut xid = 0;
     let mut append = |request: Request| {
         xid += 1;
-        frame::append(&mut bytes, |b| {
-            RequestHeader {
-                xid: Xid(xid),
-                op: request.op.number(),
-            }
-            .write(&mut Writer::new(b));
-            b.extend_from_slice(&request.body);
-        });
+        append_request(&mut bytes, xid, &request);
     };
 
     let create_ephemeral = |r: &mut Rng| {

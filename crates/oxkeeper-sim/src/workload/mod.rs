@@ -9,8 +9,10 @@ mod crowd;
 mod depth;
 pub(crate) mod requests;
 pub(crate) mod slow_reader;
+mod writers;
 
 pub use burst::Burst;
 pub use client::{Client, Pending};
 pub use contender::Locks;
 pub use requests::Operation;
+pub(crate) use writers::Writer;

@@ -5,23 +5,25 @@ use super::{POLL_US, read_timeout_us, sync_us};
 use crate::fault::Target;
 use crate::knobs::Knobs;
 use crate::machine;
-use crate::network::{ConnKey, Kind};
+use crate::network::{ConnKey, Kind, Side};
 use crate::swarm::RunOptions;
 use crate::world::{Crash, World};
 use oxkeeper_types::internal::Rng;
 use std::sync::atomic::Ordering::Relaxed;
 
-const NODE: &str = "/bulk";
+pub(super) const NODE: &str = "/bulk";
 
 /// These two clients outlast the convergence phase.
-const QUIET: usize = 0;
-const BULK: usize = 2;
+pub(super) const QUIET: usize = 0;
+pub(super) const BULK: usize = 2;
 
 /// A third of a shorter timeout is within the usual jitter of disks and networks.
 const SESSION_MS_MIN: u64 = 2000;
 
 /// A slower disk needs more than a third of the timeout for the writes that it has accepted.
 const DISK_SYNC_US_MAX: u64 = 1000;
+
+const NETWORK_DELAY_US_MAX: u64 = 5000;
 
 /// Each result exceeds the client's window, and together they exceed `OUTBOX_BYTES_HIGH` and the
 /// server's window.
@@ -31,7 +33,7 @@ const GETS: usize = 112;
 /// The first write can already meet the deadlock, and each is logged by every server.
 const WRITE_BACKS: usize = 3;
 
-/// A follower's queue on the leader then has about a megabyte.
+/// It leaves about 3 MiB beyond what the program itself is allowed.
 const MEMORY_LIMIT_BYTES: u64 = 15 << 20;
 
 /// A server may let writes below 2 KiB pass larger ones.
@@ -42,7 +44,7 @@ const QUIET_WRITE_BYTES: [usize; 3] = [100, 4 << 10, 24 << 10];
 const LAGGING_SYNC_US_MAX: u64 = 5_000_000;
 
 const IN_FLIGHT_MAX: usize = 64;
-const STEP_US: u64 = 20_000;
+pub(super) const STEP_US: u64 = 20_000;
 
 /// A bulk writer, and the followers that it outruns.
 struct Load {
@@ -102,6 +104,18 @@ pub(super) fn fits_bulk_writer(options: &RunOptions) -> bool {
         && sync_us(options) >= 2_500_000
 }
 
+/// These drills expect exact rates, which unusual buffer sizes and slow networks would distort.
+pub(super) fn fits_crowds(options: &RunOptions) -> bool {
+    fits_bulk_writer(options)
+        && options.knobs == Knobs::default()
+        && options.network_delay_us <= NETWORK_DELAY_US_MAX
+}
+
+/// The drill lasts twice `syncLimit`, and each of its writes takes a thirty-second of that.
+pub(super) fn fits_slow_quorum(options: &RunOptions) -> bool {
+    fits_crowds(options) && sync_us(options) <= LAGGING_SYNC_US_MAX
+}
+
 impl World {
     /// BlockedSender: a client pipelines large gets and writes results back, and reads nothing
     /// while it sends. Memory is unlimited, so it must complete on the same connection.
@@ -142,23 +156,9 @@ impl World {
     /// QuietWriter: while a bulk writer outruns some followers, a client that has been idle for
     /// almost a third of its timeout gets a write through before it would give up.
     pub(super) fn drill_bulk_writer(&mut self, r: &mut Rng) {
-        machine::widen_windows(Knobs::default().window_bytes);
-        if !self.restart_with_memory_limit() {
+        let Some(leader) = self.prepare_bulk_load() else {
             return;
-        }
-
-        let leader = self.find(Target::Leader);
-        self.reconnect_as(QUIET, leader, false);
-        self.reconnect_as(BULK, leader, false);
-        if !self.wait_until(World::all_are_connected) {
-            return;
-        }
-
-        self.submit_create(BULK, NODE, Vec::new());
-        self.wait_for_responses(BULK);
-        if self.clients[QUIET].conn.map(|(_, server)| server) != Some(leader) {
-            return;
-        }
+        };
 
         let (load, counter) = if sync_us(&self.options) <= LAGGING_SYNC_US_MAX && r.chance(40) {
             (
@@ -170,8 +170,9 @@ impl World {
         } else {
             (Load::slow_quorum(&self.options), "writes to a slow quorum")
         };
-        let links = self.slow_down_followers(leader, &load);
-        self.check.allow_write_pauses();
+        let followers = (0..self.options.voters).filter(|h| *h != leader);
+        let slow = followers.take(load.slow_followers);
+        let links = self.slow_links(leader, slow, 1, load.bytes_per_second);
         self.expect_quiet_write(*r.pick(&QUIET_WRITE_BYTES), &load, counter);
 
         // Without further writes, a follower that lags far enough now gets a snapshot.
@@ -179,8 +180,35 @@ impl World {
             self.run_for(sync_us(&self.options) * 3 / 2);
         }
 
-        links.iter().for_each(|key| self.net.throttle(*key, 1, 0));
+        self.end_bulk_load(&links);
+    }
+
+    /// Gives all servers a memory limit, and moves both clients to the leader, which it returns.
+    pub(super) fn prepare_bulk_load(&mut self) -> Option<usize> {
+        if !self.restart_with_memory_limit() {
+            return None;
+        }
+
+        let leader = self.find(Target::Leader);
+        self.check.allow_write_pauses();
+        self.place_clients(leader, leader).then_some(leader)
+    }
+
+    /// Connects the two clients to these servers, and creates their node. Returns whether they are
+    /// there.
+    pub(super) fn place_clients(&mut self, quiet_server: usize, bulk_server: usize) -> bool {
+        machine::widen_windows(Knobs::default().window_bytes);
+        self.reconnect_as(QUIET, quiet_server, false);
+        self.reconnect_as(BULK, bulk_server, false);
+        if !self.wait_until(World::all_are_connected) {
+            return false;
+        }
+
+        self.submit_create(BULK, NODE, Vec::new());
         self.wait_for_responses(BULK);
+
+        let server_of = |c: usize| self.clients[c].conn.map(|(_, server)| server);
+        server_of(QUIET) == Some(quiet_server) && server_of(BULK) == Some(bulk_server)
     }
 
     fn expect_quiet_write(&mut self, bytes: usize, load: &Load, counter: &'static str) {
@@ -231,11 +259,16 @@ impl World {
         self.run_for(STEP_US.min(until - self.now))
     }
 
-    /// Limits what the leader sends to them, and returns their connections.
-    fn slow_down_followers(&mut self, leader: usize, load: &Load) -> Vec<ConnKey> {
-        let followers = (0..self.options.voters).filter(|h| *h != leader);
-        let slow: Vec<usize> = followers.take(load.slow_followers).collect();
-
+    /// Limits the links of these learners, and returns them. Side 0 is what a learner sends, and
+    /// side 1 what the leader does.
+    pub(super) fn slow_links(
+        &mut self,
+        leader: usize,
+        learners: impl Iterator<Item = usize>,
+        side: Side,
+        bytes_per_second: u64,
+    ) -> Vec<ConnKey> {
+        let slow = Vec::from_iter(learners);
         let mut links = self.net.keys();
         links.retain(|key| {
             self.net.conn(*key).is_some_and(|conn| {
@@ -243,7 +276,7 @@ impl World {
             })
         });
         for key in &links {
-            self.net.throttle(*key, 1, load.bytes_per_second);
+            self.net.throttle(*key, side, bytes_per_second);
         }
         links
     }
@@ -251,6 +284,9 @@ impl World {
     /// Without a limit, a queue would have to reach hundreds of megabytes. Returns whether all
     /// servers serve again.
     fn restart_with_memory_limit(&mut self) -> bool {
+        // A snapshot of megabytes after every few writes would take most of the simulator's time.
+        self.options.snap_count = self.options.snap_count.max(1000);
+
         for h in 0..self.hosts.len() {
             self.crash(h, Crash::Killed);
             self.restart_after(h, 1000);
@@ -268,7 +304,7 @@ impl World {
     }
 
     /// The client's connection once it has nothing in flight, or `None` if it loses that first.
-    fn wait_for_responses(&mut self, c: usize) -> Option<(ConnKey, usize)> {
+    pub(super) fn wait_for_responses(&mut self, c: usize) -> Option<(ConnKey, usize)> {
         let conn = self.clients[c].conn;
         self.wait_until(|world| world.clients[c].is_idle() || world.clients[c].conn != conn);
 
@@ -276,7 +312,7 @@ impl World {
     }
 
     /// Returns whether the condition came to hold within the time limit of a recovery.
-    fn wait_until(&mut self, holds: impl Fn(&World) -> bool) -> bool {
+    pub(super) fn wait_until(&mut self, holds: impl Fn(&World) -> bool) -> bool {
         let limit = self.now + self.options.recovery_ms_max() * 1000;
         while !holds(self) && self.now < limit && self.run_for(STEP_US) {}
 
