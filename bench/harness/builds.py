@@ -13,8 +13,8 @@ from harness.launcher import ROOT
 
 # Oxkeeper 0.1.2, which has no session leases.
 PREVIOUS_RELEASE = "aefc8d4"
-# Oxkeeper 0.1.3.
-LAST_RELEASE = "867b8a3"
+# Oxkeeper 0.1.4.
+LAST_RELEASE = "cfd1f1f"
 
 
 @contextlib.contextmanager

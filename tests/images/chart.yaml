@@ -9,8 +9,8 @@ metadata:
     app.kubernetes.io/instance: one
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: oxkeeper
-    app.kubernetes.io/version: 0.1.4
-    helm.sh/chart: oxkeeper-0.1.4
+    app.kubernetes.io/version: 0.1.5
+    helm.sh/chart: oxkeeper-0.1.5
 spec:
   maxUnavailable: 1
   selector:
@@ -29,8 +29,8 @@ metadata:
     app.kubernetes.io/instance: one
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: oxkeeper
-    app.kubernetes.io/version: 0.1.4
-    helm.sh/chart: oxkeeper-0.1.4
+    app.kubernetes.io/version: 0.1.5
+    helm.sh/chart: oxkeeper-0.1.5
 data:
   zoo.cfg: |
     dataDir=/data
@@ -64,8 +64,8 @@ metadata:
     app.kubernetes.io/instance: one
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: oxkeeper
-    app.kubernetes.io/version: 0.1.4
-    helm.sh/chart: oxkeeper-0.1.4
+    app.kubernetes.io/version: 0.1.5
+    helm.sh/chart: oxkeeper-0.1.5
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -86,8 +86,8 @@ metadata:
     app.kubernetes.io/instance: one
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: oxkeeper
-    app.kubernetes.io/version: 0.1.4
-    helm.sh/chart: oxkeeper-0.1.4
+    app.kubernetes.io/version: 0.1.5
+    helm.sh/chart: oxkeeper-0.1.5
 spec:
   type: ClusterIP
   selector:
@@ -107,8 +107,8 @@ metadata:
     app.kubernetes.io/instance: one
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: oxkeeper
-    app.kubernetes.io/version: 0.1.4
-    helm.sh/chart: oxkeeper-0.1.4
+    app.kubernetes.io/version: 0.1.5
+    helm.sh/chart: oxkeeper-0.1.5
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -131,10 +131,10 @@ metadata:
     app.kubernetes.io/instance: one
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: oxkeeper
-    app.kubernetes.io/version: 0.1.4
-    helm.sh/chart: oxkeeper-0.1.4
+    app.kubernetes.io/version: 0.1.5
+    helm.sh/chart: oxkeeper-0.1.5
   annotations:
-    checksum/pod: 92e2a95c8a951ba99facfd81d67abe8805236ef88aeea44d828b03cc635f2f2d
+    checksum/pod: 0a80ed1c52d015eeb0b604f17f2716d63c7f75ad7e3893cf84fc5e47378afcd8
     oxkeeper/chart-path: oxkeeper
 spec:
   replicas: 3
@@ -181,7 +181,7 @@ spec:
                     app.kubernetes.io/instance: "one"
       containers:
         - name: oxkeeper
-          image: "oxkeeper:0.1.4"
+          image: "oxkeeper:0.1.5"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -261,8 +261,8 @@ metadata:
     app.kubernetes.io/instance: one
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: oxkeeper
-    app.kubernetes.io/version: 0.1.4
-    helm.sh/chart: oxkeeper-0.1.4
+    app.kubernetes.io/version: 0.1.5
+    helm.sh/chart: oxkeeper-0.1.5
 spec:
   selector:
     matchLabels:
@@ -283,8 +283,8 @@ metadata:
     app.kubernetes.io/instance: one
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: oxkeeper
-    app.kubernetes.io/version: 0.1.4
-    helm.sh/chart: oxkeeper-0.1.4
+    app.kubernetes.io/version: 0.1.5
+    helm.sh/chart: oxkeeper-0.1.5
 spec:
   selector:
     matchLabels:
