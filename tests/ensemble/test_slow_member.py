@@ -139,6 +139,20 @@ def test_writes_resume_when_the_quorum_needs_a_lagging_member(cluster):
         check_caught_up(slow, leader.client())
 
 
+def test_a_failover_does_not_wait_for_a_backlog_that_is_larger_than_the_tree(cluster):
+    slow, other, leader = cluster.configure("ooo", *SETTINGS, "syncLimit=600", own_hosts=True).start()
+    writer = leader.client(timeout_ms=600_000)
+    writer.create("/value")
+
+    with cluster.slow_member(slow, link_rate=LINK_RATE):
+        write(writer, 25)
+        leader.stop()
+
+        wait("its request", lambda: "arrive slowly; requesting a snapshot" in slow.log.read_text())
+        wait("a new leader", other.leads)
+        check_caught_up(slow, other.client())
+
+
 @pytest.mark.needs("zookeeper")
 def test_zookeeper_can_lead_a_member_that_has_lagged(cluster):
     slow, zookeeper, leader = cluster.configure("ojo", *SETTINGS, own_hosts=True).start()

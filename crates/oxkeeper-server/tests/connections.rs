@@ -106,7 +106,7 @@ fn a_client_that_never_reads_its_events_is_closed() {
 
 #[test]
 fn a_client_that_does_not_read_is_closed_when_its_session_expires() {
-    let server = TestServer::start("minSessionTimeout=1000\nnio.sessionlessCnxnTimeout=500");
+    let server = TestServer::start("minSessionTimeout=1000\nnio.sessionlessCnxnTimeout=5000");
     let mut writer = server.client();
     writer.call(&create(1, "/big", &vec![b'x'; 1_000_000], 0));
     let mut slow = Client::resume(server.socket(), 1000, 0, &[0; 16]);

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 fn hung_disk_blocks_clients_with_bounded_memory() {
     // Each connection has one such write in flight.
     const REQUESTS: usize = 120;
-    const WINDOW_BYTES: usize = 16 << 20;
+    const WINDOW_BYTES: usize = 1 << 20;
 
     let gate = Gate::default();
     let server = TestServer::start_on(
@@ -57,7 +57,7 @@ fn hung_disk_blocks_clients_with_bounded_memory() {
         std::thread::sleep(Duration::from_millis(20));
     }
     assert!(
-        last < WINDOW_BYTES / data.len() + 30,
+        last < WINDOW_BYTES / data.len() + 10,
         "{last} requests of {REQUESTS} were accepted"
     );
 

@@ -51,10 +51,14 @@ impl Fixture {
         self.server.metric("outstanding_requests").parse().unwrap()
     }
 
-    /// Sends 28 large writes, of which two take a pipeline's share. The disk must be blocked.
+    /// Sends four large writes, of which three take a pipeline's share. The disk must be blocked.
     fn fill_spare_room(&self, bulk: &mut Client) {
-        bulk.send(&set(1, "/a", &vec![0; 300_000]).repeat(28));
-        eventually("its share to be in flight", || self.in_flight() == 2);
+        // The window forgets earlier writes after a second, at the end of the core's next round.
+        std::thread::sleep(std::time::Duration::from_millis(1200));
+        assert_eq!([self.in_flight(), self.in_flight()], [0, 0]);
+
+        bulk.send(&set(1, "/a", &vec![0; 300_000]).repeat(4));
+        eventually("its share to be in flight", || self.in_flight() == 3);
     }
 
     /// Sends the requests, and blocks the disk until at least this many writes and syncs are in
@@ -201,14 +205,14 @@ fn a_client_that_does_not_read_is_paused_and_leaves_the_window_to_others() {
 fn a_node_that_grows_under_waiting_reads_disconnects_no_client() {
     let (fixture, mut client) = Fixture::start(b"");
     let requests = [
-        set(1, "/a", &vec![7; 1_000_000]),
-        get(2, "/a", false).repeat(80),
+        set(1, "/a", &vec![7; 700_000]),
+        get(2, "/a", false).repeat(120),
         set(3, "/a", b""),
     ];
     fixture.send_together(&mut client, &requests, 2);
 
     receive(&mut client, 1, 0);
-    (0..80).for_each(|_| assert!(receive(&mut client, 2, 0).len() > 1_000_000));
+    (0..120).for_each(|_| assert!(receive(&mut client, 2, 0).len() > 700_000));
     receive(&mut client, 3, 0);
 }
 
@@ -225,11 +229,11 @@ fn large_writes_fill_the_spare_room_while_others_keep_their_own() {
             .repeat(100),
     );
     eventually("the other client's writes to be in flight", || {
-        fixture.in_flight() == 102
+        fixture.in_flight() == 103
     });
     drop(shut);
 
-    (0..28).for_each(|_| drop(receive(&mut bulk, 1, 0)));
+    (0..4).for_each(|_| drop(receive(&mut bulk, 1, 0)));
     (0..200).for_each(|n| drop(receive(&mut other, 1 + n % 2, 0)));
 }
 
@@ -243,6 +247,6 @@ fn a_bulk_writer_leaves_room_for_the_large_reads_of_others() {
 
     other.send(&[set(1, "/a", b""), get(2, "/a", false)].concat().repeat(20));
     eventually("the other client's writes to be in flight", || {
-        fixture.in_flight() == 22
+        fixture.in_flight() == 23
     });
 }

@@ -30,10 +30,6 @@ const SUSPICION_MIN: Millis = Millis(1000);
 /// ZooKeeper server's 200 ms finalize wait, so faster probes would keep it from ever deciding.
 const PROBE_INTERVAL_MIN: Millis = Millis(1000);
 
-/// What a snapshot costs beyond its size: the learner closes its client connections, and replaces
-/// its tree and its files. A link of a few Mbit/s carries this much within the usual `initLimit`.
-const SNAPSHOT_COST_BYTES: u64 = 4 << 20;
-
 #[derive(Clone, Debug)]
 pub(crate) struct Core {
     pub settings: ZabSettings,
@@ -70,8 +66,6 @@ pub(crate) struct Core {
     pub leaves_early: bool,
     /// See [`crate::Zab::limit_suspicion_time`].
     pub suspicion_limit: Option<Millis>,
-    /// See [`crate::Zab::set_snapshot_bytes`].
-    pub snapshot_bytes: u64,
 }
 
 /// What a learner reports in ACKEPOCH after [`crate::Event::ExpectSnapshot`].
@@ -110,17 +104,6 @@ impl Core {
             probers: BTreeSet::new(),
             leaves_early: true,
             suspicion_limit: None,
-            snapshot_bytes: u64::MAX,
-        }
-    }
-
-    /// The most that a DIFF for this learner may take. A backup is no member, and its archive needs
-    /// every transaction.
-    pub(crate) fn diff_bytes_max(&self, learner: ServerId) -> u64 {
-        if self.election.ensemble().member(learner).is_some() {
-            self.snapshot_bytes.saturating_add(SNAPSHOT_COST_BYTES)
-        } else {
-            u64::MAX
         }
     }
 

@@ -167,33 +167,5 @@ pub(crate) fn choose_with_log(
     SyncPlan::Snap
 }
 
-impl SyncPlan {
-    /// Replaces a plan by SNAP if its committed transactions exceed `bytes_max`. `older` are those
-    /// from the log on disk.
-    pub(crate) fn or_cheaper_snapshot(
-        self,
-        history: &History,
-        older: &[(Zxid, TxnBytes)],
-        bytes_max: u64,
-    ) -> SyncPlan {
-        let (SyncPlan::Diff { after } | SyncPlan::Trunc { to: after }) = self else {
-            return self;
-        };
-
-        let before_window = older.iter().filter(|(zxid, _)| *zxid <= history.after());
-        let bytes: usize = before_window
-            .chain(history.offered_entries())
-            .filter(|(zxid, _)| *zxid > after)
-            .map(|(_, txn)| txn.len())
-            .sum();
-
-        if bytes as u64 > bytes_max {
-            SyncPlan::Snap
-        } else {
-            self
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests;

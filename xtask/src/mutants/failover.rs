@@ -49,7 +49,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         like: "417",
         edits: &[(
             "replica/src/ensemble/sessions.rs",
-            "self.failover.logs_moves() && valid",
+            "self.failover.logs_moves() && is_newest",
             "false",
         )],
     },

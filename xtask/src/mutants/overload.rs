@@ -46,8 +46,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         like: "a lock holder that writes alongside a bulk load",
         edits: &[(
             "server/src/shared/write_queue/fair.rs",
-            "start: «last_finish.clamp(self.now, self.now + average)»,",
-            "if bytes as u64 > 2 * average { u64::MAX / 2 } else { self.now }",
+            "start: «last_finish.clamp(earliest, self.now + average)»,",
+            "if bytes as u64 > 2 * average { u64::MAX / 2 } else { earliest }",
         )],
     },
     Mutant {
@@ -96,7 +96,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         like: "a congested ZooKeeper follower",
         edits: &[(
             "replica/src/ensemble/sessions.rs",
-            "self.fences.hold(link, revalidation)",
+            "self.fences.hold(link, revalidation, keeps_order)",
             "false",
         )],
     },

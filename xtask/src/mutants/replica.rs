@@ -151,7 +151,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         like: "",
         edits: &[(
             "replica/src/ensemble/sessions.rs",
-            "service.clients.sessions().open(session).is_some()",
+            "let valid = «live.is_some()»;",
             "true",
         )],
     },

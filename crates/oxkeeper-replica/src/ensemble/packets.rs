@@ -176,7 +176,6 @@ impl Ensemble {
         version: i32,
     ) {
         self.consensus.on_handshake(link, version);
-        self.zab_mut().set_snapshot_bytes(cx.tree.image_bytes());
         self.long_lease
             .on_leader_info(cx.now.monotonic, &self.consensus, link);
         if let Packet::LeaderInfo { epoch, .. } = packet {

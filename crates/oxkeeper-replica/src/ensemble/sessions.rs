@@ -50,7 +50,8 @@ impl Ensemble {
             owner: sessions.open(session).and_then(|live| live.speaker),
         };
 
-        if self.fences.hold(link, revalidation) {
+        let keeps_order = self.consensus.zab().has_observer_masters();
+        if self.fences.hold(link, revalidation, keeps_order) {
             sessions.touch_global(session, cx.now.monotonic);
         } else {
             self.revalidate(cx, service, link, revalidation);
@@ -70,7 +71,10 @@ impl Ensemble {
         // A PING overtakes the requests that wait for a leader transfer.
         let is_in_order = !service.clients.held().has_learner_packets();
         let released = match packet {
-            Packet::Request { request, .. } => self.fences.on_request(link, request.session),
+            Packet::Request { request, .. } => {
+                self.fences
+                    .on_request(link, request.session, request.body.len())
+            }
             Packet::Ping { .. } if is_in_order => {
                 // Zab has yet to see this response.
                 let unanswered = self.zab().unanswered_pings(link).saturating_sub(1);

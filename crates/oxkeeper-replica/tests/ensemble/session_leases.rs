@@ -245,15 +245,23 @@ fn a_congested_quorum_link_withholds_nothing() {
 
 #[test]
 fn a_learner_is_behind_from_sync_limit_until_its_link_has_drained() {
-    for server in [1, 4] {
+    // A slow link is no lag while a learner of the leader has every commit.
+    for (server, has_writes) in [(1, true), (4, true), (1, false)] {
         let c = &mut ensemble(3, 20 * TICK, 10);
         let is_behind = |c: &Cluster| c.servers[&server].signals.leases.is_behind;
+        let writer = c.client(3);
 
         // The link is slow but not silent, or it would time out.
         let trickle = |c: &mut Cluster, ticks| {
             for tick in 0..ticks {
+                if has_writes {
+                    create(c, 3, writer, &format!("/{ticks}-{tick}"), 0);
+                }
+
                 wait(c, TICK);
-                c.deliver_backlog();
+                for _ in 0..1 + usize::from(has_writes) {
+                    c.deliver_backlog();
+                }
                 assert_ne!(c.mode(server), Mode::Looking, "tick {tick} of {ticks}");
             }
         };
@@ -263,7 +271,7 @@ fn a_learner_is_behind_from_sync_limit_until_its_link_has_drained() {
         assert_eq!(is_behind(c), Some(false), "server {server}");
 
         trickle(c, 11);
-        assert_eq!(is_behind(c), Some(true), "server {server}");
+        assert_eq!(is_behind(c), Some(has_writes), "server {server}");
 
         while c.deliver_backlog() {}
         c.lagging = None;

@@ -35,18 +35,21 @@ struct Holder {
 }
 
 impl Holder {
-    /// The highest is closed first.
-    fn rank(&self, now: u64) -> (bool, bool, bool, u128) {
+    /// The highest is closed first. A quiet client's one large write comes after the writers that
+    /// keep the queue full, however little each of those holds.
+    fn rank(&self, now: u64) -> ([bool; 4], u128) {
         let buffered = &self.link.buffered;
         let weight = u128::from(self.bytes) * u128::from(buffered.age(now) + 1);
+        let is_large = self.bytes >= NEGLIGIBLE_BYTES;
         let is_backlogged = buffered.is_backlogged.load(Relaxed);
 
-        (
-            self.bytes >= NEGLIGIBLE_BYTES || is_backlogged,
+        let criteria = [
+            is_large || is_backlogged,
             buffered.is_stuck(now),
+            is_large && (is_backlogged || buffered.has_unsent.load(Relaxed)),
             is_backlogged,
-            weight,
-        )
+        ];
+        (criteria, weight)
     }
 }
 

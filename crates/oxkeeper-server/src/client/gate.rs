@@ -123,12 +123,13 @@ pub(super) struct Pipeline {
 }
 
 impl Pipeline {
-    /// A connection may have as much in flight as is still free. That gives each of several
-    /// pipelines an equal share, and leaves one more for the connections with nothing in flight.
+    /// A connection may hold as much memory as is still free. That gives each of several pipelines
+    /// an equal share, and leaves one more for the connections with nothing in flight. It may take
+    /// more of the commit window, which must grow quickly on a long link.
     #[inline]
     fn has_its_share(self, of_commits: bool) -> bool {
         self.bytes > 0 && self.bytes >= self.room.in_memory
-            || of_commits && self.write_bytes > 0 && self.write_bytes >= self.room.to_commit
+            || of_commits && self.write_bytes > 0 && self.write_bytes / 3 >= self.room.to_commit
     }
 
     #[inline]

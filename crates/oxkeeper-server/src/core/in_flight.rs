@@ -38,8 +38,8 @@ impl InFlight {
     ) {
         let taken = std::mem::take(&mut self.taken);
         let finished = (self.unfinished + taken).saturating_sub(held.own_requests);
+        let growth = self.window.on_finished(finished, self.unfinished > 0, now);
         self.unfinished = held.own_requests;
-        let growth = self.window.on_finished(finished, now);
         core.writes.publish(taken, held.own_requests, growth);
 
         // The disk's queue and Zab's history share the encoded transactions.

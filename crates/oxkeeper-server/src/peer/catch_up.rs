@@ -1,8 +1,11 @@
 //! Bounds what a learner holds in memory until it is synchronised: the leader's tree, and the
-//! transactions that arrive before UPTODATE.
+//! transactions that arrive before UPTODATE. Also finds a DIFF that a snapshot should replace.
 
 use crate::shared::memory::{Account, MemoryState, Reservation};
+use oxkeeper_machine::time::{Duration, Instant};
+use oxkeeper_proto::internal::may_add_nodes;
 use oxkeeper_proto::quorum::Packet;
+use oxkeeper_types::Zxid;
 
 /// A learner holds a transaction as two packets, and in decoded form.
 const TXN_OVERHEAD_BYTES: usize = 512;
@@ -10,6 +13,57 @@ const TXN_OVERHEAD_BYTES: usize = 512;
 /// The memory that a learner needs to hold a transaction of this size.
 pub(super) fn held_bytes(txn_bytes: usize) -> usize {
     txn_bytes + TXN_OVERHEAD_BYTES
+}
+
+/// A snapshot closes the learner's client connections, which a DIFF keeps for about this long.
+const DIFF_PATIENCE: Duration = Duration::from_secs(2);
+
+/// Why a learner gives up its synchronisation, and requests a snapshot.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub(super) enum SnapshotNeed {
+    #[error(
+        "there is no memory for the transactions that this server has missed; requesting a \
+         snapshot instead. If this repeats, raise the memory limit or reduce the writes"
+    )]
+    OutOfMemory,
+    #[error(
+        "the transactions that this server has missed arrive slowly; requesting a snapshot, which \
+         is smaller. Check the network"
+    )]
+    SlowDiff,
+}
+
+/// The progress of a DIFF. Only the learner can tell how slow its link is, because a new leader has
+/// never used it.
+struct Diff {
+    began: Instant,
+    last: Zxid,
+    txns: u64,
+    /// The received bytes that would not have made a snapshot larger.
+    avoidable: u64,
+}
+
+impl Diff {
+    /// Returns whether a snapshot of a tree of this size would arrive much sooner than the rest.
+    fn is_wasteful(&mut self, zxid: Zxid, txn: &[u8], tree_bytes: u64, now: Instant) -> bool {
+        self.txns += 1;
+        self.avoidable += if may_add_nodes(txn) {
+            0
+        } else {
+            txn.len() as u64
+        };
+
+        // Zxids do not show how many transactions an earlier epoch has left.
+        let txns_left = if zxid.epoch() == self.last.epoch() || zxid > self.last {
+            u64::try_from(self.last.0 - zxid.0).unwrap_or(0)
+        } else {
+            self.txns
+        };
+        let bytes_left = (self.avoidable / self.txns).saturating_mul(txns_left);
+
+        // Starting again must also save more than the time that it has taken so far.
+        now - self.began >= DIFF_PATIENCE && bytes_left >= 2 * tree_bytes + self.avoidable.max(1)
+    }
 }
 
 /// The learner's own count, since its leader may be ZooKeeper or have more memory.
@@ -21,29 +75,47 @@ pub(super) struct CatchUp {
     second_tree: Option<Reservation>,
     /// The size of the tree that the transactions will be applied to.
     tree_bytes: u64,
+    diff: Option<Diff>,
 }
 
 impl CatchUp {
-    /// Counts a packet from the leader. Returns false if there is no memory for it.
+    /// Counts a packet from the leader.
     #[inline]
-    pub(super) fn admit(&mut self, packet: &Packet, memory: &MemoryState) -> bool {
+    pub(super) fn admit(
+        &mut self,
+        packet: &Packet,
+        memory: &MemoryState,
+    ) -> Result<(), SnapshotNeed> {
         match (packet, &mut self.txns) {
-            (Packet::Diff { .. } | Packet::Trunc { .. } | Packet::Snap { .. }, _) => {
+            (Packet::Diff { zxid } | Packet::Trunc { zxid } | Packet::Snap { zxid }, _) => {
                 let open = || Some(memory.ledger.open(Account::Synchronisation));
                 *self = CatchUp {
                     txns: open(),
                     second_tree: open(),
                     tree_bytes: memory.used(),
+                    diff: matches!(packet, Packet::Diff { .. }).then(|| Diff {
+                        began: Instant::now(),
+                        last: *zxid,
+                        txns: 0,
+                        avoidable: 0,
+                    }),
                 };
             }
             (Packet::UpToDate { .. }, _) => *self = CatchUp::default(),
-            (Packet::Proposal { txn, .. } | Packet::Inform { txn, .. }, Some(txns)) => {
+            (Packet::Proposal { zxid, txn } | Packet::Inform { zxid, txn }, Some(txns)) => {
                 txns.resize(txns.bytes() + held_bytes(txn.len()));
-                return txns.bytes() as u64 <= memory.catch_up_max(self.tree_bytes);
+                if txns.bytes() as u64 > memory.catch_up_max(self.tree_bytes) {
+                    return Err(SnapshotNeed::OutOfMemory);
+                }
+                if let Some(diff) = &mut self.diff
+                    && diff.is_wasteful(*zxid, txn, self.tree_bytes, Instant::now())
+                {
+                    return Err(SnapshotNeed::SlowDiff);
+                }
             }
             _ => {}
         }
-        true
+        Ok(())
     }
 
     /// The snapshot so far makes a tree of `tree_bytes`, of which `resident_bytes` are in memory.
@@ -52,5 +124,37 @@ impl CatchUp {
         if let Some(second_tree) = &mut self.second_tree {
             second_tree.resize(resident_bytes as usize);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use oxkeeper_types::OpCode;
+
+    /// Receives 150 transactions of 100 kB. Returns after how many it requests a snapshot.
+    fn gives_up_after(op: OpCode, tree_bytes: u64, ms_per_txn: u64) -> Option<u64> {
+        let mut txn = vec![0; 100_000];
+        txn[28..32].copy_from_slice(&op.number().to_be_bytes());
+
+        let began = Instant::now();
+        let mut diff = Diff {
+            began,
+            last: Zxid(150),
+            txns: 0,
+            avoidable: 0,
+        };
+        (1..=150).find(|n| {
+            let now = began + Duration::from_millis(n * ms_per_txn);
+            diff.is_wasteful(Zxid(*n as i64), &txn, tree_bytes, now)
+        })
+    }
+
+    #[test]
+    fn only_a_slow_diff_that_exceeds_the_tree_is_replaced() {
+        assert_eq!(gives_up_after(OpCode::SetData, 1 << 20, 400), Some(5));
+        assert_eq!(gives_up_after(OpCode::SetData, 1 << 20, 20), None);
+        assert_eq!(gives_up_after(OpCode::SetData, 10 << 20, 400), None);
+        assert_eq!(gives_up_after(OpCode::Create, 1 << 20, 400), None);
     }
 }

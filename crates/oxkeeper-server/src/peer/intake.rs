@@ -8,7 +8,7 @@
 //! that earlier commits are queued even if its usual reader is late.
 
 use super::auth::log_accepted;
-use super::catch_up::CatchUp;
+use super::catch_up::{CatchUp, SnapshotNeed};
 use super::directory::WrongCertificate;
 use super::fuzzy_snapshot::FuzzySnapshot;
 use super::handshake::Handshake;
@@ -410,8 +410,10 @@ impl FrameDecoder {
                         continue;
                     }
 
-                    if link.side != Side::Leader && !self.held.admit(&packet, &shared.core.memory) {
-                        return Err(self.request_snapshot());
+                    if link.side != Side::Leader
+                        && let Err(need) = self.held.admit(&packet, &shared.core.memory)
+                    {
+                        return Err(self.request_snapshot(need));
                     }
 
                     self.advance_fuzzy_snapshot(link, &packet);
@@ -445,16 +447,16 @@ impl FrameDecoder {
         Ok(stream.len() - rest.len())
     }
 
-    /// Gives up a synchronisation whose transactions do not fit into memory.
+    /// Gives up the synchronisation.
     #[cold]
-    fn request_snapshot(&mut self) -> EndReason {
-        tracing::warn!(
-            "there is no memory for the transactions that this server has missed; requesting a \
-             snapshot instead. If this repeats, raise the memory limit or reduce the writes"
-        );
+    fn request_snapshot(&mut self, need: SnapshotNeed) -> EndReason {
+        tracing::warn!("{need}");
         self.events
             .push(Event::RequestSnapshot { abstain: false }.into());
-        EndReason::OutOfMemory
+        match need {
+            SnapshotNeed::OutOfMemory => EndReason::OutOfMemory,
+            SnapshotNeed::SlowDiff => EndReason::SlowDiff,
+        }
     }
 
     /// Feeds the snapshot receiver, and returns how many bytes belonged to the snapshot.
@@ -549,6 +551,8 @@ enum EndReason {
     SnapshotStalled(Duration),
     #[error("memory is short")]
     OutOfMemory,
+    #[error("a snapshot is smaller")]
+    SlowDiff,
 }
 
 fn decode_advice(error: &DecodeError) -> &'static str {

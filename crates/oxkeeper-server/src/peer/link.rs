@@ -642,10 +642,16 @@ mod tests {
             proposal(3),
         ];
 
-        for (has_snapshot, order) in [(false, [0, 1, 2, 3, 4]), (true, [0, 1, 3, 2, 4])] {
+        let [oxkeeper, zookeeper] = [Some(LagNotice::Current), None];
+        for (has_snapshot, notified, order) in [
+            (false, oxkeeper, [0, 1, 2, 3, 4]),
+            (true, oxkeeper, [0, 1, 3, 2, 4]),
+            (true, zookeeper, [0, 1, 2, 3, 4]),
+        ] {
             let (link, _peer) = link(Side::Leader, &MemoryState::default());
             lock(&link.queue).writing = true;
             lock(&link.queue).phase = Phase::Syncing { has_snapshot };
+            lock(&link.queue).lag.notified = notified;
 
             queued.iter().for_each(|packet| link.put(packet));
             link.flush();

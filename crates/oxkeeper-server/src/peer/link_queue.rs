@@ -141,8 +141,10 @@ impl Queue {
         match (self.phase, packet) {
             (Phase::Syncing { has_snapshot }, Packet::NewLeader { .. }) => {
                 self.diff_memory = None;
+                // ZooKeeper would serve old data while it receives what UPTODATE has overtaken.
+                let knows_its_lag = self.lag.notified.is_some();
                 self.phase = Phase::Synced {
-                    needs_barrier: has_snapshot,
+                    needs_barrier: has_snapshot && knows_its_lag,
                 };
             }
             (

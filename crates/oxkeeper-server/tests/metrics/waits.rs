@@ -37,7 +37,7 @@ fn a_login_waits_for_earlier_responses_and_a_pipeline_for_its_share() {
     target.wait_for_positive(&waits("order"));
 
     assert_eq!(target.value(&waits("pipeline")), Some(0.0));
-    bulk.send(&[set(1, "/a", &vec![0; 600_000]), set(2, "/a", b"")].concat());
+    bulk.send(&[set(1, "/a", &vec![0; 900_000]), set(2, "/a", b"")].concat());
     target.wait_for_positive(&waits("pipeline"));
 }
 

@@ -66,12 +66,7 @@ impl Leader {
                 log: core.settings.sync_from_disk,
                 across_epochs: self.learners[&link].truncates_across_epochs,
             };
-            let bytes_max = core.diff_bytes_max(self.learners[&link].id);
-            let plan = sync_plan::choose(&core.history, last, means).or_cheaper_snapshot(
-                &core.history,
-                &[],
-                bytes_max,
-            );
+            let plan = sync_plan::choose(&core.history, last, means);
             self.carry_out(
                 core,
                 now,
@@ -107,11 +102,6 @@ impl Leader {
             last,
             txns,
             core.settings.force_snapshot_sync,
-        )
-        .or_cheaper_snapshot(
-            &core.history,
-            txns.unwrap_or_default(),
-            core.diff_bytes_max(learner.id),
         );
 
         // If the snapshot has to wait for a slot, the log is not read again.

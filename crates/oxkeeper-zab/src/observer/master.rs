@@ -181,9 +181,7 @@ impl Master {
             return;
         };
 
-        let bytes_max = self.diff_bytes_max(core, link);
-        let plan = sync_plan::choose_with_log(&core.history, last, txns, false)
-            .or_cheaper_snapshot(&core.history, txns.unwrap_or_default(), bytes_max);
+        let plan = sync_plan::choose_with_log(&core.history, last, txns, false);
         // If the snapshot has to wait for a slot, the log is not read again.
         let last = if plan == SyncPlan::Snap {
             Zxid::NONE
@@ -193,11 +191,6 @@ impl Master {
 
         let state = self.synchronise(core, link, last, plan, txns.unwrap_or_default(), out);
         self.enter(link, state, now);
-    }
-
-    fn diff_bytes_max(&self, core: &Core, link: LinkId) -> u64 {
-        let id = self.observers[&link].id;
-        id.map_or(u64::MAX, |id| core.diff_bytes_max(id))
     }
 
     pub(crate) fn on_image_frozen(
@@ -238,12 +231,7 @@ impl Master {
                 log: core.settings.sync_from_disk,
                 across_epochs: false,
             };
-            let bytes_max = self.diff_bytes_max(core, link);
-            let plan = sync_plan::choose(&core.history, last, means).or_cheaper_snapshot(
-                &core.history,
-                &[],
-                bytes_max,
-            );
+            let plan = sync_plan::choose(&core.history, last, means);
             let state = self.synchronise(core, link, last, plan, &[], out);
             self.enter(link, state, now);
         }

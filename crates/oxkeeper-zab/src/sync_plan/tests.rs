@@ -205,21 +205,3 @@ fn the_log_on_disk_is_used_if_it_reaches_memory_without_a_gap() {
     );
     assert_eq!(plan(None), SyncPlan::Snap);
 }
-
-#[test]
-fn a_snapshot_replaces_transactions_that_exceed_its_cost() {
-    let entry = |counter| (z(1, counter), Bytes::from(vec![0; 10]));
-    let mut history = History::found(z(1, 7), z(1, 3), (4..=7).map(entry).collect(), 500);
-    history.offer(z(1, 6));
-    let older = Vec::from_iter((2..=5).map(entry));
-
-    // Neither the outstanding proposal nor the overlap of the log and the window counts.
-    for (plan, bytes) in [
-        (SyncPlan::Diff { after: z(1, 1) }, 50),
-        (SyncPlan::Diff { after: z(1, 4) }, 20),
-        (SyncPlan::Trunc { to: z(1, 5) }, 10),
-    ] {
-        let choose = |bytes_max| plan.or_cheaper_snapshot(&history, &older, bytes_max);
-        assert_eq!([choose(bytes), choose(bytes - 1)], [plan, SyncPlan::Snap]);
-    }
-}

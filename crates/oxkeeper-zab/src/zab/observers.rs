@@ -69,11 +69,10 @@ impl Zab {
         }
     }
 
-    /// Sets the size of the tree. A member whose DIFF would be much larger gets a snapshot instead.
-    /// Not API.
+    /// Whether `observerMasterPort` is set. Not API.
     #[doc(hidden)]
-    pub fn set_snapshot_bytes(&mut self, bytes: u64) {
-        self.core.snapshot_bytes = bytes;
+    pub fn has_observer_masters(&self) -> bool {
+        self.observer_master_bytes.is_some()
     }
 
     /// The size of the transactions that are kept in memory. Not API.

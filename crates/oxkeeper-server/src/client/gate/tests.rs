@@ -117,7 +117,7 @@ fn a_pipelined_read_waits_for_memory_and_not_for_the_quorum() {
         &[
             (
                 "slow quorum",
-                |p| (p.bytes, p.write_bytes) = (WINDOW, WINDOW),
+                |p| (p.bytes, p.write_bytes) = (WINDOW, 3 * WINDOW),
                 None,
             ),
             ("its share", |p| p.bytes = 2 * WINDOW, pipeline),
@@ -153,12 +153,12 @@ fn a_write_waits_for_its_pipeline_the_throttle_a_pause_or_the_queue() {
             ("too many", |w| w.pipeline.is_at_limit = true, pipeline),
             (
                 "below its share",
-                |w| w.pipeline.write_bytes = WINDOW - 1,
+                |w| w.pipeline.write_bytes = 3 * WINDOW - 1,
                 Proceed,
             ),
             (
                 "its share of commits",
-                |w| w.pipeline.write_bytes = WINDOW,
+                |w| w.pipeline.write_bytes = 3 * WINDOW,
                 pipeline,
             ),
             (
@@ -189,7 +189,7 @@ fn a_write_waits_for_its_pipeline_the_throttle_a_pause_or_the_queue() {
             ("no overtaking", |w| w.queue = Queue::Occupied, queue),
             (
                 "a pipeline queues too",
-                |w| (w.queue, w.pipeline.write_bytes) = (Queue::Occupied, WINDOW),
+                |w| (w.queue, w.pipeline.write_bytes) = (Queue::Occupied, 3 * WINDOW),
                 queue,
             ),
             (

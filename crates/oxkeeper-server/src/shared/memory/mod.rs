@@ -348,10 +348,8 @@ impl MemoryState {
     /// size.
     pub(crate) fn catch_up_max(&self, tree_bytes: u64) -> u64 {
         self.limit().map_or(u64::MAX, |limit| {
-            let left = limit
-                .pool()
-                .saturating_sub(tree_bytes + self.room_min(limit));
-            left.max(limit.bytes / 8).max(self.room_min(limit))
+            let left = limit.pool().saturating_sub(tree_bytes + limit.bytes / 32);
+            left.max(limit.bytes / 8)
         })
     }
 
@@ -399,18 +397,21 @@ impl MemoryState {
     /// limit.
     ///
     /// Clients can make writes and buffers grow at any time, so those leave half. Snapshots leave
-    /// only the minimum, because they shrink when writers wait, and can be abandoned.
+    /// only what the minimums need, because they shrink when writers wait, and can be abandoned.
     pub(crate) fn room(&self, by: Use) -> u64 {
         let Some(limit) = self.limit() else {
             return u64::MAX;
         };
         let left = self.left_for(by, limit);
-        let min = self.room_min(limit);
+        // A request must fit into the buffers, whereas the last write may exceed the window.
+        let buffers_min = self.room_min(limit);
+        let min = buffers_min.min(limit.bytes / 8);
 
         match by {
             Use::Data => limit.budget(),
-            Use::Writes | Use::Buffers => (left / 2).max(min),
-            Use::Snapshots => left.saturating_sub(limit.bytes / 32).max(min),
+            Use::Writes => (left / 2).max(min),
+            Use::Buffers => (left / 2).max(buffers_min),
+            Use::Snapshots => left.saturating_sub(limit.bytes / 20).max(min),
             Use::Caches => left / 4,
         }
     }
@@ -485,6 +486,17 @@ mod tests {
             let total: u64 = Use::ALL.map(|by| memory.ledger.used_by(by)).iter().sum();
             assert!(total + BASE_BYTES <= LIMIT.bytes, "order {order}: {total}");
         }
+    }
+
+    #[test]
+    fn a_large_maximum_frame_does_not_enlarge_the_window() {
+        let windows = [1 << 20, 1 << 28].map(|frame_bytes_max| {
+            let memory = MemoryState::default();
+            memory.ledger.set(Account::Tree, LIMIT.budget() / 8 * 7);
+            memory.set_limit(LIMIT, frame_bytes_max);
+            memory.window()
+        });
+        assert_eq!(windows[0], windows[1]);
     }
 
     #[test]

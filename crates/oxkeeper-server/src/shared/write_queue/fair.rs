@@ -5,8 +5,8 @@
 //! where its connection's last one finished, so a connection that has written little goes first,
 //! whatever the size of its write.
 //!
-//! A connection's debt is limited to one average write. No write therefore waits for much more than
-//! was waiting when it arrived, which is what ZooKeeper's single queue would make it wait.
+//! A connection's debt and its credit are limited to one average write. No write therefore waits for
+//! more than about three times what was waiting when it arrived.
 
 use std::collections::BTreeMap;
 
@@ -52,8 +52,9 @@ impl<T> FairQueue<T> {
         self.arrivals += 1;
 
         let average = (self.bytes / (self.len() + 1)) as u64;
+        let earliest = self.now.saturating_sub(average);
         let key = Key {
-            start: last_finish.clamp(self.now, self.now + average),
+            start: last_finish.clamp(earliest, self.now + average),
             number: self.arrivals,
         };
         self.waiting.insert(key, (bytes, owner));
@@ -134,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quiet_connection_passes_most_of_a_crowd_and_then_waits_no_longer_than_its_members() {
+    fn a_quiet_connection_passes_a_crowd_and_then_waits_for_at_most_two_rounds() {
         for bytes in [100, 70_000, 1_000_000] {
             let mut writers = Writers::new([60_000; 300]);
             for _ in 0..3000 {
@@ -142,7 +143,7 @@ mod tests {
             }
 
             writers.add(bytes);
-            assert!(writers.wait_of(300) <= 300);
+            assert_eq!(writers.wait_of(300), 0);
             assert!(
                 (0..10).all(|_| writers.wait_of(300) <= 2 * 300),
                 "{bytes} bytes"
@@ -158,7 +159,7 @@ mod tests {
         }
         queue.push(u64::MAX, 60_000, true);
 
-        let is_served = (0..300).any(|_| {
+        let is_served = (0..320).any(|_| {
             queue.push(0, 60_000, false);
             queue.pop().unwrap().1
         });
