@@ -112,7 +112,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has corrupt or missing data files"
-          description: The server log names them. Check the disk.
+          description: The server log names them. Check the disk, and any job that deletes files.
 
       - alert: OxkeeperForeignHistory
         expr: increase(oxkeeper_foreign_messages_total[5m]) > 0

@@ -52,7 +52,7 @@ function problems({ members, disks, certificates, time, degraded, damagedFiles, 
   return [
     ...members.map(memberProblem),
     degraded && "This server has lost data and does not vote.",
-    damagedFiles > 0 && `This server has ${plural(damagedFiles, "corrupt file")}.`,
+    damagedFiles > 0 && `This server has ${plural(damagedFiles, "corrupt or missing file")}.`,
     digestMismatches > 0 && "This server's tree differs from the leader's.",
     ...disks.map(({ path, used, free }) => free < (used + free) / 10 && `The volume of ${path} is over 90% full.`),
     ...certificates.map(

@@ -47,6 +47,12 @@ pub trait Disk: Send + Sync {
         Err(io::ErrorKind::Unsupported.into())
     }
 
+    /// Sets a file's modification time to the present, if this disk keeps times. Not API.
+    #[doc(hidden)]
+    fn touch(&self, _path: &Path) -> io::Result<()> {
+        Ok(())
+    }
+
     /// Like [`Disk::open_read`], but tries to read from the medium instead of the page cache.
     fn open_cold(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         self.open_read(path)

@@ -68,8 +68,8 @@ impl Persister {
         self.log.set_observer(observer);
     }
 
-    /// Before the first write: writes through `disk` from now on, and rolls the log at
-    /// [`Space::margin`], because a purge can free neither the newest log nor part of an older one.
+    /// Before the first write: writes through `disk` from now on, and keeps the zeros that are
+    /// written ahead well below [`Space::margin`].
     pub fn fit_to_volume(&mut self, disk: Arc<dyn Disk>, volume: Space) {
         self.log.fit_to_volume(disk, volume.margin());
     }
@@ -119,6 +119,9 @@ impl Persister {
         }
 
         self.guarded(|log| {
+            // `roll_at` may have lowered the limit.
+            log.close_if_too_long()?;
+
             let mut done = Vec::new();
             let mut pending = None;
             for request in batch {

@@ -171,6 +171,8 @@ fn a_full_server_refuses_growth_serves_the_rest_and_resumes_after_cleanup() {
         assert_eq!(metric(port, "oxkeeper_disk_full"), 0.0);
         assert!(metric(port, r#"oxkeeper_disk_free_bytes{dir="dataDir"}"#) > 10e6);
         assert!(rewrite_until_refused(&client) > WRITES_PER_VOLUME * 3 / 4);
+        // The low disk has rolled the log, but no more often than a cleanup by count allows.
+        assert!((2..=4).contains(&files(&data, "log.").len()));
 
         fill(&data);
         eventually("the metrics show it", || {
@@ -280,7 +282,9 @@ fn stopped_on_a_full_disk(
     lines: &str,
 ) -> (PathBuf, PathBuf, impl Fn(&Single) + use<>) {
     let data = mount(scratch.0.join("data"));
-    let config = scratch.config(&format!("extendedTypesEnabled=true\n{lines}"));
+    let config = scratch.config(&format!(
+        "extendedTypesEnabled=true\ntxnLogSizeLimitInKb=1024\n{lines}"
+    ));
     let server = Single::start(&config);
     let client = server.client();
 

@@ -7,6 +7,7 @@ mod backups;
 mod bad_input;
 mod bad_peers;
 mod check;
+mod cleanup_jobs;
 mod disk_life;
 mod election_probe;
 mod ensemble;

@@ -10,7 +10,7 @@ use oxkeeper_types::persist::Persist;
 use oxkeeper_types::{Millis, Zxid};
 
 /// Below this size, snapshots follow `snapCount` and `snapSizeLimitInKb` alone.
-const LARGE_TREE_BYTES: u64 = 16 << 20;
+pub const LARGE_TREE_BYTES: u64 = 16 << 20;
 
 /// The log that a large tree's snapshot waits for, in percent of the snapshot's size. More would
 /// save writes and prolong a restart. Each server picks its own value, so that they do not all take
@@ -92,7 +92,8 @@ impl Snapshots {
         }
     }
 
-    /// Counts a logged transaction, and requests a snapshot if one is due.
+    /// Counts a logged transaction, and requests a snapshot if one is due. A large tree that skips
+    /// the snapshot keeps its log file too, because a cleanup job may keep only the newest few.
     pub(crate) fn on_logged(&mut self, bytes: usize, tree: &Tree, out: &mut Outputs) {
         self.log_bytes += bytes as u64 + RECORD_OVERHEAD_BYTES;
         if !self.policy.logged(bytes) {
@@ -104,10 +105,6 @@ impl Snapshots {
         let has_log_grown = uncovered_bytes * 100 >= image_bytes * self.log_percent;
         if image_bytes < LARGE_TREE_BYTES || has_log_grown {
             self.request(out);
-        } else {
-            // Log files stay as small as ever, because catching up a learner reads one from its
-            // start.
-            out.persist.push(Persist::RollLog);
         }
     }
 
@@ -251,10 +248,10 @@ mod tests {
     }
 
     #[test]
-    fn a_large_tree_waits_for_a_log_of_half_its_size_and_keeps_rolling() {
+    fn a_large_tree_waits_for_a_log_of_half_its_size_in_one_file() {
         let (log_bytes, rolls) = log_until_due(&mut schedule(20_000_000, true));
         assert!(
-            (10_000_000..12_000_000).contains(&log_bytes) && rolls >= 100,
+            (10_000_000..12_000_000).contains(&log_bytes) && rolls == 1,
             "{log_bytes} bytes in {rolls} files"
         );
     }

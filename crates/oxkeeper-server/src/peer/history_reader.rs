@@ -8,7 +8,6 @@ use crate::util::lock::lock;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::sync::atomic::Ordering::Acquire;
 use oxkeeper_storage::StorageResult;
-use oxkeeper_storage::log::LogReader;
 use oxkeeper_storage::names::list_snapshots;
 use oxkeeper_types::persist::TxnBytes;
 use oxkeeper_types::{Epoch, Zxid};
@@ -74,7 +73,10 @@ fn read(
     let bytes_max = (newest as f64 * shared.options.history_factor) as u64;
 
     let through = Zxid(server.history.synced.load(Acquire));
-    let mut log = LogReader::open(server.disk.clone(), &server.files.dirs.logs, after)?
+    // A position helps only if `after` is in the log. If it is not, a snapshot is sent anyway.
+    let positions = lock(&server.history.positions).clone();
+    let mut log = positions
+        .open(server.disk.clone(), &server.files.dirs.logs, after)?
         .with_snapshots(&snapshots);
     let mut txns = Vec::new();
     let mut bytes = 0;

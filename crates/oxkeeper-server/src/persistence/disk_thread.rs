@@ -21,6 +21,7 @@ use crate::observability::metrics::{Metrics, bump};
 use crate::shared::core_message::CoreMessage;
 use crate::shared::core_queue::CoreQueue;
 use crate::shared::history::{ReceivedSnapshot, StorageContext};
+use crate::shared::needed_files::NeededFiles;
 use crate::util::clock::millis_between;
 use crate::util::command_target::command_target;
 use crate::util::lock::lock;
@@ -128,7 +129,8 @@ impl DiskThread {
         let last_synced = self.persister.take_last_synced();
         let new_log = self.persister.take_anchor();
 
-        if new_log.is_some() {
+        if let Some(log) = new_log {
+            lock(&self.server.history.needed).on_new_log(log.zxid());
             *lock(&self.server.history.member.new_log) = new_log;
         }
         if new_log.is_some() || last_synced.is_some() {
@@ -250,11 +252,21 @@ impl DiskThread {
 
     /// Binds `.history` to the files that a truncation or a snapshot installation has left.
     fn bind_history(&mut self) -> StorageResult<()> {
+        let disk = &*self.server.disk;
+        let dirs = &self.server.files.dirs;
+        let needed = NeededFiles::find(disk, dirs, None)?;
+        *lock(&self.server.history.needed) = needed;
+
         self.persister.take_anchor();
-        history_file::bind(
-            &self.server,
-            Anchor::of_files(&*self.server.disk, &self.server.files.dirs)?,
-        )
+        history_file::bind(&self.server, Anchor::of_files(disk, dirs)?)
+    }
+
+    /// The size at which to roll the log without a snapshot, so that a purge can free a low disk.
+    fn roll_bytes(&self) -> u64 {
+        let bytes = self.queue.space.roll_bytes();
+        bytes
+            .filter(|_| !lock(&self.server.history.needed).is_at_log_limit())
+            .unwrap_or(u64::MAX)
     }
 
     /// Syncs and reports once per batch. A large batch is split, so that a slow disk is not
@@ -286,7 +298,7 @@ impl DiskThread {
             self.flush_metadata()?;
         }
 
-        self.persister.roll_at(self.queue.space.roll_bytes());
+        self.persister.roll_at(self.roll_bytes());
         let (done, start, end) = self.metrics.disk.timed(|| self.persister.persist(batch));
         let done = done.map_err(|error| self.write_failed(&error))?;
         self.update_metadata();

@@ -2,6 +2,7 @@
 
 mod disk_queue;
 pub mod disk_thread;
+pub(crate) mod file_watch;
 mod group_commit;
 mod history_file;
 mod metadata_thread;

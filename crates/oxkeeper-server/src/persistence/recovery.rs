@@ -1,6 +1,7 @@
 //! Recovers the state from the data files, and logs the findings.
 
 use super::history_file::record_of;
+use crate::shared::needed_files::{NEEDED_LOGS_MAX, NeededFiles};
 use crate::shared::options::FileOptions;
 use crate::util::command_target::command_target;
 use crate::util::random;
@@ -18,6 +19,7 @@ use oxkeeper_storage::recovery::identity::{self, HistoryRecord, PAIRING_FILE};
 use oxkeeper_storage::recovery::resolve::keep_advice;
 use oxkeeper_storage::recovery::rollback::DataState;
 use oxkeeper_storage::recovery::startup::{Epochs, Recovered, RecoveryReport};
+use oxkeeper_storage::snapshot::write_frozen;
 use oxkeeper_storage::{Disk, Persister, StorageResult, last_synced};
 use oxkeeper_types::{ServerId, Zxid};
 use oxkeeper_zab::Durable;
@@ -28,7 +30,7 @@ pub struct Loaded {
     pub persister: Persister,
     /// The number of transactions replayed from the log.
     pub replayed: u64,
-    /// There was no snapshot (`snapshot.trust.empty`), so one should be written soon.
+    /// A snapshot should be written soon, as when there was none (`snapshot.trust.empty`).
     pub snapshot_wanted: bool,
     /// Zab's initial state; `None` for a standalone server.
     pub durable: Option<Durable>,
@@ -47,6 +49,10 @@ pub(crate) struct Classified {
     pub replay_time: Duration,
     pub history: HistoryRecord,
     pub admission: AdmissionSetup,
+    pub needed: NeededFiles,
+    /// The logs that recovery has read, or 0 if the result is doubtful. A snapshot would then hide
+    /// the evidence, and keep the operator from putting a missing file back.
+    replaceable_logs: usize,
 }
 
 pub(crate) fn load_and_classify(
@@ -71,6 +77,15 @@ pub(crate) fn load_and_classify(
     if report.wound.is_some() {
         log_manual_recovery(&disk, files, data_state);
     }
+
+    let is_doubtful = report.wound.is_some()
+        || report.log.gap.is_some()
+        || report.snapshot_digest_missed
+        || tree.recovery_mismatch().is_some();
+    let logs_read = report.log.files.len();
+    let replaceable_logs = if is_doubtful { 0 } else { logs_read };
+    // A degraded member may lack a directory.
+    let needed = NeededFiles::find(&*disk, &files.dirs, report.snapshot).unwrap_or_default();
 
     let replayed = report.log.transactions;
     let snapshot_wanted = report.snapshot_wanted;
@@ -126,8 +141,48 @@ pub(crate) fn load_and_classify(
             replay_time: report.replay_time,
             history,
             admission,
+            needed,
+            replaceable_logs,
         },
     ))
+}
+
+/// Each run begins a new log, and a cleanup job may keep only the newest few. ZooKeeper therefore
+/// writes a snapshot before it serves. Here that happens in the background, unless earlier runs
+/// were too short to finish theirs.
+///
+/// A member cannot write one before it is synchronised. It also waits until the limit, because a
+/// snapshot does not show that its last transactions changed no node, and a comparison of histories
+/// then sees a fork where there was none.
+pub(crate) fn limit_needed_logs(
+    disk: &Arc<dyn Disk>,
+    files: &FileOptions,
+    loaded: &mut Loaded,
+    classified: &mut Classified,
+) {
+    let is_standalone = loaded.durable.is_none();
+    let logs_min = if is_standalone { 2 } else { NEEDED_LOGS_MAX };
+    if classified.replaceable_logs < logs_min || !files.keeps_log {
+        return;
+    }
+
+    let tree = &mut loaded.state.tree;
+    // The reserve for a snapshot does not exist yet.
+    let has_room = disk
+        .space(&files.dirs.snapshots)
+        .is_none_or(|space| space.free > tree.image_bytes() + space.reserve());
+
+    if is_standalone && has_room && classified.needed.is_at_log_limit() {
+        match write_frozen(disk.clone(), &files.dirs, tree, &files.snapshot) {
+            Ok(file) => {
+                tracing::info!("wrote {}", file.path.display());
+                classified.needed.on_snapshot(file);
+                return;
+            }
+            Err(error) => tracing::warn!("cannot write a snapshot before serving: {error}"),
+        }
+    }
+    loaded.snapshot_wanted = true;
 }
 
 /// What the replica needs to compare this server's history with those of its peers.

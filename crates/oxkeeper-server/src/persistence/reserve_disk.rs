@@ -150,6 +150,10 @@ impl Disk for ReserveDisk {
         self.retry(to, 0, || self.inner().link(from, to))
     }
 
+    fn touch(&self, path: &Path) -> io::Result<()> {
+        self.inner().touch(path)
+    }
+
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
         self.inner().list(dir)
     }

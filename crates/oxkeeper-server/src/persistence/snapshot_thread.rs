@@ -7,9 +7,10 @@
 
 use crate::observability::metrics::{CoreMetrics, Metrics, bump};
 use crate::shared::core_queue::CoreQueue;
-use crate::shared::history::StorageContext;
+use crate::shared::history::{DataFiles, StorageContext};
 use crate::shared::image_reader::read_piece;
 use crate::shared::server_state::ServerState;
+use crate::util::lock::lock;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::sync::atomic::Ordering::SeqCst;
 use oxkeeper_machine::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
@@ -31,6 +32,9 @@ const PAUSE_MAX: Duration = Duration::from_millis(50);
 /// The log counts as being written for this long after a sync.
 const LOG_ACTIVITY: Duration = Duration::from_secs(1);
 
+/// The pause before a request that led to no snapshot is repeated.
+const REQUEST_BACKOFF: Duration = Duration::from_secs(10);
+
 /// A snapshot to be written.
 pub struct Job {
     pub image: ImageId,
@@ -51,6 +55,31 @@ impl SnapshotJobs {
                 generation,
             })
             .expect("the snapshot thread lives as long as the core");
+    }
+}
+
+/// Requests snapshots for a thread that keeps wanting one until it exists.
+#[derive(Default)]
+pub(super) struct SnapshotRequests {
+    /// When a snapshot was last requested, and how many had finished by then.
+    last: Option<(Instant, u64)>,
+}
+
+impl SnapshotRequests {
+    /// Repeats a request at once only after a snapshot has succeeded. A member without a leader
+    /// postpones it.
+    pub(super) fn send(&mut self, history: &DataFiles, core: &CoreQueue) {
+        let finished = history.snapshots_finished.load(SeqCst);
+        let has_succeeded =
+            |before| finished > before && history.last_snapshot.load(SeqCst) != Zxid::NONE.0;
+
+        if self
+            .last
+            .is_none_or(|(at, before)| has_succeeded(before) || at.elapsed() >= REQUEST_BACKOFF)
+        {
+            self.last = Some((Instant::now(), finished));
+            core.enqueue(Event::SnapshotWanted);
+        }
     }
 }
 
@@ -225,9 +254,9 @@ fn write_image(
         }
     }
 
-    Ok(writer
-        .finish(&files.snapshot.trailers(job.zxid, digest))?
-        .path)
+    let file = writer.finish(&files.snapshot.trailers(job.zxid, digest))?;
+    lock(&history.needed).on_snapshot(file.clone());
+    Ok(file.path)
 }
 
 /// Calls `read` under the read lock, unless the job's snapshot can no longer be completed.

@@ -4,6 +4,7 @@
 
 use crate::persistence::reserve::{Measurement, Reserves};
 use crate::persistence::resolve;
+use crate::persistence::snapshot_thread::SnapshotRequests;
 use crate::shared::core_queue::CoreQueue;
 use crate::shared::history::StorageContext;
 use crate::shared::server_state::ServerState;
@@ -13,7 +14,7 @@ use oxkeeper_machine::sync::atomic::Ordering::SeqCst;
 use oxkeeper_machine::thread::Member;
 use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_replica::Event;
-use oxkeeper_storage::names::SnapshotFile;
+use oxkeeper_storage::names::{SnapshotFile, list_logs};
 use oxkeeper_storage::space::{
     Lack, Space, newest_snapshot, pinned_log_bytes, purge_while, purgeable_bytes, snapshot_bytes,
     unfinished_snapshots,
@@ -25,7 +26,7 @@ use std::path::Path;
 
 const INTERVAL: Duration = Duration::from_millis(250);
 
-/// The pause after a failed purge or snapshot.
+/// The pause after a failed purge.
 const BACKOFF: Duration = Duration::from_secs(10);
 
 /// Autopurge acts this many margins before the disk is full.
@@ -50,13 +51,11 @@ pub(crate) fn start(
         core,
         reserves,
         margin,
-        roll_bytes: 0,
-        roll_set_at: 0,
         is_full: false,
         snapshot_bytes: 0,
         scale: 1.0,
         calibrated: None,
-        requested: None,
+        requests: SnapshotRequests::default(),
         paused_until: Instant::now(),
     };
     // Before the first client, so that a start on a full disk accepts no growth.
@@ -77,10 +76,6 @@ struct Monitor {
     reserves: Arc<Reserves>,
     /// `diskMarginInMb`
     margin: Option<u64>,
-    /// The size at which the log rolls.
-    roll_bytes: u64,
-    /// The bytes written when `roll_bytes` was determined.
-    roll_set_at: u64,
     is_full: bool,
     /// The expected size of the next snapshot.
     snapshot_bytes: u64,
@@ -88,8 +83,7 @@ struct Monitor {
     /// ones.
     scale: f64,
     calibrated: Option<u64>,
-    /// When a snapshot was last requested, and how many had finished by then.
-    requested: Option<(Instant, u64)>,
+    requests: SnapshotRequests,
     paused_until: Instant,
 }
 
@@ -305,22 +299,15 @@ impl Monitor {
             log.room() + log.margin / 4
         };
 
-        // A purge cannot free the newest log, so it stays within a margin even while an unseen
-        // quota seems far away.
-        if written >= self.roll_set_at + self.roll_bytes {
+        // A purge can free neither the newest log nor part of an older one.
+        let roll_bytes = log.is_low().then(|| {
             let used = self.reserves.disk.used_bytes(&dirs.logs);
             let space = used.map_or(log.space, |used| log.space.for_data(used));
-            self.roll_bytes = space.margin();
-            self.roll_set_at = written;
-        }
+            space.margin()
+        });
 
         state.set_write_reserve(log.write_reserve());
-        state.publish(
-            written,
-            room,
-            log.margin / 8,
-            self.roll_bytes.min(log.space.margin()),
-        );
+        state.publish(written, room, log.margin / 8, roll_bytes);
 
         // After publishing, so that the state is in effect when the log announces it.
         match short {
@@ -376,7 +363,7 @@ impl Monitor {
         }
 
         if self.would_snapshot_help()? {
-            self.request_snapshot();
+            self.requests.send(&self.storage.history, &self.core);
         }
         Ok(())
     }
@@ -397,7 +384,7 @@ impl Monitor {
         }
 
         let logs = if log.is_low() || log.is_shared_with(&data) {
-            pinned_log_bytes(&*self.storage.disk, &self.storage.files.dirs)?
+            self.pinned_log_bytes()?
         } else {
             0
         };
@@ -413,21 +400,17 @@ impl Monitor {
         Ok(helps_log || helps_data)
     }
 
-    /// Repeats a request at once only after a snapshot has succeeded. A member without a leader
-    /// postpones it.
-    fn request_snapshot(&mut self) {
-        let history = &self.storage.history;
-        let finished = history.snapshots_finished.load(SeqCst);
-        let has_succeeded =
-            |before| finished > before && history.last_snapshot.load(SeqCst) != Zxid::NONE.0;
-
-        if self
-            .requested
-            .is_none_or(|(at, before)| has_succeeded(before) || at.elapsed() >= BACKOFF)
-        {
-            self.requested = Some((Instant::now(), finished));
-            self.core.enqueue(Event::SnapshotWanted);
+    /// Includes the newest log if only a snapshot can roll it.
+    fn pinned_log_bytes(&self) -> StorageResult<u64> {
+        let disk = &*self.storage.disk;
+        let dirs = &self.storage.files.dirs;
+        let finished = pinned_log_bytes(disk, dirs)?;
+        if !lock(&self.storage.history.needed).is_at_log_limit() {
+            return Ok(finished);
         }
+
+        let newest = list_logs(disk, &dirs.logs)?.pop();
+        Ok(finished + newest.map_or(0, |log| log.length))
     }
 }
 

@@ -1,6 +1,7 @@
 //! The storage state shared by the threads that write, send and receive transactions and snapshots.
 
 use crate::shared::member_history::MemberHistory;
+use crate::shared::needed_files::NeededFiles;
 use crate::shared::options::FileOptions;
 use crate::shared::state::SharedState;
 use crate::shared::write_pause::pause_for;
@@ -108,6 +109,8 @@ pub struct DataFiles {
     pub(crate) last_snapshot: AtomicI64,
     pub backlog: Backlog,
     pub(crate) positions: Mutex<LogPositions>,
+    /// Empty while the history is being replaced.
+    pub(crate) needed: Mutex<NeededFiles>,
     /// See [`DataFiles::own_files`].
     files: Mutex<()>,
     pub(crate) member: MemberHistory,
@@ -126,7 +129,9 @@ impl DataFiles {
     /// prevents further ones of the old history, and returns the lock of [`DataFiles::own_files`].
     pub fn end_generation(&self) -> MutexGuard<'_, ()> {
         self.replaced.fetch_add(1, SeqCst);
-        self.own_files()
+        let files = self.own_files();
+        *lock(&self.needed) = NeededFiles::default();
+        files
     }
 
     /// The lock for renaming or removing snapshots and logs. The snapshot thread holds it while it

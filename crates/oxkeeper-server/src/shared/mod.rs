@@ -13,6 +13,7 @@ pub(crate) mod incidents;
 pub(crate) mod limits;
 pub(crate) mod member_history;
 pub(crate) mod memory;
+pub(crate) mod needed_files;
 pub mod options;
 mod primitives;
 pub mod read_barrier;

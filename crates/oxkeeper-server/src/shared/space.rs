@@ -16,7 +16,7 @@ pub(crate) struct SpaceState {
     is_measured: AtomicBool,
     /// The value of `written` that triggers the next measurement.
     measure_at: AtomicU64,
-    /// The size at which to roll the log, once the disk has been measured.
+    /// The size at which to roll the log while its volume is low, or else 0.
     roll_bytes: AtomicU64,
     /// For small writes once the disk is full.
     write_reserve: AtomicU64,
@@ -86,8 +86,8 @@ impl SpaceState {
 
     /// Publishes a measurement that began at `written`. The next one is due after `step` more
     /// bytes.
-    pub(crate) fn publish(&self, written: u64, room: u64, step: u64, roll_bytes: u64) {
-        self.roll_bytes.store(roll_bytes, Relaxed);
+    pub(crate) fn publish(&self, written: u64, room: u64, step: u64, roll_bytes: Option<u64>) {
+        self.roll_bytes.store(roll_bytes.unwrap_or(0), Relaxed);
         let limit = if room == 0 {
             0
         } else {
@@ -112,12 +112,8 @@ impl SpaceState {
         is_new.then(|| self.write_reserve.load(Relaxed))
     }
 
-    pub(crate) fn roll_bytes(&self) -> u64 {
-        if self.is_measured.load(Acquire) {
-            self.roll_bytes.load(Relaxed)
-        } else {
-            u64::MAX
-        }
+    pub(crate) fn roll_bytes(&self) -> Option<u64> {
+        Some(self.roll_bytes.load(Relaxed)).filter(|bytes| *bytes > 0)
     }
 
     /// The disk counts as full while a write waits for space.

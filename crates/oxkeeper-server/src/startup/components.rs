@@ -18,7 +18,7 @@ use crate::peer::shared::PeerShared;
 use crate::persistence::disk_thread::{DiskQueue, DiskThread};
 use crate::persistence::reserve::{Reserves, Writer};
 use crate::persistence::snapshot_thread::{self, SnapshotJobs};
-use crate::persistence::{scrub_thread, space_thread};
+use crate::persistence::{file_watch, scrub_thread, space_thread};
 use crate::settings::{EnsembleSettings, Features, ServerSettings};
 use crate::shared::connection::handle::ConnectionHandle;
 use crate::shared::core_queue::CoreQueue;
@@ -252,6 +252,25 @@ impl Context {
         self.supervisor()
             .spawn("scrub", move || {
                 scrub_thread::run(disk, &files.dirs, core, metrics, rate)
+            })
+            .map(drop)
+    }
+
+    pub(crate) fn start_file_watch(&self) -> io::Result<()> {
+        let Context {
+            server,
+            storage,
+            core,
+            metrics,
+            ..
+        } = self.clone();
+        if !storage.files.keeps_log {
+            return Ok(());
+        }
+
+        self.supervisor()
+            .spawn("file-watch", move || {
+                file_watch::run(&server, storage, core, metrics)
             })
             .map(drop)
     }

@@ -85,8 +85,9 @@ fn recover<R>(
 ) -> Result<(Context, Recovered<R>), StartError> {
     let clock = Clock::default();
     let zab = settings.ensemble.as_ref().map(|ensemble| &ensemble.zab);
-    let (loaded, classified) =
+    let (mut loaded, mut classified) =
         recovery::load_and_classify(host.disk.clone(), &settings.files, zab.map(|zab| zab.me))?;
+    recovery::limit_needed_logs(&host.disk, &settings.files, &mut loaded, &mut classified);
 
     let mut initial = RecoveredState::default();
     initial.durable = loaded.durable;
@@ -101,6 +102,7 @@ fn recover<R>(
 
     let context = Context::new(loaded.state, settings, clock, host);
     *lock(&context.storage.history.member.stored) = Some(classified.history);
+    *lock(&context.storage.history.needed) = classified.needed;
     context
         .metrics
         .recovered(loaded.took, classified.replay_time, loaded.replayed);
@@ -150,6 +152,7 @@ fn start_components<R: CoreReplica + 'static>(
         context.start_core(recovered.replica, port, snapshots, peers, audit.as_ref())?;
     context.start_pause_monitor(settings.pause_monitor)?;
     context.start_scrubber()?;
+    context.start_file_watch()?;
     memory::start(context, &features)?;
 
     let backend = || context.http_backend(&incidents, peers, audit.as_ref());

@@ -177,12 +177,7 @@ impl LogWriter {
         );
 
         self.disk = disk;
-        let LogOptions {
-            file_bytes_max,
-            zero_ahead_bytes,
-            ..
-        } = &mut self.options;
-        *file_bytes_max = Some(file_bytes_max.map_or(margin, |max| max.min(margin)));
+        let zero_ahead_bytes = &mut self.options.zero_ahead_bytes;
         *zero_ahead_bytes =
             (margin / 8 / BLOCK_BYTES * BLOCK_BYTES).clamp(BLOCK_BYTES, *zero_ahead_bytes);
     }
@@ -281,6 +276,11 @@ impl LogWriter {
             self.record_progress(new_file)?;
         }
 
+        self.close_if_too_long()
+    }
+
+    /// All appends must be synced.
+    pub(crate) fn close_if_too_long(&mut self) -> StorageResult<()> {
         let max = self
             .options
             .file_bytes_max

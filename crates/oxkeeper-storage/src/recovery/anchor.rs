@@ -26,6 +26,12 @@ impl Anchor {
         }
     }
 
+    /// The zxid in the name of the file. Not API.
+    #[doc(hidden)]
+    pub fn zxid(self) -> Zxid {
+        self.zxid
+    }
+
     pub fn of_files(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<Option<Anchor>> {
         for log in list_logs(disk, &dirs.logs)?.iter().rev() {
             if let Some(anchor) = Anchor::of_log(disk, dirs, log.first)? {

@@ -247,8 +247,9 @@ pub(super) const METRICS: &[Metric] = &[
     .only(Scope::LeaderOrFollower),
     metric(
         "damaged_files",
-        "Corrupt files found by the last scrub (Oxkeeper only).",
-        Gauge(|s| s.metrics.core.rotten_files.load(Relaxed) as i64),
+        "Corrupt files found by the last scrub, and needed files deleted in the last hour \
+         (Oxkeeper only).",
+        Gauge(|s| s.metrics.damaged_files() as i64),
     )
     .only_in(Format::Mntr),
     metric(

@@ -233,8 +233,8 @@ pub(super) const METRICS: &[Metric] = &[
     .only(Scope::Ensemble),
     metric(
         "oxkeeper_damaged_files",
-        "Corrupt files found by the last scrub.",
-        Gauge(|s| s.metrics.core.rotten_files.load(Relaxed) as i64),
+        "Corrupt files found by the last scrub, and needed files deleted in the last hour.",
+        Gauge(|s| s.metrics.damaged_files() as i64),
     ),
     metric(
         "oxkeeper_recovery_digest_mismatch",

@@ -11,7 +11,6 @@ use crate::peer::address::PeerAddress;
 use crate::util::clock::Clock;
 use crate::util::lock::lock;
 use oxkeeper_incident::time::parse_hex;
-use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
 use oxkeeper_types::release::product;
 use oxkeeper_types::{OpCode, ServerId, Zxid};
 use oxkeeper_zab::{Phase, Standing, ZabReport};
@@ -97,7 +96,7 @@ fn report(app: &App, own: Value, [srvr, dirs, consoles]: [&Responses; 3]) -> Res
         "dataBytes": data_bytes,
         "watches": watches,
         "degraded": zab.is_some_and(|zab| zab.is_wounded),
-        "damagedFiles": metrics.core.rotten_files.load(Relaxed),
+        "damagedFiles": metrics.damaged_files(),
         "digestMismatches": digest_mismatches,
         "disks": directories(app).filter_map(disk).collect::<Value>(),
         "certificates": certificates(app),

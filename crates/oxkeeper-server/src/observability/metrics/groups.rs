@@ -129,6 +129,8 @@ pub struct DiskMetrics {
     pub(crate) queue_ms: Summary,
     pub(crate) flush_ms: Summary,
     pub(crate) append_ms: Summary,
+    /// Files that recovery needed and that were recently deleted. The file watch writes it.
+    pub(crate) deleted_files: AtomicU64,
     clock: Clock,
     /// Zero while idle.
     busy_since: AtomicU64,

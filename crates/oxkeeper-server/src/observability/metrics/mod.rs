@@ -46,6 +46,10 @@ pub struct Metrics {
 }
 
 impl Metrics {
+    pub(crate) fn damaged_files(&self) -> u64 {
+        self.core.rotten_files.load(Relaxed) + self.disk.deleted_files.load(Relaxed)
+    }
+
     pub fn new(io_threads: usize) -> Metrics {
         Metrics {
             io: (0..=io_threads).map(|_| IoMetrics::default()).collect(),

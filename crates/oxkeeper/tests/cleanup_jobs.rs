@@ -1,0 +1,215 @@
+//! Jobs that delete a server's files by count or by age, as operators run them beside ZooKeeper.
+
+use crate::processes::*;
+use oxkeeper_client::CreateMode;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+const DAY: Duration = Duration::from_secs(24 * 3600);
+
+/// The files with this prefix, in the order of their zxids.
+fn files(data: &Path, prefix: &str) -> Vec<PathBuf> {
+    let entries = fs::read_dir(data.join("version-2")).into_iter().flatten();
+    let mut paths: Vec<_> = entries
+        .flatten()
+        .filter(|entry| entry.file_name().to_string_lossy().starts_with(prefix))
+        .map(|entry| entry.path())
+        .collect();
+    paths.sort_by_key(|path| (path.as_os_str().len(), path.clone()));
+    paths
+}
+
+fn data_files(data: &Path) -> Vec<PathBuf> {
+    [files(data, "log."), files(data, "snapshot.")].concat()
+}
+
+fn keep_newest(data: &Path, count: usize) {
+    for prefix in ["log.", "snapshot."] {
+        for path in files(data, prefix).iter().rev().skip(count) {
+            fs::remove_file(path).unwrap();
+        }
+    }
+}
+
+fn make_old(data: &Path) {
+    for path in data_files(data) {
+        let file = File::open(path).unwrap();
+        file.set_modified(SystemTime::now() - 8 * DAY).unwrap();
+    }
+}
+
+fn is_old(path: &Path) -> bool {
+    path.metadata().unwrap().modified().unwrap() < SystemTime::now() - 7 * DAY
+}
+
+fn create(server: &Single, path: &str, bytes: usize) {
+    let client = server.client();
+    client
+        .create(path, vec![7; bytes], CreateMode::Persistent)
+        .unwrap();
+}
+
+/// Kills the server, runs `job`, and checks that a new start has all the data.
+fn assert_survives(server: Single, config: &Path, job: impl FnOnce()) {
+    let before = tree(&server.client());
+    drop(server);
+    job();
+    assert!(tree(&Single::start(config).client()) == before);
+}
+
+#[test]
+fn large_writes_leave_no_logs_that_a_cleanup_by_count_would_lose() {
+    let scratch = Scratch::new("large-writes");
+    let config = scratch.config("");
+    let server = Single::start(&config);
+    create(&server, "/node", 0);
+
+    let client = server.client();
+    for value in 0..60 {
+        client.set("/node", vec![value; 1_000_000], -1).unwrap();
+    }
+    drop(client);
+
+    assert_survives(server, &config, || keep_newest(&scratch.0.join("data"), 3));
+}
+
+#[test]
+fn short_runs_leave_no_logs_that_a_cleanup_by_count_would_lose() {
+    let scratch = Scratch::new("short-runs");
+    let config = scratch.config("");
+    let data = scratch.0.join("data");
+
+    for run in 0..7 {
+        let server = Single::start(&config);
+        assert_eq!(tree(&server.client()).len(), 4 + run);
+        create(&server, &format!("/{run}"), 1);
+        drop(server);
+
+        // As if the tree were too large for the background snapshot to finish.
+        if run == 2 {
+            for path in &files(&data, "snapshot.")[1..] {
+                fs::remove_file(path).unwrap();
+            }
+        }
+        keep_newest(&data, 3);
+    }
+}
+
+#[test]
+fn a_member_that_reads_three_logs_at_its_start_writes_a_snapshot() {
+    let mut trio = Trio::start("member-runs");
+    for run in 0..3 {
+        trio.wait_for_leader(3);
+        let client = trio.client(1);
+        let path = format!("/{run}");
+        client.create(&path, "", CreateMode::Persistent).unwrap();
+        client.close().unwrap();
+
+        trio.stop();
+        (1..=3).for_each(|id| trio.start_again(id));
+    }
+
+    eventually("a snapshot of the first three runs", || {
+        let snapshots = files(&trio.data(1), "snapshot.");
+        let newest = snapshots.last().and_then(|path| path.extension()?.to_str());
+        newest.is_some_and(|hex| i64::from_str_radix(hex, 16).unwrap() > 3 << 32)
+    });
+}
+
+#[test]
+fn a_start_makes_the_needed_files_young() {
+    let scratch = Scratch::new("young-start");
+    let config = scratch.config("");
+    let data = scratch.0.join("data");
+    let server = Single::start(&config);
+    create(&server, "/node", 1);
+    server.stop();
+
+    make_old(&data);
+    let _server = Single::start(&config);
+    eventually("no old file", || {
+        !data_files(&data).iter().any(|path| is_old(path))
+    });
+}
+
+#[test]
+fn a_large_tree_keeps_its_needed_files_young_between_snapshots() {
+    let scratch = Scratch::new("young-tree");
+    let data = scratch.0.join("data");
+    let server = Single::start(&scratch.config("forceSync=no"));
+    (0..17).for_each(|n| create(&server, &format!("/{n}"), 1_000_000));
+    server.stop();
+
+    // Half of this count is too little for a snapshot, but ZooKeeper's may come that early.
+    let server = Single::start(&scratch.config("forceSync=no\nsnapCount=2000"));
+    let client = server.client();
+    make_old(&data);
+    let needed = data_files(&data);
+    for _ in 0..1000 {
+        client.set("/", "", -1).unwrap();
+    }
+    eventually("no old file", || !needed.iter().any(|path| is_old(path)));
+}
+
+#[test]
+fn a_running_server_replaces_deleted_files_and_raises_an_alert() {
+    for victim in ["log.1", "snapshot.0", ""] {
+        let (scratch, server) = single("deleted", "");
+        let data = scratch.0.join("data");
+        let client = server.client();
+        client.create("/a", "1", CreateMode::Persistent).unwrap();
+
+        // The server stops if it cannot record its first log.
+        let dir = data.join("version-2");
+        eventually("the log in .history", || {
+            fs::read_to_string(dir.join(".history")).is_ok_and(|text| text.contains("\nlog=1:"))
+        });
+        match victim {
+            "" => fs::rename(&dir, scratch.0.join("gone")).unwrap(),
+            name => fs::remove_file(dir.join(name)).unwrap(),
+        }
+        // If the open log is gone, this write goes into it all the same.
+        client.create("/b", "2", CreateMode::Persistent).unwrap();
+
+        server.wait_for_log("is missing, and recovery needs it");
+        let has = |name| dir.join(name).exists();
+        eventually("files with all three transactions", || {
+            has("snapshot.3") || (has("snapshot.2") && (has("log.1") || has("log.3")))
+        });
+        assert!(!ask(server.port, "mntr").contains("zk_damaged_files\t0"));
+
+        drop(client);
+        assert_survives(server, &scratch.0.join("zoo.cfg"), || {});
+    }
+}
+
+#[test]
+fn an_ensemble_survives_the_loss_of_every_needed_file_while_it_runs() {
+    let mut trio = Trio::start("deleted-everywhere");
+    let (leader, _) = trio.wait_for_leader(3);
+    let client = trio.client(leader);
+    client.create("/a", "1", CreateMode::Persistent).unwrap();
+    let before = tree(&client);
+    let last = client.last_zxid().0;
+
+    for id in 1..=3 {
+        eventually("the write is applied", || {
+            let has_log = !files(&trio.data(id), "log.").is_empty();
+            has_log && trio.ask(id, "srvr").contains(&format!("Zxid: {last:#x}\n"))
+        });
+        keep_newest(&trio.data(id), 0);
+    }
+    for id in 1..=3 {
+        eventually("a snapshot of everything", || {
+            let name = format!("snapshot.{last:x}");
+            !files(&trio.data(id), &name).is_empty()
+        });
+    }
+
+    (1..=3).for_each(|id| trio.kill(id));
+    drop(client);
+    (1..=3).for_each(|id| trio.start_again(id));
+    let (leader, _) = trio.wait_for_leader(3);
+    assert_eq!(tree(&trio.client(leader)), before);
+}
