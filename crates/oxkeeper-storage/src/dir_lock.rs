@@ -3,13 +3,14 @@
 //! Recovery truncates and removes files, so a second server would corrupt the first one's data.
 //! ZooKeeper takes no lock, so it is detected by the transaction log that it holds open.
 
+use crate::disk::is_unsupported;
 use crate::error::{StorageError, StorageResult};
 use crate::names::{Dirs, list_logs, list_snapshots};
 use crate::real_disk::RealDisk;
 use std::fs::{File, TryLockError};
 use std::io;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The empty lock file in the data directory. It is never removed, and is hidden so that `ls` shows
@@ -24,6 +25,8 @@ const PAUSE: Duration = Duration::from_millis(20);
 #[derive(Debug)]
 pub struct DirLock {
     handles: Vec<File>,
+    /// The directories whose file system has no locks, and its errors.
+    unlocked: Vec<(PathBuf, String)>,
 }
 
 impl DirLock {
@@ -36,34 +39,40 @@ impl DirLock {
         let failed = |error| StorageError::io("lock", dir, error);
         let directory = match File::open(dir).and_then(lock) {
             Err(error) if error.kind() == io::ErrorKind::ResourceBusy => return Err(failed(error)),
-            other => other.ok(),
+            other => other,
         };
-
-        let file = match File::create(&path)
+        let file = File::create(&path)
             .or_else(|error| File::open(&path).map_err(|_| error))
-            .and_then(lock)
-        {
-            Err(error)
-                if error.kind() == io::ErrorKind::PermissionDenied && directory.is_some() =>
-            {
-                None
+            .and_then(lock);
+
+        let is_denied = |error: &io::Error| error.kind() == io::ErrorKind::PermissionDenied;
+        let handles = match (directory, file) {
+            (directory, Ok(file)) => directory.into_iter().chain([file]).collect(),
+            (Ok(directory), Err(error)) if is_denied(&error) || lacks_locks(&error) => {
+                vec![directory]
             }
-            other => Some(other.map_err(failed)?),
+            (Err(cause), Err(error)) if is_denied(&error) && lacks_locks(&cause) => {
+                return Err(failed(cause));
+            }
+            (_, Err(error)) => return Err(failed(error)),
         };
 
         Ok(DirLock {
-            handles: directory.into_iter().chain(file).collect(),
+            handles,
+            unlocked: Vec::new(),
         })
     }
 
     /// Locks dataDir and dataLogDir. A missing one is created if `create` is set, and otherwise
-    /// left for recovery to report.
+    /// left for recovery to report. On a file system without locks, the directory is used without
+    /// one, as ZooKeeper uses it.
     pub fn for_dirs(dirs: &Dirs, create: bool) -> StorageResult<DirLock> {
         if !dirs.snapshots.parent().is_some_and(DirLock::is_taken) {
             refuse_other_writer(dirs)?;
         }
 
         let mut handles = Vec::new();
+        let mut unlocked = Vec::new();
         let mut previous = None;
         for versioned in [&dirs.snapshots, &dirs.logs] {
             let dir = versioned
@@ -82,12 +91,27 @@ impl DirLock {
                 .metadata()
                 .map_err(|e| StorageError::io("stat", dir, e))?;
             let identity = (meta.dev(), meta.ino());
-            if previous.replace(identity) != Some(identity) {
-                handles.extend(DirLock::take(dir)?.handles);
+            if previous.replace(identity) == Some(identity) {
+                continue;
+            }
+
+            match DirLock::take(dir) {
+                Err(StorageError::Io { source, .. }) if lacks_locks(&source) => {
+                    unlocked.push((dir.to_owned(), source.to_string()))
+                }
+                taken => handles.extend(taken?.handles),
             }
         }
 
-        Ok(DirLock { handles })
+        Ok(DirLock { handles, unlocked })
+    }
+
+    /// The directories that could not be locked, and why. Not API.
+    #[doc(hidden)]
+    pub fn unlocked(&self) -> impl Iterator<Item = (&Path, &str)> {
+        self.unlocked
+            .iter()
+            .map(|(dir, cause)| (dir.as_path(), cause.as_str()))
     }
 
     /// Whether a server holds the lock on `dir`. Changes nothing, and does not detect ZooKeeper.
@@ -151,6 +175,11 @@ fn is_open_for_writing(path: &Path) -> bool {
 #[cfg(not(target_os = "linux"))]
 fn is_open_for_writing(_: &Path) -> bool {
     false
+}
+
+/// NFS reports ENOLCK without its lock daemon, and EBADF for a file that is open only for reading.
+fn lacks_locks(error: &io::Error) -> bool {
+    is_unsupported(error) || matches!(error.raw_os_error(), Some(libc::ENOLCK | libc::EBADF))
 }
 
 fn lock(file: File) -> io::Result<File> {

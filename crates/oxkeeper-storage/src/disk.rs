@@ -132,6 +132,20 @@ pub fn is_whole_blocks(offset: u64, bytes: &[u8]) -> bool {
         && bytes.as_ptr().addr().is_multiple_of(block)
 }
 
+/// Whether the file system lacks the call, rather than having failed to carry it out. File systems
+/// differ in which of these errors they choose.
+pub(crate) fn is_unsupported(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::Unsupported | io::ErrorKind::InvalidInput
+    )
+}
+
+/// Like [`is_unsupported`], for a change of length. FAT and some network file systems use EPERM.
+pub(crate) fn cannot_set_length(error: &io::Error) -> bool {
+    is_unsupported(error) || error.kind() == io::ErrorKind::PermissionDenied
+}
+
 /// Reads a whole file into memory.
 pub fn read_all(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
     let file = disk.open_read(path)?;

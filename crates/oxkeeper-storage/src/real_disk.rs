@@ -1,6 +1,9 @@
 //! [`Disk`] on the operating system's file system.
+//!
+//! It must work wherever ZooKeeper does, so each call that ZooKeeper does not make has a fallback
+//! for file systems that lack it. A call that is supported and fails is always an error.
 
-use crate::disk::{DirEntry, Disk, DiskFile, is_whole_blocks};
+use crate::disk::{DirEntry, Disk, DiskFile, cannot_set_length, is_unsupported, is_whole_blocks};
 use crate::names::{is_tmp_name, tmp_name};
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -31,10 +34,8 @@ impl Disk for RealDisk {
         // and sync.
         let direct = open_direct(path).ok();
         Ok(Box::new(RealFile {
-            file,
             direct,
-            direct_refused: AtomicBool::new(false),
-            unsynced: AtomicBool::new(false),
+            ..RealFile::new(file)
         }))
     }
 
@@ -46,7 +47,10 @@ impl Disk for RealDisk {
     }
 
     fn open_read(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
-        boxed(File::open(path))
+        Ok(Box::new(RealFile {
+            is_read_only: true,
+            ..RealFile::new(File::open(path)?)
+        }))
     }
 
     fn open_cold(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
@@ -81,7 +85,7 @@ impl Disk for RealDisk {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        fs::rename(from, to)
+        rename_over(to, || fs::rename(from, to))
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
@@ -141,7 +145,11 @@ impl Disk for RealDisk {
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        File::open(dir)?.sync_all()
+        match File::open(dir) {
+            // A parent of the data directory need not be readable.
+            Err(error) if is_denied(&error) => Ok(()),
+            dir => ignore_refused_sync(dir?.sync_all()),
+        }
     }
 
     #[cfg(target_os = "linux")]
@@ -189,6 +197,26 @@ fn is_denied(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::PermissionDenied
 }
 
+/// Removes `to` first if the file system cannot replace a file, as ZooKeeper does.
+fn rename_over(to: &Path, rename: impl Fn() -> io::Result<()>) -> io::Result<()> {
+    match rename() {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists && to.is_file() => {
+            fs::remove_file(to)?;
+            rename()
+        }
+        result => result,
+    }
+}
+
+/// For a read-only descriptor, which is all that a directory can have. SMB, VirtualBox folders and
+/// some FUSE file systems do not sync those.
+fn ignore_refused_sync(result: io::Result<()>) -> io::Result<()> {
+    match result {
+        Err(error) if is_unsupported(&error) || error.raw_os_error() == Some(libc::EBADF) => Ok(()),
+        result => result,
+    }
+}
+
 /// Makes another user's file writable by replacing it atomically, which needs write access to the
 /// directory only.
 fn replace_with_own_copy(path: &Path) -> io::Result<Box<dyn DiskFile>> {
@@ -210,18 +238,24 @@ struct RealFile {
     direct_refused: AtomicBool,
     /// `file` has unsynced writes, which a direct write would not make durable.
     unsynced: AtomicBool,
+    is_read_only: bool,
 }
 
 fn boxed(file: io::Result<File>) -> io::Result<Box<dyn DiskFile>> {
-    Ok(Box::new(RealFile {
-        file: file?,
-        direct: None,
-        direct_refused: AtomicBool::new(false),
-        unsynced: AtomicBool::new(false),
-    }))
+    Ok(Box::new(RealFile::new(file?)))
 }
 
 impl RealFile {
+    fn new(file: File) -> RealFile {
+        RealFile {
+            file,
+            direct: None,
+            direct_refused: AtomicBool::new(false),
+            unsynced: AtomicBool::new(false),
+            is_read_only: false,
+        }
+    }
+
     /// The direct handle, if this write can use it.
     fn direct_for(&self, offset: u64, bytes: &[u8]) -> Option<&File> {
         self.direct
@@ -254,9 +288,7 @@ impl DiskFile for RealFile {
             match direct.write_all_at(bytes, offset) {
                 // The device has larger blocks, or direct I/O is unsupported after all: use the
                 // page cache from now on.
-                Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
-                    self.direct_refused.store(true, Relaxed)
-                }
+                Err(error) if is_unsupported(&error) => self.direct_refused.store(true, Relaxed),
                 Ok(()) if self.unsynced.load(Relaxed) => return self.sync_data(),
                 other => return other,
             }
@@ -267,6 +299,10 @@ impl DiskFile for RealFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
+        if self.is_read_only {
+            return ignore_refused_sync(self.file.sync_data());
+        }
+
         self.file.sync_data()?;
         self.unsynced.store(false, Relaxed);
         Ok(())
@@ -277,12 +313,15 @@ impl DiskFile for RealFile {
     }
 
     fn allocate(&self, length: u64) -> io::Result<()> {
+        if length <= self.length()? {
+            return Ok(());
+        }
+
         // Sparse, as in ZooKeeper. `fallocate` would strand its blocks after a crash, and on ext4
         // even when it fails.
-        if length > self.length()? {
-            self.file.set_len(length)
-        } else {
-            Ok(())
+        match self.file.set_len(length) {
+            Err(error) if cannot_set_length(&error) => self.write_at(length - 1, &[0]),
+            result => result,
         }
     }
 
@@ -381,6 +420,32 @@ mod tests {
         );
         RealDisk.remove(&b).unwrap();
         assert!(!RealDisk.exists(&b) && RealDisk.is_dir(dir));
+    }
+
+    #[test]
+    fn a_file_is_replaced_where_a_rename_cannot_do_that() {
+        let temp = tempfile::tempdir().unwrap();
+        let [from, to] = ["new", "old"].map(|name| temp.path().join(name));
+        fs::write(&from, "new").unwrap();
+        fs::write(&to, "old").unwrap();
+
+        rename_over(&to, || Err(io::ErrorKind::PermissionDenied.into())).unwrap_err();
+        assert_eq!(fs::read(&to).unwrap(), b"old");
+
+        // A link fails if its name exists.
+        rename_over(&to, || fs::hard_link(&from, &to)).unwrap();
+        assert_eq!(fs::read(&to).unwrap(), b"new");
+    }
+
+    /// Nothing in `/proc` can be synced.
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn an_unsupported_sync_is_ignored_only_where_nothing_was_written() {
+        RealDisk.sync_dir(Path::new("/proc")).unwrap();
+
+        let path = Path::new("/proc/thread-self/comm");
+        RealDisk.open_read(path).unwrap().sync_data().unwrap();
+        RealDisk.open(path).unwrap().sync_data().unwrap_err();
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //! order, syncs included, so crash safety is that of the original calls. The journal names files by
 //! path: a handle must not be written after its file was renamed.
 
-use crate::disk::{DirEntry, Disk, DiskFile};
+use crate::disk::{DirEntry, Disk, DiskFile, cannot_set_length};
 use crate::error::{StorageError, StorageResult};
 use crate::overlay_disk::OverlayDisk;
 use std::io;
@@ -46,7 +46,7 @@ fn commit(disk: &dyn Disk, changes: &Receiver<(PathBuf, Change)>) -> StorageResu
             Change::Create => ("create", disk.create(&path).map(&mut keep)),
             Change::Open => ("open", disk.open(&path).map(&mut keep)),
             Change::Write(offset, bytes) => ("write", writable[&path].write_at(offset, &bytes)),
-            Change::SetLength(length) => ("truncate", writable[&path].set_length(length)),
+            Change::SetLength(length) => ("truncate", truncate(&*writable[&path], length)),
             Change::Sync => match writable.get(&path) {
                 Some(file) => ("sync", file.sync_data()),
                 None => (
@@ -66,6 +66,26 @@ fn commit(disk: &dyn Disk, changes: &Receiver<(PathBuf, Change)>) -> StorageResu
         result.map_err(|error| StorageError::io(action, &path, error))?;
     }
 
+    Ok(())
+}
+
+/// Recovery truncates only the torn tail of a log. Zeros end a log too, and serve on a file system
+/// that cannot truncate.
+fn truncate(file: &dyn DiskFile, length: u64) -> io::Result<()> {
+    match file.set_length(length) {
+        Err(error) if cannot_set_length(&error) => {}
+        result => return result,
+    }
+
+    let mut piece = vec![0; 64 << 10];
+    for offset in (length..file.length()?).step_by(piece.len()) {
+        let read = file.read_at(offset, &mut piece)?;
+        // Most of the rest is preallocated, and takes no space yet.
+        if piece[..read].iter().any(|byte| *byte != 0) {
+            piece.fill(0);
+            file.write_at(offset, &piece[..read])?;
+        }
+    }
     Ok(())
 }
 

@@ -14,6 +14,8 @@ mod ensemble;
 mod ensemble_settings;
 mod entrypoint;
 mod file_check;
+#[cfg(target_os = "linux")]
+mod file_systems;
 mod file_tools;
 mod full_disks;
 mod help;

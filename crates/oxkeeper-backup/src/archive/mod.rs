@@ -11,8 +11,9 @@ use crate::error::{Result, cannot, fatal};
 use manifest::{Manifest, Segment};
 use oxkeeper_storage::dir_lock::{DirLock, LOCK_FILE};
 use oxkeeper_storage::names::{is_tmp_name, parse_log_name, parse_snapshot_name};
+use oxkeeper_storage::{Disk, RealDisk};
 use std::collections::BTreeSet;
-use std::fs::{self, File};
+use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -198,7 +199,5 @@ fn sync_parent(path: &Path) -> Result {
         .parent()
         .filter(|parent| !parent.as_os_str().is_empty())
         .unwrap_or(Path::new("."));
-    File::open(parent)
-        .and_then(|dir| dir.sync_all())
-        .map_err(cannot("sync", parent))
+    RealDisk.sync_dir(parent).map_err(cannot("sync", parent))
 }

@@ -10,6 +10,7 @@ use super::files;
 use super::variables::Variables;
 use crate::zoo_cfg::ZooCfg;
 use oxkeeper_config::{read_text, rewrite};
+use oxkeeper_storage::{Disk, RealDisk};
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -129,5 +130,5 @@ fn replace(path: &Path, text: &str) -> io::Result<()> {
     path.ancestors()
         .skip(1)
         .take(2)
-        .try_for_each(|dir| File::open(dir)?.sync_all())
+        .try_for_each(|dir| RealDisk.sync_dir(dir))
 }

@@ -9,6 +9,7 @@ use crate::util::supervisor::{FailureKind, Supervisor};
 use oxkeeper_config::rewrite::{self, StaticFile};
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::sync::atomic::{AtomicI64, Ordering::Relaxed};
+use oxkeeper_storage::{Disk, RealDisk};
 use oxkeeper_types::ensemble::Ensemble;
 use oxkeeper_types::{ServerId, Zxid};
 use oxkeeper_zab::Members;
@@ -170,7 +171,10 @@ impl ConfigFiles {
                 .create_new(true)
                 .mode(0o600)
                 .open(&temporary)?;
-            file.set_permissions(permissions)?;
+            // Where this fails, as on SMB, the mount options decide the permissions.
+            if let Err(error) = file.set_permissions(permissions) {
+                tracing::debug!("cannot set the permissions of {temporary}: {error}");
+            }
             file.write_all(bytes)?;
             file.sync_all()
         };
@@ -198,7 +202,7 @@ fn parent(path: &str) -> &Path {
 }
 
 fn sync_parent(path: &str) -> io::Result<()> {
-    File::open(parent(path))?.sync_all()
+    RealDisk.sync_dir(parent(path))
 }
 
 fn remove_if_present(path: &str) -> io::Result<()> {

@@ -195,5 +195,15 @@ pub fn lock_resources(settings: &ServerSettings) -> Result<DirLock, StartError> 
     if !dirs.snapshots.parent().is_some_and(DirLock::is_taken) {
         ports::check_free(settings)?;
     }
-    Ok(DirLock::for_dirs(dirs, recover.directory_autocreate)?)
+
+    let lock = DirLock::for_dirs(dirs, recover.directory_autocreate)?;
+    for (dir, cause) in lock.unlocked() {
+        tracing::warn!(
+            "cannot lock {}: {cause}. Serving without a lock, as ZooKeeper does. Make sure that no \
+             other server uses this directory, and stop this one before you run `oxkeeper \
+             resolve` or `rejoin`",
+            dir.display()
+        );
+    }
+    Ok(lock)
 }

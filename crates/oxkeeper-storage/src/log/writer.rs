@@ -15,7 +15,7 @@
 use super::block_buffer::BlockBuffer;
 use super::format::{self, HEADER_BYTES};
 use super::position::Position;
-use crate::disk::{BLOCK_BYTES, Disk, DiskFile};
+use crate::disk::{BLOCK_BYTES, Disk, DiskFile, cannot_set_length};
 use crate::error::{StorageError, StorageResult};
 use crate::last_synced::{BYTES_BETWEEN, LastSynced};
 use crate::names::Dirs;
@@ -313,11 +313,13 @@ impl LogWriter {
         self.buffer.clear();
         if current.allocated > current.written {
             // Frees the zeros that were written ahead. Readers skip them, so this need not be
-            // durable.
-            current
-                .file
-                .set_length(current.written)
-                .map_err(|e| StorageError::io("trim", &current.path, e))?;
+            // durable, or even possible.
+            match current.file.set_length(current.written) {
+                Err(error) if !cannot_set_length(&error) => {
+                    return Err(StorageError::io("trim", &current.path, error));
+                }
+                _ => {}
+            }
         }
         Ok(())
     }

@@ -173,6 +173,14 @@ pub(crate) fn check_free_space(files: &FileOptions, margin: Option<u64>, out: &m
     let Dirs { snapshots, logs } = &files.dirs;
     for dir in BTreeSet::from([snapshots, logs]) {
         let free = match statvfs(nearest_existing(dir)) {
+            // Some FUSE file systems report only zeros.
+            Ok(volume) if volume.f_blocks == 0 => {
+                out.warn(format!(
+                    "the file system of {} reports no size",
+                    dir.display()
+                ));
+                continue;
+            }
             Ok(volume) => volume.f_bavail.saturating_mul(volume.f_frsize),
             Err(error) => {
                 out.warn(format!(
@@ -238,6 +246,19 @@ fn rate_space(free: u64, snapshot: u64, log: u64) -> (Status, &'static str) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn a_file_system_without_a_size_is_not_full() {
+        let inputs = oxkeeper_config::Inputs::default();
+        let config = Configuration::load(&inputs, &|_| None, &mut |_| Ok(None)).unwrap();
+        let mut files = FileOptions::from_configuration(&config, 0);
+        files.dirs = Dirs::new(Path::new("/proc"), None);
+
+        let mut report = crate::assessment::report::Report::default();
+        check_free_space(&files, None, &mut report.section("disk"));
+        assert!(report.is_go());
+    }
 
     #[test]
     fn required_space_depends_on_snapshot_and_log_size() {

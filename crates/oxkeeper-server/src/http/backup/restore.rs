@@ -136,24 +136,12 @@ async fn receive(app: &App, mut body: Body) -> Result<Upload, Failure> {
     let storage = app.backend.storage.clone();
     let create = move || {
         let dirs = &storage.files.dirs;
-        let dir = &storage.files.dirs.snapshots;
+        let space = storage.disk.space(&dirs.snapshots);
         let upload = Upload::create(storage.disk, dirs).map_err(Failure::internal)?;
 
-        let unmeasured = |error| {
-            Failure::internal(format!(
-                "cannot read the free space of {}: {error}",
-                dir.display()
-            ))
-        };
-        let volume = match rustix::fs::statvfs(dir) {
-            // The upload was just created there, so this is an embedded server in memory.
-            Err(rustix::io::Errno::NOENT) => return Ok((upload, u64::MAX)),
-            volume => volume.map_err(unmeasured)?,
-        };
-
         // The snapshot is stored twice for a moment, and a full disk would stop the transaction
-        // log.
-        Ok::<_, Failure>((upload, volume.f_bavail.saturating_mul(volume.f_frsize) / 3))
+        // log. Some file systems report no size.
+        Ok::<_, Failure>((upload, space.map_or(u64::MAX, |space| space.free / 3)))
     };
     let (mut upload, max) = blocking(create).await?;
 
