@@ -19,8 +19,10 @@ mod oom;
 mod quickstart;
 mod resolve;
 mod server;
+mod signals;
 #[cfg(all(target_os = "linux", target_env = "gnu", target_feature = "crt-static"))]
 mod static_resolver;
+mod thread_dump;
 mod tools;
 mod trial;
 

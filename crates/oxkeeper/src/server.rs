@@ -1,5 +1,7 @@
 //! `oxkeeper server`: reads the configuration, starts the server, waits for a signal.
 
+use crate::signals::{self, StopSignals};
+use crate::thread_dump::ThreadDump;
 use crate::{Error, logging};
 use clap::Args;
 use oxkeeper_config::jvm::{self, process_variable};
@@ -21,13 +23,10 @@ use oxkeeper_storage::internal::fit_advice;
 use oxkeeper_tools::place::ServerFiles;
 use oxkeeper_types::Zxid;
 use sd_notify::NotifyState;
-use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
-use signal_hook::iterator::Signals;
-use std::io;
+use signal_hook::consts::SIGHUP;
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 /// ZooKeeper's `ExitCode.INVALID_INVOCATION`.
 const EXIT_CONFIG: u8 = 2;
@@ -36,8 +35,8 @@ const EXIT_CONFIG: u8 = 2;
 #[command(
     override_usage = "oxkeeper server [OPTIONS] [ZOO_CFG]\n       \
                       oxkeeper server [OPTIONS] <PORT> <DATA_DIR> [TICK_TIME [MAX_CNXNS]]",
-    after_help = "SIGTERM, SIGHUP or Ctrl-C shuts down cleanly; a second SIGTERM or Ctrl-C exits \
-                  at once.\n\n\
+    after_help = "SIGTERM, SIGHUP or Ctrl-C shuts down cleanly; a second Ctrl-C exits at once. \
+                  SIGQUIT logs a thread dump.\n\n\
                   Example:\n  oxkeeper server -Dzookeeper.snapCount=1000 /etc/oxkeeper/zoo.cfg"
 )]
 pub(crate) struct ServerArguments {
@@ -55,6 +54,13 @@ pub(crate) struct ServerArguments {
 pub(crate) fn run(arguments: &ServerArguments) -> ExitCode {
     #[cfg(target_os = "linux")]
     crate::huge_pages::turn_off();
+    let dump_requests = match signals::prepare() {
+        Ok(requests) => requests,
+        Err(error) => {
+            eprintln!("cannot handle signals: {error}");
+            return ExitCode::FAILURE;
+        }
+    };
 
     let config = match configuration(arguments) {
         Ok(config) => config,
@@ -78,6 +84,7 @@ pub(crate) fn run(arguments: &ServerArguments) -> ExitCode {
 
     let _log = logging::start(&config.log, config.my_id.map(|id| id.0));
     tracing::info!("Starting {}", crate::version());
+    let dump = ThreadDump::start(dump_requests);
     if let Some(file) = &config.config_file {
         command_target::set(file);
     }
@@ -104,7 +111,7 @@ pub(crate) fn run(arguments: &ServerArguments) -> ExitCode {
     };
 
     match http_options(&config, arguments) {
-        Ok(http) => serve(&config, http, accepted),
+        Ok(http) => serve(&config, http, accepted, &dump),
         Err(error) => failed(&error.to_string(), EXIT_CONFIG),
     }
 }
@@ -133,9 +140,8 @@ fn http_options(config: &Configuration, arguments: &ServerArguments) -> Result<H
     Ok(HttpOptions::from_configuration(config, &properties)?)
 }
 
-fn serve(config: &Configuration, http: HttpOptions, accepted: Option<Zxid>) -> ExitCode {
-    let stopping = Arc::new(AtomicBool::new(false));
-    let mut signals = match register_signals(&stopping) {
+fn serve(config: &Configuration, http: HttpOptions, accepted: Option<Zxid>, dump: &ThreadDump) -> ExitCode {
+    let mut signals = match StopSignals::register() {
         Ok(signals) => signals,
         Err(error) => return failed(&format!("cannot handle signals: {error}"), 1),
     };
@@ -160,7 +166,7 @@ fn serve(config: &Configuration, http: HttpOptions, accepted: Option<Zxid>) -> E
 
     let files = settings.files.clone();
     let audit = settings.audit.clone();
-    if !crate::full_disk::wait_for_space(&files, &|| stopping.load(Ordering::Relaxed)) {
+    if !crate::full_disk::wait_for_space(&files, &|| signals.is_stopping()) {
         return ExitCode::SUCCESS;
     }
 
@@ -178,7 +184,7 @@ fn serve(config: &Configuration, http: HttpOptions, accepted: Option<Zxid>) -> E
             .disk(Arc::new(RealDisk))
             .on_failure(exit_or_restart);
         let server =
-            builder.start_prepared(settings, http, &|| stopping.load(Ordering::Relaxed))?;
+            builder.start_prepared(settings, http, &|| signals.is_stopping())?;
         Ok((server, lock))
     });
     let (server, _lock) = match started {
@@ -192,6 +198,8 @@ fn serve(config: &Configuration, http: HttpOptions, accepted: Option<Zxid>) -> E
         }
     };
 
+    signals.on_started();
+    dump.add_metrics(server.metrics_reader());
     log_started(config);
     server.log_slow_requests(config.slow_request_threshold);
     #[cfg(target_os = "linux")]
@@ -199,42 +207,22 @@ fn serve(config: &Configuration, http: HttpOptions, accepted: Option<Zxid>) -> E
     // Even without a quorum: an operator who starts the members one by one must not be blocked.
     notify_systemd(NotifyState::Ready);
 
-    match signals.forever().next() {
+    match signals.wait() {
         Some(SIGHUP) => {
             tracing::warn!(
                 "SIGHUP: stopping, as ZooKeeper does; this signal does not reload the configuration"
             )
         }
         Some(signal) => {
-            tracing::info!("signal {signal}: stopping; a second signal exits immediately")
+            tracing::info!("signal {signal}: stopping")
         }
         None => {}
     }
-    debug_assert!(
-        stopping.load(Ordering::Relaxed),
-        "the flag is set with the signal"
-    );
 
     notify_systemd(NotifyState::Stopping);
     server.stop_before_exit();
     tracing::info!("stopped");
     ExitCode::SUCCESS
-}
-
-/// The first signal sets `stopping`; once it is set, a second one exits immediately.
-fn register_signals(stopping: &Arc<AtomicBool>) -> io::Result<Signals> {
-    for signal in [SIGTERM, SIGINT] {
-        signal_hook::flag::register_conditional_shutdown(signal, 130, stopping.clone())?;
-        signal_hook::flag::register(signal, stopping.clone())?;
-    }
-
-    // A closing terminal may send SIGHUP twice, so that one never forces the exit.
-    let hangup = (!oxkeeper_cli::ignores_hangup()).then_some(SIGHUP);
-    if let Some(signal) = hangup {
-        signal_hook::flag::register(signal, stopping.clone())?;
-    }
-
-    Signals::new([SIGTERM, SIGINT].into_iter().chain(hangup))
 }
 
 /// The systemd unit gives up after [`EXIT_CONFIG`], but a name that does not resolve during boot

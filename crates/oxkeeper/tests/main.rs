@@ -48,5 +48,6 @@ mod shell;
 mod shell_subtrees;
 mod shell_terminal;
 mod shell_window;
+mod signals;
 mod stored_data;
 mod tls;

@@ -182,7 +182,7 @@ fn an_occupied_port_exits_with_1() {
 fn serves_and_shuts_down_cleanly_on_a_signal() {
     for number in [15, 2] {
         let scratch = Scratch::new(&format!("signal-{number}"));
-        let server = Single::start(&scratch.config(""));
+        let server = crate::signals::start_with(&scratch.config(""), libc::SIG_DFL);
         let response = ask(server.port, "srvr");
         assert!(response.contains("Mode: standalone"), "{response}");
         // An open connection must not delay the shutdown.

@@ -2,6 +2,7 @@
 
 use super::builder::Launched;
 use super::{Error, ServerBuilder, wait_for};
+use crate::admin::prometheus;
 use crate::shared::server_state::ServerState;
 use crate::startup::{Instance, Leadership, StartError};
 use crate::util::supervisor::Failure;
@@ -270,6 +271,13 @@ impl Server {
 
     pub fn log_slow_requests(&self, threshold: Duration) {
         self.started().log_slow_requests(threshold);
+    }
+
+    /// A function that returns the metrics in Prometheus's format, or `None` if the core does not
+    /// respond.
+    pub fn metrics_reader(&self) -> Box<dyn Fn() -> Option<String> + Send + Sync> {
+        let service = self.started().incidents.clone();
+        Box::new(move || prometheus::render(&service.reporter, &service.info, &[]))
     }
 
     /// Flushes the log as `stop` does, and leaves the helper threads and the memory to the

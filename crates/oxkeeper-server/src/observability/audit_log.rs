@@ -61,6 +61,7 @@ pub(crate) enum AdminOperation {
     KillSession { target: Option<SessionId> },
     Resolve { decision: Option<Decision> },
     Limit { change: Option<String> },
+    LogLevel { level: Option<String> },
 }
 
 /// A lifecycle event of the server.
@@ -351,6 +352,7 @@ impl Lines {
 
         let (operation, key, argument) = match request.operation.clone() {
             AdminOperation::Limit { change } => ("limit", "change", change),
+            AdminOperation::LogLevel { level } => ("logLevel", "level", level),
             AdminOperation::MoveLeader { target } => {
                 ("moveLeader", "target", target.map(|id| id.0.to_string()))
             }

@@ -3,6 +3,7 @@
 
 pub mod audit_log;
 pub(crate) mod journal;
+pub(crate) mod log_level;
 pub mod metrics;
 pub(crate) mod path_stats;
 pub(crate) mod pause_monitor;

@@ -2,7 +2,8 @@
 //!
 //! `-Dzookeeper.log.level=warn` sets the level. Without it OXKEEPER_LOG does, which also takes
 //! per-module levels: `info,oxkeeper_server::peer=debug`. The log goes to the console, and also to
-//! `zookeeper.log.file` if that is set. A separate thread writes both ([`sink`]).
+//! `zookeeper.log.file` if that is set. A separate thread writes both ([`sink`]). The
+//! AdminServer's `log_level` changes the level while the server runs.
 
 mod line;
 mod sink;
@@ -10,13 +11,18 @@ mod sink;
 use crate::Error;
 use line::LineFormat;
 use oxkeeper_config::{LogLevel, ServerLog};
+use oxkeeper_server::internal::set_log_level_handler;
 use sink::Sink;
 use std::io::IsTerminal;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::reload;
 use tracing_subscriber::util::SubscriberInitExt;
 
 const VARIABLE: &str = "OXKEEPER_LOG";
+
+/// The target of lines that an operator has requested. No level or threshold suppresses them.
+pub(crate) const ALWAYS: &str = "oxkeeper::operator";
 
 /// Flushes the log when it is dropped.
 #[must_use]
@@ -43,10 +49,17 @@ pub(crate) fn start(log: &ServerLog, my_id: Option<i64>) -> Log {
     let lines = tracing_subscriber::fmt::layer()
         .event_format(format)
         .with_writer(sink.clone());
+    let (filter, levels) = reload::Layer::new(with_always(filter));
     tracing_subscriber::registry()
         .with(lines)
         .with(filter)
         .init();
+
+    set_log_level_handler(Box::new(move |text, caller| {
+        levels.reload(with_always(parse_filter(text)?))?;
+        tracing::info!(target: ALWAYS, "the log level is {text}, at the request of {caller}");
+        Ok(())
+    }));
 
     if let (Some(text), Some(Err(error))) = (requested, parsed) {
         tracing::warn!(
@@ -56,6 +69,10 @@ pub(crate) fn start(log: &ServerLog, my_id: Option<i64>) -> Log {
     }
 
     Log(sink)
+}
+
+fn with_always(targets: Targets) -> Targets {
+    targets.with_target(ALWAYS, LevelFilter::INFO)
 }
 
 /// `Targets` takes an unknown level such as `warning` for a module name, which would silence the

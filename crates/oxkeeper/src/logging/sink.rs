@@ -3,7 +3,7 @@
 //! The queue is bounded; further lines are dropped and counted. Logging an error blocks until it is
 //! written, for at most [`FLUSH_TIMEOUT`], because the process may exit next.
 
-use super::filter_of;
+use super::{ALWAYS, filter_of};
 use oxkeeper_config::ServerLog;
 use oxkeeper_machine::journal;
 use oxkeeper_server::util::rotating_file::RotatingFile;
@@ -91,6 +91,7 @@ impl Sink {
 pub(crate) struct Line<'a> {
     sink: &'a Sink,
     level: Level,
+    ignores_thresholds: bool,
 }
 
 impl<'a> MakeWriter<'a> for Sink {
@@ -100,6 +101,7 @@ impl<'a> MakeWriter<'a> for Sink {
         Line {
             sink: self,
             level: Level::INFO,
+            ignores_thresholds: false,
         }
     }
 
@@ -107,6 +109,7 @@ impl<'a> MakeWriter<'a> for Sink {
         Line {
             sink: self,
             level: *metadata.level(),
+            ignores_thresholds: metadata.target() == ALWAYS,
         }
     }
 }
@@ -114,8 +117,8 @@ impl<'a> MakeWriter<'a> for Sink {
 impl Write for Line<'_> {
     /// The formatter passes a whole line at once.
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let to_console = self.level <= self.sink.console;
-        let to_file = self.level <= self.sink.file;
+        let to_console = self.ignores_thresholds || self.level <= self.sink.console;
+        let to_file = self.ignores_thresholds || self.level <= self.sink.file;
         if !to_console && !to_file {
             return Ok(bytes.len());
         }

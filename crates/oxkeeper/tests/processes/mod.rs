@@ -92,10 +92,9 @@ pub(crate) fn as_server(mut command: Command) -> Command {
 /// Limits files to `kib`, so that a write fails as on a full disk.
 pub(crate) fn with_small_files(config: &Path, kib: u64) -> Command {
     let mut command = Command::new("sh");
-    // With SIGXFSZ ignored, the call returns an error instead.
     command.args([
         "-c",
-        "trap '' XFSZ; ulimit -f \"$1\"; shift; exec \"$@\"",
+        "ulimit -f \"$1\"; shift; exec \"$@\"",
         "sh",
         &(2 * kib).to_string(),
     ]);

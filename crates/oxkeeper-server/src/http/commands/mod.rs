@@ -4,6 +4,7 @@
 mod clients;
 mod ensemble;
 pub(super) mod incident;
+mod log_level;
 mod move_leader;
 mod server;
 mod shed;
@@ -11,7 +12,8 @@ mod shed;
 use super::response::{Failure, success};
 use super::{App, backup};
 use Action::{
-    Always, Incident, IncidentChange, MoveLeader, Resolve, Restore, Serving, Shed, Snapshot,
+    Always, Incident, IncidentChange, LogLevel, MoveLeader, Resolve, Restore, Serving, Shed,
+    Snapshot,
 };
 use axum::extract::Request;
 use axum::http::{Method, StatusCode, Uri, header};
@@ -32,6 +34,7 @@ enum Action {
     Snapshot,
     Restore,
     Resolve,
+    LogLevel,
     MoveLeader,
     Incident,
     IncidentChange,
@@ -62,6 +65,7 @@ const COMMANDS: &[(&[&str], Action)] = &[
     (&["leader", "lead"], Serving(ensemble::leader)),
     (&["limit"], IncidentChange),
     (&["limits"], Incident),
+    (&["log_level"], LogLevel),
     (&["monitor", "mntr"], Always(server::monitor)),
     (&["move_leader", "move-leader"], MoveLeader),
     (
@@ -108,7 +112,7 @@ pub(super) fn index(base: &str, method: &Method) -> Response {
     let listed = COMMANDS.iter().filter(|(_, action)| {
         !matches!(
             action,
-            Resolve | MoveLeader | Shed | Incident | IncidentChange
+            Resolve | LogLevel | MoveLeader | Shed | Incident | IncidentChange
         )
     });
     let links =
@@ -122,10 +126,10 @@ pub(super) async fn run(app: &Arc<App>, name: &str, request: Request) -> Respons
     };
 
     match (action, request.method()) {
-        (Restore | Resolve | MoveLeader | Shed | IncidentChange, &Method::POST)
+        (Restore | Resolve | LogLevel | MoveLeader | Shed | IncidentChange, &Method::POST)
         | (Snapshot | Incident, &Method::GET)
         | (Always(_) | Serving(_), &Method::GET | &Method::HEAD) => {}
-        (Restore | Resolve | MoveLeader | Shed | IncidentChange, _) => {
+        (Restore | Resolve | LogLevel | MoveLeader | Shed | IncidentChange, _) => {
             return wrong_method(name, "POST");
         }
         _ => return wrong_method(name, "GET"),
@@ -147,6 +151,7 @@ pub(super) async fn run(app: &Arc<App>, name: &str, request: Request) -> Respons
             };
             Ok(app.on_worker(respond).await)
         }
+        LogLevel => log_level::run(app, request).await,
         MoveLeader => move_leader::run(app, request).await,
         Incident | IncidentChange => incident::run(app, names[0], request).await,
         Shed => shed::run(app, request).await,
