@@ -3,6 +3,7 @@
 use crate::error::{Result, cannot, fatal};
 use oxkeeper_config::jvm::process_variable;
 use oxkeeper_config::{Configuration, Inputs, MainSource, read_text};
+use oxkeeper_peer::internal::configure_resolver;
 use std::path::Path;
 
 pub(crate) fn load(path: &Path, properties: &[(String, String)]) -> Result<Configuration> {
@@ -38,7 +39,9 @@ pub(crate) fn load(path: &Path, properties: &[(String, String)]) -> Result<Confi
         loaded = loaded.or_else(|_| Configuration::load(&inputs, &process_variable, &mut read));
     }
 
-    loaded.map_err(fatal)
+    let config = loaded.map_err(fatal)?;
+    configure_resolver(&config.platform);
+    Ok(config)
 }
 
 fn member_ids(text: &str) -> impl Iterator<Item = String> {

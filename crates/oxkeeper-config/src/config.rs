@@ -19,6 +19,7 @@ use crate::settings::client::{ClientEdge, Limits, Sessions};
 use crate::settings::console::Console;
 use crate::settings::diagnostics::{PathStats, tracked_messages};
 use crate::settings::ensemble::{EnsembleConfig, oracle_path};
+use crate::settings::platform::Platform;
 use crate::settings::security::Security;
 use crate::settings::session_secret::SessionSecret;
 use crate::settings::storage::{Storage, Tree};
@@ -41,6 +42,9 @@ pub struct Configuration {
     pub properties: BTreeMap<String, String>,
     /// In the order of the sources; for the log.
     pub warnings: Vec<Warning>,
+
+    // The process
+    pub platform: Platform,
 
     // Clients
     pub client: ClientEdge,
@@ -150,6 +154,7 @@ impl Configuration {
         basic: BasicSettings,
     ) -> Result<Configuration, ConfigError> {
         Ok(Configuration {
+            platform: Platform::read(r)?,
             console: Console::read(r)?.filter(|_| basic.admin.enabled),
             shed_enabled: r.flag("admin.shed.enabled")?,
             move_leader_enabled: r.flag("admin.moveLeader.enabled")?,

@@ -55,6 +55,7 @@ pub use settings::client::{
 pub use settings::console::Console;
 pub use settings::diagnostics::PathStats;
 pub use settings::ensemble::{ElectionSettings, EnsembleConfig, QuorumSasl};
+pub use settings::platform::{AddressPreference, Platform};
 pub use settings::security::{ClientAuth, Secret, Security, Store, Tls};
 pub use settings::session_secret::{SessionSecret, SessionSecretMode};
 pub use settings::storage::{Compression, Storage, Tree};

@@ -7,6 +7,7 @@ pub(crate) mod console;
 pub(crate) mod diagnostics;
 pub(crate) mod ensemble;
 pub(crate) mod membership;
+pub(crate) mod platform;
 pub(crate) mod security;
 pub(crate) mod session_secret;
 pub(crate) mod storage;

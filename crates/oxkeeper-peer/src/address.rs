@@ -1,11 +1,13 @@
 //! Addresses of other servers. Names are resolved again for every dial, because a member may
 //! come back with another IP address.
 
+use crate::resolver;
+use oxkeeper_config::AddressPreference;
 use oxkeeper_types::ServerId;
 use oxkeeper_types::ensemble::HostPort;
 use std::fmt;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6, ToSocketAddrs};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6};
 use std::path::PathBuf;
 
 #[allow(deprecated)]
@@ -64,18 +66,13 @@ impl PeerAddress {
             .is_some_and(|address| address.ip().is_unspecified())
     }
 
-    /// Resolves the host. May block on DNS.
+    /// Resolves the host, and returns the preferred address first. May block on DNS.
     pub fn look_up(&self) -> io::Result<Vec<SocketAddr>> {
         if let Some(address) = self.literal() {
             return Ok(vec![address]);
         }
 
-        let found: Vec<SocketAddr> = (self.host.as_str(), self.port).to_socket_addrs()?.collect();
-        if found.is_empty() {
-            Err(io::Error::new(io::ErrorKind::NotFound, "no address"))
-        } else {
-            Ok(found)
-        }
+        resolver::look_up(&self.host, self.port)
     }
 }
 
@@ -99,7 +96,8 @@ fn scope_number(scope: &str) -> Option<u32> {
 /// The address to bind for `own`; the wildcard address if `all` is set.
 pub fn listen_address(own: &PeerAddress, all: bool) -> io::Result<SocketAddr> {
     if all || own.is_wildcard() {
-        let v6 = std::path::Path::new("/proc/net/if_inet6").exists();
+        let v6 = resolver::preference() != AddressPreference::Ipv4Only
+            && std::path::Path::new("/proc/net/if_inet6").exists();
         let ip = if v6 {
             IpAddr::from([0u16; 8])
         } else {
@@ -111,11 +109,7 @@ pub fn listen_address(own: &PeerAddress, all: bool) -> io::Result<SocketAddr> {
     let found = own
         .look_up()
         .map_err(|e| io::Error::new(e.kind(), format!("{own}: cannot be resolved: {e}")))?;
-    // Prefer IPv4, as the JVM of a ZooKeeper peer does.
-    Ok(*found
-        .iter()
-        .find(|address| address.is_ipv4())
-        .unwrap_or(&found[0]))
+    Ok(found[0])
 }
 
 /// Puts an IPv6 address in brackets.

@@ -5,6 +5,7 @@
 
 use crate::address::PeerAddress;
 use crate::handshake::Handshake;
+use crate::resolver::reverse_name;
 use oxkeeper_config::{Configuration, QuorumSasl};
 use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::sync::Arc;
@@ -198,13 +199,10 @@ fn canonical_name(host: &str) -> Option<String> {
     }
     .look_up()
     .ok()?;
-    let ip = addresses
-        .iter()
-        .min_by_key(|address| address.is_ipv6())?
-        .ip();
+    let ip = addresses.first()?.ip();
 
     let name = PeerAddress {
-        host: dns_lookup::lookup_addr(&ip).ok()?,
+        host: reverse_name(ip)?,
         port: 0,
     };
     // Like Java, trust a reverse lookup only if the name resolves back to the address.

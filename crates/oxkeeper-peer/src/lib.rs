@@ -12,5 +12,6 @@ pub mod handshake;
 #[doc(hidden)]
 pub mod internal;
 mod legacy;
+mod resolver;
 mod revocation;
 pub mod tls;

@@ -1,13 +1,13 @@
 //! Builds the TLS context of the peer ports from `ssl.quorum.*`. The server reuses the steps for
 //! its other ports.
 
+use crate::resolver::{look_up, reverse_name};
 use crate::revocation;
 use oxkeeper_config::{ClientAuth, Configuration, EnsembleConfig, Store, Tls};
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_tls::client::jvm_trust_store;
 use oxkeeper_tls::{Context, Options, Reload, StoreFile, StoreKind, TlsError};
 use std::io;
-use std::net::IpAddr;
 
 #[allow(deprecated)]
 pub use crate::legacy::{of_peers, with_revocation};
@@ -69,7 +69,8 @@ impl PeerTls {
         // ZooKeeper makes reverse lookups in `ZKTrustManager`, which FIPS mode disables.
         let reverse = (!config.security.fips_mode).then_some(reverse_name as fn(_) -> _);
         let loaded = Context::for_both(options, reload)
-            .map(|context| context.with_name_lookup(tls.allow_reverse_dns_lookup, reverse));
+            .map(|context| context.with_name_lookup(tls.allow_reverse_dns_lookup, reverse))
+            .map(|context| context.with_resolver(look_up));
         let context = finish(setting, revocation::with_revocation(config, tls, loaded))?;
 
         Ok(Some(PeerTls {
@@ -78,10 +79,6 @@ impl PeerTls {
             plain_too: ensemble.port_unification,
         }))
     }
-}
-
-fn reverse_name(address: IpAddr) -> Option<String> {
-    dns_lookup::lookup_addr(&address).ok()
 }
 
 pub fn options(prefix: &'static str, tls: &Tls) -> Options {

@@ -193,6 +193,15 @@ impl Context {
         }
     }
 
+    /// Replaces the system's resolver in [`Context::with_name_lookup`]. Not API.
+    #[doc(hidden)]
+    pub fn with_resolver(mut self, forward: crate::name_lookup::Forward) -> Context {
+        if let Some(lookup) = &mut self.name_lookup {
+            lookup.forward = forward;
+        }
+        self
+    }
+
     /// Rejects a peer unless current revocation lists clear its chain. The lists come from `file`
     /// (PEM or DER) and from the certificates' distribution points, and are reloaded in the
     /// background.

@@ -7,7 +7,8 @@
 use crate::names::{self, dns_names};
 use rustls::pki_types::CertificateDer;
 use std::collections::BTreeMap;
-use std::net::{IpAddr, ToSocketAddrs};
+use std::io;
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -18,6 +19,9 @@ pub(crate) const SHORT_WAIT: Duration = Duration::from_millis(20);
 
 /// Longer than any peer waits between two attempts.
 const LIFETIME: Duration = Duration::from_secs(300);
+
+/// Resolves a name and a port. It may block.
+pub(crate) type Forward = fn(&str, u16) -> io::Result<Vec<SocketAddr>>;
 
 /// Returns the name that a reverse lookup gives. It may block.
 pub(crate) type Reverse = fn(IpAddr) -> Option<String>;
@@ -39,6 +43,7 @@ enum Source {
 
 #[derive(Debug)]
 pub(crate) struct NameLookup {
+    pub forward: Forward,
     reverse: Option<Reverse>,
     shared: Arc<Shared>,
 }
@@ -60,6 +65,7 @@ struct State {
 impl NameLookup {
     pub(crate) fn new(reverse: Option<Reverse>) -> NameLookup {
         NameLookup {
+            forward: |name, port| Ok((name, port).to_socket_addrs()?.collect()),
             reverse,
             shared: Arc::default(),
         }
@@ -112,13 +118,14 @@ impl NameLookup {
             return false;
         }
 
+        let forward = self.forward;
         let shared = self.shared.clone();
         let look_up = move || {
             let own = names.into_iter().map(|name| (name, Source::Certificate));
             let reversed = reverse.into_iter().filter_map(|reverse| reverse(address));
             let found = own
                 .chain(reversed.map(|name| (name, Source::ReverseLookup)))
-                .find(|(name, _)| resolves_to(name, address));
+                .find(|(name, _)| resolves_to(forward, name, address));
 
             let mut state = shared.lock();
             if let Some((name, source)) = found {
@@ -150,8 +157,10 @@ impl State {
     }
 }
 
-fn resolves_to(name: &str, address: IpAddr) -> bool {
-    (name, 0)
-        .to_socket_addrs()
-        .is_ok_and(|mut found| found.any(|found| found.ip().to_canonical() == address))
+fn resolves_to(forward: Forward, name: &str, address: IpAddr) -> bool {
+    forward(name, 0).is_ok_and(|found| {
+        found
+            .iter()
+            .any(|found| found.ip().to_canonical() == address)
+    })
 }

@@ -23,6 +23,7 @@ mod signals;
 #[cfg(all(target_os = "linux", target_env = "gnu", target_feature = "crt-static"))]
 mod static_resolver;
 mod thread_dump;
+mod time_zone;
 mod tools;
 mod trial;
 

@@ -2,18 +2,19 @@
 
 use oxkeeper_client::{Builder, Client};
 use oxkeeper_config::{Configuration, EnsembleConfig};
+use oxkeeper_peer::address::PeerAddress;
 use oxkeeper_scripts::four_letter;
 use oxkeeper_scripts::four_letter::{DEFAULT_TIMEOUT, Tls};
 use oxkeeper_server::settings::ServerSettings;
 use oxkeeper_tls::Context;
 use oxkeeper_types::ensemble::{HostPort, Member, MemberAddress};
 use std::io;
-use std::net::{TcpStream, ToSocketAddrs};
+use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 
 /// Where a member serves clients.
 pub(crate) struct ClientAddress<'a> {
-    host: &'a str,
+    host: String,
     port: u16,
     tls: &'a Tls,
 }
@@ -24,7 +25,7 @@ impl ClientAddress<'_> {
     }
 
     pub(crate) fn ask(&self, word: &str) -> io::Result<String> {
-        four_letter::ask(self.host, self.port, self.tls, word, DEFAULT_TIMEOUT)
+        four_letter::ask(&self.host, self.port, self.tls, word, DEFAULT_TIMEOUT)
     }
 
     pub(crate) fn builder(&self) -> Builder {
@@ -85,7 +86,7 @@ pub(crate) fn client_address<'a>(
     let use_peer_host =
         is_assumed || address.is_any() || (!is_me && !shares_host && address.is_loopback());
     Ok(ClientAddress {
-        host: if use_peer_host { host } else { address.host() },
+        host: for_client(config, if use_peer_host { host } else { address.host() })?,
         port: address.port(),
         tls,
     })
@@ -96,15 +97,30 @@ pub(crate) fn standalone_address<'a>(
     tls: &'a Tls,
 ) -> io::Result<ClientAddress<'a>> {
     let (address, tls) = own_listener(config, tls)?;
+    let host = if address.is_any() {
+        "localhost"
+    } else {
+        address.host()
+    };
     Ok(ClientAddress {
-        host: if address.is_any() {
-            "localhost"
-        } else {
-            address.host()
-        },
+        host: for_client(config, host)?,
         port: address.port(),
         tls,
     })
+}
+
+/// Resolves a name as the server does.
+pub(crate) fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+    let host = host.to_owned();
+    PeerAddress { host, port }.look_up()
+}
+
+/// The client library uses the system's resolver, which does not know `jdk.net.hosts.file`.
+fn for_client(config: &Configuration, host: &str) -> io::Result<String> {
+    if config.platform.hosts_file.is_none() {
+        return Ok(host.to_owned());
+    }
+    Ok(resolve(host, 0)?[0].ip().to_string())
 }
 
 fn own_listener<'a>(
@@ -138,7 +154,7 @@ fn unknown_port() -> io::Error {
 /// Opens and closes a connection to the election port.
 pub(crate) fn probe(address: &MemberAddress) -> io::Result<()> {
     let mut outcome = Err(io::ErrorKind::NotFound.into());
-    for address in (address.host.as_str(), address.election_port).to_socket_addrs()? {
+    for address in resolve(&address.host, address.election_port)? {
         outcome =
             outcome.or_else(|_| TcpStream::connect_timeout(&address, DEFAULT_TIMEOUT).map(drop));
     }

@@ -1,5 +1,7 @@
 //! The binary's other names. Links in `bin/` let ZooKeeper's operators, charts and scripts run it.
 
+use crate::time_zone;
+use oxkeeper_config::jvm;
 use oxkeeper_scripts::container;
 use oxkeeper_scripts::environment::Environment;
 use oxkeeper_tools::{compare, snapshot, summary, txnlog};
@@ -81,6 +83,8 @@ pub(crate) fn run(mut words: impl Iterator<Item = OsString>) -> Option<ExitCode>
 
 /// Runs a tool that reads data files, possibly beside their server.
 fn guarded(program: Program, words: Vec<String>) -> ExitCode {
+    // SAFETY: `main` comes here first, before any thread is started.
+    unsafe { time_zone::export_from(["", "JVMFLAGS"]) };
     crate::oom::prefer_as_victim();
     program(words)
 }
@@ -90,7 +94,10 @@ fn with_environment(program: Program, words: Vec<String>) -> ExitCode {
     match Environment::read(words) {
         Ok(environment) => {
             // SAFETY: `main` comes here first, before any thread is started.
-            unsafe { environment.export() };
+            unsafe {
+                environment.export();
+                time_zone::export_from(jvm::CLIENT);
+            }
             program(environment.words)
         }
         Err(code) => code,

@@ -2,11 +2,12 @@
 
 use crate::signals::{self, StopSignals};
 use crate::thread_dump::ThreadDump;
-use crate::{Error, logging};
+use crate::{Error, logging, time_zone};
 use clap::Args;
 use oxkeeper_config::jvm::{self, process_variable};
 use oxkeeper_config::{Configuration, Inputs, MainSource, ServerLog, read_text, usage};
 use oxkeeper_machine::{descriptors, process};
+use oxkeeper_peer::internal::configure_resolver;
 use oxkeeper_server::http::HttpOptions;
 use oxkeeper_server::observability::audit_log::AuditLog;
 use oxkeeper_server::peer::address::resolve;
@@ -66,9 +67,12 @@ pub(crate) fn run(arguments: &ServerArguments) -> ExitCode {
         Ok(config) => config,
         Err(error) => {
             let _log = logging::start(&ServerLog::default(), None);
-            tracing::error!("Invalid config, exiting abnormally: {error}");
+            let code = failed(
+                &format!("Invalid config, exiting abnormally: {error}"),
+                EXIT_CONFIG,
+            );
             eprintln!("{}", usage("oxkeeper server"));
-            return ExitCode::from(EXIT_CONFIG);
+            return code;
         }
     };
 
@@ -77,10 +81,11 @@ pub(crate) fn run(arguments: &ServerArguments) -> ExitCode {
     let memory_limit =
         MemoryLimit::from_configuration(&config).map_or(u64::MAX, |limit| limit.bytes);
     // SAFETY: the process has one thread until logging starts.
-    unsafe {
+    let zone = unsafe {
         crate::allocator::stay_within(memory_limit);
         oxkeeper_sasl::export_krb5_config(&config.properties);
-    }
+        time_zone::export(config.platform.time_zone.as_deref())
+    };
 
     let _log = logging::start(&config.log, config.my_id.map(|id| id.0));
     tracing::info!("Starting {}", crate::version());
@@ -90,6 +95,9 @@ pub(crate) fn run(arguments: &ServerArguments) -> ExitCode {
     }
     for warning in &config.warnings {
         tracing::warn!("{warning}");
+    }
+    if let Err(error) = zone {
+        tracing::warn!("{error}");
     }
     if let Some(ensemble) = &config.ensemble {
         tracing::info!("Starting quorum peer, myid={}", ensemble.my_id.0);
@@ -140,7 +148,12 @@ fn http_options(config: &Configuration, arguments: &ServerArguments) -> Result<H
     Ok(HttpOptions::from_configuration(config, &properties)?)
 }
 
-fn serve(config: &Configuration, http: HttpOptions, accepted: Option<Zxid>, dump: &ThreadDump) -> ExitCode {
+fn serve(
+    config: &Configuration,
+    http: HttpOptions,
+    accepted: Option<Zxid>,
+    dump: &ThreadDump,
+) -> ExitCode {
     let mut signals = match StopSignals::register() {
         Ok(signals) => signals,
         Err(error) => return failed(&format!("cannot handle signals: {error}"), 1),
@@ -183,8 +196,7 @@ fn serve(config: &Configuration, http: HttpOptions, accepted: Option<Zxid>, dump
         let builder = Server::builder()
             .disk(Arc::new(RealDisk))
             .on_failure(exit_or_restart);
-        let server =
-            builder.start_prepared(settings, http, &|| signals.is_stopping())?;
+        let server = builder.start_prepared(settings, http, &|| signals.is_stopping())?;
         Ok((server, lock))
     });
     let (server, _lock) = match started {
@@ -335,7 +347,7 @@ fn failed(text: &str, code: u8) -> ExitCode {
 }
 
 /// Loads the file, the short form or the defaults, with the properties from the command line and
-/// the environment.
+/// the environment. This process then resolves names as that server would.
 fn configuration(arguments: &ServerArguments) -> Result<Configuration, Error> {
     let main = match arguments.words.as_slice() {
         [] => MainSource::Defaults,
@@ -368,6 +380,7 @@ fn configuration(arguments: &ServerArguments) -> Result<Configuration, Error> {
         jvmflags: variable("JVMFLAGS"),
     };
     let config = Configuration::load(&inputs, &process_variable, &mut |path| read_text(path))?;
+    configure_resolver(&config.platform);
     Ok(config)
 }
 

@@ -22,6 +22,7 @@ mod help;
 mod incident_access;
 mod incident_outages;
 mod incidents;
+mod jvm_properties;
 mod keeper;
 mod linearizable;
 mod local_sessions;

@@ -105,7 +105,7 @@ pub(super) const ROWS: &[OptionDef] = &[
     g(
         "txnLogSizeLimitInKb",
         long(Unit::Kib, i64::MIN, -1),
-        "Size at which the transaction log rolls over, if below 128 MiB and 1/16 of its volume.",
+        "Size at which the transaction log rolls over without a snapshot.",
     ),
     g(
         "commitLogCount",
@@ -251,5 +251,30 @@ pub(super) const ROWS: &[OptionDef] = &[
         "maxBatchSize",
         int(Unit::Count, 0, 1000),
         "Maximum transactions per fsync; 0 is unlimited.",
+    ),
+    d(
+        "java.net.preferIPv4Stack",
+        flag(false),
+        "Resolve names to IPv4 addresses only, and make the wildcard address IPv4 only.",
+    ),
+    d(
+        "java.net.preferIPv6Addresses",
+        Kind::Choice {
+            allowed: &["false", "true", "system"],
+            default: "false",
+        },
+        "Prefer the IPv6 address of a name that has both kinds; `system` keeps the resolver's \
+         order.",
+    ),
+    d(
+        "jdk.net.hosts.file",
+        path(),
+        "Resolve the names of servers from this file only, which has the format of /etc/hosts.",
+    ),
+    d(
+        "user.timezone",
+        TEXT,
+        "Time zone of the server and audit logs; overrides TZ. Difference: A named zone needs the \
+         system's time zone database.",
     ),
 ];

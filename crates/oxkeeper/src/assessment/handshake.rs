@@ -14,7 +14,7 @@ use oxkeeper_peer::tls::PeerTls;
 use oxkeeper_scripts::four_letter::DEFAULT_TIMEOUT;
 use oxkeeper_types::ensemble::Member;
 use std::io::{self, ErrorKind, Read};
-use std::net::{self, IpAddr, Ipv4Addr, Shutdown, SocketAddr, TcpListener, ToSocketAddrs};
+use std::net::{self, IpAddr, Ipv4Addr, Shutdown, SocketAddr, TcpListener};
 use std::thread;
 
 const NAME_REMEDY: &str = "If the name does not match, reissue the certificate, set \
@@ -60,8 +60,7 @@ pub(super) fn check(assessment: &mut Assessment) {
 }
 
 fn resolve(host: &str, port: u16) -> Vec<SocketAddr> {
-    let resolved = (host, port).to_socket_addrs();
-    resolved.into_iter().flatten().collect()
+    crate::members::resolve(host, port).unwrap_or_default()
 }
 
 /// Tries each address until one succeeds, as the server does.
