@@ -342,7 +342,10 @@ fn notify_systemd(state: NotifyState) {
 }
 
 fn failed(text: &str, code: u8) -> ExitCode {
-    tracing::error!("{text}");
+    match oxkeeper_scripts::container::failure_advice() {
+        Some(advice) => tracing::error!("{text}. {advice}"),
+        None => tracing::error!("{text}"),
+    }
     ExitCode::from(code)
 }
 

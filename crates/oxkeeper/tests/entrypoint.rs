@@ -449,3 +449,32 @@ fn a_full_server_is_live_and_a_dedicated_leader_is_ready() {
         probe(1, "--live").expect("it is live").contains("maxCnxns")
     });
 }
+
+#[test]
+fn a_failed_start_names_the_variables_of_another_image() {
+    let scratch = Scratch::new("entrypoint-stray");
+    let root = &scratch.0;
+    std::fs::set_permissions(root, std::fs::Permissions::from_mode(0o777)).unwrap();
+
+    let port = free_ports(1)[0].to_string();
+    let servers = (1..=3).map(|id| format!("server.{id}=zookeeper-{id}:2888:3888"));
+    let servers = Vec::from_iter(servers).join(" ");
+    let variables = [
+        ("ZOOKEEPER_CLIENT_PORT", port.as_str()),
+        ("ZOO_MY_ID", "1"),
+        ("ZOO_SERVERS", &servers),
+        // No name resolves, and no query leaves the machine.
+        ("JVMFLAGS", "-Djdk.net.hosts.file=/dev/null"),
+    ];
+
+    let mut server = start(root, "run", &variables, &[]);
+    assert!(!wait(&mut server).success());
+    let log = server.log();
+    for text in [
+        "cannot be resolved",
+        "ZOO_MY_ID, ZOO_SERVERS of the official image",
+        "Remove the ones that your previous image ignored",
+    ] {
+        assert!(log.contains(text), "{text}: {log}");
+    }
+}

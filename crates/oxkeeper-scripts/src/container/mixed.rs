@@ -9,6 +9,7 @@ use super::error::PlanError;
 use super::plan::{Additions, Line, Plan};
 use super::variables::Variables;
 use super::{bitnami, confluent, official, volumes};
+use std::collections::{BTreeMap, BTreeSet};
 
 const CLIENT_PORT: &str = "clientPort";
 const WHITELIST: &str = "4lw.commands.whitelist";
@@ -67,6 +68,57 @@ pub(super) fn plan(variables: &Variables, is_bitnami: bool) -> Result<Plan, Plan
     }
 
     Ok(plan)
+}
+
+/// What to add to the error of a failed start, if the plan combines the variables of several
+/// images. The server itself sees only zoo.cfg, and cannot name them.
+pub(super) fn failure_advice(
+    plan: &Plan,
+    variables: &Variables,
+    is_bitnami: bool,
+) -> Option<String> {
+    let is_bitnami = is_bitnami || bitnami::is_selected(variables);
+    let official = official::additions(variables);
+    let image_of = |name: &str| {
+        let is_official =
+            name == "ZOO_MY_ID" || official.lines.iter().any(|line| line.origin() == name);
+        if !name.starts_with("ZOO_") {
+            "Confluent's image"
+        } else if is_official || !is_bitnami {
+            "the official image"
+        } else {
+            "Bitnami's image"
+        }
+    };
+
+    let in_lines = plan
+        .lines
+        .iter()
+        .filter_map(|line| line.variable.as_deref());
+    let selecting_bitnami = bitnami::selected_by(variables).filter(|name| name.starts_with("ZOO_"));
+    let confluent_port = confluent::client_port(variables).map(|_| "ZOOKEEPER_CLIENT_PORT");
+    let names = in_lines
+        .chain(plan.id_variable)
+        .chain(selecting_bitnami.as_deref())
+        .chain(confluent_port);
+
+    let mut by_image: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    for name in names.filter(|name| variables.value(name).is_some()) {
+        by_image.entry(image_of(name)).or_default().insert(name);
+    }
+    if by_image.len() < 2 {
+        return None;
+    }
+
+    let lists = by_image
+        .into_iter()
+        .map(|(image, names)| format!("{} of {image}", Vec::from_iter(names).join(", ")));
+    Some(format!(
+        "This configuration combines {}. Each of those images ignores the variables of the \
+         others, but Oxkeeper applies them all. Remove the ones that your previous image ignored, \
+         and recreate the container",
+        Vec::from_iter(lists).join(", and ")
+    ))
 }
 
 /// Confluent's image ignores `ZOO_SERVERS`, so each of its containers has served its own data.

@@ -42,12 +42,22 @@ const SERVER: [&str; 2] = ["zkServer.sh", "start-foreground"];
 /// The default command of Confluent's image.
 const CONFLUENT_RUN: &str = "/etc/confluent/docker/run";
 
+/// The variable whose text the server adds to the error of a failed start.
+const FAILURE_ADVICE: &str = "OXKEEPER_FAILURE_ADVICE";
+
 /// The image whose script was called.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Script {
     Official,
     Bitnami,
     Confluent,
+}
+
+/// What the entry point knows about the origin of the configuration, for a start that has failed.
+/// Not API.
+#[doc(hidden)]
+pub fn failure_advice() -> Option<String> {
+    std::env::var(FAILURE_ADVICE).ok()
 }
 
 /// Prepares the container and executes the command. The variables of all three images apply.
@@ -237,7 +247,9 @@ fn prepare(
     }
 
     let conf_dir = named.unwrap_or(conf_dir);
+    let advice = mixed::failure_advice(&plan, variables, is_bitnami).filter(|_| is_server);
     let mut exports = plan.exports;
+    exports.extend(advice.map(|text| (FAILURE_ADVICE, text)));
     if is_server
         && let Some(copy) = persistent_config::refresh(variables, &conf_dir, &plan.data_dir)?
     {
