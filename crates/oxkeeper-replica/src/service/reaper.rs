@@ -62,7 +62,7 @@ impl Reaper {
             self.candidates
                 .extend(tree.reaper_candidates(wall, never_used_max));
             self.next_check = now + options.container_check_interval;
-            self.next_delete = now;
+            self.next_delete = self.next_delete.max(now);
         }
 
         let pause = Millis(60_000 / i64::from(options.containers_per_minute_max.max(1)));
@@ -99,5 +99,29 @@ mod tests {
             assert_eq!(reaper.due(&tree, &options, now, now).len(), 1);
             assert!(reaper.next_deadline() > now);
         }
+    }
+
+    #[test]
+    fn a_scan_does_not_shorten_the_pause_after_a_delete() {
+        let options = Options {
+            container_check_interval: Millis(20),
+            containers_per_minute_max: 60,
+            ..Options::default()
+        };
+        let tree = Tree::new(TreeOptions::default());
+        let mut reaper = Reaper::new(&options, Millis(0));
+        let due_with = |reaper: &mut Reaper, path: &str, now| {
+            reaper.candidates.push_back(path.into());
+            reaper.due(&tree, &options, Millis(now), Millis(now))
+        };
+
+        assert_eq!(due_with(&mut reaper, "/first", 0), ["/first"]);
+        assert!(
+            reaper
+                .due(&tree, &options, Millis(20), Millis(20))
+                .is_empty()
+        );
+        assert!(due_with(&mut reaper, "/second", 999).is_empty());
+        assert_eq!(reaper.next_deadline(), Millis(1000));
     }
 }
