@@ -137,12 +137,13 @@ impl Driver {
             });
         };
 
-        let session = Session::new(SessionOptions {
+        let mut session = Session::new(SessionOptions {
             timeout_ms: i32::try_from(options.session_timeout.as_millis()).unwrap_or(i32::MAX),
             read_only: options.read_only,
             resume: options.resume,
             request_bytes_max: options.request_bytes_max,
         });
+        session.connect_deadline = Millis(options.connect_timeout.as_millis() as i64);
         let hosts = match options.shuffle_seed {
             Some(seed) => Hosts::shuffled(servers.clone(), seed),
             None => Hosts::in_order(servers.clone()),
@@ -267,9 +268,12 @@ impl Driver {
     fn attempt(&self, target: &Target, hosts: &mut Hosts, addresses: &mut Addresses) {
         // Leave time to try the other servers before the session expires.
         let shares = hosts.all().len() + usize::from(!addresses.is_exhausted());
-        let timeout = Duration::from_millis(
-            (self.with_session(Session::silence_ms_max) / shares as i64).max(50) as u64,
-        );
+        let timeout_ms = {
+            let session = &mut lock(&self.state).session;
+            let share_ms = session.silence_ms_max() / shares as i64;
+            share_ms.min(session.begin_attempt(self.now(), shares > 1))
+        };
+        let timeout = Duration::from_millis(timeout_ms.max(50) as u64);
 
         let (host, port) = &target.server;
         let connected = match target.address {

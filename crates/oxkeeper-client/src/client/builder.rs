@@ -12,7 +12,7 @@ use crate::core::hosts::ConnectString;
 use crate::core::sasl::Sasl;
 use crate::core::session::{REQUEST_BYTES_MAX, Session, SessionOptions};
 use oxkeeper_proto::client::Password;
-use oxkeeper_types::SessionId;
+use oxkeeper_types::{Millis, SessionId};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -237,6 +237,7 @@ impl Builder {
             None => session,
         };
         session.restores_watches = self.restore_watches;
+        session.connect_deadline = Millis(self.connect_timeout.as_millis() as i64);
 
         let source = Source::new(
             &servers.servers,

@@ -74,6 +74,10 @@ pub(crate) async fn run(
         let failure = match target {
             Err(error) => Some(error.to_string()),
             Ok(target) => {
+                let has_others = source.hosts().all().len() > 1 || !addresses.is_exhausted();
+                let attempt_ms = shared.step(|session, now| session.begin_attempt(now, has_others));
+                let limit = limit.min(Duration::from_millis(attempt_ms.max(50) as u64));
+
                 let opening = open(&shared, &target, &*transport, login.as_deref(), limit);
                 match unless_closed(&shared, opening).await {
                     None => return,

@@ -118,6 +118,10 @@ pub struct Session {
     seen_before: Zxid,
     /// For error messages.
     host: String,
+    /// When the caller stops waiting for its first session.
+    pub(crate) connect_deadline: Millis,
+    /// See [`Session::begin_attempt`].
+    attempt_ms_max: i64,
 }
 
 impl Session {
@@ -159,6 +163,8 @@ impl Session {
             is_global,
             seen_before: Zxid::ZERO,
             host: String::new(),
+            connect_deadline: Millis(0),
+            attempt_ms_max: i64::MAX,
         }
     }
 
@@ -421,6 +427,20 @@ impl Session {
         i64::from(self.timeout_ms()) * 2 / 3
     }
 
+    /// Returns the most milliseconds that the next server may take to accept the connection, and
+    /// then to respond. While the caller waits for its first session, a silent server may use only
+    /// half of the time that is left, if there are others to try.
+    pub(crate) fn begin_attempt(&mut self, now: Millis, has_others: bool) -> i64 {
+        let left = (self.connect_deadline - now).0;
+        let is_awaited = self.timeout_ms == 0 && left > 0;
+        self.attempt_ms_max = if is_awaited && has_others {
+            left / 2
+        } else {
+            i64::MAX
+        };
+        self.attempt_ms_max
+    }
+
     /// The idle time in milliseconds after which a ping is sent.
     pub fn ping_ms(&self) -> i64 {
         (i64::from(self.timeout_ms()) / 3).clamp(1, 10_000)
@@ -454,7 +474,9 @@ impl Session {
 
         let silence = (now - self.last_heard).0;
         match self.state {
-            SessionState::Handshake => silence >= self.silence_ms_max() / 2,
+            SessionState::Handshake => {
+                silence >= self.attempt_ms_max.min(self.silence_ms_max() / 2)
+            }
             state => state.is_connected() && silence >= self.silence_ms_max(),
         }
     }

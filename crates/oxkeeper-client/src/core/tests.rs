@@ -676,3 +676,26 @@ fn the_advice_for_an_unreachable_server_fits_the_cause() {
     );
     assert!(text("a:1: TLS: invalid peer certificate").ends_with("invalid peer certificate)"));
 }
+
+#[test]
+fn a_silent_server_leaves_half_of_the_connect_timeout_to_the_others() {
+    let gives_up_at = |has_others, start| {
+        let mut session = Session::new(SessionOptions {
+            timeout_ms: 60_000,
+            ..SessionOptions::default()
+        });
+        session.connect_deadline = Millis(15_000);
+        session.begin_attempt(Millis(start), has_others);
+        session.on_connected("silent", Millis(start));
+        (start..).find(|now| session.on_tick(Millis(*now))).unwrap()
+    };
+
+    assert_eq!(gives_up_at(true, 0), 7_500);
+    assert_eq!(gives_up_at(true, 7_000), 11_000);
+    assert_eq!(gives_up_at(false, 0), 20_000, "there is no other server");
+    assert_eq!(
+        gives_up_at(true, 15_000),
+        35_000,
+        "the caller no longer waits"
+    );
+}
