@@ -83,8 +83,7 @@ impl Counters {
             .collect()
     }
 
-    /// A restore keeps all counters. A copy pays only for those whose sequential children it takes
-    /// along.
+    /// A restore must keep all counters, and a copy those whose sequential children it takes along.
     pub fn wanted(&self, is_restore: bool) -> impl Iterator<Item = Wanted<'_>> {
         self.0
             .iter()

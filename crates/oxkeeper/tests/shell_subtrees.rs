@@ -163,7 +163,7 @@ fn subtrees_are_copied_compared_and_moved() {
         "create -s /moved/n- 'a b'",
         "delete /moved/new",
     ]);
-    assert_eq!(done.lines().nth(1), Some("Created /moved/n-0000000003"));
+    assert_eq!(done.lines().nth(1), Some("Created /moved/n-0000000004"));
     let refused = stage
         .run(&["txn", "set /moved gone", "check /moved 7"])
         .refused();

@@ -119,6 +119,9 @@ async fn run(shell: &mut Shell, arguments: Arguments) -> Outcome {
     if tally.ephemerals > 0 {
         printer.err(&format!("skipped {} ephemeral node(s)", tally.ephemerals));
     }
+    if let Some(note) = tally.unkept.note() {
+        printer.err(&note);
+    }
     if mode.is_dry {
         printer.err(&format!("changes: {}, none of them made", tally.changes));
     } else if tally.changes > tally.overwritten {
@@ -151,8 +154,8 @@ async fn mv(shell: &mut Shell, arguments: Arguments) -> Outcome {
 
     let printer = &shell.printer;
     let atomic = relocate::plan(&from, &to, &printer.progress("Checking")).await?;
-    if let Some(atomic) = atomic {
-        atomic.commit(&from, &to).await?;
+    let unkept = if let Some(atomic) = atomic {
+        atomic.commit(&from, &to).await?
     } else {
         if !shell.confirm(&format!(
             "{} cannot be moved atomically: it will be copied, then deleted.",
@@ -166,7 +169,7 @@ async fn mv(shell: &mut Shell, arguments: Arguments) -> Outcome {
             to.path
         );
         let copied = relocate::copy_source(&from, &to, &printer.progress("Copying")).await;
-        let originals = copied.map_err(|failure| failure.followed_by(&intact))?;
+        let (originals, unkept) = copied.map_err(|failure| failure.followed_by(&intact))?;
 
         let split = format!(
             "keep {}, which holds the full copy, and diff it with what remains of the source",
@@ -175,8 +178,12 @@ async fn mv(shell: &mut Shell, arguments: Arguments) -> Outcome {
         let deleted =
             relocate::delete_source(&from, &originals, &printer.progress("Deleting")).await;
         deleted.map_err(|failure| failure.followed_by(&split))?;
-    }
+        unkept
+    };
 
+    if let Some(note) = unkept.note() {
+        printer.err(&note);
+    }
     printer.err(NODE_TYPES_NOTE);
     Ok(())
 }

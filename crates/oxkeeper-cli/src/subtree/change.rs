@@ -3,10 +3,11 @@
 use super::access::{self, Access};
 use super::entry::{Entry, place};
 use super::location::Location;
-use super::sequence::{self, Counters, Wanted};
+use super::sequence::{self, Counters, SPARE_STEPS_MAX, Unkept, Wanted};
 use super::walk::await_or_retry;
 use crate::failure::{Failure, Outcome};
 use oxkeeper_client::{Acl, Client, ClientError, ErrorCode, Stat};
+use std::collections::BTreeSet;
 
 /// The number of entries that are read, and then written, together.
 pub(crate) const PAGE: usize = 128;
@@ -42,7 +43,7 @@ pub(crate) struct Mode {
     pub keeps_acls: bool,
     /// Stores masked digests, and advances sequence counters at any cost.
     pub is_forced: bool,
-    /// Keeps all sequence counters; see [`Counters::wanted`].
+    /// Fails unless it can keep all sequence counters; see [`Changes::advance_counters`].
     pub is_restore: bool,
 }
 
@@ -230,34 +231,64 @@ impl<'a> Changes<'a> {
     }
 
     /// Follows the last [`Changes::put`]. A counter that cannot be advanced does not hold up the
-    /// others.
-    pub(crate) async fn advance_counters(&self) -> Result<Vec<(String, Change)>, Failure> {
+    /// others. It is an error in a restore, and if sequential children depend on it. Any other is
+    /// advanced if that is cheap and permitted, and otherwise added to `unkept`.
+    pub(crate) async fn advance_counters(
+        &self,
+        unkept: &mut Unkept,
+    ) -> Result<Vec<(String, Change)>, Failure> {
+        let required = self.counters.wanted(self.mode.is_restore);
+        let required = BTreeSet::from_iter(required.map(|wanted| wanted.path));
+        let mut spare_steps = SPARE_STEPS_MAX;
+
         let mut changes = Vec::new();
         let mut outcome = Ok(());
         for Wanted {
             path,
             counter,
             created,
-        } in self.counters.wanted(self.mode.is_restore)
+        } in self.counters.wanted(true)
         {
+            let is_required = required.contains(path);
             let path = place(&self.target.path, path);
-            let found = sequence::read(&self.client, &path)
-                .await
-                .map_err(|error| self.target.failed(error))?;
+            let found = match sequence::read(&self.client, &path).await {
+                Ok(found) => found,
+                Err(error) if error.is(ErrorCode::NoAuth) && !is_required => {
+                    unkept.0.push((path, counter));
+                    continue;
+                }
+                Err(error) => return Err(self.target.failed(error)),
+            };
             let before = found.unwrap_or(0) + if self.mode.is_dry { created } else { 0 };
             if before >= counter {
                 continue;
             }
 
-            let mut result = if self.mode.is_forced {
-                Ok(())
-            } else {
-                sequence::check_cost(&path, before, counter)
+            let advance = async || {
+                if self.mode.is_dry {
+                    return Ok(());
+                }
+                sequence::advance(self.target, &self.client, &path, counter).await
             };
-            if result.is_ok() && !self.mode.is_dry {
-                result = sequence::advance(self.target, &self.client, &path, counter).await;
+            if is_required {
+                let allowed = if self.mode.is_forced {
+                    Ok(())
+                } else {
+                    sequence::check_cost(&path, before, counter)
+                };
+                let result = if allowed.is_ok() {
+                    advance().await
+                } else {
+                    allowed
+                };
+                outcome = outcome.and(result);
+            } else if counter - before <= spare_steps && advance().await.is_ok() {
+                spare_steps -= counter - before;
+            } else {
+                unkept.0.push((path, counter));
+                continue;
             }
-            outcome = outcome.and(result);
+
             changes.push((
                 path,
                 Change::Sequence {

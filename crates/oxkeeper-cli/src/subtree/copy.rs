@@ -3,7 +3,7 @@
 use super::change::{Change, Changes, Mode, PAGE, PAGE_BYTES};
 use super::entry::Entry;
 use super::location::Location;
-use super::sequence;
+use super::sequence::{self, Unkept};
 use super::walk::{Reads, Walk};
 use crate::failure::Failure;
 use crate::progress::Progress;
@@ -18,7 +18,7 @@ pub(crate) const WHOLE: Reads = Reads {
     depth_max: None,
 };
 
-#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(crate) struct Tally {
     pub nodes: u64,
     pub changes: u64,
@@ -26,6 +26,7 @@ pub(crate) struct Tally {
     pub overwritten: u64,
     /// Ephemeral nodes, which were left out.
     pub ephemerals: u64,
+    pub unkept: Unkept,
 }
 
 impl Tally {
@@ -57,7 +58,7 @@ pub(crate) async fn copy(
 
     let next = async || {
         while let Some(node) = walk.next().await.map_err(|error| from.failed(error))? {
-            let counter = Some(sequence::counter(&node.stat));
+            let counter = is_recursive.then(|| sequence::counter(&node.stat));
             match node.into_entry(&from.path) {
                 Some(entry) => {
                     return Ok(Some((
@@ -108,7 +109,7 @@ pub(crate) async fn write(
             }
 
             let made = if page.is_empty() {
-                changes.advance_counters().await?
+                changes.advance_counters(&mut tally.unkept).await?
             } else {
                 changes.put(&page).await?
             };

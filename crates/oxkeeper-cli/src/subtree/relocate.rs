@@ -6,7 +6,7 @@ use super::copy::{WHOLE, write};
 use super::delete::{OPERATION_BYTES, TRANSACTION_BYTES_MAX, batches};
 use super::entry::{Entry, place};
 use super::location::Location;
-use super::sequence;
+use super::sequence::{self, Unkept};
 use super::walk::{Walk, await_or_retry};
 use crate::failure::{Failure, Outcome};
 use crate::progress::Progress;
@@ -61,7 +61,7 @@ pub(crate) async fn plan(
 }
 
 impl Atomic {
-    pub(crate) async fn commit(self, from: &Location, to: &Location) -> Outcome {
+    pub(crate) async fn commit(self, from: &Location, to: &Location) -> Result<Unkept, Failure> {
         let untouched = |failure: Failure| failure.followed_by("nothing was moved");
         verify(from, &self.originals, |before, now| before == now)
             .await
@@ -90,14 +90,17 @@ impl Atomic {
         }
     }
 
-    async fn advance_counters(&self, to: &Location) -> Outcome {
+    async fn advance_counters(&self, to: &Location) -> Result<Unkept, Failure> {
         let mut changes = Changes::new(to, Mode::default());
         for (entry, original) in self.entries.iter().zip(&self.originals) {
             changes
                 .counters
                 .add(&entry.path, Some(sequence::counter(&original.stat)));
         }
-        changes.advance_counters().await.map(drop)
+
+        let mut unkept = Unkept::default();
+        changes.advance_counters(&mut unkept).await?;
+        Ok(unkept)
     }
 }
 
@@ -106,7 +109,7 @@ pub(crate) async fn copy_source(
     from: &Location,
     to: &Location,
     progress: &Progress,
-) -> Result<Vec<Original>, Failure> {
+) -> Result<(Vec<Original>, Unkept), Failure> {
     let mut walk = Walk::new(&from.client, &from.path, WHOLE).reporting(progress);
     let mut originals = Vec::new();
     let next = async || {
@@ -118,10 +121,10 @@ pub(crate) async fn copy_source(
         Ok(Some((entry, Some(counter))))
     };
 
-    write(to, Mode::default(), next, |_, _| {}).await?;
+    let tally = write(to, Mode::default(), next, |_, _| {}).await?;
     verify(from, &originals, |before, now| before == now).await?;
     originals.reverse();
-    Ok(originals)
+    Ok((originals, tally.unkept))
 }
 
 /// The second half. Stops at the first node that has changed since it was copied.

@@ -16,6 +16,36 @@ use oxkeeper_types::path as paths;
 /// Deleted in the transaction that creates it, so no read ever returns it.
 const PLACEHOLDER: &str = ".oxkeeper-seq";
 
+/// The steps that a copy spends on the counters of parents without sequential children, such as
+/// empty queues and locks. They write about 10 MB of transaction log.
+pub(crate) const SPARE_STEPS_MAX: u32 = 100_000;
+
+/// The most counters that a note names.
+const NAMED_MAX: usize = 20;
+
+/// The counters that a copy has not kept: the path at the target, and the value at the source.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub(crate) struct Unkept(pub Vec<(String, u32)>);
+
+impl Unkept {
+    /// `None` if all were kept.
+    pub(crate) fn note(&self) -> Option<String> {
+        let named = self.0.iter().take(NAMED_MAX);
+        let mut list = Vec::from_iter(named.map(|(path, counter)| format!("{path} ({counter})")));
+        if self.0.len() > NAMED_MAX {
+            list.push(format!("{} more", self.0.len() - NAMED_MAX));
+        }
+
+        (!list.is_empty()).then(|| {
+            format!(
+                "note: these sequence counters were not kept: {}. To set one, `export -R` its \
+                 node, add \"sequences\":{{\"\":NUMBER}} to the file, and `import -R -f` it",
+                list.join(", ")
+            )
+        })
+    }
+}
+
 /// `None` if the node does not exist.
 pub(crate) async fn read(client: &Client, path: &str) -> Result<Option<u32>, ClientError> {
     Ok(retry(|| client.exists(path)).await?.as_ref().map(counter))

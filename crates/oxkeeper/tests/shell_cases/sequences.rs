@@ -106,3 +106,50 @@ fn a_copied_or_moved_queue_continues_its_numbers() {
     stage.ok(&["mv", "/moved", &format!("{}/far", other.address())]);
     assert_eq!(next_number(&other, "/far"), 8);
 }
+
+#[test]
+fn a_copied_or_moved_empty_queue_continues_its_numbers() {
+    let stage = Stage::new("sequence-empty");
+    let other = Stage::new("sequence-empty-other");
+    queue(&stage, "/queue", 7, 0..0);
+
+    stage.ok(&["cp", "/queue", "/alone"]);
+    stage.ok(&["cp", "-r", "/queue", "/copied"]);
+    stage.ok(&["mv", "/queue", "/moved"]);
+    stage.ok(&["mv", "/moved", &format!("{}/far", other.address())]);
+
+    assert_eq!(next_number(&stage, "/alone"), 0);
+    assert_eq!(next_number(&stage, "/copied"), 7);
+    assert_eq!(next_number(&other, "/far"), 7);
+}
+
+#[test]
+fn a_counter_that_is_not_kept_is_named_with_its_remedy() {
+    let stage = Stage::new("sequence-unkept");
+    queue(&stage, "/queue", 7, 0..0);
+    let client = stage.client();
+    let acl = [Acl::new(
+        Perms(Perms::READ.0 | Perms::ADMIN.0),
+        Id::anyone(),
+    )];
+    client.set_acl("/queue", &acl, -1).unwrap();
+
+    for (words, path) in [
+        (&["cp", "-r", "/queue", "/copied"][..], "/copied"),
+        (&["mv", "/queue", "/moved"], "/moved"),
+    ] {
+        let ran = stage.run(words);
+        let note = format!("these sequence counters were not kept: {path} (7). To set one");
+        assert!(ran.code == 0 && ran.err.contains(&note), "{}", ran.err);
+    }
+
+    client
+        .set_acl("/moved", &[Acl::new(Perms::ALL, Id::anyone())], -1)
+        .unwrap();
+    let mut export: serde_json::Value =
+        serde_json::from_str(&stage.ok(&["export", "-R", "/moved", "-"])).unwrap();
+    export["sequences"] = json!({"": 7});
+    std::fs::write(stage.scratch.0.join("moved.json"), export.to_string()).unwrap();
+    stage.ok(&["import", "-R", "-f", "/moved", "moved.json"]);
+    assert_eq!(next_number(&stage, "/moved"), 7);
+}
