@@ -102,7 +102,7 @@ impl Peers {
 /// Replaces the unsent request to `member`, and starts that member's thread if it has none.
 fn submit(shared: &Arc<PeerShared>, member: ServerId, messages: Vec<LeaseMessage>) {
     // ZooKeeper would log an error for each connection.
-    if lock(&shared.server.history.member.opaque).contains(&member) {
+    if shared.server.history.member.was_opaque(member) == Some(true) {
         return;
     }
 

@@ -29,7 +29,7 @@ const RESPONSE_BYTES_MAX: usize = 64 << 20;
 /// `incidentCommands=false`.
 pub(crate) fn query(shared: &PeerShared, member: ServerId, query: &[u8]) -> io::Result<Vec<u8>> {
     // ZooKeeper logs an error for each query, and its votes carry no status.
-    if crate::util::lock::lock(&shared.server.history.member.opaque).contains(&member) {
+    if shared.server.history.member.was_opaque(member) == Some(true) {
         return Err(ErrorKind::Unsupported.into());
     }
 

@@ -11,7 +11,7 @@ use oxkeeper_storage::recovery::anchor::Anchor;
 use oxkeeper_storage::recovery::identity::HistoryRecord;
 use oxkeeper_types::ServerId;
 use oxkeeper_types::history::{HistoryId, MemberStatus};
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 
 #[derive(Default)]
@@ -33,6 +33,9 @@ pub(crate) struct MemberHistory {
     pub advice: Mutex<Option<String>>,
     pub opaque: Mutex<BTreeSet<ServerId>>,
     pub present: Mutex<BTreeSet<ServerId>>,
+    /// Whether each member was opaque when it was last heard. It outlasts the election connection,
+    /// because a member is silent on a new one until the next election.
+    last_heard_opaque: Mutex<BTreeMap<ServerId, bool>>,
     /// The leader has reported that this server is more than `syncLimit` behind.
     pub is_lagging: AtomicBool,
     pub refused_messages: AtomicU64,
@@ -59,6 +62,11 @@ impl MemberHistory {
         is_connected || lock(&self.stored).as_ref().is_some_and(was_opaque)
     }
 
+    /// Whether `member` ran ZooKeeper when it was last heard. `None` if it has not been heard.
+    pub(crate) fn was_opaque(&self, member: ServerId) -> Option<bool> {
+        lock(&self.last_heard_opaque).get(&member).copied()
+    }
+
     pub(crate) fn id(&self) -> Option<HistoryId> {
         lock(&self.stored)
             .as_ref()?
@@ -78,6 +86,8 @@ impl MemberHistory {
         self.is_excluded.store(condition.is_excluded, Relaxed);
         self.is_doubtful.store(condition.is_doubtful, Relaxed);
         *lock(&self.advice) = condition.advice;
+        let heard = condition.present.iter();
+        lock(&self.last_heard_opaque).extend(heard.map(|id| (*id, condition.opaque.contains(id))));
         *lock(&self.opaque) = condition.opaque;
         *lock(&self.present) = condition.present;
     }

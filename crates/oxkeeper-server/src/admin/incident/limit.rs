@@ -1,7 +1,7 @@
 //! `limit` and `limits`: set, remove and list the limits on clients, and keep the members' tables
 //! equal.
 
-use super::members::Query;
+use super::members::{Query, Response};
 use super::parameters::Parameters;
 use super::{Error, ErrorKind, Notes, Result, Service};
 use crate::observability::audit_log::{AdminOperation, AdminRequest};
@@ -209,10 +209,28 @@ impl Service {
 
     /// For members that have restarted or missed a change. It does not block.
     pub(super) fn synchronise_limits(&self) {
-        let (Some(service), Some(_)) = (self.this.upgrade(), &self.peers) else {
+        let (Some(service), Some(peers)) = (self.this.upgrade(), self.peers.clone()) else {
             return;
         };
-        let work = move || drop(service.exchange_limits(None, &mut Notes::default()));
+
+        // A member that has not been heard may run ZooKeeper, which would log an error. If it runs
+        // Oxkeeper, it gets the limits from the voters that it has heard.
+        let runs_oxkeeper = move |id| peers.server.history.member.was_opaque(id) == Some(false);
+        let work = move || {
+            let query = Query::Limits {
+                entries: service.limit_entries(),
+            };
+            for response in service
+                .query_selected(&query, runs_oxkeeper, || {})
+                .into_values()
+            {
+                if let Response::Json(json) = response
+                    && let Ok(Table(rows)) = serde_json::from_value(json)
+                {
+                    service.update_limits(rows.into_iter().map(|(entry, _)| entry).collect());
+                }
+            }
+        };
         self.reporter
             .core
             .incidents

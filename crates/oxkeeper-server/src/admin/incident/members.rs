@@ -119,6 +119,16 @@ impl Service {
         query: &Query,
         meanwhile: impl FnOnce(),
     ) -> BTreeMap<ServerId, Response> {
+        self.query_selected(query, |_| true, meanwhile)
+    }
+
+    /// Like [`Service::query_others`], for some of them.
+    pub(super) fn query_selected(
+        &self,
+        query: &Query,
+        is_selected: impl Fn(ServerId) -> bool,
+        meanwhile: impl FnOnce(),
+    ) -> BTreeMap<ServerId, Response> {
         let deadline = Instant::now() + TIMEOUT + Duration::from_millis(500);
         let members = self
             .peers
@@ -127,7 +137,7 @@ impl Service {
 
         let mut responses = BTreeMap::new();
         let (sender, received) = channel();
-        for member in members.filter(|member| member.0 != self.own_id()) {
+        for member in members.filter(|member| member.0 != self.own_id() && is_selected(*member)) {
             let service = self.this.upgrade().expect("it is in use");
             let query = query.clone();
             let sender = sender.clone();
