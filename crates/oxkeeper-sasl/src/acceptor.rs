@@ -166,16 +166,20 @@ impl ServerExchange {
         Ok(ServerStep::Challenge(challenge))
     }
 
-    /// The authorisation ID never grants anything. ZooKeeper ignores it from clients and compares
-    /// it for peers.
+    /// The authorisation ID never grants anything, and must name the user who has logged in.
     fn finish(&self, proof: Proof, token: Option<Vec<u8>>) -> Result<ServerStep, Error> {
         let Proof {
             identity,
             authorization_id,
         } = proof;
-        if self.service == Service::Quorum
-            && authorization_id.is_some_and(|id| id != identity.as_bytes())
-        {
+
+        let is_own = |id: &[u8]| match identity.as_bytes().strip_prefix(id) {
+            Some([]) => true,
+            // The C client sends its configured user name, such as `app` for `app/host@REALM`.
+            Some([b'/' | b'@', ..]) => self.service == Service::Client,
+            _ => false,
+        };
+        if authorization_id.is_some_and(|id| !id.is_empty() && !is_own(&id)) {
             return Err(Error::new(format!(
                 "{identity} may not act as another identity"
             )));

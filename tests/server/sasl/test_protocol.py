@@ -59,7 +59,7 @@ def test_bad_digest_tokens(start):
 
 def test_bad_kerberos_tokens(start, kdc):
     server = start(kdc.module())
-    app = Session(server).log_in(ticket(authorization_id="super"))
+    app = Session(server).log_in(ticket(authorization_id="app"))
     equal(app.names(), ["app/node1@EXAMPLE.COM"])
     for token in b"", b"\x60\x01x", app.sent[0], app.sent[0][:-9], ticket("127.0.0.1").process(None), bytes(500_000):
         rejects(server, token)

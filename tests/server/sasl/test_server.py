@@ -146,3 +146,10 @@ def test_no_secret_in_any_output(scope):
     assert b"superPassword" in outputs["/system_properties"] and b"pasword" in outputs["check"]
     planted = [b"hunter", digest("root")[5:].encode(), re.search(rb"response=(\w+)", dan.sent[1])[1]]
     equal([name for name, text in outputs.items() if any(secret in text for secret in planted)], [])
+
+
+def test_a_client_cannot_ask_for_another_identity(scope, kdc):
+    server = start(scope, kdc.module())
+    for other in "super", "ap", "app/node2@EXAMPLE.COM":
+        equal(Session(server).attempt(ticket(authorization_id=other)), AUTH_FAILED)
+    equal(Session(server).log_in(ticket(authorization_id="app")).names(), ["app/node1@EXAMPLE.COM"])

@@ -94,8 +94,8 @@ fn altered_and_replayed_responses_are_rejected() {
 }
 
 #[test]
-fn the_authorization_id_grants_nothing() {
-    let act_as_eve = |service| {
+fn the_authorization_id_must_be_the_users_own() {
+    let act_as = |service, wanted: &str| {
         let (mut server, _, response) = halfway(service);
         let field = |name: &str| {
             response
@@ -113,15 +113,22 @@ fn the_authorization_id_grants_nothing() {
             nonce,
             cnonce,
             uri,
-            authzid: Some(b"eve"),
+            authzid: Some(wanted.as_bytes()),
         };
-        let signed = format!("{} , authzid = \"eve\"", inputs.digests().0.escape_ascii());
+        let signed = format!(
+            "{} , authzid = \"{wanted}\"",
+            inputs.digests().0.escape_ascii()
+        );
         server.step(response.replace(field("response="), &signed).as_bytes())
     };
 
-    let step = act_as_eve(Service::Client);
-    assert!(matches!(step, Ok(ServerStep::Done { identity, .. }) if identity == "bob"));
-    assert_fails(act_as_eve(Service::Quorum), "may not act as");
+    for service in [Service::Client, Service::Quorum] {
+        let step = act_as(service, "bob");
+        assert!(matches!(step, Ok(ServerStep::Done { identity, .. }) if identity == "bob"));
+        for other in ["eve", "bo", "bob/admin"] {
+            assert_fails(act_as(service, other), "may not act as");
+        }
+    }
 }
 
 #[test]
