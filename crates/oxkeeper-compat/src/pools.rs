@@ -84,6 +84,7 @@ const QUOTA_PATHS: &[&str] = &[
     "/zookeeper/quota/c/zookeeper_stats",
 ];
 
+/// All well-formed, because ZooKeeper refuses other texts only from 3.9.7 on.
 const QUOTA_TEXTS: &[&str] = &[
     "count=3,bytes=-1",
     "count=-1,bytes=10",
@@ -92,20 +93,6 @@ const QUOTA_TEXTS: &[&str] = &[
     "count=-1,bytes=-1=;byteHardLimit=-1;countHardLimit=2",
     "count=0,bytes=0",
     "count=1,bytes=1=;byteHardLimit=1;countHardLimit=1",
-];
-
-/// Malformed limits. Usage is never malformed, because that kills ZooKeeper's request thread on the
-/// next write.
-const MALFORMED_LIMITS: &[Option<&str>] = &[
-    None,
-    Some(""),
-    Some("nonsense"),
-    Some("count=x,bytes=1"),
-    Some("count="),
-    Some(",count=1"),
-    Some("="),
-    Some("count==1;;bytes=1"),
-    Some("count=1,bytes=1=;other=2"),
 ];
 
 impl Bias {
@@ -137,9 +124,6 @@ impl Bias {
     }
 
     pub fn data(&self, path: &str, rng: &mut Rng) -> Data {
-        if path.ends_with("/zookeeper_limits") && rng.chance(20) {
-            return rng.pick(MALFORMED_LIMITS).map_or(Data(None), Data::text);
-        }
         if path.starts_with("/zookeeper/quota/") {
             return Data::text(rng.pick::<&str>(QUOTA_TEXTS));
         }

@@ -4,6 +4,7 @@ pub use crate::compaction::Compaction;
 pub use crate::comparison::Comparison;
 pub use crate::image::ImageMark;
 pub use crate::load::may_lack_acls;
+pub use crate::quota::is_valid_for_quotas;
 pub use crate::segment::EncodedNames;
 pub use crate::slice::{DigestSum, PathRange, Slice, SliceBounds};
 pub use crate::view::Names;

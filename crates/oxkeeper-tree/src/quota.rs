@@ -57,8 +57,8 @@ impl StatsTrack {
         Some(StatsTrack { values })
     }
 
-    /// The same for usage, which this server writes itself. Malformed pairs are skipped, whereas
-    /// ZooKeeper would throw in the middle of a transaction and stop serving.
+    /// The same for stored text, which an older server may have accepted unchecked. Malformed pairs
+    /// are skipped, as ZooKeeper does from 3.9.7 on.
     pub fn parse(text: &[u8]) -> StatsTrack {
         let text = String::from_utf8_lossy(&text[..text.len().min(TEXT_BYTES_MAX)]);
         let mut values = BTreeMap::new();
@@ -146,7 +146,7 @@ impl std::fmt::Display for StatsTrack {
 pub struct QuotaUsage {
     /// The node that carries the quota.
     pub prefix: String,
-    /// `None` where the text is null, or not made of numbers.
+    /// `None` where the text is null.
     pub limits: Option<StatsTrack>,
     /// `None` without a statistics node.
     pub usage: Option<StatsTrack>,
@@ -197,6 +197,20 @@ fn target_of(quota_path: &str) -> Option<&str> {
         .filter(|target| target.starts_with('/'))
 }
 
+/// Whether a client may store `data` at `path`. A limits or statistics node must belong to a path,
+/// and hold well-formed text (ZooKeeper's `PrepRequestProcessor.validateQuotaData`).
+pub fn is_valid_for_quotas(path: &str, data: Option<&[u8]>) -> bool {
+    let Some((prefix, name)) = target_of(path).and_then(|rest| rest.rsplit_once('/')) else {
+        return true;
+    };
+    if name != path::QUOTA_LIMITS_NODE && name != path::QUOTA_STATS_NODE {
+        return true;
+    }
+
+    let text = data.and_then(StatsTrack::parse_strictly);
+    !prefix.is_empty() && text.is_some_and(|text| !text.values.contains_key(""))
+}
+
 fn limits_path(prefix: &str) -> String {
     format!("{}{prefix}/{}", path::QUOTA, path::QUOTA_LIMITS_NODE)
 }
@@ -226,7 +240,7 @@ impl Tree {
             self.lookup(&path)
                 .map(|node| self.record(node).content.data())
         };
-        let limits = data(limits_path(prefix))?.and_then(StatsTrack::parse_strictly);
+        let limits = data(limits_path(prefix))?.map(StatsTrack::parse);
         let usage =
             data(stats_path(prefix)).map(|text| StatsTrack::parse(text.unwrap_or_default()));
 

@@ -148,6 +148,7 @@ impl Prep {
             return Err(ErrorCode::NoChildrenForEphemerals);
         }
 
+        quota::check_node(&path, new.data.as_deref())?;
         if cx.options.enforce_quota {
             let growth = Growth {
                 nodes: 1,

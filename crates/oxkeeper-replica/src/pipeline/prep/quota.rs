@@ -2,6 +2,7 @@
 
 use crate::observability::report::{QuotaExceeded, QuotaKind};
 use oxkeeper_tree::Tree;
+use oxkeeper_tree::internal::is_valid_for_quotas;
 use oxkeeper_types::{ErrorCode, path};
 
 /// What a write adds to the usage of its quota.
@@ -9,6 +10,16 @@ use oxkeeper_types::{ErrorCode, path};
 pub(super) struct Growth {
     pub nodes: i64,
     pub bytes: i64,
+}
+
+/// Refuses a malformed quota node. A typo would disable the quota, and ZooKeeper before 3.9.7 may
+/// crash on such a node and fail to start again.
+pub(super) fn check_node(path: &str, data: Option<&[u8]>) -> Result<(), ErrorCode> {
+    if is_valid_for_quotas(path, data) {
+        Ok(())
+    } else {
+        Err(ErrorCode::BadArguments)
+    }
 }
 
 /// Checks against committed usage only, as ZooKeeper does. Exceeding a hard limit rejects the
@@ -22,10 +33,7 @@ pub(super) fn check(
     let Some(quota) = tree.quota_for(path) else {
         return Ok(());
     };
-    // ZooKeeper also fails the request if the limits cannot be parsed. A typo must not silently
-    // disable a quota.
-    let limits = quota.limits.as_ref().ok_or(ErrorCode::MarshallingError)?;
-    let Some(usage) = &quota.usage else {
+    let (Some(limits), Some(usage)) = (&quota.limits, &quota.usage) else {
         return Ok(());
     };
 

@@ -87,6 +87,7 @@ impl Prep {
         let stat = self.overlay.stat(&lookup).ok_or(ErrorCode::NoNode)?;
         cx.check_allowed(self.overlay.acl(&lookup), Perms::WRITE)?;
 
+        quota::check_node(&r.path, r.data)?;
         if cx.options.enforce_quota {
             let length = r.data.map_or(0, <[u8]>::len);
             let growth = Growth {

@@ -642,93 +642,61 @@ fn null_path_fails_at_the_first_use_of_the_path() {
 }
 
 #[test]
-fn unparsable_quota_limits_reject_writes() {
+fn malformed_quota_nodes_are_refused() {
     let mut s = Server::new();
-    s.given("/q");
-    s.given("/q/1");
     s.given("/zookeeper/quota/q");
-    let node = |path: &'static str, data: Option<&'static [u8]>| {
-        move |w: &mut Writer| {
-            CreateRequest {
-                path: path.into(),
-                data,
-                acl: Some(open_acl()),
-                flags: 0,
-            }
-            .write(w)
-        }
+    let node = |path: &'static str, data: Option<&'static [u8]>| CreateRequest {
+        path: path.into(),
+        data,
+        acl: Some(open_acl()),
+        flags: 0,
     };
-    let limits = "/zookeeper/quota/q/zookeeper_limits";
-    s.run(OpCode::Create, node(limits, None));
-
-    // Quotas are not checked without `enforceQuota`.
-    s.given("/q/2");
-    s.options.enforce_quota = true;
-
-    for text in [
+    let malformed = [
         None,
         Some(&b"nonsense"[..]),
         Some(b"count=x"),
         Some(b"count="),
         Some(b",count=1"),
         Some(b"="),
+        Some(b"=3"),
+    ];
+
+    for path in [
+        "/zookeeper/quota/q/zookeeper_limits",
+        "/zookeeper/quota/q/zookeeper_stats",
     ] {
-        s.run(OpCode::SetData, move |w| {
-            SetDataRequest {
-                path: limits.into(),
-                data: text,
-                version: -1,
-            }
-            .write(w)
-        });
-        assert_eq!(
-            refusal(&mut s, OpCode::Create, node("/q/3", None)),
-            MarshallingError,
-            "{text:?}"
-        );
-        assert_eq!(
-            refusal(&mut s, OpCode::SetData, set_data("/q/1", b"data", 99)),
-            MarshallingError,
-            "{text:?}"
-        );
-        assert_eq!(
-            s.run(OpCode::Delete, delete("/q/none", -1)).refused,
-            Some(NoNode),
-            "deletes are not checked"
-        );
-
-        let create = CreateRequest {
-            path: "/q/3".into(),
-            data: None,
-            acl: Some(open_acl()),
-            flags: 0,
+        let set = |data| SetDataRequest {
+            path: path.into(),
+            data,
+            version: -1,
         };
-        let multi = [MultiOp::Create {
-            op: OpCode::Create,
-            request: create,
-        }];
-        assert_eq!(
-            refusal(&mut s, OpCode::Multi, |w| write_multi(&multi, w)),
-            MarshallingError,
-            "a multi as a whole"
-        );
+
+        for text in malformed {
+            let code = refusal(&mut s, OpCode::Create, |w| node(path, text).write(w));
+            assert_eq!(code, BadArguments, "{path} {text:?}");
+        }
+        let created = s.run(OpCode::Create, |w| node(path, Some(b"count=1")).write(w));
+        assert_eq!(created.refused, None);
+
+        for text in malformed {
+            let code = refusal(&mut s, OpCode::SetData, |w| set(text).write(w));
+            assert_eq!(code, BadArguments, "{path} {text:?}");
+        }
+        for text in [&b""[..], b",;", b"count==1", b"bytes=-1=;other=2"] {
+            let written = s.run(OpCode::SetData, |w| set(Some(text)).write(w));
+            assert_eq!(written.refused, None, "{path} {text:?}");
+        }
     }
 
-    for text in [&b""[..], b",;", b"count==1", b"=3", b"bytes=-1=;other=2"] {
-        s.run(OpCode::SetData, move |w| {
-            SetDataRequest {
-                path: limits.into(),
-                data: Some(text),
-                version: -1,
-            }
-            .write(w)
-        });
-        assert_eq!(
-            refusal(&mut s, OpCode::SetData, set_data("/q/1", b"data", 99)),
-            BadVersion,
-            "{text:?}"
-        );
+    for path in [
+        "/zookeeper/quota/zookeeper_limits",
+        "/zookeeper/quota/zookeeper_stats",
+    ] {
+        let request = node(path, Some(b"count=1,bytes=-1"));
+        let code = refusal(&mut s, OpCode::Create, |w| request.write(w));
+        assert_eq!(code, BadArguments, "{path}");
     }
+    s.given("/zookeeper_limits");
 }
 
 #[test]
