@@ -3,20 +3,25 @@
 import contextlib
 import re
 import signal
+import socket
 import subprocess
 
 import pytest
 
 from harness import wire
-from harness.admin import certificate, ensemble, start_all, stores
+from harness.admin import Server, certificate, ensemble, start_all, stores
 from harness.checks import TIMEOUT, wait
 from harness.cluster import Cluster
-from harness.environment import BINARY, OXKEEPER
+from harness.environment import BINARY, OXKEEPER, ZOOKEEPER
+from harness.launcher import command
 from harness.ports import HOST
 
 RECONFIG = 16
 NULL = -1
 ANY_VERSION = b"\xff" * 8
+STRICT = "ssl.quorum.clientHostnameVerification=true"
+# Servers that are listed with this address still connect from HOST, as if behind address translation.
+ALIAS = "127.0.0.2"
 
 
 def oxkeeper(*arguments):
@@ -110,6 +115,136 @@ def test_another_members_certificate_does_not_join(scope):
     for server in first, second:
         server.logs("nor for the host of server 3")
     assert mode(third) is None
+
+
+def behind_translation(scope, size, *lines, names=f"IP:{ALIAS}"):
+    servers = ensemble(scope, size, "sslQuorum=true", stores(certificate(scope, "member", names)), *lines)
+    for server in servers:
+        server.configure(*(f"{peer.member(ALIAS)};{HOST}:{peer.port}" for peer in servers))
+    return servers
+
+
+def outsider(scope, member, program=OXKEEPER):
+    """An observer with the member's settings and certificate, which only its own configuration lists."""
+    server = Server(scope, program=program, myid=9)
+    shared = [line for line in member.lines if line.startswith(("ssl", "server."))]
+    server.configure(*shared, f"{server.member(ALIAS)}:observer;{HOST}:{server.port}")
+    return server
+
+
+def test_a_member_on_another_address_joins_and_is_named(scope):
+    first, second = servers = start_all(behind_translation(scope, 2))
+    for server in servers:
+        server.client().create(f"/from-{server.myid}")
+
+    first.logs(f"server 2 connects from {HOST}, which is neither in its certificate")
+    assert f"this server connects from {HOST}, which is neither" in oxkeeper("check", second.config)
+    assert "safe through" in oxkeeper("backup", first.config, scope.dir / "archive")
+
+    second.configure(STRICT)
+    assert re.search(f"FAIL .* need this server's address {HOST}", oxkeeper("check", second.config))
+
+
+def test_explicit_verification_needs_the_address_of_a_member(scope):
+    first, second = behind_translation(scope, 2, STRICT, names=f"IP:{ALIAS},DNS:localhost")
+    for server in first, second:
+        server.start().wait("ruok", "imok")
+
+    first.logs(f"not for {HOST}")
+    assert mode(first) is None
+
+
+def test_explicit_verification_accepts_the_address_of_a_member(scope):
+    servers = start_all(behind_translation(scope, 2, STRICT, names=f"IP:{ALIAS},IP:{HOST}"))
+    servers[0].client().create("/node")
+    assert not any("connects from" in server.log.read_text() for server in servers)
+
+
+@pytest.mark.needs("zookeeper")
+def test_an_outsider_with_a_members_certificate_cannot_write(scope):
+    leader = next(server for server in start_all(behind_translation(scope, 2)) if server.leads())
+    observer = outsider(scope, leader, ZOOKEEPER).start()
+    observer.wait()
+
+    with pytest.raises(ConnectionError):
+        observer.client()
+    leader.logs("it may only read")
+
+
+def test_an_outsider_with_its_own_address_can_write(scope):
+    first, _ = start_all(behind_translation(scope, 2, names=f"IP:{ALIAS},IP:{HOST}"))
+    outsider(scope, first).start().ready().client().create("/node")
+
+
+def test_an_outsider_can_write_once_it_is_a_member(scope):
+    lines = "standaloneEnabled=false", "reconfigEnabled=true", "skipACL=yes"
+    [leader] = start_all(behind_translation(scope, 1, *lines))
+    joiner = outsider(scope, leader)
+    joiner.configure(*lines, f"{joiner.member(ALIAS)};{HOST}:{joiner.port}")
+    joiner.start()
+    leader.logs("connected as a learner")
+
+    # The new quorum needs the joiner, so the leader refuses until that has synchronised.
+    request = RECONFIG, f"{joiner.member(ALIAS)};{HOST}:{joiner.port}", NULL, NULL, ANY_VERSION
+    wait("the reconfig", lambda: leader.client().one(request) == 0)
+    wait_until_synced([leader, joiner])
+    joiner.client().create("/node")
+
+
+@pytest.mark.parametrize(
+    "layout", ["oo", pytest.param("oj", marks=[pytest.mark.needs("zookeeper"), pytest.mark.full])]
+)
+def test_separate_stores_for_connecting_and_accepting(scope, layout):
+    accepting, dialling = certificate(scope, "accepting"), certificate(scope, "dialling")
+    separate = f"ssl.quorum.client.keyStore.location={dialling}", f"ssl.quorum.server.trustStore.location={dialling}"
+    first, second = servers = ensemble(scope, 2, "sslQuorum=true", "admin.enableServer=true", stores(accepting), *separate)
+    if layout == "oj":
+        second.program = command("3.10.0")
+    start_all(servers)
+    first.client().create("/node")
+    assert "would reject" not in oxkeeper("check", first.config)
+
+    second.stop()
+    second.configure("ssl.quorum.client.keyStore.location=")
+    second.start()
+    first.logs("TLS: ")
+    assert mode(second) is None
+
+
+def test_a_member_that_has_not_been_heard_gets_no_query(scope):
+    """It may run ZooKeeper, which logs an error for each."""
+    *running, silent = ensemble(scope, 3)
+    listener = scope.enter_context(socket.create_server((HOST, silent.election_port), backlog=1024))
+    start_all(running)
+    for server in running:
+        server.client().create(f"/from-{server.myid}")
+    for server in running:
+        server.stop(signal.SIGTERM)
+
+    versions = set()
+    listener.setblocking(False)
+    with contextlib.suppress(BlockingIOError):
+        while True:
+            with listener.accept()[0] as connection, contextlib.suppress(ConnectionError):
+                versions.add(connection.recv(8))
+    assert versions - {b""} == {(-65536).to_bytes(8, "big", signed=True)}
+
+
+@pytest.mark.needs("zookeeper")
+@pytest.mark.full
+def test_zookeeper_gets_no_query_after_a_reconfig(scope):
+    servers = ensemble(scope, 3, "reconfigEnabled=true", "skipACL=yes")
+    zookeeper, _, changing = servers
+    zookeeper.program = ZOOKEEPER
+    wait_until_synced(start_all(servers))
+
+    for role in "observer", "participant":
+        reconfigure(changing, joining=f"{changing.member()}:{role};{HOST}:{changing.port}")
+        wait_until_synced(servers)
+    changing.restart()
+    wait_until_synced(servers)
+
+    assert "unrecognized protocol version" not in zookeeper.log.read_text()
 
 
 def listed_by_address(scope, layout, *settings, name=None):

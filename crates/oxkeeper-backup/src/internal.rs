@@ -5,7 +5,7 @@ pub use crate::console::{note, printable};
 pub use crate::trial::Trial;
 pub use crate::trial::measurements::{Ending, Latencies, Measurements};
 pub use crate::trial::store::StoreOptions;
-pub use crate::usage::Usage;
+pub use crate::usage::{PATHLESS_QUOTA, Usage};
 
 use oxkeeper_config::Configuration;
 use std::path::Path;

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use oxkeeper_proto::txn::{Txn, TxnEntry};
+use oxkeeper_tree::internal::is_valid_for_quotas;
 use oxkeeper_tree::{Node, Tree};
 use oxkeeper_types::internal::is_ttl_owner;
 use oxkeeper_types::{Acl, Id, OpCode, Perms, path};
@@ -12,6 +13,9 @@ const PATH_CHARS_MAX: usize = 256;
 
 /// Each part of a `multi` has a header, the length of its path, and a version or flags.
 const MULTI_PART_BYTES: usize = 9 + 4 + 4;
+
+/// ZooKeeper before 3.9.7 accepts this node, and then cannot start.
+pub const PATHLESS_QUOTA: &str = "/zookeeper/quota/zookeeper_limits";
 
 /// Paths with a value each, highest first.
 pub(crate) type Ranking = Vec<(String, u64)>;
@@ -31,6 +35,10 @@ pub struct Usage {
     pub has_ipv6_acls: bool,
     pub has_containers: bool,
     pub has_ttl_nodes: bool,
+    /// The tree has [`PATHLESS_QUOTA`].
+    pub has_pathless_quota: bool,
+    /// The path of a logged write that ZooKeeper before 3.9.7 may fail to replay.
+    pub harmful_quota_write: Option<String>,
     /// The kinds of transactions, including the parts of a `multi`.
     pub operations: Vec<OpCode>,
     /// The largest write request had at least this size.
@@ -43,6 +51,7 @@ impl Usage {
     /// Walks the whole tree, so it must not run while a leader queues for the caller.
     pub fn note_tree(&mut self, tree: &Tree) {
         self.note_node_types(tree);
+        self.has_pathless_quota = tree.node(PATHLESS_QUOTA).is_some();
         self.is_root_open = tree
             .node("/")
             .is_some_and(|root| is_open_for(root.acl(), Perms::ALL));
@@ -62,10 +71,13 @@ impl Usage {
                 .any(|owner| is_ttl_owner(owner) && !tree.sessions().contains(owner));
     }
 
-    /// Notes only the kind and size of a past transaction. Its ACL may have been replaced since.
+    /// Notes a past transaction, but not its ACL, which may have been replaced since.
     pub fn note_record(&mut self, record: &Bytes) {
         if let Ok(entry) = TxnEntry::read(record) {
             self.note_request(&entry.txn);
+            if let Some(path) = parts(&entry.txn).iter().find_map(harmful_quota_write) {
+                self.harmful_quota_write = Some(truncated(path).into());
+            }
         }
     }
 
@@ -149,6 +161,25 @@ fn parts(txn: &Txn) -> &[Txn] {
         Txn::Multi(parts) => parts,
         single => std::slice::from_ref(single),
     }
+}
+
+/// The path of a write on which the quota code of ZooKeeper before 3.9.7 throws: at once, or for
+/// malformed usage at the next write below that quota.
+fn harmful_quota_write(txn: &Txn) -> Option<&str> {
+    let (path, is_harmful) = match txn {
+        Txn::Create { path, .. }
+        | Txn::CreateContainer { path, .. }
+        | Txn::CreateTtl { path, .. } => (path, path == PATHLESS_QUOTA),
+        Txn::SetData { path, data, .. } => {
+            let is_usage = path.ends_with(path::QUOTA_STATS_NODE);
+            (
+                path,
+                is_usage && !is_valid_for_quotas(path, data.as_deref()),
+            )
+        }
+        _ => return None,
+    };
+    is_harmful.then_some(path)
 }
 
 /// A lower bound for the size of the request that caused a transaction.

@@ -20,7 +20,7 @@ use crate::settings::console::Console;
 use crate::settings::diagnostics::{PathStats, tracked_messages};
 use crate::settings::ensemble::{EnsembleConfig, oracle_path};
 use crate::settings::platform::Platform;
-use crate::settings::security::Security;
+use crate::settings::security::{Security, Store};
 use crate::settings::session_secret::SessionSecret;
 use crate::settings::storage::{Storage, Tree};
 use crate::sources::{Inputs, MainSource, Sources};
@@ -85,6 +85,14 @@ pub struct Configuration {
     pub requests_fips_mode: bool,
     /// `ssl.protocol` is set to TLSv1.3, rather than TLSv1.3 by default.
     pub requires_tls13: bool,
+    /// `ssl.quorum.clientHostnameVerification` is set to true, rather than true by default.
+    pub verifies_peer_addresses: bool,
+    /// `ssl.server.trustStore.*`. With a location, it replaces `ssl.trustStore.*`.
+    pub accepted_clients_trust_store: Store,
+    /// `ssl.quorum.server.trustStore.*`. With a location, it verifies the peers that connect.
+    pub accepted_peers_trust_store: Store,
+    /// `ssl.quorum.client.keyStore.*`. With a location, this server connects to its peers with it.
+    pub dialling_key_store: Store,
     /// `ssl.crl.location`
     pub client_crl_file: Option<PathBuf>,
     /// `ssl.quorum.crl.location`
@@ -175,6 +183,11 @@ impl Configuration {
             requests_fips_mode: r.is_set("fips-mode") && basic.security.fips_mode,
             requires_tls13: r.is_set("ssl.protocol")
                 && basic.security.client_tls.protocol == "TLSv1.3",
+            verifies_peer_addresses: r.is_set("ssl.quorum.clientHostnameVerification")
+                && basic.security.quorum_tls.client_hostname_verification,
+            accepted_clients_trust_store: Store::read(r, "ssl.server.trustStore.")?,
+            accepted_peers_trust_store: Store::read(r, "ssl.quorum.server.trustStore.")?,
+            dialling_key_store: Store::read(r, "ssl.quorum.client.keyStore.")?,
             budgets: Budgets::read(r)?,
 
             config_file: basic.config_file,

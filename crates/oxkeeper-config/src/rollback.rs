@@ -1,4 +1,4 @@
-//! Finds what ZooKeeper 3.9.6 would reject, ignore or read differently in a valid configuration.
+//! Finds what ZooKeeper would reject, ignore or read differently in a valid configuration.
 //!
 //! Most rules follow from a key's row in [`crate::options`]: its source, its type, and the words
 //! "Oxkeeper only" in its description. `tests/server/test_rollback.py` compares them with
@@ -39,14 +39,20 @@ const OPTIONS_WITH_OPERAND: [&str; 13] = [
     "--enable-native-access",
 ];
 
+/// The major, minor and patch number of the ZooKeeper release that would start.
+type Release = (u16, u16, u16);
+
+const V3_10: Release = (3, 10, 0);
+
 /// `config` must have been loaded from `inputs`. Its files are read again, as bytes.
 pub fn rollback_obstacles(
     config: &Configuration,
     inputs: &Inputs,
     variable: &Variable,
+    release: Release,
 ) -> Result<Vec<Obstacle>, ConfigError> {
     let sources = Sources::new(inputs, variable, &mut read_text)?;
-    let mut all = files::check(config, &sources);
+    let mut all = files::check(config, &sources, release);
 
     for row in options::all().filter(|row| row.status != Status::ClientOnly) {
         let settings = if row.name.ends_with('*') {
@@ -55,7 +61,7 @@ pub fn rollback_obstacles(
             Vec::from_iter(sources.find(row))
         };
         for found in &settings {
-            all.extend(check_setting(config, &sources, row, found));
+            all.extend(check_setting(config, &sources, row, found, release));
         }
     }
 
@@ -124,9 +130,12 @@ fn check_setting(
     sources: &Sources,
     row: &OptionDef,
     found: &Found,
+    release: Release,
 ) -> Option<Obstacle> {
     let obstacle = if row.is_oxkeeper_only() {
         Some(lost_feature(config, row, found))
+    } else if let Some(obstacle) = check_newer_key(config, row, found, release) {
+        Some(obstacle)
     } else if !is_in_use(config, row.name) {
         None
     } else if is_log_setting(row) {
@@ -134,10 +143,43 @@ fn check_setting(
             .then(|| Obstacle::caution("ZooKeeper takes this from logback.xml, not from zoo.cfg"))
     } else {
         check_source(sources, row, found)
-            .or_else(|| values::check(row, &found.value))
-            .or_else(|| combinations::check(config, sources, row, &found.value))
+            .or_else(|| values::check(row, &found.value, release))
+            .or_else(|| combinations::check(config, sources, row, &found.value, release))
     };
     obstacle.map(|obstacle| obstacle.about(&found.at, &found.key))
+}
+
+/// Reports a key that ZooKeeper has gained after 3.9.6, if `release` lacks it.
+fn check_newer_key(
+    config: &Configuration,
+    row: &OptionDef,
+    found: &Found,
+    release: Release,
+) -> Option<Obstacle> {
+    let is_store =
+        row.name.contains(".server.trustStore.") || row.name.contains(".client.keyStore.");
+    let first = match row.name {
+        _ if is_store => V3_10,
+        "multiRead.maxOps" | "multiRead.maxResponseBytes" if release < (3, 9, 0) => (3, 8, 8),
+        "multiRead.maxOps" | "multiRead.maxResponseBytes" | "kerberos.shutdownTimeoutMs" => {
+            (3, 9, 7)
+        }
+        _ => return None,
+    };
+    if release >= first {
+        return None;
+    }
+
+    let (major, minor, patch) = first;
+    let text = format!("ZooKeeper ignores this key before {major}.{minor}.{patch}");
+    let names_store = row.name.ends_with(".location") && !found.value.is_empty();
+    Some(if names_store && is_in_use(config, row.name) {
+        Obstacle::Blocker(format!(
+            "{text}, and would use other certificates; use one store for both directions"
+        ))
+    } else {
+        Obstacle::Caution(text)
+    })
 }
 
 fn is_in_file(at: &At) -> bool {

@@ -96,6 +96,12 @@ fn each_setting_survives_the_round_trips() {
         "fips-mode=true",
         "ssl.protocol=TLSv1.3",
         "memoryLimitInMb=64",
+        "multiRead.maxOps=7",
+        "multiRead.maxResponseBytes=7",
+        "ssl.quorum.clientHostnameVerification=true",
+        "ssl.server.trustStore.location=/t",
+        "ssl.quorum.server.trustStore.location=/t",
+        "ssl.quorum.client.keyStore.location=/k",
     ] {
         let inputs = inputs(line, &[]);
         let expected = format!("{:?}", load(&inputs));

@@ -2,3 +2,4 @@
 
 pub use crate::resolver::configure_resolver;
 pub use crate::revocation::with_revocation;
+pub use crate::store::store_file;

@@ -14,4 +14,5 @@ pub mod internal;
 mod legacy;
 mod resolver;
 mod revocation;
+mod store;
 pub mod tls;

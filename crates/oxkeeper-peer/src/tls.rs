@@ -3,10 +3,12 @@
 
 use crate::resolver::{look_up, reverse_name};
 use crate::revocation;
-use oxkeeper_config::{ClientAuth, Configuration, EnsembleConfig, Store, Tls};
+use crate::store::store_file;
+use oxkeeper_config::{ClientAuth, Configuration, EnsembleConfig, Tls};
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_tls::client::jvm_trust_store;
-use oxkeeper_tls::{Context, Options, Reload, StoreFile, StoreKind, TlsError};
+use oxkeeper_tls::internal::SeparateStores;
+use oxkeeper_tls::{Context, Options, Reload, TlsError};
 use std::io;
 
 #[allow(deprecated)]
@@ -68,9 +70,17 @@ impl PeerTls {
         };
         // ZooKeeper makes reverse lookups in `ZKTrustManager`, which FIPS mode disables.
         let reverse = (!config.security.fips_mode).then_some(reverse_name as fn(_) -> _);
-        let loaded = Context::for_both(options, reload)
-            .map(|context| context.with_name_lookup(tls.allow_reverse_dns_lookup, reverse))
-            .map(|context| context.with_resolver(look_up));
+        let separate = SeparateStores {
+            dialling_keys: store_file(&config.dialling_key_store),
+            accepting_trust: store_file(&config.accepted_peers_trust_store),
+        };
+        let loaded =
+            Context::with_separate_stores(options, separate, reload, true).map(|context| {
+                context
+                    .with_name_lookup(tls.allow_reverse_dns_lookup, reverse)
+                    .with_resolver(look_up)
+                    .with_strict_client_names(config.verifies_peer_addresses)
+            });
         let context = finish(setting, revocation::with_revocation(config, tls, loaded))?;
 
         Ok(Some(PeerTls {
@@ -83,8 +93,8 @@ impl PeerTls {
 
 pub fn options(prefix: &'static str, tls: &Tls) -> Options {
     Options {
-        key_store: store(&tls.key_store),
-        trust_store: store(&tls.trust_store),
+        key_store: store_file(&tls.key_store),
+        trust_store: store_file(&tls.trust_store),
         cipher_suites: tls.cipher_suites.clone(),
         client_auth: match tls.client_auth {
             ClientAuth::None => oxkeeper_tls::ClientAuth::None,
@@ -93,19 +103,6 @@ pub fn options(prefix: &'static str, tls: &Tls) -> Options {
         },
         ..Options::new(prefix)
     }
-}
-
-fn store(store: &Store) -> Option<StoreFile> {
-    Some(StoreFile {
-        password: store
-            .password
-            .as_ref()
-            .map(|password| password.reveal().into())
-            .unwrap_or_default(),
-        password_path: store.password_path.clone(),
-        kind: store.kind.and_then(StoreKind::parse),
-        ..StoreFile::new(store.location.clone()?)
-    })
 }
 
 /// Logs the context's warnings. `setting` is the one that enabled TLS, for messages.

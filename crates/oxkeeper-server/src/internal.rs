@@ -3,4 +3,3 @@
 pub use crate::admin::incident::{StoredEventsError, stored_events};
 pub use crate::observability::log_level::set_log_level_handler;
 pub use crate::shared::core_message::{CoreMessage, RoundHandler};
-pub use oxkeeper_peer::tls::options as tls_options;

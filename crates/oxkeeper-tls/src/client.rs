@@ -100,7 +100,7 @@ pub fn options(find: &Find) -> Result<Options, TlsError> {
     let protocols = list("enabledProtocols").or_else(|| list("protocol"));
 
     Ok(Options {
-        key_store: store(find, "keyStore")?,
+        key_store: store(find, "client.keyStore")?.or(store(find, "keyStore")?),
         trust_store: store(find, "trustStore")?
             .or_else(|| jvm_trust_store(find))
             .or_else(system_trust_store),

@@ -1,11 +1,13 @@
 //! Decides whether a client's certificate chain proves an identity.
 
+use crate::name_lookup::Candidates;
 use crate::names::{self, NameError};
 use crate::trust::OfClients;
 use crate::{Context, describe, subject};
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use std::net::IpAddr;
+use std::time::Duration;
 
 /// Why a chain proves no identity. `prefix` starts the names of the settings, as in
 /// [`Options`](crate::Options).
@@ -37,7 +39,9 @@ impl Context {
     ) -> Result<String, IdentityError> {
         let prefix = self.options.prefix;
         let (leaf, others) = chain.split_first().ok_or(IdentityError::NoCertificate)?;
-        let trust = self.trust().ok_or(IdentityError::NoTrustStore { prefix })?;
+        let trust = self
+            .accepting_trust()
+            .ok_or(IdentityError::NoTrustStore { prefix })?;
 
         let verified = OfClients {
             trust,
@@ -62,5 +66,40 @@ impl Context {
             Err(_) if is_local && names::verify(certificate, "localhost").is_ok() => Ok(()),
             result => result,
         }
+    }
+
+    /// Whether a certificate that lacks the client's `address` is accepted as that of one of
+    /// `hosts`.
+    pub(crate) fn admits_as_host(
+        &self,
+        certificate: &CertificateDer<'_>,
+        address: IpAddr,
+        hosts: &[String],
+    ) -> bool {
+        let admits = |host: &String| match host.parse::<IpAddr>() {
+            // A member that lists itself as 0.0.0.0 has no name among the hosts, but a local backup
+            // presents its certificate.
+            Ok(host) if host.is_unspecified() => {
+                address.is_loopback() && self.is_own_identity(certificate)
+            }
+            _ => names::verify(certificate, host).is_ok(),
+        };
+        !self.has_strict_client_names && hosts.iter().any(admits)
+    }
+
+    /// Whether DNS ties a name in the certificate to the client's `address`.
+    pub(crate) fn looks_up_client(
+        &self,
+        certificate: &CertificateDer<'_>,
+        address: IpAddr,
+        wait: Duration,
+    ) -> bool {
+        let candidates = if self.has_strict_client_names {
+            Candidates::ReverseOnly
+        } else {
+            Candidates::OwnAndReverse
+        };
+        let lookup = self.name_lookup.as_ref();
+        lookup.is_some_and(|lookup| lookup.confirms(certificate, address, candidates, wait))
     }
 }

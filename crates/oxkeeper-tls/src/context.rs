@@ -4,7 +4,7 @@
 //! Sessions are not resumed, so that each handshake is checked against the current stores.
 //! Connections are long-lived anyway.
 
-mod loaded;
+pub(crate) mod loaded;
 
 use crate::default_provider;
 use crate::expiry::{self, Lifetime};
@@ -16,7 +16,7 @@ use crate::revocation::Revocation;
 use crate::trust::rules::{self, Role};
 use crate::trust::{OfAnybody, OfServer, Trust};
 use crate::{TlsError, describe};
-use loaded::{Loaded, Sides, client, keys, suites, versions};
+use loaded::{Loaded, SeparateStores, Sides, client, keys, suites, versions};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::{ClientConfig, ServerConfig};
@@ -43,12 +43,14 @@ pub struct Context {
     pub options: Options,
     /// Unsupported options that did not prevent loading.
     pub warnings: Vec<String>,
+    separate: SeparateStores,
     loaded: RwLock<Loaded>,
     /// `None` if files are not reloaded.
     watch: Option<Mutex<Watch>>,
     pub(crate) one_frame_per_record: bool,
     pub(crate) localhost_clients: bool,
     pub(crate) name_lookup: Option<NameLookup>,
+    pub(crate) has_strict_client_names: bool,
     revocation: Option<Arc<Revocation>>,
     expiry_thread: OnceLock<Periodic>,
 }
@@ -77,16 +79,28 @@ impl Context {
     /// For the accepting side. It needs a key store, and a trust store if client certificates are
     /// required.
     pub fn for_server(options: Options, reload: Reload) -> Result<Context, TlsError> {
-        Context::load(options, reload, Sides::Server)
+        Context::load(options, SeparateStores::default(), reload, Sides::Server)
     }
 
     /// For the dialling side. It needs a trust store.
     pub fn for_client(options: Options, reload: Reload) -> Result<Context, TlsError> {
-        Context::load(options, reload, Sides::Client)
+        Context::load(options, SeparateStores::default(), reload, Sides::Client)
     }
 
     pub fn for_both(options: Options, reload: Reload) -> Result<Context, TlsError> {
-        Context::load(options, reload, Sides::Both)
+        Context::load(options, SeparateStores::default(), reload, Sides::Both)
+    }
+
+    /// Like [`Context::for_both`], or without `dials` like [`Context::for_server`]. Not API.
+    #[doc(hidden)]
+    pub fn with_separate_stores(
+        options: Options,
+        separate: SeparateStores,
+        reload: Reload,
+        dials: bool,
+    ) -> Result<Context, TlsError> {
+        let sides = if dials { Sides::Both } else { Sides::Server };
+        Context::load(options, separate, reload, sides)
     }
 
     /// For probing a local server. It presents the key store's certificate, if any, and does not
@@ -98,7 +112,12 @@ impl Context {
             ..default_provider()
         });
         let versions = versions(&options, &mut warnings)?;
-        let keys = keys(&options, &provider, &mut warnings)?;
+        let keys = keys(
+            options.key("keyStore"),
+            &options.key_store,
+            &provider,
+            &mut warnings,
+        )?;
         let config = client(
             &options,
             &provider,
@@ -122,8 +141,11 @@ impl Context {
             client: Some(config),
             keys: None,
             trust: None,
+            dialling_keys: None,
+            accepting_trust: None,
         });
         Context {
+            separate: SeparateStores::default(),
             options: Options::new(""),
             warnings: Vec::new(),
             loaded,
@@ -132,22 +154,35 @@ impl Context {
             one_frame_per_record: false,
             localhost_clients: false,
             name_lookup: None,
+            has_strict_client_names: false,
             expiry_thread: OnceLock::new(),
         }
     }
 
-    fn load(options: Options, reload: Reload, sides: Sides) -> Result<Context, TlsError> {
+    fn load(
+        options: Options,
+        separate: SeparateStores,
+        reload: Reload,
+        sides: Sides,
+    ) -> Result<Context, TlsError> {
         let watch = (reload == Reload::WhenChanged).then(|| {
             Mutex::new(Watch {
                 checked_at: Instant::now(),
-                stamps: stamps(&options),
+                stamps: stamps(&options, &separate),
             })
         });
 
         let mut warnings = Vec::new();
-        let loaded = RwLock::new(Loaded::new(&options, None, sides, &mut warnings)?);
+        let loaded = RwLock::new(Loaded::new(
+            &options,
+            &separate,
+            None,
+            sides,
+            &mut warnings,
+        )?);
         Ok(Context {
             options,
+            separate,
             warnings,
             loaded,
             watch,
@@ -155,6 +190,7 @@ impl Context {
             one_frame_per_record: false,
             localhost_clients: false,
             name_lookup: None,
+            has_strict_client_names: false,
             expiry_thread: OnceLock::new(),
         })
     }
@@ -202,6 +238,16 @@ impl Context {
         self
     }
 
+    /// If `is_strict`, client hostname verification accepts only what ZooKeeper does: the client's
+    /// address, and its reverse DNS name if [`Context::with_name_lookup`] allows that. Not API.
+    #[doc(hidden)]
+    pub fn with_strict_client_names(self, is_strict: bool) -> Context {
+        Context {
+            has_strict_client_names: is_strict,
+            ..self
+        }
+    }
+
     /// Rejects a peer unless current revocation lists clear its chain. The lists come from `file`
     /// (PEM or DER) and from the certificates' distribution points, and are reloaded in the
     /// background.
@@ -224,7 +270,7 @@ impl Context {
 
         if loaded.server.is_some()
             && let Some(keys) = &loaded.keys
-            && let Some(trust) = &loaded.trust
+            && let Some(trust) = &loaded.accepting_trust
             && let Some(revocation) = &context.revocation
         {
             // Health checks present the server's own chain. Each validation starts the query for
@@ -280,11 +326,11 @@ impl Context {
     /// One message for each presented certificate and each loaded CRL that has expired at `now` or
     /// soon will.
     pub fn expiry_warnings(&self, now: UnixTime) -> Vec<String> {
-        let keys = self.current().keys;
+        let loaded = self.current();
         let key = self.options.key("keyStore");
-        let presented = keys
-            .iter()
-            .flat_map(|keys| [Role::Server, Role::Client].map(|role| keys.default_for(role)));
+        let presented = [Role::Server, Role::Client]
+            .into_iter()
+            .filter_map(|role| loaded.key(role));
         let certificates = presented
             .flat_map(|key| &key.certified.cert)
             .filter_map(|der| rules::parse(der).ok());
@@ -322,26 +368,21 @@ impl Context {
 
     /// `None` without a key store.
     pub fn own_certificate(&self) -> Option<OwnCertificate> {
-        let Loaded {
-            client,
-            keys,
-            trust,
-            ..
-        } = self.current();
-        let keys = keys?;
+        let loaded = self.current();
         let now = UnixTime::now();
 
         let rejection = |role| {
-            let chain = &keys.default_for(role).certified.cert;
-            let error = trust
-                .as_ref()?
-                .check(&chain[0], &chain[1..], role, now)
-                .err()?;
+            let chain = &loaded.key(role)?.certified.cert;
+            let trust = match role {
+                Role::Server => loaded.trust.as_ref(),
+                Role::Client => loaded.accepting_trust.as_ref(),
+            };
+            let error = trust?.check(&chain[0], &chain[1..], role, now).err()?;
             Some(describe(&error, self.options.prefix))
         };
-        let is_client_too = client.is_some() && self.options.client_auth != ClientAuth::None;
+        let is_client_too = loaded.client.is_some() && self.options.client_auth != ClientAuth::None;
 
-        let key = keys.default_for(Role::Server);
+        let key = loaded.key(Role::Server)?;
         Some(OwnCertificate {
             subject: key.subject.clone(),
             time_left: key
@@ -353,20 +394,20 @@ impl Context {
         })
     }
 
-    /// Checks that the certificate presented to connecting peers names `host`. Succeeds without a
-    /// key store. Not API.
+    /// Checks that the certificate with which this side dials names `host`. Succeeds without a key
+    /// store. Not API.
     #[doc(hidden)]
     pub fn check_own_name(&self, host: &str) -> Result<(), NameError> {
-        let Some(keys) = self.current().keys else {
-            return Ok(());
-        };
-        crate::names::verify(&keys.default_for(Role::Server).certified.cert[0], host)
+        match self.current().key(Role::Client) {
+            Some(key) => crate::names::verify(&key.certified.cert[0], host),
+            None => Ok(()),
+        }
     }
 
     /// Whether `certificate` is the one that this context dials with, or shares a DNS name with it,
     /// as after a renewal.
     pub(crate) fn is_own_identity(&self, certificate: &CertificateDer<'_>) -> bool {
-        let Some(keys) = self.current().keys else {
+        let Some(keys) = self.current().dialling_keys else {
             return false;
         };
         let own = &keys.default_for(Role::Client).certified.cert[0];
@@ -438,8 +479,8 @@ impl Context {
         Arc::new(config)
     }
 
-    pub(crate) fn trust(&self) -> Option<Arc<Trust>> {
-        self.current().trust
+    pub(crate) fn accepting_trust(&self) -> Option<Arc<Trust>> {
+        self.current().accepting_trust
     }
 
     fn current(&self) -> Loaded {
@@ -458,7 +499,7 @@ impl Context {
 
     fn reload_if_changed(&self, watch: &mut Watch) {
         watch.checked_at = Instant::now();
-        let stamps = stamps(&self.options);
+        let stamps = stamps(&self.options, &self.separate);
         if stamps == watch.stamps {
             return;
         }
@@ -481,7 +522,13 @@ impl Context {
             .sides();
 
         let mut warnings = Vec::new();
-        let loaded = Loaded::new(&self.options, self.revocation.clone(), sides, &mut warnings)?;
+        let loaded = Loaded::new(
+            &self.options,
+            &self.separate,
+            self.revocation.clone(),
+            sides,
+            &mut warnings,
+        )?;
         warnings
             .iter()
             .filter(|new| !self.warnings.contains(new))
@@ -492,13 +539,14 @@ impl Context {
     }
 }
 
-fn stamps(options: &Options) -> Vec<Stamp> {
-    let files = options.key_store.iter().flat_map(StoreFile::key_files);
-    let files = files.chain(options.trust_store.iter().flat_map(StoreFile::trust_files));
-    let passwords = options
-        .key_store
-        .iter()
-        .chain(&options.trust_store)
+fn stamps(options: &Options, separate: &SeparateStores) -> Vec<Stamp> {
+    let key_stores = || options.key_store.iter().chain(&separate.dialling_keys);
+    let trust_stores = || options.trust_store.iter().chain(&separate.accepting_trust);
+
+    let files = key_stores().flat_map(StoreFile::key_files);
+    let files = files.chain(trust_stores().flat_map(StoreFile::trust_files));
+    let passwords = key_stores()
+        .chain(trust_stores())
         .filter_map(|file| file.password_path.clone());
     files.chain(passwords).map(|path| stamp(&path)).collect()
 }

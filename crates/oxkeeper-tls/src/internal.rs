@@ -1,5 +1,6 @@
 //! What the server and `check --rollback` need. Not API.
 
+pub use crate::context::loaded::SeparateStores;
 pub use crate::store::rollback::{key_store_obstacle, store_kind, store_obstacle};
 
 /// Whether either side ended the connection with a TLS alert, which a port probe does not cause.

@@ -26,13 +26,13 @@ pub(crate) type Forward = fn(&str, u16) -> io::Result<Vec<SocketAddr>>;
 /// Returns the name that a reverse lookup gives. It may block.
 pub(crate) type Reverse = fn(IpAddr) -> Option<String>;
 
-/// Which side has opened the connection.
+/// The names that may stand for a peer's address.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Peer {
-    Accepted,
-    /// Only its reverse name counts. Otherwise the holder of any certificate from a trusted CA
-    /// could pose as a member, by pointing a name of its own at the member's address.
-    Dialled,
+pub(crate) enum Candidates {
+    OwnAndReverse,
+    /// For a dialled peer. Otherwise the holder of any certificate from a trusted CA could pose as
+    /// a member, by pointing a name of its own at the member's address.
+    ReverseOnly,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -80,19 +80,19 @@ impl NameLookup {
         &self,
         certificate: &CertificateDer<'_>,
         address: IpAddr,
-        peer: Peer,
+        candidates: Candidates,
         wait: Duration,
     ) -> bool {
         let start = Instant::now();
         let mut has_started = false;
         let mut state = self.shared.lock();
         loop {
-            if state.confirms(certificate, address, peer) {
+            if state.confirms(certificate, address, candidates) {
                 return true;
             }
 
             if !state.is_running {
-                if has_started || !self.start(certificate, address, peer) {
+                if has_started || !self.start(certificate, address, candidates) {
                     return false;
                 }
                 state.is_running = true;
@@ -108,10 +108,15 @@ impl NameLookup {
     }
 
     /// Returns false if there is nothing to look up, or no thread.
-    fn start(&self, certificate: &CertificateDer<'_>, address: IpAddr, peer: Peer) -> bool {
-        let names = match peer {
-            Peer::Accepted => dns_names(certificate).unwrap_or_default(),
-            Peer::Dialled => Vec::new(),
+    fn start(
+        &self,
+        certificate: &CertificateDer<'_>,
+        address: IpAddr,
+        candidates: Candidates,
+    ) -> bool {
+        let names = match candidates {
+            Candidates::OwnAndReverse => dns_names(certificate).unwrap_or_default(),
+            Candidates::ReverseOnly => Vec::new(),
         };
         let reverse = self.reverse;
         if names.is_empty() && reverse.is_none() {
@@ -148,10 +153,16 @@ impl Shared {
 }
 
 impl State {
-    fn confirms(&mut self, certificate: &CertificateDer<'_>, address: IpAddr, peer: Peer) -> bool {
+    fn confirms(
+        &mut self,
+        certificate: &CertificateDer<'_>,
+        address: IpAddr,
+        candidates: Candidates,
+    ) -> bool {
         self.confirmed.retain(|_, since| since.elapsed() < LIFETIME);
         self.confirmed.keys().any(|(found, name, source)| {
-            let counts = peer == Peer::Accepted || *source == Source::ReverseLookup;
+            let counts =
+                candidates == Candidates::OwnAndReverse || *source == Source::ReverseLookup;
             counts && *found == address && names::verify(certificate, name).is_ok()
         })
     }

@@ -18,13 +18,13 @@
 mod frames;
 
 use crate::context::Context;
-use crate::name_lookup::{Peer, SHORT_WAIT};
+use crate::name_lookup::{Candidates, SHORT_WAIT};
 use crate::{describe, names, subject};
 use frames::Frames;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::OFlags;
 use rustix::net::{RecvFlags, SendFlags};
-use rustls::pki_types::ServerName;
+use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConnection, Connection, ServerConnection};
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
 use std::net::{IpAddr, Shutdown, TcpStream};
@@ -117,7 +117,7 @@ impl Stream {
     }
 
     /// With client host name verification, also accepts a certificate for one of these hosts from
-    /// any address.
+    /// any address, unless the context is strict.
     pub fn with_client_hosts(mut self, hosts: Vec<String>) -> Stream {
         self.client_hosts = hosts;
         self
@@ -434,12 +434,43 @@ impl Stream {
         match names::verify(certificate, &address.to_string()) {
             Err(mismatch)
                 if !lookup.is_some_and(|lookup| {
-                    lookup.confirms(certificate, address, Peer::Dialled, lookup_wait)
+                    lookup.confirms(certificate, address, Candidates::ReverseOnly, lookup_wait)
                 }) =>
             {
                 Err(session.fail(format!("{mismatch}, nor for its reverse DNS name")))
             }
             _ => Ok(()),
+        }
+    }
+
+    /// Whether the client would pass host name verification without [`Stream::with_client_hosts`].
+    /// DNS is consulted only with a `lookup_wait`. Not API.
+    #[doc(hidden)]
+    pub fn names_client_address(&self, lookup_wait: Option<Duration>) -> bool {
+        // The session stays unlocked during the lookup.
+        let Some(certificate) = self.certificate_to_verify(&self.session()).cloned() else {
+            return true;
+        };
+        let Ok(peer) = self.socket.peer_addr() else {
+            return false;
+        };
+
+        let context = &self.context;
+        let address = peer.ip().to_canonical();
+        context.check_client_address(&certificate, address).is_ok()
+            || lookup_wait.is_some_and(|wait| context.looks_up_client(&certificate, address, wait))
+    }
+
+    /// The client's certificate, if it has sent one and its names are verified.
+    fn certificate_to_verify<'a>(
+        &self,
+        session: &'a Session,
+    ) -> Option<&'a CertificateDer<'static>> {
+        match &session.connection {
+            Some(Connection::Server(connection)) if self.context.options.client_names => {
+                connection.peer_certificates()?.first()
+            }
+            _ => None,
         }
     }
 
@@ -450,48 +481,21 @@ impl Stream {
         hosts: &[String],
         lookup_wait: Duration,
     ) -> io::Result<()> {
-        let options = &self.context.options;
-        let connection = session.connection.as_ref();
-        let Some(Connection::Server(connection)) = connection.filter(|_| options.client_names)
-        else {
-            return Ok(());
-        };
-        let Some(certificate) = connection
-            .peer_certificates()
-            .and_then(|chain| chain.first())
-        else {
+        let Some(certificate) = self.certificate_to_verify(session) else {
             return Ok(());
         };
 
+        let context = &self.context;
         let address = self.socket.peer_addr()?.ip().to_canonical();
-        let Err(mismatch) = self.context.check_client_address(certificate, address) else {
-            return Ok(());
-        };
-        if hosts
-            .iter()
-            .any(|host| names::verify(certificate, host).is_ok())
-        {
-            return Ok(());
+        match context.check_client_address(certificate, address) {
+            Err(mismatch)
+                if !context.admits_as_host(certificate, address, hosts)
+                    && !context.looks_up_client(certificate, address, lookup_wait) =>
+            {
+                Err(session.fail(mismatch.to_string()))
+            }
+            _ => Ok(()),
         }
-
-        // A member that lists itself as 0.0.0.0 has no name among the hosts, but a local backup
-        // presents its certificate.
-        let is_wildcard = |host: &String| {
-            host.parse::<IpAddr>()
-                .is_ok_and(|host| host.is_unspecified())
-        };
-        let is_unnamed = hosts.iter().any(is_wildcard);
-        if is_unnamed && address.is_loopback() && self.context.is_own_identity(certificate) {
-            return Ok(());
-        }
-
-        if self.context.name_lookup.as_ref().is_some_and(|lookup| {
-            lookup.confirms(certificate, address, Peer::Accepted, lookup_wait)
-        }) {
-            return Ok(());
-        }
-
-        Err(session.fail(mismatch.to_string()))
     }
 
     fn read_now(&self, into: &mut [u8]) -> io::Result<usize> {

@@ -547,6 +547,34 @@ async fn recursive_delete_removes_leaves_first_and_ignores_missing_nodes() {
     ));
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_silent_server_does_not_use_up_the_connect_timeout() {
+    let server = start("");
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let servers = format!(
+        "{},127.0.0.1:{}",
+        silent.local_addr().unwrap(),
+        port(&server)
+    );
+    let options = oxkeeper_client::blocking::Options {
+        session_timeout: Duration::from_secs(3600),
+        connect_timeout: Duration::from_secs(30),
+        ..Default::default()
+    };
+
+    let builder = Client::builder()
+        .in_order()
+        .session_timeout(options.session_timeout)
+        .connect_timeout(options.connect_timeout);
+    let hosts = servers.clone();
+    let blocking = std::thread::spawn(move || {
+        oxkeeper_client::blocking::Client::connect(&hosts, options).map(drop)
+    });
+
+    builder.connect(&servers).await.unwrap();
+    blocking.join().unwrap().unwrap();
+}
+
 #[tokio::test]
 async fn the_client_leaves_a_silent_or_malformed_server() {
     let server = start("");
@@ -655,6 +683,35 @@ async fn a_multi_read_cannot_multiply_one_large_node() {
             .is_err_and(|error| error.is(ErrorCode::MarshallingError))
     );
     assert_eq!(read(5).await.unwrap().len(), 5);
+}
+
+#[tokio::test]
+async fn zookeepers_keys_limit_a_multi_read() {
+    let unlimited = start("");
+    let limited = start("multiRead.maxOps=2000\nmultiRead.maxResponseBytes=7000000");
+    let read = async |client: &Client, path, times| {
+        let reads = (0..times).fold(client.multi_read(), |reads, _| reads.get(path));
+        let results = reads.fetch().await;
+        results.map(|all| all.len()).map_err(|error| error.code())
+    };
+    let refused = Err(Some(ErrorCode::BadArguments));
+
+    assert_eq!(read(&direct(&unlimited).await, "/", 2001).await, Ok(2001));
+
+    let client = direct(&limited).await;
+    client
+        .create("/large", vec![0; 1_000_000], CreateMode::Persistent)
+        .await
+        .unwrap();
+    assert_eq!(read(&client, "/missing", 2000).await, Ok(2000));
+    assert_eq!(read(&client, "/missing", 2001).await, refused);
+    assert_eq!(read(&client, "/large", 7).await, Ok(7));
+    assert_eq!(read(&client, "/large", 8).await, refused);
+
+    // Behind a write, the core serves the read.
+    let write = client.set("/large", vec![1; 1_000_000], -1);
+    assert_eq!(read(&client, "/large", 8).await, refused);
+    write.await.unwrap();
 }
 
 #[tokio::test]

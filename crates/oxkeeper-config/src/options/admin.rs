@@ -32,7 +32,7 @@ pub(super) const ROWS: &[OptionDef] = &[
             sets: false,
         },
         "Enable the HTTP AdminServer. Difference: If its port is taken, the server starts without \
-         it.",
+         it. ZooKeeper 3.10 defaults to false.",
     ),
     g(
         "admin.serverAddress",

@@ -58,7 +58,20 @@ pub(super) const ROWS: &[OptionDef] = &[
     d(
         "znode.container.maxNeverUsedIntervalMs",
         long(Unit::Ms, 0, 0),
-        "Age at which a container that never had a child is deleted; 0 disables it.",
+        "Age at which a container that never had a child is deleted; 0 disables it. Difference: \
+         ZooKeeper ignores it in zoo.cfg, and 3.10 defaults to 300000.",
+    ),
+    g(
+        "multiRead.maxOps",
+        int(Unit::Count, MIN_INT, 0),
+        "Maximum reads in one multiRead; 0 is unlimited. Difference: ZooKeeper has it from 3.9.7 \
+         on, with a default of 1000.",
+    ),
+    g(
+        "multiRead.maxResponseBytes",
+        long(Unit::Bytes, i64::MIN, 0),
+        "Maximum data and child names in the response to a multiRead; 0 leaves the built-in limit \
+         of 128 MiB. Difference: ZooKeeper has it from 3.9.7 on, with a default of 64 MiB.",
     ),
     g(
         "enforceQuota",

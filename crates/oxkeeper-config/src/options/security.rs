@@ -42,6 +42,27 @@ macro_rules! tls_rows {
                 Kind::Choice { allowed: STORE_TYPES, default: "" },
                 "Trust store format; by default taken from the file extension.",
             ),
+            g(
+                concat!($prefix, "server.trustStore.location"),
+                path(),
+                "Trust store for accepted connections, if it differs from trustStore. Difference: \
+                 ZooKeeper has it from 3.10 on.",
+            ),
+            g(
+                concat!($prefix, "server.trustStore.password"),
+                Kind::Secret,
+                "Password of that trust store.",
+            ),
+            g(
+                concat!($prefix, "server.trustStore.passwordPath"),
+                path(),
+                "File with that password; overrides the password key.",
+            ),
+            g(
+                concat!($prefix, "server.trustStore.type"),
+                Kind::Choice { allowed: STORE_TYPES, default: "" },
+                "Format of that trust store; by default taken from the file extension.",
+            ),
             g(concat!($prefix, "protocol"), text("TLSv1.3"), "Newest TLS version between servers. Clients may use 1.2 or 1.3, unless \
                      ssl.protocol=TLSv1.3 is set explicitly."),
             g(
@@ -69,14 +90,15 @@ macro_rules! tls_rows {
             g(
                 concat!($prefix, "clientHostnameVerification"),
                 flag($names_of_clients),
-                "Also verify the host name of the connecting side.",
+                "Also verify the host name of the connecting side. Difference: Between servers, a \
+                 member's certificate is accepted from any address unless this key is set to true.",
             ),
             g(
                 concat!($prefix, "allowReverseDnsLookup"),
                 flag($names_of_clients),
                 "Use reverse DNS in hostname verification; see fips-mode. Difference: Only between \
-                 servers. A connecting server may also have a member's name, or one that resolves \
-                 to it.",
+                 servers. Unless clientHostnameVerification is set, a connecting server may also \
+                 have a name that resolves to it. ZooKeeper 3.10 defaults to false.",
             ),
             g(
                 concat!($prefix, "crl"),
@@ -113,10 +135,10 @@ macro_rules! tls_rows {
 }
 
 const STORE_TYPES: &[&str] = &["", "JKS", "PEM", "PKCS12", "BCFKS"];
-const CLIENT_TLS: [OptionDef; 20] = tls_rows!("ssl.", false);
-const QUORUM_TLS: [OptionDef; 20] = tls_rows!("ssl.quorum.", true);
+const CLIENT_TLS: [OptionDef; 24] = tls_rows!("ssl.", false);
+const QUORUM_TLS: [OptionDef; 24] = tls_rows!("ssl.quorum.", true);
 
-const REST: [OptionDef; 47] = [
+const REST: [OptionDef; 56] = [
     g(
         "authProvider.*",
         TEXT,
@@ -252,6 +274,12 @@ const REST: [OptionDef; 47] = [
         "Time between Kerberos logins.",
     )
     .jvm(),
+    g(
+        "kerberos.shutdownTimeoutMs",
+        long(Unit::Ms, i64::MIN, 5000),
+        "Time to wait for the ticket renewal thread.",
+    )
+    .jvm(),
     g("kinit", TEXT, "Path of kinit.").jvm(),
     g(
         "security.auth_to_local",
@@ -329,6 +357,54 @@ const REST: [OptionDef; 47] = [
         text("x509"),
         "Authentication scheme of TLS clients. Difference: Custom providers cannot be loaded.",
     ),
+    g(
+        "ssl.quorum.client.keyStore.location",
+        path(),
+        "Key store for connecting to other servers, if it differs from ssl.quorum.keyStore. \
+         Difference: ZooKeeper has it from 3.10 on.",
+    ),
+    g(
+        "ssl.quorum.client.keyStore.password",
+        Kind::Secret,
+        "Password of that key store.",
+    ),
+    g(
+        "ssl.quorum.client.keyStore.passwordPath",
+        path(),
+        "File with that password; overrides the password key.",
+    ),
+    g(
+        "ssl.quorum.client.keyStore.type",
+        Kind::Choice {
+            allowed: STORE_TYPES,
+            default: "",
+        },
+        "Format of that key store; by default taken from the file extension.",
+    ),
+    g(
+        "ssl.client.keyStore.location",
+        path(),
+        "A client's key store.",
+    )
+    .client(),
+    g(
+        "ssl.client.keyStore.password",
+        Kind::Secret,
+        "Password of a client's key store.",
+    )
+    .client(),
+    g(
+        "ssl.client.keyStore.passwordPath",
+        path(),
+        "File with the password of a client's key store.",
+    )
+    .client(),
+    g(
+        "ssl.client.keyStore.type",
+        TEXT,
+        "Format of a client's key store.",
+    )
+    .client(),
     g("ssl.sslProvider", TEXT, "Java TLS provider for clients.").jvm(),
     g(
         "ssl.quorum.sslProvider",

@@ -6,10 +6,11 @@ use std::net::{IpAddr, ToSocketAddrs};
 use oxkeeper_types::ensemble::HostPort;
 
 use super::obstacle::Obstacle;
-use super::values;
+use super::{Release, V3_10, values};
 use crate::config::Configuration;
 use crate::options::{self, OptionDef};
 use crate::settings::admin::MetricsProvider;
+use crate::settings::security::Tls;
 use crate::sources::Sources;
 
 pub(super) fn check(
@@ -17,6 +18,7 @@ pub(super) fn check(
     sources: &Sources,
     row: &OptionDef,
     value: &str,
+    release: Release,
 ) -> Option<Obstacle> {
     let security = &config.security;
     let factory = config.properties.get("zookeeper.serverCnxnFactory");
@@ -34,7 +36,18 @@ pub(super) fn check(
     let verifies_clients = security.client_tls.hostname_verification
         && security.client_tls.client_hostname_verification;
 
+    let lacks_crl = |tls: &Tls| tls.ocsp && !tls.crl && release >= V3_10;
+    let needs_crl = |prefix| {
+        Obstacle::Blocker(format!(
+            "ZooKeeper 3.10 would accept revoked certificates; add {prefix}crl=true"
+        ))
+    };
+
     match row.name {
+        "ssl.ocsp" if lacks_crl(&security.client_tls) => Some(needs_crl("ssl.")),
+        "ssl.quorum.ocsp" if lacks_crl(&security.quorum_tls) => Some(needs_crl("ssl.quorum.")),
+        // From 3.10 on, this port uses Netty by default.
+        "secureClientPort" if factory.is_none() && release >= V3_10 => None,
         "secureClientPort" if lacks_netty => Some(needs_netty()),
         "client.portUnification" if lacks_netty && config.client.port_unification => {
             Some(needs_netty())

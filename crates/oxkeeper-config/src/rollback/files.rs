@@ -5,6 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::obstacle::Obstacle;
+use super::{Release, V3_10};
 use crate::config::Configuration;
 use crate::options::{self, KeySource};
 use crate::properties;
@@ -20,7 +21,7 @@ enum Format {
     JvmOptions,
 }
 
-pub(super) fn check(config: &Configuration, sources: &Sources) -> Vec<Obstacle> {
+pub(super) fn check(config: &Configuration, sources: &Sources, release: Release) -> Vec<Obstacle> {
     let mut files = BTreeMap::from([(PathBuf::from(&sources.main_name), Format::ZooCfg)]);
     if config.my_id.is_some() {
         files.insert(config.storage.data_dir.join("myid"), Format::MyId);
@@ -42,7 +43,7 @@ pub(super) fn check(config: &Configuration, sources: &Sources) -> Vec<Obstacle> 
     }
 
     let check = |(path, format): (PathBuf, Format)| {
-        check_file(config, &path, format).unwrap_or_else(|error| {
+        check_file(config, &path, format, release).unwrap_or_else(|error| {
             vec![Obstacle::Blocker(format!(
                 "{}: cannot check its encoding: {error}",
                 path.display()
@@ -52,7 +53,12 @@ pub(super) fn check(config: &Configuration, sources: &Sources) -> Vec<Obstacle> 
     files.into_iter().flat_map(check).collect()
 }
 
-fn check_file(config: &Configuration, path: &Path, format: Format) -> io::Result<Vec<Obstacle>> {
+fn check_file(
+    config: &Configuration,
+    path: &Path,
+    format: Format,
+    release: Release,
+) -> io::Result<Vec<Obstacle>> {
     // A pipe cannot be read a second time.
     if !path.metadata()?.is_file() {
         return Err(io::Error::other("it is not a regular file"));
@@ -76,7 +82,8 @@ fn check_file(config: &Configuration, path: &Path, format: Format) -> io::Result
             "ZooKeeper does not start with spaces around the ID; remove them"
         }
         Format::MyId | Format::JvmOptions => return Ok(Vec::new()),
-        Format::ZooCfg | Format::Membership => match compare(config, path, &text, &latin1) {
+        Format::ZooCfg | Format::Membership => match compare(config, path, &text, &latin1, release)
+        {
             Some(obstacles) => return Ok(obstacles),
             None => "ZooKeeper finds a malformed \\u escape; save the file as ASCII",
         },
@@ -88,7 +95,13 @@ fn check_file(config: &Configuration, path: &Path, format: Format) -> io::Result
 }
 
 /// Compares two decodings of a properties file. `None` if one of them does not parse.
-fn compare(config: &Configuration, path: &Path, text: &str, latin1: &str) -> Option<Vec<Obstacle>> {
+fn compare(
+    config: &Configuration,
+    path: &Path,
+    text: &str,
+    latin1: &str,
+    release: Release,
+) -> Option<Vec<Obstacle>> {
     let java_entries = properties::parse_untrimmed(latin1).ok()?;
     let java_values: BTreeMap<_, _> = java_entries
         .iter()
@@ -118,7 +131,7 @@ fn compare(config: &Configuration, path: &Path, text: &str, latin1: &str) -> Opt
                 "ZooKeeper reads this file as Latin-1 and gets another value; remove invisible \
                  characters, and write others that are not ASCII as \\uXXXX",
             ),
-            Some(value) if row.place == KeySource::Members => check_member_line(value),
+            Some(value) if row.place == KeySource::Members => check_member_line(value, release),
             Some(_) => None,
         };
 
@@ -137,7 +150,7 @@ fn java_trim(text: &str) -> &str {
     text.trim_matches(|c| c <= ' ')
 }
 
-fn check_member_line(value: &str) -> Option<&'static str> {
+fn check_member_line(value: &str, release: Release) -> Option<&'static str> {
     // ZooKeeper trims only the role.
     let has_spaces = value
         .to_ascii_lowercase()
@@ -147,7 +160,7 @@ fn check_member_line(value: &str) -> Option<&'static str> {
 
     if has_spaces {
         Some("ZooKeeper does not accept spaces in or after this value; remove them")
-    } else if value.trim_end_matches(';').split(';').count() > 2 {
+    } else if value.trim_end_matches(';').split(';').count() > 2 && release < V3_10 {
         Some("ZooKeeper 3.9 does not accept a TLS port here; use secureClientPort")
     } else {
         None

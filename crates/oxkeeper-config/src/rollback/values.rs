@@ -4,6 +4,7 @@ use oxkeeper_types::ensemble::HostPort;
 
 use super::obstacle::Obstacle;
 use super::tls_names;
+use super::{Release, V3_10};
 use crate::options::admin::{METRICS_DEFAULT, METRICS_NULL, METRICS_PROMETHEUS};
 use crate::options::{KeySource, Kind, OptionDef, Outside};
 use crate::reader::{BUILT_IN_PROVIDERS, decode};
@@ -28,14 +29,15 @@ const DECIMAL_PROPERTIES: [&str; 5] = [
     "admin.rateLimiterIntervalInMS",
 ];
 
-pub(super) fn check(row: &OptionDef, value: &str) -> Option<Obstacle> {
-    check_prometheus(row, value).or_else(|| check_by_kind(row, value))
+pub(super) fn check(row: &OptionDef, value: &str, release: Release) -> Option<Obstacle> {
+    check_prometheus(row, value, release).or_else(|| check_by_kind(row, value, release))
 }
 
-fn check_prometheus(row: &OptionDef, value: &str) -> Option<Obstacle> {
+fn check_prometheus(row: &OptionDef, value: &str, release: Release) -> Option<Obstacle> {
     let number = value.parse::<i64>().ok();
 
     match row.name.strip_prefix("metricsProvider.")? {
+        _ if release >= V3_10 => None,
         "httpPort" if number? < 0 => Some(Obstacle::blocker(
             "ZooKeeper 3.9 does not start without this port; set one",
         )),
@@ -53,8 +55,34 @@ fn check_prometheus(row: &OptionDef, value: &str) -> Option<Obstacle> {
     }
 }
 
+/// ZooKeeper 3.10 accepts a unit directly after the number, and counts milliseconds in 32 bits.
+fn check_interval(value: &str) -> Option<Obstacle> {
+    let number = value.trim_end_matches(char::is_alphabetic);
+    let unit_ms = match value[number.len()..].to_ascii_lowercase().as_str() {
+        "ms" => 1,
+        "s" => 1_000,
+        "m" => 60_000,
+        "d" => 86_400_000,
+        _ => 3_600_000,
+    };
+
+    match number
+        .parse::<i32>()
+        .map(|number| number.checked_mul(unit_ms))
+    {
+        Ok(Some(_)) => None,
+        Ok(None) => Some(Obstacle::blocker(
+            "ZooKeeper 3.10 reads another interval, because it overflows; use at most 24 days",
+        )),
+        Err(_) => Some(Obstacle::blocker(
+            "ZooKeeper does not start with this value; write a whole number, without a space \
+             before its unit",
+        )),
+    }
+}
+
 /// Every kind is listed, so that a new one needs a decision here.
-fn check_by_kind(row: &OptionDef, value: &str) -> Option<Obstacle> {
+fn check_by_kind(row: &OptionDef, value: &str, release: Release) -> Option<Obstacle> {
     match row.kind {
         Kind::Int { min, max, .. } => check_integer(row, value, min, max),
         Kind::Float { min, max, .. } => {
@@ -63,6 +91,7 @@ fn check_by_kind(row: &OptionDef, value: &str) -> Option<Obstacle> {
                 .is_ok_and(|number: f64| (min..=max).contains(&number));
             (!is_valid).then(|| invalid(row))
         }
+        Kind::Hours { .. } if release >= V3_10 => check_interval(value),
         Kind::Hours { .. } => value.parse::<i32>().is_err().then(|| {
             Obstacle::blocker(
                 "ZooKeeper does not start with this value; write a whole number of hours, without \

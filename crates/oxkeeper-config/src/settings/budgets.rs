@@ -1,4 +1,4 @@
-//! The limits on memory, disk space and single sessions.
+//! The limits on memory, disk space, single sessions and single requests.
 
 use super::positive;
 use crate::reader::Reader;
@@ -21,6 +21,10 @@ pub struct Budgets {
     pub session_watches_max: Option<usize>,
     /// `maxSessionEphemerals`
     pub session_ephemerals_max: Option<usize>,
+    /// `multiRead.maxOps`
+    pub multi_read_ops_max: Option<usize>,
+    /// `multiRead.maxResponseBytes`
+    pub multi_read_bytes_max: Option<usize>,
 }
 
 impl Budgets {
@@ -41,6 +45,8 @@ impl Budgets {
             disk_margin_bytes: r.scaled_size("diskMarginInMb", MIB)?,
             session_watches_max: positive(r.int("maxSessionWatches")?),
             session_ephemerals_max: positive(r.int("maxSessionEphemerals")?),
+            multi_read_ops_max: positive(r.int("multiRead.maxOps")?),
+            multi_read_bytes_max: positive(r.int("multiRead.maxResponseBytes")?),
         })
     }
 }

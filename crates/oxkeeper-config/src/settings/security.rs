@@ -322,7 +322,7 @@ impl Tls {
 }
 
 impl Store {
-    fn read(r: &mut Reader, prefix: &str) -> Result<Store, ConfigError> {
+    pub(crate) fn read(r: &mut Reader, prefix: &str) -> Result<Store, ConfigError> {
         Ok(Store {
             location: r.path(&format!("{prefix}location")),
             password: secret(r, &format!("{prefix}password")),

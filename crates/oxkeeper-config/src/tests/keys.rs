@@ -108,7 +108,8 @@ const SILENTLY_ACCEPTED: &str = "\
     multiAddress.reachabilityCheckTimeoutMs kerberos.minReLoginTimeMs kinit ssl.sslProvider \
     metricsProvider.exportJvmInfo metricsProvider.numWorkerThreads metricsProvider.maxQueueSize \
     metricsProvider.workerShutdownTimeoutMs jmx.log4j.disable jmx.log4j.mbean \
-    test.allowDiscontinuousProposals controllerPort request_throttler.shutdownTimeout";
+    test.allowDiscontinuousProposals controllerPort request_throttler.shutdownTimeout \
+    kerberos.shutdownTimeoutMs";
 
 #[test]
 fn jvm_keys_are_accepted_silently_from_any_source() {

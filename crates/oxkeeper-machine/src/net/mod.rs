@@ -432,6 +432,15 @@ impl TcpStream {
         }
     }
 
+    /// See [`Secured::names_client_address`]. Not API.
+    #[doc(hidden)]
+    pub fn names_client_address(&self, lookup_wait: Option<Duration>) -> bool {
+        match &self.0 {
+            Stream::Secured(secured) => secured.names_client_address(lookup_wait),
+            _ => true,
+        }
+    }
+
     pub fn protection(&self) -> Protection {
         match &self.0 {
             Stream::Secured(secured) => match secured.stage() {

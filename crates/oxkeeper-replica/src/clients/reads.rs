@@ -246,7 +246,7 @@ impl Clients {
             // A view would not survive a truncation, and no client is being served that slices
             // could help.
             let work_max = std::mem::replace(&mut read.work_max, usize::MAX);
-            let noted = NotedWatch::default();
+            let noted = NotedWatch::instead_of(step.watches);
             let (mut served, work) = read.serve(step.state, step.options, &noted, step.effects);
             served.read.work_max = work_max;
             *budget = budget.saturating_sub(work.max(READ_WORK));

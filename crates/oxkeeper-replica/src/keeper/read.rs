@@ -70,7 +70,7 @@ impl KeeperRead {
         reading.respond(request, out, |w| {
             reading.require_room(PATH_WORK * request.body.len())?;
 
-            let mut job = Job::new(self);
+            let mut job = Job::new(self, &reading);
             let mut completed = Vec::new();
             if !job.run(&reading, request.body, w, &mut completed)? {
                 return Err(Refusal::TooLarge);
@@ -95,12 +95,15 @@ pub(crate) struct Job {
 }
 
 impl Job {
-    fn new(read: KeeperRead) -> Job {
+    fn new(read: KeeperRead, reading: &Reading<impl WatchAccess>) -> Job {
         Job {
             lone: read.list,
             offset: 0,
             list: None,
-            limits: ResponseLimits::default(),
+            limits: match read.list {
+                Some(_) => ResponseLimits::default(),
+                None => ResponseLimits::of_multi_read(reading),
+            },
         }
     }
 
@@ -111,7 +114,7 @@ impl Job {
         reading: &Reading<impl WatchAccess>,
         body: &[u8],
     ) -> Result<Job, Refusal> {
-        let job = Job::new(read);
+        let job = Job::new(read, reading);
         job.watch(reading, body)?;
         Ok(job)
     }
@@ -193,6 +196,10 @@ impl Job {
         read: &Read,
         w: &mut Writer,
     ) -> Result<Option<usize>, ErrorCode> {
+        if self.list.is_none() {
+            self.limits.add_op().or(Err(OVER_LIMIT))?;
+        }
+
         let mut list = match (self.list.take(), OpCode::from_number(read.op)) {
             (Some(list), _) => list,
             (None, Some(op @ (OpCode::Exists | OpCode::GetData))) => {
@@ -205,9 +212,9 @@ impl Job {
                     self.limits.allow(bytes + STAT_BYTES);
                 }
                 // Repeats are normal here: a join reads a node once for each row that has its key.
-                if !self.limits.add(reading.options, bytes + STAT_BYTES, false) {
-                    return Err(OVER_LIMIT);
-                }
+                self.limits
+                    .add(reading.options, bytes + STAT_BYTES, false)
+                    .or(Err(OVER_LIMIT))?;
 
                 write_part_header(read.op, 0, w);
                 if op == OpCode::GetData {
@@ -353,10 +360,8 @@ impl List {
         }
 
         limits.allow(if self.is_repeated { 0 } else { bytes });
-        if limits.add(reading.options, bytes, self.is_repeated) {
-            Ok(())
-        } else {
-            Err(OVER_LIMIT)
-        }
+        limits
+            .add(reading.options, bytes, self.is_repeated)
+            .or(Err(OVER_LIMIT))
     }
 }

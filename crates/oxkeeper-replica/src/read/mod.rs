@@ -11,7 +11,7 @@
 mod acl;
 mod children;
 mod data;
-mod multi;
+pub(crate) mod multi;
 pub(crate) mod pipelined;
 mod session;
 mod sliced;

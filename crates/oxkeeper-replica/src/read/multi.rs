@@ -26,9 +26,20 @@ const REPEATED_BYTES_MAX: usize = 4 << 20;
 /// read that much node by node.
 const KEEPER_BYTES_MAX: usize = 1 << 30;
 
+/// The operator's limits. A multiRead beyond them fails with `BadArguments`, as in ZooKeeper 3.9.7.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct MultiReadLimits {
+    /// `multiRead.maxOps`
+    pub ops_max: Option<usize>,
+    /// `multiRead.maxResponseBytes`. It replaces the built-in limits.
+    pub bytes_max: Option<usize>,
+}
+
 /// Bounds the size of a response that combines many nodes.
 #[derive(Debug, Default)]
 pub(crate) struct ResponseLimits {
+    configured: MultiReadLimits,
+    ops: usize,
     /// The operations so far, by opcode and node.
     seen: BTreeSet<(i32, u32)>,
     bytes: usize,
@@ -38,6 +49,22 @@ pub(crate) struct ResponseLimits {
 }
 
 impl ResponseLimits {
+    pub(crate) fn of_multi_read(reading: &Reading<impl WatchAccess>) -> ResponseLimits {
+        ResponseLimits {
+            configured: reading.watches.with(|table| table.limits_mut().multi_read),
+            ..ResponseLimits::default()
+        }
+    }
+
+    /// Counts an operation, whether or not it succeeds.
+    pub(crate) fn add_op(&mut self) -> Result<(), ErrorCode> {
+        self.ops += 1;
+        match self.configured.ops_max {
+            Some(max) if self.ops > max => Err(ErrorCode::BadArguments),
+            _ => Ok(()),
+        }
+    }
+
     /// Exempts these bytes from the standard limit, up to [`KEEPER_BYTES_MAX`]. The tree's size
     /// bounds them.
     pub(crate) fn allow(&mut self, bytes: usize) {
@@ -49,19 +76,31 @@ impl ResponseLimits {
         !self.seen.insert((op, node.slot()))
     }
 
-    /// Returns whether the response is still within the limits.
-    pub(crate) fn add(&mut self, options: &Options, bytes: usize, is_repeated: bool) -> bool {
+    /// Fails once the response exceeds a limit.
+    pub(crate) fn add(
+        &mut self,
+        options: &Options,
+        bytes: usize,
+        is_repeated: bool,
+    ) -> Result<(), ErrorCode> {
         self.bytes += bytes;
         self.repeated_bytes += if is_repeated { bytes } else { 0 };
-        // A raised `jute.maxbuffer` raises both limits.
+
+        // A raised `jute.maxbuffer` raises both built-in limits.
         let floor = options.record_bytes_max;
-        self.bytes <= (RESPONSE_BYTES_MAX + self.allowance).max(floor)
-            && self.repeated_bytes <= REPEATED_BYTES_MAX.max(floor)
+        let is_within_built_in = self.bytes <= (RESPONSE_BYTES_MAX + self.allowance).max(floor)
+            && self.repeated_bytes <= REPEATED_BYTES_MAX.max(floor);
+
+        match self.configured.bytes_max {
+            Some(max) if self.bytes > max => Err(ErrorCode::BadArguments),
+            None if !is_within_built_in => Err(ErrorCode::MarshallingError),
+            _ => Ok(()),
+        }
     }
 }
 
 /// The progress of a multiRead.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct MultiRead {
     /// The offset of the current operation in the request's body.
     offset: usize,
@@ -74,6 +113,14 @@ pub(super) struct MultiRead {
 pub(super) type Completed<'b> = Vec<(MultiOp<'b>, usize)>;
 
 impl MultiRead {
+    pub(super) fn new(reading: &Reading<impl WatchAccess>) -> MultiRead {
+        MultiRead {
+            offset: 0,
+            listing: None,
+            limits: ResponseLimits::of_multi_read(reading),
+        }
+    }
+
     /// Writes results until the work limit is reached. Returns whether the response is complete.
     pub(crate) fn advance<'b>(
         &mut self,
@@ -103,7 +150,8 @@ impl MultiRead {
             } else if let Some((mut listing, is_repeated)) = self.listing.take() {
                 let start = reading.position(w);
                 let is_complete = listing.advance(reading, w);
-                self.add_bytes(reading, reading.position(w) - start, is_repeated)?;
+                let bytes = reading.position(w) - start;
+                self.limits.add(reading.options, bytes, is_repeated)?;
                 if !is_complete {
                     self.listing = Some((listing, is_repeated));
                     return Ok(false);
@@ -129,6 +177,7 @@ impl MultiRead {
         op: &MultiOp,
         w: &mut Writer,
     ) -> Result<Option<usize>, ErrorCode> {
+        self.limits.add_op()?;
         let node = match reading.readable(op.path()) {
             Ok(node) => node,
             Err(code) => {
@@ -145,23 +194,10 @@ impl MultiRead {
         }
 
         let bytes = node.data().map_or(0, <[u8]>::len);
-        self.add_bytes(reading, bytes, is_repeated)?;
+        self.limits.add(reading.options, bytes, is_repeated)?;
         reading.spend(reading.write_data(node.data(), node.shared_data(), w));
         w.stat(&node.stat());
         Ok(Some(bytes))
-    }
-
-    fn add_bytes(
-        &mut self,
-        reading: &Reading<impl WatchAccess>,
-        bytes: usize,
-        is_repeated: bool,
-    ) -> Result<(), ErrorCode> {
-        if self.limits.add(reading.options, bytes, is_repeated) {
-            Ok(())
-        } else {
-            Err(ErrorCode::MarshallingError)
-        }
     }
 }
 
@@ -169,7 +205,7 @@ impl<W: WatchAccess> Reading<'_, W> {
     pub(super) fn multi_read(&self, body: &[u8], w: &mut Writer) -> Result<(), Refusal> {
         self.require_room(PATH_WORK * body.len())?;
         let mut completed = Vec::new();
-        if !MultiRead::default().advance(self, body, w, &mut completed)? {
+        if !MultiRead::new(self).advance(self, body, w, &mut completed)? {
             return Err(Refusal::TooLarge);
         }
 

@@ -2,6 +2,7 @@
 //! during apply, so that the connection's later writes need not wait. `clients::reads` decides
 //! when.
 
+use super::multi::MultiReadLimits;
 use super::{ReadContext, ReadDone, ReadRequest, SlicedRead, write_refusal};
 use crate::interface::input::Submitted;
 use crate::interface::options::Options;
@@ -72,11 +73,20 @@ pub struct ReadEffects {
 
 /// Notes the watch that a read sets, without registering it.
 #[derive(Default)]
-pub(crate) struct NotedWatch(pub Cell<Option<(String, WatchKind)>>);
+pub(crate) struct NotedWatch(pub Cell<Option<(String, WatchKind)>>, MultiReadLimits);
+
+impl NotedWatch {
+    /// For a read that stands in for one on `table`.
+    pub(crate) fn instead_of(table: &mut WatchTable) -> NotedWatch {
+        NotedWatch(Cell::default(), table.limits_mut().multi_read)
+    }
+}
 
 impl WatchAccess for NotedWatch {
     fn with<R>(&self, f: impl FnOnce(&mut WatchTable) -> R) -> R {
-        f(&mut WatchTable::default())
+        let mut table = WatchTable::default();
+        table.limits_mut().multi_read = self.1;
+        f(&mut table)
     }
 
     fn register(&self, _: ConnId, path: &str, kind: WatchKind) -> Result<(), ErrorCode> {

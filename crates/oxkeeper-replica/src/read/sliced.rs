@@ -253,7 +253,7 @@ impl Job {
                 Job::Children(Listing::begin(node, op == OpCode::GetChildren2, w))
             }
             OpCode::GetEphemerals => Job::Ephemerals(Ephemerals::begin(reading, body, w)?),
-            OpCode::MultiRead => Job::Multi(MultiRead::default()),
+            OpCode::MultiRead => Job::Multi(MultiRead::new(reading)),
             OpCode::SetWatches | OpCode::SetWatches2 => {
                 Job::Watches(Restore::begin(reading, op, body)?)
             }

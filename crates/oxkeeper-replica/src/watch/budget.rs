@@ -1,6 +1,7 @@
 //! The memory of the watches, and the limits on new ones.
 
 use super::table::WatchTable;
+use crate::read::multi::MultiReadLimits;
 use oxkeeper_types::{ConnId, ErrorCode};
 
 /// A connection's entry in a path's list, and the path's in the connection's set.
@@ -23,6 +24,9 @@ pub struct WatchLimits {
     /// What watches that clients had before may take beyond `bytes_max`. Not API.
     #[doc(hidden)]
     pub restored_bytes: u64,
+    /// Here because [`crate::Options`] cannot grow, and every read can reach the table. Not API.
+    #[doc(hidden)]
+    pub multi_read: MultiReadLimits,
 }
 
 /// Removed paths leave holes in the text, until they are a quarter of it.
@@ -155,6 +159,7 @@ mod tests {
             bytes_max: Some(table.memory() / 2),
             restored_bytes: table.memory(),
             paths_max: None,
+            ..WatchLimits::default()
         };
 
         assert!(table.admit_restored(count / 4, 0).is_ok());

@@ -120,7 +120,7 @@ impl Directory {
             .collect()
     }
 
-    /// The handshake accepts any member's certificate, as a backup needs. A peer that claims a
+    /// The handshake may accept any member's certificate, as a backup needs. A peer that claims a
     /// member's ID needs that member's.
     pub(super) fn check_certificate(
         &self,

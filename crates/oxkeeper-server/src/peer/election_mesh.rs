@@ -30,7 +30,7 @@ use oxkeeper_zab::Event;
 use slab::Slab;
 use std::collections::BTreeMap;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 /// The backoff for redialling a member that has a message queued.
 const REDIAL_MIN: Duration = Duration::from_millis(50);
@@ -58,6 +58,8 @@ struct Peer {
     redial_at: Option<Instant>,
     /// The addresses in its greeting, used if it is not in the membership.
     greeting_addresses: Vec<PeerAddress>,
+    /// The last address from which it connected with a certificate that lacks that address.
+    uncertified_address: Option<IpAddr>,
 }
 
 /// A dial in progress, to all of a member's addresses in parallel. The first connection wins.
@@ -263,6 +265,15 @@ impl Mesh {
         let directory = self.shared.directory.get();
         if let Err(reason) = directory.check_certificate(server, &self.links[slot].socket) {
             return self.close(registry, slot, &reason.to_string());
+        }
+
+        let link = &self.links[slot];
+        if directory.is_member(server) && !link.socket.names_client_address(None) {
+            let address = link.address.ip().to_canonical();
+            let peer = self.peers.entry(server).or_default();
+            if peer.uncertified_address.replace(address) != Some(address) {
+                super::certificates::warn_if_elsewhere(&self.shared, server, address);
+            }
         }
 
         let non_members = self

@@ -9,6 +9,7 @@
 
 use super::auth::log_accepted;
 use super::catch_up::{CatchUp, SnapshotNeed};
+use super::certificates::{ForbiddenWrite, ReadOnlyLearner};
 use super::directory::WrongCertificate;
 use super::fuzzy_snapshot::FuzzySnapshot;
 use super::handshake::Handshake;
@@ -261,6 +262,7 @@ struct FrameDecoder {
     sends_exact_snapshots: bool,
     fuzzy: Option<FuzzySnapshot>,
     held: CatchUp,
+    read_only: Option<ReadOnlyLearner>,
     /// The socket has a read timeout.
     has_timeout: bool,
     /// Why the link has ended. The reader thread reports it, whichever thread has found it.
@@ -386,8 +388,11 @@ impl FrameDecoder {
             let read = self.reader.read(&rest, shared.options.packet_bytes_max);
             match read.map_err(EndReason::Malformed)? {
                 PacketRead::Partial => break,
-                PacketRead::Whole { packet, consumed } => {
-                    identify_learner(shared, link, &packet)?;
+                PacketRead::Whole {
+                    mut packet,
+                    consumed,
+                } => {
+                    self.identify_learner(shared, link, &packet)?;
 
                     if let Some(status) =
                         oxkeeper_proto::status::of_handshake(&packet, &rest[..consumed])
@@ -402,6 +407,10 @@ impl FrameDecoder {
 
                     rest.advance(consumed);
                     link.stats.on_receive(&packet);
+
+                    if self.read_only.is_some() && !self.restrict(shared, link, &mut packet)? {
+                        continue;
+                    }
 
                     // These are not for Zab. The tick makes the core review its flow control.
                     if link.side != Side::Leader && take_flow_control(link, &packet) {
@@ -445,6 +454,42 @@ impl FrameDecoder {
         }
 
         Ok(stream.len() - rest.len())
+    }
+
+    /// Checks the certificate of a learner that introduces itself, and names the link after it.
+    fn identify_learner(
+        &mut self,
+        shared: &PeerShared,
+        link: &PeerLink,
+        packet: &Packet,
+    ) -> Result<(), EndReason> {
+        if let Packet::FollowerInfo { info, .. } | Packet::ObserverInfo { info, .. } = packet {
+            let directory = shared.directory.get();
+            self.read_only = ReadOnlyLearner::of(&directory, info.server, &link.socket)?;
+
+            let server = info.server.map_or(-1, |server| server.0);
+            link.introduced(server, info.protocol_version);
+            tracing::info!("{} connected as a learner", link.peer());
+        }
+        Ok(())
+    }
+
+    /// Returns whether to pass on the packet of a learner that could only read so far.
+    #[cold]
+    fn restrict(
+        &mut self,
+        shared: &PeerShared,
+        link: &PeerLink,
+        packet: &mut Packet,
+    ) -> Result<bool, EndReason> {
+        if let Some(learner) = self.read_only
+            && !learner.is_verified_member(&shared.directory.get(), &link.socket)?
+        {
+            return Ok(ReadOnlyLearner::filter(packet)?);
+        }
+
+        self.read_only = None;
+        Ok(true)
     }
 
     /// Gives up the synchronisation.
@@ -546,6 +591,8 @@ enum EndReason {
     #[error(transparent)]
     Certificate(#[from] WrongCertificate),
     #[error(transparent)]
+    ReadOnly(#[from] ForbiddenWrite),
+    #[error(transparent)]
     Snapshot(#[from] Box<SnapshotError>),
     #[error("received nothing for {} ms in the middle of a snapshot", .0.as_millis())]
     SnapshotStalled(Duration),
@@ -560,27 +607,6 @@ fn decode_advice(error: &DecodeError) -> &'static str {
         DecodeError::UnreasonableLength { .. } => "; use the same jute.maxbuffer on all servers",
         _ => "",
     }
-}
-
-/// Checks the certificate of a learner that introduces itself, and names the link after it.
-fn identify_learner(
-    shared: &PeerShared,
-    link: &PeerLink,
-    packet: &Packet,
-) -> Result<(), EndReason> {
-    if let Packet::FollowerInfo { info, .. } | Packet::ObserverInfo { info, .. } = packet {
-        if let Some(server) = info.server {
-            shared
-                .directory
-                .get()
-                .check_certificate(server, &link.socket)?;
-        }
-
-        let server = info.server.map_or(-1, |server| server.0);
-        link.introduced(server, info.protocol_version);
-        tracing::info!("{} connected as a learner", link.peer());
-    }
-    Ok(())
 }
 
 /// The minimum length of the packet that begins with `start`.

@@ -33,6 +33,7 @@
 mod admission;
 mod batch;
 mod catch_up;
+mod certificates;
 pub mod directory;
 mod election_auth;
 pub mod election_link;

@@ -13,6 +13,7 @@ use oxkeeper_config::{Budgets, Configuration, MetricsProvider};
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_replica::ReplicaSettings;
 use oxkeeper_replica::auth::SessionPasswords;
+use oxkeeper_replica::internal::MultiReadLimits;
 use std::io;
 
 #[derive(Clone, Debug, Default)]
@@ -89,6 +90,13 @@ impl Features {
         {
             zab.history_bytes_max = Some(limit.history());
             zab.observer_master_bytes = self.observer_master_bytes(limit);
+        }
+    }
+
+    pub(crate) fn multi_read_limits(&self) -> MultiReadLimits {
+        MultiReadLimits {
+            ops_max: self.budgets.multi_read_ops_max,
+            bytes_max: self.budgets.multi_read_bytes_max,
         }
     }
 

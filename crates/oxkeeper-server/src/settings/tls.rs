@@ -5,9 +5,10 @@
 
 use oxkeeper_config::Configuration;
 use oxkeeper_machine::sync::Arc;
-use oxkeeper_peer::internal::with_revocation;
+use oxkeeper_peer::internal::{store_file, with_revocation};
 use oxkeeper_peer::tls::{check, options};
 pub(super) use oxkeeper_peer::tls::{finish, refused};
+use oxkeeper_tls::internal::SeparateStores;
 use oxkeeper_tls::{Context, Options, Reload};
 use std::io;
 
@@ -54,7 +55,12 @@ pub(crate) fn of_clients(config: &Configuration) -> io::Result<Option<Arc<Contex
     };
     // No fallback to `javax.net.ssl.trustStore` here: ZooKeeper authenticates no client by it, and
     // it may hold public CAs.
-    let context = with_revocation(config, of, Context::for_server(options, reload));
+    let separate = SeparateStores {
+        accepting_trust: store_file(&config.accepted_clients_trust_store),
+        dialling_keys: None,
+    };
+    let loaded = Context::with_separate_stores(options, separate, reload, false);
+    let context = with_revocation(config, of, loaded);
     finish(
         setting,
         context.map(|context| context.with_one_frame_per_record().with_localhost_clients()),
@@ -121,7 +127,9 @@ pub(crate) fn of_admin_clients(config: &Configuration) -> io::Result<Option<Arc<
     let has_tls_port = client.secure_client_address.is_some() || client.port_unification;
     let has_logins =
         config.admin.enabled && config.admin.need_client_auth && security.knows_scheme("x509");
-    if has_tls_port || !has_logins || tls.trust_store.location.is_none() {
+    let trust_store =
+        store_file(&config.accepted_clients_trust_store).or_else(|| store_file(&tls.trust_store));
+    if has_tls_port || !has_logins || trust_store.is_none() {
         return Ok(None);
     }
 
@@ -130,6 +138,7 @@ pub(crate) fn of_admin_clients(config: &Configuration) -> io::Result<Option<Arc<
     let client_names = tls.hostname_verification && tls.client_hostname_verification;
     let options = Options {
         key_store: None,
+        trust_store,
         client_names,
         ..options("ssl.", tls)
     };

@@ -118,6 +118,7 @@ impl Context {
             self.core.memory.fixed_shares.get_or_init(|| shares);
         }
         lock(&self.server.watches).limits_mut().paths_max = features.budgets.session_watches_max;
+        lock(&self.server.watches).limits_mut().multi_read = features.multi_read_limits();
 
         let Some(limit) = features.memory else { return };
         let mib = limit.bytes >> 20;

@@ -1,9 +1,10 @@
 //! Reads the stores once, and builds the `rustls` configurations from them and the options.
 
-use crate::keys::Keys;
+use crate::keys::{Key, Keys};
 use crate::options::{ClientAuth, Options, StoreFile};
 use crate::revocation::Revocation;
-use crate::trust::{OfClients, OfServer, Trust, rules};
+use crate::trust::rules::{self, Role};
+use crate::trust::{OfClients, OfServer, Trust};
 use crate::{StoreError, TlsError, default_provider, store};
 use rustls::NamedGroup;
 use rustls::client::Resumption;
@@ -40,11 +41,24 @@ pub(super) struct Loaded {
     pub client: Option<Arc<ClientConfig>>,
     pub keys: Option<Arc<Keys>>,
     pub trust: Option<Arc<Trust>>,
+    /// The same as `keys` and `trust`, unless [`SeparateStores`] names others.
+    pub dialling_keys: Option<Arc<Keys>>,
+    pub accepting_trust: Option<Arc<Trust>>,
+}
+
+/// Stores for one direction only, which ZooKeeper has from 3.10 on.
+#[derive(Clone, Debug, Default)]
+pub struct SeparateStores {
+    /// `client.keyStore`: presented on dialled connections.
+    pub dialling_keys: Option<StoreFile>,
+    /// `server.trustStore`: verifies the peers of accepted connections.
+    pub accepting_trust: Option<StoreFile>,
 }
 
 impl Loaded {
     pub(super) fn new(
         options: &Options,
+        separate: &SeparateStores,
         revocation: Option<Arc<Revocation>>,
         sides: Sides,
         warnings: &mut Vec<String>,
@@ -55,20 +69,25 @@ impl Loaded {
         });
         let versions = versions(options, warnings)?;
 
-        let trust = match &options.trust_store {
-            None if sides.dials() || options.client_auth == ClientAuth::Need => {
-                return Err(missing(
-                    options,
-                    "trustStore.location",
-                    "the CA certificates to trust",
-                ));
-            }
-            None => None,
-            Some(file) => Some(Arc::new(
-                trust(options, file, provider.clone(), warnings)?.with_revocation(revocation),
-            )),
+        let mut load_trust = |name, file: &Option<StoreFile>| {
+            let Some(file) = file else { return Ok(None) };
+            let trust = trust(options.key(name), file, provider.clone(), warnings)?;
+            Ok::<_, TlsError>(Some(Arc::new(trust.with_revocation(revocation.clone()))))
         };
-        if trust.is_none() && options.client_auth == ClientAuth::Want {
+        let trust = load_trust("trustStore", &options.trust_store)?;
+        let accepting_trust =
+            load_trust("server.trustStore", &separate.accepting_trust)?.or_else(|| trust.clone());
+
+        let lacks_trust = (sides.dials() && trust.is_none())
+            || (options.client_auth == ClientAuth::Need && accepting_trust.is_none());
+        if lacks_trust {
+            return Err(missing(
+                options,
+                "trustStore.location",
+                "the CA certificates to trust",
+            ));
+        }
+        if accepting_trust.is_none() && options.client_auth == ClientAuth::Want {
             let key = options.key("trustStore.location");
             warnings.push(format!(
                 "{key} is not set, so clients are not asked for certificates and get no x509 \
@@ -76,9 +95,15 @@ impl Loaded {
             ));
         }
 
-        let keys = keys(options, &provider, warnings)?;
+        let mut load_keys =
+            |name, file: &Option<StoreFile>| keys(options.key(name), file, &provider, warnings);
+        let keys = load_keys("keyStore", &options.key_store)?;
+        let dialling_keys =
+            load_keys("client.keyStore", &separate.dialling_keys)?.or_else(|| keys.clone());
+
         let server = |provider| {
-            let config = || server(options, provider, &versions, keys.clone(), trust.as_ref());
+            let trust = accepting_trust.as_ref();
+            let config = || server(options, provider, &versions, keys.clone(), trust);
             sides.accepts().then(|| config().map(Arc::new)).transpose()
         };
 
@@ -98,7 +123,7 @@ impl Loaded {
                 options,
                 &provider,
                 &versions,
-                keys.clone(),
+                dialling_keys.clone(),
                 Arc::new(verifier),
             )
         });
@@ -109,7 +134,18 @@ impl Loaded {
             client: client.transpose()?.map(Arc::new),
             keys,
             trust,
+            dialling_keys,
+            accepting_trust,
         })
+    }
+
+    /// The key that this side presents in `role`, unless the peer asks for another.
+    pub(super) fn key(&self, role: Role) -> Option<&Key> {
+        let keys = match role {
+            Role::Server => &self.keys,
+            Role::Client => &self.dialling_keys,
+        };
+        Some(keys.as_ref()?.default_for(role))
     }
 
     pub(super) fn sides(&self) -> Sides {
@@ -129,13 +165,13 @@ fn missing(options: &Options, key: &str, what: &str) -> TlsError {
 }
 
 fn trust(
-    options: &Options,
+    key: String,
     file: &StoreFile,
     provider: Arc<CryptoProvider>,
     warnings: &mut Vec<String>,
 ) -> Result<Trust, TlsError> {
     let store_error = |error| TlsError::Store {
-        key: options.key("trustStore"),
+        key: key.clone(),
         error,
     };
     let certificates = store::trusted(file).map_err(store_error)?;
@@ -155,16 +191,17 @@ fn trust(
 }
 
 pub(super) fn keys(
-    options: &Options,
+    key: String,
+    file: &Option<StoreFile>,
     provider: &CryptoProvider,
     warnings: &mut Vec<String>,
 ) -> Result<Option<Arc<Keys>>, TlsError> {
-    let Some(file) = &options.key_store else {
+    let Some(file) = file else {
         return Ok(None);
     };
 
     let store_error = |error| TlsError::Store {
-        key: options.key("keyStore"),
+        key: key.clone(),
         error,
     };
 

@@ -294,10 +294,26 @@ fn a_name_that_resolves_to_the_peer_is_confirmed_for_that_address_and_certificat
         lookup.confirms(&certificate(host), address.into(), peer, TIMEOUT)
     };
 
-    assert!(confirms("localhost", [127, 0, 0, 1], Peer::Accepted));
-    assert!(!confirms("localhost", [127, 0, 0, 1], Peer::Dialled));
-    assert!(!confirms("localhost", [192, 0, 2, 1], Peer::Accepted));
-    assert!(!confirms("192.0.2.1", [127, 0, 0, 1], Peer::Accepted));
+    assert!(confirms(
+        "localhost",
+        [127, 0, 0, 1],
+        Candidates::OwnAndReverse
+    ));
+    assert!(!confirms(
+        "localhost",
+        [127, 0, 0, 1],
+        Candidates::ReverseOnly
+    ));
+    assert!(!confirms(
+        "localhost",
+        [192, 0, 2, 1],
+        Candidates::OwnAndReverse
+    ));
+    assert!(!confirms(
+        "192.0.2.1",
+        [127, 0, 0, 1],
+        Candidates::OwnAndReverse
+    ));
 }
 
 /// Each side's verdict on the other, when both have a certificate for `name` and one dials `host`.

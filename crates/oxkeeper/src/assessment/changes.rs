@@ -20,6 +20,12 @@ pub(super) fn name_release(assessment: &mut Assessment) {
     let mut out = assessment.report.section("release");
 
     match (assessment.step, release) {
+        (_, Some(release)) if release.is_unknown() => out.warn(format!(
+            "ZooKeeper {release} is newer than the releases that this Oxkeeper knows ({} and {}), \
+             so the verdict may miss its changes; read its release notes, or upgrade Oxkeeper",
+            Release::NEWEST_3_9,
+            Release::NEWEST
+        )),
         (Step::Rollback(Some(_)), Some(release)) => {
             out.ok(format!("the verdict is for ZooKeeper {release}"))
         }
@@ -46,7 +52,8 @@ pub(super) fn name_release(assessment: &mut Assessment) {
              a member and may not start again"
         )),
         (_, Some(release)) => out.ok(format!(
-            "ZooKeeper {release} is running, and Oxkeeper behaves like {current}"
+            "ZooKeeper {release} is running, and Oxkeeper behaves like {}",
+            release.max(current)
         )),
     }
 

@@ -5,7 +5,7 @@ use super::Assessment;
 use super::flags::Successor;
 use super::release::Release;
 use super::report::Status;
-use oxkeeper_backup::internal::Usage;
+use oxkeeper_backup::internal::{PATHLESS_QUOTA, Usage};
 use oxkeeper_config::{Configuration, EnsembleConfig, MetricsProvider};
 use oxkeeper_types::OpCode;
 
@@ -152,5 +152,26 @@ pub(super) fn check_data(assessment: &mut Assessment, usage: &Usage) {
     }
     if usage.has_ttl_nodes {
         assessment.require_release(Release(3, 5, 4), "TTL nodes", "delete them");
+    }
+    check_quotas(assessment, usage);
+}
+
+fn check_quotas(assessment: &mut Assessment, usage: &Usage) {
+    let release = assessment.release().unwrap_or_else(Release::current);
+    if release.has_fixes_of_3_9_7() {
+        return;
+    }
+
+    let remedy = "wait for two more snapshots, or return to 3.9.7 or later";
+    let mut out = assessment.report.section("data");
+    if usage.has_pathless_quota {
+        out.fail(format!(
+            "ZooKeeper {release} cannot start with the node {PATHLESS_QUOTA}; delete it and \
+             {remedy}"
+        ));
+    } else if let Some(path) = &usage.harmful_quota_write {
+        out.fail(format!(
+            "ZooKeeper {release} may fail to replay a logged write to {path}; {remedy}"
+        ));
     }
 }

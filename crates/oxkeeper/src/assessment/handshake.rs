@@ -3,7 +3,7 @@
 //! Each connection is closed before the first message of the election or of Zab, so a member only
 //! logs it.
 
-use super::report::Section;
+use super::report::{Section, Status};
 use super::survey::is_wildcard;
 use super::{Assessment, Step};
 use oxkeeper_config::{Configuration, EnsembleConfig};
@@ -13,6 +13,7 @@ use oxkeeper_peer::dial::{QuorumDialer, secure};
 use oxkeeper_peer::tls::PeerTls;
 use oxkeeper_scripts::four_letter::DEFAULT_TIMEOUT;
 use oxkeeper_types::ensemble::Member;
+use std::collections::BTreeSet;
 use std::io::{self, ErrorKind, Read};
 use std::net::{self, IpAddr, Ipv4Addr, Shutdown, SocketAddr, TcpListener};
 use std::thread;
@@ -46,7 +47,7 @@ pub(super) fn check(assessment: &mut Assessment) {
             check_own_certificate(ensemble, tls, out);
         }
         if tls.dials && !assessment.step.is_rollback() {
-            check_members(ensemble, tls, assessment.step, out);
+            check_members(config, ensemble, tls, assessment.step, out);
         }
     }
 
@@ -64,11 +65,11 @@ fn resolve(host: &str, port: u16) -> Vec<SocketAddr> {
 }
 
 /// Tries each address until one succeeds, as the server does.
-fn first_success<E>(
+fn first_success<T, E>(
     addresses: impl IntoIterator<Item = SocketAddr>,
     without_address: E,
-    attempt: impl Fn(SocketAddr) -> Result<(), E>,
-) -> Result<(), E> {
+    attempt: impl Fn(SocketAddr) -> Result<T, E>,
+) -> Result<T, E> {
     let mut outcome = Err(without_address);
     for address in addresses {
         outcome = outcome.or_else(|_| attempt(address));
@@ -128,7 +129,13 @@ fn connect_to_self(tls: &PeerTls, host: &str, address: SocketAddr) -> io::Result
     })
 }
 
-fn check_members(ensemble: &EnsembleConfig, tls: &PeerTls, step: Step, out: &mut Section) {
+fn check_members(
+    config: &Configuration,
+    ensemble: &EnsembleConfig,
+    tls: &PeerTls,
+    step: Step,
+    out: &mut Section,
+) {
     let members = ensemble.members.members();
     let others = members.values().filter(|member| {
         !is_wildcard(member) && (member.id != ensemble.my_id || step == Step::Trial)
@@ -149,9 +156,19 @@ fn check_members(ensemble: &EnsembleConfig, tls: &PeerTls, step: Step, out: &mut
         is_wildcard(own) || resolved.any(|address| address.ip() == ip)
     };
 
+    let sources = outcomes
+        .iter()
+        .filter_map(|(_, outcome)| outcome.as_ref().ok());
+    for source in BTreeSet::from_iter(sources)
+        .into_iter()
+        .filter(|_| step == Step::Start)
+    {
+        check_source(config, tls, *source, is_own_address(*source), out);
+    }
+
     for (id, outcome) in outcomes {
         match outcome {
-            Ok(()) => out.ok(format!("the TLS handshake with server.{id} succeeds")),
+            Ok(_) => out.ok(format!("the TLS handshake with server.{id} succeeds")),
             Err(Failure::Handshake(error)) => out.fail(format!(
                 "the TLS handshake with server.{id} fails: {error}. {NAME_REMEDY}"
             )),
@@ -167,8 +184,48 @@ fn check_members(ensemble: &EnsembleConfig, tls: &PeerTls, step: Step, out: &mut
     }
 }
 
-/// Uses the election port, because only a leader listens on ZooKeeper's quorum port.
-fn connect(tls: &PeerTls, member: &Member) -> Result<(), Failure> {
+/// Reports a certificate that lacks the address from which this server connects, although the
+/// running members have accepted it.
+fn check_source(
+    config: &Configuration,
+    tls: &PeerTls,
+    source: IpAddr,
+    is_own_address: bool,
+    out: &mut Section,
+) {
+    let context = &tls.context;
+    if !context.options.client_names || context.check_own_name(&source.to_string()).is_ok() {
+        return;
+    }
+
+    let security = &config.security;
+    let may_use_reverse_dns = !security.fips_mode && security.quorum_tls.allow_reverse_dns_lookup;
+    if config.verifies_peer_addresses {
+        let alternative = if may_use_reverse_dns {
+            " or its reverse DNS name"
+        } else {
+            ""
+        };
+        out.add(
+            Status::fail_if(!may_use_reverse_dns),
+            format!(
+                "with ssl.quorum.clientHostnameVerification=true, members need this server's \
+                 address {source}{alternative} in its certificate; add it, or remove the key on \
+                 all servers"
+            ),
+        );
+    } else if !is_own_address {
+        out.warn(format!(
+            "this server connects from {source}, which is neither in its certificate nor an \
+             address of its host; add that address to the certificate, because \
+             ssl.quorum.clientHostnameVerification=true would refuse it"
+        ));
+    }
+}
+
+/// Returns the address from which it has connected. Uses the election port, because only a leader
+/// listens on ZooKeeper's quorum port.
+fn connect(tls: &PeerTls, member: &Member) -> Result<IpAddr, Failure> {
     let host = &member.address().host;
     let unresolved = Failure::Unreachable(io::Error::other(format!("{host} has no address")));
 
@@ -195,7 +252,7 @@ fn connect(tls: &PeerTls, member: &Member) -> Result<(), Failure> {
                 Err(error) if error.kind() == ErrorKind::InvalidData => {
                     Err(Failure::Refused(error, source))
                 }
-                _ => Ok(()),
+                _ => Ok(source),
             }
         },
     )

@@ -4,6 +4,7 @@
 //! what the data shows that clients use. It queries only the addresses in the configuration.
 
 mod changes;
+mod defaults;
 mod features;
 mod flags;
 mod handshake;
@@ -88,6 +89,7 @@ impl<'a> Assessment<'a> {
         let successor = flags::Successor::new(config, &given);
         let unknown = features::unknown_settings(&assessment, &successor);
         features::check(&mut assessment, &successor);
+        defaults::check(&mut assessment, &successor);
         flags::check(&mut assessment, &successor, &unknown);
         jvm::check(&mut assessment, &given);
 

@@ -7,11 +7,25 @@ use std::str::FromStr;
 pub(crate) struct Release(pub u16, pub u16, pub u16);
 
 impl Release {
-    /// The release that Oxkeeper behaves like.
+    pub(crate) const V3_10: Release = Release(3, 10, 0);
+    pub(crate) const NEWEST_3_9: Release = Release(3, 9, 7);
+    pub(crate) const NEWEST: Release = Release(3, 10, 0);
+
+    /// The release that Oxkeeper reports, and whose defaults it has.
     pub(crate) fn current() -> Release {
         oxkeeper_server::COMPATIBLE_WITH
             .parse()
             .expect("the constant is a release")
+    }
+
+    /// Whether it is newer than the releases that Oxkeeper was compared with.
+    pub(crate) fn is_unknown(self) -> bool {
+        self > Release::NEWEST || (self > Release::NEWEST_3_9 && self < Release::V3_10)
+    }
+
+    /// Whether it has the security fixes of 3.8.8 and 3.9.7.
+    pub(crate) fn has_fixes_of_3_9_7(self) -> bool {
+        self.has_change(Release(3, 8, 8), Release(3, 9, 7))
     }
 
     /// Whether this release has a change that was made on two branches.
@@ -66,6 +80,16 @@ mod tests {
             ("v3.8.4", None),
         ] {
             assert_eq!(text.parse().ok(), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_release_is_unknown_beyond_the_newest_of_its_branch() {
+        for known in [Release(3, 8, 8), Release(3, 9, 7), Release(3, 10, 0)] {
+            assert!(!known.is_unknown(), "{known}");
+        }
+        for unknown in [Release(3, 9, 8), Release(3, 10, 1), Release(4, 0, 0)] {
+            assert!(unknown.is_unknown(), "{unknown}");
         }
     }
 

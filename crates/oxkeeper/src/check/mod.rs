@@ -60,9 +60,8 @@ pub(crate) struct CheckArguments {
 
 fn parse_release(text: &str) -> Result<Release, String> {
     let release = text.parse()?;
-    let newest = Release::current();
-    if !(OLDEST_ROLLBACK..=newest).contains(&release) {
-        return Err(format!("expected {OLDEST_ROLLBACK} to {newest}"));
+    if release < OLDEST_ROLLBACK {
+        return Err(format!("expected {OLDEST_ROLLBACK} or later"));
     }
     Ok(release)
 }

@@ -5,12 +5,13 @@ use crate::assessment::release::Release;
 use crate::assessment::report::Section;
 use oxkeeper_config::internal::{Obstacle, rollback_obstacles};
 use oxkeeper_config::jvm::process_variable;
-use oxkeeper_config::{Configuration, Inputs, MainSource, Tls};
+use oxkeeper_config::{Configuration, Inputs, MainSource, Store, Tls};
+use oxkeeper_peer::internal::store_file;
 use oxkeeper_sasl::{Jaas, Mechanism};
-use oxkeeper_server::internal::tls_options;
 use oxkeeper_server::settings::ServerSettings;
 use oxkeeper_tls::internal::{key_store_obstacle, store_kind, store_obstacle};
 use oxkeeper_tls::{Context, StoreFile, StoreKind};
+use std::fmt::Display;
 use std::net::ToSocketAddrs;
 
 pub(super) fn check(assessment: &mut Assessment, path: &str, properties: &[String]) {
@@ -18,7 +19,13 @@ pub(super) fn check(assessment: &mut Assessment, path: &str, properties: &[Strin
     let release = assessment.release().unwrap_or_else(Release::current);
     let report = &mut assessment.report;
 
-    check_settings(config, path, properties, &mut report.section("config"));
+    check_settings(
+        config,
+        path,
+        properties,
+        release,
+        &mut report.section("config"),
+    );
     if let Some(settings) = &assessment.settings {
         check_tls(config, settings, release, &mut report.section("tls"));
         check_sasl(config, release, &mut report.section("sasl"));
@@ -34,7 +41,13 @@ fn is_in_fips_mode(config: &Configuration, release: Release) -> bool {
     }
 }
 
-fn check_settings(config: &Configuration, path: &str, properties: &[String], out: &mut Section) {
+fn check_settings(
+    config: &Configuration,
+    path: &str,
+    properties: &[String],
+    release: Release,
+    out: &mut Section,
+) {
     let inputs = Inputs {
         main: MainSource::File {
             path: path.to_owned(),
@@ -47,7 +60,8 @@ fn check_settings(config: &Configuration, path: &str, properties: &[String], out
         server_jvmflags: process_variable("SERVER_JVMFLAGS").unwrap_or_default(),
         jvmflags: process_variable("JVMFLAGS").unwrap_or_default(),
     };
-    let obstacles = match rollback_obstacles(config, &inputs, &process_variable) {
+    let release = (release.0, release.1, release.2);
+    let obstacles = match rollback_obstacles(config, &inputs, &process_variable, release) {
         Ok(obstacles) => obstacles,
         Err(error) => return out.fail(error),
     };
@@ -70,6 +84,8 @@ fn check_tls(
     let security = &config.security;
     if settings.client.tls.is_some() {
         check_stores("ssl.", &security.client_tls, release, out);
+        let trust = &config.accepted_clients_trust_store;
+        check_store("ssl.server.trustStore", trust, store_obstacle, release, out);
     }
 
     let admin = &config.admin;
@@ -89,6 +105,22 @@ fn check_tls(
         check_stores("ssl.quorum.", &security.quorum_tls, release, out);
     }
     if let Some(tls) = peers {
+        let keys = &config.dialling_key_store;
+        let trust = &config.accepted_peers_trust_store;
+        check_store(
+            "ssl.quorum.client.keyStore",
+            keys,
+            key_store_obstacle,
+            release,
+            out,
+        );
+        check_store(
+            "ssl.quorum.server.trustStore",
+            trust,
+            store_obstacle,
+            release,
+            out,
+        );
         check_own_address(config, &tls.context, release, out);
     }
 
@@ -105,29 +137,48 @@ fn reads_store(release: Release, kind: StoreKind) -> bool {
     }
 }
 
-fn check_stores(prefix: &'static str, tls: &Tls, release: Release, out: &mut Section) {
-    let mut report = |name, file: &StoreFile, obstacle| match obstacle {
-        Err(error) => out.fail(format!("{prefix}{name}: {error}")),
-        Ok(Some(obstacle)) => out.fail(format!("{prefix}{name}: {obstacle}")),
-        Ok(None) if store_kind(file).is_some_and(|kind| !reads_store(release, kind)) => {
-            out.fail(format!(
-                "{prefix}{name}: ZooKeeper {release} does not read this type of store; convert it \
-                 to JKS"
-            ))
-        }
-        Ok(None) if store_kind(file) == Some(StoreKind::Bcfks) => out.warn(format!(
-            "{prefix}{name}: BCFKS needs Bouncy Castle, which ZooKeeper does not ship; check that \
-             your JVM has it"
-        )),
-        Ok(None) => {}
+fn check_stores(prefix: &str, tls: &Tls, release: Release, out: &mut Section) {
+    let key = |name| format!("{prefix}{name}");
+    check_store(
+        &key("keyStore"),
+        &tls.key_store,
+        key_store_obstacle,
+        release,
+        out,
+    );
+    check_store(
+        &key("trustStore"),
+        &tls.trust_store,
+        store_obstacle,
+        release,
+        out,
+    );
+}
+
+fn check_store<O: Display, E: Display>(
+    key: &str,
+    store: &Store,
+    obstacle: fn(&StoreFile) -> Result<Option<O>, E>,
+    release: Release,
+    out: &mut Section,
+) {
+    let Some(file) = store_file(store) else {
+        return;
     };
 
-    let options = tls_options(prefix, tls);
-    if let Some(file) = options.key_store {
-        report("keyStore", &file, key_store_obstacle(&file));
-    }
-    if let Some(file) = options.trust_store {
-        report("trustStore", &file, store_obstacle(&file));
+    match obstacle(&file) {
+        Err(error) => out.fail(format!("{key}: {error}")),
+        Ok(Some(obstacle)) => out.fail(format!("{key}: {obstacle}")),
+        Ok(None) if store_kind(&file).is_some_and(|kind| !reads_store(release, kind)) => {
+            out.fail(format!(
+                "{key}: ZooKeeper {release} does not read this type of store; convert it to JKS"
+            ))
+        }
+        Ok(None) if store_kind(&file) == Some(StoreKind::Bcfks) => out.warn(format!(
+            "{key}: BCFKS needs Bouncy Castle, which ZooKeeper does not ship; check that your JVM \
+             has it"
+        )),
+        Ok(None) => {}
     }
 }
 
