@@ -316,7 +316,7 @@ def test_bad_input(scope):
 
 
 @full
-@pytest.mark.parametrize("version", ["3.8.0", "3.9.5", "3.9.6"])
+@pytest.mark.parametrize("version", ["3.8.0", "3.9.5", "3.9.6", "3.9.7", "3.10.0"])
 def test_leader_crash(scope, version):
     leader, *followers = zookeeper(scope, version=version, voters=3)
     trial = Trial(scope, leader.config, "--json").expect()

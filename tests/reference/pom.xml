@@ -22,11 +22,31 @@
     <dependency><groupId>io.dropwizard.metrics</groupId><artifactId>metrics-core</artifactId></dependency>
     <dependency><groupId>org.eclipse.jetty</groupId><artifactId>jetty-client</artifactId></dependency>
     <dependency><groupId>org.eclipse.jetty</groupId><artifactId>jetty-server</artifactId></dependency>
-    <dependency><groupId>org.eclipse.jetty</groupId><artifactId>jetty-servlet</artifactId></dependency>
     <dependency><groupId>org.xerial.snappy</groupId><artifactId>snappy-java</artifactId></dependency>
   </dependencies>
-  <!-- From 3.9.6 on, the parent manages only the jdk8 build of JLine. -->
+  <!-- In 3.9, from 3.9.6 on, the parent manages only the jdk8 build of JLine. 3.10 has Jetty 12, and Netty is optional. -->
   <profiles>
+    <profile>
+      <id>jetty-9</id>
+      <dependencies>
+        <dependency><groupId>org.eclipse.jetty</groupId><artifactId>jetty-servlet</artifactId></dependency>
+      </dependencies>
+    </profile>
+    <profile>
+      <id>jetty-12</id>
+      <dependencies>
+        <dependency><groupId>org.eclipse.jetty.ee10</groupId><artifactId>jetty-ee10-servlet</artifactId></dependency>
+      </dependencies>
+    </profile>
+    <profile>
+      <id>netty</id>
+      <dependencies>
+        <dependency><groupId>io.netty</groupId><artifactId>netty-handler</artifactId></dependency>
+        <dependency>
+          <groupId>io.netty</groupId><artifactId>netty-transport-native-epoll</artifactId><classifier>linux-x86_64</classifier>
+        </dependency>
+      </dependencies>
+    </profile>
     <profile>
       <id>jline</id>
       <dependencies>

@@ -18,9 +18,9 @@ import pytest
 
 from harness.checks import TIMEOUT, wait
 from harness.environment import BINARY, OXKEEPER, ZOOKEEPER
-from harness.launcher import QUICK_JVM, ROOT, Server, command, start_all
+from harness.launcher import QUICK_JVM, ROOT, Server, command, query, start_all
 from harness.ports import HOST
-from harness.wire import OPEN_ACL, Client, get_data, jute
+from harness.wire import OPEN_ACL, Client, create, get_data, jute, set_data
 
 pytestmark = pytest.mark.needs("zookeeper")
 full = pytest.mark.full
@@ -88,15 +88,16 @@ def run_oxkeeper(server, probe=None):
     return client
 
 
-def assert_takeover(server, client, expected, probe=None):
-    failures = findings(server)
+def assert_takeover(server, client, expected, probe=None, release=None):
+    failures = findings(server, "fail", *([f"--to={release}"] if release else []))
+    zookeeper = command(release) if release else ZOOKEEPER
 
     # After some errors, the JVM neither serves nor exits.
     timeout = TIMEOUT if expected is GO else 40
     # A server that exits, an expired session and a failed request are all runtime errors.
     errors = (RuntimeError, OSError, AssertionError)
     with contextlib.nullcontext() if expected is GO else pytest.raises(errors):
-        server.start([*ZOOKEEPER, server.config]).wait(timeout=timeout)
+        server.start([*zookeeper, server.config]).wait(timeout=timeout)
         assert "maxClientCnxns=17" in server.query("conf")
         assert server.client(resume=client).exists("/node")
         server.client().create("/written-by-zookeeper")
@@ -106,8 +107,8 @@ def assert_takeover(server, client, expected, probe=None):
     assert_verdict(failures, expected)
 
 
-def roll_back(server, expected, probe=None):
-    assert_takeover(server, run_oxkeeper(server, probe), expected, probe)
+def roll_back(server, expected, probe=None, release=None):
+    assert_takeover(server, run_oxkeeper(server, probe), expected, probe, release)
 
 
 @cases(
@@ -632,6 +633,107 @@ def test_older_releases(server, release, line, expected):
     assert_verdict(failures, expected)
 
 
+@cases(
+    "release, line, expected",
+    long=[
+        ("3.9.7", "multiRead.maxOps=5000\nmultiRead.maxResponseBytes=1000000", GO),
+        ("3.9.7", "autopurge.purgeInterval=12h", "without a unit"),
+        ("3.10.0", "autopurge.purgeInterval=12h", GO),
+        ("3.10.0", "autopurge.purgeInterval=90 s", "without a space"),
+        ("3.10.0", "snapshot.compression.method=gz", GO),
+    ],
+)
+def test_newer_releases(server, release, line, expected):
+    server.configure(line)
+    roll_back(server, expected, release=release)
+
+
+@pytest.mark.needs("openssl")
+@cases(
+    "release, lines, expected",
+    long=[
+        ("3.9.7", "", "serves TLS only"),
+        ("3.10.0", "", GO),
+        ("3.10.0", "standaloneEnabled=false\n{member};{host}:{port};{host}:{secure_port}", GO),
+        ("3.9.7", "{netty}\n{separate}", "other certificates"),
+        ("3.10.0", "{separate}", GO),
+    ],
+)
+def test_client_tls_of_newer_releases(server, release, lines, expected):
+    make_stores(server.dir)
+    separate = (
+        f"ssl.trustStore.location={ROOT}/crates/oxkeeper-tls/tests/stores/ca.pem\nssl.server.trustStore.location=trust.pem"
+    )
+    server.configure(
+        f"secureClientPortAddress={HOST}\nsecureClientPort={server.secure_port}",
+        "ssl.keyStore.location=key.pem\nssl.trustStore.location=trust.pem",
+        lines.format(member=server.member(), host=HOST, netty=NETTY, separate=separate, **vars(server)),
+    )
+
+    def probe(server):
+        # ZooKeeper serves on its plain port before it has loaded Netty for this one.
+        wait("the TLS port", lambda: server.process.poll() is not None or query((HOST, server.secure_port), "") == "")
+        connect_with_tls(server)
+
+    roll_back(server, expected, probe, release)
+
+
+def test_defaults_of_newer_releases(server):
+    """Runs only the check. The expectations come from each release's bytecode."""
+    assert "multiRead" not in findings(server, "warn", "--to=3.9.6")
+    assert "set multiRead.maxOps=0" in findings(server, "warn", "--to=3.9.7")
+    assert "maxNeverUsedIntervalMs" not in findings(server, "warn", "--to=3.9.7")
+    assert "maxNeverUsedIntervalMs=0" in findings(server, "warn", "--to=3.10.0")
+    assert "is newer than" not in findings(server, "warn", "--to=3.10.0")
+    assert "is newer than" in findings(server, "warn", "--to=3.11.0")
+
+    server.configure("multiRead.maxOps=0")
+    assert "multiRead.maxOps" not in findings(server, "warn", "--to=3.9.7")
+    assert "multiRead.maxOps: ZooKeeper ignores this key before 3.9.7" in findings(server, "warn")
+
+
+@pytest.mark.needs("openssl")
+def test_ocsp_needs_crl_from_3_10_on(server):
+    """Runs only the check. The expectation comes from the bytecode."""
+    make_stores(server.dir)
+    stores = "ssl.keyStore.location=key.pem\nssl.trustStore.location=trust.pem"
+    server.configure(NETTY, f"secureClientPort={server.secure_port}", stores, "ssl.ocsp=true")
+    assert "add ssl.crl=true" not in findings(server, "fail", "--to=3.9.7")
+    assert "add ssl.crl=true" in findings(server, "fail", "--to=3.10.0")
+
+
+QUOTA = "/zookeeper/quota"
+PATHLESS_QUOTA = [create(f"{QUOTA}/zookeeper_limits", b"count=1,bytes=-1")]
+MALFORMED_USAGE = [
+    *(create(path) for path in ["/q", f"{QUOTA}/q"]),
+    *(create(f"{QUOTA}/q/zookeeper_{name}", b"count=9,bytes=-1") for name in ["limits", "stats"]),
+    set_data(f"{QUOTA}/q/zookeeper_stats", b"count=x"),
+    create("/q/child"),
+]
+
+
+@cases(
+    "writes, release, expected",
+    short=[(PATHLESS_QUOTA, "3.9.6", "cannot start with the node")],
+    long=[
+        (PATHLESS_QUOTA, "3.9.7", GO),
+        (MALFORMED_USAGE, "3.9.6", "may fail to replay"),
+        (MALFORMED_USAGE, "3.10.0", GO),
+    ],
+)
+def test_quota_nodes_that_an_older_server_has_accepted(server, writes, release, expected):
+    server.start([*ZOOKEEPER, server.config]).wait()
+    client = server.client()
+    # ZooKeeper logs the last write, and fails when it applies it.
+    with contextlib.suppress(ConnectionError):
+        for write in writes:
+            client.one(write)
+    server.stop()
+
+    server.configure()
+    roll_back(server, expected, release=release)
+
+
 def documented_keys():
     """The default of each key, from the page that the option table generates."""
     page = (ROOT / "docs/reference/configuration.md").read_text()
@@ -652,7 +754,7 @@ def test_every_key_that_zookeeper_lacks_is_reported(server):
                 code += b"".join(map(jar.read, jar.namelist()))
 
     # These belong to the JVM, to the Prometheus provider's own jar, or to newer clients.
-    elsewhere = ("java.", "metricsProvider.", "sasl.client.", "hostProvider.", "shuffleDns")
+    elsewhere = ("java.", "metricsProvider.", "sasl.client.", "ssl.client.", "hostProvider.", "shuffleDns")
     values = {
         "memoryLimitInMb": "2Gi",
         "diskMarginInMb": "16m",

@@ -196,4 +196,6 @@ DEPLOYMENTS = [
         "compose", "the official image's compose file, as in packaging/docker-compose.yaml", "3.9.6", "dataLogDir={dir}/wal",
         uses=use.CLOSED_NODES, size=3, line_end=";{port}", is_on_one_host=True, lists_itself_as_wildcard=True,
     ),
+    Deployment("sample-3.9.7", "apache/zookeeper: conf/zoo_sample.cfg, with three servers", "3.9.7", uses=use.CLOSED_NODES, size=3),
+    Deployment("sample-3.10", "apache/zookeeper: conf/zoo_sample.cfg, with three servers", "3.10.0", uses=use.CLOSED_NODES, size=3),
 ]  # fmt: skip

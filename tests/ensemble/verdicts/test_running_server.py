@@ -86,3 +86,12 @@ def test_a_copy_may_drop_a_setting_that_the_release_ignores(scope):
     server.config = scope.dir / "copy.cfg"
     server.config.write_text(text.replace("enforce.auth.enabled=true", ""))
     assert server.check().go
+
+
+@pytest.mark.full
+def test_defaults_of_a_newer_release(scope):
+    verdict = zookeeper(scope, "multiRead.maxResponseBytes=1000000", "3.10.0").check()
+
+    assert verdict.go
+    assert "set multiRead.maxOps=1000" in verdict.warnings and "maxNeverUsedIntervalMs=300000" in verdict.warnings
+    assert "maxResponseBytes" not in verdict.warnings and "is newer than" not in verdict.warnings
