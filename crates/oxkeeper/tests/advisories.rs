@@ -2,6 +2,8 @@
 
 use crate::processes::shell::{run, shell};
 use crate::processes::*;
+use oxkeeper_client::{Acl, CreateMode, Id, Perms};
+use oxkeeper_launcher::wire;
 
 #[test]
 fn the_shell_does_not_print_its_configuration() {
@@ -84,4 +86,86 @@ fn a_long_shell_command_arrives_whole() {
             "{path}"
         );
     }
+}
+
+#[test]
+fn a_client_cannot_delete_a_node_with_delete_container() {
+    const DELETE_CONTAINER: i32 = 20;
+    const UNIMPLEMENTED: i32 = -6;
+    let (_scratch, server) = single("advisory-container", "");
+    let client = server.client();
+
+    for (path, mode) in [
+        ("/plain", CreateMode::Persistent),
+        ("/box", CreateMode::Container),
+    ] {
+        client.create(path, "", mode).unwrap();
+        // ZooKeeper's releases encode the path in either way.
+        for body in [wire::text(path), path.into()] {
+            let mut raw = wire::Client::open(wire::dial(server.port));
+            let reply = raw.call(&wire::request(1, DELETE_CONTAINER, &body));
+            assert_eq!(reply.error, UNIMPLEMENTED);
+        }
+        client.get(path, false).unwrap();
+    }
+}
+
+#[test]
+fn user_names_and_acl_ids_cannot_forge_audit_fields() {
+    const FORGED: &str = "x\toperation=delete\nforged";
+    let scratch = Scratch::new("advisory-audit");
+    let lines = format!("audit.enable=true\nlog.dir={}", scratch.0.display());
+    let server = Single::start(&scratch.config(&lines));
+
+    let client = server.client();
+    client
+        .auth("digest", format!("{FORGED}:secret").as_bytes())
+        .unwrap();
+    let acl = [Acl::new(
+        Perms::ALL,
+        Id::new("digest", format!("{FORGED}:hash")),
+    )];
+    client.set_acl("/", &acl, -1).unwrap();
+    server.stop();
+
+    let log = std::fs::read_to_string(scratch.0.join("zookeeper_audit.log")).unwrap();
+    let line = log
+        .lines()
+        .find(|line| line.contains("setAcl"))
+        .expect(&log);
+    assert_eq!(
+        line.matches("x\\u0009operation=delete\\u000aforged")
+            .count(),
+        2,
+        "{log}"
+    );
+    assert!(
+        !log.contains("\toperation=delete") && !log.contains("\nforged"),
+        "{log}"
+    );
+}
+
+#[test]
+fn an_ensemble_name_cannot_forge_log_lines() {
+    const AUTH: i32 = 100;
+    let (_scratch, server) = single(
+        "advisory-ensemble",
+        "ensembleAuthName=prod\nlog.level=TRACE",
+    );
+
+    let mut raw = wire::Client::open(wire::dial(server.port));
+    let body = [
+        wire::int(0),
+        wire::text("ensemble"),
+        wire::text("x\nforged"),
+    ]
+    .concat();
+    raw.send(&wire::request(-4, AUTH, &body));
+    assert!(wire::is_closed(&mut raw.socket));
+
+    let log = server.stop();
+    assert!(
+        !log.iter().any(|line| line.starts_with("forged")),
+        "{log:#?}"
+    );
 }

@@ -2,9 +2,12 @@
 
 import gzip
 
+import pytest
+
 from harness.admin import ROOT, Server, certificate, ensemble, start_all, stores
 from harness.checks import TIMEOUT, equal, wait
 from harness.ports import HOST, free_port
+from harness.wire import create
 
 RESTORED = "restored the uploaded snapshot"
 
@@ -35,6 +38,16 @@ def await_metadata(server):
 def move_files(server):
     await_metadata(server)
     server.files.rename(server.dir / "moved")
+
+
+@pytest.mark.full
+def test_a_deeply_nested_tree_survives_a_snapshot(scope):
+    paths = ["/d" * depth for depth in range(1, 5001)]
+    server = Server(scope).start().ready()
+    server.client().pipeline(map(create, paths))
+
+    server.restore(server.snapshot()).expect(200)
+    assert server.ready().client().exists(paths[-1])
 
 
 def test_restore_is_durable(scope):
