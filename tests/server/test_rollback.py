@@ -754,7 +754,7 @@ def test_every_key_that_zookeeper_lacks_is_reported(server):
                 code += b"".join(map(jar.read, jar.namelist()))
 
     # These belong to the JVM, to the Prometheus provider's own jar, or to newer clients.
-    elsewhere = ("java.", "metricsProvider.", "sasl.client.", "ssl.client.", "hostProvider.", "shuffleDns")
+    elsewhere = ("java.", "jdk.", "user.", "metricsProvider.", "sasl.client.", "ssl.client.", "hostProvider.", "shuffleDns")
     values = {
         "memoryLimitInMb": "2Gi",
         "diskMarginInMb": "16m",
