@@ -52,6 +52,7 @@ impl Ensemble {
         self.consensus.zab_mut().limit_suspicion_time(None);
         self.long_lease.on_role(cx, &self.consensus, clients);
         cx.signals.leases.is_behind = Some(false);
+        cx.signals.leases.has_only_snapshot = Some(false);
 
         if !self.consensus.is_synced() {
             self.lease_role = LeaseRole::None;

@@ -40,6 +40,9 @@ pub struct LeaseEffects {
     pub redial_elections: bool,
     /// Whether this learner's data is more than `syncLimit` old, so that its clients must leave.
     pub is_behind: Option<bool>,
+    /// Whether this learner has a snapshot, and may still lack the writes that followed it. It is not
+    /// ready meanwhile.
+    pub has_only_snapshot: Option<bool>,
 }
 
 /// What all global sessions of one server share.

@@ -27,6 +27,11 @@ pub(super) fn publish(
         }
     }
 
+    if let Some(has_only_snapshot) = signals.leases.has_only_snapshot.take() {
+        let published = &server.history.member.has_only_snapshot;
+        published.store(has_only_snapshot, SeqCst);
+    }
+
     let mut wakes_all = signals
         .lease_end
         .take()

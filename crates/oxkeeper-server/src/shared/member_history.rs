@@ -38,6 +38,8 @@ pub(crate) struct MemberHistory {
     last_heard_opaque: Mutex<BTreeMap<ServerId, bool>>,
     /// The leader has reported that this server is more than `syncLimit` behind.
     pub is_lagging: AtomicBool,
+    /// The writes that followed this server's snapshot may not have arrived yet.
+    pub has_only_snapshot: AtomicBool,
     pub refused_messages: AtomicU64,
     pub divergences: AtomicU64,
     pub possible_losses: AtomicU64,

@@ -78,6 +78,8 @@ impl ServerState {
             _ if self.lacks_lease(self.options.session_timeout_max) => Err(NotServing::NoLease),
             _ if self.history.member.is_withheld.load(Relaxed) => Err(NotServing::DigestMismatch),
             _ if self.is_lagging() => Err(NotServing::Lagging),
+            // A handshake may still proceed, because its response arrives after those writes.
+            _ if self.history.member.has_only_snapshot.load(Relaxed) => Err(NotServing::NoLeader),
             Mode::Leader if !self.options.leader_serves => Err(NotServing::DedicatedLeader),
             Mode::Standalone | Mode::Leader | Mode::Follower | Mode::Observer | Mode::ReadOnly => {
                 Ok(())

@@ -57,6 +57,10 @@ impl LinkDelay {
         self.has_only_snapshot = true;
     }
 
+    pub(super) fn has_only_snapshot(&self) -> bool {
+        self.has_only_snapshot
+    }
+
     /// Call this before [`LinkDelay::on_grant`] for a grant that came on the link.
     pub(super) fn on_link_grant(&mut self, sent_at: Millis) {
         self.has_only_snapshot = false;

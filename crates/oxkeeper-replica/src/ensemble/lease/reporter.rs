@@ -106,6 +106,7 @@ impl Reporter {
         self.is_synced = true;
         self.awaited_number = self.next_number;
         self.on_link.clear();
+        cx.signals.leases.has_only_snapshot = Some(self.delay.has_only_snapshot());
 
         clients.begin_reporting(cx);
         clients.set_lease(
@@ -269,6 +270,7 @@ impl Reporter {
                 self.delay.on_commit_named(grant.sent_at, committed, logged);
             }
             cx.signals.leases.is_behind = Some(self.delay.on_grant(grant.sent_at));
+            cx.signals.leases.has_only_snapshot = Some(self.delay.has_only_snapshot());
         }
 
         // With two routes, a grant can arrive twice or after a newer one.
