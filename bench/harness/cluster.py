@@ -106,6 +106,7 @@ class Cluster:
         layout: str = "o",
         *settings: str,
         observers: int = 0,
+        observer_kind: str = "o",
         own_hosts: bool = False,
         sync_delay: float | None = None,
         link_rate: int | None = None,
@@ -117,6 +118,7 @@ class Cluster:
 
         layout: one letter per voter: `o` for the server under test, `j` for ZooKeeper, `p` for the previous release.
         settings: lines of zoo.cfg.
+        observer_kind: the observers' letter.
         own_hosts: puts each server on a host of `network`.
         sync_delay: seconds added to each sync once the servers serve. Needs a dynamically linked server.
         link_rate: bytes per second that each server can receive from its peers. Implies `own_hosts`.
@@ -129,7 +131,7 @@ class Cluster:
         self.sync_delay = sync_delay
 
         own_hosts = own_hosts or bool(link_rate or round_trip or loss)
-        programs = [self.program_of(kind) for kind in layout + "o" * observers]
+        programs = [self.program_of(kind) for kind in layout + observer_kind * observers]
         for myid, program in enumerate(programs, 1):
             host = self.network.add_host(f"server{myid}") if own_hosts else None
             self.servers.append(Member(self.scope, program, myid, host))

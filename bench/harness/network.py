@@ -16,6 +16,7 @@ from harness.tunnel import tunnel
 DROP = "drop"
 RESET = "reject with tcp reset"
 CLONE_NEWNET = 0x40000000
+BURST_BYTES = 1 << 16
 
 
 def enter(namespace: BinaryIO) -> None:
@@ -75,16 +76,19 @@ class Host(Namespace):
     def limit_download(self, sources: Sequence["Host"], bytes_per_second: int) -> None:
         """The sources share one link, which buffers 100 ms of traffic and one burst."""
         device = f"dev {self.name}"
-        burst = 1 << 16
         lines = [
             f"qdisc add {device} root handle 1: htb",
-            f"class add {device} parent 1: classid 1:1 htb rate {bytes_per_second}bps burst {burst} quantum {burst}",
-            f"qdisc add {device} parent 1:1 bfifo limit {bytes_per_second // 10 + burst}",
+            f"class add {device} parent 1: classid 1:1 {htb(bytes_per_second)}",
+            f"qdisc add {device} parent 1:1 bfifo limit {bytes_per_second // 10 + BURST_BYTES}",
         ]
         for source in sources:
             lines.append(f"filter add {device} parent 1: protocol ip u32 match ip src {source.address} flowid 1:1")
 
         self.router.run("tc", "-batch", "-", script="\n".join(lines))
+
+    def change_download_rate(self, bytes_per_second: int) -> None:
+        """Keeps the link's buffer, and leaves no moment without a limit."""
+        self.router.run("tc", *f"class change dev {self.name} parent 1: classid 1:1 {htb(bytes_per_second)}".split())
 
     def unlimit_download(self) -> None:
         self.router.run("tc", "qdisc", "del", "dev", self.name, "root")
@@ -152,3 +156,7 @@ class Network:
 def rule(sources: Sequence[Host], targets: Sequence[Host], action: str) -> str:
     source, target = (", ".join(host.address for host in hosts) for hosts in (sources, targets))
     return f"add rule ip faults forward ip saddr {{ {source} }} ip daddr {{ {target} }} meta l4proto tcp {action}"
+
+
+def htb(bytes_per_second: int) -> str:
+    return f"htb rate {bytes_per_second}bps burst {BURST_BYTES} quantum {BURST_BYTES}"

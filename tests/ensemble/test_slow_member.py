@@ -5,6 +5,7 @@ No check depends on a rate: the slow member simply cannot have received what the
 
 import contextlib
 import os
+import re
 
 import pytest
 
@@ -83,6 +84,29 @@ def test_a_lagging_member_sends_its_clients_away_and_gets_one_snapshot(cluster, 
 
         check_caught_up(slow, writer)
         equal(snapshots_sent(leader), before + 1)
+
+
+def test_a_member_is_not_ready_before_it_has_the_writes_that_followed_its_snapshot(cluster):
+    (slow, _, leader), writer = start(cluster)
+    slow.stop()
+    writer.pipeline([wire.create(f"/node-{n}", VALUE) for n in range(30)])
+    write(writer, 20)
+    before, received = snapshots_sent(leader), slow.log.read_text().count("Getting a snapshot")
+
+    slow.host.limit_download([leader.host], 20_000)
+    slow.start()
+    wait("the snapshot", lambda: slow.log.read_text().count("Getting a snapshot") > received)
+    write(writer, 2)
+    equal(snapshots_sent(leader), before)
+    last_zxid = re.search(r"Zxid: \w+", leader.query("srvr"))[0]
+
+    def is_ready():
+        status = slow.query("srvr")
+        assert "Mode:" not in status or last_zxid in status
+        return "Mode:" in status
+
+    slow.host.change_download_rate(2 * LINK_RATE)
+    wait("the member to serve", is_ready)
 
 
 def test_a_backlog_that_the_leader_still_has_in_memory_is_replaced_by_a_snapshot_too(cluster):

@@ -1,7 +1,8 @@
-"""Writes that no window bounds by their own size keep a leader with a slow quorum within its memory limit."""
+"""Writes that no window bounds by their own size keep the voters within their memory limits, and leave no hole."""
 
 import concurrent.futures
 import contextlib
+import itertools
 import struct
 
 import pytest
@@ -70,6 +71,67 @@ def test_a_pipeline_through_a_zookeeper_follower_loses_its_connection_and_leaves
     assert leader.peak_mib() < LIMIT_MIB
     assert 0 < acknowledged < len(requests)
     equal(version(zookeeper.client(resume=writer, timeout_ms=600_000)), acknowledged)
+
+
+def start_with_zookeeper_observer(scope):
+    cluster = Cluster(scope)
+    cluster.configure("ooo", *SETTINGS, "observerMasterPort=2191", observers=1, observer_kind="j", own_hosts=True)
+    for voter in cluster.servers[:3]:
+        voter.configure(f"memoryLimitInMb={LIMIT_MIB}")
+    cluster.start()
+    cluster.servers[2].client().create("/value")
+    return cluster
+
+
+@pytest.mark.needs("zookeeper")
+def test_a_pipeline_through_a_zookeeper_observer_waits_at_its_observer_master(scope):
+    cluster = start_with_zookeeper_observer(scope)
+    first, second, leader, observer = cluster.servers
+    requests = [(wire.SET_DATA, "/value", 300_000, bytes(300_000), -1)] * 200
+
+    for follower in first, second:
+        follower.host.limit_download([leader.host], 6_000_000)
+    equal(results_until_closed(observer.client(timeout_ms=600_000), requests), [0] * len(requests))
+
+    assert max(voter.peak_mib() for voter in (first, second, leader)) < LIMIT_MIB
+
+
+@pytest.mark.needs("zookeeper")
+def test_no_write_follows_a_denied_one_through_a_congested_zookeeper_observer(scope):
+    cluster = start_with_zookeeper_observer(scope)
+    first, second, leader, observer = cluster.servers
+    paths = (f"/node-{n}" for n in itertools.count())
+    small = bytes(3500)
+
+    bulk = leader.client(timeout_ms=600_000)
+    bulk.call(wire.create("/other", small))
+    bulk.call(wire.set_data("/value", small))
+    owner = observer.client(timeout_ms=600_000)
+    owner.create("/owner", ephemeral=True)
+    for size in 500_000, 50_000:
+        while bulk.one(wire.create(next(paths), bytes(size))) == 0:
+            pass
+
+    # The owner uses up its share of the reserve, so each further create is denied.
+    with contextlib.suppress(ConnectionError):
+        while owner.one(wire.create(next(paths), small)) == 0:
+            pass
+    owner.drop()
+    owner = observer.client(resume=owner, timeout_ms=600_000)
+
+    for follower in first, second:
+        follower.host.limit_download([observer.host], 2_000_000)
+
+    # Overwrites need no room. The first ones fill the socket, and the last ones wait in ZooKeeper's queue.
+    before = version(owner)
+    for _ in range(4):
+        earlier, later = [wire.set_data("/other", small)] * 400, [wire.set_data("/value", small)] * 600
+        results = results_until_closed(owner, [*earlier, wire.create(next(paths), small), *later])
+        equal(results.count(0), len(earlier))
+
+        owner.drop()
+        owner = observer.client(resume=owner, timeout_ms=600_000)
+        equal(version(owner), before)
 
 
 @pytest.mark.parametrize("index", [0, 2], ids=["follower", "leader"])

@@ -175,6 +175,10 @@ pub enum Event {
     #[deprecated(note = "use the variant that has the input's name")]
     #[allow(deprecated)]
     Input(Input),
+
+    // ---- observer masters
+    /// Sends a PING to this follower's observers now.
+    PingObservers,
 }
 
 /// A voter's part in an election.

@@ -176,6 +176,11 @@ impl Zab {
                 };
                 leader.confirm_leadership(&mut self.core, out);
             }
+            Event::PingObservers => {
+                if let Some(master) = &mut self.master {
+                    master.ping_now(out);
+                }
+            }
 
             // The replica's commands are no steps of the protocol, so they return without finishing
             // one.
@@ -345,11 +350,12 @@ impl Zab {
         }
     }
 
-    /// Leading: the PINGs on this link that have no response yet. Not API.
+    /// On a leader or an observer master: the PINGs on this link that have no response yet. Not API.
     #[doc(hidden)]
     pub fn unanswered_pings(&self, link: LinkId) -> u64 {
-        match &self.role {
-            Role::Leading(leader) => leader.unanswered_pings(link),
+        match (&self.role, &self.master) {
+            (Role::Leading(leader), _) => leader.unanswered_pings(link),
+            (_, Some(master)) => master.unanswered_pings(link),
             _ => 0,
         }
     }

@@ -6,10 +6,11 @@
 //! applied after newer ones.
 
 use super::{Clients, Role};
+use crate::interface::footprint::{SMALL_WRITE_BYTES, request_weight};
 use crate::interface::output::Outputs;
 use bytes::Bytes;
-use oxkeeper_proto::quorum::{Packet, Revalidate};
-use oxkeeper_proto::txn::{Txn, TxnEntry};
+use oxkeeper_proto::quorum::{Forwarded, Packet, Revalidate};
+use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
 use oxkeeper_types::{ErrorCode, Millis, OpCode, SessionId, Xid};
 use oxkeeper_zab::LinkId;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -33,6 +34,14 @@ struct ReplacedWrite {
     observer: LinkId,
 }
 
+/// An observer's large write that the leader has not proposed yet.
+#[derive(Debug)]
+struct UnproposedWrite {
+    session: SessionId,
+    xid: Xid,
+    weight: usize,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Relay {
     /// The leader responds to each kind in order.
@@ -48,6 +57,9 @@ pub(super) struct Relay {
     replaced: VecDeque<ReplacedWrite>,
     /// An observer that must not see the last proposal as the response to its request.
     misinformed: Option<LinkId>,
+    /// Oldest first. Small writes are left out, because an observer limits their number.
+    unproposed: VecDeque<UnproposedWrite>,
+    unproposed_weight: usize,
 }
 
 impl Relay {
@@ -58,10 +70,11 @@ impl Relay {
             self.record_revalidation(sender, *session);
         }
 
-        let Packet::Request { request, .. } = packet else {
+        let Packet::Request { request, auth } = packet else {
             return None;
         };
-        match OpCode::from_number(request.op)? {
+        let op = OpCode::from_number(request.op)?;
+        match op {
             OpCode::Sync => self.syncs.push_back(sender),
             OpCode::CreateSession => {
                 self.owners.insert(request.session, sender);
@@ -80,9 +93,33 @@ impl Relay {
                 }
                 return Some(request.session);
             }
+            _ if sender != Sender::OwnClient => {
+                self.record_write(request, request_weight(op, &request.body, auth));
+            }
             _ => {}
         }
         None
+    }
+
+    fn record_write(&mut self, request: &Forwarded, weight: usize) {
+        if weight > SMALL_WRITE_BYTES {
+            self.unproposed_weight += weight;
+            self.unproposed.push_back(UnproposedWrite {
+                session: request.session,
+                xid: request.xid,
+                weight,
+            });
+        }
+    }
+
+    /// The leader proposes in order, so the writes before this one are not waiting either.
+    fn forget_proposed(&mut self, header: &TxnHeader) {
+        let is_it =
+            |write: &UnproposedWrite| write.session == header.session && write.xid.0 == header.cxid;
+        if let Some(at) = self.unproposed.iter().position(is_it) {
+            let proposed = self.unproposed.drain(..=at);
+            self.unproposed_weight -= proposed.map(|write| write.weight).sum::<usize>();
+        }
     }
 
     fn record_revalidation(&mut self, sender: Sender, session: SessionId) {
@@ -108,6 +145,8 @@ impl Relay {
     /// Forgets a session that closes, and checks how a replaced write has failed. A ZooKeeper
     /// leader reports the invalid path, an error that the client's own write did not cause.
     pub(crate) fn on_proposal(&mut self, TxnEntry { header, txn, .. }: &TxnEntry) {
+        self.forget_proposed(header);
+
         match *txn {
             Txn::CloseSession { .. } => drop(self.owners.remove(&header.session)),
             Txn::Error { code } => {
@@ -163,6 +202,11 @@ impl Clients {
     pub(crate) fn relay_proposal(&mut self, entry: &TxnEntry) -> Option<LinkId> {
         self.relay.on_proposal(entry);
         self.relay.take_misinformed()
+    }
+
+    /// What the observers' writes count for until the leader proposes them.
+    pub(crate) fn unproposed_weight(&self) -> usize {
+        self.relay.unproposed_weight
     }
 
     /// Passes an observer's request on to the leader. Returns false if the packet is for this
@@ -268,7 +312,42 @@ impl Clients {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use oxkeeper_proto::quorum::Forwarded;
+    use oxkeeper_types::Zxid;
+
+    #[test]
+    fn an_observers_large_write_counts_until_it_or_a_later_one_is_proposed() {
+        let session = SessionId(7);
+        let observer = Sender::Observer(LinkId(1));
+        let mut relay = Relay::default();
+        let writes = [
+            (observer, 100_000),
+            (observer, 100_000),
+            (observer, 100),
+            (Sender::OwnClient, 100_000),
+            (observer, 100_000),
+        ];
+        for (xid, (sender, bytes)) in (1..).zip(writes) {
+            let request = Forwarded {
+                session,
+                xid: Xid(xid),
+                op: OpCode::SetData.number(),
+                body: vec![0; bytes].into(),
+            };
+            let auth = [].into();
+            relay.record(sender, &mut Packet::Request { request, auth });
+        }
+
+        let left = [0, 2, 4, 5].map(|cxid| {
+            relay.forget_proposed(&TxnHeader {
+                session,
+                cxid,
+                zxid: Zxid::ZERO,
+                time: 0,
+            });
+            relay.unproposed_weight / 100_000
+        });
+        assert_eq!(left, [3, 1, 1, 0]);
+    }
 
     #[test]
     fn a_revalidation_elsewhere_fences_a_global_session_but_not_a_local_one() {

@@ -1,5 +1,5 @@
-//! On the leader: keeps a session's fence up until a ZooKeeper learner has forwarded all requests of
-//! the connection whose write was denied.
+//! On a leader or an observer master: keeps a session's fence up until a ZooKeeper learner has
+//! forwarded all requests of the connection whose write was denied.
 //!
 //! ZooKeeper forwards requests from a queue, and its REVALIDATE for the client's next connection
 //! overtakes that queue. Nothing shows which connection a request came from, but the new one sends

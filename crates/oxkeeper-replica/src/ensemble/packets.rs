@@ -13,6 +13,7 @@ use crate::interface::leadership::DisconnectReason;
 use crate::interface::output::PeerOutput;
 use crate::interface::step::Step;
 use crate::service::Service;
+use crate::service::shortage::is_denial;
 use oxkeeper_proto::extension::capability::{FAILOVER, TRANSFER};
 use oxkeeper_proto::extension::message::{Message, is_transfer_packet};
 use oxkeeper_proto::jute::DecodeError;
@@ -58,12 +59,12 @@ impl Ensemble {
             }
         }
 
-        if self.zab().is_observer_master() && self.relay(cx, service, link, &packet) {
-            return;
-        }
-
         if self.fences.is_waiting() {
             self.review_fences(cx, service, link, &packet);
+        }
+
+        if self.zab().is_observer_master() && self.relay(cx, service, link, &packet) {
+            return;
         }
 
         let clients = &mut service.clients;
@@ -219,11 +220,13 @@ impl Ensemble {
 
         // An observer master replaces a stale write with one that fails. Under ZooKeeper it fails
         // with the wrong error, which must not reach the observer's client.
-        let misinformed = self
-            .zab()
-            .is_observer_master()
-            .then(|| service.clients.relay_proposal(&entry))
-            .flatten();
+        let mut misinformed = None;
+        if self.zab().is_observer_master() {
+            misinformed = service.clients.relay_proposal(&entry);
+            if is_denial(&entry.txn) {
+                self.fence_observer(cx, service, entry.header.session);
+            }
+        }
         self.proposals.push_back(entry);
         if let Some(observer) = misinformed {
             let reason = "it sent a write of a session that has moved, which this leader cannot \
@@ -235,7 +238,13 @@ impl Ensemble {
 
     /// On an observer master: passes on a packet between an observer and the leader. Returns false
     /// if it is for this server.
-    fn relay(&self, cx: &mut Step, service: &mut Service, link: LinkId, packet: &Packet) -> bool {
+    fn relay(
+        &mut self,
+        cx: &mut Step,
+        service: &mut Service,
+        link: LinkId,
+        packet: &Packet,
+    ) -> bool {
         let zab = self.zab();
         match zab.leader_link() {
             // The commits that precede a SYNC have already been relayed, so it keeps its place
@@ -250,7 +259,8 @@ impl Ensemble {
                 true
             }
             Some(leader) if zab.serves_observer(link) => {
-                service.clients.relay_request(link, leader, packet, cx.out)
+                self.holds_for_fence(link, packet)
+                    || service.clients.relay_request(link, leader, packet, cx.out)
             }
             _ => false,
         }

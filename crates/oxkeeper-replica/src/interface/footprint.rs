@@ -5,6 +5,9 @@ use oxkeeper_types::{Id, OpCode};
 /// The memory of a request or transaction, apart from its body.
 const OVERHEAD_BYTES: usize = 256;
 
+/// The largest request that may use the reserves, and for which a learner needs no window.
+pub(crate) const SMALL_WRITE_BYTES: usize = 4 << 10;
+
 /// The memory of an identity or an ACL entry, apart from its text.
 const ID_OVERHEAD_BYTES: usize = 32;
 
@@ -66,6 +69,8 @@ pub struct Footprint {
     pub held: usize,
     /// The encoded transactions that Zab keeps for learners, including those in flight.
     pub history: usize,
+    /// On an observer master: they leave no room for the writes of observers without a window.
+    pub is_relay_full: bool,
 }
 
 #[cfg(test)]

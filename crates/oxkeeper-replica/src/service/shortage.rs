@@ -12,13 +12,13 @@
 
 use super::Service;
 use crate::interface::denial::Denial;
-use crate::interface::footprint::expanded_bytes;
+use crate::interface::footprint::{SMALL_WRITE_BYTES, expanded_bytes};
 use crate::interface::input::Submitted;
 use crate::interface::output::CloseReason;
 use crate::interface::step::Step;
 use crate::pipeline::flight::{ClientSync, NO_SPACE};
 use crate::pipeline::prep::{Failure, Prep, PrepRequest};
-use crate::service::space::{SMALL_WRITE_BYTES, Shortage, SpaceDecision};
+use crate::service::space::{Shortage, SpaceDecision};
 use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_tree::Tree;
 use oxkeeper_types::{ConnId, ErrorCode, OpCode, Xid};
@@ -68,7 +68,7 @@ impl Service {
         request: &PrepRequest,
         has_window: impl FnOnce() -> bool,
     ) -> SpaceDecision {
-        let verdict = if self.is_overrun_by(request) && !has_window() {
+        let verdict = if self.is_overrun_by(request, has_window) {
             cx.signals.overrun_by = Some(request.session);
             SpaceDecision::Deny
         } else if self.is_short() {
@@ -91,17 +91,30 @@ impl Service {
     /// The sessions that hold the most are stopped first, which leaves room for the others. Small
     /// writes always proceed, because the learner limits their number.
     #[inline]
-    fn is_overrun_by(&self, request: &PrepRequest) -> bool {
-        // A transaction is held both decoded and encoded.
-        let room = self.space.writes_room / 2;
+    fn is_overrun_by(&self, request: &PrepRequest, has_window: impl FnOnce() -> bool) -> bool {
+        let room = self.room_for_transactions();
         let in_flight = self.flight.weights().txn as u64;
         if in_flight <= room
+            || has_window()
             || expanded_bytes(request.op, request.body, request.auth) <= SMALL_WRITE_BYTES
         {
             return false;
         }
 
         in_flight > room + room / 2 || self.flight.weight_of(request.session) as u64 > room / 16
+    }
+
+    /// On an observer master: whether there is no memory for further writes of observers that have
+    /// no window. Those can wait in their sockets, because no commit needs an observer's ACK.
+    pub(crate) fn is_relay_full(&self) -> bool {
+        let in_flight = self.flight.weights().txn + self.clients.unproposed_weight();
+        in_flight as u64 > self.room_for_transactions()
+    }
+
+    /// A transaction is held both decoded and encoded.
+    #[inline]
+    fn room_for_transactions(&self) -> u64 {
+        self.space.writes_room / 2
     }
 
     /// Charges the reserves for a learner's request. A write that fails anyway is accepted, and gets
@@ -208,7 +221,7 @@ impl Service {
 
 /// Whether the leader has logged [`SpaceDecision::Deny`] in place of a forwarded write.
 #[inline]
-pub(super) fn is_denial(txn: &Txn) -> bool {
+pub(crate) fn is_denial(txn: &Txn) -> bool {
     matches!(*txn, Txn::Error { code } if code == DENIED.number())
 }
 

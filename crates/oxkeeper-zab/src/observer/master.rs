@@ -38,6 +38,17 @@ struct Observer {
     /// The last packet or change of state.
     since: Millis,
     state: State,
+    unanswered_pings: u64,
+}
+
+impl Observer {
+    fn ping(&mut self, link: LinkId, zxid: Zxid, out: &mut Vec<Output>) {
+        if self.state == State::Synced {
+            self.unanswered_pings += 1;
+            let touched = None;
+            send(link, Packet::Ping { zxid, touched }, out);
+        }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -90,6 +101,11 @@ impl Master {
         self.state(link) == Some(State::Synced)
     }
 
+    pub(crate) fn unanswered_pings(&self, link: LinkId) -> u64 {
+        let observer = self.observers.get(&link);
+        observer.map_or(0, |observer| observer.unanswered_pings)
+    }
+
     pub(crate) fn report(&self) -> Vec<LearnerReport> {
         let report = |(&link, observer): (&LinkId, &Observer)| {
             let server = observer.id.unwrap_or(ServerId(-1));
@@ -132,6 +148,7 @@ impl Master {
                 id: None,
                 since: now,
                 state: State::Connected,
+                unanswered_pings: 0,
             },
         );
     }
@@ -168,6 +185,10 @@ impl Master {
         packet: &Packet,
         out: &mut Vec<Output>,
     ) {
+        if let (Packet::Ping { .. }, Some(observer)) = (packet, self.observers.get_mut(&link)) {
+            observer.unanswered_pings = observer.unanswered_pings.saturating_sub(1);
+        }
+
         if let Err(violation) = self.try_packet(core, now, link, packet, out) {
             self.close(link, violation.into(), out);
         }
@@ -253,19 +274,12 @@ impl Master {
 
             for (link, observer) in self
                 .observers
-                .iter()
+                .iter_mut()
                 .filter(|(_, o)| o.state == State::Synced || o.state.awaits_ack())
             {
                 send(*link, packet.clone(), out);
-                if is_ping_due && observer.state == State::Synced {
-                    send(
-                        *link,
-                        Packet::Ping {
-                            zxid,
-                            touched: None,
-                        },
-                        out,
-                    );
+                if is_ping_due {
+                    observer.ping(*link, zxid, out);
                 }
             }
         }
@@ -281,19 +295,12 @@ impl Master {
         }
 
         self.next_ping = now + Millis(core.half_tick().0 / 4);
-        for (link, _) in self
-            .observers
-            .iter()
-            .filter(|(_, observer)| observer.state == State::Synced)
-        {
-            send(
-                *link,
-                Packet::Ping {
-                    zxid: self.relayed,
-                    touched: None,
-                },
-                out,
-            );
+        self.ping_now(out);
+    }
+
+    pub(crate) fn ping_now(&mut self, out: &mut Vec<Output>) {
+        for (link, observer) in &mut self.observers {
+            observer.ping(*link, self.relayed, out);
         }
     }
 

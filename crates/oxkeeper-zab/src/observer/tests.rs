@@ -133,6 +133,19 @@ fn pings_follow_the_leader_and_a_silent_observer_is_closed() {
 }
 
 #[test]
+fn a_master_counts_the_pings_that_an_observer_has_not_answered() {
+    let mut m = master();
+    m.sync(4, 4, z(1, 3));
+    ping(&mut m);
+    assert_eq!(m.step(Event::PingObservers).len(), 1);
+    assert_eq!(m.zab.unanswered_pings(LinkId(4)), 2);
+
+    let (zxid, touched) = (z(2, 0), Some(Vec::new()));
+    m.packet(4, Packet::Ping { zxid, touched });
+    assert_eq!(m.zab.unanswered_pings(LinkId(4)), 1);
+}
+
+#[test]
 fn a_reconfiguration_is_relayed_with_its_leader() {
     let mut m = master_with(0, |settings| settings.reconfig_enabled = true);
     m.sync(4, 4, z(1, 3));
