@@ -1,16 +1,13 @@
-//! The host's side of [`crate::shared::hosting`], and an I/O thread's as a guest.
+//! The host's side of [`crate::shared::hosting`].
 
-use super::io_thread::IoThread;
 use super::port::ClientPort;
 use crate::shared::core_message::CoreMessage;
 use crate::shared::core_queue::CoreQueue;
-use crate::shared::hosting::{Guest, LoadMeter, Visit};
-use crate::util::lock::lock;
+use crate::shared::hosting::{LoadMeter, Visit};
 use oxkeeper_machine::net::{Event, Registry};
-use oxkeeper_machine::sync::{Arc, Mutex};
+use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::time::{Duration, Instant};
 use slab::Slab;
-use std::io;
 
 /// Guests' tokens count up from here.
 pub(super) const GUESTS: usize = usize::MAX / 2;
@@ -137,19 +134,5 @@ impl Host {
 impl Drop for Host {
     fn drop(&mut self) {
         self.core.hosting.close();
-    }
-}
-
-impl Guest for Mutex<IoThread> {
-    fn register(&self, registry: &Registry, token: usize) -> io::Result<()> {
-        registry.register_poll(lock(self).poll(), token)
-    }
-
-    fn deregister(&self, registry: &Registry) -> io::Result<()> {
-        registry.deregister_poll(lock(self).poll())
-    }
-
-    fn run(&self, _: bool, events: &mut Vec<CoreMessage>) -> Option<Duration> {
-        Some(lock(self).run_as_guest(events))
     }
 }

@@ -10,9 +10,9 @@ use super::port::{ClientPort, Inbox};
 use super::scratch::Buffers;
 use crate::observability::metrics::bump;
 use crate::shared::core_message::CoreMessage;
-use crate::shared::hosting::LoadMeter;
+use crate::shared::hosting::{Guest, LoadMeter};
 use crate::util::lock::lock;
-use oxkeeper_machine::net::{Event, Poll, Protection, TcpStream};
+use oxkeeper_machine::net::{Event, Poll, Protection, Registry, TcpStream};
 use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_machine::time::Duration;
 use oxkeeper_replica::Event as ReplicaEvent;
@@ -187,10 +187,6 @@ impl IoThread {
         )));
     }
 
-    pub(super) fn poll(&self) -> &Poll {
-        &self.poll
-    }
-
     fn run_once(&mut self, host: Option<&mut Host>) {
         let timeout = self
             .poll_timeout()
@@ -200,7 +196,7 @@ impl IoThread {
     }
 
     /// One iteration on the host's thread. Returns the time until the next is due.
-    pub(super) fn run_as_guest(&mut self, events: &mut Vec<CoreMessage>) -> Duration {
+    fn run_as_guest(&mut self, events: &mut Vec<CoreMessage>) -> Duration {
         self.iterate(Duration::ZERO, None);
         events.append(&mut self.scratch.submitted);
         self.poll_timeout()
@@ -643,5 +639,19 @@ impl IoThread {
             }
             self.close(slot);
         }
+    }
+}
+
+impl Guest for Mutex<IoThread> {
+    fn register(&self, registry: &Registry, token: usize) -> io::Result<()> {
+        registry.register_poll(&lock(self).poll, token)
+    }
+
+    fn deregister(&self, registry: &Registry) -> io::Result<()> {
+        registry.deregister_poll(&lock(self).poll)
+    }
+
+    fn run(&self, _: bool, events: &mut Vec<CoreMessage>) -> Option<Duration> {
+        Some(lock(self).run_as_guest(events))
     }
 }
