@@ -14,6 +14,7 @@ mod ordering;
 mod packets;
 mod sessions;
 pub mod transfer;
+mod zookeeper_observers;
 
 use crate::clients::Upstream;
 use crate::consensus::{Consensus, leader_accepts_envelopes};

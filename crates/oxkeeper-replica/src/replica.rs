@@ -273,8 +273,6 @@ impl Replica {
             transactions: in_flight.txn,
             held: clients.suspended_bytes() + clients.held().learner_bytes(),
             history: zab.map_or(0, |zab| zab.history_bytes()),
-            is_relay_full: zab.is_some_and(|zab| zab.is_observer_master())
-                && self.service.is_relay_full(),
         }
     }
 

@@ -3,7 +3,7 @@
 
 use super::sessions::NO_ROUND;
 use super::{Ensemble, send_syncs};
-use crate::clients::MOVED;
+use crate::clients::{MOVED, REFUSED};
 use crate::interface::output::CloseReason;
 use crate::interface::step::Step;
 use crate::pipeline::flight::{ClientSync, MOVE_XID, NO_SPACE, Origin, Proposed};
@@ -181,6 +181,9 @@ impl Ensemble {
             // An observer master sends this in place of a write from a stale connection.
             Some(OpCode::Delete) if body == MOVED => {
                 return self.propose_refusal(cx, service, session, xid, ErrorCode::SessionMoved);
+            }
+            Some(OpCode::Delete) if body == REFUSED => {
+                return self.propose_refusal(cx, service, session, xid, NO_SPACE);
             }
             Some(OpCode::CreateSession) => {
                 // The learner has clamped the timeout.

@@ -63,7 +63,7 @@ impl Ensemble {
             self.review_fences(cx, service, link, &packet);
         }
 
-        if self.zab().is_observer_master() && self.relay(cx, service, link, &packet) {
+        if self.zab().is_observer_master() && self.relay(cx, service, link, &mut packet) {
             return;
         }
 
@@ -218,8 +218,8 @@ impl Ensemble {
             service.clients.note_session_id(entry.header.session);
         }
 
-        // An observer master replaces a stale write with one that fails. Under ZooKeeper it fails
-        // with the wrong error, which must not reach the observer's client.
+        // An observer master replaces a write that it rejects with one that fails. Under ZooKeeper it
+        // fails with the wrong error, which must not reach the observer's client.
         let mut misinformed = None;
         if self.zab().is_observer_master() {
             misinformed = service.clients.relay_proposal(&entry);
@@ -229,8 +229,8 @@ impl Ensemble {
         }
         self.proposals.push_back(entry);
         if let Some(observer) = misinformed {
-            let reason = "it sent a write of a session that has moved, which this leader cannot \
-                          report; it will reconnect";
+            let reason = "it sent a write of a session that has moved, or for which there is no \
+                          memory, and this leader cannot report that; it will reconnect";
             self.reject(cx, service, observer, reason.into());
         }
         Ok(())
@@ -243,7 +243,7 @@ impl Ensemble {
         cx: &mut Step,
         service: &mut Service,
         link: LinkId,
-        packet: &Packet,
+        packet: &mut Packet,
     ) -> bool {
         let zab = self.zab();
         match zab.leader_link() {
@@ -259,7 +259,7 @@ impl Ensemble {
                 true
             }
             Some(leader) if zab.serves_observer(link) => {
-                self.holds_for_fence(link, packet)
+                !self.admit_to_relay(cx, service, link, packet)
                     || service.clients.relay_request(link, leader, packet, cx.out)
             }
             _ => false,

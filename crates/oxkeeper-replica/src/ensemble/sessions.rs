@@ -9,8 +9,7 @@ use crate::interface::step::Step;
 use crate::pipeline::flight::Origin;
 use crate::service::Service;
 use crate::session::Speaker;
-use crate::session::connect::timeout_ms;
-use oxkeeper_proto::extension::capability::{DISK_SPACE, LEASES};
+use oxkeeper_proto::extension::capability::LEASES;
 use oxkeeper_proto::extension::message::Message;
 use oxkeeper_proto::internal::SESSION_LEASES;
 use oxkeeper_proto::quorum::{Packet, Revalidate};
@@ -59,39 +58,6 @@ impl Ensemble {
         }
     }
 
-    /// On an observer master: the leader has denied a write of this session. Only the master can see
-    /// when the queue of a ZooKeeper observer is empty.
-    #[cold]
-    pub(super) fn fence_observer(&mut self, cx: &Step, service: &Service, session: SessionId) {
-        let observer = service.clients.observer_of(session);
-        let Some(link) = observer.filter(|link| !self.consensus.supports(*link, DISK_SPACE)) else {
-            return;
-        };
-
-        let zab = self.consensus.zab();
-        self.fences.raise(link, session, |link, session| {
-            zab.has_observer_link(link) && cx.tree.sessions().get(session).is_some()
-        });
-    }
-
-    /// On an observer master: takes an observer's packet if it is a REVALIDATE that must wait.
-    pub(super) fn holds_for_fence(&mut self, link: LinkId, packet: &Packet) -> bool {
-        let Packet::Revalidate(Revalidate::Ask {
-            session,
-            timeout_ms,
-        }) = *packet
-        else {
-            return false;
-        };
-
-        let revalidation = Revalidation {
-            session,
-            timeout: Millis(timeout_ms.into()),
-            owner: None,
-        };
-        self.fences.hold(link, revalidation, false)
-    }
-
     /// Shows a learner's request or PING response to the [fences](super::fences), and processes the
     /// REVALIDATEs that it lets through.
     #[cold]
@@ -116,14 +82,8 @@ impl Ensemble {
         for revalidation in released {
             if self.consensus.serves_learner(link) {
                 self.revalidate(cx, service, link, revalidation);
-            } else if let Some(leader) = self.zab().leader_link()
-                && self.zab().serves_observer(link)
-            {
-                let ask = Packet::Revalidate(Revalidate::Ask {
-                    session: revalidation.session,
-                    timeout_ms: timeout_ms(revalidation.timeout),
-                });
-                service.clients.relay_request(link, leader, &ask, cx.out);
+            } else {
+                self.relay_revalidation(cx, service, link, revalidation);
             }
         }
     }

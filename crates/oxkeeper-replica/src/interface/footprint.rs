@@ -69,8 +69,6 @@ pub struct Footprint {
     pub held: usize,
     /// The encoded transactions that Zab keeps for learners, including those in flight.
     pub history: usize,
-    /// On an observer master: they leave no room for the writes of observers without a window.
-    pub is_relay_full: bool,
 }
 
 #[cfg(test)]

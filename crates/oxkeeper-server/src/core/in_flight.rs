@@ -3,7 +3,6 @@
 use crate::shared::core_queue::CoreQueue;
 use crate::shared::memory::{Account, MemoryState, Reservation};
 use crate::shared::write_queue::{CommitWindow, Round};
-use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
 use oxkeeper_replica::internal::Footprint;
 use oxkeeper_types::Millis;
 
@@ -49,11 +48,5 @@ impl InFlight {
         self.writes
             .resize(held.own_requests + held.transactions + encoded + held.held);
         self.history.resize(held.history.saturating_sub(encoded));
-
-        // A store in each round would take the cache line from the I/O threads.
-        let is_relay_full = &core.memory.is_relay_full;
-        if is_relay_full.load(Relaxed) != held.is_relay_full {
-            is_relay_full.store(held.is_relay_full, Relaxed);
-        }
     }
 }

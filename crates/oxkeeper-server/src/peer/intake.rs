@@ -24,7 +24,7 @@ use crate::util::lock::lock;
 use bytes::{Buf, Bytes, BytesMut};
 use oxkeeper_machine::net::{Protection, Registry, TcpStream};
 use oxkeeper_machine::sync::atomic::AtomicBool;
-use oxkeeper_machine::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+use oxkeeper_machine::sync::atomic::Ordering::{Acquire, Release};
 use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_proto::internal::{LagNotice, WritePause};
@@ -45,7 +45,8 @@ const BUFFER_BYTES_MAX: usize = 512 << 10;
 /// How often a hosted link is read without an event.
 const HOSTED_INTERVAL: Duration = Duration::from_secs(60);
 
-const ROOM_POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// The polling interval while the disk's backlog is full.
+const DISK_PAUSE: Duration = Duration::from_millis(5);
 
 /// The offset of a packet's data length, after the type and the zxid.
 const LENGTH_AT: usize = 12;
@@ -99,7 +100,7 @@ impl Intake {
 
         loop {
             meter.sample().into_iter().for_each(&on_load);
-            self.wait_for_room();
+            self.wait_for_the_disk();
 
             // On a learner, I/O threads read this socket too, so wait without holding the lock.
             if !is_sole_reader
@@ -140,18 +141,13 @@ impl Intake {
         Ok(())
     }
 
-    /// Back-pressure: input stays in the socket. After a long wait the peer appears silent, but by
-    /// then the local disk or the quorum has stalled too.
-    fn wait_for_room(&self) {
-        while self.lacks_room()
+    /// Back-pressure: input stays in the socket while the log or a snapshot lags. After a long wait
+    /// the peer appears silent, but by then the local disk counts as stalled too.
+    fn wait_for_the_disk(&self) {
+        while self.is_disk_behind()
             && self.link.is_open()
-            && self.shared.core.supervisor.sleep(ROOM_POLL_INTERVAL)
+            && self.shared.core.supervisor.sleep(DISK_PAUSE)
         {}
-    }
-
-    fn lacks_room(&self) -> bool {
-        let is_relay_full = self.shared.core.memory.is_relay_full.load(Relaxed);
-        self.is_disk_behind() || is_relay_full && self.link.is_learner_without_window()
     }
 
     /// A leader needs its learners' ACKs, so it pauses their writers instead, and stops reading
@@ -192,7 +188,7 @@ impl Guest for Intake {
     /// back to the reader thread, which handles errors, back-pressure and snapshots.
     fn run(&self, is_closed: bool, _: &mut Vec<CoreMessage>) -> Option<Duration> {
         let mut decoder = lock(&self.decoder);
-        if is_closed || !decoder.is_steady() || self.lacks_room() {
+        if is_closed || !decoder.is_steady() || self.is_disk_behind() {
             return None;
         }
 

@@ -115,11 +115,6 @@ impl PeerLink {
         self.unidentified.load(Relaxed)
     }
 
-    /// Whether the peer is a learner that forwards any number of bytes, as ZooKeeper does.
-    pub(super) fn is_learner_without_window(&self) -> bool {
-        self.side == Side::Leader && lock(&self.queue).announced.is_none()
-    }
-
     /// Records the learner's ID; -1 if it sent none.
     pub(super) fn introduced(&self, server: i64, protocol_version: i32) {
         let mut queue = lock(&self.queue);

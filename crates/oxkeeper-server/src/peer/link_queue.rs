@@ -14,7 +14,7 @@ use super::logged_run::LoggedRun;
 use crate::observability::metrics::send_queue::SendQueueMetrics;
 use crate::shared::memory::{MemoryState, QueueLimits, Reservation};
 use oxkeeper_machine::internal::SendWindow;
-use oxkeeper_proto::internal::WritePause;
+use oxkeeper_proto::internal::{SESSION_LEASES, WritePause};
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_tree::ImageId;
 use std::collections::VecDeque;
@@ -76,6 +76,8 @@ pub(super) struct Queue {
     /// Raises the queue limit by the size of the history being sent to the peer.
     pub allowance: usize,
     pub phase: Phase,
+    /// LEADERINFO has offered session leases, whose grants show the learner its lag.
+    offers_leases: bool,
     pub is_sending_image: bool,
     /// The pause that the learner knows of. `None` if it does not support flow control.
     pub announced: Option<WritePause>,
@@ -104,6 +106,7 @@ impl Queue {
             phase: Phase::Syncing {
                 has_snapshot: false,
             },
+            offers_leases: false,
             is_sending_image: false,
             announced: None,
             uncommitted: VecDeque::new(),
@@ -139,10 +142,18 @@ impl Queue {
     #[cold]
     fn advance_phase(&mut self, packet: &Packet) -> Option<VecDeque<Item>> {
         match (self.phase, packet) {
+            (
+                _,
+                Packet::LeaderInfo {
+                    protocol_version, ..
+                },
+            ) => {
+                self.offers_leases = SESSION_LEASES.any_in(*protocol_version);
+            }
             (Phase::Syncing { has_snapshot }, Packet::NewLeader { .. }) => {
                 self.diff_memory = None;
-                // ZooKeeper would serve old data while it receives what UPTODATE has overtaken.
-                let knows_its_lag = self.lag.notified.is_some();
+                // Any other would serve old data while it receives what UPTODATE has overtaken.
+                let knows_its_lag = self.lag.notified.is_some() && self.offers_leases;
                 self.phase = Phase::Synced {
                     needs_barrier: has_snapshot && knows_its_lag,
                 };

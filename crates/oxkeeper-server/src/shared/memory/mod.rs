@@ -13,7 +13,7 @@ pub(crate) use ledger::{Account, Ledger, Reservation, Use};
 use super::held_buffers::HeldBuffers;
 use super::write_pause::SharedPause;
 use oxkeeper_machine::sync::Arc;
-use oxkeeper_machine::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
+use oxkeeper_machine::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use oxkeeper_proto::internal::WritePause;
 use oxkeeper_tree::Memory;
 use std::sync::OnceLock;
@@ -132,8 +132,6 @@ pub(crate) struct MemoryState {
     window_cut: AtomicUsize,
     /// What the snapshots in progress ask of writers. The core sets it.
     pub snapshot_pause: SharedPause,
-    /// This observer master has no room for more of its observers' writes. The core sets it.
-    pub is_relay_full: AtomicBool,
     pub fixed_shares: OnceLock<FixedShares>,
     /// The simulator's limit for watches, which replaces their share; 0 if there is none.
     pub fixed_watches_max: AtomicU64,
