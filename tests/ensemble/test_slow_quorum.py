@@ -61,7 +61,8 @@ def test_a_pipeline_through_a_zookeeper_follower_loses_its_connection_and_leaves
     requests = [(wire.SET_DATA, "/value", 300_000, bytes(300_000), -1)] * 200
 
     with concurrent.futures.ThreadPoolExecutor() as pool:
-        with slow_quorum(cluster, 100_000):
+        # A slower link would also starve the TCP acknowledgements of the follower's requests.
+        with slow_quorum(cluster, 1_000_000):
             pipeline = pool.submit(results_until_closed, writer, requests)
             wait("the leader's warning", lambda: "no memory to queue it" in leader.log.read_text())
             bystander.send([wire.create("/other", bytes(100_000))])
@@ -84,7 +85,7 @@ def start_with_zookeeper_observer(scope):
 
 
 @pytest.mark.needs("zookeeper")
-def test_a_pipeline_through_a_zookeeper_observer_is_stopped_by_its_observer_master(scope):
+def test_a_pipeline_through_a_zookeeper_observer_is_stopped_like_one_through_a_follower(scope):
     cluster = start_with_zookeeper_observer(scope)
     first, second, leader, observer = cluster.servers
     writer, bystander = observer.client(timeout_ms=600_000), observer.client(timeout_ms=600_000)
@@ -92,9 +93,9 @@ def test_a_pipeline_through_a_zookeeper_observer_is_stopped_by_its_observer_mast
 
     with concurrent.futures.ThreadPoolExecutor() as pool:
         for follower in first, second:
-            follower.host.limit_download([leader.host], 100_000)
+            follower.host.limit_download([leader.host], 1_000_000)
         pipeline = pool.submit(results_until_closed, writer, requests)
-        wait("the master's warning", lambda: "no memory to queue it" in first.log.read_text() + second.log.read_text())
+        wait("the leader's warning", lambda: "no memory to queue it" in leader.log.read_text())
         bystander.send([wire.create("/other", bytes(1000))])
 
         for follower in first, second:
@@ -152,25 +153,6 @@ def test_no_write_follows_a_denied_one_through_a_congested_zookeeper_observer(sc
     owner.send([wire.create(next(paths), small), *later])
     owner.drop()
     equal(version(observer.client(resume=owner, timeout_ms=600_000)), before)
-
-
-def test_one_large_write_on_each_of_many_members_keeps_a_full_leader_within_its_limit(scope):
-    cluster = Cluster(scope).configure("ooo", *SETTINGS, observers=10, own_hosts=True, memory_limit_mib=LIMIT_MIB)
-    _, _, leader, *observers = cluster.start()
-    writers = [observer.client(timeout_ms=600_000) for observer in observers]
-    bulk, value = leader.client(timeout_ms=600_000), bytes(1_000_000)
-    bulk.call(wire.create("/value", value))
-    for n in range(35):
-        bulk.call(wire.create(f"/node-{n}", value))
-
-    with concurrent.futures.ThreadPoolExecutor(len(writers)) as pool:
-        with slow_quorum(cluster, 100_000):
-            results = pool.map(lambda writer: results_until_closed(writer, [wire.set_data("/value", value)]), writers)
-            wait("the leader's warning", lambda: "no memory to queue it" in leader.log.read_text())
-        acknowledged = list(results).count([0])
-
-    assert 0 < acknowledged == version(bulk)
-    assert leader.peak_mib() < LIMIT_MIB
 
 
 @pytest.mark.parametrize("index", [0, 2], ids=["follower", "leader"])

@@ -10,6 +10,7 @@ pub use crate::txn::node_write::{is_node_write, write_time};
 pub const COMMITS_IN_GRANTS: Capabilities = capability::COMMITS_IN_GRANTS;
 pub const FLOW_CONTROL: Capabilities = capability::FLOW_CONTROL;
 pub const LAG_NOTICES: Capabilities = capability::LAG_NOTICES;
+pub const MARKED_WRITES: Capabilities = capability::MARKED_WRITES;
 pub const SESSION_LEASES: Capabilities = capability::SESSION_LEASES;
 
 /// The messages of session leases.

@@ -9,7 +9,9 @@ use oxkeeper_proto::client::keeper::{NOT_AN_ENVELOPE, open_envelope};
 use oxkeeper_proto::extension::capability::{
     Capabilities, DISK_SPACE, FAILOVER, KEEPER_WRITES, LEASES, TRANSFER, TRUNCATES_ACROSS_EPOCHS,
 };
-use oxkeeper_proto::internal::{COMMITS_IN_GRANTS, FLOW_CONTROL, LAG_NOTICES, SESSION_LEASES};
+use oxkeeper_proto::internal::{
+    COMMITS_IN_GRANTS, FLOW_CONTROL, LAG_NOTICES, MARKED_WRITES, SESSION_LEASES,
+};
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::{Millis, OpCode};
 use oxkeeper_zab::{LinkId, RoleChange, Zab};
@@ -115,7 +117,7 @@ impl Consensus {
                 }
 
                 let offered = if !self.is_learner() {
-                    flags
+                    flags | MARKED_WRITES
                 } else if leader_accepts_envelopes(self) == Some(true) {
                     FAILOVER | KEEPER_WRITES
                 } else {

@@ -24,6 +24,7 @@ use crate::ensemble::fences::Fences;
 use crate::ensemble::lease::LeaseRole;
 use crate::ensemble::lease::long::LongLease;
 use crate::ensemble::transfer::Transfer;
+use crate::ensemble::zookeeper_observers::Unproposed;
 use crate::interface::admission_io::AdmissionSetup;
 use crate::interface::footprint::weight;
 use crate::interface::input::Now;
@@ -57,6 +58,7 @@ pub(crate) struct Ensemble {
     /// On a learner: it has served this leader's epoch before, on another link or before a restart.
     has_rejoined: bool,
     fences: Fences,
+    unproposed: Unproposed,
     /// By due time.
     handshakes: VecDeque<WaitingHandshake>,
     /// The leader's proposals, decoded on arrival, until Zab has logged them.
@@ -96,6 +98,7 @@ impl Ensemble {
             long_lease,
             has_rejoined: false,
             fences: Fences::default(),
+            unproposed: Unproposed::default(),
             handshakes: VecDeque::new(),
             consensus: Consensus::new(zab, now),
             proposals: VecDeque::new(),
@@ -365,6 +368,7 @@ impl Ensemble {
             self.freezes.clear();
             self.handshakes.clear();
             self.fences = Fences::default();
+            self.unproposed = Unproposed::default();
             self.proposals.clear();
             service.flight.give_up();
             service.writes.clear_pending();

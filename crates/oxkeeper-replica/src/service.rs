@@ -6,7 +6,6 @@ pub(crate) mod reconfigure;
 pub(crate) mod shortage;
 pub(crate) mod snapshots;
 pub mod space;
-mod transaction_room;
 
 use crate::clients::{Clients, Deferred, ReadStep};
 use crate::interface::footprint::{request_weight, weight};

@@ -38,6 +38,9 @@ pub(crate) const LAG_NOTICES: Capabilities = Capabilities(0x200);
 /// The learner accepts a [grant](super::lease::Grant) that names the leader's last commit.
 pub(crate) const COMMITS_IN_GRANTS: Capabilities = Capabilities(0x400);
 
+/// The leader accepts the mark with which an observer master relays a ZooKeeper observer's write.
+pub(crate) const MARKED_WRITES: Capabilities = Capabilities(0x800);
+
 impl Capabilities {
     pub const fn bits(self) -> i32 {
         self.0

@@ -23,12 +23,11 @@ mod sessions;
 mod suspension;
 #[cfg(test)]
 mod tests;
-mod unproposed;
 
 pub(crate) use forwarded::Handshake;
 pub(crate) use handshake::ConnectAction;
 pub(crate) use reads::ReadStep;
-pub(crate) use relay::{MOVED, REFUSED};
+pub(crate) use relay::MOVED;
 pub(crate) use suspension::Deferred;
 
 use crate::auth::SessionPasswords;

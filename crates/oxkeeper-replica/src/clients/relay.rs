@@ -5,15 +5,12 @@
 //! The master tracks that itself. Otherwise a delayed write from a client's old connection could be
 //! applied after newer ones.
 
-use super::unproposed::Unproposed;
 use super::{Clients, Role};
-use crate::interface::footprint::request_weight;
 use crate::interface::output::Outputs;
-use crate::pipeline::flight::NO_SPACE;
 use bytes::Bytes;
-use oxkeeper_proto::quorum::{Forwarded, Packet, Revalidate};
+use oxkeeper_proto::quorum::{Packet, Revalidate};
 use oxkeeper_proto::txn::{Txn, TxnEntry};
-use oxkeeper_types::{ErrorCode, Id, Millis, OpCode, SessionId, Xid};
+use oxkeeper_types::{ErrorCode, Millis, OpCode, SessionId, Xid};
 use oxkeeper_zab::LinkId;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -22,16 +19,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 /// and reports `SessionMoved`.
 pub(crate) const MOVED: &[u8] = b"\0\0\0\x0dsession moved\xff\xff\xff\xff";
 
-/// Like [`MOVED`], for a refused write. An Oxkeeper leader reports [`NO_SPACE`].
-pub(crate) const REFUSED: &[u8] = b"\0\0\0\x07refused\xff\xff\xff\xff";
-
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Sender {
     OwnClient,
     Observer(LinkId),
 }
 
-/// An observer's write that went to the leader as [`MOVED`] or [`REFUSED`].
+/// An observer's write that went to the leader as [`MOVED`].
 #[derive(Debug)]
 struct ReplacedWrite {
     session: SessionId,
@@ -50,9 +44,6 @@ pub(super) struct Relay {
     /// Sessions known only from a pending revalidation. They may be local sessions, which cannot
     /// move.
     unconfirmed: BTreeSet<SessionId>,
-    /// Sessions with a denied write. They count as moved until they are revalidated.
-    denied: BTreeSet<SessionId>,
-    unproposed: Unproposed,
     /// Observers' writes that were replaced and have no transaction yet.
     replaced: VecDeque<ReplacedWrite>,
     /// An observer that must not see the last proposal as the response to its request.
@@ -78,7 +69,15 @@ impl Relay {
             }
             OpCode::CloseSession => {}
             _ if self.has_moved_from(sender, request.session) => {
-                self.replace(sender, request, MOVED);
+                request.op = OpCode::Delete.number();
+                request.body = Bytes::from_static(MOVED);
+                if let Sender::Observer(observer) = sender {
+                    self.replaced.push_back(ReplacedWrite {
+                        session: request.session,
+                        xid: request.xid,
+                        observer,
+                    });
+                }
                 return Some(request.session);
             }
             _ => {}
@@ -86,35 +85,7 @@ impl Relay {
         None
     }
 
-    fn replace(&mut self, sender: Sender, request: &mut Forwarded, body: &'static [u8]) {
-        request.op = OpCode::Delete.number();
-        request.body = Bytes::from_static(body);
-        if let Sender::Observer(observer) = sender {
-            self.replaced.push_back(ReplacedWrite {
-                session: request.session,
-                xid: request.xid,
-                observer,
-            });
-        }
-    }
-
-    /// Denies a write that is about to be recorded. It is only refused if its session may be local,
-    /// because no revalidation would show that session's next connection.
-    fn reject(&mut self, sender: Sender, request: &mut Forwarded) {
-        let session = request.session;
-        if self.has_moved_from(sender, session) {
-            return;
-        }
-
-        if self.owners.contains_key(&session) && !self.unconfirmed.contains(&session) {
-            self.denied.insert(session);
-        } else {
-            self.replace(sender, request, REFUSED);
-        }
-    }
-
     fn record_revalidation(&mut self, sender: Sender, session: SessionId) {
-        self.denied.remove(&session);
         if self.owners.insert(session, sender).is_none() {
             self.unconfirmed.insert(session);
         }
@@ -125,26 +96,20 @@ impl Relay {
         }
     }
 
-    /// Whether the session is known to be global, and to have been taken from `sender`.
+    /// Whether the session is known to be global, and to have another owner than `sender`.
     fn has_moved_from(&self, sender: Sender, session: SessionId) -> bool {
         !self.unconfirmed.contains(&session)
             && self
                 .owners
                 .get(&session)
-                .is_some_and(|owner| *owner != sender || self.denied.contains(&session))
+                .is_some_and(|owner| *owner != sender)
     }
 
     /// Forgets a session that closes, and checks how a replaced write has failed. A ZooKeeper
     /// leader reports the invalid path, an error that the client's own write did not cause.
     pub(crate) fn on_proposal(&mut self, TxnEntry { header, txn, .. }: &TxnEntry) {
-        self.unproposed
-            .on_proposal(header.session, Xid(header.cxid));
-
         match *txn {
-            Txn::CloseSession { .. } => {
-                self.owners.remove(&header.session);
-                self.denied.remove(&header.session);
-            }
+            Txn::CloseSession { .. } => drop(self.owners.remove(&header.session)),
             Txn::Error { code } => {
                 let at = self.replaced.iter().position(|write| {
                     write.session == header.session && write.xid.0 == header.cxid
@@ -152,7 +117,6 @@ impl Relay {
                 let is_accurate = [
                     ErrorCode::SessionMoved.number(),
                     ErrorCode::SessionExpired.number(),
-                    NO_SPACE.number(),
                 ]
                 .contains(&code);
                 let replaced = at.and_then(|at| self.replaced.remove(at));
@@ -199,24 +163,6 @@ impl Clients {
     pub(crate) fn relay_proposal(&mut self, entry: &TxnEntry) -> Option<LinkId> {
         self.relay.on_proposal(entry);
         self.relay.take_misinformed()
-    }
-
-    pub(crate) fn unproposed(&self) -> &Unproposed {
-        &self.relay.unproposed
-    }
-
-    /// Counts a ZooKeeper observer's write until its proposal arrives.
-    pub(crate) fn note_unproposed(&mut self, op: OpCode, request: &Forwarded, auth: &[Id]) {
-        let weight = request_weight(op, &request.body, auth);
-        self.relay
-            .unproposed
-            .push(request.session, request.xid, weight);
-    }
-
-    /// Makes a write fail that is about to be relayed, and all later ones of a global session's
-    /// connection.
-    pub(crate) fn reject_relayed(&mut self, observer: LinkId, request: &mut Forwarded) {
-        self.relay.reject(Sender::Observer(observer), request);
     }
 
     /// Has the leader renew an observer's session.
@@ -327,59 +273,37 @@ impl Clients {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    const SESSION: SessionId = SessionId(7);
-    const HOME: Sender = Sender::Observer(LinkId(1));
-    const REVALIDATE: Packet = Packet::Revalidate(Revalidate::Ask {
-        session: SESSION,
-        timeout_ms: 1,
-    });
-
-    /// Returns the body that the leader gets for an empty one.
-    fn relayed(relay: &mut Relay, op: OpCode, is_rejected: bool) -> Bytes {
-        let mut request = Forwarded {
-            session: SESSION,
-            xid: Xid(1),
-            op: op.number(),
-            body: Bytes::new(),
-        };
-        if is_rejected {
-            relay.reject(HOME, &mut request);
-        }
-
-        let auth = [].into();
-        let mut packet = Packet::Request { request, auth };
-        relay.record(HOME, &mut packet);
-        let Packet::Request { request, .. } = packet else {
-            panic!("a request has become {packet:?}")
-        };
-        request.body
-    }
-
-    #[test]
-    fn a_rejected_write_stops_a_global_session_until_it_is_revalidated() {
-        let mut relay = Relay::default();
-        assert_eq!(relayed(&mut relay, OpCode::SetData, true), REFUSED);
-        assert_eq!(relayed(&mut relay, OpCode::SetData, false), "");
-
-        relayed(&mut relay, OpCode::CreateSession, false);
-        assert_eq!(relayed(&mut relay, OpCode::SetData, true), MOVED);
-        assert_eq!(relayed(&mut relay, OpCode::SetData, false), MOVED);
-
-        relay.record(HOME, &mut REVALIDATE.clone());
-        assert_eq!(relayed(&mut relay, OpCode::SetData, false), "");
-    }
+    use oxkeeper_proto::quorum::Forwarded;
 
     #[test]
     fn a_revalidation_elsewhere_fences_a_global_session_but_not_a_local_one() {
+        let session = SessionId(7);
+        let home = Sender::Observer(LinkId(1));
+        let request = |op: OpCode| Packet::Request {
+            request: Forwarded {
+                session,
+                xid: Xid(1),
+                op: op.number(),
+                body: Bytes::new(),
+            },
+            auth: [].into(),
+        };
         for is_global in [false, true] {
             let mut relay = Relay::default();
             if is_global {
-                relayed(&mut relay, OpCode::CreateSession, false);
+                relay.record(home, &mut request(OpCode::CreateSession));
             }
-            relay.record(Sender::OwnClient, &mut REVALIDATE.clone());
-            let is_fenced = relayed(&mut relay, OpCode::SetData, false) == MOVED;
-            assert_eq!(is_fenced, is_global);
+            relay.record(
+                Sender::OwnClient,
+                &mut Packet::Revalidate(Revalidate::Ask {
+                    session,
+                    timeout_ms: 1,
+                }),
+            );
+            assert_eq!(
+                relay.record(home, &mut request(OpCode::SetData)).is_some(),
+                is_global
+            );
         }
     }
 }

@@ -2,8 +2,9 @@
 //! proposal, and a sync waits until a quorum has confirmed the leadership.
 
 use super::sessions::NO_ROUND;
+use super::zookeeper_observers::strip_mark;
 use super::{Ensemble, send_syncs};
-use crate::clients::{MOVED, REFUSED};
+use crate::clients::MOVED;
 use crate::interface::output::CloseReason;
 use crate::interface::step::Step;
 use crate::pipeline::flight::{ClientSync, MOVE_XID, NO_SPACE, Origin, Proposed};
@@ -167,6 +168,11 @@ impl Ensemble {
             op,
             ref body,
         } = request;
+        let unmarked = strip_mark(auth);
+        let auth = unmarked.unwrap_or(auth);
+        let is_link_oxkeeper = || self.consensus.supports(link, DISK_SPACE);
+        let is_origin_oxkeeper = || unmarked.is_none() && is_link_oxkeeper();
+
         let sessions = service.clients.sessions_mut();
         sessions.touch_global(session, cx.now.monotonic);
 
@@ -181,9 +187,6 @@ impl Ensemble {
             // An observer master sends this in place of a write from a stale connection.
             Some(OpCode::Delete) if body == MOVED => {
                 return self.propose_refusal(cx, service, session, xid, ErrorCode::SessionMoved);
-            }
-            Some(OpCode::Delete) if body == REFUSED => {
-                return self.propose_refusal(cx, service, session, xid, NO_SPACE);
             }
             Some(OpCode::CreateSession) => {
                 // The learner has clamped the timeout.
@@ -203,8 +206,7 @@ impl Ensemble {
             // A ZooKeeper learner ends the session whatever the transaction says
             // (`ZooKeeperServer.processTxnForSessionEvents`), so its close must not fail.
             Some(OpCode::CloseSession)
-                if sessions.fences_close(session, xid)
-                    && self.consensus.supports(link, DISK_SPACE) =>
+                if sessions.fences_close(session, xid) && is_origin_oxkeeper() =>
             {
                 return self.propose_refusal(cx, service, session, xid, ErrorCode::SessionMoved);
             }
@@ -221,9 +223,8 @@ impl Ensemble {
             session_check,
             ..PrepRequest::own(session, op, body)
         };
-        let is_oxkeeper = || self.consensus.supports(link, DISK_SPACE);
         let verdict = if session_check.is_ok() {
-            service.admit_forwarded(cx, &request, is_oxkeeper)
+            service.admit_forwarded(cx, &request, is_origin_oxkeeper)
         } else {
             SpaceDecision::Accept
         };
@@ -234,8 +235,9 @@ impl Ensemble {
             SpaceDecision::Deny => {
                 service.clients.sessions_mut().deny_forwarded(session);
 
-                // ZooKeeper closes a connection only for a session that has moved.
-                let code = if is_oxkeeper() {
+                // ZooKeeper closes a connection only for a session that has moved. An observer
+                // master must recognise the denial, to raise its own fence.
+                let code = if is_link_oxkeeper() {
                     DENIED
                 } else {
                     let sessions = service.clients.sessions();

@@ -13,7 +13,6 @@ use crate::interface::leadership::DisconnectReason;
 use crate::interface::output::PeerOutput;
 use crate::interface::step::Step;
 use crate::service::Service;
-use crate::service::shortage::is_denial;
 use oxkeeper_proto::extension::capability::{FAILOVER, TRANSFER};
 use oxkeeper_proto::extension::message::{Message, is_transfer_packet};
 use oxkeeper_proto::jute::DecodeError;
@@ -218,19 +217,17 @@ impl Ensemble {
             service.clients.note_session_id(entry.header.session);
         }
 
-        // An observer master replaces a write that it rejects with one that fails. Under ZooKeeper it
-        // fails with the wrong error, which must not reach the observer's client.
+        // An observer master replaces a stale write with one that fails. Under ZooKeeper it fails
+        // with the wrong error, which must not reach the observer's client.
         let mut misinformed = None;
         if self.zab().is_observer_master() {
             misinformed = service.clients.relay_proposal(&entry);
-            if is_denial(&entry.txn) {
-                self.fence_observer(cx, service, entry.header.session);
-            }
+            self.on_relayed_proposal(cx, service, &entry);
         }
         self.proposals.push_back(entry);
         if let Some(observer) = misinformed {
-            let reason = "it sent a write of a session that has moved, or for which there is no \
-                          memory, and this leader cannot report that; it will reconnect";
+            let reason = "it sent a write of a session that has moved, which this leader cannot \
+                          report; it will reconnect";
             self.reject(cx, service, observer, reason.into());
         }
         Ok(())
@@ -259,7 +256,7 @@ impl Ensemble {
                 true
             }
             Some(leader) if zab.serves_observer(link) => {
-                !self.admit_to_relay(cx, service, link, packet)
+                !self.admit_to_relay(service, link, leader, packet)
                     || service.clients.relay_request(link, leader, packet, cx.out)
             }
             _ => false,

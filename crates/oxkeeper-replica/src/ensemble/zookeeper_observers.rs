@@ -1,123 +1,182 @@
-//! On an observer master: does for a ZooKeeper observer what the leader does for a ZooKeeper learner
-//! of its own. The leader sees only the master, so it can neither bound that observer's writes nor
-//! [fence](super::fences) its sessions.
+//! On an observer master: lets the leader treat a ZooKeeper observer like a ZooKeeper learner of its
+//! own.
 //!
-//! The requests cannot wait in their socket, because the PING responses that keep the observer's
-//! other sessions alive are behind them.
+//! The master *marks* that observer's writes, because no window has admitted them. Their number cannot
+//! be bounded by leaving them in the socket: the PING responses that keep the observer's other
+//! sessions alive are behind them.
+//!
+//! Only the master can see when the observer's queue is empty, so it keeps the
+//! [fence](super::fences) after a denial. A REVALIDATE also waits for the proposals of its session's
+//! earlier writes, any of which may be a denial.
 
 use super::Ensemble;
 use super::fences::Revalidation;
 use crate::interface::step::Step;
 use crate::service::Service;
+use crate::service::shortage::is_denial;
 use crate::session::connect::timeout_ms;
 use oxkeeper_proto::extension::capability::DISK_SPACE;
+use oxkeeper_proto::internal::MARKED_WRITES;
 use oxkeeper_proto::quorum::{Forwarded, Packet, Revalidate};
-use oxkeeper_types::{Id, Millis, OpCode, SessionId};
+use oxkeeper_proto::txn::TxnEntry;
+use oxkeeper_types::{Id, Millis, OpCode, SessionId, Xid};
 use oxkeeper_zab::LinkId;
+use std::collections::{BTreeMap, VecDeque};
+
+/// No authentication provider has this scheme, so a client cannot add it.
+const MARK_SCHEME: &str = "oxkeeper-relay";
+
+/// On the leader: a forwarded request's identities without the mark, if it has one.
+#[inline]
+pub(super) fn strip_mark(auth: &[Id]) -> Option<&[Id]> {
+    let (last, identities) = auth.split_last()?;
+    (last.scheme == MARK_SCHEME).then_some(identities)
+}
+
+/// The relayed writes whose proposals have not arrived yet.
+#[derive(Debug, Default)]
+pub(super) struct Unproposed {
+    sessions: BTreeMap<SessionId, SessionWrites>,
+}
+
+#[derive(Debug, Default)]
+struct SessionWrites {
+    /// With their observers, oldest first. Never empty.
+    writes: VecDeque<(LinkId, Xid)>,
+    waiting: Vec<(LinkId, Revalidation)>,
+}
+
+impl SessionWrites {
+    fn has_one_from(&self, observer: LinkId) -> bool {
+        self.writes.iter().any(|(link, _)| *link == observer)
+    }
+}
+
+impl Unproposed {
+    fn push(&mut self, observer: LinkId, session: SessionId, xid: Xid) {
+        let writes = &mut self.sessions.entry(session).or_default().writes;
+        writes.push_back((observer, xid));
+    }
+
+    /// Takes the REVALIDATE if it must wait.
+    fn hold(&mut self, observer: LinkId, revalidation: Revalidation) -> bool {
+        let session = self.sessions.get_mut(&revalidation.session);
+        let Some(session) = session.filter(|session| session.has_one_from(observer)) else {
+            return false;
+        };
+
+        session.waiting.push((observer, revalidation));
+        true
+    }
+
+    /// Returns the observer that has sent the write, if any did.
+    fn on_proposal(&mut self, session: SessionId, xid: Xid) -> Option<LinkId> {
+        let writes = &mut self.sessions.get_mut(&session)?.writes;
+        let at = writes.iter().position(|write| write.1 == xid)?;
+
+        // The leader proposes in order, so the earlier writes are not waiting either.
+        writes
+            .drain(..=at)
+            .next_back()
+            .map(|(observer, _)| observer)
+    }
+
+    /// Call this after [`Unproposed::on_proposal`] has found a write.
+    fn take_released(&mut self, id: SessionId) -> Vec<(LinkId, Revalidation)> {
+        let Some(session) = self.sessions.get_mut(&id) else {
+            return Vec::new();
+        };
+
+        let (waiting, released) = std::mem::take(&mut session.waiting)
+            .into_iter()
+            .partition(|(observer, _)| session.has_one_from(*observer));
+        session.waiting = waiting;
+        if session.writes.is_empty() {
+            self.sessions.remove(&id);
+        }
+        released
+    }
+}
 
 impl Ensemble {
-    /// Sees an observer's packet before it is relayed, and may replace it. Returns false if it must
-    /// wait.
+    /// Sees an observer's packet before it is relayed, and may mark it. Returns false if it must wait.
     pub(super) fn admit_to_relay(
         &mut self,
-        cx: &mut Step,
         service: &mut Service,
         observer: LinkId,
+        leader: LinkId,
         packet: &mut Packet,
     ) -> bool {
-        if !self.is_zookeeper(observer) {
+        // A ZooKeeper leader denies nothing.
+        let is_oxkeeper = |link| self.consensus.supports(link, DISK_SPACE);
+        if is_oxkeeper(observer) || !is_oxkeeper(leader) {
             return true;
         }
 
-        match packet {
-            Packet::Request { request, auth } => {
-                self.admit_request(cx, service, observer, request, auth);
+        match *packet {
+            Packet::Request {
+                ref request,
+                ref mut auth,
+            } if is_write(request) => {
+                self.unproposed.push(observer, request.session, request.xid);
+                if self.consensus.supports(leader, MARKED_WRITES) {
+                    let mark = Id::new(MARK_SCHEME, "");
+                    *auth = auth.iter().cloned().chain([mark]).collect();
+                }
                 true
             }
             Packet::Revalidate(Revalidate::Ask {
                 session,
                 timeout_ms,
             }) => {
+                let timeout = Millis(timeout_ms.into());
                 let revalidation = Revalidation {
-                    session: *session,
-                    timeout: Millis((*timeout_ms).into()),
+                    session,
+                    timeout,
                     owner: None,
                 };
-                !self.hold_revalidation(cx, service, observer, revalidation)
+
+                let is_held = self.unproposed.hold(observer, revalidation)
+                    || self.fences.hold(observer, revalidation, false);
+                if is_held {
+                    service.clients.touch_relayed(session, timeout);
+                }
+                !is_held
             }
             _ => true,
         }
     }
 
-    fn is_zookeeper(&self, observer: LinkId) -> bool {
-        !self.consensus.supports(observer, DISK_SPACE)
-    }
-
-    fn admit_request(
+    /// Sees each transaction that the leader proposes.
+    pub(super) fn on_relayed_proposal(
         &mut self,
         cx: &mut Step,
         service: &mut Service,
-        observer: LinkId,
-        request: &mut Forwarded,
-        auth: &[Id],
+        TxnEntry { header, txn, .. }: &TxnEntry,
     ) {
-        let op = match OpCode::from_number(request.op) {
-            Some(OpCode::CreateSession | OpCode::CloseSession) => return,
-            Some(op) if op.is_write() => op,
-            _ => return,
-        };
-
-        let followers = self.zab().ensemble().voters().count().saturating_sub(1);
-        if !service.is_relay_overrun_by(op, request, auth, followers) {
-            return service.clients.note_unproposed(op, request, auth);
-        }
-
-        cx.signals.overrun_by = Some(request.session);
-        service.clients.reject_relayed(observer, request);
-        self.fence_observer(cx, service, request.session);
-    }
-
-    fn hold_revalidation(
-        &mut self,
-        cx: &Step,
-        service: &mut Service,
-        observer: LinkId,
-        revalidation: Revalidation,
-    ) -> bool {
-        let Revalidation {
-            session, timeout, ..
-        } = revalidation;
-
-        // The leader may have denied one of those writes already.
-        if service.clients.unproposed().weight_of(session) > 0 {
-            self.fence_observer(cx, service, session);
-        }
-
-        let is_held = self.fences.hold(observer, revalidation, false);
-        if is_held {
-            service.clients.touch_relayed(session, timeout);
-        }
-        is_held
-    }
-
-    /// Fences the session if a ZooKeeper observer has it.
-    #[cold]
-    pub(super) fn fence_observer(&mut self, cx: &Step, service: &Service, session: SessionId) {
-        let observer = service.clients.observer_of(session);
-        let Some(observer) = observer.filter(|link| self.is_zookeeper(*link)) else {
+        let session = header.session;
+        let Some(observer) = self.unproposed.on_proposal(session, Xid(header.cxid)) else {
             return;
         };
 
-        let zab = self.consensus.zab();
-        self.fences.raise(observer, session, |link, session| {
-            // A local session that has just been upgraded is not in the tree yet.
-            let is_alive = cx.tree.sessions().get(session).is_some()
-                || service.clients.observer_of(session).is_some();
-            zab.has_observer_link(link) && is_alive
-        });
+        if is_denial(txn) {
+            let zab = self.consensus.zab();
+            self.fences.raise(observer, session, |link, session| {
+                // A local session that has just been upgraded is not in the tree yet.
+                let is_alive = cx.tree.sessions().get(session).is_some()
+                    || service.clients.observer_of(session).is_some();
+                zab.has_observer_link(link) && is_alive
+            });
+        }
+
+        for (observer, revalidation) in self.unproposed.take_released(session) {
+            if !self.fences.hold(observer, revalidation, false) {
+                self.relay_revalidation(cx, service, observer, revalidation);
+            }
+        }
     }
 
-    /// Relays a REVALIDATE whose fence has been lifted.
+    /// Relays a REVALIDATE that has waited.
     pub(super) fn relay_revalidation(
         &self,
         cx: &mut Step,
@@ -135,5 +194,45 @@ impl Ensemble {
                 .clients
                 .relay_request(observer, leader, &ask, cx.out);
         }
+    }
+}
+
+fn is_write(request: &Forwarded) -> bool {
+    OpCode::from_number(request.op).is_some_and(OpCode::is_write)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_revalidation_waits_for_the_writes_that_its_own_observer_has_sent() {
+        let (session, home, other) = (SessionId(1), LinkId(1), LinkId(2));
+        let revalidation = Revalidation {
+            session,
+            timeout: Millis(4000),
+            owner: None,
+        };
+
+        let mut unproposed = Unproposed::default();
+        unproposed.push(home, session, Xid(1));
+        unproposed.push(home, session, Xid(2));
+        assert!(unproposed.hold(home, revalidation) && !unproposed.hold(other, revalidation));
+        unproposed.push(other, session, Xid(4));
+
+        let steps = [3, 1, 2, 4].map(|xid| {
+            let observer = unproposed.on_proposal(session, Xid(xid));
+            (observer, unproposed.take_released(session).len())
+        });
+        assert_eq!(
+            steps,
+            [
+                (None, 0),
+                (Some(home), 0),
+                (Some(home), 1),
+                (Some(other), 0)
+            ]
+        );
+        assert!(unproposed.sessions.is_empty());
     }
 }

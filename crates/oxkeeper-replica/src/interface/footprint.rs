@@ -5,9 +5,6 @@ use oxkeeper_types::{Id, OpCode};
 /// The memory of a request or transaction, apart from its body.
 const OVERHEAD_BYTES: usize = 256;
 
-/// The largest request that may use the reserves, and for which a learner needs no window.
-pub(crate) const SMALL_WRITE_BYTES: usize = 4 << 10;
-
 /// The memory of an identity or an ACL entry, apart from its text.
 const ID_OVERHEAD_BYTES: usize = 32;
 

@@ -11,7 +11,6 @@
 //! has a local session. It takes the session from the connection, as if the session had moved.
 
 use super::Service;
-use super::transaction_room::TransactionRoom;
 use crate::interface::denial::Denial;
 use crate::interface::footprint::expanded_bytes;
 use crate::interface::input::Submitted;
@@ -19,11 +18,10 @@ use crate::interface::output::CloseReason;
 use crate::interface::step::Step;
 use crate::pipeline::flight::{ClientSync, NO_SPACE};
 use crate::pipeline::prep::{Failure, Prep, PrepRequest};
-use crate::service::space::{Shortage, SpaceDecision};
-use oxkeeper_proto::quorum::Forwarded;
+use crate::service::space::{SMALL_WRITE_BYTES, Shortage, SpaceDecision};
 use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_tree::Tree;
-use oxkeeper_types::{ConnId, ErrorCode, Id, OpCode, Xid};
+use oxkeeper_types::{ConnId, ErrorCode, OpCode, Xid};
 
 /// What the leader logs in place of a denied write of a learner that knows about shortages.
 pub(crate) const DENIED: ErrorCode = ErrorCode::ConnectionLoss;
@@ -89,43 +87,22 @@ impl Service {
 
     /// Whether the transactions in flight leave no memory for a forwarded write. It cannot wait in
     /// its socket, because the ACKs that would free the memory are behind it.
+    ///
+    /// The sessions that hold the most are stopped first, which leaves room for the others. Small
+    /// writes always proceed, because the learner limits their number.
     #[inline]
     fn is_overrun_by(&self, request: &PrepRequest, has_window: impl FnOnce() -> bool) -> bool {
-        let room = TransactionRoom::of(self.space.writes_room);
-        let in_flight = self.flight.weights().txn;
-        if room.holds(in_flight) {
+        // A transaction is held both decoded and encoded.
+        let room = self.space.writes_room / 2;
+        let in_flight = self.flight.weights().txn as u64;
+        if in_flight <= room
+            || has_window()
+            || expanded_bytes(request.op, request.body, request.auth) <= SMALL_WRITE_BYTES
+        {
             return false;
         }
 
-        let bytes = expanded_bytes(request.op, request.body, request.auth);
-        if has_window() {
-            room.stops_within_window(in_flight, bytes)
-        } else {
-            room.stops(in_flight, bytes, || self.flight.weight_of(request.session))
-        }
-    }
-
-    /// On an observer master: the same for a ZooKeeper observer's write. Each of the `followers` may
-    /// be relaying as much that the leader holds, and whose proposal has not arrived here.
-    pub(crate) fn is_relay_overrun_by(
-        &self,
-        op: OpCode,
-        request: &Forwarded,
-        auth: &[Id],
-        followers: usize,
-    ) -> bool {
-        let room = TransactionRoom::of(self.space.writes_room);
-        let unproposed = self.clients.unproposed();
-        let in_flight = self.flight.weights().txn + followers * unproposed.weight();
-        let of_session =
-            || self.flight.weight_of(request.session) + unproposed.weight_of(request.session);
-
-        !room.holds(in_flight)
-            && room.stops(
-                in_flight,
-                expanded_bytes(op, &request.body, auth),
-                of_session,
-            )
+        in_flight > room + room / 2 || self.flight.weight_of(request.session) as u64 > room / 16
     }
 
     /// Charges the reserves for a learner's request. A write that fails anyway is accepted, and gets

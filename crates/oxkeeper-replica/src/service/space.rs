@@ -23,6 +23,7 @@ use rationing::Baseline;
 use reserve::Reserve;
 use std::collections::BTreeMap;
 
+pub(crate) use growth::SMALL_WRITE_BYTES;
 pub use oxkeeper_proto::extension::message::{Shortage, is_space_packet};
 pub(crate) use rationing::SpaceDecision;
 

@@ -134,9 +134,9 @@ impl Budgets {
 
         self.next_overrun_warning = now + WARNING_INTERVAL;
         tracing::warn!(
-            "rejected a write of session {session}: other members forward more than the quorum \
-             commits, and this server has no memory to queue it. Raise its memory limit, or lower \
-             globalOutstandingLimit on the members that run ZooKeeper"
+            "rejected a write of session {session}: a ZooKeeper member forwards more than the \
+             quorum commits, and this leader has no memory to queue it. Lower \
+             globalOutstandingLimit on that member, or raise this server's memory limit"
         );
     }
 

@@ -8,7 +8,6 @@
 
 use super::Shortage;
 use crate::auth::is_auth;
-use crate::interface::footprint::SMALL_WRITE_BYTES;
 use crate::interface::operations::not_a_write;
 use oxkeeper_proto::client::keeper::{Write, Writes};
 use oxkeeper_proto::client::{
@@ -17,6 +16,9 @@ use oxkeeper_proto::client::{
 use oxkeeper_proto::jute::{DecodeError, Reader};
 use oxkeeper_tree::Tree;
 use oxkeeper_types::{Acl, CreateMode, OpCode};
+
+/// The largest request that may use the reserves.
+pub(crate) const SMALL_WRITE_BYTES: usize = 4 << 10;
 
 /// Upper estimates, apart from names and data.
 const NODE_BYTES: usize = 256;

@@ -4,9 +4,8 @@
 //! for that: Go's and Rust's clients do not know -4, and Curator's recipes restart only on a
 //! reconnect.
 
-use super::growth::{Growth, Priority};
+use super::growth::{Growth, Priority, SMALL_WRITE_BYTES};
 use super::{Shortage, Space};
-use crate::interface::footprint::SMALL_WRITE_BYTES;
 use crate::interface::step::Step;
 use crate::pipeline::prep::PrepRequest;
 use oxkeeper_tree::Tree;
