@@ -162,11 +162,14 @@ fn a_large_tree_keeps_its_needed_files_young_between_snapshots() {
 
     let server = Single::start(&config);
     eventually("its snapshot", || files(&data, "snapshot.").len() == 2);
+    let needed = files(&data, "snapshot.").remove(1);
+
+    // The file is visible before its directory is synced, and is not needed until then.
+    server.wait_for_log(&format!("wrote {}", needed.display()));
 
     // ZooKeeper may write the next one after half of snapCount.
     let client = server.client();
     make_old(&data);
-    let needed = files(&data, "snapshot.").remove(1);
     for _ in 0..1100 {
         client.set("/", "", -1).unwrap();
     }

@@ -643,13 +643,20 @@ mod tests {
         ];
 
         let [oxkeeper, zookeeper] = [Some(LagNotice::Current), None];
-        for (has_snapshot, notified, order) in [
-            (false, oxkeeper, [0, 1, 2, 3, 4]),
-            (true, oxkeeper, [0, 1, 3, 2, 4]),
-            (true, zookeeper, [0, 1, 2, 3, 4]),
+        let leases = oxkeeper_proto::internal::SESSION_LEASES.bits();
+        for (has_snapshot, notified, protocol_version, order) in [
+            (false, oxkeeper, leases, [0, 1, 2, 3, 4]),
+            (true, oxkeeper, leases, [0, 1, 3, 2, 4]),
+            (true, oxkeeper, 0, [0, 1, 2, 3, 4]),
+            (true, zookeeper, leases, [0, 1, 2, 3, 4]),
         ] {
             let (link, _peer) = link(Side::Leader, &MemoryState::default());
             lock(&link.queue).writing = true;
+            link.put(&Packet::LeaderInfo {
+                epoch: Epoch(1),
+                protocol_version,
+            });
+            lock(&link.queue).fresh.clear();
             lock(&link.queue).phase = Phase::Syncing { has_snapshot };
             lock(&link.queue).lag.notified = notified;
 
