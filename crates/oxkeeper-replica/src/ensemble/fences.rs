@@ -45,7 +45,7 @@ pub(super) struct Revalidation {
 struct Drain {
     /// The first is that of a fenced session.
     waiting: Vec<Revalidation>,
-    /// Since the last request of a fenced session.
+    /// Since the last request of a fenced session that waits.
     requests: usize,
     probe: Option<Probe>,
     /// When the first of the clear probes in a row was answered.
@@ -63,6 +63,10 @@ struct Probe {
 }
 
 impl Drain {
+    fn has(&self, session: SessionId) -> bool {
+        self.waiting.iter().any(|other| other.session == session)
+    }
+
     fn restart_probes(&mut self) {
         self.probe = None;
         self.clear_since = None;
@@ -106,7 +110,7 @@ impl Fences {
 
         // A client that tries again has added nothing to the queue.
         let drain = self.drains.entry(link).or_default();
-        if is_fenced && !drain.waiting.iter().any(|other| other.session == session) {
+        if is_fenced && !drain.has(session) {
             drain.requests = 0;
             drain.restart_probes();
         }
@@ -131,7 +135,8 @@ impl Fences {
             return Vec::new();
         };
 
-        let is_fenced = self.fenced.contains(&(link, session));
+        // A fenced client that has kept its connection may go on sending syncs for ever.
+        let is_fenced = self.fenced.contains(&(link, session)) && drain.has(session);
         drain.requests = if is_fenced { 0 } else { drain.requests + 1 };
 
         let is_congested = drain.probe.as_mut().is_some_and(|probe| {
@@ -274,6 +279,17 @@ mod tests {
 
         assert!(!fences.hold(LINK, of(FENCED), true));
         assert_eq!(fences.next_deadline(), None);
+    }
+
+    #[test]
+    fn a_fenced_session_that_does_not_reconnect_holds_up_no_other() {
+        let connected = SessionId(3);
+        let mut fences = waiting();
+        fences.raise(LINK, connected, |_, _| true);
+
+        let mut passes = || !fences.on_request(LINK, connected, 0, &[]).is_empty();
+        assert!((0..QUEUED_REQUESTS_MAX).any(|_| passes()));
+        assert!(fences.hold(LINK, of(connected), false));
     }
 
     #[test]

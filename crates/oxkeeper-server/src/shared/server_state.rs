@@ -79,7 +79,7 @@ impl ServerState {
             _ if self.history.member.is_withheld.load(Relaxed) => Err(NotServing::DigestMismatch),
             _ if self.is_lagging() => Err(NotServing::Lagging),
             // A handshake may still proceed, because its response arrives after those writes.
-            _ if self.history.member.has_only_snapshot.load(Relaxed) => Err(NotServing::NoLeader),
+            _ if self.history.member.has_only_snapshot.load(Relaxed) => Err(NotServing::Lagging),
             Mode::Leader if !self.options.leader_serves => Err(NotServing::DedicatedLeader),
             Mode::Standalone | Mode::Leader | Mode::Follower | Mode::Observer | Mode::ReadOnly => {
                 Ok(())
