@@ -8,7 +8,7 @@ use oxkeeper_proto::internal::lease::LeaseMessage;
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_replica::internal::LeaseEvent;
 use oxkeeper_replica::{Event, FailoverEvent};
-use oxkeeper_types::{Millis, ServerId};
+use oxkeeper_types::{Epoch, Millis, ServerId};
 use oxkeeper_zab::{Event as ZabEvent, LinkId};
 use std::collections::BTreeMap;
 
@@ -24,6 +24,8 @@ struct Learner {
 pub(super) struct LeaseTap {
     machine: usize,
     learners: BTreeMap<LinkId, Learner>,
+    /// The newest that a learner has acknowledged to this server.
+    epoch: Option<Epoch>,
 }
 
 pub(super) fn lease_message(packet: &Packet) -> Option<LeaseMessage> {
@@ -42,6 +44,7 @@ impl LeaseTap {
         LeaseTap {
             machine,
             learners: BTreeMap::new(),
+            epoch: None,
         }
     }
 
@@ -85,6 +88,9 @@ impl LeaseTap {
             return;
         };
         learner.has_acked_epoch |= matches!(packet, Packet::AckEpoch(_));
+        if let Packet::Ack { zxid } = packet {
+            self.epoch = self.epoch.max(Some(zxid.epoch()));
+        }
 
         let Learner {
             server,
@@ -121,10 +127,16 @@ impl LeaseTap {
             }
             LeaseMessage::Report(report) => {
                 self.observe(LeaseObservation::Heard(report.holder.server));
-                self.observe(LeaseObservation::Report {
-                    holder: report.holder,
-                    age: now - report.followed_at,
-                });
+
+                // The time in a report for an earlier epoch is on the clock of an earlier leadership,
+                // so it shows this one nothing. Its holder counts as silent, which delays an expiry
+                // by at most a sixth of the timeout and 17/16 of the grace period.
+                if Some(report.epoch) >= self.epoch {
+                    self.observe(LeaseObservation::Report {
+                        holder: report.holder,
+                        age: now - report.followed_at,
+                    });
+                }
             }
             _ => {}
         }

@@ -157,7 +157,7 @@ impl World {
         self.net
             .set_bandwidth(leader, slow, SNAPSHOT_BYTES_PER_SECOND);
         self.start(slow);
-        self.expect_full_rate(SNAPSHOT_STEPS, || r.pick(&paths).clone());
+        self.expect_full_rate(SNAPSHOT_STEPS, STEP_US, || r.pick(&paths).clone());
 
         let images = self.check.counted("snapshots begun") - images;
         if images > 1 {
@@ -185,13 +185,23 @@ impl World {
         let spare = spare_followers.chain(voters..self.hosts.len());
 
         let links = self.slow_links(leader, spare, 1, 100_000);
-        self.expect_full_rate(LAGGING_STEPS, || NODE.into());
+
+        // With six members, this memory limit admits one write at a time. That takes the slowest round
+        // trip of the quorum, which is nearly five network delays on average. A step is at most 40 ms,
+        // and a leader that waited for a slow member would need 290.
+        let step_us = STEP_US.max(8 * self.options.network_delay_us);
+        self.expect_full_rate(LAGGING_STEPS, step_us, || NODE.into());
         self.check.count("writes past many slow members");
         self.end_bulk_load(&links);
     }
 
     /// Offers one write in each step, and expects nine in ten to complete in time.
-    fn expect_full_rate(&mut self, steps: usize, mut next_path: impl FnMut() -> String) {
+    fn expect_full_rate(
+        &mut self,
+        steps: usize,
+        step_us: u64,
+        mut next_path: impl FnMut() -> String,
+    ) {
         /// A healthy quorum needs less than this many steps for a write.
         const IN_FLIGHT_MAX: usize = 10;
 
@@ -202,7 +212,7 @@ impl World {
             } else {
                 skipped += 1;
             }
-            if !self.run_for(STEP_US) {
+            if !self.run_for(step_us) {
                 return;
             }
         }
