@@ -1,4 +1,4 @@
-"""Writes that no window bounds by their own size keep the voters within their memory limits, and leave no hole."""
+"""Writes that no window bounds by their own size keep the leader within its memory limit, and leave no hole."""
 
 import concurrent.futures
 import contextlib
