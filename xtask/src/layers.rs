@@ -93,7 +93,6 @@ const CONFIG: Order = Order {
         "resolver",
         "basic",
         "config",
-        "rollback",
     ],
     confined: &[],
 };

@@ -70,13 +70,36 @@ const EDGES: &[(&str, &[&str])] = &[
         "oxkeeper-scripts",
         &["client", "config", "storage", "tls", "types"],
     ),
+    (
+        "oxkeeper-preflight",
+        &[
+            "server", "machine", "backup", "scripts", "peer", "tls", "sasl", "zab", "client",
+            "config", "storage", "proto", "types",
+        ],
+    ),
     // `proto` and `tree` for the peers that its tests play.
     (
         "oxkeeper",
         &[
-            "server", "machine", "backup", "cli", "tools", "scripts", "tls", "sasl", "zab",
-            "config", "types", "client", "proto", "tree", "incident", "storage", "launcher",
+            "server",
+            "machine",
+            "backup",
+            "cli",
+            "tools",
+            "scripts",
+            "tls",
+            "sasl",
+            "zab",
+            "config",
+            "types",
+            "client",
+            "proto",
+            "tree",
+            "incident",
+            "storage",
+            "launcher",
             "peer",
+            "preflight",
         ],
     ),
     (
@@ -111,6 +134,8 @@ const PURE: &[&str] = &[
 /// The file name prefixes of pure modules in other crates.
 const PURE_PARTS: &[&str] = &[
     "crates/oxkeeper-client/src/core/",
+    "crates/oxkeeper-preflight/src/facts/",
+    "crates/oxkeeper-preflight/src/judge/",
     "crates/oxkeeper-recipes/src/core/",
     "crates/oxkeeper-recipes/src/contenders.rs",
     "crates/oxkeeper-server/src/client/protocol/",

@@ -4,7 +4,7 @@
 //! This crate owns names, syntax, defaults, ranges and the rules between keys; [`options`] lists
 //! all keys. It does not know what the server does with a setting. Parsing is pure:
 //! [`Configuration::load`] takes texts and a closure that reads a file, such as [`read_text`]. Only
-//! the search for Java's installation and the rollback check look at the disk by themselves.
+//! the search for Java's installation looks at the disk by itself.
 //!
 //! The caller locates zoo.cfg (ZOOCFGDIR, ZOOCFG) and passes in SERVER_JVMFLAGS and JVMFLAGS.
 //! ZOO_DATADIR_AUTOCREATE_DISABLE in the scripts corresponds to the property
@@ -32,7 +32,6 @@ mod reader;
 mod report;
 mod resolver;
 pub mod rewrite;
-mod rollback;
 mod settings;
 mod sources;
 #[cfg(test)]

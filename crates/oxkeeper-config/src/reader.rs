@@ -440,7 +440,7 @@ fn needs_java(row: &OptionDef, value: &str) -> bool {
 }
 
 /// ZooKeeper's provider classes that have a built-in implementation.
-pub(crate) const BUILT_IN_PROVIDERS: &[&str] = &[
+pub const BUILT_IN_PROVIDERS: &[&str] = &[
     "DigestAuthenticationProvider",
     "IPAuthenticationProvider",
     "EnsembleAuthenticationProvider",
@@ -507,7 +507,7 @@ fn unknown_property(name: &str, found: &Found) -> Warning {
 }
 
 /// `java.lang.Integer.decode`: decimal, `0x` or `#` hexadecimal, a leading 0 octal.
-pub(crate) fn decode(text: &str) -> Option<i64> {
+pub fn decode(text: &str) -> Option<i64> {
     let (negative, digits) = match text.strip_prefix('-') {
         Some(digits) => (true, digits),
         None => (false, text.strip_prefix('+').unwrap_or(text)),

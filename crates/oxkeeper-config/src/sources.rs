@@ -43,7 +43,7 @@ pub enum MainSource {
 
 /// A value and its location.
 #[derive(Clone, Debug)]
-pub(crate) struct Found {
+pub struct Found {
     pub at: At,
     /// As written there: `tickTime`, `-Dzookeeper.snapCount`.
     pub key: String,
@@ -52,7 +52,7 @@ pub(crate) struct Found {
 
 /// All values, ready for lookup.
 #[derive(Debug, Default)]
-pub(crate) struct Sources {
+pub struct Sources {
     /// What messages call the main source.
     pub main_name: String,
     pub entries: Vec<Entry>,
@@ -62,7 +62,7 @@ pub(crate) struct Sources {
 }
 
 impl Sources {
-    pub(crate) fn new(
+    pub fn new(
         inputs: &Inputs,
         variable: &Variable,
         read_file: &mut ReadFile,
@@ -120,7 +120,7 @@ impl Sources {
         })
     }
 
-    pub(crate) fn entry(&self, key: &str) -> Option<Found> {
+    pub fn entry(&self, key: &str) -> Option<Found> {
         self.entries
             .iter()
             .find(|e| e.key == key)
@@ -135,7 +135,7 @@ impl Sources {
         }
     }
 
-    pub(crate) fn at(&self, entry: &Entry) -> At {
+    pub fn at(&self, entry: &Entry) -> At {
         At {
             source: self.main_name.clone(),
             line: Some(entry.line).filter(|line| *line > 0),
@@ -152,14 +152,14 @@ impl Sources {
     }
 
     /// The effective value of a row: the file's, or else the first property that is set.
-    pub(crate) fn find(&self, row: &OptionDef) -> Option<Found> {
+    pub fn find(&self, row: &OptionDef) -> Option<Found> {
         self.entry(row.name)
             .or_else(|| row.properties().iter().find_map(|name| self.property(name)))
     }
 
     /// All members of a family, by the suffix that matches `*`. zoo.cfg takes precedence over
     /// properties.
-    pub(crate) fn family(&self, row: &OptionDef) -> BTreeMap<String, Found> {
+    pub fn family(&self, row: &OptionDef) -> BTreeMap<String, Found> {
         let prefix = row.name.trim_end_matches('*');
         let mut family = BTreeMap::new();
         if row.place == KeySource::Generic {

@@ -73,6 +73,28 @@ pub(crate) fn of_server(environment: &Environment, config: &ZooCfg) -> Result<Tl
     Ok(Some(Arc::new(probe?)))
 }
 
+/// The contexts that a probe tries in turn: only that of `files` if there are any, and otherwise
+/// `own` and then the key store in `CLIENT_JVMFLAGS`. The server is verified only against the CAs in
+/// `files`.
+pub fn probe_contexts(files: &PemFiles, own: Tls) -> Result<Vec<Tls>, TlsSetupError> {
+    if files.issuers.is_some() {
+        return Ok(vec![of_user(files, true)?]);
+    }
+    if let Some(options) = client::wanted(&|_| None, files)? {
+        return Ok(vec![Some(Arc::new(Context::for_probe(options)?))]);
+    }
+
+    // These flags are meant for the shell, so a fault in them must not fail a probe.
+    let flags = flags(&Environment::new(Vec::new()), jvm::CLIENT).unwrap_or_default();
+    let options = client::options(&client::without_crls(&|key| flags.get(key).cloned())).ok();
+    let options = options.filter(|options| options.key_store.is_some());
+    let of_client = options.and_then(|options| Context::for_probe(options).ok());
+
+    let mut contexts = vec![own];
+    contexts.extend(of_client.map(|context| Some(Arc::new(context))));
+    Ok(contexts)
+}
+
 /// Malformed flags are ignored, because a plaintext probe needs nothing else from them.
 pub(crate) fn resolve_names_by(environment: &Environment, variables: [&str; 2]) {
     configure_tool_resolver(&flags(environment, variables).unwrap_or_default());

@@ -23,6 +23,8 @@ pub struct Environment {
     pub words: Vec<String>,
     /// The differences from this process's environment.
     changes: Changes,
+    /// What the sourced files print goes to standard error, because a report follows.
+    is_quiet: bool,
 }
 
 impl Environment {
@@ -37,8 +39,19 @@ impl Environment {
     /// Sources the two files in the configuration directory, if they exist. An error means that one
     /// ended the script, which has been reported.
     pub fn read(words: Vec<String>) -> Result<Environment, ExitCode> {
-        let mut environment = Environment::new(words);
+        Environment::read_into(Environment::new(words))
+    }
 
+    /// What `zkServer.sh --config DIR start` would read.
+    pub(crate) fn of_start(dir: &Path) -> Result<Environment, ExitCode> {
+        let words = ["--config", &dir.to_string_lossy(), "start"];
+        Environment::read_into(Environment {
+            is_quiet: true,
+            ..Environment::new(words.map(str::to_owned).into())
+        })
+    }
+
+    fn read_into(mut environment: Environment) -> Result<Environment, ExitCode> {
         // Resolved once: a sourced file may change the working directory, and `restart` comes here
         // again.
         static BIN_DIR: OnceLock<PathBuf> = OnceLock::new();
@@ -106,6 +119,16 @@ impl Environment {
             called: called.to_owned(),
             words: Vec::new(),
             changes: Changes::new(),
+            is_quiet: false,
+        }
+    }
+
+    /// Passes on what a sourced file has printed.
+    pub(crate) fn print(&self, text: &str) {
+        if !self.is_quiet {
+            crate::print_out(text);
+        } else if !text.is_empty() {
+            crate::note(text.trim_end());
         }
     }
 

@@ -2,7 +2,7 @@
 //! line.
 
 use crate::environment::Environment;
-use crate::{FAILED, fail, note, print_out, process_state};
+use crate::{FAILED, fail, note, process_state};
 use oxkeeper_config::text::{self, Encoding};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -73,7 +73,7 @@ pub(crate) fn read(path: &Path, environment: &Environment) -> Result<Changes, Ex
 
     let text = String::from_utf8_lossy(&output.stdout);
     let [printed, state, variables] = text.splitn(3, MARK).collect::<Vec<_>>()[..] else {
-        print_out(&text);
+        environment.print(&text);
         let code = output
             .status
             .code()
@@ -87,7 +87,7 @@ pub(crate) fn read(path: &Path, environment: &Environment) -> Result<Changes, Ex
         return Err(ExitCode::from(code));
     };
 
-    print_out(printed);
+    environment.print(printed);
     process_state::adopt(state, shell.ends_with("bash"))
         .map_err(|error| fail(&format!("{}: {error}", path.display())))?;
 

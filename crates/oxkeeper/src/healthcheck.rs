@@ -1,7 +1,9 @@
 //! The arguments of `oxkeeper healthcheck`.
 
+use crate::client_certificate::ClientCertificate;
 use clap::Args;
 use oxkeeper_scripts::container::health::{self, Question};
+use oxkeeper_scripts::internal::run_healthcheck;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -15,11 +17,13 @@ pub(crate) struct HealthcheckArguments {
     #[arg(long)]
     ready: bool,
     /// Check that it accepts a SASL login: as in the shell, or else from CLIENT_JVMFLAGS
-    #[arg(long, conflicts_with = "live")]
+    #[arg(long, conflicts_with_all = ["live", "ClientCertificate"])]
     login: Option<Option<String>>,
     /// Its configuration [default: as for zkServer.sh]
     #[arg(long, value_name = "ZOO_CFG")]
     config: Option<PathBuf>,
+    #[command(flatten)]
+    certificate: ClientCertificate,
     /// Time to wait for the response
     #[arg(long, value_name = "SECONDS", default_value_t = 5)]
     timeout: u64,
@@ -37,5 +41,6 @@ pub(crate) fn run(arguments: HealthcheckArguments) -> ExitCode {
     } else {
         Question::Live
     };
-    health::run(question, arguments.config, timeout)
+    let certificate = arguments.certificate.files();
+    run_healthcheck(question, arguments.config, &certificate, timeout)
 }

@@ -1,10 +1,10 @@
 //! The `oxkeeper` binary: arguments, signals, exit codes. Each sub-command is a module.
 
 mod allocator;
-mod assessment;
 mod changes;
 mod check;
 mod cleanup;
+mod client_certificate;
 mod events;
 mod four_letter_word;
 mod full_disk;
@@ -13,7 +13,6 @@ mod healthcheck;
 #[cfg(target_os = "linux")]
 mod huge_pages;
 mod logging;
-mod members;
 mod names;
 mod oom;
 mod quickstart;

@@ -4,9 +4,9 @@ use crate::signals::{self, StopSignals};
 use crate::thread_dump::ThreadDump;
 use crate::{Error, logging, time_zone};
 use clap::Args;
-use oxkeeper_config::internal::configure_resolver;
+use oxkeeper_config::internal::{configure_resolver, server_inputs};
 use oxkeeper_config::jvm::{self, process_variable};
-use oxkeeper_config::{Configuration, Inputs, MainSource, ServerLog, read_text, usage};
+use oxkeeper_config::{Configuration, MainSource, ServerLog, read_text, usage};
 use oxkeeper_machine::{descriptors, process};
 use oxkeeper_server::http::HttpOptions;
 use oxkeeper_server::observability::audit_log::AuditLog;
@@ -366,22 +366,8 @@ fn configuration(arguments: &ServerArguments) -> Result<Configuration, Error> {
         words => MainSource::Arguments(words.to_vec()),
     };
 
-    let variable = |name: &str| process_variable(name).unwrap_or_default();
-    let mut properties: Vec<(String, String)> = arguments
-        .properties
-        .iter()
-        .map(|word| property(word))
-        .collect();
-    if !variable("ZOO_DATADIR_AUTOCREATE_DISABLE").is_empty() {
-        properties.push(("zookeeper.datadir.autocreate".into(), "false".into()));
-    }
-
-    let inputs = Inputs {
-        main,
-        properties,
-        server_jvmflags: variable("SERVER_JVMFLAGS"),
-        jvmflags: variable("JVMFLAGS"),
-    };
+    let properties = arguments.properties.iter().map(|word| property(word));
+    let inputs = server_inputs(main, properties.collect());
     let config = Configuration::load(&inputs, &process_variable, &mut |path| read_text(path))?;
     configure_resolver(&config.platform);
     Ok(config)

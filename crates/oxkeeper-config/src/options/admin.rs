@@ -5,10 +5,10 @@ use super::shorthand::*;
 pub(crate) const SLOW_REQUEST_MS_DEFAULT: i64 = 1000;
 
 /// The class names of the known metrics providers. The simple name is accepted too.
-pub(crate) const METRICS_DEFAULT: &str = "org.apache.zookeeper.metrics.impl.DefaultMetricsProvider";
-pub(crate) const METRICS_NULL: &str = "org.apache.zookeeper.metrics.impl.NullMetricsProvider";
+pub const METRICS_DEFAULT: &str = "org.apache.zookeeper.metrics.impl.DefaultMetricsProvider";
+pub const METRICS_NULL: &str = "org.apache.zookeeper.metrics.impl.NullMetricsProvider";
 
-pub(crate) const METRICS_PROMETHEUS: &str =
+pub const METRICS_PROMETHEUS: &str =
     "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
 
 /// Log levels, from least to most verbose.

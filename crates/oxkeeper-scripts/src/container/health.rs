@@ -10,6 +10,7 @@ use crate::zoo_cfg::ZooCfg;
 use crate::{client_tls, fail, note, print_out};
 use oxkeeper_client::Login;
 use oxkeeper_config::jvm;
+use oxkeeper_tls::client::PemFiles;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -75,8 +76,9 @@ enum NotServing {
 const WORDS: &[&str] = &["srvr", "mntr", "stat", "isro"];
 const NOT_ALLOWED: &str = "is not executed because it is not in the whitelist";
 
-const FOR_PROBES: &str = "the server must trust the CA of its own certificate, or have a \
-                          loopback-only clientPort (clientPortAddress=127.0.0.1)";
+const FOR_PROBES: &str = "pass a client's certificate with --tls-cert. Without one, the server \
+                          must trust the CA of its own certificate, or have a loopback-only \
+                          clientPort (clientPortAddress=127.0.0.1)";
 
 const REJECTED: &str =
     "the server closed the connection at once, as it does at maxCnxns or maxClientCnxns";
@@ -86,6 +88,17 @@ const NOT_SERVING: &str = "not currently serving requests";
 /// `config` is the path of a zoo.cfg. By default it is found from the environment, as in
 /// `zkServer.sh`.
 pub fn run(question: Question, config: Option<PathBuf>, timeout: Duration) -> ExitCode {
+    run_with_certificate(question, config, &PemFiles::default(), timeout)
+}
+
+/// `certificate` is presented to a TLS port instead of the server's own. Not API.
+#[doc(hidden)]
+pub fn run_with_certificate(
+    question: Question,
+    config: Option<PathBuf>,
+    certificate: &PemFiles,
+    timeout: Duration,
+) -> ExitCode {
     let (environment, config) = match locate(config) {
         Ok(found) => found,
         Err(code) => return code,
@@ -98,9 +111,14 @@ pub fn run(question: Question, config: Option<PathBuf>, timeout: Duration) -> Ex
     let healthy = match client_port::require(&config) {
         Err(error) => Err(error.into()),
         Ok(port) if port.is_secure => {
-            let tls = client_tls::of_server(&environment, &zoo_cfg);
-            tls.map_err(HealthError::Tls)
-                .and_then(|tls| check(question, &port, &tls, timeout))
+            let own = if *certificate == PemFiles::default() {
+                client_tls::of_server(&environment, &zoo_cfg)
+            } else {
+                Ok(None)
+            };
+            own.and_then(|own| client_tls::probe_contexts(certificate, own))
+                .map_err(HealthError::Tls)
+                .and_then(|contexts| check_with_any(question, &port, &contexts, timeout))
         }
         Ok(port) => check(question, &port, &None, timeout),
     };
@@ -189,6 +207,29 @@ pub fn run_script(_words: Vec<String>) -> ExitCode {
         None,
         seconds.map_or(four_letter::DEFAULT_TIMEOUT, Duration::from_secs),
     )
+}
+
+/// Tries the next context if the server refuses a certificate, which ZooKeeper may do without an
+/// alert.
+fn check_with_any(
+    question: Question,
+    port: &ClientPort,
+    contexts: &[Tls],
+    timeout: Duration,
+) -> Result<String, HealthError> {
+    let started = Instant::now();
+    let mut result = check(question, port, &contexts[0], timeout);
+    for tls in &contexts[1..] {
+        if let Err(HealthError::CertificateRefused { .. } | HealthError::Rejected { .. }) = result {
+            result = check(
+                question,
+                port,
+                tls,
+                timeout.saturating_sub(started.elapsed()),
+            );
+        }
+    }
+    result
 }
 
 fn check(

@@ -27,7 +27,7 @@ pub(crate) fn server(
 const LOG_FILE: &str = "zookeeper.log.file";
 
 /// The server's logging properties.
-fn properties(environment: &Environment) -> Vec<(&'static str, String)> {
+pub(super) fn properties(environment: &Environment) -> Vec<(&'static str, String)> {
     let file = environment
         .value("ZOO_LOG_FILE")
         .unwrap_or_else(|| format!("{}.log", stem(environment)));

@@ -4,6 +4,7 @@
 //! configuration exit with status 1.
 
 mod launch;
+pub(crate) mod next_start;
 mod pid_file;
 mod start;
 mod status;

@@ -14,16 +14,7 @@ const UNIT_CONFIG: &str = "/etc/oxkeeper/zoo.cfg";
 /// Whether the unit is in charge of this configuration. It is not if the script started the server,
 /// or is the unit's own command.
 pub(crate) fn manages(script: &Script) -> bool {
-    let is_unit_config = |own| {
-        Path::new(UNIT_CONFIG)
-            .canonicalize()
-            .is_ok_and(|path| path == own)
-    };
-
-    Path::new(&script.config)
-        .canonicalize()
-        .is_ok_and(is_unit_config)
-        && Path::new("/run/systemd/system").is_dir()
+    is_unit_config(Path::new(&script.config))
         && script
             .pid_file()
             .ok()
@@ -33,6 +24,13 @@ pub(crate) fn manages(script: &Script) -> bool {
         && is_unit_in_use()
 }
 
+/// Whether systemd runs here, and this is the file that the unit names.
+pub(super) fn is_unit_config(config: &Path) -> bool {
+    let paths = config.canonicalize().ok();
+    let paths = paths.zip(Path::new(UNIT_CONFIG).canonicalize().ok());
+    paths.is_some_and(|(own, units)| own == units) && Path::new("/run/systemd/system").is_dir()
+}
+
 /// Whether this process belongs to the unit.
 fn is_inside_unit() -> bool {
     std::fs::read_to_string("/proc/self/cgroup")
@@ -40,7 +38,7 @@ fn is_inside_unit() -> bool {
 }
 
 /// Whether the unit is running or enabled.
-fn is_unit_in_use() -> bool {
+pub(super) fn is_unit_in_use() -> bool {
     let show = Command::new("systemctl")
         .args(["show", "--value", "-p", "ActiveState,UnitFileState", UNIT])
         .output();

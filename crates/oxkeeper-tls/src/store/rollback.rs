@@ -1,10 +1,11 @@
 //! Finds why ZooKeeper on Java 17 could not read a store that Oxkeeper reads.
 
-use super::{StoreError, identity, jks, password, pem, read_file};
+use super::{StoreError, identity, jks, password, pem, read_file, trusted};
 use crate::options::{StoreFile, StoreKind};
 use der::asn1::ObjectIdentifier;
 use pkcs8::pkcs5::pbes2::{AES_192_CBC_OID, PBES2_OID};
 use rustls::pki_types::PrivateKeyDer;
+use std::collections::BTreeMap;
 
 /// The algorithm identifier in a PKCS #8 key (RFC 8410).
 const ED25519: &[u8] = &[0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70];
@@ -44,6 +45,27 @@ pub fn store_obstacle(file: &StoreFile) -> Obstacle {
     } else {
         None
     })
+}
+
+/// The subject of a certificate in a PEM trust store that a later one with another key shares.
+pub fn repeated_subject(file: &StoreFile) -> Option<String> {
+    if store_kind(file) != Some(StoreKind::Pem) {
+        return None;
+    }
+
+    let mut seen = BTreeMap::new();
+    for certificate in trusted(file).ok()? {
+        let (_, parsed) = x509_parser::parse_x509_certificate(&certificate).ok()?;
+        let subject = parsed.subject().to_string();
+
+        // A certificate that was only extended has the same key, and verifies the same clients.
+        let key = parsed.public_key().raw.to_vec();
+        let earlier = seen.insert(subject.to_lowercase(), key.clone());
+        if earlier.is_some_and(|earlier| earlier != key) {
+            return Some(subject);
+        }
+    }
+    None
 }
 
 /// Checks the private key too.

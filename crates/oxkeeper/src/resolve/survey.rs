@@ -3,9 +3,9 @@
 //! Every server responds to `srvr`, but reports its data there only while it serves. The `status`
 //! query adds the rest if the ACL of `/` allows it.
 
-use crate::members::{ClientAddress, client_address, client_tls, is_voting, probe};
 use oxkeeper_cli::internal::{StatusRow, member_rows};
 use oxkeeper_config::{Configuration, EnsembleConfig};
+use oxkeeper_preflight::members::{ClientAddress, client_address, client_tls, is_voting, probe};
 use oxkeeper_server::settings::ServerSettings;
 use oxkeeper_types::ensemble::Member;
 use oxkeeper_types::{ServerId, Zxid};

@@ -1,8 +1,8 @@
 //! Judges what the trial measured.
 
-use crate::assessment::report::{Report, Section, Status};
 use oxkeeper_backup::internal::{Ending, Measurements};
 use oxkeeper_config::Configuration;
+use oxkeeper_preflight::{Report, Section, Status};
 use oxkeeper_server::settings::MemoryLimit;
 
 const MIB: u64 = 1 << 20;

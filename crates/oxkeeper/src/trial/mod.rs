@@ -1,16 +1,15 @@
-//! `oxkeeper trial`: adds an observer from the backup crate to the
-//! [assessment](crate::assessment), and gives a verdict.
+//! `oxkeeper trial`: adds an observer from the backup crate to the findings of the preflight, and
+//! gives a verdict.
 
 mod findings;
 mod init;
 mod report;
 mod watchdog;
 
-use crate::assessment::report::{Status, print};
-use crate::assessment::{Assessment, Step};
 use clap::Args;
 use oxkeeper_backup::internal::{Credentials, StoreOptions, Trial, load_configuration, note};
 use oxkeeper_incident::time::parse_duration;
+use oxkeeper_preflight::{Status, TrialFacts, print};
 use oxkeeper_server::shared::options::FileOptions;
 use report::TrialReport;
 use std::path::PathBuf;
@@ -86,8 +85,8 @@ fn conduct(arguments: &TrialArguments) -> Result<TrialReport, String> {
         format!("cannot create the timer that protects the leader from a frozen trial: {error}")
     })?;
 
-    let mut assessment = Assessment::begin(&config, &arguments.properties, Step::Trial);
-    for failure in assessment.report.messages(Status::Fail) {
+    let facts = TrialFacts::observe(&config, &properties);
+    for failure in facts.judge(None).messages(Status::Fail) {
         note(format!("warning: the verdict will be NO-GO: {failure}"));
     }
 
@@ -105,9 +104,8 @@ fn conduct(arguments: &TrialArguments) -> Result<TrialReport, String> {
     };
     let measured = trial.run()?;
 
-    assessment.check_usage(&measured.usage);
     let mut findings = findings::of_run(&config, &measured);
-    findings.append(assessment.report);
+    findings.append(facts.judge(Some(&measured.usage)));
     Ok(TrialReport {
         findings,
         memory_limit_mib: findings::memory_limit_mib(&config, &measured),

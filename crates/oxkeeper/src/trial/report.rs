@@ -1,8 +1,8 @@
 //! The verdict of a trial, as a table or as JSON.
 
-use crate::assessment::report::{Report, Status};
 use indicatif::{FormattedDuration, HumanBytes};
 use oxkeeper_backup::internal::{Latencies, Measurements, printable};
+use oxkeeper_preflight::Report;
 use serde_json::{Value, json};
 
 const NOT_TESTED: [&str; 3] = ["reads", "watches", "leading"];
@@ -14,23 +14,13 @@ pub(super) struct TrialReport {
 }
 
 impl TrialReport {
-    /// Its name and exit status.
-    fn verdict(&self) -> (&'static str, u8) {
-        match self.findings.worst() {
-            Status::Ok | Status::Warn => ("GO", 0),
-            Status::Fail => ("NO-GO", 1),
-            Status::Unknown => ("NOT VERIFIED", 3),
-        }
-    }
-
     pub(super) fn exit_status(&self) -> u8 {
-        self.verdict().1
+        self.findings.verdict().exit_status()
     }
 
     pub(super) fn json(&self) -> String {
         let measured = &self.measured;
         let mut report = json!({
-            "verdict": self.verdict().0.to_lowercase(),
             "not_tested": NOT_TESTED,
             "leader": measured.leader,
             "duration_ms": measured.duration.as_millis() as u64,
@@ -61,7 +51,7 @@ impl TrialReport {
         let mut verdict = format!(
             "Not tested: {}.\n{}",
             NOT_TESTED.join(", "),
-            self.verdict().0
+            self.findings.verdict().name()
         );
         let not_examined = &self.findings.not_examined;
         if !not_examined.is_empty() {

@@ -1,0 +1,29 @@
+//! The client certificate with which `check` and `healthcheck` query a TLS port.
+
+use clap::Args;
+use oxkeeper_tls::client::PemFiles;
+use std::path::PathBuf;
+
+#[derive(Args)]
+pub(crate) struct ClientCertificate {
+    /// Client certificate (PEM) for a TLS port [default: the server's own, then the key store in
+    /// CLIENT_JVMFLAGS]
+    #[arg(long, value_name = "FILE")]
+    tls_cert: Option<PathBuf>,
+    /// Private key, if it is not in the certificate file
+    #[arg(long, value_name = "FILE", requires = "tls_cert")]
+    tls_key: Option<PathBuf>,
+    /// Verify the server against the CAs in this PEM file
+    #[arg(long, value_name = "FILE")]
+    tls_ca: Option<PathBuf>,
+}
+
+impl ClientCertificate {
+    pub(crate) fn files(&self) -> PemFiles {
+        PemFiles {
+            issuers: self.tls_ca.clone(),
+            certificate: self.tls_cert.clone(),
+            key: self.tls_key.clone(),
+        }
+    }
+}
