@@ -1,32 +1,34 @@
-# Adds a trial and a check to a compose file that has the ZooKeeper service zoo1.
+# Adds a trial and a check to a compose file. SERVER names the ZooKeeper service to check.
 # See "Docker Compose" in docs/guide/migrate-containers.md.
+x-migration: &migration
+  image: oxkeeper:compat
+  profiles: [migration]
+  user: "1000:1000"
+  # The configuration may list its own server as 0.0.0.0.
+  network_mode: service:${SERVER:-zoo1}
+  environment:
+    # The -D properties that the server will be given.
+    SERVER_JVMFLAGS: ""
+
 services:
   trial:
-    image: oxkeeper:compat
-    profiles: [migration]
-    entrypoint: [oxkeeper, trial, /migration/zoo.cfg]
+    <<: *migration
+    entrypoint: [oxkeeper, trial, /conf/zoo.cfg]
     command: [--for, 1h]
-    user: "1000:1000"
-    # The file may list its own server as 0.0.0.0.
-    network_mode: service:zoo1
-    environment:
-      # The servers' -D properties.
-      SERVER_JVMFLAGS: ""
     volumes:
-      - ./zoo.cfg:/migration/zoo.cfg:ro
+      - ./migration-conf:/conf:ro
 
   check:
-    image: oxkeeper:compat
-    profiles: [migration]
-    entrypoint: [oxkeeper, check, /migration/zoo.cfg]
+    <<: *migration
+    # With reconfigEnabled=true, the check needs a configuration directory that a server could write to.
+    entrypoint:
+      - sh
+      - -ec
+      - '[ -e /conf/zoo.cfg ] || cp -R /migration/. /conf; exec oxkeeper check "$$@" /conf/zoo.cfg'
+      - check
     command: []
-    user: "1000:1000"
-    network_mode: service:zoo1
     # Lets the check compare the running server's flags and directories.
-    pid: service:zoo1
-    volumes_from: [zoo1]
-    environment:
-      # The server's -D properties.
-      SERVER_JVMFLAGS: ""
+    pid: service:${SERVER:-zoo1}
+    volumes_from: ["${SERVER:-zoo1}"]
     volumes:
-      - ./zoo.cfg:/migration/zoo.cfg:ro
+      - ./migration-conf:/migration:ro

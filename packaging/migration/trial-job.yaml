@@ -18,7 +18,7 @@ spec:
       containers:
         - name: trial
           image: oxkeeper:compat
-          command: [oxkeeper, trial, --for, 1h, --dir, /trial, /migration/zoo.cfg]
+          command: [oxkeeper, trial, --for, 1h, --dir, /trial, /conf/zoo.cfg]
           env:
             # The servers' -D properties.
             - {name: SERVER_JVMFLAGS, value: ""}
@@ -27,7 +27,7 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
           volumeMounts:
-            - {name: config, mountPath: /migration}
+            - {name: config, mountPath: /conf}
             - {name: copy, mountPath: /trial}
       volumes:
         - {name: config, configMap: {name: oxkeeper-migration}}

@@ -134,6 +134,20 @@ eventually() {
   done
 }
 
+# firewall: like the firewall of deploy.md, drops this host's packets to the client ports of the others. All hosts share one
+# network, so it applies to the servers' users, and holds until the next call.
+firewall() {
+  local n ports=()
+  for n in 1 2 3; do [ $n = "$host" ] || ports+=("$(port 2181 $n),"); done
+  sudo /usr/sbin/nft --file - <<END
+add table inet deploy
+flush table inet deploy
+table inet deploy {
+  chain output { type filter hook output priority 0; meta skuid { oxkeeper, zookeeper } tcp dport { ${ports[*]} } drop; }
+}
+END
+}
+
 # serving [N]: the server on zkN serves clients on its plaintext port.
 serving() { [[ $(oxkeeper 4lw 127.0.0.1 "$(port 2181 "${1:-$host}")" srvr) == *Mode:* ]]; }
 

@@ -66,7 +66,7 @@ def findings(server, status="fail", *words):
         check=False,
     )
     report = json.loads(result.stdout)
-    assert result.returncode == (0 if report["go"] else 1)
+    assert result.returncode == {"go": 0, "no-go": 1}[report["verdict"]], report
     return "\n".join(item["message"] for item in report["findings"] if item["status"] == status)
 
 
@@ -236,6 +236,13 @@ def test_client_login(server, prefix, line, flags, expected):
     roll_back(server, expected, begin_digest_login)
 
 
+@cases("release, expected", long=[("3.9.5", GO), ("3.9.6", "fips-mode=false")])
+def test_client_login_in_fips_mode(server, release, expected):
+    (server.dir / "jaas.conf").write_text(f'Server {{ {DIGEST_MODULE} user_a="b"; }};')
+    set_flags(server, JAAS_FLAG)
+    roll_back(server, expected, begin_digest_login, release)
+
+
 @cases(
     "name, template, encoding, expected",
     short=[("zoo.cfg", "{}", "utf-16", "UTF-16")],
@@ -322,14 +329,23 @@ def test_client_tls(server, key_command, lines, expected):
     roll_back_with_tls(server, lines, expected)
 
 
-def roll_back_with_tls(server, lines, expected):
+@pytest.mark.needs("openssl")
+@cases("release, expected", long=[("3.8.4", "only the last"), ("3.9.5", "only the last"), ("3.9.6", GO)])
+def test_a_renewed_ca_in_a_pem_file(server, release, expected):
+    make_stores(server.dir)
+    renew = f"{EC} >new.key; openssl req -x509 -key new.key -subj /CN=test | cat ca.crt - >both.pem"
+    subprocess.run(["sh", "-ec", renew], cwd=server.dir, check=True, timeout=TIMEOUT)
+    roll_back_with_tls(server, "ssl.trustStore.location=both.pem", expected, release)
+
+
+def roll_back_with_tls(server, lines, expected, release=None):
     server.configure(
         NETTY,
         f"secureClientPortAddress={HOST}\nsecureClientPort={server.secure_port}",
         "ssl.keyStore.location=key.pem\nssl.trustStore.location=trust.pem",
         lines.format(member=server.member(), host=HOST, **vars(server)),
     )
-    roll_back(server, expected, connect_with_tls)
+    roll_back(server, expected, connect_with_tls, release)
 
 
 EXPORT = "openssl pkcs12 -export -in key.pem -out key.p12 -passout pass:"
@@ -468,7 +484,7 @@ def test_port_unification(server, line, expected):
     stores = "ssl.keyStore.location=key.pem\nssl.trustStore.location=trust.pem"
     server.configure(NETTY, "client.portUnification=true", stores, line)
     server.secure_port = server.port
-    roll_back(server, expected, connect_with_tls)
+    roll_back(server, expected, connect_with_tls, release)
 
 
 @cases("flags, expected", long=[("", "multiAddress"), ("-Dzookeeper.multiAddress.enabled=true", GO)])

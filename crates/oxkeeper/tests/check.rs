@@ -12,7 +12,7 @@ const BINARY: &str = env!("CARGO_BIN_EXE_oxkeeper");
 /// One "status check: message" per finding.
 #[derive(Debug)]
 struct Report {
-    go: bool,
+    verdict: String,
     rows: Vec<String>,
 }
 
@@ -25,8 +25,10 @@ impl Report {
             .unwrap();
         let json: serde_json::Value =
             serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
-        let go = json["go"].as_bool().unwrap();
-        assert_eq!(output.status.code(), Some(if go { 0 } else { 1 }));
+        let verdict = json["verdict"].as_str().unwrap().to_owned();
+        let statuses = [("go", 0), ("no-go", 1), ("not verified", 3)];
+        assert!(statuses.contains(&(&verdict, output.status.code().unwrap())));
+        assert_eq!(json["go"], verdict == "go");
 
         let rows = json["findings"].as_array().unwrap().iter().map(|finding| {
             let [status, check, message] =
@@ -34,7 +36,7 @@ impl Report {
             format!("{status} {check}: {message}")
         });
         Report {
-            go,
+            verdict,
             rows: rows.collect(),
         }
     }
@@ -48,7 +50,12 @@ impl Report {
                 .any(|row| row.starts_with(start) && row.contains(text)),
             "{start} {text}: {self:#?}"
         );
-        assert_eq!(self.go, !start.starts_with("fail"), "{self:#?}");
+        let verdict = match start.split(' ').next() {
+            Some("fail") => "no-go",
+            Some("unknown") => "not verified",
+            _ => "go",
+        };
+        assert_eq!(self.verdict, verdict, "{self:#?}");
         self
     }
 }
@@ -132,7 +139,7 @@ fn warns_if_other_hosts_can_reach_snapshot_and_restore() {
 fn names_ignored_settings_and_flags_but_no_values() {
     let scratch = Scratch::new("check-flags");
     let config = scratch.config("tickTme=1\nauthProvider.1=com.x.Custom\n");
-    fs::write(scratch.0.join("java.env"), "exit 1").unwrap();
+    fs::write(scratch.0.join("java.env"), "echo noise; JVMFLAGS=-Xss1m").unwrap();
     let report = Report::of(
         Command::new(BINARY).env(
             "SERVER_JVMFLAGS",
@@ -145,6 +152,10 @@ fn names_ignored_settings_and_flags_but_no_values() {
         .expect("warn config", "authProvider.1");
     report
         .expect("warn jvm", "-Xmx1g -Dagent.token")
+        .expect(
+            "warn jvm",
+            "JVMFLAGS: ignored because there is no JVM: -Xss1m",
+        )
         .expect("warn jvm", "java.env");
     assert!(!report.rows.concat().contains("hunter2"));
 }
@@ -206,16 +217,50 @@ fn fails_if_the_files_are_not_the_running_servers() {
 }
 
 #[test]
-fn members_with_unknown_client_ports_are_not_taken_for_stopped() {
+fn the_election_ports_show_the_quorum_of_members_with_unknown_client_ports() {
     let mut trio = Trio::new("check-other-ports", |_, text, _| text);
     (1..=3).for_each(|id| trio.start_again(id));
     let (_, followers) = trio.wait_for_leader(3);
 
     let config = trio.config(followers[0]);
-    check(&config).expect("warn ensemble", "confirm that they vote");
+    check(&config).expect("ok ensemble", "form a quorum");
     trio.kill(followers[1]);
     check(&config).expect("fail ensemble", "Start the missing voters");
     trio.stop();
+}
+
+#[test]
+fn a_frozen_voter_is_not_verified_unless_that_is_accepted() {
+    let mut trio = Trio::new("check-frozen", |_, text, _| text);
+    (1..=3).for_each(|id| trio.start_again(id));
+    let (_, followers) = trio.wait_for_leader(3);
+    let config = trio.config(followers[0]);
+
+    trio.signal(followers[1], libc::SIGSTOP);
+    check(&config).expect("unknown ensemble", "pass --accept quorum");
+    for (name, status) in [("flags", 3), ("flags,quorum", 0), ("everything", 2)] {
+        let mut command = Command::new(BINARY);
+        let output = command
+            .args(["check", "--accept", name])
+            .arg(&config)
+            .output();
+        assert_eq!(output.unwrap().status.code(), Some(status), "{name}");
+    }
+    trio.kill(followers[1]);
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_server_that_no_script_started_keeps_its_go_beside_a_broken_script() {
+    let scratch = Scratch::new("check-direct");
+    let config = scratch.config(&format!("clientPort={}\n", free_ports(1)[0]));
+    let flags = "JVMFLAGS=-Djava.security.auth.login.config=missing.conf";
+    fs::write(scratch.0.join("java.env"), flags).unwrap();
+    check(&config).expect("fail config", "missing.conf");
+
+    let server = Single::start(&config);
+    check(&config).expect("ok release", "Oxkeeper is running");
+    server.stop();
 }
 
 #[test]
@@ -456,10 +501,10 @@ fn an_ensemble_of_three_can_spare_one_server_but_not_two() {
         free_ports(1)[0]
     );
     fs::write(&wrong, config.replace(&trio.member(leader), &unused)).unwrap();
-    check(&wrong).expect(
-        "fail ensemble",
-        &format!("server.{leader} is running, but not at the election address"),
-    );
+    let report = check(&wrong);
+    report.expect("fail ensemble", &format!("server.{leader} has the ports"));
+    let unreachable = format!("unknown ensemble: server.{leader} is running, but not at");
+    assert!(report.rows.concat().contains(&unreachable), "{report:#?}");
 
     trio.kill(followers[1]);
     check(&trio.config(followers[0])).expect("fail ensemble", "outage");

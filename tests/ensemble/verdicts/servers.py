@@ -13,13 +13,23 @@ from harness.launcher import QUICK_JVM, Server, command
 from harness.ports import HOST
 
 from ...server.sasl.logins import DIGEST_MODULE, USERS
+from .observers import ON_HOST
+
+EXIT_STATUS = {"go": 0, "no-go": 1, "not verified": 3}
 
 
 @dataclass
 class Verdict:
-    go: bool
+    name: str
     failures: str
     warnings: str
+    unknowns: str
+    # The names of the unknown findings.
+    gaps: list
+
+    @property
+    def go(self):
+        return self.name == "go"
 
 
 def write_credentials(directory):
@@ -109,17 +119,27 @@ class Member(Server):
     def shut_down(self):
         self.stop(signal.SIGTERM)
 
-    def check(self, *words):
-        argv = [BINARY, "check", "--json", *words, self.config]
-        result = subprocess.run(argv, capture_output=True, timeout=TIMEOUT, check=False, **self.successor_options())
+    def others(self):
+        return [other for other in self.scope.processes if other is not self]
+
+    def check(self, *words, observer=ON_HOST):
+        # Another user may be unable to enter the binary's directory.
+        with open(BINARY, "rb") as binary:
+            program = f"/proc/self/fd/{binary.fileno()}" if observer.prefix else BINARY
+            argv = [*observer.prefix, program, "check", "--json", *words, self.config]
+            options = {"pass_fds": [binary.fileno()], **self.successor_options()}
+            result = subprocess.run(argv, stdout=subprocess.PIPE, timeout=TIMEOUT, check=False, **options)
+
         report = json.loads(result.stdout)
-        assert result.returncode == (0 if report["go"] else 1)
+        assert result.returncode == EXIT_STATUS[report["verdict"]]
+        assert report["go"] == (result.returncode == 0)
 
         def messages(status):
             return "\n".join(finding["message"] for finding in report["findings"] if finding["status"] == status)
 
-        verdict = Verdict(report["go"], messages("fail"), messages("warn"))
-        print(f"check {' '.join(words)} on server {self.myid}: {verdict}")
+        gaps = sorted({finding["name"] for finding in report["findings"] if finding["status"] == "unknown"})
+        verdict = Verdict(report["verdict"], messages("fail"), messages("warn"), messages("unknown"), gaps)
+        print(f"check {' '.join(words)} on server {self.myid}, as {observer.name}: {verdict}")
         return verdict
 
 

@@ -38,7 +38,7 @@ def test_differences_from_the_running_server(scope):
     verdict = server.check()
     assert "lacks: zookeeper.skipACL" in verdict.failures
     assert "jute.maxbuffer line in zoo.cfg overrides the flag" in verdict.warnings
-    assert "last changed" not in verdict.warnings
+    assert verdict.gaps == []
 
     server.config.write_text(original.read_text().replace("skipACL=yes", "skipACL=no"))
     assert "lacks: zookeeper.skipACL" in server.check().failures
@@ -46,9 +46,9 @@ def test_differences_from_the_running_server(scope):
     def notices_an_edit():
         time.sleep(1)
         os.utime(original)
-        return "last changed" in server.check().warnings
+        return "edits" in server.check().gaps
 
-    wait("the warning", notices_an_edit)
+    wait("the finding", notices_an_edit)
 
 
 def test_leftovers_of_sasl_do_not_prevent_a_migration(scope):

@@ -76,7 +76,10 @@ printed '^GO'
 order_leader_last
 for n in $order; do
   on "$n"
+  firewall
+  section "Store the flags"
   section "Replace one server" 1
+  printed 'limit is 1024 MiB'
   printed '^GO'
   procedure "Replace one server" 2
   section "Replace one server" 3
@@ -85,6 +88,7 @@ done
 order_leader_last
 for n in $order; do
   on "$n"
+  firewall
   section "Check before a rollback"
   printed '^GO'
   procedure "Roll back"

@@ -11,6 +11,7 @@ eventually all_serving
 oxkeeper cli -server "localhost:$(port 2181)" create /kept
 for n in 1 2 3; do
   on $n
+  firewall
   before=$(<"$root/oxkeeper.pid")
   procedure Upgrade
   [ "$(<"$root/oxkeeper.pid")" != "$before" ] || fail "zk$n was not restarted"

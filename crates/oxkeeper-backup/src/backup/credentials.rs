@@ -67,7 +67,11 @@ impl Credentials {
         };
 
         let name = purpose.name();
-        let advice = if self.auth_file.is_some() || self.login.is_some() {
+        let advice = if lacks_administrator(tree) {
+            "The ACL of / gives ADMIN to nobody, so only a super user can pass. If the servers have \
+             none, set DigestAuthenticationProvider.superDigest and restart them in turn. Then pass \
+             that user with --auth-file"
+        } else if self.auth_file.is_some() || self.login.is_some() {
             "Check the user and password that you passed"
         } else {
             "Pass --auth-file, --login, or a client certificate with -Dzookeeper.client.secure=true \
@@ -122,6 +126,12 @@ impl Credentials {
             _ => Ok(()),
         }
     }
+}
+
+fn lacks_administrator(tree: &Tree) -> bool {
+    let is_admin = |acl: &Acl| acl.perms.grants_any(Perms::ADMIN);
+    tree.node("/")
+        .is_some_and(|root| !root.acl().is_empty() && !root.acl().iter().any(is_admin))
 }
 
 fn has_only_secure_port(config: &Configuration) -> bool {

@@ -121,10 +121,15 @@ impl Tail<'_> {
         &mut self,
         read: impl Fn(&dyn Disk, &SnapshotFile) -> StorageResult<(T, Trailers)>,
     ) -> Result<T> {
-        let mut failure = unavailable(format!(
-            "{} holds no snapshot; start the server first",
-            self.source.name
-        ));
+        let logs = list_logs(&RealDisk, &self.source.dirs.logs).unwrap_or_default();
+        let advice = if logs.is_empty() {
+            "start the server first"
+        } else {
+            "ZooKeeper 3.4 writes its first one only after many transactions. Until then, back it \
+             up by copying its dataDir and dataLogDir while it is stopped"
+        };
+        let name = &self.source.name;
+        let mut failure = unavailable(format!("{name} holds no snapshot; {advice}"));
 
         for file in list_snapshots(&RealDisk, &self.source.dirs.snapshots).map_err(unavailable)? {
             self.log = self.source.log_after(file.zxid)?;

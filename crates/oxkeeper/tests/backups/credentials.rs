@@ -71,6 +71,17 @@ fn a_restricted_root_requires_its_administrator() {
 }
 
 #[test]
+fn a_root_without_an_administrator_names_the_super_user() {
+    let trio = ensemble(|_| String::new());
+    let acl = [Acl::new(Perms::READ, Id::anyone())];
+    trio.client(1).set_acl("/", &acl, -1).unwrap();
+    assert_refused(
+        back_up(&trio, ""),
+        "set DigestAuthenticationProvider.superDigest",
+    );
+}
+
+#[test]
 fn an_ensemble_with_a_super_user_requires_that_user() {
     let trio = ensemble(|_| {
         "DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU=\n".into()
