@@ -103,9 +103,48 @@ def test_a_pipeline_through_a_zookeeper_observer_is_stopped_like_one_through_a_f
         acknowledged = pipeline.result().count(0)
 
     equal(bystander.result(), 0)
-    assert leader.peak_mib() < LIMIT_MIB
+    assert max(voter.peak_mib() for voter in (first, second, leader)) < LIMIT_MIB
     assert 0 < acknowledged < len(requests)
     equal(version(observer.client(resume=writer, timeout_ms=600_000)), acknowledged)
+
+
+@pytest.mark.needs("zookeeper")
+def test_an_observer_master_with_a_slow_link_to_the_leader_keeps_its_limit(scope):
+    cluster = start_with_zookeeper_observer(scope)
+    first, second, leader, observer = cluster.servers
+    writer, bystander = observer.client(timeout_ms=600_000), observer.client(timeout_ms=600_000)
+    requests = [(wire.SET_DATA, "/value", 300_000, bytes(300_000), -1)] * 400
+
+    leader.host.limit_download([first.host, second.host], 5_000_000)
+    acknowledged = results_until_closed(writer, requests).count(0)
+
+    equal(bystander.one(wire.create("/other", bytes(100_000))), 0)
+    assert max(first.peak_mib(), second.peak_mib()) < LIMIT_MIB
+    assert 0 < acknowledged < len(requests)
+    equal(version(observer.client(resume=writer, timeout_ms=600_000)), acknowledged)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("slow", ["followers", "observers"])
+def test_a_full_leader_keeps_its_limit_while_fifteen_members_write_the_largest_values(scope, slow):
+    cluster = Cluster(scope).configure("ooo", *SETTINGS, observers=12, own_hosts=True, memory_limit_mib=LIMIT_MIB)
+    first, second, leader, *observers = cluster.start()
+    value = bytes(1_000_000)
+
+    bulk = leader.client(timeout_ms=600_000)
+    bulk.call(wire.create("/value", value))
+    paths = (f"/node-{n}" for n in itertools.count())
+    while bulk.one(wire.create(next(paths), bytes(500_000))) == 0:
+        pass
+    writers = [server.client(timeout_ms=600_000) for server in cluster.servers]
+
+    for member in observers if slow == "observers" else (first, second):
+        member.host.limit_download([leader.host], 2_000_000)
+    with concurrent.futures.ThreadPoolExecutor(len(writers)) as pool:
+        results = pool.map(lambda writer: writer.one(wire.set_data("/value", value)), writers)
+        equal(list(results), [0] * len(writers))
+
+    assert leader.peak_mib() < LIMIT_MIB
 
 
 @pytest.mark.needs("zookeeper")

@@ -2,7 +2,7 @@
 
 use crate::extension::capability::{self, Capabilities};
 
-pub use crate::extension::flow_control::{LagNotice, WritePause};
+pub use crate::extension::flow_control::{LagNotice, Permit, WritePause};
 pub use crate::splice::{SharedBytes, Splices};
 pub use crate::txn::node_write::{is_node_write, write_time};
 
@@ -12,6 +12,7 @@ pub const FLOW_CONTROL: Capabilities = capability::FLOW_CONTROL;
 pub const LAG_NOTICES: Capabilities = capability::LAG_NOTICES;
 pub const MARKED_WRITES: Capabilities = capability::MARKED_WRITES;
 pub const SESSION_LEASES: Capabilities = capability::SESSION_LEASES;
+pub const WRITE_PERMITS: Capabilities = capability::WRITE_PERMITS;
 
 /// The messages of session leases.
 pub mod lease {

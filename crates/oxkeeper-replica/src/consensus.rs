@@ -10,7 +10,7 @@ use oxkeeper_proto::extension::capability::{
     Capabilities, DISK_SPACE, FAILOVER, KEEPER_WRITES, LEASES, TRANSFER, TRUNCATES_ACROSS_EPOCHS,
 };
 use oxkeeper_proto::internal::{
-    COMMITS_IN_GRANTS, FLOW_CONTROL, LAG_NOTICES, MARKED_WRITES, SESSION_LEASES,
+    COMMITS_IN_GRANTS, FLOW_CONTROL, LAG_NOTICES, MARKED_WRITES, SESSION_LEASES, WRITE_PERMITS,
 };
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::{Millis, OpCode};
@@ -101,8 +101,11 @@ impl Consensus {
         let flags = TRANSFER | FAILOVER | LEASES | SESSION_LEASES | DISK_SPACE | KEEPER_WRITES;
         match packet {
             Packet::FollowerInfo { info, .. } | Packet::ObserverInfo { info, .. } => {
-                let of_learners =
-                    TRUNCATES_ACROSS_EPOCHS | FLOW_CONTROL | LAG_NOTICES | COMMITS_IN_GRANTS;
+                let of_learners = TRUNCATES_ACROSS_EPOCHS
+                    | FLOW_CONTROL
+                    | LAG_NOTICES
+                    | COMMITS_IN_GRANTS
+                    | WRITE_PERMITS;
                 info.protocol_version |= (flags | of_learners).bits();
             }
             Packet::LeaderInfo {

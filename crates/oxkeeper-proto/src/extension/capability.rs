@@ -41,6 +41,9 @@ pub(crate) const COMMITS_IN_GRANTS: Capabilities = Capabilities(0x400);
 /// The leader accepts the mark with which an observer master relays a ZooKeeper observer's write.
 pub(crate) const MARKED_WRITES: Capabilities = Capabilities(0x800);
 
+/// The learner obeys a [`Permit`](super::flow_control::Permit) message.
+pub(crate) const WRITE_PERMITS: Capabilities = Capabilities(0x1000);
+
 impl Capabilities {
     pub const fn bits(self) -> i32 {
         self.0

@@ -9,6 +9,9 @@ use oxkeeper_types::Xid;
 /// The op of a REQUEST packet that carries a [`WritePause`] as its xid.
 const OP: i32 = 0x4f58_0100;
 const LAG_OP: i32 = 0x4f58_0200;
+const WINDOW_OP: i32 = 0x4f58_1000;
+const PERMIT_REQUEST_OP: i32 = 0x4f58_1001;
+const PERMIT_OP: i32 = 0x4f58_1002;
 
 /// Which client writes must wait. It is sent only to a learner with
 /// [`FLOW_CONTROL`](crate::internal::FLOW_CONTROL), and holds until the next one or the end of
@@ -35,6 +38,45 @@ impl WritePause {
             Packet::Request { request, .. } if request.op == OP => WritePause::LEVELS
                 .into_iter()
                 .find(|level| *level as i32 == request.xid.0),
+            _ => None,
+        }
+    }
+}
+
+/// Fits a learner's writes to the memory of its leader or observer master. The learner needs
+/// [`WRITE_PERMITS`](crate::internal::WRITE_PERMITS).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Permit {
+    /// To the learner: the bytes that it may have in flight. A larger write needs a permit.
+    Window(usize),
+    /// From the learner: its next request has this size.
+    Request(usize),
+    /// To the learner: it may send that request.
+    Given,
+}
+
+impl Permit {
+    pub fn encode(self) -> Packet {
+        let (op, bytes) = match self {
+            Permit::Window(bytes) => (WINDOW_OP, bytes),
+            Permit::Request(bytes) => (PERMIT_REQUEST_OP, bytes),
+            Permit::Given => (PERMIT_OP, 0),
+        };
+        packet(op, Xid(bytes.try_into().unwrap_or(i32::MAX)), Bytes::new())
+    }
+
+    /// `None` for any other packet.
+    #[inline]
+    pub fn decode(packet: &Packet) -> Option<Permit> {
+        let Packet::Request { request, .. } = packet else {
+            return None;
+        };
+
+        let bytes = usize::try_from(request.xid.0).unwrap_or(0);
+        match request.op {
+            WINDOW_OP => Some(Permit::Window(bytes)),
+            PERMIT_REQUEST_OP => Some(Permit::Request(bytes)),
+            PERMIT_OP => Some(Permit::Given),
             _ => None,
         }
     }

@@ -3,7 +3,8 @@
 //!
 //! The master *marks* that observer's writes, because no window has admitted them. Their number cannot
 //! be bounded by leaving them in the socket: the PING responses that keep the observer's other
-//! sessions alive are behind them.
+//! sessions alive are behind them. If its own link to the leader is too slow for them, the master
+//! drops the bodies for which it has no memory, and the leader denies those writes.
 //!
 //! Only the master can see when the observer's queue is empty, so it keeps the
 //! [fence](super::fences) after a denial. A REVALIDATE also waits for the proposals of its session's
@@ -12,9 +13,11 @@
 use super::Ensemble;
 use super::fences::Revalidation;
 use crate::interface::step::Step;
+use crate::pipeline::flight::is_move_record;
 use crate::service::Service;
-use crate::service::shortage::is_denial;
+use crate::service::shortage::{DROPPED, is_denial};
 use crate::session::connect::timeout_ms;
+use bytes::Bytes;
 use oxkeeper_proto::extension::capability::DISK_SPACE;
 use oxkeeper_proto::internal::MARKED_WRITES;
 use oxkeeper_proto::quorum::{Forwarded, Packet, Revalidate};
@@ -37,25 +40,40 @@ pub(super) fn strip_mark(auth: &[Id]) -> Option<&[Id]> {
 #[derive(Debug, Default)]
 pub(super) struct Unproposed {
     sessions: BTreeMap<SessionId, SessionWrites>,
+    /// Of their bodies.
+    bytes: usize,
 }
 
 #[derive(Debug, Default)]
 struct SessionWrites {
-    /// With their observers, oldest first. Never empty.
-    writes: VecDeque<(LinkId, Xid)>,
+    /// With their observers and sizes, oldest first. Never empty.
+    writes: VecDeque<(LinkId, Xid, usize)>,
+    bytes: usize,
     waiting: Vec<(LinkId, Revalidation)>,
 }
 
 impl SessionWrites {
     fn has_one_from(&self, observer: LinkId) -> bool {
-        self.writes.iter().any(|(link, _)| *link == observer)
+        self.writes.iter().any(|(link, ..)| *link == observer)
     }
 }
 
 impl Unproposed {
-    fn push(&mut self, observer: LinkId, session: SessionId, xid: Xid) {
-        let writes = &mut self.sessions.entry(session).or_default().writes;
-        writes.push_back((observer, xid));
+    fn push(&mut self, observer: LinkId, session: SessionId, xid: Xid, bytes: usize) {
+        let session = self.sessions.entry(session).or_default();
+        session.writes.push_back((observer, xid, bytes));
+        session.bytes += bytes;
+        self.bytes += bytes;
+    }
+
+    fn bytes_of(&self, session: SessionId) -> usize {
+        self.sessions.get(&session).map_or(0, |writes| writes.bytes)
+    }
+
+    fn drop_revalidations(&mut self, session: SessionId) {
+        if let Some(session) = self.sessions.get_mut(&session) {
+            session.waiting.clear();
+        }
     }
 
     /// Takes the REVALIDATE if it must wait.
@@ -71,14 +89,15 @@ impl Unproposed {
 
     /// Returns the observer that has sent the write, if any did.
     fn on_proposal(&mut self, session: SessionId, xid: Xid) -> Option<LinkId> {
-        let writes = &mut self.sessions.get_mut(&session)?.writes;
-        let at = writes.iter().position(|write| write.1 == xid)?;
+        let session = self.sessions.get_mut(&session)?;
+        let at = session.writes.iter().position(|write| write.1 == xid)?;
+        let (observer, ..) = session.writes[at];
 
         // The leader proposes in order, so the earlier writes are not waiting either.
-        writes
-            .drain(..=at)
-            .next_back()
-            .map(|(observer, _)| observer)
+        let bytes: usize = session.writes.drain(..=at).map(|write| write.2).sum();
+        session.bytes -= bytes;
+        self.bytes -= bytes;
+        Some(observer)
     }
 
     /// Call this after [`Unproposed::on_proposal`] has found a write.
@@ -115,14 +134,21 @@ impl Ensemble {
 
         match *packet {
             Packet::Request {
-                ref request,
+                ref mut request,
                 ref mut auth,
             } if is_write(request) => {
-                self.unproposed.push(observer, request.session, request.xid);
                 if self.consensus.supports(leader, MARKED_WRITES) {
+                    if self.must_drop(service, request) {
+                        request.op = OpCode::Delete.number();
+                        request.body = Bytes::from_static(DROPPED);
+                    }
                     let mark = Id::new(MARK_SCHEME, "");
                     *auth = auth.iter().cloned().chain([mark]).collect();
                 }
+
+                let Forwarded { session, xid, .. } = *request;
+                self.unproposed
+                    .push(observer, session, xid, request.body.len());
                 true
             }
             Packet::Revalidate(Revalidate::Ask {
@@ -147,14 +173,28 @@ impl Ensemble {
         }
     }
 
+    fn must_drop(&self, service: &Service, request: &Forwarded) -> bool {
+        let session = request.session;
+        let of_session = || self.unproposed.bytes_of(session) + service.flight.weight_of(session);
+        service.lacks_room(self.unproposed.bytes, || request.body.len(), of_session)
+    }
+
     /// Sees each transaction that the leader proposes.
     pub(super) fn on_relayed_proposal(
         &mut self,
         cx: &mut Step,
         service: &mut Service,
-        TxnEntry { header, txn, .. }: &TxnEntry,
+        entry: &TxnEntry,
     ) {
+        let TxnEntry { header, txn, .. } = entry;
         let session = header.session;
+
+        // The client has moved on, and a REVALIDATE that has waited would take its session back.
+        if is_move_record(entry) {
+            self.unproposed.drop_revalidations(session);
+            self.fences.drop_revalidations(session);
+        }
+
         let Some(observer) = self.unproposed.on_proposal(session, Xid(header.cxid)) else {
             return;
         };
@@ -215,10 +255,10 @@ mod tests {
         };
 
         let mut unproposed = Unproposed::default();
-        unproposed.push(home, session, Xid(1));
-        unproposed.push(home, session, Xid(2));
+        unproposed.push(home, session, Xid(1), 10);
+        unproposed.push(home, session, Xid(2), 20);
         assert!(unproposed.hold(home, revalidation) && !unproposed.hold(other, revalidation));
-        unproposed.push(other, session, Xid(4));
+        unproposed.push(other, session, Xid(4), 40);
 
         let steps = [3, 1, 2, 4].map(|xid| {
             let observer = unproposed.on_proposal(session, Xid(xid));
@@ -233,6 +273,6 @@ mod tests {
                 (Some(other), 0)
             ]
         );
-        assert!(unproposed.sessions.is_empty());
+        assert!(unproposed.sessions.is_empty() && unproposed.bytes == 0);
     }
 }

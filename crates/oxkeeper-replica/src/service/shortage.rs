@@ -26,6 +26,10 @@ use oxkeeper_types::{ConnId, ErrorCode, OpCode, Xid};
 /// What the leader logs in place of a denied write of a learner that knows about shortages.
 pub(crate) const DENIED: ErrorCode = ErrorCode::ConnectionLoss;
 
+/// The body of the delete that an observer master sends in place of a write for which it has no
+/// memory. The leader denies it.
+pub(crate) const DROPPED: &[u8] = b"\0\0\0\x09no memory\xff\xff\xff\xff";
+
 impl Service {
     /// Decides on a request of this server's client, and charges the reserves for it.
     #[cold]
@@ -92,17 +96,31 @@ impl Service {
     /// writes always proceed, because the learner limits their number.
     #[inline]
     fn is_overrun_by(&self, request: &PrepRequest, has_window: impl FnOnce() -> bool) -> bool {
-        // A transaction is held both decoded and encoded.
-        let room = self.space.writes_room / 2;
-        let in_flight = self.flight.weights().txn as u64;
-        if in_flight <= room
-            || has_window()
-            || expanded_bytes(request.op, request.body, request.auth) <= SMALL_WRITE_BYTES
-        {
-            return false;
+        if request.op == OpCode::Delete && request.body == DROPPED {
+            return true;
         }
 
-        in_flight > room + room / 2 || self.flight.weight_of(request.session) as u64 > room / 16
+        let bytes = || expanded_bytes(request.op, request.body, request.auth);
+        let of_session = || self.flight.weight_of(request.session);
+        self.lacks_room(0, || if has_window() { 0 } else { bytes() }, of_session)
+    }
+
+    /// Whether a write of `bytes` must be stopped, if its session has `of_session` in flight.
+    /// `queued` is the size of the requests that wait for the leader's link.
+    #[inline]
+    pub(crate) fn lacks_room(
+        &self,
+        queued: usize,
+        bytes: impl FnOnce() -> usize,
+        of_session: impl FnOnce() -> usize,
+    ) -> bool {
+        // A transaction is held both decoded and encoded.
+        let room = self.space.writes_room / 2;
+        let in_flight = (self.flight.weights().txn + queued / 2) as u64;
+
+        in_flight > room
+            && bytes() > SMALL_WRITE_BYTES
+            && (in_flight > room + room / 2 || of_session() as u64 > room / 16)
     }
 
     /// Charges the reserves for a learner's request. A write that fails anyway is accepted, and gets

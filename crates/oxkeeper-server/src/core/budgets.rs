@@ -135,8 +135,8 @@ impl Budgets {
         self.next_overrun_warning = now + WARNING_INTERVAL;
         tracing::warn!(
             "rejected a write of session {session}: a ZooKeeper member forwards more than the \
-             quorum commits, and this leader has no memory to queue it. Lower \
-             globalOutstandingLimit on that member, or raise this server's memory limit"
+             quorum commits, and this leader or its observer master has no memory to queue it. Lower \
+             globalOutstandingLimit on that member, or raise the memory limit"
         );
     }
 

@@ -9,7 +9,9 @@
 //! it catches up [from the log](super::logged_run), or from a snapshot.
 
 use super::link::{PeerLink, Side};
-use super::shared::PeerShared;
+use super::permits::{self, Load, Permits};
+use super::shared::{Links, PeerShared};
+use crate::shared::memory::Use;
 use crate::util::clock::Clock;
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::atomic::Ordering::{Acquire, Relaxed};
@@ -27,6 +29,7 @@ const RESUME_MIN: Millis = Millis(5);
 pub(super) struct FlowControl {
     resumed_until: Millis,
     next_review: Option<Millis>,
+    permits: Permits,
 }
 
 impl FlowControl {
@@ -45,7 +48,7 @@ impl FlowControl {
             .needed_pause()
             .max(shared.core.memory.snapshot_pause.get());
         let is_notified =
-            shared.has_new_pause.load(Relaxed) && shared.has_new_pause.swap(false, Acquire);
+            shared.has_flow_news.load(Relaxed) && shared.has_flow_news.swap(false, Acquire);
         let has_news = has_backlog || is_notified;
         if needed == WritePause::None && !has_news && self.next_review.is_none() {
             return;
@@ -54,6 +57,12 @@ impl FlowControl {
         let now = clock.monotonic();
         let directory = shared.directory.get();
         let links = lock(&shared.links);
+
+        if is_notified {
+            let window = links.values().filter_map(|link| link.leader_window()).min();
+            shared.core.memory.set_leader_window(window);
+        }
+        shed_unbounded_observers(shared, &links);
 
         for link in links.values() {
             needed = needed.max(link.leader_pause.get());
@@ -67,6 +76,34 @@ impl FlowControl {
         let pause = self.decide(shared.core.write_pause.get(), needed, now);
         shared.core.write_pause.set(pause);
         links.values().for_each(|link| link.announce_pause(pause));
+
+        if is_notified || !self.permits.is_idle() {
+            self.review_permits(shared, &links, now);
+        }
+    }
+
+    fn review_permits(&mut self, shared: &PeerShared, links: &Links, now: Millis) {
+        let memory = &shared.core.memory;
+        let load = Load {
+            used: memory.ledger.used_by(Use::Writes),
+            room: memory.room(Use::Writes),
+            logged: shared.core.space.queued(),
+        };
+        for link in links.values() {
+            if let bytes @ 1.. = link.permit_request.swap(0, Relaxed) {
+                self.permits.request(link.id, bytes, load);
+            }
+        }
+
+        let awaits_write = |id| Some(links.get(&id)?.awaits_write.load(Relaxed));
+        for id in self.permits.review(now, load, awaits_write) {
+            links[&id].give_permit();
+        }
+
+        if !self.permits.is_idle() {
+            let due = now + permits::REVIEW_INTERVAL;
+            self.next_review = Some(self.next_review.map_or(due, |other| other.min(due)));
+        }
     }
 
     /// Returns `needed`, unless that would tighten a pause within [`RESUME_MIN`] of easing it.
@@ -82,6 +119,32 @@ impl FlowControl {
         }
         self.next_review = (needed != WritePause::None).then(|| now + REVIEW_INTERVAL);
         needed
+    }
+}
+
+/// On an observer master whose leader cannot deny writes: disconnects the ZooKeeper observers once
+/// the requests that wait for the leader's link have used up the memory.
+fn shed_unbounded_observers(shared: &PeerShared, links: &Links) {
+    let memory = &shared.core.memory;
+    let room = memory.room(Use::Writes);
+    if memory.ledger.used_by(Use::Writes) / 2 < room {
+        return;
+    }
+
+    let mut uplinks = links.values().filter(|link| link.side != Side::Leader);
+    if uplinks.any(|link| link.queued().1 as u64 > room) {
+        for link in links
+            .values()
+            .filter(|link| link.ignores_pauses() && link.is_open())
+        {
+            tracing::warn!(
+                "closing the connection with {}: it forwards more than the link to the leader \
+                 carries, and memory is short. Lower its globalOutstandingLimit, or raise \
+                 memoryLimitInMb",
+                link.peer()
+            );
+            link.shut_down();
+        }
     }
 }
 

@@ -1,21 +1,36 @@
-//! The requests that a learner holds back while its connection to the leader is congested.
+//! The requests that a learner holds back while its connection to the leader is congested, or a
+//! large write waits for its [permit](super::permits).
 //!
 //! ACKs and PINGs overtake them, as in ZooKeeper, where other threads send those. Otherwise a burst
 //! of forwarded writes would make the learner appear silent. So do lease reports, or it would appear
 //! to lag. All other packets keep their order.
 
+use oxkeeper_proto::internal::Permit;
 use oxkeeper_proto::internal::lease::is_report_packet;
-use oxkeeper_proto::quorum::Packet;
+use oxkeeper_proto::quorum::{Forwarded, Packet};
+use oxkeeper_types::OpCode;
 use std::collections::VecDeque;
 
 /// Requests are held once this much precedes them.
 pub(super) const AHEAD_BYTES_MAX: usize = 256 << 10;
 
+/// A request of this size never needs a permit, which costs a round trip.
+pub(super) const UNPERMITTED_BYTES_MAX: usize = 64 << 10;
+
 #[derive(Default)]
 pub(super) struct HeldRequests {
     /// Encoded.
-    packets: VecDeque<Vec<u8>>,
+    packets: VecDeque<(Vec<u8>, Clearance)>,
     bytes: usize,
+    /// What the leader or observer master has announced.
+    pub window: Option<usize>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Clearance {
+    NeedsPermit,
+    AwaitsPermit,
+    Free,
 }
 
 impl HeldRequests {
@@ -25,11 +40,23 @@ impl HeldRequests {
 
     /// Takes the packet if it must wait. `ahead` is the number of unsent bytes that are not held.
     pub(crate) fn hold(&mut self, packet: &Packet, ahead: usize) -> bool {
+        let is_large = |bytes: usize| {
+            bytes > UNPERMITTED_BYTES_MAX && self.window.is_some_and(|window| bytes > window)
+        };
+        let clearance = match packet {
+            Packet::Request { request, .. }
+                if is_large(request.body.len()) && is_write(request) =>
+            {
+                Clearance::NeedsPermit
+            }
+            _ => Clearance::Free,
+        };
+
         let must_wait = match packet {
             Packet::Ack { .. } | Packet::Ping { .. } => false,
             _ if is_report_packet(packet) => false,
             Packet::Request { .. } if ahead >= AHEAD_BYTES_MAX => true,
-            _ => !self.packets.is_empty(),
+            _ => clearance == Clearance::NeedsPermit || !self.packets.is_empty(),
         };
 
         if must_wait {
@@ -37,16 +64,35 @@ impl HeldRequests {
             packet.write(&mut encoded);
             encoded.shrink_to_fit();
             self.bytes += encoded.len();
-            self.packets.push_back(encoded);
+            self.packets.push_back((encoded, clearance));
         }
         must_wait
     }
 
-    /// Takes the oldest packets, for one write.
+    pub(crate) fn on_permit(&mut self) {
+        if let Some((_, clearance @ Clearance::AwaitsPermit)) = self.packets.front_mut() {
+            *clearance = Clearance::Free;
+        }
+    }
+
+    /// What to write next: the oldest packets, or the request for the first one's permit.
     pub(crate) fn release(&mut self) -> Option<Vec<u8>> {
-        let mut released = self.packets.pop_front()?;
+        let (first, clearance) = self.packets.front_mut()?;
+        match clearance {
+            Clearance::AwaitsPermit => return None,
+            Clearance::NeedsPermit => {
+                *clearance = Clearance::AwaitsPermit;
+                let mut request = Vec::new();
+                Permit::Request(first.len()).encode().write(&mut request);
+                return Some(request);
+            }
+            Clearance::Free => {}
+        }
+
+        let (mut released, _) = self.packets.pop_front()?;
         while released.len() < AHEAD_BYTES_MAX
-            && let Some(packet) = self.packets.pop_front()
+            && let Some((_, Clearance::Free)) = self.packets.front()
+            && let Some((packet, _)) = self.packets.pop_front()
         {
             released.extend(packet);
         }
@@ -56,12 +102,54 @@ impl HeldRequests {
     }
 }
 
+/// Control messages and a `sync` leave nothing in the leader's memory.
+fn is_write(request: &Forwarded) -> bool {
+    OpCode::from_number(request.op).is_some_and(OpCode::is_write)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use oxkeeper_proto::extension::message::Message;
     use oxkeeper_proto::internal::lease::{HolderId, LeaseMessage};
-    use oxkeeper_types::ServerId;
+    use oxkeeper_types::{ServerId, SessionId, Xid};
+
+    fn write_of(bytes: usize) -> Packet {
+        let request = Forwarded {
+            session: SessionId(1),
+            xid: Xid(1),
+            op: OpCode::SetData.number(),
+            body: vec![0; bytes].into(),
+        };
+        let auth = [].into();
+        Packet::Request { request, auth }
+    }
+
+    fn encoded(packets: &[&Packet]) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        packets.iter().for_each(|packet| packet.write(&mut bytes));
+        bytes
+    }
+
+    #[test]
+    fn a_write_beyond_the_window_waits_for_its_permit_and_keeps_its_place() {
+        let (small, large) = (write_of(10), write_of(100_001));
+        let mut held = HeldRequests::default();
+        assert!(!held.hold(&large, 0));
+
+        held.window = Some(100_000);
+        assert!(!held.hold(&write_of(100_000), 0));
+        assert!([&large, &small, &large].iter().all(|it| held.hold(it, 0)));
+
+        let request = encoded(&[&Permit::Request(encoded(&[&large]).len()).encode()]);
+        assert_eq!(
+            [held.release(), held.release()],
+            [Some(request.clone()), None]
+        );
+        held.on_permit();
+        assert_eq!(held.release(), Some(encoded(&[&large, &small])));
+        assert_eq!(held.release(), Some(request));
+    }
 
     #[test]
     fn a_report_overtakes_requests_and_a_release_does_not() {

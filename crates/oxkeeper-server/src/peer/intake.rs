@@ -13,6 +13,7 @@ use super::certificates::{ForbiddenWrite, ReadOnlyLearner};
 use super::directory::WrongCertificate;
 use super::fuzzy_snapshot::FuzzySnapshot;
 use super::handshake::Handshake;
+use super::held_requests::UNPERMITTED_BYTES_MAX;
 use super::link::{PeerLink, Side};
 use super::shared::PeerShared;
 use super::snapshot_receiver::{SnapshotError, SnapshotReceiver};
@@ -24,10 +25,10 @@ use crate::util::lock::lock;
 use bytes::{Buf, Bytes, BytesMut};
 use oxkeeper_machine::net::{Protection, Registry, TcpStream};
 use oxkeeper_machine::sync::atomic::AtomicBool;
-use oxkeeper_machine::sync::atomic::Ordering::{Acquire, Release};
+use oxkeeper_machine::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_machine::time::{Duration, Instant};
-use oxkeeper_proto::internal::{LagNotice, WritePause};
+use oxkeeper_proto::internal::{LagNotice, Permit, WritePause};
 use oxkeeper_proto::jute::DecodeError;
 use oxkeeper_proto::quorum::{Packet, PacketRead, PacketReader};
 use oxkeeper_replica::Event;
@@ -299,7 +300,10 @@ impl FrameDecoder {
                     .and_then(|()| self.update_timeout(shared, &link.socket));
                 shared.core.enqueue_when_room(&mut self.events);
                 self.was_filled = !link.socket.is_emptied(n, room);
-                self.buffer_bytes = self.buffer_bytes.max(4 * n).min(BUFFER_BYTES_MAX);
+                self.buffer_bytes = self
+                    .buffer_bytes
+                    .max(4 * n)
+                    .min(buffer_bytes_max(shared, link));
                 decoded.map(|()| n)
             }
             Err(error) if error.kind() == ErrorKind::Interrupted => {
@@ -357,6 +361,11 @@ impl FrameDecoder {
                 None => self.take_packets(shared, link, &stream)?,
             };
 
+            // The end of a large packet's buffer would keep all of it alive.
+            if consumed > buffer_bytes_max(shared, link) {
+                self.buffer = BytesMut::new();
+            }
+
             let rest = &stream[consumed..];
             self.buffer.extend_from_slice(rest);
             if self.snapshot.is_some() {
@@ -413,8 +422,8 @@ impl FrameDecoder {
                     }
 
                     // These are not for Zab. The tick makes the core review its flow control.
-                    if link.side != Side::Leader && take_flow_control(link, &packet) {
-                        shared.has_new_pause.store(true, Release);
+                    if take_flow_control(link, &packet) {
+                        shared.has_flow_news.store(true, Release);
                         self.events.push(Event::Tick.into());
                         continue;
                     }
@@ -554,9 +563,35 @@ impl FrameDecoder {
     }
 }
 
-/// Returns whether the leader's packet is a pause or a lag notice, and records it if so.
+/// A learner sends no more than its window at once, and there may be many learners.
+#[inline]
+fn buffer_bytes_max(shared: &PeerShared, link: &PeerLink) -> usize {
+    match link.side {
+        Side::Leader => shared
+            .core
+            .memory
+            .window()
+            .clamp(BUFFER_BYTES_MIN, BUFFER_BYTES_MAX),
+        Side::Learner(_) => BUFFER_BYTES_MAX,
+    }
+}
+
+/// Returns whether the packet is a message of flow control, and records it if so.
 #[inline]
 fn take_flow_control(link: &PeerLink, packet: &Packet) -> bool {
+    let Packet::Request { request, .. } = packet else {
+        return false;
+    };
+
+    if let Some(message) = Permit::decode(packet) {
+        return link.on_permit_message(message);
+    } else if link.side == Side::Leader {
+        if request.body.len() > UNPERMITTED_BYTES_MAX {
+            link.awaits_write.store(false, Relaxed);
+        }
+        return false;
+    }
+
     if let Some(pause) = WritePause::decode(packet) {
         link.leader_pause.set(pause);
     } else if let Some(notice) = LagNotice::decode(packet) {

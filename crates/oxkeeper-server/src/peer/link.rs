@@ -7,14 +7,16 @@
 use super::link_queue::{COALESCED_BYTES_MAX, Item, Phase, Queue};
 use super::link_stats::LinkStats;
 use crate::observability::metrics::SummaryView;
-use crate::shared::memory::{Account, MemoryState, Reservation};
+use crate::shared::memory::{Account, MemoryState, Reservation, WINDOW_BYTES_MAX};
 use crate::shared::write_pause::SharedPause;
 use crate::util::lock::lock;
 use oxkeeper_machine::net::TcpStream;
-use oxkeeper_machine::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
+use oxkeeper_machine::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering::Relaxed};
 use oxkeeper_machine::sync::{Condvar, Mutex, PoisonError};
 use oxkeeper_machine::time::{Duration, Instant};
-use oxkeeper_proto::internal::{FLOW_CONTROL, LAG_NOTICES, LagNotice, WritePause};
+use oxkeeper_proto::internal::{
+    FLOW_CONTROL, LAG_NOTICES, LagNotice, Permit, WRITE_PERMITS, WritePause,
+};
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_proto::status::{is_handshake, write_handshake};
 use oxkeeper_tree::ImageId;
@@ -45,6 +47,10 @@ pub struct PeerLink {
     pub(super) leader_pause: SharedPause,
     /// What the leader or observer master last reported of this server.
     pub(super) own_lag: Mutex<LagNotice>,
+    /// The size of the write for which the learner has requested a permit, until the core takes it.
+    pub(super) permit_request: AtomicUsize,
+    /// The learner has yet to use its permit.
+    pub(super) awaits_write: AtomicBool,
     queue: Mutex<Queue>,
     wake: Condvar,
     /// The peer's server ID, or -1 until it has sent one.
@@ -76,6 +82,8 @@ impl PeerLink {
             socket,
             leader_pause: SharedPause::default(),
             own_lag: Mutex::default(),
+            permit_request: AtomicUsize::new(0),
+            awaits_write: AtomicBool::new(false),
             queue: Mutex::new(Queue::new(memory.ledger.open(account))),
             wake: Condvar::new(),
             server: AtomicI64::new(match side {
@@ -121,6 +129,9 @@ impl PeerLink {
         queue.announced = FLOW_CONTROL
             .any_in(protocol_version)
             .then_some(WritePause::None);
+        queue.announced_window = WRITE_PERMITS
+            .any_in(protocol_version)
+            .then_some(WINDOW_BYTES_MAX);
         queue.lag.notified = LAG_NOTICES
             .any_in(protocol_version)
             .then_some(LagNotice::Current);
@@ -143,12 +154,16 @@ impl PeerLink {
 
     /// Adds a packet to what the next flush sends.
     pub fn put(&self, packet: &Packet) {
-        self.sender(None)(packet);
+        self.sender(None, None)(packet);
     }
 
     /// Does what [`PeerLink::put`] does for any number of packets, under one lock. A handshake
-    /// packet carries `status`.
-    pub(super) fn sender(&self, status: Option<&MemberStatus>) -> impl FnMut(&Packet) {
+    /// packet carries `status`, and a transaction for which `memory` has no room is left in the log.
+    pub(super) fn sender(
+        &self,
+        status: Option<&MemberStatus>,
+        memory: Option<&MemoryState>,
+    ) -> impl FnMut(&Packet) {
         let mut queue = lock(&self.queue);
         let peer = self.server();
         move |packet| {
@@ -165,7 +180,7 @@ impl PeerLink {
                 write_handshake(packet, &status.for_peer(peer), &mut encoded);
                 encoded
             });
-            queue.push(packet, handshake);
+            queue.push(packet, handshake, memory);
 
             if queue.fresh.len() >= COALESCED_BYTES_MAX
                 && self.side == Side::Leader
@@ -219,6 +234,11 @@ impl PeerLink {
             return false;
         }
 
+        let memory = memory.filter(|_| self.side == Side::Leader);
+        if let Some(memory) = memory {
+            queue.announce_window(memory.window());
+        }
+
         // A direct write must not overtake what the writer thread still has to send.
         let mut sent = 0;
         if queue.items.is_empty() && !queue.writing {
@@ -251,7 +271,6 @@ impl PeerLink {
         queue.defer_fresh(sent);
         queue.lag.sample(Instant::now());
         queue.count_memory();
-        let memory = memory.filter(|_| self.side == Side::Leader);
         queue.limits = memory.map(MemoryState::queue_limits).or(queue.limits);
 
         let waiting = queue.memory_bytes();
@@ -303,6 +322,22 @@ impl PeerLink {
 
         self.put(&pause.encode());
         self.flush();
+    }
+
+    pub(super) fn give_permit(&self) {
+        self.awaits_write.store(true, Relaxed);
+        self.put(&Permit::Given.encode());
+        self.flush();
+    }
+
+    /// On a learner: what its leader or observer master has announced.
+    pub(super) fn leader_window(&self) -> Option<usize> {
+        lock(&self.queue).held.window
+    }
+
+    /// Whether the learner forwards writes without regard to this server's memory.
+    pub(super) fn ignores_pauses(&self) -> bool {
+        self.side == Side::Leader && !self.is_nameless() && lock(&self.queue).announced.is_none()
     }
 
     /// Flushes without blocking, and closes. The core gets no `LinkClosed`.
@@ -360,6 +395,24 @@ impl PeerLink {
     }
 
     // ---- for its threads
+
+    /// Returns false if the peer's role does not send this message.
+    pub(super) fn on_permit_message(&self, message: Permit) -> bool {
+        match (self.side, message) {
+            (Side::Leader, Permit::Request(bytes)) => {
+                self.permit_request.store(bytes.max(1), Relaxed);
+            }
+            (Side::Learner(_), Permit::Window(bytes)) => {
+                lock(&self.queue).held.window = Some(bytes)
+            }
+            (Side::Learner(_), Permit::Given) => {
+                lock(&self.queue).held.on_permit();
+                self.wake.notify_one();
+            }
+            _ => return false,
+        }
+        true
+    }
 
     /// Blocks until the writer has an item to send. `None` once the link has ended.
     pub(super) fn next_item(&self) -> Option<Item> {

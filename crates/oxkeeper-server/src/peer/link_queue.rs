@@ -10,11 +10,11 @@
 use super::batch::Batch;
 use super::held_requests::HeldRequests;
 use super::lag::Lag;
-use super::logged_run::LoggedRun;
+use super::logged_run::{LoggedRun, PIECE_BYTES};
 use crate::observability::metrics::send_queue::SendQueueMetrics;
 use crate::shared::memory::{MemoryState, QueueLimits, Reservation};
 use oxkeeper_machine::internal::SendWindow;
-use oxkeeper_proto::internal::{SESSION_LEASES, WritePause};
+use oxkeeper_proto::internal::{Permit, SESSION_LEASES, WritePause};
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_tree::ImageId;
 use std::collections::VecDeque;
@@ -81,6 +81,8 @@ pub(super) struct Queue {
     pub is_sending_image: bool,
     /// The pause that the learner knows of. `None` if it does not support flow control.
     pub announced: Option<WritePause>,
+    /// The window that the learner knows of. `None` if it does not support permits.
+    pub announced_window: Option<usize>,
     /// The [positions](Lag) of the ends of the proposals that have no COMMIT yet, oldest first.
     uncommitted: VecDeque<u64>,
     /// The writer thread is sending an item.
@@ -109,6 +111,7 @@ impl Queue {
             offers_leases: false,
             is_sending_image: false,
             announced: None,
+            announced_window: None,
             uncommitted: VecDeque::new(),
             writing: false,
             ended: false,
@@ -118,7 +121,12 @@ impl Queue {
 
     /// Adds a packet. `encoded` replaces its usual encoding.
     #[inline]
-    pub(super) fn push(&mut self, packet: &Packet, encoded: Option<Vec<u8>>) {
+    pub(super) fn push(
+        &mut self,
+        packet: &Packet,
+        encoded: Option<Vec<u8>>,
+        memory: Option<&MemoryState>,
+    ) {
         let overtaken = if self.phase == Phase::Serving {
             None
         } else {
@@ -127,7 +135,9 @@ impl Queue {
 
         match encoded {
             Some(bytes) => self.fresh.encoded().extend(bytes),
-            None if self.is_out_of_memory() => self.push_logged(packet),
+            None if self.is_out_of_memory() || self.is_too_large(packet, memory) => {
+                self.push_logged(packet)
+            }
             None => self.fresh.push(packet),
         }
         self.track_commits(packet);
@@ -237,6 +247,31 @@ impl Queue {
 
         let is_shared_room_full = own > own_min && self.memory.account_balance() > limits.of_all;
         is_shared_room_full || is_lagging && own + self.fresh.len() > limits.of_lagging
+    }
+
+    /// Whether there is no memory for a copy of this transaction in every learner's queue.
+    #[inline]
+    fn is_too_large(&self, packet: &Packet, memory: Option<&MemoryState>) -> bool {
+        let (Packet::Proposal { txn, .. } | Packet::Inform { txn, .. }) = packet else {
+            return false;
+        };
+
+        txn.len() > PIECE_BYTES
+            && !matches!(self.phase, Phase::Syncing { .. })
+            && memory.is_some_and(|memory| txn.len() > memory.queued_txn_max())
+    }
+
+    /// Notifies a serving learner once its window has changed by a quarter.
+    #[inline]
+    pub(super) fn announce_window(&mut self, window: usize) {
+        let has_changed = |last: usize| last.abs_diff(window) > last.min(window) / 4;
+        // It would split a run from the log, and arrive too late.
+        let can_arrive = self.phase == Phase::Serving && self.logged == 0;
+
+        if can_arrive && self.announced_window.is_some_and(has_changed) {
+            self.announced_window = Some(window);
+            self.fresh.push(&Permit::Window(window).encode());
+        }
     }
 
     /// Queues the packet as part of a [`LoggedRun`], if it can be one.

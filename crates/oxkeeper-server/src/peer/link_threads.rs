@@ -14,6 +14,7 @@ use crate::shared::core_queue::to_core;
 use crate::util::lock::lock;
 use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::sync::Arc;
+use oxkeeper_machine::sync::atomic::Ordering::Release;
 use oxkeeper_machine::thread::sleep;
 use oxkeeper_machine::time::Duration;
 use oxkeeper_proto::internal::LagNotice;
@@ -155,15 +156,25 @@ fn write_run(
     log: &mut LogCursor,
 ) -> io::Result<()> {
     loop {
-        let piece = run.take_piece(|zxid| log.read(shared, link, zxid))?;
-        if !link.loaded(piece.len()) {
+        let mut piece = run.take_piece(|zxid| log.read(shared, link, zxid))?;
+
+        // The piece ends inside the packet of a large transaction.
+        if let Some(mut txn) = piece.streamed.take() {
+            while !txn.is_complete() {
+                link.loaded(piece.bytes.len());
+                write_paced(link, &piece.bytes, None, PeerLink::bytes_taken, || Ok(()))?;
+                piece.bytes = txn.take_slice(|offset, slice| log.read_at(offset, slice))?;
+            }
+        }
+
+        if !link.loaded(piece.bytes.len()) {
             // An open file would keep a purged log on the disk.
             *log = LogCursor::default();
         }
-        if piece.is_empty() {
+        if piece.bytes.is_empty() {
             return Ok(());
         }
-        write_packets(shared, link, &piece)?;
+        write_packets(shared, link, &piece.bytes)?;
     }
 }
 
@@ -230,6 +241,7 @@ fn write_image(
 /// Unregisters a link that has ended, and notifies the core unless the core closed it.
 fn finish(shared: &PeerShared, link: &PeerLink, reason: &str) {
     lock(&shared.links).remove(&link.id);
+    shared.has_flow_news.store(true, Release);
     shared.core.close_inlet(link.id);
     if let Some(tracker) = &link.stats.tracker {
         tracker.log(link.peer());

@@ -62,6 +62,7 @@ pub mod options;
 pub mod oracle;
 pub mod outputs;
 mod own_names;
+mod permits;
 pub mod poll_thread;
 pub(crate) mod queries;
 pub(crate) mod restore_barrier;

@@ -238,6 +238,7 @@ impl Peers {
     /// Locks each link once for a run of packets.
     fn send(&mut self, run: &[PeerOutput]) {
         let links = lock(&self.shared.links);
+        let memory = &self.shared.core.memory;
         // One for each link in the run, holding that link's queue lock; `None` if it has closed.
         let mut senders = Vec::new();
 
@@ -254,7 +255,12 @@ impl Peers {
                         .iter()
                         .find(|(of, _)| of == link)
                         .map(|(_, status)| status);
-                    senders.push((*link, links.get(link).map(|open| open.sender(status))));
+                    senders.push((
+                        *link,
+                        links
+                            .get(link)
+                            .map(|open| open.sender(status, Some(memory))),
+                    ));
                     senders.len() - 1
                 });
             senders[at].1.iter_mut().for_each(|send| send(packet));

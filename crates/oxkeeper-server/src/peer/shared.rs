@@ -19,6 +19,8 @@ use oxkeeper_types::{ServerId, Zxid};
 use oxkeeper_zab::{LinkId, RoleChange};
 use std::collections::BTreeMap;
 
+pub(super) type Links = HashMap<LinkId, Arc<PeerLink>, foldhash::fast::FixedState>;
+
 pub struct PeerShared {
     pub options: PeerOptions,
     pub(crate) auth: PeerAuth,
@@ -27,14 +29,16 @@ pub struct PeerShared {
     pub server: StorageContext,
     pub metrics: Arc<Metrics>,
     /// Open connections of the quorum port.
-    pub links: Mutex<HashMap<LinkId, Arc<PeerLink>, foldhash::fast::FixedState>>,
+    pub links: Mutex<Links>,
     links_made: AtomicU64,
     /// How far a learner may lag and still serve clients: `syncLimit`.
     pub(crate) lag_limit: Duration,
     /// The size of the snapshots that are being sent from temporary files.
     pub(super) spooled_bytes: AtomicU64,
-    /// The leader has sent a pause or a lag notice.
-    pub(super) has_new_pause: AtomicBool,
+    /// A link has had a message of flow control, or has ended.
+    pub(super) has_flow_news: AtomicBool,
+    /// Held while a link has a whole record of the log in memory.
+    pub(super) log_reading: Mutex<()>,
     /// `observerMasterPort`
     pub(crate) observer_port: Option<u16>,
     pub(crate) is_serving_follower: AtomicBool,
@@ -102,7 +106,8 @@ impl PeerShared {
             links_made: AtomicU64::new(0),
             lag_limit: Duration::MAX,
             spooled_bytes: AtomicU64::new(0),
-            has_new_pause: AtomicBool::new(false),
+            log_reading: Mutex::default(),
+            has_flow_news: AtomicBool::new(false),
             observer_port: None,
             is_serving_follower: AtomicBool::new(false),
             oracle_path: None,

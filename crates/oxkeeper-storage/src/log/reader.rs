@@ -498,6 +498,12 @@ impl LogReader {
         self
     }
 
+    /// Reads from the file of the last transaction.
+    pub(crate) fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
+        let (_, reader) = self.current.as_ref().ok_or(io::ErrorKind::NotFound)?;
+        reader.file.read_at(offset, buffer)
+    }
+
     /// The total size of the files left to read, for comparison with a snapshot
     /// (`snapshotSizeFactor`).
     pub fn size_bytes(&self) -> u64 {

@@ -27,7 +27,7 @@ pub(crate) const TLS_CONNECTION_BYTES: u64 = 32 << 10;
 
 /// The largest [window](MemoryState::window). It bounds the data that a write finds ahead of it, and
 /// what a member adds to the leader's queues before it learns of a pause.
-const WINDOW_BYTES_MAX: usize = 16 << 20;
+pub(crate) const WINDOW_BYTES_MAX: usize = 16 << 20;
 
 /// A server holds a write as a request, as a decoded and an encoded transaction, and for the disk
 /// or a learner.
@@ -130,6 +130,8 @@ pub(crate) struct MemoryState {
     pub next_eviction: AtomicU64,
     /// How much smaller than [`WINDOW_BYTES_MAX`] the window is.
     window_cut: AtomicUsize,
+    /// The same for the window that the leader or observer master has announced.
+    leader_cut: AtomicUsize,
     /// What the snapshots in progress ask of writers. The core sets it.
     pub snapshot_pause: SharedPause,
     pub fixed_shares: OnceLock<FixedShares>,
@@ -209,8 +211,16 @@ impl MemoryState {
     fn fit_window(&self) {
         let parts = WRITE_COPIES * self.members.load(Relaxed).max(MEMBERS_MIN);
         let window = usize::try_from(self.room(Use::Writes)).unwrap_or(usize::MAX) / parts;
+        let cut = WINDOW_BYTES_MAX.saturating_sub(window);
         self.window_cut
-            .store(WINDOW_BYTES_MAX.saturating_sub(window), Relaxed);
+            .store(cut.max(self.leader_cut.load(Relaxed)), Relaxed);
+    }
+
+    /// The leader may have less memory than this server.
+    pub(crate) fn set_leader_window(&self, window: Option<usize>) {
+        let cut = window.map_or(0, |window| WINDOW_BYTES_MAX.saturating_sub(window.max(1)));
+        self.leader_cut.store(cut, Relaxed);
+        self.fit_window();
     }
 
     fn connection_bytes(&self) -> u64 {
@@ -342,6 +352,13 @@ impl MemoryState {
             of_lagging: fixed.unwrap_or(LINK_QUEUE_BYTES_MAX) as usize,
             window: self.window(),
         }
+    }
+
+    /// The largest transaction of which each learner's queue may hold a copy.
+    pub(crate) fn queued_txn_max(&self) -> usize {
+        let learners = self.members.load(Relaxed).max(MEMBERS_MIN) - 1;
+        let room = self.room_for(Account::LearnerQueues, Use::Caches);
+        usize::try_from(room).unwrap_or(usize::MAX) / learners
     }
 
     /// What a tree may take alongside the current one. The rest is for the transactions that follow
