@@ -25,6 +25,8 @@ pub enum Overload {
     SlowSnapshot,
     /// Ten observers and the spare followers lag at once.
     LaggingMembers,
+    /// A client of each voter and of ten observers writes the largest values.
+    LargeWrites,
 }
 
 impl RunOptions {
@@ -36,6 +38,8 @@ impl RunOptions {
             others: Others::NONE,
             ..self
         };
+
+        let has_many_members = matches!(overload, Overload::LaggingMembers | Overload::LargeWrites);
 
         match overload {
             Overload::FullTree | Overload::Watches => RunOptions {
@@ -49,7 +53,7 @@ impl RunOptions {
                 duration_ms: 2000,
                 faults: 0,
                 voters: options.voters.clamp(3, 5),
-                observers: if overload == Overload::LaggingMembers {
+                observers: if has_many_members {
                     10
                 } else {
                     options.observers

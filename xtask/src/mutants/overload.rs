@@ -91,6 +91,16 @@ pub(super) const MUTANTS: &[Mutant] = &[
         )],
     },
     Mutant {
+        name: "permit-never-given",
+        what: "a learner's write that exceeds the window waits for ever",
+        like: "",
+        edits: &[(
+            "server/src/peer/flow_control.rs",
+            "links[&id].give_permit();",
+            "let _ = id;",
+        )],
+    },
+    Mutant {
         name: "revalidate-lifts-fence",
         what: "a REVALIDATE that overtakes a denied connection's writes lets them take effect",
         like: "a congested ZooKeeper follower",

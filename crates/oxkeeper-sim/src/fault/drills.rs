@@ -58,6 +58,7 @@ const BLOCKED_SENDER_PERCENT: u64 = 5;
 const BULK_WRITER_PERCENT: u64 = 30;
 const SLOW_QUORUM_PERCENT: u64 = 30;
 const CROWDS_PERCENT: u64 = 80;
+const LARGE_WRITES_PERCENT: u64 = 2;
 
 /// The `commitLogCount` that avoids a snapshot after a failover, without load and with it.
 const IDLE_WINDOW_MIN: usize = 20;
@@ -111,6 +112,7 @@ enum Drill {
     SlowSnapshot,
     /// SpareMember and Heap: many members lag at once.
     LaggingMembers,
+    LargeWrites,
 }
 
 fn sync_us(options: &RunOptions) -> u64 {
@@ -184,7 +186,9 @@ impl Drill {
             Drill::BlockedSender => overload::fits_blocked_sender(options),
             Drill::BulkWriter => is_stable && overload::fits_bulk_writer(options),
             Drill::SlowQuorum => is_stable && overload::fits_slow_quorum(options),
-            Drill::AbandonedWrites | Drill::Crowd => is_stable && overload::fits_crowds(options),
+            Drill::AbandonedWrites | Drill::Crowd | Drill::LargeWrites => {
+                is_stable && overload::fits_crowds(options)
+            }
             // An observer would depend on the follower that the drill slows.
             Drill::SlowSnapshot | Drill::LaggingMembers => {
                 is_stable && overload::fits_crowds(options) && !options.observer_masters
@@ -249,6 +253,8 @@ impl Drill {
                     Drill::SlowSnapshot,
                     Drill::LaggingMembers,
                 ]));
+            } else if r.chance(LARGE_WRITES_PERCENT) {
+                drills.push(Drill::LargeWrites);
             }
         }
 
@@ -259,6 +265,7 @@ impl Drill {
             Some(Overload::AbandonedWrites) => drills = vec![Drill::AbandonedWrites],
             Some(Overload::Crowd) => drills = vec![Drill::Crowd],
             Some(Overload::SlowSnapshot) => drills = vec![Drill::SlowSnapshot],
+            Some(Overload::LargeWrites) => drills = vec![Drill::LargeWrites],
             Some(Overload::LaggingMembers) => drills = vec![Drill::LaggingMembers],
             Some(Overload::FullTree | Overload::Watches) => drills.clear(),
             None => {}
@@ -319,6 +326,7 @@ impl World {
                 Drill::AbandonedWrites => self.drill_abandoned_writes(r),
                 Drill::Crowd => self.drill_crowd(r),
                 Drill::SlowSnapshot => self.drill_slow_snapshot(r),
+                Drill::LargeWrites => self.drill_large_writes(),
                 Drill::LaggingMembers => self.drill_lagging_members(),
             }
 

@@ -195,6 +195,48 @@ impl World {
         self.end_bulk_load(&links);
     }
 
+    /// QuietWriter: a client of every member writes values that exceed its window, while the quorum is
+    /// slow. Each write completes before its client would give up.
+    pub(super) fn drill_large_writes(&mut self) {
+        const ROUNDS: usize = 2;
+
+        let Some(leader) = self.prepare_bulk_load() else {
+            return;
+        };
+        let members = self.hosts.len();
+        let writers = (0..members).flat_map(|server| self.open_established_writers(server, 1));
+        let mut writers = Vec::from_iter(writers);
+
+        // At this rate, a round takes a third of the time that a client waits.
+        let patience_us = read_timeout_us(&self.options);
+        let bytes_per_second = (members * VALUE_BYTES_MAX) as u64 * 3_000_000 / patience_us;
+        let links = self.slow_links(leader, 0..self.options.voters, 1, bytes_per_second);
+
+        for _ in 0..ROUNDS {
+            for writer in &mut writers {
+                self.write_as(writer, NODE, VALUE_BYTES_MAX);
+            }
+
+            let gives_up_at = self.now + patience_us;
+            while !writers.iter().all(|writer| self.is_writer_idle(writer)) {
+                if self.now > gives_up_at {
+                    let text =
+                        format!("a client of one of {members} members gives up on its write");
+                    return self.check.fail("QuietWriter", text);
+                }
+                if !self.run_for(STEP_US) {
+                    return;
+                }
+            }
+        }
+
+        self.check.count("large writes of all members");
+        for writer in &mut writers {
+            self.close_session_as(writer);
+        }
+        self.end_bulk_load(&links);
+    }
+
     /// Offers one write in each step, and expects nine in ten to complete in time.
     fn expect_full_rate(
         &mut self,
