@@ -36,6 +36,8 @@ spec:
           env:
             # The -D properties that the server will be given.
             - {name: SERVER_JVMFLAGS, value: ""}
+          # The limit that the server will have. The check judges the tree against it.
+          resources: {limits: {memory: 1Gi}}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -12,7 +12,7 @@ from harness.wire import Client
 
 from . import clients as use
 from .deployments import NETTY, Deployment, stores
-from .servers import deploy
+from .servers import deploy, write_credentials
 
 pytestmark = pytest.mark.needs("zookeeper", "openssl")
 
@@ -53,6 +53,9 @@ def test_the_verdict_is_for_the_flags_that_the_script_passes(scope):
     assert "superDigest" in server.check().failures
     assert server.check(SUPER).gaps == ["next-start"]
 
+    (server.dir / "zookeeper-env.sh").write_text(f"SERVER_JVMFLAGS={SUPER}old\n")
+    assert "another super user" in server.check().failures
+
     (server.dir / "zookeeper-env.sh").write_text(f"echo noise\nSERVER_JVMFLAGS={SUPER}\n")
     assert server.check().go
 
@@ -61,6 +64,43 @@ def test_the_verdict_is_for_the_flags_that_the_script_passes(scope):
     server.variables = {"ZOO_LOG_DIR": str(server.dir)}
     server.start([server.dir / "zkServer.sh", "--config", server.dir, "start-foreground"]).wait()
     assert use.SUPER_USER.outcome(server) == "ok"
+
+
+@pytest.mark.full
+def test_a_jaas_file_for_the_quorum_alone(scope):
+    write_credentials(scope.dir)
+    peers = scope.dir / "peers.conf"
+    peers.write_text((scope.dir / "jaas.conf").read_text().replace("Server {", "Unused {", 1))
+
+    settings = " ".join(f"quorum.auth.{key}=true" for key in ("enableSasl", "learnerRequireSasl", "serverRequireSasl"))
+    servers = zookeeper(scope, f"{settings} fips-mode=false", size=3, flags=f"-Djava.security.auth.login.config={peers}")
+    assert servers[0].check().go
+
+    peers.write_text(peers.read_text().replace('password="b"', 'password="c"'))
+    assert "cannot log in to server.2" in servers[0].check().failures
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("release", ["3.6.4", "3.9.7", "3.10.0"])
+def test_the_admin_server_shows_the_flags(scope, release):
+    [server] = zookeeper(scope, "admin.enableServer=true", release, flags=SUPER)
+    assert server.check().go
+
+    server.variable = None
+    assert "superDigest" in server.check().failures
+    assert "another super user" in server.check(f"{SUPER}old").failures
+
+
+@pytest.mark.full
+def test_a_leader_that_serves_no_clients(scope):
+    servers = zookeeper(scope, size=3)
+    for server in servers:
+        server.shut_down()
+        server.add_settings("leaderServes=no")
+        server.start_zookeeper()
+
+    for server in servers:
+        wait("a GO", lambda server=server: server.check().go)
 
 
 def test_a_stopped_zookeeper_is_not_verified(scope):

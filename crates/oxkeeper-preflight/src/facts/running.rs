@@ -54,6 +54,8 @@ impl ServerProcess {
 #[derive(Clone)]
 pub(crate) struct ConfigFile {
     pub limits: ClientLimits,
+    /// `clientPortAddress`
+    pub client_host: Option<String>,
     /// It has changed since the server's start.
     pub is_edited: bool,
 }

@@ -90,10 +90,9 @@ impl Members {
             return matches!(ports.client.known(), Some(ClientPort::Closed));
         }
 
-        let is_closed =
-            |ports: &Ports| matches!(ports.election.known(), Some(ElectionPort::Closed));
+        let is_closed = matches!(ports.election.known(), Some(ElectionPort::Closed));
         let is_admitted = self.all.values().any(|ports| ports.vote().is_some());
-        is_closed(ports) && (self.is_on_host || is_admitted || self.all.values().all(is_closed))
+        is_closed && (self.is_on_host || is_admitted)
     }
 }
 
@@ -152,9 +151,13 @@ impl Facts {
             Program::Oxkeeper => None,
         };
 
+        // With leaderServes=no, a leader reports nothing.
+        let is_leader = self.members.role(self.members.me) == Role::Leader;
+        let has_clients = !is_leader || self.config.ensemble.iter().all(|it| it.leader_serves);
+
         let release = match self.step {
             Step::Rollback(Some(release)) => return Fact::Declared(release),
-            Step::Start if self.is_migration() && self.predecessor().may_run() => {
+            Step::Start if self.is_migration() && self.predecessor().may_run() && has_clients => {
                 self.program(self.members.me).and_then(release_of)
             }
             _ => self.programs().filter_map(release_of).min(),

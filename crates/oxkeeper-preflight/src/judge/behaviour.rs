@@ -21,6 +21,7 @@ pub(super) fn check(case: &Case, report: &mut Report) {
     if case.facts.step == Step::Start && case.predecessor.may_run() {
         let out = &mut report.section("server");
         check_limits(case, out);
+        check_client_host(case, out);
         check_acl(case, out);
     }
 }
@@ -122,6 +123,30 @@ fn compare_connections(config: &Configuration, running: ClientLimits, out: &mut 
             "the running server has the TLS port {port}, but this configuration does not; set \
              secureClientPort={port} and its stores"
         ));
+    }
+}
+
+/// Nothing shows on which addresses clients arrive.
+fn check_client_host(case: &Case, out: &mut Section) {
+    let process = case.facts.running.process.known();
+    let file = process.and_then(|process| process.file.as_ref());
+    let listener = case.config.client.client_address.as_ref();
+    let stated = case
+        .successor
+        .iter()
+        .find(|(key, _)| *key == "clientPortAddress");
+
+    if let (Some(file), Some((_, next))) = (file, stated)
+        && file.client_host.as_ref() != Some(next)
+        && listener.is_some_and(|listener| !listener.is_any())
+    {
+        out.unknown(
+            Gap::Limits,
+            format!(
+                "the running server does not have clientPortAddress={next}, so some clients may \
+                 no longer reach it; use its value"
+            ),
+        );
     }
 }
 

@@ -3,7 +3,7 @@
 
 use super::successor::{Successor, has_no_effect, is_compared, is_default, key_of};
 use super::{Case, features};
-use crate::facts::running::JAAS_FILE;
+use crate::facts::running::{JAAS_FILE, ServerProcess};
 use crate::facts::{Facts, Predecessor, Properties, Step};
 use crate::report::{Gap, Report, Section, Status};
 use oxkeeper_config::options::{self, KeySource};
@@ -156,13 +156,23 @@ fn report_gaps(case: &Case, out: &mut Section) {
              flags and limits are unknown; run the check while ZooKeeper serves, on its host",
         );
     }
+
+    let is_edited = |process: &&ServerProcess| process.file.as_ref().is_some_and(|it| it.is_edited);
+    if let Some(process) = process.filter(is_edited) {
+        out.unknown(
+            Gap::Edits,
+            format!(
+                "the running server (pid {}) was started before its configuration file last \
+                 changed, so clients may meet those changes for the first time; restart ZooKeeper \
+                 first, or review them",
+                process.pid
+            ),
+        );
+    }
     if running.properties.known().is_some() {
         return;
     }
 
-    let is_edited = process
-        .and_then(|it| it.file.as_ref())
-        .is_some_and(|it| it.is_edited);
     let problem = match process {
         None => format!(
             "{no_process}; run the check as the server's user, on its host or in its container"
@@ -176,30 +186,24 @@ fn report_gaps(case: &Case, out: &mut Section) {
              all of its ZooKeeper settings into this configuration",
             process.pid
         ),
-        Some(process) if is_edited => {
-            return out.unknown(
-                Gap::Edits,
-                format!(
-                    "the running server (pid {}) was started before its configuration file last \
-                     changed, so clients may meet those changes for the first time; restart \
-                     ZooKeeper first, or review them",
-                    process.pid
-                ),
-            );
-        }
         Some(_) => return,
     };
     out.unknown(
         Gap::Flags,
         format!(
-            "the running server may have flags that the next start lacks, because {problem}. Its \
-             AdminServer would report them too ({no_admin})"
+            "the running server may have flags that the next start lacks, because {problem}. From \
+             ZooKeeper 3.6 on, its AdminServer would report them too ({no_admin})"
         ),
     );
 }
 
 fn is_access_key(key: &str) -> bool {
     ACCESS_KEYS.iter().any(|start| key.starts_with(start))
+}
+
+fn names_super_user(property: &str) -> bool {
+    let mut parts = property.split('.');
+    parts.any(|part| matches!(part, "superDigest" | "superUser" | "superPassword"))
 }
 
 /// An AdminServer may hide a secret.
@@ -217,10 +221,12 @@ fn compare(
 ) {
     let mut lost: BTreeMap<Status, Vec<&str>> = BTreeMap::new();
     let mut changed = Vec::new();
+    let mut replaced = Vec::new();
     for (name, value) in running.iter().filter(|(name, _)| is_compared(name)) {
         let value = value.trim();
         match successor.value(name, value) {
             Some(next) if next == value || is_redacted(value) => {}
+            Some(_) if is_migration && names_super_user(name) => replaced.push(name.as_str()),
             Some(next) if !has_no_effect(name, next) => changed.push(name.as_str()),
             _ if has_no_effect(name, value) => {}
             Some(_) if !is_access_key(key_of(name)) => changed.push(name.as_str()),
@@ -243,6 +249,13 @@ fn compare(
                 names.join(", ")
             ),
         );
+    }
+    if !replaced.is_empty() {
+        out.fail(format!(
+            "{source} has another super user in {}; set the same value, and change it after the \
+             migration",
+            replaced.join(", ")
+        ));
     }
     if !changed.is_empty() {
         let is_plain = |name: &&str| {

@@ -16,7 +16,9 @@ pub(super) fn check(case: &Case, out: &mut Section) {
     name_ignored(case, &next.options, out);
 
     match &next.files {
-        Fact::Unknown(why) => out.unknown_if(case.is_migration, Gap::NextStart, why),
+        Fact::Unknown(why) => {
+            out.unknown_if(case.is_migration || case.is_rollback, Gap::NextStart, why)
+        }
         Fact::Observed(files) | Fact::Declared(files) if !files.is_empty() => {
             let names = Vec::from_iter(files.iter().map(|file| file.display().to_string()));
             out.warn(format!(

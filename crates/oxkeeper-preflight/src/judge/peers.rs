@@ -2,7 +2,7 @@
 
 use super::Case;
 use crate::facts::members::{ElectionPort, Source};
-use crate::facts::{Fact, Role, Step};
+use crate::facts::{Fact, Predecessor, Role, Step};
 use crate::members::is_wildcard;
 use crate::report::{Gap, Report, Section, Status};
 use oxkeeper_config::{Configuration, EnsembleConfig};
@@ -190,7 +190,9 @@ fn check_silent_members(
         let has_other_host = !hosts.is_empty() && !hosts.contains(&&address.host);
 
         let is_running = ports.status().is_some();
-        let is_at_risk = has_handshake || has_other_host || !has_any_vote;
+        // A running Oxkeeper has made the same handshakes before.
+        let is_untried = has_handshake && case.predecessor != Predecessor::Oxkeeper;
+        let is_at_risk = is_untried || has_other_host || !has_any_vote;
         if is_running || (is_at_risk && case.predecessor.may_run()) {
             let state = if is_running {
                 "is running, but not"
@@ -201,7 +203,8 @@ fn check_silent_members(
                 Gap::Peers,
                 format!(
                     "server.{} {state} at the election address {why}; check that server, its line \
-                     and the firewall, which must admit this check too",
+                     and the firewall. Run the check on this server's host if the member admits \
+                     only that address",
                     id.0
                 ),
             );

@@ -1,7 +1,7 @@
 //! Judges whether the ensemble keeps its quorum while this server restarts.
 
 use super::{Case, peers};
-use crate::facts::members::Members;
+use crate::facts::members::{Members, Ports};
 use crate::facts::{Fact, Role};
 use crate::report::{Gap, Section, Status};
 use oxkeeper_proto::election::PeerState;
@@ -19,6 +19,7 @@ pub(super) fn check(case: &Case, out: &mut Section) {
     let voters = Vec::from_iter(ensemble.members.voters().map(|member| member.id));
     voters.iter().for_each(|id| report_role(members, *id, out));
     peers::check_lines(case, ensemble, out);
+    name_unconfirmed(members, &voters, out);
 
     if let Some(path) = case
         .config
@@ -110,6 +111,26 @@ fn report_role(members: &Members, id: ServerId, out: &mut Section) {
             let why = why.unwrap_or("no connection to its election port");
             out.warn(format!("{name}: state unknown: {why}"))
         }
+    }
+}
+
+/// ZooKeeper reports that it follows as soon as it has chosen a leader, and only its client port shows
+/// whether it has caught up. The firewall of deploy.md hides that, and must not prevent a GO.
+fn name_unconfirmed(members: &Members, voters: &[ServerId], out: &mut Section) {
+    let is_unconfirmed = |(id, ports): &(ServerId, &Ports)| {
+        let is_zookeeper = ports.vote().is_some_and(|vote| vote.oxkeeper.is_none());
+        let follows = voters.contains(id) && members.role(*id) == Role::Follower;
+        is_zookeeper && follows && ports.status().is_none()
+    };
+
+    for (ServerId(id), _) in members.others().filter(is_unconfirmed) {
+        out.not_examined(
+            &format!("whether server.{id} has caught up"),
+            format!(
+                "server.{id} follows, but its client port cannot be queried from here; on its host, \
+                 confirm that srvr reports a mode before you stop this server"
+            ),
+        );
     }
 }
 

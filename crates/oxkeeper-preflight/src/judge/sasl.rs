@@ -42,11 +42,9 @@ pub(super) fn compare_with_running(case: &Case, out: &mut Section) {
 
     let section = &case.config.security.sasl_server_section;
     let problem = format!("this JAAS file has no section {section}; use ZooKeeper's file");
-    let next_file = case.config.properties.get(JAAS_FILE);
-    let has_other_file = running
-        .properties
-        .get(JAAS_FILE)
-        .is_some_and(|it| Some(it) != next_file);
+    let file = running.properties.get(JAAS_FILE).map(|file| file.trim());
+    let has_other_file =
+        file.is_some_and(|file| case.successor.value(JAAS_FILE, file) != Some(file));
 
     match offers_logins(case) {
         Some(true) => out.fail(format!(

@@ -148,6 +148,10 @@ impl World {
     }
 
     fn judge(&self, view: View) -> Report {
+        judge(&self.facts(view))
+    }
+
+    fn facts(&self, view: View) -> Facts {
         // A container that sees the process has its volumes too.
         let is_unmounted = !view.sees(Source::LogVolume) && !view.sees(Source::Process);
         let is_forbidden = !view.sees(Source::Files);
@@ -156,7 +160,7 @@ impl World {
             error: "Permission denied".into(),
         };
 
-        judge(&Facts {
+        Facts {
             step: Step::Start,
             config: self.config.clone(),
             next_start: NextStart {
@@ -174,7 +178,7 @@ impl World {
                 ..Host::default()
             }),
             rollback: None,
-        })
+        }
     }
 
     fn members(&self, view: View) -> Members {
@@ -291,6 +295,7 @@ impl World {
             has_readable_environment: is_own_user,
             file: is_own_user.then_some(ConfigFile {
                 limits,
+                client_host: None,
                 is_edited: false,
             }),
             logs: is_own_user.then(|| logs.clone()),
@@ -408,6 +413,37 @@ fn one_source_of_each_fact_is_enough_for_a_go() {
     ] {
         let report = World::new(None, is_zookeeper).judge(View::without(hidden));
         assert_eq!(report.verdict(), Verdict::Go, "{}", report.table(0));
+    }
+}
+
+#[test]
+fn a_firewall_that_refuses_every_port_shows_no_stopped_server() {
+    let mut facts = World::new(None, false).facts(View::without(&[Source::Process]));
+    for ports in facts.members.all.values_mut() {
+        ports.election = Fact::Observed(ElectionPort::Closed);
+        ports.client = Fact::Observed(ClientPort::Closed);
+    }
+
+    let report = judge(&facts);
+    assert_eq!(report.verdict(), Verdict::NotVerified);
+    assert!(!report.table(0).contains("stopped"));
+}
+
+#[test]
+fn unread_flags_of_the_next_start_prevent_a_go_unless_oxkeeper_stays() {
+    for (is_zookeeper, step, expected) in [
+        (true, Step::Start, Verdict::NotVerified),
+        (
+            false,
+            Step::Rollback(Some(Release::current())),
+            Verdict::NotVerified,
+        ),
+        (false, Step::Start, Verdict::Go),
+    ] {
+        let mut facts = World::new(None, is_zookeeper).facts(View::without(&[]));
+        facts.step = step;
+        facts.next_start.files = Fact::Unknown("hidden".into());
+        assert_eq!(judge(&facts).verdict(), expected, "{step:?}");
     }
 }
 

@@ -46,7 +46,8 @@ impl<'a> Probes<'a> {
         certificate: &PemFiles,
     ) -> Result<Probes<'a>, String> {
         let own = settings.and_then(client_tls);
-        let contexts = probe_contexts(certificate, own).map_err(|error| error.to_string())?;
+        let contexts = probe_contexts(certificate, own)
+            .map_err(|error| format!("cannot use --tls-cert or --tls-ca: {error}"))?;
         Ok(Probes {
             config,
             settings,
@@ -150,9 +151,11 @@ impl<'a> Probes<'a> {
     ) -> (Vec<MemberAddress>, Fact<ElectionPort>, bool) {
         let query = |addresses: &[MemberAddress]| self.query_election(ensemble, addresses, step);
         let configured = line.addresses.clone();
+        // A server without data runs nowhere else, whatever its addresses are translated to.
+        let is_new = !self.config.storage.data_dir.join(VERSION_DIR).exists();
         if !is_wildcard(line) {
             let election = query(&configured);
-            return (configured, election, is_local(line));
+            return (configured, election, is_new || is_local(line));
         }
 
         let memberships = others
@@ -173,10 +176,7 @@ impl<'a> Probes<'a> {
             return (member.addresses.clone(), election, is_local(member));
         }
 
-        let is_closed =
-            |ports: &Ports| matches!(ports.election.known(), Some(ElectionPort::Closed));
-        let is_new = !self.config.storage.data_dir.join(VERSION_DIR).exists();
-        if is_new || others.values().all(is_closed) {
+        if is_new {
             return (configured, here, true);
         }
 

@@ -63,6 +63,7 @@ pub(super) fn observe_process(facts: &mut Facts, process: Option<&Process>, logs
         has_readable_environment: process.has_readable_environment(),
         file: lines.map(|lines| ConfigFile {
             limits: limits_in(|key| lines.get(key)?.trim().parse().ok()),
+            client_host: lines.get("clientPortAddress").cloned(),
             is_edited: is_edited(process, &lines),
         }),
         has_login_section: has_login_section(process, &properties),
