@@ -160,10 +160,10 @@ fn write_run(
 
         // The piece ends inside the packet of a large transaction.
         if let Some(mut txn) = piece.streamed.take() {
-            while !txn.is_complete() {
+            while txn.left() > 0 {
                 link.loaded(piece.bytes.len());
                 write_paced(link, &piece.bytes, None, PeerLink::bytes_taken, || Ok(()))?;
-                piece.bytes = txn.take_slice(|offset, slice| log.read_at(offset, slice))?;
+                piece.bytes = log.read_slice(&mut txn)?;
             }
         }
 

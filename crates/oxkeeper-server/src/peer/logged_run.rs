@@ -13,12 +13,9 @@ use bytes::Bytes;
 use oxkeeper_machine::sync::atomic::Ordering::Acquire;
 use oxkeeper_machine::time::Duration;
 use oxkeeper_proto::quorum::Packet;
-use oxkeeper_storage::internal::read_log_at;
+use oxkeeper_storage::internal::{LargeBody, read_log_within};
 use oxkeeper_storage::log::LogReader;
-use oxkeeper_storage::log::format::{RECORD_HEAD_BYTES, adler32};
-use oxkeeper_storage::log::reader::RawRecord;
 use oxkeeper_types::Zxid;
-use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
 use std::ops::Range;
 
@@ -85,7 +82,7 @@ impl LoggedRun {
         piece.bytes.shrink_to_fit();
 
         let streamed = piece.streamed.as_ref();
-        let bytes = piece.bytes.len() + streamed.map_or(0, |txn| txn.left + PACKET_END.len());
+        let bytes = piece.bytes.len() + streamed.map_or(0, |txn| txn.left() + PACKET_END.len());
         self.bytes = (self.bytes.checked_sub(bytes))
             .filter(|left| *left == 0 || bytes > 0)
             .ok_or_else(|| io::Error::other("the log differs from what was proposed"))?;
@@ -102,7 +99,7 @@ impl LoggedRun {
             LoggedTxn::Whole(txn) => packet(txn).write(&mut piece.bytes),
             LoggedTxn::Streamed(txn) => {
                 // An empty transaction's packet ends with its length and `PACKET_END`.
-                let length = (txn.left as u32).to_be_bytes();
+                let length = (txn.left() as u32).to_be_bytes();
                 packet(Bytes::new()).write(&mut piece.bytes);
                 piece
                     .bytes
@@ -118,62 +115,12 @@ impl LoggedRun {
 pub(super) struct Piece {
     pub bytes: Vec<u8>,
     /// The rest of the last packet.
-    pub streamed: Option<StreamedTxn>,
+    pub streamed: Option<LargeBody>,
 }
 
 pub(super) enum LoggedTxn {
     Whole(Bytes),
-    Streamed(StreamedTxn),
-}
-
-/// A transaction that has been verified, and is read again as the link takes it.
-pub(super) struct StreamedTxn {
-    /// In the log file.
-    offset: u64,
-    left: usize,
-    /// Of each slice, because the second read could return other bytes.
-    checksums: VecDeque<u32>,
-}
-
-impl LoggedTxn {
-    fn of(record: RawRecord) -> LoggedTxn {
-        if record.body.len() <= PIECE_BYTES {
-            return LoggedTxn::Whole(record.body);
-        }
-
-        LoggedTxn::Streamed(StreamedTxn {
-            offset: record.offset + RECORD_HEAD_BYTES as u64,
-            left: record.body.len(),
-            checksums: record.body.chunks(PIECE_BYTES).map(adler32).collect(),
-        })
-    }
-}
-
-impl StreamedTxn {
-    pub(super) fn is_complete(&self) -> bool {
-        self.left == 0
-    }
-
-    /// The last slice completes the packet.
-    pub(super) fn take_slice(
-        &mut self,
-        read_at: impl FnOnce(u64, &mut [u8]) -> io::Result<()>,
-    ) -> io::Result<Vec<u8>> {
-        let length = self.left.min(PIECE_BYTES);
-        let mut slice = Vec::with_capacity(length + PACKET_END.len());
-        slice.resize(length, 0);
-        read_at(self.offset, &mut slice)?;
-        if self.checksums.pop_front() != Some(adler32(&slice)) {
-            return Err(io::Error::other("the log has changed while it was read"));
-        }
-
-        self.offset += length as u64;
-        self.left -= length;
-        if self.is_complete() {
-            slice.extend(PACKET_END);
-        }
-        Ok(slice)
-    }
+    Streamed(LargeBody),
 }
 
 /// A link's place in the log, which it keeps from one run to the next.
@@ -208,11 +155,13 @@ impl LogCursor {
         // The first end may be that of data which was read ahead before the sync.
         for _ in 0..2 {
             loop {
-                // All links may reach a large record at once.
-                let _turn = lock(&shared.log_reading);
-                match log.read_next().map_err(io::Error::other)? {
-                    Some(record) if record.zxid < zxid => {}
-                    Some(record) if record.zxid == zxid => return Ok(LoggedTxn::of(record)),
+                let next = read_log_within(log, PIECE_BYTES).map_err(io::Error::other)?;
+                match next {
+                    Some((record, _)) if record.zxid < zxid => {}
+                    Some((record, large)) if record.zxid == zxid => {
+                        let whole = LoggedTxn::Whole(record.body);
+                        return Ok(large.map_or(whole, LoggedTxn::Streamed));
+                    }
                     _ => break,
                 }
             }
@@ -220,16 +169,30 @@ impl LogCursor {
         Err(io::Error::other(format!("the log no longer has {zxid}")))
     }
 
-    /// Reads from the file of the last transaction.
-    pub(super) fn read_at(&self, offset: u64, slice: &mut [u8]) -> io::Result<()> {
+    /// Reads the next slice of the last transaction. The last slice completes its packet.
+    pub(super) fn read_slice(&self, txn: &mut LargeBody) -> io::Result<Vec<u8>> {
         let log = self.0.as_ref().ok_or(ErrorKind::NotFound)?;
-        read_log_at(log, offset, slice).map(drop)
+        let length = txn.left().min(PIECE_BYTES);
+        let mut slice = Vec::with_capacity(length + PACKET_END.len());
+        slice.resize(length, 0);
+        txn.read(log, &mut slice)?;
+
+        if txn.left() == 0 {
+            slice.extend(PACKET_END);
+        }
+        Ok(slice)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use oxkeeper_storage::Dirs;
+    use oxkeeper_storage::disk::Disk;
+    use oxkeeper_storage::fault_disk::FaultDisk;
+    use oxkeeper_storage::log::{LogOptions, LogWriter};
+    use std::path::Path;
+    use std::sync::Arc;
 
     fn txn(zxid: Zxid) -> Bytes {
         vec![zxid.0 as u8; PIECE_BYTES / 2].into()
@@ -270,43 +233,36 @@ mod tests {
     }
 
     #[test]
-    fn a_large_transaction_is_sent_in_verified_slices() {
-        let zxid = Zxid(5);
-        let body = Bytes::from_iter((0..2 * PIECE_BYTES + 7).map(|n| (n % 251) as u8));
-        let packet = Packet::Inform {
-            zxid,
-            txn: body.clone(),
-        };
+    fn the_slices_of_a_large_transaction_make_up_its_packet() {
+        let zxid = Zxid(1);
+        let mut body = Vec::from_iter((0..2 * PIECE_BYTES + 7).map(|n| (n % 251) as u8));
+        body[12..20].copy_from_slice(&zxid.0.to_be_bytes());
+
+        let disk = Arc::new(FaultDisk::new());
+        let dirs = Dirs::new(Path::new("/data"), None);
+        disk.create_dir_all(&dirs.logs).unwrap();
+        let options = LogOptions::default();
+        let mut writer = LogWriter::new(disk.clone(), dirs.clone(), options, Zxid::ZERO);
+        writer.append(zxid, &body).unwrap();
+        writer.sync().unwrap();
+
+        let mut log = LogReader::open(disk, &dirs.logs, zxid).unwrap();
+        let (_, mut large) = read_log_within(&mut log, PIECE_BYTES).unwrap().unwrap();
+        let cursor = LogCursor(Some(log));
+
+        let txn = body.into();
+        let packet = Packet::Inform { zxid, txn };
+        let mut run = run_of(std::slice::from_ref(&packet));
+        let read = |_| Ok(LoggedTxn::Streamed(large.take().unwrap()));
+        let mut piece = run.take_piece(read).unwrap();
+        let mut txn = piece.streamed.unwrap();
+        while txn.left() > 0 {
+            piece.bytes.extend(cursor.read_slice(&mut txn).unwrap());
+        }
+
         let mut expected = Vec::new();
         packet.write(&mut expected);
-
-        let send = |file: &[u8]| -> io::Result<Vec<u8>> {
-            let mut run = run_of(std::slice::from_ref(&packet));
-            let record = RawRecord {
-                offset: 0,
-                zxid,
-                body: body.clone(),
-            };
-            let Piece {
-                mut bytes,
-                streamed,
-            } = run.take_piece(|_| Ok(LoggedTxn::of(record.clone())))?;
-
-            let mut txn = streamed.unwrap();
-            while !txn.is_complete() {
-                bytes.extend(txn.take_slice(|offset, slice| {
-                    slice.copy_from_slice(&file[offset as usize..][..slice.len()]);
-                    Ok(())
-                })?);
-            }
-            assert_eq!(run.bytes, 0);
-            Ok(bytes)
-        };
-
-        let mut file = [&[0; RECORD_HEAD_BYTES], &body[..]].concat();
-        assert!(send(&file).unwrap() == expected);
-        *file.last_mut().unwrap() ^= 1;
-        assert!(send(&file).is_err());
+        assert!(piece.bytes == expected && run.bytes == 0);
     }
 
     #[test]

@@ -37,8 +37,6 @@ pub struct PeerShared {
     pub(super) spooled_bytes: AtomicU64,
     /// A link has had a message of flow control, or has ended.
     pub(super) has_flow_news: AtomicBool,
-    /// Held while a link has a whole record of the log in memory.
-    pub(super) log_reading: Mutex<()>,
     /// `observerMasterPort`
     pub(crate) observer_port: Option<u16>,
     pub(crate) is_serving_follower: AtomicBool,
@@ -106,7 +104,6 @@ impl PeerShared {
             links_made: AtomicU64::new(0),
             lag_limit: Duration::MAX,
             spooled_bytes: AtomicU64::new(0),
-            log_reading: Mutex::default(),
             has_flow_news: AtomicBool::new(false),
             observer_port: None,
             is_serving_follower: AtomicBool::new(false),

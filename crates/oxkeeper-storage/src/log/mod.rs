@@ -6,6 +6,7 @@ mod block_buffer;
 mod duplicates;
 pub mod format;
 pub mod frames;
+pub(crate) mod large_body;
 pub(crate) mod order;
 pub(crate) mod position;
 pub mod reader;

@@ -4,6 +4,7 @@
 //! a torn tail, learner synchronisation waits for more, and tools print it.
 
 use super::format::{self, HEADER_BYTES, RECORD_HEAD_BYTES, record_bytes};
+use super::large_body::LargeBody;
 use super::order::{comes_next, hides_hole, repeats_zxid};
 use super::position::Position;
 use super::window::{WINDOW_BYTES, Window};
@@ -116,6 +117,8 @@ pub struct LogFileReader {
     at: usize,
     /// The file length at the last check.
     length: u64,
+    /// The body of the last record, if it was left in the file.
+    large: Option<LargeBody>,
 }
 
 impl LogFileReader {
@@ -143,6 +146,7 @@ impl LogFileReader {
                 chunk: Bytes::new(),
                 at: 0,
                 length,
+                large: None,
             }));
         }
 
@@ -183,7 +187,13 @@ impl LogFileReader {
     /// The next record, or why there is none. A stop discards the read-ahead, so a later call sees
     /// new appends.
     pub fn read_next(&mut self) -> StorageResult<Next> {
-        let stop = match self.read_record()? {
+        self.read_next_within(usize::MAX)
+    }
+
+    /// Of a body above `bytes_max`, the record has only the start, and `large` has the whole.
+    fn read_next_within(&mut self, bytes_max: usize) -> StorageResult<Next> {
+        self.large = None;
+        let stop = match self.read_record(bytes_max)? {
             Next::Record(record) => return Ok(Next::Record(record)),
             Next::Stop(stop) => stop,
         };
@@ -192,7 +202,7 @@ impl LogFileReader {
         Ok(Next::Stop(stop))
     }
 
-    fn read_record(&mut self) -> StorageResult<Next> {
+    fn read_record(&mut self, bytes_max: usize) -> StorageResult<Next> {
         let offset = self.offset;
         let have = self.fill(RECORD_HEAD_BYTES)?;
         if have < RECORD_HEAD_BYTES {
@@ -230,11 +240,15 @@ impl LogFileReader {
         }
 
         let fits = offset + total as u64 <= self.length;
-        if fits && total as u64 > WINDOW_BYTES {
+        let is_large = length as usize > bytes_max;
+        if fits && (is_large || total as u64 > WINDOW_BYTES) {
             let stop = validate_in_file(&*self.file, offset, &head, total);
             if let Some(stop) = stop.map_err(|e| StorageError::io("read", &self.path, e))? {
                 return Ok(Next::Stop(stop));
             }
+        }
+        if fits && is_large {
+            return self.skip_large(&head, length as usize).map(Next::Record);
         }
         if !fits || self.fill(total)? < total {
             let left = self.length.saturating_sub(offset);
@@ -264,6 +278,28 @@ impl LogFileReader {
             zxid: format::body_zxid(&body),
             body,
         }))
+    }
+
+    /// Skips a valid record, and returns the start of its body.
+    fn skip_large(&mut self, head: &[u8], length: usize) -> StorageResult<RawRecord> {
+        let offset = self.offset;
+        let body_offset = offset + RECORD_HEAD_BYTES as u64;
+
+        // The read-ahead may be older than the bytes that were validated.
+        self.discard_read_ahead();
+        let mut start = vec![0; format::BODY_BYTES_MIN];
+        self.file
+            .read_at(body_offset, &mut start)
+            .map_err(|e| StorageError::io("read", &self.path, e))?;
+
+        let checksum = u32::from_be_bytes(head[4..8].try_into().expect("4 bytes"));
+        self.large = Some(LargeBody::new(body_offset, length, checksum));
+        self.offset += record_bytes(length) as u64;
+        Ok(RawRecord {
+            offset,
+            zxid: format::body_zxid(&start),
+            body: start.into(),
+        })
     }
 
     fn ahead(&self) -> &[u8] {
@@ -366,7 +402,7 @@ fn validate_in_file(
     head: &[u8],
     total: usize,
 ) -> io::Result<Option<Stop>> {
-    let mut window = Window::new(file, WINDOW_BYTES);
+    let mut window = Window::new(file, CHUNK_BYTES as u64);
     let end = offset + total as u64;
     let actual = window.body_checksum(offset..end)?;
     let end_byte = window.get(end - 1..end)?[0];
@@ -499,7 +535,7 @@ impl LogReader {
     }
 
     /// Reads from the file of the last transaction.
-    pub(crate) fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
+    pub(super) fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
         let (_, reader) = self.current.as_ref().ok_or(io::ErrorKind::NotFound)?;
         reader.file.read_at(offset, buffer)
     }
@@ -514,6 +550,15 @@ impl LogReader {
     /// The next transaction, or `None` at the current end of the log; a later call sees new
     /// appends. Fails on a gap, or on corruption in any file but the last.
     pub fn read_next(&mut self) -> StorageResult<Option<RawRecord>> {
+        let next = self.read_next_within(usize::MAX)?;
+        Ok(next.map(|(record, _)| record))
+    }
+
+    /// Leaves a body above `bytes_max` in the file. The record then has only its start.
+    pub(crate) fn read_next_within(
+        &mut self,
+        bytes_max: usize,
+    ) -> StorageResult<Option<(RawRecord, Option<LargeBody>)>> {
         loop {
             if self.current.is_none() && !self.open_next()? {
                 return Ok(None);
@@ -522,7 +567,7 @@ impl LogReader {
             let Some((_, reader)) = &mut self.current else {
                 unreachable!("opened above")
             };
-            match reader.read_next()? {
+            match reader.read_next_within(bytes_max)? {
                 // Skip duplicates, and error records that are not part of the history.
                 Next::Record(record) if self.last.is_some_and(|last| record.zxid <= last) => {}
                 Next::Record(record)
@@ -548,11 +593,11 @@ impl LogReader {
 
                     self.last = Some(record.zxid);
                     if record.zxid >= self.from {
-                        return Ok(Some(record));
+                        return Ok(Some((record, reader.large.take())));
                     }
                 }
                 Next::Stop(stop) => {
-                    if !self.advance_file(stop)? {
+                    if !self.advance_file(stop, bytes_max)? {
                         return Ok(None);
                     }
                 }
@@ -561,7 +606,7 @@ impl LogReader {
     }
 
     /// Moves on to the next file. Returns false if there is none yet.
-    fn advance_file(&mut self, stop: Stop) -> StorageResult<bool> {
+    fn advance_file(&mut self, stop: Stop, bytes_max: usize) -> StorageResult<bool> {
         let (file, reader) = self.current.as_mut().expect("a file was being read");
         if self.files.is_empty() {
             let newer = list_logs(&*self.disk, &self.dir)?
@@ -575,8 +620,7 @@ impl LogReader {
             }
 
             // The writer may have appended to this file between the stop and the roll.
-            if let Next::Record(record) = reader.read_next()? {
-                reader.step_back(&record);
+            if reader.has_record(bytes_max)? {
                 return Ok(true);
             }
         }
@@ -616,15 +660,13 @@ impl LogReader {
 }
 
 impl LogFileReader {
-    /// Rewinds to `record`, which must be the last one returned.
-    fn step_back(&mut self, record: &RawRecord) {
-        assert_eq!(
-            record.end(),
-            self.offset,
-            "only the last record can be returned again"
-        );
-        self.offset = record.offset;
+    /// Whether a record follows, which is left to be read.
+    fn has_record(&mut self, bytes_max: usize) -> StorageResult<bool> {
+        let offset = self.offset;
+        let next = self.read_next_within(bytes_max)?;
+        self.offset = offset;
         self.discard_read_ahead();
+        Ok(matches!(next, Next::Record(_)))
     }
 }
 
