@@ -484,7 +484,7 @@ def test_port_unification(server, line, expected):
     stores = "ssl.keyStore.location=key.pem\nssl.trustStore.location=trust.pem"
     server.configure(NETTY, "client.portUnification=true", stores, line)
     server.secure_port = server.port
-    roll_back(server, expected, connect_with_tls, release)
+    roll_back(server, expected, connect_with_tls)
 
 
 @cases("flags, expected", long=[("", "multiAddress"), ("-Dzookeeper.multiAddress.enabled=true", GO)])
