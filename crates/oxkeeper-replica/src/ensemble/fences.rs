@@ -118,14 +118,6 @@ impl Fences {
         true
     }
 
-    /// For an observer master, which need not respond to each. The fence stays up.
-    pub(super) fn drop_revalidations(&mut self, session: SessionId) {
-        self.drains.retain(|_, drain| {
-            drain.waiting.retain(|other| other.session != session);
-            !drain.waiting.is_empty()
-        });
-    }
-
     #[inline]
     pub(super) fn is_waiting(&self) -> bool {
         !self.drains.is_empty()

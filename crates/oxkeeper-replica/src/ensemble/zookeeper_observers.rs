@@ -13,7 +13,6 @@
 use super::Ensemble;
 use super::fences::Revalidation;
 use crate::interface::step::Step;
-use crate::pipeline::flight::is_move_record;
 use crate::service::Service;
 use crate::service::shortage::{DROPPED, is_denial};
 use crate::session::connect::timeout_ms;
@@ -68,12 +67,6 @@ impl Unproposed {
 
     fn bytes_of(&self, session: SessionId) -> usize {
         self.sessions.get(&session).map_or(0, |writes| writes.bytes)
-    }
-
-    fn drop_revalidations(&mut self, session: SessionId) {
-        if let Some(session) = self.sessions.get_mut(&session) {
-            session.waiting.clear();
-        }
     }
 
     /// Takes the REVALIDATE if it must wait.
@@ -184,17 +177,9 @@ impl Ensemble {
         &mut self,
         cx: &mut Step,
         service: &mut Service,
-        entry: &TxnEntry,
+        TxnEntry { header, txn, .. }: &TxnEntry,
     ) {
-        let TxnEntry { header, txn, .. } = entry;
         let session = header.session;
-
-        // The client has moved on, and a REVALIDATE that has waited would take its session back.
-        if is_move_record(entry) {
-            self.unproposed.drop_revalidations(session);
-            self.fences.drop_revalidations(session);
-        }
-
         let Some(observer) = self.unproposed.on_proposal(session, Xid(header.cxid)) else {
             return;
         };

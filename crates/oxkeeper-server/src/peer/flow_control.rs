@@ -9,13 +9,14 @@
 //! it catches up [from the log](super::logged_run), or from a snapshot.
 
 use super::link::{PeerLink, Side};
-use super::permits::{self, Load, Permits};
+use super::permits::{self, Load, Permits, Request};
 use super::shared::{Links, PeerShared};
 use crate::shared::memory::Use;
 use crate::util::clock::Clock;
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::atomic::Ordering::{Acquire, Relaxed};
 use oxkeeper_proto::internal::WritePause;
+use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::Millis;
 
 /// How often a pause is reviewed without an event, since a follower that has stopped causes none.
@@ -24,6 +25,9 @@ const REVIEW_INTERVAL: Millis = Millis(20);
 /// Writes resume for at least this long, or this server's clients would take all the room before
 /// those of its learners.
 const RESUME_MIN: Millis = Millis(5);
+
+/// ZooKeeper's `globalOutstandingLimit` bounds the memory of smaller requests.
+const HARMLESS_REQUEST_BYTES: usize = 1024;
 
 #[derive(Default)]
 pub(super) struct FlowControl {
@@ -62,7 +66,6 @@ impl FlowControl {
             let window = links.values().filter_map(|link| link.leader_window()).min();
             shared.core.memory.set_leader_window(window);
         }
-        shed_unbounded_observers(shared, &links);
 
         for link in links.values() {
             needed = needed.max(link.leader_pause.get());
@@ -91,7 +94,12 @@ impl FlowControl {
         };
         for link in links.values() {
             if let bytes @ 1.. = link.permit_request.swap(0, Relaxed) {
-                self.permits.request(link.id, bytes, load);
+                let request = Request {
+                    link: link.id,
+                    bytes,
+                    is_observer: link.is_observer.load(Relaxed),
+                };
+                self.permits.request(request, load);
             }
         }
 
@@ -122,30 +130,23 @@ impl FlowControl {
     }
 }
 
-/// On an observer master whose leader cannot deny writes: disconnects the ZooKeeper observers once
-/// the requests that wait for the leader's link have used up the memory.
-fn shed_unbounded_observers(shared: &PeerShared, links: &Links) {
-    let memory = &shared.core.memory;
-    let room = memory.room(Use::Writes);
-    if memory.ledger.used_by(Use::Writes) / 2 < room {
-        return;
+/// On an observer master: whether this is a ZooKeeper observer's request for which the queue to the
+/// leader has no memory. An Oxkeeper leader denies such writes long before that.
+#[inline]
+pub(super) fn overruns_uplink(shared: &PeerShared, link: &PeerLink, packet: &Packet) -> bool {
+    let Packet::Request { request, .. } = packet else {
+        return false;
+    };
+    if request.body.len() <= HARMLESS_REQUEST_BYTES || !link.is_observer.load(Relaxed) {
+        return false;
     }
 
-    let mut uplinks = links.values().filter(|link| link.side != Side::Leader);
-    if uplinks.any(|link| link.queued().1 as u64 > room) {
-        for link in links
-            .values()
-            .filter(|link| link.ignores_pauses() && link.is_open())
-        {
-            tracing::warn!(
-                "closing the connection with {}: it forwards more than the link to the leader \
-                 carries, and memory is short. Lower its globalOutstandingLimit, or raise \
-                 memoryLimitInMb",
-                link.peer()
-            );
-            link.shut_down();
-        }
-    }
+    let memory = &shared.core.memory;
+    let room = memory.room(Use::Writes);
+    let is_full = |other: &PeerLink| other.side != Side::Leader && other.queued().1 as u64 > room;
+    memory.ledger.used_by(Use::Writes) / 2 >= room
+        && link.ignores_pauses()
+        && lock(&shared.links).values().any(|other| is_full(other))
 }
 
 fn replace_backlog_with_snapshot(shared: &PeerShared, link: &PeerLink) {

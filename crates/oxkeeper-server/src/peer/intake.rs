@@ -11,6 +11,7 @@ use super::auth::log_accepted;
 use super::catch_up::{CatchUp, SnapshotNeed};
 use super::certificates::{ForbiddenWrite, ReadOnlyLearner};
 use super::directory::WrongCertificate;
+use super::flow_control::overruns_uplink;
 use super::fuzzy_snapshot::FuzzySnapshot;
 use super::handshake::Handshake;
 use super::held_requests::UNPERMITTED_BYTES_MAX;
@@ -428,6 +429,16 @@ impl FrameDecoder {
                         continue;
                     }
 
+                    if overruns_uplink(shared, link, &packet) {
+                        tracing::warn!(
+                            "closing the connection with {}: it forwards more than the link to the \
+                             leader carries, and memory is short. Lower its \
+                             globalOutstandingLimit, or raise memoryLimitInMb",
+                            link.peer()
+                        );
+                        return Err(EndReason::OutOfMemory);
+                    }
+
                     if link.side != Side::Leader
                         && let Err(need) = self.held.admit(&packet, &shared.core.memory)
                     {
@@ -477,6 +488,8 @@ impl FrameDecoder {
             self.read_only = ReadOnlyLearner::of(&directory, info.server, &link.socket)?;
 
             let server = info.server.map_or(-1, |server| server.0);
+            let is_observer = matches!(packet, Packet::ObserverInfo { .. });
+            link.is_observer.store(is_observer, Relaxed);
             link.introduced(server, info.protocol_version);
             tracing::info!("{} connected as a learner", link.peer());
         }

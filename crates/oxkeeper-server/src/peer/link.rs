@@ -51,6 +51,8 @@ pub struct PeerLink {
     pub(super) permit_request: AtomicUsize,
     /// The learner has yet to use its permit.
     pub(super) awaits_write: AtomicBool,
+    /// The learner has introduced itself as an observer.
+    pub(super) is_observer: AtomicBool,
     queue: Mutex<Queue>,
     wake: Condvar,
     /// The peer's server ID, or -1 until it has sent one.
@@ -84,6 +86,7 @@ impl PeerLink {
             own_lag: Mutex::default(),
             permit_request: AtomicUsize::new(0),
             awaits_write: AtomicBool::new(false),
+            is_observer: AtomicBool::new(false),
             queue: Mutex::new(Queue::new(memory.ledger.open(account))),
             wake: Condvar::new(),
             server: AtomicI64::new(match side {
@@ -337,7 +340,7 @@ impl PeerLink {
 
     /// Whether the learner forwards writes without regard to this server's memory.
     pub(super) fn ignores_pauses(&self) -> bool {
-        self.side == Side::Leader && !self.is_nameless() && lock(&self.queue).announced.is_none()
+        lock(&self.queue).announced.is_none()
     }
 
     /// Flushes without blocking, and closes. The core gets no `LinkClosed`.
@@ -672,6 +675,26 @@ mod tests {
 
         drop(links);
         assert_eq!(memory.ledger.balance(Account::LearnerQueues), 0);
+    }
+
+    #[test]
+    fn a_large_proposal_reaches_an_idle_follower_without_the_leaders_disk() {
+        let memory = limited_to_64_mib();
+        let txn = bytes::Bytes::from(vec![0; memory.queued_txn_max() + 1]);
+        let proposal = |zxid| Packet::Proposal {
+            zxid: Zxid(zxid),
+            txn: txn.clone(),
+        };
+
+        let (link, _peer) = link(Side::Leader, &memory);
+        link.put(&Packet::UpToDate { zxid: Zxid::NONE });
+        link.flush();
+
+        let logged = [1, 2].map(|zxid| {
+            link.sender(None, Some(&memory))(&proposal(zxid));
+            lock(&link.queue).logged
+        });
+        assert!(logged[0] == 0 && logged[1] > txn.len());
     }
 
     #[test]

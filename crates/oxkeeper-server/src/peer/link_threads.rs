@@ -98,7 +98,10 @@ fn write_all(shared: &PeerShared, link: &PeerLink) {
             Item::Bytes(bytes) => write_packets(shared, link, &bytes),
             Item::Logged(run) => {
                 if !std::mem::replace(&mut has_used_log, true) {
-                    tracing::info!("{} lags, so its backlog is sent from the log", link.peer());
+                    tracing::info!(
+                        "the queue for {} is full, so its backlog is sent from the log",
+                        link.peer()
+                    );
                 }
                 write_run(shared, link, run, &mut log)
             }

@@ -3,6 +3,9 @@
 //! The windows bound what all members have in flight, except for one write each, which may have any
 //! size. A learner therefore [holds](super::held_requests) a write that exceeds the window until it
 //! has a permit, which it gets once there is memory for it.
+//!
+//! A permit keeps its room until the write arrives. Voters disregard the room that is kept for
+//! observers, so that slow observers delay no voter's clients.
 
 use crate::shared::memory::WRITE_COPIES;
 use oxkeeper_types::Millis;
@@ -24,10 +27,17 @@ pub(super) struct Load {
     pub logged: u64,
 }
 
+#[derive(Clone, Copy)]
+pub(super) struct Request {
+    pub link: LinkId,
+    pub bytes: usize,
+    pub is_observer: bool,
+}
+
 #[derive(Default)]
 pub(super) struct Permits {
-    /// Each with the size of its write, oldest first.
-    waiting: VecDeque<(LinkId, usize)>,
+    /// Oldest first.
+    waiting: VecDeque<Request>,
     /// Those whose writes the ledger does not show yet.
     given: Vec<Given>,
     /// Where the log was when the first in `waiting` got that place, with the last permitted write.
@@ -35,8 +45,7 @@ pub(super) struct Permits {
 }
 
 struct Given {
-    link: LinkId,
-    bytes: usize,
+    request: Request,
     until: Millis,
 }
 
@@ -45,12 +54,12 @@ impl Permits {
         self.waiting.is_empty() && self.given.is_empty()
     }
 
-    pub(super) fn request(&mut self, link: LinkId, bytes: usize, load: Load) {
+    pub(super) fn request(&mut self, request: Request, load: Load) {
         if self.waiting.is_empty() {
             self.waits_from = self.waits_from.max(load.logged);
         }
-        self.waiting.retain(|(other, _)| *other != link);
-        self.waiting.push_back((link, bytes));
+        self.waiting.retain(|other| other.link != request.link);
+        self.waiting.push_back(request);
     }
 
     /// Returns the links that get a permit. `awaits_write` is whether a link has yet to deliver the
@@ -62,32 +71,42 @@ impl Permits {
         awaits_write: impl Fn(LinkId) -> Option<bool>,
     ) -> Vec<LinkId> {
         self.waiting
-            .retain(|(link, _)| awaits_write(*link).is_some());
+            .retain(|request| awaits_write(request.link).is_some());
         self.given.retain_mut(|given| {
             // The core enters a write into the ledger only after it has processed it.
-            if awaits_write(given.link) != Some(true) {
+            if awaits_write(given.request.link) != Some(true) {
                 given.until = given.until.min(now + REVIEW_INTERVAL);
             }
             now < given.until
         });
 
         let mut permitted = Vec::new();
-        while let Some(&(link, bytes)) = self.waiting.front() {
-            let promised: usize = self.given.iter().map(|given| given.bytes).sum();
-            let has_room = load.used + ((WRITE_COPIES * promised) as u64) < load.room;
-            // Writes that need no permit could otherwise keep the memory full for ever.
-            let is_overtaken = load.logged.saturating_sub(self.waits_from) > load.room;
-            if !has_room && !is_overtaken {
-                break;
+        while let Some(index) = self.next_to_permit(load) {
+            let request = self.waiting.remove(index).expect("it is waiting");
+            if index == 0 {
+                self.waits_from = self.waits_from.max(load.logged) + request.bytes as u64;
             }
 
-            self.waiting.pop_front();
-            self.waits_from = self.waits_from.max(load.logged) + bytes as u64;
             let until = now + USE_WITHIN;
-            self.given.push(Given { link, bytes, until });
-            permitted.push(link);
+            self.given.push(Given { request, until });
+            permitted.push(request.link);
         }
         permitted
+    }
+
+    /// An index into `waiting`.
+    fn next_to_permit(&self, load: Load) -> Option<usize> {
+        // Other writes could otherwise keep the memory full for ever.
+        if !self.waiting.is_empty() && load.logged.saturating_sub(self.waits_from) > load.room {
+            return Some(0);
+        }
+
+        self.waiting.iter().position(|request| {
+            let given = self.given.iter().map(|given| given.request);
+            let ahead = given.filter(|other| request.is_observer || !other.is_observer);
+            let promised: usize = ahead.map(|other| other.bytes).sum();
+            load.used + ((WRITE_COPIES * promised) as u64) < load.room
+        })
     }
 }
 
@@ -107,9 +126,17 @@ mod tests {
         }
     }
 
+    fn request(link: u64, is_observer: bool) -> Request {
+        Request {
+            link: LinkId(link),
+            bytes: MB,
+            is_observer,
+        }
+    }
+
     fn requested_by_three() -> Permits {
         let mut permits = Permits::default();
-        (1..=3).for_each(|link| permits.request(LinkId(link), MB, load(0, 0)));
+        (1..=3).for_each(|link| permits.request(request(link, true), load(0, 0)));
         permits
     }
 
@@ -135,6 +162,16 @@ mod tests {
         assert_eq!(permits.review(USE_WITHIN, load(0, 0), is_open), [LinkId(3)]);
         assert_eq!(permits.review(Millis(2000), load(0, 0), is_open), NOBODY);
         assert!(permits.is_idle());
+    }
+
+    #[test]
+    fn a_voter_waits_for_other_voters_and_not_for_observers() {
+        let mut permits = requested_by_three();
+        let review = |permits: &mut Permits| permits.review(Millis(0), load(0, 0), |_| Some(true));
+        assert_eq!(review(&mut permits), [LinkId(1)]);
+
+        (4..=5).for_each(|link| permits.request(request(link, false), load(0, 0)));
+        assert_eq!(review(&mut permits), [LinkId(4)]);
     }
 
     #[test]
