@@ -36,6 +36,11 @@ pub(crate) const WRITE_COPIES: usize = 4;
 /// A smaller ensemble does not get larger windows, so that it can grow without a surprise.
 const MEMBERS_MIN: usize = 3;
 
+/// The threads and buffers of a leader's links to one member. [`BASE_BYTES`] has room for those of
+/// the usual ensembles.
+const MEMBER_BYTES: u64 = 512 << 10;
+const MEMBERS_IN_BASE: usize = 5;
+
 const LINK_QUEUE_BYTES_MAX: u64 = 32 << 20;
 
 /// For the buffers of all connections, on a server without a memory limit.
@@ -258,7 +263,11 @@ impl MemoryState {
             0
         };
 
-        let others = watches + takeover + self.connection_bytes();
+        // Followers keep this room too, because they may become the leader.
+        let further_members = self.members.load(Relaxed).saturating_sub(MEMBERS_IN_BASE) as u64;
+        let links = (further_members * MEMBER_BYTES).min(limit.budget() / 8);
+
+        let others = watches + takeover + links + self.connection_bytes();
         Some(limit.budget().saturating_sub(others))
     }
 
@@ -496,6 +505,17 @@ mod tests {
         bytes: 1 << 30,
         source: "the test",
     };
+
+    #[test]
+    fn a_large_ensemble_keeps_room_for_its_links() {
+        let memory = MemoryState::default();
+        memory.set_limit(LIMIT, 1 << 20);
+        let kept = [3, 5, 7, 10_000].map(|members| {
+            memory.members.store(members, Relaxed);
+            LIMIT.budget() - memory.tree_budget(true).unwrap()
+        });
+        assert_eq!(kept, [0, 0, 1 << 20, LIMIT.budget() / 8]);
+    }
 
     #[test]
     fn uses_that_grow_as_far_as_they_may_stay_within_the_limit_in_any_order() {
