@@ -173,7 +173,11 @@ fn a_large_tree_keeps_its_needed_files_young_between_snapshots() {
     for _ in 0..1100 {
         client.set("/", "", -1).unwrap();
     }
-    eventually("a young snapshot", || !is_old(&needed));
+
+    // This server's own threshold is random, so it may have written one too.
+    eventually("a young snapshot", || {
+        files(&data, "snapshot.").iter().any(|file| !is_old(file))
+    });
 }
 
 #[test]

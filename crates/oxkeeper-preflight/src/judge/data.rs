@@ -21,12 +21,16 @@ pub(super) fn check<'a>(case: &Case<'a>, report: &mut Report) -> Option<&'a Cont
     let out = &mut report.section("data");
 
     if let Some(dir) = data.missing_dir.as_ref().filter(|_| is_unmounted(case)) {
+        let error = data.contents.as_ref().err();
+        let if_lost = error.filter(|_| !case.predecessor.may_run());
+        let if_lost = if_lost.map(|error| format!(". If it is lost, a start reports: {error}"));
         out.unknown(
             Gap::Data,
             format!(
                 "{} does not exist here, although the server has data; mount all of its volumes, \
-                 or set dataDir and dataLogDir to the absolute paths that it uses",
-                dir.display()
+                 or set dataDir and dataLogDir to the absolute paths that it uses{}",
+                dir.display(),
+                if_lost.unwrap_or_default()
             ),
         );
         return None;
