@@ -221,7 +221,7 @@ impl Report {
 
         let row = |finding: &Finding| {
             let status = finding.status.label();
-            let message = printable(&finding.text());
+            let message = printable(finding.text());
             format!("{status:<width$}{:<13}{message}\n", finding.check)
         };
         self.findings.iter().map(row).collect()
