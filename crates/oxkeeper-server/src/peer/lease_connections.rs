@@ -5,6 +5,7 @@
 //! would make an outage last up to twice as long.
 
 use super::address::PeerAddress;
+use super::link::Side;
 use super::outputs::Peers;
 use super::queries::{read_frame, set_timeouts, write_frame};
 use super::shared::{PeerShared, StatusRequest};
@@ -131,13 +132,25 @@ fn submit(shared: &Arc<PeerShared>, member: ServerId, messages: Vec<LeaseMessage
 /// The thread for one member. After a failure, the next request dials again.
 fn send_requests(shared: &PeerShared, member: ServerId) {
     let mut socket = None;
+    let mut dial_timeout = DIAL_TIMEOUT;
 
     while shared.lease_connections.await_request(member) {
-        match exchange(shared, member, socket.take()) {
+        let received = packets_from_leader(shared);
+        match exchange(shared, member, socket.take(), dial_timeout) {
             Ok(working) => socket = Some(working),
             Err(error) => tracing::debug!("lease connection to server {}: {error}", member.0),
         }
+
+        // That is congestion and no outage, and the network's queue may outlast the short timeout.
+        let is_receiving = packets_from_leader(shared) > received;
+        dial_timeout = if is_receiving { TIMEOUT } else { DIAL_TIMEOUT };
     }
+}
+
+fn packets_from_leader(shared: &PeerShared) -> u64 {
+    let links = lock(&shared.links);
+    let uplinks = links.values().filter(|link| link.side != Side::Leader);
+    uplinks.map(|link| link.stats.received.load(Relaxed)).sum()
 }
 
 /// Uses up a request even if the dial fails, so that the core's requests pace the attempts.
@@ -145,12 +158,13 @@ fn exchange(
     shared: &PeerShared,
     member: ServerId,
     socket: Option<TcpStream>,
+    dial_timeout: Duration,
 ) -> io::Result<TcpStream> {
     let request = shared
         .lease_connections
         .take_request(member)
         .unwrap_or_default();
-    let socket = socket.map_or_else(|| dial(shared, member), Ok)?;
+    let socket = socket.map_or_else(|| dial(shared, member, dial_timeout), Ok)?;
 
     write_frame(&socket, &encode_all(&request))?;
     if let Some(response) = read_messages(&socket)?.pop() {
@@ -161,18 +175,22 @@ fn exchange(
     Ok(socket)
 }
 
-fn dial(shared: &PeerShared, member: ServerId) -> io::Result<TcpStream> {
+fn dial(shared: &PeerShared, member: ServerId, timeout: Duration) -> io::Result<TcpStream> {
     let mut dialled = Err(ErrorKind::NotFound.into());
     for endpoint in shared.directory.get().election_places(member) {
-        dialled = dialled.or_else(|_| dial_at(shared, &endpoint));
+        dialled = dialled.or_else(|_| dial_at(shared, &endpoint, timeout));
     }
     dialled
 }
 
 /// The greeting is a request for lost transactions with the reserved range [`RANGE`]. A member that
 /// supports lease connections responds with [`READY`].
-fn dial_at(shared: &PeerShared, endpoint: &PeerAddress) -> io::Result<TcpStream> {
-    let (socket, address) = connect(None, endpoint, Instant::now() + DIAL_TIMEOUT)?;
+fn dial_at(
+    shared: &PeerShared,
+    endpoint: &PeerAddress,
+    timeout: Duration,
+) -> io::Result<TcpStream> {
+    let (socket, address) = connect(None, endpoint, Instant::now() + timeout)?;
     socket.set_nodelay(true)?;
 
     // TLS takes further round trips, which the dial's short timeout must not include.
