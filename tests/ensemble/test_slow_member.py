@@ -6,6 +6,7 @@ No check depends on a rate: the slow member simply cannot have received what the
 import contextlib
 import os
 import re
+from pathlib import Path
 
 import pytest
 
@@ -177,16 +178,27 @@ def test_a_failover_does_not_wait_for_a_backlog_that_is_larger_than_the_tree(clu
 
 
 def test_a_slow_quorum_disconnects_no_client_behind_an_observer_master(cluster):
-    cluster.configure("ooo", *SETTINGS, "observerMasterPort=2191", observers=1, own_hosts=True)
+    # These links queue 750 ms and drop packets, so TCP stalls for up to 3 s, which must not count as lag.
+    cluster.configure("ooo", *SETTINGS, "syncLimit=14", "observerMasterPort=2191", observers=1, own_hosts=True)
     first, second, leader, observer = cluster.start()
     writer, reader = leader.client(timeout_ms=600_000), observer.client(timeout_ms=600_000)
     writer.create("/value")
 
-    # The smallest window takes more than twice syncLimit.
+    # The smallest window takes one and a half times syncLimit.
     with cluster.slow_member(first, link_rate=100_000), cluster.slow_member(second, link_rate=100_000):
-        writer.pipeline([wire.set_data("/value", VALUE[:10_000])] * 80)
+        writer.pipeline([wire.set_data("/value", VALUE[:10_000])] * 104)
 
     assert reader.exists("/value")
+
+
+def test_a_lease_connection_opens_although_its_dial_takes_more_than_half_a_second(cluster):
+    *_, leader = cluster.configure("ooo", *SETTINGS, "syncLimit=20", round_trip=0.6).start()
+
+    def has_lease_thread():
+        with contextlib.suppress(OSError):
+            return any(name.read_text() == "lease-in\n" for name in Path(f"/proc/{leader.process.pid}/task").glob("*/comm"))
+
+    wait("a lease connection", has_lease_thread)
 
 
 @pytest.mark.needs("zookeeper")
