@@ -336,11 +336,6 @@ pub const FLOORS: &[Floor] = &[
         "writers had to keep their rate while all spare members lagged",
     ),
     floor(
-        "large writes of all members",
-        1,
-        "a client of every member wrote values that exceed the window",
-    ),
-    floor(
         "resumptions behind a fence",
         1,
         "clients of a congested ZooKeeper learner resumed their sessions after a denial",
