@@ -19,11 +19,14 @@ pub(crate) struct ClientCertificate {
 }
 
 impl ClientCertificate {
+    /// The paths are absolute, because the server's environment may change the working directory.
     pub(crate) fn files(&self) -> PemFiles {
+        let absolute = |path: &PathBuf| std::path::absolute(path).unwrap_or_else(|_| path.clone());
+
         PemFiles {
-            issuers: self.tls_ca.clone(),
-            certificate: self.tls_cert.clone(),
-            key: self.tls_key.clone(),
+            issuers: self.tls_ca.as_ref().map(absolute),
+            certificate: self.tls_cert.as_ref().map(absolute),
+            key: self.tls_key.as_ref().map(absolute),
         }
     }
 }

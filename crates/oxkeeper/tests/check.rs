@@ -264,6 +264,24 @@ fn a_server_that_no_script_started_keeps_its_go_beside_a_broken_script() {
 }
 
 #[test]
+fn a_relative_certificate_path_survives_a_script_that_changes_the_directory() {
+    let scratch = Scratch::new("check-relative-certificate");
+    let config = scratch.config("");
+    fs::write(scratch.0.join("java.env"), "cd /").unwrap();
+
+    let output = Command::new(BINARY)
+        .current_dir(&scratch.0)
+        .args(["check", "--tls-cert", "missing.pem"])
+        .arg(&config)
+        .output()
+        .unwrap();
+
+    let report = String::from_utf8(output.stdout).unwrap();
+    let expected = scratch.0.canonicalize().unwrap().join("missing.pem");
+    assert!(report.contains(expected.to_str().unwrap()), "{report}");
+}
+
+#[test]
 fn fails_if_a_running_members_file_has_lost_its_server_lines() {
     let mut trio = Trio::new("check-lost-lines", |_, text, _| text);
     (1..=3).for_each(|id| trio.start_again(id));
