@@ -98,7 +98,6 @@ const EDGES: &[(&str, &[&str])] = &[
             "incident",
             "storage",
             "launcher",
-            "peer",
             "preflight",
         ],
     ),

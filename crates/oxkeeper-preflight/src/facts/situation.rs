@@ -53,6 +53,10 @@ impl Members {
         others.map(|(id, ports)| (*id, ports))
     }
 
+    pub(crate) fn has_any_vote(&self) -> bool {
+        self.all.values().any(|ports| ports.vote().is_some())
+    }
+
     pub(crate) fn role(&self, id: ServerId) -> Role {
         let Some(ports) = self.all.get(&id) else {
             return Role::Unknown;
@@ -91,8 +95,7 @@ impl Members {
         }
 
         let is_closed = matches!(ports.election.known(), Some(ElectionPort::Closed));
-        let is_admitted = self.all.values().any(|ports| ports.vote().is_some());
-        is_closed && (self.is_on_host || is_admitted)
+        is_closed && (self.is_on_host || self.has_any_vote())
     }
 }
 

@@ -82,7 +82,7 @@ fn settings(
 
 /// The settings that the release in use does not read.
 pub(super) fn unknown_settings(case: &Case) -> Vec<&'static str> {
-    let release = case.release.unwrap_or_else(Release::current);
+    let release = case.assumed_release();
     settings(case.config, &case.successor, release)
         .filter(|(since, ..)| release < *since)
         .map(|(_, name, ..)| name)
@@ -102,7 +102,7 @@ pub(super) fn check(case: &Case, out: &mut Section) {
     }
 
     let is_applied = case.predecessor == Predecessor::Oxkeeper && !case.is_migration;
-    let assumed = case.release.unwrap_or_else(Release::current);
+    let assumed = case.assumed_release();
     let enabled =
         settings(case.config, &case.successor, assumed).filter(|(.., is_enabled)| *is_enabled);
     for (since, name, effect, _) in enabled {
@@ -171,7 +171,7 @@ pub(super) fn check_data(case: &Case, usage: &Usage, report: &mut Report) {
 }
 
 fn check_quotas(case: &Case, usage: &Usage, out: &mut Section) {
-    let release = case.release.unwrap_or_else(Release::current);
+    let release = case.assumed_release();
     if release.has_fixes_of_3_9_7() {
         return;
     }

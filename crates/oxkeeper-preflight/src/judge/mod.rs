@@ -55,6 +55,11 @@ impl<'a> Case<'a> {
         }
     }
 
+    /// The release in use, or else the one that Oxkeeper behaves like.
+    fn assumed_release(&self) -> Release {
+        self.release.unwrap_or_else(Release::current)
+    }
+
     /// Whether the check runs as another user than the server does.
     fn is_other_user(&self) -> bool {
         let Some(host) = &self.facts.host else {

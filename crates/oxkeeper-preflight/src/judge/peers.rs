@@ -163,7 +163,6 @@ fn check_silent_members(
 ) {
     let members = &case.facts.members;
     let has_handshake = ensemble.tls || (ensemble.sasl.enabled && ensemble.sasl.learner_requires);
-    let has_any_vote = members.all.values().any(|ports| ports.vote().is_some());
 
     for (id, ports) in members.others() {
         let Some(line) = ensemble.members.member(id) else {
@@ -192,7 +191,7 @@ fn check_silent_members(
         let is_running = ports.status().is_some();
         // A running Oxkeeper has made the same handshakes before.
         let is_untried = has_handshake && case.predecessor != Predecessor::Oxkeeper;
-        let is_at_risk = is_untried || has_other_host || !has_any_vote;
+        let is_at_risk = is_untried || has_other_host || !members.has_any_vote();
         if is_running || (is_at_risk && case.predecessor.may_run()) {
             let state = if is_running {
                 "is running, but not"

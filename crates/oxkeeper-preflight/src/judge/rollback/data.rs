@@ -9,7 +9,7 @@ use oxkeeper_storage::recovery::restore::PENDING;
 const REPAIR: &str = "start Oxkeeper, wait until it serves, stop it and check again";
 
 pub(in crate::judge) fn check(case: &Case, contents: &Contents, report: &mut Report) {
-    let release = case.release.unwrap_or_else(Release::current);
+    let release = case.assumed_release();
     let mut out = report.section("data");
     for irregularity in &contents.irregularities {
         out.fail(describe(irregularity));

@@ -22,7 +22,7 @@ pub(super) fn check(case: &Case, report: &mut Report) {
     let Some(facts) = &case.facts.rollback else {
         return;
     };
-    let release = case.release.unwrap_or_else(Release::current);
+    let release = case.assumed_release();
 
     let mut out = report.section("config");
     match &facts.sources {
