@@ -277,9 +277,10 @@ impl RealFile {
 
     /// The direct handle, if this write can use it.
     fn direct_for(&self, offset: u64, bytes: &[u8]) -> Option<&File> {
+        let needs_page_cache = self.direct_refused.load(Relaxed) || self.unsynced.load(Relaxed);
         self.direct
             .as_ref()
-            .filter(|_| is_whole_blocks(offset, bytes) && !self.direct_refused.load(Relaxed))
+            .filter(|_| is_whole_blocks(offset, bytes) && !needs_page_cache)
     }
 }
 
@@ -308,7 +309,6 @@ impl DiskFile for RealFile {
                 // The device has larger blocks, or direct I/O is unsupported after all: use the
                 // page cache from now on.
                 Err(error) if is_unsupported(&error) => self.direct_refused.store(true, Relaxed),
-                Ok(()) if self.unsynced.load(Relaxed) => return self.sync_data(),
                 other => return other,
             }
         }
@@ -534,6 +534,8 @@ mod tests {
             (BLOCK, &memory[start..start + BLOCK]),
             (5 * BLOCK - 3, b"across blocks"),
         ] {
+            // Otherwise the next write would not be direct.
+            file.sync_data().unwrap();
             file.write_durable_at(offset as u64, bytes).unwrap();
             wanted[offset..offset + bytes.len()].copy_from_slice(bytes);
             file.write_at(3 * BLOCK as u64, b"not durable by itself")

@@ -7,7 +7,7 @@
 
 use super::reserve::{Reserves, Writer};
 use oxkeeper_machine::sync::Arc;
-use oxkeeper_machine::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use oxkeeper_machine::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use oxkeeper_machine::thread;
 use oxkeeper_machine::time::Duration;
 use oxkeeper_storage::disk::DirEntry;
@@ -111,7 +111,7 @@ impl ReserveDisk {
             path: path.to_owned(),
             disk: self.clone(),
             claimed: AtomicU64::new(0),
-            is_unsynced: AtomicBool::new(false),
+            unsynced_end: AtomicU64::new(0),
         }))
     }
 }
@@ -190,7 +190,8 @@ struct ReserveFile {
     /// The end of the last claim. The log writes zeros ahead, so most of its writes need no new
     /// one.
     claimed: AtomicU64,
-    is_unsynced: AtomicBool,
+    /// Where the unsynced writes end, or 0 if there are none.
+    unsynced_end: AtomicU64,
 }
 
 impl ReserveFile {
@@ -213,10 +214,10 @@ impl DiskFile for ReserveFile {
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        self.is_unsynced.store(true, Relaxed);
-        self.disk.retry(&self.path, bytes.len() as u64, || {
-            self.file.write_at(offset, bytes)
-        })
+        let length = bytes.len() as u64;
+        self.unsynced_end.fetch_max(offset + length, Relaxed);
+        self.disk
+            .retry(&self.path, length, || self.file.write_at(offset, bytes))
     }
 
     fn write_durable_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
@@ -227,20 +228,24 @@ impl DiskFile for ReserveFile {
             self.claimed.store(offset + length, Relaxed);
         }
 
+        // A log's first batch includes the unsynced header.
+        let rewritten_prefix = if offset == 0 { length } else { 0 };
+        let has_other_unsynced_data = self.unsynced_end.load(Relaxed) > rewritten_prefix;
+
         // On a copy-on-write file system, rewriting a claimed block needs space again.
         let write = || self.file.write_durable_at(offset, bytes);
-        let result = if self.is_unsynced.load(Relaxed) {
+        let result = if has_other_unsynced_data {
             write()
         } else {
             self.disk.retry(&self.path, length, write)
         };
-        result.inspect(|()| self.is_unsynced.store(false, Relaxed))
+        result.inspect(|()| self.unsynced_end.store(0, Relaxed))
     }
 
     fn sync_data(&self) -> io::Result<()> {
         self.file
             .sync_data()
-            .inspect(|()| self.is_unsynced.store(false, Relaxed))
+            .inspect(|()| self.unsynced_end.store(0, Relaxed))
     }
 
     fn set_length(&self, length: u64) -> io::Result<()> {
@@ -292,12 +297,18 @@ mod tests {
         file.sync_data().unwrap_err();
         for nth in [1, 2] {
             fail(nth);
-            file.write_durable_at(0, b"not retried").unwrap_err();
+            file.write_durable_at(1, b"not retried").unwrap_err();
+            fail(nth);
+            file.write_durable_at(0, b"short").unwrap_err();
         }
         file.sync_data().unwrap();
         for nth in [1, 2] {
             fail(nth);
-            file.write_durable_at(0, b"written again").unwrap();
+            file.write_durable_at(1, b"written again").unwrap();
+
+            file.write_at(0, b"header").unwrap();
+            fail(nth);
+            file.write_durable_at(0, b"header and records").unwrap();
         }
     }
 }

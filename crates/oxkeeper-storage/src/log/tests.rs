@@ -8,7 +8,7 @@ use super::writer::{UNSYNCED_BYTES_MAX, ZERO_AHEAD_BYTES};
 use super::*;
 use crate::disk::{BLOCK_BYTES, Disk};
 use crate::error::{StorageError, StorageResult};
-use crate::fault_disk::{FaultDisk, Loss};
+use crate::fault_disk::{Fault, FaultDisk, Loss};
 use crate::last_synced::LastSynced;
 use crate::names::{Compression, Dirs};
 use crate::persist::Persister;
@@ -131,6 +131,30 @@ fn file_layout_matches_zookeeper() {
     assert_eq!(&bytes[28..28 + body(1).len()], &body(1)[..]);
     assert_eq!(bytes[28 + body(1).len()], b'B');
     assert!(bytes[29 + body(1).len()..].iter().all(|b| *b == 0));
+}
+
+/// ZooKeeper deletes an empty log (DK027), but fails to start on any other without a header.
+#[test]
+fn a_kill_leaves_a_new_log_empty_or_with_its_header() {
+    for call in 1.. {
+        let fixture = Fixture::new();
+        let mut writer = fixture.writer(SMALL, 0);
+        fixture.disk.fail_call(call, Fault::Stop);
+        let appended = writer.append(Zxid(1), &body(1));
+        let synced = appended.and_then(|()| writer.sync());
+        fixture.disk.crash(Loss::Nothing);
+
+        let bytes = fixture.disk.bytes_of(&fixture.path(1)).unwrap_or_default();
+        assert!(
+            bytes.is_empty() || bytes.starts_with(&format::MAGIC),
+            "killed at call {call}: {} bytes without a header",
+            bytes.len()
+        );
+        if synced.is_ok() {
+            assert!(call > 4, "a log is created, extended, written and synced");
+            break;
+        }
+    }
 }
 
 #[test]
@@ -295,7 +319,7 @@ fn oversized_batch_is_synced_in_parts() {
     }
 
     assert!(
-        fixture.disk.calls() > before + 1,
+        fixture.disk.calls() > before + 2,
         "three bodies exceed the unsynced limit"
     );
     writer.sync().unwrap();

@@ -344,6 +344,11 @@ impl LogWriter {
             .create_direct(&path)
             .map_err(|e| StorageError::io("create", &path, e))?;
 
+        // ZooKeeper fails to start if a log begins with zeros, so the header must be there before
+        // anything extends the file. The first batch writes it again, and syncs it.
+        file.write_at(0, &format::header())
+            .map_err(|e| StorageError::io("write", &path, e))?;
+
         self.new_file = Some(first);
         self.buffer
             .append(HEADER_BYTES, |out| out.extend_from_slice(&format::header()));
