@@ -118,6 +118,16 @@ impl Conn {
         });
     }
 
+    /// Sets a persistent, recursive watch.
+    pub fn watch_subtree(&mut self, path: &str, due: Instant) {
+        const PERSISTENT_RECURSIVE: i32 = 1;
+
+        self.request(OpCode::AddWatch, due, |w| {
+            w.string(path);
+            w.int(PERSISTENT_RECURSIVE);
+        });
+    }
+
     pub fn list(&mut self, path: &str, due: Instant) {
         self.request(OpCode::GetChildren, due, |w| {
             PathWatchRequest {

@@ -1,6 +1,7 @@
 //! The named workloads. They use a seeded random number generator, so runs are repeatable.
 
 use crate::conn::Conn;
+use oxkeeper_types::ErrorCode;
 use oxkeeper_types::internal::Rng;
 use std::time::Instant;
 
@@ -16,6 +17,8 @@ pub enum Kind {
     /// Creates an ephemeral, then deletes it.
     Ephemeral,
     List,
+    /// Sets each watch on its own missing node, so that none is there already.
+    NewWatch,
 }
 
 pub struct Workload {
@@ -48,6 +51,13 @@ impl Workload {
         self.keys.len()
     }
 
+    pub fn expected_code(&self) -> ErrorCode {
+        match self.kind {
+            Kind::NewWatch => ErrorCode::NoNode,
+            _ => ErrorCode::Ok,
+        }
+    }
+
     /// Queues the next request of connection `index`.
     pub fn issue(&mut self, conn: &mut Conn, index: usize, due: Instant) {
         match self.kind {
@@ -74,6 +84,10 @@ impl Workload {
                 }
             },
             Kind::List => conn.list(&self.root, due),
+            Kind::NewWatch => {
+                conn.made += 1;
+                conn.exists(&format!("{}/w{index}-{}", self.root, conn.made), true, due);
+            }
         }
     }
 }

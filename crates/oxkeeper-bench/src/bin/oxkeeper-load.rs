@@ -14,13 +14,16 @@ use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 /// Requests that the set-up sends before it waits for responses.
 const SETUP_CHUNK: usize = 2000;
 
 /// Concurrent handshakes in the connect workload.
 const HANDSHAKES_MAX: usize = 200;
+
+/// epoll sleeps for whole milliseconds, so a paced request may be sent this much after its time.
+const TIMER_RESOLUTION: Duration = Duration::from_millis(1);
 
 #[derive(Parser)]
 #[command(about = "Generate load on servers that speak the ZooKeeper client protocol")]
@@ -29,7 +32,7 @@ struct Args {
     #[arg(long, default_value = "127.0.0.1:2181")]
     hosts: String,
     /// get | set | mix:PERCENT_READS | create | eph | list | fill:COUNT | watch:WATCHERS |
-    /// register:WATCHES | connect
+    /// register:WATCHES | new-watch | fan-out | connect
     #[arg(long, default_value = "get")]
     op: String,
     #[arg(long, default_value_t = 50)]
@@ -101,13 +104,14 @@ fn main() -> io::Result<()> {
     };
     let kind = match name {
         "get" => Kind::Mix { reads_percent: 100 },
-        "set" => Kind::Mix { reads_percent: 0 },
+        "set" | "fan-out" => Kind::Mix { reads_percent: 0 },
         "mix" => Kind::Mix {
             reads_percent: number()? as u64,
         },
         "create" => Kind::Create,
         "eph" => Kind::Ephemeral,
         "list" => Kind::List,
+        "new-watch" => Kind::NewWatch,
         "fill" => return fill(&args, number()?, &mut swarm, &pids),
         "watch" => return watch(&args, number()?, &mut swarm),
         "register" => return register(&args, number()?, &mut swarm, &pids),
@@ -116,8 +120,12 @@ fn main() -> io::Result<()> {
 
     let mut workload = Workload::new(kind, &args.root, args.keys, args.size);
     set_up(&workload, &mut swarm)?;
+    if name == "fan-out" {
+        return fan_out(&args, &mut workload, &mut swarm);
+    }
     if let Some(count) = args.requests {
-        return counted(&args, count, &mut swarm, &pids, ErrorCode::Ok, |conn, n| {
+        let expected = workload.expected_code();
+        return counted(&args, count, &mut swarm, &pids, expected, |conn, n| {
             workload.issue(conn, n, Instant::now())
         });
     }
@@ -178,18 +186,20 @@ fn steady(args: &Args, workload: &mut Workload, swarm: &mut Swarm, pids: &[u32])
             let due = |n: u64| start + Duration::from_secs_f64(n as f64 / args.rate);
             while due(sent) <= now {
                 let i = sent as usize % swarm.conns.len();
-                workload.issue(&mut swarm.conns[i], i, due(sent));
+                // The timer's delay is not the server's, but any further one counts.
+                let since = now.min(due(sent) + TIMER_RESOLUTION);
+                workload.issue(&mut swarm.conns[i], i, since);
                 swarm.conns[i].flush()?;
                 sent += 1;
             }
             wait = due(sent)
                 .saturating_duration_since(Instant::now())
-                .min(Duration::from_millis(1));
+                .min(TIMER_RESOLUTION);
         }
 
         swarm.step(wait, |conn, i, error, due| {
             let now = Instant::now();
-            errors += u64::from(error != 0);
+            errors += u64::from(error != workload.expected_code().number());
             latency.saturating_record(now.duration_since(due).as_micros() as u64);
             if args.rate == 0.0 {
                 workload.issue(conn, i, now);
@@ -202,7 +212,7 @@ fn steady(args: &Args, workload: &mut Workload, swarm: &mut Swarm, pids: &[u32])
     let ops = latency.len() as f64;
     println!(
         "op={} ops={:.0} errs={errors} p50_us={} p99_us={} p999_us={} max_us={} \
-         server_cpu_us_per_op={:.2} rss_mb={:.1}",
+         server_cpu_us_per_op={:.2} rss_mb={:.1} {}",
         args.op,
         ops / seconds,
         latency.value_at_quantile(0.5),
@@ -211,6 +221,63 @@ fn steady(args: &Args, workload: &mut Workload, swarm: &mut Swarm, pids: &[u32])
         latency.max(),
         (after.cpu_seconds - before.cpu_seconds) * 1e6 / ops.max(1.0),
         after.rss_bytes / 1e6,
+        measured_period(from, seconds),
+    );
+    Ok(())
+}
+
+/// In Unix time, for a profiler to select its samples.
+fn measured_period(from: Instant, seconds: f64) -> String {
+    let now = UNIX_EPOCH.elapsed().unwrap_or_default();
+    let began = now.saturating_sub(from.elapsed()).as_secs_f64();
+    format!("began={began:.6} ended={:.6}", began + seconds)
+}
+
+/// The first connection writes, and all others watch every key. An operation is an event, and a
+/// write counts as in flight until its events have arrived.
+fn fan_out(args: &Args, workload: &mut Workload, swarm: &mut Swarm) -> io::Result<()> {
+    let watchers = swarm.conns.len() as u64 - 1;
+    if watchers == 0 {
+        return Err(io::Error::other("--op fan-out needs --conns of at least 2"));
+    }
+    for conn in &mut swarm.conns[1..] {
+        conn.watch_subtree(&args.root, Instant::now());
+    }
+    swarm.drain()?;
+
+    let events = |swarm: &Swarm| swarm.conns.iter().map(|conn| conn.events).sum::<u64>();
+    let mut writes = 0;
+    let mut errors = 0;
+    let mut run_for = |seconds: f64| -> io::Result<u64> {
+        let start = Instant::now();
+        let before = events(swarm);
+        while start.elapsed().as_secs_f64() < seconds {
+            let delivered = events(swarm) / watchers;
+            while writes < delivered + args.pipeline as u64 {
+                workload.issue(&mut swarm.conns[0], 0, start);
+                writes += 1;
+            }
+            swarm.conns[0].flush()?;
+            swarm.step(Duration::from_millis(20), |_, _, error, _| {
+                errors += u64::from(error != 0)
+            })?;
+        }
+        Ok(events(swarm) - before)
+    };
+
+    run_for(args.warmup)?;
+    let from = Instant::now();
+    let count = run_for(args.secs)?;
+    let seconds = from.elapsed().as_secs_f64();
+    swarm.until(
+        |swarm| events(swarm) >= (writes - errors) * watchers,
+        "not every event arrived",
+    )?;
+
+    println!(
+        "op=fan-out ops={:.0} errs={errors} {}",
+        count as f64 / seconds,
+        measured_period(from, seconds)
     );
     Ok(())
 }

@@ -21,7 +21,7 @@ use crate::shared::core_message::{CoreMessage, RoundHandler};
 use crate::shared::core_queue::CoreQueue;
 use crate::shared::history::ReceivedSnapshot;
 use crate::shared::server_state::ServerState;
-use crate::util::clock::millis_between;
+use crate::util::clock::{Moment, millis_between};
 use crate::util::lock::lock;
 use crate::util::rate_log::RateLog;
 use oxkeeper_machine::sync::Arc;
@@ -436,9 +436,30 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         }
     }
 
-    /// The second half of a round: applies one batch of committed transactions. Responses and watch
-    /// events reach their outboxes before the write lock is released.
+    /// The second half of a round: applies one batch of committed transactions.
     fn apply(&mut self) {
+        let (locked, applied) = self.apply_under_write_lock();
+        let now = locked.now;
+
+        if self.share.queue.memory.held().on_tree_changed() {
+            self.share.port.evict_if_short();
+        }
+
+        self.probe
+            .applied(locked, applied, &self.effects.io, &self.links);
+        if let Some(audit) = &self.share.audit {
+            audit.put(now.wall, &mut self.effects.io.audited);
+        }
+        self.log_digest_mismatches(now.monotonic);
+
+        self.review_snapshot_pause(now.monotonic);
+        self.dispatch();
+    }
+
+    /// Responses and watch events reach their outboxes before the lock is released. Returns when
+    /// the lock was taken, and the last zxid. `bench/ceiling.py` looks for this frame in its samples.
+    #[inline(never)]
+    fn apply_under_write_lock(&mut self) -> (Moment, Zxid) {
         let serving = self.share.serving.clone();
         let mut state = serving.handover.write();
         self.share.port.views.preserve(&mut state.tree);
@@ -475,21 +496,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
 
         let applied = state.tree.last_processed();
         self.deliver(locked.micros);
-        drop(state);
-
-        if self.share.queue.memory.held().on_tree_changed() {
-            self.share.port.evict_if_short();
-        }
-
-        self.probe
-            .applied(locked, applied, &self.effects.io, &self.links);
-        if let Some(audit) = &self.share.audit {
-            audit.put(now.wall, &mut self.effects.io.audited);
-        }
-        self.log_digest_mismatches(now.monotonic);
-
-        self.review_snapshot_pause(now.monotonic);
-        self.dispatch();
+        (locked, applied)
     }
 
     /// Pauses or resumes writers, by the memory of the nodes that are saved for snapshots.
