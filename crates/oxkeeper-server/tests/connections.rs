@@ -620,6 +620,31 @@ fn a_batch_waits_for_its_size_or_its_delay() {
     }
 }
 
+#[test]
+fn a_pipeline_gets_its_share_of_the_outstanding_limit_that_another_has_filled() {
+    let seven_at_a_time = THREE_AT_A_TIME.replace("maxBatchSize=3", "maxBatchSize=7");
+    let server = TestServer::start(&format!("{seven_at_a_time}globalOutstandingLimit=4"));
+    let mut clients = join(&server, &[FOR_EVER; 7]);
+    let writes = |count| Vec::from_iter((1..=count).flat_map(|xid| set(xid, "/", b"")));
+
+    // The share would shrink if the earlier pairs still counted as writers.
+    for pair in clients.chunks_exact_mut(2) {
+        pair[0].send(&writes(5));
+        oxkeeper_launcher::eventually("the first pipeline to fill the limit", || {
+            server.metric("outstanding_requests") == "5"
+        });
+
+        // Only with both of these is the batch complete.
+        pair[1].send(&writes(2));
+        for (client, count) in pair.iter_mut().zip([5, 2]) {
+            for xid in 1..=count {
+                let reply = client.receive();
+                assert_eq!((reply.xid, reply.error), (xid, 0));
+            }
+        }
+    }
+}
+
 /// The first client has a request in flight, and the throttle holds back the second client's.
 fn with_a_waiting_request(lines: &str, timeout: i32) -> (TestServer, Vec<Client>) {
     with_waiting(lines, timeout, &create(1, "/b", b"", 0))

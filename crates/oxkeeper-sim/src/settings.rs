@@ -1,6 +1,7 @@
 //! A simulated server's settings: a real configuration file, plus overrides of internal constants.
 
 use crate::host::Host;
+use crate::knobs::Knobs;
 use crate::members::Members;
 use crate::mutants::Mutant;
 use crate::swarm::RunOptions;
@@ -136,6 +137,10 @@ pub(crate) fn of_host(options: &RunOptions, host: &Host) -> ServerSettings {
     if host.memory_limit.is_some() {
         // Each use of the memory has room for a few of the largest requests.
         settings.client.frame_bytes_max = 128 << 10;
+    }
+    if options.seed.is_multiple_of(3) && options.knobs != Knobs::default() {
+        // Pipelines then compete for `globalOutstandingLimit`.
+        settings.client.outstanding_max = 12;
     }
     settings.replica.container_check_interval = Millis(5_000);
     if options.seed.is_multiple_of(4) {

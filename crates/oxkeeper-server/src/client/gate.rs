@@ -111,6 +111,27 @@ impl Read {
     }
 }
 
+/// The writes and syncs in flight, which `globalOutstandingLimit` bounds.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Outstanding {
+    pub own: usize,
+    pub all: usize,
+    /// The connections that have any.
+    pub writers: usize,
+    pub limit: usize,
+}
+
+impl Outstanding {
+    /// A pipeline refills the room that its own responses have just freed, so the first to reach
+    /// the limit would keep all of it. The others may therefore take an equal share beyond the
+    /// limit, which holds the first back until it is down to its own share.
+    #[inline]
+    pub(super) fn holds_back(self) -> bool {
+        let has_its_share = (self.own + 1) * self.writers > self.limit;
+        self.all > self.limit && (has_its_share || self.all - self.limit >= self.limit)
+    }
+}
+
 /// A connection's requests in flight, and the room for more.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pipeline {

@@ -58,8 +58,7 @@ impl Sender {
             }
         }
 
-        port.outstanding
-            .fetch_sub(writes_before - self.order.writes(), Relaxed);
+        port.count_writes(writes_before, self.order.writes());
         self.count_reads();
         stats
             .outstanding

@@ -3,7 +3,9 @@
 
 use super::Connection;
 use crate::client::end::{End, Stop};
-use crate::client::gate::{Basics, Decision, Demand, OVERDUE, Pipeline, Read, Write, wait_max};
+use crate::client::gate::{
+    Basics, Decision, Demand, OVERDUE, Outstanding, Pipeline, Read, Write, wait_max,
+};
 use crate::client::input::SHORT_READ_BYTES;
 use crate::client::port::ClientPort;
 use crate::client::protocol::{Request, class_of, write_status};
@@ -157,8 +159,14 @@ impl Connection {
     #[inline]
     fn pipeline(&self, port: &ClientPort) -> Pipeline {
         let order = &self.output.sender.order;
-        let is_saturated = port.outstanding.load(Relaxed) > port.options.outstanding_max
-            || port.core.logs_failures_on_full_disk.load(Relaxed);
+        let outstanding = Outstanding {
+            own: order.writes(),
+            all: port.outstanding.load(Relaxed),
+            writers: port.writers.load(Relaxed),
+            limit: port.options.outstanding_max,
+        };
+        let is_saturated =
+            outstanding.holds_back() || port.core.logs_failures_on_full_disk.load(Relaxed);
 
         Pipeline {
             is_at_limit: !order.may_take(Class::Core, is_saturated),

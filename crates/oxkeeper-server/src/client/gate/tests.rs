@@ -61,6 +61,29 @@ fn every_request_waits_for_a_leader_and_its_pace_and_some_for_their_order() {
 }
 
 #[test]
+fn above_the_outstanding_limit_only_a_connection_below_its_share_proceeds() {
+    let with_its_share = Outstanding {
+        own: 25,
+        all: 101,
+        writers: 4,
+        limit: 100,
+    };
+
+    check(
+        with_its_share,
+        Outstanding::holds_back,
+        &[
+            ("it has its share", |_| {}, true),
+            ("below its share", |o| o.own = 24, false),
+            ("at the limit", |o| (o.own, o.all) = (97, 100), false),
+            ("a crowd", |o| (o.own, o.writers) = (1, 51), true),
+            ("nearly twice", |o| (o.own, o.all) = (1, 199), false),
+            ("twice the limit", |o| (o.own, o.all) = (1, 200), true),
+        ],
+    );
+}
+
+#[test]
 fn a_read_waits_for_its_client_or_for_buffers() {
     let large_while_short = Read {
         is_large: true,

@@ -56,7 +56,7 @@ const KEPT_REQUESTS_MAX: usize = 16;
 
 impl Order {
     /// Whether the next request may start. `saturated` restricts the connection to one request in
-    /// flight, as when the server is above `globalOutstandingLimit`.
+    /// flight, as when it has its share of an exhausted `globalOutstandingLimit`.
     pub fn may_take(&self, class: Class, saturated: bool) -> bool {
         match class {
             Class::Here => self.in_core.is_empty(),
