@@ -6,8 +6,8 @@ use std::path::PathBuf;
 
 #[derive(Args)]
 pub(crate) struct ClientCertificate {
-    /// Client certificate (PEM) for a TLS port [default: the server's own, then the key store in
-    /// CLIENT_JVMFLAGS]
+    /// Client certificate (PEM) for a TLS port [default: the server's own unless --tls-ca is given,
+    /// then the key store in CLIENT_JVMFLAGS]
     #[arg(long, value_name = "FILE")]
     tls_cert: Option<PathBuf>,
     /// Private key, if it is not in the certificate file
