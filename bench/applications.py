@@ -22,9 +22,9 @@ from application_report import APPLICATIONS, Round, Row, load_rows, markdown, pl
 from harness import builds, wire
 from harness.checks import TIMEOUT
 from harness.cluster import Cluster
-from harness.environment import BINARY, ZOOKEEPER
+from harness.environment import BINARY
 from harness.launcher import ROOT, Argv, Scope, command
-from tools import TARGET, announce, raise_descriptor_limit
+from tools import REFERENCE, TARGET, announce, purge, raise_descriptor_limit
 
 # The harness lowers preAllocSize for tests; this is its default.
 SETTINGS = ["preAllocSize=65536", f"maxSessionTimeout={wire.SESSION_MS}", "clientPortListenBacklog=1024"]
@@ -34,10 +34,6 @@ WARM_UP_PASSES = 2
 def cpu_seconds(stat: Path) -> float:
     user, system = stat.read_text().rpartition(")")[2].split()[11:13]
     return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
-
-
-def zxid_of(file: Path) -> int:
-    return int(file.name.split(".")[1], 16)
 
 
 class Ensemble:
@@ -102,15 +98,6 @@ class Ensemble:
         reports = (server.query("mntr") for server in self.servers)
         return sum(int(report.partition("zk_cnt_fsynctime\t")[2].split()[0]) for report in reports)
 
-    def purge(self) -> None:
-        """Keeps two snapshots and their logs. ZooKeeper's autopurge runs at most hourly, which could fill the disk."""
-        for server in self.servers:
-            snapshots = sorted(server.data.glob("version-2/snapshot.*"), key=zxid_of)
-            oldest_kept = min(map(zxid_of, snapshots[-2:]), default=0)
-            logs = [log for log in server.data.glob("version-2/log.*") if zxid_of(log) <= oldest_kept]
-            for file in snapshots[:-2] + sorted(logs, key=zxid_of)[:-1]:
-                file.unlink()
-
 
 class Driver:
     """The client JVM. workloads/Driver.java describes its commands."""
@@ -153,7 +140,7 @@ class Driver:
             ensemble.cluster.scope.print_logs()
             sys.exit(f"{workload} failed on {ensemble.cluster.program[0]}: {error}")
 
-        ensemble.purge()
+        purge(ensemble.servers)
         servers, compilers, client = (end - start for start, end in zip(before, after, strict=True))
         return Round(int(operations), float(elapsed), servers - compilers, compilers, client, lone_write_ms, syncs)
 
@@ -180,7 +167,7 @@ def measure(options: argparse.Namespace, driver: Driver, size: int) -> Iterator[
     with Scope("applications") as our_scope, Scope("applications") as their_scope:
         print(f"Starting, ageing and warming up {size} of each server", file=sys.stderr)
         oxkeeper = Ensemble(our_scope, command(options.binary), size, any(options.disks))
-        zookeeper = Ensemble(their_scope, ZOOKEEPER, size, any(options.disks))
+        zookeeper = Ensemble(their_scope, command(REFERENCE), size, any(options.disks))
         oxkeeper.age(options.aged_nodes)
         zookeeper.age(options.aged_nodes)
 

@@ -26,7 +26,7 @@ from harness.admin import ROOT, digest
 from harness.cgroup import MemoryCgroup
 from harness.environment import BINARY
 from harness.launcher import Argv, Scope, Server, command, start_all
-from tools import TARGET, announce
+from tools import REFERENCE, TARGET, announce
 
 MIB = 1 << 20
 PRODUCTS = {"oxkeeper": "Oxkeeper", "zookeeper": "ZooKeeper"}
@@ -241,7 +241,7 @@ def parse_options() -> argparse.Namespace:
     add("--sizes", nargs="+", type=int, default=[0, 1000, 32_000, 1_000_000], metavar="BYTES")
     add("--peak-sizes", nargs="*", type=int, default=[32_000], metavar="BYTES", help="which sizes also get their peaks")
     add("--binary", default=BINARY, help="the Oxkeeper binary")
-    add("--zookeeper", default="3.9.6", metavar="VERSION")
+    add("--zookeeper", default=REFERENCE, metavar="VERSION")
     add("--json", type=Path, default=TARGET / "capacity.json", help="where to save the results")
     add("--render", nargs="+", type=Path, metavar="JSON", help="only print saved results; later files replace equal cells")
     options = parser.parse_args()

@@ -18,7 +18,7 @@ from figures import spread
 from harness.launcher import Server, command, ensemble
 from harness.ports import HOST
 from harness.warmup import MIXED_LOAD, until_steady
-from tools import TOOLS, announce, build, in_mode, load
+from tools import REFERENCE, TOOLS, announce, build, in_mode, load
 
 LONE, PIPELINED = "--op set --conns 1 --keys 1", "--op set --pipeline 16"
 OVERHEAD_MAX = 1.15
@@ -89,7 +89,7 @@ def compare(ours: str, args: argparse.Namespace, delay_ms: float) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("delays", nargs="*", type=float, default=[1, 30], help="round trips in ms (default: 1 30)")
-    parser.add_argument("--reference", default="3.9.6", help="a ZooKeeper version or an Oxkeeper binary (default: 3.9.6)")
+    parser.add_argument("--reference", default=REFERENCE, help="a ZooKeeper version or an Oxkeeper binary (default: %(default)s)")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--secs", type=float, default=2)
     parser.add_argument("--inside", metavar="BINARY", help=argparse.SUPPRESS)

@@ -20,7 +20,7 @@ from figures import spread, table
 from harness.launcher import QUICK_JVM, ROOT, Server, command, ensemble
 from harness.ports import HOST
 from harness.warmup import until_steady
-from tools import binary
+from tools import REFERENCE, binary
 
 # The target for the clients of the survivors after a kill.
 GAP_MAX_MS, RATIO_MIN = 50, 15
@@ -108,7 +108,7 @@ def row(name: str, *sides: list[Session]) -> list[str]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=7, help="of each fault (default: 7)")
-    parser.add_argument("--reference", default="3.9.6", help="a ZooKeeper version or an Oxkeeper binary (default: 3.9.6)")
+    parser.add_argument("--reference", default=REFERENCE, help="a ZooKeeper version or an Oxkeeper binary (default: %(default)s)")
     parser.add_argument("--no-target", action="store_true", help="do not exit with status 1 if the target is missed")
     args = parser.parse_args()
     if args.rounds < 1:

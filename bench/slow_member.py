@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 from harness import wire
 from harness.cluster import Cluster, Member
 from harness.launcher import Scope, command
-from tools import announce, binary
+from tools import REFERENCE, announce, binary
 
 SESSIONS = 20
 WARM_UP_SECONDS = 20
@@ -83,7 +83,7 @@ def main() -> None:
     parser.add_argument("--rate", type=float, default=160, help="sets per second")
     parser.add_argument("--size", type=int, default=50_000, help="bytes per set")
     parser.add_argument("--memory", type=int, default=1024, help="the memory limit or heap, in MiB")
-    parser.add_argument("--reference", default="3.9.6", help="a ZooKeeper version, an Oxkeeper binary or `none`")
+    parser.add_argument("--reference", default=REFERENCE, help="a ZooKeeper version, an Oxkeeper binary or `none`")
     args = parser.parse_args()
     if not (args.secs > 0 and args.rate > 0 and args.round_trip >= 0 and 0 <= args.loss < 100):
         parser.error("--secs and --rate must be above 0, --round-trip at least 0, and --loss between 0 and 100")

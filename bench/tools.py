@@ -21,6 +21,8 @@ from harness.ports import HOST
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
 TOOLS = Path(os.environ.get("OXKEEPER_BENCH_TOOLS", TARGET / "dist"))
 PGO_BUILDS = ROOT / TARGET / "pgo"
+# The ZooKeeper release with which benchmarks compare.
+REFERENCE = "3.10.0"
 ADMIN_SERVER = "admin.serverPort={admin_port}"
 
 Measurements = dict[str, float]
@@ -76,10 +78,15 @@ def load_command(servers: Sequence[Server], arguments: str, hosts: str = "", too
 
 
 def load(
-    servers: Sequence[Server], arguments: str, hosts: str = "", tool: str = "oxkeeper-load", timeout: float = 600
+    servers: Sequence[Server],
+    arguments: str,
+    hosts: str = "",
+    tool: str = "oxkeeper-load",
+    timeout: float = 600,
+    prefix: Sequence[str] = (),
 ) -> Measurements:
     """Runs a load generator, by default against every server, and returns what it measured."""
-    argv = load_command(servers, arguments, hosts, tool)
+    argv = [*prefix, *load_command(servers, arguments, hosts, tool)]
     output = subprocess.check_output(argv, text=True, timeout=timeout)
     measured = {name: float(value) for name, value in re.findall(r"(\w+)=([-.\d]+)(?=\s|$)", output)}
     if measured.get("errs"):
@@ -144,3 +151,17 @@ def await_snapshots(servers: Sequence[Server], timeout: float = TIMEOUT) -> None
         if time.monotonic() > deadline:
             raise RuntimeError(f"a snapshot is still unfinished after {timeout:.0f} s")
         time.sleep(0.05)
+
+
+def zxid_of(file: Path) -> int:
+    return int(file.name.split(".")[1], 16)
+
+
+def purge(servers: Sequence[Server]) -> None:
+    """Keeps two snapshots and their logs. ZooKeeper's autopurge runs at most hourly, which could fill the disk."""
+    for server in servers:
+        snapshots = sorted(server.data.glob("version-2/snapshot.*"), key=zxid_of)
+        oldest_kept = min(map(zxid_of, snapshots[-2:]), default=0)
+        logs = [log for log in server.data.glob("version-2/log.*") if zxid_of(log) <= oldest_kept]
+        for file in snapshots[:-2] + sorted(logs, key=zxid_of)[:-1]:
+            file.unlink()
