@@ -119,6 +119,8 @@ pub(super) struct Outstanding {
     /// The connections that have any.
     pub writers: usize,
     pub limit: usize,
+    /// `request_throttle_max_requests` is set. An excess could reach it, and fail others' writes.
+    pub has_throttle: bool,
 }
 
 impl Outstanding {
@@ -127,8 +129,12 @@ impl Outstanding {
     /// limit, which holds the first back until it is down to its own share.
     #[inline]
     pub(super) fn holds_back(self) -> bool {
+        if self.all <= self.limit {
+            return false;
+        }
+
         let has_its_share = (self.own + 1) * self.writers > self.limit;
-        self.all > self.limit && (has_its_share || self.all - self.limit >= self.limit)
+        has_its_share || self.has_throttle || self.all >= 2 * self.limit
     }
 }
 

@@ -67,6 +67,7 @@ fn above_the_outstanding_limit_only_a_connection_below_its_share_proceeds() {
         all: 101,
         writers: 4,
         limit: 100,
+        has_throttle: false,
     };
 
     check(
@@ -76,6 +77,7 @@ fn above_the_outstanding_limit_only_a_connection_below_its_share_proceeds() {
             ("it has its share", |_| {}, true),
             ("below its share", |o| o.own = 24, false),
             ("at the limit", |o| (o.own, o.all) = (97, 100), false),
+            ("a throttle", |o| (o.own, o.has_throttle) = (1, true), true),
             ("a crowd", |o| (o.own, o.writers) = (1, 51), true),
             ("nearly twice", |o| (o.own, o.all) = (1, 199), false),
             ("twice the limit", |o| (o.own, o.all) = (1, 200), true),
