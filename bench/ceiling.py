@@ -10,12 +10,21 @@ import os
 import sys
 from collections import defaultdict
 from collections.abc import Sequence
+from decimal import ROUND_FLOOR
 from pathlib import Path
 from statistics import median
 from typing import NamedTuple
 
 import rivals
-from ceiling_model import SHARED_BY_READERS, WRITE_LOCK_FRAME, Cost, cost_of, predicted_rate, predicted_shared_rate
+from ceiling_model import (
+    SHARED_BY_READERS,
+    WRITE_LOCK_FRAME,
+    Cost,
+    cost_of,
+    pipelined_rate,
+    predicted_rate,
+    predicted_shared_rate,
+)
 from cpu_samples import HERTZ, profile, require_perf
 from figures import number, spread, table
 from harness.launcher import Server
@@ -29,8 +38,13 @@ WORKLOADS = {
     "fan-out": "--op fan-out --conns 201 --pipeline 16 --root /fan-out",
 }
 READS = ["get-16", "watch-16"]
-PACED_WRITES = "--op set --conns 48 --rate 20000"
+PACED_RATE = 20_000
+PACED_WRITES = f"--op set --conns 48 --rate {PACED_RATE}"
 PREDICTED_CORES = [4, 8, 16]
+MODELS = {"Amdahl": predicted_rate, "Pipeline": pipelined_rate}
+ERROR_PERCENT_MAX = 20
+# Of the samples. The kernel's threads and perf itself take less.
+FOREIGN_SHARE_MAX = 0.25
 
 
 class Round(NamedTuple):
@@ -63,9 +77,13 @@ def run_round(side: Side, arguments: str, seconds: float) -> Round:
     if not measured["ops"] or not all(by_server):
         sys.exit(f"too few requests or samples for `{arguments}`; raise --secs")
 
+    client = sum(sample.name == "oxkeeper-load" for sample in samples)
+    foreign = 1 - (client + sum(map(len, by_server))) / len(samples)
+    if foreign > FOREIGN_SHARE_MAX:
+        print(f"Warning: other processes took {foreign:.0%} of the CPU time during `{arguments}`", file=sys.stderr)
+
     micros = 1e6 / HERTZ / (measured["ops"] * (measured["ended"] - measured["began"]))
-    client = sum(sample.name == "oxkeeper-load" for sample in samples) * micros
-    return Round(measured["ops"], [cost_of(own, micros) for own in by_server], client)
+    return Round(measured["ops"], [cost_of(own, micros) for own in by_server], client * micros)
 
 
 def serial_table(rounds: Rounds, names: Sequence[str]) -> str:
@@ -102,12 +120,15 @@ def shared_table(rounds: Rounds, names: Sequence[str]) -> str:
 
 
 def prediction_table(rounds: Rounds, names: Sequence[str]) -> str:
-    def cell(name: str, cores: int) -> str:
-        ours, theirs = (median(predicted_rate(each.servers, cores) for each in rounds[name, side, 2]) for side in (0, 1))
-        return f"{number(ours)} / {number(theirs)} ({number(ours / theirs)} x)"
+    def cell(name: str, model: str, cores: int) -> str:
+        ours, theirs = (median(MODELS[model](each.servers, cores) for each in rounds[name, side, 2]) for side in (0, 1))
+        return f"{number(ours)} / {number(theirs)} ({number(ours / theirs, ROUND_FLOOR)} x)"
 
-    header = ["Predicted ops/s", *(f"{cores} cores per server" for cores in PREDICTED_CORES)]
-    return table(header, ([f"`{name}`", *(cell(name, cores) for cores in PREDICTED_CORES)] for name in names))
+    def row(name: str, model: str) -> list[str]:
+        return [f"`{name}`", model, *(cell(name, model, cores) for cores in PREDICTED_CORES)]
+
+    header = ["Predicted ops/s", "Model", *(f"{cores} cores per server" for cores in PREDICTED_CORES)]
+    return table(header, (row(name, model) for name in names for model in MODELS))
 
 
 def check_table(rounds: Rounds, names: Sequence[str]) -> str:
@@ -123,10 +144,13 @@ def check_table(rounds: Rounds, names: Sequence[str]) -> str:
             on_one, on_two = rounds[name, side, 1], rounds[name, side, 2]
             predicted = median(map(gain, on_one))
             measured = median(two.rate / one.rate for one, two in zip(on_one, on_two, strict=True))
-            cells.append([f"{predicted:.2f}", f"{measured:.2f}", f"{100 * (predicted / measured - 1):+.0f} %"])
+            error = 100 * (predicted / measured - 1)
+            verdict = " (**missed**)" if abs(error) > ERROR_PERCENT_MAX else ""
+            cells.append([f"{predicted:.2f}", f"{measured:.2f}", f"{error:+.0f} %{verdict}"])
         return [f"`{name}`", *map(" / ".join, zip(*cells, strict=True))]
 
-    return table(["From one core to two", "Predicted gain", "Measured gain", "Error"], map(row, names))
+    header = ["From one core to two", "Gain by Amdahl", "Measured gain", f"Error, of {ERROR_PERCENT_MAX} % allowed"]
+    return table(header, map(row, names))
 
 
 def main() -> None:
@@ -156,13 +180,17 @@ def main() -> None:
 
             for name in names:
                 for index, side in enumerate(sides):
-                    for cores in (1, 2):
+                    for cores in (2, 1) if turn % 2 else (1, 2):
                         pin(side.servers, cpus[:cores])
                         rounds[name, index, cores].append(run_round(side, WORKLOADS[name], options.secs))
+                    pin(side.servers, cpus)
 
     rate = number(median(each.rate for each in paced))
     locked = spread([each.locked_percent() for each in paced], " %")
-    lock_out = f"At {rate} writes a second, Oxkeeper's readers are locked out for {locked} of the time."
+    lock_out = (
+        f"Oxkeeper completes {rate} of {PACED_RATE:,} writes offered each second, and its readers are then\n"
+        f"locked out for {locked} of the time."
+    )
     sections = [serial_table(rounds, names), lock_out]
     if reads := [name for name in names if name in READS]:
         sections.append(shared_table(rounds, reads))

@@ -12,7 +12,7 @@ CORE_FRAMES = ("CoreQueue::work", "event_loop::EventLoop")
 WRITE_LOCK_FRAME = "::apply_under_write_lock"
 # What the readers on all threads lock or write.
 SHARED_BY_READERS = {
-    "read lock": ("::read_after_drain",),
+    "read lock and outbox": ("::read_after_drain",),
     "watch table": ("WatchTable", "WatchAccess"),
     "leader's socket": ("::take_arrived",),
     "traffic samples": ("::record_samples",),
@@ -75,6 +75,11 @@ def rate(total: float, serial: float, cores: int) -> float:
 def predicted_rate(servers: Sequence[Cost], cores: int) -> float:
     """Each server has that many cores to itself, and the slowest sets the pace."""
     return min(rate(server.total, server.limit(cores), cores) for server in servers)
+
+
+def pipelined_rate(servers: Sequence[Cost], cores: int) -> float:
+    """The most that they could reach, if the parallel work overlapped the serial part perfectly."""
+    return 1e6 / max(max(server.limit(cores), server.total / cores) for server in servers)
 
 
 def predicted_shared_rate(servers: Sequence[Cost], client: float, cores: int) -> float:

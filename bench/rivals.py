@@ -5,6 +5,7 @@ import contextlib
 import math
 import os
 import signal
+import subprocess
 import sys
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
@@ -12,7 +13,7 @@ from typing import NamedTuple
 from harness.checks import wait
 from harness.environment import BINARY
 from harness.launcher import Server, command, ensemble
-from tools import REFERENCE, announce, await_snapshots, build_tools, load, purge
+from tools import REFERENCE, TOOLS, announce, await_snapshots, build_tools, load, purge
 
 # One load can invalidate code that was compiled for another, so they alternate.
 WARM_UP_TURN_SECONDS = 5
@@ -57,8 +58,17 @@ def start(options: argparse.Namespace, loads: Sequence[str]) -> Iterator[list[Si
     """Oxkeeper comes first. `loads` are the load generator's arguments for the warm-up."""
     subjects = [announce(options.binary), announce(options.reference)]
     build_tools()
-    # A terminated run must stop its servers too.
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    if not (TOOLS / "oxkeeper-load").is_file():
+        sys.exit(f"{TOOLS} has no oxkeeper-load; correct or unset OXKEEPER_BENCH_TOOLS")
+    if not os.path.isfile(options.reference):
+        # It prints why a version cannot be installed.
+        status = subprocess.call([*command(options.reference), "--classpath"], stdout=subprocess.DEVNULL)
+        if status != 0:
+            sys.exit(status)
+
+    # An interrupted run must stop its servers too.
+    for name in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(name, lambda number, _: sys.exit(128 + number))
 
     with contextlib.ExitStack() as stack:
         sides = [Side(stack.enter_context(ensemble(command(each), 3)), os.path.isfile(each)) for each in subjects]

@@ -181,12 +181,16 @@ def test_a_slow_quorum_disconnects_no_client_behind_an_observer_master(cluster):
     # These links queue 750 ms and drop packets, so TCP stalls for up to 3 s, which must not count as lag.
     cluster.configure("ooo", *SETTINGS, "syncLimit=14", "observerMasterPort=2191", observers=1, own_hosts=True)
     first, second, leader, observer = cluster.start()
-    writer, reader = leader.client(timeout_ms=600_000), observer.client(timeout_ms=600_000)
-    writer.create("/value")
+    writers = [leader.client(timeout_ms=600_000) for _ in range(8)]
+    reader = observer.client(timeout_ms=600_000)
+    writers[0].create("/value")
 
-    # The smallest window takes one and a half times syncLimit.
+    # The smallest window takes one and a half times syncLimit. One connection would get only three quarters of it.
+    writes = [wire.set_data("/value", VALUE[:10_000])] * 13
     with cluster.slow_member(first, link_rate=100_000), cluster.slow_member(second, link_rate=100_000):
-        writer.pipeline([wire.set_data("/value", VALUE[:10_000])] * 104)
+        for writer in writers:
+            writer.send(writes)
+        assert {writer.result() for writer in writers for _ in writes} == {0}
 
     assert reader.exists("/value")
 

@@ -67,4 +67,5 @@ def test_the_slowest_server_sets_the_predicted_rate(model):
 
     assert model.predicted_rate([leader, follower], 2) == 1e6 / 52
     assert model.predicted_rate([leader, follower], 8) == 1e6 / 25
+    assert [model.pipelined_rate([leader, follower], cores) for cores in (2, 8)] == [1e6 / 50, 1e6 / 20]
     assert model.predicted_shared_rate([leader, follower], 40, 2) == 1e6 / 120
