@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs the commands of docs/BENCHMARKS.md, and replaces each table with its command's output.
 
-Needs an idle machine, root, a JDK, Maven and a C compiler.
+Needs an idle machine, root, perf, a JDK, Maven and a C compiler.
 """
 
 import argparse
