@@ -496,6 +496,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
 
         let applied = state.tree.last_processed();
         self.deliver(locked.micros);
+        drop(state);
         (locked, applied)
     }
 
