@@ -7,7 +7,6 @@ Takes about 15 minutes, in a network namespace of its own. Needs a JDK, ip and /
 import argparse
 import os
 import statistics
-import subprocess
 import sys
 from collections import defaultdict
 from contextlib import ExitStack
@@ -18,7 +17,7 @@ from figures import spread
 from harness.launcher import Server, command, ensemble
 from harness.ports import HOST
 from harness.warmup import MIXED_LOAD, until_steady
-from tools import REFERENCE, TOOLS, announce, build, in_mode, load
+from tools import REFERENCE, TOOLS, announce, build, in_mode, install, load
 
 LONE, PIPELINED = "--op set --conns 1 --keys 1", "--op set --pipeline 16"
 OVERHEAD_MAX = 1.15
@@ -105,8 +104,7 @@ def main() -> None:
     ours = build()
     announce(args.reference)
     for version in {"3.9.6", args.reference}:
-        if not os.path.isfile(version):
-            subprocess.run([*command(version), "--classpath"], stdout=subprocess.DEVNULL, check=True)
+        install(version)
     os.environ["OXKEEPER_BENCH_TOOLS"] = str(TOOLS)
     isolation = ["--net", *(["--map-root-user"] if os.geteuid() else [])]
     os.execvp("unshare", ["unshare", *isolation, sys.executable, *sys.argv, "--inside", ours])

@@ -5,7 +5,6 @@ import contextlib
 import math
 import os
 import signal
-import subprocess
 import sys
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
@@ -13,7 +12,7 @@ from typing import NamedTuple
 from harness.checks import wait
 from harness.environment import BINARY
 from harness.launcher import Server, command, ensemble
-from tools import REFERENCE, TOOLS, announce, await_snapshots, build_tools, load, purge
+from tools import REFERENCE, TOOLS, announce, await_snapshots, build_tools, install, load, purge
 
 # One load can invalidate code that was compiled for another, so they alternate.
 WARM_UP_TURN_SECONDS = 5
@@ -60,11 +59,7 @@ def start(options: argparse.Namespace, loads: Sequence[str]) -> Iterator[list[Si
     build_tools()
     if not (TOOLS / "oxkeeper-load").is_file():
         sys.exit(f"{TOOLS} has no oxkeeper-load; correct or unset OXKEEPER_BENCH_TOOLS")
-    if not os.path.isfile(options.reference):
-        # It prints why a version cannot be installed.
-        status = subprocess.call([*command(options.reference), "--classpath"], stdout=subprocess.DEVNULL)
-        if status != 0:
-            sys.exit(status)
+    install(options.reference)
 
     # An interrupted run must stop its servers too.
     for name in (signal.SIGINT, signal.SIGTERM):

@@ -15,7 +15,7 @@ from http.client import HTTPConnection
 from pathlib import Path
 
 from harness.checks import TIMEOUT
-from harness.launcher import ROOT, Server
+from harness.launcher import ROOT, Server, command
 from harness.ports import HOST
 
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
@@ -55,6 +55,14 @@ def announce(server: str) -> str:
         sys.exit(f"{server} is neither a file nor a ZooKeeper version")
     print(f"Measuring {build}", file=sys.stderr)
     return server
+
+
+def install(server: str) -> None:
+    """Downloads a ZooKeeper version, or exits after the installer has printed why it cannot."""
+    if os.path.isfile(server):
+        return
+    if status := subprocess.call([*command(server), "--classpath"], stdout=subprocess.DEVNULL):
+        sys.exit(status)
 
 
 def binary() -> str:
