@@ -621,27 +621,26 @@ fn a_batch_waits_for_its_size_or_its_delay() {
 }
 
 #[test]
-fn a_pipeline_gets_its_share_of_the_outstanding_limit_that_another_has_filled() {
-    let seven_at_a_time = THREE_AT_A_TIME.replace("maxBatchSize=3", "maxBatchSize=7");
-    let server = TestServer::start(&format!("{seven_at_a_time}globalOutstandingLimit=4"));
-    let mut clients = join(&server, &[FOR_EVER; 7]);
-    let writes = |count| Vec::from_iter((1..=count).flat_map(|xid| set(xid, "/", b"")));
-
-    // The share would shrink if the earlier pairs still counted as writers.
-    for pair in clients.chunks_exact_mut(2) {
-        pair[0].send(&writes(5));
-        oxkeeper_launcher::eventually("the first pipeline to fill the limit", || {
-            server.metric("outstanding_requests") == "5"
+fn a_deep_pipeline_leaves_part_of_the_outstanding_limit_to_another_writer() {
+    let batches = THREE_AT_A_TIME.replace("maxBatchSize=3", "maxBatchSize=18");
+    let server = TestServer::start(&format!("{batches}globalOutstandingLimit=17"));
+    let mut clients = join(&server, &[FOR_EVER; 18]);
+    let await_outstanding = |count: &str| {
+        oxkeeper_launcher::eventually(&format!("{count} outstanding requests"), || {
+            server.metric("outstanding_requests") == count
         });
+    };
 
-        // Only with both of these is the batch complete.
-        pair[1].send(&writes(2));
-        for (client, count) in pair.iter_mut().zip([5, 2]) {
-            for xid in 1..=count {
-                let reply = client.receive();
-                assert_eq!((reply.xid, reply.error), (xid, 0));
-            }
-        }
+    clients[0].send(&set(1, "/", b""));
+    await_outstanding("1");
+    clients[1].send(&Vec::from_iter((1..=20).flat_map(|xid| set(xid, "/", b""))));
+    await_outstanding("17");
+
+    // No second batch would ever be complete.
+    clients[0].send(&set(2, "/", b""));
+    for xid in 1..=2 {
+        let reply = clients[0].receive();
+        assert_eq!((reply.xid, reply.error), (xid, 0));
     }
 }
 

@@ -594,10 +594,9 @@ impl Connection {
 
     /// Counts a request as in flight in the core, for this connection and for the server.
     fn submitted(&mut self, port: &ClientPort, request: InCore, bytes: usize) {
-        let order = &mut self.output.sender.order;
-        let writes_before = order.writes();
-        order.submitted_with_size(request, bytes);
-        port.count_writes(writes_before, order.writes());
+        self.output.sender.order.submitted_with_size(request, bytes);
+        port.outstanding
+            .fetch_add(usize::from(!request.is_read()), Relaxed);
         self.link
             .figures
             .outstanding
@@ -607,7 +606,8 @@ impl Connection {
     /// Removes the requests in flight from the server-wide counters, since they will get no
     /// response. Its writes count in the queue of writes until the replica has finished them.
     fn release_in_flight(&mut self, port: &ClientPort) {
-        port.count_writes(self.output.sender.order.writes(), 0);
+        port.outstanding
+            .fetch_sub(self.output.sender.order.writes(), Relaxed);
         self.output.sender.reads = None;
         self.flow.leave_queue();
         for request in self.output.sender.order.abandon() {

@@ -116,25 +116,18 @@ impl Read {
 pub(super) struct Outstanding {
     pub own: usize,
     pub all: usize,
-    /// The connections that have any.
-    pub writers: usize,
     pub limit: usize,
-    /// `request_throttle_max_requests` is set. An excess could reach it, and fail others' writes.
-    pub has_throttle: bool,
 }
 
 impl Outstanding {
     /// A pipeline refills the room that its own responses have just freed, so the first to reach
-    /// the limit would keep all of it. The others may therefore take an equal share beyond the
-    /// limit, which holds the first back until it is down to its own share.
+    /// the limit would keep all of it. Each therefore leaves some room, and the deepest leaves the
+    /// most, until their shares are equal. A lone writer leaves none.
     #[inline]
     pub(super) fn holds_back(self) -> bool {
-        if self.all <= self.limit {
-            return false;
-        }
-
-        let has_its_share = (self.own + 1) * self.writers > self.limit;
-        has_its_share || self.has_throttle || self.all >= 2 * self.limit
+        let others = self.all.saturating_sub(self.own);
+        let left_to_others = others.min(self.own / 16);
+        self.all + left_to_others > self.limit
     }
 }
 

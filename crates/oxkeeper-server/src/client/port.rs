@@ -16,7 +16,7 @@ use crate::shared::views::Views;
 use crate::util::lock::lock;
 use hashbrown::HashMap;
 use oxkeeper_machine::net::{TcpStream, Waker};
-use oxkeeper_machine::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use oxkeeper_machine::sync::atomic::{AtomicBool, AtomicUsize};
 use oxkeeper_machine::sync::mpsc::Sender;
 use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_proto::frame::FourLetterWord;
@@ -126,8 +126,6 @@ pub struct ClientPort {
     pub links: Mutex<HashMap<ConnId, Arc<ConnectionHandle>, foldhash::fast::FixedState>>,
     /// Requests in flight in the core, over all connections.
     pub outstanding: AtomicUsize,
-    /// The connections that have any of those requests.
-    pub(super) writers: AtomicUsize,
     /// Bytes of large requests in flight.
     pub large_bytes: AtomicUsize,
 }
@@ -138,22 +136,6 @@ impl ClientPort {
         link.outbox
             .put(|waiting| waiting.notices.push(Notice::Done));
         self.io[link.thread].tell(&mut vec![link.conn]);
-    }
-
-    /// Records that the number of one connection's writes in flight has changed.
-    #[inline]
-    pub(super) fn count_writes(&self, before: usize, after: usize) {
-        if after > before {
-            self.outstanding.fetch_add(after - before, Relaxed);
-            if before == 0 {
-                self.writers.fetch_add(1, Relaxed);
-            }
-        } else if after < before {
-            self.outstanding.fetch_sub(before - after, Relaxed);
-            if after == 0 {
-                self.writers.fetch_sub(1, Relaxed);
-            }
-        }
     }
 
     pub fn new(
@@ -184,7 +166,6 @@ impl ClientPort {
             throttle: Mutex::new(gate),
             admin,
             links: Mutex::default(),
-            writers: AtomicUsize::new(0),
             outstanding: AtomicUsize::new(0),
             large_bytes: AtomicUsize::new(0),
         }

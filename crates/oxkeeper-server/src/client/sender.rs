@@ -58,7 +58,8 @@ impl Sender {
             }
         }
 
-        port.count_writes(writes_before, self.order.writes());
+        port.outstanding
+            .fetch_sub(writes_before - self.order.writes(), Relaxed);
         self.count_reads();
         stats
             .outstanding

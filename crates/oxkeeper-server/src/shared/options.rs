@@ -41,7 +41,7 @@ pub struct ClientPortOptions {
     pub handshake_timeout: Millis,
     /// `jute.maxbuffer`
     pub frame_bytes_max: usize,
-    /// `globalOutstandingLimit`: above it, connections that have their share are not read.
+    /// `globalOutstandingLimit`: above it, connections with a request in flight are not read.
     pub outstanding_max: usize,
     /// `largeRequestThreshold`; `None`: no request is large.
     pub large_request_bytes: Option<usize>,

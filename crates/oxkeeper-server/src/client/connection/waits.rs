@@ -162,9 +162,7 @@ impl Connection {
         let outstanding = Outstanding {
             own: order.writes(),
             all: port.outstanding.load(Relaxed),
-            writers: port.writers.load(Relaxed),
             limit: port.options.outstanding_max,
-            has_throttle: port.options.requests_max > 0,
         };
         let is_saturated =
             outstanding.holds_back() || port.core.logs_failures_on_full_disk.load(Relaxed);

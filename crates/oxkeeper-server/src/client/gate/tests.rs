@@ -61,28 +61,46 @@ fn every_request_waits_for_a_leader_and_its_pace_and_some_for_their_order() {
 }
 
 #[test]
-fn above_the_outstanding_limit_only_a_connection_below_its_share_proceeds() {
-    let with_its_share = Outstanding {
-        own: 25,
-        all: 101,
-        writers: 4,
+fn a_deep_pipeline_leaves_room_below_the_outstanding_limit() {
+    let at_the_limit = Outstanding {
+        own: 100,
+        all: 100,
         limit: 100,
-        has_throttle: false,
     };
 
     check(
-        with_its_share,
+        at_the_limit,
         Outstanding::holds_back,
         &[
-            ("it has its share", |_| {}, true),
-            ("below its share", |o| o.own = 24, false),
-            ("at the limit", |o| (o.own, o.all) = (97, 100), false),
-            ("a throttle", |o| (o.own, o.has_throttle) = (1, true), true),
-            ("a crowd", |o| (o.own, o.writers) = (1, 51), true),
-            ("nearly twice", |o| (o.own, o.all) = (1, 199), false),
-            ("twice the limit", |o| (o.own, o.all) = (1, 200), true),
+            ("alone", |_| {}, false),
+            ("shallow", |o| o.own = 1, false),
+            ("above the limit", |o| (o.own, o.all) = (1, 101), true),
+            ("one other write", |o| o.own = 99, true),
+            ("room for that", |o| (o.own, o.all) = (98, 99), false),
+            ("many others", |o| (o.own, o.all) = (64, 97), true),
+            ("room for those", |o| (o.own, o.all) = (64, 96), false),
         ],
     );
+}
+
+#[test]
+fn pipelines_that_refill_their_own_room_reach_equal_shares() {
+    let limit = 500;
+    let mut in_flight = [limit - 2, 1, 1, 1];
+
+    for turn in 0..400 {
+        let refilled = turn % in_flight.len();
+        let others = in_flight.iter().sum::<usize>() - in_flight[refilled];
+        let is_held = |&own: &usize| {
+            let all = others + own;
+            Outstanding { own, all, limit }.holds_back()
+        };
+        in_flight[refilled] = (1..=limit).find(is_held).unwrap();
+        assert!(in_flight.iter().sum::<usize>() <= limit + 1);
+    }
+
+    let is_equal = in_flight.iter().all(|own| own.abs_diff(limit / 4) <= 16);
+    assert!(is_equal, "{in_flight:?}");
 }
 
 #[test]
