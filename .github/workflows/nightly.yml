@@ -13,7 +13,7 @@ jobs:
       - uses: actions/checkout@v6
       - id: list
         run: |
-          parts=$(grep -L '^# Only with --quick' tests/parts/* | cut -d- -f2- | jq -cnR '[inputs]')
+          parts=$(./test --list | awk '$2 != "quick" { print $1 }' | jq -cnR '[inputs]')
           echo "parts=$parts" >>"$GITHUB_OUTPUT"
 
   full:

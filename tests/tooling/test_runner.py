@@ -8,7 +8,6 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
-FIRST_TIER = "# First tier.\n"
 
 
 class Checkout:
@@ -17,7 +16,9 @@ class Checkout:
     def __init__(self, root):
         self.root = root
         self.output = ""
+        self.rows = {}
         (root / "tests/parts").mkdir(parents=True)
+        (root / "tests/parts/table").touch()
         (root / ".ci").mkdir()
         for name in ("test", ".ci/run", "tests/expected-skips"):
             shutil.copy(ROOT / name, root / name)
@@ -25,8 +26,13 @@ class Checkout:
 
     def script(self, name, body):
         path = self.root / "tests" / name
-        path.write_text(f"#!/bin/sh\n# A sample\n{body}\n")
+        path.write_text(f"#!/bin/sh\n{body}\n")
         path.chmod(0o755)
+
+    def part(self, name, columns, body, moves=""):
+        self.script(f"parts/{name}", body)
+        self.rows[name] = f"# A sample\n{name} {columns} tests/parts/{name}\n  moves {moves}\n"
+        (self.root / "tests/parts/table").write_text("".join(self.rows.values()))
 
     def run(self, *arguments, program="test", **environment):
         """Returns the exit status and the closing line, or the error if nothing ran."""
@@ -36,8 +42,8 @@ class Checkout:
         self.output = done.stdout or done.stderr
         return done.returncode, self.output.splitlines()[-1]
 
-    def run_part(self, body, **environment):
-        self.script("parts/60-sample", body)
+    def run_part(self, body, moves="", **environment):
+        self.part("sample", "interop install", body, moves)
         return self.run("--interop", **environment)
 
     def started(self):
@@ -51,12 +57,12 @@ def checkout(tmp_path):
 
 @pytest.fixture
 def tiers(checkout):
-    checkout.script("parts/05-compile", FIRST_TIER + "touch compiled")
-    checkout.script("parts/15-build", "touch built")
-    checkout.script("parts/25-pure", "# Only with --quick.")
-    checkout.script("parts/40-first", FIRST_TIER + "test -f compiled")
-    checkout.script("parts/60-second", "test -f built")
-    checkout.script("parts/70-third", '# Only with --full.\n[ "$TEST_FULL" = yes ]')
+    checkout.part("compile", "first -", "touch compiled")
+    checkout.part("build", "interop -", "touch built")
+    checkout.part("pure", "quick -", "true")
+    checkout.part("first", "first compile", "test -f compiled")
+    checkout.part("second", "interop install,build", "test -f built")
+    checkout.part("third", "full install,build", '[ "$TEST_FULL" = yes ]')
     return checkout
 
 
@@ -93,11 +99,11 @@ def test_ci_runs_two_tiers_and_fails_with_either(tiers):
     assert tiers.run(program=".ci/run")[0] == 0
     assert tiers.started() == {"compile", "first", "build", "second"}
 
-    tiers.script("parts/60-second", "false")
+    tiers.script("parts/second", "false")
     assert tiers.run(program=".ci/run")[0] == 1
 
-    tiers.script("parts/60-second", "true")
-    tiers.script("parts/40-first", FIRST_TIER + "false")
+    tiers.script("parts/second", "true")
+    tiers.script("parts/first", "false")
     assert tiers.run(program=".ci/run")[0] == 1
 
 
@@ -107,19 +113,19 @@ def test_long_parts_run_with_full_or_by_name(tiers):
 
 
 def test_a_second_run_does_not_disturb_the_first(tiers):
-    tiers.script("parts/40-first", FIRST_TIER + "./test --only build >/dev/null")
+    tiers.script("parts/first", "./test --only build >/dev/null")
 
     assert tiers.run() == (0, "1 passed, 0 failed, 0 skipped")
 
 
 def test_a_failed_build_stops_the_parts_that_need_it(tiers):
-    tiers.script("parts/05-compile", FIRST_TIER + "false")
+    tiers.script("parts/compile", "false")
     assert tiers.run() == (1, "0 passed, 1 failed, 0 skipped")
     assert tiers.started() == {"compile"}
 
 
 def test_a_run_in_which_nothing_passed_fails(tiers):
-    tiers.script("parts/60-second", "echo 'skip curator: needs a JDK'")
+    tiers.script("parts/second", "echo 'skip curator: needs a JDK'")
     assert tiers.run("--only", "second") == (1, "0 passed, 0 failed, 1 skipped")
 
 
@@ -187,6 +193,20 @@ def test_a_selection_that_names_no_part_is_refused(tiers):
     assert tiers.run("--only")[0] == 2
 
 
+@pytest.mark.parametrize("row", ["new frist - true", "new first biuld true", "new first -", "first first - true"])
+def test_a_mistyped_or_repeated_row_is_refused(tiers, row):
+    table = tiers.root / "tests/parts/table"
+    table.write_text(table.read_text() + row)
+
+    assert tiers.run()[0] == 2
+    assert tiers.output.startswith("./test: tests/parts/table: ")
+
+
+def test_the_table_runs_every_script():
+    named = {word for word in (ROOT / "tests/parts/table").read_text().split() if word.startswith("tests/parts/")}
+    assert named == {f"tests/parts/{script.name}" for script in ROOT.glob("tests/parts/*") if script.name != "table"}
+
+
 def test_help_succeeds_and_a_bad_option_or_job_count_is_refused(checkout):
     assert checkout.run("--help")[0] == 0
     assert checkout.run("--ful") == (2, "./test: unknown option '--ful'; see ./test --help")
@@ -194,8 +214,8 @@ def test_help_succeeds_and_a_bad_option_or_job_count_is_refused(checkout):
 
 
 def test_a_part_must_move_the_metrics_that_it_lists(checkout):
-    body = '# Must move: reads writes\necho "ok test"\nprintf "%s\\n" reads {} >>"$MOVED_METRICS"'
-    assert checkout.run_part(body.format("writes")) == (0, "1 passed, 0 failed, 0 skipped")
+    body = 'echo "ok test"\nprintf "%s\\n" reads {} >>"$MOVED_METRICS"'
+    assert checkout.run_part(body.format("writes"), "reads writes") == (0, "1 passed, 0 failed, 0 skipped")
 
-    assert checkout.run_part(body.format("writes_total")) == (1, "1 passed, 1 failed, 0 skipped")
+    assert checkout.run_part(body.format("writes_total"), "reads writes") == (1, "1 passed, 1 failed, 0 skipped")
     assert "no test saw the metric writes move" in checkout.output

@@ -58,15 +58,13 @@ fn every_applicable_metric_moves() {
 /// The metrics that only the tests of their own feature move. `./test` fails a part that lists one
 /// unless its tests have read a positive value.
 fn required_of_other_tests(root: &Path) -> Moved {
-    let mut required = Moved::new();
-    for part in root.join("tests/parts").read_dir().unwrap() {
-        let script = std::fs::read_to_string(part.unwrap().path()).unwrap();
-        let lists = script
-            .lines()
-            .filter_map(|line| line.strip_prefix("# Must move: "));
-        required.extend(lists.flat_map(str::split_whitespace).map(String::from));
-    }
-    required
+    let table = std::fs::read_to_string(root.join("tests/parts/table")).unwrap();
+    table
+        .lines()
+        .filter_map(|line| line.trim_start().strip_prefix("moves "))
+        .flat_map(str::split_whitespace)
+        .map(String::from)
+        .collect()
 }
 
 fn is_available(name: &str) -> bool {
