@@ -1,6 +1,6 @@
 //! Compares a server's audit log with the recorded one of Apache ZooKeeper 3.9.6.
 //! `./test --only live` checks both the server under test and ZooKeeper; OXKEEPER_CANDIDATE works
-//! as in `live.rs`. OXKEEPER_RECORD=yes records the log.
+//! as in `live.rs`. TEST_RECORD=1 records the log.
 
 use oxkeeper_compat::audit_workload::{RECORDED, normalise, run};
 use oxkeeper_compat::servers::{Server, ServerConfig, ServerKind, workspace_root};
@@ -22,7 +22,7 @@ fn every_operation_leaves_the_lines_of_the_reference() {
 
     let log = server.audit_log().unwrap();
     let lines = normalise(&log, &sessions, &os_user());
-    if std::env::var_os("OXKEEPER_RECORD").is_some() {
+    if std::env::var_os("TEST_RECORD").is_some() {
         std::fs::write(
             workspace_root().join("crates/oxkeeper-compat/golden/audit-3.9.6.txt"),
             &lines,

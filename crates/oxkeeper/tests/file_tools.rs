@@ -2,7 +2,7 @@
 //! corrupt files of both servers.
 //!
 //! `golden/tools.txt` records what 3.9.5's classes did. With OXKEEPER_TOOLS_JAVA set to their class
-//! path, they are run again and must match. With OXKEEPER_TOOLS_RECORD=yes as well, Oxkeeper's
+//! path, they are run again and must match. With TEST_RECORD=1 as well, Oxkeeper's
 //! files are regenerated and the record is rewritten.
 
 use crate::processes::{Scratch, Single, eventually};
@@ -108,7 +108,7 @@ const CASES: &[&str] = &[
 fn the_tools_match_zookeepers() {
     let scratch = Scratch::new("file-tools");
     let java = std::env::var("OXKEEPER_TOOLS_JAVA").ok();
-    let records = java.is_some() && std::env::var("OXKEEPER_TOOLS_RECORD").is_ok();
+    let records = java.is_some() && std::env::var("TEST_RECORD").is_ok();
     if records {
         write_own_files(&scratch);
     }

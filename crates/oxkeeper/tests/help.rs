@@ -89,7 +89,7 @@ fn completions_and_man_pages_cover_every_subcommand() {
 
 #[test]
 fn the_command_reference_is_up_to_date() {
-    let marker = "<!-- Generated from here on: UPDATE_DOCS=1 cargo test -p oxkeeper --test \
+    let marker = "<!-- Generated from here on: TEST_RECORD=1 cargo test -p oxkeeper --test \
                   process help -->\n";
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/commands.md");
     let page = std::fs::read_to_string(&path).unwrap();
@@ -106,7 +106,7 @@ fn the_command_reference_is_up_to_date() {
         expected += &format!("\n## oxkeeper {name}\n\n```text\n{help}```\n");
     }
 
-    if std::env::var_os("UPDATE_DOCS").is_some() {
+    if std::env::var_os("TEST_RECORD").is_some() {
         std::fs::write(&path, expected).unwrap();
     } else {
         assert!(

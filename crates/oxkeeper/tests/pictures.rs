@@ -1,4 +1,4 @@
-//! Renders the guide's pictures from real shell sessions. `OXKEEPER_PICTURES=yes cargo test -p
+//! Renders the guide's pictures from real shell sessions. `TEST_RECORD=1 cargo test -p
 //! oxkeeper --test process pictures` writes them to `docs/pictures`; otherwise they are discarded.
 
 use crate::processes::picture::svg;
@@ -16,7 +16,7 @@ const BYTES_MAX: usize = 40_000;
 
 fn keep(name: &str, picture: &str) {
     assert!(picture.len() < BYTES_MAX, "{name}: {} bytes", picture.len());
-    if std::env::var_os("OXKEEPER_PICTURES").is_some_and(|value| value == "yes") {
+    if std::env::var_os("TEST_RECORD").is_some() {
         let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/pictures");
         std::fs::create_dir_all(&dir).unwrap();
         std::fs::write(dir.join(name), picture).unwrap();

@@ -1,6 +1,6 @@
 // Drives the console of a three-server ensemble in Chromium. The tests share one page and run in order.
 //
-// Screenshots go to target/console. UPDATE_DOCS=1 also replaces those in docs/pictures. CONSOLE_FROM_DISK=1 serves the
+// Screenshots go to target/console. TEST_RECORD=1 also replaces those in docs/pictures. CONSOLE_FROM_DISK=1 serves the
 // scripts and styles from the source tree, so that changing them needs no build. TEST_FULL=yes adds a ZooKeeper member
 // and the slower tests.
 
@@ -16,9 +16,9 @@ import { only, openClient } from "./client.js";
 import { CONFIG, SETTINGS, populate, underLoad } from "./sample.js";
 import { OXKEEPER, PATIENCE_MS, ROOT, ZOOKEEPER, certificate, mode, start, stopAll, until } from "./servers.js";
 
-const { UPDATE_DOCS, CONSOLE_FROM_DISK, TEST_FULL } = process.env;
+const { TEST_RECORD, CONSOLE_FROM_DISK, TEST_FULL } = process.env;
 const DESKTOP = { width: 1360, height: 808 };
-const hasJava = TEST_FULL === "yes" || UPDATE_DOCS;
+const hasJava = TEST_FULL === "yes" || TEST_RECORD;
 const fullTest = TEST_FULL === "yes" ? test : () => {};
 
 const settings = { "admin.console.writable": true, "admin.portUnification": true, ...certificate(90).stores };
@@ -104,7 +104,7 @@ async function inspectBothLayouts(name, isWhole = false) {
 const inspectLayouts = TEST_FULL === "yes" ? inspectBothLayouts : inspect;
 
 const publish = (name, subject = page) =>
-  UPDATE_DOCS && subject.screenshot({ path: `${ROOT}/docs/pictures/console-${name}.png` });
+  TEST_RECORD && subject.screenshot({ path: `${ROOT}/docs/pictures/console-${name}.png` });
 
 test("the ensemble page shows roles, versions, certificates and live plots", async () => {
   await underLoad(clients, async () => {
@@ -112,7 +112,7 @@ test("the ensemble page shows roles, versions, certificates and live plots", asy
     await see("3 of 3 voters");
     await see(/^[1-9]/, region("Transactions per second").locator("strong"));
     await see(/\d m?s/, region("Request latency").locator("strong"));
-    if (UPDATE_DOCS) await page.waitForTimeout(29_500);
+    if (TEST_RECORD) await page.waitForTimeout(29_500);
     await publish("ensemble");
   });
   await see("Leader", member(await withMode("leader")));

@@ -5,7 +5,7 @@ use crate::options::{self, KeySource, Kind, OptionDef, SECTIONS, Status, Unit};
 use std::path::Path;
 
 const MARKER: &str =
-    "<!-- Generated from here on: UPDATE_DOCS=1 cargo test -p oxkeeper-config reference_page -->\n";
+    "<!-- Generated from here on: TEST_RECORD=1 cargo test -p oxkeeper-config reference_page -->\n";
 
 const DIFFERENCE: &str = " Difference: ";
 
@@ -118,7 +118,7 @@ fn the_configuration_reference_is_up_to_date() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/configuration.md");
     let page = std::fs::read_to_string(&path).unwrap();
     let (introduction, generated) = page.split_once(MARKER).expect("the page has the marker");
-    if std::env::var_os("UPDATE_DOCS").is_some() {
+    if std::env::var_os("TEST_RECORD").is_some() {
         std::fs::write(&path, format!("{introduction}{MARKER}{}", tables())).unwrap();
     } else {
         assert!(

@@ -4,7 +4,7 @@
 use super::*;
 use std::path::Path;
 
-const MARKER: &str = "<!-- Generated from here on: UPDATE_DOCS=1 cargo test -p oxkeeper-server \
+const MARKER: &str = "<!-- Generated from here on: TEST_RECORD=1 cargo test -p oxkeeper-server \
                       --lib metrics_page -->\n";
 
 fn row(metric: &Metric) -> String {
@@ -69,7 +69,7 @@ fn the_metrics_page_is_up_to_date() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/metrics.md");
     let page = std::fs::read_to_string(&path).unwrap();
     let (introduction, generated) = page.split_once(MARKER).expect("the page has the marker");
-    if std::env::var_os("UPDATE_DOCS").is_some() {
+    if std::env::var_os("TEST_RECORD").is_some() {
         std::fs::write(&path, format!("{introduction}{MARKER}{}", tables())).unwrap();
     } else {
         assert!(
