@@ -2,6 +2,8 @@
 
 use crate::failure::Failure;
 use oxkeeper_client::{ConnectString, Servers, Transport, four_letter};
+use oxkeeper_types::internal::Srvr;
+use oxkeeper_types::release::product;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -125,37 +127,30 @@ fn not_serving(response: &str) -> Failure {
         return Failure::new("closed without a response; the port may require TLS");
     };
 
-    let advice = response
-        .lines()
-        .filter_map(|line| line.strip_prefix("Advice: "));
+    let advice = Srvr(response).advice();
     advice.fold(Failure::new(reason), Failure::followed_by)
 }
 
 /// `None` for any other text: the word is not allowed, or the server is not serving.
 fn srvr(text: &str) -> Option<ServerStats> {
-    let mut stats = ServerStats::default();
-    for line in text.lines() {
-        let Some((name, value)) = line.split_once(": ") else {
-            continue;
-        };
-        let number = || value.trim().parse().unwrap_or(0);
-        match name {
-            "Zookeeper version" => {
-                stats.version = value.split([',', '-']).next().unwrap_or(value).to_owned();
-                stats.product = oxkeeper_types::release::product(value);
-            }
-            "Latency min/avg/max" => stats.latency = value.to_owned(),
-            "Received" => stats.received = number(),
-            "Connections" => stats.connections = number(),
-            "Zxid" => stats.zxid = i64::from_str_radix(value.trim_start_matches("0x"), 16).ok()?,
-            "Mode" => stats.mode = value.to_owned(),
-            "Node count" => stats.znodes = number(),
-            "Warning" => stats.warning = Some(value.to_owned()),
-            _ => {}
-        }
-    }
+    let srvr = Srvr(text);
+    let number = |name| srvr.number(name).unwrap_or(0);
+    let release = srvr
+        .version()
+        .and_then(|text| text.split([',', '-']).next());
 
-    (!stats.mode.is_empty()).then_some(stats)
+    Some(ServerStats {
+        mode: srvr.mode()?.into(),
+        version: release.unwrap_or_default().into(),
+        product: srvr.version().map(product).unwrap_or_default(),
+        zxid: srvr.zxid().map_or(0, |zxid| zxid.0),
+        latency: srvr.field("Latency min/avg/max").unwrap_or_default().into(),
+        received: number("Received"),
+        connections: number("Connections"),
+        znodes: number("Node count"),
+        warning: srvr.field("Warning").map(str::to_owned),
+        ..ServerStats::default()
+    })
 }
 
 #[cfg(test)]

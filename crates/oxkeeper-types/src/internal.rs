@@ -2,6 +2,7 @@
 
 pub use crate::history::text::{describe, pending_decision};
 pub use crate::rng::Rng;
+pub use crate::srvr::Srvr;
 
 use crate::SessionId;
 use crate::node::{Owner, OwnerRules};

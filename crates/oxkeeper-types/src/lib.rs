@@ -24,6 +24,7 @@ pub mod path;
 pub mod persist;
 pub mod release;
 mod rng;
+mod srvr;
 
 pub use acl::{Acl, AclList, Id, Perms};
 pub use error::ErrorCode;

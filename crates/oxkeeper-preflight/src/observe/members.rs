@@ -18,6 +18,7 @@ use oxkeeper_server::settings::ServerSettings;
 use oxkeeper_storage::names::VERSION_DIR;
 use oxkeeper_tls::client::PemFiles;
 use oxkeeper_types::ensemble::{Member, MemberAddress};
+use oxkeeper_types::internal::Srvr;
 use oxkeeper_types::{ServerId, Zxid};
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -271,15 +272,14 @@ fn is_local(member: &Member) -> bool {
 }
 
 fn parse_srvr(response: &str) -> Fact<ClientPort> {
-    let field = |name| response.lines().find_map(|line| line.strip_prefix(name));
-    let mode = field("Mode: ").map(str::to_owned);
-    if mode.is_none() && !response.contains("not currently serving requests") {
+    let srvr = Srvr(response);
+    if srvr.mode().is_none() && !srvr.is_not_serving() {
         return Fact::Unknown("the client port does not respond to srvr; check the port".into());
     }
 
     Fact::Observed(ClientPort::Responds(ServerStatus {
-        mode,
-        program: field("Zookeeper version: ").map(Program::of_version),
-        zxid: field("Zxid: 0x").and_then(|hex| i64::from_str_radix(hex, 16).ok().map(Zxid)),
+        mode: srvr.mode().map(str::to_owned),
+        program: srvr.version().map(Program::of_version),
+        zxid: srvr.zxid(),
     }))
 }

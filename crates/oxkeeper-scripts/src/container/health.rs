@@ -11,6 +11,7 @@ use crate::{client_tls, fail, note, print_out};
 use oxkeeper_client::Login;
 use oxkeeper_config::jvm;
 use oxkeeper_tls::client::PemFiles;
+use oxkeeper_types::internal::Srvr;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -82,8 +83,6 @@ const FOR_PROBES: &str = "pass a client's certificate with --tls-cert. Without o
 
 const REJECTED: &str =
     "the server closed the connection at once, as it does at maxCnxns or maxClientCnxns";
-
-const NOT_SERVING: &str = "not currently serving requests";
 
 /// `config` is the path of a zoo.cfg. By default it is found from the environment, as in
 /// `zkServer.sh`.
@@ -303,25 +302,22 @@ fn state(response: &str) -> Option<Result<&str, NotServing>> {
         return None;
     }
 
-    let advice: String = response
-        .lines()
-        .filter_map(|line| line.strip_prefix("Advice: "))
-        .flat_map(|line| ["\n", line])
-        .collect();
+    let srvr = Srvr(response);
+    let advice: String = srvr.advice().flat_map(|line| ["\n", line]).collect();
     if advice.contains("(leaderServes=no)") {
         return Some(Ok("leader (leaderServes=no)"));
     }
     if advice.contains("caught up with the leader") {
         return Some(Err(NotServing::Lagging));
     }
-    if response.contains(NOT_SERVING) || response == "null" {
+    if srvr.is_not_serving() || response == "null" {
         return Some(Err(NotServing::NoQuorum { advice }));
     }
 
-    let mode = response.lines().find_map(|line| {
-        line.strip_prefix("Mode: ")
-            .or(line.strip_prefix("zk_server_state\t"))
-    });
+    let of_mntr = response
+        .lines()
+        .find_map(|line| line.strip_prefix("zk_server_state\t"));
+    let mode = srvr.mode().or(of_mntr);
     match mode.or(Some(response)).map(str::trim)? {
         "ro" | "read-only" => Some(Err(NotServing::ReadOnly { advice })),
         "rw" => Some(Ok("serving")),

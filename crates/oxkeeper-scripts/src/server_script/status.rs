@@ -4,6 +4,7 @@ use super::Script;
 use crate::client_port::{self, ClientPort};
 use crate::error::TlsSetupError;
 use crate::{FAILED, client_tls, fail, four_letter, note, print_out};
+use oxkeeper_types::internal::Srvr;
 use std::io;
 use std::path::Path;
 use std::process::ExitCode;
@@ -82,8 +83,8 @@ fn query_mode(
             error,
         })?;
 
-    match response.lines().find(|line| line.contains("Mode")) {
-        Some(mode) => Ok(mode.to_owned()),
+    match Srvr(&response).mode() {
+        Some(mode) => Ok(format!("Mode: {mode}")),
         None => Err(StatusError::MissingMode {
             host,
             port,

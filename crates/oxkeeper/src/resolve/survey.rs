@@ -8,6 +8,7 @@ use oxkeeper_config::{Configuration, EnsembleConfig};
 use oxkeeper_preflight::members::{ClientAddress, client_address, client_tls, is_voting, probe};
 use oxkeeper_server::settings::ServerSettings;
 use oxkeeper_types::ensemble::Member;
+use oxkeeper_types::internal::Srvr;
 use oxkeeper_types::{ServerId, Zxid};
 use oxkeeper_zab::quorum::Quorums;
 use std::collections::BTreeMap;
@@ -120,13 +121,13 @@ fn query_srvr(member: &Member, address: io::Result<ClientAddress>) -> Voter {
 }
 
 fn from_srvr(response: &str) -> io::Result<Voter> {
-    let field = |name| response.lines().find_map(|line| line.strip_prefix(name));
+    let srvr = Srvr(response);
 
-    match ["Mode: ", "Zxid: ", "Node count: "].map(field) {
+    match [srvr.mode(), srvr.field("Zxid"), srvr.field("Node count")] {
         [Some(mode), Some(zxid), Some(nodes)] => {
             Ok(in_mode(mode, zxid, format!("{nodes} nodes, zxid {zxid}")))
         }
-        _ if response.contains("not currently serving") => {
+        _ if srvr.is_not_serving() => {
             let detail = "run `oxkeeper verify` there to see its data".to_owned();
             Ok(Voter {
                 state: State::NotServing,

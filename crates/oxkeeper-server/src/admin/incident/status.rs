@@ -11,7 +11,7 @@ use crate::util::lock::lock;
 use oxkeeper_export::internal::{StatusRow, encode, encode_result};
 use oxkeeper_replica::output::Mode;
 use oxkeeper_types::ServerId;
-use oxkeeper_types::internal::describe;
+use oxkeeper_types::internal::{Srvr, describe};
 use serde_json::Value;
 
 impl Service {
@@ -106,15 +106,15 @@ fn from_srvr(response: Response) -> StatusRow {
         Response::Json(_) | Response::Unsupported(None) => String::new(),
     };
 
-    let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name));
-    match field("Mode: ") {
+    let srvr = Srvr(&text);
+    match srvr.mode() {
         Some("read-only") => problem("has no quorum, and serves only reads"),
         Some(mode) => StatusRow {
             mode: mode.into(),
-            zxid: field("Zxid: ").into(),
+            zxid: srvr.field("Zxid").into(),
             ..StatusRow::default()
         },
-        None if text.contains("not currently serving") => problem("is running, but not serving"),
+        None if srvr.is_not_serving() => problem("is running, but not serving"),
         None => problem("is running, but does not report its state"),
     }
 }

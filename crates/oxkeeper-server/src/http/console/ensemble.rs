@@ -11,6 +11,7 @@ use crate::peer::address::PeerAddress;
 use crate::util::clock::Clock;
 use crate::util::lock::lock;
 use oxkeeper_incident::time::parse_hex;
+use oxkeeper_types::internal::Srvr;
 use oxkeeper_types::release::product;
 use oxkeeper_types::{OpCode, ServerId, Zxid};
 use oxkeeper_zab::{Phase, Standing, ZabReport};
@@ -191,33 +192,25 @@ fn role_in_consensus(zab: &ZabReport, id: ServerId) -> Option<&'static str> {
     })
 }
 
-fn field<'a>(text: &'a str, name: &str) -> Option<&'a str> {
-    text.lines()
-        .find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
-}
-
-fn number(text: &str, name: &str) -> Option<u64> {
-    field(text, name)?.parse().ok()
-}
-
 /// `None` if the member is not serving.
 fn parse_srvr(text: &str, own_connections: u64) -> Option<Value> {
+    let srvr = Srvr(text);
     Some(json!({
-        "role": field(text, "Mode")?,
-        "version": field(text, "Zookeeper version").map(product),
-        "zxid": field(text, "Zxid").filter(|zxid| parse_hex(zxid).is_some()),
+        "role": srvr.mode()?,
+        "version": srvr.version().map(product),
+        "zxid": srvr.zxid().map(|zxid| zxid.to_string()),
         // Without the connection of this query.
-        "connections": number(text, "Connections")
+        "connections": srvr.number::<u64>("Connections")
             .map(|count| count.saturating_sub(own_connections)),
-        "received": number(text, "Received"),
-        "nodes": number(text, "Node count"),
+        "received": srvr.number::<u64>("Received"),
+        "nodes": srvr.number::<u64>("Node count"),
     }))
 }
 
 /// `dirs` reports a shared directory twice.
 fn disk_bytes(dirs: &str) -> Option<u64> {
-    let data = number(dirs, "datadir_size")?;
-    let log = number(dirs, "logdir_size")?;
+    let data: u64 = Srvr(dirs).number("datadir_size")?;
+    let log: u64 = Srvr(dirs).number("logdir_size")?;
     Some(if data == log {
         data
     } else {
