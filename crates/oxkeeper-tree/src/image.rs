@@ -447,27 +447,23 @@ impl Tree {
     ) {
         cursor.written.insert(slot);
 
+        let data = node.content.data();
+        let acl = acl_number(node.acl);
         if slot == NodeId::ROOT.0 {
-            w.string("");
-        } else {
-            if cursor.parent != node.parent {
-                cursor.parent = node.parent;
-                cursor.parent_path.clear();
-                self.push_frozen_path(image, node.parent, &mut cursor.parent_path);
-            }
-
-            let parent_len = cursor.parent_path.len();
-            cursor.parent_path.push('/');
-            cursor.parent_path.push_str(node.content.name());
-            // A snapshot from another tool may have names with characters above U+FFFF. Written as
-            // a jute string, those read back as U+FFFD, which can make two names equal.
-            w.buffer(Some(cursor.parent_path.as_bytes()));
-            cursor.parent_path.truncate(parent_len);
+            return encode_node("", data, acl, &node.stat, w);
         }
 
-        w.buffer(node.content.data());
-        w.long(acl_number(node.acl));
-        w.stat_persisted(&node.stat);
+        if cursor.parent != node.parent {
+            cursor.parent = node.parent;
+            cursor.parent_path.clear();
+            self.push_frozen_path(image, node.parent, &mut cursor.parent_path);
+        }
+
+        let parent_len = cursor.parent_path.len();
+        cursor.parent_path.push('/');
+        cursor.parent_path.push_str(node.content.name());
+        encode_node(&cursor.parent_path, data, acl, &node.stat, w);
+        cursor.parent_path.truncate(parent_len);
     }
 
     fn push_frozen_path(&self, image: &Image, id: NodeId, path: &mut String) {
@@ -486,6 +482,23 @@ impl Tree {
             path.push_str(name);
         }
     }
+}
+
+/// A node's record in a snapshot. The root's path is empty.
+#[inline]
+pub fn encode_node(
+    path: &str,
+    data: Option<&[u8]>,
+    acl: i64,
+    stat: &StatPersisted,
+    w: &mut Writer<'_>,
+) {
+    // A snapshot from another tool may have names with characters above U+FFFF. Written as a jute
+    // string, those read back as U+FFFD, which can make two names equal.
+    w.buffer(Some(path.as_bytes()));
+    w.buffer(data);
+    w.long(acl);
+    w.stat_persisted(stat);
 }
 
 /// The id of an ACL list in files: -1 is the open one, which is never listed.

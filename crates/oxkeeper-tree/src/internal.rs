@@ -2,7 +2,7 @@
 
 pub use crate::compaction::Compaction;
 pub use crate::comparison::Comparison;
-pub use crate::image::ImageMark;
+pub use crate::image::{ImageMark, encode_node};
 pub use crate::load::may_lack_acls;
 pub use crate::quota::is_valid_for_quotas;
 pub use crate::segment::EncodedNames;

@@ -13,7 +13,7 @@ use oxkeeper_proto::jute::Writer;
 use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_storage::snapshot::{SnapshotOptions, SnapshotWriter};
 use oxkeeper_storage::{Dirs, RealDisk};
-use oxkeeper_tree::internal::{DigestSum, Slice};
+use oxkeeper_tree::internal::{DigestSum, Slice, encode_node};
 use oxkeeper_tree::{ImageLoader, Tree};
 use oxkeeper_types::acl::open_acl;
 use oxkeeper_types::{AclList, Millis, SessionId, Zxid};
@@ -123,11 +123,7 @@ fn encode_nodes(slice: &Slice, acls: &mut BTreeMap<AclList, i64>, mut out: impl 
 
         record.clear();
         let mut w = Writer::new(&mut record);
-        // As in the server's snapshots: a jute string would lose characters above U+FFFF.
-        w.buffer(Some(path.as_bytes()));
-        w.buffer(node.data());
-        w.long(acl);
-        w.stat_persisted(&node.stat_persisted());
+        encode_node(&path, node.data(), acl, &node.stat_persisted(), &mut w);
         out(&record);
     }
 }
