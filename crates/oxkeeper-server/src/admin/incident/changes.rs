@@ -6,30 +6,25 @@
 
 use super::members::Query;
 use super::parameters::Parameters;
+use super::scans::Scan;
 use super::{Error, ErrorKind, Notes, Result, Service};
 use crate::shared::incidents::Caller;
 use crate::util::lock::lock;
 use crate::util::random;
 use oxkeeper_export::internal::{ExportSummary, PendingScan, ScanProgress, encode_empty};
-use oxkeeper_incident::changes::{
-    Access, Changes, Files, LIMIT_DEFAULT, LIMIT_MAX, Progress, Request,
-};
+use oxkeeper_incident::changes::{Access, Changes, Files, LIMIT_DEFAULT, LIMIT_MAX, Request};
 use oxkeeper_incident::internal::{export_before, find_changes};
 use oxkeeper_incident::records::{ClientRecord, Clients};
 use oxkeeper_incident::time::{Since, time_text};
-use oxkeeper_machine::sync::atomic::AtomicU64;
 use oxkeeper_machine::sync::atomic::Ordering::{Acquire, Relaxed};
 use oxkeeper_machine::sync::mpsc::channel;
-use oxkeeper_machine::sync::{Arc, Condvar, Mutex, PoisonError};
+use oxkeeper_machine::sync::{Arc, PoisonError};
 use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_replica::{Options, auth};
 use oxkeeper_types::{Acl, Id, Perms, Zxid};
 use serde_json::Value;
-use std::collections::BTreeMap;
 
-const SCANS_MAX: usize = 4;
 const POLL_WAIT: Duration = Duration::from_millis(400);
-const ABANDONED_MICROS: u64 = 5_000_000;
 
 /// How long a scan waits for this server's log to catch up with its tree.
 const LOG_WAIT: Duration = Duration::from_secs(1);
@@ -37,19 +32,6 @@ const EXPORT_BYTES_MAX: usize = 32 << 20;
 
 /// An export is held as nodes, as a document, and twice as a response.
 const EXPORT_COPIES: u64 = 5;
-
-#[derive(Default)]
-pub(super) struct Scans(Mutex<BTreeMap<String, Arc<Scan>>>);
-
-struct Scan {
-    /// The result depends on the identities, so only they may fetch it.
-    ids: Arc<[Id]>,
-    progress: Arc<Progress>,
-    /// When it is cancelled unless it is polled again, on the monotonic clock.
-    deadline: AtomicU64,
-    result: Mutex<Option<Result<(Value, Notes)>>>,
-    finished: Condvar,
-}
 
 struct Reader<'a>(&'a Options, &'a [Id]);
 
@@ -148,8 +130,8 @@ impl Service {
         };
 
         // Each export leaves half of the memory to the next.
-        let room =
-            (self.reporter.core.memory.buffers_max() / EXPORT_COPIES) >> lock(&self.scans.0).len();
+        self.scans.cancel_idle(self.server().clock.micros());
+        let room = (self.reporter.core.memory.buffers_max() / EXPORT_COPIES) >> self.scans.count();
         let bytes_max = room.clamp(1 << 20, EXPORT_BYTES_MAX as u64) as usize;
         let read = move |files: &Files, reader: &Reader| {
             let export = export_before(files, &request, before, reader, bytes_max);
@@ -235,25 +217,7 @@ impl Service {
 
         let now = self.server().clock.micros();
         let id = format!("{:016x}", random::from_system());
-
-        let scan = Arc::new(Scan {
-            ids: caller.ids.clone(),
-            progress: Arc::default(),
-            deadline: (now + ABANDONED_MICROS).into(),
-            result: Mutex::default(),
-            finished: Condvar::default(),
-        });
-
-        self.drop_abandoned_scans();
-        let mut scans = lock(&self.scans.0);
-        if scans.len() >= SCANS_MAX {
-            return Err(unavailable(format!(
-                "{SCANS_MAX} scans are already running on this server; try again, or use another \
-                 member"
-            )));
-        }
-        scans.insert(id.clone(), scan.clone());
-        drop(scans);
+        let scan = self.scans.start(&id, caller.ids.clone(), now)?;
 
         let service = self.this.upgrade().expect("it is in use");
         let committed = self.state().tree.last_processed();
@@ -309,8 +273,7 @@ impl Service {
         let progress = scan.progress.clone();
         let scan = scan.clone();
         let clock = self.server().clock;
-        let should_continue =
-            move || clock.micros() < scan.deadline.load(Relaxed) && !supervisor.is_halted();
+        let should_continue = move || scan.is_wanted(clock.micros()) && !supervisor.is_halted();
         Files::list(
             self.disk.clone(),
             self.storage.files.dirs.clone(),
@@ -332,19 +295,11 @@ impl Service {
         parameters.finish()?;
 
         let now = self.server().clock.micros();
-        let scan = lock(&self.scans.0)
-            .get(id)
-            .filter(|scan| scan.ids == caller.ids && scan.deadline.load(Relaxed) > now)
-            .cloned();
-        let unknown = "this server does not know the scan: it was cancelled, or the connection \
-                       has moved; run the command again";
-        let scan = scan.ok_or_else(|| Error(ErrorKind::NotFound, unknown.into()))?;
-
+        let scan = self.scans.poll(id, &caller.ids, now)?;
         if is_cancelled {
-            scan.deadline.store(0, Relaxed);
+            scan.cancel();
             return Ok(encode_empty(()));
         }
-        scan.deadline.store(now + ABANDONED_MICROS, Relaxed);
 
         let mut result = lock(&scan.result);
         if result.is_none() {
@@ -365,19 +320,11 @@ impl Service {
             }));
         };
 
-        lock(&self.scans.0).remove(id);
+        self.scans.remove(id);
         let (fields, own) = result?;
         notes.texts.extend(own.texts);
         notes.is_partial |= own.is_partial;
         Ok(fields)
-    }
-
-    /// Frees the results that were never fetched.
-    pub(super) fn drop_abandoned_scans(&self) {
-        let now = self.server().clock.micros();
-        // A thread that is still running holds a reference too.
-        lock(&self.scans.0)
-            .retain(|_, scan| scan.deadline.load(Relaxed) > now || Arc::strong_count(scan) > 1);
     }
 }
 

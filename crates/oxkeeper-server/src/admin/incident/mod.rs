@@ -14,6 +14,7 @@ pub(crate) mod members;
 mod owner;
 mod parameters;
 mod recorder;
+mod scans;
 mod sessions;
 mod status;
 mod timeline;
@@ -94,7 +95,7 @@ pub(crate) struct Service {
     /// The scheme and port of this server's web console, if it has one.
     pub console: OnceLock<(&'static str, u16)>,
     growth: Mutex<growth::Baselines>,
-    scans: changes::Scans,
+    scans: scans::Scans,
     /// Held while the journal is stored. True after a failure, so that it is logged once.
     storing: Mutex<bool>,
     probe_tls: four_letter_client::ProbeTls,
@@ -119,7 +120,7 @@ impl Service {
             disk,
             console: OnceLock::new(),
             growth: Mutex::default(),
-            scans: changes::Scans::default(),
+            scans: scans::Scans::default(),
             storing: Mutex::default(),
             probe_tls: four_letter_client::ProbeTls::default(),
             this: this.clone(),

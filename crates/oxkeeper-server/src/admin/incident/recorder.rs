@@ -107,7 +107,7 @@ impl Service {
             }
 
             self.record_due_baseline();
-            self.drop_abandoned_scans();
+            self.scans.drop_abandoned(self.server().clock.micros());
             self.update_limits(Vec::new());
             if limits_compared.elapsed() >= LIMITS_INTERVAL && !self.limit_entries().is_empty() {
                 limits_compared = Instant::now();
