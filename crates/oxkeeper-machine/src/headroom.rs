@@ -1,8 +1,9 @@
 //! Measures how much memory a tool may take without harming a server in the same cgroup or on the
 //! same host.
 
+use crate::cgroup::{self, Cgroup, ReadFile, number, read_lossy};
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// What a tool leaves for the page cache, which holds the server's code and its log writes. With
 /// less, the server stalls long before the kernel kills anything.
@@ -10,110 +11,41 @@ fn reserve(limit_bytes: u64) -> u64 {
     (limit_bytes / 16).clamp(8 << 20, 256 << 20)
 }
 
-/// The files of one version of the memory controller.
-struct Controller {
-    mount: &'static str,
-    /// Its name in `/proc/self/cgroup`.
-    name: &'static str,
-    limits: &'static [&'static str],
-    /// The lines of `memory.stat` that the kernel cannot reclaim without swap.
-    unreclaimable: &'static [&'static str],
-}
-
-const CONTROLLERS: [Controller; 2] = [
-    Controller {
-        mount: "sys/fs/cgroup",
-        name: "",
-        limits: &["memory.max", "memory.high"],
-        unreclaimable: &[
-            "anon",
-            "shmem",
-            "sock",
-            "kernel_stack",
-            "pagetables",
-            "slab_unreclaimable",
-        ],
-    },
-    Controller {
-        mount: "sys/fs/cgroup/memory",
-        name: "memory",
-        limits: &["memory.limit_in_bytes"],
-        unreclaimable: &["total_rss", "total_shmem"],
-    },
-];
-
 /// The limits that apply to this process: those of its cgroups and their ancestors, and the host's.
-pub struct Headroom {
-    meminfo: PathBuf,
-    cgroups: Vec<(PathBuf, &'static Controller)>,
-}
+pub struct Headroom(Vec<Cgroup>);
 
 impl Headroom {
     pub fn find() -> Headroom {
-        Headroom::below(Path::new("/"))
-    }
-
-    fn below(root: &Path) -> Headroom {
-        let own = fs::read_to_string(root.join("proc/self/cgroup")).unwrap_or_default();
-        let mut cgroups = Vec::new();
-
-        for controller in &CONTROLLERS {
-            let path = own.lines().find_map(|line| {
-                let (names, path) = line.split_once(':')?.1.split_once(":/")?;
-                let is_this = names.split(',').any(|name| name == controller.name);
-                is_this.then_some(path)
-            });
-            // A container has its own cgroup at the mount point, whatever the path says.
-            let dirs = Path::new(path.unwrap_or_default())
-                .ancestors()
-                .map(|dir| root.join(controller.mount).join(dir))
-                .filter(|dir| dir.join(controller.limits[0]).exists());
-            cgroups.extend(dirs.map(|dir| (dir, controller)));
-        }
-
-        Headroom {
-            meminfo: root.join("proc/meminfo"),
-            cgroups,
-        }
+        Headroom(Cgroup::of_process(&cgroup::mounts(), &read_file))
     }
 
     /// What is left under the tightest limit now. `None` if none can be read.
     pub fn bytes(&self) -> Option<u64> {
-        self.cgroups
-            .iter()
-            .filter_map(|(dir, controller)| controller.headroom(dir))
-            .chain(self.of_host())
-            .min()
+        self.bytes_with(&read_file)
     }
 
-    fn of_host(&self) -> Option<u64> {
-        let text = fs::read_to_string(&self.meminfo).ok()?;
-        let total = number(&text, "MemTotal:")? << 10;
-        let available = number(&text, "MemAvailable:")? << 10;
-        Some(available.saturating_sub(reserve(total)))
+    fn bytes_with(&self, read: ReadFile) -> Option<u64> {
+        let of_cgroup = |cgroup: &Cgroup| {
+            let limit = cgroup.limit(read)?;
+            Some(limit.saturating_sub(cgroup.unreclaimable(read)? + reserve(limit)))
+        };
+        self.0
+            .iter()
+            .filter_map(of_cgroup)
+            .chain(of_host(read))
+            .min()
     }
 }
 
-impl Controller {
-    fn headroom(&self, dir: &Path) -> Option<u64> {
-        let read = |name: &str| fs::read_to_string(dir.join(name)).ok();
-        let stat = read("memory.stat")?;
+fn read_file(path: &Path) -> Option<String> {
+    read_lossy(path).ok()
+}
 
-        // In version 1, `memory.stat` also shows the limit of an ancestor that is not mounted here.
-        let limit: u64 = self
-            .limits
-            .iter()
-            .filter_map(|name| read(name)?.trim().parse().ok())
-            .chain(number(&stat, "hierarchical_memory_limit"))
-            .min()?;
-
-        let used: u64 = self
-            .unreclaimable
-            .iter()
-            .filter_map(|key| number(&stat, key))
-            .sum();
-        Some(limit.saturating_sub(used + reserve(limit)))
-    }
+fn of_host(read: ReadFile) -> Option<u64> {
+    let text = read(Path::new("/proc/meminfo"))?;
+    let total = number(&text, "MemTotal:")? << 10;
+    let available = number(&text, "MemAvailable:")? << 10;
+    Some(available.saturating_sub(reserve(total)))
 }
 
 /// The anonymous memory of this process that is resident. `None` on other systems than Linux.
@@ -122,38 +54,32 @@ pub fn own_bytes() -> Option<u64> {
     Some(number(&status, "RssAnon:")? << 10)
 }
 
-/// The second word of the line whose first word is `key`.
-fn number(text: &str, key: &str) -> Option<u64> {
-    text.lines().find_map(|line| {
-        let mut words = line.split_whitespace();
-        words.next().filter(|word| *word == key)?;
-        words.next()?.parse().ok()
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    const MOUNTS: &str = "46 36 0:42 / /cgroups rw - cgroup2 cgroup2 rw\n\
+                          40 36 0:36 /pod/zk /cgroups/memory rw - cgroup cgroup rw,memory";
+
     /// Numbers that end with `M` in the files are MiB, and so is the result.
     fn headroom(own: &str, files: &[(&str, &str)]) -> Option<u64> {
-        let root = tempfile::tempdir().unwrap();
         let in_bytes = |word: &str| match word.strip_suffix('M') {
             Some(mib) => (mib.parse::<u64>().unwrap() << 20).to_string(),
             None => word.to_owned(),
         };
 
-        for (name, text) in [("/proc/self/cgroup", own)].iter().chain(files) {
-            let name = Path::new("/sys/fs/cgroup").join(name);
-            let path = root.path().join(name.strip_prefix("/").unwrap());
+        let files = [files, &[("/proc/self/cgroup", own)]].concat();
+        let read = |path: &Path| {
+            let (_, text) = files
+                .iter()
+                .find(|(name, _)| Path::new("/cgroups").join(name) == path)?;
             let lines = text
                 .lines()
                 .map(|line| Vec::from_iter(line.split(' ').map(in_bytes)).join(" ") + "\n");
-            fs::create_dir_all(path.parent().unwrap()).unwrap();
-            fs::write(path, String::from_iter(lines)).unwrap();
-        }
-        Headroom::below(root.path())
-            .bytes()
+            Some(String::from_iter(lines))
+        };
+        Headroom(Cgroup::of_process(MOUNTS, &read))
+            .bytes_with(&read)
             .map(|bytes| bytes >> 20)
     }
 

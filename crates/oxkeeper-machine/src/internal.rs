@@ -2,3 +2,7 @@
 
 pub use crate::headroom::{Headroom, own_bytes};
 pub use crate::net::send_window::SendWindow;
+
+pub mod cgroup {
+    pub use crate::cgroup::{Cgroup, ReadFile, mounts, number, read_lossy};
+}

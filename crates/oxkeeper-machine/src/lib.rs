@@ -6,6 +6,7 @@
 //!
 //! This crate knows nothing about the server.
 
+mod cgroup;
 pub mod descriptors;
 pub mod file;
 mod headroom;

@@ -3,12 +3,11 @@
 
 use crate::shared::memory::MemoryLimit;
 use oxkeeper_config::Configuration;
+use oxkeeper_machine::internal::cgroup::{self, Cgroup, ReadFile, read_lossy};
 use rustix::io::Errno;
 use std::cell::Cell;
 use std::io;
-use std::path::{Path, PathBuf};
-
-type Read<'a> = &'a dyn Fn(&Path) -> Option<String>;
+use std::path::Path;
 
 impl MemoryLimit {
     /// `None` if the key turns it off, or the system reports none.
@@ -31,18 +30,13 @@ impl MemoryLimit {
 
 /// Reads the system's limit, which changes when a container is resized.
 pub(crate) struct SystemLimit {
-    /// The cgroup lines of `mountinfo`, which can be long.
     mounts: String,
 }
 
 impl SystemLimit {
     pub(crate) fn find() -> SystemLimit {
-        let all = read_lossy(Path::new("/proc/self/mountinfo")).unwrap_or_default();
         SystemLimit {
-            mounts: all
-                .split_inclusive('\n')
-                .filter(|line| line.contains(" - cgroup"))
-                .collect(),
+            mounts: cgroup::mounts(),
         }
     }
 
@@ -64,82 +58,18 @@ impl SystemLimit {
     }
 }
 
-fn read_lossy(path: &Path) -> io::Result<String> {
-    std::fs::read(path).map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
-}
-
-fn detect(mounts: &str, read: Read) -> Option<MemoryLimit> {
-    let text = |path: &str| read(Path::new(path)).unwrap_or_default();
-    let meminfo = text("/proc/meminfo");
-    let groups = text("/proc/self/cgroup");
-
-    let host_kib = meminfo
-        .lines()
-        .find_map(|line| line.strip_prefix("MemTotal:")?.split_whitespace().next());
-    let host = host_kib
-        .and_then(|kib| kib.parse::<u64>().ok())
-        .map(|kib| (kib << 10, "the host"));
-
-    let files = mounts
-        .lines()
-        .filter_map(|mount| limit_files(mount, &groups))
-        .flatten();
-    // Without a limit, version 2 has `max`, and version 1 a number above any host's memory.
-    let cgroups = files.filter_map(|file| Some((parse_limit(&read(&file)?)?, "the cgroup")));
+fn detect(mounts: &str, read: ReadFile) -> Option<MemoryLimit> {
+    let meminfo = read(Path::new("/proc/meminfo")).unwrap_or_default();
+    let host = cgroup::number(&meminfo, "MemTotal:").map(|kib| (kib << 10, "the host"));
+    let cgroups = Cgroup::of_process(mounts, read)
+        .into_iter()
+        .filter_map(|cgroup| Some((cgroup.limit(read)?, "the cgroup")));
 
     let (bytes, source) = host
         .into_iter()
         .chain(cgroups)
         .min_by_key(|(bytes, _)| *bytes)?;
     Some(MemoryLimit { bytes, source })
-}
-
-/// Takes a file with one number, or `memory.stat`.
-fn parse_limit(text: &str) -> Option<u64> {
-    let inherited = text
-        .lines()
-        .find_map(|line| line.strip_prefix("hierarchical_memory_limit "));
-    inherited.unwrap_or(text).trim().parse().ok()
-}
-
-/// The limits of the process's cgroup and of its ancestors, if this line of `mountinfo` is a
-/// hierarchy with memory.
-fn limit_files(mount: &str, groups: &str) -> Option<Vec<PathBuf>> {
-    let has_memory = |list: &str| list.split(',').any(|name| name == "memory");
-    let (paths, kind) = mount.split_once(" - ")?;
-    // The kernel throttles a process at `memory.high`.
-    let (files, is_v2): (&[&str], _) = match Vec::from_iter(kind.split(' '))[..] {
-        ["cgroup2", ..] => (&["memory.max", "memory.high"], true),
-        ["cgroup", _, options] if has_memory(options) => (&["memory.limit_in_bytes"], false),
-        _ => return None,
-    };
-
-    let group = groups.lines().find_map(|line| {
-        let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
-        let is_mounted_here = if is_v2 {
-            controllers.is_empty()
-        } else {
-            has_memory(controllers)
-        };
-        is_mounted_here.then_some(path)
-    })?;
-
-    let mut fields = paths
-        .split(' ')
-        .skip(3)
-        .map(|field| field.replace("\\040", " ").replace("\\134", "\\"));
-    let root = fields.next()?;
-    let point = PathBuf::from(fields.next()?);
-    // A container may see only its own part of the hierarchy.
-    let below = Path::new(group).strip_prefix(root).unwrap_or(Path::new(""));
-    let dirs = below.ancestors().map(|dir| point.join(dir));
-    // Version 1 also reports the limits of the ancestors that it hides.
-    let inherited = (!is_v2).then(|| point.join(below).join("memory.stat"));
-    Some(
-        dirs.flat_map(|dir| files.iter().map(move |file| dir.join(file)))
-            .chain(inherited)
-            .collect(),
-    )
 }
 
 #[cfg(test)]
