@@ -126,6 +126,7 @@ fn config(options: &RunOptions, host: &Host) -> Configuration {
 
 pub(crate) fn of_host(options: &RunOptions, host: &Host) -> ServerSettings {
     let mut config = config(options, host);
+    config.slow_request_threshold = std::time::Duration::ZERO;
     if host.memory_limit.is_some() {
         // `memoryLimitInMb` accepts no limit that is so small.
         config.budgets.memory_bytes = host.memory_limit;

@@ -213,7 +213,6 @@ fn serve(
     signals.on_started();
     dump.add_metrics(server.metrics_reader());
     log_started(config);
-    server.log_slow_requests(config.slow_request_threshold);
     #[cfg(target_os = "linux")]
     crate::huge_pages::start(&crate::allocator::LIMIT);
     // Even without a quorum: an operator who starts the members one by one must not be blocked.

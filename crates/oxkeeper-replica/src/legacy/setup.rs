@@ -22,6 +22,8 @@ pub struct Setup {
     pub local_session_upgrading: bool,
     pub keep_connections: bool,
     pub session_ephemerals_max: Option<usize>,
+    /// Supplies the settings that have no field above, so that none is lost in a conversion.
+    pub(super) joined: ReplicaSettings,
 }
 
 impl Setup {
@@ -35,6 +37,7 @@ impl Setup {
     /// The form that released programs receive. Not API.
     #[doc(hidden)]
     pub fn join(settings: ReplicaSettings, recovered: RecoveredState) -> Setup {
+        let joined = settings.clone();
         let (zab, features) = settings.zab.map(ZabSettings::split).unzip();
 
         Setup {
@@ -50,6 +53,7 @@ impl Setup {
             local_session_upgrading: settings.local_session_upgrading,
             keep_connections: settings.keep_connections,
             session_ephemerals_max: settings.session_ephemerals_max,
+            joined,
         }
     }
 }
@@ -59,15 +63,20 @@ impl Replica {
     #[deprecated(note = "use `Replica::with_settings`")]
     pub fn with_setup(setup: Setup, state: &State, now: Now) -> Replica {
         let (zab, durable) = setup.ensemble.unzip();
+        let zab = zab.map(|options| match setup.joined.zab {
+            Some(joined) => joined.updated(options, setup.zab_features),
+            None => options.join(setup.zab_features),
+        });
         let settings = ReplicaSettings {
             options: setup.options,
-            zab: zab.map(|zab| zab.join(setup.zab_features)),
+            zab,
             proportional_snapshots: setup.proportional_snapshots,
             session_passwords: setup.session_passwords,
             local_sessions: setup.local_sessions,
             local_session_upgrading: setup.local_session_upgrading,
             keep_connections: setup.keep_connections,
             session_ephemerals_max: setup.session_ephemerals_max,
+            ..setup.joined
         };
         let recovered = RecoveredState {
             durable,

@@ -377,7 +377,6 @@ impl ServerBuilder {
             instance => instance?,
         };
 
-        instance.log_slow_requests(config.slow_request_threshold);
         Ok(Launched {
             instance,
             lock,

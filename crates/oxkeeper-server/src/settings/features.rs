@@ -1,48 +1,36 @@
-//! Settings that only this crate reads. New settings go here, with a default that turns their
-//! feature off.
+//! What a server needs beyond the released option structs, which cannot gain fields.
 
-use super::topology::Topology;
-use crate::client::port::ClientPort;
 use crate::client::sasl::ClientSasl;
-use crate::observability::path_stats::PathStats;
 use crate::peer::auth::PeerAuth;
-use crate::peer::shared::PeerShared;
 use crate::shared::memory::{FixedShares, MemoryLimit};
-use crate::util::lock::lock;
-use oxkeeper_config::{Budgets, Configuration, MetricsProvider};
+use oxkeeper_config::{Budgets, Configuration};
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_replica::ReplicaSettings;
 use oxkeeper_replica::auth::SessionPasswords;
-use oxkeeper_replica::internal::MultiReadLimits;
-use std::io;
+use std::{fmt, io};
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Features {
-    // Clients
+    /// A component reads its settings here when it starts. A program that builds only the released
+    /// structs has none, which turns those features off.
+    pub config: Option<Arc<Configuration>>,
+
+    // Loaded from files
     pub client_sasl: Option<ClientSasl>,
     pub session_passwords: SessionPasswords,
-    keeper_extensions: bool,
-    local_sessions: bool,
-    session_upgrading: bool,
-    local_session_weight: u32,
-
-    // Ensemble
-    pub topology: Topology,
     pub peer_auth: PeerAuth,
-    keep_connections: bool,
-
-    // Memory and disk
-    pub budgets: Budgets,
     pub memory: Option<MemoryLimit>,
+
+    // Set by the host program
     pub fixed_shares: Option<FixedShares>,
     pub heap: Option<Heap>,
-    proportional_snapshots: bool,
+}
 
-    // Diagnostics
-    pub has_null_metrics: bool,
-    pub incident_commands: bool,
-    path_stats: Option<oxkeeper_config::PathStats>,
-    tracked_messages: Option<usize>,
+/// Omits the configuration, whose text and properties can hold passwords.
+impl fmt::Debug for Features {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Features").finish_non_exhaustive()
+    }
 }
 
 /// See [`super::ServerSettings::with_own_heap`].
@@ -55,78 +43,43 @@ pub(crate) struct Heap {
 impl Features {
     pub(crate) fn new(config: &Configuration) -> io::Result<Features> {
         Ok(Features {
-            keep_connections: config.keep_connections,
-            keeper_extensions: config.keeper_extensions,
-            proportional_snapshots: config.proportional_snapshots,
-            local_sessions: config.sessions.local_sessions && config.ensemble.is_some(),
-            session_upgrading: config.sessions.local_session_upgrading,
-            local_session_weight: config.client.throttle.local_session_weight,
+            config: Some(Arc::new(config.clone())),
             session_passwords: super::session_secret::passwords(config)?,
-            path_stats: config.path_stats.clone(),
-            tracked_messages: config.tracked_messages,
-            topology: Topology::from_config(config),
-            has_null_metrics: config.metrics.provider == MetricsProvider::Null,
-            incident_commands: config.incident_commands,
             peer_auth: PeerAuth::from_configuration(config)?,
             client_sasl: ClientSasl::from_configuration(config)?,
-            budgets: config.budgets,
             memory: MemoryLimit::from_configuration(config),
             fixed_shares: None,
             heap: None,
         })
     }
 
+    pub(crate) fn budgets(&self) -> Budgets {
+        self.config
+            .as_ref()
+            .map(|config| config.budgets)
+            .unwrap_or_default()
+    }
+
+    /// The pure crates cannot depend on the configuration's crate, so they get copies.
     pub(crate) fn configure_replica(&self, settings: &mut ReplicaSettings) {
-        self.topology.configure_replica(settings);
-        settings.keep_connections = self.keep_connections;
-        settings.proportional_snapshots = self.proportional_snapshots;
+        let Some(config) = &self.config else { return };
+        settings.keep_connections = config.keep_connections;
+        settings.proportional_snapshots = config.proportional_snapshots;
         settings.session_passwords = self.session_passwords.clone();
-        settings.local_sessions = self.local_sessions;
-        settings.local_session_upgrading = self.session_upgrading;
-        settings.session_ephemerals_max = self.budgets.session_ephemerals_max;
+        settings.local_sessions = config.sessions.local_sessions && config.ensemble.is_some();
+        settings.local_session_upgrading = config.sessions.local_session_upgrading;
+        settings.session_ephemerals_max = config.budgets.session_ephemerals_max;
 
-        if let Some(limit) = self.memory
-            && let Some(zab) = &mut settings.zab
-        {
-            zab.history_bytes_max = Some(limit.history());
-            zab.observer_master_bytes = self.observer_master_bytes(limit);
-        }
+        let Some(zab) = &mut settings.zab else { return };
+        zab.oracle = config.oracle_path.is_some();
+        zab.history_bytes_max = self.memory.map(|limit| limit.history());
+        zab.observer_master_bytes = self.observer_master_bytes(self.memory);
     }
 
-    pub(crate) fn multi_read_limits(&self) -> MultiReadLimits {
-        MultiReadLimits {
-            ops_max: self.budgets.multi_read_ops_max,
-            bytes_max: self.budgets.multi_read_bytes_max,
-        }
-    }
-
-    /// Must run before the ports accept connections.
-    pub(crate) fn configure_ports(
-        &self,
-        clients: &ClientPort,
-        peers: Option<&Arc<PeerShared>>,
-    ) -> io::Result<()> {
-        if self.keeper_extensions {
-            clients.keeper.enable();
-        }
-        if self.local_sessions {
-            lock(&clients.throttle)
-                .throttle
-                .set_local_session_weight(self.local_session_weight);
-        }
-        if let Some(options) = self.path_stats.clone() {
-            let stats = PathStats::start(options, &clients.core.supervisor)?;
-            clients.path_stats.get_or_init(|| stats);
-        }
-        if let Some((peers, count)) = peers.zip(self.tracked_messages) {
-            peers.tracked_messages.get_or_init(|| count);
-        }
-        Ok(())
-    }
-
-    pub(crate) fn observer_master_bytes(&self, limit: MemoryLimit) -> Option<usize> {
-        self.topology
-            .observer_master_bytes()
-            .map(|bytes| bytes.min(limit.backlog()))
+    pub(crate) fn observer_master_bytes(&self, limit: Option<MemoryLimit>) -> Option<usize> {
+        let ensemble = self.config.as_ref()?.ensemble.as_ref()?;
+        let room = limit.map_or(usize::MAX, |limit| limit.backlog());
+        let bytes = room.min(ensemble.observer_master_limit_bytes as usize);
+        ensemble.observer_master_port.map(|_| bytes)
     }
 }

@@ -7,7 +7,6 @@ mod prometheus;
 mod sasl;
 mod session_secret;
 mod tls;
-mod topology;
 
 #[doc(hidden)]
 pub use crate::legacy::settings::*;

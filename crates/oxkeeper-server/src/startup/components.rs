@@ -35,6 +35,7 @@ use oxkeeper_machine::sync::mpsc::{Receiver, channel};
 use oxkeeper_machine::thread::Member;
 use oxkeeper_proto::frame::FourLetterWord;
 use oxkeeper_replica::State;
+use oxkeeper_replica::internal::MultiReadLimits;
 use oxkeeper_replica::output::Mode;
 use oxkeeper_storage::Persister;
 use oxkeeper_types::{ConnId, Millis};
@@ -117,8 +118,13 @@ impl Context {
         if let Some(shares) = features.fixed_shares {
             self.core.memory.fixed_shares.get_or_init(|| shares);
         }
-        lock(&self.server.watches).limits_mut().paths_max = features.budgets.session_watches_max;
-        lock(&self.server.watches).limits_mut().multi_read = features.multi_read_limits();
+
+        let budgets = features.budgets();
+        lock(&self.server.watches).limits_mut().paths_max = budgets.session_watches_max;
+        lock(&self.server.watches).limits_mut().multi_read = MultiReadLimits {
+            ops_max: budgets.multi_read_ops_max,
+            bytes_max: budgets.multi_read_bytes_max,
+        };
 
         let Some(limit) = features.memory else { return };
         let mib = limit.bytes >> 20;

@@ -28,7 +28,7 @@ pub(super) fn start(context: &Context, features: &Features) -> io::Result<()> {
 
 fn run(context: &Context, features: &Features, mut limit: MemoryLimit) {
     let system = features
-        .budgets
+        .budgets()
         .memory_bytes
         .is_none()
         .then(SystemLimit::find);
@@ -59,7 +59,7 @@ fn resize(context: &Context, features: &Features, limit: MemoryLimit) {
     context.server.history.backlog.limit(limit.backlog());
     context.core.enqueue(Event::HistoryLimit {
         bytes: limit.history(),
-        observer_master_bytes: features.observer_master_bytes(limit),
+        observer_master_bytes: features.observer_master_bytes(Some(limit)),
     });
     if let Some(heap) = features.heap {
         (heap.on_resize)(limit.bytes);

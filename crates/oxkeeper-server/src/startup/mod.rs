@@ -27,6 +27,7 @@ use crate::util::clock::Clock;
 use crate::util::lock::lock;
 use crate::util::supervisor::Supervisor;
 use components::{Context, server_info};
+use oxkeeper_config::MetricsProvider;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::time::Duration;
 use oxkeeper_replica::{Now, RecoveredState, ReplicaSettings, State};
@@ -107,8 +108,14 @@ fn recover<R>(
         .metrics
         .recovered(loaded.took, classified.replay_time, loaded.replayed);
     context.limit_memory(&settings.features, &settings.client);
-    if settings.features.has_null_metrics {
-        context.metrics.use_null_provider();
+    if let Some(config) = &settings.features.config {
+        let metrics = &context.metrics;
+        metrics
+            .slow_log
+            .set_threshold(config.slow_request_threshold);
+        if config.metrics.provider == MetricsProvider::Null {
+            metrics.use_null_provider();
+        }
     }
 
     let recovered = Recovered {
@@ -136,7 +143,7 @@ fn start_components<R: CoreReplica + 'static>(
     let is_audited = settings.audit.is_some();
     let info = server_info(context, &ports.clients, ensemble.zip(peers), is_audited);
 
-    let disk_margin = features.budgets.disk_margin_bytes;
+    let disk_margin = features.budgets().disk_margin_bytes;
     let disk_thread = context.start_disk(recovered.persister, ensemble, disk_margin)?;
     let (snapshot_thread, snapshots) = context.start_snapshots()?;
     let audit = settings
@@ -144,7 +151,9 @@ fn start_components<R: CoreReplica + 'static>(
         .map(|options| context.start_audit_log(options))
         .transpose()?;
     let incidents = context.incident_service(port, &info, host, peers, audit.as_ref());
-    if features.incident_commands {
+    if let Some(config) = &features.config
+        && config.incident_commands
+    {
         incidents.start()?;
     }
 

@@ -8,12 +8,15 @@ use crate::client::io_thread::{self, IoThread};
 use crate::client::port::{ClientPort, Command, IoHandle};
 use crate::client::sasl::ClientSasl;
 use crate::http::{self, HttpOptions};
+use crate::observability::path_stats::PathStats;
 use crate::peer::listeners::Listeners;
 use crate::peer::lost_txns;
 use crate::peer::poll_thread::{self, PollThread};
 use crate::peer::shared::PeerShared;
 use crate::settings::{EnsembleSettings, Features, ServerSettings};
 use crate::shared::options::ClientPortOptions;
+use crate::util::lock::lock;
+use oxkeeper_config::Configuration;
 use oxkeeper_machine::descriptors;
 use oxkeeper_machine::net::{Poll, Waker};
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
@@ -24,6 +27,7 @@ use oxkeeper_storage::recovery::gap::Hole;
 use oxkeeper_types::address::listener_text;
 use std::io;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 pub(super) struct Ports {
     pub clients: ClientPorts,
@@ -55,7 +59,9 @@ impl Ports {
             http.map_or(0, http::descriptors_needed),
         )?;
 
-        features.configure_ports(&clients.port, peers.as_ref().map(|peers| &peers.shared))?;
+        if let Some(config) = &features.config {
+            configure_clients(&clients.port, config)?;
+        }
         Ok(Ports {
             clients,
             peers,
@@ -255,7 +261,9 @@ impl PeerPorts {
         let mut shared = PeerShared::new(options, core, metrics, storage, waker);
         shared.first_membership = ensemble.zab.ensemble.version();
         shared.auth = features.peer_auth.clone();
-        features.topology.configure_peers(&mut shared);
+        if let Some(config) = &features.config {
+            configure_peers(&mut shared, config);
+        }
         let shared = Arc::new(shared);
         context.supervisor().on_halt(&shared, PeerShared::stop);
 
@@ -280,5 +288,34 @@ impl PeerPorts {
                 .spawn("lost-txns", move || lost_txns::fetch(&peers, &hole))?;
         }
         Ok((shared, thread))
+    }
+}
+
+fn configure_clients(port: &ClientPort, config: &Configuration) -> io::Result<()> {
+    if config.keeper_extensions {
+        port.keeper.enable();
+    }
+    if config.sessions.local_sessions && config.ensemble.is_some() {
+        let weight = config.client.throttle.local_session_weight;
+        lock(&port.throttle)
+            .throttle
+            .set_local_session_weight(weight);
+    }
+    if let Some(options) = config.path_stats.clone() {
+        let stats = PathStats::start(options, &port.core.supervisor)?;
+        port.path_stats.get_or_init(|| stats);
+    }
+    Ok(())
+}
+
+fn configure_peers(peers: &mut PeerShared, config: &Configuration) {
+    if let Some(count) = config.tracked_messages {
+        peers.tracked_messages.get_or_init(|| count);
+    }
+    if let Some(ensemble) = &config.ensemble {
+        let tick = Duration::from_millis(config.sessions.tick_time_ms.into());
+        peers.lag_limit = tick * ensemble.sync_limit_ticks;
+        peers.observer_port = ensemble.observer_master_port;
+        peers.oracle_path.clone_from(&config.oracle_path);
     }
 }

@@ -49,78 +49,46 @@ impl ZabOptions {
         options
     }
 
-    /// The inverse of [`ZabSettings::split`]. Not API.
+    /// Settings that neither half has get their defaults. Not API.
     #[doc(hidden)]
     pub fn join(self, features: Features) -> ZabSettings {
-        ZabSettings {
-            me: self.me,
-            ensemble: self.ensemble,
-            last_seen: self.last_seen,
-            outdated_before: self.outdated_before,
-            tick: self.tick,
-            init_limit: self.init_limit,
-            sync_limit: self.sync_limit,
-            notification_min: self.notification_min,
-            notification_max: self.notification_max,
-            finalize_wait: self.finalize_wait,
-            epoch_wait_max: self.epoch_wait_max,
-            commit_log_count: self.commit_log_count,
-            counter_initial: self.counter_initial,
-            counter_max: self.counter_max,
-            force_snapshot_sync: self.force_snapshot_sync,
-            sync_from_disk: self.sync_from_disk,
-            snapshot_syncs_max: self.snapshot_syncs_max,
-            diff_syncs_max: self.diff_syncs_max,
-            observer_election_delay: self.observer_election_delay,
-            seed: self.seed,
-            reconfig_enabled: self.reconfig_enabled,
-            oracle: features.oracle,
-            observer_master_bytes: features.observer_master_bytes,
-            history_bytes_max: features.history_bytes_max,
-        }
+        ZabSettings::new(self.me, self.ensemble.clone()).updated(self, features)
     }
+}
+
+/// Implements the conversions from one list of the released fields.
+macro_rules! conversions {
+    (options: $($option:ident),+; features: $($feature:ident),+;) => {
+        impl ZabSettings {
+            /// The form that released programs receive. Not API.
+            #[doc(hidden)]
+            pub fn split(self) -> (ZabOptions, Features) {
+                let options = ZabOptions { $($option: self.$option),+ };
+                (options, Features { $($feature: self.$feature),+ })
+            }
+
+            /// Replaces the released fields, and keeps all others. Not API.
+            #[doc(hidden)]
+            pub fn updated(mut self, options: ZabOptions, features: Features) -> ZabSettings {
+                $(self.$option = options.$option;)+
+                $(self.$feature = features.$feature;)+
+                self
+            }
+        }
+    };
+}
+
+conversions! {
+    options: me, ensemble, last_seen, outdated_before, tick, init_limit, sync_limit,
+        notification_min, notification_max, finalize_wait, epoch_wait_max, commit_log_count,
+        counter_initial, counter_max, force_snapshot_sync, sync_from_disk, snapshot_syncs_max,
+        diff_syncs_max, observer_election_delay, seed, reconfig_enabled;
+    features: oracle, observer_master_bytes, history_bytes_max;
 }
 
 impl From<ZabOptions> for ZabSettings {
     fn from(options: ZabOptions) -> ZabSettings {
         options.join(Features::default())
-    }
-}
-
-impl ZabSettings {
-    /// The form that released programs receive. Not API.
-    #[doc(hidden)]
-    pub fn split(self) -> (ZabOptions, Features) {
-        let options = ZabOptions {
-            me: self.me,
-            ensemble: self.ensemble,
-            last_seen: self.last_seen,
-            outdated_before: self.outdated_before,
-            tick: self.tick,
-            init_limit: self.init_limit,
-            sync_limit: self.sync_limit,
-            notification_min: self.notification_min,
-            notification_max: self.notification_max,
-            finalize_wait: self.finalize_wait,
-            epoch_wait_max: self.epoch_wait_max,
-            commit_log_count: self.commit_log_count,
-            counter_initial: self.counter_initial,
-            counter_max: self.counter_max,
-            force_snapshot_sync: self.force_snapshot_sync,
-            sync_from_disk: self.sync_from_disk,
-            snapshot_syncs_max: self.snapshot_syncs_max,
-            diff_syncs_max: self.diff_syncs_max,
-            observer_election_delay: self.observer_election_delay,
-            seed: self.seed,
-            reconfig_enabled: self.reconfig_enabled,
-        };
-        let features = Features {
-            oracle: self.oracle,
-            observer_master_bytes: self.observer_master_bytes,
-            history_bytes_max: self.history_bytes_max,
-        };
-
-        (options, features)
     }
 }
 
