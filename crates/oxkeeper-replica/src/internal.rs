@@ -4,6 +4,6 @@ pub use crate::ensemble::admission::{OPAQUE_DIRECTORY, STRAY_DIRECTORY};
 pub use crate::interface::denial::Denial;
 pub use crate::interface::footprint::{Footprint, request_weight};
 pub use crate::interface::lease_io::{LeaseEffects, LeaseEvent, Permit, ServerLease, UNLIMITED};
-pub use crate::read::multi::MultiReadLimits;
+pub use crate::read::limits::MultiReadLimits;
 pub use crate::read::pipelined::{PipelinedRead, ReadEffects, Response, ServedRead};
 pub use crate::service::snapshots::LARGE_TREE_BYTES;

@@ -4,7 +4,6 @@
 //! Variables that locate or size a JVM (JAVA_HOME, CLASSPATH, ZK_SERVER_HEAP, ...) do not affect
 //! them.
 
-use crate::container::conf_dir_in_use;
 use crate::shell_file::{self, Changes};
 use std::path::{Component, Path, PathBuf};
 use std::process::{Command, ExitCode};
@@ -275,4 +274,16 @@ fn bin_dir(called: &str) -> PathBuf {
     }
 
     normalized
+}
+
+/// The configuration directory to use if the image is read-only. Only the images set it.
+pub(crate) const SPARE_CONF_DIR: &str = "OXKEEPER_SPARE_CONF_DIR";
+
+/// The configuration directory for later commands, such as `docker exec`: the spare one if only
+/// that has a `zoo.cfg`.
+pub fn conf_dir_in_use(conf_dir: &Path) -> PathBuf {
+    let spare = std::env::var_os(SPARE_CONF_DIR).map(PathBuf::from);
+    let spare =
+        spare.filter(|spare| !conf_dir.join("zoo.cfg").exists() && spare.join("zoo.cfg").is_file());
+    spare.unwrap_or_else(|| conf_dir.to_owned())
 }

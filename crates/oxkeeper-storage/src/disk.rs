@@ -6,7 +6,6 @@
 //! [`Disk::sync_dir`] of its directory may be in its old or new state. Changes to one directory
 //! reach the disk in order, as on journaling file systems.
 
-use crate::space::Space;
 use std::io;
 use std::path::Path;
 
@@ -157,4 +156,15 @@ pub fn read_all(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
     let n = file.read_at(0, &mut bytes)?;
     bytes.truncate(n);
     Ok(bytes)
+}
+
+/// A volume, in bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Space {
+    /// Equal for directories on one file system. Project quotas may still give each its own free
+    /// space.
+    pub volume: u64,
+    pub total: u64,
+    /// Available to a process without privileges.
+    pub free: u64,
 }

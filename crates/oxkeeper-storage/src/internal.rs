@@ -9,7 +9,7 @@ pub use crate::recovery::resolve::report::{InvalidRequest, ResolveError, pending
 use crate::dir_lock::DirLock;
 use crate::error::StorageResult;
 use crate::log::LogReader;
-use crate::log::reader::RawRecord;
+use crate::log::record::RawRecord;
 use std::path::Path;
 
 /// Like [`DirLock::take`], but succeeds on a file system without locks, and records that in the

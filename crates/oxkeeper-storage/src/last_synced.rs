@@ -11,12 +11,13 @@
 
 use crate::disk::{Disk, read_all};
 use crate::epoch_file::{NewFile, read_epoch, replace_file, write_epoch};
+use crate::error::loss::is_bad_medium;
 use crate::error::{StorageError, StorageResult};
 use crate::log::LogWriter;
 use crate::log::truncate::remove_durably;
 use crate::names::{ACCEPTED_EPOCH, CURRENT_EPOCH, Dirs, LAST_SYNCED, list_logs, list_snapshots};
-use crate::recovery::degraded;
-use crate::recovery::identity::HistoryRecord;
+use crate::recovery::history_file::HistoryRecord;
+use crate::recovery::marker::on_replacement;
 use oxkeeper_types::history::TermKind;
 use oxkeeper_types::{Epoch, Zxid};
 
@@ -68,10 +69,7 @@ impl LastSynced {
         let path = dirs.snapshots.join(LAST_SYNCED);
         match read_all(disk, &path) {
             Ok(bytes) => Ok(LastSynced::parse(bytes)),
-            Err(error)
-                if error.kind() == std::io::ErrorKind::NotFound
-                    || degraded::is_bad_medium(&error) =>
-            {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound || is_bad_medium(&error) => {
                 Ok(None)
             }
             Err(error) => Err(StorageError::io("read", &path, error)),
@@ -248,7 +246,7 @@ pub fn remove(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<()> {
     }
 
     // Without the evidence, a degraded member's files would pass the next check.
-    degraded::on_replacement(disk, dirs, None)?;
+    on_replacement(disk, dirs, None)?;
     remove_durably(disk, &dirs.snapshots, &path)
 }
 
@@ -365,7 +363,7 @@ impl LogWriter {
     /// Call this before the history is truncated to `last`, or replaced by a snapshot at `last`.
     pub(crate) fn record_replacement(&mut self, last: Zxid) -> StorageResult<()> {
         self.is_evidence = false;
-        degraded::on_replacement(&*self.disk, &self.dirs, Some(last))?;
+        on_replacement(&*self.disk, &self.dirs, Some(last))?;
         self.record_synced(|synced| {
             synced.last = synced.last.min(last);
             synced.logs.clear();

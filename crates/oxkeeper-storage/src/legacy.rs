@@ -8,6 +8,7 @@ use crate::fault_disk::FaultDisk;
 use crate::last_synced::LastSynced;
 use crate::log::LogReader;
 use crate::names::SnapshotFile;
+use crate::recovery::marker::is_degraded;
 use crate::recovery::resolve::{Decision, Outcome, Request};
 use crate::recovery::startup::RecoverOptions;
 use crate::{Dirs, Disk, StorageResult};
@@ -69,7 +70,7 @@ pub type Rotten = crate::scrub::CorruptFile;
 #[doc(hidden)]
 #[deprecated(note = "use `is_degraded`")]
 pub fn is_wounded(disk: &dyn Disk, dirs: &Dirs) -> bool {
-    crate::recovery::degraded::is_degraded(disk, dirs)
+    is_degraded(disk, dirs)
 }
 
 impl FaultDisk {

@@ -5,7 +5,7 @@
 //! succeed (ZOOKEEPER-3701, "fsyncgate"). The [`Persister`] is then poisoned, and every later call
 //! fails.
 
-use crate::disk::Disk;
+use crate::disk::{Disk, Space};
 use crate::epoch_file::{encode_epoch, replace_files, write_epoch};
 use crate::error::{StorageError, StorageResult};
 use crate::last_synced::LastSynced;
@@ -13,10 +13,9 @@ use crate::log::truncate::truncate_history;
 use crate::log::{LogWriter, SyncObserver};
 use crate::names::{ACCEPTED_EPOCH, CURRENT_EPOCH, SnapshotFile};
 use crate::recovery::anchor::Anchor;
-use crate::recovery::identity::HistoryRecord;
+use crate::recovery::history_file::HistoryRecord;
 use crate::recovery::{degraded, rollback};
 use crate::snapshot::{SnapshotWriter, Trailers};
-use crate::space::Space;
 use oxkeeper_types::persist::{Persist, Persisted};
 use oxkeeper_types::{Epoch, Zxid};
 use std::sync::Arc;

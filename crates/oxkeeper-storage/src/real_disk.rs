@@ -3,7 +3,9 @@
 //! It must work wherever ZooKeeper does, so each call that ZooKeeper does not make has a fallback
 //! for file systems that lack it. A call that is supported and fails is always an error.
 
-use crate::disk::{DirEntry, Disk, DiskFile, cannot_set_length, is_unsupported, is_whole_blocks};
+use crate::disk::{
+    DirEntry, Disk, DiskFile, Space, cannot_set_length, is_unsupported, is_whole_blocks,
+};
 use crate::names::{is_tmp_name, tmp_name};
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -148,13 +150,13 @@ impl Disk for RealDisk {
     }
 
     #[cfg(target_os = "linux")]
-    fn space(&self, dir: &Path) -> Option<crate::space::Space> {
+    fn space(&self, dir: &Path) -> Option<Space> {
         use std::os::unix::fs::MetadataExt;
         // File systems without a limit report a size of 0.
         let stat = rustix::fs::statvfs(dir)
             .ok()
             .filter(|stat| stat.f_blocks > 0)?;
-        Some(crate::space::Space {
+        Some(Space {
             volume: fs::metadata(dir).ok()?.dev(),
             total: stat.f_blocks.saturating_mul(stat.f_frsize),
             free: stat.f_bavail.saturating_mul(stat.f_frsize),

@@ -9,28 +9,19 @@ use crate::names::{
     tmp_name,
 };
 use crate::purge::{Surplus, surplus_beyond};
-use crate::recovery::degraded::is_degraded;
+use crate::recovery::marker::is_degraded;
 use crate::snapshot::looks_valid;
 use oxkeeper_tree::Tree;
 use std::io;
 use std::path::Path;
+
+pub use crate::disk::Space;
 
 const MARGIN_BYTES_MAX: u64 = 128 << 20;
 const RESERVE_BYTES_MAX: u64 = 16 << 20;
 
 /// The least data that margins are sized for.
 const DATA_BYTES_MIN: u64 = 256 << 20;
-
-/// A volume, in bytes.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Space {
-    /// Equal for directories on one file system. Project quotas may still give each its own free
-    /// space.
-    pub volume: u64,
-    pub total: u64,
-    /// Available to a process without privileges.
-    pub free: u64,
-}
 
 impl Space {
     /// The free space below which a server refuses growth. Other thresholds are multiples of it.

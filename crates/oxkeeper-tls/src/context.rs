@@ -7,7 +7,8 @@
 pub(crate) mod loaded;
 
 use crate::default_provider;
-use crate::expiry::{self, Lifetime};
+use crate::expiry;
+use crate::lifetime::Lifetime;
 use crate::name_lookup::NameLookup;
 use crate::names::{NameError, dns_names};
 use crate::options::{ClientAuth, Options, StoreFile};

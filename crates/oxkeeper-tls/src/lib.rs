@@ -33,6 +33,7 @@ pub mod internal;
 mod key_exchange;
 mod keys;
 mod legacy;
+mod lifetime;
 mod name_lookup;
 pub mod names;
 pub mod options;

@@ -3,8 +3,8 @@
 //!
 //! This module does not check permissions.
 
-use crate::memory::acl_bytes;
 use crate::node::AclIndex;
+use crate::sizes::acl_bytes;
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;
 use oxkeeper_types::acl::{is_open_acl, open_acl};

@@ -7,15 +7,9 @@
 //! The differences are computed at the first comparison that fails, and maintained from then on.
 //! Other trees pay one branch per change.
 
-use crate::digest::{ContentCrc, node_digest_of};
+use crate::digest::{CHARSETS, CharsetOffsets, ContentCrc, node_digest_of};
 use crate::node::NodeId;
 use crate::tree::Tree;
-
-/// The highest code points of US-ASCII and ISO-8859-1. Java encodes higher ones as `?`.
-const CHARSETS: [u8; 2] = [0x7f, 0xff];
-
-/// For each charset, its digest minus the UTF-8 digest.
-pub(crate) type CharsetOffsets = [u64; CHARSETS.len()];
 
 impl Tree {
     /// Whether another server's digest describes this tree, with paths hashed as UTF-8, US-ASCII or

@@ -6,6 +6,7 @@
 //! Large data has its own allocation, which responses, images and views share.
 
 use crate::relocation::Relocation;
+use crate::sizes::block_bytes;
 use oxkeeper_proto::internal::SharedBytes;
 use oxkeeper_types::Zxid;
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
@@ -277,6 +278,25 @@ impl Drop for Content {
                 SharedBytes::decrement_strong_count(shared);
             }
             dealloc(self.ptr.as_ptr(), layout(self.capacity()));
+        }
+    }
+}
+
+/// The pointer to a shared buffer, and the block with its reference counts.
+pub(crate) const SHARING_BYTES: usize = 64;
+
+const OS_PAGE_BYTES: usize = 4 << 10;
+
+/// Always includes [`Modified`], so that rewriting a node with as many bytes changes nothing.
+pub(crate) fn content_bytes(content: &Content) -> usize {
+    let head = content.name().len() + size_of::<Modified>();
+    match content.data_len() {
+        data @ ..SEPARATE_BYTES_MIN => block_bytes(head + data),
+        // The rest of a large block is never written, so it does not become resident.
+        data => {
+            block_bytes(head)
+                + SHARING_BYTES
+                + block_bytes(data).min(data.next_multiple_of(OS_PAGE_BYTES))
         }
     }
 }

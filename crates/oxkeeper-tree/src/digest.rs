@@ -4,9 +4,8 @@
 //! The CRC of path and data is kept per node; a change of the stat alone then hashes 60 bytes,
 //! however large the data.
 
-use crate::charset::CharsetOffsets;
-use crate::tree::Tree;
-use oxkeeper_proto::txn::DIGEST_VERSION;
+mod verify;
+
 use oxkeeper_types::limits::{DIGEST_LOG_ENTRIES_MAX, DIGEST_LOG_INTERVAL};
 use oxkeeper_types::{StatPersisted, Zxid};
 use std::collections::VecDeque;
@@ -142,43 +141,8 @@ impl DigestState {
     }
 }
 
-impl Tree {
-    /// Compares the digest after a transaction with `expected`, the digest version and value that
-    /// the transaction carries (ZooKeeper's `DataTree.processTxn` end, `compareDigest`).
-    pub(crate) fn check_digest(&mut self, zxid: Zxid, expected: Option<(i32, u64)>) -> DigestCheck {
-        if !self.digest.enabled || self.digest.value != self.digest.changed.1 {
-            self.digest.changed = (zxid, self.digest.value);
-        }
-        if !self.digest.enabled {
-            return DigestCheck::Unchecked;
-        }
+/// The highest code points of US-ASCII and ISO-8859-1. Java encodes higher ones as `?`.
+pub(crate) const CHARSETS: [u8; 2] = [0x7f, 0xff];
 
-        match self.digest.awaited {
-            None => self.digest.remember(zxid),
-            Some((awaited, version, digest)) if zxid == awaited => {
-                if version == DIGEST_VERSION && !self.matches_digest(digest) {
-                    self.digest.mismatches += 1;
-                }
-                self.digest.awaited = None;
-            }
-            // The awaited transaction does not exist. Checks resume here, whereas ZooKeeper never
-            // checks again.
-            Some((awaited, ..)) if zxid > awaited => self.digest.awaited = None,
-            Some(_) => {}
-        }
-
-        match expected {
-            Some((DIGEST_VERSION, expected)) if self.digest.awaited.is_none() => {
-                if self.matches_digest(expected) {
-                    return DigestCheck::Match;
-                }
-                self.digest.mismatches += 1;
-                DigestCheck::Mismatch {
-                    expected,
-                    actual: self.digest.value,
-                }
-            }
-            _ => DigestCheck::Unchecked,
-        }
-    }
-}
+/// For each charset, its digest minus the UTF-8 digest.
+pub(crate) type CharsetOffsets = [u64; CHARSETS.len()];

@@ -3,49 +3,13 @@
 //! The lists run through the nodes' extensions in order of creation (of loading, after a restart),
 //! so that insertion and removal are O(1) and no path is stored twice. Expiry is decided elsewhere.
 
+pub(crate) mod lists;
+
 use crate::node::NodeId;
 use crate::read::Node;
 use crate::tree::Tree;
+use lists::OwnerList;
 use oxkeeper_types::{Owner, SessionId};
-use std::collections::BTreeMap;
-
-#[derive(Clone, Copy)]
-pub(crate) struct OwnerList {
-    first: NodeId,
-    last: NodeId,
-    len: usize,
-}
-
-impl Default for OwnerList {
-    fn default() -> OwnerList {
-        OwnerList {
-            first: NodeId::NONE,
-            last: NodeId::NONE,
-            len: 0,
-        }
-    }
-}
-
-#[derive(Default)]
-pub(crate) struct Owned {
-    /// Sessions that own at least one node.
-    sessions: BTreeMap<SessionId, OwnerList>,
-    containers: OwnerList,
-    ttl_nodes: OwnerList,
-    ttl_nodes_removed: u64,
-    ephemerals: usize,
-}
-
-impl Owned {
-    fn list_mut(&mut self, owner: Owner) -> Option<&mut OwnerList> {
-        match owner {
-            Owner::None => None,
-            Owner::Session(session) => Some(self.sessions.entry(session).or_default()),
-            Owner::Container => Some(&mut self.containers),
-            Owner::Ttl { .. } => Some(&mut self.ttl_nodes),
-        }
-    }
-}
 
 impl Tree {
     /// Appends a node to its owner's list. It has an extension, since it has an owner.

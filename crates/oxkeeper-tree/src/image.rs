@@ -9,64 +9,22 @@
 //! Any order is valid in which parents come first. When memory is short, a cursor therefore writes
 //! the pre-images first, and [`Tree::free_written`] frees them.
 
+pub(crate) mod state;
+
 use crate::acl_cache::OPEN;
 use crate::content::Content;
 use crate::node::{AclIndex, NodeId};
 use crate::saved::{PreImage, SavedNodes};
 use crate::tree::Tree;
 use oxkeeper_proto::jute::Writer;
-use oxkeeper_types::{AclList, Millis, SessionId, StatPersisted, Zxid};
-
-/// Identifies a frozen image. Never reused within a tree.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct ImageId(u64);
+use oxkeeper_types::{StatPersisted, Zxid};
+use state::{Image, ImageId, SlotSet};
 
 /// Whether an image has more bytes to give.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ImageProgress {
     More,
     Done,
-}
-
-/// A bit per slot.
-#[derive(Debug)]
-struct SlotSet(Vec<u64>);
-
-impl SlotSet {
-    fn new(slots: u32) -> SlotSet {
-        SlotSet(vec![0; (slots as usize).div_ceil(64)])
-    }
-
-    fn contains(&self, slot: u32) -> bool {
-        self.0[slot as usize / 64] >> (slot % 64) & 1 == 1
-    }
-
-    fn insert(&mut self, slot: u32) {
-        self.0[slot as usize / 64] |= 1 << (slot % 64);
-    }
-}
-
-pub(crate) struct Image {
-    id: ImageId,
-    zxid: Zxid,
-    digest: u64,
-    sessions: Vec<(SessionId, Millis)>,
-    acls: Vec<(AclIndex, AclList)>,
-    /// Slots from here on were first used after the image was frozen.
-    slots: u32,
-    nodes: usize,
-    pub(crate) saved: SavedNodes,
-    /// The slots that [`Tree::free_written`] has given up: all below a bound, and single ones above
-    /// it.
-    written_below: u32,
-    written: SlotSet,
-}
-
-impl Image {
-    /// Whether the slot belongs to the image and may still have to be written.
-    fn needs(&self, slot: u32) -> bool {
-        (self.written_below..self.slots).contains(&slot) && !self.written.contains(slot)
-    }
 }
 
 /// What a cursor has written, for [`Tree::free_written`].

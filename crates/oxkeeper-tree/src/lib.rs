@@ -45,6 +45,7 @@ mod replay;
 mod saved;
 mod segment;
 mod sessions;
+mod sizes;
 mod slab;
 mod slice;
 mod tree;
@@ -52,7 +53,8 @@ mod view;
 
 pub use change::{Applied, Change, ChangeKind};
 pub use digest::{ContentCrc, DigestCheck, content_crc, is_digested, node_digest, node_digest_of};
-pub use image::{ImageCursor, ImageId, ImageProgress};
+pub use image::state::ImageId;
+pub use image::{ImageCursor, ImageProgress};
 pub use load::{ImageLoader, LoadError, LoadErrorKind, Loaded};
 pub use memory::Memory;
 pub use quota::{QuotaTotals, QuotaUsage, StatsTrack};
@@ -60,7 +62,8 @@ pub use read::{Children, Node};
 pub use replay::ReplayOutcome;
 pub use sessions::Sessions;
 pub use tree::{Tree, TreeOptions};
-pub use view::{ListCursor, View, ViewId, ViewNode};
+pub use view::undo::ViewId;
+pub use view::{ListCursor, View, ViewNode};
 
 #[cfg(test)]
 mod tests;

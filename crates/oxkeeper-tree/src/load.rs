@@ -7,7 +7,7 @@
 use crate::acl_cache::OPEN;
 use crate::digest::{is_digested, node_digest};
 use crate::node::{AclIndex, NodeId};
-use crate::slice::SliceBounds;
+use crate::slice::bounds::SliceBounds;
 use crate::tree::{NewNode, Tree, TreeOptions};
 use hashbrown::HashMap;
 use oxkeeper_proto::jute::{DecodeError, Reader, read_acl_list, read_stat_persisted};

@@ -1,9 +1,10 @@
 //! Estimates the memory that the tree takes, in constant time and including the allocator's
 //! rounding.
 
-use crate::content::{Content, Modified, SEPARATE_BYTES_MIN};
+use crate::content::{Content, SHARING_BYTES, content_bytes};
 use crate::node::{Extension, NodeId, Record};
-use crate::segment::Segment;
+use crate::segment::table::Segment;
+use crate::sizes::PRE_IMAGE_BYTES;
 use crate::slab::Slab;
 use crate::tree::Tree;
 use oxkeeper_types::Acl;
@@ -11,15 +12,8 @@ use oxkeeper_types::Acl;
 /// A node's slot, and its entry in an index that is half full.
 const SLOT_BYTES: usize = Slab::<Record>::SLOT_BYTES + 16;
 
-/// A pre-image and its entries in the image's table and queue.
-pub(crate) const PRE_IMAGE_BYTES: usize = 128;
-
 /// The session table's entry, and those of the expiry buckets.
 const SESSION_BYTES: usize = 128;
-
-/// The pointer to a shared buffer, and the block with its reference counts.
-const SHARING_BYTES: usize = 64;
-const OS_PAGE_BYTES: usize = 4 << 10;
 
 /// The memory of a tree, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -42,33 +36,6 @@ impl Memory {
     pub fn needed(&self) -> u64 {
         self.live + self.vacant
     }
-}
-
-/// The block that mimalloc or jemalloc uses for `bytes`: four sizes for each power of two.
-pub(crate) fn block_bytes(bytes: usize) -> usize {
-    bytes.next_multiple_of((bytes.next_power_of_two() / 8).clamp(16, 64 << 10))
-}
-
-/// Always includes [`Modified`], so that rewriting a node with as many bytes changes nothing.
-pub(crate) fn content_bytes(content: &Content) -> usize {
-    let head = content.name().len() + size_of::<Modified>();
-    match content.data_len() {
-        data @ ..SEPARATE_BYTES_MIN => block_bytes(head + data),
-        // The rest of a large block is never written, so it does not become resident.
-        data => {
-            block_bytes(head)
-                + SHARING_BYTES
-                + block_bytes(data).min(data.next_multiple_of(OS_PAGE_BYTES))
-        }
-    }
-}
-
-pub(crate) fn acl_bytes(acl: &[Acl]) -> usize {
-    const CACHE_ENTRY_BYTES: usize = 96;
-    let texts = acl
-        .iter()
-        .map(|entry| block_bytes(entry.id.scheme.len()) + block_bytes(entry.id.id.len()));
-    CACHE_ENTRY_BYTES + block_bytes(size_of_val(acl)) + texts.sum::<usize>()
 }
 
 impl Tree {

@@ -4,10 +4,13 @@
 //! The statistics nodes are edited in place, outside any transaction: their stat does not change,
 //! and the digest excludes them. Prep enforces the limits.
 
+pub(crate) mod table;
+
 use crate::node::NodeId;
 use crate::tree::Tree;
 use oxkeeper_types::path;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use table::Quotas;
 
 const COUNT: &str = "count";
 const BYTES: &str = "bytes";
@@ -158,35 +161,6 @@ pub struct QuotaTotals {
     /// Hard limits where there are any, else soft ones; -1 where there is neither.
     pub limits: Option<(i64, i64)>,
     pub usage: Option<(i64, i64)>,
-}
-
-/// The paths that carry a quota.
-#[derive(Default)]
-pub(crate) struct Quotas {
-    prefixes: BTreeSet<String>,
-}
-
-impl Quotas {
-    /// The deepest quota that `path` is under. `/zookeeper` and the root never count.
-    fn deepest<'a>(&self, path: &'a str) -> Option<&'a str> {
-        if self.prefixes.is_empty() || is_system(path) {
-            return None;
-        }
-
-        let mut at = path;
-        while !at.is_empty() {
-            if self.prefixes.contains(at) {
-                return Some(at);
-            }
-            at = &at[..at.rfind('/')?];
-        }
-        None
-    }
-}
-
-fn is_system(path: &str) -> bool {
-    path.strip_prefix(path::SYSTEM)
-        .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 /// The path that a node under `/zookeeper/quota` refers to. `None` elsewhere, and for the quota

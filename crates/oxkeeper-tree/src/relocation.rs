@@ -6,7 +6,7 @@
 //! this needs no further memory. A page that receives a block keeps all that it has, and the other
 //! sparse pages end up empty. With another allocator the moves are harmless.
 
-use crate::memory::block_bytes;
+use crate::sizes::block_bytes;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 

@@ -4,9 +4,9 @@
 //! before their parent, so a deleted parent's name stays available until all of their paths have
 //! been written.
 
-use crate::content::Content;
-use crate::memory::{PRE_IMAGE_BYTES, content_bytes};
+use crate::content::{Content, content_bytes};
 use crate::node::{AclIndex, NodeId};
+use crate::sizes::PRE_IMAGE_BYTES;
 use oxkeeper_types::StatPersisted;
 use std::collections::VecDeque;
 

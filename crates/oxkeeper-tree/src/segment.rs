@@ -5,86 +5,24 @@
 //! segment's names, and later responses share that buffer. A create or delete discards only the
 //! buffer of its own segment.
 
+pub(crate) mod table;
+
 use crate::node::{Link, NodeId};
-use crate::slab::Slab;
 use crate::tree::Tree;
 use oxkeeper_proto::internal::SharedBytes;
 use oxkeeper_proto::jute::Writer;
 use oxkeeper_types::path::utf16_length;
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use table::{EncodedNames, Segment};
 
 /// So many names are cheap to visit: a directory's first ones get no segment, and a segment that
 /// shrinks to this is merged. Tests use tiny segments, so that their random histories cross many
 /// boundaries.
 pub(crate) const FEW_NAMES: u32 = if cfg!(test) { 1 } else { 16 };
-const NAMES_MAX: u32 = if cfg!(test) { 3 } else { 256 };
-const BYTES_MAX: usize = 64 << 10;
-
-/// Applies until the first [`Tree::trim_listings`].
-const DEFAULT_CACHE_BYTES: usize = 4 << 20;
 
 /// Bounds the time of one [`Tree::trim_listings`].
 const TRIMMED_SLOTS_MAX: u32 = 256;
-
-/// The names of consecutive siblings.
-#[derive(Debug)]
-#[non_exhaustive]
-pub struct EncodedNames {
-    /// Jute strings, without a count.
-    pub bytes: SharedBytes,
-    /// Their total length as Java counts it.
-    pub utf16_length: usize,
-}
-
-pub(crate) struct Segment {
-    pub first: NodeId,
-    pub last: NodeId,
-    pub count: u32,
-    /// The sum of [`encoded_len`].
-    bytes: usize,
-    /// The tree's generation at the last change. Older views cannot use the segment.
-    pub generation: u64,
-    /// Readers fill it through `&Tree`. No response depends on whether they have.
-    pub encoded: OnceLock<EncodedNames>,
-}
-
-impl Segment {
-    fn has_room(&self, count: u32, bytes: usize) -> bool {
-        self.count + count <= NAMES_MAX && self.bytes + bytes <= BYTES_MAX
-    }
-}
-
-pub(crate) struct Segments {
-    pub slab: Slab<Segment>,
-    cached_bytes: AtomicUsize,
-    cached_bytes_max: usize,
-    /// The slot that was trimmed last.
-    trimmed: u32,
-}
-
-impl Segments {
-    pub(crate) fn new() -> Segments {
-        Segments {
-            slab: Slab::new(),
-            cached_bytes: AtomicUsize::new(0),
-            cached_bytes_max: DEFAULT_CACHE_BYTES,
-            trimmed: 0,
-        }
-    }
-
-    pub(crate) fn cached_bytes(&self) -> usize {
-        self.cached_bytes.load(Relaxed)
-    }
-
-    fn discard_encoding(&mut self, slot: u32) -> &mut Segment {
-        let segment = self.slab.get_mut(slot);
-        if let Some(encoded) = segment.encoded.take() {
-            *self.cached_bytes.get_mut() -= encoded.bytes.capacity();
-        }
-        segment
-    }
-}
 
 fn encoded_len(name: &str) -> usize {
     size_of::<i32>() + name.len()

@@ -10,80 +10,18 @@
 //! next range begins where it ends. Quota usage counts only the nodes of one range; every load of a
 //! whole tree counts it again.
 
+pub(crate) mod bounds;
+
 use crate::change::ChangeKind;
-use crate::charset::CharsetOffsets;
+use crate::digest::CharsetOffsets;
 use crate::node::NodeId;
 use crate::read::Node;
 use crate::tree::Tree;
+use bounds::{PathRange, SliceBounds};
 use oxkeeper_proto::txn::TxnEntry;
-use oxkeeper_types::SessionId;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-
-/// The paths from `start` up to `end`, which is excluded. The root is "", and the default holds all
-/// paths.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct PathRange {
-    start: String,
-    end: Option<String>,
-}
-
-impl PathRange {
-    pub fn contains(&self, path: &str) -> bool {
-        let precedes = |bound: &str| path.split('/').lt(bound.split('/'));
-        !precedes(&self.start) && self.end.as_deref().is_none_or(precedes)
-    }
-
-    /// All later paths, unless this is the last range.
-    pub fn rest(&self) -> Option<PathRange> {
-        self.end.clone().map(|start| PathRange { start, end: None })
-    }
-
-    fn needs(&self, path: &str) -> bool {
-        let is_ancestor = self
-            .start
-            .strip_prefix(path)
-            .is_some_and(|below| below.starts_with('/'));
-        is_ancestor || self.contains(path)
-    }
-}
-
-/// Which nodes a tree keeps while it is rebuilt.
-pub struct SliceBounds {
-    range: PathRange,
-    memory_max: u64,
-    /// The size of the tree at which the range is measured again.
-    measure_at: u64,
-    closing: Arc<BTreeSet<SessionId>>,
-}
-
-impl SliceBounds {
-    /// `closing` must hold every session that the transactions will close. `memory_max` bounds the
-    /// nodes of the range, but not the sessions and the ACLs.
-    pub fn new(
-        range: PathRange,
-        memory_max: u64,
-        closing: Arc<BTreeSet<SessionId>>,
-    ) -> SliceBounds {
-        SliceBounds {
-            range,
-            memory_max,
-            measure_at: memory_max,
-            closing,
-        }
-    }
-
-    pub(crate) fn keeps(&self, path: &str, owner: i64) -> bool {
-        let will_change_parent = || {
-            self.closing.contains(&SessionId(owner))
-                && path
-                    .rsplit_once('/')
-                    .is_some_and(|(parent, _)| self.range.needs(parent))
-        };
-        self.range.needs(path) || will_change_parent()
-    }
-}
 
 impl Tree {
     /// Like [`Tree::replay`], but keeps to the bounds with which the tree was loaded, if it has

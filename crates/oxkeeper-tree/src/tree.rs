@@ -14,20 +14,19 @@
 //! ACL and stat, which are modified inside [`Tree::change`].
 
 use crate::acl_cache::{AclCache, OPEN};
-use crate::content::{Content, Modified};
+use crate::content::{Content, Modified, content_bytes};
 use crate::digest::{self, ContentCrc, DigestState};
-use crate::ephemeral::Owned;
-use crate::image::Image;
+use crate::ephemeral::lists::Owned;
+use crate::image::state::Image;
 use crate::index::Index;
-use crate::memory::content_bytes;
 use crate::node::{AclIndex, Extension, Link, NodeId, Record};
-use crate::quota::Quotas;
+use crate::quota::table::Quotas;
 use crate::saved::SavedTable;
-use crate::segment::Segments;
+use crate::segment::table::Segments;
 use crate::sessions::Sessions;
 use crate::slab::Slab;
-use crate::slice::SliceBounds;
-use crate::view::{Undo, ViewId};
+use crate::slice::bounds::SliceBounds;
+use crate::view::undo::{Undo, ViewId};
 use oxkeeper_types::node::OwnerRules;
 use oxkeeper_types::{Acl, Id, Millis, Owner, Perms, SessionId, StatPersisted, Zxid, path};
 use std::num::NonZeroU32;

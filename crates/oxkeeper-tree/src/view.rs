@@ -5,47 +5,18 @@
 //! Afterwards the first change of each node saves its previous state, so a view costs only what
 //! changes while it is in use. Unlike an image, it supports lookups and listings.
 
-use crate::memory::content_bytes;
+pub(crate) mod undo;
+
+use crate::content::content_bytes;
 use crate::node::{Extension, NodeId, Record};
-use crate::segment::{EncodedNames, FEW_NAMES};
+use crate::segment::FEW_NAMES;
+use crate::segment::table::EncodedNames;
 use crate::tree::Tree;
 use oxkeeper_proto::internal::SharedBytes;
 use oxkeeper_types::{AclList, SessionId, Stat};
-use std::collections::BTreeMap;
-
-/// Identifies a state of the tree. Never reused, even by a tree that replaces it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct ViewId(pub(crate) u64);
-
-/// What has changed since a view began.
-pub(crate) struct Undo {
-    /// By slot. `None`: the slot was free.
-    nodes: BTreeMap<u32, Option<SavedNode>>,
-    /// The nodes of the view that the index no longer has, by the parent's slot.
-    deleted: BTreeMap<u32, BTreeMap<Box<str>, NodeId>>,
-    pub(crate) bytes: usize,
-}
-
-/// An entry of [`Undo::nodes`], whose pages may be half empty.
-const ENTRY_BYTES: usize = 2 * size_of::<SavedNode>();
+use undo::{ENTRY_BYTES, SavedNode, Undo, ViewId};
 
 static UNCHANGED: Undo = Undo::new();
-
-impl Undo {
-    const fn new() -> Undo {
-        Undo {
-            nodes: BTreeMap::new(),
-            deleted: BTreeMap::new(),
-            bytes: 0,
-        }
-    }
-}
-
-struct SavedNode {
-    record: Record,
-    extension: Option<Extension>,
-    acl: AclList,
-}
 
 /// The tree as it was at one [`ViewId`].
 #[derive(Clone, Copy)]

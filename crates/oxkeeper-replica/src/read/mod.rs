@@ -11,6 +11,7 @@
 mod acl;
 mod children;
 mod data;
+pub(crate) mod limits;
 pub(crate) mod multi;
 pub(crate) mod pipelined;
 mod session;

@@ -2,6 +2,7 @@
 //! flags are ignored.
 
 use super::children::Listing;
+use super::limits::MultiReadLimits;
 use super::{ITEM_WORK, PATH_WORK, Reading, Refusal};
 use crate::interface::options::Options;
 use crate::state::WatchAccess;
@@ -25,15 +26,6 @@ const REPEATED_BYTES_MAX: usize = 4 << 20;
 /// The same as [`RESPONSE_BYTES_MAX`] for Keeper's reads. ClickHouse never splits one, and could
 /// read that much node by node.
 const KEEPER_BYTES_MAX: usize = 1 << 30;
-
-/// The operator's limits. A multiRead beyond them fails with `BadArguments`, as in ZooKeeper 3.9.7.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct MultiReadLimits {
-    /// `multiRead.maxOps`
-    pub ops_max: Option<usize>,
-    /// `multiRead.maxResponseBytes`. It replaces the built-in limits.
-    pub bytes_max: Option<usize>,
-}
 
 /// Bounds the size of a response that combines many nodes.
 #[derive(Debug, Default)]

@@ -2,7 +2,7 @@
 //! during apply, so that the connection's later writes need not wait. `clients::reads` decides
 //! when.
 
-use super::multi::MultiReadLimits;
+use super::limits::MultiReadLimits;
 use super::{ReadContext, ReadDone, ReadRequest, SlicedRead, write_refusal};
 use crate::interface::input::Submitted;
 use crate::interface::options::Options;

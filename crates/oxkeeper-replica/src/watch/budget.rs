@@ -1,7 +1,7 @@
 //! The memory of the watches, and the limits on new ones.
 
 use super::table::WatchTable;
-use crate::read::multi::MultiReadLimits;
+use crate::read::limits::MultiReadLimits;
 use oxkeeper_types::{ConnId, ErrorCode};
 
 /// A connection's entry in a path's list, and the path's in the connection's set.

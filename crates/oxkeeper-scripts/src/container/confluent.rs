@@ -1,10 +1,10 @@
 //! The variables of Confluent's `cp-zookeeper` image, and the configuration that they stand for.
 
 use super::bitnami_auth::JAAS_KEY;
-use super::error::PlanError;
+use super::error::{PlanError, conflict};
 use super::plan::{Additions, IdFile, Line, Plan};
 use super::variables::Variables;
-use super::{mixed, official, volumes};
+use super::{official, volumes};
 use oxkeeper_config::jvm;
 use std::collections::BTreeMap;
 
@@ -166,7 +166,7 @@ pub(super) fn export(plan: &mut Plan, variables: &Variables) -> Result<(), PlanE
     if let Some((_, name)) = properties(variables).get(JAAS_KEY)
         && !plan.auth.jaas.is_empty()
     {
-        return Err(mixed::conflict("the JAAS file", "ZOO_ENABLE_*AUTH", name));
+        return Err(conflict("the JAAS file", "ZOO_ENABLE_*AUTH", name));
     }
     plan.exports
         .push(("SERVER_JVMFLAGS", jvm_options(variables)));

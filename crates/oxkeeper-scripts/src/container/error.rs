@@ -223,3 +223,12 @@ pub(crate) enum SetupError {
     )]
     AuthWithOtherConfig,
 }
+
+/// Without the values, which may be passwords.
+pub(super) fn conflict(setting: &str, one: &str, other: &str) -> PlanError {
+    PlanError::Conflict {
+        setting: setting.to_owned(),
+        one: one.to_owned(),
+        other: other.to_owned(),
+    }
+}

@@ -7,15 +7,13 @@ use super::plan::{IdFile, Plan};
 use super::program::User;
 use super::variables::Variables;
 use super::volumes;
+use crate::environment::SPARE_CONF_DIR;
 use crate::note;
 use oxkeeper_config::text::{Encoding, decode};
 use std::fs::{File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{MetadataExt, lchown, symlink};
 use std::path::{Path, PathBuf};
-
-/// The configuration directory to use if the image is read-only. Only the images set it.
-const SPARE_CONF_DIR: &str = "OXKEEPER_SPARE_CONF_DIR";
 
 /// A tmpfs that every container has.
 const SPARE_CONF_DIR_DEFAULT: &str = "/dev/shm/oxkeeper";
@@ -26,20 +24,6 @@ const MY_ID_OFFSET: &str = "OXKEEPER_MY_ID_OFFSET";
 
 pub(crate) fn spare_dir(variables: &Variables) -> PathBuf {
     variables.path(SPARE_CONF_DIR, SPARE_CONF_DIR_DEFAULT)
-}
-
-/// The configuration directory for later commands, such as `docker exec`: the spare one if only
-/// that has a `zoo.cfg`.
-pub fn conf_dir_in_use(conf_dir: &Path) -> PathBuf {
-    let spare = std::env::var_os(SPARE_CONF_DIR).map(PathBuf::from);
-    let spare =
-        spare.filter(|spare| !conf_dir.join("zoo.cfg").exists() && spare.join("zoo.cfg").is_file());
-    spare.unwrap_or_else(|| conf_dir.to_owned())
-}
-
-pub(crate) fn is_same(one: &Path, other: &Path) -> bool {
-    let real = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
-    real(one) == real(other)
 }
 
 pub(crate) fn make_directories(directories: &[PathBuf]) -> Result<(), SetupError> {
@@ -249,7 +233,7 @@ pub(crate) fn is_empty(dir: &Path) -> io::Result<bool> {
     Ok(entries
         .iter()
         .map(|entry| entry.file_name())
-        .all(|name| name == "lost+found" || name == ".snapshot" || name == super::root_acl::MARKER))
+        .all(|name| name == "lost+found" || name == ".snapshot" || name == MARKER))
 }
 
 /// ZooKeeper's logging configuration creates this file at every start. It is not required, so a
@@ -260,3 +244,5 @@ pub(crate) fn touch_audit_log(log_dir: &Path) {
         .append(true)
         .open(log_dir.join("zookeeper_audit.log"));
 }
+
+pub(crate) const MARKER: &str = ".rootAclPending";

@@ -5,7 +5,7 @@
 //! variable, and two variables that give one setting different values are refused. Only the
 //! client port yields to a mounted volume, which does tell the image, because clients depend on it.
 
-use super::error::PlanError;
+use super::error::{PlanError, conflict};
 use super::plan::{Additions, Line, Plan};
 use super::variables::Variables;
 use super::{bitnami, confluent, official, volumes};
@@ -286,13 +286,4 @@ fn settle_client_port(plan: &mut Plan) -> Result<(), PlanError> {
             .retain(|line| line.key() != CLIENT_PORT || !line.is_default());
     }
     Ok(())
-}
-
-/// Without the values, which may be passwords.
-pub(super) fn conflict(setting: &str, one: &str, other: &str) -> PlanError {
-    PlanError::Conflict {
-        setting: setting.to_owned(),
-        one: one.to_owned(),
-        other: other.to_owned(),
-    }
 }

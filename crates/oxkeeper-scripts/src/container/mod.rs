@@ -25,7 +25,7 @@ mod tests;
 mod variables;
 mod volumes;
 
-pub use files::conf_dir_in_use;
+pub use crate::environment::conf_dir_in_use;
 
 use crate::environment::Environment;
 use crate::{fail, note};
@@ -35,6 +35,7 @@ use program::{Program, User};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use variables::Variables;
+use volumes::is_same;
 
 /// The default command of both images.
 const SERVER: [&str; 2] = ["zkServer.sh", "start-foreground"];
@@ -236,8 +237,7 @@ fn prepare(
     let named = variables
         .value("ZOOCFGDIR")
         .map(|dir| variables.below_root(dir));
-    let named =
-        named.filter(|dir| dir.join("zoo.cfg").is_file() && !files::is_same(dir, &plan.conf_dir));
+    let named = named.filter(|dir| dir.join("zoo.cfg").is_file() && !is_same(dir, &plan.conf_dir));
     let uses_other_file = named.is_some()
         || variables
             .value("ZOOCFG")

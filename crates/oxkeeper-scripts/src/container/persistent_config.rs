@@ -8,6 +8,7 @@
 use super::error::SetupError;
 use super::files;
 use super::variables::Variables;
+use super::volumes::is_same;
 use crate::zoo_cfg::ZooCfg;
 use oxkeeper_config::{read_text, rewrite};
 use oxkeeper_storage::{Disk, RealDisk};
@@ -27,7 +28,7 @@ pub(super) fn refresh(
 ) -> Result<Option<PathBuf>, SetupError> {
     let source = conf_dir.join(variables.value("ZOOCFG").unwrap_or("zoo.cfg"));
     let default_dir = data_dir.join("conf");
-    let in_memory = files::is_same(conf_dir, &files::spare_dir(variables));
+    let in_memory = is_same(conf_dir, &files::spare_dir(variables));
     let dir = match variables.value(DIR_VARIABLE) {
         Some(dir) => variables.below_root(dir),
         None if in_memory

@@ -5,6 +5,7 @@
 //! data directory keeps it pending across restarts.
 
 use super::error::SetupError;
+use super::files::MARKER;
 use super::plan::Plan;
 use super::{files, session};
 use crate::environment::Environment;
@@ -19,7 +20,6 @@ use std::time::Duration;
 
 /// The entry point's argument that selects the child. The server's process ID follows.
 pub(crate) const OPTION: &str = "--restrict-root-acl";
-pub(crate) const MARKER: &str = ".rootAclPending";
 const PATHS: [&str; 3] = ["/", "/zookeeper", "/zookeeper/quota"];
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);

@@ -4,10 +4,10 @@
 //! volumes are. Existing data decides, and then what is mounted. Our images cannot declare
 //! Confluent's directories as volumes: that would hide data on a mounted `/var/lib/zookeeper`.
 
+use super::confluent;
 use super::error::PlanError;
 use super::plan::{IdFile, Line, Plan};
 use super::variables::Variables;
-use super::{confluent, files};
 use crate::zoo_cfg::ZooCfg;
 use std::path::{Path, PathBuf};
 
@@ -86,7 +86,7 @@ fn prefers_bitnami(bitnami: &Path, other: &Path, root: &Path) -> Result<bool, Pl
     // Compose keeps anonymous volumes, so one may hold the data of an earlier attempt.
     let is_leftover =
         other_storage == Storage::AnonymousVolume && (is_mounted || has_data(bitnami));
-    if is_leftover || files::is_same(bitnami, other) {
+    if is_leftover || is_same(bitnami, other) {
         return Ok(true);
     }
 
@@ -135,7 +135,7 @@ fn confluent_or_official(variables: &Variables) -> Result<(PathBuf, PathBuf), Pl
 /// Existing data decides. A new server takes Confluent's directory only if that is on a volume.
 fn choose_between(confluent: &Path, official: &Path, root: &Path) -> Result<PathBuf, PlanError> {
     match (has_data(confluent), has_data(official)) {
-        (true, true) if !files::is_same(confluent, official) => Err(ambiguous(confluent, official)),
+        (true, true) if !is_same(confluent, official) => Err(ambiguous(confluent, official)),
         (true, _) => Ok(confluent.to_owned()),
         (false, false) if is_on_volume(confluent, root)? => Ok(confluent.to_owned()),
         (false, _) => Ok(official.to_owned()),
@@ -214,6 +214,11 @@ fn storage_in(mounts: &str, path: &Path, root: &Path) -> Storage {
         Some(Some(name)) if is_random(name) => Storage::AnonymousVolume,
         Some(_) => Storage::Volume,
     }
+}
+
+pub(crate) fn is_same(one: &Path, other: &Path) -> bool {
+    let real = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    real(one) == real(other)
 }
 
 #[cfg(test)]

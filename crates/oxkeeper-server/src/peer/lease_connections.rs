@@ -4,6 +4,8 @@
 //! its response. A connection that stalls is replaced instead of waited for, because TCP's backoff
 //! would make an outage last up to twice as long.
 
+pub(super) mod table;
+
 use super::address::PeerAddress;
 use super::link::Side;
 use super::outputs::Peers;
@@ -11,9 +13,9 @@ use super::queries::{read_frame, set_timeouts, write_frame};
 use super::shared::{PeerShared, StatusRequest};
 use crate::util::lock::lock;
 use oxkeeper_machine::net::TcpStream;
-use oxkeeper_machine::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use oxkeeper_machine::sync::mpsc::{Receiver, Sender, channel};
-use oxkeeper_machine::sync::{Arc, Condvar, Mutex, PoisonError};
+use oxkeeper_machine::sync::Arc;
+use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
+use oxkeeper_machine::sync::mpsc::{Receiver, channel};
 use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_peer::dial::{connect, secure};
 use oxkeeper_proto::election::write_lost;
@@ -21,9 +23,9 @@ use oxkeeper_proto::internal::lease::{LeaseMessage, RANGE, READY, decode_all, en
 use oxkeeper_replica::Event;
 use oxkeeper_replica::internal::{LeaseEffects, LeaseEvent};
 use oxkeeper_types::ServerId;
-use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::SocketAddr;
+use table::ACCEPTED_MAX;
 
 /// Bounds the time from the end of an outage to the next attempt.
 const DIAL_TIMEOUT: Duration = Duration::from_millis(500);
@@ -31,49 +33,8 @@ const DIAL_TIMEOUT: Duration = Duration::from_millis(500);
 /// For the handshake, and for each read and write.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A connection without requests is closed after this time, which exceeds that between two reports.
-const IDLE_TIME: Duration = Duration::from_millis(700);
-
 /// The activity of about a million sessions.
 const FRAME_BYTES_MAX: usize = 16 << 20;
-
-/// Each accepted connection takes a thread. More are closed.
-const ACCEPTED_MAX: usize = 128;
-
-#[derive(Default)]
-pub(super) struct LeaseConnections {
-    /// The members that have a dialling thread, each with its newest unsent request.
-    dialled: Mutex<BTreeMap<ServerId, Option<Vec<LeaseMessage>>>>,
-    request_added: Condvar,
-    /// Where each accepted connection's thread waits for the core.
-    accepted: Mutex<BTreeMap<u64, Sender<Option<LeaseMessage>>>>,
-    next_accepted: AtomicU64,
-}
-
-impl LeaseConnections {
-    /// Waits for a request to `member`. Returns false if its thread is idle, and must end.
-    fn await_request(&self, member: ServerId) -> bool {
-        let deadline = Instant::now() + IDLE_TIME;
-        let mut dialled = lock(&self.dialled);
-
-        while dialled[&member].is_none() {
-            let left = deadline.saturating_duration_since(Instant::now());
-            if left.is_zero() {
-                dialled.remove(&member);
-                return false;
-            }
-            dialled = self
-                .request_added
-                .wait_timeout(dialled, left)
-                .unwrap_or_else(PoisonError::into_inner);
-        }
-        true
-    }
-
-    fn take_request(&self, member: ServerId) -> Option<Vec<LeaseMessage>> {
-        lock(&self.dialled).get_mut(&member)?.take()
-    }
-}
 
 impl Peers {
     pub(crate) fn carry_out_leases(&self, effects: &mut LeaseEffects) {

@@ -53,6 +53,7 @@ mod link_queue;
 mod link_stats;
 pub mod link_threads;
 pub mod listeners;
+mod log_cursor;
 mod logged_run;
 pub mod lost_txns;
 pub mod members_file;

@@ -3,7 +3,7 @@
 use super::address::Resolved;
 use super::auth::PeerAuth;
 use super::directory::CurrentDirectory;
-use super::lease_connections::LeaseConnections;
+use super::lease_connections::table::LeaseConnections;
 use super::link::PeerLink;
 use super::options::PeerOptions;
 use crate::observability::metrics::Metrics;

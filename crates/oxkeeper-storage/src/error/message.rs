@@ -335,9 +335,10 @@ fn io_advice(action: &str, error: &io::Error) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::error::Mismatch;
     use crate::error::{GAP_ADVICE, LOG_ADVICE};
     use crate::names::Dirs;
-    use crate::recovery::pairing::{Mismatch, is_pairing_error};
+    use crate::recovery::pairing::is_pairing_error;
     use oxkeeper_types::Zxid;
     use std::path::Path;
 

@@ -1,9 +1,9 @@
 //! Storage errors. Each message names the file, the cause and the operator's next step.
 
+pub(crate) mod loss;
 pub(crate) mod message;
 
 use crate::names::Dirs;
-use crate::recovery::pairing::Mismatch;
 use oxkeeper_types::{Epoch, Zxid};
 use std::fmt;
 use std::io;
@@ -352,4 +352,17 @@ fn is_out_of_descriptors(error: &io::Error) -> bool {
     const ENFILE: i32 = 23;
     const EMFILE: i32 = 24;
     matches!(error.raw_os_error(), Some(ENFILE | EMFILE))
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Mismatch {
+    /// `dataDir` has snapshots, and the `dataLogDir` that it was used with is empty.
+    NoLogs,
+    /// `dataLogDir` has logs, and the `dataDir` that it was used with is empty.
+    ///
+    /// Peers must not repair this: a start would overwrite `.dataDir`, the only evidence of whose
+    /// logs these are.
+    NoSnapshots,
+    /// Both have data, but from different ensembles.
+    Foreign,
 }

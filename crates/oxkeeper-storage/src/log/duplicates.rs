@@ -4,7 +4,8 @@
 //! election, the zxid reported to the new leader omits it, and the leader sends it again
 //! (ZOOKEEPER-4541). Replay skips such duplicates.
 
-use super::reader::{LogFileReader, Next, Opened, RawRecord};
+use super::reader::{LogFileReader, Next, Opened};
+use super::record::RawRecord;
 use crate::disk::Disk;
 use crate::error::StorageResult;
 use crate::names::LogFile;

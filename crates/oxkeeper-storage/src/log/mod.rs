@@ -10,12 +10,14 @@ pub(crate) mod large_body;
 pub(crate) mod order;
 pub(crate) mod position;
 pub mod reader;
+pub(crate) mod record;
 pub mod replay;
 pub mod truncate;
 mod window;
 pub mod writer;
 
-pub use reader::{LogFileReader, LogReader, Next, RawRecord, Stop};
+pub use reader::{LogFileReader, LogReader, Next, Stop};
+pub use record::RawRecord;
 pub use writer::{LogOptions, LogWriter, SyncObserver};
 
 #[cfg(test)]

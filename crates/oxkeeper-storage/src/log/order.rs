@@ -1,7 +1,7 @@
 //! Rules on the order of zxids in a log, shared by recovery, learner synchronisation and
 //! truncation.
 
-use super::reader::RawRecord;
+use super::record::RawRecord;
 use oxkeeper_proto::txn::is_refusal;
 use oxkeeper_types::Zxid;
 

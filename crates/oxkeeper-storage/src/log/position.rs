@@ -4,21 +4,14 @@
 use super::{LogReader, LogWriter};
 use crate::disk::Disk;
 use crate::error::StorageResult;
+use crate::log::record::Position;
 use oxkeeper_types::Zxid;
 use std::collections::VecDeque;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 const BYTES_BETWEEN: u64 = 4 << 20;
 const POSITIONS_MAX: usize = 1024;
-
-/// The end of a synced record.
-#[derive(Clone, Debug)]
-pub(super) struct Position {
-    pub last: Zxid,
-    pub path: PathBuf,
-    pub offset: u64,
-}
 
 #[derive(Clone, Debug, Default)]
 pub struct LogPositions {

@@ -6,7 +6,7 @@
 use super::format::{self, HEADER_BYTES, RECORD_HEAD_BYTES, record_bytes};
 use super::large_body::LargeBody;
 use super::order::{comes_next, hides_hole, repeats_zxid};
-use super::position::Position;
+use super::record::Position;
 use super::window::{WINDOW_BYTES, Window};
 use crate::disk::{Disk, DiskFile};
 use crate::error::{GAP_ADVICE, LOG_ADVICE, StorageError, StorageResult};
@@ -17,29 +17,16 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+pub use super::record::RawRecord;
+
+pub use super::window::Beyond;
+
 /// The read size. Larger reads are no faster, because each then needs fresh memory from the kernel.
 const CHUNK_BYTES: usize = 64 << 10;
 
 /// The unit in which a crash may lose parts of a write. Unwritten parts of a log are zero, so an
 /// all-zero sector inside a record indicates a torn write. etcd's WAL uses the same test.
 const SECTOR_BYTES: u64 = 512;
-
-/// One record, its checksum verified.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct RawRecord {
-    /// Where the record starts in its file.
-    pub offset: u64,
-    pub zxid: Zxid,
-    /// Header, record and optional digest of the transaction. Shares the buffer it was read into.
-    pub body: Bytes,
-}
-
-impl RawRecord {
-    /// Where the next record starts.
-    pub fn end(&self) -> u64 {
-        self.offset + record_bytes(self.body.len()) as u64
-    }
-}
 
 /// The result of reading from a log file.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -353,32 +340,11 @@ impl LogFileReader {
     }
 }
 
-/// What a file contains after the offset where reading stopped.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Beyond {
-    /// One past the last non-zero byte, or the offset of the stop if there is none.
-    pub written_end: u64,
-    /// Where the first and the last whole, valid record after the stop start.
-    pub next_record: Option<u64>,
-    pub last_record: Option<u64>,
-    /// The bytes from the stop to the next record or the end have a valid checksum. The record was
-    /// therefore written completely, and its length field is corrupt.
-    pub is_whole: bool,
-}
-
 impl Beyond {
     /// Whether a completely written record lies at or after the stop.
     pub(crate) fn has_record(&self) -> bool {
         self.last_record.is_some() || self.is_whole
     }
-}
-
-/// The zxid and the length in bytes of the valid record that starts here.
-pub(crate) fn record_at(bytes: &[u8]) -> Option<(Zxid, usize)> {
-    let record = bytes.get(..format::claimed_bytes(bytes)?)?;
-    let (&end, body) = record[RECORD_HEAD_BYTES..].split_last()?;
-    let is_valid = end == format::RECORD_END && record[4..8] == format::adler32(body).to_be_bytes();
-    is_valid.then(|| (format::body_zxid(body), record.len()))
 }
 
 /// Validates a complete record. Returns `None` if it is valid.

@@ -5,7 +5,8 @@
 
 use super::duplicates::DuplicateFinder;
 use super::order::{comes_next, hides_hole, is_next_number, repeats_zxid};
-use super::reader::{LogFileReader, Next, Opened, RawRecord, Stop};
+use super::reader::{LogFileReader, Next, Opened, Stop};
+use super::record::RawRecord;
 use super::truncate::{cut, remove_durably};
 use super::writer::UNSYNCED_BYTES_MAX;
 use crate::disk::Disk;

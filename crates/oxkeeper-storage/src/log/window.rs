@@ -2,7 +2,7 @@
 //! its lengths claim.
 
 use super::format::{self, BODY_BYTES_MIN, RECORD_END, RECORD_HEAD_BYTES, record_bytes};
-use super::reader::{Beyond, record_at};
+use super::record::record_at;
 use crate::disk::DiskFile;
 use crate::snapshot::format::Checksum;
 use std::io;
@@ -143,6 +143,19 @@ fn next<I: DoubleEndedIterator>(items: &mut I, from_back: bool) -> Option<I::Ite
     } else {
         items.next()
     }
+}
+
+/// What a file contains after the offset where reading stopped.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Beyond {
+    /// One past the last non-zero byte, or the offset of the stop if there is none.
+    pub written_end: u64,
+    /// Where the first and the last whole, valid record after the stop start.
+    pub next_record: Option<u64>,
+    pub last_record: Option<u64>,
+    /// The bytes from the stop to the next record or the end have a valid checksum. The record was
+    /// therefore written completely, and its length field is corrupt.
+    pub is_whole: bool,
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@
 
 use super::block_buffer::BlockBuffer;
 use super::format::{self, HEADER_BYTES};
-use super::position::Position;
+use super::record::Position;
 use crate::disk::{BLOCK_BYTES, Disk, DiskFile, cannot_set_length};
 use crate::error::{StorageError, StorageResult};
 use crate::last_synced::{BYTES_BETWEEN, LastSynced};

@@ -13,6 +13,7 @@ use crate::log::truncate::{cut, remove_durably};
 use crate::names::{CURRENT_EPOCH, Dirs, list_logs, list_snapshots, tmp_name};
 use crate::overlay_disk::OverlayDisk;
 use crate::recovery::degraded::{self, accept_files};
+use crate::recovery::history_file::has_data;
 use crate::recovery::startup::{Epochs, RecoverOptions, Recovered, recover};
 use crate::recovery::{identity, replaced};
 use oxkeeper_types::Zxid;
@@ -185,7 +186,7 @@ fn accept_readable_files(
     let without_peers = &options.without_peers();
     let is_unpaired = identity::check_pairing(&*disk, dirs, without_peers).is_err();
     // Its peers would take its vote away as soon as it starts.
-    let is_empty_member = options.epochs && !identity::has_data(&*disk, dirs)?;
+    let is_empty_member = options.epochs && !has_data(&*disk, dirs)?;
     let degraded_reason = degraded::reason(&*disk, dirs);
 
     if found.last != accepted {

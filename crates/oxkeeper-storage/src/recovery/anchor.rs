@@ -3,9 +3,9 @@
 
 use crate::disk::Disk;
 use crate::error::StorageResult;
+use crate::error::loss::is_loss;
 use crate::log::reader::{LogFileReader, Next, Opened};
 use crate::names::{Dirs, list_logs, list_snapshots};
-use crate::recovery::degraded::is_loss;
 use oxkeeper_types::Zxid;
 
 /// The newest log, which no purge removes; or the newest snapshot while there is no log.

@@ -11,12 +11,12 @@
 //! after ⟨1, 9⟩. It is also proven if the digest matched at ⟨1, 5⟩, and a later transaction sets a
 //! node's version from 3 to 5.
 
+use super::history_file::HistoryRecord;
 use crate::disk::Disk;
 use crate::error::{StorageError, StorageResult};
 use crate::log::RawRecord;
 use crate::log::order::is_next_number;
 use crate::names::Dirs;
-use crate::recovery::identity::HistoryRecord;
 use oxkeeper_proto::txn::Txn;
 use oxkeeper_tree::{DigestCheck, Tree, is_digested};
 use oxkeeper_types::Zxid;

@@ -11,7 +11,7 @@
 
 use crate::disk::Disk;
 use crate::epoch_file::{read_epoch, write_epoch};
-use crate::error::{StorageError, StorageResult};
+use crate::error::{Mismatch, StorageError, StorageResult};
 use crate::last_synced::LastSynced;
 use crate::log::order::is_next_number;
 use crate::log::truncate::{remove_durably, remove_if_present};
@@ -20,9 +20,9 @@ use crate::names::{
 };
 use crate::overlay_disk::OverlayDisk;
 use crate::recovery::gap::Hole;
+use crate::recovery::history_file::has_logs;
 use crate::recovery::identity;
 use crate::recovery::marker::{Kind, Marker};
-use crate::recovery::pairing::Mismatch;
 use crate::recovery::rollback::{self, DataState};
 use crate::recovery::startup::{
     Epochs, Recent, RecoverOptions, Recovered, RecoveryReport, prepare_dirs, recover,
@@ -32,11 +32,14 @@ use crate::staged_disk;
 use oxkeeper_tree::Tree;
 use oxkeeper_types::limits::EPOCH_LEAP_MAX;
 use oxkeeper_types::{Epoch, Zxid};
-use std::io;
 use std::sync::Arc;
 
 #[allow(deprecated)]
 pub use crate::legacy::is_wounded;
+
+pub use crate::error::loss::is_loss;
+
+pub use crate::recovery::marker::is_degraded;
 
 /// Like [`recover()`], but changes no file if it refuses, and starts degraded if peers can repair
 /// the loss ([`RecoverOptions::heals`]).
@@ -74,7 +77,7 @@ pub fn recover_and_classify(
     // A degraded start pairs the empty directory with this one, so afterwards only the marker shows
     // what is missing.
     let lacked_logs = marked_as == Some(Kind::NoLogs);
-    if lacks_logs || (lacked_logs && !identity::has_logs(&*disk, dirs)?) {
+    if lacks_logs || (lacked_logs && !has_logs(&*disk, dirs)?) {
         let rolled_back_to = rolled_back_to(&disk, dirs, options, None)?;
         let marker = Marker {
             kind: Kind::NoLogs,
@@ -306,28 +309,6 @@ pub fn is_permanent(disk: &dyn Disk, dirs: &Dirs) -> bool {
     Marker::load(disk, dirs).is_some_and(|mark| mark.kind == Kind::Lost)
 }
 
-/// Called when a leader's history up to `last` starts to replace the files, or with `None` when the
-/// evidence of the loss is removed. The member then stays degraded until a repair completes.
-pub(crate) fn on_replacement(
-    disk: &dyn Disk,
-    dirs: &Dirs,
-    last: Option<Zxid>,
-) -> StorageResult<()> {
-    let Some(marker) = Marker::load(disk, dirs) else {
-        return Ok(());
-    };
-    let rolled_back_to = marker
-        .rolled_back_to
-        .zip(last)
-        .map(|(own, last)| own.min(last));
-    Marker {
-        kind: Kind::Lost,
-        rolled_back_to,
-        ..marker
-    }
-    .store(disk, dirs)
-}
-
 /// Makes the files as they are the member's whole history, and drops the evidence that there was
 /// more.
 pub(crate) fn accept_files(
@@ -362,52 +343,9 @@ pub fn mark(disk: &dyn Disk, dirs: &Dirs, reason: &str) -> StorageResult<()> {
     Marker::lost(reason.to_owned()).store(disk, dirs)
 }
 
-pub fn is_degraded(disk: &dyn Disk, dirs: &Dirs) -> bool {
-    disk.exists(&dirs.snapshots.join(DEGRADED_MARKER))
-}
-
 /// Removes the marker, once the files durably hold a complete history.
 pub(crate) fn remove_marker(disk: &dyn Disk, dirs: &Dirs) -> StorageResult<()> {
     remove_durably(disk, &dirs.snapshots, &dirs.snapshots.join(DEGRADED_MARKER))
-}
-
-/// Whether the error means that data was lost which peers can supply. Other errors need the
-/// operator, such as a missing directory, a full disk or a record from a newer release.
-pub fn is_loss(refusal: &StorageError) -> bool {
-    match refusal {
-        StorageError::Damaged(_)
-        | StorageError::Gap { .. }
-        | StorageError::LogsWithoutSnapshot { .. }
-        | StorageError::NoReadableSnapshot { .. }
-        | StorageError::CurrentEpochBehind { .. }
-        | StorageError::AcceptedEpochBehind { .. }
-        | StorageError::BadEpochFile { .. }
-        | StorageError::OtherEpoch { .. }
-        | StorageError::LostEnd { .. }
-        | StorageError::LostLog { .. }
-        | StorageError::LostEpoch { .. }
-        | StorageError::LostHistory { .. } => true,
-        StorageError::Io {
-            action: "read",
-            source,
-            ..
-        } => is_bad_medium(source),
-        _ => false,
-    }
-}
-
-/// Whether the error indicates an unreadable sector, or corruption detected by the file system.
-pub(crate) fn is_bad_medium(error: &io::Error) -> bool {
-    const EIO: i32 = 5;
-    const ENODATA: i32 = 61;
-    const EBADMSG: i32 = 74;
-    const EILSEQ: i32 = 84;
-    const EUCLEAN: i32 = 117;
-
-    match error.raw_os_error() {
-        Some(code) => [EIO, ENODATA, EBADMSG, EILSEQ, EUCLEAN].contains(&code),
-        None => error.kind() == io::ErrorKind::InvalidData,
-    }
 }
 
 /// The highest epoch that the files show this server to have accepted. Implausibly high values are

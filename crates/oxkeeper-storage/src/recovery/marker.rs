@@ -122,6 +122,32 @@ impl Marker {
     }
 }
 
+pub fn is_degraded(disk: &dyn Disk, dirs: &Dirs) -> bool {
+    disk.exists(&dirs.snapshots.join(DEGRADED_MARKER))
+}
+
+/// Called when a leader's history up to `last` starts to replace the files, or with `None` when the
+/// evidence of the loss is removed. The member then stays degraded until a repair completes.
+pub(crate) fn on_replacement(
+    disk: &dyn Disk,
+    dirs: &Dirs,
+    last: Option<Zxid>,
+) -> StorageResult<()> {
+    let Some(marker) = Marker::load(disk, dirs) else {
+        return Ok(());
+    };
+    let rolled_back_to = marker
+        .rolled_back_to
+        .zip(last)
+        .map(|(own, last)| own.min(last));
+    Marker {
+        kind: Kind::Lost,
+        rolled_back_to,
+        ..marker
+    }
+    .store(disk, dirs)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,29 +1,16 @@
 //! Checks that `dataDir` and a separate `dataLogDir` are both mounted, and belong together.
 
-use super::identity::{
-    HISTORY_FILE, HistoryRecord, PAIRING_FILE, has_data, has_logs, read_text, value,
-};
 use crate::disk::Disk;
 use crate::epoch_file::read_epoch;
-use crate::error::{PairingError, StorageError, StorageResult};
+use crate::error::{Mismatch, PairingError, StorageError, StorageResult};
 use crate::last_synced::LastSynced;
 use crate::names::{CURRENT_EPOCH, Dirs, list_snapshots};
+use crate::recovery::history_file::{
+    HISTORY_FILE, HistoryRecord, PAIRING_FILE, has_data, has_logs, read_text, value,
+};
 use crate::recovery::startup::RecoverOptions;
 use oxkeeper_types::Epoch;
 use std::io;
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Mismatch {
-    /// `dataDir` has snapshots, and the `dataLogDir` that it was used with is empty.
-    NoLogs,
-    /// `dataLogDir` has logs, and the `dataDir` that it was used with is empty.
-    ///
-    /// Peers must not repair this: a start would overwrite `.dataDir`, the only evidence of whose
-    /// logs these are.
-    NoSnapshots,
-    /// Both have data, but from different ensembles.
-    Foreign,
-}
 
 impl Mismatch {
     pub(crate) fn find(

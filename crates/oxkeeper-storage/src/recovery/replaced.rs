@@ -3,14 +3,15 @@
 //!
 //! With a separate `dataLogDir`, both directories get a subdirectory of the same name.
 
+use super::history_file::{HISTORY_FILE, PAIRING_FILE};
 use crate::disk::Disk;
+use crate::error::loss::is_bad_medium;
 use crate::error::{StorageError, StorageResult};
 use crate::log::{LogReader, format};
 use crate::names::{
     ACCEPTED_EPOCH, CURRENT_EPOCH, DEGRADED_MARKER, Dirs, LAST_SYNCED, list_logs, list_snapshots,
     log_name, logs_from,
 };
-use crate::recovery::identity::{HISTORY_FILE, PAIRING_FILE};
 use crate::snapshot::compression::{FileSink, FileSource};
 use oxkeeper_types::Zxid;
 use std::fmt;
@@ -271,7 +272,7 @@ pub(crate) fn copy(disk: &dyn Disk, from: &Path, to: &Path) -> StorageResult<()>
         .map_err(|e| StorageError::io("stat", from, e))?;
 
     match write(disk, to, &mut FileSource::new(source).take(length)) {
-        Err(StorageError::Io { source, .. }) if super::degraded::is_bad_medium(&source) => {
+        Err(StorageError::Io { source, .. }) if is_bad_medium(&source) => {
             salvage(disk, from, to, length)
         }
         result => result,

@@ -11,7 +11,8 @@
 //! [`Pending`].
 
 use super::degraded;
-use super::identity::{HISTORY_FILE, HistoryRecord, read_id, write_restored};
+use super::history_file::{HISTORY_FILE, HistoryRecord};
+use super::identity::{read_id, write_restored};
 use super::replaced::{self, Replaced};
 use crate::disk::{Disk, DiskFile};
 use crate::epoch_file::{read_epoch, write_epoch};

@@ -7,10 +7,11 @@
 
 use crate::disk::{Disk, read_all};
 use crate::epoch_file::replace_file;
+use crate::error::loss::is_bad_medium;
 use crate::error::{StorageError, StorageResult};
 use crate::log::truncate::remove_if_present;
 use crate::names::Dirs;
-use crate::recovery::degraded::{is_bad_medium, promised};
+use crate::recovery::degraded::promised;
 use oxkeeper_types::Zxid;
 use std::io::ErrorKind;
 

@@ -12,7 +12,7 @@ use crate::log::truncate::{remove_durably, remove_history_before, truncate_log};
 use crate::names::{
     Compression, Dirs, SnapshotFile, list_snapshots, snapshot_name, snapshot_tmp_name,
 };
-use crate::recovery::degraded::is_degraded;
+use crate::recovery::marker::is_degraded;
 use oxkeeper_proto::txn::DIGEST_VERSION;
 use oxkeeper_tree::{ImageProgress, Tree};
 use oxkeeper_types::Zxid;

@@ -6,8 +6,8 @@
 
 use super::CLOCK_SKEW_SECONDS;
 use crate::asn1::{BIT_STRING, Elements, INTEGER, SEQUENCE};
-use crate::expiry::Lifetime;
 use crate::explain::date;
+use crate::lifetime::Lifetime;
 use crate::store::pem;
 use crate::subject;
 use crate::trust::rules::unix_time;

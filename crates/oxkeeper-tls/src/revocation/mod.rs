@@ -13,7 +13,7 @@ pub(crate) mod ocsp;
 mod source;
 
 use crate::TlsError;
-use crate::expiry::Lifetime;
+use crate::lifetime::Lifetime;
 use check::{OcspStatus, StatusCheck};
 use ocsp::Responder;
 use rustls::Error;

@@ -4,7 +4,7 @@ use super::Decision;
 use crate::disk::Disk;
 use crate::error::{StorageError, StorageResult};
 use crate::names::Dirs;
-use crate::recovery::identity::HistoryRecord;
+use crate::recovery::history_file::HistoryRecord;
 use oxkeeper_types::Zxid;
 use oxkeeper_types::internal::pending_decision;
 use std::io;

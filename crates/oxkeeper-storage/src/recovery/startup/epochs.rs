@@ -9,7 +9,7 @@ use crate::disk::Disk;
 use crate::epoch_file::{read_epoch, staged_name, write_epoch};
 use crate::error::{StorageError, StorageResult};
 use crate::names::{ACCEPTED_EPOCH, CURRENT_EPOCH, Dirs, LAST_SYNCED, tmp_name};
-use crate::recovery::identity::HISTORY_FILE;
+use crate::recovery::history_file::HISTORY_FILE;
 use oxkeeper_types::limits::EPOCH_LEAP_MAX;
 use oxkeeper_types::{Epoch, Zxid};
 use std::path::Path;
