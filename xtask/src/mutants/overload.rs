@@ -75,7 +75,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         what: "writers wait for the saved nodes of a snapshot on a slow link",
         like: "",
         edits: &[(
-            "server/src/peer/image_source.rs",
+            "server/src/peer/catch_up/image_source.rs",
             "!self.has_tried_file",
             "false",
         )],
@@ -85,7 +85,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         what: "each lagging learner has all the memory for learners' queues",
         like: "",
         edits: &[(
-            "server/src/peer/link_queue.rs",
+            "server/src/peer/quorum/link_queue.rs",
             "self.memory.account_balance()",
             "own as u64 / 2",
         )],
@@ -95,7 +95,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         what: "a learner's write that exceeds the window waits for ever",
         like: "",
         edits: &[(
-            "server/src/peer/flow_control.rs",
+            "server/src/peer/quorum/flow_control.rs",
             "links[&id].give_permit();",
             "let _ = id;",
         )],
@@ -115,7 +115,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         what: "a COMMIT that is sent from the log precedes its PROPOSAL",
         like: "",
         edits: &[(
-            "server/src/peer/logged_run.rs",
+            "server/src/peer/catch_up/logged_run.rs",
             "self.commits.start < self.txns.start",
             "self.commits.start <= self.txns.start",
         )],

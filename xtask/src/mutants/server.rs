@@ -38,7 +38,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         what: "a link's writer is not woken after a partial write",
         like: "",
         edits: &[(
-            "server/src/peer/link.rs",
+            "server/src/peer/quorum/link.rs",
             "            self.shut_down();\n        }\n        «self.wake.notify_one();»",
             "",
         )],
@@ -129,7 +129,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         what: "packets go out while a snapshot is being written to the same connection",
         like: "",
         edits: &[(
-            "server/src/peer/link.rs",
+            "server/src/peer/quorum/link.rs",
             "queue.items.is_empty() && !queue.writing",
             "queue.items.is_empty()",
         )],
@@ -139,7 +139,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         what: "the first part of a split packet is dropped",
         like: "",
         edits: &[(
-            "server/src/peer/intake.rs",
+            "server/src/peer/quorum/intake.rs",
             "self.buffer.extend_from_slice(rest);",
             "",
         )],
@@ -159,7 +159,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         what: "a new election connection does not carry the last message again",
         like: "",
         edits: &[(
-            "server/src/peer/election_mesh.rs",
+            "server/src/peer/election/election_mesh.rs",
             "peer.queued = peer.sent.clone();",
             "",
         )],
@@ -169,7 +169,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         what: "an abandoned connection attempt to the leader is used when it succeeds",
         like: "",
         edits: &[(
-            "server/src/peer/learner_dial.rs",
+            "server/src/peer/quorum/learner_dial.rs",
             "*wanted != self.number",
             "false",
         )],

@@ -1,8 +1,8 @@
 //! The released forms of functions in [`crate::peer`].
 
-use crate::peer::lost_txns;
+use crate::peer::catch_up::lost_txns;
+use crate::peer::catch_up::snapshot_receiver::SnapshotReceiver;
 use crate::peer::shared::PeerShared;
-use crate::peer::snapshot_receiver::SnapshotReceiver;
 use crate::shared::history::{ReceivedSnapshot, StorageContext};
 use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::sync::Arc;

@@ -1,11 +1,12 @@
 //! Executes the replica's peer outputs. It runs as part of the core.
 
-use super::flow_control::FlowControl;
-use super::learner_dial::MasterDial;
+use super::catch_up::history_reader;
+use super::election::role_events::RoleEvents;
 use super::oracle::OracleFile;
-use super::role_events::RoleEvents;
+use super::quorum::flow_control::FlowControl;
+use super::quorum::learner_dial;
+use super::quorum::learner_dial::MasterDial;
 use super::shared::{PeerShared, Stage};
-use super::{history_reader, learner_dial};
 use crate::observability::journal::{Event, Kind};
 use crate::observability::metrics::{SummaryView, bump};
 use crate::util::clock::Clock;

@@ -1,11 +1,11 @@
 //! The `peers` thread: accepts on the election and quorum ports, and owns every election
 //! connection. It is mostly idle, since elections and new learners are rare.
 
-use super::election_mesh::Mesh;
-use super::learner_listener::Learners;
+use super::election::election_mesh::Mesh;
 use super::listeners::{BIND_PAUSE, Listeners, Port};
-use super::observer_port::{self, ObserverPort};
 use super::own_names::{OwnAddress, OwnNames};
+use super::quorum::learner_listener::Learners;
+use super::quorum::observer_port::{self, ObserverPort};
 use super::shared::{PeerShared, PollInbox};
 use crate::util::lock::lock;
 use oxkeeper_machine::net::{Poll, TcpListener, TcpStream};

@@ -3,9 +3,9 @@
 use super::address::Resolved;
 use super::auth::PeerAuth;
 use super::directory::CurrentDirectory;
-use super::lease_connections::table::LeaseConnections;
-use super::link::PeerLink;
+use super::election::lease_connections::table::LeaseConnections;
 use super::options::PeerOptions;
+use super::quorum::link::PeerLink;
 use crate::observability::metrics::Metrics;
 use crate::shared::core_queue::CoreQueue;
 use crate::shared::history::StorageContext;
@@ -73,7 +73,7 @@ pub(super) enum StatusRequest {
 pub struct PollInbox {
     /// The newest notification for each member, encoded.
     pub frames: BTreeMap<ServerId, Vec<u8>>,
-    /// See [`super::election_mesh::Mesh::ask`].
+    /// See [`super::election::election_mesh::Mesh::ask`].
     pub questions: BTreeMap<ServerId, Vec<u8>>,
     /// Completed name lookups.
     pub resolved: Vec<Resolved>,

@@ -2,7 +2,7 @@
 //!
 //! The core works in rounds: take all pending events, step the replica, apply what is committed. If
 //! a commit is queued or being processed, a read waits for the end of that round, and for nothing
-//! that arrives later. Packets still in the leader's socket are queued first (`peer::intake`);
+//! that arrives later. Packets still in the leader's socket are queued first (`peer::quorum::intake`);
 //! `docs/internals/ZAB.md` gives the whole rule. `tests/read_barrier_model.rs` checks every
 //! interleaving; locks come from `super::primitives` so that it can substitute loom's.
 

@@ -1,5 +1,5 @@
 //! Which of this server's client writes wait, so that the ensemble's queues stay bounded.
-//! `peer::flow_control` decides. [`WritePause::Large`] holds back the heavy writers.
+//! `peer::quorum::flow_control` decides. [`WritePause::Large`] holds back the heavy writers.
 
 use oxkeeper_machine::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use oxkeeper_proto::internal::WritePause;

@@ -2,7 +2,7 @@
 //! recovery.
 
 use super::StartError;
-use crate::peer::restore_barrier::RestoreBarrier;
+use crate::peer::election::restore_barrier::RestoreBarrier;
 use crate::settings::ServerSettings;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::thread;

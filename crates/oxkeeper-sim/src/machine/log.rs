@@ -11,7 +11,7 @@ use tracing::subscriber::{Interest, Subscriber, set_global_default};
 use tracing::{Event, Level, Metadata};
 
 /// The module that logs why a link was closed.
-const OF_LINKS: &str = "oxkeeper_server::peer::link_threads";
+const OF_LINKS: &str = "oxkeeper_server::peer::quorum::link_threads";
 
 static IS_READ: AtomicBool = AtomicBool::new(false);
 

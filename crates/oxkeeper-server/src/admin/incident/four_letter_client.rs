@@ -3,7 +3,7 @@
 
 use super::Service;
 use crate::peer::address::PeerAddress;
-use crate::peer::queries::TIMEOUT;
+use crate::peer::election::queries::TIMEOUT;
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_tls::Context;

@@ -3,7 +3,7 @@
 use super::{Notes, Service};
 use crate::admin::four_letter;
 use crate::peer::address::PeerAddress;
-use crate::peer::queries::{self, TIMEOUT};
+use crate::peer::election::queries::{self, TIMEOUT};
 use crate::shared::limits::Entry;
 use oxkeeper_machine::sync::mpsc::channel;
 use oxkeeper_machine::time::{Duration, Instant};

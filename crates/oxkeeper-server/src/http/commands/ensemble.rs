@@ -4,7 +4,7 @@ use super::Fields;
 use crate::http::response::Failure;
 use crate::http::{App, Backend};
 use crate::peer::address::PeerAddress;
-use crate::peer::link::PeerLink;
+use crate::peer::quorum::link::PeerLink;
 use crate::util::lock::lock;
 use axum::http::Uri;
 use oxkeeper_machine::sync::Arc;

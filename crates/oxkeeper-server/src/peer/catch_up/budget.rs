@@ -19,7 +19,7 @@ const DIFF_PATIENCE: Duration = Duration::from_secs(2);
 
 /// Why a learner gives up its synchronisation, and requests a snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub(super) enum SnapshotNeed {
+pub(crate) enum SnapshotNeed {
     #[error(
         "there is no memory for the transactions that this server has missed; requesting a \
          snapshot instead. If this repeats, raise the memory limit or reduce the writes"
@@ -63,7 +63,7 @@ impl Diff {
 
 /// The learner's own count, since its leader may be ZooKeeper or have more memory.
 #[derive(Default)]
-pub(super) struct CatchUp {
+pub(crate) struct CatchUp {
     /// `None` unless it is synchronising.
     txns: Option<Reservation>,
     /// A snapshot that is being built alongside the old tree.
@@ -76,7 +76,7 @@ pub(super) struct CatchUp {
 impl CatchUp {
     /// Counts a packet from the leader.
     #[inline]
-    pub(super) fn admit(
+    pub(crate) fn admit(
         &mut self,
         packet: &Packet,
         memory: &MemoryState,
@@ -114,7 +114,7 @@ impl CatchUp {
     }
 
     /// The snapshot so far makes a tree of `tree_bytes`, of which `resident_bytes` are in memory.
-    pub(super) fn on_snapshot(&mut self, tree_bytes: u64, resident_bytes: u64) {
+    pub(crate) fn on_snapshot(&mut self, tree_bytes: u64, resident_bytes: u64) {
         self.tree_bytes = tree_bytes;
         if let Some(second_tree) = &mut self.second_tree {
             second_tree.resize(resident_bytes as usize);

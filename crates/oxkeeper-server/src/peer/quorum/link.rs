@@ -41,8 +41,8 @@ pub struct PeerLink {
     pub id: LinkId,
     pub address: SocketAddr,
     pub(crate) stats: LinkStats,
-    pub(super) side: Side,
-    pub(super) socket: TcpStream,
+    pub(crate) side: Side,
+    pub(crate) socket: TcpStream,
     /// What the leader or observer master last asked for.
     pub(super) leader_pause: SharedPause,
     /// What the leader or observer master last reported of this server.
@@ -52,7 +52,7 @@ pub struct PeerLink {
     /// The learner has yet to use its permit.
     pub(super) awaits_write: AtomicBool,
     /// The learner has introduced itself as an observer.
-    pub(super) is_observer: AtomicBool,
+    pub(crate) is_observer: AtomicBool,
     queue: Mutex<Queue>,
     wake: Condvar,
     /// The peer's server ID, or -1 until it has sent one.
@@ -64,7 +64,7 @@ pub struct PeerLink {
 }
 
 impl PeerLink {
-    pub(super) fn new(
+    pub(crate) fn new(
         id: LinkId,
         socket: TcpStream,
         address: SocketAddr,
@@ -98,12 +98,12 @@ impl PeerLink {
         }
     }
 
-    pub(super) fn server(&self) -> ServerId {
+    pub(crate) fn server(&self) -> ServerId {
         ServerId(self.server.load(Relaxed))
     }
 
     /// The peer's ID and address, for log messages.
-    pub(super) fn peer(&self) -> String {
+    pub(crate) fn peer(&self) -> String {
         match self.server.load(Relaxed) {
             -1 => self.address.to_string(),
             id => format!("server {id} at {}", self.address),
@@ -111,7 +111,7 @@ impl PeerLink {
     }
 
     /// Whether the link has been neither closed nor ended locally.
-    pub(super) fn is_open(&self) -> bool {
+    pub(crate) fn is_open(&self) -> bool {
         !self.closed.load(Relaxed) && !lock(&self.queue).ended
     }
 
@@ -162,7 +162,7 @@ impl PeerLink {
 
     /// Does what [`PeerLink::put`] does for any number of packets, under one lock. A handshake
     /// packet carries `status`, and a transaction for which `memory` has no room is left in the log.
-    pub(super) fn sender(
+    pub(crate) fn sender(
         &self,
         status: Option<&MemberStatus>,
         memory: Option<&MemoryState>,
@@ -194,7 +194,7 @@ impl PeerLink {
         }
     }
 
-    pub(super) fn send_queue_metrics(&self) -> (SummaryView, SummaryView) {
+    pub(crate) fn send_queue_metrics(&self) -> (SummaryView, SummaryView) {
         lock(&self.queue).metrics.view()
     }
 
@@ -216,7 +216,7 @@ impl PeerLink {
     }
 
     /// Keeps the reservation for that history until it is in the queue.
-    pub(super) fn keep_until_queued(&self, memory: Option<Reservation>) {
+    pub(crate) fn keep_until_queued(&self, memory: Option<Reservation>) {
         lock(&self.queue).diff_memory = memory;
     }
 
@@ -227,7 +227,7 @@ impl PeerLink {
 
     /// Like [`PeerLink::flush`], and also disconnects a learner for which there is no memory.
     /// Returns whether anything is left to the writer thread.
-    pub(super) fn flush_within(&self, memory: Option<&MemoryState>) -> bool {
+    pub(crate) fn flush_within(&self, memory: Option<&MemoryState>) -> bool {
         let mut queue = lock(&self.queue);
         if queue.fresh.is_empty() && queue.unsent_bytes() == 0 {
             return false;
@@ -303,7 +303,7 @@ impl PeerLink {
 
     /// Whether a serving learner should be disconnected, so that it returns for a snapshot. That is
     /// also the only way to send away the clients of one that takes no lag notices.
-    pub(super) fn needs_snapshot(&self, limit: Duration, tree_bytes: u64) -> bool {
+    pub(crate) fn needs_snapshot(&self, limit: Duration, tree_bytes: u64) -> bool {
         let mut queue = lock(&self.queue);
         if queue.phase != Phase::Serving || queue.ended || queue.lag.bytes() == 0 {
             return false;
@@ -450,7 +450,7 @@ impl PeerLink {
     }
 
     /// The writer has read this much of a logged run. Returns whether more runs follow.
-    pub(super) fn loaded(&self, bytes: usize) -> bool {
+    pub(crate) fn loaded(&self, bytes: usize) -> bool {
         let mut queue = lock(&self.queue);
         queue.logged -= bytes;
         queue.logged > 0
@@ -481,7 +481,7 @@ impl PeerLink {
     }
 
     /// Completes an item. A failed write ends the link.
-    pub(super) fn written(&self, succeeded: bool) {
+    pub(crate) fn written(&self, succeeded: bool) {
         let mut queue = lock(&self.queue);
         queue.writing = false;
         queue.count_memory();
@@ -493,12 +493,12 @@ impl PeerLink {
     }
 
     /// Takes the items that will never be sent.
-    pub(super) fn unsent(&self) -> VecDeque<Item> {
+    pub(crate) fn unsent(&self) -> VecDeque<Item> {
         std::mem::take(&mut lock(&self.queue).items)
     }
 
     /// Ends the link after its last read. Returns whether the core must be notified.
-    pub(super) fn end(&self) -> bool {
+    pub(crate) fn end(&self) -> bool {
         lock(&self.queue).ended = true;
         self.wake.notify_one();
         self.shut_down();
@@ -509,7 +509,7 @@ impl PeerLink {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::peer::held_requests::AHEAD_BYTES_MAX;
+    use crate::peer::quorum::held_requests::AHEAD_BYTES_MAX;
     use crate::shared::memory::MemoryLimit;
     use oxkeeper_proto::quorum::Forwarded;
     use oxkeeper_types::{Epoch, OpCode, SessionId, Xid, Zxid};

@@ -5,7 +5,7 @@
 //! that link. So once memory is short, the rest of the snapshot goes to a temporary file at the
 //! speed of the disk, and is sent from there.
 
-use super::shared::PeerShared;
+use crate::peer::shared::PeerShared;
 use crate::shared::image_reader::{read_piece, read_piece_and_free};
 use crate::shared::memory::{Account, Reservation};
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
@@ -23,7 +23,7 @@ const CHUNK_BYTES: usize = 64 << 10;
 /// The learner gets a chunk at least this often while the file is written, or it would time out.
 const SILENCE_MAX: Duration = Duration::from_millis(100);
 
-pub(super) struct ImageSource<'a> {
+pub(crate) struct ImageSource<'a> {
     image: Image<'a>,
     link: LinkId,
     /// The next bytes, from `offset` on. The file's content follows them.
@@ -37,7 +37,7 @@ pub(super) struct ImageSource<'a> {
 
 impl<'a> ImageSource<'a> {
     /// `generation` is the image's history generation.
-    pub(super) fn open(
+    pub(crate) fn open(
         shared: &'a PeerShared,
         link: LinkId,
         id: ImageId,
@@ -67,7 +67,7 @@ impl<'a> ImageSource<'a> {
     }
 
     /// Replaces `chunk` by the next one. Returns false at the end of the snapshot.
-    pub(super) fn next_chunk(&mut self, chunk: &mut Vec<u8>) -> io::Result<bool> {
+    pub(crate) fn next_chunk(&mut self, chunk: &mut Vec<u8>) -> io::Result<bool> {
         self.spool_if_short()?;
 
         while self.offset == self.piece.len() {
@@ -93,7 +93,7 @@ impl<'a> ImageSource<'a> {
     }
 
     /// Call this also while the link is full.
-    pub(super) fn spool_if_short(&mut self) -> io::Result<()> {
+    pub(crate) fn spool_if_short(&mut self) -> io::Result<()> {
         let image = &mut self.image;
         if image.progress == ImageProgress::Done {
             return Ok(());

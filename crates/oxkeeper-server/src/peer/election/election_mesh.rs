@@ -7,16 +7,16 @@
 //! at once when a connection opens or closes, and when a dial to a previously connected server
 //! fails.
 //!
-//! Runs on [`super::poll_thread`], and does not interpret votes.
+//! Runs on [`crate::peer::poll_thread`], and does not interpret votes.
 
 mod liveness;
 mod statuses;
 
-use super::address::{PeerAddress, Resolved, list};
 use super::election_auth::{Exchanges, Purpose};
 use super::election_link::{ElectionLink, Heard, Stage};
-use super::lost_txns;
-use super::shared::PeerShared;
+use crate::peer::address::{PeerAddress, Resolved, list};
+use crate::peer::catch_up::lost_txns;
+use crate::peer::shared::PeerShared;
 use crate::shared::core_message::CoreMessage;
 use crate::shared::core_queue::to_core;
 use liveness::put_notification;
@@ -272,7 +272,7 @@ impl Mesh {
             let address = link.address.ip().to_canonical();
             let peer = self.peers.entry(server).or_default();
             if peer.uncertified_address.replace(address) != Some(address) {
-                super::certificates::warn_if_elsewhere(&self.shared, server, address);
+                crate::peer::certificates::warn_if_elsewhere(&self.shared, server, address);
             }
         }
 

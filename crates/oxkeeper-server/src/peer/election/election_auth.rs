@@ -4,10 +4,10 @@
 //! Until then the greeting has no effect: it replaces no connection, causes no dial and gets no
 //! transactions.
 
-use super::auth::log_accepted;
 use super::election_link::{ElectionLink, Heard};
-use super::handshake::Handshake;
-use super::shared::PeerShared;
+use crate::peer::auth::log_accepted;
+use crate::peer::handshake::Handshake;
+use crate::peer::shared::PeerShared;
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::{Arc, Mutex, Weak};
 use oxkeeper_machine::time::Duration;

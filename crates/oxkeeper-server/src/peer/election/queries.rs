@@ -5,8 +5,8 @@
 //! responder sends [`READY`], and then each side sends one frame of JSON. Older releases send
 //! something else or close the connection.
 
-use super::address::PeerAddress;
-use super::shared::PeerShared;
+use crate::peer::address::PeerAddress;
+use crate::peer::shared::PeerShared;
 use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_peer::dial::connect;
@@ -69,7 +69,7 @@ fn query_at(shared: &PeerShared, endpoint: &PeerAddress, query: &[u8]) -> io::Re
 }
 
 /// Serves a query on a new thread.
-pub(super) fn respond(shared: &PeerShared, socket: TcpStream, address: SocketAddr) {
+pub(crate) fn respond(shared: &PeerShared, socket: TcpStream, address: SocketAddr) {
     let incidents = &shared.core.incidents;
     let Some(service) = incidents.service() else {
         return;
@@ -101,7 +101,7 @@ pub(super) fn set_timeouts(socket: &TcpStream, timeout: Duration) -> io::Result<
     socket.set_write_timeout(Some(timeout))
 }
 
-pub(super) fn write_frame(mut socket: &TcpStream, body: &[u8]) -> io::Result<()> {
+pub(crate) fn write_frame(mut socket: &TcpStream, body: &[u8]) -> io::Result<()> {
     let mut framed = Vec::new();
     frame::append(&mut framed, |framed| framed.extend_from_slice(body));
     socket.write_all(&framed).and_then(|()| socket.flush())

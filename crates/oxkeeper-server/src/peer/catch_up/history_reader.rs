@@ -1,7 +1,7 @@
 //! Reads the log for a learner that is too far behind for Zab's in-memory window.
 
-use super::catch_up::held_bytes;
-use super::shared::PeerShared;
+use super::budget::held_bytes;
+use crate::peer::shared::PeerShared;
 use crate::shared::core_queue::to_core;
 use crate::shared::memory::{Account, Reservation};
 use crate::util::lock::lock;

@@ -7,17 +7,17 @@
 //! On the link to the leader, an I/O thread that is about to serve reads also drains the socket, so
 //! that earlier commits are queued even if its usual reader is late.
 
-use super::auth::log_accepted;
-use super::catch_up::{CatchUp, SnapshotNeed};
-use super::certificates::{ForbiddenWrite, ReadOnlyLearner};
-use super::directory::WrongCertificate;
 use super::flow_control::overruns_uplink;
-use super::fuzzy_snapshot::FuzzySnapshot;
-use super::handshake::Handshake;
 use super::held_requests::UNPERMITTED_BYTES_MAX;
 use super::link::{PeerLink, Side};
-use super::shared::PeerShared;
-use super::snapshot_receiver::{SnapshotError, SnapshotReceiver};
+use crate::peer::auth::log_accepted;
+use crate::peer::catch_up::budget::{CatchUp, SnapshotNeed};
+use crate::peer::catch_up::fuzzy_snapshot::FuzzySnapshot;
+use crate::peer::catch_up::snapshot_receiver::{SnapshotError, SnapshotReceiver};
+use crate::peer::certificates::{ForbiddenWrite, ReadOnlyLearner};
+use crate::peer::directory::WrongCertificate;
+use crate::peer::handshake::Handshake;
+use crate::peer::shared::PeerShared;
 use crate::shared::core_message::CoreMessage;
 use crate::shared::core_queue::{Inlet, to_core};
 use crate::shared::history::ReceivedSnapshot;

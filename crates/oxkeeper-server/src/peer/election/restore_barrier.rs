@@ -4,11 +4,11 @@
 //! only its quorum port and dials the voters with higher IDs. The accepting side sends its offer
 //! first, so a connection that the dialler has already given up does not count.
 
-use super::PeerOptions;
-use super::address::{PeerAddress, listen_address};
-use super::auth::PeerAuth;
-use super::directory::CurrentDirectory;
-use super::handshake::Handshake;
+use crate::peer::PeerOptions;
+use crate::peer::address::{PeerAddress, listen_address};
+use crate::peer::auth::PeerAuth;
+use crate::peer::directory::CurrentDirectory;
+use crate::peer::handshake::Handshake;
 use oxkeeper_machine::net::{TcpListener, TcpStream};
 use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_peer::dial::connect;

@@ -1,8 +1,8 @@
 //! Reads a lagging learner's transactions from the log.
 
-use super::link::PeerLink;
 use super::logged_run::{LoggedTxn, PACKET_END, PIECE_BYTES};
-use super::shared::PeerShared;
+use crate::peer::quorum::link::PeerLink;
+use crate::peer::shared::PeerShared;
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::atomic::Ordering::Acquire;
 use oxkeeper_machine::time::Duration;
@@ -17,11 +17,11 @@ const SYNC_POLL: Duration = Duration::from_millis(5);
 
 /// A link's place in the log, which it keeps from one run to the next.
 #[derive(Default)]
-pub(super) struct LogCursor(pub(super) Option<LogReader>);
+pub(crate) struct LogCursor(pub(crate) Option<LogReader>);
 
 impl LogCursor {
     /// Returns a later transaction than the last, once it is in the log.
-    pub(super) fn read(
+    pub(crate) fn read(
         &mut self,
         shared: &PeerShared,
         link: &PeerLink,
@@ -62,7 +62,7 @@ impl LogCursor {
     }
 
     /// Reads the next slice of the last transaction. The last slice completes its packet.
-    pub(super) fn read_slice(&self, txn: &mut LargeBody) -> io::Result<Vec<u8>> {
+    pub(crate) fn read_slice(&self, txn: &mut LargeBody) -> io::Result<Vec<u8>> {
         let log = self.0.as_ref().ok_or(ErrorKind::NotFound)?;
         let length = txn.left().min(PIECE_BYTES);
         let mut slice = Vec::with_capacity(length + PACKET_END.len());

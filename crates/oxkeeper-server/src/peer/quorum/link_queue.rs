@@ -1,7 +1,7 @@
 //! The packets of one quorum connection that its socket has not accepted yet.
 //!
 //! Their memory is in the ledger. Once that is used up, a learner's transactions are queued only as
-//! [references to the log](super::logged_run).
+//! [references to the log](crate::peer::catch_up::logged_run).
 //!
 //! A learner holds everything in memory that precedes UPTODATE. After a snapshot that could be
 //! minutes of writes, so those wait behind a [barrier](Item::Barrier), and UPTODATE overtakes them.
@@ -9,9 +9,9 @@
 
 use super::batch::Batch;
 use super::held_requests::HeldRequests;
-use super::lag::Lag;
-use super::logged_run::{LoggedRun, PIECE_BYTES};
 use crate::observability::metrics::send_queue::SendQueueMetrics;
+use crate::peer::catch_up::lag::Lag;
+use crate::peer::catch_up::logged_run::{LoggedRun, PIECE_BYTES};
 use crate::shared::memory::{MemoryState, QueueLimits, Reservation};
 use oxkeeper_machine::internal::SendWindow;
 use oxkeeper_proto::internal::{Permit, SESSION_LEASES, WritePause};

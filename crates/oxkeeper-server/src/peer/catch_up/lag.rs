@@ -18,7 +18,7 @@ const DIFF_BYTES_MAX: u64 = 32 << 20;
 
 /// Positions count the bytes of a link's packets.
 #[derive(Default)]
-pub(super) struct Lag {
+pub(crate) struct Lag {
     /// The end of the last committed transaction.
     pub committed: u64,
     /// What the socket has accepted.
@@ -33,12 +33,12 @@ pub(super) struct Lag {
 
 impl Lag {
     #[inline]
-    pub(super) fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.committed.saturating_sub(self.sent)
     }
 
     /// Call this after each flush that leaves a backlog.
-    pub(super) fn sample(&mut self, now: Instant) {
+    pub(crate) fn sample(&mut self, now: Instant) {
         self.forget_sent();
         if self.bytes() == 0 {
             return;
@@ -62,7 +62,7 @@ impl Lag {
 
     /// The notice for the learner, if it differs from the last one. `request_bytes` is the backlog
     /// beyond which it should request a snapshot.
-    pub(super) fn take_notice(
+    pub(crate) fn take_notice(
         &mut self,
         limit: Duration,
         request_bytes: impl FnOnce() -> Option<u64>,
@@ -89,7 +89,7 @@ impl Lag {
     }
 
     /// Whether the learner should be disconnected, so that it returns for a snapshot.
-    pub(super) fn should_rejoin(&mut self, limit: Duration, tree_bytes: u64, now: Instant) -> bool {
+    pub(crate) fn should_rejoin(&mut self, limit: Duration, tree_bytes: u64, now: Instant) -> bool {
         let beyond_diff = tree_bytes.max(DIFF_BYTES_MAX);
         match self.notified {
             Some(LagNotice::BeyondTree) => self.needs_snapshot(limit, tree_bytes, now),

@@ -15,13 +15,13 @@ use std::ops::Range;
 
 /// A packet's type, zxid, and the lengths of its data and its identities.
 const PACKET_BYTES: usize = 20;
-pub(super) const PIECE_BYTES: usize = 64 << 10;
+pub(crate) const PIECE_BYTES: usize = 64 << 10;
 
 /// The null list of identities.
 pub(super) const PACKET_END: [u8; 4] = [0xff; 4];
 
 #[derive(Default)]
-pub(super) struct LoggedRun {
+pub(crate) struct LoggedRun {
     /// Zxids.
     txns: Range<i64>,
     commits: Range<i64>,
@@ -32,7 +32,7 @@ pub(super) struct LoggedRun {
 
 impl LoggedRun {
     /// Appends the packet if it continues this run, and returns its size.
-    pub(super) fn push(&mut self, packet: &Packet) -> Option<usize> {
+    pub(crate) fn push(&mut self, packet: &Packet) -> Option<usize> {
         let (range, zxid, txn_bytes) = match packet {
             Packet::Proposal { zxid, txn } | Packet::Inform { zxid, txn } => {
                 (&mut self.txns, zxid.0, txn.len())
@@ -54,7 +54,7 @@ impl LoggedRun {
     }
 
     /// Encodes and removes the first packets. The piece is empty at the end of the run.
-    pub(super) fn take_piece(
+    pub(crate) fn take_piece(
         &mut self,
         mut read: impl FnMut(Zxid) -> io::Result<LoggedTxn>,
     ) -> io::Result<Piece> {
@@ -117,7 +117,7 @@ pub(super) enum LoggedTxn {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::peer::log_cursor::LogCursor;
+    use crate::peer::catch_up::log_cursor::LogCursor;
     use oxkeeper_storage::Dirs;
     use oxkeeper_storage::disk::Disk;
     use oxkeeper_storage::fault_disk::FaultDisk;

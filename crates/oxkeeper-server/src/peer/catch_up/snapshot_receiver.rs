@@ -86,7 +86,7 @@ impl SnapshotReceiver {
     }
 
     /// The room shrinks if the new tree shows that more memory is resident than the ledger knows.
-    pub(super) fn limit_memory(&mut self, room: u64) {
+    pub(crate) fn limit_memory(&mut self, room: u64) {
         self.memory_max = self.memory_max.min(room);
         self.loader.set_memory_max(self.memory_max);
     }
@@ -112,12 +112,12 @@ impl SnapshotReceiver {
     }
 
     /// An estimate of the whole tree's memory.
-    pub(super) fn tree_bytes(&self) -> u64 {
+    pub(crate) fn tree_bytes(&self) -> u64 {
         self.bytes + self.bytes / 8
     }
 
     /// An estimate of what the loader holds.
-    pub(super) fn resident_bytes(&self) -> u64 {
+    pub(crate) fn resident_bytes(&self) -> u64 {
         let bytes = self.tree_bytes();
         if bytes <= self.memory_max { bytes } else { 0 }
     }

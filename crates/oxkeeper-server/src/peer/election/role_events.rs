@@ -1,8 +1,8 @@
 //! Records this member's view of elections and membership changes in the journal. `admin::incident`
 //! combines all members' views.
 
-use super::shared::PeerShared;
 use crate::observability::journal::{Event, Kind};
+use crate::peer::shared::PeerShared;
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
 use oxkeeper_machine::time::Instant;
@@ -11,7 +11,7 @@ use oxkeeper_types::{Epoch, ServerId, Zxid};
 use oxkeeper_zab::quorum::Quorums;
 use oxkeeper_zab::{LinkEnd, RoleChange};
 
-pub(super) struct RoleEvents {
+pub(crate) struct RoleEvents {
     me: ServerId,
     /// `None` while this server does not serve.
     leader: Option<(ServerId, Epoch)>,

@@ -5,7 +5,7 @@
 
 use super::link::Side;
 use super::link_threads;
-use super::shared::{PeerShared, Stage};
+use crate::peer::shared::{PeerShared, Stage};
 use crate::shared::core_queue::to_core;
 use crate::util::lock::lock;
 use oxkeeper_machine::net::TcpStream;
@@ -86,7 +86,7 @@ impl Learners {
     }
 
     /// Starts a link with a learner, as its leader or observer master.
-    pub(super) fn serve(&self, socket: TcpStream, address: SocketAddr) {
+    pub(crate) fn serve(&self, socket: TcpStream, address: SocketAddr) {
         let options = &self.shared.options;
         self.make_room();
 

@@ -6,11 +6,11 @@
 //! [window](crate::shared::memory::MemoryState::window).
 //!
 //! A slow follower causes no pause. If the quorum needs it, the windows slow the writers. If not,
-//! it catches up [from the log](super::logged_run), or from a snapshot.
+//! it catches up [from the log](crate::peer::catch_up::logged_run), or from a snapshot.
 
 use super::link::{PeerLink, Side};
 use super::permits::{self, Load, Permits, Request};
-use super::shared::{Links, PeerShared};
+use crate::peer::shared::{Links, PeerShared};
 use crate::shared::memory::Use;
 use crate::util::clock::Clock;
 use crate::util::lock::lock;
@@ -30,7 +30,7 @@ const RESUME_MIN: Millis = Millis(5);
 const HARMLESS_REQUEST_BYTES: usize = 1024;
 
 #[derive(Default)]
-pub(super) struct FlowControl {
+pub(crate) struct FlowControl {
     resumed_until: Millis,
     next_review: Option<Millis>,
     permits: Permits,
@@ -162,7 +162,7 @@ fn replace_backlog_with_snapshot(shared: &PeerShared, link: &PeerLink) {
 
 /// Publishes whether this server lags. While it does, the core closes its client connections, and
 /// its observers must find another master.
-pub(super) fn publish_own_lag(shared: &PeerShared, is_lagging: bool) {
+pub(crate) fn publish_own_lag(shared: &PeerShared, is_lagging: bool) {
     let published = &shared.server.history.member.is_lagging;
     if published.swap(is_lagging, Relaxed) == is_lagging {
         return;

@@ -1,6 +1,6 @@
 //! One election connection: buffering and framing. It knows nothing of the mesh.
 
-use super::address::is_loop;
+use crate::peer::address::is_loop;
 use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::time::Instant;
 use oxkeeper_proto::election::{Greeting, GreetingRead, Notification, next_frame};

@@ -1,10 +1,10 @@
 //! Carries out the effects of the replica's admission, which compares the members' statuses to
 //! decide whose history wins. It runs as part of the core.
 
-use super::outputs::Peers;
-use super::shared::StatusRequest;
 use crate::observability::journal::Kind;
 use crate::observability::metrics::bump;
+use crate::peer::outputs::Peers;
+use crate::peer::shared::StatusRequest;
 use crate::persistence::disk_thread::DiskQueue;
 use crate::util::lock::lock;
 use crate::util::supervisor::FailureKind;

@@ -5,9 +5,9 @@
 //! closes the connection. [`oxkeeper_storage::recovery::gap`] decides what may be written back, and
 //! where.
 
-use super::address::PeerAddress;
-use super::queries;
-use super::shared::PeerShared;
+use crate::peer::address::PeerAddress;
+use crate::peer::election::queries;
+use crate::peer::shared::PeerShared;
 use crate::util::supervisor::FailureKind;
 use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::sync::atomic::Ordering::SeqCst;
@@ -170,7 +170,7 @@ pub(crate) fn serve_request(
         return queries::respond(shared, socket, address);
     }
     if (after, before) == oxkeeper_proto::internal::lease::RANGE {
-        return super::lease_connections::accept(shared, socket, address);
+        return crate::peer::election::lease_connections::accept(shared, socket, address);
     }
 
     if shared.is_answering.swap(true, SeqCst) {

@@ -1,10 +1,10 @@
 //! Connects to the leader's quorum port, with retries and an overall deadline. A role
 //! change cancels the dial.
 
-use super::address::{PeerAddress, list};
 use super::link::Side;
 use super::link_threads;
-use super::shared::PeerShared;
+use crate::peer::address::{PeerAddress, list};
+use crate::peer::shared::PeerShared;
 use crate::shared::core_queue::to_core;
 use crate::util::lock::lock;
 use oxkeeper_machine::net::TcpStream;
@@ -25,7 +25,7 @@ const MASTER_CONNECT_LIMIT_MIN: Duration = Duration::from_secs(1);
 
 /// The dial of an observer master.
 #[derive(Clone, Copy)]
-pub(super) struct MasterDial {
+pub(crate) struct MasterDial {
     pub port: u16,
     /// Dials since this observer last served. Each doubles the deadline, so that a distant master
     /// is reached too.
@@ -39,7 +39,7 @@ pub fn begin(shared: &Arc<PeerShared>, leader: ServerId, pause: Duration) {
 
 /// Cancels any earlier dial, and starts one after `pause`. With `master`, `leader` is the follower
 /// that serves as the observer master.
-pub(super) fn begin_at(
+pub(crate) fn begin_at(
     shared: &Arc<PeerShared>,
     leader: ServerId,
     master: Option<MasterDial>,

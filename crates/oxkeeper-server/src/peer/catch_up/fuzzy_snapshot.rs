@@ -14,15 +14,15 @@ use oxkeeper_types::persist::TxnBytes;
 use std::collections::VecDeque;
 
 /// A complete snapshot that waits for NEWLEADER.
-pub(super) struct FuzzySnapshot {
+pub(crate) struct FuzzySnapshot {
     snapshot: Box<ReceivedSnapshot>,
-    /// Zab holds the same bytes, within the bound of [`super::catch_up::HeldTxns`].
+    /// Zab holds the same bytes, within the bound of [`super::budget::HeldTxns`].
     uncommitted: VecDeque<(Zxid, TxnBytes)>,
     last_committed: Option<TxnBytes>,
 }
 
 impl FuzzySnapshot {
-    pub(super) fn new(snapshot: Box<ReceivedSnapshot>) -> FuzzySnapshot {
+    pub(crate) fn new(snapshot: Box<ReceivedSnapshot>) -> FuzzySnapshot {
         FuzzySnapshot {
             snapshot,
             uncommitted: VecDeque::new(),
@@ -31,7 +31,7 @@ impl FuzzySnapshot {
     }
 
     /// Sees each packet between the snapshot and NEWLEADER. Zab checks their order.
-    pub(super) fn on_packet(&mut self, packet: &Packet) {
+    pub(crate) fn on_packet(&mut self, packet: &Packet) {
         match packet {
             Packet::Proposal { zxid, txn } => self.uncommitted.push_back((*zxid, txn.clone())),
             Packet::Commit { zxid } | Packet::CommitAndActivate { zxid, .. }
@@ -47,7 +47,7 @@ impl FuzzySnapshot {
     }
 
     /// Returns the snapshot, whose tree compares digests from the last commit on.
-    pub(super) fn finish(mut self) -> Box<ReceivedSnapshot> {
+    pub(crate) fn finish(mut self) -> Box<ReceivedSnapshot> {
         let tree = &mut self.snapshot.tree;
         let start = tree.last_processed();
 

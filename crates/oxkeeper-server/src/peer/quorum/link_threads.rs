@@ -3,14 +3,14 @@
 //! The writer thread sends snapshots, and whatever the socket did not accept from the core at once.
 //! The reader thread runs [`super::intake`].
 
-use super::image_source::ImageSource;
 use super::intake::Intake;
 use super::link::{PeerLink, Side};
 use super::link_queue::Item;
-use super::log_cursor::LogCursor;
-use super::logged_run::LoggedRun;
 use super::message_tracker::MessageTracker;
-use super::shared::PeerShared;
+use crate::peer::catch_up::image_source::ImageSource;
+use crate::peer::catch_up::log_cursor::LogCursor;
+use crate::peer::catch_up::logged_run::LoggedRun;
+use crate::peer::shared::PeerShared;
 use crate::shared::core_queue::to_core;
 use crate::util::lock::lock;
 use oxkeeper_machine::net::TcpStream;

@@ -2,9 +2,9 @@
 //! a follower that serves, so observers are refused by other servers and a leader can share a host
 //! with its follower.
 
-use super::address::{PeerAddress, listen_address};
-use super::listeners::{BACKLOG, BIND_PAUSE};
-use super::shared::PeerShared;
+use crate::peer::address::{PeerAddress, listen_address};
+use crate::peer::listeners::{BACKLOG, BIND_PAUSE};
+use crate::peer::shared::PeerShared;
 use oxkeeper_machine::net::{Poll, TcpListener};
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
 use oxkeeper_machine::time::Instant;
@@ -14,10 +14,10 @@ use std::io;
 use std::net::SocketAddr;
 
 /// The poll token that all of these listeners share.
-pub(super) const TOKEN: usize = usize::MAX - 1;
+pub(crate) const TOKEN: usize = usize::MAX - 1;
 
 #[derive(Default)]
-pub(super) struct ObserverPort {
+pub(crate) struct ObserverPort {
     wanted: Vec<PeerAddress>,
     listeners: BTreeMap<SocketAddr, TcpListener>,
     pub retry_at: Option<Instant>,

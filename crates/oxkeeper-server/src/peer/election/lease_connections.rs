@@ -4,13 +4,13 @@
 //! its response. A connection that stalls is replaced instead of waited for, because TCP's backoff
 //! would make an outage last up to twice as long.
 
-pub(super) mod table;
+pub(crate) mod table;
 
-use super::address::PeerAddress;
-use super::link::Side;
-use super::outputs::Peers;
 use super::queries::{read_frame, set_timeouts, write_frame};
-use super::shared::{PeerShared, StatusRequest};
+use crate::peer::address::PeerAddress;
+use crate::peer::outputs::Peers;
+use crate::peer::quorum::link::Side;
+use crate::peer::shared::{PeerShared, StatusRequest};
 use crate::util::lock::lock;
 use oxkeeper_machine::net::TcpStream;
 use oxkeeper_machine::sync::Arc;
@@ -50,7 +50,7 @@ impl Peers {
         }
 
         if let Some(is_behind) = effects.is_behind.take() {
-            super::flow_control::publish_own_lag(&self.shared, is_behind);
+            crate::peer::quorum::flow_control::publish_own_lag(&self.shared, is_behind);
         }
 
         if std::mem::take(&mut effects.redial_elections) {
@@ -180,7 +180,7 @@ fn dial_at(
 }
 
 /// Serves a connection on a new thread. The election port has authenticated it.
-pub(super) fn accept(shared: &Arc<PeerShared>, socket: TcpStream, address: SocketAddr) {
+pub(crate) fn accept(shared: &Arc<PeerShared>, socket: TcpStream, address: SocketAddr) {
     let connections = &shared.lease_connections;
     if lock(&connections.accepted).len() >= ACCEPTED_MAX {
         return tracing::info!(

@@ -7,7 +7,7 @@
 
 use super::Mesh;
 use super::statuses::with_status;
-use crate::peer::election_link::{ElectionLink, Stage};
+use crate::peer::election::election_link::{ElectionLink, Stage};
 use crate::peer::shared::PeerShared;
 use oxkeeper_machine::net::Registry;
 use oxkeeper_machine::time::Instant;
