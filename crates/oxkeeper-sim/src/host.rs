@@ -6,7 +6,7 @@
 
 use crate::clock::Clock;
 use crate::conf_dir::ConfDir;
-use crate::fault::full_disks::Volumes;
+use crate::fault::volumes::Volumes;
 use crate::machine::{Pace, PacedDisk};
 use crate::mutants::Mutant;
 use crate::network::{ConnKey, Side};

@@ -33,6 +33,7 @@ pub mod shrink;
 pub mod swarm;
 pub mod trace;
 pub mod trace_summary;
+mod variants;
 mod wires;
 pub mod workload;
 pub mod world;

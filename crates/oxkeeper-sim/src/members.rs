@@ -5,42 +5,24 @@
 //! it, removed servers are gone, as many of the oldest voters as the quorum can spare are down, and
 //! the rest must elect and serve.
 
+pub(crate) mod changes;
+
 use crate::host::Host;
-use crate::swarm::RunOptions;
 use crate::trace::Actor;
 use crate::world::{Crash, Event, World};
+use changes::Step;
 use oxkeeper_replica::output::Mode;
 use oxkeeper_storage::recovery::identity::has_data;
 use oxkeeper_types::internal::Rng;
 use std::collections::VecDeque;
+
+pub use crate::variants::Members;
 
 /// The interval between checks that the current membership serves, so that the next may follow.
 const AGAIN_US: u64 = 1_000_000;
 
 /// Microseconds of a restart.
 const RESTART_US: u64 = 200_000;
-
-/// How the voters of a run change.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Members {
-    Same,
-    /// Clients send `reconfig` at any time ([`crate::workload::requests::members`]).
-    Asked,
-    /// Two join.
-    Grow,
-    /// One joins, the oldest leaves; twice.
-    Exchange,
-    /// Two join, the two oldest leave.
-    Replace,
-    /// The two oldest leave.
-    Retire,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Step {
-    Joins,
-    Leaves,
-}
 
 impl Members {
     /// Draws a sequence of changes for this many unweighted voters.
@@ -90,37 +72,6 @@ impl Members {
             lists.push(list);
         }
         lists
-    }
-}
-
-/// The progress of a run's changes.
-pub struct Changes {
-    /// The voters of each membership.
-    lists: Vec<Vec<usize>>,
-    /// The membership that is in force or being rolled out.
-    given: usize,
-    /// The servers that have yet to get it, in order.
-    turns: VecDeque<usize>,
-    pause_us: u64,
-}
-
-impl Changes {
-    pub fn new(options: &RunOptions) -> Changes {
-        let lists = options.members.lists(options.voters, options.servers());
-        Changes {
-            lists,
-            given: 0,
-            turns: VecDeque::new(),
-            pause_us: 0,
-        }
-    }
-
-    fn voters(&self) -> &[usize] {
-        &self.lists[self.given]
-    }
-
-    fn are_done(&self) -> bool {
-        self.turns.is_empty() && self.given + 1 == self.lists.len()
     }
 }
 

@@ -3,9 +3,6 @@
 //! They are injected in the simulator, at a server's disk, links and settings, so that production
 //! code contains none of them.
 
-use crate::fault::can_find;
-use crate::swarm::RunOptions;
-use crate::workload::Locks;
 use bytes::Bytes;
 use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_types::persist::{Persist, Persisted};
@@ -165,19 +162,6 @@ impl Mutant {
             .iter()
             .copied()
             .find(|mutant| mutant.name() == name)
-    }
-
-    /// The seeds that are worth trying. Many runs have no lock, or lack the settings for a drill.
-    pub fn candidates(self, seeds: impl Iterator<Item = u64>) -> impl Iterator<Item = u64> {
-        let fits = move |seed: &u64| {
-            let options = RunOptions {
-                mutant: Some(self),
-                ..RunOptions::plain(*seed)
-            };
-            (options.locks != Locks::None || !self.name().starts_with("lock-"))
-                && can_find(self, &options)
-        };
-        seeds.filter(fits)
     }
 
     /// Alters a batch of disk requests. Returns forged confirmations for those that it drops.

@@ -1,33 +1,10 @@
 //! Forces one kind of overload, which an ordinary seed draws only now and then.
 
-use crate::foreign::plan::Others;
 use crate::knobs::Knobs;
-use crate::members::Members;
 use crate::swarm::RunOptions;
+use crate::variants::{Members, Others};
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
-pub enum Overload {
-    /// Pipelines meet a tree that has used up its memory.
-    FullTree,
-    /// Clients restore their watches on servers with little memory for them.
-    Watches,
-    /// A client writes back large results, and reads nothing while it sends.
-    BlockedSender,
-    /// A quiet client writes alongside a bulk writer while followers are slow.
-    BulkWriter,
-    /// One client pipelines more than the equally slow followers receive in `syncLimit`.
-    SlowQuorum,
-    /// Clients give up on their writes while the quorum is slow.
-    AbandonedWrites,
-    /// A quiet client writes alongside many that each keep one write in flight.
-    Crowd,
-    /// A follower on a slow link needs a snapshot of a nearly full tree.
-    SlowSnapshot,
-    /// Ten observers and the spare followers lag at once.
-    LaggingMembers,
-    /// A client of each voter and of ten observers writes the largest values.
-    LargeWrites,
-}
+pub use crate::variants::Overload;
 
 impl RunOptions {
     /// Adapts a seed's options so that its run is short and has this overload.

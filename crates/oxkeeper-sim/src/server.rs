@@ -7,7 +7,7 @@ use crate::mutants::Mutant;
 use crate::network::{Conn, ConnKey, Kind, Message, Node, Side};
 use crate::settings;
 use crate::trace::Actor;
-use crate::wires::Wire;
+use crate::wires::wire::Wire;
 use crate::world::{Crash, Event, World};
 use oxkeeper_machine::process::{self, BEGINS_ANEW};
 use oxkeeper_server::{FailureKind, Server};

@@ -1,10 +1,11 @@
 //! A simulated server's settings: a real configuration file, plus overrides of internal constants.
 
+use crate::fault::volumes::has_autopurge;
 use crate::host::Host;
 use crate::knobs::Knobs;
-use crate::members::Members;
 use crate::mutants::Mutant;
 use crate::swarm::RunOptions;
+use crate::variants::Members;
 use oxkeeper_config::{Configuration, Inputs, MainSource};
 use oxkeeper_server::peer::members_file::MembersFile;
 use oxkeeper_server::settings::ServerSettings;
@@ -165,8 +166,8 @@ pub(crate) fn of_host(options: &RunOptions, host: &Host) -> ServerSettings {
     }
 
     settings.files.recover.recent_max = options.commit_log_count;
-    settings.files.purge_interval = crate::fault::full_disks::has_autopurge(options)
-        .then_some(std::time::Duration::from_secs(3600));
+    settings.files.purge_interval =
+        has_autopurge(options).then_some(std::time::Duration::from_secs(3600));
     crate::fault::memory::limit_spare(options, &mut settings);
 
     tamper(options, host, &mut settings);

@@ -1,6 +1,8 @@
 //! Taps a server's connections, so that the checkers know when commits and client requests arrived
 //! and when the responses left.
 
+pub(crate) mod wire;
+
 use crate::check::{Arrival, Connection};
 use crate::machine;
 use crate::network::{ConnKey, Kind, Side};
@@ -14,49 +16,7 @@ use oxkeeper_proto::quorum::{Packet, PacketRead, SNAP_SIGNATURE, read};
 use oxkeeper_replica::output::Mode;
 use oxkeeper_replica::pipeline::route::{Route, route};
 use oxkeeper_types::{OpCode, SessionId, Zxid};
-use std::collections::{BTreeMap, VecDeque};
-
-/// By the receiving server's socket.
-pub(crate) type Wires = BTreeMap<u64, Wire>;
-
-pub(crate) enum Wire {
-    /// From this leader to a learner.
-    Leader {
-        leader: usize,
-        bytes: BytesMut,
-        in_snapshot: bool,
-    },
-    Client(Box<ClientWire>),
-}
-
-/// Both directions of a client connection.
-#[derive(Default)]
-pub(crate) struct ClientWire {
-    inbound: Vec<u8>,
-    outbound: Vec<u8>,
-    /// By direction: whether the handshake has passed.
-    greeted: [bool; 2],
-    /// Pending reads, by xid.
-    reads: VecDeque<(i32, Arrival)>,
-    connection: Connection,
-}
-
-impl Wire {
-    pub(crate) fn of_leader(leader: usize) -> Wire {
-        Wire::Leader {
-            leader,
-            bytes: BytesMut::new(),
-            in_snapshot: false,
-        }
-    }
-
-    pub(crate) fn of_client(server: usize, socket: u64) -> Wire {
-        Wire::Client(Box::new(ClientWire {
-            connection: Connection::new(server, socket),
-            ..ClientWire::default()
-        }))
-    }
-}
+use wire::{ClientWire, Wire};
 
 /// Removes the complete frames, and passes each with whether it is the handshake.
 fn frames(bytes: &mut Vec<u8>, greeted: &mut bool, mut each: impl FnMut(&[u8], bool)) {

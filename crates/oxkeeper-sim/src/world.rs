@@ -1,19 +1,20 @@
 //! The world: servers, clients, the network, the checkers and one event queue ordered by (time,
 //! number). Nothing depends on hash order, real time or real threads, so a seed determines the run.
 
+mod setup;
+
 use crate::check::Checks;
-use crate::fault::failover::{self, Step};
-use crate::fault::{self, Fault, Undo};
-use crate::foreign::port::{ForeignPeers, PortEvent};
+use crate::fault::kinds::{Fault, Step, Undo};
+use crate::foreign::port::state::{ForeignPeers, PortEvent};
 use crate::host::Host;
 use crate::machine;
-use crate::members::Changes;
+use crate::members::changes::Changes;
 use crate::network::{ConnKey, Kind, Message, Network, Node, Side};
-use crate::operator::Operator;
+use crate::operator::state::Operator;
 use crate::oracle::Detector;
 use crate::swarm::RunOptions;
 use crate::trace::Trace;
-use crate::wires::Wires;
+use crate::wires::wire::Wires;
 use crate::workload::{Burst, Client};
 use oxkeeper_storage::fault_disk::Loss;
 use oxkeeper_types::internal::Rng;
@@ -148,75 +149,6 @@ impl Drop for World {
 }
 
 impl World {
-    pub fn new(options: RunOptions, readable: bool) -> World {
-        let seed = options.seed;
-        let servers = options.machines();
-        let clients = options.clients;
-        let mut net = Network::new(
-            servers + clients,
-            options.network_delay_us,
-            Rng::named(seed, "network"),
-        );
-        net.has_backoff = fault::has_backoff(&options);
-
-        machine::install(readable);
-        machine::reset(&options);
-        let hosts: Vec<Host> = (0..servers).map(|n| Host::new(n, &options)).collect();
-        let faults = fault::plan(&options);
-        let mut world = World {
-            now: 0,
-            hosts,
-            clients: (0..clients).map(|n| Client::new(n, &options)).collect(),
-            net,
-            check: Checks::new(&options),
-            trace: Trace::new(readable),
-            faults,
-            random: Rng::named(seed, "world"),
-            disk_random: Rng::named(seed, "disk"),
-            queue: BinaryHeap::new(),
-            numbers: 0,
-            steps_here: 0,
-            faults_ended: false,
-            links_without_status: Vec::new(),
-            snapshot_abort: None,
-            alone: None,
-            died: false,
-            changes: Changes::new(&options),
-            foreign_peers: ForeignPeers::default(),
-            wires: Wires::new(),
-            operator: None,
-            detector: Detector::new(&options),
-            options,
-        };
-
-        world.create_foreign_hosts();
-        world.check.clocks = world.hosts.iter().map(|host| host.clock.clone()).collect();
-
-        for n in 0..servers {
-            let at = world.random.below(50_000);
-            world.hosts[n].start_scheduled = true;
-            world.at(at, Event::Start(n));
-        }
-
-        for n in 0..clients {
-            let at = 20_000 + world.random.below(2_000_000);
-            world.at(at, Event::Client(n, 0, ClientEvent::Connect));
-        }
-
-        for n in 0..world.faults.len() {
-            if !world.options.faults_skipped.contains(&n) {
-                let at = world.faults[n].0;
-                world.at(at, Event::Fault(n));
-                for (before, step) in failover::steps_before(&world.options, at, &world.faults[n].1)
-                {
-                    world.at(at.saturating_sub(before), Event::Failover(step));
-                }
-            }
-        }
-
-        world
-    }
-
     pub fn at(&mut self, at: u64, event: Event) {
         self.numbers += 1;
         self.queue.push(Reverse(Entry {

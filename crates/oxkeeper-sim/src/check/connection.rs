@@ -13,6 +13,7 @@
 
 use super::Checks;
 use super::holes::{Fate, Fates};
+use crate::fault::volumes::may_refuse;
 use crate::swarm::RunOptions;
 use oxkeeper_proto::client::{ConnectResponse, ReplyHeader, XID_EVENT, XID_SET_WATCHES};
 use oxkeeper_proto::txn::{Txn, TxnEntry};
@@ -151,7 +152,7 @@ impl Ledger {
             first_reads: BTreeMap::new(),
             last_writes: BTreeMap::new(),
             commits_handshakes: crate::settings::all_keep_connections(options),
-            may_refuse: crate::fault::full_disks::may_refuse(options),
+            may_refuse: may_refuse(options),
             unlogged: BTreeSet::new(),
             refused: BTreeSet::new(),
         }

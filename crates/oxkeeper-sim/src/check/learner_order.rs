@@ -8,6 +8,7 @@
 //! checked for every learner, although Oxkeeper learners do not need it.
 
 use super::Checks;
+use crate::machine::observation::LearnerRequest;
 use oxkeeper_proto::quorum::{Forwarded, Packet};
 use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_replica::Event;
@@ -24,14 +25,6 @@ pub(super) enum Awaited {
     Commit(Zxid),
     /// A write that an observer master has passed on, so its zxid is not known.
     Relayed(SessionId, Xid),
-}
-
-/// What the checker records of a REQUEST packet.
-pub struct LearnerRequest {
-    link: LinkId,
-    session: SessionId,
-    xid: Xid,
-    is_sync: bool,
 }
 
 impl LearnerRequest {

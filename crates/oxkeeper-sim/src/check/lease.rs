@@ -4,9 +4,9 @@
 //! it last heard from a quorum. All times are on the leader's clock.
 
 use super::{Checks, SessionActivity};
-use crate::foreign::plan::Others;
-use crate::members::Members;
+use crate::machine::observation::LeaseObservation;
 use crate::swarm::RunOptions;
+use crate::variants::{Members, Others};
 use oxkeeper_proto::internal::lease::HolderId;
 use oxkeeper_types::ensemble::Ensemble;
 use oxkeeper_types::limits::TOUCH_DELAY_MS_MAX;
@@ -15,23 +15,6 @@ use oxkeeper_zab::quorum::Quorums;
 use std::collections::BTreeMap;
 
 const GRACE_MAX: Millis = Millis(1000);
-
-/// An input of a server that bears on session expiry.
-pub(crate) enum LeaseObservation {
-    /// Any message of a learner.
-    Heard(ServerId),
-    /// A connected learner still followed this long ago.
-    Followed { server: ServerId, age: Millis },
-    /// Sessions, each with its idle time.
-    Activity {
-        holder: HolderId,
-        sessions: Vec<(SessionId, Millis)>,
-    },
-    /// A learner has reported all activity that is older than `age`.
-    Report { holder: HolderId, age: Millis },
-    /// The quorum is back after more than `syncLimit`, so every session gets a full timeout.
-    QuorumReturned,
-}
 
 /// One leadership.
 #[derive(Default)]

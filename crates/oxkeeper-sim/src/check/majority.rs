@@ -6,9 +6,9 @@
 //! the voters itself.
 
 use super::Checks;
-use crate::foreign::plan::Others;
 use crate::host::DurableNow;
 use crate::swarm::RunOptions;
+use crate::variants::Others;
 use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_replica::output::Mode;
 use oxkeeper_types::ensemble::{Ensemble, MemberRules};
@@ -216,7 +216,7 @@ mod tests {
         .unwrap();
 
         for (adopted_by, is_violation) in [(2, false), (1, true)] {
-            let mut checks = Checks::new(&options);
+            let mut checks = Checks::new(&options, true);
             checks.leaders.insert(
                 Epoch(2),
                 Leadership {

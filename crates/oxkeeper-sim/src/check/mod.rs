@@ -26,13 +26,13 @@ mod transfer;
 mod watch;
 mod zab;
 
+pub use crate::machine::observation::LearnerRequest;
+pub(crate) use crate::machine::observation::LeaseObservation;
+pub use crate::machine::observation::SessionActivity;
 pub(crate) use arrival::Arrival;
 pub(crate) use connection::Connection;
 pub(crate) use holes::Fate;
-pub use learner_order::LearnerRequest;
-pub(crate) use lease::LeaseObservation;
 pub use lock::{Holder, LOCK_DIR, STORE};
-pub use session::SessionActivity;
 pub(crate) use told::Contact;
 pub use watch::{ClientWatches, Watching};
 
@@ -250,7 +250,8 @@ pub struct Counts {
 }
 
 impl Checks {
-    pub fn new(options: &RunOptions) -> Checks {
+    /// Expiry times are checked only if [`crate::fault::times_are_kept`].
+    pub fn new(options: &RunOptions, times_are_kept: bool) -> Checks {
         Checks {
             now: 0,
             violation: None,
@@ -298,7 +299,7 @@ impl Checks {
             lone_commits: 0,
             alive: BTreeMap::new(),
             expiry_percent: if options.clock_faults { 80 } else { 100 },
-            expiry_slack_us: crate::fault::times_are_kept(options)
+            expiry_slack_us: times_are_kept
                 .then(|| options.tick_ms * 1000 * u64::from(options.sync_limit + 2) + 200_000),
             expired: BTreeSet::new(),
             unchecked_expiries: Vec::new(),

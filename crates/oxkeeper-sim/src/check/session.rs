@@ -13,6 +13,7 @@
 
 use super::Checks;
 use crate::host::Running;
+use crate::machine::observation::SessionActivity;
 use crate::model::is_refused;
 use bytes::Bytes;
 use oxkeeper_proto::quorum::{Packet, Revalidate, SessionTouch};
@@ -23,21 +24,6 @@ use oxkeeper_types::limits::TOUCH_DELAY_MS_MAX;
 use oxkeeper_types::{ConnId, ErrorCode, Millis, SessionId, Zxid};
 use oxkeeper_zab::Event as ZabEvent;
 use std::collections::{BTreeMap, BTreeSet};
-
-/// What one input means for session tracking.
-pub enum SessionActivity {
-    /// Activity on the sessions' own connections.
-    OfClients(Vec<SessionId>),
-    /// Activity reported by a learner.
-    OfLearner(Vec<SessionId>),
-    /// A client requests to resume the session, on this connection or else through a learner.
-    Handshake(SessionId, Option<ConnId>),
-    /// A handshake ends, or a held request is replayed. The server may renew the session.
-    Resumed(SessionId),
-    Disconnected(ConnId),
-    /// A tick, at which the replica checks for expiry.
-    Tick,
-}
 
 impl SessionActivity {
     pub fn of(input: &Event) -> Option<SessionActivity> {

@@ -7,13 +7,12 @@
 //! does not list yet, and an increased acceptedEpoch. Without such a log, the files equal those of
 //! a server that crashed before the roll.
 
-use super::Fault;
-use crate::foreign::plan::Others;
+use super::kinds::Fault;
 use crate::machine;
-use crate::members::Members;
 use crate::points;
 use crate::swarm::RunOptions;
 use crate::trace::Actor;
+use crate::variants::{Members, Others};
 use crate::world::{Crash, World};
 use oxkeeper_storage::Disk;
 use oxkeeper_storage::last_synced::LastSynced;

@@ -1,11 +1,12 @@
 //! Draws a run's faults from its seed. Each kind has its own random stream, so that adding a kind
 //! does not change the others.
 
-use super::{Fault, Strain, Target, Transport, corruption, machine, peers, strain, transfer};
+use super::kinds::{Fault, target};
+use super::{Strain, Transport, corruption, machine, peer_plan, strain, transfer};
 use crate::foreign::plan as foreign;
-use crate::members::Members;
 use crate::points;
 use crate::swarm::RunOptions;
+use crate::variants::Members;
 use crate::workload::{Burst, Locks};
 use oxkeeper_storage::fault_disk::Loss;
 use oxkeeper_types::internal::Rng;
@@ -25,7 +26,7 @@ pub fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
     faults.extend(isolated_lock_holders(options));
     faults.sort_by_key(|(at, _)| *at);
 
-    faults.extend(peers::plan(options));
+    faults.extend(peer_plan::plan(options));
     faults.extend(machine::plan(options));
     faults.extend(bursts(options));
     faults.extend(membership_changes(options));
@@ -110,14 +111,6 @@ fn membership_changes(options: &RunOptions) -> Vec<(u64, Fault)> {
     (0..r.below(4))
         .map(|_| (r.between(span / 20, span * 19 / 20), list(r)))
         .collect()
-}
-
-pub(super) fn target(r: &mut Rng, options: &RunOptions) -> Target {
-    if r.chance(35) {
-        Target::Leader
-    } else {
-        Target::Server(r.index(options.servers()))
-    }
 }
 
 /// Mostly within 2%, so that ToldBeforeExpiry applies, and otherwise within 10%.
@@ -263,14 +256,6 @@ fn allowed(fault: &Fault, options: &RunOptions) -> bool {
         | WatchBudget(_)
         | Burst(_) => true,
     }
-}
-
-/// Whether the run has [`Fault::LeaderLeavesHalf`], which needs a learner that is synchronised by
-/// snapshot.
-pub fn leaves_half(options: &RunOptions) -> bool {
-    peers::plan(options)
-        .iter()
-        .any(|(_, fault)| matches!(fault, Fault::LeaderLeavesHalf))
 }
 
 /// Whether no fault pauses or delays a server. Clock drift is allowed.

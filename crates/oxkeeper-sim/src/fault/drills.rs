@@ -6,15 +6,14 @@ mod crowds;
 mod leases;
 mod overload;
 
-use super::Target;
-use crate::foreign::plan::Others;
-use crate::members::Members;
+use super::can_find;
+use super::kinds::Target;
 use crate::mutants::Mutant;
 use crate::network::{ConnKey, Message};
-use crate::overload::Overload;
 use crate::swarm::RunOptions;
 use crate::trace::Actor;
-use crate::workload::slow_reader;
+use crate::variants::{Members, Others, Overload};
+use crate::workload::{Locks, slow_reader};
 use crate::world::{Crash, World};
 use oxkeeper_replica::output::Mode;
 use oxkeeper_storage::fault_disk::Loss;
@@ -708,4 +707,19 @@ fn is_serving(mode: Mode) -> bool {
         mode,
         Mode::Standalone | Mode::Leader | Mode::Follower | Mode::Observer
     )
+}
+
+impl Mutant {
+    /// The seeds that are worth trying. Many runs have no lock, or lack the settings for a drill.
+    pub fn candidates(self, seeds: impl Iterator<Item = u64>) -> impl Iterator<Item = u64> {
+        let fits = move |seed: &u64| {
+            let options = RunOptions {
+                mutant: Some(self),
+                ..RunOptions::plain(*seed)
+            };
+            (options.locks != Locks::None || !self.name().starts_with("lock-"))
+                && can_find(self, &options)
+        };
+        seeds.filter(fits)
+    }
 }

@@ -5,26 +5,13 @@
 //! The losses are ordinary faults. The [`Step`]s are attached to them, so that the shrinker removes
 //! both together.
 
-use super::{Fault, Target, Undo};
+use super::kinds::{Fault, Step, Target, Undo};
 use crate::network::Kind;
 use crate::swarm::RunOptions;
 use crate::trace::Actor;
 use crate::world::{Crash, Event, World};
 use oxkeeper_storage::fault_disk::Loss;
 use oxkeeper_types::internal::Rng;
-
-#[derive(Clone, Copy, Debug)]
-pub enum Step {
-    /// Most clients submit a few requests.
-    Load,
-    /// A client leaves writes on a connection that it abandons without a FIN. They can reach the
-    /// leader only after `stuck_us`.
-    Abandon { stuck_us: u64 },
-    /// Resets the leader's quorum connections, which loses the proposals in flight.
-    ResetLinks,
-    /// Kills the server that is being established as leader, or has just been.
-    KillSuccessor,
-}
 
 fn is_enabled(options: &RunOptions) -> bool {
     options.servers() > 1

@@ -4,11 +4,10 @@
 //! Restarting every server would hide dependencies on one that should be dispensable, such as a
 //! history that only the failed leader has.
 
-use crate::foreign::plan::Others;
-use crate::members::Members;
 use crate::network::Kind;
 use crate::swarm::RunOptions;
 use crate::trace::Actor;
+use crate::variants::{LeftDead, Members, Others};
 use crate::world::{Crash, World};
 use oxkeeper_replica::output::Mode;
 use oxkeeper_storage::fault_disk::Loss;
@@ -17,16 +16,6 @@ use oxkeeper_types::ensemble::Ensemble;
 use oxkeeper_types::internal::Rng;
 use oxkeeper_zab::quorum::Quorums;
 use std::collections::BTreeSet;
-
-/// Which voters stay down after the faults.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum LeftDead {
-    None,
-    /// Prefers servers that were down, then the leader. The others do not need them if they kept
-    /// every acknowledged write.
-    Failed,
-    Any,
-}
 
 impl LeftDead {
     /// Runs with membership changes have their own check ([`World::check_membership_changes`]).

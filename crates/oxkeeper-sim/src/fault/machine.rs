@@ -1,18 +1,15 @@
 //! Single-machine faults: clean shutdowns, slow access to one kind of file, and crashes while a
 //! history is replaced.
 
-use super::draw::target;
-use super::{Fault, Target, Undo};
+use super::kinds::{Fault, Target, Undo, target};
 use crate::machine;
+use crate::machine::disk::KINDS;
 use crate::points;
 use crate::swarm::RunOptions;
 use crate::trace::Actor;
 use crate::world::{Event, World};
 use oxkeeper_types::internal::Rng;
 use std::sync::atomic::Ordering::Relaxed;
-
-/// File name prefixes: logs, snapshots being written, and epochs.
-const KINDS: [&str; 4] = ["", "log.", ".snapshot.", "acceptedEpoch"];
 
 pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
     let r = &mut Rng::named(options.seed, "machines");
@@ -58,16 +55,6 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
     }
 
     faults
-}
-
-/// Whether this file is of the slow `kind` that [`World::slow_files`] has set.
-pub fn is_slow(kind: usize, name: &str) -> bool {
-    kind > 0 && name.starts_with(KINDS[kind])
-}
-
-/// Whether this is a snapshot that is being written.
-pub fn is_snapshot(name: &str) -> bool {
-    name.starts_with(KINDS[2])
 }
 
 impl World {

@@ -4,10 +4,9 @@
 //! tree is at the ceiling of its budget, and a standalone server none at the budget itself.
 //! `FullDisk` checks what is refused, and `Liveness` that writes resume.
 
-use crate::foreign::plan::Others;
 use crate::mutants::Mutant;
-use crate::overload::Overload;
 use crate::swarm::RunOptions;
+use crate::variants::{Others, Overload};
 use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_replica::Mode;
 use oxkeeper_replica::space::memory_ceiling;

@@ -9,31 +9,31 @@ mod draw;
 mod drills;
 pub(crate) mod failover;
 pub(crate) mod full_disks;
+pub(crate) mod kinds;
 mod left_dead;
 mod log_gaps;
 mod machine;
 pub(crate) mod memory;
+pub(crate) mod peer_plan;
 mod peers;
 mod strain;
 mod transfer;
 mod transport;
+pub(crate) mod volumes;
 mod watch_budgets;
 
-pub use draw::{leaves_half, plan, times_are_kept};
+pub use crate::machine::disk::{is_slow, is_snapshot};
+pub use crate::variants::LeftDead;
+pub use draw::{plan, times_are_kept};
 pub(crate) use drills::can_find;
-pub use left_dead::LeftDead;
-pub use machine::{is_slow, is_snapshot};
-pub use peers::SnapshotAbort;
-pub use strain::Strain;
-pub use transport::Transport;
+pub use kinds::SnapshotAbort;
+pub use kinds::Strain;
+pub use kinds::Transport;
+pub use peer_plan::leaves_half;
 pub(crate) use transport::has_backoff;
 
-use crate::foreign::Release;
-use crate::foreign::faulty_peer::ProtocolFault;
 use crate::mutants::Mutant;
-use crate::network::ConnKey;
 use crate::trace::Actor;
-use crate::workload::Burst;
 use crate::world::{Crash, Event, World};
 use oxkeeper_replica::output::Mode;
 use oxkeeper_storage::fault_disk::{Fault as DiskFault, FaultDisk, Loss};
@@ -41,216 +41,7 @@ use oxkeeper_types::internal::Rng;
 use std::io::ErrorKind;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// A fixed server, or the leader at the time of the fault.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Target {
-    Server(usize),
-    Leader,
-}
-
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Fault {
-    Kill {
-        target: Target,
-        restart_us: u64,
-    },
-    PowerLoss {
-        target: Target,
-        loss: Loss,
-        restart_us: u64,
-    },
-    /// All servers at once, with staggered restarts.
-    PowerLossOfAll {
-        seed: u64,
-        restart_us: u64,
-    },
-    /// A crash at the nth pass of a named point.
-    Failpoint {
-        target: Target,
-        point: &'static str,
-        nth: u32,
-    },
-    /// As by SIGSTOP and SIGCONT.
-    Pause {
-        target: Target,
-        us: u64,
-    },
-    /// Servers and clients on two sides.
-    Partition {
-        side: u64,
-        us: u64,
-    },
-    /// Cut off in both directions.
-    Isolate {
-        target: Target,
-        us: u64,
-    },
-    /// Cut off in one direction: inbound if `deaf`.
-    OneWay {
-        target: Target,
-        deaf: bool,
-        us: u64,
-    },
-    /// Two halves that share one server.
-    Bridge {
-        middle: usize,
-        us: u64,
-    },
-    /// Every link is cut at random.
-    Swiss {
-        seed: u64,
-        us: u64,
-    },
-    Slow {
-        target: Target,
-        extra_us: u64,
-        us: u64,
-    },
-    ResetConnections {
-        percent: u64,
-    },
-    ClockJump {
-        target: Target,
-        ms: i64,
-    },
-    ClockRate {
-        target: Target,
-        rate_ppm: i64,
-        us: u64,
-    },
-    DiskSlow {
-        target: Target,
-        times: u64,
-        us: u64,
-    },
-    /// A clean shutdown and a restart.
-    OrderlyStop {
-        target: Target,
-    },
-    /// An operator asks one server to move the leader to another.
-    Transfer {
-        via: Target,
-        to: usize,
-    },
-    /// Syncs of one kind of file are slower by a factor.
-    FilesSlow {
-        target: Target,
-        kind: usize,
-        times: u64,
-        us: u64,
-    },
-    /// Syncs block until the fault ends.
-    DiskHangs {
-        target: Target,
-        us: u64,
-    },
-    /// The nth modifying call fails once.
-    DiskFails {
-        target: Target,
-        nth: u64,
-    },
-    DiskFull {
-        target: Target,
-        us: u64,
-    },
-    Fill(full_disks::Fill),
-    WatchBudget(watch_budgets::WatchBudget),
-    /// A restart under an unknown address: the server can connect to others, but not they to it.
-    WrongAddress {
-        target: Target,
-        us: u64,
-    },
-    /// Links fail one by one and return in another order.
-    Swizzle {
-        target: Target,
-        seed: u64,
-    },
-    /// A rolling restart.
-    Rolling {
-        pause_us: u64,
-    },
-    /// A synced file is corrupted or deleted: while the server runs or, with `restart_us`, while it
-    /// is down.
-    Corruption {
-        server: usize,
-        seed: u64,
-        restart_us: Option<u64>,
-    },
-    /// An observer restarts with an empty disk.
-    Wipe {
-        server: usize,
-    },
-    /// An impostor connects to the quorum port as a member that has accepted this epoch.
-    Impostor {
-        target: Target,
-        epoch: i64,
-        member: usize,
-    },
-    /// A leader's disk dies while a learner installs its snapshot, and stays dead until the others
-    /// serve.
-    LeaderLeavesHalf,
-    /// The next membership is rolled out by editing each server's files.
-    NextList {
-        pause_us: u64,
-        seed: u64,
-    },
-    Strain(Strain),
-    Transport(Transport),
-    /// A member is replaced by Oxkeeper or by this ZooKeeper release, which takes over its files.
-    Replaced {
-        server: usize,
-        by: Option<Release>,
-    },
-    /// A faulty peer violates the protocol.
-    Protocol(ProtocolFault),
-    /// Not a failure: many clients submit requests to one server at once.
-    Burst(Burst),
-    ClientMoves {
-        client: usize,
-    },
-    /// The lock holder, or `client` if there is none, is isolated and keeps the lock for that long.
-    HolderAlone {
-        client: usize,
-        us: u64,
-    },
-    ClientVanishes {
-        client: usize,
-        politely: bool,
-        us: u64,
-    },
-}
-
-/// The end of a fault, or its next step.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Undo {
-    Network,
-    /// One direction of one path.
-    Cut(usize, usize, bool),
-    Address(usize),
-    /// The next server of a rolling restart.
-    Stop(usize),
-    ClockRate(usize),
-    DiskSlow(usize),
-    DiskHangs(usize),
-    FilesSlow(usize),
-    DiskFull(usize),
-    WatchBudget(usize),
-    /// The next step of [`Fault::WatchBudget`].
-    WatchBudgetStep(watch_budgets::WatchBudget),
-    Client(usize),
-    /// The next step of [`Fault::LeaderLeavesHalf`].
-    SnapshotAbort(SnapshotAbort),
-    /// The next step of a [`Strain`].
-    Strain(Strain),
-    /// The next step of a [`Transport`] fault.
-    Transport(Transport),
-    /// With the `stranger-believed` mutant, the impostor returns.
-    Impostor {
-        epoch: i64,
-        member: usize,
-    },
-    ImpostorLeaves(ConnKey),
-}
+pub use kinds::{Fault, Target, Undo};
 
 impl World {
     /// Resolves a target. Without a leader, [`Target::Leader`] is the first server.

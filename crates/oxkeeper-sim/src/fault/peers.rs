@@ -3,16 +3,12 @@
 //!
 //! They have their own random stream, so they do not change a run's other faults.
 
-use super::{Fault, Target, Undo};
-use crate::foreign::plan::Others;
-use crate::members::Members;
+use super::kinds::{SnapshotAbort, Target, Undo};
 use crate::mutants::Mutant;
 use crate::network::{ConnKey, Kind, Message, Side};
-use crate::swarm::RunOptions;
 use crate::trace::Actor;
 use crate::world::{Crash, Event, World};
 use oxkeeper_proto::quorum::{self, LEARNER_PROTOCOL, LearnerInfo, Packet, PacketRead};
-use oxkeeper_types::internal::Rng;
 use oxkeeper_types::{Epoch, ServerId, Zxid};
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -25,64 +21,6 @@ const IMPOSTOR_RETRY_US: u64 = 300_000;
 /// How long the installation continues after the leader's disk has died. The link closes long
 /// before that.
 const INSTALL_US: u64 = 1_500_000;
-
-/// The largest `commitLogCount` with which a learner soon needs a snapshot.
-const WINDOW_MAX: usize = 20;
-
-/// The steps of [`Fault::LeaderLeavesHalf`].
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum SnapshotAbort {
-    /// The learner is down: the other two begin a new epoch without it.
-    NewEpoch { learner: usize },
-    /// That epoch's leader is cut off from the other voter, and goes on logging.
-    Alone { learner: usize },
-    /// The learner comes back to the leader alone, and is given its history; while it is being
-    /// installed, the leader's disk dies.
-    Rejoin { learner: usize, leader: usize },
-}
-
-pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
-    let r = &mut Rng::named(options.seed, "peers");
-    let span = options.duration_ms * 1000;
-    let mut faults = Vec::new();
-    if options.servers() == 1 || options.faults == 0 {
-        return faults;
-    }
-
-    if r.chance(25) {
-        for _ in 0..r.between(1, 3) {
-            let target = if r.chance(70) {
-                Target::Leader
-            } else {
-                Target::Server(r.index(options.servers()))
-            };
-            let epoch = *r.pick(&[0x7fff_ffff, 0x7fff_fffe, 0x7fff_0000, 100_000]);
-            let member = r.index(options.servers());
-            faults.push((
-                r.between(span / 20, span * 19 / 20),
-                Fault::Impostor {
-                    target,
-                    epoch,
-                    member,
-                },
-            ));
-        }
-    }
-
-    let is_same = options.members == Members::Same && !Others::of(options).members;
-    let may_leave = options.crashes && options.network_faults && options.disk_faults;
-    if r.chance(50)
-        && options.voters == 3
-        && may_leave
-        && options.commit_log_count <= WINDOW_MAX
-        && is_same
-        && options.weights.is_empty()
-    {
-        faults.push((r.between(span / 20, span / 3), Fault::LeaderLeavesHalf));
-    }
-
-    faults
-}
 
 impl World {
     /// Connects to the quorum port as a member that has accepted this epoch.

@@ -3,7 +3,7 @@
 //!
 //! The sessions and floods are generated in `workload/crowd.rs`.
 
-use super::{Fault, Target, Undo};
+use super::kinds::{Fault, Strain, Target, Undo};
 use crate::swarm::RunOptions;
 use crate::trace::Actor;
 use crate::world::{Crash, Event, World};
@@ -20,39 +20,6 @@ const KILL_JITTER_US: u64 = 400_000;
 
 /// Clock rates of a deposed leader, in parts per million.
 const SLOW_PPM: [i64; 6] = [10_000, 20_000, 40_000, 80_000, 200_000, 500_000];
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Strain {
-    /// Prepares to partition the leader, some clients and possibly a few servers. The others elect
-    /// and write, and clients query both sides.
-    Deposed { seed: u64, us: u64 },
-    /// The partition begins.
-    Cut { seed: u64, us: u64, leader: usize },
-    /// Clients on both sides submit requests.
-    Wave { seed: u64, leader: usize },
-    /// Some clients move to the deposed leader, with the zxids that they have seen.
-    Cross { seed: u64, leader: usize },
-    /// The leader's clock returns to its normal rate.
-    Over { leader: usize },
-    /// Opens idle sessions. With `falls`, the leader is killed as they expire.
-    Crowd {
-        seed: u64,
-        sessions: u64,
-        falls: bool,
-    },
-    /// One client submits this many requests at once.
-    Flood {
-        client: usize,
-        seed: u64,
-        requests: u64,
-    },
-    /// Kills the leader.
-    Fall,
-    /// A client switches servers `left` more times, leaving requests that reach the leader late.
-    Hops { client: usize, seed: u64, left: u64 },
-    /// The client leaves its server.
-    Left { client: usize, seed: u64, left: u64 },
-}
 
 pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
     let r = &mut Rng::named(options.seed, "strain");

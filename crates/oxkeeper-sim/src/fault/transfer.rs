@@ -1,12 +1,12 @@
 //! Leader transfers, requested through any server or caused by stopping the leader, often with a
 //! fault in their midst.
 
-use super::draw::target;
-use super::{Fault, Strain, Target, Undo};
-use crate::foreign::plan::Others;
+use super::Strain;
+use super::kinds::{Fault, Target, Undo, target};
 use crate::machine;
 use crate::swarm::RunOptions;
 use crate::trace::Actor;
+use crate::variants::Others;
 use crate::workload::Burst;
 use crate::world::{Event, World};
 use oxkeeper_machine::thread;

@@ -1,10 +1,10 @@
 //! Faults below TCP and at its ends: staggered cuts, little bandwidth, resets that one end sees,
 //! refused connections and new addresses.
 
-use super::{Fault, Target, Undo};
-use crate::foreign::plan::Others;
+use super::kinds::{Fault, Target, Transport, Undo};
 use crate::network::{ConnKey, Kind};
 use crate::swarm::RunOptions;
+use crate::variants::Others;
 use crate::world::{Event, World};
 use oxkeeper_types::internal::Rng;
 use std::sync::atomic::Ordering::Relaxed;
@@ -14,35 +14,6 @@ const GATHER_US: u64 = 200_000;
 
 /// The longest time for which one link outlasts the others.
 const STAGGER_US_MAX: u64 = 2_000_000;
-
-/// The seed chooses the servers and clients when the fault begins.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Transport {
-    /// The leader or another server, alone or with a minority, loses its peers but not its clients.
-    /// One link may last longer.
-    StaggeredCut { seed: u64, us: u64 },
-    /// All links of one server or client are this slow.
-    Bandwidth {
-        seed: u64,
-        bytes_per_second: u64,
-        us: u64,
-    },
-    /// Some connections are reset at one end only.
-    OneSidedResets { seed: u64 },
-    /// The leader resets one server's connections, and refuses new ones.
-    Refusals { seed: u64, us: u64 },
-    /// A client dies without a FIN, and its server's link to the leader is then reset periodically.
-    DeadClient { seed: u64, period_us: u64, us: u64 },
-    /// The next of those resets.
-    ResetLink { server: usize },
-    /// A running server gets a new address: its connections stay silent for ever, and new ones
-    /// work.
-    NewAddress { seed: u64 },
-    /// All disks stall while a client has writes in flight.
-    StalledWrites { seed: u64, us: u64 },
-    /// That client reconnects, mostly to the same server, and reads.
-    Reconnect { client: usize, seed: u64 },
-}
 
 /// Whether TCP retransmits with backoff. Otherwise data flows as soon as a cut ends, which brief
 /// failover hazards need.

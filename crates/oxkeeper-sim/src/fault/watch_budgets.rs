@@ -3,9 +3,9 @@
 //! Such a server may close a connection in the middle of restoring its watches. The rule `Watch`
 //! requires that the client still gets every event once it stays connected.
 
-use super::{Fault, Target, Undo, draw};
-use crate::overload::Overload;
+use super::kinds::{BudgetStep, Fault, Target, Undo, WatchBudget, target};
 use crate::swarm::RunOptions;
+use crate::variants::Overload;
 use crate::workload::Client;
 use crate::world::{Crash, Event, World};
 use oxkeeper_client::core::session::SessionState;
@@ -23,26 +23,6 @@ const STEP_US: u64 = 200_000;
 /// Nodes that change only while their watchers move. The workload's own nodes change so often that
 /// a later event would hide a missed one.
 const CACHED_NODES: usize = 6;
-
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct WatchBudget {
-    /// One bit for each machine.
-    servers: u64,
-    bytes: u64,
-    us: u64,
-    /// The server whose clients have to move.
-    deserted: Target,
-    /// That server is killed. Otherwise its clients merely leave.
-    is_killed: bool,
-    step: Step,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Step {
-    Watch,
-    Limit,
-    Move,
-}
 
 fn cached_nodes() -> impl Iterator<Item = String> {
     (0..CACHED_NODES).map(|n| format!("/cached{n}"))
@@ -63,9 +43,9 @@ pub(super) fn plan(options: &RunOptions) -> Vec<(u64, Fault)> {
         servers: if r.chance(50) { u64::MAX } else { r.draw() },
         bytes: r.between(BYTES_MIN, BYTES_MAX),
         us: r.between(500_000, 3_000_000),
-        deserted: draw::target(r, options),
+        deserted: target(r, options),
         is_killed: options.crashes && r.chance(50),
-        step: Step::Watch,
+        step: BudgetStep::Watch,
     };
     (0..r.between(1, 3))
         .map(|_| {
@@ -81,15 +61,15 @@ impl World {
     pub(super) fn advance_watch_budget(&mut self, budget: WatchBudget) {
         let deserted = self.find(budget.deserted) % self.hosts.len();
         let step = match budget.step {
-            Step::Watch => {
+            BudgetStep::Watch => {
                 self.watch_cached_nodes(deserted);
-                Step::Limit
+                BudgetStep::Limit
             }
-            Step::Limit => {
+            BudgetStep::Limit => {
                 self.limit_watches(&budget);
-                Step::Move
+                BudgetStep::Move
             }
-            Step::Move => return self.desert_server(deserted, &budget),
+            BudgetStep::Move => return self.desert_server(deserted, &budget),
         };
 
         let next = WatchBudget { step, ..budget };

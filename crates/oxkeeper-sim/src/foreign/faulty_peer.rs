@@ -6,7 +6,7 @@
 //! every client is served afterwards, and a detectable violation closes the link
 //! ([`FaultyPeer::expects_close`]).
 
-use crate::fault::Target;
+use crate::fault::kinds::Target;
 use crate::swarm::RunOptions;
 use bytes::Bytes;
 use oxkeeper_proto::election::{Notification, PeerState};
@@ -17,18 +17,10 @@ use oxkeeper_proto::quorum::{
 use oxkeeper_types::internal::Rng;
 use oxkeeper_types::{Epoch, ServerId, SessionId, Xid, Zxid};
 
+pub use crate::fault::kinds::ProtocolFault;
+
 /// An id that no member has.
 const UNKNOWN_ID: ServerId = ServerId(99);
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ProtocolFault {
-    /// Connects to the quorum port as a learner.
-    Learner { target: Target, seed: u64 },
-    /// Intercepts the next learner's connection to its leader.
-    Leader { seed: u64 },
-    /// Sends a vote to the election port under a voter's ID.
-    Vote { target: Target, seed: u64 },
-}
 
 impl ProtocolFault {
     pub fn draw(r: &mut Rng, options: &RunOptions) -> ProtocolFault {

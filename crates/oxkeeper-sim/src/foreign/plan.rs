@@ -2,12 +2,13 @@
 //! protocol faults.
 
 use super::Release;
-use super::faulty_peer::ProtocolFault;
-use crate::fault::Fault;
-use crate::members::Members;
+use crate::fault::kinds::{Fault, ProtocolFault};
 use crate::mutants::Mutant;
 use crate::swarm::RunOptions;
+use crate::variants::Members;
 use oxkeeper_types::internal::Rng;
+
+pub use crate::variants::Others;
 
 /// Mutants that only simulated peers can detect, so their runs always have them. Other mutants run
 /// without, to keep their recorded seeds.
@@ -19,14 +20,6 @@ const PEER_MUTANTS: &[Mutant] = &[
     Mutant::AcksBackwards,
     Mutant::LiarKept,
 ];
-
-/// The kinds of simulated peers in a run.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Others {
-    /// ZooKeeper members.
-    pub members: bool,
-    pub faulty_peers: bool,
-}
 
 impl Others {
     pub const NONE: Others = Others {

@@ -5,25 +5,29 @@
 //! ID closes it and connects back.
 
 mod faulty_peers;
+pub(crate) mod state;
 
 use super::files::keep_history_record;
-use super::plan::{self, Others};
+use super::plan;
 use super::wire::{self, Ballots, Link, Received};
 use super::{Database, Input, Output, Peer, PeerEvent, Release, Settings};
 use crate::host::log_from;
 use crate::machine::{self, SERVER_PORTS};
-use crate::network::{ConnKey, Kind, Message, Side};
+use crate::network::{ConnKey, Kind, Message};
 use crate::server::address;
 use crate::settings;
 use crate::trace::Actor;
+use crate::variants::Others;
+use crate::wires::wire::Wire;
 use crate::world::{Crash, Event, World};
-use faulty_peers::FaultyLink;
-use oxkeeper_proto::election::Notification;
 use oxkeeper_storage::fault_disk::FaultDisk;
 use oxkeeper_types::{Millis, ServerId, Zxid};
 use oxkeeper_zab::LinkId;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use state::{End, ForeignHost, Member, Stream};
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
+
+pub use state::{ForeignPeers, PortEvent};
 
 /// A learner's attempts to connect to its leader, and the pause between them.
 const DIALS_MAX: u32 = 5;
@@ -34,75 +38,6 @@ const REPLACED_US: u64 = 300_000;
 
 /// How long an operator stops a leader, so that the others elect.
 const OPERATOR_STOP_US: u64 = 4_000_000;
-
-/// An event of a simulated peer.
-pub enum PortEvent {
-    Wake,
-    Written,
-    LeaderDialled {
-        number: u64,
-        attempt: u32,
-    },
-    ElectionDialled {
-        peer: ServerId,
-    },
-    /// Checks that the server has closed a faulty peer's link.
-    CheckClosed {
-        faulty_peer: u64,
-        life: u64,
-    },
-}
-
-/// A host that runs ZooKeeper.
-struct ForeignHost {
-    release: Release,
-    /// While no process runs.
-    history: Database,
-    life: u64,
-    member: Option<Member>,
-}
-
-/// A running ZooKeeper process.
-struct Member {
-    peer: Peer,
-    /// The latest notification for each peer.
-    last: BTreeMap<ServerId, Notification>,
-    election: BTreeMap<ServerId, u64>,
-    dialling: BTreeSet<ServerId>,
-    dial: Option<(ServerId, u64)>,
-    wake_at: u64,
-}
-
-/// A ZooKeeper member's end of a connection.
-struct End {
-    h: usize,
-    key: ConnKey,
-    side: Side,
-    received: Stream,
-}
-
-enum Stream {
-    Link(Link),
-    Ballots(Ballots),
-}
-
-#[derive(Default)]
-pub struct ForeignPeers {
-    hosts: BTreeMap<usize, ForeignHost>,
-    ends: BTreeMap<u64, End>,
-    faulty_peers: BTreeMap<u64, FaultyLink>,
-    /// Seeds of the faulty leaders that intercept the next learners' connections.
-    faulty_leaders: VecDeque<u64>,
-    /// Seeds of forged votes, sent when their server next looks for a leader.
-    forged_votes: Vec<(usize, u64)>,
-}
-
-impl ForeignPeers {
-    pub fn is_foreign(&self, server: ServerId) -> bool {
-        self.hosts
-            .contains_key(&(server.0 as usize).wrapping_sub(1))
-    }
-}
 
 impl World {
     pub(crate) fn create_foreign_hosts(&mut self) {
@@ -599,7 +534,7 @@ impl World {
             Some(seed) => self.foreign_peers.add_faulty_leader(seed, from, name, key),
             None => {
                 if kind == Kind::Quorum {
-                    self.wires.insert(socket, crate::wires::Wire::of_leader(to));
+                    self.wires.insert(socket, Wire::of_leader(to));
                 }
                 self.accept_foreign(kind, to, name, key);
             }

@@ -2,7 +2,6 @@
 
 use super::heap::unmeasured;
 use super::kernel::{fail, park, with};
-use crate::fault::{is_slow, is_snapshot};
 use crate::mutants::Mutant;
 use oxkeeper_storage::disk::{DirEntry, Disk, DiskFile};
 use oxkeeper_storage::fault_disk::FaultDisk;
@@ -272,4 +271,17 @@ impl DiskFile for PacedFile {
     fn length(&self) -> io::Result<u64> {
         self.file.length()
     }
+}
+
+/// File name prefixes: logs, snapshots being written, and epochs.
+pub(crate) const KINDS: [&str; 4] = ["", "log.", ".snapshot.", "acceptedEpoch"];
+
+/// Whether this file is of the slow `kind` that [`World::slow_files`] has set.
+pub fn is_slow(kind: usize, name: &str) -> bool {
+    kind > 0 && name.starts_with(KINDS[kind])
+}
+
+/// Whether this is a snapshot that is being written.
+pub fn is_snapshot(name: &str) -> bool {
+    name.starts_with(KINDS[2])
 }

@@ -2,9 +2,9 @@
 //! wake-up is an event in the world's queue.
 
 use super::heap::{self, Heap};
+use super::observation::Observation;
 use super::sockets::Sockets;
 use super::stack::ThreadStack;
-use super::watched::Observation;
 use crate::check::LeaseObservation;
 use crate::clock::Clock;
 use crate::network::{ConnKey, Side};

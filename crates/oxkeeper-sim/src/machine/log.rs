@@ -2,7 +2,7 @@
 //! checkers.
 
 use super::kernel::with;
-use super::watched::Observation;
+use super::observation::Observation;
 use std::fmt::{Debug, Write};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tracing::field::{Field, Visit};

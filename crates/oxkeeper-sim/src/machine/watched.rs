@@ -17,7 +17,7 @@ use crate::points;
 use crate::swarm::RunOptions;
 use bytes::Bytes;
 use oxkeeper_proto::quorum::{Packet, Revalidate};
-use oxkeeper_replica::internal::{Denial, Footprint, Response};
+use oxkeeper_replica::internal::{Footprint, Response};
 use oxkeeper_replica::output::PeerOutput;
 use oxkeeper_replica::report::{Report, WriteStats};
 use oxkeeper_replica::session::ExpiryBuckets;
@@ -28,68 +28,11 @@ use oxkeeper_replica::{
     WatchTable,
 };
 use oxkeeper_server::core::replica::CoreReplica;
-use oxkeeper_types::persist::{Persist, Persisted};
-use oxkeeper_types::{ConnId, Epoch, Millis, OpCode, SessionId, Xid, Zxid};
-use oxkeeper_zab::{Event as ZabEvent, LinkId, Members, ZabReport};
+use oxkeeper_types::persist::Persist;
+use oxkeeper_types::{Millis, OpCode, SessionId, Zxid};
+use oxkeeper_zab::{Event as ZabEvent, LinkId};
 
-/// What the checkers observe of a server.
-pub enum Observation {
-    /// A process has recovered its state, and begins.
-    Started {
-        last: Zxid,
-        digest: u64,
-        epochs: Option<(Epoch, Epoch)>,
-    },
-    /// A line of its log.
-    Logged(String),
-    /// An input. The text is empty unless the trace is printed.
-    Step(String),
-    /// Session activity, and the link on which it arrived.
-    Heard(SessionActivity, Option<LinkId>),
-    /// The disk has confirmed this.
-    Durable(Persisted),
-    /// The state was reloaded from disk.
-    Replaced(Zxid),
-    /// An epoch was offered by a leader.
-    Offered(Epoch),
-    LinkClosed(LinkId),
-    /// An ACK was processed: the last commit before it, and Zab's state after it.
-    Acked {
-        link: LinkId,
-        zxid: Zxid,
-        committed: Zxid,
-        zab: Box<ZabReport>,
-    },
-    /// A learner's request was processed, with the resulting disk requests.
-    Request {
-        request: LearnerRequest,
-        persists: Vec<Persist>,
-        is_closed: bool,
-    },
-    /// A request from this learner waits for a leader transfer.
-    Held(LinkId),
-    Transfer(TransferEvent),
-    Persist(Persist),
-    Control(Control),
-    Peer(PeerOutput),
-    Members(Members),
-    /// How the server has exceeded its memory budget.
-    OverBudget(String),
-    /// A write of this connection has failed for lack of space.
-    Denied(ConnId),
-    /// The replica has refused or denied this write without a transaction.
-    Verdict(SessionId, Xid, Denial),
-    /// A case that `coverage` counts.
-    Counted(&'static str),
-    /// How a timer has stayed in the past.
-    PastDeadline(String),
-    /// All outputs of a step have been observed.
-    EndOfStep,
-    Applied {
-        last: Zxid,
-        digest: u64,
-    },
-}
+pub use super::observation::Observation;
 
 pub struct Watched {
     replica: Replica,

@@ -16,23 +16,22 @@
 mod mistakes;
 mod routines;
 mod rules;
+pub(crate) mod state;
 #[cfg(test)]
 mod tests;
 mod writer;
 
-use crate::foreign::plan::Others;
 use crate::machine::Observation;
-use crate::members::Members;
-use crate::network::Message;
 use crate::swarm::RunOptions;
 use crate::trace::Actor;
+use crate::variants::{Members, Others};
 use crate::world::{Crash, World};
 use oxkeeper_replica::Control;
 use oxkeeper_replica::output::{Mode, PeerOutput};
-use oxkeeper_storage::fault_disk::{FaultDisk, Loss};
+use oxkeeper_storage::fault_disk::Loss;
 use oxkeeper_types::internal::Rng;
 use oxkeeper_zab::RoleChange;
-use std::collections::{BTreeMap, BTreeSet};
+use state::Operator;
 
 /// The share of eligible runs that have this phase.
 const PERCENT: u64 = 40;
@@ -42,23 +41,6 @@ const OPENING_PERCENT: u64 = 20;
 
 /// Long enough for an election, a digest comparison and a repair.
 const SETTLE_US: u64 = 8_000_000;
-
-#[derive(Default)]
-pub(crate) struct Operator {
-    /// The path of each acknowledged write, and whether an untouched server acknowledged it.
-    writes: BTreeMap<String, bool>,
-    written: u64,
-    /// The servers whose data the operator has replaced.
-    touched: BTreeSet<usize>,
-    /// A mistake was made that cannot be told from intent.
-    is_ambiguous: bool,
-    /// Volume snapshots to roll back to, by server.
-    backups: BTreeMap<usize, Vec<FaultDisk>>,
-    /// The leader that each server serves with.
-    leaders: BTreeMap<usize, usize>,
-    failed_starts: BTreeSet<usize>,
-    pub inbox: Vec<(u64, Message)>,
-}
 
 fn is_eligible(options: &RunOptions) -> bool {
     let is_plain =

@@ -3,10 +3,10 @@
 //!
 //! Faults are drawn from the seed's original settings, so they stay the same.
 
-use crate::fault::{self, Fault, LeftDead, Target};
-use crate::foreign::faulty_peer::ProtocolFault;
-use crate::members::Members;
+use crate::fault::kinds::{Fault, ProtocolFault, Target};
+use crate::fault::{self, LeftDead};
 use crate::swarm::RunOptions;
+use crate::variants::Members;
 use crate::workload::Locks;
 use oxkeeper_types::Zxid;
 

@@ -1,54 +1,13 @@
 //! Clients that block while sending, as kazoo does: once they have begun to write a request, they
 //! read nothing until the socket has taken all of it.
 
+use super::client::state::BlockingSocket;
 use crate::machine;
 use crate::network::{ConnKey, Message};
 use crate::world::{ClientEvent, World};
-use std::collections::VecDeque;
-
-/// The bytes that the server may leave unread before a send blocks.
-const WINDOW_BYTES: usize = 4096;
 
 /// How often a blocked client looks for room.
 const POLL_US: u64 = 2000;
-
-/// One connection of such a client.
-#[derive(Default)]
-pub(crate) struct BlockingSocket {
-    unsent: VecDeque<u8>,
-    /// The bytes that remain of the request in hand.
-    left: usize,
-    sent: usize,
-    /// What has arrived since it blocked.
-    unread: Vec<Vec<u8>>,
-    is_blocked: bool,
-}
-
-impl BlockingSocket {
-    /// Takes as much as the window allows, given what the server has read. A client with unread
-    /// input begins no further request.
-    fn take(&mut self, read_by_server: usize) -> Vec<u8> {
-        let room = WINDOW_BYTES - (self.sent - read_by_server);
-        let mut bytes = Vec::new();
-
-        while bytes.len() < room {
-            if self.left == 0 {
-                if self.unsent.is_empty() || !self.unread.is_empty() {
-                    break;
-                }
-                let length = u32::from_be_bytes(std::array::from_fn(|n| self.unsent[n]));
-                self.left = 4 + length as usize;
-            }
-
-            let count = self.left.min(room - bytes.len());
-            bytes.extend(self.unsent.drain(..count));
-            self.left -= count;
-        }
-
-        self.sent += bytes.len();
-        bytes
-    }
-}
 
 impl World {
     /// Sends whole requests, or keeps them until there is room.

@@ -1,6 +1,6 @@
 //! Requests on a given node, for faults and drills that need a known load.
 
-use super::blocking::BlockingSocket;
+use super::client::state::BlockingSocket;
 use super::requests::Operation;
 use crate::world::World;
 use oxkeeper_client::core::call;

@@ -3,6 +3,7 @@
 //! rarely produce it.
 
 use super::requests::{self, Operation};
+use crate::fault::kinds::Burst;
 use crate::world::{Event, World};
 use oxkeeper_client::core::call::{self, Request};
 use oxkeeper_types::OpCode;
@@ -13,15 +14,6 @@ const GATHER_US: u64 = 1_000_000;
 
 /// The most requests per client and wave.
 const REQUESTS_MAX: u64 = 6;
-
-/// One burst, at a server.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Burst {
-    pub server: usize,
-    pub seed: u64,
-    /// The number of repetitions, in quick succession.
-    pub waves: u64,
-}
 
 impl World {
     /// Moves most clients to the server, and schedules the waves.

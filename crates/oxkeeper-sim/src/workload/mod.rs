@@ -11,8 +11,8 @@ pub(crate) mod requests;
 pub(crate) mod slow_reader;
 mod writers;
 
-pub use burst::Burst;
-pub use client::{Client, Pending};
-pub use contender::Locks;
+pub use crate::fault::kinds::Burst;
+pub use crate::variants::Locks;
+pub use client::state::{Client, Pending};
 pub use requests::Operation;
 pub(crate) use writers::Writer;

@@ -4,7 +4,7 @@
 use super::overload::{BULK, NODE, QUIET, STEP_US};
 use super::{read_timeout_us, sync_us};
 use crate::check::heap::is_at_rest;
-use crate::fault::Target;
+use crate::fault::kinds::Target;
 use crate::network::ConnKey;
 use crate::workload::Writer;
 use crate::world::{Crash, World};

@@ -2,7 +2,7 @@
 //! client that causes the load pays.
 
 use super::{POLL_US, read_timeout_us, sync_us};
-use crate::fault::Target;
+use crate::fault::kinds::Target;
 use crate::knobs::Knobs;
 use crate::machine;
 use crate::network::{ConnKey, Kind, Side};

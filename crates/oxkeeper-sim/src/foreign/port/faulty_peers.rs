@@ -1,11 +1,12 @@
 //! Connects faulty peers to Oxkeeper servers. Both ends of such a link are on the server's own
 //! node.
 
-use super::{ForeignPeers, PortEvent};
+use super::state::{FaultyLink, ForeignPeers, PortEvent};
+use crate::fault::kinds::ProtocolFault;
 use crate::foreign::Release;
-use crate::foreign::faulty_peer::{FaultyPeer, ProtocolFault, WireOutput, forged_vote};
+use crate::foreign::faulty_peer::{FaultyPeer, WireOutput, forged_vote};
 use crate::foreign::wire::{self, Link, Received};
-use crate::network::{ConnKey, Kind, Message, Side};
+use crate::network::{ConnKey, Kind, Message};
 use crate::trace::Actor;
 use crate::world::{Event, World};
 use oxkeeper_replica::output::Mode;
@@ -14,15 +15,6 @@ use oxkeeper_types::internal::Rng;
 
 /// The time within which a link must close after a violation.
 const CLOSE_WITHIN_US: u64 = 1_000_000;
-
-/// A faulty peer's link to an Oxkeeper server.
-pub(super) struct FaultyLink {
-    pub peer: FaultyPeer,
-    pub of: usize,
-    pub key: ConnKey,
-    pub side: Side,
-    received: Link,
-}
 
 impl ForeignPeers {
     /// A learner has connected to a faulty leader.
