@@ -4,15 +4,15 @@
 use crate::Failure;
 use crate::normalise::hex;
 use crate::servers::{Server, ServerConfig, ServerKind};
-use oxkeeper_proto::frame::{self, Frame};
+use oxkeeper_launcher::{Flow, Proxy, free_port, wire};
 use oxkeeper_types::OpCode;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::fs;
-use std::io::{Read, Write};
-use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::io::Write;
+use std::net::Shutdown;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{Arc, Mutex};
+use std::sync::mpsc::{Sender, channel};
 
 /// The proxy drops the connection on a request for this path, to record a reconnect.
 const BREAK_CONNECTION: &[u8] = b"/break-connection";
@@ -26,78 +26,23 @@ pub struct Recorded {
     pub body: Vec<u8>,
 }
 
-/// Passes connections on and records their frames. Ends with the process.
-pub struct Proxy {
-    pub address: SocketAddr,
-    frames: Arc<Mutex<Vec<Recorded>>>,
-}
-
-impl Proxy {
-    pub fn start(upstream: SocketAddr) -> std::io::Result<Proxy> {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-        let address = listener.local_addr()?;
-        let frames = Arc::new(Mutex::new(Vec::new()));
-        let sink = frames.clone();
-
-        std::thread::spawn(move || {
-            for (connection, client) in listener.incoming().flatten().enumerate() {
-                let Ok(server) = TcpStream::connect(upstream) else {
-                    continue;
-                };
-                let (Ok(client2), Ok(server2)) = (client.try_clone(), server.try_clone()) else {
-                    continue;
-                };
-
-                let up = sink.clone();
-                let down = sink.clone();
-                std::thread::spawn(move || pass(client, server, connection, true, &up));
-                std::thread::spawn(move || pass(server2, client2, connection, false, &down));
-            }
-        });
-
-        Ok(Proxy { address, frames })
-    }
-
-    pub fn recorded(&self) -> Vec<Recorded> {
-        self.frames.lock().expect("no recorder panics").clone()
-    }
-}
-
 /// Copies one direction, frame by frame, until it ends.
-fn pass(
-    mut from: TcpStream,
-    mut to: TcpStream,
-    connection: usize,
-    from_client: bool,
-    sink: &Mutex<Vec<Recorded>>,
-) {
-    let mut buffer = Vec::new();
-    let mut chunk = [0; 65536];
-    while let Ok(n @ 1..) = from.read(&mut chunk) {
-        buffer.extend_from_slice(&chunk[..n]);
-        while let Frame::Whole { body, consumed } = frame::next(&buffer, usize::MAX) {
-            if from_client && body.ends_with(BREAK_CONNECTION) {
-                let _ = from.shutdown(Shutdown::Both);
-                let _ = to.shutdown(Shutdown::Both);
-                return;
-            }
-
-            let recorded = Recorded {
-                connection,
-                from_client,
-                body: body.to_vec(),
-            };
-            // Record before forwarding, so that a response never precedes its request.
-            sink.lock().expect("no recorder panics").push(recorded);
-            if to.write_all(&buffer[..consumed]).is_err() {
-                return;
-            }
-            buffer.drain(..consumed);
+fn pass(mut flow: Flow, sink: &Sender<Recorded>) -> std::io::Result<()> {
+    loop {
+        let body = wire::read_frame(&mut flow.from)?;
+        if flow.is_from_client && body.ends_with(BREAK_CONNECTION) {
+            return flow.from.shutdown(Shutdown::Both);
         }
-    }
 
-    // Propagate the close. The other end may be gone already.
-    let _ = to.shutdown(Shutdown::Both);
+        let recorded = Recorded {
+            connection: flow.connection,
+            from_client: flow.is_from_client,
+            body: body.clone(),
+        };
+        // Record before forwarding, so that a response never precedes its request.
+        sink.send(recorded).map_err(std::io::Error::other)?;
+        flow.to.write_all(&wire::frame(&body))?;
+    }
 }
 
 /// The recorded exchanges by name: `create-1` holds a request and its response, each as a label
@@ -204,9 +149,10 @@ pub fn capture(version: &str, target: &Target) -> Outcome<()> {
     ];
 
     let mut server = Server::start(&kind, &config)?;
-    let proxy = Proxy::start(server.address)?;
-    run_client(&kind, proxy.address, "all")?;
-    for (name, content) in exchanges(&proxy.recorded()) {
+    let (sink, recorded) = channel();
+    let proxy = Proxy::with(server.address, move |flow| pass(flow, &sink));
+    run_client(&kind, &proxy.address(), "all")?;
+    for (name, content) in exchanges(&Vec::from_iter(recorded.try_iter())) {
         let path = target.records.join(format!("{name}.hex"));
         fs::write(&path, content).map_err(failed_to("write", &path))?;
     }
@@ -227,10 +173,8 @@ pub fn capture(version: &str, target: &Target) -> Outcome<()> {
 
 /// A log with a reconfig transaction needs a quorum; one server is one.
 fn capture_reconfig(kind: &ServerKind, to: &Path) -> Outcome<()> {
-    let port = || {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-        Ok::<u16, Failure>(listener.local_addr()?.port())
-    };
+    let quorum = free_port()?;
+    let election = free_port()?;
     let config = ServerConfig {
         reconfig_enabled: true,
         extra: vec![
@@ -239,13 +183,13 @@ fn capture_reconfig(kind: &ServerKind, to: &Path) -> Outcome<()> {
             "skipACL=yes".into(),
             "initLimit=10".into(),
             "syncLimit=5".into(),
-            format!("server.1=127.0.0.1:{}:{}:participant", port()?, port()?),
+            format!("server.1=127.0.0.1:{quorum}:{election}:participant"),
         ],
         ..ServerConfig::default()
     };
 
     let server = Server::start_as(kind, &config, Some(1))?;
-    run_client(kind, server.address, "reconfig")?;
+    run_client(kind, &server.address.to_string(), "reconfig")?;
     fs::create_dir_all(to).map_err(failed_to("create", to))?;
     copy_files(&server, to)
 }
@@ -261,7 +205,7 @@ fn copy_files(server: &Server, to: &Path) -> Outcome<()> {
 }
 
 /// Runs the Java client that sends one of each request.
-fn run_client(kind: &ServerKind, address: SocketAddr, what: &str) -> Outcome<()> {
+fn run_client(kind: &ServerKind, address: &str, what: &str) -> Outcome<()> {
     let ServerKind::Java { version, script } = kind else {
         return Err(Failure("only ZooKeeper can be captured".into()));
     };
@@ -277,7 +221,7 @@ fn run_client(kind: &ServerKind, address: SocketAddr, what: &str) -> Outcome<()>
         .arg("-cp")
         .arg(String::from_utf8_lossy(&classpath.stdout).trim())
         .arg(&source)
-        .args([&address.to_string(), what])
+        .args([address, what])
         .output()
         .map_err(|e| Failure(format!("cannot run java: {e}; a JDK is needed to capture")))?;
 

@@ -20,7 +20,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 pub use oxkeeper_types::internal::Rng;
-pub use proxy::Proxy;
+pub use proxy::{Flow, Proxy};
 pub use rustix::process::Signal;
 
 /// Bounds every wait; generous enough for a busy machine.

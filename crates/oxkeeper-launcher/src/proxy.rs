@@ -1,7 +1,8 @@
-//! A proxy that tests can cut.
+//! A proxy that tests can cut, and in which they can record, delay or change the traffic.
 
-use std::io::{Read, Write};
-use std::net::{Shutdown, TcpListener, TcpStream};
+use crate::wire::{frame, int, read_frame};
+use std::io::{self, Read, Write};
+use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -16,81 +17,90 @@ const UNIMPLEMENTED: i32 = -6;
 /// while it is muted.
 pub struct Proxy {
     port: u16,
-    cut: Arc<AtomicBool>,
-    mute: Arc<AtomicBool>,
-    count: Arc<AtomicUsize>,
-    open: Arc<Mutex<Vec<TcpStream>>>,
+    state: Arc<State>,
+}
+
+#[derive(Default)]
+struct State {
+    cut: AtomicBool,
+    mute: AtomicBool,
+    count: AtomicUsize,
+    open: Mutex<Vec<Arc<TcpStream>>>,
 }
 
 impl Proxy {
     pub fn to(server: u16) -> Proxy {
-        Proxy::with(server, forward)
+        Proxy::with((Ipv4Addr::LOCALHOST, server).into(), |flow| flow.forward())
     }
 
     /// Simulates a server without addWatch and multiRead, which responds Unimplemented and closes
     /// the connection.
     pub fn to_older(server: u16) -> Proxy {
-        Proxy::with(server, |client, server| {
-            forward_except(&NEWER, client, server)
-        })
+        Proxy::without(&NEWER, server)
     }
 
     /// Like [`Proxy::to_older`], and also without removeWatches.
     pub fn to_oldest(server: u16) -> Proxy {
-        Proxy::with(server, |client, server| {
-            forward_except(&[NEWER[0], NEWER[1], REMOVE_WATCHES], client, server)
+        Proxy::without(&[NEWER[0], NEWER[1], REMOVE_WATCHES], server)
+    }
+
+    fn without(unknown: &'static [i32], server: u16) -> Proxy {
+        Proxy::with((Ipv4Addr::LOCALHOST, server).into(), move |mut flow| {
+            if !flow.is_from_client {
+                return flow.forward();
+            }
+
+            loop {
+                let body = read_frame(&mut flow.from)?;
+                // The handshake has zeros at this offset: its protocol version and initial zxid.
+                if unknown.iter().any(|op| body[4..8] == op.to_be_bytes()) {
+                    let response = [&body[..4], &[0; 8], &int(UNIMPLEMENTED)].concat();
+                    flow.from.write_all(&frame(&response))?;
+                    return flow.from.shutdown(Shutdown::Both);
+                }
+                flow.to.write_all(&frame(&body))?;
+            }
         })
     }
 
     /// The number of connections accepted so far.
     pub fn connections(&self) -> usize {
-        self.count.load(Ordering::SeqCst)
+        self.state.count.load(Ordering::SeqCst)
     }
 
-    fn with(server: u16, up: fn(TcpStream, TcpStream)) -> Proxy {
+    /// Runs `relay` on a thread of its own for each direction of each connection, and closes the
+    /// connection when it returns.
+    pub fn with(
+        server: SocketAddr,
+        relay: impl Fn(Flow) -> io::Result<()> + Clone + Send + Sync + 'static,
+    ) -> Proxy {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
-        let cut = Arc::new(AtomicBool::new(false));
-        let open = Arc::new(Mutex::new(Vec::new()));
-        let mute = Arc::new(AtomicBool::new(false));
-        let count = Arc::new(AtomicUsize::new(0));
-        let proxy = Proxy {
-            port,
-            cut: cut.clone(),
-            mute: mute.clone(),
-            count: count.clone(),
-            open: open.clone(),
-        };
+        let state = Arc::new(State::default());
 
+        let shared = state.clone();
         std::thread::spawn(move || {
             for client in listener.incoming() {
                 let client = client.unwrap();
-                count.fetch_add(1, Ordering::SeqCst);
-                let Ok(server) = TcpStream::connect(("127.0.0.1", server)) else {
-                    continue;
-                };
-
-                // The lock makes `cut` see either the flag or the connection.
-                let mut open = open.lock().unwrap();
-                if cut.load(Ordering::SeqCst) {
-                    continue;
-                }
-
-                let [from_client, to_server, to_client, from_server] =
-                    [&client, &server, &client, &server].map(|stream| stream.try_clone().unwrap());
-                open.extend([client, server]);
-                std::thread::spawn(move || up(from_client, to_server));
-                let mute = mute.clone();
-                std::thread::spawn(move || forward_unless(&mute, from_server, to_client));
+                let connection = shared.count.fetch_add(1, Ordering::SeqCst);
+                let state = shared.clone();
+                let relay = relay.clone();
+                // If the server is down, the client sees its connection close.
+                std::thread::spawn(move || state.serve(connection, client, server, relay));
             }
         });
 
-        proxy
+        Proxy { port, state }
     }
 
     pub fn cut(&self) {
-        self.cut.store(true, Ordering::SeqCst);
-        for stream in self.open.lock().unwrap().drain(..) {
+        self.state.cut.store(true, Ordering::SeqCst);
+        self.disconnect();
+    }
+
+    /// Closes the open connections, without refusing new ones.
+    pub fn disconnect(&self) {
+        for stream in self.state.open.lock().unwrap().drain(..) {
             // Its other end may have closed it.
             let _ = stream.shutdown(Shutdown::Both);
         }
@@ -99,12 +109,12 @@ impl Proxy {
     /// Drops responses from now on. Cut the proxy before restoring it, because a response is
     /// missing.
     pub fn mute(&self) {
-        self.mute.store(true, Ordering::SeqCst);
+        self.state.mute.store(true, Ordering::SeqCst);
     }
 
     pub fn restore(&self) {
-        self.mute.store(false, Ordering::SeqCst);
-        self.cut.store(false, Ordering::SeqCst);
+        self.state.mute.store(false, Ordering::SeqCst);
+        self.state.cut.store(false, Ordering::SeqCst);
     }
 
     pub fn port(&self) -> u16 {
@@ -116,53 +126,71 @@ impl Proxy {
     }
 }
 
-fn forward(mut from: TcpStream, mut to: TcpStream) {
-    // An error means that one side has closed, and the other follows.
-    let _ = std::io::copy(&mut from, &mut to);
-    let _ = to.shutdown(Shutdown::Both);
+impl State {
+    fn serve(
+        &self,
+        connection: usize,
+        client: TcpStream,
+        server: SocketAddr,
+        relay: impl Fn(Flow) -> io::Result<()> + Sync,
+    ) -> io::Result<()> {
+        let client = Arc::new(client);
+        let server = Arc::new(TcpStream::connect(server)?);
+        server.set_nodelay(true)?;
+
+        // The lock makes `cut` see either the flag or the connection.
+        let mut open = self.open.lock().unwrap();
+        if self.cut.load(Ordering::SeqCst) {
+            return Ok(());
+        }
+        // Releases the sockets of connections that have ended.
+        open.retain(|stream| Arc::strong_count(stream) > 1);
+        open.extend([client.clone(), server.clone()]);
+        drop(open);
+
+        let run = |from: &TcpStream, to: &TcpStream, is_from_client| {
+            // An error means that one side has closed, and the other follows.
+            let _ = relay(Flow {
+                connection,
+                is_from_client,
+                from,
+                to,
+                mute: &self.mute,
+            });
+            let _ = to.shutdown(Shutdown::Both);
+        };
+        std::thread::scope(|scope| {
+            scope.spawn(|| run(&client, &server, true));
+            run(&server, &client, false);
+            server.shutdown(Shutdown::Both)
+        })
+    }
 }
 
-fn forward_unless(mute: &AtomicBool, mut from: TcpStream, mut to: TcpStream) {
-    let mut bytes = [0; 16 << 10];
-    while let Ok(length @ 1..) = from.read(&mut bytes) {
-        if !mute.load(Ordering::SeqCst) && to.write_all(&bytes[..length]).is_err() {
-            break;
-        }
-    }
-
-    // Either side may have closed it already.
-    let _ = from.shutdown(Shutdown::Both);
-    let _ = to.shutdown(Shutdown::Both);
+/// One direction of a connection through a [`Proxy`].
+pub struct Flow<'a> {
+    /// Counts connections from 0.
+    pub connection: usize,
+    pub is_from_client: bool,
+    pub from: &'a TcpStream,
+    pub to: &'a TcpStream,
+    mute: &'a AtomicBool,
 }
 
-fn forward_except(unknown: &[i32], mut from: TcpStream, mut to: TcpStream) {
-    let mut length = [0; 4];
-    while from.read_exact(&mut length).is_ok() {
-        let mut frame = vec![0; i32::from_be_bytes(length) as usize];
-        if from.read_exact(&mut frame).is_err() {
-            break;
-        }
-
-        // The handshake has zeros at this offset: its protocol version and initial zxid.
-        if unknown.iter().any(|op| frame[4..8] == op.to_be_bytes()) {
-            let unimplemented = UNIMPLEMENTED.to_be_bytes();
-            let response = [
-                &16i32.to_be_bytes()[..],
-                &frame[..4],
-                &[0; 8],
-                &unimplemented,
-            ]
-            .concat();
-            from.write_all(&response).unwrap();
-            break;
-        }
-
-        if to.write_all(&[&length[..], &frame].concat()).is_err() {
-            break;
-        }
+impl Flow<'_> {
+    /// Forwards until either side closes.
+    pub fn forward(mut self) -> io::Result<()> {
+        while self.forward_once()? > 0 {}
+        Ok(())
     }
 
-    // The client may have closed it already.
-    let _ = from.shutdown(Shutdown::Both);
-    let _ = to.shutdown(Shutdown::Both);
+    /// Waits for input, forwards it and returns its length, which is 0 after a close.
+    pub fn forward_once(&mut self) -> io::Result<usize> {
+        let mut bytes = [0; 64 << 10];
+        let length = self.from.read(&mut bytes)?;
+        if self.is_from_client || !self.mute.load(Ordering::SeqCst) {
+            self.to.write_all(&bytes[..length])?;
+        }
+        Ok(length)
+    }
 }

@@ -3,60 +3,30 @@
 use super::wire::*;
 use super::{F220, ON};
 use crate::processes::*;
+use oxkeeper_launcher::Flow;
 use oxkeeper_types::ErrorCode;
 use std::io::{Read, Write};
-use std::net::{Shutdown, TcpListener, TcpStream};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 /// Relays a follower's links to its leader, which it can disguise as an older release.
-#[derive(Default)]
-struct Relay {
-    hides_support: bool,
-    links: Vec<TcpStream>,
-}
-
-fn relay(listener: &TcpListener, leader_port: u16, state: &Mutex<Relay>) {
-    let copy = |mut from: TcpStream, mut to: TcpStream| {
-        std::thread::spawn(move || {
-            drop((
-                std::io::copy(&mut from, &mut to),
-                to.shutdown(Shutdown::Both),
-            ))
-        });
-    };
-
-    for mut follower in listener.incoming().flatten() {
-        let Ok(mut leader) = TcpStream::connect(("127.0.0.1", leader_port)) else {
-            continue;
-        };
-        copy(follower.try_clone().unwrap(), leader.try_clone().unwrap());
-
+fn relay(mut flow: Flow, hides_support: &AtomicBool) -> std::io::Result<()> {
+    if !flow.is_from_client {
         // LEADERINFO's type, zxid, data length and protocol version.
         let mut info = [0; 20];
-        if leader.read_exact(&mut info).is_ok() {
-            let mut state = state.lock().unwrap();
-            info[19] &= if state.hides_support { !0x20 } else { 0xff };
-            drop(follower.write_all(&info));
-            state.links.push(follower.try_clone().unwrap());
-            copy(leader, follower);
-        } else {
-            drop(follower.shutdown(Shutdown::Both));
+        flow.from.read_exact(&mut info)?;
+        if hides_support.load(SeqCst) {
+            info[19] &= !0x20;
         }
+        flow.to.write_all(&info)?;
     }
+    flow.forward()
 }
 
 #[test]
 fn learners_offer_writes_only_while_their_leader_accepts_them() {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let relay_port = listener.local_addr().unwrap().port();
     let master_port = free_ports(1)[0];
-    let mut trio = Trio::new("keeper-ensemble", |id, mut text, trio| {
-        if id == 1 {
-            text = text.replace(
-                &format!(":{}:", trio.peer_port(2, false)),
-                &format!(":{relay_port}:"),
-            );
-        }
+    let mut trio = Trio::new("keeper-ensemble", |id, text, trio| {
         let text = text.replace(&trio.member(3), &format!("{}:observer", trio.member(3)));
         // The leader needs no key. The long tick keeps connections open through an election on a
         // slow machine.
@@ -69,10 +39,15 @@ fn learners_offer_writes_only_while_their_leader_accepts_them() {
              {key}\n"
         )
     });
-    let state = Arc::new(Mutex::new(Relay::default()));
-    let leader_port = trio.peer_port(2, false);
-    let shared = state.clone();
-    std::thread::spawn(move || relay(&listener, leader_port, &shared));
+
+    let hides_support = Arc::new(AtomicBool::new(false));
+    let shared = hides_support.clone();
+    let leader = ([127, 0, 0, 1], trio.peer_port(2, false)).into();
+    let proxy = Proxy::with(leader, move |flow| relay(flow, &shared));
+    let text = std::fs::read_to_string(trio.config(1)).unwrap();
+    let text = text.replace(&leader.to_string(), &proxy.address());
+    std::fs::write(trio.config(1), text).unwrap();
+
     (1..=2).for_each(|id| trio.start_again(id));
     assert_eq!(trio.wait_for_leader(2).0, 2);
     trio.start_again(3);
@@ -107,13 +82,8 @@ fn learners_offer_writes_only_while_their_leader_accepts_them() {
     trio.signal(3, libc::SIGSTOP);
     let master_starts = || trio.log(1).matches("serving observers at").count();
     let starts_before = master_starts();
-    let mut relay = state.lock().unwrap();
-    relay.hides_support = true;
-    relay
-        .links
-        .drain(..)
-        .for_each(|link| drop(link.shutdown(Shutdown::Both)));
-    drop(relay);
+    hides_support.store(true, SeqCst);
+    proxy.disconnect();
     eventually("the master is back", || master_starts() > starts_before);
     trio.signal(3, libc::SIGCONT);
 

@@ -6,7 +6,7 @@
 //! of faults, and [`contenders`] a lock under faults.
 
 mod contenders;
-pub(super) mod link;
+mod link;
 mod operations;
 mod outages;
 mod watches;

@@ -9,16 +9,13 @@
 use super::client_process::ClientProcess;
 use super::ours::SESSION;
 use super::{CaseResult, Ensemble, Failure, PAUSE, connect, expect, with_timeout};
-use crate::ensemble::client_suite::link::Link;
 use crate::ensemble::faults::{self, Fault};
-use oxkeeper_client::{Client, Connection, CreateMode, ErrorCode, ReadAnswer, Transport, retry};
+use oxkeeper_client::{Client, CreateMode, ErrorCode, ReadAnswer, retry};
+use oxkeeper_launcher::{Flow, Proxy};
 use oxkeeper_recipes::{AtomicLong, SharedCount};
 use oxkeeper_types::internal::Rng;
 use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
-use tokio::io::{AsyncReadExt, AsyncWriteExt, copy, copy_bidirectional, split};
-use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 
 /// Log entries read or removed per request.
@@ -33,7 +30,7 @@ const LONGER_THAN_SESSIONS: Duration = SESSION.saturating_add(Duration::from_sec
 /// A contender, and how it reaches the servers.
 struct Contender {
     process: ClientProcess,
-    link: Link,
+    proxies: Vec<Proxy>,
 }
 
 /// What the owners of one kind have written so far.
@@ -117,68 +114,23 @@ async fn read(client: &Client, path: &str, kind: &str, log: &mut Log) -> Result<
 
 /// Forwards until either side closes. Requests are held for up to `pace`, which slows a contender
 /// down while it holds a lock too, so the locks stay contended under a light load.
-async fn forward(
-    mut client: TcpStream,
-    mut server: Box<dyn Connection>,
-    pace: Duration,
-) -> std::io::Result<()> {
-    if pace.is_zero() {
-        return copy_bidirectional(&mut client, &mut server).await.map(drop);
+fn forward(mut flow: Flow, pace: Duration) -> std::io::Result<()> {
+    while flow.is_from_client && flow.from.peek(&mut [0])? > 0 {
+        std::thread::sleep(pace);
+        flow.forward_once()?;
     }
-
-    let (mut from_client, mut to_client) = client.split();
-    let (mut from_server, mut to_server) = split(server);
-    let requests = async {
-        let mut buffer = vec![0; 64 << 10];
-        while from_client.peek(&mut buffer).await? > 0 {
-            sleep(pace).await;
-            let length = from_client.read(&mut buffer).await?;
-            to_server.write_all(&buffer[..length]).await?;
-        }
-        Ok(())
-    };
-
-    tokio::select! {
-        result = requests => result,
-        result = copy(&mut from_server, &mut to_client) => result.map(drop),
-    }
-}
-
-/// Opens a loopback proxy to `server` over `link`.
-async fn proxy(link: &Link, server: SocketAddr, pace: Duration) -> std::io::Result<SocketAddr> {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
-    let link = link.clone();
-    let address = listener.local_addr()?;
-
-    tokio::spawn(async move {
-        while let Ok((client, _)) = listener.accept().await {
-            let link = link.clone();
-            tokio::spawn(async move {
-                // If the server is down, the client sees its connection close.
-                if let Ok(server) = link.connect(&server.ip().to_string(), server.port()).await {
-                    let _ = forward(client, server, pace).await;
-                }
-            });
-        }
-    });
-
-    Ok(address)
+    flow.forward()
 }
 
 impl Contender {
     async fn start(ensemble: &Ensemble, name: &str, pace: Duration) -> Result<Contender, Failure> {
-        let link = Link::new();
-        let mut hosts = Vec::new();
-        for server in ensemble.addresses() {
-            let proxy = proxy(&link, server, pace)
-                .await
-                .map_err(|error| Failure(format!("a port for {name}: {error}")))?;
-            hosts.push(proxy.to_string());
-        }
+        let proxy = |server| Proxy::with(server, move |flow| forward(flow, pace));
+        let proxies: Vec<Proxy> = ensemble.addresses().into_iter().map(proxy).collect();
+        let hosts: Vec<String> = proxies.iter().map(Proxy::address).collect();
 
         Ok(Contender {
             process: ClientProcess::start(name, &hosts.join(",")).await?,
-            link,
+            proxies,
         })
     }
 }
@@ -291,10 +243,10 @@ impl Contention {
     }
 
     pub(crate) async fn cut_contender(&self, time: Duration, rng: &mut Rng) {
-        let link = &rng.pick(&self.contenders).link;
-        link.cut();
+        let proxies = &rng.pick(&self.contenders).proxies;
+        proxies.iter().for_each(Proxy::cut);
         sleep(time).await;
-        link.restore();
+        proxies.iter().for_each(Proxy::restore);
     }
 
     /// How often a lock or leadership has been acquired.
