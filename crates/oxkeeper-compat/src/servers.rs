@@ -95,6 +95,20 @@ impl ServerKind {
         }
     }
 
+    /// The program and its arguments.
+    pub(crate) fn words(&self, conf: &Path) -> Vec<String> {
+        let conf = conf.display().to_string();
+        match self {
+            ServerKind::Java { version, script } => {
+                vec![script.display().to_string(), version.clone(), conf]
+            }
+            ServerKind::Command(text) => text
+                .split_whitespace()
+                .map(|word| word.replace("{conf}", &conf))
+                .collect(),
+        }
+    }
+
     pub fn is_java(&self) -> bool {
         matches!(self, ServerKind::Java { .. })
     }
@@ -382,40 +396,31 @@ impl Drop for Server {
 }
 
 fn command(kind: &ServerKind, config: &ServerConfig, conf: &Path) -> Command {
-    match kind {
-        ServerKind::Java { version, script } => {
-            let mut command = Command::new(script);
-            command.arg(version).arg(conf);
-            // A client compiler alone starts faster and suits a process that lives for seconds.
-            let mut flags = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData".to_string();
-            // ZooKeeper reads this only as a system property, not from zoo.cfg.
-            flags.push_str(&format!(" -D{}", config.reaper_setting()));
-            if config.audited {
-                // The log's settings are read before zoo.cfg is.
-                let logging = script.with_file_name("logback-audit.xml");
-                let dir = conf.with_file_name("");
-                flags.push_str(&format!(
-                    " -Dlogback.configurationFile={} -Dzookeeper.log.dir={}",
-                    logging.display(),
-                    dir.display()
-                ));
-            }
+    let mut words = kind.words(conf).into_iter();
+    let mut command = Command::new(words.next().unwrap_or_default());
+    command.args(words);
 
-            command
-                .env("SERVER_JVMFLAGS", flags)
-                .env("ZK_SERVER_HEAP", "256");
-            command
+    if let ServerKind::Java { script, .. } = kind {
+        // A client compiler alone starts faster and suits a process that lives for seconds.
+        let mut flags = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData".to_string();
+        // ZooKeeper reads this only as a system property, not from zoo.cfg.
+        flags.push_str(&format!(" -D{}", config.reaper_setting()));
+        if config.audited {
+            // The log's settings are read before zoo.cfg is.
+            let logging = script.with_file_name("logback-audit.xml");
+            let dir = conf.with_file_name("");
+            flags.push_str(&format!(
+                " -Dlogback.configurationFile={} -Dzookeeper.log.dir={}",
+                logging.display(),
+                dir.display()
+            ));
         }
-        ServerKind::Command(text) => {
-            let conf = conf.display().to_string();
-            let mut words = text
-                .split_whitespace()
-                .map(|word| word.replace("{conf}", &conf));
-            let mut command = Command::new(words.next().unwrap_or_default());
-            command.args(words);
-            command
-        }
+
+        command
+            .env("SERVER_JVMFLAGS", flags)
+            .env("ZK_SERVER_HEAP", "256");
     }
+    command
 }
 
 pub(crate) fn io(doing: &'static str, what: &Path) -> impl FnOnce(std::io::Error) -> ServerError {

@@ -3,6 +3,7 @@
 
 #![forbid(unsafe_code)]
 
+mod member;
 mod proxy;
 pub mod wire;
 
@@ -19,6 +20,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+pub use member::Member;
 pub use oxkeeper_types::internal::Rng;
 pub use proxy::{Flow, Proxy};
 pub use rustix::process::Signal;

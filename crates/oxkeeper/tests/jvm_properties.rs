@@ -1,7 +1,6 @@
 //! Properties of the JVM that decide addresses, name lookups and times.
 
 use crate::processes::*;
-use oxkeeper_launcher::Process;
 use std::fs;
 use std::net::{TcpListener, TcpStream};
 use std::process::Command;
@@ -61,21 +60,16 @@ fn members_that_prefer_ipv6_use_it_between_them() {
         return;
     }
 
-    let trio = Trio::new("ipv6", |_, text, _| {
+    let mut trio = Trio::new("ipv6", |_, text, _| {
         text.replace("=127.0.0.1:", "=both.test:")
     });
     let hosts = trio.dir().join("hosts");
     fs::write(&hosts, HOSTS).unwrap();
 
-    let start = |id| {
-        let mut command = server(&[
-            &format!("-Djdk.net.hosts.file={}", hosts.display()),
-            "-Djava.net.preferIPv6Addresses=true",
-            trio.config(id).to_str().unwrap(),
-        ]);
-        Process::spawn(&mut command, &trio.dir().join(format!("log{id}"))).unwrap()
-    };
-    let _servers = [1, 2].map(start);
+    let hosts_option = format!("-Djdk.net.hosts.file={}", hosts.display());
+    for id in [1, 2] {
+        trio.start_with(id, &[&hosts_option, "-Djava.net.preferIPv6Addresses=true"]);
+    }
 
     let (leader, _) = trio.wait_for_leader(2);
     for is_election in [false, true] {

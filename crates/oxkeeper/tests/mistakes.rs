@@ -123,16 +123,7 @@ impl Ensemble {
 
     /// Runs a stopped member without its server lines, and creates a node there.
     pub(crate) fn run_standalone(&self, id: usize, path: &str) {
-        let config = self.dir().join("standalone.cfg");
-        std::fs::write(
-            &config,
-            format!(
-                "clientPort=0\npreAllocSize=64\ndataDir={}\n",
-                self.data(id).display()
-            ),
-        )
-        .unwrap();
-        let server = Single::start(&config);
+        let server = self.standalone(id);
         server
             .client()
             .create(path, b"", CreateMode::Persistent)

@@ -184,13 +184,7 @@ fn servers_without_their_log_volumes_wait_for_the_operator() {
 fn hosts_that_were_tried_standalone_form_an_ensemble() {
     let mut ensemble = Ensemble::new("tried", "");
     for id in 1..=3 {
-        let config = ensemble.dir().join("standalone.cfg");
-        std::fs::write(
-            &config,
-            format!("clientPort=0\ndataDir={}\n", ensemble.data(id).display()),
-        )
-        .unwrap();
-        let server = Single::start(&config);
+        let server = ensemble.standalone(id);
         assert_eq!(nodes(&server.client()), [""; 0]);
         server.stop();
     }

@@ -2,6 +2,7 @@
 //! those of ZooKeeper 3.9's scripts.
 
 use crate::processes::*;
+use oxkeeper_launcher::base_config;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -36,16 +37,8 @@ impl Home {
     }
 
     fn configure(&self, lines: &str) {
-        let text = format!(
-            "clientPort={}\n\
-             clientPortAddress=127.0.0.1\n\
-             preAllocSize=64\n\
-             admin.enableServer=false\n\
-             dataDir={}\n\
-             {lines}\n",
-            self.port,
-            self.path("data").display()
-        );
+        let base = base_config(&self.path("data"), ([127, 0, 0, 1], self.port).into());
+        let text = format!("{base}admin.enableServer=false\n{lines}\n");
         std::fs::write(self.path("conf/zoo.cfg"), text).unwrap();
     }
 

@@ -1,13 +1,12 @@
-//! One ensemble member as a process: its files and ports, and starting, stopping, killing and
-//! pausing it.
+//! The launcher's ensemble member, with a choice of implementation and clean-up after a signal.
 
 use super::{EnsembleError, cleanup};
 use crate::servers::{ServerError, ServerKind, query};
-use oxkeeper_launcher::{Process, Signal};
+use oxkeeper_launcher::Signal;
 use oxkeeper_types::Zxid;
 use std::fs;
-use std::net::{IpAddr, SocketAddr};
-use std::path::{Path, PathBuf};
+use std::ops::{Deref, DerefMut};
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
@@ -31,50 +30,27 @@ pub enum Role {
 
 #[derive(Debug)]
 pub struct Member {
-    pub id: u8,
+    inner: oxkeeper_launcher::Member,
     pub kind: ServerKind,
-    pub observer: bool,
-    pub address: SocketAddr,
-    /// Quorum port and election port.
-    pub peer_ip: IpAddr,
-    pub peer_ports: (u16, u16),
     /// A network namespace to run in.
     pub namespace: Option<String>,
-    pub(super) dir: PathBuf,
     pub(super) heap_mb: u32,
     pub(super) jvm_flags: String,
     pub(super) environment: Vec<(&'static str, PathBuf)>,
-    child: Option<Process>,
     paused: bool,
 }
 
 impl Member {
-    pub(super) fn new(id: u8, kind: ServerKind, observer: bool, dir: PathBuf) -> Member {
-        let nowhere = IpAddr::from([127, 0, 0, 1]);
+    pub(super) fn new(inner: oxkeeper_launcher::Member, kind: ServerKind) -> Member {
         Member {
-            id,
+            inner,
             kind,
-            observer,
-            address: SocketAddr::from((nowhere, 0)),
-            peer_ip: nowhere,
-            peer_ports: (0, 0),
             namespace: None,
-            dir,
             heap_mb: 256,
             jvm_flags: String::new(),
             environment: Vec::new(),
-            child: None,
             paused: false,
         }
-    }
-
-    /// The line of this member in every zoo.cfg.
-    pub(super) fn line(&self) -> String {
-        let role = if self.observer { ":observer" } else { "" };
-        format!(
-            "server.{}={}:{}:{}{role}",
-            self.id, self.peer_ip, self.peer_ports.0, self.peer_ports.1
-        )
     }
 
     pub fn name(&self) -> String {
@@ -84,10 +60,6 @@ impl Member {
             self.id,
             if self.observer { "o" } else { "" }
         )
-    }
-
-    pub fn data_dir(&self) -> PathBuf {
-        self.dir.join("data")
     }
 
     pub fn is_running(&self) -> bool {
@@ -102,42 +74,25 @@ impl Member {
     pub fn start(&mut self) -> Result<(), ServerError> {
         assert!(self.child.is_none(), "{} runs already", self.name());
 
-        let conf = self.dir.join("zoo.cfg");
-        let mut command = self.command(&conf);
-        let spawn = || Process::spawn(&mut command, &self.dir.join("output"));
-        let child =
-            cleanup::start_process(spawn, |child| child.id()).map_err(|error| ServerError::Io {
+        let mut command = self.command();
+        cleanup::start_process(|| self.spawn(&mut command), |pid| *pid).map_err(|error| {
+            ServerError::Io {
                 doing: "start",
                 what: format!("{command:?}"),
                 error,
-            })?;
+            }
+        })?;
 
-        self.child = Some(child);
         self.paused = false;
         Ok(())
     }
 
-    fn command(&self, conf: &Path) -> Command {
+    fn command(&self) -> Command {
         let mut words: Vec<String> = Vec::new();
         if let Some(namespace) = &self.namespace {
             words.extend(["ip", "netns", "exec", namespace].map(String::from));
         }
-        match &self.kind {
-            ServerKind::Java { version, script } => {
-                words.extend([
-                    script.display().to_string(),
-                    version.clone(),
-                    conf.display().to_string(),
-                ]);
-            }
-            ServerKind::Command(text) => {
-                let conf = conf.display().to_string();
-                words.extend(
-                    text.split_whitespace()
-                        .map(|word| word.replace("{conf}", &conf)),
-                );
-            }
-        }
+        words.extend(self.kind.words(&self.config_file()));
 
         let mut command = Command::new(&words[0]);
         command.args(&words[1..]).current_dir(&self.dir);
@@ -257,8 +212,7 @@ impl Member {
 
     /// The end of its standard output and error.
     pub fn output(&self) -> String {
-        let text = fs::read(self.dir.join("output")).unwrap_or_default();
-        let text = String::from_utf8_lossy(&text);
+        let text = self.log();
         // Leaves out Java stack frames.
         let lines: Vec<&str> = text
             .lines()
@@ -269,8 +223,7 @@ impl Member {
 
     /// The number of output lines that contain `words`.
     pub fn count_log_lines(&self, words: &str) -> usize {
-        let text = fs::read(self.dir.join("output")).unwrap_or_default();
-        String::from_utf8_lossy(&text)
+        self.log()
             .lines()
             .filter(|line| line.contains(words))
             .count()
@@ -289,6 +242,20 @@ impl Member {
                 let bytes = fs::read(entry.path()).unwrap_or_default();
                 bytes.windows(wanted.len()).any(|window| window == wanted)
             })
+    }
+}
+
+impl Deref for Member {
+    type Target = oxkeeper_launcher::Member;
+
+    fn deref(&self) -> &oxkeeper_launcher::Member {
+        &self.inner
+    }
+}
+
+impl DerefMut for Member {
+    fn deref_mut(&mut self) -> &mut oxkeeper_launcher::Member {
+        &mut self.inner
     }
 }
 

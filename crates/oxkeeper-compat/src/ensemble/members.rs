@@ -5,7 +5,7 @@
 //! server must report the membership in its own files.
 
 use super::load::{Load, Outcome};
-use super::{Ensemble, EnsembleError, Layout, Member, Role, during, long_timeout_client, timed};
+use super::{Ensemble, EnsembleError, Layout, Role, during, long_timeout_client, timed};
 use crate::servers::{ServerError, ServerKind, io};
 use std::collections::BTreeMap;
 use std::fs;
@@ -302,7 +302,7 @@ impl Run {
 
     /// Simulates a new machine with an old ID.
     fn forget_history(&mut self, id: u8) -> Result<(), EnsembleError> {
-        let dir = Member::data_dir(self.ensemble.member(id)).join("version-2");
+        let dir = self.ensemble.member(id).data_dir().join("version-2");
         fs::remove_dir_all(&dir)
             .map_err(io("remove", &dir))
             .map_err(ServerError::into)

@@ -155,19 +155,13 @@ impl Ensemble {
         let mut members = Vec::new();
         for (n, (kind, observer)) in layout.members.iter().enumerate() {
             let id = n as u8 + 1;
-            let mut member = Member::new(
-                id,
-                kind.clone(),
-                *observer,
-                dir.join(format!("member-{id}")),
-            );
-            let client_port = layout
-                .client_ports
-                .get(n)
-                .copied()
-                .map_or_else(free_port, Ok)?;
-            member.address = SocketAddr::from(([127, 0, 0, 1], client_port));
-            member.peer_ports = (free_port()?, free_port()?);
+            let own = dir.join(format!("member-{id}"));
+            let inner = oxkeeper_launcher::Member::new(id, &own).map_err(io("prepare", &own))?;
+            let mut member = Member::new(inner, kind.clone());
+            member.observer = *observer;
+            if let Some(port) = layout.client_ports.get(n) {
+                member.address.set_port(*port);
+            }
             member.heap_mb = layout.heap_mb;
             // ZooKeeper reads this only as a system property, not from zoo.cfg.
             let quick = if layout.long_lived { "" } else { QUICK_JVM };
@@ -188,7 +182,9 @@ impl Ensemble {
         if layout.namespaces {
             ensemble.enter_namespaces()?;
         }
-        ensemble.write_files()?;
+        for member in &ensemble.members {
+            ensemble.write_conf(member)?;
+        }
         Ok(ensemble)
     }
 
@@ -204,31 +200,16 @@ impl Ensemble {
         Ok(())
     }
 
-    fn write_files(&self) -> Result<(), ServerError> {
-        for member in &self.members {
-            let data = member.data_dir();
-            fs::create_dir_all(&data).map_err(io("create", &data))?;
-            let myid = data.join("myid");
-            fs::write(&myid, member.id.to_string()).map_err(io("write", &myid))?;
-            self.write_conf(member)?;
-        }
-        Ok(())
-    }
-
     fn write_conf(&self, member: &Member) -> Result<(), ServerError> {
-        let lines: Vec<String> = self.members.iter().map(Member::line).collect();
+        let lines: Vec<String> = self.members.iter().map(|member| member.line()).collect();
         self.write_membership(member.id, &lines)
     }
 
     /// The zoo.cfg of a member, with these lines for the membership.
     pub fn write_membership(&self, id: u8, lines: &[String]) -> Result<(), ServerError> {
         let member = &self.members[usize::from(id) - 1];
-        let mut text = conf(member, &self.layout);
-        for line in lines {
-            writeln!(text, "{line}").expect("writing to a string cannot fail");
-        }
-
-        let path = member.dir.join("zoo.cfg");
+        let text = member.config(&conf(&self.layout), lines);
+        let path = member.config_file();
         fs::write(&path, text).map_err(io("write", &path))
     }
 
@@ -437,8 +418,8 @@ impl Drop for Ensemble {
     }
 }
 
-fn conf(member: &Member, layout: &Layout) -> String {
-    let mut conf = oxkeeper_launcher::base_config(&member.data_dir(), member.address);
+fn conf(layout: &Layout) -> String {
+    let mut conf = String::new();
     let mut line =
         |text: String| writeln!(conf, "{text}").expect("writing to a string cannot fail");
 
@@ -449,7 +430,6 @@ fn conf(member: &Member, layout: &Layout) -> String {
     line("maxSessionTimeout=600000".into());
     line("maxClientCnxns=0".into());
     line("admin.enableServer=false".into());
-    line("4lw.commands.whitelist=*".into());
     line(format!("snapCount={}", layout.snap_count));
     line("extendedTypesEnabled=true".into());
     line(format!(
@@ -460,9 +440,6 @@ fn conf(member: &Member, layout: &Layout) -> String {
         layout.reaper_interval_ms
     ));
 
-    if member.observer {
-        line("peerType=observer".into());
-    }
     for text in &layout.extra {
         line(text.clone());
     }

@@ -122,7 +122,7 @@ fn write(
 
 /// Sets whether the first leader starts its epochs near the counter's limit.
 fn set_hook(ensemble: &mut Ensemble, on: bool) -> Result<(), ServerError> {
-    let mut lines: Vec<String> = ensemble.members.iter().map(Member::line).collect();
+    let mut lines: Vec<String> = ensemble.members.iter().map(|m| m.line()).collect();
     if on {
         lines.push(format!(
             "testingonly.initialZxid={}",

@@ -104,7 +104,7 @@ fn stores(prefix: &str) -> Vec<String> {
 fn check_tls_identity(ensemble: &mut Ensemble, id: u8) -> Result<(), EnsembleError> {
     let port = free_port()?;
     let member = &ensemble.members[usize::from(id) - 1];
-    let conf = member.dir.join("zoo.cfg");
+    let conf = member.config_file();
     let lines = [
         stores("ssl."),
         vec![

@@ -6,7 +6,7 @@ pub(crate) mod shell;
 pub(crate) mod window;
 
 use oxkeeper_client::blocking::{Client, Options};
-use oxkeeper_launcher::{self as launcher, Process, Signal, base_config};
+use oxkeeper_launcher::{self as launcher, Member, Process, Signal, base_config};
 use rustix::process::{Pid, kill_process};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -194,8 +194,7 @@ pub(crate) fn single(name: &str, lines: &str) -> (Scratch, Single) {
 /// Servers 1, 2 and 3.
 pub(crate) struct Trio {
     scratch: Scratch,
-    ports: Vec<u16>,
-    children: BTreeMap<usize, Process>,
+    members: [Member; 3],
 }
 
 impl Trio {
@@ -209,22 +208,12 @@ impl Trio {
     /// configuration to write.
     pub(crate) fn new(name: &str, edit: impl Fn(usize, String, &Trio) -> String) -> Trio {
         let scratch = Scratch::new(name);
-        let ports = free_ports(9);
-        let trio = Trio {
-            scratch,
-            ports,
-            children: BTreeMap::new(),
-        };
+        let members = [1, 2, 3].map(|id| Member::new(id, &scratch.0).unwrap());
+        let membership = members.each_ref().map(Member::line);
+        let trio = Trio { scratch, members };
 
-        for id in 1..=3 {
-            std::fs::create_dir_all(trio.data(id)).unwrap();
-            std::fs::write(trio.data(id).join("myid"), format!("{id}\n")).unwrap();
-            let mut text =
-                "tickTime=2000\ninitLimit=10\nsyncLimit=5\n4lw.commands.whitelist=*\n".to_owned();
-            text += &base_config(&trio.data(id), ([127, 0, 0, 1], trio.port(id)).into());
-            for other in 1..=3 {
-                text.push_str(&format!("server.{other}={}\n", trio.member(other)));
-            }
+        for (id, member) in (1..).zip(&trio.members) {
+            let text = member.config("tickTime=2000\ninitLimit=10\nsyncLimit=5\n", &membership);
             std::fs::write(trio.config(id), edit(id, text, &trio)).unwrap();
         }
 
@@ -233,21 +222,22 @@ impl Trio {
 
     /// `host:port:port`, as in the server's configuration line.
     pub(crate) fn member(&self, id: usize) -> String {
-        format!("127.0.0.1:{}:{}", self.ports[2 + id], self.ports[5 + id])
+        self.members[id - 1].peer_address()
     }
 
     pub(crate) fn peer_port(&self, id: usize, election: bool) -> u16 {
-        self.ports[if election { 5 } else { 2 } + id]
+        let (quorum_port, election_port) = self.members[id - 1].peer_ports;
+        if election { election_port } else { quorum_port }
     }
 
     /// A numeric field of the server's `/proc/PID/status`.
     pub(crate) fn status(&self, id: usize, name: &str) -> u64 {
-        status(&self.children[&id], name)
+        status(self.members[id - 1].child.as_ref().unwrap(), name)
     }
 
     /// The server's log so far, without an incomplete last line.
     pub(crate) fn log(&self, id: usize) -> String {
-        launcher::read_log(&self.scratch.0.join(format!("log{id}")))
+        self.members[id - 1].log()
     }
 
     /// A thread writes the log, so a line can appear after the effect that it reports.
@@ -262,44 +252,57 @@ impl Trio {
     }
 
     pub(crate) fn port(&self, id: usize) -> u16 {
-        self.ports[id - 1]
+        self.members[id - 1].address.port()
     }
 
     pub(crate) fn data(&self, id: usize) -> PathBuf {
-        self.scratch.0.join(format!("data{id}"))
+        self.members[id - 1].data_dir()
     }
 
     pub(crate) fn config(&self, id: usize) -> PathBuf {
-        self.scratch.0.join(format!("zoo{id}.cfg"))
+        self.members[id - 1].config_file()
     }
 
     pub(crate) fn start_again(&mut self, id: usize) {
-        let mut command = server(&[self.config(id).to_str().unwrap()]);
-        self.children.insert(
-            id,
-            Process::spawn(&mut command, &self.scratch.0.join(format!("log{id}"))).unwrap(),
-        );
+        self.start_with(id, &[]);
+    }
+
+    /// Starts a server with these command-line options.
+    pub(crate) fn start_with(&mut self, id: usize, options: &[&str]) {
+        let mut command = server(options);
+        command.arg(self.config(id));
+        self.members[id - 1].spawn(&mut command).unwrap();
+    }
+
+    /// Runs a standalone server on the files of a stopped member.
+    pub(crate) fn standalone(&self, id: usize) -> Single {
+        let config = self.dir().join("standalone.cfg");
+        let text = base_config(&self.data(id), ([127, 0, 0, 1], 0).into());
+        std::fs::write(&config, text).unwrap();
+        Single::start(&config)
     }
 
     pub(crate) fn kill(&mut self, id: usize) {
-        self.children.remove(&id).unwrap().crash();
+        self.members[id - 1].child.take().unwrap().crash();
     }
 
     /// For example 19 (SIGSTOP) or 18 (SIGCONT).
     pub(crate) fn signal(&self, id: usize, number: i32) {
-        signal(&self.children[&id], number);
+        signal(self.members[id - 1].child.as_ref().unwrap(), number);
     }
 
     /// Waits until it exits by itself.
     pub(crate) fn wait(&mut self, id: usize) -> std::process::ExitStatus {
-        wait(&mut self.children.remove(&id).unwrap())
+        wait(&mut self.members[id - 1].child.take().unwrap())
     }
 
     /// Shuts all servers down cleanly.
     pub(crate) fn stop(&mut self) {
-        for (id, mut child) in std::mem::take(&mut self.children) {
-            signal(&child, 15);
-            assert_eq!(wait(&mut child).code(), Some(0), "server {id}");
+        for id in 1..=3 {
+            if self.members[id - 1].child.is_some() {
+                self.signal(id, 15);
+                assert_eq!(self.wait(id).code(), Some(0), "server {id}");
+            }
         }
     }
 
@@ -356,10 +359,10 @@ impl Trio {
 
 impl Drop for Trio {
     fn drop(&mut self) {
-        self.children.clear();
-        if std::thread::panicking() {
-            for id in 1..=3 {
-                eprintln!("---- server {id}\n{}", self.log(id));
+        for member in &mut self.members {
+            member.child = None;
+            if std::thread::panicking() {
+                eprintln!("---- server {}\n{}", member.id, member.log());
             }
         }
     }

@@ -349,7 +349,7 @@ fn write(path: &Path, text: &str) -> Result<(), Failure> {
 
 /// Keeps the output of the last round only. The server appends, so truncation leaves no hole.
 fn rotate_output(member: &Member) -> Result<(), Failure> {
-    let output = member.dir.join("output");
+    let output = member.log_file();
     fs::copy(&output, output.with_extension("previous")).map_err(io("copy", &output))?;
     write(&output, "")
 }
