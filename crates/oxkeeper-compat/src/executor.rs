@@ -6,7 +6,8 @@ use crate::malformed;
 use crate::normalise::Names;
 use crate::requests::{Data, Request};
 use crate::step::{Identity, Step};
-use crate::wire::{self, Connection, Hello, Received};
+use crate::wire::{self, Connection, Received};
+use oxkeeper_launcher::wire::{Handshake, request as request_frame};
 use oxkeeper_proto::client::{ConnectResponse, ReplyHeader, XID_PING};
 use oxkeeper_proto::jute::Reader;
 use oxkeeper_types::{ErrorCode, OpCode, SessionId, Xid, Zxid};
@@ -221,14 +222,14 @@ impl Executor {
         } else {
             Zxid(0)
         };
-        let password = known.password;
-        open.connection.send_hello(&Hello {
-            session: known.session,
-            password,
+        let handshake = Handshake {
+            session: known.session.0,
+            password: &known.password,
             timeout_ms,
-            last_zxid,
+            last_zxid: last_zxid.0,
             read_only,
-        });
+        };
+        open.connection.send_bytes(&handshake.encode());
 
         let Received::Frame(body) = open.connection.receive() else {
             lines.push(format!("c{slot} closed without a response"));
@@ -353,14 +354,11 @@ impl Executor {
         let filler = filler();
         for (request, repeats) in requests.iter().zip(&repeats) {
             let xid = open.next_xid();
-            wire::append_request(
-                xid,
-                request.number(),
-                &request.body(open.last_zxid),
-                &mut out,
-            );
+            let body = request.body(open.last_zxid);
+            out.extend(request_frame(xid.0, request.number(), &body));
             if *repeats {
-                wire::append_request(FILLER_XID, filler.number(), &filler.body(Zxid(0)), &mut out);
+                let body = filler.body(Zxid(0));
+                out.extend(request_frame(FILLER_XID.0, filler.number(), &body));
             }
         }
 

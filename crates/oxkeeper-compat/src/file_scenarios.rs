@@ -7,7 +7,8 @@ use crate::dump;
 use crate::files::{Directories, open};
 use crate::requests::{AclArg, Data, Part, Request};
 use crate::servers::{Server, ServerConfig, ServerKind};
-use crate::wire::{Connection, Hello, Received};
+use crate::wire::{Connection, Received};
+use oxkeeper_launcher::wire::connect_request;
 use oxkeeper_proto::client::ReplyHeader;
 use oxkeeper_proto::jute::{Reader, Writer};
 use oxkeeper_storage::log::{LogFileReader, Next, format, reader::Opened};
@@ -263,15 +264,8 @@ impl Runner {
         if self.open.is_none() {
             let mut connection = Connection::open(self.server.address, TIMEOUT)?;
             let (session, password) = self.session.clone();
-            let hello = Hello {
-                session,
-                password,
-                timeout_ms: 150_000,
-                last_zxid: Zxid(0),
-                read_only: Some(false),
-            };
             let response = connection
-                .handshake(&hello)
+                .handshake(&connect_request(150_000, session.0, &password))
                 .ok_or(Failure("no response to the handshake".into()))?;
             self.session = (response.session, response.password.to_vec());
             self.open = Some(connection);

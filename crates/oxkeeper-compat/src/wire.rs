@@ -1,10 +1,10 @@
 //! The raw client for comparing servers: a closed or silent connection is a result here, not an
 //! error.
 
-use oxkeeper_launcher::wire::{self, Handshake};
+use oxkeeper_launcher::wire;
 use oxkeeper_proto::client::{ConnectResponse, XID_EVENT};
 use oxkeeper_proto::jute::Reader;
-use oxkeeper_types::{SessionId, Xid, Zxid};
+use oxkeeper_types::Xid;
 use std::io::{ErrorKind, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
@@ -17,16 +17,6 @@ pub enum Received {
     Closed,
     /// The read timed out.
     Silence,
-}
-
-/// The fields of a connect request.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Hello {
-    pub session: SessionId,
-    pub password: Vec<u8>,
-    pub timeout_ms: i32,
-    pub last_zxid: Zxid,
-    pub read_only: Option<bool>,
 }
 
 #[derive(Debug)]
@@ -44,17 +34,6 @@ impl Connection {
     /// Sends bytes as they are. A failure shows at the next read: the server has closed.
     pub fn send_bytes(&mut self, bytes: &[u8]) {
         let _ = self.stream.write_all(bytes);
-    }
-
-    pub fn send_hello(&mut self, hello: &Hello) {
-        let handshake = Handshake {
-            last_zxid: hello.last_zxid.0,
-            timeout_ms: hello.timeout_ms,
-            session: hello.session.0,
-            password: &hello.password,
-            read_only: hello.read_only,
-        };
-        self.send_bytes(&handshake.encode());
     }
 
     pub fn send_request(&mut self, xid: Xid, op: i32, body: &[u8]) {
@@ -75,18 +54,13 @@ impl Connection {
     }
 
     /// Sends a connect request and waits for the response.
-    pub fn handshake(&mut self, hello: &Hello) -> Option<ConnectResponse> {
-        self.send_hello(hello);
+    pub fn handshake(&mut self, request: &[u8]) -> Option<ConnectResponse> {
+        self.send_bytes(request);
         match self.receive() {
             Received::Frame(body) => ConnectResponse::read(&mut Reader::unbounded(&body)).ok(),
             _ => None,
         }
     }
-}
-
-/// Appends a whole request frame.
-pub fn append_request(xid: Xid, op: i32, body: &[u8], out: &mut Vec<u8>) {
-    out.extend(wire::request(xid.0, op, body));
 }
 
 /// Whether a frame is a watch event.

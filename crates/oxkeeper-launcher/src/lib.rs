@@ -12,7 +12,7 @@ use socket2::{Domain, Socket, Type};
 use std::collections::VecDeque;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::ops::{Deref, DerefMut, Range};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -83,6 +83,29 @@ pub fn free_port() -> io::Result<u16> {
     free_base(&[0])
 }
 
+/// A loopback listener, and the sockets that fill its backlog, so that further connects hang.
+pub fn full_port(port: u16) -> (TcpListener, Vec<Socket>) {
+    let socket = || Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port)).into();
+    let listener = socket();
+    listener.set_reuse_address(true).unwrap();
+    listener.bind(&address).unwrap();
+    listener.listen(0).unwrap();
+
+    let mut fillers = Vec::new();
+    let mut hung = 0;
+    // On loopback a connect completes at once, unless the backlog is full.
+    while hung < 3 {
+        let filler = socket();
+        let connected = filler.connect_timeout(&address, Duration::from_millis(100));
+        hung += u32::from(connected.is_err());
+        fillers.push(filler);
+        assert!(fillers.len() < 5000, "the backlog does not fill");
+    }
+
+    (listener.into(), fillers)
+}
+
 /// The zoo.cfg lines that every test server has. Small preallocation keeps the log files small.
 pub fn base_config(data_dir: &Path, client: SocketAddr) -> String {
     let port = client.port();
@@ -142,6 +165,14 @@ pub fn ask(port: u16, word: &str) -> String {
             .and_then(|()| socket.read_to_string(&mut text));
     }
     text
+}
+
+/// The value of `zk_{name}` in a response to `mntr`, which also goes to [`note_metric`].
+pub fn metric<'a>(mntr: &'a str, name: &str) -> Option<&'a str> {
+    let prefix = format!("zk_{name}\t");
+    let value = mntr.lines().find_map(|line| line.strip_prefix(&prefix))?;
+    note_metric(name, value.parse().unwrap_or(0.0));
+    Some(value)
 }
 
 /// Reports a value that a test has read to `./test`, which checks a part's "Must move" lines.

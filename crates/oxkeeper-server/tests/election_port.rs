@@ -2,6 +2,7 @@
 //! when.
 
 use crate::peer_common::*;
+use oxkeeper_launcher::{eventually, full_port};
 use oxkeeper_proto::election::{Greeting, Notification, PeerState};
 use oxkeeper_replica::output::PeerOutput;
 use oxkeeper_server::peer::learner_dial;
@@ -234,32 +235,6 @@ fn hanging_dial_times_out_without_blocking_other_peers() {
     let mut socket = accept(&one);
     assert_eq!(read_greeting(&mut socket).0, 2);
     assert_eq!(read_vote(&mut socket), vote(2, 1));
-}
-
-/// A listener with a full backlog, so that connects hang.
-fn full_port(port: u16) -> (TcpListener, Vec<socket2::Socket>) {
-    let socket =
-        || socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
-    let listener = socket();
-    let address = std::net::SocketAddr::from(([127, 0, 0, 1], port));
-    listener.set_reuse_address(true).unwrap();
-    listener.bind(&address.into()).unwrap();
-    listener.listen(0).unwrap();
-
-    let mut fillers = Vec::new();
-    let mut hung = 0;
-    // On loopback a connect either completes at once or waits for backlog space.
-    while hung < 3 {
-        let filler = socket();
-        hung += u32::from(
-            filler
-                .connect_timeout(&address.into(), Duration::from_millis(100))
-                .is_err(),
-        );
-        fillers.push(filler);
-    }
-
-    (listener.into(), fillers)
 }
 
 #[test]
@@ -518,11 +493,7 @@ fn two_members_that_dial_each_other_end_up_with_one_connection() {
 
     // One connection remains: the larger ID dialled it and the smaller ID accepted it.
     let open = || established(ports[1]) + established(ports[3]);
-    let end = Instant::now() + TIMEOUT;
-    while open() != 1 {
-        assert!(Instant::now() < end, "{} connections", open());
-        std::thread::sleep(Duration::from_millis(10));
-    }
+    eventually("one connection remains", || open() == 1);
     assert_eq!((established(ports[1]), established(ports[3])), (1, 0));
 }
 

@@ -1,7 +1,7 @@
 //! `Server` and `TestEnsemble`, as an application's tests use them.
 
 use crate::watched_disk::WatchedDisk;
-use oxkeeper_launcher::{TIMEOUT, eventually};
+use oxkeeper_launcher::{TIMEOUT, eventually, wire::dial};
 use oxkeeper_server::oxkeeper_client::blocking::{Client, Options};
 use oxkeeper_server::oxkeeper_client::{Acl, ClientError, CreateMode, Id, Perms};
 use oxkeeper_server::{Error, FailureKind, Role, Server, TestEnsemble};
@@ -236,8 +236,7 @@ fn prepare_restore(client: &Client) -> Vec<u8> {
 }
 
 fn upload(server: &Server, snapshot: &[u8]) {
-    let mut socket = TcpStream::connect(("127.0.0.1", server.admin_port().unwrap())).unwrap();
-    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+    let mut socket = dial(server.admin_port().unwrap());
     let head =
         "POST /commands/restore HTTP/1.1\r\nHost: localhost\r\nAuthorization: digest root:secret";
     write!(

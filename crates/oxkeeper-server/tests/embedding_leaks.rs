@@ -95,10 +95,7 @@ fn with_features(builder: ServerBuilder, dir: &Path) -> ServerBuilder {
 
 /// Starts an HTTP worker. The connection stays open.
 fn query_admin_server(server: &Server) -> TcpStream {
-    let mut socket = TcpStream::connect(("127.0.0.1", server.admin_port().unwrap())).unwrap();
-    socket
-        .set_read_timeout(Some(Duration::from_secs(60)))
-        .unwrap();
+    let mut socket = oxkeeper_launcher::wire::dial(server.admin_port().unwrap());
     socket
         .write_all(b"GET /commands/mntr HTTP/1.1\r\nHost: localhost\r\n\r\n")
         .unwrap();

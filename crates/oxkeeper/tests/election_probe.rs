@@ -59,8 +59,7 @@ fn an_unresponsive_peer_that_reports_a_status_is_probed_with_a_status_request() 
         ),
         &mut bytes,
     );
-    let mut socket = TcpStream::connect(("127.0.0.1", trio.peer_port(1, true))).unwrap();
-    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+    let mut socket = wire::dial(trio.peer_port(1, true));
     socket.write_all(&bytes).unwrap();
 
     let started = Instant::now();

@@ -251,20 +251,6 @@ fn a_server_listens_at_all_its_addresses_and_is_found_at_each() {
     trio.stop();
 }
 
-/// Fills the listener's backlog, so that further connects hang.
-fn swallow_connections(port: u16) -> (TcpListener, Vec<std::net::TcpStream>) {
-    let listener = TcpListener::bind(("127.0.0.1", port)).unwrap();
-    let address = listener.local_addr().unwrap();
-    let mut waiting = Vec::new();
-    while let Ok(connection) =
-        std::net::TcpStream::connect_timeout(&address, Duration::from_millis(300))
-    {
-        waiting.push(connection);
-        assert!(waiting.len() < 5000, "connections are not swallowed here");
-    }
-    (listener, waiting)
-}
-
 #[test]
 fn a_hanging_address_does_not_delay_the_connection_to_the_leader() {
     let mut trio = Trio::new("swallowed", |id, text, _| {
@@ -276,7 +262,7 @@ fn a_hanging_address_does_not_delay_the_connection_to_the_leader() {
         })
     });
     let _swallowing: Vec<_> = (1..=3)
-        .map(|id| swallow_connections(trio.peer_port(id, false)))
+        .map(|id| oxkeeper_launcher::full_port(trio.peer_port(id, false)))
         .collect();
     (1..=3).for_each(|id| trio.start_again(id));
     let (_, followers) = trio.wait_for_leader(3);

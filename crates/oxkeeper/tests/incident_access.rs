@@ -28,7 +28,7 @@ fn script(server: &Single, scratch: &Scratch, lines: &str) -> Ran {
 
 fn query(client: &Client, name: &str, parameters: &str) -> Value {
     let path = IncidentQuery::path(name, parameters);
-    let body = [&(path.len() as u32).to_be_bytes(), path.as_bytes()].concat();
+    let body = oxkeeper_launcher::wire::text(&path);
     let result: Value = serde_json::from_slice(
         &client
             .call(call::raw(oxkeeper_client::OpCode::Sync, "", body))

@@ -4,8 +4,7 @@ use crate::processes::*;
 use crate::restores::{nodes, sh, try_sh};
 use oxkeeper_client::CreateMode;
 use std::collections::BTreeMap;
-use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 
 /// Three servers with a Prometheus port each.
@@ -77,12 +76,7 @@ impl Ensemble {
     }
 
     pub(crate) fn metric(&self, id: usize, name: &str) -> Option<f64> {
-        let mut socket = TcpStream::connect(("127.0.0.1", self.metrics_ports[id - 1])).ok()?;
-        let mut text = String::new();
-        socket
-            .write_all(b"GET /metrics HTTP/1.0\r\n\r\n")
-            .and_then(|()| socket.read_to_string(&mut text))
-            .ok()?;
+        let text = ask(self.metrics_ports[id - 1], "GET /metrics HTTP/1.0\r\n\r\n");
         text.lines()
             .find(|line| line.starts_with(name))?
             .rsplit_once(' ')?

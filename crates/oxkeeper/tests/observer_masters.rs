@@ -5,10 +5,11 @@ use crate::processes::*;
 use crate::quorum_sasl::{JAAS, STEPS};
 use crate::scripted::{Link, follower_info, info};
 use oxkeeper_client::CreateMode;
+use oxkeeper_launcher::wire::dial;
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::Epoch;
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpListener;
 
 fn start(port: u16, lines: &str) -> Trio {
     let mut trio = Trio::new("observer-masters", |_, text, trio| {
@@ -38,8 +39,7 @@ fn assert_relayed(trio: &Trio) {
 
 /// Whether a plaintext, unauthenticated observer gets LEADERINFO.
 fn admits_anonymous(port: u16) -> bool {
-    let mut socket = TcpStream::connect(("127.0.0.1", port)).unwrap();
-    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+    let mut socket = dial(port);
     let mut hello = Vec::new();
     let mut kind = [0; 4];
     Packet::ObserverInfo {

@@ -3,6 +3,7 @@
 
 use crate::processes::*;
 use oxkeeper_client::CreateMode;
+use oxkeeper_launcher::wire::dial;
 use oxkeeper_proto::election::{Greeting, write_lost};
 use oxkeeper_sasl::quorum::MAGIC;
 use oxkeeper_types::{ServerId, Zxid};
@@ -69,8 +70,7 @@ fn greeting(trio: &Trio, id: usize) -> Vec<u8> {
 }
 
 fn send(port: u16, bytes: &[u8]) -> TcpStream {
-    let mut socket = TcpStream::connect(("127.0.0.1", port)).unwrap();
-    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+    let mut socket = dial(port);
     socket.write_all(bytes).unwrap();
     socket
 }

@@ -5,8 +5,6 @@ use crate::processes::*;
 use crate::restores::{nodes, sh, try_sh};
 use oxkeeper_client::CreateMode;
 use oxkeeper_server::storage::DirLock;
-use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::path::Path;
 
 const SUPER: &str = "digest super:test";
@@ -81,14 +79,8 @@ fn is_chosen(trio: &Trio, id: usize) -> bool {
 }
 
 fn post(port: u16, query: &str, login: &str) -> u16 {
-    let mut socket = TcpStream::connect(("127.0.0.1", port)).unwrap();
-    let mut text = String::new();
-    write!(
-        socket,
-        "POST /commands/resolve?{query} HTTP/1.0\r\nAuthorization: {login}\r\n\r\n"
-    )
-    .unwrap();
-    socket.read_to_string(&mut text).unwrap();
+    let head = format!("POST /commands/resolve?{query} HTTP/1.0\r\nAuthorization: {login}\r\n\r\n");
+    let text = ask(port, &head);
     between(&text, " ", ' ').parse().unwrap()
 }
 

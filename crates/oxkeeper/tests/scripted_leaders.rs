@@ -456,14 +456,9 @@ fn a_read_sees_what_had_arrived_before_it() {
 }
 
 fn digest_mismatches(trio: &Trio) -> Option<u64> {
-    trio.ask(1, "mntr").lines().find_map(|line| {
-        line.strip_prefix("zk_digest_mismatches_count\t")?
-            .parse()
-            .inspect(|count| {
-                oxkeeper_launcher::note_metric("digest_mismatches_count", *count as f64)
-            })
-            .ok()
-    })
+    let text = trio.ask(1, "mntr");
+    let count = oxkeeper_launcher::metric(&text, "digest_mismatches_count")?;
+    count.parse().ok()
 }
 
 /// The tree of a scripted leader of epoch 1.

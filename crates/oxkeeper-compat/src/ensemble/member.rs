@@ -185,17 +185,10 @@ impl Member {
             .filter(|text| !text.is_empty())
     }
 
-    /// A metric from `mntr`.
+    /// A metric from `mntr`, named without `zk_`.
     pub fn metric(&self, name: &str) -> Option<f64> {
         let text = self.word("mntr")?;
-        text.lines().find_map(|line| {
-            line.split_once('\t')
-                .filter(|(key, _)| *key == name)?
-                .1
-                .trim()
-                .parse()
-                .ok()
-        })
+        oxkeeper_launcher::metric(&text, name)?.trim().parse().ok()
     }
 
     /// Why the process has ended by itself, if it has.

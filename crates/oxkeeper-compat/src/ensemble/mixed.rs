@@ -173,8 +173,8 @@ impl Run {
     fn synchronisations(&mut self, leader: u8) -> String {
         let member = self.ensemble.member(leader);
         match (
-            member.metric("zk_diff_count"),
-            member.metric("zk_snap_count"),
+            member.metric("diff_count"),
+            member.metric("snap_count"),
         ) {
             (Some(diffs), Some(snaps)) => {
                 format!(" ({diffs} times by transactions, {snaps} by snapshot)")

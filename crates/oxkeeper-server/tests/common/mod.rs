@@ -119,12 +119,7 @@ impl<const IS_TLS: bool> ServerOver<IS_TLS> {
     /// A metric from `mntr`.
     pub(crate) fn metric(&self, name: &str) -> String {
         let all = self.query("mntr");
-        let line = all
-            .lines()
-            .find_map(|l| l.strip_prefix(&format!("zk_{name}\t")));
-        let value = line.unwrap_or_else(|| panic!("mntr has no {name}"));
-        oxkeeper_launcher::note_metric(name, value.parse().unwrap_or(0.0));
-        value.to_string()
+        oxkeeper_launcher::metric(&all, name).expect(name).into()
     }
 }
 

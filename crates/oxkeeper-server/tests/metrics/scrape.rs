@@ -1,11 +1,10 @@
 //! Servers with a Prometheus port, and a parser for what it serves.
 
-use crate::common::{TIMEOUT, TestServer, eventually};
+use crate::common::{TestServer, dial, eventually};
 use oxkeeper_storage::Disk;
 use oxkeeper_storage::fault_disk::FaultDisk;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::sync::Arc;
 
 pub(crate) fn free_ports(count: usize) -> Vec<u16> {
@@ -49,8 +48,7 @@ impl Target {
     }
 
     fn get(port: u16, path: &str) -> String {
-        let mut socket = TcpStream::connect(("127.0.0.1", port)).unwrap();
-        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+        let mut socket = dial(port);
         socket
             .write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())
             .unwrap();

@@ -30,6 +30,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+pub(crate) use crate::common::free_port;
 pub(crate) use oxkeeper_launcher::TIMEOUT;
 pub(crate) use oxkeeper_launcher::wire::{dial, is_closed, read_frame};
 
@@ -57,11 +58,6 @@ impl RoundHandler for Forwarder {
     fn next_deadline(&self) -> Millis {
         Millis(i64::MAX)
     }
-}
-
-/// A port that was free a moment ago.
-pub(crate) fn free_port() -> u16 {
-    oxkeeper_launcher::free_port().unwrap()
 }
 
 pub(crate) fn address(quorum_port: u16, election_port: u16) -> MemberAddress {

@@ -313,11 +313,7 @@ impl Trio {
     /// A metric from `mntr`.
     pub(crate) fn metric(&self, id: usize, name: &str) -> u64 {
         let text = self.ask(id, "mntr");
-        let prefix = format!("zk_{name}\t");
-        let value = text.lines().find_map(|line| line.strip_prefix(&prefix));
-        let value = value.expect(name).parse().unwrap();
-        oxkeeper_launcher::note_metric(name, value as f64);
-        value
+        launcher::metric(&text, name).expect(name).parse().unwrap()
     }
 
     pub(crate) fn mode(&self, id: usize) -> Option<String> {

@@ -369,31 +369,8 @@ pub(crate) struct FullPort {
 
 impl FullPort {
     pub(crate) fn on(port: u16) -> FullPort {
-        let address: SocketAddr = ([127, 0, 0, 1], port).into();
-        let listener =
-            socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
-        listener.set_reuse_address(true).unwrap();
-        listener.bind(&address.into()).unwrap();
-        listener.listen(0).unwrap();
-
-        let mut fillers = Vec::new();
-        let mut hung = 0;
-        // On loopback a connect completes at once, unless the backlog is full.
-        while hung < 3 {
-            let filler =
-                socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
-            hung += u32::from(
-                filler
-                    .connect_timeout(&address.into(), Duration::from_millis(100))
-                    .is_err(),
-            );
-            fillers.push(filler);
-        }
-
-        FullPort {
-            listener: listener.into(),
-            fillers,
-        }
+        let (listener, fillers) = oxkeeper_launcher::full_port(port);
+        FullPort { listener, fillers }
     }
 
     /// Empties the backlog, and returns the listener.
