@@ -114,6 +114,22 @@ pub fn base_config(data_dir: &Path, client: SocketAddr) -> String {
     format!("clientPort={port}\nclientPortAddress={ip}\npreAllocSize=64\ndataDir={data_dir}\n")
 }
 
+/// A store from the TLS crate's tests. `ca.pem` has signed `member`, which is valid for localhost.
+pub fn store(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../oxkeeper-tls/tests/stores")
+        .join(name)
+}
+
+/// The zoo.cfg lines that use `member.pem` and trust `ca.pem`, for `ssl.` or `ssl.quorum.`.
+pub fn store_lines(prefix: &str) -> String {
+    format!(
+        "{prefix}keyStore.location={}\n{prefix}trustStore.location={}\n",
+        store("member.pem").display(),
+        store("ca.pem").display()
+    )
+}
+
 /// Whether the server reports a mode. The timeout is short because a starting ZooKeeper may accept
 /// a connection and never respond on it.
 fn is_serving(address: SocketAddr) -> io::Result<bool> {

@@ -74,9 +74,8 @@ fn fill(client: &Client) {
 
 /// Switches on HTTP, TLS and the optional threads.
 fn with_features(builder: ServerBuilder, dir: &Path) -> ServerBuilder {
-    let stores = Path::new(env!("CARGO_MANIFEST_DIR")).join("../oxkeeper-tls/tests/stores");
-    let own = stores.join("member.pem");
-    let trusted = stores.join("ca.pem");
+    let own = oxkeeper_launcher::store("member.pem");
+    let trusted = oxkeeper_launcher::store("ca.pem");
     builder
         .config_text(
             "admin.enableServer=true\n\

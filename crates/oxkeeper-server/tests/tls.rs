@@ -1,10 +1,11 @@
 //! TLS clients: their identities, rejections and metrics.
 
-use crate::common::tls::{client, port_lines, relayed, store_lines};
+use crate::common::tls::{client, port_lines, relayed};
 use crate::common::{
     Client, TIMEOUT, TestServer, connect_request, create, eventually, get, is_closed, read_frame,
     request, three_members,
 };
+use oxkeeper_launcher::store_lines;
 use oxkeeper_storage::fault_disk::FaultDisk;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -102,7 +103,7 @@ fn client_without_a_certificate_is_refused_unless_optional() {
 
 #[test]
 fn unified_port_accepts_tls_and_plaintext() {
-    let server = TestServer::start(&format!("client.portUnification=true\n{}", store_lines()));
+    let server = TestServer::start(&format!("client.portUnification=true\n{}", store_lines("ssl.")));
     assert!(ids(connect(server.address, Some("member.pem"))).contains(MEMBER));
     assert!(!ids(server.socket()).contains("x509"));
     assert_eq!(server.query("ruok"), "imok");
@@ -147,7 +148,7 @@ fn members() -> String {
 #[test]
 fn quorum_tls_accepts_plaintext_members_during_migration() {
     let members = members();
-    let stores = store_lines().replace("ssl.", "ssl.quorum.");
+    let stores = store_lines("ssl.quorum.");
     let start = |id: usize, more: &str| {
         let lines = format!("{members}{stores}tickTime=500\nforceSnapshotSync=true\n{more}\n");
         TestServer::start_member(Arc::new(FaultDisk::new()), &lines, id)

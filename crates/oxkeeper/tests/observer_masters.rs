@@ -107,13 +107,8 @@ fn quorum_sasl_covers_the_observer_port() {
 #[test]
 fn quorum_tls_covers_the_observer_port() {
     let port = free_ports(1)[0];
-    let stores = concat!(env!("CARGO_MANIFEST_DIR"), "/../oxkeeper-tls/tests/stores");
-    let lines = format!(
-        "sslQuorum=true\n\
-         ssl.quorum.keyStore.location={stores}/member.pem\n\
-         ssl.quorum.trustStore.location={stores}/ca.pem\n\
-         ssl.quorum.hostnameVerification=false"
-    );
+    let stores = oxkeeper_launcher::store_lines("ssl.quorum.");
+    let lines = format!("sslQuorum=true\n{stores}ssl.quorum.hostnameVerification=false");
     let trio = start(port, &lines);
     assert!(!admits_anonymous(port));
     assert_relayed(&trio);

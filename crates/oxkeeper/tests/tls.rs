@@ -4,22 +4,14 @@
 use crate::processes::*;
 use oxkeeper_client::tls::{Options, Reload, StoreFile, Tls, TlsError, rustls};
 use oxkeeper_client::{Client, ClientError, CreateMode, blocking};
-use oxkeeper_launcher::wire;
+use oxkeeper_launcher::{store, store_lines, wire};
 use oxkeeper_tls::Context;
 use std::io::{BufRead, Write};
-use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use tokio::time::timeout;
 
 const BINARY: &str = env!("CARGO_BIN_EXE_oxkeeper");
-
-/// A store from the TLS crate's tests. `ca.pem` has signed `member`, which is valid for localhost.
-fn store(name: &str) -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR"))
-        .join("../oxkeeper-tls/tests/stores")
-        .join(name)
-}
 
 fn own() -> Option<StoreFile> {
     Some(StoreFile::new(store("member.pem")))
@@ -42,14 +34,11 @@ impl Secured {
              secureClientPortAddress=127.0.0.1\n\
              preAllocSize=64\n\
              dataDir={}\n\
-             ssl.keyStore.location={}\n\
-             ssl.trustStore.location={}\n\
              admin.enableServer=false\n\
-             {lines}\n",
+             {}{lines}\n",
             free_ports(1)[0],
             scratch.0.join("data").display(),
-            store("member.pem").display(),
-            store("ca.pem").display()
+            store_lines("ssl.")
         );
         std::fs::write(scratch.0.join("zoo.cfg"), text).unwrap();
 

@@ -11,7 +11,6 @@ use std::time::Instant;
 
 /// Acknowledged writes between two restarts.
 const WRITES_BETWEEN: usize = 200;
-const STORES: &str = "crates/oxkeeper-tls/tests/stores";
 
 /// The subject of the shared certificate.
 const SUBJECT: &str = "CN=member,O=Example\\, Inc.";
@@ -89,9 +88,8 @@ fn secure(
 
 /// All members share one key and one CA.
 fn stores(prefix: &str) -> Vec<String> {
-    let dir = workspace_root().join(STORES);
     let of = |store: &str, file: &str| {
-        let path = dir.join(file);
+        let path = oxkeeper_launcher::store(file);
         [
             format!("{prefix}{store}.location={}", path.display()),
             format!("{prefix}{store}.password=secret"),

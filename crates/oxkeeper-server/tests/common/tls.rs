@@ -1,35 +1,18 @@
 //! A TLS relay, so that plaintext test clients can use the secure client port.
 
 use super::TIMEOUT;
+use oxkeeper_launcher::{store, store_lines};
 use oxkeeper_tls::{Context, Options, Reload, StoreFile, Stream};
 use std::io::{Read, Write};
 use std::net::{IpAddr, Shutdown, TcpListener, TcpStream};
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread;
-
-/// A key store from the tests of `oxkeeper-tls`.
-pub(crate) fn store(name: &str) -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR"))
-        .join("../oxkeeper-tls/tests/stores")
-        .join(name)
-}
 
 /// The zoo.cfg lines for a secure client port.
 pub(crate) fn port_lines() -> String {
     format!(
         "secureClientPort=0\nsecureClientPortAddress=127.0.0.1\n{}",
-        store_lines()
-    )
-}
-
-pub(crate) fn store_lines() -> String {
-    let own = store("member.pem");
-    let others = store("ca.pem");
-    format!(
-        "ssl.keyStore.location={}\nssl.trustStore.location={}\n",
-        own.display(),
-        others.display()
+        store_lines("ssl.")
     )
 }
 

@@ -34,14 +34,8 @@ fn edit(file: &Path, from: &str, to: &str) {
 
 #[test]
 fn quorum_tls_requires_a_members_certificate() {
-    let stores = concat!(env!("CARGO_MANIFEST_DIR"), "/../oxkeeper-tls/tests/stores");
-    let trio = ensemble(|_| {
-        format!(
-            "sslQuorum=true\n\
-             ssl.quorum.keyStore.location={stores}/member.pem\n\
-             ssl.quorum.trustStore.location={stores}/ca.pem\n"
-        )
-    });
+    let stores = oxkeeper_launcher::store_lines("ssl.quorum.");
+    let trio = ensemble(|_| format!("sslQuorum=true\n{stores}"));
     back_up(&trio, "").ok();
     edit(&trio.config(1), "sslQuorum=true", "sslQuorum=false");
     assert_refused(
