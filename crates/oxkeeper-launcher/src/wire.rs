@@ -149,20 +149,22 @@ impl Client {
         Client::resume(socket, 10_000, 0, &[0; 16])
     }
 
-    pub fn resume(mut socket: TcpStream, timeout: i32, session: i64, password: &[u8]) -> Client {
-        socket
-            .write_all(&connect_request(timeout, session, password))
-            .unwrap();
+    pub fn resume(socket: TcpStream, timeout: i32, session: i64, password: &[u8]) -> Client {
+        Client::try_resume(socket, timeout, session, password).unwrap()
+    }
 
-        let response = read_frame(&mut socket).unwrap();
+    pub fn try_resume(mut socket: TcpStream, timeout: i32, session: i64, password: &[u8]) -> io::Result<Client> {
+        socket.write_all(&connect_request(timeout, session, password))?;
+
+        let response = read_frame(&mut socket)?;
         let timeout = i32::from_be_bytes(response[4..8].try_into().unwrap());
         let session = i64::from_be_bytes(response[8..16].try_into().unwrap());
-        Client {
+        Ok(Client {
             socket,
             session,
             password: response[20..36].to_vec(),
             timeout,
-        }
+        })
     }
 
     #[track_caller]

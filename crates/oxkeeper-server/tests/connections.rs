@@ -249,16 +249,26 @@ fn malformed_body_gets_an_error_and_keeps_the_connection() {
 
 #[test]
 fn a_connection_without_a_handshake_is_closed_in_time() {
-    let server = TestServer::start("nio.sessionlessCnxnTimeout=300");
-    let mut silent = server.socket();
-    let mut half = server.socket();
-    half.write_all(&connect_request(10_000, 0, &[0; 16])[..20])
-        .unwrap();
-    let mut good = server.client();
-    assert!(is_closed(&mut silent));
-    assert!(is_closed(&mut half));
-    assert_eq!(good.call(&request(1, PING, b"")).error, 0);
-    assert_eq!(server.metric("sessionless_connections_expired"), "2");
+    // `None` if the machine was so busy that another connection missed the limit too.
+    let attempt = || {
+        let server = TestServer::start("nio.sessionlessCnxnTimeout=300");
+        let handshake = connect_request(10_000, 0, &[0; 16]);
+        let mut silent = server.socket();
+        let mut half = server.socket();
+        half.write_all(&handshake[..20]).ok()?;
+        let mut good = Client::try_resume(server.socket(), 10_000, 0, &[0; 16]).ok()?;
+        assert!(is_closed(&mut silent));
+        assert!(is_closed(&mut half));
+        assert_eq!(good.call(&request(1, PING, b"")).error, 0);
+
+        let mut query = server.socket();
+        query.write_all(b"mntr").ok()?;
+        let mntr = std::io::read_to_string(query).ok()?;
+        let expired = oxkeeper_launcher::metric(&mntr, "sessionless_connections_expired")?;
+        assert_eq!(expired, "2");
+        Some(())
+    };
+    eventually("the other connections are in time", || attempt().is_some());
 }
 
 #[test]
@@ -438,9 +448,13 @@ fn request_uses_the_identities_held_on_arrival() {
 #[test]
 fn a_silent_session_expires() {
     let server = TestServer::start("minSessionTimeout=1000");
-    let mut client = Client::resume(server.socket(), 1000, 0, &[0; 16]);
-    client.call(&create(1, "/e", b"", 1));
-    assert!(is_closed(&mut client.socket));
+    eventually("a session creates its node before it expires", || {
+        let mut socket = Client::resume(server.socket(), 1000, 0, &[0; 16]).socket;
+        let sent = socket.write_all(&create(1, "/e", b"", 1));
+        let has_response = sent.is_ok() && read_frame(&mut socket).is_ok();
+        assert!(is_closed(&mut socket));
+        has_response
+    });
     let mut other = server.client();
     assert_eq!(other.call(&get(1, "/e", false)).error, -101);
 }

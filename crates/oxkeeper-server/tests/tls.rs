@@ -2,7 +2,7 @@
 
 use crate::common::tls::{client, port_lines, relayed};
 use crate::common::{
-    Client, TIMEOUT, TestServer, connect_request, create, eventually, get, is_closed, read_frame,
+    Client, TIMEOUT, TestServer, connect_request, create, dial, eventually, get, is_closed, read_frame,
     request, three_members,
 };
 use oxkeeper_launcher::store_lines;
@@ -123,20 +123,32 @@ fn unified_port_accepts_tls_and_plaintext() {
 
 #[test]
 fn handshakes_are_limited_and_time_out() {
-    let limits = "netty.server.outstandingHandshake.limit=1\nnio.sessionlessCnxnTimeout=1500\n";
-    let server = TestServer::start(&format!("{}{limits}", port_lines()));
-    let secure = server.secure_address.unwrap();
-    let mut silent = TcpStream::connect(secure).unwrap();
-    silent.set_read_timeout(Some(TIMEOUT)).unwrap();
+    let start = |timeout_ms: u32| {
+        let limit = "netty.server.outstandingHandshake.limit=1";
+        let timeout = format!("nio.sessionlessCnxnTimeout={timeout_ms}");
+        let server = TestServer::start(&format!("{}{limit}\n{timeout}", port_lines()));
+        let secure = server.secure_address.unwrap();
+        (server, secure)
+    };
+
+    // This handshake stays outstanding, however slow the machine is.
+    let (server, secure) = start(600_000);
+    let _silent = dial(secure.port());
     eventually("the handshake is outstanding", || {
         server.metric("outstanding_tls_handshake") == "1"
     });
-    let mut next = TcpStream::connect(secure).unwrap();
-    next.set_read_timeout(Some(TIMEOUT)).unwrap();
-    assert!(is_closed(&mut next));
+    assert!(is_closed(&mut dial(secure.port())));
     assert_eq!(server.metric("tls_handshake_exceeded"), "1");
-    assert!(is_closed(&mut silent));
-    assert!(ids(connect(secure, Some("member.pem"))).contains("x509"));
+
+    let (_server, secure) = start(1500);
+    assert!(is_closed(&mut dial(secure.port())));
+    eventually("the next handshake succeeds", || {
+        let socket = connect(secure, Some("member.pem"));
+        Client::try_resume(socket, 10_000, 0, &[0; 16]).is_ok_and(|mut client| {
+            let ids = client.call(&request(1, WHO_AM_I, b"")).body;
+            String::from_utf8_lossy(&ids).contains("x509")
+        })
+    });
 }
 
 /// The lines of three members.

@@ -198,17 +198,18 @@ async fn srv_records_locate_a_service() {
     assert!(client.exists("/zookeeper").await.unwrap().is_some());
     client.close().await.unwrap();
 
-    let builder = Client::builder()
-        .connect_timeout(Duration::from_secs(2))
-        .srv_lookup(dns);
-    let error = builder
-        .connect("dns-srv://other.example.org")
-        .await
-        .unwrap_err();
-    assert!(
-        error.to_string().contains("dns-srv://other.example.org: "),
-        "{error}"
-    );
+    // On a busy machine, the timeout may precede the name server's response.
+    eventually("an error that names the failed lookup", async || {
+        let builder = Client::builder()
+            .connect_timeout(Duration::from_secs(2))
+            .srv_lookup(dns);
+        let error = builder
+            .connect("dns-srv://other.example.org")
+            .await
+            .unwrap_err();
+        error.to_string().contains("dns-srv://other.example.org: ")
+    })
+    .await;
 }
 
 #[tokio::test]
