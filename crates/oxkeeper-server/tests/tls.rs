@@ -1,10 +1,11 @@
 //! TLS clients: their identities, rejections and metrics.
 
-use crate::common::tls::{client, port_lines, relayed, store_lines};
+use crate::common::tls::{client, port_lines, relayed};
 use crate::common::{
-    Client, TIMEOUT, TestServer, connect_request, create, eventually, get, is_closed, read_frame,
+    Client, TIMEOUT, TestServer, connect_request, create, dial, eventually, get, is_closed, read_frame,
     request, three_members,
 };
+use oxkeeper_launcher::store_lines;
 use oxkeeper_storage::fault_disk::FaultDisk;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -102,7 +103,7 @@ fn client_without_a_certificate_is_refused_unless_optional() {
 
 #[test]
 fn unified_port_accepts_tls_and_plaintext() {
-    let server = TestServer::start(&format!("client.portUnification=true\n{}", store_lines()));
+    let server = TestServer::start(&format!("client.portUnification=true\n{}", store_lines("ssl.")));
     assert!(ids(connect(server.address, Some("member.pem"))).contains(MEMBER));
     assert!(!ids(server.socket()).contains("x509"));
     assert_eq!(server.query("ruok"), "imok");
@@ -122,20 +123,32 @@ fn unified_port_accepts_tls_and_plaintext() {
 
 #[test]
 fn handshakes_are_limited_and_time_out() {
-    let limits = "netty.server.outstandingHandshake.limit=1\nnio.sessionlessCnxnTimeout=1500\n";
-    let server = TestServer::start(&format!("{}{limits}", port_lines()));
-    let secure = server.secure_address.unwrap();
-    let mut silent = TcpStream::connect(secure).unwrap();
-    silent.set_read_timeout(Some(TIMEOUT)).unwrap();
+    let start = |timeout_ms: u32| {
+        let limit = "netty.server.outstandingHandshake.limit=1";
+        let timeout = format!("nio.sessionlessCnxnTimeout={timeout_ms}");
+        let server = TestServer::start(&format!("{}{limit}\n{timeout}", port_lines()));
+        let secure = server.secure_address.unwrap();
+        (server, secure)
+    };
+
+    // This handshake stays outstanding, however slow the machine is.
+    let (server, secure) = start(600_000);
+    let _silent = dial(secure.port());
     eventually("the handshake is outstanding", || {
         server.metric("outstanding_tls_handshake") == "1"
     });
-    let mut next = TcpStream::connect(secure).unwrap();
-    next.set_read_timeout(Some(TIMEOUT)).unwrap();
-    assert!(is_closed(&mut next));
+    assert!(is_closed(&mut dial(secure.port())));
     assert_eq!(server.metric("tls_handshake_exceeded"), "1");
-    assert!(is_closed(&mut silent));
-    assert!(ids(connect(secure, Some("member.pem"))).contains("x509"));
+
+    let (_server, secure) = start(1500);
+    assert!(is_closed(&mut dial(secure.port())));
+    eventually("the next handshake succeeds", || {
+        let socket = connect(secure, Some("member.pem"));
+        Client::try_resume(socket, 10_000, 0, &[0; 16]).is_ok_and(|mut client| {
+            let ids = client.call(&request(1, WHO_AM_I, b"")).body;
+            String::from_utf8_lossy(&ids).contains("x509")
+        })
+    });
 }
 
 /// The lines of three members.
@@ -147,7 +160,7 @@ fn members() -> String {
 #[test]
 fn quorum_tls_accepts_plaintext_members_during_migration() {
     let members = members();
-    let stores = store_lines().replace("ssl.", "ssl.quorum.");
+    let stores = store_lines("ssl.quorum.");
     let start = |id: usize, more: &str| {
         let lines = format!("{members}{stores}tickTime=500\nforceSnapshotSync=true\n{more}\n");
         TestServer::start_member(Arc::new(FaultDisk::new()), &lines, id)
