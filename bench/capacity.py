@@ -25,7 +25,7 @@ from harness import wire
 from harness.admin import ROOT, digest
 from harness.cgroup import MemoryCgroup
 from harness.environment import BINARY
-from harness.launcher import Argv, Scope, Server, command, start_all
+from harness.launcher import Argv, Scope, Server, command, form_ensemble, start_all
 from tools import REFERENCE, TARGET, announce
 
 MIB = 1 << 20
@@ -167,8 +167,9 @@ def peaks(server: LimitedServer, peer: LimitedServer, load: Directories, count: 
     # Both members load the whole tree, and then one receives it again.
     server.stop()
     shutil.copytree(server.data / "version-2", peer.data / "version-2", ignore=shutil.ignore_patterns(".*"))
+    form_ensemble([server, peer])
     for member in (server, peer):
-        member.configure(server.member(), peer.member(), "forceSnapshotSync=true")
+        member.configure("forceSnapshotSync=true")
     yield peak_mib([server, peer], lambda: start_all([server, peer]))
 
 

@@ -5,7 +5,7 @@ import signal
 import pytest
 
 from harness.environment import OXKEEPER, ZOOKEEPER
-from harness.launcher import QUICK_JVM, Server, start_all
+from harness.launcher import QUICK_JVM, Server, form_ensemble, start_all
 
 from .rounds import await_progress, start_work, verify
 
@@ -31,7 +31,7 @@ def test_migration_and_back(scope, name):
     servers = [Server(scope, "admin.enableServer=false", program=ZOOKEEPER, myid=n) for n in (1, 2, 3)]
     for server in servers:
         server.variables["SERVER_JVMFLAGS"] = QUICK_JVM
-        server.configure(*(peer.member() for peer in servers))
+    form_ensemble(servers)
     start_all(servers)
     application = start_work(scope, name, servers)
     await_progress(application, "the start")

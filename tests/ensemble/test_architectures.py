@@ -8,7 +8,7 @@ import pytest
 from kazoo.client import KazooClient
 
 from harness.environment import OXKEEPER
-from harness.launcher import ROOT, Server, command, start_all
+from harness.launcher import ROOT, Server, command, form_ensemble, start_all
 from harness.ports import HOST
 
 
@@ -44,8 +44,7 @@ def test_mixed_ensemble(scope, arm):
     # Snapshots are frequent, so that both kinds of file are exchanged.
     lines = ("admin.enableServer=false", "snapCount=100")
     servers = [Server(scope, *lines, program=program, myid=n + 1) for n, program in enumerate([OXKEEPER, arm, OXKEEPER])]
-    for server in servers:
-        server.configure(*(peer.member() for peer in servers))
+    form_ensemble(servers)
     written = {}
     for _ in range(2):
         # Server 2 has the higher ID and stops last, so it wins.

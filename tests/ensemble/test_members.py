@@ -9,11 +9,11 @@ import subprocess
 import pytest
 
 from harness import wire
-from harness.admin import Server, certificate, ensemble, start_all, stores
+from harness.admin import Server, certificate, ensemble, stores
 from harness.checks import TIMEOUT, wait
 from harness.cluster import Cluster
 from harness.environment import BINARY, OXKEEPER, ZOOKEEPER
-from harness.launcher import command
+from harness.launcher import command, form_ensemble, start_all
 from harness.ports import HOST
 
 RECONFIG = 16
@@ -119,8 +119,7 @@ def test_another_members_certificate_does_not_join(scope):
 
 def behind_translation(scope, size, *lines, names=f"IP:{ALIAS}"):
     servers = ensemble(scope, size, "sslQuorum=true", stores(certificate(scope, "member", names)), *lines)
-    for server in servers:
-        server.configure(*(f"{peer.member(ALIAS)};{HOST}:{peer.port}" for peer in servers))
+    form_ensemble(servers, ALIAS, client_ports=True)
     return servers
 
 

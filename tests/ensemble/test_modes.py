@@ -12,7 +12,7 @@ import pytest
 
 from harness import wire
 from harness.cluster import Cluster
-from harness.launcher import start_all
+from harness.launcher import form_ensemble, start_all
 from harness.ports import free_port
 
 SESSION_MOVED = -118
@@ -31,9 +31,10 @@ def sees(client, path):
 def configure(scope, layout, settings):
     """Each server has its own loopback address, because all followers use the same observerMasterPort."""
     servers = Cluster(scope).configure(layout, SETTINGS).servers
-    members = [server.member(f"127.0.0.{server.myid}") + ":observer" * (server.myid == 4) for server in servers]
     for server in servers:
-        server.configure(settings.format(dir=server.dir), *members)
+        server.hostname = f"127.0.0.{server.myid}"
+        server.configure(settings.format(dir=server.dir))
+    form_ensemble(servers, observers=len(layout[3:]))
     return servers
 
 

@@ -20,7 +20,7 @@ from harness import wire
 from harness.checks import TIMEOUT, wait
 from harness.cluster import Cluster
 from harness.environment import BINARY, OXKEEPER
-from harness.launcher import Process, Server, command, start_all
+from harness.launcher import Process, Server, command, form_ensemble, start_all
 from harness.ports import HOST
 
 from ..applications.rounds import await_progress, start_work, verify
@@ -109,8 +109,8 @@ class Proxy:
 def zookeeper(scope, *settings, version="3.9.6", flags=(), voters=2, host=HOST):
     """Returns the servers, with the leader first."""
     servers = Cluster(scope, command(version)).configure("o" * voters, *settings).servers
+    form_ensemble(servers, host)
     for server in servers:
-        server.configure(*(peer.member(host) for peer in servers))
         server.variables["SERVER_JVMFLAGS"] += " " + " ".join(flags)
     start_all(servers)
     return sorted(servers, key=lambda server: not server.leads())
@@ -254,9 +254,9 @@ def test_process_1(scope):
 @pytest.mark.parametrize("program", [OXKEEPER, pytest.param(command("3.9.6"), marks=full)], ids=["oxkeeper", "zookeeper"])
 def test_a_leader_of_another_ensemble_is_refused(scope, program):
     def deploy(size):
-        servers = [Server(scope, "admin.enableServer=false", program=program, myid=n + 1) for n in range(size)]
-        for server in servers:
-            server.configure("syncLimit=60", "initLimit=60", *(peer.member() for peer in servers))
+        lines = ["admin.enableServer=false", "syncLimit=60", "initLimit=60"]
+        servers = [Server(scope, *lines, program=program, myid=n + 1) for n in range(size)]
+        form_ensemble(servers)
         return servers
 
     def back_up(config):

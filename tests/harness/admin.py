@@ -7,7 +7,7 @@ import json
 import socket
 import ssl
 import subprocess
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, NamedTuple, Self
 
@@ -113,16 +113,9 @@ class Server(launcher.Server):
 
 
 def ensemble(scope: Scope, voters: int, *lines: str, observers: int = 0, program: Argv = OXKEEPER) -> list[Server]:
-    roles = ["participant"] * voters + ["observer"] * observers
-    servers = [Server(scope, *lines, program=program, myid=n) for n in range(1, len(roles) + 1)]
-    members = [f"{server.member()}:{role};{HOST}:{server.port}" for server, role in zip(servers, roles, strict=True)]
-    for server in servers:
-        server.lines += members
+    servers = [Server(scope, *lines, program=program, myid=n + 1) for n in range(voters + observers)]
+    launcher.form_ensemble(servers, observers=observers, client_ports=True)
     return servers
-
-
-def start_all(servers: Sequence[Server]) -> list[Server]:
-    return [server.ready() for server in [server.start() for server in servers]]
 
 
 def certificate(scope: Scope, name: str, alternative_name: str = f"IP:{HOST}") -> Path:

@@ -11,7 +11,7 @@ from pathlib import Path
 from harness import builds
 from harness.checks import wait
 from harness.environment import OXKEEPER, ZOOKEEPER
-from harness.launcher import QUICK_JVM, Argv, Process, Scope, Server, start_all
+from harness.launcher import QUICK_JVM, Argv, Process, Scope, Server, form_ensemble, start_all
 from harness.network import Host, Network
 
 
@@ -26,6 +26,7 @@ class Member(Server):
 
         self.host = host
         if host:
+            self.hostname = host.name
             self.lines += ["clientPortAddress=0.0.0.0", "admin.serverAddress=0.0.0.0", "quorumListenOnAllIPs=true"]
         self.install(program)
 
@@ -136,8 +137,10 @@ class Cluster:
             host = self.network.add_host(f"server{myid}") if own_hosts else None
             self.servers.append(Member(self.scope, program, myid, host))
 
+        if len(self.servers) > 1:
+            form_ensemble(self.servers, observers=observers)
         for server in self.servers:
-            server.configure(*self.membership(), *settings)
+            server.configure(*settings)
             if sync_delay is not None:
                 library = builds.c(Path(__file__).with_name("slow_sync.c"), "-shared", "-fPIC", "-ldl")
                 server.variables |= {"LD_PRELOAD": str(library), "SYNC_DELAY_FILE": str(server.sync_delay_file)}
@@ -150,13 +153,6 @@ class Cluster:
         if round_trip or loss:
             self.network.impair(round_trip, loss)
         return self
-
-    def membership(self) -> list[str]:
-        if len(self.servers) == 1:
-            return []
-
-        lines = [server.member(server.host.name if server.host else server.address) for server in self.servers]
-        return lines[: self.voters] + [f"{line}:observer" for line in lines[self.voters :]]
 
     def start(self) -> list[Member]:
         """Starts a bare majority first, so that the last voter is elected."""

@@ -10,7 +10,7 @@ import tempfile
 import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import Any, Self
+from typing import Any, Self, TypeVar
 
 from harness.checks import TIMEOUT
 from harness.ports import HOST, free_port
@@ -21,6 +21,7 @@ ROOT = Path(__file__).resolve().parents[2]
 QUICK_JVM = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"
 
 Argv = Sequence[str | Path]
+AnyServer = TypeVar("AnyServer", bound="Server")
 
 
 def command(server: str) -> list[str]:
@@ -106,6 +107,7 @@ class Server(Process):
         self.quorum_port, self.election_port = free_port(), free_port()
         super().__init__(scope, str(self.port))
         self.program, self.myid = program, myid
+        self.hostname = HOST
         self.config, self.data = self.dir / "zoo.cfg", self.dir / data
         self.data.mkdir(exist_ok=True)
         (self.data / "myid").write_text(f"{myid}\n")
@@ -120,9 +122,9 @@ class Server(Process):
     def address(self) -> str:
         return HOST
 
-    def member(self, host: str = HOST) -> str:
+    def member(self, host: str | None = None) -> str:
         """Its line in the membership."""
-        return f"server.{self.myid}={host}:{self.quorum_port}:{self.election_port}"
+        return f"server.{self.myid}={host or self.hostname}:{self.quorum_port}:{self.election_port}"
 
     def configure(self, *lines: str) -> None:
         """Adds `lines`, writes zoo.cfg and makes `program` the command of the next start."""
@@ -156,6 +158,10 @@ class Server(Process):
             time.sleep(0.01)
         raise RuntimeError(f"{self.argv[0]} is not ready (exit status {self.process.poll()}):\n{self.log_tail()}")
 
+    def ready(self) -> Self:
+        self.wait()
+        return self
+
     def restart(self, timeout: float = TIMEOUT) -> float:
         """Kills the process and returns the seconds until it serves again."""
         self.stop()
@@ -167,12 +173,24 @@ def connect_string(servers: Sequence[Server]) -> str:
     return ",".join(f"{server.address}:{server.port}" for server in servers)
 
 
-def start_all(servers: Sequence[Server], argv: Argv = ()) -> None:
+def form_ensemble(
+    servers: Sequence[Server], host: str | None = None, observers: int = 0, client_ports: bool = False
+) -> None:
+    """Lists all servers in each one's zoo.cfg, the last ones as observers. Peers dial `host`, or else each `hostname`."""
+    roles = [""] * (len(servers) - observers) + [":observer"] * observers
+    members = [
+        server.member(host) + role + (f";{HOST}:{server.port}" if client_ports else "")
+        for server, role in zip(servers, roles, strict=True)
+    ]
+    for server in servers:
+        server.configure(*members)
+
+
+def start_all(servers: Sequence[AnyServer], argv: Argv = ()) -> list[AnyServer]:
     """Starts all before it waits for any, because members serve only with a quorum. `argv` replaces their program."""
     for server in servers:
         server.start([*argv, server.config] if argv else ())
-    for server in servers:
-        server.wait()
+    return [server.ready() for server in servers]
 
 
 @contextlib.contextmanager
@@ -180,11 +198,11 @@ def ensemble(program: Argv, size: int = 1, settings: str = "", host: str = HOST)
     """Servers that serve. `settings` adds zoo.cfg lines and may use {secure_port} and {admin_port}. Peers dial `host`."""
     with Scope("ensemble") as scope:
         servers = [Server(scope, "maxClientCnxns=0", program=program, myid=n + 1) for n in range(size)]
+        if size > 1:
+            form_ensemble(servers, host)
         for server in servers:
             server.configure(
-                *(peer.member(host) for peer in servers if size > 1),
                 f"admin.enableServer={str('{admin_port}' in settings).lower()}",
                 settings.format(secure_port=server.secure_port, admin_port=server.admin_port),
             )
-        start_all(servers)
-        yield servers
+        yield start_all(servers)

@@ -18,7 +18,7 @@ import pytest
 
 from harness.checks import TIMEOUT, wait
 from harness.environment import BINARY, OXKEEPER, ZOOKEEPER
-from harness.launcher import QUICK_JVM, ROOT, Server, command, query, start_all
+from harness.launcher import QUICK_JVM, ROOT, Server, command, form_ensemble, query, start_all
 from harness.ports import HOST
 from harness.wire import OPEN_ACL, Client, create, get_data, jute, set_data
 
@@ -497,8 +497,7 @@ def test_several_addresses(server, flags, expected):
 
 def check_running_member(servers, host=HOST):
     """Starts the ensemble, and returns the failures of its last member."""
-    for server in servers:
-        server.configure(*(f"{peer.member(host)};{HOST}:{peer.port}" for peer in servers))
+    form_ensemble(servers, host, client_ports=True)
     start_all(servers)
     assert "holds no transactions" in findings(servers[-1])
 

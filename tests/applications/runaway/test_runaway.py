@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from harness import builds
-from harness.admin import ensemble, start_all
+from harness.admin import ensemble
 from harness.checks import equal, wait
-from harness.launcher import QUICK_JVM, Process, connect_string
+from harness.launcher import QUICK_JVM, Process, connect_string, start_all
 
 from ...server.budgets.load import Pipeline, create, delete, exhaust_reserve, put
 from ..rounds import await_progress, start_work, verify

@@ -11,7 +11,7 @@ import pytest
 from harness.admin import Server
 from harness.checks import TIMEOUT, equal, wait
 from harness.environment import KDC, OXKEEPER, ZOOKEEPER
-from harness.launcher import QUICK_JVM
+from harness.launcher import QUICK_JVM, form_ensemble
 from harness.ports import HOST
 
 TESTS = pathlib.Path(__file__).resolve().parents[2]
@@ -60,8 +60,9 @@ class Ensemble:
             f"secureClientPortAddress={HOST}",
         ]
         self.servers = [Server(scope, *common, *lines, program=p, myid=n) for n, p in enumerate(programs, 1)]
+        form_ensemble(self.servers, host)
         for server in self.servers:
-            server.lines += [f"secureClientPort={server.secure_port}", *(peer.member(host) for peer in self.servers)]
+            server.configure(f"secureClientPort={server.secure_port}")
             self.start(server)
         self.leader()
 

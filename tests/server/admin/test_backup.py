@@ -4,8 +4,9 @@ import gzip
 
 import pytest
 
-from harness.admin import ROOT, Server, certificate, ensemble, start_all, stores
+from harness.admin import ROOT, Server, certificate, ensemble, stores
 from harness.checks import TIMEOUT, equal, wait
+from harness.launcher import start_all
 from harness.ports import HOST, free_port
 from harness.wire import create
 

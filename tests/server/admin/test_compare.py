@@ -4,9 +4,10 @@ import re
 
 import pytest
 
-from harness.admin import ROOT, Server, digest, ensemble, start_all
+from harness.admin import ROOT, Server, digest, ensemble
 from harness.checks import equal, wait
 from harness.environment import OXKEEPER, ZOOKEEPER
+from harness.launcher import start_all
 
 pytestmark = pytest.mark.needs("zookeeper")
 

@@ -2,8 +2,9 @@
 
 import ssl
 
-from harness.admin import PROMETHEUS, ROOT, Server, certificate, digest, ensemble, start_all, stores
+from harness.admin import PROMETHEUS, ROOT, Server, certificate, digest, ensemble, stores
 from harness.checks import TIMEOUT, equal, is_refused, wait
+from harness.launcher import start_all
 from harness.ports import free_port
 
 

@@ -2,9 +2,10 @@
 
 import pytest
 
-from harness.admin import ensemble, start_all
+from harness.admin import ensemble
 from harness.checks import equal, wait
 from harness.environment import OXKEEPER, ZOOKEEPER
+from harness.launcher import start_all
 
 pytestmark = pytest.mark.needs("zookeeper")
 

@@ -4,9 +4,10 @@ import json
 import ssl
 import subprocess
 
-from harness.admin import ROOT, Server, certificate, digest, ensemble, start_all, stores
+from harness.admin import ROOT, Server, certificate, digest, ensemble, stores
 from harness.checks import equal, wait
 from harness.environment import OXKEEPER
+from harness.launcher import start_all
 from harness.ports import HOST, free_port
 
 IP = {"Authorization": "ip"}

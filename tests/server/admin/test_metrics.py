@@ -6,8 +6,9 @@ import subprocess
 
 import pytest
 
-from harness.admin import certificate, ensemble, start_all, stores
+from harness.admin import certificate, ensemble, stores
 from harness.checks import equal
+from harness.launcher import start_all
 
 pytestmark = pytest.mark.needs("promtool")
 

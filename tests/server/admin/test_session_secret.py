@@ -4,8 +4,9 @@
 import pytest
 
 from harness import wire
-from harness.admin import Server, ensemble, start_all
+from harness.admin import Server, ensemble
 from harness.checks import TIMEOUT, equal, wait
+from harness.launcher import start_all
 
 SECRET = "hunter2-" * 4
 

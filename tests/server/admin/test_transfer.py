@@ -5,9 +5,10 @@ import subprocess
 
 import pytest
 
-from harness.admin import ROOT, Server, digest, ensemble, start_all
+from harness.admin import ROOT, Server, digest, ensemble
 from harness.checks import TIMEOUT, equal, note_metric, wait
 from harness.environment import BINARY, ZOOKEEPER
+from harness.launcher import start_all
 from harness.ports import HOST
 
 

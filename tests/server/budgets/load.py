@@ -5,8 +5,9 @@ import contextlib
 import itertools
 
 from harness import wire
-from harness.admin import ensemble, start_all
+from harness.admin import ensemble
 from harness.checks import wait
+from harness.launcher import start_all
 from harness.ports import HOST
 
 REFUSED, QUOTA_EXCEEDED = -119, -125

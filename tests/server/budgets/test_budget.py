@@ -10,9 +10,10 @@ import subprocess
 import pytest
 
 from harness import wire
-from harness.admin import PROMETHEUS, ROOT, Server, digest, ensemble, start_all
+from harness.admin import PROMETHEUS, ROOT, Server, digest, ensemble
 from harness.checks import equal, note_metric, wait
 from harness.environment import BINARY
+from harness.launcher import start_all
 from harness.ports import free_port
 from harness.wire import jute
 

@@ -6,9 +6,10 @@ import signal
 
 import pytest
 
-from harness.admin import ROOT, Server, ensemble, start_all
+from harness.admin import ROOT, Server, ensemble
 from harness.checks import equal, wait
 from harness.environment import ZOOKEEPER
+from harness.launcher import start_all
 
 from .load import MIB, Pipeline, by_role, create, get, put, trio
 from .test_budget import LIMITED, NO_NODE, VALUE, check_peak, snapshot_while

@@ -18,6 +18,7 @@ import pytest
 
 from harness import wire
 from harness.checks import note_metric
+from harness.launcher import form_ensemble
 from harness.txnlog import flip_last_digest
 from harness.wire import Client
 
@@ -87,8 +88,7 @@ class Ensemble:
 def ensemble(module_scope):
     servers = [Server(module_scope, myid) for myid in (1, 2, 3)]
     prometheus = Prometheus(module_scope, servers, Exporter(module_scope))
-    for server in servers:
-        server.configure(*(peer.member() for peer in servers))
+    form_ensemble(servers)
     for process in module_scope.processes:
         process.start()
 
