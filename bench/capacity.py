@@ -17,7 +17,6 @@ from concurrent.futures import ThreadPoolExecutor, wait
 from dataclasses import asdict, dataclass, field
 from http.client import HTTPException
 from pathlib import Path
-from urllib.request import ProxyHandler, Request, build_opener
 
 from applications import cpu_seconds
 from figures import number, table
@@ -26,7 +25,7 @@ from harness.admin import ROOT, digest
 from harness.cgroup import MemoryCgroup
 from harness.environment import BINARY
 from harness.launcher import Argv, Scope, Server, command, form_ensemble, start_all
-from tools import REFERENCE, TARGET, announce
+from tools import REFERENCE, TARGET, announce, take_snapshot
 
 MIB = 1 << 20
 PRODUCTS = {"oxkeeper": "Oxkeeper", "zookeeper": "ZooKeeper"}
@@ -98,10 +97,6 @@ class LimitedServer(Server):
         client.socket.settimeout(RESPONSE_TIMEOUT)
         return client
 
-    def snapshot(self) -> None:
-        request = Request(f"http://{self.address}:{self.admin_port}/commands/snapshot?streaming=false", headers=ROOT)
-        build_opener(ProxyHandler({})).open(request, timeout=120).close()
-
 
 def fill(server: LimitedServer, load: Directories, directories_max: int | None = None) -> tuple[int, str]:
     """Starts the server. Returns the number of complete directories, and why there are no more."""
@@ -152,7 +147,7 @@ def snapshot_under_writes(server: LimitedServer, load: Directories, count: int) 
     client = server.writer()
     numbers = itertools.cycle(reversed(range(count)))
     with ThreadPoolExecutor() as pool:
-        snapshot = pool.submit(server.snapshot)
+        snapshot = pool.submit(take_snapshot, server, ROOT["Authorization"], timeout=120)
         while not snapshot.done():
             load.send(client, load.updates, next(numbers))
         snapshot.result()

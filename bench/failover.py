@@ -20,7 +20,7 @@ from figures import spread, table
 from harness.launcher import QUICK_JVM, ROOT, Server, command, ensemble
 from harness.ports import HOST
 from harness.warmup import until_steady
-from tools import REFERENCE, binary
+from tools import REFERENCE, binary, in_mode
 
 # The target for the clients of the survivors after a kill.
 GAP_MAX_MS, RATIO_MIN = 50, 15
@@ -78,7 +78,7 @@ def measure(subject: str, rounds: int) -> Generator[dict[str, list[Session]], No
         writers = Writers(servers)
         writers.round(60 if is_java else 4)
         for fault in ["killed"] * rounds + ["frozen"] * rounds:
-            leader = next(server for server in servers if "Mode: leader" in server.query("srvr"))
+            leader = in_mode(servers, "leader")
             rows["No fault"] += writers.round(0.5)
             for session in writers.round(0.5, leader.stop if fault == "killed" else leader.freeze):
                 role = "the leader" if session.port == leader.port else "a follower"

@@ -50,7 +50,7 @@ def writers() -> dict[str, list[str]]:
 def restart_all(servers: list[Server]) -> dict[int, tuple[float, float]]:
     """Returns, by port, when each server was signalled and when it had exited."""
     stops = {}
-    for server in sorted(servers, key=lambda server: "Mode: leader" in server.query("srvr")):
+    for server in sorted(servers, key=lambda server: server.mode() == "leader"):
         signalled = time.monotonic()
         server.stop(signal.SIGTERM)
         stops[server.port] = (signalled, time.monotonic())

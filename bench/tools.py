@@ -10,13 +10,11 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import closing, contextmanager
-from http.client import HTTPConnection
+from contextlib import contextmanager
 from pathlib import Path
 
 from harness.checks import TIMEOUT
 from harness.launcher import ROOT, Server, command
-from harness.ports import HOST
 
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
 TOOLS = Path(os.environ.get("OXKEEPER_BENCH_TOOLS", TARGET / "dist"))
@@ -117,13 +115,11 @@ def fill(servers: Sequence[Server], count: int) -> Measurements:
     return load(servers, f"--op fill:{count} --pipeline 64 --size 100", timeout=600 + count / 10_000)
 
 
-def take_snapshot(server: Server) -> None:
+def take_snapshot(server: Server, authorization: str = "ip", timeout: float = 1800) -> None:
     """Returns once the snapshot is written. The server needs the settings of ADMIN_SERVER."""
-    with closing(HTTPConnection(HOST, server.admin_port, timeout=1800)) as http:
-        http.request("GET", "/commands/snapshot?streaming=false", headers={"Authorization": "ip"})
-        response = http.getresponse()
-        if response.status != 200:
-            raise RuntimeError(f"the snapshot command failed with status {response.status}: {response.read()!r}")
+    response = server.request("/commands/snapshot?streaming=false", {"Authorization": authorization}, timeout=timeout)
+    if response.status != 200:
+        raise RuntimeError(f"the snapshot command failed with status {response.status}: {response.body!r}")
 
 
 def peak_mib(pid: int) -> float:
@@ -144,7 +140,7 @@ def p99(samples: Sequence[float]) -> float:
 
 
 def in_mode(servers: Sequence[Server], mode: str) -> Server:
-    return next(server for server in servers if f"Mode: {mode}" in server.query("srvr"))
+    return next(server for server in servers if server.mode() == mode)
 
 
 def is_snapshotting(server: Server) -> bool:

@@ -15,7 +15,7 @@ pytestmark = [pytest.mark.full, pytest.mark.needs("javac", "mvn", "zookeeper")]
 def followers_first(servers):
     for server in servers:
         server.wait()
-    return sorted(servers, key=lambda server: "Mode: leader" in server.query("srvr"))
+    return sorted(servers, key=lambda server: server.mode() == "leader")
 
 
 def migrate(servers, program, application):

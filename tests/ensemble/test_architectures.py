@@ -55,7 +55,7 @@ def test_mixed_ensemble(scope, arm):
                 value = bytes(range(256)) * n
                 written[zk.create("/nodes/n", value, sequence=True, makepath=True)] = value
         check(servers, written)
-        assert "Mode: leader" in servers[1].query("srvr")
+        assert servers[1].mode() == "leader"
         for server in (servers[0], servers[2], servers[1]):
             server.stop(signal.SIGTERM)
             server.program = OXKEEPER if server.program is arm else arm

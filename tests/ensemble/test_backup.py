@@ -68,7 +68,7 @@ def back_up(servers, archive):
         follower.stdout.readline()
         write_and_wait(servers[0], follower, "before")
         segments = json.loads(oxkeeper("backup", "--json", "--status", archive))["segments"]
-        next(server for server in servers if "Mode: follower" not in server.query("srvr")).restart()
+        next(server for server in servers if server.mode() != "follower").restart()
         for server in servers:
             server.wait()
         points[write_and_wait(servers[0], follower, "after")] = "after"

@@ -4,11 +4,11 @@ import re
 import shutil
 import signal
 import subprocess
-import urllib.request
 
 import pytest
 
 from harness import wire
+from harness.admin import ROOT
 from harness.checks import TIMEOUT, note_metric, wait
 from harness.cluster import Cluster
 from harness.environment import BINARY, OXKEEPER
@@ -109,10 +109,7 @@ def test_a_mismatch_is_reported_until_the_operator_accepts_it(scope):
     )
 
     def get(port, path):
-        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        opener.addheaders = [("Authorization", "digest root:secret")]
-        with opener.open(f"http://{suspect.address}:{port}{path}", timeout=TIMEOUT) as response:
-            return response.read()
+        return suspect.request(path, ROOT, port=port).expect(200).body
 
     start_all(servers)
     name = "oxkeeper_recovery_digest_mismatch"

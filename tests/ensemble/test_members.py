@@ -28,16 +28,10 @@ def oxkeeper(*arguments):
     return subprocess.run([BINARY, *arguments], capture_output=True, text=True, timeout=TIMEOUT, check=False).stdout
 
 
-def mode(server):
-    """None while the server does not serve."""
-    match = re.search("Mode: (.*)", server.query("srvr"))
-    return match and match[1]
-
-
 def wait_until_synced(servers):
     def is_synced():
         leaders = [server for server in servers if server.leads()]
-        return all(map(mode, servers)) and len(leaders) == 1
+        return all(server.mode() for server in servers) and len(leaders) == 1
 
     wait("all members to serve", is_synced)
     for server in servers:
@@ -52,7 +46,7 @@ def reconfigure(server, joining=NULL, leaving=NULL):
 
 
 def assert_next_mode(server, expected):
-    assert mode(server) in (None, expected)
+    assert server.mode() in (None, expected)
     server.wait(expected=f"Mode: {expected}")
 
 
@@ -65,7 +59,7 @@ def start_reconfigurable(scope):
 @pytest.mark.parametrize("first_mode", ["follower", "leader"])
 def test_a_member_never_reports_its_old_role(scope, first_mode):
     servers = start_reconfigurable(scope)
-    server = next(server for server in servers if mode(server) == first_mode)
+    server = next(server for server in servers if server.mode() == first_mode)
 
     for role, expected in ("observer", "observer"), ("participant", "follower"):
         line = f"{server.member()}:{role};{HOST}:{server.port}"
@@ -101,7 +95,7 @@ def test_another_hosts_certificate_does_not_join(scope):
     third.start().wait("ruok", "imok")
     first.logs(reason)
     second.logs(reason)
-    assert mode(third) is None
+    assert third.mode() is None
 
 
 def test_another_members_certificate_does_not_join(scope):
@@ -114,7 +108,7 @@ def test_another_members_certificate_does_not_join(scope):
     third.start().wait("ruok", "imok")
     for server in first, second:
         server.logs("nor for the host of server 3")
-    assert mode(third) is None
+    assert third.mode() is None
 
 
 def behind_translation(scope, size, *lines, names=f"IP:{ALIAS}"):
@@ -150,7 +144,7 @@ def test_explicit_verification_needs_the_address_of_a_member(scope):
         server.start().wait("ruok", "imok")
 
     first.logs(f"not for {HOST}")
-    assert mode(first) is None
+    assert first.mode() is None
 
 
 def test_explicit_verification_accepts_the_address_of_a_member(scope):
@@ -207,7 +201,7 @@ def test_separate_stores_for_connecting_and_accepting(scope, layout):
     second.configure("ssl.quorum.client.keyStore.location=")
     second.start()
     first.logs("TLS: ")
-    assert mode(second) is None
+    assert second.mode() is None
 
 
 def test_a_member_that_has_not_been_heard_gets_no_query(scope):
@@ -296,7 +290,7 @@ def test_reverse_dns_names_are_refused_otherwise(scope, settings):
         server.start().wait("ruok", "imok")
 
     wait("the refusal", lambda: f"not for {first.address}" in second.log.read_text())
-    assert mode(second) is None
+    assert second.mode() is None
 
 
 def test_a_backup_reaches_a_leader_that_lists_itself_as_the_wildcard_address(scope):

@@ -42,10 +42,6 @@ def write(writer, mebibytes):
         writer.pipeline([wire.set_data("/value", VALUE)] * (MIB // len(VALUE)))
 
 
-def serves(server):
-    return "Mode:" in server.query("srvr")
-
-
 def snapshots_sent(leader):
     return leader.log.read_text().count("sent a snapshot")
 
@@ -75,7 +71,7 @@ def test_a_lagging_member_sends_its_clients_away_and_gets_one_snapshot(cluster, 
     with cluster.slow_member(slow, link_rate=LINK_RATE):
         # Its link would need six minutes for this.
         write(writer, 2 * LIMIT_MIB)
-        write_until(writer, "the member to stop serving", lambda: not serves(slow))
+        write_until(writer, "the member to stop serving", lambda: not slow.mode())
 
         assert "more than syncLimit behind the leader" in slow.log.read_text()
         assert "caught up with the leader" in slow.query("srvr")
@@ -150,7 +146,7 @@ def test_writes_resume_when_the_quorum_needs_a_lagging_member(cluster):
 
     with cluster.slow_member(slow, link_rate=LINK_RATE):
         write(writer, 2 * LIMIT_MIB)
-        write_until(writer, "the member to stop serving", lambda: not serves(slow))
+        write_until(writer, "the member to stop serving", lambda: not slow.mode())
         other.stop()
 
         wait("a write", lambda: leader.client().call(wire.set_data("/value", b"")))
@@ -213,7 +209,7 @@ def test_zookeeper_can_lead_a_member_that_has_lagged(cluster):
 
     with cluster.slow_member(slow, link_rate=LINK_RATE):
         write(writer, 20)
-        wait("the member to stop serving", lambda: not serves(slow))
+        wait("the member to stop serving", lambda: not slow.mode())
         leader.stop()
 
     wait("a new leader", zookeeper.leads)

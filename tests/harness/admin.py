@@ -2,37 +2,19 @@
 
 import base64
 import hashlib
-import http.client
-import json
 import socket
-import ssl
 import subprocess
-from collections.abc import Mapping
 from pathlib import Path
-from typing import Any, NamedTuple, Self
+from typing import Any, Self
 
 from harness import launcher
 from harness.checks import TIMEOUT, note_metric, wait
 from harness.environment import OXKEEPER, ZOOKEEPER
-from harness.launcher import QUICK_JVM, Argv, Scope
+from harness.launcher import QUICK_JVM, Argv, Response, Scope
 from harness.ports import HOST
 
 ROOT = {"Authorization": "digest root:secret"}
 PROMETHEUS = f"metricsProvider.className=PrometheusMetricsProvider\nmetricsProvider.httpHost={HOST}"
-
-
-class Response(NamedTuple):
-    status: int
-    headers: http.client.HTTPMessage | bytes
-    body: bytes
-
-    @property
-    def json(self) -> Any:
-        return json.loads(self.body)
-
-    def expect(self, status: int, text: str = "") -> Self:
-        assert self.status == status and text.encode() in self.body, f"{self.status} {self.body[:300]!r}"
-        return self
 
 
 class Server(launcher.Server):
@@ -40,7 +22,6 @@ class Server(launcher.Server):
         defaults = "admin.rateLimiterIntervalInMS=0\ninitLimit=30\nsyncLimit=15\nmaxSessionTimeout=600000\npreAllocSize=64"
         super().__init__(scope, defaults, *lines, program=program, myid=myid, data=".")
         self.files = self.data / "version-2"
-        self.tls: ssl.SSLContext | None = None
 
     def start(self, argv: Argv = (), **variables: str) -> Self:
         """Starts with the current `lines` and an empty log, so that `logs` sees only this run."""
@@ -64,26 +45,6 @@ class Server(launcher.Server):
             f"{path} in the transaction log",
             lambda: any(path.encode() in log.read_bytes() for log in self.files.glob("log.*")),
         )
-
-    def request(
-        self,
-        path: str,
-        headers: Mapping[str, str | bytes] | None = None,
-        method: str = "GET",
-        body: str | bytes | None = None,
-        port: int | None = None,
-    ) -> Response:
-        connection: http.client.HTTPConnection
-        if self.tls:
-            connection = http.client.HTTPSConnection(HOST, port or self.admin_port, timeout=TIMEOUT, context=self.tls)
-        else:
-            connection = http.client.HTTPConnection(HOST, port or self.admin_port, timeout=TIMEOUT)
-        try:
-            connection.request(method, path, body, headers or {})
-            response = connection.getresponse()
-            return Response(response.status, response.headers, response.read())
-        finally:
-            connection.close()
 
     def command(self, name: str, *arguments: Any, **options: Any) -> Response:
         return self.request(f"/commands/{name}", *arguments, **options)

@@ -2,7 +2,6 @@
 
 import contextlib
 import functools
-import re
 import signal
 import threading
 from collections.abc import Iterator, Sequence
@@ -38,12 +37,6 @@ class Member(Server):
         """The next start runs `program`."""
         self.program = [*self.host.prefix, *program] if self.host else program
         self.configure()
-
-    def peak_mib(self) -> int:
-        """The most memory that was resident, without the program's pages, which the kernel can drop."""
-        status = Path(f"/proc/{self.process.pid}/status").read_text()
-        kib = {name: int(size) for name, size in re.findall(r"(\w+):\s+(\d+) kB", status)}
-        return (kib["VmHWM"] - kib["RssFile"]) >> 10
 
     def set_sync_delay(self, seconds: float) -> None:
         if self.process.poll() is None and "slow_sync" not in Path(f"/proc/{self.process.pid}/maps").read_text():

@@ -1,18 +1,22 @@
 """Runs Oxkeeper and ZooKeeper processes. Every Python test and benchmark starts its servers here."""
 
 import contextlib
+import http.client
+import json
 import os
+import re
 import shutil
 import signal
 import socket
+import ssl
 import subprocess
 import tempfile
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Self, TypeVar
+from typing import Any, NamedTuple, Self, TypeVar
 
-from harness.checks import TIMEOUT
+from harness.checks import TIMEOUT, wait
 from harness.ports import HOST, free_port
 from harness.wire import Client
 
@@ -36,6 +40,25 @@ def query(address: tuple[str, int], word: str, timeout: float = 60) -> str:
     with socket.create_connection(address, timeout) as connection, connection.makefile(errors="replace") as response:
         connection.sendall(word.encode())
         return response.read() if word else ""
+
+
+class Response(NamedTuple):
+    status: int
+    headers: http.client.HTTPMessage | bytes
+    body: bytes
+
+    @property
+    def json(self) -> Any:
+        return json.loads(self.body)
+
+    def expect(self, status: int, text: str = "") -> Self:
+        assert self.status == status and text.encode() in self.body, f"{self.status} {self.body[:300]!r}"
+        return self
+
+    def by_label(self, metric: str) -> dict[str, float]:
+        """The values of a Prometheus metric that has one label."""
+        samples = re.findall(rf'\n{metric}{{\w+="(\w+)"}} (\S+)', self.body.decode())
+        return {label: float(value) for label, value in samples}
 
 
 class Scope(contextlib.ExitStack):
@@ -93,6 +116,25 @@ class Process:
         self.process.send_signal(signal.SIGSTOP)
         os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
+    def memory_kib(self) -> dict[str, int]:
+        """The sizes in /proc/PID/status."""
+        kib: dict[str, int] = {}
+
+        def read() -> bool:
+            assert self.process.poll() is None, f"the process of {self.log} has exited"
+            status = Path(f"/proc/{self.process.pid}/status").read_text()
+            kib.update((name, int(size)) for name, size in re.findall(r"(\w+):\s+(\d+) kB", status))
+            return bool(kib)
+
+        # The kernel reports none while a server re-executes itself after a restore.
+        wait("the memory use", read)
+        return kib
+
+    def peak_mib(self) -> int:
+        """The most memory that was resident, without the program's pages, which the kernel can drop."""
+        kib = self.memory_kib()
+        return (kib["VmHWM"] - kib["RssFile"]) >> 10
+
     def log_tail(self) -> str:
         """The last lines, without Java stack frames."""
         lines = self.log.read_text(errors="replace").splitlines() if self.log.exists() else []
@@ -108,6 +150,7 @@ class Server(Process):
         super().__init__(scope, str(self.port))
         self.program, self.myid = program, myid
         self.hostname = HOST
+        self.tls: ssl.SSLContext | None = None
         self.config, self.data = self.dir / "zoo.cfg", self.dir / data
         self.data.mkdir(exist_ok=True)
         (self.data / "myid").write_text(f"{myid}\n")
@@ -136,10 +179,38 @@ class Server(Process):
     def query(self, word: str, timeout: float = 60) -> str:
         return query((self.address, self.port), word, timeout)
 
+    def mode(self, timeout: float = 60) -> str | None:
+        """None while the server does not serve."""
+        match = re.search("Mode: (.*)", self.query("srvr", timeout))
+        return match[1] if match else None
+
     def leads(self) -> bool:
         with contextlib.suppress(OSError):
-            return "Mode: leader" in self.query("srvr", timeout=5)
+            return self.mode(timeout=5) == "leader"
         return False
+
+    def request(
+        self,
+        path: str,
+        headers: Mapping[str, str | bytes] | None = None,
+        method: str = "GET",
+        body: str | bytes | None = None,
+        port: int | None = None,
+        timeout: float = TIMEOUT,
+    ) -> Response:
+        """An HTTP request, by default to the AdminServer."""
+        port = port or self.admin_port
+        connection: http.client.HTTPConnection
+        if self.tls:
+            connection = http.client.HTTPSConnection(self.address, port, timeout=timeout, context=self.tls)
+        else:
+            connection = http.client.HTTPConnection(self.address, port, timeout=timeout)
+        try:
+            connection.request(method, path, body, headers or {})
+            response = connection.getresponse()
+            return Response(response.status, response.headers, response.read())
+        finally:
+            connection.close()
 
     def client(self, **options: Any) -> Client:
         """A new session, whose connection ends with the scope."""
@@ -191,6 +262,16 @@ def start_all(servers: Sequence[AnyServer], argv: Argv = ()) -> list[AnyServer]:
     for server in servers:
         server.start([*argv, server.config] if argv else ())
     return [server.ready() for server in servers]
+
+
+def await_leader(servers: Sequence[AnyServer], interval: float = 0.2) -> AnyServer:
+    deadline = time.monotonic() + TIMEOUT
+    while time.monotonic() < deadline:
+        for server in servers:
+            if server.leads():
+                return server
+        time.sleep(interval)
+    raise AssertionError("no leader was elected")
 
 
 @contextlib.contextmanager

@@ -1,17 +1,14 @@
 """What unmodified clients see when an ensemble loses its leader."""
 
-import re
 import signal
 import subprocess
-import time
 
 import pytest
 
 from harness.checks import TIMEOUT, note_metric, wait
 from harness.cluster import Cluster
 from harness.environment import BINARY, FULL
-from harness.launcher import query, start_all
-from harness.ports import HOST
+from harness.launcher import await_leader, start_all
 
 from .workload import Workload, address
 
@@ -30,13 +27,7 @@ def start(scope, layout="ooo", settings=""):
 
 
 def leader(servers):
-    deadline = time.monotonic() + TIMEOUT
-    while time.monotonic() < deadline:
-        for server in servers:
-            if "Mode: leader" in server.query("srvr"):
-                return server
-        time.sleep(0.01)
-    raise AssertionError("no leader was elected")
+    return await_leader(servers, interval=0.01)
 
 
 def move_leader(target):
@@ -47,10 +38,9 @@ def move_leader(target):
 
 def counters(server):
     """The server's leader changes, by result."""
-    metrics = query((HOST, server.admin_port), "GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n")
-    counts = re.findall(r'oxkeeper_leader_changes_total\{result="(\w+)"\} (\d+)', metrics)
-    note_metric("oxkeeper_leader_changes_total", sum(int(count) for _, count in counts))
-    return {result: int(count) for result, count in counts if count != "0"}
+    counts = server.request("/metrics").by_label("oxkeeper_leader_changes_total")
+    note_metric("oxkeeper_leader_changes_total", sum(counts.values()))
+    return {result: int(count) for result, count in counts.items() if count}
 
 
 def kept(server):

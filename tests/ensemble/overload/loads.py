@@ -13,7 +13,7 @@ from harness.network import RESET
 
 from ...server.budgets.load import MIB, REFUSED, in_parallel
 from .model import Writer
-from .servers import LIMIT_MIB, metric, serves
+from .servers import LIMIT_MIB
 
 # The number and size of the nodes /GROUP-N, which take 84% of the budget. A full server still overwrites them.
 GROUPS = {
@@ -33,7 +33,7 @@ def changes(group, operation=wire.set_data):
 
 
 def waits(server, reason):
-    return metric(server, "oxkeeper_request_waits_total")[reason]
+    return server.request("/metrics").by_label("oxkeeper_request_waits_total")[reason]
 
 
 class Round:
@@ -133,7 +133,7 @@ def slow_snapshot(round_, rng):
     # The rest of the snapshot arrives after the round, because the slow link would need five minutes.
     while not writer.is_lost and len(writer.writes) < 600:
         writer.write(*rng.sample(changes("snapshot"), 10))
-        if cluster.logged(sign) > before and not serves(straggler):
+        if cluster.logged(sign) > before and not straggler.mode():
             return True
     return False
 

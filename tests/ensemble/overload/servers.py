@@ -3,16 +3,14 @@
 import collections
 import contextlib
 import http.client
-import re
 import threading
 
 from harness import wire
 from harness.cgroup import MemoryCgroup
-from harness.checks import TIMEOUT, wait
+from harness.checks import wait
 from harness.cluster import Cluster
 
 from ...server.budgets.load import MIB
-from ...server.budgets.test_budget import memory_kib
 
 LIMIT_MIB = 256
 SETTINGS = (
@@ -28,24 +26,13 @@ SETTINGS = (
 )
 
 
-def metric(server, name):
-    """The values by their label."""
-    with contextlib.closing(http.client.HTTPConnection(server.address, server.admin_port, TIMEOUT)) as connection:
-        connection.request("GET", "/metrics")
-        text = connection.getresponse().read().decode()
-    return {label: float(value) for label, value in re.findall(rf'\n{name}{{\w+="(\w+)"}} (\S+)', text)}
-
-
 def ledger(server):
-    return {use: size / MIB for use, size in metric(server, "oxkeeper_memory_ledger_bytes").items()}
+    sizes = server.request("/metrics").by_label("oxkeeper_memory_ledger_bytes")
+    return {use: size / MIB for use, size in sizes.items()}
 
 
 def session(server, **options):
     return contextlib.closing(wire.Client(server.port, host=server.address, **options))
-
-
-def serves(server):
-    return "Mode:" in server.query("srvr")
 
 
 class ConfinedCluster(Cluster):
@@ -67,7 +54,7 @@ class ConfinedCluster(Cluster):
 
     def settle(self):
         """Waits until all servers serve, and returns the leader."""
-        wait("all servers to serve", lambda: self.check_running() or all(map(serves, self.servers)))
+        wait("all servers to serve", lambda: self.check_running() or all(server.mode() for server in self.servers))
         return next(server for server in self.servers if server.leads())
 
     def logged(self, text):
@@ -100,5 +87,5 @@ class ConfinedCluster(Cluster):
         print("Peaks in MiB. VmHWM includes the program's pages; the others are sampled once a second.")
         for server, peaks in self.peaks.items():
             if server.process.poll() is None:
-                peaks["VmHWM"] = memory_kib(server)["VmHWM"] / 1024
+                peaks["VmHWM"] = server.memory_kib()["VmHWM"] / 1024
             print(f"  server {server.myid}:", ", ".join(f"{name} {mib:.0f}" for name, mib in sorted(peaks.items())))

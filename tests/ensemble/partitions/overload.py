@@ -6,9 +6,10 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 from harness import wire
+from harness.launcher import await_leader
 
 from .locks import Locks
-from .trial import AMPLE, SHORTEST, TYPICAL, await_leader
+from .trial import AMPLE, SHORTEST, TYPICAL
 
 
 def epoch(servers):

@@ -7,10 +7,11 @@ import time
 
 from harness import wire
 from harness.checks import becomes_true
+from harness.launcher import await_leader
 
 from .locks import Contender
 from .result import STEPS
-from .trial import LONGEST, SHORTEST, TYPICAL, await_leader, in_each_configuration
+from .trial import LONGEST, SHORTEST, TYPICAL, in_each_configuration
 
 
 class DeadLocks:

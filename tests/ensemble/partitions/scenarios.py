@@ -11,10 +11,11 @@ from kazoo.exceptions import LockTimeout
 
 from harness.checks import becomes_true
 from harness.cluster import hosts
+from harness.launcher import await_leader
 from harness.network import RESET
 
 from .locks import Locks, connect
-from .trial import AMPLE, CONFIGURATIONS, LONGEST, SHORTEST, TYPICAL, await_leader, in_each_configuration
+from .trial import AMPLE, CONFIGURATIONS, LONGEST, SHORTEST, TYPICAL, in_each_configuration
 
 
 def isolated_leader(trial, layout="ooo", ticks=(SHORTEST, 3, 5, 8, AMPLE, LONGEST), kept=AMPLE, **options):

@@ -113,11 +113,6 @@ class Trial:
         self.require(not told, f"disconnected despite an ample timeout: {', '.join(told)}")
 
 
-def await_leader(servers):
-    assert becomes_true(lambda: any(server.leads() for server in servers)), "no leader was elected"
-    return next(server for server in servers if server.leads())
-
-
 def writes(client):
     with contextlib.suppress(KazooException, KazooTimeoutError):
         return client.create_async("/write", sequence=True).get(timeout=2)

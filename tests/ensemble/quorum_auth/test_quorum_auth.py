@@ -73,8 +73,8 @@ class Ensemble:
         """Waits until all other servers serve."""
         servers = [server for server in self.servers if server is not without]
         expected = ["follower"] * (len(servers) - 1) + ["leader"]
-        wait("a leader", lambda: sorted(map(mode, servers)) == expected)
-        return next(server for server in servers if mode(server) == "leader")
+        wait("a leader", lambda: sorted(server.mode() or "" for server in servers) == expected)
+        return next(server for server in servers if server.mode() == "leader")
 
     def restart(self, server, *lines, program=None):
         """Returns the leader that the server then follows."""
@@ -113,10 +113,6 @@ class Ensemble:
     def verify(self):
         self.load.stdin.close()
         print(f"  {self.expect('kept')}")
-
-
-def mode(server):
-    return server.query("srvr").partition("Mode: ")[2].partition("\n")[0]
 
 
 @pytest.mark.full
@@ -158,7 +154,7 @@ def test_authorisation(scope):
         first.logs(f'"{PRINCIPALS[section]}@EXAMPLE.COM" is not NAME/HOST@REALM')
         third.logs("the server rejected our credentials")
         ensemble.leader(without=third)
-        equal(mode(third), "")
+        equal(third.mode(), None)
 
 
 @pytest.mark.needs("kdc")

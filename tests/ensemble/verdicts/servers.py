@@ -114,7 +114,7 @@ class Member(Server):
         def has_exited():
             return self.process.poll() is not None
 
-        return becomes_true(lambda: has_exited() or "Mode:" in self.query("srvr", timeout=5), timeout) and not has_exited()
+        return becomes_true(lambda: has_exited() or self.mode(timeout=5), timeout) and not has_exited()
 
     def shut_down(self):
         self.stop(signal.SIGTERM)

@@ -1,8 +1,6 @@
 """Clients that claim or hold more memory than the server has."""
 
 import gzip
-import pathlib
-import re
 import select
 import socket
 
@@ -18,8 +16,7 @@ CAPPED = ["sh", "-c", f'ulimit -v {MIB} && exec "$@"', "sh", *OXKEEPER, "-Dzooke
 
 
 def peak_mib(server):
-    status = pathlib.Path(f"/proc/{server.process.pid}/status").read_text()
-    return int(re.search(r"VmHWM:\s*(\d+)", status)[1]) >> 10
+    return server.memory_kib()["VmHWM"] >> 10
 
 
 def with_large_dump(scope, *lines):

@@ -28,10 +28,9 @@ def leader(server):
 
 def transfers(server):
     """The results that this server has counted."""
-    text = server.request("/metrics").expect(200).body.decode()
-    counts = re.findall(r'oxkeeper_leader_transfers_total\{result="(\w+)"\} (\d+)', text)
-    note_metric("oxkeeper_leader_transfers_total", sum(int(count) for _, count in counts))
-    return {result: int(count) for result, count in counts if count != "0"}
+    counts = server.request("/metrics").expect(200).by_label("oxkeeper_leader_transfers_total")
+    note_metric("oxkeeper_leader_transfers_total", sum(counts.values()))
+    return {result: int(count) for result, count in counts.items() if count}
 
 
 def audited(server):

@@ -6,8 +6,7 @@ import itertools
 
 from harness import wire
 from harness.admin import ensemble
-from harness.checks import wait
-from harness.launcher import start_all
+from harness.launcher import await_leader, start_all
 from harness.ports import HOST
 
 REFUSED, QUOTA_EXCEEDED = -119, -125
@@ -89,8 +88,8 @@ def trio(scope, *lines):
 
 
 def by_role(servers):
-    wait("a leader", lambda: any("Mode: leader" in server.query("srvr") for server in servers))
-    return sorted(servers, key=lambda server: "Mode: leader" not in server.query("srvr"))
+    leader = await_leader(servers, interval=0.05)
+    return sorted(servers, key=lambda server: server is not leader)
 
 
 def in_parallel(work, items):

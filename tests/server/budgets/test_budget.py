@@ -1,7 +1,6 @@
 """The memory budget: the peak stays below the limit, and the server stays useful."""
 
 import concurrent.futures
-import contextlib
 import random
 import re
 import resource
@@ -40,25 +39,9 @@ VALUE = 32 << 10
 NO_NODE = -101
 
 
-def memory_kib(server):
-    kib = {}
-
-    def read():
-        assert server.process.poll() is None, f"server {server.myid} has exited"
-        with contextlib.suppress(OSError), open(f"/proc/{server.process.pid}/status") as status:
-            kib.update((name, int(size)) for name, size in re.findall(r"(\w+):\s+(\d+) kB", status.read()))
-        return kib
-
-    # The kernel reports none while a server re-executes itself after a restore.
-    wait("the server's memory use", read)
-    return kib
-
-
 def check_peak(*servers, limit=LIMIT_MIB):
     for server in servers:
-        kib = memory_kib(server)
-        # The kernel can drop the pages of the program itself.
-        peak = (kib["VmHWM"] - kib["RssFile"]) >> 10
+        peak = server.peak_mib()
         print(f"  server {server.myid}: peak {peak} MiB")
         assert peak < limit, f"server {server.myid} took {peak} MiB"
 

@@ -137,7 +137,7 @@ def test_a_block_applies_everywhere_and_survives_restarts(scope):
     by_role(servers[1:])
     servers[0].start().ready()
     wait("the block on the old leader", lambda: is_blocked(servers[0], source=OTHER))
-    assert "Mode:" in servers[0].query("srvr") and not is_blocked(servers[0])
+    assert servers[0].mode() and not is_blocked(servers[0])
 
     servers[2].freeze()
     servers[0].command(f"limit?target={OTHER}&remove=true", ROOT, "POST").expect(200)

@@ -1,8 +1,6 @@
 """Resident memory: deletes give it back, it stops growth near the limit, and the limit follows a resize."""
 
 import random
-import re
-from pathlib import Path
 
 import pytest
 
@@ -19,8 +17,7 @@ LIMITED = "memoryLimitInMb=128m\nforceSync=no\nsnapCount=10000000"
 
 
 def resident(server):
-    status = Path(f"/proc/{server.process.pid}/status").read_text()
-    return int(re.search(r"RssAnon:\s+(\d+) kB", status)[1]) << 10
+    return server.memory_kib()["RssAnon"] << 10
 
 
 def run_in_batches(client, requests, batch):
