@@ -9,7 +9,8 @@ import subprocess
 import pytest
 
 from harness import wire
-from harness.admin import Server, certificate, ensemble, stores
+from harness.admin import Server, ensemble
+from harness.certificates import certificate, stores
 from harness.checks import TIMEOUT, wait
 from harness.cluster import Cluster
 from harness.environment import BINARY, OXKEEPER, ZOOKEEPER

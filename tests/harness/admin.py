@@ -3,8 +3,6 @@
 import base64
 import hashlib
 import socket
-import subprocess
-from pathlib import Path
 from typing import Any, Self
 
 from harness import launcher
@@ -77,19 +75,6 @@ def ensemble(scope: Scope, voters: int, *lines: str, observers: int = 0, program
     servers = [Server(scope, *lines, program=program, myid=n + 1) for n in range(voters + observers)]
     launcher.form_ensemble(servers, observers=observers, client_ports=True)
     return servers
-
-
-def certificate(scope: Scope, name: str, alternative_name: str = f"IP:{HOST}") -> Path:
-    """A PEM file with a key and its self-signed certificate."""
-    command = f"""openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout - -days 2
-        -subj /CN={name} -addext subjectAltName={alternative_name}"""
-    path = scope.dir / f"{name}.pem"
-    path.write_bytes(subprocess.run(command.split(), check=True, capture_output=True).stdout)
-    return path
-
-
-def stores(path: Path, prefix: str = "ssl.quorum") -> str:
-    return f"{prefix}.keyStore.location={path}\n{prefix}.trustStore.location={path}"
 
 
 def digest(user: str) -> str:

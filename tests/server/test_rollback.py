@@ -16,6 +16,7 @@ import zipfile
 
 import pytest
 
+from harness.certificates import EC, certificate
 from harness.checks import TIMEOUT, wait
 from harness.environment import BINARY, OXKEEPER, ZOOKEEPER
 from harness.launcher import QUICK_JVM, ROOT, Server, command, form_ensemble, query, start_all
@@ -279,17 +280,13 @@ def test_files(server, name, template, encoding, expected):
     roll_back(server, expected)
 
 
-EC = "openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256"
-
-
-def make_stores(directory, key_command=EC, name=f"IP:{HOST}"):
-    script = f"""{key_command} >tls.key
-        openssl req -x509 -key tls.key -subj /CN=test -addext subjectAltName={name} -out tls.crt
-        cat tls.key tls.crt >key.pem
+def make_stores(owner, key_command=EC, name=f"IP:{HOST}"):
+    certificate(owner, "tls", name, days=30, key_command=key_command, options="-subj /CN=test")
+    script = """mv tls.pem key.pem
         cp tls.crt ca.crt
         cp tls.crt trust.pem
         openssl pkcs12 -export -in key.pem -passout pass:secret -out key.p12"""
-    subprocess.run(["sh", "-ec", script], cwd=directory, check=True, timeout=TIMEOUT)
+    subprocess.run(["sh", "-ec", script], cwd=owner.dir, check=True, timeout=TIMEOUT)
 
 
 def connect_with_tls(server):
@@ -325,16 +322,16 @@ def connect_with_tls(server):
     ],
 )
 def test_client_tls(server, key_command, lines, expected):
-    make_stores(server.dir, key_command)
+    make_stores(server, key_command)
     roll_back_with_tls(server, lines, expected)
 
 
 @pytest.mark.needs("openssl")
 @cases("release, expected", long=[("3.8.4", "only the last"), ("3.9.5", "only the last"), ("3.9.6", GO)])
 def test_a_renewed_ca_in_a_pem_file(server, release, expected):
-    make_stores(server.dir)
-    renew = f"{EC} >new.key; openssl req -x509 -key new.key -subj /CN=test | cat ca.crt - >both.pem"
-    subprocess.run(["sh", "-ec", renew], cwd=server.dir, check=True, timeout=TIMEOUT)
+    make_stores(server)
+    certificate(server, "new", days=30, options="-subj /CN=test")
+    subprocess.run("cat ca.crt new.crt >both.pem", shell=True, cwd=server.dir, check=True)
     roll_back_with_tls(server, "ssl.trustStore.location=both.pem", expected, release)
 
 
@@ -371,7 +368,7 @@ LOCKED = "ssl.keyStore.location=locked.pem\nssl.keyStore.password=secret"
     ],
 )
 def test_store_encryption(server, script, lines, expected):
-    make_stores(server.dir)
+    make_stores(server)
     subprocess.run(["sh", "-ec", script], cwd=server.dir, check=True, timeout=TIMEOUT)
     roll_back_with_tls(server, lines, expected)
 
@@ -393,7 +390,7 @@ QUORUM_TRUST = "ssl.quorum.trustStore.location=trust.pem"
     ],
 )
 def test_admin_server(server, key_command, lines, expected):
-    make_stores(server.dir, key_command)
+    make_stores(server, key_command)
     server.configure(
         "admin.enableServer=true", f"admin.serverAddress={HOST}", f"admin.serverPort={server.secure_port}", lines
     )
@@ -480,7 +477,7 @@ def test_login_module_from_kafka(server):
 @pytest.mark.needs("openssl")
 @cases("line, expected", long=[("", "x509"), (f"authProvider.x509={PROVIDERS}.X509AuthenticationProvider", GO)])
 def test_port_unification(server, line, expected):
-    make_stores(server.dir)
+    make_stores(server)
     stores = "ssl.keyStore.location=key.pem\nssl.trustStore.location=trust.pem"
     server.configure(NETTY, "client.portUnification=true", stores, line)
     server.secure_port = server.port
@@ -538,7 +535,7 @@ def test_quorum_login(scope, fips_mode, expected):
 @pytest.mark.needs("openssl")
 @cases("names, expected", long=[("DNS:localhost", "IP address"), (f"DNS:localhost,IP:{HOST}", GO)])
 def test_quorum_certificate(scope, names, expected):
-    make_stores(scope.dir, name=names)
+    make_stores(scope, name=names)
     servers = [new_server(scope, myid) for myid in (1, 2, 3)]
     for server in servers:
         server.configure(
@@ -688,7 +685,7 @@ def test_newer_releases(server, release, line, expected):
     ],
 )
 def test_client_tls_of_newer_releases(server, release, lines, expected):
-    make_stores(server.dir)
+    make_stores(server)
     separate = (
         f"ssl.trustStore.location={ROOT}/crates/oxkeeper-tls/tests/stores/ca.pem\nssl.server.trustStore.location=trust.pem"
     )
@@ -723,7 +720,7 @@ def test_defaults_of_newer_releases(server):
 @pytest.mark.needs("openssl")
 def test_ocsp_needs_crl_from_3_10_on(server):
     """Runs only the check. The expectation comes from the bytecode."""
-    make_stores(server.dir)
+    make_stores(server)
     stores = "ssl.keyStore.location=key.pem\nssl.trustStore.location=trust.pem"
     server.configure(NETTY, f"secureClientPort={server.secure_port}", stores, "ssl.ocsp=true")
     assert "add ssl.crl=true" not in findings(server, "fail", "--to=3.9.7")

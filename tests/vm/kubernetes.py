@@ -7,6 +7,7 @@ import shutil
 
 import pytest
 
+from harness.certificates import certificate
 from harness.checks import becomes_true
 from harness.environment import BINARY
 from harness.launcher import ROOT, Process
@@ -129,9 +130,8 @@ class Kubernetes:
         home, token = self.scope.dir, secrets.token_hex()
         (home / "packaging").symlink_to(ROOT / "packaging")
         (home / "tokens.csv").write_text(f"{token},admin,admin,system:masters\n")
+        certificate(self.scope, "api", f"IP:{HOST_ADDRESS}", key_command="openssl genrsa 2048")
         self.sh(f"""
-            openssl genrsa -out api.key 2048
-            openssl req -x509 -key api.key -out api.crt -subj /CN=api -addext subjectAltName=IP:{HOST_ADDRESS}
             kubectl config set-cluster test --server https://{HOST_ADDRESS}:6443 --certificate-authority api.crt --embed-certs
             kubectl config set-credentials test --token {token}
             kubectl config set-context test --cluster test --user test

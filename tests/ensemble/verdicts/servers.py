@@ -7,6 +7,7 @@ import ssl
 import subprocess
 from dataclasses import dataclass
 
+from harness.certificates import certificate
 from harness.checks import TIMEOUT, becomes_true
 from harness.environment import BINARY, OXKEEPER
 from harness.launcher import QUICK_JVM, Server, command
@@ -32,18 +33,16 @@ class Verdict:
         return self.name == "go"
 
 
-def write_credentials(directory):
-    (directory / "jaas.conf").write_text(
+def write_credentials(scope):
+    (scope.dir / "jaas.conf").write_text(
         f'Server {{ {USERS}; }}; QuorumServer {{ {DIGEST_MODULE} user_a="b"; }};'
         f'QuorumLearner {{ {DIGEST_MODULE} username="a" password="b"; }};'
     )
 
     addresses = ",".join(f"IP:127.0.0.{n}" for n in range(1, 5))
     for name, subjects in ("member", addresses), ("named", "DNS:localhost"):
-        script = f"""openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN={name} \
-            -addext subjectAltName={subjects} -keyout {name}.key -out {name}-trusted.pem
-            cat {name}.key {name}-trusted.pem >{name}.pem"""
-        subprocess.run(["sh", "-ec", script], cwd=directory, check=True, capture_output=True, timeout=TIMEOUT)
+        certificate(scope, name, subjects, days=30)
+        (scope.dir / f"{name}.crt").rename(scope.dir / f"{name}-trusted.pem")
 
 
 class Member(Server):
@@ -145,7 +144,7 @@ class Member(Server):
 
 def deploy(scope, deployment):
     """Returns the serving members."""
-    write_credentials(scope.dir)
+    write_credentials(scope)
     members = []
     for myid in range(1, deployment.size + 1):
         members.append(Member(scope, deployment, myid, members[0] if members else None))

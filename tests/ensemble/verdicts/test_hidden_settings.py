@@ -68,7 +68,7 @@ def test_the_verdict_is_for_the_flags_that_the_script_passes(scope):
 
 @pytest.mark.full
 def test_a_jaas_file_for_the_quorum_alone(scope):
-    write_credentials(scope.dir)
+    write_credentials(scope)
     peers = scope.dir / "peers.conf"
     peers.write_text((scope.dir / "jaas.conf").read_text().replace("Server {", "Unused {", 1))
 

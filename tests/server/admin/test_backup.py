@@ -4,7 +4,8 @@ import gzip
 
 import pytest
 
-from harness.admin import ROOT, Server, certificate, ensemble, stores
+from harness.admin import ROOT, Server, ensemble
+from harness.certificates import certificate, stores
 from harness.checks import TIMEOUT, equal, wait
 from harness.launcher import start_all
 from harness.ports import HOST, free_port

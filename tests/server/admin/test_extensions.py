@@ -2,7 +2,8 @@
 
 import ssl
 
-from harness.admin import PROMETHEUS, ROOT, Server, certificate, digest, ensemble, stores
+from harness.admin import PROMETHEUS, ROOT, Server, digest, ensemble
+from harness.certificates import certificate, stores
 from harness.checks import TIMEOUT, equal, is_refused, wait
 from harness.launcher import start_all
 from harness.ports import free_port

@@ -7,7 +7,8 @@ import socket
 import ssl
 
 from harness import wire
-from harness.admin import PROMETHEUS, Server, certificate, ensemble, stores
+from harness.admin import PROMETHEUS, Server, ensemble
+from harness.certificates import certificate, stores
 from harness.checks import TIMEOUT, equal, is_refused, wait
 from harness.environment import BINARY, OXKEEPER
 from harness.ports import HOST, free_port

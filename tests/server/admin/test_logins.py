@@ -4,7 +4,8 @@ import json
 import ssl
 import subprocess
 
-from harness.admin import ROOT, Server, certificate, digest, ensemble, stores
+from harness.admin import ROOT, Server, digest, ensemble
+from harness.certificates import NOT_A_CA, certificate, stores
 from harness.checks import equal, wait
 from harness.environment import OXKEEPER
 from harness.launcher import start_all
@@ -40,16 +41,19 @@ def audited(server, count):
 
 
 def test_certificates_need_the_client_ports_trust(scope):
+    def issue(name, ca, address=HOST):
+        certificate(scope, name, f"IP:{address}", options=f"-subj /CN=admin -CA {ca}.crt -CAkey {ca}.key {NOT_A_CA}")
+
+    for ca in "clients", "peers":
+        certificate(scope, ca)
+    issue("valid", "clients")
+    issue("revoked", "clients")
+    issue("foreign", "peers")
+    issue("elsewhere", "clients", "192.0.2.1")
+
     script = """
-        key='-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes'
-        for ca in clients peers; do openssl req -x509 $key -days 2 -subj /CN=$ca -keyout $ca.key -out $ca.pem; done
-        issue() {
-            openssl req $key -subj /CN=admin -keyout $1.key | openssl x509 -req -days 2 -CA $2.pem -CAkey $2.key \\
-                -extfile <(echo subjectAltName=IP:$3) | cat - $1.key >$1.pem
-        }
-        issue valid clients 127.0.0.1; issue revoked clients 127.0.0.1
-        issue foreign peers 127.0.0.1; issue elsewhere clients 192.0.2.1
-        cat clients.pem peers.pem >quorum.pem; touch index; printf '[ca]\\ndatabase=index' >ca.cnf
+        cat clients.crt peers.crt >quorum.pem; cp clients.crt clients.pem
+        touch index; printf '[ca]\\ndatabase=index' >ca.cnf
         ca='openssl ca -config ca.cnf -name ca -md sha256 -cert clients.pem -keyfile clients.key'
         $ca -revoke revoked.pem; $ca -gencrl -crldays 2 >clients.crl
     """

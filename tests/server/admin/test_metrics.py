@@ -6,7 +6,8 @@ import subprocess
 
 import pytest
 
-from harness.admin import certificate, ensemble, stores
+from harness.admin import ensemble
+from harness.certificates import certificate, stores
 from harness.checks import equal
 from harness.launcher import start_all
 

@@ -6,7 +6,8 @@ import time
 
 import pytest
 
-from harness.admin import PROMETHEUS, Server, certificate, stores
+from harness.admin import PROMETHEUS, Server
+from harness.certificates import certificate, stores
 from harness.checks import equal, wait
 from harness.ports import free_port
 

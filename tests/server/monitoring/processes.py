@@ -5,13 +5,13 @@ import json
 import os
 import re
 import resource
-import subprocess
 import sys
 import time
 import urllib.parse
 import urllib.request
 
 from harness import launcher, wire
+from harness.certificates import certificate
 from harness.checks import TIMEOUT
 from harness.environment import OXKEEPER
 from harness.ports import free_port
@@ -75,9 +75,7 @@ metricsProvider.httpHost=127.0.0.1
 metricsProvider.httpPort={self.metrics}""")
 
     def issue_certificate(self, days):
-        request = f"openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=localhost -keyout - -days {days}"
-        (self.dir / "new.pem").write_bytes(subprocess.run(request.split(), check=True, capture_output=True).stdout)
-        (self.dir / "new.pem").replace(self.dir / "server.pem")
+        certificate(self, "localhost", days=days).replace(self.dir / "server.pem")
 
 
 class Exporter(launcher.Process):
