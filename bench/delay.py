@@ -11,9 +11,9 @@ import sys
 from collections import defaultdict
 from contextlib import ExitStack
 
-from delay_line import FAR, delay_line, measured_round_trip_ms
 from failover import Writers
 from figures import spread
+from harness.delay_line import FAR, delay_line, measured_round_trip_ms
 from harness.launcher import Server, command, ensemble
 from harness.ports import HOST
 from harness.warmup import MIXED_LOAD, until_steady

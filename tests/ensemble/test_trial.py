@@ -1,7 +1,6 @@
 """`oxkeeper trial` against ZooKeeper ensembles."""
 
 import base64
-import contextlib
 import hashlib
 import json
 import os
@@ -10,7 +9,6 @@ import signal
 import socket
 import subprocess
 import termios
-import threading
 import time
 from pathlib import Path
 
@@ -22,6 +20,7 @@ from harness.cluster import Cluster
 from harness.environment import BINARY, OXKEEPER
 from harness.launcher import Process, Server, command, form_ensemble, start_all
 from harness.ports import HOST
+from harness.relay import in_background, listen, shut_down
 
 from ..applications.rounds import await_progress, start_work, verify
 from .quorum_auth.test_quorum_auth import STEPS, STORES, security_flags
@@ -70,40 +69,33 @@ class Proxy:
         self.change = lambda data: data
         self.sockets = []
         self.is_open = True
+        self.quorum_port = leader.quorum_port
 
-        listener = scope.enter_context(socket.create_server((HOST, 0)))
         scope.callback(self.cut)
-        scope.callback(listener.shutdown, socket.SHUT_RDWR)
+        port = listen(scope, self.serve)
         self.config = scope.dir / "proxied.cfg"
-        self.config.write_text(
-            leader.config.read_text().replace(f":{leader.quorum_port}:", f":{listener.getsockname()[1]}:")
-        )
-        threading.Thread(target=self.accept, args=(listener, leader.quorum_port), daemon=True).start()
+        self.config.write_text(leader.config.read_text().replace(f":{leader.quorum_port}:", f":{port}:"))
 
-    def accept(self, listener, port):
-        with contextlib.suppress(OSError):
-            while True:
-                trial, _ = listener.accept()
-                if not self.is_open:
-                    trial.close()
-                    continue
+    def serve(self, trial):
+        if not self.is_open:
+            trial.close()
+            return
 
-                leader = socket.create_connection((HOST, port))
-                self.sockets += [trial, leader]
-                for direction in (trial, leader, False), (leader, trial, True):
-                    threading.Thread(target=self.copy, args=direction, daemon=True).start()
+        leader = socket.create_connection((HOST, self.quorum_port))
+        self.sockets += [trial, leader]
+        in_background(self.copy, trial, leader, False)
+        self.copy(leader, trial, True)
 
     def copy(self, source, target, is_from_leader):
-        with contextlib.suppress(OSError):
-            while data := source.recv(4096):
-                target.sendall(self.change(data) if is_from_leader else data)
-            target.shutdown(socket.SHUT_RDWR)
+        while data := source.recv(4096):
+            target.sendall(self.change(data) if is_from_leader else data)
+        shut_down(target)
 
     def cut(self):
         self.is_open = False
         for each in self.sockets:
-            with each, contextlib.suppress(OSError):
-                each.shutdown(socket.SHUT_RDWR)
+            with each:
+                shut_down(each)
 
 
 def zookeeper(scope, *settings, version="3.9.6", flags=(), voters=2, host=HOST):

@@ -15,6 +15,7 @@ from harness.tunnel import tunnel
 
 DROP = "drop"
 RESET = "reject with tcp reset"
+CLONE_NEWNS = 0x20000
 CLONE_NEWNET = 0x40000000
 BURST_BYTES = 1 << 16
 
@@ -23,6 +24,13 @@ def enter(namespace: BinaryIO) -> None:
     """Moves the calling thread. Threads and processes that it starts later inherit the namespace."""
     if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), CLONE_NEWNET) != 0:
         raise OSError(f"cannot enter {namespace.name}: {os.strerror(ctypes.get_errno())}")
+
+
+def make_mounts_private() -> None:
+    """What this process mounts from now on disappears with it, however it ends."""
+    if ctypes.CDLL(None).unshare(CLONE_NEWNS) != 0:
+        raise OSError("cannot create a mount namespace")
+    subprocess.run(["mount", "--make-rprivate", "/"], check=True)
 
 
 class Namespace:

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 
 from harness import wire
 from harness.ports import HOST
+from harness.relay import in_background, listen, shut_down
 
 CREATE2, SET_WATCHES2 = 15, 105
 OPS = {wire.CREATE: "create", CREATE2: "create", wire.SET_DATA: "set", wire.DELETE: "delete", wire.GET_DATA: "get"}
@@ -41,15 +42,6 @@ def resumes_session(handshake):
     return struct.unpack_from(">q", handshake, 20) != (0,)
 
 
-def in_background(work, *arguments):
-    threading.Thread(target=work, args=arguments, daemon=True).start()
-
-
-def shut_down(connection, how=socket.SHUT_RDWR):
-    with contextlib.suppress(OSError):
-        connection.shutdown(how)
-
-
 class Relay:
     """Passes each connection to the next running member. While `is_open` is clear, requests wait here.
 
@@ -66,15 +58,7 @@ class Relay:
         self.is_open.set()
         scope.callback(self.is_open.set)
 
-        self.listener = scope.enter_context(socket.create_server((HOST, 0)))
-        self.address = f"{HOST}:{self.listener.getsockname()[1]}"
-        scope.callback(shut_down, self.listener)
-        in_background(self.accept)
-
-    def accept(self):
-        with contextlib.suppress(OSError):
-            while True:
-                in_background(self.serve, self.listener.accept()[0])
+        self.address = f"{HOST}:{listen(scope, self.serve)}"
 
     def serve(self, client):
         self.is_open.wait()
@@ -82,7 +66,7 @@ class Relay:
         if server.process.poll() is not None:
             server = next(self.servers)
 
-        with contextlib.suppress(OSError), client, socket.create_connection((HOST, server.port)) as member:
+        with client, socket.create_connection((HOST, server.port)) as member:
             for end in client, member:
                 end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, True)
 
@@ -117,10 +101,9 @@ class Relay:
                 frames.put(frame)
 
     def forward_requests(self, frames, member):
-        with contextlib.suppress(OSError):
-            while frame := frames.get():
-                self.is_open.wait()
-                member.sendall(frame)
+        while frame := frames.get():
+            self.is_open.wait()
+            member.sendall(frame)
 
     def forward_responses(self, member, client, connection):
         with contextlib.suppress(OSError):

@@ -1,6 +1,5 @@
 """Real applications come through a runaway writer that fills the memory, and then the disks, of three members."""
 
-import ctypes
 import subprocess
 import sys
 from pathlib import Path
@@ -11,6 +10,7 @@ from harness import builds
 from harness.admin import ensemble
 from harness.checks import equal, wait
 from harness.launcher import QUICK_JVM, Process, connect_string, start_all
+from harness.network import make_mounts_private
 
 from ...server.budgets.load import Pipeline, create, delete, exhaust_reserve, put
 from ..rounds import await_progress, start_work, verify
@@ -19,7 +19,6 @@ pytestmark = pytest.mark.needs("root", "javac", "mvn")
 
 HERE = Path(__file__).parent
 VALUE = 100_000
-CLONE_NEWNS = 0x20000
 
 
 def mount(*arguments):
@@ -28,9 +27,7 @@ def mount(*arguments):
 
 @pytest.fixture
 def servers(scope):
-    """Their volumes disappear with this process, however it ends."""
-    assert ctypes.CDLL(None).unshare(CLONE_NEWNS) == 0, "cannot create a mount namespace"
-    mount("--make-rprivate", "/")
+    make_mounts_private()
 
     servers = ensemble(scope, 3, "memoryLimitInMb=64\nmaxClientCnxns=0")
     for server in servers:

@@ -1,7 +1,6 @@
 """Full volumes of real file systems, on loop devices in a private mount namespace."""
 
 import contextlib
-import ctypes
 import os
 import subprocess
 
@@ -10,13 +9,13 @@ import pytest
 from harness.admin import Server
 from harness.checks import equal, wait
 from harness.environment import BINARY
+from harness.network import make_mounts_private
 
 from .load import MIB, Pipeline, create, delete, get, put
 
 pytestmark = [pytest.mark.full, pytest.mark.needs("root", "mkfs.xfs", "mkfs.btrfs")]
 
 VALUE = 500_000
-CLONE_NEWNS = 0x20000
 
 
 def sh(line):
@@ -25,9 +24,7 @@ def sh(line):
 
 @pytest.fixture(scope="module", autouse=True)
 def private_mounts():
-    """The volumes disappear with this process, however it ends."""
-    assert ctypes.CDLL(None).unshare(CLONE_NEWNS) == 0, "cannot create a mount namespace"
-    sh("mount --make-rprivate /")
+    make_mounts_private()
 
 
 def volume(scope, mkfs, mib):
