@@ -155,7 +155,7 @@ def test_a_blocked_backup_disconnects_and_resumes(scope):
 
     def write():
         stat = client.call(wire.set_data("/app", b"x" * 500_000))
-        return int.from_bytes(stat[8:16], "big")
+        return wire.stat(stat).mzxid
 
     wait("the leader to drop the backup", lambda: write() and metric(leader, "learners") == 1)
     zxid = write()

@@ -3,7 +3,6 @@
 import concurrent.futures
 import contextlib
 import itertools
-import struct
 
 import pytest
 
@@ -15,7 +14,6 @@ pytestmark = pytest.mark.needs("network")
 
 SETTINGS = "tickTime=500", "syncLimit=600", "initLimit=120", "maxSessionTimeout=600000", "forceSync=no"
 LIMIT_MIB = 64
-AUTH = 100
 
 
 def start(scope, layout):
@@ -50,7 +48,7 @@ def results_until_closed(client, requests):
 def version(client):
     client.sync()
     stat = client.call(wire.operation(wire.EXISTS, "/value", b"\0"))
-    return struct.unpack_from(">i", stat, 32)[0]
+    return wire.stat(stat).version
 
 
 @pytest.mark.needs("zookeeper")
@@ -200,7 +198,7 @@ def test_a_pipeline_whose_acls_expand_waits_like_one_of_large_values(scope, inde
     writers = [cluster.servers[index].client(timeout_ms=600_000) for _ in range(2)]
     for writer in writers:
         for user in range(20):
-            writer.exchange(-4, AUTH, 0, "digest", f"{user:01000}:secret")
+            writer.exchange(-4, *wire.auth("digest", f"{user:01000}:secret"))
     requests = [(wire.SET_ACL, "/value", 1, 31, "auth", "", -1)] * 900
 
     with slow_quorum(cluster, 4_000_000), concurrent.futures.ThreadPoolExecutor() as pool:

@@ -1,7 +1,5 @@
 """`oxkeeper trial` against ZooKeeper ensembles."""
 
-import base64
-import hashlib
 import json
 import os
 import select
@@ -15,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from harness import wire
+from harness.admin import digest
 from harness.checks import TIMEOUT, wait
 from harness.cluster import Cluster
 from harness.environment import BINARY, OXKEEPER
@@ -152,7 +151,7 @@ def test_verdicts(scope):
     proxy.change = lambda data: data.replace(b"x" * 16, b"y" * 16)
     stat = leader.client().call(wire.set_data("/app", b"x" * 1000))
     report = trial.report("no-go")
-    assert int(report["first_mismatch_zxid"], 16) == int.from_bytes(stat[8:16], "big")
+    assert int(report["first_mismatch_zxid"], 16) == wire.stat(stat).mzxid
 
 
 def test_an_oxkeeper_leader_verifies_nothing(scope):
@@ -284,7 +283,7 @@ def test_a_leader_of_another_ensemble_is_refused(scope, program):
 def test_the_trial_and_the_check_share_their_findings(scope):
     provider = "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider"
     leader, _ = zookeeper(scope, provider, version="3.8.0", flags=["-Dzookeeper.superUser=admin"])
-    leader.client().call((wire.CREATE, wire.jute("/brokers", "", 1, 31, "sasl", "kafka", 0)))
+    leader.client().call(wire.create("/brokers", acl=wire.acl((31, "sasl", "kafka"))))
 
     trial = Trial(scope, leader.config, "--json", "--for=1ms").report("no-go")
     checked = subprocess.run([BINARY, "check", "--json", leader.config], capture_output=True, timeout=TIMEOUT, check=False)
@@ -371,8 +370,8 @@ def test_properties_that_only_the_servers_have(scope):
     client = leader.client()
     client.pipeline(wire.create(f"/large{n}", b"x" * 2_000_000) for n in range(9))
     trial = Trial(scope, leader.config, "--json", "-Dzookeeper.memoryLimitInMb=32").expect()
-    create_ttl, persistent_with_ttl = 21, 5
-    client.call((create_ttl, wire.jute("/ttl", "", wire.OPEN_ACL, persistent_with_ttl, 0, 600_000)))
+    persistent_with_ttl = 5
+    client.call((wire.CREATE_TTL, wire.jute("/ttl", "", wire.OPEN_ACL, persistent_with_ttl, 0, 600_000)))
 
     failures = messages(trial.interrupt().report("no-go"), "fail")
     assert all(key in failures for key in ("jute.maxbuffer", "extendedTypesEnabled", "memoryLimitInMb"))
@@ -408,8 +407,7 @@ def test_hangup(scope, inherited):
 @full
 def test_credentials(scope):
     leader, _ = zookeeper(scope)
-    digest = base64.b64encode(hashlib.sha1(b"admin:secret").digest()).decode()
-    leader.client().protect_root((31, "digest", f"admin:{digest}"))
+    leader.client().protect_root((31, "digest", digest("admin")))
     Trial(scope, leader.config).refused("the trial needs an administrator's credentials")
 
     auth = scope.dir / "admin.auth"
@@ -490,7 +488,7 @@ def test_the_acl_scheme_of_a_deleted_node_counts(scope):
     leader, _ = zookeeper(scope, "authProvider.1=org.apache.zookeeper.server.auth.KeyAuthenticationProvider")
     trial = Trial(scope, leader.config, "--json").expect()
     client = leader.client()
-    client.call((wire.CREATE, wire.jute("/lock", "", 1, 31, "key", "5", 0)))
+    client.call(wire.create("/lock", acl=wire.acl((31, "key", "5"))))
     client.call(wire.delete("/lock"))
 
     assert "/lock use the scheme key" in messages(trial.interrupt().report("no-go"), "fail")

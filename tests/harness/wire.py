@@ -6,6 +6,7 @@ import ssl
 import struct
 from collections.abc import Iterable
 from itertools import islice
+from typing import NamedTuple
 
 from harness.checks import TIMEOUT
 from harness.ports import HOST
@@ -16,9 +17,12 @@ EXISTS = 3
 SET_ACL = 7
 SYNC = 9
 PING = 11
+CREATE2, CREATE_CONTAINER, CREATE_TTL = 15, 19, 21
+AUTH, SASL = 100, 102
 EVENT_XID = -1
 PING_XID = -2
 NO_NODE = -101
+NODE_EXISTS = -110
 # The client sends no pings, so it asks for the longest session that the server allows.
 SESSION_MS = 3_600_000
 OPEN_ACL = struct.pack(">iii5si6s", 1, 31, 5, b"world", 6, b"anyone")
@@ -38,6 +42,17 @@ class SessionExpired(RuntimeError):
 
 class RequestFailed(RuntimeError):
     """The response has an error code."""
+
+
+class Stat(NamedTuple):
+    mzxid: int
+    mtime: int
+    version: int
+
+
+def stat(body: bytes) -> Stat:
+    """Decodes the end of a response to exists, getData or setData."""
+    return Stat(*struct.unpack(">8xq8xqi32x", body[-68:]))
 
 
 def sized(data: bytes) -> bytes:
@@ -69,8 +84,17 @@ def operation(code: int, path: str, rest: bytes = b"") -> Operation:
     return code, sized(path.encode()) + rest
 
 
-def create(path: str, data: bytes = b"", ephemeral: bool = False) -> Operation:
-    return operation(CREATE, path, sized(data) + OPEN_ACL + struct.pack(">i", ephemeral))
+def acl(*entries: tuple[int, str, str]) -> bytes:
+    """Each entry has permissions, a scheme and an ID."""
+    return jute(len(entries), *(jute(*entry) for entry in entries))
+
+
+def auth(scheme: str, credential: str) -> Operation:
+    return AUTH, jute(0, scheme, credential)
+
+
+def create(path: str, data: bytes = b"", ephemeral: bool = False, acl: bytes = OPEN_ACL, flags: int = 0) -> Operation:
+    return operation(CREATE, path, sized(data) + acl + struct.pack(">i", flags | ephemeral))
 
 
 def delete(path: str) -> Operation:
@@ -266,5 +290,5 @@ class Client:
     def sync(self) -> None:
         self.check_error(self.one((SYNC, "/")))
 
-    def protect_root(self, *acl: tuple[int, str, str]) -> None:
-        self.check_error(self.one((SET_ACL, "/", len(acl), *(jute(*entry) for entry in acl), -1)))
+    def protect_root(self, *entries: tuple[int, str, str]) -> None:
+        self.check_error(self.one((SET_ACL, "/", acl(*entries), -1)))

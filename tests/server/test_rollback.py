@@ -21,14 +21,12 @@ from harness.checks import TIMEOUT, wait
 from harness.environment import BINARY, OXKEEPER, ZOOKEEPER
 from harness.launcher import QUICK_JVM, ROOT, Server, command, form_ensemble, query, start_all
 from harness.ports import HOST
-from harness.wire import OPEN_ACL, Client, create, get_data, jute, set_data
+from harness.wire import CREATE2, OPEN_ACL, SASL, Client, auth, create, get_data, jute, set_data
 
 pytestmark = pytest.mark.needs("zookeeper")
 full = pytest.mark.full
 
 GO = None
-AUTH = 100
-SASL = 102
 BOM = "\ufeff"
 NETTY = "serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory"
 PROVIDERS = "org.apache.zookeeper.server.auth"
@@ -174,7 +172,7 @@ def read_keeper_flags(server):
 
 
 def name_the_ensemble(server):
-    server.client().call((AUTH, jute(0, "ensemble", "prod")))
+    server.client().call(auth("ensemble", "prod"))
 
 
 def begin_digest_login(server):
@@ -626,7 +624,7 @@ def test_flags_that_only_the_running_server_has(server):
 
 
 def test_the_verdict_is_for_the_named_release(server):
-    create2 = (15, jute("/newer", "", OPEN_ACL, 0))
+    create2 = (CREATE2, jute("/newer", "", OPEN_ACL, 0))
     run_oxkeeper(server, lambda server: server.client().call(create2))
 
     assert "3.4.14 does not support the create2 requests" in findings(server, "fail", "--to=3.4.14")

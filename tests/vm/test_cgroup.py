@@ -2,7 +2,6 @@
 
 import itertools
 import shutil
-import struct
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -80,7 +79,7 @@ class Stopwatch:
         self.previous = self.modify("/", b"")
 
     def modify(self, path, data):
-        return struct.unpack_from(">24xq", self.client.call(wire.set_data(path, data)))[0] / 1000
+        return wire.stat(self.client.call(wire.set_data(path, data))).mtime / 1000
 
     def write(self, path, data):
         now = self.modify(path, data)

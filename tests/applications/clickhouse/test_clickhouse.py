@@ -22,7 +22,7 @@ pytestmark = [
 
 CHECK_NOT_EXISTS, CREATE_IF_NOT_EXISTS, CHECK_STAT = 501, 502, 504
 ANY_VERSION = struct.pack(">i", -1)
-READ_ACL = struct.pack(">ii", 1, 1) + wire.sized(b"world") + wire.sized(b"anyone")
+READ_ACL = wire.acl((1, "world", "anyone"))
 
 
 def await_result(query: Query, sql: str, expected: str) -> None:
@@ -80,7 +80,7 @@ def replay_inserts(client: wire.Client) -> None:
         wire.MULTI,
         [
             wire.operation(CHECK_NOT_EXISTS, "/t/blocks/hash", ANY_VERSION),
-            wire.operation(wire.CREATE, "/t/numbers/block-", wire.sized(b"") + wire.OPEN_ACL + struct.pack(">i", 2)),
+            wire.create("/t/numbers/block-", flags=2),
             wire.create("/t/blocks/hash", b"all_0_0_0"),
         ],
     )

@@ -3,10 +3,11 @@
 No node is written twice, so the final tree shows whether a write took effect. A client reads only what it writes itself.
 """
 
+from harness.wire import NO_NODE, NODE_EXISTS
+
 from ...server.budgets.load import CONNECTION_LOSS, REFUSED
 from .driver import WATCH_ENDED
 
-NO_NODE, NODE_EXISTS = -101, -110
 DELETED, CHANGED = 2, 3
 # Larger writes are refused during a shortage. A smaller one never is, if its session owns an ephemeral node.
 SMALL = 4096

@@ -15,8 +15,8 @@ from harness import wire
 from harness.ports import HOST
 from harness.relay import in_background, listen, shut_down
 
-CREATE2, SET_WATCHES2 = 15, 105
-OPS = {wire.CREATE: "create", CREATE2: "create", wire.SET_DATA: "set", wire.DELETE: "delete", wire.GET_DATA: "get"}
+SET_WATCHES2 = 105
+OPS = {wire.CREATE: "create", wire.CREATE2: "create", wire.SET_DATA: "set", wire.DELETE: "delete", wire.GET_DATA: "get"}
 
 
 @dataclass

@@ -17,6 +17,7 @@ from harness.admin import Server
 from harness.checks import TIMEOUT, becomes_true, equal, wait
 from harness.environment import FULL
 from harness.launcher import connect_string
+from harness.wire import delete
 
 from ...server.budgets.load import (
     CONNECTION_LOSS,
@@ -25,7 +26,6 @@ from ...server.budgets.load import (
     Pipeline,
     by_role,
     create,
-    delete,
     ignoring_close,
     put,
     watch,
@@ -367,4 +367,4 @@ def test_kazoo_writes_back_large_reads(scope):
     for path, value in values.items():
         body = owner.call(wire.get_data(path))
         assert body.startswith(wire.sized(value.encode())), f"{path} has changed"
-        equal(struct.unpack_from(">32xi", body, 4 + len(value)), (rounds,))
+        equal(wire.stat(body).version, rounds)

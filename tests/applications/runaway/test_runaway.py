@@ -11,8 +11,9 @@ from harness.admin import ensemble
 from harness.checks import equal, wait
 from harness.launcher import QUICK_JVM, Process, connect_string, start_all
 from harness.network import make_mounts_private
+from harness.wire import delete
 
-from ...server.budgets.load import Pipeline, create, delete, exhaust_reserve, put
+from ...server.budgets.load import Pipeline, create, exhaust_reserve, put
 from ..rounds import await_progress, start_work, verify
 
 pytestmark = pytest.mark.needs("root", "javac", "mvn")

@@ -152,7 +152,7 @@ def slow_observers(round_, rng):
             return False
 
         stat = writer.call(wire.operation(wire.EXISTS, writes[len(writes) // 4][1], b"\0"))
-        early_zxid = int.from_bytes(stat[8:16], "big")
+        early_zxid = wire.stat(stat).mzxid
         return all(map(is_behind, round_.observers))
 
 

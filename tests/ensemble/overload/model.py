@@ -6,7 +6,6 @@ therefore show which writes took effect, even those that were overwritten.
 
 import contextlib
 import os
-import struct
 import zlib
 from typing import NamedTuple
 
@@ -104,6 +103,5 @@ def read_tree(client):
     tree = {}
     for name in set(client.children("/")) - {"zookeeper"}:
         response = client.call(wire.get_data(f"/{name}"))
-        value, stat = memoryview(response)[4:-68], response[-68:]
-        tree[f"/{name}"] = Node(struct.unpack_from(">i", stat, 32)[0], zlib.crc32(value))
+        tree[f"/{name}"] = Node(wire.stat(response).version, zlib.crc32(memoryview(response)[4:-68]))
     return tree

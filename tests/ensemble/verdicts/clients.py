@@ -10,10 +10,10 @@ from dataclasses import dataclass
 from harness import wire
 from harness.checks import TIMEOUT
 from harness.environment import BINARY
+from harness.wire import CREATE2, CREATE_CONTAINER, CREATE_TTL
 
 from ...server.sasl import logins
 
-AUTH, CREATE2, CREATE_CONTAINER, CREATE_TTL = 100, 15, 19, 21
 CONTAINER, PERSISTENT_WITH_TTL = 4, 5
 READ, ALL = 1, 31
 LARGE = b"x" * 1_500_000
@@ -41,7 +41,7 @@ class Session(logins.Session):
         self.sent = []
 
     def create_with_acl(self, path, *acl):
-        self.check_error(self.one((wire.CREATE, path, "", len(acl), *(wire.jute(*entry) for entry in acl), 0)))
+        self.check_error(self.one(wire.create(path, acl=wire.acl(*acl))))
 
 
 @contextlib.contextmanager
@@ -52,7 +52,7 @@ def session(server, auth=None, sasl=False, secure=False):
         if sasl or server.deployment.requires_sasl:
             client.log_in(logins.password("bob"))
         if auth:
-            client.call((AUTH, wire.jute(0, *auth)))
+            client.call(wire.auth(*auth))
 
         client.sync()
         yield client

@@ -2,6 +2,7 @@
 
 import pytest
 
+from harness import wire
 from harness.admin import ensemble
 from harness.checks import equal, wait
 from harness.environment import OXKEEPER, ZOOKEEPER
@@ -10,7 +11,6 @@ from harness.launcher import start_all
 pytestmark = pytest.mark.needs("zookeeper")
 
 
-CREATE, SYNC, CLOSE = 1, 9, -11
 EPHEMERAL_ON_LOCAL_SESSION = -120
 
 
@@ -33,10 +33,10 @@ def exercise(scope, *programs):
         for server in servers:
             client = server.client()
             client.create(f"/{server.port}")
-            equal((client.one((SYNC, "/")), sessions(server)), (0, (1, 0)))
-            error = client.one((CREATE, "/ephemeral", "", 1, 31, "world", "anyone", 1))
+            equal((client.one((wire.SYNC, "/")), sessions(server)), (0, (1, 0)))
+            error = client.one(wire.create("/ephemeral", ephemeral=True))
             equal((error, sessions(server)), (0, (0, 1)) if upgrading else (EPHEMERAL_ON_LOCAL_SESSION, (1, 0)))
-            equal(client.one((CLOSE,)), 0)
+            equal(client.one((wire.CLOSE_SESSION,)), 0)
             wait("the session's end", lambda server=server: sessions(server) == (0, 0))
         for server in servers:
             equal(server.metric("digest_mismatches_count"), 0)

@@ -17,27 +17,23 @@ OPEN = (1, 31, "world", "anyone")
 
 
 def create(path, size=0, acl=OPEN, flags=0):
-    return 1, path, size, bytes(size), *acl, flags
+    return wire.create(path, bytes(size), acl=wire.jute(*acl), flags=flags)
 
 
 def put(path, size):
-    return 5, path, size, bytes(size), -1
+    return wire.set_data(path, bytes(size))
 
 
 def get(path):
-    return 4, path, b"\0"
+    return wire.get_data(path)
 
 
 def watch(path):
-    return 3, path, b"\1"
-
-
-def delete(path):
-    return 2, path, -1
+    return wire.operation(wire.EXISTS, path, b"\1")
 
 
 def multi(*parts):
-    return 14, *[field for op, *body in parts for field in (op, b"\0", -1, *body)], -1, b"\1", -1
+    return wire.multi(wire.MULTI, parts)
 
 
 class Pipeline(wire.Client):

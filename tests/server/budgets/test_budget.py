@@ -14,7 +14,7 @@ from harness.checks import equal, note_metric, wait
 from harness.environment import BINARY
 from harness.launcher import start_all
 from harness.ports import free_port
-from harness.wire import jute
+from harness.wire import NO_NODE, delete, jute
 
 from .load import (
     MIB,
@@ -23,7 +23,6 @@ from .load import (
     Pipeline,
     by_role,
     create,
-    delete,
     get,
     ignoring_close,
     in_parallel,
@@ -36,7 +35,6 @@ from .load import (
 LIMIT_MIB = 128
 LIMITED = f"memoryLimitInMb={LIMIT_MIB}\nmaxClientCnxns=0\nforceSync=no\nDigestAuthenticationProvider.superDigest={digest('root')}"
 VALUE = 32 << 10
-NO_NODE = -101
 
 
 def check_peak(*servers, limit=LIMIT_MIB):

@@ -10,8 +10,9 @@ from harness.admin import Server
 from harness.checks import equal, wait
 from harness.environment import BINARY
 from harness.network import make_mounts_private
+from harness.wire import delete
 
-from .load import MIB, Pipeline, create, delete, get, put
+from .load import MIB, Pipeline, create, get, put
 
 pytestmark = [pytest.mark.full, pytest.mark.needs("root", "mkfs.xfs", "mkfs.btrfs")]
 

@@ -4,6 +4,7 @@ import json
 import subprocess
 import time
 
+from harness import wire
 from harness.admin import ROOT, Server, digest
 from harness.checks import equal, wait
 from harness.environment import BINARY
@@ -31,7 +32,7 @@ def is_blocked(server, **options):
 
 
 def login(client, credential):
-    equal(client.one((100, 0, "digest", credential)), 0)
+    equal(client.one(wire.auth("digest", credential)), 0)
 
 
 def test_a_capped_client_is_slowed_and_keeps_its_session(scope):
@@ -154,7 +155,7 @@ def test_identities_and_sessions_are_blocked_until_the_time_is_over(scope):
     assert ann.is_closed() and not other.is_closed()
     assert is_blocked(server, resume=ann), "a handshake would renew the session"
     again = Pipeline(server)
-    again.send([(100, 0, "digest", "ann:secret"), create("/slipped")])
+    again.send([wire.auth("digest", "ann:secret"), create("/slipped")])
     wait("the close", again.is_closed)
     assert other.one(get("/slipped")) != 0
 

@@ -10,9 +10,10 @@ from harness.admin import ROOT, Server, ensemble
 from harness.checks import equal, wait
 from harness.environment import ZOOKEEPER
 from harness.launcher import start_all
+from harness.wire import NO_NODE
 
 from .load import MIB, Pipeline, by_role, create, get, put, trio
-from .test_budget import LIMITED, NO_NODE, VALUE, check_peak, snapshot_while
+from .test_budget import LIMITED, VALUE, check_peak, snapshot_while
 
 COUNT = 88 * MIB // VALUE
 BATCH = 16

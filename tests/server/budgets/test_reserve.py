@@ -10,18 +10,16 @@ from harness.admin import PROMETHEUS, Server
 from harness.certificates import certificate, stores
 from harness.checks import equal, wait
 from harness.ports import free_port
+from harness.wire import CREATE_CONTAINER, NO_NODE, NODE_EXISTS, auth, delete
 
-from .load import EPHEMERAL, REFUSED, Pipeline, by_role, create, delete, exhaust_reserve, get, multi, put, trio, watch
+from .load import EPHEMERAL, REFUSED, Pipeline, by_role, create, exhaust_reserve, get, multi, put, trio, watch
 from .test_budget import metric
 
 SMALL = "memoryLimitInMb=32\nmaxClientCnxns=0\nforceSync=no"
 VALUE = 100_000
-NO_NODE = -101
 BAD_VERSION = -103
-NODE_EXISTS = -110
 NOT_TRIED = -2
 CONTAINER = 4
-CREATE_CONTAINER = 19
 
 
 def fill(server):
@@ -73,7 +71,7 @@ def test_containers_beyond_the_share_close_the_connection(full):
 
 def test_a_lock_with_the_creators_acl_does_not_use_up_the_share(full):
     client = Pipeline(full)
-    equal(client.one((100, 0, "digest", "ann:secret")), 0)
+    equal(client.one(auth("digest", "ann:secret")), 0)
     creator = 1, 31, "auth", ""
 
     for _ in range(1200):

@@ -9,8 +9,9 @@ from harness.checks import equal, wait
 from harness.cluster import Cluster, hosts
 from harness.network import RESET
 from harness.ports import free_port
+from harness.wire import delete
 
-from .load import MIB, REFUSED, Pipeline, create, delete, get, multi, trio
+from .load import MIB, REFUSED, Pipeline, create, get, multi, trio
 from .test_budget import check_peak, metric
 
 LIMITED = "memoryLimitInMb=128m\nforceSync=no\nsnapCount=10000000"

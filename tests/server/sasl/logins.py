@@ -85,7 +85,7 @@ class Session(wire.Client):
     def token(self, token):
         """Returns the error code and the server's token."""
         self.sent.append(token)
-        response = self.exchange(9, 102, len(token), token)
+        response = self.exchange(9, wire.SASL, len(token), token)
         xid, zxid, code, length = struct.unpack_from(">iqii", response)
         equal((xid, zxid), (9, 0))
         return code, None if length < 0 else response[20:]
@@ -111,10 +111,10 @@ class Session(wire.Client):
         return [name for scheme, name in zip(strings[::2], strings[1::2], strict=True) if scheme == "sasl"]
 
     def create_for(self, path, name):
-        equal(self.one((1, path, "", 1, 31, "sasl", name, 0)), 0)
+        equal(self.one(wire.create(path, acl=wire.acl((31, "sasl", name)))), 0)
 
     def get(self, path):
-        return self.one((4, path, b"\0"))
+        return self.one(wire.get_data(path))
 
     def expect_close(self):
         equal(self.input.read(), b"")

@@ -4,6 +4,7 @@ from functools import partial
 
 import pytest
 
+from harness import wire
 from harness.checks import equal
 
 from . import logins
@@ -53,7 +54,7 @@ def test_bad_digest_tokens(start):
     session = Session(server)
     assert session.token(b"ignored")[1].startswith(b'realm="zk-sasl-md5",nonce="')
     equal(session.names(), [])
-    session.send_frame(1, 102, -1)
+    session.send_frame(1, wire.SASL, -1)
     session.expect_close()
 
 

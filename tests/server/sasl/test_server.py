@@ -11,6 +11,7 @@ import time
 
 import pytest
 
+from harness import wire
 from harness.admin import Server, digest, ensemble
 from harness.checks import TIMEOUT, equal, wait
 from harness.environment import BINARY
@@ -57,8 +58,8 @@ def test_identities_reach_the_leader(scope):
     servers = [launch(server, USERS) for server in ensemble(scope, 3, REQUIRED)]
     for server in [server.ready() for server in servers]:
         bob, eve = (Session(server).log_in(password(user)) for user in ("bob", "eve"))
-        equal(bob.one((1, f"/{server.port}", "", 1, 31, "auth", "", 0)), 0)
-        equal([session.one((5, f"/{server.port}", "x", -1)) for session in (bob, eve)], [0, NO_AUTH])
+        equal(bob.one(wire.create(f"/{server.port}", acl=wire.acl((31, "auth", "")))), 0)
+        equal([session.one(wire.set_data(f"/{server.port}", b"x")) for session in (bob, eve)], [0, NO_AUTH])
 
 
 def test_keytab_rotation(scope, kdc):
@@ -83,8 +84,8 @@ def test_a_hanging_keytab_blocks_only_logins(scope, kdc):
         os.lockf(locked.fileno(), os.F_LOCK, 0)
         for session in waiting:
             token = ticket().process(None)
-            session.send_frame(1, 102, len(token), token)
-            session.send_frame(2, 4, "/", b"\0")
+            session.send_frame(1, wire.SASL, len(token), token)
+            session.send_frame(2, *wire.get_data("/"))
         for number in range(8):
             Session(server).create(f"/{number}")
         equal(select.select([session.socket for session in waiting], [], [], 0)[0], [])
@@ -99,7 +100,7 @@ def test_a_client_cannot_postpone_its_login(scope):
         with contextlib.suppress(OSError):
             session = Session(server)
             for _ in range(100):
-                session.one((100, 0, "ip", ""))
+                session.one(wire.auth("ip", ""))
                 time.sleep(0.2)
         return "did not authenticate in time" in (server.dir / "log").read_text()
 
@@ -119,9 +120,9 @@ def test_no_secret_in_any_output(scope):
     flags = "-Dpw=hunter-dan -Dzookeeper.ssl.trustStore.password=hunter-flag"
     launch(server, USERS + ' user_dan="${pw}"', flags=flags).ready()
     dan = Session(server).log_in(password("dan"))
-    equal(dan.one((100, 0, "digest", "dan:hunter-digest")), 0)
+    equal(dan.one(wire.auth("digest", "dan:hunter-digest")), 0)
     dan.create_for("/audited", "dan")
-    equal(Session(server).one((100, 0, "sasl", "bob:hunter-bob")), AUTH_FAILED)
+    equal(Session(server).one(wire.auth("sasl", "bob:hunter-bob")), AUTH_FAILED)
     equal(Session(server).attempt(password("bob", "hunter-wrong")), AUTH_FAILED)
     equal(Session(server).attempt(password("x\nforged")), AUTH_FAILED)
     plain = Session(server)
