@@ -37,6 +37,23 @@ write_myid() { write_file "$root/var/lib/oxkeeper/myid" <<<"$host"; }
 write_config() { localize | write_file "$root/etc/oxkeeper/zoo.cfg"; }
 append_config() { sudo tee -a "$root/etc/oxkeeper/zoo.cfg" >/dev/null; }
 
+# configure_member [LINE...]: makes this host one of three members, with these additional settings.
+configure_member() {
+  write_myid
+  write_config <<END
+tickTime=2000
+initLimit=10
+syncLimit=5
+dataDir=/var/lib/oxkeeper
+clientPort=2181
+clientPortAddress=127.0.0.1
+server.1=zk1:2888:3888
+server.2=zk2:2888:3888
+server.3=zk3:2888:3888
+$(printf '%s\n' "$@")
+END
+}
+
 # stand_in COMMAND: installs the script on standard input where sudo finds it too.
 stand_in() { { echo '#!/bin/bash -eu'; cat; } | write_file "$work/bin/$1" 755; }
 
@@ -150,6 +167,7 @@ END
 
 # serving [N]: the server on zkN serves clients on its plaintext port.
 serving() { [[ $(oxkeeper 4lw 127.0.0.1 "$(port 2181 "${1:-$host}")" srvr) == *Mode:* ]]; }
+all_serving() { serving 1 && serving 2 && serving 3; }
 
 require_all_blocks_ran() {
   local line heading

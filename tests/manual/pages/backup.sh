@@ -3,18 +3,7 @@ cli() { oxkeeper cli -server "127.0.0.1:$(port 2181)" --quiet "$@"; }
 
 for id in 1 2 3; do
   on $id
-  write_myid
-  write_config <<EOF
-tickTime=2000
-initLimit=10
-syncLimit=5
-dataDir=/var/lib/oxkeeper
-clientPort=2181
-clientPortAddress=127.0.0.1
-server.1=zk1:2888:3888
-server.2=zk2:2888:3888
-server.3=zk3:2888:3888
-EOF
+  configure_member
   sudo systemctl start oxkeeper
 done
 for id in 1 2 3; do eventually serving $id; done

@@ -34,7 +34,6 @@ END
   procedure Install 1 sudo rm -rf "$root/opt/oxkeeper"
 done
 
-all_serving() { serving 1 && serving 2 && serving 3; }
 cli() { oxkeeper cli -server "localhost:$(port 2181)" "$@"; }
 nodes=(/session)
 

@@ -7,21 +7,7 @@ curl() { command curl --noproxy '*' "${@/localhost:8080/127.0.0.1:$(port 2281)}"
 
 for id in 1 2 3; do
   on $id
-  write_myid
-  write_config <<CONFIG
-preAllocSize=64
-tickTime=2000
-initLimit=10
-syncLimit=5
-dataDir=/var/lib/oxkeeper
-clientPort=2181
-clientPortAddress=127.0.0.1
-admin.serverAddress=127.0.0.1
-admin.serverPort=2281
-server.1=zk1:2888:3888
-server.2=zk2:2888:3888
-server.3=zk3:2888:3888
-CONFIG
+  configure_member preAllocSize=64 admin.serverAddress=127.0.0.1 admin.serverPort=2281
   [ $id -ne 3 ] || localize <<<dataLogDir=/var/lib/oxkeeper/logs | append_config
   sudo systemctl start oxkeeper
 done

@@ -2,7 +2,6 @@
 # Moves a plaintext ensemble of three to TLS, then rotates and revokes a certificate.
 command -v openssl >/dev/null || skip "openssl is not installed"
 
-all_serving() { serving 1 && serving 2 && serving 3; }
 configure() { block properties "$@" | append_config; }
 open_tls_port() {
   configure "Encrypt client connections"
@@ -30,19 +29,7 @@ presents() {
 section "Create certificates" 1
 for id in 3 2 1; do
   on $id
-  write_myid
-  write_config <<EOF
-dataDir=/var/lib/oxkeeper
-preAllocSize=64
-tickTime=2000
-initLimit=10
-syncLimit=5
-clientPort=2181
-clientPortAddress=127.0.0.1
-server.1=zk1:2888:3888
-server.2=zk2:2888:3888
-server.3=zk3:2888:3888
-EOF
+  configure_member preAllocSize=64
   section "Create certificates" 2
   sudo systemctl start oxkeeper
 done

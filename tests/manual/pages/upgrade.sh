@@ -6,7 +6,6 @@ for ID in 1 2 3; do
   page=$repo/docs/guide/deploy.md section Start
 done
 rm "$work/used"
-all_serving() { serving 1 && serving 2 && serving 3; }
 eventually all_serving
 oxkeeper cli -server "localhost:$(port 2181)" create /kept
 for n in 1 2 3; do
