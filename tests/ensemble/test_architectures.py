@@ -1,32 +1,19 @@
 """Each architecture leads the other, and then opens the files that the other wrote."""
 
-import contextlib
 import os
 import signal
 
 import pytest
-from kazoo.client import KazooClient
 
 from harness.environment import OXKEEPER
 from harness.launcher import ROOT, Server, command, form_ensemble, start_all
-from harness.ports import HOST
 
-
-@contextlib.contextmanager
-def client(server):
-    zk = KazooClient(f"{HOST}:{server.port}", timeout=30)
-    zk.start(120)
-    try:
-        yield zk
-    finally:
-        zk.stop()
-        zk.close()
+from .failover.workload import session
 
 
 def check(servers, expected):
     for server in servers:
-        with client(server) as zk:
-            zk.sync("/")
+        with session(server) as zk:
             assert {f"/nodes/{name}": zk.get(f"/nodes/{name}")[0] for name in zk.get_children("/nodes")} == expected
         assert "zk_digest_mismatches_count\t0" in server.query("mntr")
         assert "zk_wounded\t1" not in server.query("mntr")
@@ -50,7 +37,7 @@ def test_mixed_ensemble(scope, arm):
         # Server 2 has the higher ID and stops last, so it wins.
         start_all(servers[:2])
         start_all(servers[2:])
-        with client(servers[2]) as zk:
+        with session(servers[2]) as zk:
             for n in range(150):
                 value = bytes(range(256)) * n
                 written[zk.create("/nodes/n", value, sequence=True, makepath=True)] = value

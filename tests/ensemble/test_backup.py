@@ -12,7 +12,7 @@ import pytest
 
 from harness import wire
 from harness.checks import wait
-from harness.environment import BINARY, FULL
+from harness.environment import BINARY, FULL, run_binary
 from harness.launcher import QUICK_JVM, Process, command, ensemble, start_all
 
 from .quorum_auth.test_quorum_auth import security_flags
@@ -20,7 +20,7 @@ from .test_trial import metric, zookeeper
 
 
 def oxkeeper(*words, text=""):
-    ran = subprocess.run([BINARY, *words], input=text, capture_output=True, text=True, timeout=180, check=False)
+    ran = run_binary(*words, input=text)
     assert ran.returncode == 0 and "digest" not in ran.stderr, f"{words}: {ran.stderr}"
     return ran.stdout
 
@@ -110,7 +110,7 @@ def refuse_after_a_wipe(servers, archive, program):
         shutil.rmtree(server.dir / "data/version-2")
     start_all(servers, command(program))
     for words in (["--follow", "--timeout=60s", servers[0].dir / "zoo.cfg"], ["--status"]):
-        ran = subprocess.run([BINARY, "backup", *words, archive], capture_output=True, text=True, timeout=180, check=False)
+        ran = run_binary("backup", *words, archive)
         assert ran.returncode == 1 and "belongs to another ensemble" in ran.stderr, ran.stderr
 
 

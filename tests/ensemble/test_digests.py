@@ -3,29 +3,28 @@
 import re
 import shutil
 import signal
-import subprocess
 
 import pytest
 
 from harness import wire
 from harness.admin import ROOT
-from harness.checks import TIMEOUT, note_metric, wait
+from harness.checks import note_metric, wait
 from harness.cluster import Cluster
-from harness.environment import BINARY, OXKEEPER
+from harness.environment import OXKEEPER, run_binary
 from harness.launcher import connect_string, start_all
 from harness.ports import free_port
 from harness.txnlog import flip_last_digest
 
 
 def oxkeeper(*arguments):
-    ran = subprocess.run([BINARY, *arguments], capture_output=True, text=True, timeout=TIMEOUT, check=False)
+    ran = run_binary(*arguments)
     assert ran.returncode == 0, ran.stdout + ran.stderr
     return ran.stdout + ran.stderr
 
 
 def check_data(server):
     """The last line that `check` prints about the contents of the data directory."""
-    ran = subprocess.run([BINARY, "check", server.config], capture_output=True, text=True, timeout=TIMEOUT, check=False)
+    ran = run_binary("check", server.config)
     return re.findall(r"(?m)^\w+ +data (?!.*in a temporary directory).*", ran.stdout)[-1]
 
 

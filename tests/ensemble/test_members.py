@@ -4,16 +4,15 @@ import contextlib
 import re
 import signal
 import socket
-import subprocess
 
 import pytest
 
 from harness import wire
 from harness.admin import Server, ensemble
 from harness.certificates import certificate, stores
-from harness.checks import TIMEOUT, wait
+from harness.checks import wait
 from harness.cluster import Cluster
-from harness.environment import BINARY, OXKEEPER, ZOOKEEPER
+from harness.environment import BINARY, OXKEEPER, ZOOKEEPER, run_binary
 from harness.launcher import command, form_ensemble, start_all
 from harness.ports import HOST
 
@@ -26,7 +25,7 @@ ALIAS = "127.0.0.2"
 
 
 def oxkeeper(*arguments):
-    return subprocess.run([BINARY, *arguments], capture_output=True, text=True, timeout=TIMEOUT, check=False).stdout
+    return run_binary(*arguments).stdout
 
 
 def wait_until_synced(servers):

@@ -16,7 +16,7 @@ from harness import wire
 from harness.admin import digest
 from harness.checks import TIMEOUT, wait
 from harness.cluster import Cluster
-from harness.environment import BINARY, OXKEEPER
+from harness.environment import BINARY, OXKEEPER, run_binary
 from harness.launcher import Process, Server, command, form_ensemble, start_all
 from harness.ports import HOST
 from harness.relay import in_background, listen, shut_down
@@ -155,16 +155,14 @@ def test_verdicts(scope):
 
 
 def test_an_oxkeeper_leader_verifies_nothing(scope):
-    servers = Cluster(scope).configure("oo", "syncLimit=60", "initLimit=60").servers
-    start_all(servers)
+    servers = start_all(Cluster(scope).configure("oo", "syncLimit=60", "initLimit=60").servers)
     trial = Trial(scope, servers[0].config, "--json").expect()
     write(servers[0], "/app")
     assert "a leader ran Oxkeeper" in messages(trial.interrupt().report("not verified"), "unknown")
 
 
 def test_a_second_interrupt_deletes_the_copy(scope):
-    servers = Cluster(scope).configure("oo", "syncLimit=600", "initLimit=600").servers
-    start_all(servers)
+    servers = start_all(Cluster(scope).configure("oo", "syncLimit=600", "initLimit=600").servers)
     trial = Trial(scope, servers[0].config).expect()
 
     # Without a response from the leader, the trial cannot finish by itself.
@@ -174,8 +172,7 @@ def test_a_second_interrupt_deletes_the_copy(scope):
 
 
 def test_the_two_signals_of_timeout_are_one_interrupt(scope):
-    servers = Cluster(scope).configure("oo", "syncLimit=600", "initLimit=600").servers
-    start_all(servers)
+    servers = start_all(Cluster(scope).configure("oo", "syncLimit=600", "initLimit=600").servers)
     trial = Trial(scope, servers[0].config, "--json").expect()
 
     # A frozen process gets both at once. They differ, because the kernel would merge equal ones.
@@ -229,8 +226,7 @@ def only_child(pid):
 
 @pytest.mark.needs("root")
 def test_process_1(scope):
-    servers = Cluster(scope).configure("oo").servers
-    start_all(servers)
+    servers = start_all(Cluster(scope).configure("oo").servers)
     container = ["unshare", "--pid", "--kill-child", "--mount-proc"]
 
     trial = Trial(scope, servers[0].config, "--json", prefix=container).expect()
@@ -251,8 +247,7 @@ def test_a_leader_of_another_ensemble_is_refused(scope, program):
         return servers
 
     def back_up(config):
-        argv = [BINARY, "backup", "--timeout=10s", config, scope.dir / "archive"]
-        return subprocess.run(argv, capture_output=True, text=True, timeout=TIMEOUT, check=False)
+        return run_binary("backup", "--timeout=10s", config, scope.dir / "archive")
 
     others = deploy(2)
     start_all(others)
@@ -286,7 +281,7 @@ def test_the_trial_and_the_check_share_their_findings(scope):
     leader.client().call(wire.create("/brokers", acl=wire.acl((31, "sasl", "kafka"))))
 
     trial = Trial(scope, leader.config, "--json", "--for=1ms").report("no-go")
-    checked = subprocess.run([BINARY, "check", "--json", leader.config], capture_output=True, timeout=TIMEOUT, check=False)
+    checked = run_binary("check", "--json", leader.config)
     for report in trial, json.loads(checked.stdout):
         assert "names no JAAS file" in messages(report, "warn")
         assert "lacks: zookeeper.superUser" in messages(report, "fail")
@@ -387,8 +382,7 @@ def test_properties_that_only_the_servers_have(scope):
     client.call(wire.set_data("/ttl", b"x" * 3_000_000))
     assert "the trial cannot log" in messages(trial.report("no-go"), "fail")
 
-    argv = [BINARY, "check", "-Djute.maxbuffer=4000000", leader.config]
-    checked = subprocess.run(argv, capture_output=True, text=True, timeout=TIMEOUT, check=False)
+    checked = run_binary("check", "-Djute.maxbuffer=4000000", leader.config)
     assert "TTL nodes, which a start would delete" in checked.stdout
 
 

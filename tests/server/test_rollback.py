@@ -16,9 +16,10 @@ import zipfile
 
 import pytest
 
+from harness.builds import zookeeper_classpath
 from harness.certificates import EC, certificate
 from harness.checks import TIMEOUT, wait
-from harness.environment import BINARY, OXKEEPER, ZOOKEEPER
+from harness.environment import OXKEEPER, ZOOKEEPER, run_binary
 from harness.launcher import QUICK_JVM, ROOT, Server, command, form_ensemble, query, start_all
 from harness.ports import HOST
 from harness.wire import CREATE2, OPEN_ACL, SASL, Client, auth, create, get_data, jute, set_data
@@ -56,14 +57,8 @@ def set_flags(server, flags):
 
 
 def findings(server, status="fail", *words):
-    result = subprocess.run(
-        [BINARY, "check", "--rollback", "--json", *words, server.config],
-        cwd=server.dir,
-        env=os.environ | server.variables,
-        capture_output=True,
-        timeout=TIMEOUT,
-        check=False,
-    )
+    environment = os.environ | server.variables
+    result = run_binary("check", "--rollback", "--json", *words, server.config, cwd=server.dir, env=environment)
     report = json.loads(result.stdout)
     assert result.returncode == {"go": 0, "no-go": 1}[report["verdict"]], report
     return "\n".join(item["message"] for item in report["findings"] if item["status"] == status)
@@ -774,7 +769,7 @@ def documented_keys():
 
 def test_every_key_that_zookeeper_lacks_is_reported(server):
     """Fails for a new key whose description lacks "Difference: Oxkeeper only"."""
-    classpath = subprocess.check_output([*ZOOKEEPER, "--classpath"], text=True).strip().split(":")
+    classpath = zookeeper_classpath().split(":")
     code = b""
     for path in classpath:
         if os.path.basename(path).startswith("zookeeper-"):

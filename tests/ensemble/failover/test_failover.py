@@ -1,13 +1,12 @@
 """What unmodified clients see when an ensemble loses its leader."""
 
 import signal
-import subprocess
 
 import pytest
 
-from harness.checks import TIMEOUT, note_metric, wait
+from harness.checks import note_metric, wait
 from harness.cluster import Cluster
-from harness.environment import BINARY, FULL
+from harness.environment import FULL, run_binary
 from harness.launcher import await_leader, start_all
 
 from .workload import Workload, address
@@ -32,8 +31,8 @@ def leader(servers):
 
 def move_leader(target):
     """Retries, because a transfer is refused while its target is catching up."""
-    argv = [BINARY, "cli", "-server", address(target), "move-leader", str(target.myid)]
-    wait("the transfer", lambda: subprocess.run(argv, capture_output=True, timeout=TIMEOUT, check=False).returncode == 0)
+    words = ["cli", "-server", address(target), "move-leader", str(target.myid)]
+    wait("the transfer", lambda: run_binary(*words).returncode == 0)
 
 
 def counters(server):

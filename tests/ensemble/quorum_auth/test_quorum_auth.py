@@ -9,6 +9,7 @@ import subprocess
 import pytest
 
 from harness.admin import Server
+from harness.builds import zookeeper_classpath
 from harness.checks import TIMEOUT, equal, wait
 from harness.environment import KDC, OXKEEPER, ZOOKEEPER
 from harness.launcher import QUICK_JVM, form_ensemble
@@ -87,7 +88,7 @@ class Ensemble:
         return leader
 
     def start_load(self):
-        classpath = subprocess.check_output([*ZOOKEEPER, "--classpath"], text=True).strip()
+        classpath = zookeeper_classpath()
         command = [
             *("java", *JVM, *self.flags, "-cp", classpath, "-Dzookeeper.log.level=off"),
             f"-Dlogback.configurationFile={TESTS}/reference/logback.xml",

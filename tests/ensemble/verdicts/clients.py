@@ -1,15 +1,11 @@
 """What applications do. Each use prepares its nodes once, and is then tried on a server."""
 
-import base64
 import contextlib
-import hashlib
-import subprocess
 from collections.abc import Callable
 from dataclasses import dataclass
 
 from harness import wire
-from harness.checks import TIMEOUT
-from harness.environment import BINARY
+from harness.environment import run_binary
 from harness.wire import CREATE2, CREATE_CONTAINER, CREATE_TTL
 
 from ...server.sasl import logins
@@ -77,11 +73,6 @@ def owned_node(name, path, acl, **login):
     )
 
 
-def digest(credentials, algorithm="sha1"):
-    hashed = base64.b64encode(hashlib.new(algorithm, credentials.encode()).digest()).decode()
-    return f"{credentials.partition(':')[0]}:{hashed}"
-
-
 def coordinate(client):
     assert client.children("/app") == ["config"]
     owner = f"/owner-{client.session}"
@@ -98,8 +89,7 @@ def word(name):
 
 
 def list_sessions(server):
-    argv = [BINARY, "cli", "--server", f"{server.address}:{server.port}", "sessions"]
-    result = subprocess.run(argv, capture_output=True, text=True, timeout=TIMEOUT, check=False)
+    result = run_binary("cli", "--server", f"{server.address}:{server.port}", "sessions")
     return "allowed" if "0x" in result.stdout else "not offered"
 
 

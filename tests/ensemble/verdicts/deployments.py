@@ -7,6 +7,8 @@ source leaves JVM options to the operator, they are the test's too.
 
 from dataclasses import dataclass
 
+from harness.admin import digest
+
 from . import clients as use
 
 PROVIDERS = "org.apache.zookeeper.server.auth"
@@ -117,7 +119,7 @@ DEPLOYMENTS = [
     ),
     Deployment(
         "super-user", ADMIN_GUIDE, "3.7.2", uses=(use.DIGEST, use.SUPER_USER), variable=None,
-        flags=f"-Dzookeeper.DigestAuthenticationProvider.superDigest={use.digest('super:secret')}",
+        flags=f"-Dzookeeper.DigestAuthenticationProvider.superDigest={digest('super')}",
         failures=("superDigest",), remedy="",
     ),
     Deployment(

@@ -1,12 +1,13 @@
 """`check` finds ZooKeeper's settings without its process or its file, or says that it cannot."""
 
-import subprocess
 from pathlib import Path
 
 import pytest
 
-from harness.checks import TIMEOUT, wait
-from harness.environment import BINARY, ZOOKEEPER
+from harness.admin import digest
+from harness.builds import zookeeper_classpath
+from harness.checks import wait
+from harness.environment import BINARY, run_binary
 from harness.launcher import QUICK_JVM
 from harness.wire import Client
 
@@ -16,7 +17,7 @@ from .servers import deploy, write_credentials
 
 pytestmark = pytest.mark.needs("zookeeper", "openssl")
 
-SUPER = f"-Dzookeeper.DigestAuthenticationProvider.superDigest={use.digest('super:secret')}"
+SUPER = f"-Dzookeeper.DigestAuthenticationProvider.superDigest={digest('super')}"
 
 
 def zookeeper(scope, settings="", release="3.9.6", **options):
@@ -28,7 +29,7 @@ def test_an_embedded_server_is_judged_by_its_behaviour(scope):
     use.DIGEST.prepare(server)
     server.shut_down()
 
-    classpath = subprocess.check_output([*ZOOKEEPER, "--classpath"], text=True, timeout=TIMEOUT).strip()
+    classpath = zookeeper_classpath()
     hbase = ["maxSessionTimeout=90000", "maxClientCnxns=300", "skipACL=yes"]
     source = Path(__file__).with_name("Embedded.java")
     server.start(["java", *QUICK_JVM.split(), "-cp", classpath, source, *server.config.read_text().split(), *hbase]).wait()
@@ -123,8 +124,7 @@ def test_tls_ports_whose_clients_have_another_ca(scope):
     certificate = f"--tls-cert={scope.dir}/named.pem"
 
     def is_ready(server, *words):
-        argv = [BINARY, "healthcheck", "--ready", "--config", server.config, *words]
-        return subprocess.run(argv, capture_output=True, timeout=TIMEOUT, check=False).returncode == 0
+        return run_binary("healthcheck", "--ready", "--config", server.config, *words).returncode == 0
 
     for server in servers:
         server.shut_down()
@@ -170,6 +170,5 @@ def test_a_backup_of_3_4_without_a_snapshot_names_a_next_step(scope):
     [server] = zookeeper(scope, release="3.4.14")
     use.BASICS.prepare(server)
 
-    argv = [BINARY, "backup", "--timeout=1s", server.config, scope.dir / "archive"]
-    result = subprocess.run(argv, capture_output=True, text=True, timeout=TIMEOUT, check=False)
+    result = run_binary("backup", "--timeout=1s", server.config, scope.dir / "archive")
     assert result.returncode != 0 and "copying its dataDir" in result.stderr

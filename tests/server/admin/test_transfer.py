@@ -1,13 +1,12 @@
 """Leader transfer over HTTP, in the shell and on a clean stop."""
 
 import re
-import subprocess
 
 import pytest
 
 from harness.admin import ROOT, Server, digest, ensemble
 from harness.checks import TIMEOUT, equal, note_metric, wait
-from harness.environment import BINARY, ZOOKEEPER
+from harness.environment import ZOOKEEPER, run_binary
 from harness.launcher import start_all
 from harness.ports import HOST
 
@@ -17,8 +16,7 @@ def move(server, target, headers=ROOT):
 
 
 def shell(server, *lines):
-    command = [BINARY, "cli", "--quiet", "-server", f"{HOST}:{server.port}"]
-    done = subprocess.run(command, input="\n".join(lines), capture_output=True, text=True, timeout=TIMEOUT, check=False)
+    done = run_binary("cli", "--quiet", "-server", f"{HOST}:{server.port}", input="\n".join(lines))
     return done.stdout + done.stderr
 
 

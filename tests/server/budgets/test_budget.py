@@ -4,14 +4,13 @@ import concurrent.futures
 import random
 import re
 import resource
-import subprocess
 
 import pytest
 
 from harness import wire
 from harness.admin import PROMETHEUS, ROOT, Server, digest, ensemble
 from harness.checks import equal, note_metric, wait
-from harness.environment import BINARY
+from harness.environment import run_binary
 from harness.launcher import start_all
 from harness.ports import free_port
 from harness.wire import NO_NODE, delete, jute
@@ -79,11 +78,11 @@ def test_a_full_server_serves_what_does_not_grow(scope):
     check_peak(server)
 
     server.stop()
-    check = subprocess.run([BINARY, "check", server.config], capture_output=True, text=True, check=False).stdout
+    check = run_binary("check", server.config).stdout
     assert f"the limit is {LIMIT_MIB} MiB, set by memoryLimitInMb" in check and "raise the limit" in check, check
     server.lines.append("memoryLimitInMb=48")
     server.configure()
-    check = subprocess.run([BINARY, "check", server.config], capture_output=True, text=True, check=False).stdout
+    check = run_binary("check", server.config).stdout
     assert "NO-GO" in check and "creates will be refused" in check, check
     client = Pipeline(server.start().ready())
     equal(client.run([get(f"/{count - 1}"), watch("/2"), put("/2", VALUE), create("/lock")]), [0] * 4)
@@ -286,8 +285,7 @@ def test_many_large_writers(scope):
 
 
 def move_leader(servers, target):
-    command = [BINARY, "cli", "--server", f"127.0.0.1:{target.port}", "move-leader", str(target.myid)]
-    subprocess.run(command, capture_output=True, check=False)
+    run_binary("cli", "--server", f"127.0.0.1:{target.port}", "move-leader", str(target.myid))
     return by_role(servers)[0] is target
 
 

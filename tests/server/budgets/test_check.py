@@ -8,7 +8,7 @@ import pytest
 
 from harness.admin import Server
 from harness.checks import equal
-from harness.environment import BINARY
+from harness.environment import BINARY, run_binary
 
 from .load import Pipeline
 from .test_reserve import SMALL, fill
@@ -22,7 +22,7 @@ def test_a_tree_that_leaves_no_room_for_its_clients_is_a_no_go(scope):
     fill(server)
     server.stop()
 
-    report = subprocess.run([BINARY, "check", server.config], capture_output=True, text=True, check=False).stdout
+    report = run_binary("check", server.config).stdout
     assert "NO-GO" in report and "creates will be refused" in report, report
 
 

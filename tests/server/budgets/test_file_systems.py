@@ -8,7 +8,7 @@ import pytest
 
 from harness.admin import Server
 from harness.checks import equal, wait
-from harness.environment import BINARY
+from harness.environment import run_binary
 from harness.network import make_mounts_private
 from harness.wire import delete
 
@@ -51,7 +51,7 @@ def start(scope, *lines):
 
 
 def cleanup(*directories):
-    result = subprocess.run([BINARY, "cleanup", *directories, "-n", "3"], capture_output=True, text=True, check=False)
+    result = run_binary("cleanup", *directories, "-n", "3")
     assert result.returncode == 0, result
     return result.stdout
 
