@@ -12,7 +12,7 @@ import pytest
 
 from harness import wire
 from harness.checks import wait
-from harness.environment import BINARY, FULL
+from harness.environment import BINARY, FULL, run_binary
 from harness.launcher import QUICK_JVM, Process, command, ensemble, start_all
 
 from .quorum_auth.test_quorum_auth import security_flags
@@ -20,7 +20,7 @@ from .test_trial import metric, zookeeper
 
 
 def oxkeeper(*words, text=""):
-    ran = subprocess.run([BINARY, *words], input=text, capture_output=True, text=True, timeout=180, check=False)
+    ran = run_binary(*words, input=text)
     assert ran.returncode == 0 and "digest" not in ran.stderr, f"{words}: {ran.stderr}"
     return ran.stdout
 
@@ -68,7 +68,7 @@ def back_up(servers, archive):
         follower.stdout.readline()
         write_and_wait(servers[0], follower, "before")
         segments = json.loads(oxkeeper("backup", "--json", "--status", archive))["segments"]
-        next(server for server in servers if "Mode: follower" not in server.query("srvr")).restart()
+        next(server for server in servers if server.mode() != "follower").restart()
         for server in servers:
             server.wait()
         points[write_and_wait(servers[0], follower, "after")] = "after"
@@ -110,7 +110,7 @@ def refuse_after_a_wipe(servers, archive, program):
         shutil.rmtree(server.dir / "data/version-2")
     start_all(servers, command(program))
     for words in (["--follow", "--timeout=60s", servers[0].dir / "zoo.cfg"], ["--status"]):
-        ran = subprocess.run([BINARY, "backup", *words, archive], capture_output=True, text=True, timeout=180, check=False)
+        ran = run_binary("backup", *words, archive)
         assert ran.returncode == 1 and "belongs to another ensemble" in ran.stderr, ran.stderr
 
 
@@ -155,7 +155,7 @@ def test_a_blocked_backup_disconnects_and_resumes(scope):
 
     def write():
         stat = client.call(wire.set_data("/app", b"x" * 500_000))
-        return int.from_bytes(stat[8:16], "big")
+        return wire.stat(stat).mzxid
 
     wait("the leader to drop the backup", lambda: write() and metric(leader, "learners") == 1)
     zxid = write()

@@ -4,16 +4,16 @@ import contextlib
 import re
 import signal
 import socket
-import subprocess
 
 import pytest
 
 from harness import wire
-from harness.admin import Server, certificate, ensemble, start_all, stores
-from harness.checks import TIMEOUT, wait
+from harness.admin import Server, ensemble
+from harness.certificates import certificate, stores
+from harness.checks import wait
 from harness.cluster import Cluster
-from harness.environment import BINARY, OXKEEPER, ZOOKEEPER
-from harness.launcher import command
+from harness.environment import BINARY, OXKEEPER, ZOOKEEPER, run_binary
+from harness.launcher import command, form_ensemble, start_all
 from harness.ports import HOST
 
 RECONFIG = 16
@@ -25,19 +25,13 @@ ALIAS = "127.0.0.2"
 
 
 def oxkeeper(*arguments):
-    return subprocess.run([BINARY, *arguments], capture_output=True, text=True, timeout=TIMEOUT, check=False).stdout
-
-
-def mode(server):
-    """None while the server does not serve."""
-    match = re.search("Mode: (.*)", server.query("srvr"))
-    return match and match[1]
+    return run_binary(*arguments).stdout
 
 
 def wait_until_synced(servers):
     def is_synced():
         leaders = [server for server in servers if server.leads()]
-        return all(map(mode, servers)) and len(leaders) == 1
+        return all(server.mode() for server in servers) and len(leaders) == 1
 
     wait("all members to serve", is_synced)
     for server in servers:
@@ -52,7 +46,7 @@ def reconfigure(server, joining=NULL, leaving=NULL):
 
 
 def assert_next_mode(server, expected):
-    assert mode(server) in (None, expected)
+    assert server.mode() in (None, expected)
     server.wait(expected=f"Mode: {expected}")
 
 
@@ -65,7 +59,7 @@ def start_reconfigurable(scope):
 @pytest.mark.parametrize("first_mode", ["follower", "leader"])
 def test_a_member_never_reports_its_old_role(scope, first_mode):
     servers = start_reconfigurable(scope)
-    server = next(server for server in servers if mode(server) == first_mode)
+    server = next(server for server in servers if server.mode() == first_mode)
 
     for role, expected in ("observer", "observer"), ("participant", "follower"):
         line = f"{server.member()}:{role};{HOST}:{server.port}"
@@ -101,7 +95,7 @@ def test_another_hosts_certificate_does_not_join(scope):
     third.start().wait("ruok", "imok")
     first.logs(reason)
     second.logs(reason)
-    assert mode(third) is None
+    assert third.mode() is None
 
 
 def test_another_members_certificate_does_not_join(scope):
@@ -114,13 +108,12 @@ def test_another_members_certificate_does_not_join(scope):
     third.start().wait("ruok", "imok")
     for server in first, second:
         server.logs("nor for the host of server 3")
-    assert mode(third) is None
+    assert third.mode() is None
 
 
 def behind_translation(scope, size, *lines, names=f"IP:{ALIAS}"):
     servers = ensemble(scope, size, "sslQuorum=true", stores(certificate(scope, "member", names)), *lines)
-    for server in servers:
-        server.configure(*(f"{peer.member(ALIAS)};{HOST}:{peer.port}" for peer in servers))
+    form_ensemble(servers, ALIAS, client_ports=True)
     return servers
 
 
@@ -151,7 +144,7 @@ def test_explicit_verification_needs_the_address_of_a_member(scope):
         server.start().wait("ruok", "imok")
 
     first.logs(f"not for {HOST}")
-    assert mode(first) is None
+    assert first.mode() is None
 
 
 def test_explicit_verification_accepts_the_address_of_a_member(scope):
@@ -208,7 +201,7 @@ def test_separate_stores_for_connecting_and_accepting(scope, layout):
     second.configure("ssl.quorum.client.keyStore.location=")
     second.start()
     first.logs("TLS: ")
-    assert mode(second) is None
+    assert second.mode() is None
 
 
 def test_a_member_that_has_not_been_heard_gets_no_query(scope):
@@ -297,7 +290,7 @@ def test_reverse_dns_names_are_refused_otherwise(scope, settings):
         server.start().wait("ruok", "imok")
 
     wait("the refusal", lambda: f"not for {first.address}" in second.log.read_text())
-    assert mode(second) is None
+    assert second.mode() is None
 
 
 def test_a_backup_reaches_a_leader_that_lists_itself_as_the_wildcard_address(scope):

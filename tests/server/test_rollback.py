@@ -16,18 +16,18 @@ import zipfile
 
 import pytest
 
+from harness.builds import zookeeper_classpath
+from harness.certificates import EC, certificate
 from harness.checks import TIMEOUT, wait
-from harness.environment import BINARY, OXKEEPER, ZOOKEEPER
-from harness.launcher import QUICK_JVM, ROOT, Server, command, query, start_all
+from harness.environment import OXKEEPER, ZOOKEEPER, run_binary
+from harness.launcher import QUICK_JVM, ROOT, Server, command, form_ensemble, query, start_all
 from harness.ports import HOST
-from harness.wire import OPEN_ACL, Client, create, get_data, jute, set_data
+from harness.wire import CREATE2, OPEN_ACL, SASL, Client, auth, create, get_data, jute, set_data
 
 pytestmark = pytest.mark.needs("zookeeper")
 full = pytest.mark.full
 
 GO = None
-AUTH = 100
-SASL = 102
 BOM = "\ufeff"
 NETTY = "serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory"
 PROVIDERS = "org.apache.zookeeper.server.auth"
@@ -57,14 +57,8 @@ def set_flags(server, flags):
 
 
 def findings(server, status="fail", *words):
-    result = subprocess.run(
-        [BINARY, "check", "--rollback", "--json", *words, server.config],
-        cwd=server.dir,
-        env=os.environ | server.variables,
-        capture_output=True,
-        timeout=TIMEOUT,
-        check=False,
-    )
+    environment = os.environ | server.variables
+    result = run_binary("check", "--rollback", "--json", *words, server.config, cwd=server.dir, env=environment)
     report = json.loads(result.stdout)
     assert result.returncode == {"go": 0, "no-go": 1}[report["verdict"]], report
     return "\n".join(item["message"] for item in report["findings"] if item["status"] == status)
@@ -173,7 +167,7 @@ def read_keeper_flags(server):
 
 
 def name_the_ensemble(server):
-    server.client().call((AUTH, jute(0, "ensemble", "prod")))
+    server.client().call(auth("ensemble", "prod"))
 
 
 def begin_digest_login(server):
@@ -279,17 +273,13 @@ def test_files(server, name, template, encoding, expected):
     roll_back(server, expected)
 
 
-EC = "openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256"
-
-
-def make_stores(directory, key_command=EC, name=f"IP:{HOST}"):
-    script = f"""{key_command} >tls.key
-        openssl req -x509 -key tls.key -subj /CN=test -addext subjectAltName={name} -out tls.crt
-        cat tls.key tls.crt >key.pem
+def make_stores(owner, key_command=EC, name=f"IP:{HOST}"):
+    certificate(owner, "tls", name, days=30, key_command=key_command, options="-subj /CN=test")
+    script = """mv tls.pem key.pem
         cp tls.crt ca.crt
         cp tls.crt trust.pem
         openssl pkcs12 -export -in key.pem -passout pass:secret -out key.p12"""
-    subprocess.run(["sh", "-ec", script], cwd=directory, check=True, timeout=TIMEOUT)
+    subprocess.run(["sh", "-ec", script], cwd=owner.dir, check=True, timeout=TIMEOUT)
 
 
 def connect_with_tls(server):
@@ -325,16 +315,16 @@ def connect_with_tls(server):
     ],
 )
 def test_client_tls(server, key_command, lines, expected):
-    make_stores(server.dir, key_command)
+    make_stores(server, key_command)
     roll_back_with_tls(server, lines, expected)
 
 
 @pytest.mark.needs("openssl")
 @cases("release, expected", long=[("3.8.4", "only the last"), ("3.9.5", "only the last"), ("3.9.6", GO)])
 def test_a_renewed_ca_in_a_pem_file(server, release, expected):
-    make_stores(server.dir)
-    renew = f"{EC} >new.key; openssl req -x509 -key new.key -subj /CN=test | cat ca.crt - >both.pem"
-    subprocess.run(["sh", "-ec", renew], cwd=server.dir, check=True, timeout=TIMEOUT)
+    make_stores(server)
+    certificate(server, "new", days=30, options="-subj /CN=test")
+    subprocess.run("cat ca.crt new.crt >both.pem", shell=True, cwd=server.dir, check=True)
     roll_back_with_tls(server, "ssl.trustStore.location=both.pem", expected, release)
 
 
@@ -371,7 +361,7 @@ LOCKED = "ssl.keyStore.location=locked.pem\nssl.keyStore.password=secret"
     ],
 )
 def test_store_encryption(server, script, lines, expected):
-    make_stores(server.dir)
+    make_stores(server)
     subprocess.run(["sh", "-ec", script], cwd=server.dir, check=True, timeout=TIMEOUT)
     roll_back_with_tls(server, lines, expected)
 
@@ -393,7 +383,7 @@ QUORUM_TRUST = "ssl.quorum.trustStore.location=trust.pem"
     ],
 )
 def test_admin_server(server, key_command, lines, expected):
-    make_stores(server.dir, key_command)
+    make_stores(server, key_command)
     server.configure(
         "admin.enableServer=true", f"admin.serverAddress={HOST}", f"admin.serverPort={server.secure_port}", lines
     )
@@ -480,7 +470,7 @@ def test_login_module_from_kafka(server):
 @pytest.mark.needs("openssl")
 @cases("line, expected", long=[("", "x509"), (f"authProvider.x509={PROVIDERS}.X509AuthenticationProvider", GO)])
 def test_port_unification(server, line, expected):
-    make_stores(server.dir)
+    make_stores(server)
     stores = "ssl.keyStore.location=key.pem\nssl.trustStore.location=trust.pem"
     server.configure(NETTY, "client.portUnification=true", stores, line)
     server.secure_port = server.port
@@ -497,8 +487,7 @@ def test_several_addresses(server, flags, expected):
 
 def check_running_member(servers, host=HOST):
     """Starts the ensemble, and returns the failures of its last member."""
-    for server in servers:
-        server.configure(*(f"{peer.member(host)};{HOST}:{peer.port}" for peer in servers))
+    form_ensemble(servers, host, client_ports=True)
     start_all(servers)
     assert "holds no transactions" in findings(servers[-1])
 
@@ -539,7 +528,7 @@ def test_quorum_login(scope, fips_mode, expected):
 @pytest.mark.needs("openssl")
 @cases("names, expected", long=[("DNS:localhost", "IP address"), (f"DNS:localhost,IP:{HOST}", GO)])
 def test_quorum_certificate(scope, names, expected):
-    make_stores(scope.dir, name=names)
+    make_stores(scope, name=names)
     servers = [new_server(scope, myid) for myid in (1, 2, 3)]
     for server in servers:
         server.configure(
@@ -630,7 +619,7 @@ def test_flags_that_only_the_running_server_has(server):
 
 
 def test_the_verdict_is_for_the_named_release(server):
-    create2 = (15, jute("/newer", "", OPEN_ACL, 0))
+    create2 = (CREATE2, jute("/newer", "", OPEN_ACL, 0))
     run_oxkeeper(server, lambda server: server.client().call(create2))
 
     assert "3.4.14 does not support the create2 requests" in findings(server, "fail", "--to=3.4.14")
@@ -689,7 +678,7 @@ def test_newer_releases(server, release, line, expected):
     ],
 )
 def test_client_tls_of_newer_releases(server, release, lines, expected):
-    make_stores(server.dir)
+    make_stores(server)
     separate = (
         f"ssl.trustStore.location={ROOT}/crates/oxkeeper-tls/tests/stores/ca.pem\nssl.server.trustStore.location=trust.pem"
     )
@@ -724,7 +713,7 @@ def test_defaults_of_newer_releases(server):
 @pytest.mark.needs("openssl")
 def test_ocsp_needs_crl_from_3_10_on(server):
     """Runs only the check. The expectation comes from the bytecode."""
-    make_stores(server.dir)
+    make_stores(server)
     stores = "ssl.keyStore.location=key.pem\nssl.trustStore.location=trust.pem"
     server.configure(NETTY, f"secureClientPort={server.secure_port}", stores, "ssl.ocsp=true")
     assert "add ssl.crl=true" not in findings(server, "fail", "--to=3.9.7")
@@ -780,7 +769,7 @@ def documented_keys():
 
 def test_every_key_that_zookeeper_lacks_is_reported(server):
     """Fails for a new key whose description lacks "Difference: Oxkeeper only"."""
-    classpath = subprocess.check_output([*ZOOKEEPER, "--classpath"], text=True).strip().split(":")
+    classpath = zookeeper_classpath().split(":")
     code = b""
     for path in classpath:
         if os.path.basename(path).startswith("zookeeper-"):

@@ -9,9 +9,10 @@ import subprocess
 import pytest
 
 from harness.admin import Server
+from harness.builds import zookeeper_classpath
 from harness.checks import TIMEOUT, equal, wait
 from harness.environment import KDC, OXKEEPER, ZOOKEEPER
-from harness.launcher import QUICK_JVM
+from harness.launcher import QUICK_JVM, form_ensemble
 from harness.ports import HOST
 
 TESTS = pathlib.Path(__file__).resolve().parents[2]
@@ -60,8 +61,9 @@ class Ensemble:
             f"secureClientPortAddress={HOST}",
         ]
         self.servers = [Server(scope, *common, *lines, program=p, myid=n) for n, p in enumerate(programs, 1)]
+        form_ensemble(self.servers, host)
         for server in self.servers:
-            server.lines += [f"secureClientPort={server.secure_port}", *(peer.member(host) for peer in self.servers)]
+            server.configure(f"secureClientPort={server.secure_port}")
             self.start(server)
         self.leader()
 
@@ -72,8 +74,8 @@ class Ensemble:
         """Waits until all other servers serve."""
         servers = [server for server in self.servers if server is not without]
         expected = ["follower"] * (len(servers) - 1) + ["leader"]
-        wait("a leader", lambda: sorted(map(mode, servers)) == expected)
-        return next(server for server in servers if mode(server) == "leader")
+        wait("a leader", lambda: sorted(server.mode() or "" for server in servers) == expected)
+        return next(server for server in servers if server.mode() == "leader")
 
     def restart(self, server, *lines, program=None):
         """Returns the leader that the server then follows."""
@@ -86,7 +88,7 @@ class Ensemble:
         return leader
 
     def start_load(self):
-        classpath = subprocess.check_output([*ZOOKEEPER, "--classpath"], text=True).strip()
+        classpath = zookeeper_classpath()
         command = [
             *("java", *JVM, *self.flags, "-cp", classpath, "-Dzookeeper.log.level=off"),
             f"-Dlogback.configurationFile={TESTS}/reference/logback.xml",
@@ -112,10 +114,6 @@ class Ensemble:
     def verify(self):
         self.load.stdin.close()
         print(f"  {self.expect('kept')}")
-
-
-def mode(server):
-    return server.query("srvr").partition("Mode: ")[2].partition("\n")[0]
 
 
 @pytest.mark.full
@@ -157,7 +155,7 @@ def test_authorisation(scope):
         first.logs(f'"{PRINCIPALS[section]}@EXAMPLE.COM" is not NAME/HOST@REALM')
         third.logs("the server rejected our credentials")
         ensemble.leader(without=third)
-        equal(mode(third), "")
+        equal(third.mode(), None)
 
 
 @pytest.mark.needs("kdc")

@@ -5,8 +5,8 @@ import contextlib
 import itertools
 
 from harness import wire
-from harness.admin import ensemble, start_all
-from harness.checks import wait
+from harness.admin import ensemble
+from harness.launcher import await_leader, start_all
 from harness.ports import HOST
 
 REFUSED, QUOTA_EXCEEDED = -119, -125
@@ -17,27 +17,23 @@ OPEN = (1, 31, "world", "anyone")
 
 
 def create(path, size=0, acl=OPEN, flags=0):
-    return 1, path, size, bytes(size), *acl, flags
+    return wire.create(path, bytes(size), acl=wire.jute(*acl), flags=flags)
 
 
 def put(path, size):
-    return 5, path, size, bytes(size), -1
+    return wire.set_data(path, bytes(size))
 
 
 def get(path):
-    return 4, path, b"\0"
+    return wire.get_data(path)
 
 
 def watch(path):
-    return 3, path, b"\1"
-
-
-def delete(path):
-    return 2, path, -1
+    return wire.operation(wire.EXISTS, path, b"\1")
 
 
 def multi(*parts):
-    return 14, *[field for op, *body in parts for field in (op, b"\0", -1, *body)], -1, b"\1", -1
+    return wire.multi(wire.MULTI, parts)
 
 
 class Pipeline(wire.Client):
@@ -88,8 +84,8 @@ def trio(scope, *lines):
 
 
 def by_role(servers):
-    wait("a leader", lambda: any("Mode: leader" in server.query("srvr") for server in servers))
-    return sorted(servers, key=lambda server: "Mode: leader" not in server.query("srvr"))
+    leader = await_leader(servers, interval=0.05)
+    return sorted(servers, key=lambda server: server is not leader)
 
 
 def in_parallel(work, items):

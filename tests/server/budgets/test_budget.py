@@ -1,20 +1,19 @@
 """The memory budget: the peak stays below the limit, and the server stays useful."""
 
 import concurrent.futures
-import contextlib
 import random
 import re
 import resource
-import subprocess
 
 import pytest
 
 from harness import wire
-from harness.admin import PROMETHEUS, ROOT, Server, digest, ensemble, start_all
+from harness.admin import PROMETHEUS, ROOT, Server, digest, ensemble
 from harness.checks import equal, note_metric, wait
-from harness.environment import BINARY
+from harness.environment import run_binary
+from harness.launcher import start_all
 from harness.ports import free_port
-from harness.wire import jute
+from harness.wire import NO_NODE, delete, jute
 
 from .load import (
     MIB,
@@ -23,7 +22,6 @@ from .load import (
     Pipeline,
     by_role,
     create,
-    delete,
     get,
     ignoring_close,
     in_parallel,
@@ -36,28 +34,11 @@ from .load import (
 LIMIT_MIB = 128
 LIMITED = f"memoryLimitInMb={LIMIT_MIB}\nmaxClientCnxns=0\nforceSync=no\nDigestAuthenticationProvider.superDigest={digest('root')}"
 VALUE = 32 << 10
-NO_NODE = -101
-
-
-def memory_kib(server):
-    kib = {}
-
-    def read():
-        assert server.process.poll() is None, f"server {server.myid} has exited"
-        with contextlib.suppress(OSError), open(f"/proc/{server.process.pid}/status") as status:
-            kib.update((name, int(size)) for name, size in re.findall(r"(\w+):\s+(\d+) kB", status.read()))
-        return kib
-
-    # The kernel reports none while a server re-executes itself after a restore.
-    wait("the server's memory use", read)
-    return kib
 
 
 def check_peak(*servers, limit=LIMIT_MIB):
     for server in servers:
-        kib = memory_kib(server)
-        # The kernel can drop the pages of the program itself.
-        peak = (kib["VmHWM"] - kib["RssFile"]) >> 10
+        peak = server.peak_mib()
         print(f"  server {server.myid}: peak {peak} MiB")
         assert peak < limit, f"server {server.myid} took {peak} MiB"
 
@@ -97,11 +78,11 @@ def test_a_full_server_serves_what_does_not_grow(scope):
     check_peak(server)
 
     server.stop()
-    check = subprocess.run([BINARY, "check", server.config], capture_output=True, text=True, check=False).stdout
+    check = run_binary("check", server.config).stdout
     assert f"the limit is {LIMIT_MIB} MiB, set by memoryLimitInMb" in check and "raise the limit" in check, check
     server.lines.append("memoryLimitInMb=48")
     server.configure()
-    check = subprocess.run([BINARY, "check", server.config], capture_output=True, text=True, check=False).stdout
+    check = run_binary("check", server.config).stdout
     assert "NO-GO" in check and "creates will be refused" in check, check
     client = Pipeline(server.start().ready())
     equal(client.run([get(f"/{count - 1}"), watch("/2"), put("/2", VALUE), create("/lock")]), [0] * 4)
@@ -304,8 +285,7 @@ def test_many_large_writers(scope):
 
 
 def move_leader(servers, target):
-    command = [BINARY, "cli", "--server", f"127.0.0.1:{target.port}", "move-leader", str(target.myid)]
-    subprocess.run(command, capture_output=True, check=False)
+    run_binary("cli", "--server", f"127.0.0.1:{target.port}", "move-leader", str(target.myid))
     return by_role(servers)[0] is target
 
 

@@ -2,7 +2,6 @@
 
 import contextlib
 import functools
-import re
 import signal
 import threading
 from collections.abc import Iterator, Sequence
@@ -11,7 +10,7 @@ from pathlib import Path
 from harness import builds
 from harness.checks import wait
 from harness.environment import OXKEEPER, ZOOKEEPER
-from harness.launcher import QUICK_JVM, Argv, Process, Scope, Server, start_all
+from harness.launcher import QUICK_JVM, Argv, Process, Scope, Server, form_ensemble, start_all
 from harness.network import Host, Network
 
 
@@ -26,6 +25,7 @@ class Member(Server):
 
         self.host = host
         if host:
+            self.hostname = host.name
             self.lines += ["clientPortAddress=0.0.0.0", "admin.serverAddress=0.0.0.0", "quorumListenOnAllIPs=true"]
         self.install(program)
 
@@ -37,12 +37,6 @@ class Member(Server):
         """The next start runs `program`."""
         self.program = [*self.host.prefix, *program] if self.host else program
         self.configure()
-
-    def peak_mib(self) -> int:
-        """The most memory that was resident, without the program's pages, which the kernel can drop."""
-        status = Path(f"/proc/{self.process.pid}/status").read_text()
-        kib = {name: int(size) for name, size in re.findall(r"(\w+):\s+(\d+) kB", status)}
-        return (kib["VmHWM"] - kib["RssFile"]) >> 10
 
     def set_sync_delay(self, seconds: float) -> None:
         if self.process.poll() is None and "slow_sync" not in Path(f"/proc/{self.process.pid}/maps").read_text():
@@ -136,8 +130,10 @@ class Cluster:
             host = self.network.add_host(f"server{myid}") if own_hosts else None
             self.servers.append(Member(self.scope, program, myid, host))
 
+        if len(self.servers) > 1:
+            form_ensemble(self.servers, observers=observers)
         for server in self.servers:
-            server.configure(*self.membership(), *settings)
+            server.configure(*settings)
             if sync_delay is not None:
                 library = builds.c(Path(__file__).with_name("slow_sync.c"), "-shared", "-fPIC", "-ldl")
                 server.variables |= {"LD_PRELOAD": str(library), "SYNC_DELAY_FILE": str(server.sync_delay_file)}
@@ -150,13 +146,6 @@ class Cluster:
         if round_trip or loss:
             self.network.impair(round_trip, loss)
         return self
-
-    def membership(self) -> list[str]:
-        if len(self.servers) == 1:
-            return []
-
-        lines = [server.member(server.host.name if server.host else server.address) for server in self.servers]
-        return lines[: self.voters] + [f"{line}:observer" for line in lines[self.voters :]]
 
     def start(self) -> list[Member]:
         """Starts a bare majority first, so that the last voter is elected."""

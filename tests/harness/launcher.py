@@ -1,18 +1,22 @@
 """Runs Oxkeeper and ZooKeeper processes. Every Python test and benchmark starts its servers here."""
 
 import contextlib
+import http.client
+import json
 import os
+import re
 import shutil
 import signal
 import socket
+import ssl
 import subprocess
 import tempfile
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Self
+from typing import Any, NamedTuple, Self, TypeVar
 
-from harness.checks import TIMEOUT
+from harness.checks import TIMEOUT, wait
 from harness.ports import HOST, free_port
 from harness.wire import Client
 
@@ -21,6 +25,7 @@ ROOT = Path(__file__).resolve().parents[2]
 QUICK_JVM = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"
 
 Argv = Sequence[str | Path]
+AnyServer = TypeVar("AnyServer", bound="Server")
 
 
 def command(server: str) -> list[str]:
@@ -35,6 +40,25 @@ def query(address: tuple[str, int], word: str, timeout: float = 60) -> str:
     with socket.create_connection(address, timeout) as connection, connection.makefile(errors="replace") as response:
         connection.sendall(word.encode())
         return response.read() if word else ""
+
+
+class Response(NamedTuple):
+    status: int
+    headers: http.client.HTTPMessage | bytes
+    body: bytes
+
+    @property
+    def json(self) -> Any:
+        return json.loads(self.body)
+
+    def expect(self, status: int, text: str = "") -> Self:
+        assert self.status == status and text.encode() in self.body, f"{self.status} {self.body[:300]!r}"
+        return self
+
+    def by_label(self, metric: str) -> dict[str, float]:
+        """The values of a Prometheus metric that has one label."""
+        samples = re.findall(rf'\n{metric}{{\w+="(\w+)"}} (\S+)', self.body.decode())
+        return {label: float(value) for label, value in samples}
 
 
 class Scope(contextlib.ExitStack):
@@ -92,6 +116,25 @@ class Process:
         self.process.send_signal(signal.SIGSTOP)
         os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
+    def memory_kib(self) -> dict[str, int]:
+        """The sizes in /proc/PID/status."""
+        kib: dict[str, int] = {}
+
+        def read() -> bool:
+            assert self.process.poll() is None, f"the process of {self.log} has exited"
+            status = Path(f"/proc/{self.process.pid}/status").read_text()
+            kib.update((name, int(size)) for name, size in re.findall(r"(\w+):\s+(\d+) kB", status))
+            return bool(kib)
+
+        # The kernel reports none while a server re-executes itself after a restore.
+        wait("the memory use", read)
+        return kib
+
+    def peak_mib(self) -> int:
+        """The most memory that was resident, without the program's pages, which the kernel can drop."""
+        kib = self.memory_kib()
+        return (kib["VmHWM"] - kib["RssFile"]) >> 10
+
     def log_tail(self) -> str:
         """The last lines, without Java stack frames."""
         lines = self.log.read_text(errors="replace").splitlines() if self.log.exists() else []
@@ -106,6 +149,8 @@ class Server(Process):
         self.quorum_port, self.election_port = free_port(), free_port()
         super().__init__(scope, str(self.port))
         self.program, self.myid = program, myid
+        self.hostname = HOST
+        self.tls: ssl.SSLContext | None = None
         self.config, self.data = self.dir / "zoo.cfg", self.dir / data
         self.data.mkdir(exist_ok=True)
         (self.data / "myid").write_text(f"{myid}\n")
@@ -120,9 +165,9 @@ class Server(Process):
     def address(self) -> str:
         return HOST
 
-    def member(self, host: str = HOST) -> str:
+    def member(self, host: str | None = None) -> str:
         """Its line in the membership."""
-        return f"server.{self.myid}={host}:{self.quorum_port}:{self.election_port}"
+        return f"server.{self.myid}={host or self.hostname}:{self.quorum_port}:{self.election_port}"
 
     def configure(self, *lines: str) -> None:
         """Adds `lines`, writes zoo.cfg and makes `program` the command of the next start."""
@@ -134,10 +179,38 @@ class Server(Process):
     def query(self, word: str, timeout: float = 60) -> str:
         return query((self.address, self.port), word, timeout)
 
+    def mode(self, timeout: float = 60) -> str | None:
+        """None while the server does not serve."""
+        match = re.search("Mode: (.*)", self.query("srvr", timeout))
+        return match[1] if match else None
+
     def leads(self) -> bool:
         with contextlib.suppress(OSError):
-            return "Mode: leader" in self.query("srvr", timeout=5)
+            return self.mode(timeout=5) == "leader"
         return False
+
+    def request(
+        self,
+        path: str,
+        headers: Mapping[str, str | bytes] | None = None,
+        method: str = "GET",
+        body: str | bytes | None = None,
+        port: int | None = None,
+        timeout: float = TIMEOUT,
+    ) -> Response:
+        """An HTTP request, by default to the AdminServer."""
+        port = port or self.admin_port
+        connection: http.client.HTTPConnection
+        if self.tls:
+            connection = http.client.HTTPSConnection(self.address, port, timeout=timeout, context=self.tls)
+        else:
+            connection = http.client.HTTPConnection(self.address, port, timeout=timeout)
+        try:
+            connection.request(method, path, body, headers or {})
+            response = connection.getresponse()
+            return Response(response.status, response.headers, response.read())
+        finally:
+            connection.close()
 
     def client(self, **options: Any) -> Client:
         """A new session, whose connection ends with the scope."""
@@ -156,6 +229,10 @@ class Server(Process):
             time.sleep(0.01)
         raise RuntimeError(f"{self.argv[0]} is not ready (exit status {self.process.poll()}):\n{self.log_tail()}")
 
+    def ready(self) -> Self:
+        self.wait()
+        return self
+
     def restart(self, timeout: float = TIMEOUT) -> float:
         """Kills the process and returns the seconds until it serves again."""
         self.stop()
@@ -167,12 +244,34 @@ def connect_string(servers: Sequence[Server]) -> str:
     return ",".join(f"{server.address}:{server.port}" for server in servers)
 
 
-def start_all(servers: Sequence[Server], argv: Argv = ()) -> None:
+def form_ensemble(
+    servers: Sequence[Server], host: str | None = None, observers: int = 0, client_ports: bool = False
+) -> None:
+    """Lists all servers in each one's zoo.cfg, the last ones as observers. Peers dial `host`, or else each `hostname`."""
+    roles = [""] * (len(servers) - observers) + [":observer"] * observers
+    members = [
+        server.member(host) + role + (f";{HOST}:{server.port}" if client_ports else "")
+        for server, role in zip(servers, roles, strict=True)
+    ]
+    for server in servers:
+        server.configure(*members)
+
+
+def start_all(servers: Sequence[AnyServer], argv: Argv = ()) -> list[AnyServer]:
     """Starts all before it waits for any, because members serve only with a quorum. `argv` replaces their program."""
     for server in servers:
         server.start([*argv, server.config] if argv else ())
-    for server in servers:
-        server.wait()
+    return [server.ready() for server in servers]
+
+
+def await_leader(servers: Sequence[AnyServer], interval: float = 0.2) -> AnyServer:
+    deadline = time.monotonic() + TIMEOUT
+    while time.monotonic() < deadline:
+        for server in servers:
+            if server.leads():
+                return server
+        time.sleep(interval)
+    raise AssertionError("no leader was elected")
 
 
 @contextlib.contextmanager
@@ -180,11 +279,11 @@ def ensemble(program: Argv, size: int = 1, settings: str = "", host: str = HOST)
     """Servers that serve. `settings` adds zoo.cfg lines and may use {secure_port} and {admin_port}. Peers dial `host`."""
     with Scope("ensemble") as scope:
         servers = [Server(scope, "maxClientCnxns=0", program=program, myid=n + 1) for n in range(size)]
+        if size > 1:
+            form_ensemble(servers, host)
         for server in servers:
             server.configure(
-                *(peer.member(host) for peer in servers if size > 1),
                 f"admin.enableServer={str('{admin_port}' in settings).lower()}",
                 settings.format(secure_port=server.secure_port, admin_port=server.admin_port),
             )
-        start_all(servers)
-        yield servers
+        yield start_all(servers)
