@@ -40,7 +40,7 @@ def is_refused(request: Callable[[], object]) -> bool:
 
 
 def note_metric(name: str, value: float) -> float:
-    """Returns `value`, and reports it to `./test`, which checks a part's "Must move" lines."""
+    """Returns `value`, and reports it to `./test`, which checks a part's `moves` lines."""
     if value > 0 and (path := os.environ.get("MOVED_METRICS")):
         with open(path, "a") as file:
             # `mntr` prefixes a summary's count.

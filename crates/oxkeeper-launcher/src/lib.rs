@@ -191,7 +191,7 @@ pub fn metric<'a>(mntr: &'a str, name: &str) -> Option<&'a str> {
     Some(value)
 }
 
-/// Reports a value that a test has read to `./test`, which checks a part's "Must move" lines.
+/// Reports a value that a test has read to `./test`, which checks a part's `moves` lines.
 pub fn note_metric(series: &str, value: f64) {
     let Some(path) = std::env::var_os("MOVED_METRICS").filter(|_| value > 0.0) else {
         return;

@@ -11,7 +11,7 @@ const DELAY_FILE: &str = "sync-delay";
 
 /// Builds the library, and makes each server load it when it starts.
 pub(super) fn preload(ensemble: &mut Ensemble) -> Result<(), Failure> {
-    let source = workspace_root().join("bench/harness/slow_sync.c");
+    let source = workspace_root().join("tests/harness/slow_sync.c");
     let library = ensemble.dir.join(LIBRARY);
     let status = Command::new("cc")
         .arg(&source)
