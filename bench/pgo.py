@@ -22,7 +22,7 @@ from harness.launcher import ROOT, command, ensemble
 from tools import ADMIN_SERVER, PGO_BUILDS, TARGET, build_tools, load, take_snapshot
 
 BINARY = ROOT / TARGET / "dist/oxkeeper"
-SOURCES = ["Cargo.toml", "Cargo.lock", ".cargo", "crates", "bench/pgo.py", "packaging/build-static"]
+SOURCES = ["Cargo.toml", "Cargo.lock", ".cargo", "crates", "test-crates", "bench/pgo.py", "packaging/build-static"]
 # Code that no load reaches is optimised for size, so this also covers watches, sessions and snapshots.
 TRAINING = [
     "--op set --pipeline 1",
@@ -97,7 +97,7 @@ def compile_with(flag: str, scratch: Path, dynamic: bool) -> None:
     wrapper.write_text(f'#!/bin/sh\nexec "$@" {shlex.quote(flag)}\n')
     wrapper.chmod(0o755)
     # Cargo does not notice a change inside the wrapper.
-    crates = [f"-p{crate.name}" for crate in (ROOT / "crates").iterdir() if crate.name != "oxkeeper-bench"]
+    crates = [f"-p{crate.name}" for crate in (ROOT / "crates").iterdir()]
     subprocess.run(["cargo", "clean", "--profile=dist", *crates], cwd=ROOT, check=True)
     compile_binary(dynamic, RUSTC_WORKSPACE_WRAPPER=str(wrapper))
 

@@ -11,7 +11,7 @@ use crate::tidy;
 /// The prefix for the differential test: `differential::Create` is a random request of that kind,
 /// sent to ZooKeeper and Oxkeeper.
 pub(crate) const DIFFERENTIAL: &str = "differential";
-const DIFFERENTIAL_SOURCES: &str = "crates/oxkeeper-compat/src";
+const DIFFERENTIAL_SOURCES: &str = "test-crates/oxkeeper-compat/src";
 
 /// The stages of the ensemble tests and the checks on their client histories: functions in these
 /// files that can fail the run.

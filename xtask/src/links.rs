@@ -10,6 +10,7 @@ use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
 const TOP_LEVEL: &[&str] = &[
     "bench/",
     "crates/",
+    "test-crates/",
     "docs/",
     "fuzz/",
     "packaging/",

@@ -6,12 +6,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 pub(crate) fn check(root: &Path) -> Vec<String> {
-    let crates = fs::read_dir(root.join("crates"))
-        .into_iter()
-        .flatten()
-        .flatten();
-    crates
-        .flat_map(|entry| check_crate(&entry.path()))
+    crate::tidy::crate_dirs(root)
+        .iter()
+        .flat_map(|dir| check_crate(dir))
         .collect()
 }
 

@@ -204,15 +204,17 @@ pub(crate) fn check(root: &Path) -> Vec<String> {
 }
 
 pub(crate) fn crate_dirs(root: &Path) -> Vec<PathBuf> {
-    let mut dirs: Vec<PathBuf> = fs::read_dir(root.join("crates"))
-        .map(|entries| {
-            entries
+    let mut dirs: Vec<PathBuf> = ["crates", "test-crates"]
+        .iter()
+        .flat_map(|folder| {
+            fs::read_dir(root.join(folder))
+                .into_iter()
                 .flatten()
-                .map(|e| e.path())
-                .filter(|p| p.join("Cargo.toml").exists())
-                .collect()
+                .flatten()
         })
-        .unwrap_or_default();
+        .map(|entry| entry.path())
+        .filter(|dir| dir.join("Cargo.toml").exists())
+        .collect();
 
     dirs.push(root.join("xtask"));
     dirs.sort();

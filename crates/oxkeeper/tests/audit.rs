@@ -2,7 +2,7 @@
 //! when it cannot be written.
 
 #[allow(unreachable_pub)]
-#[path = "../../oxkeeper-compat/src/audit_workload.rs"]
+#[path = "../../../test-crates/oxkeeper-compat/src/audit_workload.rs"]
 mod workload;
 
 use crate::processes::*;

@@ -175,7 +175,7 @@ pub(crate) fn copy_sources(root: &Path) -> Result<(), String> {
 
     let mut git = Command::new("git");
     git.args(["ls-files", "--cached", "--others", "--exclude-standard"]);
-    git.args(["Cargo.toml", "Cargo.lock", "crates", "xtask"])
+    git.args(["Cargo.toml", "Cargo.lock", "crates", "test-crates", "xtask"])
         .current_dir(root);
     let listed = git.output().map_err(|error| format!("git: {error}"))?;
 

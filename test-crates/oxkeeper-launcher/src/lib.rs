@@ -117,7 +117,7 @@ pub fn base_config(data_dir: &Path, client: SocketAddr) -> String {
 /// A store from the TLS crate's tests. `ca.pem` has signed `member`, which is valid for localhost.
 pub fn store(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../oxkeeper-tls/tests/stores")
+        .join("../../crates/oxkeeper-tls/tests/stores")
         .join(name)
 }
 

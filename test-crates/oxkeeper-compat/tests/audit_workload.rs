@@ -24,7 +24,7 @@ fn every_operation_leaves_the_lines_of_the_reference() {
     let lines = normalise(&log, &sessions, &os_user());
     if std::env::var_os("TEST_RECORD").is_some() {
         std::fs::write(
-            workspace_root().join("crates/oxkeeper-compat/golden/audit-3.9.6.txt"),
+            workspace_root().join("test-crates/oxkeeper-compat/golden/audit-3.9.6.txt"),
             &lines,
         )
         .unwrap();

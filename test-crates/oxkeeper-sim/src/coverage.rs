@@ -510,7 +510,7 @@ impl Coverage {
             let least = self.least(floor);
             format!(
                 "in {} seeds {} {seen} times, but the minimum is {least}: the simulator no longer \
-                 tests this, or the floor of '{}' in crates/oxkeeper-sim/src/coverage.rs is out \
+                 tests this, or the floor of '{}' in test-crates/oxkeeper-sim/src/coverage.rs is out \
                  of date",
                 self.seeds, floor.what, floor.name
             )
