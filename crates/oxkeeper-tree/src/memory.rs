@@ -1,10 +1,9 @@
 //! Estimates the memory that the tree takes, in constant time and including the allocator's
 //! rounding.
 
-use crate::content::{Content, SHARING_BYTES, content_bytes};
+use crate::content::content_bytes;
 use crate::node::{Extension, NodeId, Record};
 use crate::segment::table::Segment;
-use crate::sizes::PRE_IMAGE_BYTES;
 use crate::slab::Slab;
 use crate::tree::Tree;
 use oxkeeper_types::Acl;
@@ -77,6 +76,8 @@ impl Tree {
 mod tests {
     use super::*;
     use crate::TreeOptions;
+    use crate::content::{Content, SHARING_BYTES};
+    use crate::sizes::PRE_IMAGE_BYTES;
     use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
     use oxkeeper_types::{Id, OpCode, Perms, SessionId, Zxid};
 

@@ -10,7 +10,6 @@ use crate::node::NodeId;
 use crate::tree::Tree;
 use oxkeeper_types::path;
 use std::collections::BTreeMap;
-use table::Quotas;
 
 const COUNT: &str = "count";
 const BYTES: &str = "bytes";
@@ -359,6 +358,7 @@ impl Tree {
 
 #[cfg(test)]
 mod tests {
+    use super::table::Quotas;
     use super::*;
 
     fn rewritten(text: &str) -> String {

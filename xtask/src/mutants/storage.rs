@@ -71,7 +71,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         like: "",
         edits: &[(
             "storage/src/last_synced.rs",
-            "degraded::on_replacement(&*self.disk, &self.dirs, Some(last))?;",
+            "on_replacement(&*self.disk, &self.dirs, Some(last))?;",
             "",
         )],
     },

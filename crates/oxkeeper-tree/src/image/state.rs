@@ -6,7 +6,7 @@ use oxkeeper_types::{AclList, Millis, SessionId, Zxid};
 
 /// Identifies a frozen image. Never reused within a tree.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct ImageId(u64);
+pub struct ImageId(pub(super) u64);
 
 /// A bit per slot.
 #[derive(Debug)]

@@ -21,7 +21,7 @@ pub(crate) struct Undo {
 pub(super) const ENTRY_BYTES: usize = 2 * size_of::<SavedNode>();
 
 impl Undo {
-    const fn new() -> Undo {
+    pub(super) const fn new() -> Undo {
         Undo {
             nodes: BTreeMap::new(),
             deleted: BTreeMap::new(),

@@ -6,7 +6,6 @@ mod crowds;
 mod leases;
 mod overload;
 
-use super::can_find;
 use super::kinds::Target;
 use crate::mutants::Mutant;
 use crate::network::{ConnKey, Message};
@@ -278,7 +277,7 @@ impl Drill {
 }
 
 /// False if only a drill finds the mutant, and this run cannot have it.
-pub(crate) fn can_find(mutant: Mutant, options: &RunOptions) -> bool {
+fn can_find(mutant: Mutant, options: &RunOptions) -> bool {
     let has_learners = match mutant {
         Mutant::ObserverDialHangs => options.observers > 0,
         Mutant::LateProbeDropped => options.observers > 0 || options.voters >= 5,

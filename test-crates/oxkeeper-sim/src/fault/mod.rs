@@ -22,10 +22,8 @@ mod transport;
 pub(crate) mod volumes;
 mod watch_budgets;
 
-pub use crate::machine::disk::{is_slow, is_snapshot};
 pub use crate::variants::LeftDead;
 pub use draw::{plan, times_are_kept};
-pub(crate) use drills::can_find;
 pub use kinds::SnapshotAbort;
 pub use kinds::Strain;
 pub use kinds::Transport;

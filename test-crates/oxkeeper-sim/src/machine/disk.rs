@@ -22,7 +22,7 @@ pub struct Pace {
     pub snapshot_us: AtomicU64,
     /// A factor on every sync.
     pub slowness: AtomicU64,
-    /// Files of this kind ([`crate::fault::is_slow`]) are slower by `slow_times`.
+    /// Files of this kind ([`is_slow`]) are slower by `slow_times`.
     pub slow_kind: AtomicUsize,
     pub slow_times: AtomicU64,
     /// Syncs block.
@@ -277,11 +277,11 @@ impl DiskFile for PacedFile {
 pub(crate) const KINDS: [&str; 4] = ["", "log.", ".snapshot.", "acceptedEpoch"];
 
 /// Whether this file is of the slow `kind` that [`World::slow_files`] has set.
-pub fn is_slow(kind: usize, name: &str) -> bool {
+fn is_slow(kind: usize, name: &str) -> bool {
     kind > 0 && name.starts_with(KINDS[kind])
 }
 
 /// Whether this is a snapshot that is being written.
-pub fn is_snapshot(name: &str) -> bool {
+fn is_snapshot(name: &str) -> bool {
     name.starts_with(KINDS[2])
 }

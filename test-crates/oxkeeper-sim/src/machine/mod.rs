@@ -6,7 +6,7 @@
 //! [`Observation`].
 
 mod deadlines;
-mod disk;
+pub(crate) mod disk;
 mod fault_injector;
 mod heap;
 mod kernel;

@@ -32,7 +32,7 @@ use oxkeeper_types::persist::Persist;
 use oxkeeper_types::{Millis, OpCode, SessionId, Zxid};
 use oxkeeper_zab::{Event as ZabEvent, LinkId};
 
-pub use super::observation::Observation;
+use super::observation::Observation;
 
 pub struct Watched {
     replica: Replica,

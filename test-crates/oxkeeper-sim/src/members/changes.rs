@@ -10,7 +10,7 @@ pub(super) enum Step {
 }
 
 /// The progress of a run's changes.
-pub struct Changes {
+pub(crate) struct Changes {
     /// The voters of each membership.
     pub(super) lists: Vec<Vec<usize>>,
     /// The membership that is in force or being rolled out.
@@ -21,7 +21,7 @@ pub struct Changes {
 }
 
 impl Changes {
-    pub fn new(options: &RunOptions) -> Changes {
+    pub(crate) fn new(options: &RunOptions) -> Changes {
         let lists = options.members.lists(options.voters, options.servers());
         Changes {
             lists,

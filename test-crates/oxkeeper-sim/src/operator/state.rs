@@ -7,14 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Default)]
 pub(crate) struct Operator {
     /// The path of each acknowledged write, and whether an untouched server acknowledged it.
-    writes: BTreeMap<String, bool>,
-    written: u64,
+    pub(super) writes: BTreeMap<String, bool>,
+    pub(super) written: u64,
     /// The servers whose data the operator has replaced.
-    touched: BTreeSet<usize>,
+    pub(super) touched: BTreeSet<usize>,
     /// A mistake was made that cannot be told from intent.
-    is_ambiguous: bool,
+    pub(super) is_ambiguous: bool,
     /// Volume snapshots to roll back to, by server.
-    backups: BTreeMap<usize, Vec<FaultDisk>>,
+    pub(super) backups: BTreeMap<usize, Vec<FaultDisk>>,
     /// The leader that each server serves with.
     pub(super) leaders: BTreeMap<usize, usize>,
     pub(super) failed_starts: BTreeSet<usize>,

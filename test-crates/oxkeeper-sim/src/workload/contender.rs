@@ -17,7 +17,7 @@ use oxkeeper_client::core::session::WatchEvent;
 use oxkeeper_client::{ClientError, ErrorCode};
 use oxkeeper_proto::client::{CheckVersionRequest, MultiOp, SetDataRequest, read_multi_results};
 use oxkeeper_proto::jute::Reader;
-use oxkeeper_recipes::core::{Answer, Ask, Input, Machine, Placed, is_certain};
+use oxkeeper_recipes::core::{Answer, Ask, Input, Placed, is_certain};
 use oxkeeper_types::internal::Rng;
 use oxkeeper_types::{CreateMode, acl};
 use state::{KIND, Next, Phase};

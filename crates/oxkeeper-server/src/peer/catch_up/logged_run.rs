@@ -103,13 +103,13 @@ impl LoggedRun {
 }
 
 #[derive(Default)]
-pub(super) struct Piece {
+pub(crate) struct Piece {
     pub bytes: Vec<u8>,
     /// The rest of the last packet.
     pub streamed: Option<LargeBody>,
 }
 
-pub(super) enum LoggedTxn {
+pub(crate) enum LoggedTxn {
     Whole(Bytes),
     Streamed(LargeBody),
 }

@@ -493,7 +493,7 @@ impl PeerLink {
     }
 
     /// Takes the items that will never be sent.
-    pub(crate) fn unsent(&self) -> VecDeque<Item> {
+    pub(super) fn unsent(&self) -> VecDeque<Item> {
         std::mem::take(&mut lock(&self.queue).items)
     }
 

@@ -67,7 +67,7 @@ pub struct ForeignPeers {
     /// Seeds of the faulty leaders that intercept the next learners' connections.
     pub(super) faulty_leaders: VecDeque<u64>,
     /// Seeds of forged votes, sent when their server next looks for a leader.
-    forged_votes: Vec<(usize, u64)>,
+    pub(super) forged_votes: Vec<(usize, u64)>,
 }
 
 impl ForeignPeers {

@@ -4,7 +4,9 @@ use crate::check::LOCK_DIR;
 use crate::mutants::Mutant;
 use crate::swarm::RunOptions;
 use oxkeeper_client::ClientError;
-use oxkeeper_recipes::core::{Ask, Input, Leave, Placed, Rule, Step, Turn, Vigil, protection};
+use oxkeeper_recipes::core::{
+    Ask, Input, Leave, Machine, Placed, Rule, Step, Turn, Vigil, protection,
+};
 use oxkeeper_types::Millis;
 use oxkeeper_types::internal::Rng;
 
