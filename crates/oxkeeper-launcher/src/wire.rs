@@ -153,7 +153,12 @@ impl Client {
         Client::try_resume(socket, timeout, session, password).unwrap()
     }
 
-    pub fn try_resume(mut socket: TcpStream, timeout: i32, session: i64, password: &[u8]) -> io::Result<Client> {
+    pub fn try_resume(
+        mut socket: TcpStream,
+        timeout: i32,
+        session: i64,
+        password: &[u8],
+    ) -> io::Result<Client> {
         socket.write_all(&connect_request(timeout, session, password))?;
 
         let response = read_frame(&mut socket)?;

@@ -2,8 +2,8 @@
 
 use crate::common::tls::{client, port_lines, relayed};
 use crate::common::{
-    Client, TIMEOUT, TestServer, connect_request, create, dial, eventually, get, is_closed, read_frame,
-    request, three_members,
+    Client, TIMEOUT, TestServer, connect_request, create, dial, eventually, get, is_closed,
+    read_frame, request, three_members,
 };
 use oxkeeper_launcher::store_lines;
 use oxkeeper_storage::fault_disk::FaultDisk;
@@ -103,7 +103,10 @@ fn client_without_a_certificate_is_refused_unless_optional() {
 
 #[test]
 fn unified_port_accepts_tls_and_plaintext() {
-    let server = TestServer::start(&format!("client.portUnification=true\n{}", store_lines("ssl.")));
+    let server = TestServer::start(&format!(
+        "client.portUnification=true\n{}",
+        store_lines("ssl.")
+    ));
     assert!(ids(connect(server.address, Some("member.pem"))).contains(MEMBER));
     assert!(!ids(server.socket()).contains("x509"));
     assert_eq!(server.query("ruok"), "imok");

@@ -172,10 +172,7 @@ impl Run {
 
     fn synchronisations(&mut self, leader: u8) -> String {
         let member = self.ensemble.member(leader);
-        match (
-            member.metric("diff_count"),
-            member.metric("snap_count"),
-        ) {
+        match (member.metric("diff_count"), member.metric("snap_count")) {
             (Some(diffs), Some(snaps)) => {
                 format!(" ({diffs} times by transactions, {snaps} by snapshot)")
             }
