@@ -11,8 +11,8 @@ use tokio::sync::watch;
 use url::{Position, Url};
 
 /// The default of Java's `com.sun.security.crl.timeout` and `readtimeout`. As there, it applies to
-/// the connect and to each read.
-pub(super) const TIMEOUT: Duration = Duration::from_secs(15);
+/// the connect and to each read. In unit tests, only a download that was not aborted may reach it.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(if cfg!(test) { 600 } else { 15 });
 
 /// Ends a download that never stalls for long enough. An OCSP response is small, and must arrive
 /// within [`TIMEOUT`].
