@@ -141,8 +141,8 @@ pub(crate) fn of_host(options: &RunOptions, host: &Host) -> ServerSettings {
         settings.client.frame_bytes_max = 128 << 10;
     }
     if options.seed.is_multiple_of(3) && options.knobs != Knobs::default() {
-        // Pipelines then compete for `globalOutstandingLimit`.
-        settings.client.outstanding_max = 12;
+        // Pipelines then compete for `globalOutstandingLimit`, and are deep enough to leave room.
+        settings.client.outstanding_max = 20;
     }
     settings.replica.container_check_interval = Millis(5_000);
     if options.seed.is_multiple_of(4) {
