@@ -3,29 +3,28 @@
 import re
 import shutil
 import signal
-import subprocess
-import urllib.request
 
 import pytest
 
 from harness import wire
-from harness.checks import TIMEOUT, note_metric, wait
+from harness.admin import ROOT
+from harness.checks import note_metric, wait
 from harness.cluster import Cluster
-from harness.environment import BINARY, OXKEEPER
+from harness.environment import OXKEEPER, run_binary
 from harness.launcher import connect_string, start_all
 from harness.ports import free_port
 from harness.txnlog import flip_last_digest
 
 
 def oxkeeper(*arguments):
-    ran = subprocess.run([BINARY, *arguments], capture_output=True, text=True, timeout=TIMEOUT, check=False)
+    ran = run_binary(*arguments)
     assert ran.returncode == 0, ran.stdout + ran.stderr
     return ran.stdout + ran.stderr
 
 
 def check_data(server):
     """The last line that `check` prints about the contents of the data directory."""
-    ran = subprocess.run([BINARY, "check", server.config], capture_output=True, text=True, timeout=TIMEOUT, check=False)
+    ran = run_binary("check", server.config)
     return re.findall(r"(?m)^\w+ +data (?!.*in a temporary directory).*", ran.stdout)[-1]
 
 
@@ -109,10 +108,7 @@ def test_a_mismatch_is_reported_until_the_operator_accepts_it(scope):
     )
 
     def get(port, path):
-        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        opener.addheaders = [("Authorization", "digest root:secret")]
-        with opener.open(f"http://{suspect.address}:{port}{path}", timeout=TIMEOUT) as response:
-            return response.read()
+        return suspect.request(path, ROOT, port=port).expect(200).body
 
     start_all(servers)
     name = "oxkeeper_recovery_digest_mismatch"

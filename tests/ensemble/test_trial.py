@@ -1,8 +1,5 @@
 """`oxkeeper trial` against ZooKeeper ensembles."""
 
-import base64
-import contextlib
-import hashlib
 import json
 import os
 import select
@@ -10,18 +7,19 @@ import signal
 import socket
 import subprocess
 import termios
-import threading
 import time
 from pathlib import Path
 
 import pytest
 
 from harness import wire
+from harness.admin import digest
 from harness.checks import TIMEOUT, wait
 from harness.cluster import Cluster
-from harness.environment import BINARY, OXKEEPER
-from harness.launcher import Process, Server, command, start_all
+from harness.environment import BINARY, OXKEEPER, run_binary
+from harness.launcher import Process, Server, command, form_ensemble, start_all
 from harness.ports import HOST
+from harness.relay import in_background, listen, shut_down
 
 from ..applications.rounds import await_progress, start_work, verify
 from .quorum_auth.test_quorum_auth import STEPS, STORES, security_flags
@@ -70,47 +68,40 @@ class Proxy:
         self.change = lambda data: data
         self.sockets = []
         self.is_open = True
+        self.quorum_port = leader.quorum_port
 
-        listener = scope.enter_context(socket.create_server((HOST, 0)))
         scope.callback(self.cut)
-        scope.callback(listener.shutdown, socket.SHUT_RDWR)
+        port = listen(scope, self.serve)
         self.config = scope.dir / "proxied.cfg"
-        self.config.write_text(
-            leader.config.read_text().replace(f":{leader.quorum_port}:", f":{listener.getsockname()[1]}:")
-        )
-        threading.Thread(target=self.accept, args=(listener, leader.quorum_port), daemon=True).start()
+        self.config.write_text(leader.config.read_text().replace(f":{leader.quorum_port}:", f":{port}:"))
 
-    def accept(self, listener, port):
-        with contextlib.suppress(OSError):
-            while True:
-                trial, _ = listener.accept()
-                if not self.is_open:
-                    trial.close()
-                    continue
+    def serve(self, trial):
+        if not self.is_open:
+            trial.close()
+            return
 
-                leader = socket.create_connection((HOST, port))
-                self.sockets += [trial, leader]
-                for direction in (trial, leader, False), (leader, trial, True):
-                    threading.Thread(target=self.copy, args=direction, daemon=True).start()
+        leader = socket.create_connection((HOST, self.quorum_port))
+        self.sockets += [trial, leader]
+        in_background(self.copy, trial, leader, False)
+        self.copy(leader, trial, True)
 
     def copy(self, source, target, is_from_leader):
-        with contextlib.suppress(OSError):
-            while data := source.recv(4096):
-                target.sendall(self.change(data) if is_from_leader else data)
-            target.shutdown(socket.SHUT_RDWR)
+        while data := source.recv(4096):
+            target.sendall(self.change(data) if is_from_leader else data)
+        shut_down(target)
 
     def cut(self):
         self.is_open = False
         for each in self.sockets:
-            with each, contextlib.suppress(OSError):
-                each.shutdown(socket.SHUT_RDWR)
+            with each:
+                shut_down(each)
 
 
 def zookeeper(scope, *settings, version="3.9.6", flags=(), voters=2, host=HOST):
     """Returns the servers, with the leader first."""
     servers = Cluster(scope, command(version)).configure("o" * voters, *settings).servers
+    form_ensemble(servers, host)
     for server in servers:
-        server.configure(*(peer.member(host) for peer in servers))
         server.variables["SERVER_JVMFLAGS"] += " " + " ".join(flags)
     start_all(servers)
     return sorted(servers, key=lambda server: not server.leads())
@@ -160,20 +151,18 @@ def test_verdicts(scope):
     proxy.change = lambda data: data.replace(b"x" * 16, b"y" * 16)
     stat = leader.client().call(wire.set_data("/app", b"x" * 1000))
     report = trial.report("no-go")
-    assert int(report["first_mismatch_zxid"], 16) == int.from_bytes(stat[8:16], "big")
+    assert int(report["first_mismatch_zxid"], 16) == wire.stat(stat).mzxid
 
 
 def test_an_oxkeeper_leader_verifies_nothing(scope):
-    servers = Cluster(scope).configure("oo", "syncLimit=60", "initLimit=60").servers
-    start_all(servers)
+    servers = start_all(Cluster(scope).configure("oo", "syncLimit=60", "initLimit=60").servers)
     trial = Trial(scope, servers[0].config, "--json").expect()
     write(servers[0], "/app")
     assert "a leader ran Oxkeeper" in messages(trial.interrupt().report("not verified"), "unknown")
 
 
 def test_a_second_interrupt_deletes_the_copy(scope):
-    servers = Cluster(scope).configure("oo", "syncLimit=600", "initLimit=600").servers
-    start_all(servers)
+    servers = start_all(Cluster(scope).configure("oo", "syncLimit=600", "initLimit=600").servers)
     trial = Trial(scope, servers[0].config).expect()
 
     # Without a response from the leader, the trial cannot finish by itself.
@@ -183,8 +172,7 @@ def test_a_second_interrupt_deletes_the_copy(scope):
 
 
 def test_the_two_signals_of_timeout_are_one_interrupt(scope):
-    servers = Cluster(scope).configure("oo", "syncLimit=600", "initLimit=600").servers
-    start_all(servers)
+    servers = start_all(Cluster(scope).configure("oo", "syncLimit=600", "initLimit=600").servers)
     trial = Trial(scope, servers[0].config, "--json").expect()
 
     # A frozen process gets both at once. They differ, because the kernel would merge equal ones.
@@ -238,8 +226,7 @@ def only_child(pid):
 
 @pytest.mark.needs("root")
 def test_process_1(scope):
-    servers = Cluster(scope).configure("oo").servers
-    start_all(servers)
+    servers = start_all(Cluster(scope).configure("oo").servers)
     container = ["unshare", "--pid", "--kill-child", "--mount-proc"]
 
     trial = Trial(scope, servers[0].config, "--json", prefix=container).expect()
@@ -254,14 +241,13 @@ def test_process_1(scope):
 @pytest.mark.parametrize("program", [OXKEEPER, pytest.param(command("3.9.6"), marks=full)], ids=["oxkeeper", "zookeeper"])
 def test_a_leader_of_another_ensemble_is_refused(scope, program):
     def deploy(size):
-        servers = [Server(scope, "admin.enableServer=false", program=program, myid=n + 1) for n in range(size)]
-        for server in servers:
-            server.configure("syncLimit=60", "initLimit=60", *(peer.member() for peer in servers))
+        lines = ["admin.enableServer=false", "syncLimit=60", "initLimit=60"]
+        servers = [Server(scope, *lines, program=program, myid=n + 1) for n in range(size)]
+        form_ensemble(servers)
         return servers
 
     def back_up(config):
-        argv = [BINARY, "backup", "--timeout=10s", config, scope.dir / "archive"]
-        return subprocess.run(argv, capture_output=True, text=True, timeout=TIMEOUT, check=False)
+        return run_binary("backup", "--timeout=10s", config, scope.dir / "archive")
 
     others = deploy(2)
     start_all(others)
@@ -292,10 +278,10 @@ def test_a_leader_of_another_ensemble_is_refused(scope, program):
 def test_the_trial_and_the_check_share_their_findings(scope):
     provider = "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider"
     leader, _ = zookeeper(scope, provider, version="3.8.0", flags=["-Dzookeeper.superUser=admin"])
-    leader.client().call((wire.CREATE, wire.jute("/brokers", "", 1, 31, "sasl", "kafka", 0)))
+    leader.client().call(wire.create("/brokers", acl=wire.acl((31, "sasl", "kafka"))))
 
     trial = Trial(scope, leader.config, "--json", "--for=1ms").report("no-go")
-    checked = subprocess.run([BINARY, "check", "--json", leader.config], capture_output=True, timeout=TIMEOUT, check=False)
+    checked = run_binary("check", "--json", leader.config)
     for report in trial, json.loads(checked.stdout):
         assert "names no JAAS file" in messages(report, "warn")
         assert "lacks: zookeeper.superUser" in messages(report, "fail")
@@ -379,8 +365,8 @@ def test_properties_that_only_the_servers_have(scope):
     client = leader.client()
     client.pipeline(wire.create(f"/large{n}", b"x" * 2_000_000) for n in range(9))
     trial = Trial(scope, leader.config, "--json", "-Dzookeeper.memoryLimitInMb=32").expect()
-    create_ttl, persistent_with_ttl = 21, 5
-    client.call((create_ttl, wire.jute("/ttl", "", wire.OPEN_ACL, persistent_with_ttl, 0, 600_000)))
+    persistent_with_ttl = 5
+    client.call((wire.CREATE_TTL, wire.jute("/ttl", "", wire.OPEN_ACL, persistent_with_ttl, 0, 600_000)))
 
     failures = messages(trial.interrupt().report("no-go"), "fail")
     assert all(key in failures for key in ("jute.maxbuffer", "extendedTypesEnabled", "memoryLimitInMb"))
@@ -396,8 +382,7 @@ def test_properties_that_only_the_servers_have(scope):
     client.call(wire.set_data("/ttl", b"x" * 3_000_000))
     assert "the trial cannot log" in messages(trial.report("no-go"), "fail")
 
-    argv = [BINARY, "check", "-Djute.maxbuffer=4000000", leader.config]
-    checked = subprocess.run(argv, capture_output=True, text=True, timeout=TIMEOUT, check=False)
+    checked = run_binary("check", "-Djute.maxbuffer=4000000", leader.config)
     assert "TTL nodes, which a start would delete" in checked.stdout
 
 
@@ -416,8 +401,7 @@ def test_hangup(scope, inherited):
 @full
 def test_credentials(scope):
     leader, _ = zookeeper(scope)
-    digest = base64.b64encode(hashlib.sha1(b"admin:secret").digest()).decode()
-    leader.client().protect_root((31, "digest", f"admin:{digest}"))
+    leader.client().protect_root((31, "digest", digest("admin")))
     Trial(scope, leader.config).refused("the trial needs an administrator's credentials")
 
     auth = scope.dir / "admin.auth"
@@ -498,7 +482,7 @@ def test_the_acl_scheme_of_a_deleted_node_counts(scope):
     leader, _ = zookeeper(scope, "authProvider.1=org.apache.zookeeper.server.auth.KeyAuthenticationProvider")
     trial = Trial(scope, leader.config, "--json").expect()
     client = leader.client()
-    client.call((wire.CREATE, wire.jute("/lock", "", 1, 31, "key", "5", 0)))
+    client.call(wire.create("/lock", acl=wire.acl((31, "key", "5"))))
     client.call(wire.delete("/lock"))
 
     assert "/lock use the scheme key" in messages(trial.interrupt().report("no-go"), "fail")

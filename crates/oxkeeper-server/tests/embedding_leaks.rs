@@ -74,9 +74,8 @@ fn fill(client: &Client) {
 
 /// Switches on HTTP, TLS and the optional threads.
 fn with_features(builder: ServerBuilder, dir: &Path) -> ServerBuilder {
-    let stores = Path::new(env!("CARGO_MANIFEST_DIR")).join("../oxkeeper-tls/tests/stores");
-    let own = stores.join("member.pem");
-    let trusted = stores.join("ca.pem");
+    let own = oxkeeper_launcher::store("member.pem");
+    let trusted = oxkeeper_launcher::store("ca.pem");
     builder
         .config_text(
             "admin.enableServer=true\n\
@@ -95,10 +94,7 @@ fn with_features(builder: ServerBuilder, dir: &Path) -> ServerBuilder {
 
 /// Starts an HTTP worker. The connection stays open.
 fn query_admin_server(server: &Server) -> TcpStream {
-    let mut socket = TcpStream::connect(("127.0.0.1", server.admin_port().unwrap())).unwrap();
-    socket
-        .set_read_timeout(Some(Duration::from_secs(60)))
-        .unwrap();
+    let mut socket = oxkeeper_launcher::wire::dial(server.admin_port().unwrap());
     socket
         .write_all(b"GET /commands/mntr HTTP/1.1\r\nHost: localhost\r\n\r\n")
         .unwrap();

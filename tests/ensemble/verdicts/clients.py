@@ -1,19 +1,15 @@
 """What applications do. Each use prepares its nodes once, and is then tried on a server."""
 
-import base64
 import contextlib
-import hashlib
-import subprocess
 from collections.abc import Callable
 from dataclasses import dataclass
 
 from harness import wire
-from harness.checks import TIMEOUT
-from harness.environment import BINARY
+from harness.environment import run_binary
+from harness.wire import CREATE2, CREATE_CONTAINER, CREATE_TTL
 
 from ...server.sasl import logins
 
-AUTH, CREATE2, CREATE_CONTAINER, CREATE_TTL = 100, 15, 19, 21
 CONTAINER, PERSISTENT_WITH_TTL = 4, 5
 READ, ALL = 1, 31
 LARGE = b"x" * 1_500_000
@@ -41,7 +37,7 @@ class Session(logins.Session):
         self.sent = []
 
     def create_with_acl(self, path, *acl):
-        self.check_error(self.one((wire.CREATE, path, "", len(acl), *(wire.jute(*entry) for entry in acl), 0)))
+        self.check_error(self.one(wire.create(path, acl=wire.acl(*acl))))
 
 
 @contextlib.contextmanager
@@ -52,7 +48,7 @@ def session(server, auth=None, sasl=False, secure=False):
         if sasl or server.deployment.requires_sasl:
             client.log_in(logins.password("bob"))
         if auth:
-            client.call((AUTH, wire.jute(0, *auth)))
+            client.call(wire.auth(*auth))
 
         client.sync()
         yield client
@@ -77,11 +73,6 @@ def owned_node(name, path, acl, **login):
     )
 
 
-def digest(credentials, algorithm="sha1"):
-    hashed = base64.b64encode(hashlib.new(algorithm, credentials.encode()).digest()).decode()
-    return f"{credentials.partition(':')[0]}:{hashed}"
-
-
 def coordinate(client):
     assert client.children("/app") == ["config"]
     owner = f"/owner-{client.session}"
@@ -98,8 +89,7 @@ def word(name):
 
 
 def list_sessions(server):
-    argv = [BINARY, "cli", "--server", f"{server.address}:{server.port}", "sessions"]
-    result = subprocess.run(argv, capture_output=True, text=True, timeout=TIMEOUT, check=False)
+    result = run_binary("cli", "--server", f"{server.address}:{server.port}", "sessions")
     return "allowed" if "0x" in result.stdout else "not offered"
 
 

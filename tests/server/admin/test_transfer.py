@@ -1,13 +1,13 @@
 """Leader transfer over HTTP, in the shell and on a clean stop."""
 
 import re
-import subprocess
 
 import pytest
 
-from harness.admin import ROOT, Server, digest, ensemble, start_all
+from harness.admin import ROOT, Server, digest, ensemble
 from harness.checks import TIMEOUT, equal, note_metric, wait
-from harness.environment import BINARY, ZOOKEEPER
+from harness.environment import ZOOKEEPER, run_binary
+from harness.launcher import start_all
 from harness.ports import HOST
 
 
@@ -16,8 +16,7 @@ def move(server, target, headers=ROOT):
 
 
 def shell(server, *lines):
-    command = [BINARY, "cli", "--quiet", "-server", f"{HOST}:{server.port}"]
-    done = subprocess.run(command, input="\n".join(lines), capture_output=True, text=True, timeout=TIMEOUT, check=False)
+    done = run_binary("cli", "--quiet", "-server", f"{HOST}:{server.port}", input="\n".join(lines))
     return done.stdout + done.stderr
 
 
@@ -27,10 +26,9 @@ def leader(server):
 
 def transfers(server):
     """The results that this server has counted."""
-    text = server.request("/metrics").expect(200).body.decode()
-    counts = re.findall(r'oxkeeper_leader_transfers_total\{result="(\w+)"\} (\d+)', text)
-    note_metric("oxkeeper_leader_transfers_total", sum(int(count) for _, count in counts))
-    return {result: int(count) for result, count in counts if count != "0"}
+    counts = server.request("/metrics").expect(200).by_label("oxkeeper_leader_transfers_total")
+    note_metric("oxkeeper_leader_transfers_total", sum(counts.values()))
+    return {result: int(count) for result, count in counts.items() if count}
 
 
 def audited(server):

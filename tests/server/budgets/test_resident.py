@@ -1,8 +1,6 @@
 """Resident memory: deletes give it back, it stops growth near the limit, and the limit follows a resize."""
 
 import random
-import re
-from pathlib import Path
 
 import pytest
 
@@ -11,16 +9,16 @@ from harness.checks import equal, wait
 from harness.cluster import Cluster, hosts
 from harness.network import RESET
 from harness.ports import free_port
+from harness.wire import delete
 
-from .load import MIB, REFUSED, Pipeline, create, delete, get, multi, trio
+from .load import MIB, REFUSED, Pipeline, create, get, multi, trio
 from .test_budget import check_peak, metric
 
 LIMITED = "memoryLimitInMb=128m\nforceSync=no\nsnapCount=10000000"
 
 
 def resident(server):
-    status = Path(f"/proc/{server.process.pid}/status").read_text()
-    return int(re.search(r"RssAnon:\s+(\d+) kB", status)[1]) << 10
+    return server.memory_kib()["RssAnon"] << 10
 
 
 def run_in_batches(client, requests, batch):
