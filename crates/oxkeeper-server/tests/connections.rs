@@ -637,7 +637,7 @@ fn a_batch_waits_for_its_size_or_its_delay() {
 #[test]
 fn a_deep_pipeline_leaves_part_of_the_outstanding_limit_to_another_writer() {
     let batches = THREE_AT_A_TIME.replace("maxBatchSize=3", "maxBatchSize=18");
-    let server = TestServer::start(&format!("{batches}globalOutstandingLimit=17"));
+    let server = TestServer::start(&format!("{batches}globalOutstandingLimit=16"));
     let mut clients = join(&server, &[FOR_EVER; 18]);
     let await_outstanding = |count: &str| {
         oxkeeper_launcher::eventually(&format!("{count} outstanding requests"), || {
@@ -656,6 +656,21 @@ fn a_deep_pipeline_leaves_part_of_the_outstanding_limit_to_another_writer() {
         let reply = clients[0].receive();
         assert_eq!((reply.xid, reply.error), (xid, 0));
     }
+}
+
+#[test]
+fn two_pipelines_fill_a_batch_as_large_as_the_outstanding_limit() {
+    let batches = THREE_AT_A_TIME.replace("maxBatchSize=3", "maxBatchSize=40");
+    let server = TestServer::start(&format!("{batches}globalOutstandingLimit=40"));
+    let mut clients = join(&server, &[FOR_EVER; 40]);
+    let writes = |count| Vec::from_iter((1..=count).flat_map(|xid| set(xid, "/", b"")));
+
+    clients[0].send(&writes(3));
+    eventually("the first pipeline", || {
+        server.metric("outstanding_requests") == "3"
+    });
+    clients[1].send(&writes(37));
+    assert_eq!(clients[1].receive().error, 0);
 }
 
 /// The first client has a request in flight, and the throttle holds back the second client's.

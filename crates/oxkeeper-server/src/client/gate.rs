@@ -119,6 +119,11 @@ pub(super) struct Outstanding {
     pub limit: usize,
 }
 
+/// The most that a pipeline of this many writes leaves to other connections.
+pub(crate) fn room_left_by(writes: usize) -> usize {
+    writes / 16
+}
+
 impl Outstanding {
     /// A pipeline refills the room that its own responses have just freed, so the first to reach
     /// the limit would keep all of it. Each therefore leaves some room, and the deepest leaves the
@@ -126,7 +131,7 @@ impl Outstanding {
     #[inline]
     pub(super) fn holds_back(self) -> bool {
         let others = self.all.saturating_sub(self.own);
-        let left_to_others = others.min(self.own / 16);
+        let left_to_others = others.min(room_left_by(self.own));
         self.all + left_to_others > self.limit
     }
 }
