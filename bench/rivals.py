@@ -62,7 +62,7 @@ def start(options: argparse.Namespace, loads: Sequence[str]) -> Iterator[list[Si
     install(options.reference)
 
     # An interrupted run must stop its servers too.
-    for name in (signal.SIGINT, signal.SIGTERM):
+    for name in (signal.SIGHUP, signal.SIGINT, signal.SIGTERM):
         signal.signal(name, lambda number, _: sys.exit(128 + number))
 
     with contextlib.ExitStack() as stack:

@@ -140,7 +140,14 @@ fn set_up(workload: &Workload, swarm: &mut Swarm) -> io::Result<()> {
             swarm.drain()?;
         }
     }
+    swarm.drain()?;
 
+    // After one more write, every connection's server has applied all of those.
+    if workload.keys() > 0 {
+        for conn in &mut swarm.conns {
+            workload.prepare(0, conn, Instant::now());
+        }
+    }
     swarm.drain()
 }
 
