@@ -10,7 +10,7 @@ from harness.admin import PROMETHEUS, Server
 from harness.certificates import certificate, stores
 from harness.checks import equal, wait
 from harness.ports import free_port
-from harness.wire import CREATE_CONTAINER, NO_NODE, NODE_EXISTS, auth, delete
+from harness.wire import CREATE_CONTAINER, NO_NODE, NODE_EXISTS, SET_DATA, auth, delete, sized
 
 from .load import EPHEMERAL, REFUSED, Pipeline, by_role, create, exhaust_reserve, get, multi, put, trio, watch
 from .test_budget import metric
@@ -37,7 +37,7 @@ def full(request, scope):
 
 def test_ordinary_errors_come_first_and_refusals_are_paced(full):
     client = Pipeline(full)
-    stale_update = *put("/0", 2 * VALUE)[:-1], 7
+    stale_update = SET_DATA, "/0", sized(bytes(2 * VALUE)), 7
     equal(client.run([create("/0", VALUE), create("/no/node", VALUE), stale_update]), [NODE_EXISTS, NO_NODE, BAD_VERSION])
     equal(client.run([create("/a"), create("/a", VALUE), delete("/a"), create("/a", VALUE)]), [0, NODE_EXISTS, 0, REFUSED])
 
