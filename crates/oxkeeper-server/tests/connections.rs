@@ -2,9 +2,11 @@
 
 use super::TestServer;
 use crate::common::*;
+use crate::watched_disk::{Call, WatchedDisk};
 use std::io::Write;
 use std::net::Shutdown;
 use std::path::Path;
+use std::sync::{Arc, Mutex};
 
 #[test]
 fn pipelined_requests_complete_in_order_and_read_their_own_writes() {
@@ -636,22 +638,32 @@ fn a_batch_waits_for_its_size_or_its_delay() {
 
 #[test]
 fn a_deep_pipeline_leaves_part_of_the_outstanding_limit_to_another_writer() {
-    let batches = THREE_AT_A_TIME.replace("maxBatchSize=3", "maxBatchSize=18");
-    let server = TestServer::start(&format!("{batches}globalOutstandingLimit=16"));
-    let mut clients = join(&server, &[FOR_EVER; 18]);
+    let stall = Arc::new(Mutex::new(()));
+    let shared = stall.clone();
+    let disk = Arc::new(WatchedDisk::new(move |call| {
+        if call == Call::Sync {
+            drop(shared.lock());
+        }
+    }));
+    let lines = format!("globalOutstandingLimit=17\nmaxSessionTimeout={FOR_EVER}");
+    let server = TestServer::start_on(disk, &lines);
+    let mut clients = join(&server, &[FOR_EVER; 2]);
     let await_outstanding = |count: &str| {
         oxkeeper_launcher::eventually(&format!("{count} outstanding requests"), || {
             server.metric("outstanding_requests") == count
         });
     };
 
+    let stalled = stall.lock().unwrap();
     clients[0].send(&set(1, "/", b""));
     await_outstanding("1");
     clients[1].send(&Vec::from_iter((1..=20).flat_map(|xid| set(xid, "/", b""))));
     await_outstanding("17");
 
-    // No second batch would ever be complete.
     clients[0].send(&set(2, "/", b""));
+    await_outstanding("18");
+
+    drop(stalled);
     for xid in 1..=2 {
         let reply = clients[0].receive();
         assert_eq!((reply.xid, reply.error), (xid, 0));

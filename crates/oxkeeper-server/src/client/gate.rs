@@ -117,11 +117,9 @@ pub(super) struct Outstanding {
     pub own: usize,
     pub all: usize,
     pub limit: usize,
-}
-
-/// The most that a pipeline of this many writes leaves to other connections.
-pub(crate) fn room_left_by(writes: usize) -> usize {
-    writes / 16
+    /// With `flushDelay`, the disk waits for `maxBatchSize` writes, by default the whole limit.
+    /// Room that is left unused would then make every batch wait for its timer.
+    pub must_fill_batches: bool,
 }
 
 impl Outstanding {
@@ -130,8 +128,12 @@ impl Outstanding {
     /// most, until their shares are equal. A lone writer leaves none.
     #[inline]
     pub(super) fn holds_back(self) -> bool {
+        if self.must_fill_batches {
+            return self.all > self.limit;
+        }
+
         let others = self.all.saturating_sub(self.own);
-        let left_to_others = others.min(room_left_by(self.own));
+        let left_to_others = others.min(self.own / 16);
         self.all + left_to_others > self.limit
     }
 }

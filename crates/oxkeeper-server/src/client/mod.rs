@@ -12,7 +12,7 @@ pub mod connection;
 mod descriptor_budget;
 mod end;
 mod flow;
-pub(crate) mod gate;
+mod gate;
 mod host;
 mod input;
 pub mod io_thread;

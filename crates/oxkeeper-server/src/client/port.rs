@@ -126,6 +126,7 @@ pub struct ClientPort {
     pub links: Mutex<HashMap<ConnId, Arc<ConnectionHandle>, foldhash::fast::FixedState>>,
     /// Requests in flight in the core, over all connections.
     pub outstanding: AtomicUsize,
+    pub(crate) has_flush_delay: AtomicBool,
     /// Bytes of large requests in flight.
     pub large_bytes: AtomicUsize,
 }
@@ -167,6 +168,7 @@ impl ClientPort {
             admin,
             links: Mutex::default(),
             outstanding: AtomicUsize::new(0),
+            has_flush_delay: AtomicBool::new(false),
             large_bytes: AtomicUsize::new(0),
         }
     }

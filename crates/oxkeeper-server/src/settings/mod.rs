@@ -15,7 +15,6 @@ pub(crate) use features::Features;
 pub(crate) use memory::SystemLimit;
 pub use oxkeeper_peer::dial::QuorumDialer;
 
-use crate::client::gate::room_left_by;
 use crate::observability::audit_log::AuditOptions;
 use crate::observability::pause_monitor::PauseMonitor;
 use crate::peer::PeerOptions;
@@ -322,15 +321,7 @@ fn outstanding_max(config: &Configuration) -> usize {
         .filter(|it| it.members.voters().any(|voter| voter.id == it.my_id))
         .map_or(1, |ensemble| ensemble.members.voters().count());
     let share = if voters > 2 { voters - 1 } else { 1 };
-    let limit = config.limits.requests_outstanding_max as usize / share;
-
-    // A delayed flush waits for `maxBatchSize` writes, by default the whole limit. The room that
-    // pipelines leave each other must then lie above it.
-    if config.storage.flush_delay_ms > 0 {
-        limit + room_left_by(limit)
-    } else {
-        limit
-    }
+    config.limits.requests_outstanding_max as usize / share
 }
 
 fn throttle(config: &ConnectionThrottle) -> ThrottleOptions {

@@ -59,6 +59,8 @@ impl Ports {
             http.map_or(0, http::descriptors_needed),
         )?;
 
+        let has_flush_delay = !settings.files.batching.delay.is_zero();
+        clients.port.has_flush_delay.store(has_flush_delay, Relaxed);
         if let Some(config) = &features.config {
             configure_clients(&clients.port, config)?;
         }

@@ -163,6 +163,7 @@ impl Connection {
             own: order.writes(),
             all: port.outstanding.load(Relaxed),
             limit: port.options.outstanding_max,
+            must_fill_batches: port.has_flush_delay.load(Relaxed),
         };
         let is_saturated =
             outstanding.holds_back() || port.core.logs_failures_on_full_disk.load(Relaxed);

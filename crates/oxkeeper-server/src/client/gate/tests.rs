@@ -66,6 +66,7 @@ fn a_deep_pipeline_leaves_room_below_the_outstanding_limit() {
         own: 100,
         all: 100,
         limit: 100,
+        must_fill_batches: false,
     };
 
     check(
@@ -76,6 +77,16 @@ fn a_deep_pipeline_leaves_room_below_the_outstanding_limit() {
             ("shallow", |o| o.own = 1, false),
             ("above the limit", |o| (o.own, o.all) = (1, 101), true),
             ("one other write", |o| o.own = 99, true),
+            (
+                "a batch",
+                |o| (o.own, o.must_fill_batches) = (99, true),
+                false,
+            ),
+            (
+                "a full batch",
+                |o| (o.all, o.must_fill_batches) = (101, true),
+                true,
+            ),
             ("room for that", |o| (o.own, o.all) = (98, 99), false),
             ("many others", |o| (o.own, o.all) = (64, 97), true),
             ("room for those", |o| (o.own, o.all) = (64, 96), false),
@@ -93,7 +104,13 @@ fn pipelines_that_refill_their_own_room_reach_equal_shares() {
         let others = in_flight.iter().sum::<usize>() - in_flight[refilled];
         let is_held = |&own: &usize| {
             let all = others + own;
-            Outstanding { own, all, limit }.holds_back()
+            Outstanding {
+                own,
+                all,
+                limit,
+                must_fill_batches: false,
+            }
+            .holds_back()
         };
         in_flight[refilled] = (1..=limit).find(is_held).unwrap();
         assert!(in_flight.iter().sum::<usize>() <= limit + 1);
