@@ -89,14 +89,17 @@ impl Scans {
         lock(&self.0).remove(id);
     }
 
+    /// Frees their slots at once, although their threads end only at their next check.
     pub(super) fn cancel_idle(&self, now: u64) {
-        for scan in lock(&self.0).values() {
-            let is_idle = !scan.is_wanted(now + ABANDONED_MICROS - IDLE_MICROS);
+        self.drop_abandoned(now);
+        lock(&self.0).retain(|_, scan| {
+            let is_idle =
+                scan.is_wanted(now) && !scan.is_wanted(now + ABANDONED_MICROS - IDLE_MICROS);
             if is_idle {
                 scan.cancel();
             }
-        }
-        self.drop_abandoned(now);
+            !is_idle
+        });
     }
 
     /// Frees the results that were never fetched.
@@ -120,9 +123,10 @@ mod tests {
         assert!(starts("b", 30) && starts("c", 30) && starts("d", 30));
         assert!(is_known("late", 33));
 
+        let running = ["b", "c", "d"].map(|id| lock(&scans.0)[id].clone());
         assert!(!starts("fifth", 34));
         assert!(starts("fifth", 36));
-        assert!(!is_known("b", 36));
+        assert!(!is_known("b", 36) && !running[0].is_wanted(36_000_000));
         assert!(is_known("late", 92));
         assert!(!is_known("fifth", 97));
     }
