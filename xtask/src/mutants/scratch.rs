@@ -179,10 +179,15 @@ pub(crate) fn copy_sources(root: &Path) -> Result<(), String> {
         .current_dir(root);
     let listed = git.output().map_err(|error| format!("git: {error}"))?;
 
-    // A file that has moved would otherwise define its module twice.
-    for copy in crate::tidy::rust_files(tree) {
+    // A crate or a file that has moved would otherwise be defined twice.
+    for copy in [crate::tidy::rust_files(tree), crate::tidy::crate_dirs(tree)].concat() {
         if !root.join(copy.strip_prefix(tree).unwrap_or(&copy)).exists() {
-            fs::remove_file(&copy).map_err(|error| format!("{}: {error}", copy.display()))?;
+            let removed = if copy.is_dir() {
+                fs::remove_dir_all(&copy)
+            } else {
+                fs::remove_file(&copy)
+            };
+            removed.map_err(|error| format!("{}: {error}", copy.display()))?;
         }
     }
 
