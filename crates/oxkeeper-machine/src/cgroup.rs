@@ -3,6 +3,12 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+/// A sandbox can provide the usual directories without a cgroup file system.
+const USUAL_MOUNTS: [(&str, &str); 2] = [
+    ("/sys/fs/cgroup", "cgroup2 none rw"),
+    ("/sys/fs/cgroup/memory", "cgroup none memory"),
+];
+
 /// Returns the text of a file.
 pub type ReadFile<'a> = &'a dyn Fn(&Path) -> Option<String>;
 
@@ -11,12 +17,20 @@ pub fn read_lossy(path: &Path) -> io::Result<String> {
     std::fs::read(path).map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// The cgroup lines of `mountinfo`, which can be long.
+/// The cgroup lines of `mountinfo`, which can be long, and the usual mounts that it lacks.
 pub fn mounts() -> String {
     let all = read_lossy(Path::new("/proc/self/mountinfo")).unwrap_or_default();
-    all.split_inclusive('\n')
+    let mut mounts: String = all
+        .split_inclusive('\n')
         .filter(|line| line.contains(" - cgroup"))
-        .collect()
+        .collect();
+
+    for (point, kind) in USUAL_MOUNTS {
+        if !mounts.contains(&format!(" {point} ")) {
+            mounts += &format!("0 0 0:0 / {point} rw - {kind}\n");
+        }
+    }
+    mounts
 }
 
 /// The second word of the line whose first word is `key`.
@@ -99,7 +113,7 @@ fn in_hierarchy(mount: &str, groups: &str) -> Option<Vec<Cgroup>> {
             has_memory(controllers)
         };
         is_mounted_here.then_some(path)
-    })?;
+    });
 
     let mut fields = paths
         .split(' ')
@@ -108,7 +122,9 @@ fn in_hierarchy(mount: &str, groups: &str) -> Option<Vec<Cgroup>> {
     let root = fields.next()?;
     let point = PathBuf::from(fields.next()?);
     // A container may see only its own part of the hierarchy.
-    let below = Path::new(group).strip_prefix(root).unwrap_or(Path::new(""));
+    let below = Path::new(group.unwrap_or("/"))
+        .strip_prefix(root)
+        .unwrap_or(Path::new(""));
     let cgroup = |dir: &Path| Cgroup {
         dir: point.join(dir),
         is_v2,
