@@ -9,6 +9,9 @@ const USUAL_MOUNTS: [(&str, &str); 2] = [
     ("/sys/fs/cgroup/memory", "cgroup none memory"),
 ];
 
+/// In version 1, the lowest limit of a cgroup and its ancestors, including hidden ones.
+const INHERITED_LIMIT: &str = "hierarchical_memory_limit";
+
 /// Returns the text of a file.
 pub type ReadFile<'a> = &'a dyn Fn(&Path) -> Option<String>;
 
@@ -61,33 +64,37 @@ impl Cgroup {
 
     /// Without a limit, version 2 gives `None`, and version 1 a number above any host's memory.
     pub fn limit(&self, read: ReadFile) -> Option<u64> {
-        let value = |name| read(&self.dir.join(name))?.trim().parse().ok();
-        let limits = if self.is_v2 {
-            // The kernel throttles a process at `memory.high`.
-            [value("memory.max"), value("memory.high")]
-        } else {
-            [value("memory.limit_in_bytes"), self.inherited_limit(read)]
-        };
-        limits.into_iter().flatten().min()
+        // The statistics of an ancestor are slow to gather, and show no further limit.
+        let stat = (!self.is_v2 && !self.is_ancestor).then(|| self.stat(read));
+        let inherited = stat.and_then(|stat| number(&stat?, INHERITED_LIMIT));
+        self.own_limit(read).into_iter().chain(inherited).min()
     }
 
-    /// Version 1 also reports the limits of the ancestors that it hides.
-    fn inherited_limit(&self, read: ReadFile) -> Option<u64> {
-        if self.is_ancestor {
-            return None;
-        }
-        number(&self.stat(read)?, "hierarchical_memory_limit")
-    }
-
-    /// The bytes that the kernel cannot reclaim without swap.
-    pub(crate) fn unreclaimable(&self, read: ReadFile) -> Option<u64> {
+    /// The limit, and the bytes that the kernel cannot reclaim without swap.
+    pub(crate) fn limit_and_usage(&self, read: ReadFile) -> Option<(u64, u64)> {
+        let own = self.own_limit(read)?;
+        let stat = self.stat(read)?;
         let keys = if self.is_v2 {
             "anon shmem sock kernel_stack pagetables slab_unreclaimable"
         } else {
             "total_rss total_shmem"
         };
-        let stat = self.stat(read)?;
-        Some(keys.split(' ').filter_map(|key| number(&stat, key)).sum())
+
+        let usage = keys.split(' ').filter_map(|key| number(&stat, key)).sum();
+        Some((number(&stat, INHERITED_LIMIT).unwrap_or(own), usage))
+    }
+
+    fn own_limit(&self, read: ReadFile) -> Option<u64> {
+        let value = |name| read(&self.dir.join(name))?.trim().parse().ok();
+        if self.is_v2 {
+            // The kernel throttles a process at `memory.high`.
+            ["memory.max", "memory.high"]
+                .into_iter()
+                .filter_map(value)
+                .min()
+        } else {
+            value("memory.limit_in_bytes")
+        }
     }
 
     fn stat(&self, read: ReadFile) -> Option<String> {

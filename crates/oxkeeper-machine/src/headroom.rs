@@ -26,8 +26,8 @@ impl Headroom {
 
     fn bytes_with(&self, read: ReadFile) -> Option<u64> {
         let of_cgroup = |cgroup: &Cgroup| {
-            let limit = cgroup.limit(read)?;
-            Some(limit.saturating_sub(cgroup.unreclaimable(read)? + reserve(limit)))
+            let (limit, usage) = cgroup.limit_and_usage(read)?;
+            Some(limit.saturating_sub(usage + reserve(limit)))
         };
         self.0
             .iter()
@@ -121,6 +121,7 @@ mod tests {
             ("memory/memory.stat", stat),
         ];
         assert_eq!(headroom("4:memory:/pod/zk", &files), Some(96 - 80 - 8));
+        assert_eq!(headroom("4:memory:/pod/zk/tool", &files), Some(96 - 80 - 8));
     }
 
     #[test]
