@@ -30,7 +30,7 @@ fn between() -> Between {
 
 /// `greeting_timeout` also limits the wait for a response.
 fn between_with(greeting_timeout: Duration) -> Between {
-    between_with_timeouts(greeting_timeout, CONNECT_TIMEOUT)
+    between_with_timeouts(greeting_timeout, TIMEOUT)
 }
 
 fn between_with_timeouts(greeting_timeout: Duration, connect_timeout: Duration) -> Between {

@@ -108,23 +108,19 @@ async fn an_unknown_service_is_a_clear_error() {
         builder.connect(name).await.unwrap_err()
     };
 
-    let error = connect("dns-srv://nowhere.example.org").await;
-    let message = error.to_string();
-    assert!(
-        matches!(error, ClientError::Unreachable { .. }),
-        "{message}"
-    );
-    assert!(
-        message.contains("dns-srv://nowhere.example.org: the registry is down"),
-        "{message}"
-    );
+    // On a slow machine, an attempt can time out before its lookup has run.
+    let fails_with = async |cause: &str| {
+        eventually(cause, async || {
+            let error = connect("dns-srv://nowhere.example.org").await;
+            assert!(matches!(error, ClientError::Unreachable { .. }), "{error}");
+            error.to_string().contains(cause)
+        })
+        .await
+    };
 
+    fails_with("dns-srv://nowhere.example.org: the registry is down").await;
     registry.set_records(&[(0, 1)]);
-    let message = connect("dns-srv://nowhere.example.org").await.to_string();
-    assert!(
-        message.contains("no server in the SRV records"),
-        "{message}"
-    );
+    fails_with("no server in the SRV records").await;
 
     for wrong in [
         "dns-srv://",

@@ -8,7 +8,7 @@ use oxkeeper_recipes::{
     PersistentTtlNode, ServiceDiscovery, ServiceInstance, ServiceProvider, ServiceType, Strategy,
 };
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 /// A four-second session: it expires soon, but not merely because the machine is slow.
 async fn short_lived(address: &str) -> Client {
@@ -304,7 +304,8 @@ async fn a_ttl_node_is_refreshed_and_expires_after_its_owner() {
     let server = start("extendedTypesEnabled=true\nznode.container.checkIntervalMs=50");
     let client = direct(&server).await;
     let other = direct(&server).await;
-    let node = PersistentTtlNode::start(&client, "/jobs/nightly", "1", Duration::from_secs(3));
+    let ttl = Duration::from_secs(3);
+    let node = PersistentTtlNode::start(&client, "/jobs/nightly", "1", ttl);
     assert_eq!(
         soon("creation", node.created()).await.unwrap(),
         "/jobs/nightly"
@@ -313,7 +314,7 @@ async fn a_ttl_node_is_refreshed_and_expires_after_its_owner() {
     let mut touches = BTreeMap::new();
     eventually("five touches", async || {
         if let Some(stat) = other.exists("/jobs/nightly/touch").await.unwrap() {
-            touches.insert(stat.mzxid, ());
+            touches.insert(stat.mzxid, stat.mtime);
         }
         touches.len() >= 5
     })
@@ -324,16 +325,15 @@ async fn a_ttl_node_is_refreshed_and_expires_after_its_owner() {
     );
 
     soon("write", node.set_data("2")).await.unwrap();
+    assert_eq!(data(&other, "/jobs/nightly").await.unwrap(), b"2");
     drop(node);
-    assert_eq!(
-        data(&other, "/jobs/nightly").await.unwrap(),
-        b"2",
-        "it is not deleted at once"
-    );
     eventually("the end", async || {
         other.exists("/jobs/nightly").await.unwrap().is_none()
     })
     .await;
+
+    let touched = UNIX_EPOCH + Duration::from_millis(touches.pop_last().unwrap().1 as u64);
+    assert!(touched.elapsed().unwrap() >= ttl, "it was deleted early");
 }
 
 #[tokio::test]
