@@ -101,7 +101,7 @@ impl StopSignals {
     }
 }
 
-fn is_ignored(signal: c_int) -> bool {
+pub(crate) fn is_ignored(signal: c_int) -> bool {
     // SAFETY: all zeros are a valid `sigaction`, and without a new action the call only reads the
     // current one.
     unsafe {

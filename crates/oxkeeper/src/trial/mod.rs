@@ -6,6 +6,7 @@ mod init;
 mod report;
 mod watchdog;
 
+use crate::signals::is_ignored;
 use clap::Args;
 use oxkeeper_backup::internal::{Credentials, StoreOptions, Trial, load_configuration, note};
 use oxkeeper_incident::time::parse_duration;
@@ -50,7 +51,7 @@ pub(crate) struct TrialArguments {
 
 pub(crate) fn run(arguments: &TrialArguments) -> ExitCode {
     let status = if std::process::id() == 1 {
-        init::run_as_child(!is_hangup_ignored())
+        init::run_as_child(!is_ignored(libc::SIGHUP))
             .map_err(|error| format!("cannot start the trial as a child of process 1: {error}"))
     } else {
         conduct(arguments).and_then(|report| {
@@ -99,7 +100,7 @@ fn conduct(arguments: &TrialArguments) -> Result<TrialReport, String> {
         parent_dir: &arguments.dir,
         duration: arguments.duration,
         store: StoreOptions { log, recover },
-        stops_on_hangup: !is_hangup_ignored(),
+        stops_on_hangup: !is_ignored(libc::SIGHUP),
         watchdog: &watchdog,
     };
     let measured = trial.run()?;
@@ -111,13 +112,4 @@ fn conduct(arguments: &TrialArguments) -> Result<TrialReport, String> {
         memory_limit_mib: findings::memory_limit_mib(&config, &measured),
         measured,
     })
-}
-
-fn is_hangup_ignored() -> bool {
-    // SAFETY: all zeros are a valid `sigaction`.
-    let mut current: libc::sigaction = unsafe { std::mem::zeroed() };
-    // SAFETY: without a new action, the call only writes to `current`.
-    unsafe { libc::sigaction(libc::SIGHUP, std::ptr::null(), &mut current) };
-
-    current.sa_sigaction == libc::SIG_IGN
 }
