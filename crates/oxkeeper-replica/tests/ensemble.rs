@@ -21,6 +21,7 @@ mod transfer;
 
 use crate::cluster::{self, Cluster, Got};
 use bytes::Bytes;
+use oxkeeper_launcher::records;
 use oxkeeper_proto::client::{CreateRequest, PathWatchRequest, SetDataRequest};
 use oxkeeper_proto::extension::message::is_transfer_packet;
 use oxkeeper_proto::quorum::{Forwarded, Packet, Revalidate};
@@ -56,12 +57,7 @@ fn all_serve(c: &mut Cluster) {
 }
 
 fn create(c: &mut Cluster, id: i64, conn: ConnId, path: &str, flags: i32) -> (i32, i64) {
-    let request = CreateRequest {
-        path: path.into(),
-        data: Some(b"x"),
-        acl: Some(open_acl()),
-        flags,
-    };
+    let request = records::create(path, Some(b"x"), flags);
     let (error, zxid, _) = c.call(id, conn, CREATE, |w| request.write(w));
     (error, zxid)
 }
@@ -146,23 +142,12 @@ fn follower_responds_to_pipelined_requests_in_order() {
     let conn = c.client(follower);
 
     for (xid, path) in [(1, "/a"), (2, "/a"), (3, "/b")] {
-        let request = CreateRequest {
-            path: path.into(),
-            data: None,
-            acl: Some(open_acl()),
-            flags: 0,
-        };
+        let request = records::create(path, None, 0);
         c.send(follower, conn, xid, CREATE, |w| request.write(w));
     }
     c.send(follower, conn, 4, SYNC, |w| w.string("/"));
     c.send(follower, conn, 5, CREATE, |w| {
-        CreateRequest {
-            path: "/c".into(),
-            data: None,
-            acl: Some(open_acl()),
-            flags: 0,
-        }
-        .write(w)
+        records::create("/c", None, 0).write(w)
     });
 
     c.run_until("all responses", |c| c.got(follower, conn).len() == 5);
@@ -194,13 +179,7 @@ fn learner_sync_is_ordered_among_commits() {
         for (n, (conn, op)) in requests.into_iter().enumerate() {
             c.send(here, conns[conn], n as i32 + 1, op, |w| match op {
                 SYNC => w.string("/"),
-                _ => CreateRequest {
-                    path: format!("/{n}").into(),
-                    data: None,
-                    acl: Some(open_acl()),
-                    flags: 0,
-                }
-                .write(w),
+                _ => records::create(&format!("/{n}"), None, 0).write(w),
             });
         }
 
@@ -417,14 +396,7 @@ fn a_session_moves_between_servers_and_its_old_connection_is_refused() {
     assert_eq!(c.take(there, new), [Got::Connected { session, password }]);
     assert_eq!(create(&mut c, there, new, "/f", EPHEMERAL).0, 0);
 
-    c.send(here, old, 9, SET, |w| {
-        SetDataRequest {
-            path: "/e".into(),
-            data: None,
-            version: -1,
-        }
-        .write(w)
-    });
+    c.send(here, old, 9, SET, |w| records::set("/e", None).write(w));
     c.run_until("the end of the old connection", |c| {
         c.got(here, old) == [Got::Closed]
     });
@@ -689,12 +661,7 @@ fn learner_snapshot_waits_for_the_apply_backlog() {
     // applies at once.
     for n in 0..2000 {
         let path = format!("/n{n}");
-        let request = CreateRequest {
-            path: path.as_str().into(),
-            data: None,
-            acl: Some(open_acl()),
-            flags: 0,
-        };
+        let request = records::create(&path, None, 0);
         c.send(leader, conn, n, CREATE, |w| request.write(w));
     }
 

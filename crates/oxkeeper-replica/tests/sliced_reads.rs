@@ -2,27 +2,21 @@
 //! between its slices.
 
 use crate::common::Server;
+use oxkeeper_launcher::records;
 use oxkeeper_proto::client::{
-    CreateRequest, DeleteRequest, MultiOp, PathWatchRequest, SetDataRequest, SetWatches2Request,
-    write_multi,
+    DeleteRequest, MultiOp, PathWatchRequest, SetWatches2Request, write_multi,
 };
 use oxkeeper_proto::internal::Splices;
 use oxkeeper_proto::jute::Writer;
 use oxkeeper_replica::Options;
 use oxkeeper_replica::read::{ReadContext, ReadRequest, Slice, SlicedRead};
 use oxkeeper_replica::state::Caller;
-use oxkeeper_types::acl::open_acl;
 use oxkeeper_types::{ConnId, OpCode, Xid, Zxid};
 
 const CHILDREN: usize = 40;
 
 fn create(server: &mut Server, conn: ConnId, path: &str, flags: i32) {
-    let request = CreateRequest {
-        path: path.into(),
-        data: Some(path.as_bytes()),
-        acl: Some(open_acl()),
-        flags,
-    };
+    let request = records::create(path, Some(path.as_bytes()), flags);
     assert_eq!(
         server
             .call(conn, OpCode::Create.number(), |w| request.write(w))
@@ -58,11 +52,7 @@ fn churn(server: &mut Server, conn: ConnId, step: usize) {
         .write(w)
     });
     create(server, conn, &format!("/dir/new{step}"), 1);
-    let set = SetDataRequest {
-        path: "/dir".into(),
-        data: Some(b"changed"),
-        version: -1,
-    };
+    let set = records::set("/dir", Some(b"changed"));
     server.call(conn, OpCode::SetData.number(), |w| set.write(w));
 }
 
@@ -253,11 +243,7 @@ fn joined(mut bytes: Vec<u8>, splices: Splices) -> Vec<u8> {
 fn compare_shared(op: OpCode, write: impl FnOnce(&mut Writer)) -> usize {
     let (mut server, conn) = populated();
     (0..600).for_each(|n| create(&mut server, conn, &format!("/dir/{n:040}"), 0));
-    let set = SetDataRequest {
-        path: "/dir".into(),
-        data: Some(&[7; 50_000]),
-        version: -1,
-    };
+    let set = records::set("/dir", Some(&[7; 50_000]));
     server.call(conn, OpCode::SetData.number(), |w| set.write(w));
 
     let mut body = Vec::new();

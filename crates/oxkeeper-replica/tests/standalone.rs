@@ -1,9 +1,8 @@
 //! A whole standalone server, request by request: sessions, order, durability, watches, the reaper.
 
 use crate::common::{Got, Server};
-use oxkeeper_proto::client::{
-    CreateRequest, CreateTtlRequest, DeleteRequest, EventType, PathWatchRequest, SetDataRequest,
-};
+use oxkeeper_launcher::records;
+use oxkeeper_proto::client::{CreateTtlRequest, DeleteRequest, EventType, PathWatchRequest};
 use oxkeeper_proto::jute::{Reader, read_acl_list};
 use oxkeeper_replica::Options;
 use oxkeeper_types::acl::open_acl;
@@ -33,23 +32,13 @@ fn server() -> Server {
 }
 
 fn create(s: &mut Server, conn: ConnId, path: &str, flags: i32) -> i32 {
-    let request = CreateRequest {
-        path: path.into(),
-        data: Some(b"x"),
-        acl: Some(open_acl()),
-        flags,
-    };
+    let request = records::create(path, Some(b"x"), flags);
     s.call(conn, CREATE, |w| request.write(w)).0
 }
 
 /// Sends the request without waiting for the response.
 fn send_create(s: &mut Server, conn: ConnId, xid: i32, path: &str) {
-    let request = CreateRequest {
-        path: path.into(),
-        data: None,
-        acl: Some(open_acl()),
-        flags: 0,
-    };
+    let request = records::create(path, None, 0);
     s.send(conn, xid, CREATE, |w| request.write(w));
 }
 
@@ -122,14 +111,7 @@ fn watch_event_precedes_the_write_response() {
     create(&mut s, conn, "/a", 0);
     exists(&mut s, conn, "/a", true);
 
-    s.send(conn, 5, SET, |w| {
-        SetDataRequest {
-            path: "/a".into(),
-            data: Some(b"y"),
-            version: -1,
-        }
-        .write(w)
-    });
+    s.send(conn, 5, SET, |w| records::set("/a", Some(b"y")).write(w));
 
     match &s.got(conn)[..] {
         [
@@ -398,12 +380,7 @@ fn with_reaper(options: Options) -> (Server, ConnId) {
 }
 
 fn create_container(s: &mut Server, conn: ConnId, path: &str) {
-    let request = CreateRequest {
-        path: path.into(),
-        data: None,
-        acl: Some(open_acl()),
-        flags: 4,
-    };
+    let request = records::create(path, None, 4);
     assert_eq!(s.call(conn, CREATE_CONTAINER, |w| request.write(w)).0, 0);
 }
 
@@ -499,14 +476,7 @@ fn ttl_restarts_on_set_data_but_not_on_child_changes() {
     create_ttl(&mut s, conn, "/parent", 90_000);
 
     s.advance(60_000);
-    s.call(conn, SET, |w| {
-        SetDataRequest {
-            path: "/written".into(),
-            data: None,
-            version: -1,
-        }
-        .write(w)
-    });
+    s.call(conn, SET, |w| records::set("/written", None).write(w));
     use_container(&mut s, conn, "/parent");
 
     s.advance(60_000);
@@ -571,12 +541,7 @@ fn get_acl_masks_hashes_without_admin() {
             Acl::new(Perms::READ, Id::anyone()),
         ]
     };
-    let request = CreateRequest {
-        path: "/a".into(),
-        data: None,
-        acl: Some(list("ann:hash")),
-        flags: 0,
-    };
+    let request = records::create_with_acl("/a", Some(list("ann:hash")), 0);
     assert_eq!(s.call(conn, CREATE, |w| request.write(w)).0, 0);
 
     let got = |s: &mut Server| {
@@ -595,12 +560,7 @@ fn exists_needs_read_permission() {
     let mut s = server();
     let conn = s.client();
     let acl = Some(vec![Acl::new(Perms::READ, Id::new("digest", "ann:hash"))]);
-    let request = CreateRequest {
-        path: "/a".into(),
-        data: None,
-        acl,
-        flags: 0,
-    };
+    let request = records::create_with_acl("/a", acl, 0);
     assert_eq!(s.call(conn, CREATE, |w| request.write(w)).0, 0);
 
     assert_eq!(

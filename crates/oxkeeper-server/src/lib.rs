@@ -51,6 +51,8 @@ pub mod settings;
 pub mod shared;
 #[doc(hidden)]
 pub mod startup;
+#[cfg(test)]
+mod testing;
 #[doc(hidden)]
 pub mod util;
 

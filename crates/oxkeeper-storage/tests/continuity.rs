@@ -1,7 +1,8 @@
 //! Which digest mismatches prove a gap, which are reported, and which are harmless.
 
 use crate::server::Server;
-use oxkeeper_proto::txn::{DIGEST_VERSION, Txn, TxnDigest, TxnEntry, TxnHeader};
+use oxkeeper_launcher::records;
+use oxkeeper_proto::txn::{DIGEST_VERSION, Txn, TxnDigest, TxnEntry};
 use oxkeeper_storage::StorageError;
 use oxkeeper_storage::recovery::accept_loss::accept_loss_after;
 use oxkeeper_storage::recovery::identity::HistoryRecord;
@@ -40,17 +41,7 @@ impl History {
     }
 
     fn commit_without_logging(&mut self, zxid: i64, txn: Txn) -> TxnEntry {
-        let header = TxnHeader {
-            session: SessionId(1),
-            cxid: 0,
-            zxid: Zxid(zxid),
-            time: 1,
-        };
-        let entry = TxnEntry {
-            header,
-            txn,
-            digest: None,
-        };
+        let entry = records::entry_at(1, SessionId(1), Zxid(zxid), txn);
         assert!(!self.leader.replay(&entry).refused);
         entry
     }
@@ -113,12 +104,7 @@ fn create(path: &str, parent_cversion: i32) -> Txn {
 }
 
 fn set(path: &str, version: i32) -> Txn {
-    Txn::SetData {
-        op: OpCode::SetData,
-        path: path.into(),
-        data: None,
-        version,
-    }
+    records::set_txn(path, None, version)
 }
 
 #[test]

@@ -2,7 +2,8 @@
 //! that was never written. `fault_disk` describes the fault model.
 
 use bytes::Bytes;
-use oxkeeper_proto::txn::{DIGEST_VERSION, Txn, TxnDigest, TxnEntry, TxnHeader};
+use oxkeeper_launcher::records;
+use oxkeeper_proto::txn::{DIGEST_VERSION, Txn, TxnDigest, TxnEntry};
 use oxkeeper_storage::fault_disk::{Fault, FaultDisk, Loss};
 use oxkeeper_storage::last_synced::LastSynced;
 use oxkeeper_storage::log::replay::{Range, replay_log};
@@ -419,32 +420,14 @@ fn transact(tree: &mut Tree, random: &mut Rng) -> Persist {
                 parent_cversion,
             }
         }
-        (true, 0) => Txn::Delete {
-            op: OpCode::Delete,
-            path,
-        },
+        (true, 0) => records::delete_txn(&path),
         (true, _) => {
             let version = tree.node(&path).expect("contained").stat().version + 1;
-            Txn::SetData {
-                op: OpCode::SetData,
-                path,
-                data,
-                version,
-            }
+            records::set_txn(&path, data, version)
         }
     };
 
-    let header = TxnHeader {
-        session: SessionId(7),
-        cxid: 0,
-        zxid,
-        time: 1_700_000_000_000,
-    };
-    let mut entry = TxnEntry {
-        header,
-        txn,
-        digest: None,
-    };
+    let mut entry = records::entry_at(1_700_000_000_000, SessionId(7), zxid, txn);
     tree.apply(&entry, &mut Vec::new());
     entry.digest = Some(TxnDigest {
         version: DIGEST_VERSION,

@@ -2,7 +2,8 @@
 //! transactions.
 
 use bytes::Bytes;
-use oxkeeper_proto::txn::{DIGEST_VERSION, Txn, TxnDigest, TxnEntry, TxnHeader};
+use oxkeeper_launcher::records;
+use oxkeeper_proto::txn::{DIGEST_VERSION, Txn, TxnDigest, TxnEntry};
 use oxkeeper_storage::fault_disk::FaultDisk;
 use oxkeeper_storage::log::truncate::truncate_history;
 use oxkeeper_storage::log::{LogOptions, LogReader, LogWriter, format};
@@ -103,17 +104,7 @@ impl Server {
 }
 
 fn entry(zxid: i64, txn: Txn) -> TxnEntry {
-    let header = TxnHeader {
-        session: SessionId(1),
-        cxid: 0,
-        zxid: Zxid(zxid),
-        time: 1_700_000_000_000,
-    };
-    TxnEntry {
-        header,
-        txn,
-        digest: None,
-    }
+    records::entry_at(1_700_000_000_000, SessionId(1), Zxid(zxid), txn)
 }
 
 fn create_txn(zxid: i64) -> Txn {

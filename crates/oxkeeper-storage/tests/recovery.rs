@@ -1,7 +1,8 @@
 //! Tests of what recovery trusts, repairs, rejects and reports.
 
 use crate::server::{Server, apply, has_nodes};
-use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
+use oxkeeper_launcher::records;
+use oxkeeper_proto::txn::TxnEntry;
 use oxkeeper_storage::epoch_file::{read_epoch, write_epoch};
 use oxkeeper_storage::fault_disk::{Fault, Loss};
 use oxkeeper_storage::log::LogReader;
@@ -14,7 +15,7 @@ use oxkeeper_storage::{Compression, Dirs, Disk, Persister, StorageError};
 use oxkeeper_tree::Tree;
 use oxkeeper_types::acl::open_acl;
 use oxkeeper_types::persist::{Persist, Persisted};
-use oxkeeper_types::{Epoch, OpCode, SessionId, Zxid};
+use oxkeeper_types::{Epoch, SessionId, Zxid};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -412,28 +413,9 @@ fn an_acl_that_a_fuzzy_snapshot_lacks_is_reported_unless_the_log_has_it() {
 fn ephemerals_of_unknown_sessions_are_removed_and_reported() {
     let server = Server::with_history(1..=3, &[]);
     let Recovered { last, .. } = server.recover().unwrap();
-    let txn = Txn::Create {
-        op: OpCode::Create,
-        path: "/stale".into(),
-        data: None,
-        acl: open_acl(),
-        ephemeral: true,
-        parent_cversion: -1,
-    };
-    let header = TxnHeader {
-        session: SessionId(0x77),
-        cxid: 0,
-        zxid: Zxid(4),
-        time: 0,
-    };
-
+    let txn = records::create_txn_with("/stale", None, open_acl(), true);
     let mut bytes = Vec::new();
-    TxnEntry {
-        header,
-        txn,
-        digest: None,
-    }
-    .write(&mut bytes);
+    records::entry(SessionId(0x77), Zxid(4), txn).write(&mut bytes);
     server
         .persister(last)
         .persist(&[Persist::Append {

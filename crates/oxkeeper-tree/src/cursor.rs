@@ -61,46 +61,11 @@ impl<'a> Node<'a> {
 mod tests {
     use super::*;
     use crate::TreeOptions;
-    use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
-    use oxkeeper_types::acl::open_acl;
-    use oxkeeper_types::{OpCode, SessionId, Zxid};
-
-    fn apply(tree: &mut Tree, txn: Txn) {
-        let header = TxnHeader {
-            session: SessionId(7),
-            cxid: 0,
-            zxid: Zxid(tree.last_processed().0 + 1),
-            time: 0,
-        };
-        assert!(
-            !tree
-                .apply(
-                    &TxnEntry {
-                        header,
-                        txn,
-                        digest: None
-                    },
-                    &mut Vec::new()
-                )
-                .is_refused()
-        );
-    }
+    use crate::tests::apply;
+    use oxkeeper_launcher::records;
 
     fn create(tree: &mut Tree, path: &str) {
-        let op = OpCode::Create2;
-        let path = path.into();
-        let acl = open_acl();
-        apply(
-            tree,
-            Txn::Create {
-                op,
-                path,
-                data: None,
-                acl,
-                ephemeral: false,
-                parent_cversion: -1,
-            },
-        );
+        apply(tree, records::create_txn(path, None));
     }
 
     fn sample() -> Tree {
@@ -130,13 +95,7 @@ mod tests {
         for pause in 0..sample().slot_count() {
             let mut tree = sample();
             let mut seen = paths((0..pause).filter_map(|slot| tree.node_in_slot(slot)));
-            apply(
-                &mut tree,
-                Txn::Delete {
-                    op: OpCode::Delete,
-                    path: "/a/z".into(),
-                },
-            );
+            apply(&mut tree, records::delete_txn("/a/z"));
             create(&mut tree, "/new");
             seen.extend(paths(
                 (pause..=tree.slot_count()).filter_map(|slot| tree.node_in_slot(slot)),

@@ -78,30 +78,10 @@ mod tests {
     use crate::TreeOptions;
     use crate::content::{Content, SHARING_BYTES};
     use crate::sizes::PRE_IMAGE_BYTES;
-    use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
-    use oxkeeper_types::{Id, OpCode, Perms, SessionId, Zxid};
-
-    fn apply(tree: &mut Tree, txn: Txn) {
-        let header = TxnHeader {
-            session: SessionId(1),
-            cxid: 1,
-            zxid: Zxid(tree.last_processed().0 + 1),
-            time: 1,
-        };
-        assert!(
-            !tree
-                .apply_hinted(
-                    &TxnEntry {
-                        header,
-                        txn,
-                        digest: None
-                    },
-                    &[],
-                    &mut Vec::new()
-                )
-                .is_refused()
-        );
-    }
+    use crate::tests::apply;
+    use oxkeeper_launcher::records;
+    use oxkeeper_proto::txn::Txn;
+    use oxkeeper_types::{Id, OpCode, Perms};
 
     #[test]
     fn data_acls_and_pre_images_count_until_they_are_gone() {
@@ -134,15 +114,7 @@ mod tests {
         );
 
         let image = tree.freeze();
-        apply(
-            &mut tree,
-            Txn::SetData {
-                op: OpCode::SetData,
-                path: path.clone(),
-                data,
-                version: 1,
-            },
-        );
+        apply(&mut tree, records::set_txn(&path, data, 1));
         assert_eq!(
             tree.memory(),
             Memory {
@@ -152,13 +124,7 @@ mod tests {
         );
 
         tree.thaw(image);
-        apply(
-            &mut tree,
-            Txn::Delete {
-                op: OpCode::Delete,
-                path,
-            },
-        );
+        apply(&mut tree, records::delete_txn(&path));
         assert_eq!(
             tree.memory(),
             Memory {

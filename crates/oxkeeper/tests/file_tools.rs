@@ -8,7 +8,8 @@
 use crate::processes::{Scratch, Single, eventually};
 use oxkeeper_client::blocking::Client;
 use oxkeeper_client::{CreateMode, MultiOp};
-use oxkeeper_proto::client::{CheckVersionRequest, DeleteRequest, SetDataRequest};
+use oxkeeper_launcher::records;
+use oxkeeper_proto::client::{CheckVersionRequest, DeleteRequest};
 use std::fmt::Write as _;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -374,11 +375,7 @@ fn write_own_files(scratch: &Scratch) {
             path: "/a".into(),
             version: -1,
         }),
-        MultiOp::SetData(SetDataRequest {
-            path: "/a".into(),
-            data: Some(b"multi"),
-            version: -1,
-        }),
+        MultiOp::SetData(records::set("/a", Some(b"multi"))),
         MultiOp::Delete(DeleteRequest {
             path: "/ttl".into(),
             version: 7,

@@ -4,7 +4,8 @@
 use crate::processes::{Scratch, Single, Trio, ask, eventually, free_ports, server, skip, tree};
 use oxkeeper_client::blocking::Client;
 use oxkeeper_client::{ClientError, CreateMode, ErrorCode};
-use oxkeeper_proto::client::{DeleteRequest, MultiOp, SetDataRequest};
+use oxkeeper_launcher::records;
+use oxkeeper_proto::client::{DeleteRequest, MultiOp};
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
@@ -186,11 +187,7 @@ fn a_full_server_refuses_growth_serves_the_rest_and_resumes_after_cleanup() {
                 version: -1,
             })
         };
-        let set = MultiOp::SetData(SetDataRequest {
-            path: "/a".into(),
-            data: Some(&[7; VALUE_BYTES]),
-            version: -1,
-        });
+        let set = MultiOp::SetData(records::set("/a", Some(&[7; VALUE_BYTES])));
         assert!(!is_accepted(client.multi(&[delete(), set])));
         assert!(!is_accepted(client.create(
             "/c",

@@ -4,6 +4,7 @@ use crate::processes::*;
 use crate::scripted::*;
 use bytes::Bytes;
 use oxkeeper_client::CreateMode;
+use oxkeeper_launcher::records;
 use oxkeeper_proto::jute::Writer;
 use oxkeeper_proto::quorum::{Forwarded, Packet, SNAP_SIGNATURE};
 use oxkeeper_proto::txn::{DIGEST_VERSION, Txn, TxnDigest, TxnEntry, TxnHeader};
@@ -414,15 +415,7 @@ fn a_read_sees_what_had_arrived_before_it() {
             time: 1,
         };
         let data = Some(Bytes::from(counter.to_string()));
-        committed(
-            header,
-            Txn::SetData {
-                op: OpCode::SetData,
-                path: "/".into(),
-                data,
-                version: -1,
-            },
-        )
+        committed(header, records::set_txn("/", data, -1))
     };
     let read = || String::from_utf8(client.get("/", false).unwrap().0.unwrap()).unwrap();
 
@@ -624,12 +617,7 @@ fn a_digest_mismatch_is_reported_and_the_follower_keeps_serving() {
             zxid: Zxid::new(Epoch(1), counter),
             time: 1,
         };
-        let txn = Txn::SetData {
-            op: OpCode::SetData,
-            path: "/".into(),
-            data: Some(Bytes::new()),
-            version: -1,
-        };
+        let txn = records::set_txn("/", Some(Bytes::new()), -1);
         let digest = TxnDigest {
             version: DIGEST_VERSION,
             tree_digest: 0x1234,

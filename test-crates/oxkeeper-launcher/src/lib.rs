@@ -5,6 +5,7 @@
 
 mod member;
 mod proxy;
+pub mod records;
 pub mod wire;
 
 use rustix::process::{Pid, kill_process};

@@ -116,8 +116,9 @@ fn parent(path: Cow<'_, str>) -> Option<Cow<'_, str>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use oxkeeper_launcher::records;
     use oxkeeper_proto::jute::Writer;
-    use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
+    use oxkeeper_proto::txn::Txn;
     use oxkeeper_tree::{Tree, TreeOptions};
     use oxkeeper_types::acl::open_acl;
     use oxkeeper_types::{SessionId, Zxid};
@@ -131,12 +132,6 @@ mod tests {
                 Id::new("digest", "u:h")
             };
             let zxid = Zxid(at as i64 + 1);
-            let header = TxnHeader {
-                session: SessionId(1),
-                cxid: 0,
-                zxid,
-                time: 0,
-            };
             let acl = vec![Acl::new(Perms::ALL, id)];
             let path = path.to_owned();
             let data = None;
@@ -149,14 +144,7 @@ mod tests {
                 parent_cversion: 1,
             };
 
-            tree.apply(
-                &TxnEntry {
-                    header,
-                    txn,
-                    digest: None,
-                },
-                &mut Vec::new(),
-            );
+            tree.apply(&records::entry(SessionId(1), zxid, txn), &mut Vec::new());
         }
 
         State { tree }
@@ -173,15 +161,7 @@ mod tests {
         let owner = Id::new("digest", "u:h");
         let stranger = Id::new("ip", "127.0.0.1");
         let create = |path: &'static str, acl| {
-            move |w: &mut Writer| {
-                CreateRequest {
-                    path: path.into(),
-                    data: None,
-                    acl,
-                    flags: 0,
-                }
-                .write(w)
-            }
+            move |w: &mut Writer| records::create_with_acl(path, acl, 0).write(w)
         };
         let delete = |path: &'static str| {
             move |w: &mut Writer| {
@@ -192,16 +172,7 @@ mod tests {
                 .write(w)
             }
         };
-        let set = |path: &'static str| {
-            move |w: &mut Writer| {
-                SetDataRequest {
-                    path: path.into(),
-                    data: None,
-                    version: -1,
-                }
-                .write(w)
-            }
-        };
+        let set = |path: &'static str| move |w: &mut Writer| records::set(path, None).write(w);
         let set_acl = |path: &'static str, acl| {
             move |w: &mut Writer| {
                 SetAclRequest {
@@ -254,17 +225,8 @@ mod tests {
     #[test]
     fn unknown_nodes_and_unchecked_ops_pass() {
         let stranger = Id::new("ip", "127.0.0.1");
-        let create = |path: &'static str| {
-            move |w: &mut Writer| {
-                CreateRequest {
-                    path: path.into(),
-                    data: None,
-                    acl: Some(open_acl()),
-                    flags: 0,
-                }
-                .write(w)
-            }
-        };
+        let create =
+            |path: &'static str| move |w: &mut Writer| records::create(path, None, 0).write(w);
 
         for path in ["", "x", "/nowhere/x", "/mine/\0", "/zookeeper"] {
             assert_eq!(

@@ -246,6 +246,7 @@ pub(crate) fn session_ended(session: SessionId, deleted: &[String], out: &mut Ve
 #[cfg(test)]
 mod tests {
     use super::*;
+    use oxkeeper_launcher::records;
     use oxkeeper_proto::jute::Writer;
     use oxkeeper_types::{ConnId, Xid, Zxid};
 
@@ -277,13 +278,7 @@ mod tests {
     #[test]
     fn rejected_request_is_recorded_with_its_decodable_fields() {
         let mut body = Vec::new();
-        CreateRequest {
-            path: "/a".into(),
-            data: None,
-            acl: None,
-            flags: 99,
-        }
-        .write(&mut Writer::new(&mut body));
+        records::create_with_acl("/a", None, 99).write(&mut Writer::new(&mut body));
 
         let mut out = Vec::new();
         for body in [body, vec![1]] {

@@ -187,29 +187,15 @@ impl Snapshots {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
-    use oxkeeper_types::{OpCode, SessionId};
+    use oxkeeper_launcher::records;
+
+    use oxkeeper_types::SessionId;
 
     fn schedule(tree_bytes: usize, is_proportional: bool) -> (Snapshots, Tree) {
         let mut tree = Tree::new(Default::default());
-        let txn = Txn::SetData {
-            op: OpCode::SetData,
-            path: "/".into(),
-            data: Some(vec![0; tree_bytes / 2].into()),
-            version: 1,
-        };
-        let header = TxnHeader {
-            session: SessionId(1),
-            cxid: 0,
-            zxid: Zxid(1),
-            time: 0,
-        };
+        let txn = records::set_txn("/", Some(vec![0; tree_bytes / 2].into()), 1);
         // The root's data counts twice.
-        tree.replay(&TxnEntry {
-            header,
-            txn,
-            digest: None,
-        });
+        tree.replay(&records::entry(SessionId(1), Zxid(1), txn));
 
         (
             Snapshots::new(

@@ -10,13 +10,14 @@ use crate::auth;
 use crate::interface::options::Options;
 use crate::interface::output::Outputs;
 use crate::state::Caller;
+use oxkeeper_launcher::records;
 use oxkeeper_proto::client::{EventType, ReplyHeader, SetWatches2Request, WatcherEvent, XID_EVENT};
 use oxkeeper_proto::frame::{self, Frame};
 use oxkeeper_proto::jute::Reader;
-use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
+use oxkeeper_proto::txn::Txn;
 use oxkeeper_tree::{Change, Tree, TreeOptions};
 use oxkeeper_types::acl::open_acl;
-use oxkeeper_types::{AclList, ConnId, OpCode, Perms, SessionId, Zxid};
+use oxkeeper_types::{AclList, ConnId, Perms, SessionId, Zxid};
 use std::sync::Arc;
 
 const ANN: ConnId = ConnId(11);
@@ -106,21 +107,10 @@ impl World {
 
     fn apply(&mut self, session: SessionId, txn: Txn) -> Vec<Received> {
         let zxid = Zxid(self.tree.last_processed().0 + 1);
-        let header = TxnHeader {
-            session,
-            cxid: 0,
-            zxid,
-            time: 0,
-        };
         let mut changes: Vec<Change> = Vec::new();
-        let applied = self.tree.apply(
-            &TxnEntry {
-                header,
-                txn,
-                digest: None,
-            },
-            &mut changes,
-        );
+        let applied = self
+            .tree
+            .apply(&records::entry(session, zxid, txn), &mut changes);
         assert!(!applied.is_refused(), "{applied:?}");
 
         let mut out = Outputs::default();
@@ -190,30 +180,15 @@ impl World {
 }
 
 fn create(path: &str, acl: Vec<Acl>, ephemeral: bool) -> Txn {
-    Txn::Create {
-        op: OpCode::Create,
-        path: path.into(),
-        data: None,
-        acl,
-        ephemeral,
-        parent_cversion: -1,
-    }
+    records::create_txn_with(path, None, acl, ephemeral)
 }
 
 fn set(path: &str) -> Txn {
-    Txn::SetData {
-        op: OpCode::SetData,
-        path: path.into(),
-        data: None,
-        version: 1,
-    }
+    records::set_txn(path, None, 1)
 }
 
 fn delete(path: &str) -> Txn {
-    Txn::Delete {
-        op: OpCode::Delete,
-        path: path.into(),
-    }
+    records::delete_txn(path)
 }
 
 fn set_acl(path: &str, acl: Vec<Acl>) -> Txn {

@@ -5,6 +5,7 @@
 //! no conversation would get past the handshake. The property under test is that no assertion in
 //! the server fails.
 
+use crate::cluster::ensemble;
 use bytes::Bytes;
 use oxkeeper_proto::client::ConnectRequest;
 use oxkeeper_proto::election::{Notification, PeerState};
@@ -17,7 +18,6 @@ use oxkeeper_replica::{
     State, Submitted, WatchTable,
 };
 use oxkeeper_tree::{Tree, TreeOptions};
-use oxkeeper_types::ensemble::{Ensemble, Member, MemberRules};
 use oxkeeper_types::persist::{Persist, Persisted};
 use oxkeeper_types::{
     ConnId, Epoch, Id, Millis, OpCode, ServerId, SessionId, Xid, Zxid, acl::open_acl,
@@ -124,20 +124,6 @@ pub(crate) fn play(bytes: &[u8]) {
     }
 }
 
-fn members() -> Ensemble {
-    let members = (1..=4).map(|id| {
-        let role = if id > 3 { ":observer" } else { "" };
-        let text = format!(
-            "127.0.0.1:{}:{}{role};127.0.0.1:{}",
-            2000 + id,
-            3000 + id,
-            4000 + id
-        );
-        Member::parse(ServerId(id), &text, MemberRules::default()).expect("a good line")
-    });
-    Ensemble::of_majority(members, Zxid::ZERO)
-}
-
 fn tree(options: &Options) -> Tree {
     let tree = TreeOptions {
         digest_enabled: options.digest_enabled,
@@ -160,7 +146,7 @@ impl World {
             session_timeout_min: Millis(2000),
             ..Options::default()
         };
-        let mut zab = ZabSettings::new(me, members());
+        let mut zab = ZabSettings::new(me, ensemble(3, 1));
         zab.tick = options.tick;
         zab.commit_log_count = usize::from(script.below(4));
         zab.reconfig_enabled = script.below(2) == 0;
@@ -385,7 +371,7 @@ impl World {
             peer_epoch: Epoch(script.number(zab.current_epoch.0)),
             version: script.number(2) as i32,
             config: (script.below(8) == 0).then(|| {
-                let mut config = members();
+                let mut config = ensemble(3, 1);
                 config.set_version(script.zxid(Zxid(1)));
                 config.to_string()
             }),
@@ -681,7 +667,7 @@ impl World {
                 zxid: script.zxid(last),
             },
             19 => {
-                let config = members();
+                let config = ensemble(3, 1);
                 Packet::NewLeader {
                     epoch,
                     config: Some(config.to_string()),

@@ -1,6 +1,7 @@
 //! Connections that stay open when the leader is lost, and the cases in which they close.
 
 use super::*;
+use oxkeeper_launcher::records;
 use oxkeeper_proto::election::{Notification, PeerState};
 use oxkeeper_proto::jute::Writer;
 use oxkeeper_replica::{DisconnectReason, FailoverEvent};
@@ -27,14 +28,7 @@ pub(crate) fn keeping(
 }
 
 pub(crate) fn write(c: &mut Cluster, id: i64, conn: ConnId, xid: i32) {
-    c.send(id, conn, xid, SET, |w| {
-        SetDataRequest {
-            path: "/".into(),
-            data: None,
-            version: -1,
-        }
-        .write(w)
-    });
+    c.send(id, conn, xid, SET, |w| records::set("/", None).write(w));
 }
 
 /// Waits for `count` frames, which must report success, and returns their xids.
@@ -495,12 +489,7 @@ fn connections_close_if_the_hold_takes_too_much_memory() {
     let data = vec![0; 1_000_000];
     for xid in 1..=68 {
         c.send(1, conn, xid, SET, |w| {
-            SetDataRequest {
-                path: "/".into(),
-                data: Some(&data),
-                version: -1,
-            }
-            .write(w)
+            records::set("/", Some(&data)).write(w)
         });
     }
     [2, leader].into_iter().for_each(|id| c.kill(id));
@@ -510,13 +499,7 @@ fn connections_close_if_the_hold_takes_too_much_memory() {
 fn create_if_not_exists(c: &mut Cluster, id: i64, conn: ConnId, xid: i32) {
     let mut body = Vec::new();
     let acl = Some(oxkeeper_types::acl::open_acl());
-    CreateRequest {
-        path: "/new".into(),
-        data: None,
-        acl,
-        flags: 0,
-    }
-    .write(&mut Writer::new(&mut body));
+    records::create_with_acl("/new", acl, 0).write(&mut Writer::new(&mut body));
     c.send(id, conn, xid, 14, |w| {
         w.out
             .extend(oxkeeper_proto::client::keeper::envelope(502, &body))
@@ -575,12 +558,7 @@ fn a_leader_that_is_elected_again_has_forgotten_its_truncated_writes() {
     // Applying the write would also retire its prepared change.
     c.behind = Some(leader);
     c.partition(&[leader], &others);
-    let request = CreateRequest {
-        path: "/a".into(),
-        data: None,
-        acl: Some(open_acl()),
-        flags: 0,
-    };
+    let request = records::create("/a", None, 0);
     c.send(leader, conn, 1, CREATE, |w| request.write(w));
     others.iter().for_each(|id| c.cut(*id, leader));
     c.run_until("a successor", |c| {

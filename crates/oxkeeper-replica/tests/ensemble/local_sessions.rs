@@ -1,6 +1,7 @@
 //! Local sessions on a leader, on followers and on an observer.
 
 use super::*;
+use oxkeeper_launcher::records;
 use oxkeeper_proto::client::{MultiOp, MultiResult, read_multi_results, write_multi};
 use oxkeeper_proto::jute::Reader;
 use oxkeeper_types::{ErrorCode, OpCode};
@@ -23,12 +24,7 @@ fn on_each_server(upgrading: bool, test: impl Fn(&mut Cluster, i64)) {
 }
 
 fn node(path: &str, flags: i32) -> CreateRequest<'_> {
-    CreateRequest {
-        path: path.into(),
-        data: None,
-        acl: Some(open_acl()),
-        flags,
-    }
+    records::create(path, None, flags)
 }
 
 fn is_global(c: &Cluster, session: SessionId) -> bool {

@@ -1,10 +1,10 @@
 //! Membership changes in a serving ensemble.
 
 use crate::cluster::{self, Cluster, Got};
-use oxkeeper_proto::client::{CreateRequest, ReconfigRequest};
+use oxkeeper_launcher::records;
+use oxkeeper_proto::client::ReconfigRequest;
 use oxkeeper_proto::jute::{Reader, read_stat};
 use oxkeeper_replica::Mode;
-use oxkeeper_types::acl::open_acl;
 use oxkeeper_types::ensemble::Ensemble;
 use oxkeeper_types::{ConnId, ErrorCode, ServerId, Zxid, path};
 
@@ -79,12 +79,7 @@ fn list_of(c: &Cluster, id: i64) -> Ensemble {
 
 fn write(c: &mut Cluster, id: i64, path: &str) -> i32 {
     let conn = c.client(id);
-    let request = CreateRequest {
-        path: path.into(),
-        data: None,
-        acl: Some(open_acl()),
-        flags: 0,
-    };
+    let request = records::create(path, None, 0);
     c.call(id, conn, CREATE, |w| request.write(w)).0
 }
 

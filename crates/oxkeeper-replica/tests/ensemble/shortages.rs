@@ -2,6 +2,7 @@
 
 use super::failover::{deliver, keeping, write};
 use super::*;
+use oxkeeper_launcher::records;
 
 const NODE_EXISTS: i32 = -110;
 const REFUSED: i32 = -119;
@@ -26,12 +27,7 @@ fn full(local_sessions: Option<bool>) -> (Cluster, i64) {
 
 fn send_create(c: &mut Cluster, (id, conn): (i64, ConnId), xid: i32, path: &str, bytes: usize) {
     let data = vec![0; bytes];
-    let request = CreateRequest {
-        path: path.into(),
-        data: Some(&data),
-        acl: Some(open_acl()),
-        flags: 0,
-    };
+    let request = records::create(path, Some(&data), 0);
     c.send(id, conn, xid, CREATE, |w| request.write(w));
 }
 

@@ -1,6 +1,7 @@
 //! Leader transfer: kept connections, refusals, fallbacks and peers without the feature.
 
 use super::*;
+use oxkeeper_launcher::records;
 use oxkeeper_proto::client::ReconfigRequest;
 use oxkeeper_replica::transfer::{TransferError, TransferEvent, TransferGoal, is_transfer_packet};
 use oxkeeper_types::ensemble::Ensemble;
@@ -44,12 +45,7 @@ fn senders(c: &Cluster, kind: i32) -> impl Iterator<Item = i64> {
 
 fn write(c: &mut Cluster, id: i64, conn: ConnId, xid: i32) {
     c.send(id, conn, xid, SET, |w| {
-        SetDataRequest {
-            path: "/".into(),
-            data: Some(b"x"),
-            version: -1,
-        }
-        .write(w)
+        records::set("/", Some(b"x")).write(w)
     });
 }
 

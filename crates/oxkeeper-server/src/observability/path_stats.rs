@@ -108,23 +108,12 @@ fn log(slots: &VecDeque<Slot>, paths_logged: usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use oxkeeper_config::{Configuration, Inputs, MainSource};
+    use crate::testing::configuration;
 
     #[test]
     fn the_number_and_length_of_paths_are_bounded() {
-        let text = "dataDir=/data\nclientPort=0\npathStats.enabled=true\npathStats.sampleRate=1"
-            .to_owned();
-        let inputs = Inputs {
-            main: MainSource::File {
-                path: "zoo.cfg".into(),
-                text,
-            },
-            ..Inputs::default()
-        };
-        let options = Configuration::load(&inputs, &|_| None, &mut |_| Ok(None))
-            .unwrap()
-            .path_stats
-            .unwrap();
+        let text = "dataDir=/data\nclientPort=0\npathStats.enabled=true\npathStats.sampleRate=1";
+        let options = configuration(text, &[]).path_stats.unwrap();
         let stats = PathStats {
             options,
             requests: AtomicU64::new(0),

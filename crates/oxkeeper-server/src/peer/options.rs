@@ -144,7 +144,7 @@ fn packet_bytes_max(config: &Configuration) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use oxkeeper_config::{Configuration, Inputs, MainSource};
+    use crate::testing::configuration;
 
     /// The options of server 1, given the active membership and one proposed before the last
     /// shutdown.
@@ -157,25 +157,12 @@ mod tests {
              dynamicConfigFile=/c/list\n\
              {more}"
         );
-        let main = MainSource::File {
-            path: "zoo.cfg".into(),
-            text,
-        };
-        let config = Configuration::load(
-            &Inputs {
-                main,
-                ..Inputs::default()
-            },
-            &|_| None,
-            &mut |path| {
-                Ok(Some(match path.to_str() {
-                    Some("/c/list") => members.to_owned(),
-                    Some("zoo.cfg.dynamic.next") => proposed.to_owned(),
-                    _ => "1".to_owned(),
-                }))
-            },
-        );
-        PeerOptions::from_configuration(&config.unwrap()).unwrap()
+        let files = [
+            ("/c/list", members),
+            ("zoo.cfg.dynamic.next", proposed),
+            ("myid", "1"),
+        ];
+        PeerOptions::from_configuration(&configuration(&text, &files)).unwrap()
     }
 
     fn dialled(options: &PeerOptions, server: i64) -> Vec<String> {

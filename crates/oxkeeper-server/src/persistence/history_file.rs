@@ -136,9 +136,11 @@ mod tests {
     use crate::shared::history::DataFiles;
     use crate::shared::options::FileOptions;
     use crate::shared::state::SharedState;
-    use oxkeeper_config::{Configuration, Inputs, MainSource};
+    use crate::testing::configuration;
+
+    use oxkeeper_launcher::records;
     use oxkeeper_machine::sync::Arc;
-    use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
+    use oxkeeper_proto::txn::Txn;
     use oxkeeper_storage::fault_disk::FaultDisk;
     use oxkeeper_storage::names::list_logs;
     use oxkeeper_storage::snapshot::write_frozen;
@@ -148,19 +150,7 @@ mod tests {
     /// Restarts a member whose snapshot is ahead of its log. Returns whether it has kept its
     /// directory ID.
     fn keeps_its_record(is_own_snapshot: bool) -> bool {
-        let main = MainSource::File {
-            path: "test.cfg".into(),
-            text: "clientPort=0\ndataDir=/data\n".into(),
-        };
-        let config = Configuration::load(
-            &Inputs {
-                main,
-                ..Inputs::default()
-            },
-            &|_| None,
-            &mut |_| Ok(None),
-        )
-        .unwrap();
+        let config = configuration("clientPort=0\ndataDir=/data\n", &[]);
         let mut files = FileOptions::from_configuration(&config, 7);
         let disk = Arc::new(FaultDisk::new());
         files.recover.epochs = true;
@@ -175,17 +165,7 @@ mod tests {
 
         let zxid = |counter| Zxid::new(Epoch(0), counter);
         for counter in 1..=3 {
-            let header = TxnHeader {
-                session: SessionId(1),
-                cxid: 0,
-                zxid: zxid(counter),
-                time: 0,
-            };
-            let entry = TxnEntry {
-                header,
-                txn: Txn::Error { code: -1 },
-                digest: None,
-            };
+            let entry = records::entry(SessionId(1), zxid(counter), Txn::Error { code: -1 });
             let mut txn = Vec::new();
             entry.write(&mut txn);
             state.tree.apply(&entry, &mut Vec::new());

@@ -1,7 +1,8 @@
 //! Each key reaches its component's options, both with its default and with another value.
 
 use super::*;
-use oxkeeper_config::{Inputs, MainSource};
+use crate::testing::configuration;
+use oxkeeper_launcher::store_lines;
 
 const MEMBERS: &str = "initLimit=10\n\
                        syncLimit=5\n\
@@ -20,25 +21,9 @@ fn try_settings(lines: &str, ensemble: bool) -> io::Result<ServerSettings> {
 }
 
 fn try_settings_of(lines: &str, members: &str) -> io::Result<ServerSettings> {
-    let ensemble = !members.is_empty();
     let text = format!("dataDir=/data\nclientPort=0\n{members}\n{lines}\n");
-    let inputs = Inputs {
-        main: MainSource::File {
-            path: "zoo.cfg".into(),
-            text,
-        },
-        ..Inputs::default()
-    };
-    let mut read = |path: &std::path::Path| {
-        Ok(path
-            .ends_with("myid")
-            .then(|| "1".to_owned())
-            .filter(|_| ensemble))
-    };
-    ServerSettings::from_configuration(
-        &Configuration::load(&inputs, &|_| None, &mut read).expect(lines),
-        7,
-    )
+    let myid = (!members.is_empty()).then_some(("myid", "1"));
+    ServerSettings::from_configuration(&configuration(&text, myid.as_slice()), 7)
 }
 
 /// Formats the resulting option.
@@ -397,21 +382,10 @@ fn peer_security_without_credentials_is_refused() {
     }
 }
 
-/// The test stores of `oxkeeper-tls`.
-fn stores(prefix: &str) -> String {
-    let dir = format!(
-        "{}/../oxkeeper-tls/tests/stores",
-        env!("CARGO_MANIFEST_DIR")
-    );
-    format!(
-        "{prefix}keyStore.location={dir}/member.pem\n{prefix}trustStore.location={dir}/ca.pem\n"
-    )
-}
-
 #[test]
 fn tls_settings_are_applied_or_refused() {
     let clients = |lines: &str| {
-        let lines = format!("secureClientPort=0\n{}{lines}", stores("ssl."));
+        let lines = format!("secureClientPort=0\n{}{lines}", store_lines("ssl."));
         let tls = try_settings(&lines, false)
             .map(|settings| settings.client.tls.unwrap().options.clone());
         tls.map_err(|error| error.to_string())
@@ -442,7 +416,7 @@ fn tls_settings_are_applied_or_refused() {
     );
 
     let peers = |lines: &str| {
-        let tls = settings(&format!("{}{lines}", stores("ssl.quorum.")), true)
+        let tls = settings(&format!("{}{lines}", store_lines("ssl.quorum.")), true)
             .ensemble
             .unwrap()
             .peers
@@ -464,7 +438,7 @@ fn tls_settings_are_applied_or_refused() {
     );
 
     let ocsp = settings(
-        &format!("secureClientPort=0\n{}ssl.ocsp=true", stores("ssl.")),
+        &format!("secureClientPort=0\n{}ssl.ocsp=true", store_lines("ssl.")),
         false,
     )
     .client
@@ -479,7 +453,7 @@ fn tls_settings_are_applied_or_refused() {
     );
     let no_trust_store = format!(
         "sslQuorum=true\n{}",
-        stores("ssl.quorum.").lines().next().unwrap()
+        store_lines("ssl.quorum.").lines().next().unwrap()
     );
     let error = try_settings(&no_trust_store, true)
         .expect_err("public CAs are no fallback")

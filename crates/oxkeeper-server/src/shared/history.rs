@@ -157,8 +157,10 @@ mod tests {
     use crate::persistence::snapshot_thread::clean_up;
     use crate::shared::core_message::{CoreMessage, RoundHandler};
     use crate::shared::core_queue::CoreQueue;
+    use crate::testing::configuration;
     use crate::util::clock::Clock;
-    use oxkeeper_config::{Configuration, Inputs, MainSource};
+
+    use oxkeeper_launcher::records;
     use oxkeeper_machine::time::Duration;
     use oxkeeper_replica::Event;
     use oxkeeper_storage::disk::DirEntry;
@@ -256,19 +258,7 @@ mod tests {
 
     /// A server with five snapshots and nine logged transactions.
     fn server() -> (StorageContext, Persister, FaultDisk) {
-        let main = MainSource::File {
-            path: "test.cfg".into(),
-            text: "clientPort=0\ndataDir=/data\n".into(),
-        };
-        let config = Configuration::load(
-            &Inputs {
-                main,
-                ..Inputs::default()
-            },
-            &|_| None,
-            &mut |_| Ok(None),
-        )
-        .unwrap();
+        let config = configuration("clientPort=0\ndataDir=/data\n", &[]);
         let files = FileOptions::from_configuration(&config, 7);
         let inner = FaultDisk::new();
         let Loaded {
@@ -278,19 +268,8 @@ mod tests {
         } = recovery::load(Arc::new(inner.clone()), &files).unwrap();
 
         for zxid in 1..=9 {
-            let header = oxkeeper_proto::txn::TxnHeader {
-                session: SessionId(1),
-                cxid: 0,
-                zxid: Zxid(zxid),
-                time: 0,
-            };
             let txn = oxkeeper_proto::txn::Txn::Error { code: -1 };
-            let digest = None;
-            let entry = oxkeeper_proto::txn::TxnEntry {
-                header,
-                txn,
-                digest,
-            };
+            let entry = records::entry(SessionId(1), Zxid(zxid), txn);
             let mut txn = Vec::new();
             entry.write(&mut txn);
             persister

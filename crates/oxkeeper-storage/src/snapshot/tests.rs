@@ -8,11 +8,12 @@ use crate::error::StorageError;
 use crate::fault_disk::FaultDisk;
 use crate::names::{Compression, Dirs, SnapshotFile, list_snapshots};
 use bytes::Bytes;
-use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
+use oxkeeper_launcher::records;
+use oxkeeper_proto::txn::Txn;
 use oxkeeper_tree::{Tree, TreeOptions};
 use oxkeeper_types::acl::open_acl;
 use oxkeeper_types::internal::Rng;
-use oxkeeper_types::{Acl, Id, OpCode, Perms, SessionId, Zxid};
+use oxkeeper_types::{Acl, Id, Perms, SessionId, Zxid};
 use std::io::Read;
 use std::path::Path;
 use std::sync::Arc;
@@ -32,29 +33,19 @@ fn tree() -> Tree {
     let mut zxid = 0;
     let mut apply = |session: i64, txn: Txn| {
         zxid += 1;
-        let header = TxnHeader {
-            session: SessionId(session),
-            cxid: 0,
-            zxid: Zxid(zxid),
-            time: 1_700_000_000_000 + zxid,
-        };
         let applied = tree.apply(
-            &TxnEntry {
-                header,
+            &records::entry_at(
+                1_700_000_000_000 + zxid,
+                SessionId(session),
+                Zxid(zxid),
                 txn,
-                digest: None,
-            },
+            ),
             &mut Vec::new(),
         );
         assert!(!applied.is_refused(), "{applied:?}");
     };
-    let create = |path: String, data: Option<Bytes>, acl: Vec<Acl>, ephemeral| Txn::Create {
-        op: OpCode::Create,
-        path,
-        data,
-        acl,
-        ephemeral,
-        parent_cversion: -1,
+    let create = |path: String, data: Option<Bytes>, acl: Vec<Acl>, ephemeral| {
+        records::create_txn_with(&path, data, acl, ephemeral)
     };
 
     apply(0x77, Txn::CreateSession { timeout_ms: 30000 });
@@ -369,26 +360,8 @@ fn concurrent_writers_at_one_zxid_use_separate_files() {
 #[test]
 fn long_record_needs_an_intact_file_and_respects_the_limit() {
     let mut tree = Tree::new(TreeOptions::default());
-    let header = TxnHeader {
-        session: SessionId(1),
-        cxid: 0,
-        zxid: Zxid(1),
-        time: 0,
-    };
-    let txn = Txn::SetData {
-        op: OpCode::SetData,
-        path: "/".into(),
-        data: Some(vec![7; 5 << 20].into()),
-        version: 1,
-    };
-    tree.apply(
-        &TxnEntry {
-            header,
-            txn,
-            digest: None,
-        },
-        &mut Vec::new(),
-    );
+    let txn = records::set_txn("/", Some(vec![7; 5 << 20].into()), 1);
+    tree.apply(&records::entry(SessionId(1), Zxid(1), txn), &mut Vec::new());
 
     for compression in ALL {
         let (disk, dirs) = fixture();

@@ -2,7 +2,8 @@
 #![allow(dead_code)]
 
 use bytes::Bytes;
-use oxkeeper_proto::txn::{DIGEST_VERSION, Txn, TxnDigest, TxnEntry, TxnHeader};
+use oxkeeper_launcher::records;
+use oxkeeper_proto::txn::{DIGEST_VERSION, TxnDigest};
 use oxkeeper_storage::epoch_file::write_epoch;
 use oxkeeper_storage::fault_disk::FaultDisk;
 use oxkeeper_storage::log::{LogOptions, LogWriter};
@@ -15,9 +16,8 @@ use oxkeeper_storage::{
     Compression, Dirs, Disk, Persister, RecoverOptions, StorageResult, recover,
 };
 use oxkeeper_tree::Tree;
-use oxkeeper_types::acl::open_acl;
 use oxkeeper_types::persist::Persist;
-use oxkeeper_types::{Epoch, OpCode, SessionId, Zxid};
+use oxkeeper_types::{Epoch, SessionId, Zxid};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -163,23 +163,12 @@ impl Server {
 
 /// Creates `/n<zxid>`, and returns the encoded transaction with its digest.
 pub(crate) fn apply(tree: &mut Tree, zxid: i64) -> Vec<u8> {
-    let mut entry = TxnEntry {
-        header: TxnHeader {
-            session: SessionId(1),
-            cxid: 0,
-            zxid: Zxid(zxid),
-            time: 1_700_000_000_000,
-        },
-        txn: Txn::Create {
-            op: OpCode::Create,
-            path: format!("/n{zxid}"),
-            data: Some(Bytes::from_static(b"data")),
-            acl: open_acl(),
-            ephemeral: false,
-            parent_cversion: -1,
-        },
-        digest: None,
-    };
+    let mut entry = records::entry_at(
+        1_700_000_000_000,
+        SessionId(1),
+        Zxid(zxid),
+        records::create_txn(&format!("/n{zxid}"), Some(Bytes::from_static(b"data"))),
+    );
 
     assert!(!tree.apply(&entry, &mut Vec::new()).is_refused());
     entry.digest = Some(TxnDigest {

@@ -3,6 +3,7 @@
 use super::model::options;
 use crate::*;
 use bytes::Bytes;
+use oxkeeper_launcher::records;
 use oxkeeper_proto::txn::{DIGEST_VERSION, Txn, TxnDigest, TxnEntry, TxnHeader};
 use oxkeeper_types::acl::open_acl;
 use oxkeeper_types::*;
@@ -25,19 +26,9 @@ impl Fixture {
 
     fn apply(&mut self, txn: Txn) -> Applied {
         self.zxid += 1;
-        let header = TxnHeader {
-            session: SessionId(7),
-            cxid: 0,
-            zxid: Zxid(self.zxid),
-            time: 1000 * self.zxid,
-        };
         self.changes.clear();
         self.tree.apply(
-            &TxnEntry {
-                header,
-                txn,
-                digest: None,
-            },
+            &records::entry_at(1000 * self.zxid, SessionId(7), Zxid(self.zxid), txn),
             &mut self.changes,
         )
     }
@@ -51,20 +42,12 @@ impl Fixture {
     }
 
     fn delete(&mut self, path: &str) -> Applied {
-        self.apply(Txn::Delete {
-            op: OpCode::Delete,
-            path: path.into(),
-        })
+        self.apply(records::delete_txn(path))
     }
 
     fn set_data(&mut self, path: &str, data: &str, version: i32) -> Applied {
         let data = Some(Bytes::copy_from_slice(data.as_bytes()));
-        self.apply(Txn::SetData {
-            op: OpCode::SetData,
-            path: path.into(),
-            data,
-            version,
-        })
+        self.apply(records::set_txn(path, data, version))
     }
 
     fn text(&self, path: &str) -> String {
@@ -262,10 +245,7 @@ fn a_multi_has_one_zxid_and_a_failed_one_does_nothing() {
         },
         create("/m", None, open_acl(), false),
         create("/m/n", None, open_acl(), false),
-        Txn::Delete {
-            op: OpCode::Delete,
-            path: "/m/n".into(),
-        },
+        records::delete_txn("/m/n"),
     ]));
 
     assert_eq!(
@@ -761,17 +741,11 @@ fn a_node_with_an_unlisted_acl_denies_access_until_replay() {
     let mut tree = loaded.tree;
     assert_eq!(tree.node("/a").unwrap().acl()[0].perms, Perms(0));
 
-    let header = TxnHeader {
-        session: SessionId(7),
-        cxid: 0,
-        zxid: Zxid(3),
-        time: 0,
-    };
-    let entry = TxnEntry {
-        header,
-        txn: create("/a", None, read_by("x"), false),
-        digest: None,
-    };
+    let entry = records::entry(
+        SessionId(7),
+        Zxid(3),
+        create("/a", None, read_by("x"), false),
+    );
     let outcome = tree.replay(&entry);
 
     assert_eq!(
@@ -900,26 +874,15 @@ fn digests_match_in_the_charsets_of_other_locales() {
         create("/é/a", None, open_acl(), false),
         create("/é/a/ü日", Some(b"two"), open_acl(), true),
         create("/zookeeper/é", None, open_acl(), false),
-        Txn::SetData {
-            op: OpCode::SetData,
-            path: "/é/a".into(),
-            data: Some("three".into()),
-            version: 1,
-        },
+        records::set_txn("/é/a", Some("three".into()), 1),
         Txn::SetAcl {
             path: "/é".into(),
             acl: read_by("ann:x"),
             version: 1,
         },
         Txn::CloseSession { paths: None },
-        Txn::Delete {
-            op: OpCode::Delete,
-            path: "/é/a".into(),
-        },
-        Txn::Delete {
-            op: OpCode::Delete,
-            path: "/é".into(),
-        },
+        records::delete_txn("/é/a"),
+        records::delete_txn("/é"),
     ];
 
     for first_compared in 0..txns.len() {

@@ -1,50 +1,18 @@
 //! Encoded listings equal the ring of children, in the tree and in its views.
 
+use crate::tests::apply;
 use crate::view::Names;
 use crate::*;
+use oxkeeper_launcher::records;
 use oxkeeper_proto::jute::Writer;
-use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
-use oxkeeper_types::acl::open_acl;
-use oxkeeper_types::{OpCode, SessionId, Zxid};
 use proptest::prelude::*;
-
-fn apply(tree: &mut Tree, txn: Txn) {
-    let header = TxnHeader {
-        session: SessionId(7),
-        cxid: 0,
-        zxid: Zxid(tree.last_processed().0 + 1),
-        time: 0,
-    };
-    assert!(
-        !tree
-            .apply(
-                &TxnEntry {
-                    header,
-                    txn,
-                    digest: None
-                },
-                &mut Vec::new()
-            )
-            .is_refused()
-    );
-}
 
 /// Creates the node, or deletes it if it exists.
 fn toggle(tree: &mut Tree, path: String) {
     let txn = if tree.contains(&path) {
-        Txn::Delete {
-            op: OpCode::Delete,
-            path,
-        }
+        records::delete_txn(&path)
     } else {
-        Txn::Create {
-            op: OpCode::Create,
-            path,
-            data: None,
-            acl: open_acl(),
-            ephemeral: false,
-            parent_cversion: -1,
-        }
+        records::create_txn(&path, None)
     };
     apply(tree, txn);
 }

@@ -4,6 +4,7 @@ use super::model::{Model, options, parent_of};
 use crate::compaction::Compaction;
 use crate::*;
 use bytes::Bytes;
+use oxkeeper_launcher::records;
 use oxkeeper_proto::txn::{DIGEST_VERSION, Txn, TxnDigest, TxnEntry, TxnHeader};
 use oxkeeper_types::*;
 use proptest::prelude::*;
@@ -147,14 +148,7 @@ fn prepare(model: &Model, op: &Op, raw: bool) -> Txn {
             let data = data.clone().map(Bytes::from);
             let acl = acl_list(*acl);
             match kind {
-                0 if raw => Txn::Create {
-                    op: OpCode::Create,
-                    path,
-                    data,
-                    acl,
-                    ephemeral: false,
-                    parent_cversion: -1,
-                },
+                0 if raw => records::create_txn_with(&path, data, acl, false),
                 3 => Txn::Create {
                     op: OpCode::Create2,
                     path,
@@ -186,10 +180,7 @@ fn prepare(model: &Model, op: &Op, raw: bool) -> Txn {
                 },
             }
         }
-        Op::Delete(path) if raw && !path.starts_with("/zookeeper") => Txn::Delete {
-            op: OpCode::Delete,
-            path: path.clone(),
-        },
+        Op::Delete(path) if raw && !path.starts_with("/zookeeper") => records::delete_txn(path),
         Op::Delete(path) => match model.nodes.get(path) {
             None => error(ErrorCode::NoNode),
             Some(_) if !model.children(path).is_empty() => error(ErrorCode::NotEmpty),
@@ -207,12 +198,7 @@ fn prepare(model: &Model, op: &Op, raw: bool) -> Txn {
             None if !raw => error(ErrorCode::NoNode),
             node => {
                 let version = node.map_or(0, |n| n.stat.version + 1);
-                Txn::SetData {
-                    op: OpCode::SetData,
-                    path: path.clone(),
-                    data: data.clone().map(Bytes::from),
-                    version,
-                }
+                records::set_txn(path, data.clone().map(Bytes::from), version)
             }
         },
         Op::SetAcl(path, acl) => match model.nodes.get(path) {

@@ -4,7 +4,8 @@ use super::model::{Model, options};
 use super::random::{history, step};
 use crate::internal::{DigestSum, PathRange, Slice, SliceBounds};
 use crate::*;
-use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
+use oxkeeper_launcher::records;
+use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_types::*;
 use proptest::prelude::*;
 use std::collections::BTreeSet;
@@ -100,22 +101,20 @@ fn a_slice_stays_within_its_memory_and_uses_most_of_it() {
     const NODES: i64 = 2000;
     const MEMORY_MAX: u64 = 50_000;
 
-    let create = |n: i64| TxnEntry {
-        header: TxnHeader {
-            session: SessionId(1),
-            cxid: 0,
-            zxid: Zxid(n),
-            time: n,
-        },
-        txn: Txn::Create {
-            op: OpCode::Create,
-            path: format!("/{}", n * 7919 % NODES),
-            data: Some(vec![0; 100].into()),
-            acl: acl::open_acl(),
-            ephemeral: false,
-            parent_cversion: n as i32,
-        },
-        digest: None,
+    let create = |n: i64| {
+        records::entry_at(
+            n,
+            SessionId(1),
+            Zxid(n),
+            Txn::Create {
+                op: OpCode::Create,
+                path: format!("/{}", n * 7919 % NODES),
+                data: Some(vec![0; 100].into()),
+                acl: acl::open_acl(),
+                ephemeral: false,
+                parent_cversion: n as i32,
+            },
+        )
     };
     let mut tree = Tree::new(options());
     for n in 1..=NODES / 2 {

@@ -9,13 +9,14 @@ use super::verdict::{Evidence, Servers, Verdict, judge};
 use crate::interface::admission_io::{AdmissionEvent, AdmissionSetup};
 use crate::interface::step::Step;
 use crate::{Effects, Now};
+use oxkeeper_launcher::records;
 use oxkeeper_proto::election::{Notification, PeerState};
-use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
+use oxkeeper_proto::txn::{Txn, TxnEntry};
 use oxkeeper_tree::Tree;
 use oxkeeper_types::ensemble::{Ensemble, MemberRules};
 use oxkeeper_types::history::{HistoryId, Identity, MemberStatus, Position, Term, TermKind};
 use oxkeeper_types::persist::Persist;
-use oxkeeper_types::{Epoch, Millis, OpCode, ServerId, SessionId, Zxid};
+use oxkeeper_types::{Epoch, Millis, ServerId, SessionId, Zxid};
 use oxkeeper_zab::Participation::{self, Abstainer, Candidate, Supporter};
 use oxkeeper_zab::{Durable, Event, Output, RoleChange, Zab, ZabSettings};
 
@@ -550,29 +551,11 @@ fn a_snapshot_without_its_epoch_continues_only_the_history_that_sent_it() {
 }
 
 fn entry_at(time: i64, txn: Txn) -> TxnEntry {
-    let header = TxnHeader {
-        session: SessionId(1),
-        cxid: 0,
-        zxid: zxid(1, 5),
-        time,
-    };
-    TxnEntry {
-        header,
-        txn,
-        digest: None,
-    }
+    records::entry_at(time, SessionId(1), zxid(1, 5), txn)
 }
 
 fn write_at(time: i64) -> TxnEntry {
-    entry_at(
-        time,
-        Txn::SetData {
-            op: OpCode::SetData,
-            path: "/".into(),
-            data: None,
-            version: 1,
-        },
-    )
+    entry_at(time, records::set_txn("/", None, 1))
 }
 
 /// Whether server 2, which was kept, overrules the longer history of server 1. The arguments are

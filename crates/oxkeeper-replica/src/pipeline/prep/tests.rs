@@ -1,6 +1,7 @@
 //! Tests of each operation against a tree and pending changes.
 
 use super::*;
+use oxkeeper_launcher::records;
 use oxkeeper_proto::client::{CheckVersionRequest, MultiOp, write_multi};
 use oxkeeper_proto::jute::Writer;
 use oxkeeper_tree::{DigestCheck, TreeOptions};
@@ -162,12 +163,7 @@ impl Server {
 }
 
 pub(super) fn create_request(path: &str, flags: i32) -> CreateRequest<'_> {
-    CreateRequest {
-        path: path.into(),
-        data: Some(b"data"),
-        acl: Some(open_acl()),
-        flags,
-    }
+    records::create(path, Some(b"data"), flags)
 }
 
 pub(super) fn create(path: &str) -> impl FnOnce(&mut Writer) {

@@ -107,47 +107,20 @@ pub(super) fn subtree(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
+    use oxkeeper_launcher::records;
+    use oxkeeper_proto::txn::Txn;
     use oxkeeper_tree::TreeOptions;
-    use oxkeeper_types::acl::open_acl;
-    use oxkeeper_types::{OpCode, SessionId};
+
+    use oxkeeper_types::SessionId;
     use std::collections::BTreeSet;
 
     fn apply(tree: &mut Tree, txn: Txn) {
-        let header = TxnHeader {
-            session: SessionId(7),
-            cxid: 0,
-            zxid: Zxid(tree.last_processed().0 + 1),
-            time: 0,
-        };
-        assert!(
-            !tree
-                .apply(
-                    &TxnEntry {
-                        header,
-                        txn,
-                        digest: None
-                    },
-                    &mut Vec::new()
-                )
-                .is_refused()
-        );
+        let entry = records::entry(SessionId(7), Zxid(tree.last_processed().0 + 1), txn);
+        assert!(!tree.apply(&entry, &mut Vec::new()).is_refused());
     }
 
     fn create(tree: &mut Tree, path: String) {
-        let op = OpCode::Create2;
-        let acl = open_acl();
-        apply(
-            tree,
-            Txn::Create {
-                op,
-                path,
-                data: None,
-                acl,
-                ephemeral: false,
-                parent_cversion: -1,
-            },
-        );
+        apply(tree, records::create_txn(&path, None));
     }
 
     #[test]
@@ -169,13 +142,7 @@ mod tests {
             // `/zookeeper` is the first child.
             for path in replaced.iter().map(|n| format!("/{}", n - 1)) {
                 assert!(cursor.marks.iter().any(|(name, _)| *name == path[1..]));
-                apply(
-                    &mut tree,
-                    Txn::Delete {
-                        op: OpCode::Delete,
-                        path: path.clone(),
-                    },
-                );
+                apply(&mut tree, records::delete_txn(&path));
                 create(&mut tree, path);
             }
 

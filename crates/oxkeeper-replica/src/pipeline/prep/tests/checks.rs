@@ -6,6 +6,7 @@ use ErrorCode::{
     NoNode, NodeExists, NotEmpty, QuotaExceeded, ReconfigDisabled, SessionExpired, SessionMoved,
     Unimplemented,
 };
+use oxkeeper_launcher::records;
 
 /// Runs a request that must fail, checks its error transaction, and returns the code.
 fn refusal(server: &mut Server, op: OpCode, write: impl FnOnce(&mut Writer)) -> ErrorCode {
@@ -31,15 +32,7 @@ fn refusal(server: &mut Server, op: OpCode, write: impl FnOnce(&mut Writer)) -> 
 }
 
 fn with_acl(path: &str, acl: Option<Vec<Acl>>, flags: i32) -> impl FnOnce(&mut Writer) {
-    move |w| {
-        CreateRequest {
-            path: path.into(),
-            data: None,
-            acl,
-            flags,
-        }
-        .write(w)
-    }
+    move |w| records::create_with_acl(path, acl, flags).write(w)
 }
 
 #[test]
@@ -468,15 +461,7 @@ fn hard_quotas_reject_and_soft_quotas_are_reported() {
     s.given("/q");
     s.given("/zookeeper/quota/q");
     let data = |path: &'static str, data: &'static [u8]| {
-        move |w: &mut Writer| {
-            CreateRequest {
-                path: path.into(),
-                data: Some(data),
-                acl: Some(open_acl()),
-                flags: 0,
-            }
-            .write(w)
-        }
+        move |w: &mut Writer| records::create(path, Some(data), 0).write(w)
     };
     s.run(
         OpCode::Create,
@@ -645,12 +630,7 @@ fn null_path_fails_at_the_first_use_of_the_path() {
 fn malformed_quota_nodes_are_refused() {
     let mut s = Server::new();
     s.given("/zookeeper/quota/q");
-    let node = |path: &'static str, data: Option<&'static [u8]>| CreateRequest {
-        path: path.into(),
-        data,
-        acl: Some(open_acl()),
-        flags: 0,
-    };
+    let node = |path: &'static str, data: Option<&'static [u8]>| records::create(path, data, 0);
     let malformed = [
         None,
         Some(&b"nonsense"[..]),
@@ -665,11 +645,7 @@ fn malformed_quota_nodes_are_refused() {
         "/zookeeper/quota/q/zookeeper_limits",
         "/zookeeper/quota/q/zookeeper_stats",
     ] {
-        let set = |data| SetDataRequest {
-            path: path.into(),
-            data,
-            version: -1,
-        };
+        let set = |data| records::set(path, data);
 
         for text in malformed {
             let code = refusal(&mut s, OpCode::Create, |w| node(path, text).write(w));

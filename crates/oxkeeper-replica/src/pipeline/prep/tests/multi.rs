@@ -1,6 +1,7 @@
 //! Tests of multi.
 
 use super::*;
+use oxkeeper_launcher::records;
 
 fn multi(ops: Vec<MultiOp<'_>>) -> impl FnOnce(&mut Writer) {
     move |w| write_multi(&ops, w)
@@ -217,12 +218,7 @@ fn null_acl_fails_only_its_operation() {
     let mut s = Server::new();
     let null = MultiOp::Create {
         op: OpCode::Create2,
-        request: CreateRequest {
-            path: "/a".into(),
-            data: None,
-            acl: None,
-            flags: 0,
-        },
+        request: records::create_with_acl("/a", None, 0),
     };
     let failed = s.run(
         OpCode::Multi,

@@ -1,6 +1,7 @@
 //! Tests of the transaction size limit.
 
 use super::*;
+use oxkeeper_launcher::records;
 use oxkeeper_proto::client::SetAclRequest;
 use oxkeeper_types::Perms;
 
@@ -31,17 +32,7 @@ fn length(prepared: &Prepared) -> usize {
 #[test]
 fn oversized_expanded_acl_is_rejected() {
     let mut s = server();
-    let create = |acl| {
-        move |w: &mut Writer| {
-            CreateRequest {
-                path: "/a".into(),
-                data: None,
-                acl,
-                flags: 0,
-            }
-            .write(w)
-        }
-    };
+    let create = |acl| move |w: &mut Writer| records::create_with_acl("/a", acl, 0).write(w);
 
     let refused = s.run(OpCode::Create, create(auth_acl()));
     assert_eq!(refused.refused, Some(ErrorCode::MarshallingError));
