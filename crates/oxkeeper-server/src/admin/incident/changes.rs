@@ -122,6 +122,7 @@ impl Service {
         let path = parameters.path(None)?;
         let is_recursive = parameters.flag("recursive")?;
         let before = parameters.zxid("zxid")?;
+        parameters.finish()?;
         let request = Request {
             path,
             is_recursive,
@@ -129,10 +130,10 @@ impl Service {
             limit: LIMIT_DEFAULT,
         };
 
-        // Each export leaves half of the memory to the next.
-        self.scans.cancel_idle(self.server().clock.micros());
-        let room = (self.reporter.core.memory.buffers_max() / EXPORT_COPIES) >> self.scans.count();
-        let bytes_max = room.clamp(1 << 20, EXPORT_BYTES_MAX as u64) as usize;
+        let memory = self.reporter.core.memory.buffers_max() / EXPORT_COPIES;
+        let now = self.server().clock.micros();
+        let room = self.scans.make_room(memory, EXPORT_BYTES_MAX as u64, now);
+        let bytes_max = room.max(1 << 20) as usize;
         let read = move |files: &Files, reader: &Reader| {
             let export = export_before(files, &request, before, reader, bytes_max);
             let export = export.map_err(|error| Error(ErrorKind::NotFound, error.to_string()))?;

@@ -81,7 +81,15 @@ impl Scans {
         Ok(scan.clone())
     }
 
-    pub(super) fn count(&self) -> usize {
+    /// How many of the `wanted` bytes a new scan gets. Each leaves half of `memory` to the next.
+    pub(super) fn make_room(&self, memory: u64, wanted: u64, now: u64) -> u64 {
+        if memory >> self.count() < wanted {
+            self.cancel_idle(now);
+        }
+        wanted.min(memory >> self.count())
+    }
+
+    fn count(&self) -> usize {
         lock(&self.0).len()
     }
 
@@ -90,7 +98,7 @@ impl Scans {
     }
 
     /// Frees their slots at once, although their threads end only at their next check.
-    pub(super) fn cancel_idle(&self, now: u64) {
+    fn cancel_idle(&self, now: u64) {
         self.drop_abandoned(now);
         lock(&self.0).retain(|_, scan| {
             let is_idle =
@@ -129,5 +137,16 @@ mod tests {
         assert!(!is_known("b", 36) && !running[0].is_wanted(36_000_000));
         assert!(is_known("late", 92));
         assert!(!is_known("fifth", 97));
+    }
+
+    #[test]
+    fn an_export_cancels_an_idle_scan_only_if_it_needs_its_memory() {
+        for (memory, is_kept) in [(200, true), (199, false)] {
+            let scans = Scans::default();
+            assert!(scans.start("idle", [].into(), 0).is_ok());
+
+            assert_eq!(scans.make_room(memory, 100, IDLE_MICROS), 100);
+            assert_eq!(scans.poll("idle", &[], IDLE_MICROS).is_ok(), is_kept);
+        }
     }
 }

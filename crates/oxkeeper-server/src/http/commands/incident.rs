@@ -42,7 +42,7 @@ pub(super) async fn run(
     access.result?;
 
     let mut fields = call(app, &access.ids, name, query).await?;
-    // If the client disconnects, the polling ends, and with it the scan.
+    // If the client disconnects, the polling ends, and the scan is soon abandoned.
     while let Some(scan) = fields["scan"].as_str() {
         fields = call(app, &access.ids, name, &format!("scan={scan}")).await?;
     }
