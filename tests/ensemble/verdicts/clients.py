@@ -32,7 +32,7 @@ class Use:
 
 class Session(logins.Session):
     def __init__(self, server, secure=False):
-        port, tls = (server.secure_port, server.tls) if secure else (server.port, None)
+        port, tls = (server.secure_port, server.client_tls) if secure else (server.port, None)
         wire.Client.__init__(self, port, host=server.address, tls=tls)
         self.sent = []
 

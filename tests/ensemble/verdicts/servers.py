@@ -54,8 +54,8 @@ class Member(Server):
         if first and not deployment.is_on_one_host:
             self.port, self.quorum_port, self.election_port = first.port, first.quorum_port, first.election_port
 
-        self.tls = ssl.create_default_context(cafile=scope.dir / "member-trusted.pem")
-        self.tls.load_cert_chain(scope.dir / "member.pem")
+        self.client_tls = ssl.create_default_context(cafile=scope.dir / "member-trusted.pem")
+        self.client_tls.load_cert_chain(scope.dir / "member.pem")
         self.elsewhere = self.dir / "elsewhere"
         self.elsewhere.mkdir()
 
