@@ -1,5 +1,6 @@
 //! Tests of members that have lost synced data: detection, degraded start and repair.
 
+mod bad_media;
 #[path = "rollback/mod.rs"]
 mod rollback;
 

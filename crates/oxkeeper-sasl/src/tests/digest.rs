@@ -69,6 +69,17 @@ fn wrong_credentials_are_rejected() {
 }
 
 #[test]
+fn a_client_that_has_rejected_a_challenge_cannot_continue() {
+    let mut client = Initiator::digest("bob", "hunter2", Service::Client).start("");
+    client.initial().unwrap();
+
+    assert_fails(client.step(b"nonce=1,algorithm=md5"), "must be md5-sess");
+    assert_fails(client.step(b"nonce=1,algorithm=md5-sess"), "unexpected");
+    assert_fails(client.initial(), "already started");
+    assert!(!client.is_complete());
+}
+
+#[test]
 fn altered_and_replayed_responses_are_rejected() {
     for (from, to, expected) in [
         ("qop=auth", "qop=auth-conf", "qop must be auth"),

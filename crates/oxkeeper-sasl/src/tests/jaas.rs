@@ -153,6 +153,20 @@ fn unreadable_and_endless_files_are_refused() {
     );
 }
 
+#[test]
+fn a_file_in_utf_16_is_refused_with_advice() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, b"\xff\xfeS\0{\0}\0;\0").unwrap();
+    assert_fails(Jaas::load(file.path(), &Properties::new()), "as UTF-8");
+}
+
+#[test]
+fn a_kerberos_login_needs_a_keytab_or_a_cache() {
+    let login = section("com.sun.security.auth.module.Krb5LoginModule required principal=a");
+    let initiator = Initiator::from_section(&login, Service::Client);
+    assert_fails(initiator, "useKeyTab=true or useTicketCache=true");
+}
+
 proptest! {
     #[test]
     fn quoted_values_round_trip(

@@ -318,3 +318,42 @@ fn sync_dir(disk: &dyn Disk, dir: &Path) -> StorageResult<()> {
     disk.sync_dir(dir)
         .map_err(|e| StorageError::io("sync directory", dir, e))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fault_disk::FaultDisk;
+
+    fn disk_with_log() -> (FaultDisk, Dirs, PathBuf) {
+        let disk = FaultDisk::new();
+        let dirs = Dirs::new(Path::new("/data"), None);
+        let log = dirs.log_path(Zxid(1));
+        disk.create_dir_all(&dirs.logs).unwrap();
+        write(&disk, &log, &mut &[7; 1536][..]).unwrap();
+        (disk, dirs, log)
+    }
+
+    #[test]
+    fn a_copy_has_zeros_for_an_unreadable_sector() {
+        let (disk, dirs, log) = disk_with_log();
+        disk.make_unreadable(&log, 600);
+
+        let kept = keep_all(&disk, &dirs, Zxid(1)).unwrap().unwrap();
+        let copy = kept.destination(&dirs, &log);
+        assert_eq!(
+            disk.bytes_of(&copy).unwrap(),
+            [[7; 512], [0; 512], [7; 512]].concat()
+        );
+        assert!(disk.is_synced(&copy));
+    }
+
+    #[test]
+    fn a_copy_that_fills_the_disk_is_removed() {
+        let (disk, dirs, _) = disk_with_log();
+        let before = disk.files();
+        disk.set_capacity(Some(2000));
+
+        assert!(keep_all(&disk, &dirs, Zxid(1)).is_err());
+        assert_eq!(disk.files(), before);
+    }
+}

@@ -1,6 +1,6 @@
 //! Round-trip and corruption tests for snapshots.
 
-use super::compression::{FileSink, Packer, unpack};
+use super::compression::{FileSink, Packer, SNAPPY_MAGIC, SnappyReader, unpack};
 use super::format::{SEAL_BYTES, TAIL_BYTES_MAX};
 use super::*;
 use crate::disk::Disk;
@@ -14,7 +14,7 @@ use oxkeeper_tree::{Tree, TreeOptions};
 use oxkeeper_types::acl::open_acl;
 use oxkeeper_types::internal::Rng;
 use oxkeeper_types::{Acl, Id, Perms, SessionId, Zxid};
-use std::io::Read;
+use std::io::{Cursor, Read};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -407,5 +407,22 @@ fn long_record_needs_an_intact_file_and_respects_the_limit() {
                 );
             }
         }
+    }
+}
+
+#[test]
+fn malformed_snappy_streams_are_refused_with_their_cause() {
+    for (version, blocks, cause) in [
+        (2, &b""[..], "stream of version 1"),
+        (1, b"\0\0", "2 of 4 bytes"),
+        (1, b"\xff\xff\xff\xff", "block of -1 bytes"),
+        (1, b"\x7f\0\0\0", "block of 2130706432 bytes"),
+        (1, b"\0\0\0\x04\x80\x80\x80\x40", "unpacks to 134217728"),
+    ] {
+        let stream = [&SNAPPY_MAGIC, &[0, 0, 0, 1, 0, 0, 0, version], blocks].concat();
+        let error = SnappyReader::new(Box::new(Cursor::new(stream)))
+            .and_then(|mut reader| reader.read_to_end(&mut Vec::new()))
+            .unwrap_err();
+        assert!(error.to_string().contains(cause), "{error}");
     }
 }

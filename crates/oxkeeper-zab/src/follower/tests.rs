@@ -119,6 +119,20 @@ fn epoch_near_maximum_is_refused() {
 }
 
 #[test]
+fn a_leader_with_an_old_protocol_gets_no_promise() {
+    let mut f = Bench::new(1, durable(3));
+    f.elect(3);
+    f.step(Event::LeaderConnected { link: LinkId(9) });
+
+    let old = Packet::LeaderInfo {
+        epoch: Epoch(2),
+        protocol_version: 1,
+    };
+    assert_over(&f.packet(9, old), "protocol");
+    assert_eq!(f.zab.report().accepted_epoch, Epoch(1));
+}
+
+#[test]
 fn a_leader_that_cannot_be_reached_ends_the_role() {
     let mut f = Bench::new(1, durable(3));
     f.elect(3);

@@ -1,7 +1,7 @@
 //! Packet transcripts of observer masters, and the observer's choice among them.
 
 use oxkeeper_proto::election::{Notification, PeerState};
-use oxkeeper_proto::quorum::{LEARNER_PROTOCOL, Packet};
+use oxkeeper_proto::quorum::{LEARNER_PROTOCOL, LearnerInfo, Packet};
 use oxkeeper_types::{Epoch, ServerId, Zxid};
 
 use crate::testing::{Bench, commit, durable, ensemble, members, members_txn, proposal, txn, z};
@@ -70,10 +70,40 @@ fn followers_and_packets_out_of_order_are_refused() {
     assert!(m.join(2, 2, 1)[0].contains("expected OBSERVERINFO"));
     m.join(4, 4, 1);
     assert!(m.ack(4, z(2, 0))[0].contains("expected ACKEPOCH"));
+    m.join(6, 4, 1);
+    m.ack_epoch(6, Some(1), z(1, 3));
+    assert!(m.ack(6, z(1, 3))[0].contains("only the ACK of NEWLEADER"));
     m.sync(5, 4, z(1, 3));
     assert!(m.packet(5, proposal(2, 1))[0].starts_with("close 5: Misbehaved"));
     assert!(m.zab.is_observer_master());
     assert_eq!(m.zab.last_logged(), z(1, 3));
+}
+
+#[test]
+fn an_observer_that_cannot_follow_this_master_is_refused() {
+    for (id, protocol_version, config_version, reason) in [
+        (4, 1, Zxid::ZERO, "servers before 3.4"),
+        (4, LEARNER_PROTOCOL, z(9, 1), "got version 900000001"),
+        (1, LEARNER_PROTOCOL, Zxid::ZERO, "also has myid 1"),
+    ] {
+        let hello = Packet::ObserverInfo {
+            accepted_epoch: Epoch(1),
+            info: LearnerInfo {
+                server: Some(ServerId(id)),
+                protocol_version,
+                config_version,
+            },
+        };
+        let mut m = master();
+        m.step(Event::LearnerConnected { link: LinkId(4) });
+
+        let line = &m.packet(4, hello)[0];
+        assert!(
+            line.starts_with("close 4") && line.contains(reason),
+            "{line}"
+        );
+        assert!(m.zab.is_observer_master());
+    }
 }
 
 #[test]

@@ -29,13 +29,24 @@ fn newleader_needs_a_quorum_with_the_leader_s_own_epoch_on_disk() {
 
 #[test]
 fn an_ack_of_another_epoch_closes_the_link() {
+    let lines = awaiting_ack().ack(2, z(1, 0));
+    assert!(lines[0].contains("epoch 2, got epoch 1"), "{lines:?}");
+}
+
+#[test]
+fn a_repeated_ackepoch_closes_the_link() {
+    let lines = awaiting_ack().ack_epoch(2, Some(1), z(1, 3));
+    assert!(lines[0].contains("expected ACK of NEWLEADER"), "{lines:?}");
+}
+
+/// The leader has sent NEWLEADER on link 2.
+fn awaiting_ack() -> Bench {
     let mut l = Bench::new(1, durable(3));
     l.elect(1);
     l.join(2, 2, 1);
     l.disk();
     l.ack_epoch(2, Some(1), z(1, 3));
-    let lines = l.ack(2, z(1, 0));
-    assert!(lines[0].contains("epoch 2, got epoch 1"), "{lines:?}");
+    l
 }
 
 #[test]
