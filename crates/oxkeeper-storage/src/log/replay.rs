@@ -219,41 +219,14 @@ fn remove_without_records(
     let from = Zxid(range.after.0.saturating_add(1));
     let mut kept: Vec<LogFile> = Vec::with_capacity(logs.len());
     for file in logs.into_iter().rev() {
-        let is_last = kept.is_empty();
-        let opened = match LogFileReader::open(disk, &file.path) {
-            // Corruption is harmless in a file that replay skips, because a later one starts at or
-            // before `from`.
-            Err(StorageError::Damaged(_))
-                if kept.last().is_some_and(|later| later.first <= from) =>
-            {
-                kept.push(file);
-                continue;
-            }
-            opened => opened?,
+        // An error is harmless in a file that replay skips, and ZooKeeper never opens that.
+        let is_skipped = kept.last().is_some_and(|later| later.first <= from);
+        let is_kept = match has_records(disk, &file, kept.is_empty(), range.synced, report) {
+            Err(_) if is_skipped => true,
+            result => result?,
         };
 
-        let has_records = match opened {
-            Opened::NoHeader => false,
-            Opened::Log(mut reader) => match reader.read_next()? {
-                Next::Record(_) => true,
-                Next::Stop(stop) if is_last => {
-                    // Even the first transaction is missing.
-                    let end = End {
-                        last_good: Zxid(file.first.0 - 1),
-                        synced: range.synced,
-                    };
-                    check_end(disk, &reader, stop, true, end, report)?;
-                    false
-                }
-                Next::Stop(Stop::Clean { offset }) => {
-                    reader.look_beyond(CLEAN_WINDOW_BYTES)?.written_end > offset
-                }
-                // Replay handles this if it reads the file.
-                Next::Stop(_) => true,
-            },
-        };
-
-        if has_records {
+        if is_kept {
             kept.push(file);
         } else {
             remove_durably(disk, dir, &file.path)?;
@@ -263,6 +236,33 @@ fn remove_without_records(
 
     kept.reverse();
     Ok(kept)
+}
+
+fn has_records(
+    disk: &dyn Disk,
+    file: &LogFile,
+    is_last: bool,
+    synced: Zxid,
+    report: &mut LogReport,
+) -> StorageResult<bool> {
+    let Opened::Log(mut reader) = LogFileReader::open(disk, &file.path)? else {
+        return Ok(false);
+    };
+
+    Ok(match reader.read_next()? {
+        Next::Record(_) => true,
+        Next::Stop(stop) if is_last => {
+            // Even the first transaction is missing.
+            let last_good = Zxid(file.first.0 - 1);
+            check_end(disk, &reader, stop, true, End { last_good, synced }, report)?;
+            false
+        }
+        Next::Stop(Stop::Clean { offset }) => {
+            reader.look_beyond(CLEAN_WINDOW_BYTES)?.written_end > offset
+        }
+        // Replay handles this if it reads the file.
+        Next::Stop(_) => true,
+    })
 }
 
 /// Whether to skip a record according to [`repeats_zxid`].

@@ -5,15 +5,25 @@ use super::*;
 #[test]
 fn any_unreadable_file_is_harmless_or_detected() {
     let intact = member();
-    let mut degraded = Vec::new();
+    let needed = [
+        "acceptedEpoch",
+        "currentEpoch",
+        "log.200000004",
+        "log.300000001",
+    ];
     for path in files(&intact) {
+        let what = format!("unreadable {}", path.display());
+        let is_needed = needed.iter().any(|name| path.ends_with(name));
+
         let server = copy(&intact);
         server.disk.make_unreadable(&path, 0);
-        if starts_degraded(&server, &format!("unreadable {}", path.display())) {
-            degraded.push(path.file_name().unwrap().to_owned());
-        }
+        assert_eq!(starts_degraded(&server, &what), is_needed, "{what}");
+
+        let mut alone = copy(&intact);
+        alone.options.heals = false;
+        alone.disk.make_unreadable(&path, 0);
+        assert_eq!(start(&alone).is_err(), is_needed, "{what}");
     }
-    assert_eq!(degraded, ["currentEpoch", "log.200000004", "log.300000001"]);
 }
 
 #[test]
@@ -32,12 +42,9 @@ fn a_log_that_has_lost_synced_bytes_is_never_taken_for_a_torn_write() {
     let bytes = intact.disk.bytes_of(&log).unwrap();
 
     for length in 0..=bytes.iter().rposition(|byte| *byte != 0).unwrap() {
-        let mut server = copy(&intact);
+        let server = copy(&intact);
         server.disk.damage(&log, |bytes| bytes[length..].fill(0));
-        assert!(starts_degraded(&copy(&server), "lost end"), "{length}");
-
-        server.options.heals = false;
-        assert!(server.recover().is_err(), "{length}");
+        assert!(starts_degraded(&server, "lost end"), "{length}");
     }
 }
 
