@@ -133,6 +133,30 @@ fn a_corrupt_log_is_not_truncated_and_a_snapshot_is_requested() {
     assert_eq!(leader.accept().lead(4).last_zxid, last);
 }
 
+#[test]
+fn a_zookeeper_leader_with_an_empty_disk_cannot_empty_the_follower() {
+    let mut trio = follower("not-emptied", FOR_EVER, FOR_EVER, "");
+    history(&trio, |name| {
+        name == "snapshot.0" || name.starts_with("log.")
+    });
+    let leader = Candidate::of(&trio);
+    trio.start_again(1);
+
+    let mut link = leader.accept();
+    let last = link.lead(2).last_zxid;
+    link.send(&Packet::Trunc { zxid: Zxid::ZERO });
+    link.closed();
+    trio.wait_for_log(1, "would leave this server without any of its nodes");
+
+    let mut link = leader.accept();
+    assert_eq!(link.lead(3).last_zxid, last);
+    link.send(&Packet::Snap { zxid: Zxid::ZERO });
+    link.send_bytes(&LeaderTree::new().stream());
+    link.closed();
+
+    assert_eq!(leader.accept().lead(4).last_zxid, last);
+}
+
 /// A snapshot stream of 22 MB whose last node has no parent.
 fn snapshot_with_an_orphan() -> Vec<u8> {
     let mut bytes = Vec::new();
