@@ -113,7 +113,7 @@ fn recover(files: &FileOptions, is_rollback: bool) -> Result<Contents, StorageEr
     usage.has_ttl_nodes |= report.stale_sessions.iter().copied().any(is_ttl_owner);
     if report.wound.is_none() {
         let from = loaded.map_or(Zxid::ZERO, |file| file.zxid);
-        note_logs(&*disk, &files.dirs.logs, from, &mut usage)?;
+        note_logs(&*disk, &files.dirs.logs, from, is_rollback, &mut usage)?;
     }
 
     let findings = report.findings().into_iter();
@@ -153,14 +153,22 @@ fn note_logs(
     disk: &dyn Disk,
     dir: &Path,
     snapshot: Zxid,
+    is_rollback: bool,
     usage: &mut Usage,
 ) -> Result<(), StorageError> {
     for log in logs_from(&list_logs(disk, dir)?, snapshot) {
-        // Recovery has judged every part that a start needs.
-        let Ok(Opened::Log(mut reader)) = LogFileReader::open(disk, &log.path) else {
-            continue;
-        };
-        while let Ok(Next::Record(record)) = reader.read_next() {
+        let read = note_log(disk, &log.path, usage);
+        // Recovery has judged every part that Oxkeeper needs, but ZooKeeper may read one more file.
+        if is_rollback {
+            read?;
+        }
+    }
+    Ok(())
+}
+
+fn note_log(disk: &dyn Disk, path: &Path, usage: &mut Usage) -> Result<(), StorageError> {
+    if let Opened::Log(mut reader) = LogFileReader::open(disk, path)? {
+        while let Next::Record(record) = reader.read_next()? {
             usage.note_record(&record.body);
         }
     }
@@ -217,4 +225,28 @@ fn is_malformed_for_java(epoch_file: &Path) -> bool {
         let first_line = text.lines().next().unwrap_or_default();
         first_line.parse::<i64>().is_err()
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use oxkeeper_storage::fault_disk::FaultDisk;
+
+    #[test]
+    fn a_rollback_needs_the_log_that_ends_at_the_snapshot() {
+        let disk = FaultDisk::new();
+        let dir = Path::new("/data");
+        let old = dir.join("log.1");
+        disk.create_dir_all(dir).unwrap();
+        disk.create(&dir.join("log.4")).unwrap();
+        disk.create(&old).unwrap().write_at(0, &[0; 16]).unwrap();
+        disk.make_unreadable(&old, 0);
+
+        for (snapshot, is_rollback, is_ok) in [(3, true, false), (4, true, true), (3, false, true)]
+        {
+            let usage = &mut Usage::default();
+            let noted = note_logs(&disk, dir, Zxid(snapshot), is_rollback, usage);
+            assert_eq!(noted.is_ok(), is_ok, "{snapshot} {noted:?}");
+        }
+    }
 }

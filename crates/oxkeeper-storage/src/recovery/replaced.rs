@@ -353,7 +353,8 @@ mod tests {
         let before = disk.files();
         disk.set_capacity(Some(2000));
 
-        assert!(keep_all(&disk, &dirs, Zxid(1)).is_err());
+        let error = keep_all(&disk, &dirs, Zxid(1)).err().unwrap().to_string();
+        assert!(error.starts_with("cannot write"), "{error}");
         assert_eq!(disk.files(), before);
     }
 }
