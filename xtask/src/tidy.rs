@@ -11,27 +11,30 @@ const FILE_LINES_MAX: usize = 900;
 const LONG_FILE_EXCUSE: &str = "Longer than most:";
 
 /// Crate to the workspace crates it may depend on (tests and benches included). An edge not listed
-/// is a finding.
+/// is a finding. Only tests use `launcher`, which is not published.
 const EDGES: &[(&str, &[&str])] = &[
     ("oxkeeper-types", &[]),
     ("oxkeeper-proto", &["types"]),
     ("oxkeeper-config", &["types"]),
-    ("oxkeeper-tree", &["types", "proto"]),
+    ("oxkeeper-tree", &["types", "proto", "launcher"]),
     ("oxkeeper-zab", &["types", "proto"]),
-    ("oxkeeper-replica", &["types", "proto", "tree", "zab"]),
-    ("oxkeeper-storage", &["types", "proto", "tree"]),
+    (
+        "oxkeeper-replica",
+        &["types", "proto", "tree", "zab", "launcher"],
+    ),
+    ("oxkeeper-storage", &["types", "proto", "tree", "launcher"]),
     (
         "oxkeeper-incident",
         &["types", "proto", "tree", "storage", "export"],
     ),
-    // Only the tests of these two use `server` and `launcher`.
+    // Only the tests of these two use `server`.
     (
         "oxkeeper-client",
         &["types", "proto", "tls", "sasl", "server", "launcher"],
     ),
     ("oxkeeper-recipes", &["client", "server", "launcher"]),
     ("oxkeeper-tls", &[]),
-    ("oxkeeper-launcher", &["types"]),
+    ("oxkeeper-launcher", &["types", "proto"]),
     ("oxkeeper-sasl", &[]),
     ("oxkeeper-machine", &["tls"]),
     (

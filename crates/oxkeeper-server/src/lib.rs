@@ -51,8 +51,6 @@ pub mod settings;
 pub mod shared;
 #[doc(hidden)]
 pub mod startup;
-#[cfg(test)]
-mod testing;
 #[doc(hidden)]
 pub mod util;
 

@@ -108,7 +108,7 @@ fn log(slots: &VecDeque<Slot>, paths_logged: usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::configuration;
+    use crate::util::testing::configuration;
 
     #[test]
     fn the_number_and_length_of_paths_are_bounded() {

@@ -144,7 +144,7 @@ fn packet_bytes_max(config: &Configuration) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::configuration;
+    use crate::util::testing::configuration;
 
     /// The options of server 1, given the active membership and one proposed before the last
     /// shutdown.

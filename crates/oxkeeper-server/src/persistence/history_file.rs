@@ -136,7 +136,7 @@ mod tests {
     use crate::shared::history::DataFiles;
     use crate::shared::options::FileOptions;
     use crate::shared::state::SharedState;
-    use crate::testing::configuration;
+    use crate::util::testing::configuration;
 
     use oxkeeper_launcher::records;
     use oxkeeper_machine::sync::Arc;

@@ -1,7 +1,7 @@
 //! Each key reaches its component's options, both with its default and with another value.
 
 use super::*;
-use crate::testing::configuration;
+use crate::util::testing::configuration;
 use oxkeeper_launcher::store_lines;
 
 const MEMBERS: &str = "initLimit=10\n\

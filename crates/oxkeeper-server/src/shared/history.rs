@@ -157,8 +157,8 @@ mod tests {
     use crate::persistence::snapshot_thread::clean_up;
     use crate::shared::core_message::{CoreMessage, RoundHandler};
     use crate::shared::core_queue::CoreQueue;
-    use crate::testing::configuration;
     use crate::util::clock::Clock;
+    use crate::util::testing::configuration;
 
     use oxkeeper_launcher::records;
     use oxkeeper_machine::time::Duration;

@@ -10,3 +10,5 @@ pub mod random;
 pub mod rate_log;
 pub mod rotating_file;
 pub(crate) mod supervisor;
+#[cfg(test)]
+pub(crate) mod testing;
