@@ -81,7 +81,10 @@ impl Cgroup {
         };
 
         let usage = keys.split(' ').filter_map(|key| number(&stat, key)).sum();
-        Some((number(&stat, INHERITED_LIMIT).unwrap_or(own), usage))
+        Some((
+            number(&stat, INHERITED_LIMIT).unwrap_or(own).min(own),
+            usage,
+        ))
     }
 
     fn own_limit(&self, read: ReadFile) -> Option<u64> {

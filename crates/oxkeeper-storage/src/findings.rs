@@ -67,7 +67,14 @@ impl RecoveryReport {
             );
         }
 
-        if let Some(cut) = &self.log.cut {
+        if let Some(cut) = self.log.cut.as_ref().filter(|cut| cut.offset == 0) {
+            let text = format!(
+                "{}: {}. A crash can leave such a file; otherwise its transactions are lost",
+                cut.path.display(),
+                cut.reason
+            );
+            add(Weight::Notable, text);
+        } else if let Some(cut) = &self.log.cut {
             let text = format!(
                 "{}: truncated at offset {}, after zxid {}: discarded {} bytes of a record torn \
                  by a crash ({})",

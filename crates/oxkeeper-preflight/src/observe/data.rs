@@ -8,7 +8,7 @@ use oxkeeper_storage::findings::Weight;
 use oxkeeper_storage::frozen_view::freeze;
 use oxkeeper_storage::internal::{fit_advice, pending_warning};
 use oxkeeper_storage::log::format::{HEADER_BYTES, MAGIC};
-use oxkeeper_storage::log::reader::{LogFileReader, Next, Opened};
+use oxkeeper_storage::log::reader::{LogFileReader, Next, Opened, Stop};
 use oxkeeper_storage::names::{
     ACCEPTED_EPOCH, CURRENT_EPOCH, DEGRADED_MARKER, LAST_SYNCED, list_logs, list_snapshots,
     logs_from,
@@ -167,12 +167,16 @@ fn note_logs(
 }
 
 fn note_log(disk: &dyn Disk, path: &Path, usage: &mut Usage) -> Result<(), StorageError> {
-    if let Opened::Log(mut reader) = LogFileReader::open(disk, path)? {
-        while let Next::Record(record) = reader.read_next()? {
-            usage.note_record(&record.body);
+    let Opened::Log(mut reader) = LogFileReader::open(disk, path)? else {
+        return Ok(());
+    };
+    loop {
+        match reader.read_next()? {
+            Next::Record(record) => usage.note_record(&record.body),
+            Next::Stop(bad @ Stop::Bad { .. }) => return Err(bad.into_error(path, Zxid::NONE)),
+            Next::Stop(_) => return Ok(()),
         }
     }
-    Ok(())
 }
 
 fn irregularities(
@@ -183,8 +187,8 @@ fn irregularities(
     let report = &recovered.report;
     let mut all = Vec::new();
 
-    let torn = report.log.cut.iter().map(|cut| cut.path.clone());
-    all.extend(torn.map(Irregularity::TornLog));
+    let torn = report.log.cut.iter().filter(|cut| cut.offset > 0);
+    all.extend(torn.map(|cut| Irregularity::TornLog(cut.path.clone())));
     let removed = report.log.removed.iter().filter(|path| lacks_header(path));
     all.extend(removed.cloned().map(Irregularity::LogWithoutHeader));
 
@@ -231,6 +235,7 @@ fn is_malformed_for_java(epoch_file: &Path) -> bool {
 mod tests {
     use super::*;
     use oxkeeper_storage::fault_disk::FaultDisk;
+    use oxkeeper_storage::log::format;
 
     #[test]
     fn a_rollback_needs_the_log_that_ends_at_the_snapshot() {
@@ -239,8 +244,10 @@ mod tests {
         let old = dir.join("log.1");
         disk.create_dir_all(dir).unwrap();
         disk.create(&dir.join("log.4")).unwrap();
-        disk.create(&old).unwrap().write_at(0, &[0; 16]).unwrap();
-        disk.make_unreadable(&old, 0);
+        let mut log = format::header().to_vec();
+        format::write_record(&mut log, &[7; 40]);
+        log[60] ^= 1;
+        disk.create(&old).unwrap().write_at(0, &log).unwrap();
 
         for (snapshot, is_rollback, is_ok) in [(3, true, false), (4, true, true), (3, false, true)]
         {
@@ -248,5 +255,9 @@ mod tests {
             let noted = note_logs(&disk, dir, Zxid(snapshot), is_rollback, usage);
             assert_eq!(noted.is_ok(), is_ok, "{snapshot} {noted:?}");
         }
+
+        disk.make_unreadable(&old, 0);
+        let noted = note_logs(&disk, dir, Zxid(3), true, &mut Usage::default());
+        assert!(matches!(noted, Err(StorageError::Io { .. })));
     }
 }

@@ -26,7 +26,7 @@ const CHUNK_BYTES: usize = 64 << 10;
 
 /// The unit in which a crash may lose parts of a write. Unwritten parts of a log are zero, so an
 /// all-zero sector inside a record indicates a torn write. etcd's WAL uses the same test.
-const SECTOR_BYTES: u64 = 512;
+pub(super) const SECTOR_BYTES: u64 = 512;
 
 /// The result of reading from a log file.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -112,6 +112,15 @@ impl LogFileReader {
     /// Opens a log and checks its magic number. Like ZooKeeper, it ignores the version and dbid
     /// (DK028).
     pub fn open(disk: &dyn Disk, path: &Path) -> StorageResult<Opened> {
+        LogFileReader::open_torn(disk, path, 0)
+    }
+
+    /// A missing header is corruption only if a valid record starts after `torn_bytes`.
+    pub(super) fn open_torn(
+        disk: &dyn Disk,
+        path: &Path,
+        torn_bytes: u64,
+    ) -> StorageResult<Opened> {
         let file = disk
             .open_read(path)
             .map_err(|e| StorageError::io("open", path, e))?;
@@ -142,7 +151,12 @@ impl LogFileReader {
             .rposition(|b| *b != 0)
             .map_or(0, |last| last + 1);
         if header[..written] == format::header()[..written] {
-            return Ok(Opened::NoHeader);
+            let beyond = Window::new(&*file, WINDOW_BYTES)
+                .look_beyond(torn_bytes.min(length)..length)
+                .map_err(|e| StorageError::io("read", path, e))?;
+            if beyond.last_record.is_none() {
+                return Ok(Opened::NoHeader);
+            }
         }
 
         let expected = format!("{:02x?} (ZKLG)", format::MAGIC);

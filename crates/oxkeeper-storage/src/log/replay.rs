@@ -59,7 +59,7 @@ pub struct Repeated {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Cut {
     pub path: PathBuf,
-    /// The new length of the file.
+    /// The new length of the file, or 0 if even its header was missing.
     pub offset: u64,
     /// The number of discarded bytes, excluding zero padding.
     pub bytes: u64,
@@ -246,15 +246,27 @@ fn has_records(
     synced: Zxid,
     report: &mut LogReport,
 ) -> StorageResult<bool> {
-    let Opened::Log(mut reader) = LogFileReader::open(disk, &file.path)? else {
+    // Only a server that maintains `.lastSynced` syncs a header together with later sectors.
+    let may_be_torn = is_last && synced != Zxid::NONE && synced < file.first;
+    let torn_bytes = if may_be_torn { TORN_BYTES_MAX } else { 0 };
+    let last_good = Zxid(file.first.0.saturating_sub(1));
+
+    let Opened::Log(mut reader) = LogFileReader::open_torn(disk, &file.path, torn_bytes)? else {
+        if is_last {
+            report.cut = Some(Cut {
+                path: file.path.clone(),
+                offset: 0,
+                bytes: 0,
+                last_good,
+                reason: "the log has no header".to_string(),
+            });
+        }
         return Ok(false);
     };
 
     Ok(match reader.read_next()? {
         Next::Record(_) => true,
         Next::Stop(stop) if is_last => {
-            // Even the first transaction is missing.
-            let last_good = Zxid(file.first.0 - 1);
             check_end(disk, &reader, stop, true, End { last_good, synced }, report)?;
             false
         }

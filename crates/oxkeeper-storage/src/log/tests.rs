@@ -573,6 +573,37 @@ fn empty_file_does_not_hide_records_in_an_older_one() {
 }
 
 #[test]
+fn records_after_a_zeroed_header_are_kept_unless_their_log_was_never_synced() {
+    for (synced, is_kept) in [(Zxid::NONE, true), (Zxid(3), true), (Zxid(2), false)] {
+        let fixture = Fixture::with_files(&[&[1, 2], &[3, 4, 5, 6, 7, 8]]);
+        fixture.damage(3, |bytes| bytes[..512].fill(0));
+
+        let range = Range {
+            synced,
+            ..range(0, false)
+        };
+        let report = replay_log(&fixture.disk, &fixture.dirs.logs, range, &mut |_, _| Ok(()));
+        assert_eq!(matches!(report, Err(StorageError::Damaged(_))), is_kept);
+        assert_eq!(report.is_ok_and(|report| report.cut.is_some()), !is_kept);
+        assert_eq!(fixture.disk.exists(&fixture.path(3)), is_kept);
+    }
+}
+
+#[test]
+fn a_power_loss_in_the_first_batch_is_not_corruption() {
+    for seed in 0..2000 {
+        let fixture = Fixture::new();
+        let mut writer = fixture.writer(SMALL, 0);
+        (1..20).for_each(|zxid| writer.append(Zxid(zxid), &body(zxid)).unwrap());
+        fixture.disk.fail_call(1 + seed % 4, Fault::Stop);
+        writer.sync().unwrap_err();
+
+        fixture.disk.crash(Loss::Random(seed));
+        fixture.replay(0).1.unwrap();
+    }
+}
+
+#[test]
 fn a_last_file_without_a_header_is_removed() {
     for left in [&b""[..], &[0; 4096], &b"ZKL"[..], &b"ZKLG\0\0\0\0\0\0"[..]] {
         let fixture = Fixture::with_files(&[&[1, 2], &[3]]);

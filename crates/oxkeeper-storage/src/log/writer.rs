@@ -14,6 +14,7 @@
 
 use super::block_buffer::BlockBuffer;
 use super::format::{self, HEADER_BYTES};
+use super::reader::SECTOR_BYTES;
 use super::record::Position;
 use crate::disk::{BLOCK_BYTES, Disk, DiskFile, cannot_set_length};
 use crate::error::{StorageError, StorageResult};
@@ -377,6 +378,15 @@ impl LogWriter {
         let end = buffer.end();
         if end == current.written {
             return Ok(());
+        }
+
+        // Without `.lastSynced`, recovery takes records after a missing header for corruption, so
+        // a power loss must not leave them.
+        if durable && current.written == 0 && end > SECTOR_BYTES && self.synced.is_none() {
+            current
+                .file
+                .sync_data()
+                .map_err(|e| StorageError::io("sync", &current.path, e))?;
         }
 
         current.preallocate(end, self.options.preallocate_bytes)?;
