@@ -11,18 +11,15 @@ const FILE_LINES_MAX: usize = 900;
 const LONG_FILE_EXCUSE: &str = "Longer than most:";
 
 /// Crate to the workspace crates it may depend on (tests and benches included). An edge not listed
-/// is a finding. Only tests use `launcher`, which is not published.
+/// is a finding. Any crate's tests may use `launcher`.
 const EDGES: &[(&str, &[&str])] = &[
     ("oxkeeper-types", &[]),
     ("oxkeeper-proto", &["types"]),
     ("oxkeeper-config", &["types"]),
-    ("oxkeeper-tree", &["types", "proto", "launcher"]),
+    ("oxkeeper-tree", &["types", "proto"]),
     ("oxkeeper-zab", &["types", "proto"]),
-    (
-        "oxkeeper-replica",
-        &["types", "proto", "tree", "zab", "launcher"],
-    ),
-    ("oxkeeper-storage", &["types", "proto", "tree", "launcher"]),
+    ("oxkeeper-replica", &["types", "proto", "tree", "zab"]),
+    ("oxkeeper-storage", &["types", "proto", "tree"]),
     (
         "oxkeeper-incident",
         &["types", "proto", "tree", "storage", "export"],
@@ -30,9 +27,9 @@ const EDGES: &[(&str, &[&str])] = &[
     // Only the tests of these two use `server`.
     (
         "oxkeeper-client",
-        &["types", "proto", "tls", "sasl", "server", "launcher"],
+        &["types", "proto", "tls", "sasl", "server"],
     ),
-    ("oxkeeper-recipes", &["client", "server", "launcher"]),
+    ("oxkeeper-recipes", &["client", "server"]),
     ("oxkeeper-tls", &[]),
     ("oxkeeper-launcher", &["types", "proto"]),
     ("oxkeeper-sasl", &[]),
@@ -46,7 +43,7 @@ const EDGES: &[(&str, &[&str])] = &[
         "oxkeeper-server",
         &[
             "machine", "peer", "tls", "sasl", "config", "replica", "storage", "proto", "types",
-            "tree", "zab", "client", "incident", "launcher", "export",
+            "tree", "zab", "client", "incident", "export",
         ],
     ),
     // `tree` for the text of a quota, `proto` for the commands in `sync` paths.
@@ -100,7 +97,6 @@ const EDGES: &[(&str, &[&str])] = &[
             "tree",
             "incident",
             "storage",
-            "launcher",
             "preflight",
         ],
     ),
@@ -252,7 +248,11 @@ fn check_edges(name: &str, dir: &Path, findings: &mut Vec<String>) {
         return;
     };
 
+    let mut is_for_tests = false;
     for line in manifest.lines() {
+        if line.starts_with('[') {
+            is_for_tests = line.ends_with("dev-dependencies]");
+        }
         let Some(rest) = line.trim().strip_prefix("oxkeeper-") else {
             continue;
         };
@@ -263,7 +263,8 @@ fn check_edges(name: &str, dir: &Path, findings: &mut Vec<String>) {
         let is_name = rest[dependency.len()..]
             .trim_start()
             .starts_with(['.', '=', ' ']);
-        if is_name && !allowed.contains(&dependency.as_str()) {
+        let is_harness = is_for_tests && dependency == "launcher";
+        if is_name && !is_harness && !allowed.contains(&dependency.as_str()) {
             findings.push(format!(
                 "{name}: depends on oxkeeper-{dependency}, which the table of crate edges does \
                  not allow"

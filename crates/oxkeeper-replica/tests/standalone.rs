@@ -42,6 +42,17 @@ fn send_create(s: &mut Server, conn: ConnId, xid: i32, path: &str) {
     s.send(conn, xid, CREATE, |w| request.write(w));
 }
 
+fn credentials(s: &mut Server, conn: ConnId) -> (SessionId, [u8; 16]) {
+    match s.got(conn)[..] {
+        [
+            Got::Connected {
+                session, password, ..
+            },
+        ] => (session, password),
+        _ => panic!("not connected"),
+    }
+}
+
 fn exists(s: &mut Server, conn: ConnId, path: &str, watch: bool) -> i32 {
     s.call(conn, EXISTS, |w| {
         PathWatchRequest {
@@ -256,14 +267,7 @@ fn a_session_moves_to_a_new_connection_with_its_password() {
 fn resumed_connection_gets_its_response_but_waits_for_the_sessions_write() {
     let mut s = server();
     let first = s.open(SessionId::NONE, [0; 16], 10_000);
-    let [
-        Got::Connected {
-            session, password, ..
-        },
-    ] = s.got(first)[..]
-    else {
-        panic!("not connected")
-    };
+    let (session, password) = credentials(&mut s, first);
 
     s.auto_sync = false;
     send_create(&mut s, first, 1, "/mine");
@@ -341,14 +345,7 @@ fn a_sync_that_is_refused_overtakes_no_write() {
 fn closing_or_unknown_session_cannot_be_resumed() {
     let mut s = server();
     let conn = s.open(SessionId::NONE, [0; 16], 10_000);
-    let [
-        Got::Connected {
-            session, password, ..
-        },
-    ] = s.got(conn)[..]
-    else {
-        panic!("not connected")
-    };
+    let (session, password) = credentials(&mut s, conn);
 
     s.auto_sync = false;
     s.send(conn, 1, CLOSE, |_| {});

@@ -1,7 +1,6 @@
 //! Histories with irregular zxids: counter overflow, error records that reuse a zxid, and duplicate
 //! transactions.
 
-use bytes::Bytes;
 use oxkeeper_launcher::records;
 use oxkeeper_proto::txn::{DIGEST_VERSION, Txn, TxnDigest, TxnEntry};
 use oxkeeper_storage::fault_disk::FaultDisk;
@@ -12,9 +11,8 @@ use oxkeeper_storage::recovery::startup::Recovered;
 use oxkeeper_storage::snapshot::{SnapshotOptions, write_frozen};
 use oxkeeper_storage::{Dirs, Disk, Persister, RecoverOptions, StorageResult, recover};
 use oxkeeper_tree::Tree;
-use oxkeeper_types::acl::open_acl;
 use oxkeeper_types::persist::Persist;
-use oxkeeper_types::{OpCode, SessionId, Zxid};
+use oxkeeper_types::{SessionId, Zxid};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -108,16 +106,7 @@ fn entry(zxid: i64, txn: Txn) -> TxnEntry {
 }
 
 fn create_txn(zxid: i64) -> Txn {
-    let op = OpCode::Create;
-    let data = Some(Bytes::from_static(b"data"));
-    Txn::Create {
-        op,
-        path: format!("/n{zxid}"),
-        data,
-        acl: open_acl(),
-        ephemeral: false,
-        parent_cversion: -1,
-    }
+    records::create_txn(&format!("/n{zxid}"), Some("data".into()))
 }
 
 /// A hundred creates across the overflow, with a snapshot at each zxid in `snapshots`.

@@ -56,7 +56,7 @@ impl Health {
 
 #[cfg(test)]
 mod tests {
-    use crate::testing::{Bench, ensemble, new_leader, proposal, up_to_date, z};
+    use crate::testing::{Bench, ensemble, heard, new_leader, note, proposal, up_to_date, z};
     use crate::{Durable, Event, LinkId, Output, Outputs, ZabSettings};
     use oxkeeper_proto::election::{Notification, PeerState};
     use oxkeeper_proto::quorum::{LEARNER_PROTOCOL, Packet};
@@ -169,23 +169,8 @@ mod tests {
             (1, PeerState::Following, 1),
         ] {
             for from in [2, 3] {
-                let notification = Notification {
-                    state,
-                    leader: ServerId(leader),
-                    zxid: z(1, 7),
-                    round,
-                    peer_epoch: Epoch(1),
-                    version: 2,
-                    config: None,
-                };
-                zab.handle(
-                    Millis(1),
-                    Event::Notification {
-                        from: ServerId(from),
-                        notification,
-                    },
-                    &mut out,
-                );
+                let notification = note(state, leader, z(1, 7), round, 1);
+                zab.handle(Millis(1), heard(from, notification), &mut out);
             }
             zab.handle(Millis(60_000), Event::Tick, &mut out);
         }

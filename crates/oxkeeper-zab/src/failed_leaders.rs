@@ -78,11 +78,10 @@ impl FailedLeaders {
 
 #[cfg(test)]
 mod tests {
-    use oxkeeper_proto::election::{Notification, PeerState};
-    use oxkeeper_types::Epoch;
+    use oxkeeper_proto::election::PeerState;
 
     use super::*;
-    use crate::testing::{Bench, durable, z};
+    use crate::testing::{Bench, durable, heard, note, z};
     use crate::{Event, Output};
 
     fn connected(me: i64, peers: &[i64]) -> Bench {
@@ -106,19 +105,14 @@ mod tests {
     /// Delivers each `(voter, candidate)` and returns the winner.
     fn winner(bench: &mut Bench, votes: &[(i64, i64)]) -> Option<i64> {
         for &(from, leader) in votes {
-            let notification = Notification {
-                state: PeerState::Looking,
-                leader: ServerId(leader),
-                zxid: z(1, 1),
-                round: bench.zab.report().election_round,
-                peer_epoch: Epoch(1),
-                version: 2,
-                config: None,
-            };
-            bench.step(Event::Notification {
-                from: ServerId(from),
-                notification,
-            });
+            let notification = note(
+                PeerState::Looking,
+                leader,
+                z(1, 1),
+                bench.zab.report().election_round,
+                1,
+            );
+            bench.step(heard(from, notification));
         }
 
         bench.pass(200);

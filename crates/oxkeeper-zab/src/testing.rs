@@ -19,6 +19,30 @@ pub(crate) const fn z(epoch: i64, counter: i64) -> Zxid {
     Zxid((epoch << 32) | counter)
 }
 
+/// A notification of format 2 without a configuration.
+pub(crate) fn note(
+    state: PeerState,
+    leader: i64,
+    zxid: Zxid,
+    round: i64,
+    epoch: i64,
+) -> Notification {
+    Notification {
+        state,
+        leader: ServerId(leader),
+        zxid,
+        round,
+        peer_epoch: Epoch(epoch),
+        version: 2,
+        config: None,
+    }
+}
+
+pub(crate) fn heard(from: i64, notification: Notification) -> Event {
+    let from = ServerId(from);
+    Event::Notification { from, notification }
+}
+
 fn short(zxid: Zxid) -> String {
     if zxid == Zxid::NONE {
         "-1".into()
@@ -177,19 +201,8 @@ impl Bench {
 
     /// Its responses to a LOOKING voter from an old round.
     pub(crate) fn responses(&mut self, voter: i64) -> Vec<PeerState> {
-        let notification = Notification {
-            state: PeerState::Looking,
-            leader: ServerId(voter),
-            zxid: z(1, 1),
-            round: 0,
-            peer_epoch: Epoch(1),
-            version: 2,
-            config: None,
-        };
-        let out = self.outputs(Event::Notification {
-            from: ServerId(voter),
-            notification,
-        });
+        let notification = note(PeerState::Looking, voter, z(1, 1), 0, 1);
+        let out = self.outputs(heard(voter, notification));
 
         let states = out.iter().filter_map(|output| match output {
             Output::Notify { to, notification } if *to == ServerId(voter) => {
@@ -406,19 +419,8 @@ impl Bench {
             (2, PeerState::Following),
             (1, PeerState::Following),
         ] {
-            let notification = Notification {
-                state,
-                leader: ServerId(leader),
-                zxid: z(1, 1),
-                round: 7,
-                peer_epoch: Epoch(2),
-                version: 2,
-                config: None,
-            };
-            self.step(Event::Notification {
-                from: ServerId(voter),
-                notification,
-            });
+            let notification = note(state, leader, z(1, 1), 7, 2);
+            self.step(heard(voter, notification));
         }
         assert_eq!(
             self.zab.report().leader,

@@ -66,10 +66,9 @@ fn a_failed_start_is_audited() {
 
 #[test]
 fn members_audit_their_own_clients_and_all_ephemeral_deletions() {
-    let mut trio = Trio::new("audit-trio", |id, text, trio| {
+    let mut trio = Trio::start_edited("audit-trio", |id, text, trio| {
         text + &audited(&trio.dir().join(format!("logs{id}")), "")
     });
-    (1..=3).for_each(|id| trio.start_again(id));
     trio.wait_for_leader(3);
 
     for id in 1..=3 {
@@ -133,7 +132,7 @@ fn a_hung_audit_log_blocks_no_request_and_counts_dropped_entries() {
             .create(&long, b"", CreateMode::Persistent)
             .unwrap_err();
     }
-    client.create("/a", b"", CreateMode::Persistent).unwrap();
+    create(&client, "/a", b"");
 
     let mntr = ask(server.port, "mntr");
     let dropped = mntr

@@ -182,7 +182,7 @@ fn ten_thousand_bad_connections_harm_no_other_client() {
     let mut server =
         Single::start(&scratch.config("maxClientCnxns=0\nnio.sessionlessCnxnTimeout=500"));
     let client = server.client();
-    client.create("/good", b"", CreateMode::Persistent).unwrap();
+    create(&client, "/good", b"");
     client
         .create("/big", vec![b'x'; 500_000], CreateMode::Persistent)
         .unwrap();

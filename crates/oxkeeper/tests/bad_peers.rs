@@ -2,7 +2,6 @@
 //! continues to serve.
 
 use crate::processes::*;
-use oxkeeper_client::CreateMode;
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -128,7 +127,7 @@ fn bad_peers_do_not_disturb_the_ensemble() {
     let mut trio = Trio::start("bad-peers");
     let (leader, followers) = trio.wait_for_leader(3);
     let client = trio.client(followers[0]);
-    client.create("/good", b"", CreateMode::Persistent).unwrap();
+    create(&client, "/good", b"");
     let before: Vec<u64> = (1..=3).map(|id| trio.status(id, "VmRSS:")).collect();
     let zxid =
         |client: &oxkeeper_client::blocking::Client| client.set("/good", b"", -1).unwrap().mzxid.0;

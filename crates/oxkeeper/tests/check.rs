@@ -1,7 +1,6 @@
 //! `oxkeeper check` on real files, also while servers run.
 
 use crate::processes::*;
-use oxkeeper_client::CreateMode;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -101,7 +100,7 @@ fn reads_new_live_and_corrupt_data_without_changing_it() {
     let server = Single::start(&config);
     let client = server.client();
     for path in ["/first", "/second"] {
-        client.create(path, "", CreateMode::Persistent).unwrap();
+        create(&client, path, "");
     }
     check(&config)
         .expect("ok data", "at zxid 0x3")
@@ -203,7 +202,7 @@ fn fails_if_the_files_are_not_the_running_servers() {
     let config = scratch.config(&port);
     let server = Single::start(&config);
     let client = server.client();
-    client.create("/app", "", CreateMode::Persistent).unwrap();
+    create(&client, "/app", "");
 
     let copy = scratch.0.join("copy.cfg");
     let other = scratch.0.join("other");
@@ -218,8 +217,7 @@ fn fails_if_the_files_are_not_the_running_servers() {
 
 #[test]
 fn the_election_ports_show_the_quorum_of_members_with_unknown_client_ports() {
-    let mut trio = Trio::new("check-other-ports", |_, text, _| text);
-    (1..=3).for_each(|id| trio.start_again(id));
+    let mut trio = Trio::start_edited("check-other-ports", |_, text, _| text);
     let (_, followers) = trio.wait_for_leader(3);
 
     let config = trio.config(followers[0]);
@@ -231,8 +229,7 @@ fn the_election_ports_show_the_quorum_of_members_with_unknown_client_ports() {
 
 #[test]
 fn a_frozen_voter_is_not_verified_unless_that_is_accepted() {
-    let mut trio = Trio::new("check-frozen", |_, text, _| text);
-    (1..=3).for_each(|id| trio.start_again(id));
+    let mut trio = Trio::start_edited("check-frozen", |_, text, _| text);
     let (_, followers) = trio.wait_for_leader(3);
     let config = trio.config(followers[0]);
 
@@ -283,8 +280,7 @@ fn a_relative_certificate_path_survives_a_script_that_changes_the_directory() {
 
 #[test]
 fn fails_if_a_running_members_file_has_lost_its_server_lines() {
-    let mut trio = Trio::new("check-lost-lines", |_, text, _| text);
-    (1..=3).for_each(|id| trio.start_again(id));
+    let trio = Trio::start_edited("check-lost-lines", |_, text, _| text);
     let (leader, followers) = trio.wait_for_leader(3);
 
     for id in [leader, followers[0]] {
@@ -480,7 +476,7 @@ fn the_table_escapes_control_characters_and_ends_with_the_verdict() {
 
 #[test]
 fn an_ensemble_of_three_can_spare_one_server_but_not_two() {
-    let mut trio = Trio::new("check-ensemble", |_, text, trio| {
+    let mut trio = Trio::start_edited("check-ensemble", |_, text, trio| {
         (1..=3).fold(text, |text, id| {
             text.replace(
                 &trio.member(id),
@@ -488,7 +484,6 @@ fn an_ensemble_of_three_can_spare_one_server_but_not_two() {
             )
         })
     });
-    (1..=3).for_each(|id| trio.start_again(id));
     let (leader, followers) = trio.wait_for_leader(3);
 
     check(&trio.config(followers[0])).expect("ok ensemble", "form a quorum");

@@ -1,7 +1,6 @@
 //! Jobs that delete a server's files by count or by age, as operators run them beside ZooKeeper.
 
 use crate::processes::*;
-use oxkeeper_client::CreateMode;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
@@ -47,13 +46,6 @@ fn is_old(path: &Path) -> bool {
     path.metadata().unwrap().modified().unwrap() < SystemTime::now() - 7 * DAY
 }
 
-fn create(server: &Single, path: &str, bytes: usize) {
-    let client = server.client();
-    client
-        .create(path, vec![7; bytes], CreateMode::Persistent)
-        .unwrap();
-}
-
 /// Kills the server, runs `job`, and checks that a new start has all the data.
 fn assert_survives(server: Single, config: &Path, job: impl FnOnce()) {
     let before = tree(&server.client());
@@ -67,7 +59,7 @@ fn large_writes_leave_no_logs_that_a_cleanup_by_count_would_lose() {
     let scratch = Scratch::new("large-writes");
     let config = scratch.config("");
     let server = Single::start(&config);
-    create(&server, "/node", 0);
+    create(&server.client(), "/node", vec![7; 0]);
 
     let client = server.client();
     for value in 0..60 {
@@ -87,7 +79,7 @@ fn short_runs_leave_no_logs_that_a_cleanup_by_count_would_lose() {
     for run in 0..7 {
         let server = Single::start(&config);
         assert_eq!(tree(&server.client()).len(), 4 + run);
-        create(&server, &format!("/{run}"), 1);
+        create(&server.client(), &format!("/{run}"), vec![7; 1]);
         drop(server);
         keep_newest(&data, 1);
     }
@@ -100,11 +92,11 @@ fn a_member_that_reads_three_logs_at_its_start_writes_a_snapshot() {
         trio.wait_for_leader(3);
         let client = trio.client(1);
         let path = format!("/{run}");
-        client.create(&path, "", CreateMode::Persistent).unwrap();
+        create(&client, &path, "");
         client.close().unwrap();
 
         trio.stop();
-        (1..=3).for_each(|id| trio.start_again(id));
+        trio.start_all();
     }
 
     eventually("a snapshot of the first three runs", || {
@@ -118,7 +110,7 @@ fn a_member_that_reads_three_logs_at_its_start_writes_a_snapshot() {
 fn after_a_standalone_start_the_newest_snapshot_has_everything() {
     let (scratch, server) = single("start-snapshot", "");
     let config = scratch.0.join("zoo.cfg");
-    create(&server, "/node", 1);
+    create(&server.client(), "/node", vec![7; 1]);
     server.stop();
 
     assert_survives(Single::start(&config), &config, || {
@@ -157,7 +149,7 @@ fn a_large_tree_keeps_its_needed_files_young_between_snapshots() {
 
     let config = scratch.config("forceSync=no\nsnapCount=2000");
     let server = Single::start(&config);
-    (0..17).for_each(|n| create(&server, &format!("/{n}"), 1_000_000));
+    (0..17).for_each(|n| create(&server.client(), &format!("/{n}"), vec![7; 1_000_000]));
     server.stop();
 
     let server = Single::start(&config);
@@ -186,7 +178,7 @@ fn a_running_server_replaces_deleted_files_and_raises_an_alert() {
         let (scratch, server) = single("deleted", "");
         let data = scratch.0.join("data");
         let client = server.client();
-        client.create("/a", "1", CreateMode::Persistent).unwrap();
+        create(&client, "/a", "1");
 
         // The server stops if it cannot record its first log.
         let dir = data.join("version-2");
@@ -198,7 +190,7 @@ fn a_running_server_replaces_deleted_files_and_raises_an_alert() {
             name => fs::remove_file(dir.join(name)).unwrap(),
         }
         // If the open log is gone, this write goes into it all the same.
-        client.create("/b", "2", CreateMode::Persistent).unwrap();
+        create(&client, "/b", "2");
 
         server.wait_for_log("is missing, and recovery needs it");
         let has = |name| dir.join(name).exists();
@@ -220,7 +212,7 @@ fn a_running_server_replaces_a_deleted_log_directory() {
     let dir = scratch.0.join("data/version-2");
     let server = Single::start(&config);
     let client = server.client();
-    client.create("/a", "1", CreateMode::Persistent).unwrap();
+    create(&client, "/a", "1");
 
     eventually("the log in .history", || {
         fs::read_to_string(dir.join(".history")).is_ok_and(|text| text.contains("\nlog=1:"))
@@ -237,7 +229,7 @@ fn an_ensemble_survives_the_loss_of_every_needed_file_while_it_runs() {
     let mut trio = Trio::start("deleted-everywhere");
     let (leader, _) = trio.wait_for_leader(3);
     let client = trio.client(leader);
-    client.create("/a", "1", CreateMode::Persistent).unwrap();
+    create(&client, "/a", "1");
     let before = tree(&client);
     let last = client.last_zxid().0;
 
@@ -257,7 +249,7 @@ fn an_ensemble_survives_the_loss_of_every_needed_file_while_it_runs() {
 
     (1..=3).for_each(|id| trio.kill(id));
     drop(client);
-    (1..=3).for_each(|id| trio.start_again(id));
+    trio.start_all();
     let (leader, _) = trio.wait_for_leader(3);
     assert_eq!(tree(&trio.client(leader)), before);
 
@@ -266,7 +258,7 @@ fn an_ensemble_survives_the_loss_of_every_needed_file_while_it_runs() {
         eventually("the new log", || !files(&trio.data(id), "log.2").is_empty());
     }
     trio.stop();
-    (1..=3).for_each(|id| trio.start_again(id));
+    trio.start_all();
     let (leader, _) = trio.wait_for_leader(3);
     assert_eq!(tree(&trio.client(leader)), before);
     assert!((1..=3).all(|id| !trio.log(id).contains("no snapshot covers")));
@@ -278,7 +270,7 @@ fn a_member_whose_snapshot_has_replaced_its_log_still_counts_for_a_quorum() {
         let mut trio = Trio::start("covered-log");
         trio.wait_for_leader(3);
         let client = trio.client(1);
-        client.create("/a", "1", CreateMode::Persistent).unwrap();
+        create(&client, "/a", "1");
         let last = client.last_zxid().0;
         eventually("its log", || {
             let record = fs::read_to_string(trio.data(1).join("version-2/.history"));

@@ -95,7 +95,7 @@ fn a_running_server_purges_periodically() {
             .count()
     };
 
-    client.create("/a", b"", CreateMode::Persistent).unwrap();
+    create(&client, "/a", b"");
     for round in 1..=3 {
         let snapshots = removed("snapshot");
         let logs = removed("log");
@@ -136,7 +136,7 @@ fn a_server_without_an_interval_purges_nothing() {
     let data = scratch.0.join("data");
     let server = Single::start(&scratch.config("snapCount=4"));
     let client = server.client();
-    client.create("/a", b"", CreateMode::Persistent).unwrap();
+    create(&client, "/a", b"");
     eventually("more snapshots than any purge keeps", || {
         client.set("/a", b"more", -1).unwrap();
         files(&data, "snapshot.").len() > 6
@@ -149,7 +149,7 @@ fn a_server_without_an_interval_purges_nothing() {
 
 #[test]
 fn an_observer_with_sync_enabled_false_keeps_no_log_and_writes_no_snapshots() {
-    let mut trio = Trio::new("diskless", |id, text, _| {
+    let mut trio = Trio::start_edited("diskless", |id, text, _| {
         let observer = text
             .lines()
             .map(|line| match line.starts_with("server.3=") {
@@ -159,7 +159,6 @@ fn an_observer_with_sync_enabled_false_keeps_no_log_and_writes_no_snapshots() {
         let more = if id == 3 { "syncEnabled=false\n" } else { "" };
         format!("{}snapCount=4\n{more}", observer.collect::<String>())
     });
-    (1..=3).for_each(|id| trio.start_again(id));
     let (leader, _) = trio.wait_for_leader(2);
     let observes = |trio: &Trio| {
         eventually("it observes", || {
@@ -169,7 +168,7 @@ fn an_observer_with_sync_enabled_false_keeps_no_log_and_writes_no_snapshots() {
     observes(&trio);
     let everywhere = |trio: &Trio, path: &str, written: usize| {
         let client = trio.client(3);
-        client.create(path, b"0", CreateMode::Persistent).unwrap();
+        create(&client, path, b"0");
         for n in 1..=written {
             client.set(path, n.to_string(), -1).unwrap();
         }
@@ -230,13 +229,7 @@ fn a_start_writes_a_snapshot_only_of_new_transactions() {
     let data = scratch.0.join("data");
     let server = Single::start(&scratch.config("snapCount=1000"));
     let client = server.client();
-    (0..30).for_each(|n| {
-        drop(
-            client
-                .create(&format!("/n{n}"), b"", CreateMode::Persistent)
-                .unwrap(),
-        )
-    });
+    (0..30).for_each(|n| create(&client, &format!("/n{n}"), b""));
     drop(client);
     server.stop();
 
@@ -309,7 +302,7 @@ fn repair_each_other(mut trio: Trio) {
         bytes[place + 500] ^= 1;
         std::fs::write(&path, bytes).unwrap();
     }
-    (1..=3).for_each(|id| trio.start_again(id));
+    trio.start_all();
     trio.wait_for_leader(3);
     for id in 1..=3 {
         let client = trio.client(id);

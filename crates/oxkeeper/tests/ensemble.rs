@@ -11,7 +11,7 @@ fn three_servers_elect_serve_lose_their_leader_and_agree() {
     let mut ensemble = Trio::start("kill-leader");
     let (leader, followers) = ensemble.wait_for_leader(3);
     let writer = ensemble.client(followers[0]);
-    writer.create("/a", b"one", CreateMode::Persistent).unwrap();
+    create(&writer, "/a", b"one");
     let reader = ensemble.client(followers[1]);
     reader.sync("/").unwrap();
     assert_eq!(
@@ -25,9 +25,7 @@ fn three_servers_elect_serve_lose_their_leader_and_agree() {
     assert_ne!(second, leader);
     let client = ensemble.client(second);
     for n in 0..50 {
-        client
-            .create(&format!("/n{n}"), b"", CreateMode::Persistent)
-            .unwrap();
+        create(&client, &format!("/n{n}"), b"");
     }
     ensemble.start_again(leader);
     ensemble.wait_for_leader(3);
@@ -79,10 +77,7 @@ fn a_server_that_lost_its_data_is_given_a_snapshot() {
 fn an_idle_follower_shows_the_leaders_zxid_after_a_snapshot() {
     let mut ensemble = Trio::start("zxid-shown");
     let (first, _) = ensemble.wait_for_leader(3);
-    ensemble
-        .client(first)
-        .create("/a", b"", CreateMode::Persistent)
-        .unwrap();
+    create(&ensemble.client(first), "/a", b"");
 
     ensemble.kill(first);
     std::fs::remove_dir_all(ensemble.data(first).join("version-2")).unwrap();
@@ -170,7 +165,7 @@ fn commands_and_the_log_report_roles_and_synced_followers() {
     has(follower, "srvr", "Zxid: 0x0");
 
     let client = ensemble.client(follower);
-    client.create("/a", b"", CreateMode::Persistent).unwrap();
+    create(&client, "/a", b"");
     has(leader, "srvr", &format!("Zxid: 0x{}2", &began[..8]));
 
     let lines = [

@@ -25,7 +25,7 @@ fn an_unresolvable_member_name_counts_as_a_server_that_is_down() {
     let (leader, _) = trio.wait_for_leader(2);
 
     let client = trio.client(leader);
-    client.create("/a", b"", CreateMode::Persistent).unwrap();
+    create(&client, "/a", b"");
     let text = config_node(&client);
 
     let member = |id: usize, host: &str| {
@@ -82,7 +82,7 @@ fn a_dynamic_configuration_file_is_read_and_not_rewritten() {
         .map(|id| std::fs::read_to_string(trio.config(id)).unwrap())
         .collect();
 
-    (1..=3).for_each(|id| trio.start_again(id));
+    trio.start_all();
     let (leader, _) = trio.wait_for_leader(3);
     assert_eq!(
         config_node(&trio.client(leader)),
@@ -106,7 +106,7 @@ fn with_reconfig_enabled_the_membership_is_versioned_and_stored() {
         .map(|id| std::fs::read_to_string(trio.config(id)).unwrap())
         .collect();
 
-    (1..=3).for_each(|id| trio.start_again(id));
+    trio.start_all();
     let (leader, _) = trio.wait_for_leader(3);
     let named = config_node(&trio.client(leader));
     let version = named
@@ -137,7 +137,7 @@ fn with_reconfig_enabled_the_membership_is_versioned_and_stored() {
     }
 
     trio.stop();
-    (1..=3).for_each(|id| trio.start_again(id));
+    trio.start_all();
     let (leader, _) = trio.wait_for_leader(3);
     assert!(config_node(&trio.client(leader)).ends_with(&format!("version={version}")));
     trio.stop();
@@ -145,7 +145,7 @@ fn with_reconfig_enabled_the_membership_is_versioned_and_stored() {
 
 #[test]
 fn a_member_with_several_addresses_is_reached_at_the_live_one() {
-    let mut trio = Trio::new("addresses", |id, text, _| {
+    let mut trio = Trio::start_edited("addresses", |id, text, _| {
         // The other members get 127.0.0.9, where nothing listens.
         let own = format!("server.{id}=");
         let lines = text
@@ -158,12 +158,8 @@ fn a_member_with_several_addresses_is_reached_at_the_live_one() {
             });
         format!("{}multiAddress.enabled=true\n", lines.collect::<String>())
     });
-
-    (1..=3).for_each(|id| trio.start_again(id));
     let (leader, followers) = trio.wait_for_leader(3);
-    trio.client(followers[0])
-        .create("/a", b"", CreateMode::Persistent)
-        .unwrap();
+    create(&trio.client(followers[0]), "/a", b"");
 
     let other = followers[1];
     let line = format!(
@@ -201,17 +197,13 @@ fn a_member_joins_although_one_of_its_addresses_cannot_be_bound() {
         } else {
             "unreachable-4"
         };
-        let mut trio = Trio::new(name, |_, text, _| {
+        let mut trio = Trio::start_edited(name, |_, text, _| {
             with_addresses(&text, |ports| {
                 format!("{host}:{ports}|unreachable.invalid:{ports}")
             })
         });
-
-        (1..=3).for_each(|id| trio.start_again(id));
         let (leader, followers) = trio.wait_for_leader(3);
-        trio.client(followers[0])
-            .create("/a", b"", CreateMode::Persistent)
-            .unwrap();
+        create(&trio.client(followers[0]), "/a", b"");
         trio.wait_for_log(leader, "continuing with the other addresses");
         trio.stop();
     }
@@ -220,7 +212,7 @@ fn a_member_joins_although_one_of_its_addresses_cannot_be_bound() {
 #[test]
 fn a_server_listens_at_all_its_addresses_and_is_found_at_each() {
     // Each of the others knows a different address of server 3.
-    let mut trio = Trio::new("own-addresses", |id, text, trio| {
+    let mut trio = Trio::start_edited("own-addresses", |id, text, trio| {
         let text = with_addresses(&text, |ports| {
             format!("127.0.0.1:{ports}|127.0.0.2:{ports}")
         });
@@ -237,8 +229,6 @@ fn a_server_listens_at_all_its_addresses_and_is_found_at_each() {
             text.replace(&format!("{first}|{second}"), &known)
         }
     });
-
-    (1..=3).for_each(|id| trio.start_again(id));
     trio.wait_for_leader(3);
 
     for address in ["127.0.0.1", "127.0.0.2"] {
@@ -264,11 +254,9 @@ fn a_hanging_address_does_not_delay_the_connection_to_the_leader() {
     let _swallowing: Vec<_> = (1..=3)
         .map(|id| oxkeeper_launcher::full_port(trio.peer_port(id, false)))
         .collect();
-    (1..=3).for_each(|id| trio.start_again(id));
+    trio.start_all();
     let (_, followers) = trio.wait_for_leader(3);
-    trio.client(followers[0])
-        .create("/a", b"", CreateMode::Persistent)
-        .unwrap();
+    create(&trio.client(followers[0]), "/a", b"");
     trio.stop();
 }
 
@@ -279,10 +267,9 @@ fn clients_are_served_at_an_ipv6_address_with_a_scope() {
     {
         return oxkeeper_launcher::skip("IPv6: this machine has none");
     }
-    let mut trio = Trio::new("scope", |_, text, _| {
+    let mut trio = Trio::start_edited("scope", |_, text, _| {
         text.replace("clientPortAddress=127.0.0.1\n", "") + "clientPortAddress=::1%lo\n"
     });
-    (1..=3).for_each(|id| trio.start_again(id));
     eventually("all listen", || {
         (1..=3).all(|id| std::net::TcpStream::connect(("::1", trio.port(id))).is_ok())
     });
@@ -314,9 +301,7 @@ fn a_member_started_with_trust_empty_writes_a_snapshot() {
     };
 
     trio.wait_for_leader(3);
-    trio.client(1)
-        .create("/kept", b"", CreateMode::Persistent)
-        .unwrap();
+    create(&trio.client(1), "/kept", b"");
 
     for id in 1..=3 {
         trio.kill(id);
@@ -356,15 +341,12 @@ fn a_member_started_with_trust_empty_writes_a_snapshot() {
 
 #[test]
 fn read_only_mode_serves_readers_without_a_quorum() {
-    let mut trio = Trio::new("read-only", |_, text, _| {
+    let mut trio = Trio::start_edited("read-only", |_, text, _| {
         text.replace("tickTime=2000", "tickTime=500") + "readonlymode.enabled=true\n"
     });
-    (1..=3).for_each(|id| trio.start_again(id));
     let (leader, followers) = trio.wait_for_leader(3);
 
-    trio.client(leader)
-        .create("/a", b"kept", CreateMode::Persistent)
-        .unwrap();
+    create(&trio.client(leader), "/a", b"kept");
     let alone = followers[0];
     let reader = trio.client(alone);
     reader.sync("/").unwrap();
@@ -426,24 +408,21 @@ fn read_only_mode_serves_readers_without_a_quorum() {
     // With a quorum, all clients are served again.
     trio.start_again(leader);
     trio.wait_for_leader(2);
-    trio.client(alone)
-        .create("/b", b"", CreateMode::Persistent)
-        .unwrap();
+    create(&trio.client(alone), "/b", b"");
     trio.stop();
 }
 
 #[test]
 fn a_read_only_server_rejoins_and_catches_up() {
-    let mut trio = Trio::new("read-only-return", |_, text, _| {
+    let mut trio = Trio::start_edited("read-only-return", |_, text, _| {
         text.replace("tickTime=2000", "tickTime=500") + "readonlymode.enabled=true\n"
     });
-    (1..=3).for_each(|id| trio.start_again(id));
     let (leader, followers) = trio.wait_for_leader(3);
     let alone = followers[0];
     let other = followers[1];
 
     let client = trio.client(alone);
-    client.create("/a", b"old", CreateMode::Persistent).unwrap();
+    create(&client, "/a", b"old");
     client.close().unwrap();
     let zxid = |id: usize| {
         trio.ask(id, "srvr")
@@ -496,7 +475,7 @@ fn a_read_only_server_rejoins_and_catches_up() {
     )
     .unwrap();
     writer.set("/a", b"new", -1).unwrap();
-    writer.create("/b", b"", CreateMode::Persistent).unwrap();
+    create(&writer, "/b", b"");
 
     trio.signal(alone, 18);
     eventually("its reader sees what is new", || {
@@ -523,22 +502,17 @@ fn a_read_only_server_rejoins_and_catches_up() {
 
 #[test]
 fn successive_leaders_reap_empty_containers_and_ttl_nodes() {
-    let mut trio = Trio::new("reaper", |_, text, _| {
+    let mut trio = Trio::start_edited("reaper", |_, text, _| {
         text + "znode.container.checkIntervalMs=200\nextendedTypesEnabled=true\n"
     });
-    (1..=3).for_each(|id| trio.start_again(id));
     let (leader, followers) = trio.wait_for_leader(3);
 
     let check = |trio: &Trio, at: usize, then: usize| {
         let client = trio.client(at);
         client.create("/kept", b"", CreateMode::Container).unwrap();
-        client
-            .create("/kept/child", b"", CreateMode::Persistent)
-            .unwrap();
+        create(&client, "/kept/child", b"");
         client.create("/used", b"", CreateMode::Container).unwrap();
-        client
-            .create("/used/child", b"", CreateMode::Persistent)
-            .unwrap();
+        create(&client, "/used/child", b"");
         client.delete("/used/child", -1).unwrap();
         let open = oxkeeper_types::acl::open_acl();
         let mode = CreateMode::PersistentWithTtl;
@@ -579,8 +553,7 @@ fn successive_leaders_reap_empty_containers_and_ttl_nodes() {
 
 #[test]
 fn a_dedicated_leader_serves_no_clients() {
-    let mut trio = Trio::new("leader-serves", |_, text, _| text + "leaderServes=no\n");
-    (1..=3).for_each(|id| trio.start_again(id));
+    let mut trio = Trio::start_edited("leader-serves", |_, text, _| text + "leaderServes=no\n");
     eventually("two follow", || {
         (1..=3)
             .filter(|id| trio.mode(*id).as_deref() == Some("follower"))
@@ -593,7 +566,7 @@ fn a_dedicated_leader_serves_no_clients() {
         .unwrap();
     let follower = (1..=3).find(|id| *id != leader).unwrap();
     let client = trio.client(follower);
-    client.create("/a", b"", CreateMode::Persistent).unwrap();
+    create(&client, "/a", b"");
 
     let timeout = Duration::from_millis(500);
     assert!(
@@ -631,7 +604,7 @@ fn an_occupied_peer_port_is_retried() {
         text + "electionPortBindRetry=0\n"
     });
     let taken = TcpListener::bind(("127.0.0.1", trio.peer_port(1, true))).unwrap();
-    (1..=3).for_each(|id| trio.start_again(id));
+    trio.start_all();
     trio.wait_for_leader(2);
     eventually("it tries", || trio.log(1).contains("trying again"));
     assert!(
@@ -646,23 +619,20 @@ fn an_occupied_peer_port_is_retried() {
 #[test]
 fn with_eager_acl_checks_a_refused_write_takes_no_zxid_on_any_member() {
     for (line, taken) in [("enableEagerACLCheck=true\n", 0), ("", 4)] {
-        let mut trio = Trio::new(&format!("eager{taken}"), |_, text, _| text + line);
-        (1..=3).for_each(|id| trio.start_again(id));
+        let mut trio = Trio::start_edited(&format!("eager{taken}"), |_, text, _| text + line);
         let (leader, _) = trio.wait_for_leader(3);
 
         let owner = trio.client(leader);
         owner.auth("digest", b"u:p").unwrap();
         let strangers: Vec<Client> = (1..=3).map(|id| trio.client(id)).collect();
-        owner.create("/mine", b"", CreateMode::Persistent).unwrap();
-        owner
-            .create("/mine/child", b"", CreateMode::Persistent)
-            .unwrap();
+        create(&owner, "/mine", b"");
+        create(&owner, "/mine/child", b"");
         owner
             .set_acl("/mine", &[Acl::new(Perms::ALL, Id::new("auth", ""))], -1)
             .unwrap();
 
         let czxid = |path: &str| {
-            owner.create(path, b"", CreateMode::Persistent).unwrap();
+            create(&owner, path, b"");
             owner.exists(path, false).unwrap().unwrap().czxid.0
         };
 
@@ -706,10 +676,9 @@ fn with_eager_acl_checks_a_refused_write_takes_no_zxid_on_any_member() {
 
 #[test]
 fn a_server_that_cannot_store_a_membership_stops_and_catches_up_after_a_restart() {
-    let mut trio = Trio::new("unstored", |_, text, _| {
+    let mut trio = Trio::start_edited("unstored", |_, text, _| {
         text + "reconfigEnabled=true\nskipACL=yes\n"
     });
-    (1..=3).for_each(|id| trio.start_again(id));
     let (leader, followers) = trio.wait_for_leader(3);
     let victim = followers[0];
 
@@ -743,12 +712,10 @@ fn an_edited_latin1_configuration_replaces_the_membership_and_gets_an_absolute_p
     let lines = "reconfigEnabled=true\nskipACL=yes\nstandaloneEnabled=false\n";
     let mut trio = Trio::new("edited", |_, text, _| text + lines);
     let original = std::fs::read_to_string(trio.config(1)).unwrap();
-    (1..=3).for_each(|id| trio.start_again(id));
+    trio.start_all();
     trio.wait_for_leader(3);
     trio.client(1).reconfig(None, Some("99"), None, -1).unwrap();
-    trio.client(1)
-        .create("/kept", b"", CreateMode::Persistent)
-        .unwrap();
+    create(&trio.client(1), "/kept", b"");
     trio.stop();
 
     let comment = b"# J\xfcrgen\n";
@@ -787,8 +754,6 @@ fn a_majority_elects_a_leader_although_the_best_candidate_cannot_be_followed() {
     eventually("server 3 wins", || trio.log(1).contains("MS, leader 3"));
     trio.start_again(2);
     let (leader, _) = trio.wait_for_leader(3);
-    trio.client(leader)
-        .create("/a", b"", CreateMode::Persistent)
-        .unwrap();
+    create(&trio.client(leader), "/a", b"");
     trio.stop();
 }

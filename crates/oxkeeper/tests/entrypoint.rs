@@ -419,10 +419,9 @@ fn a_server_without_a_quorum_is_alive_and_not_ready() {
 
 #[test]
 fn a_full_server_is_live_and_a_dedicated_leader_is_ready() {
-    let mut trio = Trio::new("healthcheck-busy", |_, text, _| {
+    let trio = Trio::start_edited("healthcheck-busy", |_, text, _| {
         text + "maxCnxns=2\nleaderServes=no\n"
     });
-    (1..=3).for_each(|id| trio.start_again(id));
 
     let probe = |id: usize, what: &str| {
         let config = trio.config(id);

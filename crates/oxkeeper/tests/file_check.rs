@@ -1,8 +1,7 @@
 //! `oxkeeper verify` predicts the result of a start, a refused start advises an option that works,
 //! and hashes agree between servers and files.
 
-use crate::processes::{Scratch, Single, eventually, free_ports, server, signal, wait};
-use oxkeeper_client::CreateMode;
+use crate::processes::{Scratch, Single, create, eventually, free_ports, server, signal, wait};
 use oxkeeper_client::blocking::{Client, Options};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -31,19 +30,11 @@ fn killed_server(scratch: &Scratch) -> PathBuf {
         if names.len() > 3 {
             break;
         }
-        client
-            .create(&format!("/n{n}"), "data", CreateMode::Persistent)
-            .unwrap();
+        create(&client, &format!("/n{n}"), "data");
         names = file_names(&scratch.0.join("data/version-2"), "snapshot.");
     }
 
-    (0..10).for_each(|n| {
-        drop(
-            client
-                .create(&format!("/end{n}"), "data", CreateMode::Persistent)
-                .unwrap(),
-        )
-    });
+    (0..10).for_each(|n| create(&client, &format!("/end{n}"), "data"));
 
     drop(server);
     config
@@ -273,13 +264,7 @@ fn the_hash_is_the_same_from_a_server_and_from_its_files() {
     let scratch = Scratch::new("hashes");
     let server = Single::start(&scratch.config("4lw.commands.whitelist=hash\nsnapCount=100"));
     let client = server.client();
-    (0..300).for_each(|n| {
-        drop(
-            client
-                .create(&format!("/n{n}"), "data", CreateMode::Persistent)
-                .unwrap(),
-        )
-    });
+    (0..300).for_each(|n| create(&client, &format!("/n{n}"), "data"));
 
     let address = format!("127.0.0.1:{}", server.port);
     let data = scratch.0.join("data");
@@ -314,17 +299,11 @@ fn the_hash_is_the_same_from_a_server_and_from_its_files() {
     );
 
     // Different files have a different hash.
-    client.create("/more", "", CreateMode::Persistent).unwrap();
+    create(&client, "/more", "");
     let other = Scratch::new("hashes-other");
     let server = Single::start(&other.config(""));
     let client = server.client();
-    (0..300).for_each(|n| {
-        drop(
-            client
-                .create(&format!("/m{n}"), "data", CreateMode::Persistent)
-                .unwrap(),
-        )
-    });
+    (0..300).for_each(|n| create(&client, &format!("/m{n}"), "data"));
     let differing = oxkeeper(&["hash", &address, other.0.join("data").to_str().unwrap()]);
     assert_eq!(
         differing.status.code(),
@@ -357,13 +336,7 @@ fn zookeeper_reports_the_hash_of_its_files() {
 
     let address = format!("127.0.0.1:{port}");
     let client = Client::connect(&address, Options::default()).unwrap();
-    (0..300).for_each(|n| {
-        drop(
-            client
-                .create(&format!("/n{n}"), "data", CreateMode::Persistent)
-                .unwrap(),
-        )
-    });
+    (0..300).for_each(|n| create(&client, &format!("/n{n}"), "data"));
 
     let data = scratch.0.join("data");
     let both = oxkeeper(&["hash", &address, data.to_str().unwrap()]);

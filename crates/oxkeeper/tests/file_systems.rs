@@ -3,7 +3,6 @@
 
 use crate::processes::*;
 use libc::{c_int, c_long, sock_filter};
-use oxkeeper_client::CreateMode;
 use std::os::unix::fs::FileExt;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -66,7 +65,7 @@ fn live_without(calls: &[(c_long, c_int)]) -> String {
     let client = server.client();
     for n in 0..25 {
         let path = format!("/{n}");
-        client.create(&path, "", CreateMode::Persistent).unwrap();
+        create(&client, &path, "");
     }
     server.wait_for_log("wrote ");
     let before = tree(&client);

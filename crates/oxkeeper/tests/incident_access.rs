@@ -1,6 +1,6 @@
 //! What the incident commands show to whom, as `docs/SECURITY.md` lists it.
 
-use crate::incidents::{assert_line, create, single};
+use crate::incidents::{assert_line, single};
 use crate::processes::shell::{Ran, run};
 use crate::processes::*;
 use oxkeeper_client::blocking::Client;

@@ -125,10 +125,9 @@ fn a_connection_without_a_session_can_only_query() {
 
 #[test]
 fn a_rollover_is_named_as_the_cause() {
-    let mut trio = Trio::new("rollover", |_, text, _| {
+    let trio = Trio::start_edited("rollover", |_, text, _| {
         text + &format!("testingonly.initialZxid={}\n", u32::MAX - 20)
     });
-    (1..=3).for_each(|id| trio.start_again(id));
     let (_, followers) = trio.wait_for_leader(3);
 
     let client = trio.client(followers[0]);

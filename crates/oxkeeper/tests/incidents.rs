@@ -64,15 +64,9 @@ pub(crate) fn assert_line(text: &str, words: &[&str]) {
     );
 }
 
-pub(crate) fn create(client: &Client, path: &str, data: &str) {
-    client
-        .create(path, data.as_bytes(), CreateMode::Persistent)
-        .unwrap();
-}
-
 #[test]
 fn the_commands_of_the_manual_answer_the_five_questions() {
-    let mut trio = Trio::new("incidents", |id, text, trio| {
+    let mut trio = Trio::start_edited("incidents", |id, text, trio| {
         let logs = trio.dir().join(format!("logs{id}"));
         text.replace("whitelist=*", "whitelist=srvr")
             + &format!(
@@ -80,7 +74,6 @@ fn the_commands_of_the_manual_answer_the_five_questions() {
                 logs.display()
             )
     });
-    (1..=3).for_each(|id| trio.start_again(id));
     trio.wait_for_leader(3);
 
     let mut page = Page::new();
@@ -283,7 +276,7 @@ fn limit_the_growth(trio: &Trio, page: &mut Page) {
     let client = trio.client(1);
     create(&client, "/queue", "");
     create(&client, "/queue/jobs", "");
-    (0..20).for_each(|at| create(&client, &format!("/queue/jobs/{at}"), &"x".repeat(500)));
+    (0..20).for_each(|at| create(&client, &format!("/queue/jobs/{at}"), "x".repeat(500)));
     (2..=3).for_each(|id| drop(shell(trio, id, "sync /").ok()));
     let growth = shell(trio, 2, page.next("top paths --sort growth")).ok();
     assert_line(

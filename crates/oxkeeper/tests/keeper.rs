@@ -8,7 +8,7 @@ use crate::processes::*;
 use oxkeeper_client::{ChildFilter, CreateMode, retry};
 use oxkeeper_types::ErrorCode::{self, *};
 use oxkeeper_types::{Stat, Zxid};
-use wire::*;
+use wire::{create, *};
 
 const ON: &str = "keeperExtensions=true";
 const F220: [u8; 2] = [0xf2, 0x20];

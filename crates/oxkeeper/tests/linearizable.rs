@@ -1,19 +1,18 @@
 //! Linearizable reads in both clients and the shell.
 
 use crate::processes::*;
-use oxkeeper_client::{Client, CreateMode, ErrorCode, blocking};
+use oxkeeper_client::{Client, ErrorCode, blocking};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn linearizable_reads_are_current_and_fail_without_a_quorum() {
-    let mut trio = Trio::new("linearizable", |_, text, _| {
+    let mut trio = Trio::start_edited("linearizable", |_, text, _| {
         text + "readonlymode.enabled=true\n"
     });
-    (1..=3).for_each(|id| trio.start_again(id));
     let (leader, followers) = trio.wait_for_leader(3);
     let writer = trio.client(leader);
     let port = trio.port(followers[0]);
     let host = format!("127.0.0.1:{port}");
-    writer.create("/a", b"", CreateMode::Persistent).unwrap();
+    create(&writer, "/a", b"");
     let reader = Client::connect(&host).await.unwrap();
     for _ in 0..20 {
         let written = writer.set("/a", b"new", -1).unwrap();

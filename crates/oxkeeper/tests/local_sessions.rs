@@ -4,10 +4,9 @@ use crate::processes::*;
 use oxkeeper_client::CreateMode;
 
 fn start(name: &str, lines: &str) -> Trio {
-    let mut trio = Trio::new(name, |_, text, _| {
+    let trio = Trio::start_edited(name, |_, text, _| {
         text + "localSessionsEnabled=true\n" + lines
     });
-    (1..=3).for_each(|id| trio.start_again(id));
     trio.wait_for_leader(3);
     trio
 }

@@ -2,8 +2,7 @@
 //! ordinary files, which is mounted in place of the cgroups.
 
 use crate::full_disks::with_own_mounts;
-use crate::processes::{Scratch, Single, single};
-use oxkeeper_client::CreateMode;
+use crate::processes::{Scratch, Single, create, single};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -17,9 +16,7 @@ fn large_server(name: &str) -> (Scratch, Single) {
     let client = server.client();
     for n in 0..VALUES {
         let data = vec![n as u8; VALUE_BYTES];
-        client
-            .create(&format!("/{n}"), data, CreateMode::Persistent)
-            .unwrap();
+        create(&client, &format!("/{n}"), data);
     }
     (scratch, server)
 }

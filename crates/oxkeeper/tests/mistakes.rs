@@ -65,9 +65,7 @@ impl Ensemble {
     /// Waits until `serving` servers serve, and creates a node.
     pub(crate) fn create(&self, serving: usize, path: &str) {
         let (leader, _) = self.wait_for_leader(serving);
-        self.client(leader)
-            .create(path, b"", CreateMode::Persistent)
-            .unwrap();
+        create(&self.client(leader), path, b"");
     }
 
     pub(crate) fn all_serve(&self, expected: &[&str]) {
@@ -118,10 +116,7 @@ impl Ensemble {
     /// Runs a stopped member without its server lines, and creates a node there.
     pub(crate) fn run_standalone(&self, id: usize, path: &str) {
         let server = self.standalone(id);
-        server
-            .client()
-            .create(path, b"", CreateMode::Persistent)
-            .unwrap();
+        create(&server.client(), path, b"");
         server.stop();
     }
 }
@@ -491,7 +486,7 @@ fn run_with_outdated_membership(ensemble: &mut Ensemble, writes: bool) {
         if writes {
             let path = format!("/outdated-{round}");
             let client = ensemble.client(1);
-            client.create(&path, b"", CreateMode::Persistent).unwrap();
+            create(&client, &path, b"");
         }
         ensemble.kill(&[1]);
     }

@@ -28,9 +28,7 @@ fn assert_relayed(trio: &Trio) {
     client
         .create("/through", b"", CreateMode::Ephemeral)
         .unwrap();
-    trio.client(2)
-        .create("/direct", b"", CreateMode::Persistent)
-        .unwrap();
+    create(&trio.client(2), "/direct", b"");
     client.sync("/").unwrap();
     client.get("/direct", false).unwrap();
     assert_eq!(trio.metric(3, "observer_master_id"), 1);

@@ -1,7 +1,6 @@
 //! `oxkeeper quickstart` as a process.
 
 use crate::processes::*;
-use oxkeeper_client::CreateMode;
 use oxkeeper_client::blocking::{Client, Options};
 use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
@@ -93,9 +92,7 @@ fn starts_three_servers_prints_next_steps_and_keeps_the_data() {
         );
     }
     let client = Client::connect(&connect, Options::default()).unwrap();
-    client
-        .create("/kept", b"yes", CreateMode::Persistent)
-        .unwrap();
+    create(&client, "/kept", b"yes");
     client.close().unwrap();
     // A server that exits is reported, and not restarted.
     let victim = victim_of(&child);

@@ -375,7 +375,7 @@ fn a_non_member_is_synchronised_but_does_not_count() {
     assert_eq!(proposed, before, "a non-member's accepted epoch is ignored");
 
     let (mut stranger, _) = Link::in_sync(pair.port(), 99);
-    client.create("/a", b"", CreateMode::Persistent).unwrap();
+    create(&client, "/a", b"");
     while stranger.next().expect("it is served").name() != "COMMIT" {}
 
     // A non-member does not count for the quorum.

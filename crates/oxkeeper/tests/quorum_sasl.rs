@@ -24,7 +24,7 @@ Wrong { org.apache.zookeeper.server.auth.DigestLoginModule required username="zk
 
 /// Starts an ensemble that has completed `steps` steps of enabling SASL.
 pub(crate) fn start(name: &str, steps: usize) -> Trio {
-    let mut trio = Trio::new(name, |_, text, trio| {
+    let trio = Trio::start_edited(name, |_, text, trio| {
         let jaas = trio.dir().join("jaas.conf");
         std::fs::write(&jaas, JAAS).unwrap();
         format!(
@@ -33,7 +33,6 @@ pub(crate) fn start(name: &str, steps: usize) -> Trio {
             STEPS[..steps].concat()
         )
     });
-    (1..=3).for_each(|id| trio.start_again(id));
     trio.wait_for_leader(3);
     trio
 }
@@ -200,9 +199,7 @@ fn unfinished_exchanges_are_bounded_in_count_and_time() {
 fn members_that_were_all_rolled_back_poll_each_other() {
     for steps in [1, 3] {
         let mut trio = start("sasl-poll", steps);
-        trio.client(1)
-            .create("/a", b"", CreateMode::Persistent)
-            .unwrap();
+        create(&trio.client(1), "/a", b"");
         (2..=3).for_each(|id| drop(trio.client(id).sync("/")));
         trio.stop();
 
@@ -212,7 +209,7 @@ fn members_that_were_all_rolled_back_poll_each_other() {
             .status();
         assert!(wipe.unwrap().success());
 
-        (1..=3).for_each(|id| trio.start_again(id));
+        trio.start_all();
         let (leader, _) = trio.wait_for_leader(3);
         trio.wait_for_log(
             leader,

@@ -12,7 +12,7 @@ const SUPER: &str = "digest super:test";
 /// Three running members that hold /a and have a `dataLogDir`, and their AdminServer ports.
 fn ensemble(name: &str) -> (Trio, Vec<u16>) {
     let ports = free_ports(3);
-    let mut trio = Trio::new(name, |id, text, trio| {
+    let trio = Trio::start_edited(name, |id, text, trio| {
         let with_port = |text: String, id| {
             let member = trio.member(id);
             text.replace(&member, &format!("{member};127.0.0.1:{}", trio.port(id)))
@@ -29,7 +29,6 @@ fn ensemble(name: &str) -> (Trio, Vec<u16>) {
             ports[id - 1]
         )
     });
-    (1..=3).for_each(|id| trio.start_again(id));
     trio.client(trio.wait_for_leader(3).0)
         .create("/a", b"", CreateMode::Persistent)
         .unwrap();
@@ -432,10 +431,7 @@ fn a_standalone_server_with_an_empty_log_volume_advises_a_command_that_works() {
     let scratch = Scratch::new("resolve standalone");
     let config = scratch.config(&format!("dataLogDir={}/txnlog", scratch.0.display()));
     let running = Single::start(&config);
-    running
-        .client()
-        .create("/a", b"", CreateMode::Persistent)
-        .unwrap();
+    create(&running.client(), "/a", b"");
     running.stop();
 
     sh(&scratch.0, "rm -r txnlog/version-2");
@@ -465,7 +461,7 @@ fn a_standalone_server_with_a_corrupt_log_is_advised_only_commands_that_it_accep
     let running = Single::start(&config);
     let client = running.client();
     for path in ["/first", "/corrupt", "/last"] {
-        client.create(path, b"", CreateMode::Persistent).unwrap();
+        create(&client, path, b"");
     }
     drop(client);
     running.stop();

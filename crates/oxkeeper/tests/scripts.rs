@@ -462,7 +462,7 @@ fn in_the_foreground_the_server_takes_the_place_of_the_script() {
 
 #[test]
 fn status_finds_the_client_port_in_the_server_line() {
-    let mut trio = Trio::new("script-members", |id, text, trio| {
+    let mut trio = Trio::start_edited("script-members", |id, text, trio| {
         let lines = text
             .lines()
             .filter(|line| !line.starts_with("clientPort"))
@@ -484,8 +484,6 @@ fn status_finds_the_client_port_in_the_server_line() {
         };
         port + &lines.collect::<Vec<_>>().join("\n")
     });
-
-    (1..=3).for_each(|id| trio.start_again(id));
     let (leader, _) = trio.wait_for_leader(3);
 
     let home = Home::new("script-status");

@@ -228,9 +228,7 @@ fn a_write_beyond_a_soft_quota_is_done_and_warned_of() {
         ("/q/1", "123"),
         ("/q/2", "4"),
     ] {
-        client
-            .create(path, data.as_bytes(), CreateMode::Persistent)
-            .unwrap();
+        create(&client, path, data.as_bytes());
     }
 
     client.close().unwrap();

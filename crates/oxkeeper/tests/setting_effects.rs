@@ -4,9 +4,7 @@ use crate::processes::*;
 use std::time::{Duration, Instant};
 
 fn start(name: &str, lines: &str) -> Trio {
-    let mut trio = Trio::new(name, |_, text, _| text + lines);
-    (1..=3).for_each(|id| trio.start_again(id));
-    trio
+    Trio::start_edited(name, |_, text, _| text + lines)
 }
 
 #[test]
@@ -127,11 +125,10 @@ fn retries_of_the_leader_connection_wait_for_the_configured_delay() {
 
 #[test]
 fn an_observer_waits_before_it_reconnects() {
-    let mut trio = Trio::new("observer-delay", |_, text, trio| {
+    let mut trio = Trio::start_edited("observer-delay", |_, text, trio| {
         text.replace(&trio.member(3), &(trio.member(3) + ":observer"))
             + "observer.reconnectDelayMs=2000000000\n"
     });
-    (1..=3).for_each(|id| trio.start_again(id));
     eventually("the observer serves", || trio.mode(3).is_some());
     let leader = 2;
     let elections = |trio: &Trio| trio.log(3).matches("MS, leader").count();

@@ -4,7 +4,7 @@
 mod shell_cases;
 
 use crate::processes::shell::{Ran, run, shell};
-use crate::processes::{Rng, Scratch, Single, eventually, signal};
+use crate::processes::{Rng, Scratch, Single, create, eventually, signal};
 use oxkeeper_client::{Acl, CreateMode, Id, Perms, blocking};
 use serde_json::Value;
 use std::fs;
@@ -30,10 +30,7 @@ impl Stage {
             ("/app/two words", &[0, 255, 10]),
         ];
         for (path, data) in nodes {
-            stage
-                .client()
-                .create(path, data, CreateMode::Persistent)
-                .unwrap();
+            create(&stage.client(), path, data);
         }
         stage
     }
@@ -125,9 +122,7 @@ fn subtrees_are_copied_compared_and_moved() {
         .set("/copy/config", "timeout=6\nUser = ann", -1)
         .unwrap();
     client.delete("/copy/two words", -1).unwrap();
-    client
-        .create("/copy/new", "", CreateMode::Persistent)
-        .unwrap();
+    create(&client, "/copy/new", "");
     let ran = stage.run(&["diff", "-u", "/app", &other]);
     assert_eq!((ran.code, ran.err.as_str()), (1, "differences: 3\n"));
     let shown = "~ /app/config  (20 and 20 bytes)\n\
@@ -311,10 +306,7 @@ fn every_command_has_json_output() {
     let mut watch = watch.spawn().unwrap();
     let mut said = BufReader::new(watch.stderr.take().unwrap()).lines();
     assert_eq!(said.next().unwrap().unwrap(), "watching /app");
-    stage
-        .client()
-        .create("/app/late", "", CreateMode::Persistent)
-        .unwrap();
+    create(&stage.client(), "/app/late", "");
     stage.client().delete("/app/late", -1).unwrap();
     let told = watch.wait_with_output().unwrap();
     let told: Vec<Value> = told

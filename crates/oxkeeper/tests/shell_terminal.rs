@@ -2,8 +2,7 @@
 //! children.
 
 use crate::processes::shell::{run, shell};
-use crate::processes::{Scratch, Single, TIMEOUT};
-use oxkeeper_client::CreateMode;
+use crate::processes::{Scratch, Single, TIMEOUT, create};
 use rexpect::session::{PtySession, spawn_command};
 use std::process::Command;
 use std::time::Instant;
@@ -59,7 +58,7 @@ fn lines_are_completed_from_live_nodes_and_remembered() {
         ("/app/two words", "found"),
         ("/app/it's \"so\" here", "odd"),
     ] {
-        client.create(path, data, CreateMode::Persistent).unwrap();
+        create(&client, path, data);
     }
     let mut terminal = Terminal::start(shell(server.port, &scratch.0));
     // Completes a command name and a path component up to their unique prefix.
@@ -87,7 +86,7 @@ fn lines_are_completed_from_live_nodes_and_remembered() {
     terminal.sees("/app 5] ");
     terminal.types("watch -R /\r");
     terminal.sees("watching /");
-    client.create("/seen", "", CreateMode::Persistent).unwrap();
+    create(&client, "/seen", "");
     terminal.sees("NodeCreated /seen");
     terminal.types("\x03");
     terminal.sees("interrupted");

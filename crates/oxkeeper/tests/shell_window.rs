@@ -3,8 +3,7 @@
 
 use crate::processes::shell::shell;
 use crate::processes::window::Window;
-use crate::processes::{Scratch, Single};
-use oxkeeper_client::CreateMode;
+use crate::processes::{Scratch, Single, create};
 
 /// A server, and the shell in a window.
 fn stage(name: &str, columns: u16) -> (Scratch, Single, Window) {
@@ -22,7 +21,7 @@ fn watch_and_top_go_on_until_a_key_and_leave_the_terminal_as_it_was() {
     window.types("watch -R /\r");
     window.shows("watching /");
     for path in ["/one", "/two", "/two/three"] {
-        client.create(path, "data", CreateMode::Persistent).unwrap();
+        create(&client, path, "data");
         window.shows(&format!("NodeCreated {path}"));
     }
     window.types("\x03");
@@ -89,11 +88,9 @@ fn a_narrow_window_tears_nothing_and_may_change_its_size() {
         "a-name-that-is-rather-short",
         "another-one",
     ];
-    client.create("/app", "", CreateMode::Persistent).unwrap();
+    create(&client, "/app", "");
     for name in names {
-        client
-            .create(&format!("/app/{name}"), "data", CreateMode::Persistent)
-            .unwrap();
+        create(&client, &format!("/app/{name}"), "data");
     }
 
     // Edits the start of a line that wraps.

@@ -2,7 +2,6 @@
 
 use crate::processes::*;
 use libc::{SIGHUP, SIGINT, SIGPIPE, SIGQUIT, SIGTERM, SIGUSR2, SIGXFSZ};
-use oxkeeper_client::CreateMode;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 
@@ -43,7 +42,7 @@ fn a_server_survives_the_signals_that_a_jvm_survives() {
 
     server.wait_for_log("End of the thread dump");
     let client = server.client();
-    client.create("/a", "", CreateMode::Persistent).unwrap();
+    create(&client, "/a", "");
     let log = server.stop().join("\n");
     assert!(log.contains("signal 15: stopping"), "{log}");
 }

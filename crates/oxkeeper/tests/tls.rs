@@ -406,13 +406,12 @@ async fn an_ensemble_runs_from_a_kubernetes_secret() {
         "{lines}"
     );
     let ports = free_ports(3);
-    let mut trio = Trio::new("tls-chart", |id, text, _| {
+    let mut trio = Trio::start_edited("tls-chart", |id, text, _| {
         format!(
             "{text}{}\n",
             lines.replace("=2281", &format!("={}", ports[id - 1]))
         )
     });
-    (1..=3).for_each(|id| trio.start_again(id));
     trio.wait_for_leader(3);
     let tls = Tls::new(StoreFile::new(&secret.0), Some(StoreFile::new(&secret.0))).unwrap();
     let servers = ports

@@ -1,6 +1,6 @@
 //! An embedded server, and bounded waits. The recipes' tests use this file too.
 
-use oxkeeper_client::{Client, SessionState, StateStream};
+use oxkeeper_client::{Client, CreateMode, SessionState, StateStream};
 use std::time::Duration;
 
 pub(crate) use oxkeeper_launcher::{Proxy, TIMEOUT, ask};
@@ -27,6 +27,11 @@ pub(crate) async fn connect(address: &str) -> Client {
 /// A client that does not go through a proxy.
 pub(crate) async fn direct(server: &Server) -> Client {
     connect(&server.connect_string()).await
+}
+
+pub(crate) async fn create(client: &Client, path: &str, data: impl AsRef<[u8]>) {
+    let request = client.create(path, data, CreateMode::Persistent);
+    request.await.expect(path);
 }
 
 /// Awaits `future`, and fails after a timeout that even a slow machine never reaches.

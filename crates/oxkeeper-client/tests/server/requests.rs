@@ -22,10 +22,7 @@ async fn event(stream: &mut oxkeeper_client::WatchStream) -> (EventType, String)
 async fn requests_are_queued_when_called() {
     let server = start("");
     let client = direct(&server).await;
-    client
-        .create("/a", "", CreateMode::Persistent)
-        .await
-        .unwrap();
+    create(&client, "/a", "").await;
 
     let sets: Vec<_> = (0..100)
         .map(|i| client.set("/a", i.to_string(), -1))
@@ -80,12 +77,8 @@ async fn a_buffering_transport_is_flushed() {
 async fn views_have_their_own_root_on_the_same_session() {
     let server = start("");
     let root = direct(&server).await;
-    root.create("/app", "", CreateMode::Persistent)
-        .await
-        .unwrap();
-    root.create("/apple", "", CreateMode::Persistent)
-        .await
-        .unwrap();
+    create(&root, "/app", "").await;
+    create(&root, "/apple", "").await;
     let app = root.at("/app").unwrap();
     let mut below = app.watch("/").recursive().await.unwrap();
 
@@ -130,10 +123,7 @@ async fn views_have_their_own_root_on_the_same_session() {
 async fn transactions_and_reads_of_several_nodes() {
     let server = start("");
     let client = direct(&server).await;
-    client
-        .create("/a", "1", CreateMode::Persistent)
-        .await
-        .unwrap();
+    create(&client, "/a", "1").await;
 
     let refused = client
         .transaction()
@@ -188,14 +178,8 @@ async fn streams_deliver_their_events_and_the_last_removes_the_watch() {
     let (found, once) = client.exists_and_watch("/a/b").await.unwrap();
     assert_eq!(found, None);
 
-    client
-        .create("/a", "", CreateMode::Persistent)
-        .await
-        .unwrap();
-    client
-        .create("/a/b", "", CreateMode::Persistent)
-        .await
-        .unwrap();
+    create(&client, "/a", "").await;
+    create(&client, "/a/b", "").await;
     client.set("/a", "1", -1).await.unwrap();
     use EventType::{NodeChildrenChanged, NodeCreated, NodeDataChanged};
     let a = || "/a".to_string();
@@ -240,10 +224,7 @@ async fn a_stream_reports_a_gap_only_if_events_may_be_missing() {
     let proxy = Proxy::to(port(&server));
     let client = connect(&proxy.address()).await;
     let other = direct(&server).await;
-    other
-        .create("/a", "", CreateMode::Persistent)
-        .await
-        .unwrap();
+    create(&other, "/a", "").await;
     let mut changes = client.watch("/").recursive().await.unwrap();
     client.sync("/").await.unwrap();
 
@@ -295,14 +276,8 @@ async fn streams_without_persistent_watches_report_every_gap() {
     let proxy = Proxy::to_older(port(&server));
     let client = connect(&proxy.address()).await;
     let other = direct(&server).await;
-    other
-        .create("/r", "", CreateMode::Persistent)
-        .await
-        .unwrap();
-    other
-        .create("/r/x", "", CreateMode::Persistent)
-        .await
-        .unwrap();
+    create(&other, "/r", "").await;
+    create(&other, "/r/x", "").await;
     let mut node = client.watch("/n").await.unwrap();
     let mut list = client.watch("/r").children().await.unwrap();
     let mut all = client.watch("/r").recursive().await.unwrap();
@@ -310,27 +285,18 @@ async fn streams_without_persistent_watches_report_every_gap() {
 
     other.set("/r/x", "1", -1).await.unwrap();
     assert_eq!(event(&mut all).await, (NodeDataChanged, "/r/x".into()));
-    other
-        .create("/r/y", "", CreateMode::Persistent)
-        .await
-        .unwrap();
+    create(&other, "/r/y", "").await;
     assert_eq!(event(&mut list).await, (NodeChildrenChanged, "/r".into()));
     assert_eq!(event(&mut all).await, (NodeCreated, "/r/y".into()));
 
-    other
-        .create("/r/y/z", "", CreateMode::Persistent)
-        .await
-        .unwrap();
+    create(&other, "/r/y/z", "").await;
     event_or_gap(&mut all, NodeCreated, "/r/y/z").await;
     other.set("/r/y/z", "1", -1).await.unwrap();
     event_or_gap(&mut all, NodeDataChanged, "/r/y/z").await;
     other.delete("/r/y/z", -1).await.unwrap();
     event_or_gap(&mut all, NodeDeleted, "/r/y/z").await;
 
-    other
-        .create("/n", "", CreateMode::Persistent)
-        .await
-        .unwrap();
+    create(&other, "/n", "").await;
     assert_eq!(event(&mut node).await, (NodeCreated, "/n".into()));
 
     // Two changes during the outage: one event, and a gap for the other.
@@ -444,10 +410,7 @@ async fn invalid_requests_fail_before_they_are_sent() {
 async fn events_arrive_in_order_and_before_later_responses() {
     let server = start("");
     let client = direct(&server).await;
-    client
-        .create("/app", "", CreateMode::Persistent)
-        .await
-        .unwrap();
+    create(&client, "/app", "").await;
     let app = client.at("/app").unwrap();
     let mut events = app.events();
     assert_eq!(
@@ -516,15 +479,11 @@ async fn a_fail_fast_client_does_not_wait_for_unreachable_servers() {
 async fn recursive_delete_removes_leaves_first_and_ignores_missing_nodes() {
     let server = start("");
     let root = direct(&server).await;
-    root.create("/app", "", CreateMode::Persistent)
-        .await
-        .unwrap();
-    root.create("/apple", "", CreateMode::Persistent)
-        .await
-        .unwrap();
+    create(&root, "/app", "").await;
+    create(&root, "/apple", "").await;
     let app = root.at("/app").unwrap();
     for path in ["/a", "/a/b", "/a/b/c", "/a/d", "/e"] {
-        app.create(path, "", CreateMode::Persistent).await.unwrap();
+        create(&app, path, "").await;
     }
 
     app.delete_all("/a").await.unwrap();
@@ -602,10 +561,7 @@ async fn the_client_leaves_a_silent_or_malformed_server() {
         .session_timeout(Duration::from_secs(4))
         .connect_timeout(TIMEOUT);
     let client = builder.connect(&servers).await.unwrap();
-    client
-        .create("/a", "", CreateMode::Persistent)
-        .await
-        .unwrap();
+    create(&client, "/a", "").await;
 
     proxy.mute();
     let error = client
@@ -652,10 +608,7 @@ async fn a_hundred_thousand_watches_survive_a_restart_of_the_server() {
         "/watched/by/one/client",
         &paths[99_999],
     ] {
-        other
-            .create(path, "", CreateMode::Persistent)
-            .await
-            .unwrap();
+        create(&other, path, "").await;
     }
     let fired = soon("event", watches.pop().unwrap()).await.unwrap();
     assert_eq!(
@@ -710,10 +663,7 @@ async fn zookeepers_keys_limit_a_multi_read() {
 
     // A name counts as 4 plus its UTF-16 length: 7,000 here.
     let child = format!("/large/{}", "é".repeat(6996));
-    client
-        .create(&child, "", CreateMode::Persistent)
-        .await
-        .unwrap();
+    create(&client, &child, "").await;
     for (times, fits) in [(1000, true), (1001, false)] {
         let lists = (0..times).fold(client.multi_read(), |reads, _| reads.children("/large"));
         assert_eq!(lists.fetch().await.is_ok(), fits, "{times}");

@@ -68,10 +68,7 @@ async fn a_service_is_found_and_followed_to_where_it_moves() {
         .create("/app", "", CreateMode::Persistent)
         .await
         .unwrap();
-    client
-        .create("/here", "", CreateMode::Persistent)
-        .await
-        .unwrap();
+    create(&client, "/here", "").await;
     assert_eq!(
         (
             first.connections(),

@@ -2,12 +2,13 @@
 
 use super::*;
 use crate::internal::{export_before, find_changes};
+use oxkeeper_launcher::records::{self, delete_txn};
 use oxkeeper_proto::txn::Txn;
 use oxkeeper_storage::log::format::{header, write_record};
 use oxkeeper_storage::snapshot::{SnapshotOptions, write_snapshot};
 use oxkeeper_storage::{Dirs, RealDisk};
 use oxkeeper_tree::{Tree, TreeOptions};
-use oxkeeper_types::{Id, OpCode, SessionId, acl};
+use oxkeeper_types::{Id, SessionId, acl};
 use serde_json::json;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -81,26 +82,11 @@ impl Fixture {
     }
 
     fn create(&mut self, path: &str, data: &str) {
-        let path = path.into();
-        let data = Some(data.to_owned().into());
-        let acl = acl::open_acl();
-        self.add(Txn::Create {
-            op: OpCode::Create,
-            path,
-            data,
-            acl,
-            ephemeral: false,
-            parent_cversion: -1,
-        });
+        self.add(records::create_txn(path, Some(data.to_owned().into())));
     }
 
     fn set(&mut self, path: &str, data: &str) {
-        self.add(Txn::SetData {
-            op: OpCode::SetData,
-            path: path.into(),
-            data: Some(data.to_owned().into()),
-            version: 1,
-        });
+        self.add(records::set_txn(path, Some(data.to_owned().into()), 1));
     }
 
     fn files(&self, should_continue: impl Fn() -> bool + Send + Sync + 'static) -> Files {
@@ -118,13 +104,6 @@ impl Fixture {
         find_changes(&self.files(|| true), request, access)
             .unwrap()
             .into_json(&Clients::default())
-    }
-}
-
-fn delete(path: &str) -> Txn {
-    Txn::Delete {
-        op: OpCode::Delete,
-        path: path.into(),
     }
 }
 
@@ -177,8 +156,11 @@ fn old_values_come_from_the_snapshot_or_the_log_and_failed_writes_do_not_count()
     history.create("/ab", "other");
     history.snapshot();
     history.set("/a", "2");
-    history.add(Txn::Multi(vec![delete("/a"), Txn::Error { code: -101 }]));
-    history.add(delete("/a"));
+    history.add(Txn::Multi(vec![
+        delete_txn("/a"),
+        Txn::Error { code: -101 },
+    ]));
+    history.add(delete_txn("/a"));
 
     let all = history.scan(&request("/a", true), &FullAccess);
     assert_eq!(
@@ -212,11 +194,11 @@ fn a_recursive_delete_is_undone_from_its_start() {
     ["/it's", "/it's/a", "/it's/a/x", "/it's/b", "/it's/old"]
         .iter()
         .for_each(|path| history.create(path, path));
-    history.add(delete("/it's/old"));
+    history.add(delete_txn("/it's/old"));
     (0..11).for_each(|_| history.set("/it's/b", "new"));
     ["/it's/a/x", "/it's/a", "/it's/b", "/it's"]
         .iter()
-        .for_each(|path| history.add(delete(path)));
+        .for_each(|path| history.add(delete_txn(path)));
 
     let result = history.scan(
         &Request {
@@ -456,16 +438,16 @@ fn an_undo_says_what_it_leaves_out() {
     ["/a", "/a/1", "/a/2", "/a/3"]
         .iter()
         .for_each(|path| history.create(path, ""));
-    history.add(delete("/a/1"));
+    history.add(delete_txn("/a/1"));
     history.snapshot();
     history.session = SessionId(8);
-    history.add(delete("/a/2"));
+    history.add(delete_txn("/a/2"));
     history.session = SessionId(9);
     history.create("/a/4", "");
     history.session = SessionId(8);
     ["/a/3", "/a/4", "/a"]
         .iter()
-        .for_each(|path| history.add(delete(path)));
+        .for_each(|path| history.add(delete_txn(path)));
     history.create("/a", "again");
 
     assert_eq!(
@@ -500,9 +482,9 @@ fn a_fuzzy_snapshot_is_no_base_for_the_time_in_which_it_was_written() {
         .iter()
         .for_each(|path| history.create(path, "old"));
     history.log = (Zxid(4), header().to_vec());
-    history.add(delete("/a/1"));
+    history.add(delete_txn("/a/1"));
     history.snapshot_named(Zxid(3));
-    history.add(delete("/a/2"));
+    history.add(delete_txn("/a/2"));
     let deletes = || {
         history.scan(
             &Request {
@@ -537,13 +519,8 @@ fn a_fuzzy_snapshot_is_no_base_for_the_time_in_which_it_was_written() {
 fn only_the_first_change_of_a_node_in_a_multi_has_an_undo() {
     let mut history = Fixture::new();
     history.create("/a", "1");
-    let set = Txn::SetData {
-        op: OpCode::SetData,
-        path: "/a".into(),
-        data: None,
-        version: 1,
-    };
-    history.add(Txn::Multi(vec![set, delete("/a")]));
+    let set = records::set_txn("/a", None, 1);
+    history.add(Txn::Multi(vec![set, delete_txn("/a")]));
 
     let rows = history.scan(&request("/a", false), &FullAccess)["rows"].take();
     assert_eq!(
@@ -571,7 +548,7 @@ fn the_sessions_of_a_deletion_in_the_console_count_as_one() {
     for (path, session) in ["/a/1", "/a/2", "/a"].into_iter().zip(10..) {
         history.session = SessionId(session);
         history.cxid = CONSOLE_XIDS.start + 1;
-        history.add(delete(path));
+        history.add(delete_txn(path));
     }
 
     assert_eq!(

@@ -116,10 +116,7 @@ async fn a_node_cache_follows_creation_and_deletion() {
     let server = start("");
     let client = direct(&server).await;
     let other = direct(&server).await;
-    other
-        .create("/app", "", CreateMode::Persistent)
-        .await
-        .unwrap();
+    create(&other, "/app", "").await;
     let cache = NodeCache::start(&client.at("/app").unwrap(), "/config");
     soon("fill", cache.ready()).await.unwrap();
     assert_eq!((cache.get(), cache.state()), (None, CacheState::Whole));
@@ -128,10 +125,7 @@ async fn a_node_cache_follows_creation_and_deletion() {
     assert_eq!(next().await, CacheEvent::Everything(vec![]));
     assert_eq!(next().await, CacheEvent::State(CacheState::Whole));
 
-    other
-        .create("/app/config", "1", CreateMode::Persistent)
-        .await
-        .unwrap();
+    create(&other, "/app/config", "1").await;
     let CacheEvent::Created(first) = next().await else {
         panic!("it was created")
     };
@@ -139,10 +133,7 @@ async fn a_node_cache_follows_creation_and_deletion() {
         (first.path.as_str(), &first.data[..], first.stat.version),
         ("/config", &b"1"[..], 0)
     );
-    other
-        .create("/app/config/below", "", CreateMode::Persistent)
-        .await
-        .unwrap();
+    create(&other, "/app/config/below", "").await;
     other.set("/app/config", "2", -1).await.unwrap();
     let CacheEvent::Changed { before, after } = next().await else {
         panic!("it was changed")
@@ -166,10 +157,7 @@ async fn a_tree_cache_follows_changes_under_a_chroot() {
     let client = direct(&server).await;
     let other = direct(&server).await;
     for path in ["/app", "/app/a", "/app/a/b", "/apple"] {
-        other
-            .create(path, path, CreateMode::Persistent)
-            .await
-            .unwrap();
+        create(&other, path, path).await;
     }
     let app = client.at("/app").unwrap();
     let cache = TreeCache::start(&app, "/");
@@ -236,10 +224,7 @@ async fn changes_during_an_outage_are_reported_as_exact_differences() {
         "/t/go/deep",
         "/t/new",
     ] {
-        other
-            .create(path, "1", CreateMode::Persistent)
-            .await
-            .unwrap();
+        create(&other, path, "1").await;
     }
     let cache = TreeCache::start(&client, "/t");
     soon("fill", cache.ready()).await.unwrap();
@@ -263,14 +248,8 @@ async fn changes_during_an_outage_are_reported_as_exact_differences() {
     other.set("/t/change", "2", -1).await.unwrap();
     other.delete_all("/t/go").await.unwrap();
     other.delete("/t/new", -1).await.unwrap();
-    other
-        .create("/t/new", "1", CreateMode::Persistent)
-        .await
-        .unwrap();
-    other
-        .create("/t/come", "1", CreateMode::Persistent)
-        .await
-        .unwrap();
+    create(&other, "/t/new", "1").await;
+    create(&other, "/t/come", "1").await;
     proxy.restore();
     let mut reported = Vec::new();
     while follower.states.last() != Some(&CacheState::Whole) {
@@ -369,10 +348,7 @@ async fn a_slow_reader_gets_a_snapshot_instead_of_missed_events() {
     let server = start("");
     let client = direct(&server).await;
     let other = direct(&server).await;
-    other
-        .create("/t", "", CreateMode::Persistent)
-        .await
-        .unwrap();
+    create(&other, "/t", "").await;
 
     let cache = TreeCache::start(&client, "/t");
     soon("fill", cache.ready()).await.unwrap();
@@ -381,10 +357,7 @@ async fn a_slow_reader_gets_a_snapshot_instead_of_missed_events() {
     follower.until(&mut slow, |f| f.states.len() == 1).await;
 
     for i in 0..20 {
-        other
-            .create(&format!("/t/{i}"), "", CreateMode::Persistent)
-            .await
-            .unwrap();
+        create(&other, &format!("/t/{i}"), "").await;
     }
     agrees(&cache, &other, "/t").await;
     follower.until(&mut slow, |f| f.content.len() == 21).await;
@@ -402,10 +375,7 @@ async fn caches_work_without_persistent_watches_and_multi_read() {
     let client = connect(&proxy.address()).await;
     let other = direct(&server).await;
     for path in ["/t", "/t/a", "/t/a/b"] {
-        other
-            .create(path, "1", CreateMode::Persistent)
-            .await
-            .unwrap();
+        create(&other, path, "1").await;
     }
 
     let cache = TreeCache::start(&client, "/t");
@@ -414,19 +384,13 @@ async fn caches_work_without_persistent_watches_and_multi_read() {
 
     for step in 0..5 {
         other.set("/t/a/b", step.to_string(), -1).await.unwrap();
-        other
-            .create(&format!("/t/a/{step}"), "", CreateMode::Persistent)
-            .await
-            .unwrap();
+        create(&other, &format!("/t/a/{step}"), "").await;
         agrees(&cache, &other, "/t").await;
     }
 
     proxy.cut();
     other.delete_all("/t/a").await.unwrap();
-    other
-        .create("/t/c", "", CreateMode::Persistent)
-        .await
-        .unwrap();
+    create(&other, "/t/c", "").await;
     proxy.restore();
     agrees(&cache, &other, "/t").await;
 }
@@ -482,10 +446,7 @@ async fn a_recreated_node_is_followed_without_persistent_watches() {
     let proxy = Proxy::to_older(port(&server));
     let client = connect(&proxy.address()).await;
     let other = direct(&server).await;
-    other
-        .create("/t", "", CreateMode::Persistent)
-        .await
-        .unwrap();
+    create(&other, "/t", "").await;
     let cache = TreeCache::start(&client, "/t");
     soon("fill", cache.ready()).await.unwrap();
 
@@ -537,10 +498,7 @@ async fn ten_thousand_nodes_agree_with_the_tree_through_random_writes_cuts_and_a
     let proxy = Proxy::to(port(&server));
     let client = connect(&proxy.address()).await;
     let other = direct(&server).await;
-    other
-        .create("/t", "", CreateMode::Persistent)
-        .await
-        .unwrap();
+    create(&other, "/t", "").await;
     for i in 0..100 {
         let writes = (0..100).fold(
             other

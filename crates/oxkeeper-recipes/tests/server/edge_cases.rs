@@ -131,10 +131,7 @@ async fn a_zero_timeout_succeeds_if_there_is_nothing_to_wait_for() {
 #[tokio::test]
 async fn a_corrupt_counter_is_reported_and_left_unchanged() {
     let (_server, client) = with_client().await;
-    client
-        .create("/n", "", CreateMode::Persistent)
-        .await
-        .unwrap();
+    create(&client, "/n", "").await;
     let long = AtomicLong::new(&client, "/n");
     let count = SharedCount::new(&client, "/n", 0);
     assert_eq!(long.get().await, Ok(0));
@@ -164,10 +161,7 @@ async fn a_corrupt_counter_is_reported_and_left_unchanged() {
 #[tokio::test]
 async fn recipes_need_no_permissions_above_the_deepest_existing_ancestor() {
     let (_server, client) = with_client().await;
-    client
-        .create("/app", "", CreateMode::Persistent)
-        .await
-        .unwrap();
+    create(&client, "/app", "").await;
     client
         .set_acl("/", &[Acl::new(Perms::READ, Id::anyone())], -1)
         .await

@@ -2,7 +2,7 @@
 //! outages.
 
 use crate::common::*;
-use oxkeeper_client::{Client, ClientError, CreateMode, ErrorCode, SessionState};
+use oxkeeper_client::{Client, ClientError, ErrorCode, SessionState};
 use oxkeeper_recipes::{
     AtomicLong, LeaderElection, Lock, Participant, ReadWriteLock, Semaphore, SharedCount,
     SharedValue,
@@ -371,10 +371,7 @@ async fn shared_values_apply_every_change_once() {
     );
     assert_eq!(client.get("/count").await.unwrap().0, [0, 0, 0, 8]);
 
-    client
-        .create("/odd", "xyz", CreateMode::Persistent)
-        .await
-        .unwrap();
+    create(client, "/odd", "xyz").await;
     let value = SharedValue::new(client, "/odd", b"");
     let (before, after) = value
         .update(|bytes| Some([bytes, b"!"].concat()))

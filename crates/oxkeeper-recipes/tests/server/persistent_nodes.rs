@@ -31,10 +31,7 @@ async fn a_persistent_node_is_recreated_until_it_is_closed() {
     let server = start("");
     let client = direct(&server).await;
     let other = direct(&server).await;
-    other
-        .create("/app", "", CreateMode::Persistent)
-        .await
-        .unwrap();
+    create(&other, "/app", "").await;
     let app = client.at("/app").unwrap();
     let node = PersistentNode::start(&app, "/deep/down/node", "1", CreateMode::Ephemeral);
     assert_eq!(
@@ -123,10 +120,7 @@ async fn an_unacknowledged_create_is_adopted_and_a_late_duplicate_deleted() {
     let proxy = Proxy::to(port(&server));
     let client = short_lived(&proxy.address()).await;
     let other = direct(&server).await;
-    other
-        .create("/line", "", CreateMode::Persistent)
-        .await
-        .unwrap();
+    create(&other, "/line", "").await;
     let line = async || other.children("/line").await.unwrap().0;
 
     proxy.mute();
@@ -464,10 +458,7 @@ async fn services_are_registered_found_updated_and_unregistered() {
     }
     assert_eq!(owners, [true, false, false, true]);
     assert_eq!(elsewhere.names().await.unwrap(), ["web"]);
-    other
-        .create("/services/web/notes", "no instance", CreateMode::Persistent)
-        .await
-        .unwrap();
+    create(&other, "/services/web/notes", "no instance").await;
     let found = elsewhere.instances("web").await.unwrap();
     assert_eq!(
         (found.instances.len(), &found.unreadable[0].path[..]),
@@ -566,10 +557,7 @@ async fn a_provider_selects_live_instances_through_outages() {
         ..web("d", ServiceType::Static)
     };
     discovery.register(disabled).await.unwrap();
-    other
-        .create("/services/web/notes", "no instance", CreateMode::Persistent)
-        .await
-        .unwrap();
+    create(&other, "/services/web/notes", "no instance").await;
     for provider in [&turns, &sticky, &random] {
         eventually("all of them", async || {
             ids(provider) == ["a", "b", "c"] && provider.unreadable().len() == 1

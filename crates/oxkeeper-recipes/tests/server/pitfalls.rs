@@ -80,10 +80,7 @@ async fn a_protected_create_that_finds_the_node_of_the_closing_session() {
     let closing = direct(&server).await;
     let ours = direct(&server).await;
     let prefix = protection("b1f4c5c0-0000-4000-8000-000000000000");
-    closing
-        .create("/lock", "", CreateMode::Persistent)
-        .await
-        .unwrap();
+    create(&closing, "/lock", "").await;
     let (theirs, _) = closing
         .create(
             &format!("/lock/{prefix}lock-"),
@@ -202,10 +199,7 @@ async fn suspended_is_not_ignored() {
     let proxy = Proxy::to(port(&server));
     let other = direct(&server).await;
     let client = through(&proxy).await;
-    other
-        .create("/config", "1", CreateMode::Persistent)
-        .await
-        .unwrap();
+    create(&other, "/config", "1").await;
     Queue::new(&other, "/jobs").put(["job"]).await.unwrap();
 
     let lock = Lock::new(&client, "/lock").acquire().await.unwrap();
@@ -296,10 +290,7 @@ async fn a_dropped_watch_is_removed_from_the_server() {
     let server = start("");
     let client = direct(&server).await;
     let other = direct(&server).await;
-    client
-        .create("/a", "", CreateMode::Persistent)
-        .await
-        .unwrap();
+    create(&client, "/a", "").await;
     for path in ["/a", "/missing"] {
         drop(client.exists_and_watch(path).await.unwrap());
     }
@@ -323,10 +314,7 @@ async fn a_dropped_watch_is_removed_from_the_server() {
     drop(beside);
     client.sync("/").await.unwrap();
     other.set("/a", "1", -1).await.unwrap();
-    other
-        .create("/a/b", "", CreateMode::Persistent)
-        .await
-        .unwrap();
+    create(&other, "/a/b", "").await;
     soon("event", kept).await.unwrap();
     soon("event", came).await.unwrap();
     assert!(
@@ -341,10 +329,7 @@ async fn remove_watches_is_tried_once_on_a_server_without_it() {
     let server = start("");
     let proxy = Proxy::to_oldest(port(&server));
     let client = connect(&proxy.address()).await;
-    client
-        .create("/a", "", CreateMode::Persistent)
-        .await
-        .unwrap();
+    create(&client, "/a", "").await;
     let mut states = client.state();
     drop(client.get_and_watch("/a").await.unwrap());
     until(&mut states, SessionState::Disconnected).await;

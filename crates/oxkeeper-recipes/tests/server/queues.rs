@@ -142,10 +142,7 @@ async fn a_simple_queue_gives_its_items_in_their_order() {
     for item in ["a", "b", "c"] {
         queue.offer(item).await.unwrap();
     }
-    client
-        .create("/deep/queue/other", "", CreateMode::Persistent)
-        .await
-        .unwrap();
+    create(&client, "/deep/queue/other", "").await;
     assert_eq!(
         names(&client, "/deep/queue").await,
         ["other", "qn-0000000001", "qn-0000000002", "qn-0000000003"]

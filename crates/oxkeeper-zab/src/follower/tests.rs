@@ -5,8 +5,9 @@ mod members;
 use super::super::testing::{
     Bench, commit, durable, ensemble, error_txn, new_leader, proposal, txn, up_to_date, z,
 };
+use crate::testing::{heard, note};
 use crate::{Event, LinkId, Standing, ZabSettings};
-use oxkeeper_proto::election::{Notification, PeerState};
+use oxkeeper_proto::election::PeerState;
 use oxkeeper_proto::quorum::{LEARNER_PROTOCOL, Packet};
 use oxkeeper_types::persist::Persisted;
 use oxkeeper_types::{Epoch, ServerId};
@@ -666,19 +667,8 @@ fn long_sync_limit_does_not_extend_the_wait_for_uptodate() {
 
 /// Delivers a voter's notification from the round that elected the leader.
 fn notify(f: &mut Bench, from: i64, state: PeerState, leader: i64) -> Vec<String> {
-    let notification = Notification {
-        state,
-        leader: ServerId(leader),
-        zxid: z(1, 3),
-        round: 1,
-        peer_epoch: Epoch(2),
-        version: 2,
-        config: None,
-    };
-    f.step(Event::Notification {
-        from: ServerId(from),
-        notification,
-    })
+    let notification = note(state, leader, z(1, 3), 1, 2);
+    f.step(heard(from, notification))
 }
 
 #[test]
@@ -690,19 +680,13 @@ fn follower_leaves_leader_that_quorum_suspects() {
         "server 2 may run ZooKeeper"
     );
 
-    let state = PeerState::Looking;
-    let leader = ServerId(i64::MIN);
-    let zxid = oxkeeper_types::Zxid::NONE;
-    let peer_epoch = Epoch(i64::MIN);
-    let notification = Notification {
-        state,
-        leader,
-        zxid,
-        round: 1,
-        peer_epoch,
-        version: 2,
-        config: None,
-    };
+    let notification = note(
+        PeerState::Looking,
+        i64::MIN,
+        oxkeeper_types::Zxid::NONE,
+        1,
+        i64::MIN,
+    );
 
     assert_eq!(
         f.step(Event::Notification {
@@ -749,17 +733,7 @@ fn a_voter_in_an_election_probes_a_follower_whose_probe_precedes_its_state() {
     let mut f = Bench::new(1, crate::testing::durable(3));
     let mut probes = |state, leader, zxid| {
         let from = ServerId(2);
-        let leader = ServerId(leader);
-        let peer_epoch = Epoch(1);
-        let notification = Notification {
-            state,
-            leader,
-            zxid,
-            round: 1,
-            peer_epoch,
-            version: 2,
-            config: None,
-        };
+        let notification = note(state, leader, zxid, 1, 1);
         let outputs = f.outputs(Event::Notification { from, notification });
         outputs
             .iter()
@@ -781,17 +755,7 @@ fn a_learner_leaves_a_candidate_that_has_joined_a_later_round() {
     let round = f.zab.report().election_round;
     let mut vote = |from, round| {
         let from = ServerId(from);
-        let state = PeerState::Looking;
-        let peer_epoch = Epoch(1);
-        let notification = Notification {
-            state,
-            leader: from,
-            zxid: z(1, 3),
-            round,
-            peer_epoch,
-            version: 2,
-            config: None,
-        };
+        let notification = note(PeerState::Looking, from.0, z(1, 3), round, 1);
         f.step(Event::Notification { from, notification })
     };
 

@@ -5,9 +5,9 @@ mod liveness;
 mod members;
 mod synchronisation;
 
-use crate::testing::{Bench, durable, ensemble, hello, txn, z};
+use crate::testing::{Bench, durable, ensemble, heard, hello, note, txn, z};
 use crate::{Durable, Event, LinkId, Standing, ZabSettings};
-use oxkeeper_proto::election::{Notification, PeerState};
+use oxkeeper_proto::election::PeerState;
 use oxkeeper_proto::quorum::{LearnerInfo, Packet};
 use oxkeeper_types::ensemble::{Ensemble, MemberRules};
 use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
@@ -241,19 +241,8 @@ fn looking_voter_ends_epoch_wait_if_configured() {
 
 /// Delivers a notification from `voter`.
 fn notify(bench: &mut Bench, voter: i64, state: PeerState, leader: i64, round: i64) -> Vec<String> {
-    let notification = Notification {
-        state,
-        leader: ServerId(leader),
-        zxid: z(1, 9),
-        round,
-        peer_epoch: Epoch(1),
-        version: 2,
-        config: None,
-    };
-    bench.step(Event::Notification {
-        from: ServerId(voter),
-        notification,
-    })
+    let notification = note(state, leader, z(1, 9), round, 1);
+    bench.step(heard(voter, notification))
 }
 
 #[test]

@@ -1,10 +1,12 @@
 //! Packet transcripts of observer masters, and the observer's choice among them.
 
-use oxkeeper_proto::election::{Notification, PeerState};
+use oxkeeper_proto::election::PeerState;
 use oxkeeper_proto::quorum::{LEARNER_PROTOCOL, LearnerInfo, Packet};
 use oxkeeper_types::{Epoch, ServerId, Zxid};
 
-use crate::testing::{Bench, commit, durable, ensemble, members, members_txn, proposal, txn, z};
+use crate::testing::{
+    Bench, commit, durable, ensemble, heard, members, members_txn, note, proposal, txn, z,
+};
 use crate::{Event, LinkId, ZabSettings};
 
 /// Server 1 follows on link 9 in epoch 2, with a log through ⟨1,3⟩.
@@ -228,21 +230,8 @@ fn refused_dial_in_round(o: &mut Bench, leader: i64, follower: i64, round: i64) 
         (follower, PeerState::Following),
     ] {
         let leader = ServerId(leader);
-        let zxid = z(1, 1);
-        let peer_epoch = Epoch(2);
-        let notification = Notification {
-            state,
-            leader,
-            zxid,
-            round,
-            peer_epoch,
-            version: 2,
-            config: None,
-        };
-        lines.extend(o.step(Event::Notification {
-            from: ServerId(from),
-            notification,
-        }));
+        let notification = note(state, leader.0, z(1, 1), round, 2);
+        lines.extend(o.step(heard(from, notification)));
     }
 
     let dialled = lines
@@ -344,15 +333,7 @@ fn queried(o: &mut Bench, event: Event) -> Vec<ServerId> {
 
 /// The observer's leader after `from` has reported that it follows `leader`.
 fn leader_after_report(o: &mut Bench, from: ServerId, leader: ServerId, epoch: i64) -> ServerId {
-    let notification = Notification {
-        state: PeerState::Following,
-        leader,
-        zxid: z(1, 1),
-        round: 7,
-        peer_epoch: Epoch(epoch),
-        version: 2,
-        config: None,
-    };
+    let notification = note(PeerState::Following, leader.0, z(1, 1), 7, epoch);
     o.step(Event::Notification { from, notification });
     o.zab.report().leader.unwrap()
 }

@@ -1,9 +1,9 @@
 //! Transcripts of two voters with an oracle.
 
-use oxkeeper_proto::election::{Notification, PeerState};
-use oxkeeper_types::{Epoch, ServerId, Zxid};
+use oxkeeper_proto::election::PeerState;
+use oxkeeper_types::{ServerId, Zxid};
 
-use crate::testing::{Bench, durable, ensemble, members, z};
+use crate::testing::{Bench, durable, ensemble, members, note, z};
 use crate::{Event, ZabSettings};
 
 fn settings(me: i64) -> ZabSettings {
@@ -69,19 +69,8 @@ fn a_returning_voter_and_an_observer_join_a_lone_leader() {
     for me in [1, 4] {
         let mut b = Bench::with(settings(me), durable(3));
         b.oracle(true);
-        let state = PeerState::Leading;
         let leader = ServerId(2);
-        let zxid = z(1, 3);
-        let peer_epoch = Epoch(2);
-        let notification = Notification {
-            state,
-            leader,
-            zxid,
-            round: 7,
-            peer_epoch,
-            version: 2,
-            config: None,
-        };
+        let notification = note(PeerState::Leading, leader.0, z(1, 3), 7, 2);
 
         assert_eq!(
             b.step(Event::Notification {

@@ -1,9 +1,9 @@
 //! Electors and candidates that die, or only seem to, before the epoch is established.
 
-use oxkeeper_proto::election::{Notification, PeerState};
-use oxkeeper_types::{Epoch, Millis, ServerId};
+use oxkeeper_proto::election::PeerState;
+use oxkeeper_types::{Millis, ServerId};
 
-use crate::testing::{Bench, durable, z};
+use crate::testing::{Bench, durable, heard, note, z};
 use crate::{Event, LinkId, Output, Standing};
 
 /// The default `finalize_wait`, for which a voter may reconnect by itself.
@@ -17,20 +17,15 @@ fn set_link(bench: &mut Bench, peer: i64, up: bool) {
 }
 
 fn vote_for_3(bench: &mut Bench, voter: i64) {
-    let notification = Notification {
-        state: PeerState::Looking,
-        leader: ServerId(3),
-        zxid: z(1, 3),
-        round: bench.zab.report().election_round,
-        peer_epoch: Epoch(1),
-        version: 2,
-        config: None,
-    };
+    let notification = note(
+        PeerState::Looking,
+        3,
+        z(1, 3),
+        bench.zab.report().election_round,
+        1,
+    );
 
-    bench.step(Event::Notification {
-        from: ServerId(voter),
-        notification,
-    });
+    bench.step(heard(voter, notification));
 }
 
 /// Server `me`, in the finalize wait after `voter` has voted for server 3.

@@ -4,10 +4,9 @@ use super::*;
 use oxkeeper_client::{Acl, Id, Perms};
 
 fn ensemble(lines: impl Fn(&Path) -> String) -> Trio {
-    let mut trio = Trio::new("backup-credentials", |_, text, trio| {
+    let trio = Trio::start_edited("backup-credentials", |_, text, trio| {
         text + &lines(trio.dir())
     });
-    (1..=3).for_each(|id| trio.start_again(id));
     trio.wait_for_leader(3);
     trio
 }

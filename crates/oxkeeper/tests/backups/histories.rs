@@ -19,7 +19,7 @@ fn write(client: &Client, path: &str, updates: usize) {
 fn restart(trio: &mut Trio, between: impl Fn(&Trio, usize)) {
     trio.stop();
     (1..=3).for_each(|id| between(trio, id));
-    (1..=3).for_each(|id| trio.start_again(id));
+    trio.start_all();
     trio.wait_for_leader(3);
 }
 

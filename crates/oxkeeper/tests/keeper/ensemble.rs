@@ -1,6 +1,6 @@
 //! Keeper's writes through a follower and an observer master, and a leader that lacks them.
 
-use super::wire::*;
+use super::wire::{create, *};
 use super::{F220, ON};
 use crate::processes::*;
 use oxkeeper_launcher::Flow;

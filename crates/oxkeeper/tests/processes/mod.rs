@@ -7,6 +7,7 @@ pub(crate) mod window;
 
 use oxkeeper_client::blocking::{Client, Options};
 use oxkeeper_launcher::{self as launcher, Member, Process, Signal, base_config};
+use oxkeeper_types::CreateMode;
 use rustix::process::{Pid, kill_process};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -16,6 +17,11 @@ use std::time::Duration;
 pub(crate) use oxkeeper_launcher::{Proxy, Rng, ask, eventually, skip};
 
 pub(crate) const TIMEOUT: Duration = launcher::TIMEOUT;
+
+#[track_caller]
+pub(crate) fn create(client: &Client, path: &str, data: impl AsRef<[u8]>) {
+    client.create(path, data, CreateMode::Persistent).unwrap();
+}
 
 pub(crate) struct Scratch(pub PathBuf, tempfile::TempDir);
 
@@ -199,9 +205,17 @@ pub(crate) struct Trio {
 
 impl Trio {
     pub(crate) fn start(name: &str) -> Trio {
-        let mut trio = Trio::new(name, |_, text, _| text);
-        (1..=3).for_each(|id| trio.start_again(id));
+        Trio::start_edited(name, |_, text, _| text)
+    }
+
+    pub(crate) fn start_edited(name: &str, edit: impl Fn(usize, String, &Trio) -> String) -> Trio {
+        let mut trio = Trio::new(name, edit);
+        trio.start_all();
         trio
+    }
+
+    pub(crate) fn start_all(&mut self) {
+        (1..=3).for_each(|id| self.start_again(id));
     }
 
     /// Starts nothing yet. `edit` gets a server's ID and configuration, and returns the

@@ -2,7 +2,6 @@
 //! ZooKeeper.
 
 use crate::processes::*;
-use oxkeeper_client::CreateMode;
 use oxkeeper_client::blocking::Client;
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
@@ -39,9 +38,7 @@ pub(crate) fn nodes(client: &Client) -> Vec<String> {
 fn serve(trio: &mut Trio, ids: &[usize], path: &str, expected: &[&str]) {
     ids.iter().for_each(|id| trio.start_again(*id));
     let (leader, _) = trio.wait_for_leader(3);
-    trio.client(leader)
-        .create(path, b"", CreateMode::Persistent)
-        .unwrap();
+    create(&trio.client(leader), path, b"");
     (1..=3).for_each(|id| assert_eq!(nodes(&trio.client(id)), expected, "server {id}"));
     trio.stop();
 }
@@ -127,7 +124,7 @@ fn trust_empty_works_after_a_start_without_it() {
          done",
     );
 
-    (1..=3).for_each(|id| trio.start_again(id));
+    trio.start_all();
     eventually("the log names the setting", || {
         (1..=3).all(|id| trio.log(id).contains("snapshot.trust.empty=true"))
     });
@@ -144,10 +141,7 @@ fn trust_empty_works_after_a_start_without_it() {
 fn standalone(name: &str) -> Scratch {
     let scratch = Scratch::new(name);
     let server = Single::start(&scratch.config(""));
-    server
-        .client()
-        .create("/a", b"", CreateMode::Persistent)
-        .unwrap();
+    create(&server.client(), "/a", b"");
     server.stop();
     scratch
 }

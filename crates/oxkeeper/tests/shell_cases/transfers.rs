@@ -1,7 +1,7 @@
 //! `mv`, `cp`, `import` and `deleteall` lose no data and open no node.
 
 use crate::processes::window::Window;
-use crate::processes::{Trio, eventually, signal, wait};
+use crate::processes::{Trio, create, eventually, signal, wait};
 use crate::shell_subtrees::Stage;
 use oxkeeper_client::{CreateMode, ErrorCode};
 use serde_json::json;
@@ -63,9 +63,7 @@ fn a_destination_inside_the_source_is_refused_under_any_address() {
 
     let trio = Trio::start("shell-within-trio");
     trio.wait_for_leader(3);
-    trio.client(1)
-        .create("/app", "", CreateMode::Persistent)
-        .unwrap();
+    create(&trio.client(1), "/app", "");
     for (from, to) in [(1, 2), (2, 3), (3, 1)] {
         let [from, to] = [from, to].map(|id| format!("127.0.0.1:{}/app", trio.port(id)));
         assert!(
@@ -225,9 +223,7 @@ fn deleteall_handles_paths_that_exceed_one_request() {
     let client = stage.client();
     let name = format!("/{}", "d".repeat(1000));
     for depth in 1..=60 {
-        client
-            .create(&name.repeat(depth), "", CreateMode::Persistent)
-            .unwrap();
+        create(&client, &name.repeat(depth), "");
     }
     stage.ok(&["deleteall", &name]);
     assert!(!stage.has(&name));

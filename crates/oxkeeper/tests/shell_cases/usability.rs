@@ -134,10 +134,9 @@ fn mistyped_command_lines_name_the_fix() {
 
 #[test]
 fn status_names_the_product_and_the_ids_with_only_srvr_allowed() {
-    let mut trio = Trio::new("shell-status", |_, text, _| {
+    let mut trio = Trio::start_edited("shell-status", |_, text, _| {
         text.replace("whitelist=*", "whitelist=srvr")
     });
-    (1..=3).for_each(|id| trio.start_again(id));
     trio.wait_for_leader(3);
     let servers = [3, 1, 2]
         .map(|id| format!("127.0.0.1:{}", trio.port(id)))

@@ -115,7 +115,7 @@ fn the_history_record_incidents_and_archive_identity_of_release_0_1_1_are_read()
             .unwrap()
             .success()
     );
-    (1..=3).for_each(|id| trio.start_again(id));
+    trio.start_all();
     trio.wait_for_leader(3);
     let record = |dir: &Path| std::fs::read_to_string(dir.join("version-2/.history")).unwrap();
     assert!(record(&trio.data(2)).contains("history=7c5909e7039ced16-0-00000000\n"));

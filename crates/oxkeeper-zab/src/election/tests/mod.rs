@@ -7,6 +7,7 @@ mod rules;
 mod world;
 mod zookeeper;
 
+use crate::testing::note;
 use oxkeeper_proto::election::{Notification, PeerState};
 use oxkeeper_types::ensemble::{Ensemble, MemberRules};
 use oxkeeper_types::{Epoch, Millis, ServerId, Zxid};
@@ -36,25 +37,6 @@ pub(super) fn members(voters: i64, members: i64, more: &str) -> Ensemble {
 
 pub(super) fn zxid(epoch: i64, counter: u32) -> Zxid {
     Zxid::new(Epoch(epoch), counter)
-}
-
-/// A notification of format 2 without a configuration.
-pub(super) fn note(
-    state: PeerState,
-    leader: i64,
-    zxid: Zxid,
-    round: i64,
-    epoch: i64,
-) -> Notification {
-    Notification {
-        state,
-        leader: ServerId(leader),
-        zxid,
-        round,
-        peer_epoch: Epoch(epoch),
-        version: 2,
-        config: None,
-    }
 }
 
 /// One election and the messages that it wants to send.

@@ -1,8 +1,8 @@
 //! A new membership, from its proposal to who leads by it.
 
-use crate::testing::{Bench, durable, ensemble, hello, members, members_txn, z};
+use crate::testing::{Bench, durable, ensemble, heard, hello, members, members_txn, note, z};
 use crate::{Event, LinkId, ZabSettings};
-use oxkeeper_proto::election::{Notification, PeerState};
+use oxkeeper_proto::election::PeerState;
 use oxkeeper_proto::quorum::{LearnerInfo, Packet};
 use oxkeeper_types::ensemble::Ensemble;
 use oxkeeper_types::{Epoch, ServerId};
@@ -197,22 +197,8 @@ fn an_observer_that_the_proposed_membership_promotes_counts_for_a_new_epoch() {
     settings.reconfig_enabled = true;
     settings.last_seen = Some(members(&[1, 4], &[], z(1, 3)));
     let mut l = Bench::with(settings, durable(3));
-    let state = PeerState::Looking;
-    let leader = ServerId(1);
-    let peer_epoch = Epoch(1);
-    let notification = Notification {
-        state,
-        leader,
-        zxid: z(1, 3),
-        round: 1,
-        peer_epoch,
-        version: 2,
-        config: None,
-    };
-    l.step(Event::Notification {
-        from: ServerId(4),
-        notification,
-    });
+    let notification = note(PeerState::Looking, 1, z(1, 3), 1, 1);
+    l.step(heard(4, notification));
 
     l.elect(1);
     l.join(2, 2, 1);
