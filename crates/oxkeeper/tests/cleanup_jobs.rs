@@ -59,7 +59,7 @@ fn large_writes_leave_no_logs_that_a_cleanup_by_count_would_lose() {
     let scratch = Scratch::new("large-writes");
     let config = scratch.config("");
     let server = Single::start(&config);
-    create(&server.client(), "/node", vec![7; 0]);
+    create(&server.client(), "/node", "");
 
     let client = server.client();
     for value in 0..60 {
@@ -79,7 +79,7 @@ fn short_runs_leave_no_logs_that_a_cleanup_by_count_would_lose() {
     for run in 0..7 {
         let server = Single::start(&config);
         assert_eq!(tree(&server.client()).len(), 4 + run);
-        create(&server.client(), &format!("/{run}"), vec![7; 1]);
+        create(&server.client(), &format!("/{run}"), "1");
         drop(server);
         keep_newest(&data, 1);
     }
@@ -110,7 +110,7 @@ fn a_member_that_reads_three_logs_at_its_start_writes_a_snapshot() {
 fn after_a_standalone_start_the_newest_snapshot_has_everything() {
     let (scratch, server) = single("start-snapshot", "");
     let config = scratch.0.join("zoo.cfg");
-    create(&server.client(), "/node", vec![7; 1]);
+    create(&server.client(), "/node", "1");
     server.stop();
 
     assert_survives(Single::start(&config), &config, || {

@@ -1,6 +1,5 @@
 //! `--help`, completions, man pages, and the generated part of docs/reference/commands.md.
 
-use std::path::Path;
 use std::process::{Command, Output};
 
 fn run(words: &[&str]) -> Output {
@@ -91,13 +90,7 @@ fn completions_and_man_pages_cover_every_subcommand() {
 fn the_command_reference_is_up_to_date() {
     let marker = "<!-- Generated from here on: TEST_RECORD=1 cargo test -p oxkeeper --test \
                   process help -->\n";
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/commands.md");
-    let page = std::fs::read_to_string(&path).unwrap();
-
-    let mut expected = format!(
-        "{}{marker}",
-        page.split_once(marker).expect("the page has the marker").0
-    );
+    let mut expected = String::new();
     for name in subcommands() {
         let help: String = stdout(&["help", &name])
             .lines()
@@ -106,14 +99,7 @@ fn the_command_reference_is_up_to_date() {
         expected += &format!("\n## oxkeeper {name}\n\n```text\n{help}```\n");
     }
 
-    if std::env::var_os("TEST_RECORD").is_some() {
-        std::fs::write(&path, expected).unwrap();
-    } else {
-        assert!(
-            page == expected,
-            "docs/reference/commands.md is stale. {marker}"
-        );
-    }
+    oxkeeper_launcher::assert_generated("commands.md", marker, &expected);
 }
 
 #[test]

@@ -319,3 +319,15 @@ impl Drop for Process {
         self.crash();
     }
 }
+
+/// Compares what follows `marker` in a page of `docs/reference`, or renews it with `TEST_RECORD`.
+pub fn assert_generated(name: &str, marker: &str, expected: &str) {
+    let path = format!("{}/../../docs/reference/{name}", env!("CARGO_MANIFEST_DIR"));
+    let page = fs::read_to_string(&path).expect("the page exists");
+    let (introduction, generated) = page.split_once(marker).expect("the page has the marker");
+    if std::env::var_os("TEST_RECORD").is_some() {
+        fs::write(&path, [introduction, marker, expected].concat()).expect("the page is writable");
+    } else {
+        assert!(generated == expected, "{name} is stale. {marker}");
+    }
+}

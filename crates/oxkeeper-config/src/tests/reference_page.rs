@@ -2,7 +2,6 @@
 //! the page is current.
 
 use crate::options::{self, KeySource, Kind, OptionDef, SECTIONS, Status, Unit};
-use std::path::Path;
 
 const MARKER: &str =
     "<!-- Generated from here on: TEST_RECORD=1 cargo test -p oxkeeper-config reference_page -->\n";
@@ -115,15 +114,5 @@ fn tables() -> String {
 
 #[test]
 fn the_configuration_reference_is_up_to_date() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/configuration.md");
-    let page = std::fs::read_to_string(&path).unwrap();
-    let (introduction, generated) = page.split_once(MARKER).expect("the page has the marker");
-    if std::env::var_os("TEST_RECORD").is_some() {
-        std::fs::write(&path, format!("{introduction}{MARKER}{}", tables())).unwrap();
-    } else {
-        assert!(
-            generated == tables(),
-            "docs/reference/configuration.md is stale. {MARKER}"
-        );
-    }
+    oxkeeper_launcher::assert_generated("configuration.md", MARKER, &tables());
 }

@@ -2,7 +2,6 @@
 //! is current.
 
 use super::*;
-use std::path::Path;
 
 const MARKER: &str = "<!-- Generated from here on: TEST_RECORD=1 cargo test -p oxkeeper-server \
                       --lib metrics_page -->\n";
@@ -66,15 +65,5 @@ fn tables() -> String {
 
 #[test]
 fn the_metrics_page_is_up_to_date() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/metrics.md");
-    let page = std::fs::read_to_string(&path).unwrap();
-    let (introduction, generated) = page.split_once(MARKER).expect("the page has the marker");
-    if std::env::var_os("TEST_RECORD").is_some() {
-        std::fs::write(&path, format!("{introduction}{MARKER}{}", tables())).unwrap();
-    } else {
-        assert!(
-            generated == tables(),
-            "docs/reference/metrics.md is stale. {MARKER}"
-        );
-    }
+    oxkeeper_launcher::assert_generated("metrics.md", MARKER, &tables());
 }
