@@ -265,7 +265,7 @@ impl Ensemble {
         let LeaseRole::Reporter(reporter) = &self.lease_role else {
             return;
         };
-        let Some(sent_at) = reporter.current_at() else {
+        let Some(sent_at) = reporter.lag_start() else {
             return;
         };
 

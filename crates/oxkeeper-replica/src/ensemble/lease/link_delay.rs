@@ -12,7 +12,7 @@
 use oxkeeper_types::{Millis, Zxid};
 use std::collections::VecDeque;
 
-/// Further commits are not noted, which only makes a member that is far behind look more so.
+/// Further commits share the last entry, which only makes a member that is far behind look more so.
 const AWAITED_MAX: usize = 256;
 
 /// Its times are on the leader's clock.
@@ -47,9 +47,11 @@ impl LinkDelay {
         self.limit
     }
 
-    /// A time at which the leader had committed nothing that this server lacks now.
-    pub(super) fn current_at(&self) -> Option<Millis> {
-        self.current_at
+    /// The time from which the lag counts. Grants can be seconds apart, so a missing commit counts
+    /// from the first one that named it. A learner that is behind must prove that it is current.
+    pub(super) fn lag_start(&self) -> Option<Millis> {
+        let named = self.awaited.front().filter(|_| !self.is_behind);
+        self.current_at.max(named.map(|(named_at, _)| *named_at))
     }
 
     /// After a snapshot, the leader lets a learner start before it has sent the later transactions.
@@ -71,6 +73,8 @@ impl LinkDelay {
     pub(super) fn on_commit_named(&mut self, sent_at: Millis, committed: Zxid, logged: Zxid) {
         if self.awaited.len() < AWAITED_MAX {
             self.awaited.push_back((sent_at, committed));
+        } else if let Some((_, last)) = self.awaited.back_mut() {
+            *last = committed.max(*last);
         }
 
         while let Some(&(named_at, _)) = self.awaited.front().filter(|(_, zxid)| *zxid <= logged) {
@@ -83,7 +87,8 @@ impl LinkDelay {
     pub(super) fn on_grant(&mut self, sent_at: Millis) -> bool {
         let newest_at = self.newest_at.map_or(sent_at, |newest| newest.max(sent_at));
         self.newest_at = Some(newest_at);
-        let age = newest_at - *self.current_at.get_or_insert(sent_at);
+        self.current_at.get_or_insert(sent_at);
+        let age = newest_at - self.lag_start().unwrap_or(sent_at);
 
         // The lower threshold keeps a learner at the limit from changing back and forth.
         let threshold = if self.is_behind {
@@ -128,9 +133,13 @@ mod tests {
 
         // It is always one commit short of the quorum, and no grant arrives on the link.
         assert!((0..100).all(|step| !is_behind(100 * step, step + 1, step)));
-        assert!(!is_behind(10_200, 103, 99));
-        assert!(is_behind(10_300, 104, 99));
+        assert!(!is_behind(10_300, 103, 99));
+        assert!(is_behind(10_301, 104, 99));
         assert!(!is_behind(10_400, 104, 104));
+
+        assert!(!is_behind(20_000, 105, 104), "a gap between grants");
+        assert!((1..=400).all(|ms| !is_behind(20_000 + ms, 105 + ms, 104)));
+        assert!(is_behind(20_700, 600, 400), "more than AWAITED_MAX");
     }
 
     #[test]

@@ -240,8 +240,8 @@ impl Reporter {
         }
     }
 
-    pub(crate) fn current_at(&self) -> Option<Millis> {
-        self.delay.current_at()
+    pub(crate) fn lag_start(&self) -> Option<Millis> {
+        self.delay.lag_start()
     }
 
     /// Another holder's grant shows the link's progress too.
