@@ -48,10 +48,12 @@ impl LinkDelay {
     }
 
     /// The time from which the lag counts. Grants can be seconds apart, so a missing commit counts
-    /// from the first one that named it. A learner that is behind must prove that it is current.
+    /// from the first one that named it, but at most `limit` later than the last proof of progress.
     pub(super) fn lag_start(&self) -> Option<Millis> {
+        let current_at = self.current_at?;
         let named = self.awaited.front().filter(|_| !self.is_behind);
-        self.current_at.max(named.map(|(named_at, _)| *named_at))
+        let named_at = named.map_or(current_at, |(named_at, _)| *named_at);
+        Some(named_at.min(current_at + self.limit).max(current_at))
     }
 
     /// After a snapshot, the leader lets a learner start before it has sent the later transactions.
@@ -137,9 +139,11 @@ mod tests {
         assert!(is_behind(10_301, 104, 99));
         assert!(!is_behind(10_400, 104, 104));
 
-        assert!(!is_behind(20_000, 105, 104), "a gap between grants");
-        assert!((1..=400).all(|ms| !is_behind(20_000 + ms, 105 + ms, 104)));
-        assert!(is_behind(20_700, 600, 400), "more than AWAITED_MAX");
+        assert!(!is_behind(10_900, 105, 104), "a gap between grants");
+        assert!((1..=300).all(|ms| !is_behind(10_900 + ms, 105 + ms, 104)));
+        assert!(is_behind(11_600, 600, 400), "more than AWAITED_MAX");
+        assert!(!is_behind(11_700, 600, 600));
+        assert!(is_behind(12_501, 601, 600), "a gap of twice the limit");
     }
 
     #[test]
