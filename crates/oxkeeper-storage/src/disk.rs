@@ -67,6 +67,13 @@ pub trait Disk: Send + Sync {
     /// Makes creations, renames and removals in `dir` durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
+    /// Runs `work` and syncs `dir`, at the same time if possible.
+    #[doc(hidden)]
+    fn sync_dir_during(&self, dir: &Path, work: &dyn Fn() -> io::Result<()>) -> io::Result<()> {
+        work()?;
+        self.sync_dir(dir)
+    }
+
     /// Calls [`DiskFile::sync_data`] on each file, at the same time if possible.
     fn sync_files(&self, files: &[Box<dyn DiskFile>]) -> io::Result<()> {
         files.iter().try_for_each(|file| file.sync_data())

@@ -36,7 +36,7 @@ impl RecoveryReport {
         }
         for path in &self.log.removed {
             let text = format!(
-                "removed {}; if it held transactions, they are in a replaced-* directory",
+                "removed {}; if it held valid transactions, they are in a replaced-* directory",
                 path.display()
             );
             all.push(Finding {

@@ -63,6 +63,18 @@ impl Disk for RealDisk {
         boxed(Ok(file))
     }
 
+    fn sync_dir_during(&self, dir: &Path, work: &dyn Fn() -> io::Result<()>) -> io::Result<()> {
+        thread::scope(|scope| {
+            let builder = thread::Builder::new().name("sync".into());
+            let thread = builder.spawn_scoped(scope, || self.sync_dir(dir));
+            work()?;
+            match thread {
+                Ok(thread) => thread.join().expect("a sync does not panic"),
+                Err(_) => self.sync_dir(dir),
+            }
+        })
+    }
+
     fn sync_files(&self, files: &[Box<dyn DiskFile>]) -> io::Result<()> {
         let Some((first, others)) = files.split_first() else {
             return Ok(());

@@ -20,7 +20,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         like: "DK021",
         edits: &[(
             "storage/src/log/writer.rs",
-            "if «new_file.is_some()» {",
+            "if «new_file.is_some()» && !is_name_synced {",
             "false",
         )],
     },

@@ -170,10 +170,14 @@ fn note_log(disk: &dyn Disk, path: &Path, usage: &mut Usage) -> Result<(), Stora
     let Opened::Log(mut reader) = LogFileReader::open(disk, path)? else {
         return Ok(());
     };
+    let mut last = Zxid::NONE;
     loop {
         match reader.read_next()? {
-            Next::Record(record) => usage.note_record(&record.body),
-            Next::Stop(bad @ Stop::Bad { .. }) => return Err(bad.into_error(path, Zxid::NONE)),
+            Next::Record(record) => {
+                usage.note_record(&record.body);
+                last = record.zxid;
+            }
+            Next::Stop(bad @ Stop::Bad { .. }) => return Err(bad.into_error(path, last)),
             Next::Stop(_) => return Ok(()),
         }
     }

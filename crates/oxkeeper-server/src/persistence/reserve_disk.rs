@@ -174,6 +174,10 @@ impl Disk for ReserveDisk {
         self.inner().sync_dir(dir)
     }
 
+    fn sync_dir_during(&self, dir: &Path, work: &dyn Fn() -> io::Result<()>) -> io::Result<()> {
+        self.inner().sync_dir_during(dir, work)
+    }
+
     fn sync_files(&self, files: &[Box<dyn DiskFile>]) -> io::Result<()> {
         self.inner().sync_files(files)
     }

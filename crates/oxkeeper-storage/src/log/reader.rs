@@ -112,15 +112,6 @@ impl LogFileReader {
     /// Opens a log and checks its magic number. Like ZooKeeper, it ignores the version and dbid
     /// (DK028).
     pub fn open(disk: &dyn Disk, path: &Path) -> StorageResult<Opened> {
-        LogFileReader::open_torn(disk, path, 0)
-    }
-
-    /// A missing header is corruption only if a valid record starts after `torn_bytes`.
-    pub(super) fn open_torn(
-        disk: &dyn Disk,
-        path: &Path,
-        torn_bytes: u64,
-    ) -> StorageResult<Opened> {
         let file = disk
             .open_read(path)
             .map_err(|e| StorageError::io("open", path, e))?;
@@ -152,7 +143,7 @@ impl LogFileReader {
             .map_or(0, |last| last + 1);
         if header[..written] == format::header()[..written] {
             let beyond = Window::new(&*file, WINDOW_BYTES)
-                .look_beyond(torn_bytes.min(length)..length)
+                .look_beyond(0..length)
                 .map_err(|e| StorageError::io("read", path, e))?;
             if beyond.last_record.is_none() {
                 return Ok(Opened::NoHeader);

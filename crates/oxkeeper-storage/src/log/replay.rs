@@ -246,13 +246,10 @@ fn has_records(
     synced: Zxid,
     report: &mut LogReport,
 ) -> StorageResult<bool> {
-    // Only a server that maintains `.lastSynced` syncs a header together with later sectors.
-    let may_be_torn = is_last && synced != Zxid::NONE && synced < file.first;
-    let torn_bytes = if may_be_torn { TORN_BYTES_MAX } else { 0 };
     let last_good = Zxid(file.first.0.saturating_sub(1));
 
-    let Opened::Log(mut reader) = LogFileReader::open_torn(disk, &file.path, torn_bytes)? else {
-        if is_last {
+    let Opened::Log(mut reader) = LogFileReader::open(disk, &file.path)? else {
+        if is_last && file.length > 0 {
             report.cut = Some(Cut {
                 path: file.path.clone(),
                 offset: 0,

@@ -573,20 +573,13 @@ fn empty_file_does_not_hide_records_in_an_older_one() {
 }
 
 #[test]
-fn records_after_a_zeroed_header_are_kept_unless_their_log_was_never_synced() {
-    for (synced, is_kept) in [(Zxid::NONE, true), (Zxid(3), true), (Zxid(2), false)] {
-        let fixture = Fixture::with_files(&[&[1, 2], &[3, 4, 5, 6, 7, 8]]);
-        fixture.damage(3, |bytes| bytes[..512].fill(0));
+fn records_after_a_zeroed_header_are_corruption() {
+    let fixture = Fixture::with_files(&[&[1, 2], &[3, 4, 5, 6, 7, 8]]);
+    fixture.damage(3, |bytes| bytes[..512].fill(0));
+    assert!(matches!(fixture.replay(0).1, Err(StorageError::Damaged(_))));
 
-        let range = Range {
-            synced,
-            ..range(0, false)
-        };
-        let report = replay_log(&fixture.disk, &fixture.dirs.logs, range, &mut |_, _| Ok(()));
-        assert_eq!(matches!(report, Err(StorageError::Damaged(_))), is_kept);
-        assert_eq!(report.is_ok_and(|report| report.cut.is_some()), !is_kept);
-        assert_eq!(fixture.disk.exists(&fixture.path(3)), is_kept);
-    }
+    fixture.damage(3, |bytes| bytes.fill(0));
+    assert_eq!(fixture.replay(0).1.unwrap().cut.unwrap().offset, 0);
 }
 
 #[test]
@@ -595,7 +588,7 @@ fn a_power_loss_in_the_first_batch_is_not_corruption() {
         let fixture = Fixture::new();
         let mut writer = fixture.writer(SMALL, 0);
         (1..20).for_each(|zxid| writer.append(Zxid(zxid), &body(zxid)).unwrap());
-        fixture.disk.fail_call(1 + seed % 4, Fault::Stop);
+        fixture.disk.fail_call(1 + seed % 6, Fault::Stop);
         writer.sync().unwrap_err();
 
         fixture.disk.crash(Loss::Random(seed));

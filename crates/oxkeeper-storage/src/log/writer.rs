@@ -260,12 +260,13 @@ impl LogWriter {
     /// sync, and one more for the name of a new file. Then it updates `.lastSynced` if that is due,
     /// and closes a file that has outgrown its limit.
     pub fn sync(&mut self) -> StorageResult<()> {
+        let is_name_synced = self.sync_header()?;
         self.write_out(self.options.force_sync)?;
 
         // Sync the directory after creating a file. ZooKeeper does not, so it can lose a whole new
         // log (DK021).
         let new_file = self.new_file.take();
-        if new_file.is_some() {
+        if new_file.is_some() && !is_name_synced {
             let dir = &self.dirs.logs;
             self.disk
                 .sync_dir(dir)
@@ -278,6 +279,25 @@ impl LogWriter {
         }
 
         self.close_if_too_long()
+    }
+
+    /// Records after a missing header count as corruption, so a power loss must not leave them.
+    /// Syncs the header and the name before a first batch that could tear, and says whether it did.
+    fn sync_header(&self) -> StorageResult<bool> {
+        let can_tear = self.options.force_sync && self.buffer.end() > SECTOR_BYTES;
+        let Some(new) = self
+            .current
+            .as_ref()
+            .filter(|log| can_tear && log.written == 0)
+        else {
+            return Ok(false);
+        };
+
+        let write = || new.file.write_durable_at(0, &format::header());
+        self.disk
+            .sync_dir_during(&self.dirs.logs, &write)
+            .map_err(|e| StorageError::io("write", &new.path, e))?;
+        Ok(true)
     }
 
     /// All appends must be synced.
@@ -378,15 +398,6 @@ impl LogWriter {
         let end = buffer.end();
         if end == current.written {
             return Ok(());
-        }
-
-        // Without `.lastSynced`, recovery takes records after a missing header for corruption, so
-        // a power loss must not leave them.
-        if durable && current.written == 0 && end > SECTOR_BYTES && self.synced.is_none() {
-            current
-                .file
-                .sync_data()
-                .map_err(|e| StorageError::io("sync", &current.path, e))?;
         }
 
         current.preallocate(end, self.options.preallocate_bytes)?;
