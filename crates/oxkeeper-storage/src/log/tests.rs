@@ -26,6 +26,13 @@ const SMALL: LogOptions = LogOptions {
     record_bytes_max: 16 << 20,
 };
 
+fn preallocating(preallocate_bytes: u64) -> LogOptions {
+    LogOptions {
+        preallocate_bytes,
+        ..SMALL
+    }
+}
+
 fn range(after: i64, refuse_gap: bool) -> Range<'static> {
     Range {
         after: Zxid(after),
@@ -173,13 +180,7 @@ fn preallocation_grows_in_whole_steps() {
 #[test]
 fn without_preallocation_the_file_ends_with_the_last_record() {
     let fixture = Fixture::new();
-    let mut writer = fixture.writer(
-        LogOptions {
-            preallocate_bytes: 0,
-            ..SMALL
-        },
-        0,
-    );
+    let mut writer = fixture.writer(preallocating(0), 0);
 
     for zxid in 1..=3 {
         writer.append(Zxid(zxid), &body(zxid)).unwrap();
@@ -304,13 +305,7 @@ fn last_synced_forgets_a_purged_log_but_not_a_lost_one() {
 #[test]
 fn oversized_batch_is_synced_in_parts() {
     let fixture = Fixture::new();
-    let mut writer = fixture.writer(
-        LogOptions {
-            preallocate_bytes: 0,
-            ..SMALL
-        },
-        0,
-    );
+    let mut writer = fixture.writer(preallocating(0), 0);
     let before = fixture.disk.calls();
     let large = |zxid: i64| [&body(zxid)[..32], &vec![7; UNSYNCED_BYTES_MAX / 3]].concat();
 
@@ -501,13 +496,7 @@ fn corruption_before_the_last_file_fails_replay() {
 #[test]
 fn zeros_far_before_valid_records_are_corruption() {
     let fixture = Fixture::new();
-    let mut writer = fixture.writer(
-        LogOptions {
-            preallocate_bytes: 0,
-            ..SMALL
-        },
-        0,
-    );
+    let mut writer = fixture.writer(preallocating(0), 0);
     let large = |zxid: i64| [&body(zxid)[..32], &vec![7; 6 << 20]].concat();
     for zxid in 1..=6 {
         writer.append(Zxid(zxid), &large(zxid)).unwrap();
@@ -750,21 +739,15 @@ fn batches_are_written_as_whole_blocks_where_space_is_reserved() {
     }
 
     let writes = fixture.disk.durable_writes();
-    assert_eq!((writes.of_blocks, writes.others), (71, 0));
+    assert_eq!((writes.of_blocks, writes.others), (71, 1), "and the header");
 
     drop(writer);
-    let mut writer = fixture.writer(
-        LogOptions {
-            preallocate_bytes: 0,
-            ..SMALL
-        },
-        500,
-    );
+    let mut writer = fixture.writer(preallocating(0), 500);
     writer.append(Zxid(501), &body(501)).unwrap();
     writer.sync().unwrap();
     assert_eq!(
         fixture.disk.durable_writes().others,
-        1,
+        2,
         "without reserved space a file has the length of its records"
     );
     assert_eq!(
@@ -775,15 +758,9 @@ fn batches_are_written_as_whole_blocks_where_space_is_reserved() {
 
 #[test]
 fn zeros_are_written_ahead_of_small_batches_only() {
-    for (records, expected) in [(1, ZERO_AHEAD_BYTES), (1000, 0)] {
+    for (records, expected, header) in [(1, ZERO_AHEAD_BYTES, 0), (1000, 0, 16)] {
         let fixture = Fixture::new();
-        let mut writer = fixture.writer(
-            LogOptions {
-                preallocate_bytes: 64 << 20,
-                ..SMALL
-            },
-            0,
-        );
+        let mut writer = fixture.writer(preallocating(64 << 20), 0);
 
         let mut bytes = HEADER_BYTES;
         for zxid in 1..=records {
@@ -795,7 +772,7 @@ fn zeros_are_written_ahead_of_small_batches_only() {
         let expected = expected.max((bytes as u64).next_multiple_of(BLOCK_BYTES));
         assert_eq!(
             fixture.disk.durable_writes().bytes,
-            expected,
+            header + expected,
             "for {bytes} bytes of records"
         );
     }
