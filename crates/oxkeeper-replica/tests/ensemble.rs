@@ -22,7 +22,7 @@ mod transfer;
 use crate::cluster::{self, Cluster, Got};
 use bytes::Bytes;
 use oxkeeper_launcher::records;
-use oxkeeper_proto::client::{CreateRequest, PathWatchRequest, SetDataRequest};
+use oxkeeper_proto::client::{CreateRequest, SetDataRequest};
 use oxkeeper_proto::extension::message::is_transfer_packet;
 use oxkeeper_proto::quorum::{Forwarded, Packet, Revalidate};
 use oxkeeper_proto::txn::TxnEntry;
@@ -63,14 +63,8 @@ fn create(c: &mut Cluster, id: i64, conn: ConnId, path: &str, flags: i32) -> (i3
 }
 
 fn exists(c: &mut Cluster, id: i64, conn: ConnId, path: &str, watch: bool) -> i32 {
-    c.call(id, conn, EXISTS, |w| {
-        PathWatchRequest {
-            path: path.into(),
-            watch,
-        }
-        .write(w)
-    })
-    .0
+    c.call(id, conn, EXISTS, |w| records::read(path, watch).write(w))
+        .0
 }
 
 fn sync(c: &mut Cluster, id: i64, conn: ConnId) -> i32 {
@@ -597,11 +591,7 @@ fn idle_new_leader_reports_last_zxid_of_previous_epoch() {
     });
     assert_eq!(c.take(leader, conn), [Got::Connected { session, password }]);
     let (error, zxid, _) = c.call(leader, conn, EXISTS, |w| {
-        PathWatchRequest {
-            path: "/a".into(),
-            watch: false,
-        }
-        .write(w)
+        records::read("/a", false).write(w)
     });
     assert_eq!((error, zxid), (0, last));
 }
@@ -706,11 +696,7 @@ fn config_node_holds_the_membership() {
     for id in followers(&c, leader).into_iter().chain([leader]) {
         let conn = c.client(id);
         let (error, _, body) = c.call(id, conn, GET, |w| {
-            PathWatchRequest {
-                path: "/zookeeper/config".into(),
-                watch: false,
-            }
-            .write(w)
+            records::read("/zookeeper/config", false).write(w)
         });
 
         assert_eq!(error, 0);

@@ -3,9 +3,7 @@
 
 use crate::common::Server;
 use oxkeeper_launcher::records;
-use oxkeeper_proto::client::{
-    DeleteRequest, MultiOp, PathWatchRequest, SetWatches2Request, write_multi,
-};
+use oxkeeper_proto::client::{MultiOp, PathWatchRequest, SetWatches2Request, write_multi};
 use oxkeeper_proto::internal::Splices;
 use oxkeeper_proto::jute::Writer;
 use oxkeeper_replica::Options;
@@ -45,11 +43,7 @@ fn populated() -> (Server, ConnId) {
 fn churn(server: &mut Server, conn: ConnId, step: usize) {
     let path = format!("/dir/n{}", step * 7 % CHILDREN);
     server.call(conn, OpCode::Delete.number(), |w| {
-        DeleteRequest {
-            path: path.into(),
-            version: -1,
-        }
-        .write(w)
+        records::delete(&path, -1).write(w)
     });
     create(server, conn, &format!("/dir/new{step}"), 1);
     let set = records::set("/dir", Some(b"changed"));
@@ -194,10 +188,7 @@ fn a_multi_read_is_atomic() {
 
 #[test]
 fn a_late_error_replaces_the_whole_response() {
-    let delete = MultiOp::Delete(DeleteRequest {
-        path: "/dir".into(),
-        version: -1,
-    });
+    let delete = MultiOp::Delete(records::delete("/dir", -1));
     compare(OpCode::MultiRead, true, |w| {
         write_multi(&[reads(), vec![delete]].concat(), w)
     });

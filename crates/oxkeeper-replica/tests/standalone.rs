@@ -2,7 +2,7 @@
 
 use crate::common::{Got, Server};
 use oxkeeper_launcher::records;
-use oxkeeper_proto::client::{CreateTtlRequest, DeleteRequest, EventType, PathWatchRequest};
+use oxkeeper_proto::client::{CreateTtlRequest, EventType};
 use oxkeeper_proto::jute::{Reader, read_acl_list};
 use oxkeeper_replica::Options;
 use oxkeeper_types::acl::open_acl;
@@ -54,14 +54,8 @@ fn credentials(s: &mut Server, conn: ConnId) -> (SessionId, [u8; 16]) {
 }
 
 fn exists(s: &mut Server, conn: ConnId, path: &str, watch: bool) -> i32 {
-    s.call(conn, EXISTS, |w| {
-        PathWatchRequest {
-            path: path.into(),
-            watch,
-        }
-        .write(w)
-    })
-    .0
+    s.call(conn, EXISTS, |w| records::read(path, watch).write(w))
+        .0
 }
 
 #[test]
@@ -397,11 +391,7 @@ fn use_container(s: &mut Server, conn: ConnId, path: &str) {
     let child = format!("{path}/child");
     assert_eq!(create(s, conn, &child, 0), 0);
     assert_eq!(
-        s.call(conn, DELETE, |w| DeleteRequest {
-            path: child.into(),
-            version: -1
-        }
-        .write(w))
+        s.call(conn, DELETE, |w| records::delete(&child, -1).write(w))
             .0,
         0
     );
@@ -504,11 +494,7 @@ fn malformed_read_fails_without_disconnecting() {
     let conn = s.client();
     assert_eq!(s.call(conn, GET, |w| w.int(1000)).0, -5);
     assert_eq!(
-        s.call(conn, CHILDREN, |w| PathWatchRequest {
-            path: "/".into(),
-            watch: false
-        }
-        .write(w))
+        s.call(conn, CHILDREN, |w| records::read("/", false).write(w))
             .0,
         0
     );
@@ -517,12 +503,7 @@ fn malformed_read_fails_without_disconnecting() {
     for path in ["a", "/a/", "//"] {
         assert_eq!(exists(&mut s, conn, path, false), -101, "{path}");
         assert_eq!(
-            s.call(conn, GET, |w| PathWatchRequest {
-                path: path.into(),
-                watch: false
-            }
-            .write(w))
-                .0,
+            s.call(conn, GET, |w| records::read(path, false).write(w)).0,
             -101
         );
     }

@@ -9,7 +9,7 @@ use crate::processes::{Scratch, Single, eventually};
 use oxkeeper_client::blocking::Client;
 use oxkeeper_client::{CreateMode, MultiOp};
 use oxkeeper_launcher::records;
-use oxkeeper_proto::client::{CheckVersionRequest, DeleteRequest};
+use oxkeeper_proto::client::CheckVersionRequest;
 use std::fmt::Write as _;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -376,10 +376,7 @@ fn write_own_files(scratch: &Scratch) {
             version: -1,
         }),
         MultiOp::SetData(records::set("/a", Some(b"multi"))),
-        MultiOp::Delete(DeleteRequest {
-            path: "/ttl".into(),
-            version: 7,
-        }),
+        MultiOp::Delete(records::delete("/ttl", 7)),
     ];
     client.multi(&parts[..2]).unwrap();
     client.multi(&parts).unwrap();

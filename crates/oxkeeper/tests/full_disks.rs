@@ -5,7 +5,7 @@ use crate::processes::{Scratch, Single, Trio, ask, eventually, free_ports, serve
 use oxkeeper_client::blocking::Client;
 use oxkeeper_client::{ClientError, CreateMode, ErrorCode};
 use oxkeeper_launcher::records;
-use oxkeeper_proto::client::{DeleteRequest, MultiOp};
+use oxkeeper_proto::client::MultiOp;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
@@ -181,12 +181,7 @@ fn a_full_server_refuses_growth_serves_the_rest_and_resumes_after_cleanup() {
         });
         assert_eq!(metric(port, "oxkeeper_disk_full"), 1.0);
         let zxid = client.last_zxid();
-        let delete = || {
-            MultiOp::Delete(DeleteRequest {
-                path: "/b".into(),
-                version: -1,
-            })
-        };
+        let delete = || MultiOp::Delete(records::delete("/b", -1));
         let set = MultiOp::SetData(records::set("/a", Some(&[7; VALUE_BYTES])));
         assert!(!is_accepted(client.multi(&[delete(), set])));
         assert!(!is_accepted(client.create(

@@ -1,7 +1,7 @@
 //! Requests and transactions for tests that drive the tree, the storage or a replica directly.
 
 use bytes::Bytes;
-use oxkeeper_proto::client::{CreateRequest, SetDataRequest};
+use oxkeeper_proto::client::{CreateRequest, DeleteRequest, PathWatchRequest, SetDataRequest};
 use oxkeeper_proto::txn::{Txn, TxnEntry, TxnHeader};
 use oxkeeper_types::acl::open_acl;
 use oxkeeper_types::{Acl, OpCode, SessionId, Zxid};
@@ -30,6 +30,16 @@ pub fn set<'a>(path: &'a str, data: Option<&'a [u8]>) -> SetDataRequest<'a> {
         data,
         version: -1,
     }
+}
+
+pub fn delete(path: &str, version: i32) -> DeleteRequest<'_> {
+    let path = path.into();
+    DeleteRequest { path, version }
+}
+
+pub fn read(path: &str, watch: bool) -> PathWatchRequest<'_> {
+    let path = path.into();
+    PathWatchRequest { path, watch }
 }
 
 /// A persistent node with the open ACL.

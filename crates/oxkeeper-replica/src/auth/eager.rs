@@ -163,15 +163,7 @@ mod tests {
         let create = |path: &'static str, acl| {
             move |w: &mut Writer| records::create_with_acl(path, acl, 0).write(w)
         };
-        let delete = |path: &'static str| {
-            move |w: &mut Writer| {
-                DeleteRequest {
-                    path: path.into(),
-                    version: -1,
-                }
-                .write(w)
-            }
-        };
+        let delete = |path: &'static str| move |w: &mut Writer| records::delete(path, -1).write(w);
         let set = |path: &'static str| move |w: &mut Writer| records::set(path, None).write(w);
         let set_acl = |path: &'static str, acl| {
             move |w: &mut Writer| {

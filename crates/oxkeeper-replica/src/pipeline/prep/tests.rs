@@ -188,13 +188,7 @@ pub(super) fn create_ttl(path: &str, flags: i32, ttl_ms: i64) -> impl FnOnce(&mu
 }
 
 pub(super) fn delete(path: &str, version: i32) -> impl FnOnce(&mut Writer) {
-    move |w| {
-        DeleteRequest {
-            path: path.into(),
-            version,
-        }
-        .write(w)
-    }
+    move |w| records::delete(path, version).write(w)
 }
 
 pub(super) fn set_data<'a>(

@@ -15,10 +15,7 @@ fn make(path: &str, flags: i32) -> MultiOp<'_> {
 }
 
 fn drop_(path: &str) -> MultiOp<'_> {
-    MultiOp::Delete(DeleteRequest {
-        path: path.into(),
-        version: -1,
-    })
+    MultiOp::Delete(records::delete(path, -1))
 }
 
 fn check(path: &str, version: i32) -> MultiOp<'_> {
@@ -230,10 +227,7 @@ fn null_acl_fails_only_its_operation() {
 #[test]
 fn bad_flags_and_reads_fail_the_whole_multi() {
     let mut s = Server::new();
-    let read = MultiOp::GetData(oxkeeper_proto::client::PathWatchRequest {
-        path: "/".into(),
-        watch: false,
-    });
+    let read = MultiOp::GetData(records::read("/", false));
 
     for ops in [
         vec![make("/a", 9)],

@@ -1,6 +1,7 @@
 //! Property test: every prepared transaction can be applied, and its digest matches the tree's.
 
 use super::*;
+use oxkeeper_launcher::records;
 use proptest::prelude::*;
 
 #[derive(Clone, Debug)]
@@ -147,10 +148,7 @@ fn multi_op(step: &Step) -> MultiOp<'_> {
                 flags: *flags % 5,
             },
         },
-        Step::Delete { path, version } => MultiOp::Delete(DeleteRequest {
-            path: path.into(),
-            version: *version,
-        }),
+        Step::Delete { path, version } => MultiOp::Delete(records::delete(path, *version)),
         Step::SetData {
             path,
             data,
