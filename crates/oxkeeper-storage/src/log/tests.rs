@@ -562,6 +562,14 @@ fn empty_file_does_not_hide_records_in_an_older_one() {
 }
 
 #[test]
+fn truncation_passes_over_a_bad_sector_in_an_older_log() {
+    let fixture = Fixture::with_files(&[&[1, 2], &[3, 4]]);
+    fixture.disk.make_unreadable(&fixture.path(1), 20);
+    truncate::truncate_log(&fixture.disk, &fixture.dirs.logs, Zxid(3)).unwrap();
+    assert_eq!(fixture.replay(2).0, [3]);
+}
+
+#[test]
 fn records_after_a_zeroed_header_are_corruption() {
     let fixture = Fixture::with_files(&[&[1, 2], &[3, 4, 5, 6, 7, 8]]);
     fixture.damage(3, |bytes| bytes[..512].fill(0));

@@ -118,8 +118,8 @@ pub fn truncate_log(disk: &dyn Disk, dir: &Path, zxid: Zxid) -> StorageResult<Tr
     let mut truncated_from = None;
     for log in logs[..later].iter().rev() {
         let end = match end_of(disk, log, zxid) {
-            // Corruption in an older file does not affect this truncation.
-            Err(StorageError::Damaged(_)) if truncated_from.is_some() => break,
+            // Corruption or a bad sector in an older file does not affect this truncation.
+            Err(error) if truncated_from.is_some() && is_loss(&error) => break,
             end => end?,
         };
         if let (Some(end), Some(from)) = (&end, truncated_from)
