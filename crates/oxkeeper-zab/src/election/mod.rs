@@ -450,6 +450,13 @@ impl Election {
             .elects_where(|voter| remains(voter) || joined(voter))
     }
 
+    /// Whether `n` is a vote of this round for a better candidate than ours.
+    pub(crate) fn is_better_vote(&self, n: &Notification) -> bool {
+        let is_vote = n.state == PeerState::Looking && n.round == self.round;
+        let is_eligible = self.electorate.is_voter(n.leader) && !self.excluded.contains(&n.leader);
+        is_vote && is_eligible && Vote::of(n).is_above(&self.vote())
+    }
+
     /// Whether `voter` was heard to support the elected leader.
     pub(crate) fn is_supporter(&self, voter: ServerId) -> bool {
         matches!(&self.phase, Phase::Settled(settled) if settled.supporters.contains(&voter))

@@ -765,6 +765,18 @@ fn a_learner_leaves_a_candidate_that_has_joined_a_later_round() {
 }
 
 #[test]
+fn a_learner_leaves_a_candidate_that_votes_for_a_better_one() {
+    let mut f = Bench::new(1, crate::testing::durable(3));
+    f.elect(2);
+    let round = f.zab.report().election_round;
+    let vote = |epoch| note(PeerState::Looking, 3, z(epoch, 0), round, epoch);
+
+    assert!(f.step(heard(2, vote(1))).is_empty());
+    assert!(f.step(heard(3, vote(1 << 20))).is_empty());
+    assert_eq!(f.step(heard(2, vote(1 << 20))), ["looking"]);
+}
+
+#[test]
 fn lone_suspicion_waits_for_sync_limit() {
     let mut f = Bench::following(1, 3);
     f.pass(2_500);

@@ -19,6 +19,7 @@ struct Sender {
     round: i64,
     /// Whether it was a voter when the notification arrived.
     is_voter: bool,
+    has_better_vote: bool,
     zxid: Zxid,
     epoch: Epoch,
 }
@@ -119,6 +120,7 @@ impl Zab {
             leader: notification.leader,
             round: notification.round,
             is_voter: self.core.quorums().is_voter(from),
+            has_better_vote: self.core.election.is_better_vote(&notification),
             zxid: notification.zxid,
             epoch: notification.peer_epoch,
         };
@@ -187,8 +189,9 @@ fn receive_as_learner(
 ) -> RoleOutcome {
     let votes_in_later_round =
         sender.is_looking() && !sender.is_probing() && sender.round > core.election.round();
-    if votes_in_later_round && follower.is_joining(sender.id) {
-        // Our candidate has moved on, and needs this server's vote in its new round.
+    let has_conceded = sender.has_better_vote && sender.leader != sender.id;
+    if (votes_in_later_round || has_conceded) && follower.is_joining(sender.id) {
+        // Our candidate has moved on, and its election may need this server's vote.
         return RoleOutcome::Over(LinkEnd::RoleOver);
     }
     if !core.quorums().is_voter(sender.id) {
