@@ -21,10 +21,7 @@ use std::sync::atomic::Ordering::Relaxed;
 /// The supervisor's restart delay.
 const RESTART_US: u64 = 1_500_000;
 
-/// The connect timeout for an unreachable machine.
-const DIAL_TIMEOUT_US: u64 = 2_000_000;
-
-/// With backoff: the first wait for a SYN's response, which doubles, and Linux's `tcp_syn_retries`.
+/// The first wait for a SYN's response, which doubles with backoff, and Linux's `tcp_syn_retries`.
 const SYN_US: u64 = 1_000_000;
 const SYN_RETRIES: u32 = 6;
 
@@ -380,10 +377,8 @@ impl World {
         let target = usize::from(ip.octets()[3]) - 1;
         let us = if self.reachable(machine, target) {
             self.net.delay(machine, target) + self.net.delay(target, machine)
-        } else if self.net.has_backoff {
-            SYN_US
         } else {
-            DIAL_TIMEOUT_US
+            SYN_US
         };
 
         self.after(
@@ -413,10 +408,15 @@ impl World {
         }
 
         let is_there = self.reachable(machine, target) && self.hosts[target].silent.is_empty();
-        if !is_there && self.net.has_backoff && lost < SYN_RETRIES {
+        let (is_retried, us) = if self.net.has_backoff {
+            (!is_there && lost < SYN_RETRIES, SYN_US << (lost + 1))
+        } else {
+            (!self.reachable(machine, target) && lost == 0, SYN_US)
+        };
+        if is_retried {
             let lost = lost + 1;
             return self.after(
-                SYN_US << lost,
+                us,
                 Event::Dialled {
                     machine,
                     socket,
