@@ -101,9 +101,7 @@ fn a_client_that_never_reads_its_events_is_closed() {
     for xid in 2..302 {
         assert_eq!(other.call(&set(xid, &path, b"")).error, 0);
     }
-    eventually("the slow one is gone", || {
-        server.metric("num_alive_connections") == "2"
-    });
+    server.wait_for_metric("num_alive_connections", "2");
 }
 
 #[test]
@@ -281,9 +279,7 @@ fn a_client_that_shuts_down_its_side_is_closed() {
         client.send(&request(1, PING, b""));
         client.socket.shutdown(Shutdown::Write).unwrap();
     }
-    eventually("all are gone", || {
-        server.metric("num_alive_connections") == "1"
-    });
+    server.wait_for_metric("num_alive_connections", "1");
 }
 
 #[test]
@@ -678,9 +674,7 @@ fn two_pipelines_fill_a_batch_as_large_as_the_outstanding_limit() {
     let writes = |count| Vec::from_iter((1..=count).flat_map(|xid| set(xid, "/", b"")));
 
     clients[0].send(&writes(3));
-    eventually("the first pipeline", || {
-        server.metric("outstanding_requests") == "3"
-    });
+    server.wait_for_metric("outstanding_requests", "3");
     clients[1].send(&writes(37));
     assert_eq!(clients[1].receive().error, 0);
 }
@@ -703,9 +697,7 @@ fn with_waiting(lines: &str, timeout: i32, waiting: &[u8]) -> (TestServer, Vec<C
     );
 
     clients[0].send(&create(1, "/a", b"", 0));
-    eventually("the first request is in flight", || {
-        server.metric("outstanding_requests") == "1"
-    });
+    server.wait_for_metric("outstanding_requests", "1");
 
     clients[1].send(waiting);
     eventually("the second request waits", || {
@@ -722,9 +714,7 @@ fn a_waiting_request_is_served_when_the_load_falls() {
     // Two handshakes fill the batch.
     let _more = join(&server, &[FOR_EVER; 2]);
     assert_eq!(clients[0].receive().error, 0);
-    eventually("the second request is in flight", || {
-        server.metric("outstanding_requests") == "1"
-    });
+    server.wait_for_metric("outstanding_requests", "1");
     let _more = join(&server, &[FOR_EVER; 2]);
     assert_eq!(clients[1].receive().error, 0);
 }
@@ -744,9 +734,7 @@ fn throttled_request_is_never_proposed() {
 fn a_waiting_request_of_a_client_that_has_gone_is_dropped() {
     let (server, mut clients) = with_a_waiting_request("", FOR_EVER);
     clients[1].socket.shutdown(Shutdown::Both).unwrap();
-    eventually("it is dropped", || {
-        server.metric("stale_requests_dropped") == "1"
-    });
+    server.wait_for_metric("stale_requests_dropped", "1");
     let _more = join(&server, &[FOR_EVER; 2]);
     assert_eq!(clients[0].receive().error, 0);
     assert_eq!(clients[0].call(&get(2, "/b", false)).error, -101);
@@ -764,12 +752,10 @@ fn close_session_is_never_stale_or_throttled() {
     let _more = join(&server, &[FOR_EVER; 2]);
     assert_eq!(clients[0].receive().error, 0);
     // Five handshakes, a create and the closeSession.
-    eventually("the request is in flight", || {
-        server.metric("sync_processor_request_queued") == "7"
-    });
+    server.wait_for_metric("sync_processor_request_queued", "7");
 
     let _more = join(&server, &[FOR_EVER; 2]);
-    eventually("it is done", || server.metric("global_sessions") == "6");
+    server.wait_for_metric("global_sessions", "6");
     assert_eq!(
         (
             server.metric("stale_requests_dropped"),

@@ -471,7 +471,7 @@ fn counters_of_mechanisms_that_do_not_exist_stay_0() {
     client.call(&get(2, "/a", true));
     client.call(&get(3, "/a", true));
     drop(client);
-    common::eventually("the watch is gone", || server.metric("watch_count") == "0");
+    common::server.wait_for_metric("watch_count", "0");
     for name in [
         "response_packet_cache_hits",
         "response_packet_cache_misses",

@@ -104,9 +104,7 @@ fn many_watches_are_restored_reported_and_dropped() {
     }
 
     drop(client);
-    eventually("the watches are gone", || {
-        server.metric("watch_count") == "0"
-    });
+    server.wait_for_metric("watch_count", "0");
     assert_eq!(
         server.query("wchs"),
         "0 connections watching 0 paths\nTotal watches:0\n"

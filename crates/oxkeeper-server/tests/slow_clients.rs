@@ -215,9 +215,7 @@ fn a_late_response_renews_the_session() {
 
     let shut = gate.shut();
     client.send(&create(1, "/lock", b"", 1));
-    eventually("the write is in flight", || {
-        server.metric("outstanding_requests") == "1"
-    });
+    server.wait_for_metric("outstanding_requests", "1");
     sleep(SHORT / 4);
 
     let before_response = Instant::now();

@@ -82,9 +82,7 @@ fn client_without_a_certificate_is_refused_unless_optional() {
     plain.set_read_timeout(Some(TIMEOUT)).unwrap();
     plain.write_all(b"ruok").unwrap();
     assert!(is_closed(&mut plain));
-    eventually("both are counted", || {
-        server.metric("unsuccessful_handshake") == "2"
-    });
+    server.wait_for_metric("unsuccessful_handshake", "2");
     assert_eq!(
         (
             server.metric("auth_failed_count"),
@@ -137,9 +135,7 @@ fn handshakes_are_limited_and_time_out() {
     // This handshake stays outstanding, however slow the machine is.
     let (server, secure) = start(600_000);
     let _silent = dial(secure.port());
-    eventually("the handshake is outstanding", || {
-        server.metric("outstanding_tls_handshake") == "1"
-    });
+    server.wait_for_metric("outstanding_tls_handshake", "1");
     assert!(is_closed(&mut dial(secure.port())));
     assert_eq!(server.metric("tls_handshake_exceeded"), "1");
 

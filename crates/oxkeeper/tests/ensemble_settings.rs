@@ -606,7 +606,7 @@ fn an_occupied_peer_port_is_retried() {
     let taken = TcpListener::bind(("127.0.0.1", trio.peer_port(1, true))).unwrap();
     trio.start_all();
     trio.wait_for_leader(2);
-    eventually("it tries", || trio.log(1).contains("trying again"));
+    trio.wait_for_log(1, "trying again");
     assert!(
         TcpStream::connect(("127.0.0.1", trio.port(1))).is_err(),
         "clients are refused, not kept waiting"
@@ -751,7 +751,7 @@ fn a_majority_elects_a_leader_although_the_best_candidate_cannot_be_followed() {
     });
     trio.start_again(1);
     trio.start_again(3);
-    eventually("server 3 wins", || trio.log(1).contains("MS, leader 3"));
+    trio.wait_for_log(1, "MS, leader 3");
     trio.start_again(2);
     let (leader, _) = trio.wait_for_leader(3);
     create(&trio.client(leader), "/a", b"");

@@ -480,9 +480,7 @@ fn one_full_member_stops_no_writes() {
             trio.log(full).contains("the reserve is used up")
                 || client.children("/", false).unwrap().0.len() > 40
         });
-        eventually("it waits", || {
-            trio.log(full).contains("the reserve is used up")
-        });
+        trio.wait_for_log(full, "the reserve is used up");
         assert!(rewrite(&client));
         unfill(&trio.data(full));
         eventually("it catches up", || {

@@ -563,9 +563,7 @@ fn a_request_that_the_leader_cannot_take_is_not_replayed_for_ever() {
     client.send([create("/big", &[0; 4_000_000], 0)]);
     assert!(client.is_closed());
 
-    eventually("the cause is logged", || {
-        trio.log(leader).contains("use the same jute.maxbuffer")
-    });
+    trio.wait_for_log(leader, "use the same jute.maxbuffer");
     assert!(
         trio.log(leader)
             .matches("use the same jute.maxbuffer")

@@ -78,9 +78,7 @@ fn an_occupied_port_is_retried_and_the_observer_uses_the_leader_meanwhile() {
     assert_eq!(trio.metric(3, "observer_master_id"), 2);
     trio.wait_for_log(1, "cannot listen on observerMasterPort");
     drop(occupant);
-    eventually("the port opens", || {
-        trio.log(1).contains("serving observers at")
-    });
+    trio.wait_for_log(1, "serving observers at");
     assert!(admits_anonymous(port));
 }
 

@@ -149,9 +149,7 @@ fn no_peer_port_serves_a_connection_without_valid_credentials() {
 fn a_wrong_password_keeps_a_server_out_and_is_not_logged() {
     let mut trio = start("sasl-wrong", 3);
     restart_with(&mut trio, 3, "quorum.auth.learner.saslLoginContext=Wrong\n");
-    eventually("server 3 reports it", || {
-        trio.log(3).contains("the server rejected our credentials")
-    });
+    trio.wait_for_log(3, "the server rejected our credentials");
     trio.wait_for_leader(2);
     assert_eq!(trio.mode(3), None);
     restart_with(

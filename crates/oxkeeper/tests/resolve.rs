@@ -393,9 +393,7 @@ fn administrators_resolve_over_http_without_a_quorum() {
     start_alone(&mut trio, 2);
     assert_eq!(post(ports[1], "discard=true", "digest ann:secret"), 403);
     assert_eq!(post(ports[1], "discard=true", SUPER), 200);
-    eventually("the decision is applied", || {
-        trio.log(2).contains("applied `resolve --discard`: moved")
-    });
+    trio.wait_for_log(2, "applied `resolve --discard`: moved");
 }
 
 #[test]

@@ -223,7 +223,7 @@ fn a_silent_leader_times_out_after_sync_limit_and_is_followed_again() {
     trio.start_again(1);
     let mut link = leader.accept();
     link.establish(2);
-    eventually("it serves", || trio.mode(1).as_deref() == Some("follower"));
+    trio.wait_for_mode(1, "follower");
 
     let ping = Packet::Ping {
         zxid: Zxid::new(Epoch(2), 0),
@@ -239,9 +239,7 @@ fn a_silent_leader_times_out_after_sync_limit_and_is_followed_again() {
 
     let mut link = leader.accept();
     link.establish(3);
-    eventually("it serves again", || {
-        trio.mode(1).as_deref() == Some("follower")
-    });
+    trio.wait_for_mode(1, "follower");
     trio.wait_for_log(1, "closed the connection with server 3 at");
     trio.wait_for_log(1, "no response within initLimit or syncLimit");
 }
@@ -275,7 +273,7 @@ fn a_leader_that_stalls_before_newleader_times_out_after_init_limit() {
 
     let mut link = leader.accept();
     link.establish(4);
-    eventually("it serves", || trio.mode(1).as_deref() == Some("follower"));
+    trio.wait_for_mode(1, "follower");
 
     let timeouts = || {
         trio.log(1)
@@ -336,7 +334,7 @@ fn a_hanging_connect_ends_at_its_own_limit_or_init_limit() {
         leader.quorum_port = full.free();
         let mut link = leader.accept();
         link.establish(2);
-        eventually("it serves", || trio.mode(1).as_deref() == Some("follower"));
+        trio.wait_for_mode(1, "follower");
     }
 }
 
@@ -632,7 +630,7 @@ fn a_digest_mismatch_is_reported_and_the_follower_keeps_serving() {
     trio.start_again(1);
     let mut link = leader.accept();
     link.establish(1);
-    eventually("it serves", || trio.mode(1).as_deref() == Some("follower"));
+    trio.wait_for_mode(1, "follower");
 
     for counter in 1..=3 {
         let header = TxnHeader {

@@ -118,7 +118,7 @@ fn retries_of_the_leader_connection_wait_for_the_configured_delay() {
     });
     let began = Instant::now();
     [1, 3].into_iter().for_each(|id| trio.start_again(id));
-    eventually("a retry", || trio.log(1).contains("try 2 of 5"));
+    trio.wait_for_log(1, "try 2 of 5");
     // Only a lower bound, which a slow machine cannot break.
     assert!(began.elapsed() >= Duration::from_secs(2));
 }
@@ -246,9 +246,7 @@ mod sockets {
                     .start()
                     .unwrap()
             });
-            eventually("server 1 follows", || {
-                trio.mode(1).as_deref() == Some("follower")
-            });
+            trio.wait_for_mode(1, "follower");
 
             assert_eq!(backlog(&of_port(trio.port(1))[0][0]), 17);
             let election = of_port(trio.peer_port(1, true));

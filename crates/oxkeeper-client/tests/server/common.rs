@@ -24,6 +24,14 @@ pub(crate) async fn connect(address: &str) -> Client {
         .unwrap()
 }
 
+/// A four-second session: it expires soon, but not merely because the machine is slow.
+pub(crate) async fn short_lived(address: &str) -> Client {
+    let builder = Client::builder()
+        .session_timeout(Duration::from_secs(4))
+        .request_timeout(TIMEOUT);
+    builder.connect(address).await.unwrap()
+}
+
 /// A client that does not go through a proxy.
 pub(crate) async fn direct(server: &Server) -> Client {
     connect(&server.connect_string()).await

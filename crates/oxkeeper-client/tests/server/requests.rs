@@ -324,10 +324,7 @@ async fn streams_without_persistent_watches_report_every_gap() {
 async fn the_end_of_a_session_is_a_state_an_error_and_the_end_of_streams() {
     let server = start("tickTime=200");
     let proxy = Proxy::to(port(&server));
-    let builder = Client::builder()
-        .session_timeout(Duration::from_secs(4))
-        .request_timeout(TIMEOUT);
-    let client = builder.connect(&proxy.address()).await.unwrap();
+    let client = short_lived(&proxy.address()).await;
 
     client
         .create("/e", "", CreateMode::Ephemeral)

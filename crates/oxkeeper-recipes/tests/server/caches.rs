@@ -294,10 +294,7 @@ async fn changes_during_an_outage_are_reported_as_exact_differences() {
 async fn session_expiry_ends_a_cache_and_its_streams() {
     let server = start("tickTime=200");
     let proxy = Proxy::to(port(&server));
-    let builder = Client::builder()
-        .session_timeout(Duration::from_secs(4))
-        .request_timeout(TIMEOUT);
-    let client = builder.connect(&proxy.address()).await.unwrap();
+    let client = short_lived(&proxy.address()).await;
     let other = direct(&server).await;
     let witness = client
         .create("/witness", "", CreateMode::Ephemeral)

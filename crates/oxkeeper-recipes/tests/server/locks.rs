@@ -206,10 +206,7 @@ async fn a_cancelled_waiter_leaves_the_queue() {
 async fn a_disconnected_holder_is_notified_before_the_lock_passes() {
     let server = start("tickTime=200");
     let proxy = Proxy::to(port(&server));
-    let builder = Client::builder()
-        .session_timeout(Duration::from_secs(4))
-        .request_timeout(TIMEOUT);
-    let cut_off = builder.connect(&proxy.address()).await.unwrap();
+    let cut_off = short_lived(&proxy.address()).await;
     let other = direct(&server).await;
 
     let guard = Lock::new(&cut_off, "/lock").acquire().await.unwrap();

@@ -10,14 +10,6 @@ use oxkeeper_recipes::{
 use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
-/// A four-second session: it expires soon, but not merely because the machine is slow.
-async fn short_lived(address: &str) -> Client {
-    let builder = Client::builder()
-        .session_timeout(Duration::from_secs(4))
-        .request_timeout(TIMEOUT);
-    builder.connect(address).await.unwrap()
-}
-
 async fn comes(states: &mut NodeStates, expected: &NodeState) {
     while soon("state", states.next()).await.as_ref() != Some(expected) {}
 }

@@ -328,10 +328,7 @@ async fn a_leased_item_is_exclusive_until_it_is_completed_or_returned() {
 async fn a_disconnected_consumer_loses_its_lease_and_cannot_complete_it() {
     let server = start("tickTime=200");
     let proxy = Proxy::to(port(&server));
-    let builder = Client::builder()
-        .session_timeout(Duration::from_secs(4))
-        .request_timeout(TIMEOUT);
-    let cut_off = builder.connect(&proxy.address()).await.unwrap();
+    let cut_off = short_lived(&proxy.address()).await;
     let other = direct(&server).await;
 
     Queue::new(&other, "/jobs").put(["job"]).await.unwrap();

@@ -116,6 +116,10 @@ impl<const IS_TLS: bool> ServerOver<IS_TLS> {
         response
     }
 
+    pub(crate) fn wait_for_metric(&self, name: &str, value: &str) {
+        eventually(&format!("{name} {value}"), || self.metric(name) == value);
+    }
+
     /// A metric from `mntr`.
     pub(crate) fn metric(&self, name: &str) -> String {
         let all = self.query("mntr");

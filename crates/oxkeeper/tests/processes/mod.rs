@@ -330,6 +330,10 @@ impl Trio {
         launcher::metric(&text, name).expect(name).parse().unwrap()
     }
 
+    pub(crate) fn wait_for_mode(&self, id: usize, mode: &str) {
+        eventually(mode, || self.mode(id).as_deref() == Some(mode));
+    }
+
     pub(crate) fn mode(&self, id: usize) -> Option<String> {
         self.ask(id, "srvr")
             .lines()

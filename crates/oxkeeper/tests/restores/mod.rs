@@ -77,9 +77,7 @@ fn a_restored_minority_does_not_vote_and_is_repaired() {
     let mut trio = with_backup("restore-one");
     sh(&trio.data(1), RESTORE);
     (1..=2).for_each(|id| trio.start_again(id));
-    eventually("server 1 waits", || {
-        trio.log(1).contains("server 3 may hold more")
-    });
+    trio.wait_for_log(1, "server 3 may hold more");
     assert_eq!((trio.mode(1), trio.mode(2)), (None, None));
     serve(&mut trio, &[3], "/c", &["/a", "/b", "/c"]);
 }
