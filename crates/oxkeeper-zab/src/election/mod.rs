@@ -454,7 +454,7 @@ impl Election {
     pub(crate) fn is_better_vote(&self, n: &Notification) -> bool {
         let is_vote = n.state == PeerState::Looking && n.round == self.round;
         let is_eligible = self.electorate.is_voter(n.leader) && !self.excluded.contains(&n.leader);
-        is_vote && is_eligible && Vote::of(n).is_above(&self.vote())
+        is_vote && is_eligible && self.electorate.prefers(&Vote::of(n), &self.vote())
     }
 
     /// Whether `voter` was heard to support the elected leader.
