@@ -6,6 +6,7 @@
 
 use crate::disk::Disk;
 use crate::epoch_file::read_epoch;
+use crate::error::loss::is_loss;
 use crate::error::{StorageError, StorageResult};
 use crate::log::format::HEADER_BYTES;
 use crate::log::reader::{LogFileReader, Next, Opened, Stop};
@@ -233,7 +234,10 @@ fn move_after(disk: &dyn Disk, dirs: &Dirs, last: Zxid) -> StorageResult<Vec<Mov
         let kept = if log.first > last {
             Kept::Nothing
         } else {
-            kept_part(disk, &log.path, last, is_end)?
+            match kept_part(disk, &log.path, last, is_end) {
+                Err(error) if !is_end && is_loss(&error) => Kept::Nothing,
+                kept => kept?,
+            }
         };
         match kept {
             Kept::Nothing if is_end => aside.take(&log.path)?,
