@@ -185,3 +185,13 @@ fn loss_cannot_be_accepted_without_a_readable_snapshot() {
         StorageError::NoReadableSnapshot { .. }
     ));
 }
+
+#[test]
+fn a_bad_sector_in_a_covered_log_is_no_obstacle() {
+    let server = Server::with_history(1..=9, &[6]);
+    let old = server.dirs.log_path(Zxid(1));
+    server.disk.make_unreadable(&old, 0);
+    server.damage("log.7", 16 + RECORD + 60);
+    server.accept(7).unwrap();
+    assert_eq!(server.recover().unwrap().last, Zxid(7));
+}

@@ -7,7 +7,6 @@ use oxkeeper_launcher::Rng;
 use oxkeeper_recipes::{CacheEvent, CacheEvents, CacheState, CachedNode, NodeCache, TreeCache};
 use oxkeeper_server::TestEnsemble;
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 /// What must be the same in a cache and on the server: data and zxids, by path.
 type Content = BTreeMap<String, (Vec<u8>, i64, i64)>;
