@@ -1,6 +1,5 @@
 //! Four-letter words over real sockets, in the formats captured from ZooKeeper 3.9.5.
 
-use crate::common;
 use crate::common::*;
 use std::collections::BTreeSet;
 
@@ -471,7 +470,7 @@ fn counters_of_mechanisms_that_do_not_exist_stay_0() {
     client.call(&get(2, "/a", true));
     client.call(&get(3, "/a", true));
     drop(client);
-    common::server.wait_for_metric("watch_count", "0");
+    server.wait_for_metric("watch_count", "0");
     for name in [
         "response_packet_cache_hits",
         "response_packet_cache_misses",
