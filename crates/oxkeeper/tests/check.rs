@@ -217,7 +217,7 @@ fn fails_if_the_files_are_not_the_running_servers() {
 
 #[test]
 fn the_election_ports_show_the_quorum_of_members_with_unknown_client_ports() {
-    let mut trio = Trio::start_edited("check-other-ports", |_, text, _| text);
+    let mut trio = Trio::start("check-other-ports");
     let (_, followers) = trio.wait_for_leader(3);
 
     let config = trio.config(followers[0]);
@@ -229,7 +229,7 @@ fn the_election_ports_show_the_quorum_of_members_with_unknown_client_ports() {
 
 #[test]
 fn a_frozen_voter_is_not_verified_unless_that_is_accepted() {
-    let mut trio = Trio::start_edited("check-frozen", |_, text, _| text);
+    let mut trio = Trio::start("check-frozen");
     let (_, followers) = trio.wait_for_leader(3);
     let config = trio.config(followers[0]);
 
@@ -280,7 +280,7 @@ fn a_relative_certificate_path_survives_a_script_that_changes_the_directory() {
 
 #[test]
 fn fails_if_a_running_members_file_has_lost_its_server_lines() {
-    let trio = Trio::start_edited("check-lost-lines", |_, text, _| text);
+    let trio = Trio::start("check-lost-lines");
     let (leader, followers) = trio.wait_for_leader(3);
 
     for id in [leader, followers[0]] {
