@@ -26,7 +26,7 @@ use crate::ensemble::lease::long::LongLease;
 use crate::ensemble::transfer::Transfer;
 use crate::ensemble::zookeeper_observers::Unproposed;
 use crate::interface::admission_io::AdmissionSetup;
-use crate::interface::footprint::weight;
+use crate::interface::footprint::txn_weight;
 use crate::interface::input::Now;
 use crate::interface::leadership::DisconnectReason;
 use crate::interface::lease_io::{ServerLease, UNLIMITED};
@@ -277,7 +277,7 @@ impl Ensemble {
                 let prepared = Prepared::of_leader(self.take_proposal(zxid));
                 let origin = Origin::Elsewhere;
                 let weights = Weights {
-                    txn: weight(txn.len()),
+                    txn: txn_weight(&prepared.entry.txn, txn.len()),
                     own_request: 0,
                 };
                 flight.push_weighed(Proposed { prepared, origin }, weights);

@@ -8,7 +8,7 @@ pub(crate) mod snapshots;
 pub mod space;
 
 use crate::clients::{Clients, Deferred, ReadStep};
-use crate::interface::footprint::{request_weight, weight};
+use crate::interface::footprint::{request_weight, txn_weight};
 use crate::interface::input::Now;
 use crate::interface::options::ReplicaSettings;
 use crate::interface::output::{Effects, Mode, Outputs};
@@ -103,7 +103,7 @@ impl Service {
     pub(crate) fn enqueue(&mut self, proposed: Proposed, own_request: usize) -> TxnBytes {
         let txn = self.writes.encode(&proposed.prepared.entry);
         let weights = Weights {
-            txn: weight(txn.len()),
+            txn: txn_weight(&proposed.prepared.entry.txn, txn.len()),
             own_request,
         };
         self.flight.push_weighed(proposed, weights);

@@ -221,6 +221,8 @@ impl Tree {
     /// success, and those after it `RUNTIMEINCONSISTENCY`.
     fn apply_multi(&mut self, txns: &[Txn], context: &mut Context<'_>, applied: &mut Applied) {
         let failed = txns.iter().any(|txn| matches!(txn, Txn::Error { .. }));
+        applied.multi.reserve_exact(txns.len());
+
         let mut error_seen = false;
         for txn in txns {
             error_seen |= matches!(txn, Txn::Error { .. });

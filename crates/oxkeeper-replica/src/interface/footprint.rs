@@ -1,8 +1,9 @@
 //! What a replica holds in memory besides the tree, for the I/O layer's flow control.
 
+use oxkeeper_proto::txn::Txn;
 use oxkeeper_types::{Id, OpCode};
 
-/// The memory of a request or transaction, apart from its body.
+/// The memory of a request, a transaction or a part of a multi, apart from its body.
 const OVERHEAD_BYTES: usize = 256;
 
 /// The memory of an identity or an ACL entry, apart from its text.
@@ -11,10 +12,24 @@ const ID_OVERHEAD_BYTES: usize = 32;
 /// The scheme `auth`, as a request encodes it.
 const AUTH_SCHEME: &[u8] = b"\0\0\0\x04auth";
 
-/// What a transaction with a body of this size counts for.
+/// The end of a part's header in a multi, as clients encode it.
+const PART_HEADER_END: &[u8] = b"\0\xff\xff\xff\xff";
+
+/// A part has at least a header, a path and a version.
+const PART_BYTES_MIN: usize = 18;
+
+/// What a single operation with a body of this size counts for.
 #[inline]
 pub(crate) fn weight(body_bytes: usize) -> usize {
     body_bytes + OVERHEAD_BYTES
+}
+
+#[inline]
+pub(crate) fn txn_weight(txn: &Txn, encoded_bytes: usize) -> usize {
+    match txn {
+        Txn::Multi(parts) => weight(encoded_bytes) + parts.len() * OVERHEAD_BYTES,
+        _ => weight(encoded_bytes),
+    }
 }
 
 /// What a write or a sync counts for. `auth` has the identities of its connection, which are copied
@@ -22,10 +37,23 @@ pub(crate) fn weight(body_bytes: usize) -> usize {
 #[inline]
 pub fn request_weight(op: OpCode, body: &[u8], auth: &[Id]) -> usize {
     // Every connection has its address, which is small and never becomes part of an ACL.
-    if auth.len() <= 1 {
-        return weight(body.len());
+    let bytes = if auth.len() <= 1 {
+        body.len()
+    } else {
+        expanded_bytes(op, body, auth) + identity_bytes(auth)
+    };
+
+    match op {
+        OpCode::Multi => weight(bytes) + estimate_parts(body) * OVERHEAD_BYTES,
+        _ => weight(bytes),
     }
-    weight(expanded_bytes(op, body, auth) + identity_bytes(auth))
+}
+
+/// Counts a multi's parts without decoding it. A value that looks like a header counts too, which
+/// only slows its writer.
+fn estimate_parts(multi: &[u8]) -> usize {
+    let headers = memchr::memmem::find_iter(multi, PART_HEADER_END);
+    headers.take(multi.len() / PART_BYTES_MIN).count()
 }
 
 /// The size of a request once each `auth` entry of its ACLs has become the identities. A value that
@@ -71,6 +99,19 @@ pub struct Footprint {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_multi_counts_for_each_of_its_parts() {
+        let delete = b"\0\0\0\x02\0\xff\xff\xff\xff\0\0\0\x02/a\xff\xff\xff\xff";
+        let body = delete.repeat(100);
+        let expected = body.len() + 101 * OVERHEAD_BYTES;
+
+        assert_eq!(request_weight(OpCode::Multi, &body, &[]), expected);
+        assert_eq!(request_weight(OpCode::SetData, &body, &[]), weight(1900));
+
+        let txn = Txn::Multi(vec![Txn::Error { code: 0 }; 100]);
+        assert_eq!(txn_weight(&txn, body.len()), expected);
+    }
 
     #[test]
     fn a_request_counts_for_each_copy_of_its_identities() {

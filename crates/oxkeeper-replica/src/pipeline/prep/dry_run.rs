@@ -52,6 +52,8 @@ impl Prep {
 
         let multi = Writes::of_multi(cx.request.body).map_err(malformed)?;
         let count = multi.parts.len();
+        self.overlay.reserve(count + 1);
+
         for (index, part) in multi.parts.into_iter().enumerate() {
             match keeper::prepare(self, cx, part) {
                 Ok(_) => {}

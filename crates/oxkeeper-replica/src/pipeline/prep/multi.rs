@@ -20,6 +20,7 @@ impl Prep {
         let count = ops.len();
         let mut txns = Vec::with_capacity(count);
 
+        self.overlay.reserve(count + 1);
         self.overlay.begin(cx.tree);
         for op in ops {
             match keeper::prepare(self, cx, op) {

@@ -57,13 +57,15 @@ pub(super) struct Lookup<'t> {
     node: Option<Node<'t>>,
 }
 
-/// Reverts one change made since [`Overlay::begin`].
+/// A record of an earlier transaction that has been replaced since [`Overlay::begin`].
 #[derive(Debug)]
 struct Undo {
     slot: u32,
-    /// `None`: the slot was free.
-    before: Option<Record>,
+    before: Record,
 }
+
+/// An empty overlay with more slots is freed, because the ledger does not count unused ones.
+const KEPT_SLOTS_MAX: usize = 4096;
 
 #[derive(Debug)]
 pub(super) struct Overlay {
@@ -321,9 +323,10 @@ impl Overlay {
             let last = self.log.back().map_or(zxid, |(last, _)| *last);
             assert!(last <= zxid, "{path} is changed by {zxid} after {last}");
             self.log.push_back((zxid, slot));
-        }
-        if self.savepoint.is_some() {
-            self.undo.push(Undo { slot, before });
+
+            if self.savepoint.is_some() {
+                self.undo.extend(before.map(|before| Undo { slot, before }));
+            }
         }
     }
 
@@ -486,7 +489,14 @@ impl Overlay {
             && upper_bound - self.index.iter().filter(is_superseded).count() >= count
     }
 
-    /// Sets a savepoint, which [`Overlay::keep`] or [`Overlay::roll_back`] ends.
+    /// Makes room for this many new paths at once. Doubling would leave as much again in freed
+    /// blocks.
+    pub(crate) fn reserve(&mut self, paths: usize) {
+        self.slots.reserve(paths.saturating_sub(self.free.len()));
+    }
+
+    /// Sets a savepoint before a transaction's first change. [`Overlay::keep`] or
+    /// [`Overlay::roll_back`] ends it.
     pub(crate) fn begin(&mut self, tree: &Tree) {
         assert!(
             self.savepoint.is_none() && self.undo.is_empty(),
@@ -505,18 +515,26 @@ impl Overlay {
     /// ZOOKEEPER-1624).
     pub(crate) fn roll_back(&mut self) {
         let (log, digest) = self.savepoint.take().expect("rollback needs a savepoint");
-        while let Some(Undo { slot, before }) = self.undo.pop() {
-            match before {
+        while self.log.len() > log {
+            let (_, slot) = self.log.pop_back().expect("it is not empty");
+            match self.undo.pop_if(|undo| undo.slot == slot) {
                 None => self.remove(slot),
-                Some(record) => {
-                    self.slots[slot as usize].record = Some(record);
+                Some(Undo { before, .. }) => {
+                    self.slots[slot as usize].record = Some(before);
                     self.relist(slot);
                 }
             }
         }
 
-        self.log.truncate(log);
         self.digest = digest;
+        self.free_unused_slots();
+    }
+
+    #[inline]
+    fn free_unused_slots(&mut self) {
+        if self.slots.capacity() > KEPT_SLOTS_MAX && self.log.is_empty() && self.closes.is_empty() {
+            self.clear();
+        }
     }
 
     /// Drops the records of transactions up to `through`, unless a later transaction changed the
@@ -558,6 +576,7 @@ impl Overlay {
             "{} records without a transaction",
             self.index.len()
         );
+        self.free_unused_slots();
     }
 }
 
