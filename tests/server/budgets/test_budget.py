@@ -16,6 +16,7 @@ from harness.ports import free_port
 from harness.wire import NO_NODE, delete, jute
 
 from .load import (
+    EPHEMERAL,
     MIB,
     QUOTA_EXCEEDED,
     REFUSED,
@@ -34,6 +35,7 @@ from .load import (
 LIMIT_MIB = 128
 LIMITED = f"memoryLimitInMb={LIMIT_MIB}\nmaxClientCnxns=0\nforceSync=no\nDigestAuthenticationProvider.superDigest={digest('root')}"
 VALUE = 32 << 10
+ADD_WATCH, RECURSIVE = 106, 1
 
 
 def check_peak(*servers, limit=LIMIT_MIB):
@@ -273,6 +275,41 @@ def test_an_ensemble_fills_and_synchronises_a_follower(scope):
     equal({clients[0 if servers[0] is not behind else 1].one(delete(f"/0-{n}")) for n in range(counts[0])}, {0})
     check_peak(*servers)
     assert "memory_full" in events(leader)
+
+
+def test_the_events_of_one_transaction_stay_within_the_limit(scope):
+    server = Server(scope, LIMITED).start().ready()
+    owner, quiet = Pipeline(server), Pipeline(server)
+    paths = [f"/{n:060}" for n in range(10_000)]
+    owner.pipeline(create(path, flags=EPHEMERAL) for path in paths)
+    equal(quiet.one(watch(paths[-1])), 0)
+
+    watchers = [Pipeline(server) for _ in range(500)]
+    for watcher in watchers:
+        equal(watcher.one((ADD_WATCH, "/", RECURSIVE)), 0)
+    owner.close()
+
+    assert quiet.read_frame().endswith(paths[-1].encode())
+    check_peak(server)
+
+    def is_served(watcher):
+        with ignoring_close():
+            for _ in paths:
+                equal(watcher.read_frame()[:4], jute(wire.EVENT_XID))
+            return True
+
+    assert 0 < sum(bool(is_served(watcher)) for watcher in watchers) < len(watchers)
+
+
+def test_multis_of_many_small_operations_stay_within_the_limit(scope):
+    server = Server(scope, LIMITED, "memoryLimitInMb=64").start().ready()
+    clients = [Pipeline(server) for _ in range(6)]
+
+    def fill(client):
+        return client.until_refused(lambda n: multi(*(create(f"/{client.session:x}-{n}-{k}") for k in range(14_000))), 1)
+
+    assert sum(in_parallel(fill, clients)) > len(clients)
+    check_peak(server, limit=64)
 
 
 def test_many_large_writers(scope):

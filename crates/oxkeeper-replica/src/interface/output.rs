@@ -87,6 +87,9 @@ impl Signals {
     }
 }
 
+/// More than an ordinary apply batch has. The ledger does not count unused capacity.
+const KEPT_DELIVERIES_MAX: usize = 16 << 10;
+
 /// Work for the disk, the sockets and the logs. Released programs build it with struct literals:
 /// new fields belong in [`Signals`].
 #[derive(Debug, Default)]
@@ -289,11 +292,12 @@ impl Outputs {
             && self.audited.is_empty()
     }
 
-    /// Empties it and keeps its memory.
+    /// Empties it and keeps its usual memory.
     pub fn clear(&mut self) {
         self.persist.clear();
         self.frames.clear();
         self.deliveries.clear();
+        self.deliveries.shrink_to(KEPT_DELIVERIES_MAX);
         self.controls.clear();
         self.peers.clear();
         self.last.clear();

@@ -1,14 +1,19 @@
 //! The memory of the watches, and the limits on new ones.
 
 use super::table::WatchTable;
+use crate::interface::output::Delivery;
 use crate::read::limits::MultiReadLimits;
 use oxkeeper_types::{ConnId, ErrorCode};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A connection's entry in a path's list, and the path's in the connection's set.
 const WATCH_BYTES: usize = 24;
 
 /// A path's entries in tables that may just have doubled.
 const PATH_BYTES: usize = 96;
+
+/// An event's [`Delivery`], and the smallest frame in an outbox.
+const EVENT_BYTES: u64 = 64;
 
 /// A connection may hold this many times the memory that is still free.
 const SHARE_FACTOR: u64 = 3;
@@ -24,6 +29,9 @@ pub struct WatchLimits {
     /// What watches that clients had before may take beyond `bytes_max`. Not API.
     #[doc(hidden)]
     pub restored_bytes: u64,
+    /// The memory for the events of one apply batch. Not API.
+    #[doc(hidden)]
+    pub event_bytes_max: Option<u64>,
     /// Here because [`crate::Options`] cannot grow, and every read can reach the table. Not API.
     #[doc(hidden)]
     pub multi_read: MultiReadLimits,
@@ -48,6 +56,45 @@ impl WatchTable {
 
     pub fn limits_mut(&mut self) -> &mut WatchLimits {
         &mut self.limits
+    }
+
+    /// The most deliveries for which there is memory.
+    pub(super) fn deliveries_max(&self) -> usize {
+        let count = self.limits.event_bytes_max.unwrap_or(u64::MAX) / EVENT_BYTES;
+        usize::try_from(count).unwrap_or(usize::MAX)
+    }
+
+    /// Drops the events from `first` on of the connections that have the most, until half of the room
+    /// is free. One transaction can change any number of nodes, each with any number of watchers.
+    #[cold]
+    pub(super) fn shed_events(&mut self, deliveries: &mut Vec<Delivery>, first: usize) {
+        let mut counts = BTreeMap::<ConnId, usize>::new();
+        for delivery in &deliveries[first..] {
+            if !self.overrun.contains(&delivery.conn) {
+                *counts.entry(delivery.conn).or_default() += 1;
+            }
+        }
+
+        let mut kept = first + counts.values().sum::<usize>();
+        let mut by_count = Vec::from_iter(counts);
+        by_count.sort_by_key(|(_, count)| *count);
+        while kept > self.deliveries_max() / 2
+            && let Some((conn, count)) = by_count.pop()
+        {
+            self.overrun.insert(conn);
+            kept -= count;
+        }
+
+        let is_dropped = |delivery: &mut Delivery| self.overrun.contains(&delivery.conn);
+        deliveries.extract_if(first.., is_dropped).for_each(drop);
+    }
+
+    /// The connections that have lost events. The I/O layer must close them without sending any more
+    /// output, so that no connected client misses one. Not API.
+    #[doc(hidden)]
+    #[inline]
+    pub fn take_overrun(&mut self) -> Option<BTreeSet<ConnId>> {
+        (!self.overrun.is_empty()).then(|| std::mem::take(&mut self.overrun))
     }
 
     fn room(&self) -> u64 {

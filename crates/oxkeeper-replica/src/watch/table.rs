@@ -15,6 +15,7 @@ use super::watchers::{Slot, Watchers, Word};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use oxkeeper_types::{ConnId, Id, SessionId};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
@@ -35,6 +36,8 @@ pub struct WatchTable {
     /// Watchers triggered per change, by `ChangeKind`.
     pub(super) fan_out: [crate::observability::distribution::Distribution; 4],
     pub(super) limits: WatchLimits,
+    /// See [`WatchTable::take_overrun`].
+    pub(super) overrun: BTreeSet<ConnId>,
 }
 
 /// An open connection.
@@ -131,6 +134,7 @@ impl WatchTable {
             round: 0,
             fan_out: Default::default(),
             limits: WatchLimits::default(),
+            overrun: BTreeSet::new(),
         }
     }
 

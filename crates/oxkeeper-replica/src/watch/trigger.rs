@@ -119,8 +119,12 @@ impl WatchTable {
         out: &mut Outputs,
     ) -> Fired {
         let mut fired = Fired::default();
+        let first = out.deliveries.len();
         for change in changes {
             self.fire(may_read, change, out, &mut fired);
+            if out.deliveries.len() > self.deliveries_max() {
+                self.shed_events(&mut out.deliveries, first);
+            }
         }
         fired
     }

@@ -472,6 +472,10 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
         let now = locked.now;
         self.replica
             .apply(&mut state, &mut watches, now, &mut self.effects);
+        if let Some(overrun) = watches.take_overrun() {
+            self.outboxes.evict(&self.links, &overrun);
+        }
+
         self.budgets.measure(
             &self.share.queue.memory,
             &state.tree,

@@ -527,6 +527,34 @@ fn watchers_share_one_encoded_event() {
 }
 
 #[test]
+fn events_without_memory_are_dropped_for_whole_connections_that_have_the_most() {
+    let mut world = World::with(&["/a", "/b"]);
+    world.add(ANN, "/", PersistentRecursive);
+    world.add(BOB, "/a", PersistentRecursive);
+    world.add(CYN, "/b", PersistentRecursive);
+    world.table.limits_mut().event_bytes_max = Some(100 * 64);
+
+    let change = |n| Change {
+        kind: oxkeeper_tree::ChangeKind::Deleted,
+        path: format!("/{}/{n}", if n % 20 == 0 { "b" } else { "a" }).into(),
+        zxid: Zxid(5),
+        acl: None,
+    };
+    let mut fire = |count| {
+        let changes = Vec::from_iter((0..count).map(change));
+        let mut out = Outputs::default();
+        world.table.trigger(&world.options, &changes, &mut out);
+
+        let of_cyn = received(&out).iter().filter(|it| it.0 == CYN).count();
+        assert!(out.deliveries.len() <= 100);
+        (of_cyn, world.table.take_overrun())
+    };
+
+    assert_eq!(fire(50), (3, None));
+    assert_eq!(fire(600), (30, Some([ANN, BOB].into())));
+}
+
+#[test]
 fn watcher_counts_match_zookeeper() {
     let mut world = World::with(&["/a"]);
     world.add(ANN, "/a", Data);
