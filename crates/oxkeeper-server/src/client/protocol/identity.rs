@@ -1,7 +1,7 @@
 //! The authentication state of a connection. Every way in which a client can prove an identity is
 //! handled here, on the client port and over HTTP.
 
-use super::{Action, ProtocolError, Request, write_status};
+use super::request::{Action, ProtocolError, Request, write_status};
 use oxkeeper_proto::client::{AuthRequest, ReplyHeader, SaslRequest};
 use oxkeeper_proto::frame;
 use oxkeeper_proto::jute::{Reader, Writer};

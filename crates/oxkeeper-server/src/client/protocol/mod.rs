@@ -21,14 +21,14 @@ use dialect::Dialect;
 pub(super) use dialect::Oversized;
 pub(crate) use identity::Identity;
 pub(super) use identity::sasl_token;
-use oxkeeper_proto::client::{ConnectRequest, ReplyHeader, RequestHeader};
+use oxkeeper_proto::client::{ConnectRequest, RequestHeader};
 use oxkeeper_proto::frame::{self, FourLetterWord, Frame, TELNET_CLOSE};
-use oxkeeper_proto::jute::{DecodeError, Reader, Writer};
+use oxkeeper_proto::jute::Reader;
 use oxkeeper_replica::options::AuthOptions;
 use oxkeeper_replica::pipeline::route::Route;
 use oxkeeper_sasl::ServerStep;
 use oxkeeper_types::{ErrorCode, Id, Millis, OpCode, SessionId, Xid, Zxid};
-pub(super) use request::Request;
+pub(super) use request::{Action, ProtocolError, Request, write_status};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -60,49 +60,6 @@ pub(super) enum Message<'a> {
     Request(Request<'a>),
     /// Only on a connection that uses Keeper's extensions. Any other is closed.
     Oversized(Oversized),
-}
-
-/// What the connection must do with a request.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Action {
-    /// Respond from the local tree, after the requests in flight.
-    Read(OpCode),
-    /// Hand it to the core, and record that in the [`Order`].
-    Submit(OpCode),
-    /// Nothing: the response is already in the output.
-    Responded,
-    /// The response is in the output, and [`Protocol::ids`] may have changed.
-    Authenticated,
-    /// Evaluate its [`sasl_token`], then call [`Protocol::on_sasl_step`] or
-    /// [`Protocol::on_sasl_failure`].
-    Sasl,
-}
-
-/// A reason to close the connection. Any response that the client is owed is already in the output.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum ProtocolError {
-    #[error("Len error {length}: a frame has 0 to {max} bytes (jute.maxbuffer)")]
-    FrameLength { length: i32, max: usize },
-    #[error("the first frame is not a connect request: {0}")]
-    MalformedConnect(DecodeError),
-    #[error("a request of {0} bytes has no header")]
-    MissingHeader(usize),
-    #[error("request type {0} is unknown or not allowed from clients")]
-    UnknownOp(i32),
-    #[error("the client has not authenticated with a scheme in enforce.auth.schemes")]
-    AuthRequired,
-    #[error("malformed auth packet: {0}")]
-    MalformedAuth(DecodeError),
-    #[error("authentication failed for scheme {0}")]
-    AuthFailed(String),
-    #[error("the client expects a different ensemble (ensembleAuthName)")]
-    WrongEnsemble,
-    #[error("malformed SASL token: {0}")]
-    MalformedSasl(DecodeError),
-    #[error("the SASL token is null")]
-    NullSaslToken,
-    #[error("too many authentication requests")]
-    TooManyAttempts,
 }
 
 pub(super) struct Protocol {
@@ -347,16 +304,4 @@ pub(super) fn class_of(route: Route, order: &Order) -> Class {
         Route::Read(_) if order.writes() > 0 => Class::Core,
         _ => Class::Here,
     }
-}
-
-/// Appends a response that has no body.
-pub(super) fn write_status(xid: Xid, zxid: Zxid, code: ErrorCode, out: &mut Vec<u8>) {
-    frame::append(out, |b| {
-        ReplyHeader {
-            xid,
-            zxid,
-            error: code.number(),
-        }
-        .write(&mut Writer::new(b))
-    });
 }
