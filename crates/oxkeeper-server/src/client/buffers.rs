@@ -32,16 +32,17 @@ struct Holder {
     link: Arc<ConnectionHandle>,
     /// The most that closing it frees, which excludes the buffers that the tree still has.
     bytes: u64,
+    is_backlogged: bool,
 }
 
 impl Holder {
     /// The highest is closed first. A quiet client's one large write comes after the writers that
-    /// keep the queue full, however little each of those holds.
-    fn rank(&self, now: u64) -> ([bool; 4], u128) {
+    /// keep the queue full, however little each of those holds, if `backlog_suffices` to make room.
+    fn rank(&self, now: u64, backlog_suffices: bool) -> ([bool; 4], u128) {
         let buffered = &self.link.buffered;
         let weight = u128::from(self.bytes) * u128::from(buffered.age(now) + 1);
         let is_large = self.bytes >= NEGLIGIBLE_BYTES;
-        let is_backlogged = buffered.is_backlogged.load(Relaxed);
+        let is_backlogged = self.is_backlogged && backlog_suffices;
 
         let criteria = [
             is_large || is_backlogged,
@@ -86,7 +87,7 @@ impl ClientPort {
             memory
                 .next_eviction
                 .store(now + EVICTION_INTERVAL_MICROS, Relaxed);
-            self.evict(memory.buffers_max() / 2, |holder| {
+            self.evict(memory.buffers_half(), |holder| {
                 let buffered = &holder.link.buffered;
                 let holds_much =
                     holder.bytes >= STUCK_BYTES_MIN || buffered.in_socket() > SMALL_OUTPUT_BYTES;
@@ -102,6 +103,7 @@ impl ClientPort {
             (bytes > 0).then(|| Holder {
                 link: link.clone(),
                 bytes: bytes as u64,
+                is_backlogged: link.buffered.is_backlogged.load(Relaxed),
             })
         };
 
@@ -131,11 +133,17 @@ impl ClientPort {
             return evicted;
         }
 
+        // Some slack, so that the next request does not repeat this scan.
+        let target = bytes_max / 8 * 7;
         others.retain(may_evict);
-        others.sort_by_cached_key(|holder| Reverse(holder.rank(now)));
+
+        // In an overload, the writes of light clients wait in the queue too.
+        let backlogged = others.iter().filter(|holder| holder.is_backlogged);
+        let backlog_suffices = backlogged.map(|holder| holder.bytes).sum::<u64>() >= bytes - target;
+
+        others.sort_by_cached_key(|holder| Reverse(holder.rank(now, backlog_suffices)));
         for holder in others {
-            // Some slack, so that the next request does not repeat this scan.
-            if bytes <= bytes_max / 8 * 7 {
+            if bytes <= target {
                 break;
             }
             bytes = bytes.saturating_sub(holder.bytes);

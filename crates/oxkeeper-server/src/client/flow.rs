@@ -96,10 +96,10 @@ impl Flow {
         self.place.is_some()
     }
 
-    /// Whether it is one of the connections that keep the queue full.
+    /// Whether it is one of the connections that keep the queue or the window full.
     #[inline]
     pub(super) fn is_backlogged(&self) -> bool {
-        self.was_queued && self.is_in_queue()
+        self.was_queued && self.is_in_queue() || self.reason() == Some(Wait::Pipeline)
     }
 
     /// Keeps the place that the next request has already.

@@ -12,7 +12,8 @@ use std::ops::RangeInclusive;
 /// The size of one read(2). Larger frames accumulate in the connection's buffer.
 pub const READ_BYTES: usize = 128 << 10;
 
-/// The same while memory is short. A request of up to this size never waits for room.
+/// What is read beyond the next request while memory is short. A request of up to this size never
+/// waits for room.
 pub(super) const SHORT_READ_BYTES: usize = 4 << 10;
 
 const PREFIX_BYTES: usize = 4;
@@ -61,6 +62,12 @@ impl Input {
     /// Whether `pending` starts with a complete frame.
     pub(super) fn has_whole_request(&self) -> bool {
         complete_frame(self.pending.iter()).is_some()
+    }
+
+    /// What the incomplete request in `pending` still lacks, if its size is known.
+    pub(super) fn missing_bytes(&self) -> usize {
+        let bytes = announced_frame(self.pending.iter()).unwrap_or(0);
+        bytes.saturating_sub(self.pending.len())
     }
 
     /// The further memory that a large request needs once its beginning is in `pending`.

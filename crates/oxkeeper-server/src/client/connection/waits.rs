@@ -297,13 +297,13 @@ impl Connection {
             }
         }
 
-        // The size of the next request is not known yet.
-        let is_short = self.input.pending.is_empty() && memory.are_buffers_nearly_full();
-        Some(if is_short {
-            SHORT_READ_BYTES
-        } else {
-            scratch.read.len()
-        })
+        if memory.have_buffers_room_for_pipelines() {
+            return Some(scratch.read.len());
+        }
+
+        // The requests after the next one may have to wait, and can do that in the socket.
+        let bytes = self.input.missing_bytes() + SHORT_READ_BYTES;
+        Some(bytes.min(scratch.read.len()))
     }
 
     /// Reads ahead during a wait whose end may depend on the client. Some clients read nothing

@@ -77,6 +77,11 @@ impl MemoryLimit {
         self.bytes / 64 * 3
     }
 
+    /// Watches and connections each leave the other this much of that reserve.
+    fn client_share_min(&self) -> u64 {
+        self.client_reserve() / 6
+    }
+
     pub(crate) fn history(&self) -> usize {
         self.share(64)
     }
@@ -285,7 +290,6 @@ impl MemoryState {
             + limit.client_reserve()
     }
 
-    /// Watches and connections each leave the other at least a sixth of their reserve.
     pub(crate) fn watches_max(&self) -> Option<u64> {
         if let fixed @ 1.. = self.fixed_watches_max.load(Relaxed) {
             return Some(fixed);
@@ -294,7 +298,7 @@ impl MemoryState {
         let limit = self.limit()?;
         Some(
             self.clients_max(limit)
-                .saturating_sub(self.connection_bytes().max(limit.client_reserve() / 6)),
+                .saturating_sub(self.connection_bytes().max(limit.client_share_min())),
         )
     }
 
@@ -311,7 +315,7 @@ impl MemoryState {
     pub(crate) fn admits_connection(&self) -> bool {
         self.limit().is_none_or(|limit| {
             // Restored watches may exceed their share.
-            let share_min = limit.client_reserve() / 6;
+            let share_min = limit.client_share_min();
             let watches = self.ledger.balance(Account::Watches).max(share_min);
             let left = self.clients_max(limit).saturating_sub(watches);
             self.connection_bytes() < left.max(share_min)
@@ -323,6 +327,11 @@ impl MemoryState {
             return UNLIMITED_BUFFERS_BYTES;
         }
         self.room(Use::Buffers)
+    }
+
+    /// From this much, large reads wait for room.
+    pub(crate) fn buffers_half(&self) -> u64 {
+        self.buffers_max() / 2
     }
 
     /// The unsent output that a new connection's socket may hold. The kernel would take megabytes
@@ -337,7 +346,7 @@ impl MemoryState {
     /// The input that one connection may have read ahead. Its buffer may double, and must still
     /// leave the buffers less than half full, or other connections' reads would wait.
     pub(crate) fn read_ahead_max(&self) -> usize {
-        let free = (self.buffers_max() / 2).saturating_sub(self.buffers());
+        let free = self.buffers_half().saturating_sub(self.buffers());
         usize::try_from(free / 2).unwrap_or(usize::MAX)
     }
 
@@ -379,13 +388,18 @@ impl MemoryState {
         }
     }
 
-    /// For the transactions that a learner holds until it is synchronised, alongside a tree of this
-    /// size.
-    pub(crate) fn catch_up_max(&self, tree_bytes: u64) -> u64 {
+    /// For the transactions that a learner holds until it is synchronised, alongside this much
+    /// data.
+    pub(crate) fn catch_up_max(&self, held_bytes: u64) -> u64 {
         self.limit().map_or(u64::MAX, |limit| {
-            let left = limit.pool().saturating_sub(tree_bytes + limit.bytes / 32);
+            let left = limit.pool().saturating_sub(held_bytes + limit.bytes / 32);
             left.max(limit.bytes / 8)
         })
+    }
+
+    /// For a ZooKeeper leader's uncommitted proposals. The rest is for synchronising again.
+    pub(crate) fn uncommitted_max(&self) -> u64 {
+        self.catch_up_max(self.used()) / 4 * 3
     }
 
     pub(crate) fn saved(&self) -> u64 {
@@ -483,7 +497,14 @@ impl MemoryState {
     /// Whether the connections' buffers exceed half of their limit.
     #[inline]
     pub(crate) fn are_buffers_half_full(&self) -> bool {
-        self.buffers() > 0 && self.buffers() > self.buffers_max() / 2
+        self.buffers() > 0 && self.buffers() > self.buffers_half()
+    }
+
+    /// Whether a connection may read many requests at once. Those that then wait must leave the
+    /// buffers well below half, or other connections' large requests would wait too.
+    #[inline]
+    pub(crate) fn have_buffers_room_for_pipelines(&self) -> bool {
+        self.buffers() == 0 || self.buffers() < self.read_ahead_max() as u64
     }
 
     #[inline]
