@@ -3,6 +3,9 @@
 import concurrent.futures
 import contextlib
 import itertools
+import re
+import signal
+import threading
 
 import pytest
 
@@ -122,22 +125,111 @@ def test_an_observer_master_with_a_slow_link_to_the_leader_keeps_its_limit(scope
     equal(version(observer.client(resume=writer, timeout_ms=600_000)), acknowledged)
 
 
-@pytest.mark.full
-@pytest.mark.parametrize("slow", ["followers", "observers"])
-def test_a_full_leader_keeps_its_limit_while_fifteen_members_write_the_largest_values(scope, slow):
-    cluster = Cluster(scope).configure("ooo", *SETTINGS, observers=12, own_hosts=True, memory_limit_mib=LIMIT_MIB)
-    first, second, leader, *observers = cluster.start()
-    value = bytes(1_000_000)
+@pytest.mark.needs("zookeeper")
+@pytest.mark.parametrize("count", [100, 400], ids=["fits", "exceeds"])
+def test_followers_keep_their_limit_in_a_burst_of_a_zookeeper_leader(scope, count):
+    cluster = Cluster(scope).configure("ooj", *SETTINGS, "observerMasterPort=2191", observers=1, own_hosts=True)
+    *followers, leader, observer = cluster.servers
+    for follower in followers:
+        follower.configure(f"memoryLimitInMb={LIMIT_MIB}")
+    cluster.start()
+    writer, reader = leader.client(timeout_ms=600_000), observer.client(timeout_ms=600_000)
+    writer.create("/value")
 
-    bulk = leader.client(timeout_ms=600_000)
-    bulk.call(wire.create("/value", value))
-    paths = (f"/node-{n}" for n in itertools.count())
-    while bulk.one(wire.create(next(paths), bytes(500_000))) == 0:
-        pass
+    def has_logged(text):
+        return any(text in follower.log.read_text() for follower in followers)
+
+    # All proposals precede the first COMMIT, because no follower acknowledges one meanwhile.
+    with cluster.slow_member(observer, link_rate=500_000), concurrent.futures.ThreadPoolExecutor() as pool:
+        for follower in followers:
+            follower.process.send_signal(signal.SIGSTOP)
+        pipeline = pool.submit(results_until_closed, writer, [wire.set_data("/value", bytes(300_000))] * count)
+        wait("the proposals", lambda: int(re.search(r"zk_proposal_count\t(\d+)", leader.query("mntr"))[1]) > count)
+
+        for follower in followers:
+            follower.process.send_signal(signal.SIGCONT)
+        acknowledged = pipeline.result().count(0)
+
+    if count == 100:
+        equal((acknowledged, version(reader)), (count, count))
+    else:
+        assert has_logged("proposed and not committed")
+        wait("a write", lambda: followers[0].client().call(wire.set_data("/value", b"")))
+    assert max(follower.peak_mib() for follower in followers) < LIMIT_MIB
+
+
+def start_full(scope, observers=0):
+    """`/value` has the largest size and `/small` 200 bytes, so overwriting them needs no room."""
+    cluster = Cluster(scope)
+    cluster.configure("ooo", *SETTINGS, "admin.enableServer=true", observers=observers, own_hosts=True, memory_limit_mib=LIMIT_MIB)
+    bulk = cluster.start()[2].client(timeout_ms=600_000)
+    bulk.pipeline([wire.create("/value", bytes(1_000_000)), wire.create("/small", bytes(200))])
+
+    assert any(bulk.one(wire.create(f"/node-{n}", bytes(500_000))) for n in range(2 * LIMIT_MIB))
+    return cluster
+
+
+def waits(server):
+    return server.request("/metrics").by_label("oxkeeper_request_waits_total")
+
+
+def test_pipelines_of_small_writes_leave_the_buffers_to_a_quiet_client(scope):
+    cluster = start_full(scope)
+    leader = cluster.servers[2]
+    quiet = leader.client(timeout_ms=600_000)
+    crowd = [leader.client(timeout_ms=600_000) for _ in range(40)]
+    requests = [wire.set_data("/small", bytes(200))] * 1000
+
+    with slow_quorum(cluster, 1_000_000), concurrent.futures.ThreadPoolExecutor(len(crowd)) as pool:
+        pipelines = pool.map(lambda client: results_until_closed(client, requests), crowd)
+        wait("the pipelines to wait", lambda: sum(waits(leader).values()) >= len(crowd))
+
+        quiet.call(wire.set_data("/value", bytes(900_000)))
+        quiet.call(wire.get_data("/value"))
+        equal(waits(leader)["buffers"], 0)
+        equal({len(results) for results in pipelines}, {len(requests)})
+
+
+def test_a_light_writer_is_not_closed_for_the_large_writes_of_a_crowd(scope):
+    cluster = start_full(scope)
+    leader = cluster.servers[2]
+    light, large = leader.client(timeout_ms=600_000), wire.set_data("/value", bytes(900_000))
+    light.call(large)
+    is_over = threading.Event()
+
+    def write_and_reconnect(_):
+        """Returns how often it was closed."""
+        for closes in itertools.count():
+            with contextlib.suppress(ConnectionError):
+                client = leader.client(timeout_ms=3000)
+                while not is_over.is_set():
+                    client.call(large)
+            if is_over.is_set():
+                return closes
+
+    with slow_quorum(cluster, 4_000_000), concurrent.futures.ThreadPoolExecutor(30) as pool:
+        closes = pool.map(write_and_reconnect, range(30))
+        try:
+            for _ in range(30):
+                light.call(wire.set_data("/small", bytes(200)))
+        finally:
+            is_over.set()
+        assert sum(closes) > 0
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("slow", ["followers", "observers", "lagging observers"])
+def test_a_full_leader_keeps_its_limit_while_fifteen_members_write_the_largest_values(scope, slow):
+    cluster = start_full(scope, observers=12)
+    first, second, leader, *observers = cluster.servers
+    value = bytes(1_000_000)
     writers = [server.client(timeout_ms=600_000) for server in cluster.servers]
 
-    for member in observers if slow == "observers" else (first, second):
+    for member in (first, second) if slow == "followers" else observers:
         member.host.limit_download([leader.host], 2_000_000)
+    if slow == "lagging observers":
+        writers[2].pipeline([wire.set_data("/value", value)] * 16)
+
     with concurrent.futures.ThreadPoolExecutor(len(writers)) as pool:
         results = pool.map(lambda writer: writer.one(wire.set_data("/value", value)), writers)
         equal(list(results), [0] * len(writers))

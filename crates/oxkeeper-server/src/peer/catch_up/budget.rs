@@ -10,7 +10,7 @@ use oxkeeper_types::Zxid;
 const TXN_OVERHEAD_BYTES: usize = 512;
 
 /// The memory that a learner needs to hold a transaction of this size.
-pub(super) fn held_bytes(txn_bytes: usize) -> usize {
+pub(crate) fn held_bytes(txn_bytes: usize) -> usize {
     txn_bytes + TXN_OVERHEAD_BYTES
 }
 
@@ -70,6 +70,8 @@ pub(crate) struct CatchUp {
     second_tree: Option<Reservation>,
     /// The size of the tree that the transactions will be applied to.
     tree_bytes: u64,
+    /// The earlier transactions in memory. Uncommitted ones stay until the end.
+    earlier_bytes: u64,
     diff: Option<Diff>,
 }
 
@@ -88,6 +90,8 @@ impl CatchUp {
                     txns: open(),
                     second_tree: open(),
                     tree_bytes: memory.used(),
+                    earlier_bytes: memory.ledger.balance(Account::History)
+                        + memory.ledger.balance(Account::Writes),
                     diff: matches!(packet, Packet::Diff { .. }).then(|| Diff {
                         began: Instant::now(),
                         last: *zxid,
@@ -99,7 +103,7 @@ impl CatchUp {
             (Packet::UpToDate { .. }, _) => *self = CatchUp::default(),
             (Packet::Proposal { zxid, txn } | Packet::Inform { zxid, txn }, Some(txns)) => {
                 txns.resize(txns.bytes() + held_bytes(txn.len()));
-                if txns.bytes() as u64 > memory.catch_up_max(self.tree_bytes) {
+                if txns.bytes() as u64 > memory.catch_up_max(self.tree_bytes + self.earlier_bytes) {
                     return Err(SnapshotNeed::OutOfMemory);
                 }
                 if let Some(diff) = &mut self.diff

@@ -10,6 +10,7 @@
 use super::flow_control::overruns_uplink;
 use super::held_requests::UNPERMITTED_BYTES_MAX;
 use super::link::{PeerLink, Side};
+use super::uncommitted::Uncommitted;
 use crate::peer::auth::log_accepted;
 use crate::peer::catch_up::budget::{CatchUp, SnapshotNeed};
 use crate::peer::catch_up::fuzzy_snapshot::FuzzySnapshot;
@@ -22,6 +23,7 @@ use crate::shared::core_message::CoreMessage;
 use crate::shared::core_queue::{Inlet, to_core};
 use crate::shared::history::ReceivedSnapshot;
 use crate::shared::hosting::{Guest, LoadMeter};
+use crate::shared::memory::MemoryState;
 use crate::util::lock::lock;
 use bytes::{Buf, Bytes, BytesMut};
 use oxkeeper_machine::net::{Protection, Registry, TcpStream};
@@ -260,10 +262,11 @@ struct FrameDecoder {
     events: Vec<CoreMessage>,
     /// A raw snapshot stream is being received.
     snapshot: Option<SnapshotReceiver>,
-    /// The peer has sent a status, so it is not ZooKeeper.
-    sends_exact_snapshots: bool,
+    /// The peer has sent a status. Its snapshots are exact, and its proposals have a window.
+    is_oxkeeper: bool,
     fuzzy: Option<FuzzySnapshot>,
     held: CatchUp,
+    uncommitted: Uncommitted,
     read_only: Option<ReadOnlyLearner>,
     /// The socket has a read timeout.
     has_timeout: bool,
@@ -412,7 +415,7 @@ impl FrameDecoder {
                             status: status.into(),
                         };
                         self.events.push(Event::Admission(event).into());
-                        self.sends_exact_snapshots = true;
+                        self.is_oxkeeper = true;
                     }
 
                     rest.advance(consumed);
@@ -439,10 +442,8 @@ impl FrameDecoder {
                         return Err(EndReason::OutOfMemory);
                     }
 
-                    if link.side != Side::Leader
-                        && let Err(need) = self.held.admit(&packet, &shared.core.memory)
-                    {
-                        return Err(self.request_snapshot(need));
+                    if link.side != Side::Leader {
+                        self.admit_from_leader(&mut packet, &shared.core.memory)?;
                     }
 
                     self.advance_fuzzy_snapshot(link, &packet);
@@ -514,6 +515,27 @@ impl FrameDecoder {
         Ok(true)
     }
 
+    /// Fails if a learner has no memory for the packet.
+    #[inline]
+    fn admit_from_leader(
+        &mut self,
+        packet: &mut Packet,
+        memory: &MemoryState,
+    ) -> Result<(), EndReason> {
+        if let Err(need) = self.held.admit(packet, memory) {
+            return Err(self.request_snapshot(need));
+        }
+        if self.is_oxkeeper || self.uncommitted.admit(packet, memory) {
+            return Ok(());
+        }
+
+        tracing::warn!(
+            "disconnecting from the leader: there is no memory for the writes that ZooKeeper has \
+             proposed and not committed. Lower its globalOutstandingLimit, or raise the memory limit"
+        );
+        Err(EndReason::OutOfMemory)
+    }
+
     /// Gives up the synchronisation.
     #[cold]
     fn request_snapshot(&mut self, need: SnapshotNeed) -> EndReason {
@@ -545,7 +567,7 @@ impl FrameDecoder {
                 self.events
                     .push(Event::Admission(AdmissionEvent::EmptySnapshot { link: link.id }).into());
             }
-            if self.sends_exact_snapshots {
+            if self.is_oxkeeper {
                 self.submit_snapshot(link, snapshot);
             } else {
                 self.fuzzy = Some(FuzzySnapshot::new(snapshot));

@@ -185,11 +185,8 @@ impl PeerLink {
             });
             queue.push(packet, handshake, memory);
 
-            if queue.fresh.len() >= COALESCED_BYTES_MAX
-                && self.side == Side::Leader
-                && queue.waiting > 0
-            {
-                queue.defer_fresh(0);
+            if queue.fresh.len() >= COALESCED_BYTES_MAX && self.side == Side::Leader {
+                queue.defer_large_batch(memory);
             }
         }
     }
@@ -327,10 +324,11 @@ impl PeerLink {
         self.flush();
     }
 
+    /// The writer sends it ahead of the queue, or it would expire behind a backlog.
     pub(super) fn give_permit(&self) {
         self.awaits_write.store(true, Relaxed);
-        self.put(&Permit::Given.encode());
-        self.flush();
+        lock(&self.queue).owes_permit = true;
+        self.wake.notify_one();
     }
 
     /// On a learner: what its leader or observer master has announced.
@@ -469,6 +467,11 @@ impl PeerLink {
         }
 
         queue.lag.take_notice(limit, request_bytes, Instant::now)
+    }
+
+    /// The permit to send ahead of the queue, if one is due. Call this between two packets.
+    pub(super) fn take_permit(&self) -> Option<Permit> {
+        std::mem::take(&mut lock(&self.queue).owes_permit).then_some(Permit::Given)
     }
 
     /// Records the progress of the queued packets.

@@ -83,6 +83,7 @@ pub(super) struct Queue {
     pub announced: Option<WritePause>,
     /// The window that the learner knows of. `None` if it does not support permits.
     pub announced_window: Option<usize>,
+    pub owes_permit: bool,
     /// The [positions](Lag) of the ends of the proposals that have no COMMIT yet, oldest first.
     uncommitted: VecDeque<u64>,
     /// The writer thread is sending an item.
@@ -112,6 +113,7 @@ impl Queue {
             is_sending_image: false,
             announced: None,
             announced_window: None,
+            owes_permit: false,
             uncommitted: VecDeque::new(),
             writing: false,
             ended: false,
@@ -202,6 +204,8 @@ impl Queue {
         match self.items.front() {
             Some(Item::Barrier) => None,
             Some(_) => self.items.pop_front(),
+            // A permit follows any item.
+            None if self.owes_permit => Some(Item::Bytes(Vec::new())),
             None => self.release_held(),
         }
     }
@@ -342,6 +346,19 @@ impl Queue {
         self.waiting += bytes.len();
         self.metrics.deferred(bytes.len());
         Some(Item::Bytes(bytes))
+    }
+
+    /// Queues an unfinished batch if there is a backlog, or no memory for a copy of the batch. The
+    /// rest of it can then be left in the log.
+    pub(super) fn defer_large_batch(&mut self, memory: Option<&MemoryState>) {
+        if self.waiting == 0 {
+            let limits = memory.map(MemoryState::queue_limits);
+            if limits.is_none_or(|limits| self.fresh.len() as u64 <= limits.of_all) {
+                return;
+            }
+            self.limits = limits;
+        }
+        self.defer_fresh(0);
     }
 
     /// Leaves the batch, apart from its first `sent` bytes, to the writer thread.

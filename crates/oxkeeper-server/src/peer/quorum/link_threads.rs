@@ -140,16 +140,18 @@ fn write_all(shared: &PeerShared, link: &PeerLink) {
     }
 }
 
-/// Sends queued bytes that end with a complete packet, and then any lag notice that is due.
+/// Sends queued bytes that end with a complete packet, and then any lag notice or permit that is due.
 fn write_packets(shared: &PeerShared, link: &PeerLink, bytes: &[u8]) -> io::Result<()> {
     write_paced(link, bytes, None, PeerLink::bytes_taken, || Ok(()))?;
 
-    let Some(notice) = link.take_lag_notice(shared.lag_limit, || shared.snapshot_request_bytes())
-    else {
-        return Ok(());
-    };
     let mut encoded = Vec::new();
-    notice.encode().write(&mut encoded);
+    if let Some(notice) = link.take_lag_notice(shared.lag_limit, || shared.snapshot_request_bytes())
+    {
+        notice.encode().write(&mut encoded);
+    }
+    if let Some(permit) = link.take_permit() {
+        permit.encode().write(&mut encoded);
+    }
     write_paced(link, &encoded, None, |_, _| {}, || Ok(()))
 }
 

@@ -14,3 +14,4 @@ pub mod link_threads;
 mod message_tracker;
 pub(super) mod observer_port;
 mod permits;
+mod uncommitted;

@@ -1,0 +1,79 @@
+//! Bounds the proposals that a follower holds for a ZooKeeper leader.
+//!
+//! That leader has no window. The follower cannot leave its proposals in the socket either, because
+//! the COMMITs that would free the memory are behind them. It therefore disconnects before it exceeds
+//! its memory limit, and synchronises again.
+
+use crate::peer::catch_up::budget::held_bytes;
+use crate::shared::memory::MemoryState;
+use bytes::Bytes;
+use oxkeeper_proto::quorum::Packet;
+use oxkeeper_types::Zxid;
+use std::collections::VecDeque;
+
+/// A larger transaction is copied, or it would keep a receive buffer alive that is up to half unused.
+const SHARED_BYTES_MAX: usize = 16 << 10;
+
+#[derive(Default)]
+pub(super) struct Uncommitted {
+    /// With the memory that each takes, oldest first.
+    proposals: VecDeque<(Zxid, usize)>,
+    bytes: usize,
+}
+
+impl Uncommitted {
+    /// Counts a packet from the leader. Returns false if there is no memory for it.
+    pub(super) fn admit(&mut self, packet: &mut Packet, memory: &MemoryState) -> bool {
+        match packet {
+            Packet::Proposal { zxid, txn } => {
+                if txn.len() > SHARED_BYTES_MAX {
+                    *txn = Bytes::copy_from_slice(txn);
+                }
+
+                let bytes = held_bytes(txn.len());
+                self.proposals.push_back((*zxid, bytes));
+                self.bytes += bytes;
+                self.bytes as u64 <= memory.uncommitted_max()
+            }
+            Packet::Commit { zxid } | Packet::CommitAndActivate { zxid, .. } => {
+                while let Some((_, bytes)) = self.proposals.pop_front_if(|(of, _)| of <= zxid) {
+                    self.bytes -= bytes;
+                }
+                true
+            }
+            _ => true,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shared::memory::MemoryLimit;
+
+    /// Each proposal is committed after `depth` further ones.
+    fn admits_all(depth: i64) -> bool {
+        let memory = MemoryState::default();
+        let limit = MemoryLimit {
+            bytes: 64 << 20,
+            source: "the test",
+        };
+        memory.set_limit(limit, 1 << 20);
+
+        let mut uncommitted = Uncommitted::default();
+        (1..=200).all(|n| {
+            let (zxid, txn) = (Zxid(n), vec![0; 1 << 20].into());
+            let proposal = Packet::Proposal { zxid, txn };
+            let zxid = Zxid(n - depth);
+            [proposal, Packet::Commit { zxid }]
+                .iter_mut()
+                .all(|packet| uncommitted.admit(packet, &memory))
+        })
+    }
+
+    #[test]
+    fn only_proposals_without_a_commit_count() {
+        assert!(admits_all(30));
+        assert!(!admits_all(40));
+    }
+}
