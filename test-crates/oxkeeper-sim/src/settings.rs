@@ -125,6 +125,9 @@ fn config(options: &RunOptions, host: &Host) -> Configuration {
     config.expect("the simulator's own configuration is sound")
 }
 
+/// Under a memory limit, each use has room for a few requests of this size.
+pub(crate) const LIMITED_FRAME_BYTES: usize = 128 << 10;
+
 pub(crate) fn of_host(options: &RunOptions, host: &Host) -> ServerSettings {
     let mut config = config(options, host);
     config.slow_request_threshold = std::time::Duration::ZERO;
@@ -137,8 +140,7 @@ pub(crate) fn of_host(options: &RunOptions, host: &Host) -> ServerSettings {
 
     settings.client.threads = 1;
     if host.memory_limit.is_some() {
-        // Each use of the memory has room for a few of the largest requests.
-        settings.client.frame_bytes_max = 128 << 10;
+        settings.client.frame_bytes_max = LIMITED_FRAME_BYTES;
     }
     if options.seed.is_multiple_of(3) && options.knobs != Knobs::default() {
         // Pipelines then compete for `globalOutstandingLimit`, and are deep enough to leave room.

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | Heap | the heap exceeds the limit, less what the program needs outside it |
 //! | Ledger | the heap and the ledger differ by more than a margin, for longer than a round |
-//! | Leak | after a load has ended, the ledger still has writes, buffers or snapshots |
+//! | Leak | after a load has ended, the ledger is not back where it began |
 
 use super::Checks;
 
@@ -25,12 +25,24 @@ const STALE_MICROS: u64 = 10_000;
 /// Data, writes, buffers, snapshots and caches.
 pub(crate) type Ledger = [u64; 5];
 
-/// Whether only data and caches are left.
-pub(crate) fn is_at_rest([_, writes, buffers, snapshots, _]: Ledger) -> bool {
-    writes + buffers + snapshots == 0
-}
+/// The tree's tables keep some capacity, and the sessions of clients that gave up are still open.
+const KEPT_DATA_BYTES_MAX: u64 = 64 << 10;
 
 impl Checks {
+    /// Call this before a load that the rule Leak covers.
+    pub(crate) fn note_idle_ledger(&mut self, h: usize, [data, ..]: Ledger, limit: u64) {
+        // The commit history stays, and may exceed its share by the largest transaction.
+        let caches = limit / 64 + crate::settings::LIMITED_FRAME_BYTES as u64;
+        let most = [data + KEPT_DATA_BYTES_MAX, 0, 0, 0, caches];
+        self.idle_ledgers_max.insert(h, most);
+    }
+
+    pub(crate) fn is_at_rest(&self, h: usize, ledger: Ledger) -> bool {
+        let without_limit = &[u64::MAX, 0, 0, 0, u64::MAX];
+        let most = self.idle_ledgers_max.get(&h).unwrap_or(without_limit);
+        ledger.iter().zip(most).all(|(bytes, most)| bytes <= most)
+    }
+
     pub(crate) fn check_heap(&mut self, h: usize, heap: u64, ledger: Ledger, limit: u64) {
         let listed: u64 = ledger.iter().sum();
         let differs = heap > listed + UNLISTED_BYTES_MAX || listed > heap + UNUSED_BYTES_MAX;

@@ -97,6 +97,8 @@ pub struct Checks {
     learner_queues: BTreeMap<(usize, LinkId), VecDeque<learner_order::Awaited>>,
     /// By server.
     ledger_differs_since: BTreeMap<usize, u64>,
+    /// By server: the most that the rule Leak allows.
+    idle_ledgers_max: BTreeMap<usize, heap::Ledger>,
     /// Transactions first broadcast in the current step.
     fresh: Vec<Zxid>,
     /// The undelivered transactions in each snapshot that a leader has sent, by the snapshot's
@@ -261,6 +263,7 @@ impl Checks {
             leaders: BTreeMap::new(),
             learner_queues: BTreeMap::new(),
             ledger_differs_since: BTreeMap::new(),
+            idle_ledgers_max: BTreeMap::new(),
             fresh: Vec::new(),
             sent: BTreeMap::new(),
             lives: vec![0; options.machines()],

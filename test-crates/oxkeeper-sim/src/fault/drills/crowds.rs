@@ -3,7 +3,6 @@
 
 use super::overload::{BULK, NODE, QUIET, STEP_US};
 use super::{read_timeout_us, sync_us};
-use crate::check::heap::is_at_rest;
 use crate::fault::kinds::Target;
 use crate::network::ConnKey;
 use crate::workload::Writer;
@@ -297,7 +296,7 @@ impl World {
 
         let busy = |world: &World| {
             let mut ledgers = (0..world.hosts.len()).filter_map(|h| Some((h, world.ledger_of(h)?)));
-            ledgers.find(|(_, ledger)| !is_at_rest(*ledger))
+            ledgers.find(|(h, ledger)| !world.check.is_at_rest(*h, *ledger))
         };
         self.wait_until(|world| busy(world).is_none());
         if let Some((h, ledger)) = busy(self) {

@@ -191,7 +191,15 @@ impl World {
 
         let leader = self.find(Target::Leader);
         self.check.allow_write_pauses();
-        self.place_clients(leader, leader).then_some(leader)
+        if !self.place_clients(leader, leader) {
+            return None;
+        }
+
+        for h in 0..self.hosts.len() {
+            let ledger = self.ledger_of(h)?;
+            self.check.note_idle_ledger(h, ledger, MEMORY_LIMIT_BYTES);
+        }
+        Some(leader)
     }
 
     /// Connects the two clients to these servers, and creates their node. Returns whether they are
