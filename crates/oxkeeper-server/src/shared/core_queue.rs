@@ -13,7 +13,7 @@ use crate::shared::write_queue::WriteQueue;
 use crate::util::clock::Clock;
 use crate::util::lock::lock;
 use crate::util::supervisor::Supervisor;
-use oxkeeper_machine::sync::atomic::AtomicBool;
+use oxkeeper_machine::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use oxkeeper_machine::sync::mpsc::channel;
 use oxkeeper_machine::sync::{Arc, Mutex, PoisonError, RwLock};
 use oxkeeper_machine::time::Duration;
@@ -55,6 +55,8 @@ pub struct CoreQueue {
     /// This server is a learner and the disks are full. Every write that follows a denied one would
     /// take space in the leader's log, so connections do not pipeline.
     pub(crate) logs_failures_on_full_disk: AtomicBool,
+    /// The memory that the leader's queued transactions will take. Add to it before they are queued.
+    pub(crate) from_leader_bytes: AtomicUsize,
     /// Locked by the combiner. Present while the core thread runs.
     worker: Mutex<Option<Worker>>,
 }
@@ -195,8 +197,14 @@ impl CoreQueue {
 
         for round in 1.. {
             self.combiner.take(events, || self.rounds.begin());
+            // Read after the take, so that nothing stays counted once its round is over.
+            let from_leader_bytes = self.from_leader_bytes.load(Relaxed);
             if core.round(events) {
                 return self.combiner.end();
+            }
+
+            if from_leader_bytes > 0 {
+                self.from_leader_bytes.fetch_sub(from_leader_bytes, Relaxed);
             }
             if !self
                 .combiner

@@ -2,6 +2,8 @@
 
 use super::*;
 use crate::shared::connection::order::InCore;
+use oxkeeper_proto::client::ReplyHeader;
+use oxkeeper_proto::jute::Writer;
 
 const XID: Xid = Xid(7);
 

@@ -3,15 +3,18 @@
 
 use crate::shared::memory::{Account, MemoryState, Reservation};
 use oxkeeper_machine::time::{Duration, Instant};
+use oxkeeper_proto::internal::multi_parts;
 use oxkeeper_proto::quorum::Packet;
 use oxkeeper_types::Zxid;
 
 /// A learner holds a transaction as two packets, and in decoded form.
 const TXN_OVERHEAD_BYTES: usize = 512;
 
-/// The memory that a learner needs to hold a transaction of this size.
-pub(crate) fn held_bytes(txn_bytes: usize) -> usize {
-    txn_bytes + TXN_OVERHEAD_BYTES
+/// The memory that a learner needs to hold an encoded transaction. The parts of a multi share their
+/// packets.
+#[inline]
+pub(crate) fn held_bytes(txn: &[u8]) -> usize {
+    txn.len() + TXN_OVERHEAD_BYTES + multi_parts(txn) * (TXN_OVERHEAD_BYTES / 2)
 }
 
 /// A snapshot closes the learner's client connections, which a DIFF keeps for about this long.
@@ -102,8 +105,8 @@ impl CatchUp {
             }
             (Packet::UpToDate { .. }, _) => *self = CatchUp::default(),
             (Packet::Proposal { zxid, txn } | Packet::Inform { zxid, txn }, Some(txns)) => {
-                txns.resize(txns.bytes() + held_bytes(txn.len()));
-                if txns.bytes() as u64 > memory.catch_up_max(self.tree_bytes + self.earlier_bytes) {
+                txns.resize(txns.bytes() + held_bytes(txn));
+                if txns.bytes() as u64 > memory.catch_up_max(self.tree_bytes, self.earlier_bytes) {
                     return Err(SnapshotNeed::OutOfMemory);
                 }
                 if let Some(diff) = &mut self.diff
@@ -129,6 +132,9 @@ impl CatchUp {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use oxkeeper_launcher::records;
+    use oxkeeper_proto::txn::Txn;
+    use oxkeeper_types::SessionId;
 
     /// Receives 150 transactions of 100 kB. Returns after how many it requests a snapshot.
     fn gives_up_after(last: Zxid, tree_bytes: u64, ms_per_txn: u64) -> Option<u64> {
@@ -144,6 +150,19 @@ mod tests {
             let now = began + Duration::from_millis(n * ms_per_txn);
             diff.is_wasteful(Zxid(*n as i64), &txn, tree_bytes, now)
         })
+    }
+
+    #[test]
+    fn a_multi_is_held_for_each_of_its_parts() {
+        let overhead_of = |txn| {
+            let mut encoded = Vec::new();
+            records::entry(SessionId(1), Zxid(1), txn).write(&mut encoded);
+            held_bytes(&encoded) - encoded.len()
+        };
+
+        let part = Txn::Error { code: 100 };
+        assert_eq!(overhead_of(part.clone()), 512);
+        assert_eq!(overhead_of(Txn::Multi(vec![part; 10])), 512 + 2560);
     }
 
     #[test]

@@ -103,7 +103,7 @@ fn read(
             return Ok(None);
         }
         // Both members hold all of them at once, and the leader also in encoded form.
-        let needed = 2 * held_bytes(record.body.len());
+        let needed = 2 * held_bytes(&record.body);
         if !memory.try_grow(needed, shared.core.memory.diffs_max()) {
             return Ok(None);
         }

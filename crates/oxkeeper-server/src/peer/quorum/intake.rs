@@ -12,7 +12,7 @@ use super::held_requests::UNPERMITTED_BYTES_MAX;
 use super::link::{PeerLink, Side};
 use super::uncommitted::Uncommitted;
 use crate::peer::auth::log_accepted;
-use crate::peer::catch_up::budget::{CatchUp, SnapshotNeed};
+use crate::peer::catch_up::budget::{CatchUp, SnapshotNeed, held_bytes};
 use crate::peer::catch_up::fuzzy_snapshot::FuzzySnapshot;
 use crate::peer::catch_up::snapshot_receiver::{SnapshotError, SnapshotReceiver};
 use crate::peer::certificates::{ForbiddenWrite, ReadOnlyLearner};
@@ -161,7 +161,11 @@ impl Intake {
         let for_snapshots = self.shared.core.memory.snapshot_pause.get();
         match self.link.side {
             Side::Leader => backlog.is_overrun() || for_snapshots == WritePause::All,
-            Side::Learner(_) => backlog.is_full() || for_snapshots != WritePause::None,
+            // What waits for the core goes to the disk next.
+            Side::Learner(_) => {
+                backlog.room() <= self.shared.core.from_leader_bytes.load(Relaxed)
+                    || for_snapshots != WritePause::None
+            }
         }
     }
 
@@ -260,6 +264,8 @@ struct FrameDecoder {
     /// The minimum length of `buffer` for a complete packet.
     wanted: usize,
     events: Vec<CoreMessage>,
+    /// The memory that the leader's transactions among them will take.
+    event_bytes: usize,
     /// A raw snapshot stream is being received.
     snapshot: Option<SnapshotReceiver>,
     /// The peer has sent a status. Its snapshots are exact, and its proposals have a window.
@@ -302,7 +308,7 @@ impl FrameDecoder {
                 let decoded = self
                     .decode(shared, link)
                     .and_then(|()| self.update_timeout(shared, &link.socket));
-                shared.core.enqueue_when_room(&mut self.events);
+                self.submit(shared);
                 self.was_filled = !link.socket.is_emptied(n, room);
                 self.buffer_bytes = self
                     .buffer_bytes
@@ -318,6 +324,13 @@ impl FrameDecoder {
             Err(error) if error.kind() == ErrorKind::WouldBlock && !may_block => Ok(0),
             Err(error) => Err(self.classify_error(shared, error)),
         }
+    }
+
+    fn submit(&mut self, shared: &PeerShared) {
+        if let bytes @ 1.. = std::mem::take(&mut self.event_bytes) {
+            shared.core.from_leader_bytes.fetch_add(bytes, Relaxed);
+        }
+        shared.core.enqueue_when_room(&mut self.events);
     }
 
     /// Whether only ordinary packets are expected.
@@ -373,7 +386,7 @@ impl FrameDecoder {
             let rest = &stream[consumed..];
             self.buffer.extend_from_slice(rest);
             if self.snapshot.is_some() {
-                shared.core.enqueue_when_room(&mut self.events);
+                self.submit(shared);
             }
 
             // After an incomplete packet, nothing more can be decoded.
@@ -524,6 +537,9 @@ impl FrameDecoder {
     ) -> Result<(), EndReason> {
         if let Err(need) = self.held.admit(packet, memory) {
             return Err(self.request_snapshot(need));
+        }
+        if let Packet::Proposal { txn, .. } | Packet::Inform { txn, .. } = packet {
+            self.event_bytes += held_bytes(txn);
         }
         if self.is_oxkeeper || self.uncommitted.admit(packet, memory) {
             return Ok(());

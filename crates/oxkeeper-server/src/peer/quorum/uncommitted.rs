@@ -30,13 +30,14 @@ impl Uncommitted {
                     *txn = Bytes::copy_from_slice(txn);
                 }
 
-                let bytes = held_bytes(txn.len());
+                let bytes = held_bytes(txn);
                 self.proposals.push_back((*zxid, bytes));
                 self.bytes += bytes;
-                self.bytes as u64 <= memory.uncommitted_max()
+                self.bytes as u64 <= memory.catch_up_max(memory.used(), 0)
             }
             Packet::Commit { zxid } | Packet::CommitAndActivate { zxid, .. } => {
-                while let Some((_, bytes)) = self.proposals.pop_front_if(|(of, _)| of <= zxid) {
+                while let Some(&(_, bytes)) = self.proposals.front().filter(|(of, _)| of <= zxid) {
+                    self.proposals.pop_front();
                     self.bytes -= bytes;
                 }
                 true
@@ -73,7 +74,7 @@ mod tests {
 
     #[test]
     fn only_proposals_without_a_commit_count() {
-        assert!(admits_all(30));
-        assert!(!admits_all(40));
+        assert!(admits_all(45));
+        assert!(!admits_all(50));
     }
 }

@@ -388,18 +388,16 @@ impl MemoryState {
         }
     }
 
-    /// For the transactions that a learner holds until it is synchronised, alongside this much
-    /// data.
-    pub(crate) fn catch_up_max(&self, held_bytes: u64) -> u64 {
+    /// For the transactions that a learner holds until it is synchronised or they are committed,
+    /// alongside a tree and earlier transactions of these sizes.
+    pub(crate) fn catch_up_max(&self, tree_bytes: u64, earlier_bytes: u64) -> u64 {
         self.limit().map_or(u64::MAX, |limit| {
-            let left = limit.pool().saturating_sub(held_bytes + limit.bytes / 32);
-            left.max(limit.bytes / 8)
+            let left = limit.pool().saturating_sub(tree_bytes + limit.bytes / 32);
+            let for_all = left.max(limit.bytes / 8);
+            for_all
+                .saturating_sub(earlier_bytes)
+                .max(self.room_min(limit).min(for_all))
         })
-    }
-
-    /// For a ZooKeeper leader's uncommitted proposals. The rest is for synchronising again.
-    pub(crate) fn uncommitted_max(&self) -> u64 {
-        self.catch_up_max(self.used()) / 4 * 3
     }
 
     pub(crate) fn saved(&self) -> u64 {
