@@ -7,7 +7,7 @@
 use crate::clients::{Accepted, Clients, ConnectAction, OwnWrite, Upstream};
 use crate::ensemble::Ensemble;
 use crate::ensemble::transfer::{TransferError, TransferGoal, TransferResult, command};
-use crate::interface::footprint::Footprint;
+use crate::interface::footprint::{Footprint, parts_within};
 use crate::interface::input::{Event, Now, Submitted};
 use crate::interface::options::{Options, RecoveredState, ReplicaSettings};
 use crate::interface::output::{CloseReason, Effects, Outputs, Signals};
@@ -361,7 +361,10 @@ impl Replica {
             (Event::ImageWritten(mark), _) => service.snapshots.on_written(mark),
             (Event::DiskReserve(bytes), _) => service.space.set_disk_reserve(bytes),
             (Event::MemoryReserve(bytes), _) => service.space.set_memory_reserve(bytes),
-            (Event::WritesRoom(bytes), _) => service.space.writes_room = bytes,
+            (Event::WritesRoom(bytes), _) => {
+                service.space.writes_room = bytes;
+                service.writes.prep_mut().multi_parts_max = parts_within(bytes);
+            }
             #[allow(deprecated)]
             (Event::Input(input), _) => self.on_event(cx, input.flatten()),
 

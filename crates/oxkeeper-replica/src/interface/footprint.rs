@@ -9,6 +9,10 @@ const OVERHEAD_BYTES: usize = 256;
 /// The memory of an identity or an ACL entry, apart from its text.
 const ID_OVERHEAD_BYTES: usize = 32;
 
+/// An apply batch has more deliveries only if one transaction fires that many events. Their memory is
+/// then no longer negligible.
+pub const BATCH_DELIVERIES_MAX: usize = 16 << 10;
+
 /// The scheme `auth`, as a request encodes it.
 const AUTH_SCHEME: &[u8] = b"\0\0\0\x04auth";
 
@@ -47,6 +51,12 @@ pub fn request_weight(op: OpCode, body: &[u8], auth: &[Id]) -> usize {
         OpCode::Multi => weight(bytes) + estimate_parts(body) * OVERHEAD_BYTES,
         _ => weight(bytes),
     }
+}
+
+/// The most parts that a multi may have with this much room for writes. While it is prepared or
+/// applied they take twice their weight, which fits because that room is half of what is free.
+pub(crate) fn parts_within(room_bytes: u64) -> usize {
+    usize::try_from(room_bytes).unwrap_or(usize::MAX) / OVERHEAD_BYTES
 }
 
 /// Counts a multi's parts without decoding it. A value that looks like a header counts too, which

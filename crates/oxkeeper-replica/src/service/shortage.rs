@@ -220,6 +220,7 @@ impl Service {
         let mut prep = Prep::new(self.settings.seed);
         prep.is_local_session = self.clients.is_local(request.session);
         prep.session_ephemerals_max = self.writes.prep().session_ephemerals_max;
+        prep.multi_parts_max = self.writes.prep().multi_parts_max;
 
         prep.dry_run(tree, &self.settings, request).err()
     }

@@ -331,9 +331,7 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
                 effects,
             );
         }
-        if peers.is_some()
-            && let Some(room) = budgets.take_writes_room(memory)
-        {
+        if let Some(room) = budgets.take_writes_room(memory) {
             replica.handle(state, now, Event::WritesRoom(room), effects);
         }
         budgets.warn_if_resident(memory, now.monotonic);

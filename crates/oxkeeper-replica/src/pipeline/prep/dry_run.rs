@@ -52,7 +52,7 @@ impl Prep {
 
         let multi = Writes::of_multi(cx.request.body).map_err(malformed)?;
         let count = multi.parts.len();
-        self.overlay.reserve(count + 1);
+        self.make_room_for_parts(count)?;
 
         for (index, part) in multi.parts.into_iter().enumerate() {
             match keeper::prepare(self, cx, part) {

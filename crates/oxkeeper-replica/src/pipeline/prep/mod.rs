@@ -207,6 +207,8 @@ pub struct Prep {
     /// The next request comes from a local session, which cannot own ephemeral nodes.
     pub(crate) is_local_session: bool,
     pub(crate) session_ephemerals_max: Option<usize>,
+    /// There is no memory for a larger multi.
+    pub(crate) multi_parts_max: usize,
 }
 
 impl Prep {
@@ -221,6 +223,7 @@ impl Prep {
             open_acl,
             is_local_session: false,
             session_ephemerals_max: None,
+            multi_parts_max: usize::MAX,
         }
     }
 

@@ -18,9 +18,9 @@ impl Prep {
         // A read counts as malformed too: ZooKeeper has no specific error code for it here.
         let ops = Writes::of_multi(cx.request.body).map_err(malformed)?.parts;
         let count = ops.len();
+        self.make_room_for_parts(count)?;
         let mut txns = Vec::with_capacity(count);
 
-        self.overlay.reserve(count + 1);
         self.overlay.begin(cx.tree);
         for op in ops {
             match keeper::prepare(self, cx, op) {
@@ -59,6 +59,17 @@ impl Prep {
 
         self.overlay.keep();
         Ok((multi, None))
+    }
+
+    pub(super) fn make_room_for_parts(&mut self, count: usize) -> Result<(), ErrorCode> {
+        if count > self.multi_parts_max {
+            // As for any write without space.
+            return Err(ErrorCode::NotReadOnly);
+        }
+
+        // Their paths, and a common parent.
+        self.overlay.reserve(count + 1);
+        Ok(())
     }
 
     /// Prepares one of ZooKeeper's operations within a multi.

@@ -47,6 +47,19 @@ fn codes(s: &Server, prepared: &Prepared) -> Vec<i32> {
 }
 
 #[test]
+fn a_multi_without_memory_for_its_parts_is_refused_as_a_whole() {
+    let mut s = Server::new();
+    s.prep.multi_parts_max = 2;
+    let mut refusal_of = |count| {
+        let checks = multi(vec![check("/", -1); count]);
+        s.run(OpCode::Multi, checks).refused
+    };
+
+    assert_eq!(refusal_of(2), None);
+    assert_eq!(refusal_of(3), Some(ErrorCode::NotReadOnly));
+}
+
+#[test]
 fn later_parts_see_earlier_ones() {
     let mut s = Server::new();
     let ops = vec![
