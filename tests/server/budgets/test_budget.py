@@ -303,12 +303,13 @@ def test_the_events_of_one_transaction_stay_within_the_limit(scope):
 
 def test_multis_of_many_small_operations_stay_within_the_limit(scope):
     server = Server(scope, LIMITED, "memoryLimitInMb=64").start().ready()
-    clients = [Pipeline(server) for _ in range(6)]
+    clients = [Pipeline(server) for _ in range(2)]
 
     def fill(client):
         return client.until_refused(lambda n: multi(*(create(f"/{client.session:x}-{n}-{k}") for k in range(14_000))), 1)
 
     assert sum(in_parallel(fill, clients)) > len(clients)
+    equal(clients[0].one(multi(*[put("/", 0)] * 45_000)), REFUSED)
     check_peak(server, limit=64)
 
 

@@ -1,5 +1,6 @@
 //! Every effect that a server can produce.
 
+use super::footprint::BATCH_DELIVERIES_MAX;
 use crate::interface::admission_io::AdmissionEffects;
 use crate::interface::denial::Denial;
 use crate::interface::leadership::{FailoverEvent, FinishedCommand, TransferEvent, TransferResult};
@@ -86,9 +87,6 @@ impl Signals {
         }
     }
 }
-
-/// More than an ordinary apply batch has. The ledger does not count unused capacity.
-const KEPT_DELIVERIES_MAX: usize = 16 << 10;
 
 /// Work for the disk, the sockets and the logs. Released programs build it with struct literals:
 /// new fields belong in [`Signals`].
@@ -297,7 +295,7 @@ impl Outputs {
         self.persist.clear();
         self.frames.clear();
         self.deliveries.clear();
-        self.deliveries.shrink_to(KEPT_DELIVERIES_MAX);
+        self.deliveries.shrink_to(BATCH_DELIVERIES_MAX);
         self.controls.clear();
         self.peers.clear();
         self.last.clear();

@@ -12,9 +12,6 @@ const WATCH_BYTES: usize = 24;
 /// A path's entries in tables that may just have doubled.
 const PATH_BYTES: usize = 96;
 
-/// An event's [`Delivery`], and the smallest frame in an outbox.
-const EVENT_BYTES: u64 = 64;
-
 /// A connection may hold this many times the memory that is still free.
 const SHARE_FACTOR: u64 = 3;
 
@@ -29,9 +26,9 @@ pub struct WatchLimits {
     /// What watches that clients had before may take beyond `bytes_max`. Not API.
     #[doc(hidden)]
     pub restored_bytes: u64,
-    /// The memory for the events of one apply batch. Not API.
+    /// The memory for the deliveries of one apply batch. Not API.
     #[doc(hidden)]
-    pub event_bytes_max: Option<u64>,
+    pub delivery_bytes_max: Option<u64>,
     /// Here because [`crate::Options`] cannot grow, and every read can reach the table. Not API.
     #[doc(hidden)]
     pub multi_read: MultiReadLimits,
@@ -60,12 +57,13 @@ impl WatchTable {
 
     /// The most deliveries for which there is memory.
     pub(super) fn deliveries_max(&self) -> usize {
-        let count = self.limits.event_bytes_max.unwrap_or(u64::MAX) / EVENT_BYTES;
+        let count =
+            self.limits.delivery_bytes_max.unwrap_or(u64::MAX) / size_of::<Delivery>() as u64;
         usize::try_from(count).unwrap_or(usize::MAX)
     }
 
-    /// Drops the events from `first` on of the connections that have the most, until half of the room
-    /// is free. One transaction can change any number of nodes, each with any number of watchers.
+    /// Drops the events from `first` on of the connections that have the most, until there is some
+    /// room again. One transaction can change any number of nodes, each with any number of watchers.
     #[cold]
     pub(super) fn shed_events(&mut self, deliveries: &mut Vec<Delivery>, first: usize) {
         let mut counts = BTreeMap::<ConnId, usize>::new();
@@ -78,7 +76,7 @@ impl WatchTable {
         let mut kept = first + counts.values().sum::<usize>();
         let mut by_count = Vec::from_iter(counts);
         by_count.sort_by_key(|(_, count)| *count);
-        while kept > self.deliveries_max() / 2
+        while kept > self.deliveries_max() / 8 * 7
             && let Some((conn, count)) = by_count.pop()
         {
             self.overrun.insert(conn);

@@ -55,12 +55,17 @@ impl Holder {
 }
 
 impl ClientPort {
-    /// Charges a large outbox to the memory limit. The caller holds the outbox's lock. Returns
-    /// whether it has grown.
+    /// Charges an outbox to the memory limit if it is large, or `is_one_of_many`. The caller holds
+    /// its lock. Returns whether it has grown.
     #[inline]
-    pub(crate) fn count_outbox(&self, link: &ConnectionHandle, waiting: &Waiting<Notice>) -> bool {
+    pub(crate) fn count_outbox(
+        &self,
+        link: &ConnectionHandle,
+        waiting: &Waiting<Notice>,
+        is_one_of_many: bool,
+    ) -> bool {
         let bytes = waiting.bytes.capacity();
-        bytes > SMALL_OUTPUT_BYTES
+        (bytes > SMALL_OUTPUT_BYTES || is_one_of_many)
             && link
                 .buffered
                 .set_outbox(&self.core.memory.ledger, bytes, || {

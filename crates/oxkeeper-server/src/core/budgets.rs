@@ -51,7 +51,7 @@ impl Budgets {
 
         let limits = watches.limits_mut();
         limits.bytes_max = memory.watches_max();
-        limits.event_bytes_max = Some(memory.buffers_max());
+        limits.delivery_bytes_max = Some(memory.buffers_max());
         limits.restored_bytes = memory.restored_watches_reserve();
     }
 

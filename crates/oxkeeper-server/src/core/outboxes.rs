@@ -11,13 +11,14 @@ use crate::client::port::ClientPort;
 use crate::observability::metrics::bump;
 use crate::shared::connection::handle::{ConnectionHandle, Notice};
 use crate::shared::connection::restriction::Restriction;
+use crate::shared::memory::Account;
 use crate::shared::server_state::LockedWatches;
 use crate::shared::state::{ReadResponses, Waiting};
 use crate::shared::views::ViewGuard;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
 use oxkeeper_proto::internal::Splices;
-use oxkeeper_replica::internal::{Denial, Response, ServedRead};
+use oxkeeper_replica::internal::{BATCH_DELIVERIES_MAX, Denial, Response, ServedRead};
 use oxkeeper_replica::namespaces::Namespaces;
 use oxkeeper_replica::output::Delivery;
 use oxkeeper_replica::read::Slice;
@@ -114,6 +115,12 @@ impl Outboxes {
         began: u64,
         dirty: &mut Dirty,
     ) {
+        // The list of a huge batch leaves less room for the outboxes.
+        let _list = (out.deliveries.len() > BATCH_DELIVERIES_MAX).then(|| {
+            let mut list = self.port.core.memory.ledger.open(Account::Writes);
+            list.resize(size_of_val(out.deliveries.as_slice()));
+            list
+        });
         let mut deliveries = out.deliveries.iter();
 
         if !reads.is_empty() {
@@ -152,6 +159,7 @@ impl Outboxes {
         };
 
         let frame = &out.frames[delivery.range.clone()];
+        let is_one_of_many = out.deliveries.len() > BATCH_DELIVERIES_MAX;
         match self.backlogs.get_mut(&conn) {
             Some(backlog) => backlog.push(
                 &self.port,
@@ -160,7 +168,7 @@ impl Outboxes {
                     is_reply,
                 },
             ),
-            None => fill(&self.port, link, dirty, |waiting, _| {
+            None => fill(&self.port, link, dirty, is_one_of_many, |waiting, _| {
                 append_frame(link, waiting, frame, is_reply)
             }),
         }
@@ -190,7 +198,7 @@ impl Outboxes {
             backlog.push(&self.port, Output::Read(Box::new(served)));
         } else {
             self.metrics.record(&self.port, link, &served);
-            fill(&self.port, link, dirty, |waiting, reads| {
+            fill(&self.port, link, dirty, false, |waiting, reads| {
                 append_read(link, waiting, reads, served)
             });
         }
@@ -320,7 +328,7 @@ impl Outboxes {
         // They must leave the backlog even if the outbox has been discarded, in which case the
         // closure does not run.
         let complete = backlog.outputs.drain(..count);
-        fill(&self.port, link, dirty, |waiting, reads| {
+        fill(&self.port, link, dirty, false, |waiting, reads| {
             for output in complete {
                 match output {
                     Output::Frame { bytes, is_reply } => {
@@ -339,6 +347,7 @@ fn fill(
     port: &ClientPort,
     link: &ConnectionHandle,
     dirty: &mut Dirty,
+    is_one_of_many: bool,
     append: impl FnOnce(&mut Waiting<Notice>, &mut ReadResponses),
 ) {
     let mut has_grown = false;
@@ -349,7 +358,7 @@ fn fill(
         }
 
         append(waiting, reads);
-        has_grown = port.count_outbox(link, waiting);
+        has_grown = port.count_outbox(link, waiting, is_one_of_many);
     });
 
     if has_grown {

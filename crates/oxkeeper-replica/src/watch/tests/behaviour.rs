@@ -532,11 +532,11 @@ fn events_without_memory_are_dropped_for_whole_connections_that_have_the_most() 
     world.add(ANN, "/", PersistentRecursive);
     world.add(BOB, "/a", PersistentRecursive);
     world.add(CYN, "/b", PersistentRecursive);
-    world.table.limits_mut().event_bytes_max = Some(100 * 64);
+    world.table.limits_mut().delivery_bytes_max = Some(100 * 32);
 
     let change = |n| Change {
         kind: oxkeeper_tree::ChangeKind::Deleted,
-        path: format!("/{}/{n}", if n % 20 == 0 { "b" } else { "a" }).into(),
+        path: format!("/{}/{n}", if n % 20 == 0 { "b" } else { "a" }),
         zxid: Zxid(5),
         acl: None,
     };
