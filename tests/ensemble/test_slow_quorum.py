@@ -190,6 +190,35 @@ def test_pipelines_of_small_writes_leave_the_buffers_to_a_quiet_client(scope):
         equal({len(results) for results in pipelines}, {len(requests)})
 
 
+def test_a_small_write_does_not_wait_for_the_large_ones_that_fill_the_window(scope):
+    cluster = Cluster(scope).configure("ooo", *SETTINGS, "admin.enableServer=true", own_hosts=True)
+    first, second, leader = cluster.start()
+    *large, small = (leader.client(timeout_ms=600_000) for _ in range(25))
+    small.create("/value")
+
+    for follower in first, second:
+        follower.process.send_signal(signal.SIGSTOP)
+    for client in large:
+        client.send([wire.set_data("/value", bytes(900_000))])
+    wait("a full window", lambda: waits(leader)["window"])
+
+    small.send([wire.create("/small")])
+    wait("its proposal", lambda: any(b"/small" in log.read_bytes() for log in leader.dir.rglob("log.*")))
+
+
+def test_a_paused_follower_decodes_its_backlog_of_multis_within_its_limit(scope):
+    follower, _, leader = start_full(scope).servers
+    writer, reader = leader.client(timeout_ms=600_000), follower.client(timeout_ms=600_000)
+
+    follower.process.send_signal(signal.SIGSTOP)
+    for _ in range(400):
+        writer.call(wire.multi(wire.MULTI, [wire.set_data("/value", b"")] * 1000))
+    follower.process.send_signal(signal.SIGCONT)
+
+    equal(version(reader), 400_000)
+    assert follower.peak_mib() < LIMIT_MIB
+
+
 def test_a_light_writer_is_not_closed_for_the_large_writes_of_a_crowd(scope):
     cluster = start_full(scope)
     leader = cluster.servers[2]

@@ -12,9 +12,12 @@ use std::ops::RangeInclusive;
 /// The size of one read(2). Larger frames accumulate in the connection's buffer.
 pub const READ_BYTES: usize = 128 << 10;
 
-/// What is read beyond the next request while memory is short. A request of up to this size never
-/// waits for room.
-pub(super) const SHORT_READ_BYTES: usize = 4 << 10;
+/// What is read beyond the next request while memory is short. It is small beside the memory of an
+/// idle connection.
+pub(super) const SHORT_READ_BYTES: usize = 512;
+
+/// A request of up to this size never waits for room.
+const SMALL_REQUEST_BYTES: usize = 4 << 10;
 
 const PREFIX_BYTES: usize = 4;
 const XID_BYTES: usize = 4;
@@ -75,7 +78,7 @@ impl Input {
     pub(super) fn growth(&self) -> Option<usize> {
         let capacity = self.pending.capacity();
         announced_frame(self.pending.iter())
-            .filter(|bytes| *bytes > capacity.max(SHORT_READ_BYTES))
+            .filter(|bytes| *bytes > capacity.max(SMALL_REQUEST_BYTES))
             .map(|bytes| capacity_for(bytes) - capacity)
     }
 

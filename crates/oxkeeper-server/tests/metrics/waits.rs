@@ -73,7 +73,7 @@ fn abandoned_writes_keep_their_room_until_they_are_finished() {
         });
     }
 
-    patient.send(&set(1, "/a", b""));
+    patient.send(&set(1, "/a", &vec![0; 100_000]));
     target.wait_for_positive(&waits("window"));
 
     drop(shut);

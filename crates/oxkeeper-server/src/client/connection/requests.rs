@@ -239,7 +239,8 @@ impl Connection {
         }
     }
 
-    /// Takes a place in the queue of writes, unless that of an earlier write covers this one too.
+    /// Takes a place in the queue of writes, unless that of an earlier write covers this one too, or
+    /// the slack does.
     fn queue_write(
         &mut self,
         port: &ClientPort,
@@ -257,6 +258,11 @@ impl Connection {
 
         // An estimate, as if all requests were alike. Unused room returns at once.
         let others = (pass.input_bytes / request.frame_bytes).saturating_sub(1);
+        let is_alone = others == 0 && self.output.sender.order.outstanding() == 0;
+        if is_alone && !self.flow.is_in_queue() && port.core.writes.take_slack(weight) {
+            return Ok(());
+        }
+
         self.flow
             .join(&port.core.writes, &self.link, weight, others * weight);
         Err(Wait::Window.into())

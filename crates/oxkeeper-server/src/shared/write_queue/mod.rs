@@ -4,6 +4,10 @@
 //! connection is still open. While the [`CommitWindow`] or the memory's window is full, further
 //! writes stay in their connections' input, and each takes a [`Place`] in one [`fair`] queue.
 //! Without a queue, a write costs no lock.
+//!
+//! A few large writes can fill a window for a whole commit, which takes seconds on a lagging member.
+//! Each write therefore leaves some *slack*, within which much smaller ones need not wait. It is a
+//! fixed part of what the queue has admitted, so those cannot starve the queue.
 
 mod commit_window;
 mod fair;
@@ -18,6 +22,8 @@ use oxkeeper_machine::sync::atomic::AtomicUsize;
 use oxkeeper_machine::sync::atomic::Ordering::{Relaxed, SeqCst};
 use oxkeeper_machine::sync::{Arc, Mutex};
 use oxkeeper_types::ConnId;
+
+const SLACK_DIVISOR: usize = 16;
 
 /// What may still be admitted. The last write may exceed it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -36,6 +42,7 @@ pub(crate) struct WriteQueue {
     in_replica: AtomicUsize,
     /// By how much the commit window exceeds its floor.
     window_growth: AtomicUsize,
+    slack: AtomicUsize,
     /// The length of the queue. A thread that frees room reads this afterwards, and one that joins
     /// the queue reads the room afterwards, so that one of them sees the other.
     waiters: AtomicUsize,
@@ -72,6 +79,17 @@ impl WriteQueue {
     #[inline]
     pub(crate) fn on_submitted(&self, weight: usize) {
         self.admitted.fetch_add(weight, SeqCst);
+
+        let slack = weight / SLACK_DIVISOR;
+        if slack > self.slack.load(Relaxed) {
+            self.slack.store(slack, Relaxed);
+        }
+    }
+
+    /// Returns whether the write fits into the slack, and so may proceed without room.
+    pub(crate) fn take_slack(&self, weight: usize) -> bool {
+        let take = |slack: usize| slack.checked_sub(weight);
+        self.slack.fetch_update(Relaxed, Relaxed, take).is_ok()
     }
 
     /// For the core: the replica has `taken` further requests, and has yet to finish `unfinished`.
@@ -174,6 +192,18 @@ impl Drop for Place {
 mod tests {
     use super::commit_window::FLOOR_BYTES;
     use super::*;
+
+    #[test]
+    fn only_a_bounded_amount_of_much_smaller_writes_passes_a_large_one() {
+        let queue = WriteQueue::default();
+        let pass = |weight| {
+            let passes = || queue.take_slack(weight).then(|| queue.on_submitted(weight));
+            std::iter::from_fn(passes).take(1000).count()
+        };
+
+        queue.on_submitted(160_000);
+        assert_eq!([10_001, 1000, 1000].map(pass), [0, 10, 0]);
+    }
 
     #[test]
     fn room_returns_when_the_replica_finishes_a_write_or_a_grant_goes_unused() {
