@@ -229,7 +229,7 @@ pub(crate) const MUTANTS: &[Mutant] = &[
         like: "1624",
         edits: &[(
             "replica/src/pipeline/prep/overlay.rs",
-            "self.slots[slot as usize].record = Some(record);",
+            "self.slots[slot as usize].record = Some(before);",
             "",
         )],
     },

@@ -33,7 +33,10 @@ impl Uncommitted {
                 let bytes = held_bytes(txn);
                 self.proposals.push_back((*zxid, bytes));
                 self.bytes += bytes;
-                self.bytes as u64 <= memory.catch_up_max(memory.used(), 0)
+
+                // Without a backlog, synchronising again would free nothing.
+                self.proposals.len() == 1
+                    || self.bytes as u64 <= memory.catch_up_max(memory.used(), 0)
             }
             Packet::Commit { zxid } | Packet::CommitAndActivate { zxid, .. } => {
                 while let Some(&(_, bytes)) = self.proposals.front().filter(|(of, _)| of <= zxid) {
@@ -53,7 +56,7 @@ mod tests {
     use crate::shared::memory::MemoryLimit;
 
     /// Each proposal is committed after `depth` further ones.
-    fn admits_all(depth: i64) -> bool {
+    fn admits_all(count: i64, bytes: usize, depth: i64) -> bool {
         let memory = MemoryState::default();
         let limit = MemoryLimit {
             bytes: 64 << 20,
@@ -62,8 +65,8 @@ mod tests {
         memory.set_limit(limit, 1 << 20);
 
         let mut uncommitted = Uncommitted::default();
-        (1..=200).all(|n| {
-            let (zxid, txn) = (Zxid(n), vec![0; 1 << 20].into());
+        (1..=count).all(|n| {
+            let (zxid, txn) = (Zxid(n), vec![0; bytes].into());
             let proposal = Packet::Proposal { zxid, txn };
             let zxid = Zxid(n - depth);
             [proposal, Packet::Commit { zxid }]
@@ -74,7 +77,12 @@ mod tests {
 
     #[test]
     fn only_proposals_without_a_commit_count() {
-        assert!(admits_all(45));
-        assert!(!admits_all(50));
+        assert!(admits_all(200, 1 << 20, 45));
+        assert!(!admits_all(200, 1 << 20, 50));
+    }
+
+    #[test]
+    fn a_single_proposal_always_fits() {
+        assert!(admits_all(2, 50 << 20, 0));
     }
 }
