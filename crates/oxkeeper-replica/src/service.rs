@@ -13,7 +13,7 @@ use crate::interface::input::Now;
 use crate::interface::options::ReplicaSettings;
 use crate::interface::output::{Effects, Mode, Outputs};
 use crate::interface::step::Step;
-use crate::pipeline::flight::{Due, Flight, Origin, Proposed, Weights};
+use crate::pipeline::flight::{Due, Flight, NO_SPACE, Origin, Proposed, Weights};
 use crate::pipeline::prep::PrepRequest;
 use crate::pipeline::writes::Writes;
 use crate::service::reaper::Reaper;
@@ -83,8 +83,13 @@ impl Service {
             .writes
             .prepare(cx, &self.settings, request, zxid, is_local_session);
 
-        if request.op == OpCode::Multi && prepared.refused == Some(ErrorCode::MarshallingError) {
-            cx.signals.unloggable_multi = Some((request.session, request.body.len()));
+        if request.op == OpCode::Multi {
+            let multi = Some((request.session, request.body.len()));
+            match prepared.refused {
+                Some(ErrorCode::MarshallingError) => cx.signals.unloggable_multi = multi,
+                Some(NO_SPACE) => cx.signals.multi_without_memory = multi,
+                _ => {}
+            }
         }
         if request.op == OpCode::CloseSession {
             self.clients.sessions_mut().set_closing(request.session);
@@ -232,6 +237,7 @@ impl Service {
     /// Ends a hold: sends the deferred watch events and responses in their usual order, and serves
     /// again.
     pub(crate) fn resume(&mut self, cx: &mut Step, state: &State, watches: &mut WatchTable) {
+        let start = cx.out.deliveries.len();
         for mut deferred in self.clients.take_deferred() {
             let step = &mut ReadStep {
                 state,
@@ -241,8 +247,12 @@ impl Service {
                 effects: &mut cx.signals.reads,
             };
             self.clients.respond_before(step, &mut deferred);
+
+            // Dropping an event before a read would shift that read's position.
+            let last_read = cx.signals.reads.served.last();
+            let first = last_read.map_or(start, |(position, _)| start.max(*position));
             self.writes
-                .trigger_deferred(&deferred.changes, watches, &self.settings, cx.out);
+                .trigger_deferred(&deferred.changes, watches, &self.settings, first, cx.out);
             self.clients.respond_deferred(cx.now, deferred, cx.out);
         }
         self.clients.resume(cx);

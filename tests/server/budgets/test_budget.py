@@ -306,10 +306,11 @@ def test_multis_of_many_small_operations_stay_within_the_limit(scope):
     clients = [Pipeline(server) for _ in range(2)]
 
     def fill(client):
-        return client.until_refused(lambda n: multi(*(create(f"/{client.session:x}-{n}-{k}") for k in range(14_000))), 1)
+        return client.until_refused(lambda n: multi(*(create(f"/{client.session:x}-{n}-{k}") for k in range(8000))), 1)
 
     assert sum(in_parallel(fill, clients)) > len(clients)
     equal(clients[0].one(multi(*[put("/", 0)] * 45_000)), REFUSED)
+    assert "no memory for so many operations" in server.log.read_text()
     check_peak(server, limit=64)
 
 

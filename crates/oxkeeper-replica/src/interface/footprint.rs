@@ -54,9 +54,9 @@ pub fn request_weight(op: OpCode, body: &[u8], auth: &[Id]) -> usize {
 }
 
 /// The most parts that a multi may have with this much room for writes. While it is prepared or
-/// applied they take twice their weight, which fits because that room is half of what is free.
+/// applied, they take twice their weight.
 pub(crate) fn parts_within(room_bytes: u64) -> usize {
-    usize::try_from(room_bytes).unwrap_or(usize::MAX) / OVERHEAD_BYTES
+    usize::try_from(room_bytes).unwrap_or(usize::MAX) / (2 * OVERHEAD_BYTES)
 }
 
 /// Counts a multi's parts without decoding it. A value that looks like a header counts too, which

@@ -51,6 +51,9 @@ pub struct Signals {
     /// For the log: the session and size of the last multi that was malformed or too large for a
     /// transaction.
     pub unloggable_multi: Option<(SessionId, usize)>,
+    /// The same for one whose parts did not fit in memory. Not API.
+    #[doc(hidden)]
+    pub multi_without_memory: Option<(SessionId, usize)>,
     /// For the log: the last session whose forwarded write found no memory to wait in. Not API.
     #[doc(hidden)]
     pub overrun_by: Option<SessionId>,

@@ -171,9 +171,10 @@ impl Writes {
         changes: &[Change],
         watches: &mut WatchTable,
         options: &Options,
+        first: usize,
         out: &mut Outputs,
     ) {
-        self.counters.watch_events += watches.trigger(options, changes, out);
+        self.counters.watch_events += watches.trigger_after(options, changes, first, out);
     }
 
     /// Fires the watches of the last applied transaction.

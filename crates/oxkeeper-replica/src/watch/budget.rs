@@ -1,10 +1,10 @@
 //! The memory of the watches, and the limits on new ones.
 
-use super::table::WatchTable;
+use super::table::{WatchTable, open_conn};
+use super::watchers::Slot;
 use crate::interface::output::Delivery;
 use crate::read::limits::MultiReadLimits;
 use oxkeeper_types::{ConnId, ErrorCode};
-use std::collections::{BTreeMap, BTreeSet};
 
 /// A connection's entry in a path's list, and the path's in the connection's set.
 const WATCH_BYTES: usize = 24;
@@ -66,24 +66,29 @@ impl WatchTable {
     /// room again. One transaction can change any number of nodes, each with any number of watchers.
     #[cold]
     pub(super) fn shed_events(&mut self, deliveries: &mut Vec<Delivery>, first: usize) {
-        let mut counts = BTreeMap::<ConnId, usize>::new();
-        for delivery in &deliveries[first..] {
-            if !self.overrun.contains(&delivery.conn) {
-                *counts.entry(delivery.conn).or_default() += 1;
+        let mut counts = vec![0; self.conns.len()];
+        for delivery in deliveries[first..].iter().filter(|it| !it.is_reply) {
+            if let Some(slot) = self.slots.get(&delivery.conn) {
+                counts[slot.0 as usize] += 1;
             }
         }
 
-        let mut kept = first + counts.values().sum::<usize>();
-        let mut by_count = Vec::from_iter(counts);
-        by_count.sort_by_key(|(_, count)| *count);
+        let mut kept = deliveries.len();
+        let mut slots = Vec::from_iter((0..counts.len()).filter(|slot| counts[*slot] > 0));
+        slots.sort_by_key(|slot| counts[*slot]);
         while kept > self.deliveries_max() / 8 * 7
-            && let Some((conn, count)) = by_count.pop()
+            && let Some(slot) = slots.pop()
         {
-            self.overrun.insert(conn);
-            kept -= count;
+            kept -= counts[slot];
+            let conn = open_conn(&mut self.conns, Slot(slot as u32));
+            conn.is_overrun = true;
+            self.overrun.push(conn.id);
         }
 
-        let is_dropped = |delivery: &mut Delivery| self.overrun.contains(&delivery.conn);
+        let is_dropped = |it: &mut Delivery| {
+            let conn = self.open_connection(it.conn);
+            !it.is_reply && conn.is_some_and(|conn| conn.is_overrun)
+        };
         deliveries.extract_if(first.., is_dropped).for_each(drop);
     }
 
@@ -91,7 +96,7 @@ impl WatchTable {
     /// output, so that no connected client misses one. Not API.
     #[doc(hidden)]
     #[inline]
-    pub fn take_overrun(&mut self) -> Option<BTreeSet<ConnId>> {
+    pub fn take_overrun(&mut self) -> Option<Vec<ConnId>> {
         (!self.overrun.is_empty()).then(|| std::mem::take(&mut self.overrun))
     }
 

@@ -15,7 +15,6 @@ use super::watchers::{Slot, Watchers, Word};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use oxkeeper_types::{ConnId, Id, SessionId};
-use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
@@ -37,7 +36,7 @@ pub struct WatchTable {
     pub(super) fan_out: [crate::observability::distribution::Distribution; 4],
     pub(super) limits: WatchLimits,
     /// See [`WatchTable::take_overrun`].
-    pub(super) overrun: BTreeSet<ConnId>,
+    pub(super) overrun: Vec<ConnId>,
 }
 
 /// An open connection.
@@ -58,6 +57,8 @@ pub(super) struct Conn {
     /// The last round that triggered one of its watches, plus one if that watch was in the data
     /// manager.
     pub seen: u64,
+    /// It has lost events for lack of memory, so it gets no more.
+    pub is_overrun: bool,
 }
 
 /// The counts that ZooKeeper's two watch managers would report.
@@ -134,7 +135,7 @@ impl WatchTable {
             round: 0,
             fan_out: Default::default(),
             limits: WatchLimits::default(),
-            overrun: BTreeSet::new(),
+            overrun: Vec::new(),
         }
     }
 
@@ -165,6 +166,7 @@ impl WatchTable {
             data_paths: 0,
             is_listed: false,
             seen: 0,
+            is_overrun: false,
         };
         self.conns[slot.0 as usize] = Some(new);
     }

@@ -106,20 +106,32 @@ impl WatchTable {
     /// Queues events for the triggered watchers that may read the changed node. `changes` must be
     /// in apply order.
     pub fn trigger(&mut self, options: &Options, changes: &[Change], out: &mut Outputs) -> Fired {
+        self.trigger_after(options, changes, out.deliveries.len(), out)
+    }
+
+    /// Like [`WatchTable::trigger`], but the events from position `first` on may be
+    /// [dropped](WatchTable::take_overrun) too.
+    pub(crate) fn trigger_after(
+        &mut self,
+        options: &Options,
+        changes: &[Change],
+        first: usize,
+        out: &mut Outputs,
+    ) -> Fired {
         let acl_memo = AclMemo::default();
         let may_read =
             |acl: Option<&[Acl]>, ids: &[Id]| acl_memo.allowed(options, acl, Perms::READ, ids);
-        self.trigger_with(&may_read, changes, out)
+        self.trigger_with(&may_read, changes, first, out)
     }
 
     pub(super) fn trigger_with(
         &mut self,
         may_read: MayRead,
         changes: &[Change],
+        first: usize,
         out: &mut Outputs,
     ) -> Fired {
         let mut fired = Fired::default();
-        let first = out.deliveries.len();
         for change in changes {
             self.fire(may_read, change, out, &mut fired);
             if out.deliveries.len() > self.deliveries_max() {
@@ -315,7 +327,7 @@ impl<'a> Event<'a> {
                 verdict
             }
         };
-        if !may_read {
+        if !may_read || conn.is_overrun {
             return;
         }
 

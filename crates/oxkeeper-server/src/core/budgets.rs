@@ -31,6 +31,7 @@ pub(super) struct Budgets {
     logged: Shortage,
     last_refusal: Millis,
     next_overrun_warning: Millis,
+    next_multi_warning: Millis,
     next_resident_warning: Millis,
 }
 
@@ -138,6 +139,18 @@ impl Budgets {
             "rejected a write of session {session}: a ZooKeeper member forwards more than the \
              quorum commits, and this leader or its observer master has no memory to queue it. Lower \
              globalOutstandingLimit on that member, or raise the memory limit"
+        );
+    }
+
+    pub(crate) fn log_refused_multi(&mut self, session: SessionId, bytes: usize, now: Millis) {
+        if now < self.next_multi_warning {
+            return;
+        }
+
+        self.next_multi_warning = now + WARNING_INTERVAL;
+        tracing::warn!(
+            "refused a multi of {bytes} bytes from session {session} with NotReadOnly (-119): there \
+             is no memory for so many operations. Split it, or raise the memory limit"
         );
     }
 

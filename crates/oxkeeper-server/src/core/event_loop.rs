@@ -386,6 +386,11 @@ impl<R: CoreReplica + 'static> EventLoop<R> {
             );
         }
 
+        if let Some((session, bytes)) = self.effects.signals.multi_without_memory.take() {
+            self.budgets
+                .log_refused_multi(session, bytes, self.round_began);
+        }
+
         if let Some(session) = self.effects.signals.overrun_by.take() {
             self.budgets.log_overrun(session, self.round_began);
         }

@@ -24,7 +24,7 @@ use oxkeeper_replica::output::Delivery;
 use oxkeeper_replica::read::Slice;
 use oxkeeper_replica::{CloseReason, Outputs};
 use oxkeeper_types::ConnId;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 /// The connections with something new in their outboxes, by I/O thread.
 type Dirty = [Vec<ConnId>];
@@ -223,7 +223,7 @@ impl Outboxes {
     /// Evicts the connections for whose watch events there was no memory. Call this before
     /// [`Outboxes::deliver`].
     #[cold]
-    pub(crate) fn evict(&self, links: &Connections, overrun: &BTreeSet<ConnId>) {
+    pub(crate) fn evict(&self, links: &Connections, overrun: &[ConnId]) {
         for link in overrun.iter().filter_map(|conn| links.get(conn)) {
             self.port.restrict(link, Restriction::Evicted);
         }

@@ -543,7 +543,10 @@ fn events_without_memory_are_dropped_for_whole_connections_that_have_the_most() 
     let mut fire = |count| {
         let changes = Vec::from_iter((0..count).map(change));
         let mut out = Outputs::default();
-        world.table.trigger(&world.options, &changes, &mut out);
+        // As after a hold, which defers many transactions.
+        for txn in changes.chunks(2) {
+            world.table.trigger_after(&world.options, txn, 0, &mut out);
+        }
 
         let of_cyn = received(&out).iter().filter(|it| it.0 == CYN).count();
         assert!(out.deliveries.len() <= 100);
@@ -552,6 +555,7 @@ fn events_without_memory_are_dropped_for_whole_connections_that_have_the_most() 
 
     assert_eq!(fire(50), (3, None));
     assert_eq!(fire(600), (30, Some([ANN, BOB].into())));
+    assert_eq!(fire(50), (3, None));
 }
 
 #[test]

@@ -248,7 +248,7 @@ fn run(steps: &[Step]) {
                 };
                 let changes: Vec<Change> = list.iter().map(change).collect();
                 let mut out = Outputs::default();
-                table.trigger_with(&may_read, &changes, &mut out);
+                table.trigger_with(&may_read, &changes, 0, &mut out);
 
                 let mut notified: BTreeMap<ConnId, Vec<Received>> = BTreeMap::new();
                 for received in received(&out) {
