@@ -6,7 +6,7 @@ use crate::client::end::{End, Stop};
 use crate::client::gate::{
     Basics, Decision, Demand, OVERDUE, Outstanding, Pipeline, Read, Write, wait_max,
 };
-use crate::client::input::SHORT_READ_BYTES;
+use crate::client::input::READ_BYTES_MIN;
 use crate::client::port::ClientPort;
 use crate::client::protocol::{Request, class_of, write_status};
 use crate::client::restriction::{CLOSE_DELAY, EVICTED, PAUSE, WATCH_DENIED, shortened};
@@ -297,12 +297,12 @@ impl Connection {
             }
         }
 
-        if memory.have_buffers_room_for_pipelines() {
+        let Some(share) = memory.pipeline_share() else {
             return Some(scratch.read.len());
-        }
+        };
 
         // The requests after the next one may have to wait, and can do that in the socket.
-        let bytes = self.input.missing_bytes() + SHORT_READ_BYTES;
+        let bytes = self.input.missing_bytes() + share.max(READ_BYTES_MIN);
         Some(bytes.min(scratch.read.len()))
     }
 

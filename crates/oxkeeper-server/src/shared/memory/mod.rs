@@ -498,11 +498,17 @@ impl MemoryState {
         self.buffers() > 0 && self.buffers() > self.buffers_half()
     }
 
-    /// Whether a connection may read many requests at once. Those that then wait must leave the
-    /// buffers well below half, or other connections' large requests would wait too.
+    /// How much a connection may read beyond its next request, or `None` while there is room. The
+    /// requests that then wait must leave the buffers less than half full, even if theirs double, or
+    /// other connections' large requests would wait too.
     #[inline]
-    pub(crate) fn have_buffers_room_for_pipelines(&self) -> bool {
-        self.buffers() == 0 || self.buffers() < self.read_ahead_max() as u64
+    pub(crate) fn pipeline_share(&self) -> Option<usize> {
+        if self.buffers() == 0 || self.buffers() < self.read_ahead_max() as u64 {
+            return None;
+        }
+
+        let connections = (self.connection_bytes() / CONNECTION_BYTES).max(1);
+        Some((self.buffers_half() / 4 / connections) as usize)
     }
 
     #[inline]
