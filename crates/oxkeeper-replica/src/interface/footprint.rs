@@ -28,10 +28,16 @@ pub(crate) fn weight(body_bytes: usize) -> usize {
     body_bytes + OVERHEAD_BYTES
 }
 
+/// What the parts of a multi add to that.
+#[inline]
+pub fn parts_weight(count: usize) -> usize {
+    count * OVERHEAD_BYTES
+}
+
 #[inline]
 pub(crate) fn txn_weight(txn: &Txn, encoded_bytes: usize) -> usize {
     match txn {
-        Txn::Multi(parts) => weight(encoded_bytes) + parts.len() * OVERHEAD_BYTES,
+        Txn::Multi(parts) => weight(encoded_bytes) + parts_weight(parts.len()),
         _ => weight(encoded_bytes),
     }
 }
@@ -48,7 +54,7 @@ pub fn request_weight(op: OpCode, body: &[u8], auth: &[Id]) -> usize {
     };
 
     match op {
-        OpCode::Multi => weight(bytes) + estimate_parts(body) * OVERHEAD_BYTES,
+        OpCode::Multi => weight(bytes) + parts_weight(estimate_parts(body)),
         _ => weight(bytes),
     }
 }
@@ -56,7 +62,7 @@ pub fn request_weight(op: OpCode, body: &[u8], auth: &[Id]) -> usize {
 /// The most parts that a multi may have with this much room for writes. While it is prepared or
 /// applied, they take twice their weight.
 pub(crate) fn parts_within(room_bytes: u64) -> usize {
-    usize::try_from(room_bytes).unwrap_or(usize::MAX) / (2 * OVERHEAD_BYTES)
+    usize::try_from(room_bytes).unwrap_or(usize::MAX) / (2 * parts_weight(1))
 }
 
 /// Counts a multi's parts without decoding it. A value that looks like a header counts too, which

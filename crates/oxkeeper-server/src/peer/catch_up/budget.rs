@@ -5,6 +5,7 @@ use crate::shared::memory::{Account, MemoryState, Reservation};
 use oxkeeper_machine::time::{Duration, Instant};
 use oxkeeper_proto::internal::multi_parts;
 use oxkeeper_proto::quorum::Packet;
+use oxkeeper_replica::internal::parts_weight;
 use oxkeeper_types::Zxid;
 
 /// A learner holds a transaction as two packets, and in decoded form.
@@ -14,7 +15,7 @@ const TXN_OVERHEAD_BYTES: usize = 512;
 /// packets.
 #[inline]
 pub(crate) fn held_bytes(txn: &[u8]) -> usize {
-    txn.len() + TXN_OVERHEAD_BYTES + multi_parts(txn) * (TXN_OVERHEAD_BYTES / 2)
+    txn.len() + TXN_OVERHEAD_BYTES + parts_weight(multi_parts(txn))
 }
 
 /// A snapshot closes the learner's client connections, which a DIFF keeps for about this long.
