@@ -16,7 +16,7 @@ from harness.environment import BINARY, FULL, run_binary
 from harness.launcher import QUICK_JVM, Process, command, ensemble, start_all
 
 from .quorum_auth.test_quorum_auth import security_flags
-from .test_trial import metric, zookeeper
+from .test_trial import zookeeper
 
 
 def oxkeeper(*words, text=""):
@@ -157,7 +157,7 @@ def test_a_blocked_backup_disconnects_and_resumes(scope):
         stat = client.call(wire.set_data("/app", b"x" * 500_000))
         return wire.stat(stat).mzxid
 
-    wait("the leader to drop the backup", lambda: write() and metric(leader, "learners") == 1)
+    wait("the leader to drop the backup", lambda: write() and leader.mntr("learners") == 1)
     zxid = write()
 
     pipe.read_text()

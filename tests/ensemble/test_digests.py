@@ -134,12 +134,18 @@ def test_migration_from_a_jvm_without_utf8(scope, charset):
     member.stop()
     member.install(OXKEEPER)
     start_all([member])
+
+    # ZooKeeper can finish a snapshot halfway through a write, and record the digest from before it.
+    # Both products then count that digest twice: for the snapshot, and for its transaction.
+    at_start = member.mntr("digest_mismatches_count")
+    assert at_start in (0, 2)
+
     client = member.client()
     for n in range(150):
         client.call(wire.set_data("/café", b"%d" % n))
         client.call(wire.delete(f"/café/日本{n}"))
 
-    assert "zk_digest_mismatches_count\t0\n" in member.query("mntr")
+    assert member.mntr("digest_mismatches_count") == at_start
     assert "diverged" not in member.log.read_text()
     assert check_data(member).startswith("ok")
     for _ in range(2):

@@ -3,7 +3,6 @@
 import concurrent.futures
 import contextlib
 import itertools
-import re
 import signal
 import threading
 
@@ -144,7 +143,7 @@ def test_followers_keep_their_limit_in_a_burst_of_a_zookeeper_leader(scope, coun
         for follower in followers:
             follower.process.send_signal(signal.SIGSTOP)
         pipeline = pool.submit(results_until_closed, writer, [wire.set_data("/value", bytes(300_000))] * count)
-        wait("the proposals", lambda: int(re.search(r"zk_proposal_count\t(\d+)", leader.query("mntr"))[1]) > count)
+        wait("the proposals", lambda: leader.mntr("proposal_count") > count)
 
         for follower in followers:
             follower.process.send_signal(signal.SIGCONT)

@@ -107,10 +107,6 @@ def zookeeper(scope, *settings, version="3.9.6", flags=(), voters=2, host=HOST):
     return sorted(servers, key=lambda server: not server.leads())
 
 
-def metric(server, name):
-    return float(dict(line.split("\t") for line in server.query("mntr").splitlines())[f"zk_{name}"])
-
-
 def write(server, path):
     """Makes 24 transactions that change nodes, and one that fails."""
     client = server.client()
@@ -129,11 +125,11 @@ def messages(report, status):
 def test_verdicts(scope):
     leader, follower = zookeeper(scope, "syncLimit=60", "initLimit=60")
     before = leader.query("srvr").split("Zxid: ")[1]
-    snapshots = metric(leader, "snap_count")
+    snapshots = leader.mntr("snap_count")
     text = Trial(scope, follower.config, "--for=1ms").output(3)
     assert text.endswith("Not tested: reads, watches, leading.\nNOT VERIFIED\n")
     assert leader.query("srvr").split("Zxid: ")[1] == before
-    assert metric(leader, "snap_count") == snapshots + 1
+    assert leader.mntr("snap_count") == snapshots + 1
 
     trial = Trial(scope, follower.config, "--json").expect()
     assert [path.stat().st_mode & 0o777 for path in trial.dir.glob("oxkeeper-trial-*")] == [0o700]
@@ -196,7 +192,7 @@ def test_a_blocked_terminal_does_not_keep_the_trial_connected(scope):
 
     # As Ctrl-S and Ctrl-Q do.
     termios.tcflow(terminal, termios.TCOOFF)
-    wait("the trial to end on time", lambda: metric(leader, "learners") == 1)
+    wait("the trial to end on time", lambda: leader.mntr("learners") == 1)
     termios.tcflow(terminal, termios.TCOON)
     trial.report("not verified")
 
@@ -496,4 +492,4 @@ def test_a_frozen_trial_is_killed(scope):
     write(leader, "/app")
 
     assert trial.process.wait(TIMEOUT) == -signal.SIGKILL
-    wait("the leader to drop the trial", lambda: metric(leader, "learners") == 1)
+    wait("the leader to drop the trial", lambda: leader.mntr("learners") == 1)

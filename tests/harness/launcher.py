@@ -179,6 +179,9 @@ class Server(Process):
     def query(self, word: str, timeout: float = 60) -> str:
         return query((self.address, self.port), word, timeout)
 
+    def mntr(self, name: str) -> float:
+        return float(dict(line.split("\t") for line in self.query("mntr").splitlines())[f"zk_{name}"])
+
     def mode(self, timeout: float = 60) -> str | None:
         """None while the server does not serve."""
         match = re.search("Mode: (.*)", self.query("srvr", timeout))
