@@ -104,8 +104,19 @@ impl<E> Combiner<E> {
     /// Queues `events` once fewer than `max` are pending, without assigning the role: the caller
     /// must call [`Combiner::offer`] next. `under_lock` runs under the lock.
     pub fn leave_when_room(&self, events: &mut Vec<E>, max: usize, under_lock: impl FnOnce()) {
+        self.leave_unless_full(events, |pending| pending >= max, under_lock);
+    }
+
+    /// Like [`Combiner::leave_when_room`]. `is_full` gets the number of pending events, and is asked
+    /// again whenever a round has taken them. An empty queue is never full.
+    pub(crate) fn leave_unless_full(
+        &self,
+        events: &mut Vec<E>,
+        is_full: impl Fn(usize) -> bool,
+        under_lock: impl FnOnce(),
+    ) {
         let mut queue = self.lock();
-        while queue.events.len() >= max {
+        while !queue.events.is_empty() && is_full(queue.events.len()) {
             // No thread is working off the queue, so this wait would not end by itself.
             if queue.state == State::Free {
                 queue.state = State::Reserved;

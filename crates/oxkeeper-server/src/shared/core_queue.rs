@@ -55,8 +55,8 @@ pub struct CoreQueue {
     /// This server is a learner and the disks are full. Every write that follows a denied one would
     /// take space in the leader's log, so connections do not pipeline.
     pub(crate) logs_failures_on_full_disk: AtomicBool,
-    /// The memory that the leader's queued transactions will take. Add to it before they are queued.
-    pub(crate) from_leader_bytes: AtomicUsize,
+    /// Grows under the queue's lock, and shrinks after each round.
+    from_leader_bytes: AtomicUsize,
     /// Locked by the combiner. Present while the core thread runs.
     worker: Mutex<Option<Worker>>,
 }
@@ -123,16 +123,40 @@ impl CoreQueue {
     /// applies back-pressure. The caller must call [`CoreQueue::help`] once it has released its
     /// locks.
     pub(crate) fn enqueue_when_room(&self, events: &mut Vec<CoreMessage>) {
+        self.enqueue_with_txns(events, 0, usize::MAX);
+    }
+
+    /// The same for events whose transactions from the leader will take `bytes`. It also blocks while
+    /// the earlier ones take more than `bytes_max`.
+    #[inline]
+    pub(crate) fn enqueue_with_txns(
+        &self,
+        events: &mut Vec<CoreMessage>,
+        bytes: usize,
+        bytes_max: usize,
+    ) {
         if events.is_empty() {
             return;
         }
 
         let commits = events.iter().any(CoreMessage::commits);
-        self.combiner.leave_when_room(events, CORE_EVENTS_MAX, || {
+        let is_full = |pending| {
+            pending >= CORE_EVENTS_MAX || bytes > 0 && self.leader_txn_bytes() > bytes_max
+        };
+        self.combiner.leave_unless_full(events, is_full, || {
+            if bytes > 0 {
+                self.from_leader_bytes.fetch_add(bytes, Relaxed);
+            }
             if commits {
                 self.rounds.commit_arrived();
             }
         });
+    }
+
+    /// The memory that the leader's queued transactions will take.
+    #[inline]
+    pub(crate) fn leader_txn_bytes(&self) -> usize {
+        self.from_leader_bytes.load(Relaxed)
     }
 
     /// Registers the connection to the leader.
@@ -198,7 +222,7 @@ impl CoreQueue {
         for round in 1.. {
             self.combiner.take(events, || self.rounds.begin());
             // Read after the take, so that nothing stays counted once its round is over.
-            let from_leader_bytes = self.from_leader_bytes.load(Relaxed);
+            let from_leader_bytes = self.leader_txn_bytes();
             if core.round(events) {
                 return self.combiner.end();
             }

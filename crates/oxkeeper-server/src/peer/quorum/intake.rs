@@ -163,7 +163,7 @@ impl Intake {
             Side::Leader => backlog.is_overrun() || for_snapshots == WritePause::All,
             // What waits for the core goes to the disk next.
             Side::Learner(_) => {
-                backlog.room() <= self.shared.core.from_leader_bytes.load(Relaxed)
+                backlog.room() <= self.shared.core.leader_txn_bytes()
                     || for_snapshots != WritePause::None
             }
         }
@@ -221,7 +221,8 @@ impl Inlet for Intake {
     /// Never blocks on the socket. An incomplete packet does not count as arrived, and neither does
     /// one for which a slow disk leaves no memory.
     fn take_arrived(&self) -> bool {
-        if self.shared.server.history.backlog.is_overrun() {
+        let backlog = &self.shared.server.history.backlog;
+        if backlog.is_overrun() {
             return false;
         }
 
@@ -233,7 +234,7 @@ impl Inlet for Intake {
         let mut decoder = lock(&self.decoder);
         // Snapshots are left to the reader thread: they take long, and no client is served
         // meanwhile.
-        while arrived > 0 && decoder.snapshot.is_none() {
+        while arrived > 0 && decoder.snapshot.is_none() && !backlog.is_overrun() {
             match self.take(&mut decoder, false) {
                 Ok(0) => break,
                 Ok(n) => arrived = arrived.saturating_sub(n),
@@ -327,10 +328,11 @@ impl FrameDecoder {
     }
 
     fn submit(&mut self, shared: &PeerShared) {
-        if let bytes @ 1.. = std::mem::take(&mut self.event_bytes) {
-            shared.core.from_leader_bytes.fetch_add(bytes, Relaxed);
-        }
-        shared.core.enqueue_when_room(&mut self.events);
+        let bytes = std::mem::take(&mut self.event_bytes);
+        let bytes_max = shared.server.history.backlog.overrun_bytes();
+        shared
+            .core
+            .enqueue_with_txns(&mut self.events, bytes, bytes_max);
     }
 
     /// Whether only ordinary packets are expected.
