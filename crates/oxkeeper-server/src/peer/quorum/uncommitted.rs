@@ -34,9 +34,8 @@ impl Uncommitted {
                 self.proposals.push_back((*zxid, bytes));
                 self.bytes += bytes;
 
-                // Without a backlog, synchronising again would free nothing.
-                self.proposals.len() == 1
-                    || self.bytes as u64 <= memory.catch_up_max(memory.used(), 0)
+                let room = memory.catch_up_max(memory.used(), 0);
+                self.bytes as u64 <= room || (self.bytes - self.largest()) as u64 <= room
             }
             Packet::Commit { zxid } | Packet::CommitAndActivate { zxid, .. } => {
                 while let Some(&(_, bytes)) = self.proposals.front().filter(|(of, _)| of <= zxid) {
@@ -48,6 +47,13 @@ impl Uncommitted {
             _ => true,
         }
     }
+
+    /// Synchronising again would not avoid this one, so it is no reason to disconnect.
+    #[cold]
+    fn largest(&self) -> usize {
+        let sizes = self.proposals.iter().map(|(_, bytes)| *bytes);
+        sizes.max().unwrap_or(0)
+    }
 }
 
 #[cfg(test)]
@@ -56,7 +62,7 @@ mod tests {
     use crate::shared::memory::MemoryLimit;
 
     /// Each proposal is committed after `depth` further ones.
-    fn admits_all(count: i64, bytes: usize, depth: i64) -> bool {
+    fn admits_all(sizes: &[usize], depth: i64) -> bool {
         let memory = MemoryState::default();
         let limit = MemoryLimit {
             bytes: 64 << 20,
@@ -65,8 +71,8 @@ mod tests {
         memory.set_limit(limit, 1 << 20);
 
         let mut uncommitted = Uncommitted::default();
-        (1..=count).all(|n| {
-            let (zxid, txn) = (Zxid(n), vec![0; bytes].into());
+        (1..).zip(sizes).all(|(n, bytes)| {
+            let (zxid, txn) = (Zxid(n), vec![0; *bytes].into());
             let proposal = Packet::Proposal { zxid, txn };
             let zxid = Zxid(n - depth);
             [proposal, Packet::Commit { zxid }]
@@ -77,12 +83,14 @@ mod tests {
 
     #[test]
     fn only_proposals_without_a_commit_count() {
-        assert!(admits_all(200, 1 << 20, 45));
-        assert!(!admits_all(200, 1 << 20, 50));
+        assert!(admits_all(&[1 << 20; 200], 45));
+        assert!(!admits_all(&[1 << 20; 200], 50));
     }
 
     #[test]
-    fn a_single_proposal_always_fits() {
-        assert!(admits_all(2, 50 << 20, 0));
+    fn the_largest_proposal_always_fits() {
+        assert!(admits_all(&[50 << 20; 2], 0));
+        assert!(admits_all(&[100, 50 << 20, 100], 3));
+        assert!(!admits_all(&[50 << 20; 2], 1));
     }
 }
