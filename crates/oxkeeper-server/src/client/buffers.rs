@@ -10,7 +10,7 @@ use super::gate::SMALL_OUTPUT_BYTES;
 use super::port::ClientPort;
 use crate::shared::connection::handle::{ConnectionHandle, Notice};
 use crate::shared::connection::restriction::Restriction;
-use crate::shared::state::Waiting;
+use crate::shared::state::{KEPT_BYTES_MAX, Waiting};
 use crate::util::lock::lock;
 use oxkeeper_machine::sync::Arc;
 use oxkeeper_machine::sync::atomic::Ordering::Relaxed;
@@ -55,22 +55,24 @@ impl Holder {
 }
 
 impl ClientPort {
-    /// Charges an outbox to the memory limit if it is large, or `is_one_of_many`. The caller holds
-    /// its lock. Returns whether it has grown.
+    /// Charges an outbox to the memory limit, unless an idle connection may hold as much. The caller
+    /// holds its lock. Returns whether it has grown.
     #[inline]
-    pub(crate) fn count_outbox(
-        &self,
-        link: &ConnectionHandle,
-        waiting: &Waiting<Notice>,
-        is_one_of_many: bool,
-    ) -> bool {
-        let bytes = waiting.bytes.capacity();
-        (bytes > SMALL_OUTPUT_BYTES || is_one_of_many)
-            && link
-                .buffered
-                .set_outbox(&self.core.memory.ledger, bytes, || {
-                    self.serving.clock.micros()
-                })
+    pub(crate) fn count_outbox(&self, link: &ConnectionHandle, waiting: &Waiting<Notice>) -> bool {
+        let bytes = Some(waiting.bytes.capacity()).filter(|bytes| *bytes > KEPT_BYTES_MAX);
+        let now = || self.serving.clock.micros();
+        link.buffered
+            .set_outbox(&self.core.memory.ledger, bytes.unwrap_or(0), now)
+    }
+
+    /// Returns the memory of an outbox that has been drained.
+    #[inline]
+    pub(super) fn recount_outbox(&self, link: &ConnectionHandle) {
+        if link.buffered.has_outbox() {
+            link.outbox.inspect(|waiting| {
+                self.count_outbox(link, waiting);
+            });
+        }
     }
 
     /// Evicts connections if the buffers exceed their limit. Returns all connections that have been

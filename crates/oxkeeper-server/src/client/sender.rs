@@ -76,6 +76,7 @@ pub(crate) fn send_directly(link: &ConnectionHandle, port: &ClientPort, out: &mu
         }
 
         let drained = link.outbox.drain_spliced(out, &mut sender.splices);
+        port.recount_outbox(link);
         sender.account(
             port,
             port.metrics.of_core(),

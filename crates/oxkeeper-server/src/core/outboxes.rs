@@ -159,7 +159,6 @@ impl Outboxes {
         };
 
         let frame = &out.frames[delivery.range.clone()];
-        let is_one_of_many = out.deliveries.len() > BATCH_DELIVERIES_MAX;
         match self.backlogs.get_mut(&conn) {
             Some(backlog) => backlog.push(
                 &self.port,
@@ -168,7 +167,7 @@ impl Outboxes {
                     is_reply,
                 },
             ),
-            None => fill(&self.port, link, dirty, is_one_of_many, |waiting, _| {
+            None => fill(&self.port, link, dirty, |waiting, _| {
                 append_frame(link, waiting, frame, is_reply)
             }),
         }
@@ -198,7 +197,7 @@ impl Outboxes {
             backlog.push(&self.port, Output::Read(Box::new(served)));
         } else {
             self.metrics.record(&self.port, link, &served);
-            fill(&self.port, link, dirty, false, |waiting, reads| {
+            fill(&self.port, link, dirty, |waiting, reads| {
                 append_read(link, waiting, reads, served)
             });
         }
@@ -328,7 +327,7 @@ impl Outboxes {
         // They must leave the backlog even if the outbox has been discarded, in which case the
         // closure does not run.
         let complete = backlog.outputs.drain(..count);
-        fill(&self.port, link, dirty, false, |waiting, reads| {
+        fill(&self.port, link, dirty, |waiting, reads| {
             for output in complete {
                 match output {
                     Output::Frame { bytes, is_reply } => {
@@ -347,7 +346,6 @@ fn fill(
     port: &ClientPort,
     link: &ConnectionHandle,
     dirty: &mut Dirty,
-    is_one_of_many: bool,
     append: impl FnOnce(&mut Waiting<Notice>, &mut ReadResponses),
 ) {
     let mut has_grown = false;
@@ -358,7 +356,7 @@ fn fill(
         }
 
         append(waiting, reads);
-        has_grown = port.count_outbox(link, waiting, is_one_of_many);
+        has_grown = port.count_outbox(link, waiting);
     });
 
     if has_grown {

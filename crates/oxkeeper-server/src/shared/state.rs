@@ -76,7 +76,7 @@ pub struct Drained<N> {
 
 /// An outbox frees an empty buffer larger than this, so that an idle connection holds little
 /// memory.
-const KEPT_BYTES_MAX: usize = 512;
+pub(crate) const KEPT_BYTES_MAX: usize = 512;
 
 impl<S> SharedState<S> {
     pub fn new(state: S) -> SharedState<S> {

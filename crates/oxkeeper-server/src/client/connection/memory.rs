@@ -52,16 +52,7 @@ impl Connection {
         let memory = &port.core.memory;
         let now = || port.serving.clock.micros();
 
-        if buffered.has_outbox() {
-            self.link.outbox.inspect(|waiting| {
-                let bytes = if waiting.bytes.is_empty() {
-                    0
-                } else {
-                    waiting.bytes.capacity()
-                };
-                buffered.set_outbox(&memory.ledger, bytes, now);
-            });
-        }
+        port.recount_outbox(&self.link);
 
         let read_bytes = if let LargeRead::Running(running) = &self.reads.large_read {
             running.bytes()
