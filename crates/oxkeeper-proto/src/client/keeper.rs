@@ -282,8 +282,23 @@ pub struct Writes<'a> {
 impl<'a> Writes<'a> {
     /// Decodes a client's request of type `op`. It may use only the extensions in `allowed`.
     pub fn of_client(op: i32, body: &'a [u8], allowed: Flags) -> Result<Writes<'a>, DecodeError> {
-        let r = &mut Reader::unbounded(body);
         let mut parts = Vec::new();
+        Writes::visit_of_client(op, body, allowed, |part| parts.push(part))?;
+
+        let is_lone = op != OpCode::Multi.number();
+        Ok(Writes { parts, is_lone })
+    }
+
+    /// Like [`Writes::of_client`], but one part at a time, because small parts take several times
+    /// their size when they are decoded. Not API.
+    #[doc(hidden)]
+    pub fn visit_of_client(
+        op: i32,
+        body: &'a [u8],
+        allowed: Flags,
+        mut on_part: impl FnMut(Write<'a>),
+    ) -> Result<(), DecodeError> {
+        let r = &mut Reader::unbounded(body);
         let read = |op: i32, at: usize, r: &mut Reader<'a>| match Extension::from_number(op) {
             Some(extension) if !allowed.contains(extension.flag()) => Err(DecodeError::Unknown {
                 at,
@@ -294,31 +309,55 @@ impl<'a> Writes<'a> {
         };
 
         if op != OpCode::Multi.number() {
-            return Ok(Writes {
-                parts: vec![read(op, 0, r)?],
-                is_lone: true,
-            });
+            return read(op, 0, r).map(on_part);
         }
 
         loop {
             let at = r.position();
             let header = MultiHeader::read(r)?;
             if header.done {
-                return Ok(Writes {
-                    parts,
-                    is_lone: false,
-                });
+                return Ok(());
             }
-            parts.push(read(header.op, at, r)?);
+            on_part(read(header.op, at, r)?);
         }
     }
 
     /// Decodes the body of a multi inside a server, where it may be an envelope.
     pub fn of_multi(body: &'a [u8]) -> Result<Writes<'a>, DecodeError> {
-        match open_envelope(body) {
-            Some((op, body)) => Writes::of_client(op, body, Flags::WRITES),
-            None => Writes::of_client(OpCode::Multi.number(), body, Flags::NONE),
-        }
+        let (op, body, allowed) = as_client_request(body);
+        Writes::of_client(op, body, allowed)
+    }
+
+    /// Like [`Writes::of_multi`], but `None` if it has more parts. Not API.
+    #[doc(hidden)]
+    pub fn of_multi_within(
+        body: &'a [u8],
+        parts_max: usize,
+    ) -> Result<Option<Writes<'a>>, DecodeError> {
+        let (op, body, allowed) = as_client_request(body);
+        let mut parts = Some(Vec::new());
+        Writes::visit_of_client(op, body, allowed, |part| match &mut parts {
+            Some(parts) if parts.len() < parts_max => parts.push(part),
+            _ => parts = None,
+        })?;
+
+        let is_lone = op != OpCode::Multi.number();
+        Ok(parts.map(|parts| Writes { parts, is_lone }))
+    }
+
+    /// Like [`Writes::of_multi`], but one part at a time. Not API.
+    #[doc(hidden)]
+    pub fn visit_multi(body: &'a [u8], on_part: impl FnMut(Write<'a>)) -> Result<(), DecodeError> {
+        let (op, body, allowed) = as_client_request(body);
+        Writes::visit_of_client(op, body, allowed, on_part)
+    }
+}
+
+/// The type, body and extensions with which a multi inside a server came from its client.
+fn as_client_request(multi: &[u8]) -> (i32, &[u8], Flags) {
+    match open_envelope(multi) {
+        Some((op, body)) => (op, body, Flags::WRITES),
+        None => (OpCode::Multi.number(), multi, Flags::NONE),
     }
 }
 
@@ -436,6 +475,9 @@ mod tests {
                 is_lone: false
             })
         );
+        for (parts_max, expected) in [(3, None), (4, Writes::of_multi(&wrapped).ok())] {
+            assert_eq!(Writes::of_multi_within(&wrapped, parts_max), Ok(expected));
+        }
         assert!(Writes::of_multi(&body).is_err() && Writes::of_multi(NOT_AN_ENVELOPE).is_err());
         assert!(read_multi(&mut Reader::unbounded(&wrapped)).is_err());
         assert!(

@@ -167,12 +167,11 @@ pub(super) fn creates_ephemeral(op: OpCode, body: &[u8]) -> bool {
         OpCode::Create | OpCode::Create2 => {
             CreateRequest::read(&mut reader).is_ok_and(|r| is_ephemeral(r.flags))
         }
-        OpCode::Multi => Writes::of_multi(body)
-            .unwrap_or_default()
-            .parts
-            .iter()
-            .filter_map(create_flags)
-            .any(is_ephemeral),
+        OpCode::Multi => {
+            let mut has_one = false;
+            let on_part = |part| has_one |= create_flags(&part).is_some_and(is_ephemeral);
+            Writes::visit_multi(body, on_part).is_ok() && has_one
+        }
         _ => false,
     }
 }

@@ -1,9 +1,8 @@
 //! Finds the error that a write would get, without making a transaction of it.
 
-use super::{Context, Prep, PrepRequest, malformed};
+use super::{Context, Prep, PrepRequest};
 use crate::interface::options::Options;
 use crate::pipeline::keeper;
-use oxkeeper_proto::client::keeper::Writes;
 use oxkeeper_tree::Tree;
 use oxkeeper_types::{ErrorCode, Millis, OpCode, Zxid};
 
@@ -50,9 +49,8 @@ impl Prep {
             return Ok(());
         }
 
-        let multi = Writes::of_multi(cx.request.body).map_err(malformed)?;
+        let multi = self.decode_multi(cx.request.body)?;
         let count = multi.parts.len();
-        self.make_room_for_parts(count)?;
 
         for (index, part) in multi.parts.into_iter().enumerate() {
             match keeper::prepare(self, cx, part) {

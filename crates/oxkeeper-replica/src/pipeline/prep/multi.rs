@@ -16,9 +16,8 @@ impl Prep {
         cx: &Context<'_>,
     ) -> Result<(Txn, Option<ErrorCode>), ErrorCode> {
         // A read counts as malformed too: ZooKeeper has no specific error code for it here.
-        let ops = Writes::of_multi(cx.request.body).map_err(malformed)?.parts;
+        let ops = self.decode_multi(cx.request.body)?.parts;
         let count = ops.len();
-        self.make_room_for_parts(count)?;
         let mut txns = Vec::with_capacity(count);
 
         self.overlay.begin(cx.tree);
@@ -61,15 +60,15 @@ impl Prep {
         Ok((multi, None))
     }
 
-    pub(super) fn make_room_for_parts(&mut self, count: usize) -> Result<(), ErrorCode> {
-        if count > self.multi_parts_max {
-            // As for any write without space.
-            return Err(ErrorCode::NotReadOnly);
-        }
+    /// Fails like any write without space if there is no memory for the parts.
+    pub(super) fn decode_multi<'a>(&mut self, body: &'a [u8]) -> Result<Writes<'a>, ErrorCode> {
+        let multi = Writes::of_multi_within(body, self.multi_parts_max)
+            .map_err(malformed)?
+            .ok_or(ErrorCode::NotReadOnly)?;
 
         // Their paths, and a common parent.
-        self.overlay.reserve(count + 1);
-        Ok(())
+        self.overlay.reserve(multi.parts.len() + 1);
+        Ok(multi)
     }
 
     /// Prepares one of ZooKeeper's operations within a multi.

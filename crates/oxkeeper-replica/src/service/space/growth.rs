@@ -51,18 +51,19 @@ pub(super) struct Growth {
 
 impl Growth {
     pub(crate) fn of(tree: &Tree, op: OpCode, body: &[u8]) -> Growth {
-        let mut growth = Growth {
+        let logged = Growth {
             is_small: body.len() <= SMALL_WRITE_BYTES,
             log_bytes: (LOG_RECORD_BYTES + body.len()) as u64,
             ..Growth::default()
         };
 
         // A malformed request adds only its error to the log.
+        let mut growth = logged;
         match growth.add_request(tree, op, body) {
             Ok(()) => growth,
             Err(_) => Growth {
                 updates: true,
-                ..growth
+                ..logged
             },
         }
     }
@@ -86,10 +87,7 @@ impl Growth {
                 self.updates = true;
                 self.add_acl(tree, SetAclRequest::read(r)?.acl.as_deref());
             }
-            OpCode::Multi => Writes::of_multi(body)?
-                .parts
-                .into_iter()
-                .for_each(|part| self.add_part(tree, part)),
+            OpCode::Multi => Writes::visit_multi(body, |part| self.add_part(tree, part))?,
             // A shortage must not stop a reconfiguration, the reaper or a session.
             OpCode::Reconfig
             | OpCode::DeleteContainer

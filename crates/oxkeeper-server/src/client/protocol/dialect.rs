@@ -89,10 +89,10 @@ impl Dialect {
             return Ok(body.into());
         }
 
-        let is_extended = Writes::of_client(op_number, body, self.flags)?
-            .parts
-            .iter()
-            .any(|p| p.extension().is_some());
+        let mut is_extended = false;
+        Writes::visit_of_client(op_number, body, self.flags, |part| {
+            is_extended |= part.extension().is_some();
+        })?;
         Ok(if is_extended {
             keeper::envelope(op_number, body).into()
         } else {
