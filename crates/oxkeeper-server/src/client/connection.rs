@@ -488,6 +488,7 @@ impl Connection {
     ) -> Result<(), End> {
         self.take_pending(port, scratch, out)?;
         self.read_and_take(port, scratch, out)?;
+        self.flow.forfeit_credit();
         self.keep_client_sending(port, scratch, out)
     }
 
@@ -508,6 +509,8 @@ impl Connection {
         self.input.pending.drain(..consumed);
         if self.input.pending.is_empty() {
             self.input.pending = Vec::new();
+        } else if consumed > 0 && port.core.memory.pipeline_share().is_some() {
+            self.input.shrink();
         }
         Ok(())
     }

@@ -24,7 +24,7 @@ pub(super) struct Flow {
     wait: Option<(Wait, Millis)>,
     /// The next request's place in the queue of writes.
     place: Option<Place>,
-    /// What is left of a granted place, until the end of the pass.
+    /// What is left of a granted place, until the end of the turn.
     credit: Option<usize>,
     /// See [`Place::finish`].
     last_finish: u64,
@@ -102,7 +102,6 @@ impl Flow {
         self.was_queued && self.is_in_queue() || self.reason() == Some(Wait::Pipeline)
     }
 
-    /// Keeps the place that the next request has already.
     pub(super) fn join(
         &mut self,
         queue: &Arc<WriteQueue>,
@@ -111,14 +110,19 @@ impl Flow {
         following: usize,
     ) {
         let owner = (link.thread, link.conn);
-        self.place
-            .get_or_insert_with(|| queue.join(owner, weight, following, self.last_finish));
+        self.place = Some(queue.join(owner, weight, following, self.last_finish));
     }
 
     /// Returns whether the place of an earlier write covers this one too.
     pub(super) fn spend_credit(&mut self, weight: usize) -> bool {
         self.credit = self.credit.and_then(|credit| credit.checked_sub(weight));
         self.credit.is_some()
+    }
+
+    /// The queue has given the unused room to other connections by the next turn.
+    #[inline]
+    pub(super) fn forfeit_credit(&mut self) {
+        self.credit = None;
     }
 
     /// A write that cannot use its turn must not keep the room from others.
@@ -129,7 +133,6 @@ impl Flow {
     /// Ends a pass that began at `start`, in microseconds. Returns when its requests arrived.
     #[inline]
     pub(super) fn end_pass(&mut self, start: u64, has_taken: bool, has_unsent: bool) -> u64 {
-        self.credit = None;
         let arrived = self.blocked_since.unwrap_or(start);
 
         // Waiting for the client to send or to read, or for its `limit`, is not the server's

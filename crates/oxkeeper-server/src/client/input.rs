@@ -72,6 +72,16 @@ impl Input {
         bytes.saturating_sub(self.pending.len())
     }
 
+    /// How much input follows `pending`.
+    pub(super) fn unread(&self, socket: &TcpStream) -> usize {
+        self.ahead.len()
+            + if self.is_readable {
+                socket.arrived()
+            } else {
+                0
+            }
+    }
+
     /// The further memory that a large request needs once its beginning is in `pending`.
     #[inline]
     pub(super) fn growth(&self) -> Option<usize> {
@@ -93,6 +103,14 @@ impl Input {
         }
 
         self.pending.extend_from_slice(input);
+    }
+
+    /// Frees what an earlier, larger request has left unused. A pipeline's input is rarely empty.
+    pub(super) fn shrink(&mut self) {
+        let bytes = capacity_for(self.pending.len() + self.missing_bytes());
+        if bytes < self.pending.capacity() / 2 {
+            self.pending.shrink_to(bytes);
+        }
     }
 
     /// Whether the socket has had input since the last call.
@@ -253,6 +271,20 @@ mod tests {
                 }
                 assert_eq!(it.pending, frame);
             }
+        }
+    }
+
+    #[test]
+    fn a_pipeline_does_not_keep_the_memory_of_its_largest_request() {
+        let large = [&1_000_000_i32.to_be_bytes()[..], &vec![0; 1_000_000]].concat();
+        for (next, expected) in [(&PING[..6], 16), (&large[..6], large.len() + READ_BYTES)] {
+            let mut it = Input::default();
+            it.keep(&large);
+            it.keep(next);
+            it.pending.drain(..large.len());
+
+            it.shrink();
+            assert_eq!((it.memory(), &it.pending[..]), (expected, next));
         }
     }
 

@@ -256,10 +256,16 @@ impl Connection {
             return Ok(());
         }
 
-        // An estimate, as if all requests were alike. Unused room returns at once.
-        let others = (pass.input_bytes / request.frame_bytes).saturating_sub(1);
+        if self.flow.is_in_queue() {
+            return Err(Wait::Window.into());
+        }
+
+        // An estimate, as if all requests were alike. Unused room returns at once. It includes the
+        // socket, because short reads must not reduce a pipeline's share.
+        let input_bytes = pass.input_bytes + self.input.unread(&self.output.sender.socket);
+        let others = (input_bytes / request.frame_bytes).saturating_sub(1);
         let is_alone = others == 0 && self.output.sender.order.outstanding() == 0;
-        if is_alone && !self.flow.is_in_queue() && port.core.writes.take_slack(weight) {
+        if is_alone && port.core.writes.take_slack(weight) {
             return Ok(());
         }
 
