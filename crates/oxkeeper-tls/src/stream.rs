@@ -537,6 +537,7 @@ impl Stream {
             }
         };
 
+        session.shrink_input();
         let left = session
             .connection
             .as_mut()
@@ -795,6 +796,16 @@ impl Session {
         Ok(n)
     }
 
+    /// The next read may be seconds away, and a server charges a connection for only one record.
+    fn shrink_input(&mut self) {
+        self.record.shrink_to(RECORD_BYTES_MAX);
+
+        // `rustls` shrinks its copy of the last record only when it is asked to read again.
+        if let Some(connection) = &mut self.connection {
+            let _ = connection.read_tls(&mut NoInput);
+        }
+    }
+
     /// Returns 0 at EOF, and `WouldBlock` if there is no plaintext.
     fn take_plaintext(&mut self, into: &mut [u8]) -> io::Result<usize> {
         self.check()?;
@@ -803,6 +814,15 @@ impl Session {
             .expect("it is secured")
             .reader()
             .read(into)
+    }
+}
+
+/// Unlike an empty slice, it does not signal the end of the stream.
+struct NoInput;
+
+impl Read for NoInput {
+    fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
+        Err(ErrorKind::WouldBlock.into())
     }
 }
 
