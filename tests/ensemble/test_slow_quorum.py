@@ -11,6 +11,7 @@ import pytest
 from harness import wire
 from harness.checks import equal, wait
 from harness.cluster import Cluster
+from harness.ports import raise_file_limit
 
 pytestmark = pytest.mark.needs("network")
 
@@ -189,6 +190,26 @@ def test_pipelines_of_small_writes_leave_the_buffers_to_a_quiet_client(scope):
         equal({len(results) for results in pipelines}, {len(requests)})
 
 
+def test_idle_connections_do_not_reduce_the_share_of_a_pipeline(scope):
+    raise_file_limit()
+    cluster = start(scope, "ooo")
+    leader = cluster.servers[2]
+    clients = [leader.client(timeout_ms=600_000) for _ in range(2000)]
+    small, crowd = clients[0], clients[1:41]
+    large = [wire.set_data("/value", bytes(100_000))] * 10
+
+    with slow_quorum(cluster, 8_000_000), concurrent.futures.ThreadPoolExecutor(len(crowd)) as pool:
+        results = pool.map(lambda client: results_until_closed(client, large), crowd)
+        wait("the crowd to write", lambda: leader.mntr("proposal_count") > len(clients) + len(crowd))
+
+        # Together they weigh as much as one of the crowd's writes.
+        count = small.send([wire.set_data("/value", bytes(200))] * 200)
+        zxids = [int.from_bytes(small.read_frame()[4:12], "big") for _ in range(count)]
+        turns = 1 + sum(later > earlier + 1 for earlier, later in itertools.pairwise(zxids))
+        assert turns <= 5
+        equal({len(each) for each in results}, {len(large)})
+
+
 def test_a_small_write_does_not_wait_for_the_large_ones_that_fill_the_window(scope):
     cluster = Cluster(scope).configure("ooo", *SETTINGS, "admin.enableServer=true", own_hosts=True)
     first, second, leader = cluster.start()
@@ -205,14 +226,20 @@ def test_a_small_write_does_not_wait_for_the_large_ones_that_fill_the_window(sco
     wait("its proposal", lambda: any(b"/small" in log.read_bytes() for log in leader.dir.rglob("log.*")))
 
 
-def test_a_paused_follower_decodes_its_backlog_of_multis_within_its_limit(scope):
+@pytest.mark.parametrize("reads", [0, 1])
+def test_a_paused_follower_decodes_its_backlog_of_multis_within_its_limit(scope, reads):
     follower, _, leader = start_full(scope).servers
     writer, reader = leader.client(timeout_ms=600_000), follower.client(timeout_ms=600_000)
 
     follower.process.send_signal(signal.SIGSTOP)
     for _ in range(400):
         writer.call(wire.multi(wire.MULTI, [wire.set_data("/value", b"")] * 1000))
+
+    # A read takes the backlog from the socket itself.
+    reader.send([wire.get_data("/small")] * reads)
     follower.process.send_signal(signal.SIGCONT)
+    for _ in range(reads):
+        equal(reader.result(), 0)
 
     equal(version(reader), 400_000)
     assert follower.peak_mib() < LIMIT_MIB

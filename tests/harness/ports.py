@@ -3,6 +3,7 @@
 
 import contextlib
 import random
+import resource
 import socket
 import sys
 from collections import deque
@@ -29,3 +30,8 @@ def free_port() -> int:
 if __name__ == "__main__":
     for _ in range(int(sys.argv[1])):
         print(free_port())
+
+
+def raise_file_limit() -> None:
+    """For a test with thousands of connections."""
+    resource.setrlimit(resource.RLIMIT_NOFILE, [resource.getrlimit(resource.RLIMIT_NOFILE)[1]] * 2)

@@ -1,7 +1,6 @@
 """Probes, settings, TLS and bad requests."""
 
 import os
-import resource
 import shutil
 import socket
 import ssl
@@ -11,7 +10,7 @@ from harness.admin import PROMETHEUS, Server, ensemble
 from harness.certificates import certificate, stores
 from harness.checks import TIMEOUT, equal, is_refused, wait
 from harness.environment import BINARY, OXKEEPER
-from harness.ports import HOST, free_port
+from harness.ports import HOST, free_port, raise_file_limit
 
 
 def test_probes_follow_the_quorum(scope):
@@ -101,7 +100,7 @@ def test_slow_requests(scope):
 
 
 def test_1000_idle_connections(scope):
-    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    raise_file_limit()
     limited = ["sh", "-c", 'ulimit -n 256 && exec "$@"', "sh", *OXKEEPER]
     server = Server(scope, "snapCount=10", "admin.idleTimeout=0", program=limited).start().ready()
     before = len(os.listdir(f"/proc/{server.process.pid}/fd"))

@@ -3,7 +3,6 @@
 import concurrent.futures
 import random
 import re
-import resource
 
 import pytest
 
@@ -12,7 +11,7 @@ from harness.admin import PROMETHEUS, ROOT, Server, digest, ensemble
 from harness.checks import equal, note_metric, wait
 from harness.environment import run_binary
 from harness.launcher import start_all
-from harness.ports import free_port
+from harness.ports import free_port, raise_file_limit
 from harness.wire import NO_NODE, delete, jute
 
 from .load import (
@@ -238,7 +237,7 @@ def test_restored_watches_leave_room_for_connections(scope):
 
 
 def test_connections(scope):
-    resource.setrlimit(resource.RLIMIT_NOFILE, [resource.getrlimit(resource.RLIMIT_NOFILE)[1]] * 2)
+    raise_file_limit()
     server = Server(scope, LIMITED, "memoryLimitInMb=32").start().ready()
     first = Pipeline(server)
     first.until_refused(lambda n: create(f"/{n}", VALUE), 1)
@@ -299,6 +298,23 @@ def test_the_events_of_one_transaction_stay_within_the_limit(scope):
             return True
 
     assert 0 < sum(bool(is_served(watcher)) for watcher in watchers) < len(watchers)
+
+
+def test_one_large_event_for_many_watchers_stays_within_the_limit(scope):
+    raise_file_limit()
+    server = Server(scope, LIMITED, "memoryLimitInMb=64").start().ready()
+    writer, *watchers = (Pipeline(server) for _ in range(4000))
+    for watcher in watchers:
+        equal(watcher.one((ADD_WATCH, "/", RECURSIVE)), 0)
+
+    equal(writer.one(create("/" + "x" * 15_000)), 0)
+    check_peak(server, limit=64)
+
+
+def test_a_refused_multi_is_not_decoded_whole(scope):
+    server = Server(scope, LIMITED, "memoryLimitInMb=64", f"jute.maxbuffer={8 * MIB}").start().ready()
+    equal(Pipeline(server).one(multi(*[delete("/a")] * 440_000)), REFUSED)
+    check_peak(server, limit=64)
 
 
 def test_multis_of_many_small_operations_stay_within_the_limit(scope):
