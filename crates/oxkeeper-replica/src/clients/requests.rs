@@ -437,7 +437,9 @@ impl Clients {
             }
             Origin::Client { conn, xid, asked } => {
                 reason = CloseReason::SessionClosed;
-                let extended = asked.as_deref().and_then(Asked::extended);
+                // A refused multi may be too large to decode.
+                let accepted = asked.as_deref().filter(|_| applied.op == OpCode::Multi);
+                let extended = accepted.and_then(|asked| asked.extended(usize::MAX));
                 if self.admit_response(conn, out)
                     && !send_reply(conn, xid, extended, entry, applied, refused, out)
                 {

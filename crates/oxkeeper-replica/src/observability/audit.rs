@@ -81,11 +81,12 @@ impl Asked {
         }))
     }
 
-    /// The decoded request, if it uses Keeper's extensions.
-    pub(crate) fn extended(&self) -> Option<Writes<'_>> {
-        is_envelope(self.op, &self.body)
-            .then(|| Writes::of_multi(&self.body).ok())
-            .flatten()
+    /// The decoded request, if it uses Keeper's extensions and has at most this many parts.
+    pub(crate) fn extended(&self, parts_max: usize) -> Option<Writes<'_>> {
+        if !is_envelope(self.op, &self.body) {
+            return None;
+        }
+        Writes::of_multi_within(&self.body, parts_max).ok()?
     }
 
     /// Appends the records for the completed request. `refused` is the error that prep returned, if
@@ -105,7 +106,7 @@ impl Asked {
 
         // A request that cannot be decoded is recorded without details.
         let mut details = self.details().unwrap_or_default();
-        if let Some(lone) = self.extended().filter(|request| request.is_lone) {
+        if let Some(lone) = self.extended(1).filter(|request| request.is_lone) {
             // The other lone extensions are checks, which are not audited.
             let Some(create) = lone.parts.first().and_then(create_request) else {
                 return;

@@ -269,8 +269,10 @@ impl Connection {
             return Ok(());
         }
 
+        // The connection would be charged for more than it can submit in its turn.
+        let following = (others * weight).min(port.turn_work_max);
         self.flow
-            .join(&port.core.writes, &self.link, weight, others * weight);
+            .join(&port.core.writes, &self.link, weight, following);
         Err(Wait::Window.into())
     }
 

@@ -34,8 +34,8 @@ impl Uncommitted {
                 self.proposals.push_back((*zxid, bytes));
                 self.bytes += bytes;
 
-                let room = memory.catch_up_max(memory.used(), 0);
-                self.bytes as u64 <= room || (self.bytes - self.largest()) as u64 <= room
+                self.bytes as u64 <= memory.catch_up_max(memory.used(), 0)
+                    || self.is_mostly_one_proposal(memory)
             }
             Packet::Commit { zxid } | Packet::CommitAndActivate { zxid, .. } => {
                 while let Some(&(_, bytes)) = self.proposals.front().filter(|(of, _)| of <= zxid) {
@@ -48,11 +48,12 @@ impl Uncommitted {
         }
     }
 
-    /// Synchronising again would not avoid this one, so it is no reason to disconnect.
+    /// Synchronising again would not avoid the largest proposal, and so would free next to nothing.
     #[cold]
-    fn largest(&self) -> usize {
+    fn is_mostly_one_proposal(&self, memory: &MemoryState) -> bool {
         let sizes = self.proposals.iter().map(|(_, bytes)| *bytes);
-        sizes.max().unwrap_or(0)
+        let others = self.bytes - sizes.max().unwrap_or(0);
+        memory.limit().is_none_or(|limit| others <= limit.backlog())
     }
 }
 
@@ -91,6 +92,6 @@ mod tests {
     fn the_largest_proposal_always_fits() {
         assert!(admits_all(&[50 << 20; 2], 0));
         assert!(admits_all(&[100, 50 << 20, 100], 3));
-        assert!(!admits_all(&[50 << 20; 2], 1));
+        assert!(!admits_all(&[50 << 20, 2 << 20], 2));
     }
 }
