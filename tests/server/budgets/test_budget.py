@@ -311,6 +311,20 @@ def test_one_large_event_for_many_watchers_stays_within_the_limit(scope):
     check_peak(server, limit=64)
 
 
+def test_a_burst_of_events_that_fits_in_memory_closes_no_watcher(scope):
+    raise_file_limit()
+    server = Server(scope, LIMITED, "memoryLimitInMb=64").start().ready()
+    writer, *watchers = (Pipeline(server) for _ in range(2000))
+    path = "/" + "x" * 60
+    equal(writer.one(create(path)), 0)
+    for watcher in watchers:
+        equal(watcher.one((ADD_WATCH, path, RECURSIVE)), 0)
+
+    equal(writer.run([put(path, 0)] * 100), [0] * 100)
+    assert not any(watcher.is_closed() for watcher in watchers)
+    check_peak(server, limit=64)
+
+
 def test_a_refused_multi_is_not_decoded_whole(scope):
     server = Server(scope, LIMITED, "memoryLimitInMb=64", f"jute.maxbuffer={8 * MIB}").start().ready()
     equal(Pipeline(server).one(multi(*[delete("/a")] * 440_000)), REFUSED)

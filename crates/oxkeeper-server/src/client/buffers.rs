@@ -59,10 +59,20 @@ impl ClientPort {
     /// holds its lock. Returns whether it has grown.
     #[inline]
     pub(crate) fn count_outbox(&self, link: &ConnectionHandle, waiting: &Waiting<Notice>) -> bool {
-        let bytes = Some(waiting.bytes.capacity()).filter(|bytes| *bytes > KEPT_BYTES_MAX);
+        let capacity = waiting.bytes.capacity();
+        let bytes = if capacity <= KEPT_BYTES_MAX {
+            0
+        } else if capacity <= SMALL_OUTPUT_BYTES {
+            // One round of the core can fill these for clients that read at once. The buffers get
+            // half of the free memory, so this closes such clients only when all of it is taken.
+            capacity / 2
+        } else {
+            capacity
+        };
+
         let now = || self.serving.clock.micros();
         link.buffered
-            .set_outbox(&self.core.memory.ledger, bytes.unwrap_or(0), now)
+            .set_outbox(&self.core.memory.ledger, bytes, now)
     }
 
     /// Returns the memory of an outbox that has been drained.
